@@ -75,6 +75,10 @@ func (r *rival) cost() (cpu, mb float64) {
 }
 
 func run(o options, out io.Writer) (*report, error) {
+	// Tests run Kafka without the optimizing compiler, which would be unfair here.
+	if err := os.Setenv("KAFKA_PRODUCTION", "1"); err != nil {
+		return nil, err
+	}
 	if o.rounds == 0 {
 		o.rounds = 3
 		if o.short {
