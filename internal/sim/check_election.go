@@ -30,6 +30,9 @@ func newElectionCheck(c *RaftCluster) *electionCheck {
 }
 
 func (k *electionCheck) observe(n *raftNode, s raft.Status) {
+	if was := &n.role; s.Role == was.Role && s.Epoch == was.Epoch && s.Leader == was.Leader && s.Voted == was.Voted {
+		return // all of this was checked after the previous step
+	}
 	if last := k.epochs[n.key()]; s.Epoch < last {
 		k.c.w.Fail("K5", "node %d is in epoch %d after %d", n.id, s.Epoch, last)
 	}

@@ -114,13 +114,16 @@ func (k *partitionCheck) look(b *broker) {
 			k.compare(b, r, p.highWatermark, hw)
 		}
 		leads, epoch := r.Leads()
+		end := r.Log().EndOffset()
+		if hw == p.highWatermark && end == p.end && (leads && p.leads == epoch || !leads && p.leads < 0) {
+			continue // nothing has changed since the previous step
+		}
 		state, ok := k.partition(id)
 		newest := leads && ok && state.LeaderEpoch == epoch
 		if newest && hw > p.highWatermark {
 			k.electable(id, &state)
 		}
 		p.highWatermark = hw
-		end := r.Log().EndOffset()
 		if end < p.end {
 			k.c.Stats["partition truncations"]++
 		}

@@ -44,7 +44,7 @@ func (k *quorumCheck) observe(n *raftNode, s raft.Status) {
 	if n.role.Role != raft.Leader || n.role.Epoch != s.Epoch || n.role.VotersOffset != s.VotersOffset {
 		k.since[n.id] = now
 	}
-	var last []time.Time
+	last := make([]time.Time, 0, 8)
 	others := s.Voters.Len()/2 + 1 // how many other voters the leader needs
 	for _, v := range s.Voters.Voters() {
 		if v.Key.ID == n.id {

@@ -73,6 +73,9 @@ const (
 	mostReconnect  = time.Second
 )
 
+// smallMessage is the first capacity of a message's buffer. Most messages without records fit.
+const smallMessage = 192
+
 // request sends req and calls done once with the response or an error. lowest is the lowest version
 // that may be used.
 func (c *client) request(req kmsg.Request, lowest int16, timeout time.Duration, done func(kmsg.Response, error)) {
@@ -80,7 +83,7 @@ func (c *client) request(req kmsg.Request, lowest int16, timeout time.Duration, 
 		key: req.Key(), min: lowest, max: req.MaxVersion(),
 		encode: func(version int16) []byte {
 			req.SetVersion(version)
-			return schema.AppendMessage(nil, req)
+			return schema.AppendMessage(make([]byte, 0, smallMessage), req)
 		},
 		done: func(version int16, body []byte, err error) {
 			if err != nil {
@@ -138,7 +141,7 @@ func (c *client) pump() {
 			return
 		}
 		k := c.queued[0]
-		c.queued = c.queued[1:]
+		c.queued = slices.Delete(c.queued, 0, 1)
 		v, err := c.conn.version(k)
 		if err != nil {
 			k.finish(0, nil, err)
@@ -230,12 +233,12 @@ type conn struct {
 	up, down pipe
 	broken   bool // the client has given it up
 	ready    func(error)
-	versions map[int16][2]int16
+	versions []kmsg.ApiVersionsResponseApiKey
 }
 
 func dial(c *client) *conn {
 	n := c.n
-	k := &conn{client: c, versions: make(map[int16][2]int16)}
+	k := &conn{client: c}
 	k.up, k.down = n.pipe(c.from, c.to), n.pipe(c.to, c.from)
 	n.open = slices.DeleteFunc(n.open, func(o *conn) bool { return o.broken })
 	n.open = append(n.open, k)
@@ -271,9 +274,7 @@ func (k *conn) negotiate() {
 			k.client.n.w.Fail("X1", "node %d answers ApiVersions with %d (%v)", k.client.to, resp.ErrorCode, err)
 			return
 		}
-		for _, a := range resp.ApiKeys {
-			k.versions[a.ApiKey] = [2]int16{a.MinVersion, a.MaxVersion}
-		}
+		k.versions = resp.ApiKeys
 		k.ready(nil)
 	}}
 	ask.encode = func(int16) []byte { return schema.AppendMessage(nil, req) }
@@ -282,10 +283,15 @@ func (k *conn) negotiate() {
 
 // version returns the highest version of the request that both sides support.
 func (k *conn) version(q *call) (int16, error) {
-	served, ok := k.versions[q.key]
 	own := &schema.APIs[q.key]
-	lowest, highest := max(served[0], q.min, own.Min), min(served[1], q.max, own.MaxUnstable)
-	if !ok || lowest > highest {
+	lowest, highest := max(q.min, own.Min), int16(-1)
+	for _, served := range k.versions {
+		if served.ApiKey == q.key {
+			lowest, highest = max(lowest, served.MinVersion), min(served.MaxVersion, q.max, own.MaxUnstable)
+			break
+		}
+	}
+	if lowest > highest {
 		return 0, kerr.UnsupportedVersion.With("node %d doesn't serve API %d in version %d", k.client.to, q.key, lowest)
 	}
 	return highest, nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -170,8 +171,7 @@ func (p *pipe) deliver() {
 		return
 	}
 	f := p.queue[0].f
-	p.queue[0] = packet{}
-	p.queue = p.queue[1:]
+	p.queue = slices.Delete(p.queue, 0, 1)
 	p.again = 0
 	if len(p.queue) > 0 {
 		p.n.w.At(p.queue[0].at, p.deliver)

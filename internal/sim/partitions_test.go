@@ -28,7 +28,7 @@ func TestPartitions(t *testing.T) {
 		}
 		return
 	}
-	ran, sum := sweep(t, *seedsFlag, func(seed uint64, trace func(string)) (*World, *RaftCluster, error) { return runData(seed, nil, trace) })
+	ran, sum := sweep(t, 150, func(seed uint64, trace func(string)) (*World, *RaftCluster, error) { return runData(seed, nil, trace) })
 	if !t.Failed() && ran >= 50 {
 		for _, k := range []string{"acks", "partition leaders", "ISR changes", "unanswered ISR changes", "partition truncations", "lossy crashes", "clean stops",
 			"coordinators moved", "late requests", "transactional offsets", "producer ids changed", "producers that vanished", "batches sent again",

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -159,8 +161,9 @@ func (c *RaftCluster) node(id kafka.BrokerID) *raftNode {
 }
 
 func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
-	var to kafka.BrokerID
-	if _, err := fmt.Sscanf(s.To.Host, "node%d", &to); err != nil {
+	id, err := strconv.Atoi(strings.TrimPrefix(s.To.Host, "node"))
+	to := kafka.BrokerID(id)
+	if err != nil {
 		c.w.Fail("X1", "node %d sends to %+v", n.id, s.To)
 		return
 	}

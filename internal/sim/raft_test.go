@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -15,11 +16,10 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("seed", 0, "run this seed only, with its trace")
-	seedsFlag = flag.Int("seeds", 300, "how many seeds each test runs")
-	firstFlag = flag.Uint64("first", 1, "first seed")
-	// budgetFlag limits the time on slow or busy machines, which may not finish all seeds.
-	budgetFlag = flag.Duration("budget", 20*time.Second, "begin no seed after this time")
+	seedFlag   = flag.Uint64("seed", 0, "run this seed only, with its trace")
+	seedsFlag  = flag.Int("seeds", 0, "how many seeds each test runs; 0 means the test's own number")
+	firstFlag  = flag.Uint64("first", 1, "first seed")
+	budgetFlag = flag.Duration("budget", 0, "begin no seed after this time; 0 means no limit")
 )
 
 // run runs a metadata quorum under the faults of a seed.
@@ -46,7 +46,7 @@ func TestRaft(t *testing.T) {
 		}
 		return
 	}
-	ran, sum := sweep(t, *seedsFlag, func(seed uint64, trace func(string)) (*World, *RaftCluster, error) { return run(seed, nil, trace, nil) })
+	ran, sum := sweep(t, 300, func(seed uint64, trace func(string)) (*World, *RaftCluster, error) { return run(seed, nil, trace, nil) })
 	// A run that reaches nothing proves nothing.
 	if !t.Failed() && ran >= 100 {
 		for _, k := range []string{"elections", "resignations", "truncations", "snapshots loaded", "log starts moved", "voter sets", "pre-votes", "claims", "voters added", "voters removed", "disks replaced", "logs lost", "caught up", "kraft.version raised"} {
@@ -57,10 +57,12 @@ func TestRaft(t *testing.T) {
 	}
 }
 
-// sweep runs n seeds in parallel and adds up their Stats. It runs every fiftieth seed twice to
-// check that both runs are equal, and reruns a failed seed to obtain its last events.
+// sweep runs n seeds in parallel, or as many as -seeds says, and adds up their Stats. It runs every
+// fiftieth seed twice to check that both runs are equal, and reruns a failed seed to obtain its
+// last events.
 func sweep(t *testing.T, n int, run func(seed uint64, trace func(string)) (*World, *RaftCluster, error)) (ran int, sum map[string]int) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	n = cmp.Or(*seedsFlag, n)
 	if testing.Short() {
 		n = min(n, 50)
 	}
@@ -74,7 +76,7 @@ func sweep(t *testing.T, n int, run func(seed uint64, trace func(string)) (*Worl
 	sum = make(map[string]int)
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
-			for !t.Failed() && time.Since(began) < *budgetFlag {
+			for !t.Failed() && (*budgetFlag == 0 || time.Since(began) < *budgetFlag) {
 				i := next.Add(1) - 1
 				if i >= uint64(n) {
 					return

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/rpc"
@@ -69,7 +70,7 @@ func (s *serverConn) receive(f frame) {
 func (s *serverConn) read() {
 	for len(s.unread) > 0 && !s.closed && s.holding == nil && (len(s.slots) == 0 || !s.k.client.n.strict[s.k.client.to]) {
 		f := s.unread[0]
-		s.unread = s.unread[1:]
+		s.unread = slices.Delete(s.unread, 0, 1)
 		s.handle(f)
 	}
 }
@@ -155,9 +156,10 @@ func (s *serverConn) answer() {
 				return
 			}
 			t.req.Now = s.h.clock()
+			t.req.Response.Buf = slices.Grow(t.req.Response.Buf, smallMessage)
 			t.pending.Finish(&t.req, expired)
 		}
-		s.slots = s.slots[1:]
+		s.slots = slices.Delete(s.slots, 0, 1)
 		resp := &t.req.Response
 		body := content(resp)
 		if resp.Fail != nil {
@@ -183,17 +185,24 @@ func (s *serverConn) answer() {
 
 // content returns the body of a response, including the parts that come from files.
 func content(r *rpc.Response) []byte {
-	var out []byte
+	if len(r.Parts) == 0 {
+		return r.Buf
+	}
+	size := len(r.Buf)
+	for _, p := range r.Parts {
+		size += int(p.Len())
+	}
+	out := make([]byte, 0, size)
 	at := 0
 	for _, p := range r.Parts {
 		out = append(out, r.Buf[at:p.At]...)
 		at = p.At
-		b := make([]byte, p.Len())
+		b := out[len(out):][:p.Len()]
 		if _, err := p.ReadAt(b, 0); err != nil {
 			r.Fail = err
 		}
 		p.Release()
-		out = append(out, b...)
+		out = out[:len(out)+len(b)]
 	}
 	return append(out, r.Buf[at:]...)
 }
