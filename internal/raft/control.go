@@ -56,6 +56,9 @@ type Election struct {
 	// Committed is the high watermark when the file was written, or 0. It protects committed
 	// records after a restart, before the replica learns the high watermark from a leader.
 	Committed kafka.Offset
+	// Joined means that this replica is or was a voter, so AutoJoin doesn't add it again. It is
+	// only recorded with AutoJoin.
+	Joined bool
 }
 
 // NoElection represents a file that does not exist yet. Like Kafka, the replica writes the file

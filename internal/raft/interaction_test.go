@@ -25,7 +25,8 @@ var rewrite = flag.Bool("rewrite", false, "write what happens into testdata/inte
 // followed by a line "----" and the effects of the command. The quorum consists of pure state
 // machines that share one clock. Messages wait until a script delivers or drops them.
 //
-//	nodes N [observers=K] [dynamic] [linger=D]   makes voters 1…N and observers, and starts them
+//	nodes N [observers=K] [dynamic] [autojoin] [linger=D]
+//	                      makes voters 1…N and observers, and starts them
 //	advance D             the clock moves, and everybody whose deadline came ticks
 //	deliver [A->B]…       the waiting request of A to B, and its response;
 //	                      without arguments everything, until nothing waits
@@ -55,15 +56,17 @@ func TestInteraction(t *testing.T) {
 }
 
 type quorum struct {
-	now     time.Time
-	nodes   []*member // node id n is at index n-1
-	dynamic bool
-	linger  time.Duration
-	first   time.Duration // Config.FirstElection
-	voters  int
-	waiting []waiting
-	cut     []kafka.BrokerID
-	out     strings.Builder
+	now      time.Time
+	nodes    []*member // node id n is at index n-1
+	dynamic  bool
+	autoJoin bool
+	brokers  []kafka.BrokerID // nodes that answer ApiVersions as a broker does
+	linger   time.Duration
+	first    time.Duration // Config.FirstElection
+	voters   int
+	waiting  []waiting
+	cut      []kafka.BrokerID
+	out      strings.Builder
 }
 
 // member is one state machine with its disk.
@@ -218,6 +221,8 @@ func (q *quorum) make(args []string) error {
 			q.linger, err = time.ParseDuration(v)
 		case k == "first":
 			q.first, err = time.ParseDuration(v)
+		case k == "autojoin":
+			q.autoJoin = true
 		case k == "dynamic":
 			q.dynamic = true
 		default:
@@ -259,7 +264,7 @@ func (m *member) run() {
 	q := m.q
 	cfg := raft.Config{
 		ID: m.id, Directory: directory(m.id), ClusterID: "cluster", CanVote: q.dynamic || int(m.id) <= q.voters, Listener: "CONTROLLER",
-		Endpoints: []raft.Endpoint{endpoint(m.id)}, AppendLinger: q.linger, FirstElection: q.first,
+		Endpoints: []raft.Endpoint{endpoint(m.id)}, AppendLinger: q.linger, FirstElection: q.first, AutoJoin: q.autoJoin,
 		ElectionTimeout: time.Second, ElectionBackoffMax: time.Second, FetchTimeout: 2 * time.Second, RequestTimeout: 2 * time.Second,
 		RetryBackoff: 20 * time.Millisecond, FetchMaxBytes: 1 << 20, FetchSnapshotMaxBytes: 600, Rand: rand.New(rand.NewPCG(uint64(m.id), 7)),
 	}
@@ -542,6 +547,9 @@ func (q *quorum) pass(w waiting) {
 	if _, ok := w.send.Msg.(*kmsg.ApiVersionsRequest); ok {
 		r := kmsg.NewPtrApiVersionsResponse()
 		r.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: "kraft.version", MaxVersion: 1}}
+		if slices.Contains(q.brokers, to.id) {
+			r.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: kmsg.Produce.Int16()}}
+		}
 		from.step(raft.Response{Corr: w.send.Corr, Msg: r})
 		return
 	}

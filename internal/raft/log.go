@@ -264,6 +264,17 @@ func (l *logState) voters() VoterSet {
 	return l.static
 }
 
+// wasVoter reports whether a committed voter set in the log contains the replica. All sets but the
+// last are committed, because a change starts only after the previous one is.
+func (l *logState) wasVoter(key ReplicaKey, committed kafka.Offset) bool {
+	for i, v := range l.voterLog {
+		if (v.offset < committed || i < len(l.voterLog)-1) && v.set.Contains(key) {
+			return true
+		}
+	}
+	return false
+}
+
 func (l *logState) votersOffset() kafka.Offset {
 	if n := len(l.voterLog); n > 0 {
 		return l.voterLog[n-1].offset

@@ -175,6 +175,11 @@ func (r *Raft) apiVersionsAnswered(now time.Time, m *kmsg.ApiVersionsResponse, e
 		r.endChange(kerr.RequestTimedOut.With("Aborted add voter operation for since API_VERSIONS returned an error %v", what))
 		return
 	}
+	if slices.ContainsFunc(m.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.Produce.Int16() }) {
+		// A broker would raise the size of a majority without ever voting.
+		r.endChange(kerr.InvalidRequest.With("Aborted add voter operation for %v since its endpoint is a broker's listener, not a controller's", c.key))
+		return
+	}
 	known := false
 	for _, f := range m.SupportedFeatures {
 		if f.Name == "kraft.version" {
@@ -327,7 +332,8 @@ func (r *Raft) upgraded(level int16) (VoterSet, error) {
 //
 // A voter sends an update if the voter set has old endpoints for it. At kraft.version 0 the log has
 // no voter set, so a voter reports to every new leader, which needs the reports for the upgrade to
-// 1. A replica that is not a voter asks to be added if AutoJoin is set.
+// 1. A replica that is not a voter asks to be added if AutoJoin is set, unless it was removed
+// (KAFKA-19850).
 func (r *Raft) membershipRequest(voter bool) kmsg.Request {
 	if voter {
 		own, _ := r.Voters().Get(r.cfg.ID)
@@ -346,7 +352,7 @@ func (r *Raft) membershipRequest(voter bool) kmsg.Request {
 		}
 		return m
 	}
-	if !r.cfg.AutoJoin || r.KRaftVersion() == 0 {
+	if !r.cfg.AutoJoin || r.joined || r.KRaftVersion() == 0 {
 		return nil
 	}
 	if old, ok := r.Voters().Get(r.cfg.ID); ok {

@@ -128,6 +128,9 @@ type Raft struct {
 	// endpoints, or is too old to support them.
 	reported bool
 
+	// joined is set once AutoJoin has done its work: a committed voter set contained this replica.
+	joined bool
+
 	lead *leaderState // set only while this replica is Leader
 
 	// floor is the high watermark that this replica knew before its restart.
@@ -189,7 +192,7 @@ func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 	if id, ok := r.log.sendable(); ok {
 		r.highWatermark, r.ready.Committed = id.Offset, true
 	}
-	r.persisted, r.floor = election, election.Committed
+	r.persisted, r.floor, r.joined = election, election.Committed, election.Joined
 	switch {
 	case !cfg.CanVote || r.onlyVoter():
 	case election.CatchingUp:
@@ -323,7 +326,7 @@ func (r *Raft) Ready() Ready {
 }
 
 func (r *Raft) electionToPersist() {
-	e := Election{Epoch: r.epoch, Leader: r.leader, Voted: r.voted, KRaftVersion: r.KRaftVersion(),
+	e := Election{Epoch: r.epoch, Leader: r.leader, Voted: r.voted, KRaftVersion: r.KRaftVersion(), Joined: r.joined,
 		CatchingUp: r.catchUp != nil && !r.catchUp.voteOnly || r.persisted.CatchingUp && !r.cfg.CanVote}
 	if r.leader == r.cfg.ID {
 		// a leader has always voted for itself, so Kafka leaves it out
@@ -333,7 +336,8 @@ func (r *Raft) electionToPersist() {
 		e.Committed = r.committed()
 	}
 	p := &r.persisted
-	if e.Epoch == p.Epoch && e.Leader == p.Leader && e.Voted == p.Voted && e.KRaftVersion == p.KRaftVersion && e.CatchingUp == p.CatchingUp {
+	if e.Epoch == p.Epoch && e.Leader == p.Leader && e.Voted == p.Voted && e.KRaftVersion == p.KRaftVersion &&
+		e.CatchingUp == p.CatchingUp && e.Joined == p.Joined {
 		return
 	}
 	invariant.Check(e.Epoch >= p.Epoch, "K5: new epoch %d follows epoch %d", e.Epoch, p.Epoch)

@@ -38,11 +38,15 @@ func AppendQuorumState(dst []byte, e raft.Election) []byte {
 	}
 	dst = s.AppendJSON(dst, version)
 	dst = dst[:len(dst)-1]
+	// Kafka ignores the following three fields.
+	if e.Joined {
+		dst = append(dst, `,"joined":true`...)
+	}
 	if e.CatchingUp {
-		dst = append(dst, `,"catchingUp":true`...) // Kafka ignores it
+		dst = append(dst, `,"catchingUp":true`...)
 	}
 	if e.Committed > 0 {
-		dst = fmt.Appendf(dst, `,"committed":%d`, e.Committed) // Kafka ignores it, too
+		dst = fmt.Appendf(dst, `,"committed":%d`, e.Committed)
 	}
 	return fmt.Appendf(dst, `,"data_version":%d}`, version)
 }
@@ -56,6 +60,7 @@ func ParseQuorumState(data []byte) (raft.Election, error) {
 		VotedID          *int32  `json:"votedId"`
 		VotedDirectoryID *string `json:"votedDirectoryId"`
 		CatchingUp       bool    `json:"catchingUp"`
+		Joined           bool    `json:"joined"`
 		Committed        int64   `json:"committed"`
 		CurrentVoters    []struct {
 			VoterID int32 `json:"voterId"`
@@ -75,7 +80,8 @@ func ParseQuorumState(data []byte) (raft.Election, error) {
 	if s.LeaderEpoch == nil || *s.LeaderEpoch < 0 {
 		return raft.Election{}, errors.New("leaderEpoch is missing or negative")
 	}
-	e := raft.Election{Epoch: kafka.LeaderEpoch(*s.LeaderEpoch), Leader: kafka.BrokerID(s.LeaderID), KRaftVersion: *s.DataVersion, CatchingUp: s.CatchingUp, Committed: max(s.Committed, 0)}
+	e := raft.Election{Epoch: kafka.LeaderEpoch(*s.LeaderEpoch), Leader: kafka.BrokerID(s.LeaderID), KRaftVersion: *s.DataVersion,
+		Joined: s.Joined, CatchingUp: s.CatchingUp, Committed: max(s.Committed, 0)}
 	e.Voted.ID = kafka.NoBroker
 	if s.VotedID != nil {
 		e.Voted.ID = kafka.BrokerID(*s.VotedID)
