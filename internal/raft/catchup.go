@@ -65,8 +65,13 @@ func (r *Raft) pollCatchUp(now time.Time) {
 	}
 }
 
-// oneOfTwo reports whether this replica is one of only two voters.
-func (r *Raft) oneOfTwo() bool { return r.Voters().Len() == 2 && r.Voters().Contains(r.self) }
+// oneOfTwo reports whether this replica, which is catching up, is known to be one of only two
+// voters. The voters in an incomplete log may be outdated: a quorum that grew from one voter to
+// three once had two.
+func (r *Raft) oneOfTwo() bool {
+	current := r.KRaftVersion() == 0 || r.catchUp.voteOnly || r.catchUp.end >= 0
+	return current && r.Voters().Len() == 2 && r.Voters().Contains(r.self)
+}
 
 // fetcherID returns the id that this replica fetches with.
 func (r *Raft) fetcherID() int32 {

@@ -194,7 +194,10 @@ func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 	}
 	r.persisted, r.floor, r.joined = election, election.Committed, election.Joined
 	switch {
-	case !cfg.CanVote || r.onlyVoter():
+	case !cfg.CanVote:
+	case r.onlyVoter() && (r.KRaftVersion() == 0 || !election.CatchingUp):
+		// There is nobody to catch up with. An incomplete log doesn't prove that, because it may
+		// lack the records that added the other voters.
 	case election.CatchingUp:
 		r.persisted.CatchingUp = false // the caller may have set it, so write it again
 		r.startCatchUp(now)
