@@ -340,7 +340,7 @@ func (r *Raft) electionToPersist() {
 	}
 	p := &r.persisted
 	if e.Epoch == p.Epoch && e.Leader == p.Leader && e.Voted == p.Voted && e.KRaftVersion == p.KRaftVersion &&
-		e.CatchingUp == p.CatchingUp && e.Joined == p.Joined {
+		e.CatchingUp == p.CatchingUp && e.Joined == p.Joined && e.Committed >= p.Committed {
 		return
 	}
 	invariant.Check(e.Epoch >= p.Epoch, "K5: new epoch %d follows epoch %d", e.Epoch, p.Epoch)

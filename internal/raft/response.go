@@ -478,6 +478,8 @@ func (r *Raft) snapshotFetched(now time.Time, ev *SnapshotFetched) {
 	}
 	invariant.Check(r.lead == nil, "K7: a leader must not load a snapshot")
 	invariant.Check(ev.ID.Offset > r.highWatermark, "K7: snapshot %v below the high watermark %d", ev.ID, r.highWatermark)
+	// If the quorum was recovered from a shorter copy, the old offsets no longer mean anything.
+	r.floor = min(r.floor, ev.ID.Offset)
 	r.log.resetTo(ev.ID, ev.Control)
 	id := ev.ID
 	r.ready.Persist.ResetTo = &id

@@ -99,7 +99,7 @@ func (r *Replica) fetchedChunk(c *raft.SnapshotChunk) (*raft.SnapshotFetched, er
 	if err := putInPlace(r.opt.FS, r.dir, d.name, c.ID); err != nil {
 		return nil, err
 	}
-	r.addSnapshot(snapshotFile{id: c.ID, size: d.reader.size})
+	r.addSnapshot(snapshotFile{id: c.ID, size: d.reader.size, last: d.reader.LastTimestamp})
 	return &raft.SnapshotFetched{ID: c.ID, Control: d.reader.control()}, nil
 }
 

@@ -206,7 +206,7 @@ func (r *Replica) recover(now time.Time) (raft.LogState, error) {
 				return state, err
 			}
 		}
-		if r.latest.Offset > r.log.EndOffset() {
+		if r.replacesLog(r.latest) {
 			// The node crashed after it had stored a fetched snapshot, but before it reset the log.
 			r.slog.Info("metadata log now starts at its snapshot", "snapshot", r.latest, "logEnd", r.log.EndOffset())
 			if err := r.log.Reset(now, r.latest.Offset); err != nil {
@@ -273,6 +273,37 @@ func (r *Replica) recover(now time.Time) (raft.LogState, error) {
 		return state, r.opt.Admit()
 	}
 	return state, nil
+}
+
+// replacesLog reports whether a snapshot is ahead of the log, or belongs to a log that this one has
+// diverged from.
+func (r *Replica) replacesLog(id kafka.OffsetAndEpoch) bool {
+	end := r.log.EndOffset()
+	if id.Offset > end {
+		return true
+	}
+	if last, ok := r.epochAt(end - 1); !ok || last >= id.Epoch && end > id.Offset {
+		return false
+	}
+	// No checksum covers the epoch of a batch, so the last batch alone is not enough to drop a log.
+	epoch, ok := r.epochAt(id.Offset - 1)
+	return ok && epoch != id.Epoch
+}
+
+// epochAt returns the epoch of a record. ok is false if the record can't be read from the log.
+func (r *Replica) epochAt(offset kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
+	if offset < r.log.StartOffset() {
+		return 0, false
+	}
+	buf, err := r.log.Read(offset, 1)
+	if err != nil {
+		return 0, false
+	}
+	infos, _, err := parse(buf)
+	if err != nil || len(infos) == 0 {
+		return 0, false
+	}
+	return infos[0].Epoch, true
 }
 
 // Register sets the callbacks. The next Deliver is the first to use them.
