@@ -32,11 +32,25 @@ func (r *Replica) Deliver(now time.Time) error {
 	if r.role != nil && r.mayTellRole() {
 		change := LeaderChange{Leader: r.role.Leader, Epoch: r.role.Epoch, Local: r.role.Role == raft.Leader}
 		r.role = nil
-		if r.cb.Leader != nil {
-			r.cb.Leader(change)
-		}
+		r.announce(change)
 	}
 	return nil
+}
+
+func (r *Replica) announce(change LeaderChange) {
+	r.announced = change
+	if r.cb.Leader != nil {
+		r.cb.Leader(change)
+	}
+}
+
+// endLeadership ends this node's leadership before anything from a later epoch is delivered.
+// Otherwise its controller would take the successor's records for those that it had proposed at the
+// same offsets, and acknowledge changes that are lost.
+func (r *Replica) endLeadership(epoch kafka.LeaderEpoch) {
+	if r.announced.Local && epoch > r.announced.Epoch {
+		r.announce(LeaderChange{Leader: kafka.NoBroker, Epoch: epoch})
+	}
 }
 
 // mayTellRole reports whether Callbacks.Leader may be called now. A new leader's controller must
@@ -86,6 +100,7 @@ func (r *Replica) deliverBatch(b record.Batch) error {
 	if err != nil {
 		return err
 	}
+	r.endLeadership(p.Epoch)
 	if r.cb.Commit != nil {
 		r.cb.Commit(p)
 	}
@@ -132,6 +147,7 @@ func (r *Replica) deliverSnapshot(id kafka.OffsetAndEpoch) error {
 	if err != nil {
 		return err
 	}
+	r.endLeadership(id.Epoch)
 	r.loading = true
 	return r.opt.Background(func() error {
 		var err error

@@ -122,7 +122,8 @@ type Peer interface {
 // Callbacks are the functions through which a Replica notifies its node. Each may be nil. They are
 // called in log order: after Snapshot, Commit receives the batches that follow the snapshot. When
 // this node becomes the leader, Leader is not called until Commit has received everything from
-// before its epoch.
+// before its epoch. When it loses the leadership, Leader is called before Commit receives anything
+// from a later epoch.
 type Callbacks struct {
 	// Commit receives every committed batch once, in order. The batch's memory is valid until
 	// Commit returns.

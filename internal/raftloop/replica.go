@@ -56,6 +56,8 @@ type Replica struct {
 	loading       bool // Callbacks.Snapshot runs; nothing else is delivered meanwhile
 	// role is the newest role until it is passed to Callbacks.Leader, and nil after that.
 	role *raft.RoleChange
+	// announced is the last change that was passed to Callbacks.Leader.
+	announced LeaderChange
 
 	snapshots []snapshotFile // ascending
 	download  *download      // the snapshot being fetched from the leader, or nil

@@ -118,7 +118,6 @@ func TestTruncationInsideBatch(t *testing.T) {
 	}
 }
 
-// flushedLog is a log that calls a function before each sync.
 // TestForeignLeader restarts a replica between its election of a leader and the leader's first
 // response. The leader belongs to another cluster and requests a truncation of committed records.
 // The replica should refuse although it doesn't know the high watermark after the restart.
@@ -146,6 +145,144 @@ func TestForeignLeader(t *testing.T) {
 	}
 }
 
+// restart opens the replica's directory again, as after a crash.
+func (l *leader) restart() *leader {
+	l.t.Helper()
+	return openReplica(l.t, func(o *Options) { o.FS, o.OpenLog = l.r.opt.FS, l.r.opt.OpenLog })
+}
+
+// writeSnapshot writes an empty snapshot and returns its bytes.
+func (l *leader) writeSnapshot(fsys vfs.FS, dir string, id kafka.OffsetAndEpoch) []byte {
+	l.t.Helper()
+	w, err := CreateSnapshot(fsys, dir, id, l.now, raft.VoterSet{}, 0)
+	if err == nil {
+		err = w.Freeze()
+	}
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	data, err := fsys.ReadFile(dir+"/"+SnapshotName(id), 1<<20)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return data
+}
+
+// sendSnapshot responds to the waiting Fetch with a snapshot, and lets the replica fetch it.
+func (l *leader) sendSnapshot(offset kafka.Offset, id kafka.OffsetAndEpoch) {
+	l.t.Helper()
+	l.answer(offset, func(p *kmsg.FetchResponseTopicPartition) {
+		p.SnapshotID.EndOffset, p.SnapshotID.Epoch = id.Offset, int32(id.Epoch)
+	})
+	s := l.sent[0]
+	l.sent = nil
+	p := kmsg.NewFetchSnapshotResponseTopicPartition()
+	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = int32(s.To.ID), int32(l.r.Status().Epoch)
+	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = id.Offset, int32(id.Epoch)
+	p.Bytes = l.writeSnapshot(vfs.NewMem(), "", id)
+	p.Size = int64(len(p.Bytes))
+	m := kmsg.NewPtrFetchSnapshotResponse()
+	m.Topics = []kmsg.FetchSnapshotResponseTopic{{Partitions: []kmsg.FetchSnapshotResponseTopicPartition{p}}}
+	if err := l.r.Answered(l.now, s.Corr, m, nil); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// TestCrashBeforeReset crashes a replica right after it has stored a snapshot. Its log ends at
+// offset 5 in epoch 2. It should keep that log only if the snapshot belongs to it.
+func TestCrashBeforeReset(t *testing.T) {
+	f := func(offset kafka.Offset, epoch kafka.LeaderEpoch, wantStart, wantEnd kafka.Offset) {
+		t.Helper()
+		l := openReplica(t, nil)
+		l.begin(2, 3)
+		l.answer(0, func(p *kmsg.FetchResponseTopicPartition) {
+			p.RecordBatches = append(l.batch(0, 2, 1), l.batch(2, 3, 2)...)
+		})
+		l.writeSnapshot(l.r.opt.FS, l.r.dir, kafka.OffsetAndEpoch{Offset: offset, Epoch: epoch})
+		if s := l.restart().r.Status(); s.LogStart != wantStart || s.LogEnd != wantEnd {
+			t.Errorf("the log is %d..%d, want %d..%d", s.LogStart, s.LogEnd, wantStart, wantEnd)
+		}
+	}
+	f(2, 1, 0, 5)
+	f(5, 2, 0, 5)
+	f(9, 3, 9, 9)
+	f(4, 3, 4, 4)
+	f(5, 3, 5, 5)
+	f(5, 1, 5, 5)
+}
+
+// TestFetchedSnapshotExpires tests that metadata.max.retention.ms applies to a fetched snapshot.
+func TestFetchedSnapshotExpires(t *testing.T) {
+	l := openReplica(t, nil)
+	l.begin(2, 1)
+	l.sendSnapshot(0, kafka.OffsetAndEpoch{Offset: 3, Epoch: 1})
+	l.answer(3, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(3, 2, 1), 5 })
+	l.r.Register(Callbacks{})
+	l.deliver()
+	id := kafka.OffsetAndEpoch{Offset: 5, Epoch: 1}
+	l.writeSnapshot(l.r.opt.FS, l.r.dir, id)
+	if err := l.r.SnapshotCreated(l.now.Add(2*l.r.opt.MetadataMaxRetention), id); err != nil {
+		t.Fatal(err)
+	}
+	if start := l.r.Status().LogStart; start != 5 {
+		t.Errorf("the log starts at %d, want 5", start)
+	}
+}
+
+func (l *leader) deliver() {
+	l.t.Helper()
+	for l.r.Behind() {
+		if err := l.r.Deliver(l.now); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+// TestLeadershipEndsBeforeCommit replaces a leader that has proposed a record but not written it.
+// Its successor commits another record at that offset before the next Deliver. The controller must
+// lose its leadership first, or it would acknowledge the lost record.
+func TestLeadershipEndsBeforeCommit(t *testing.T) {
+	l := openReplica(t, func(o *Options) {
+		o.QuorumVoters, o.QuorumAppendLinger = raft.NewVoterSet(raft.Voter{Key: raft.ReplicaKey{ID: 1}}), time.Second
+	})
+	leads, commits := false, 0
+	l.r.Register(Callbacks{
+		Leader: func(c LeaderChange) { leads = c.Local },
+		Commit: func(b Batch) {
+			if commits++; leads && b.Epoch != 1 {
+				t.Errorf("the leader of epoch 1 got offset %d of epoch %d", b.LastOffset, b.Epoch)
+			}
+		},
+	})
+	l.deliver()
+	if _, err := l.r.Propose(l.now, 1, [][]byte{nil}); err != nil || !leads {
+		t.Fatal(err, leads)
+	}
+	l.begin(2, 2)
+	l.answer(1, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(1, 1, 2), 2 })
+	if l.deliver(); commits != 2 {
+		t.Errorf("%d batches were delivered, want 2", commits)
+	}
+}
+
+// TestShorterRecoveredLog lets a replica join a quorum that was recovered from a shorter copy than
+// its own. The high watermark of the old quorum should not prevent truncations in the new one.
+func TestShorterRecoveredLog(t *testing.T) {
+	l := openReplica(t, nil)
+	l.begin(2, 1)
+	l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(0, 9, 1), 9 })
+	l.begin(3, 2)
+	l = l.restart()
+	l.begin(2, 101)
+	l.sendSnapshot(9, kafka.OffsetAndEpoch{Offset: 3, Epoch: 100})
+	l.answer(3, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches = l.batch(3, 1, 101) })
+	l = l.restart()
+	l.begin(3, 102)
+	l.answer(4, func(p *kmsg.FetchResponseTopicPartition) { p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 100, 3 })
+	l.answer(3, func(*kmsg.FetchResponseTopicPartition) {})
+}
+
+// flushedLog is a log that calls a function before each sync.
 type flushedLog struct {
 	Log
 	before func()
