@@ -318,6 +318,8 @@ func (l *Loop) Close() error {
 	l.posting.Lock()
 	l.closed = true
 	l.posting.Unlock()
+	// If a write has failed, raft is ahead of the disk and could grant a vote that is not stored.
+	l.replica.closing = true
 	for {
 		select {
 		case f := <-l.inbox:

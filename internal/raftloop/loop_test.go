@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/raft"
 	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -359,5 +360,38 @@ func TestLoopHandle(t *testing.T) {
 	}
 	if err := f.dir.Close(-1); err != nil {
 		t.Error(err)
+	}
+}
+
+// silentPeer drops all requests.
+type silentPeer struct{}
+
+func (silentPeer) Send(raft.Node, kmsg.Request, time.Duration, func(kmsg.Response, error)) {}
+
+// TestNoVoteAfterFailure queues the same vote request twice for a node that can't write its vote.
+// It should grant neither, not even while it closes.
+func TestNoVoteAfterFailure(t *testing.T) {
+	o := openReplica(t, nil).r.opt
+	o.Peer = silentPeer{}
+	l, err := Open(o, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := kmsg.NewPtrVoteRequest()
+	m.Topics = []kmsg.VoteRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.VoteRequestTopicPartition{{CandidateID: 2, CandidateEpoch: 5}}}}
+	var got []kmsg.Response
+	for range 2 {
+		l.Handle("CONTROLLER", m, func(r kmsg.Response) { got = append(got, r) })
+	}
+	fsys := o.FS.(*vfs.Mem)
+	fsys.CutAfter(0)
+	l.Start(Callbacks{})
+	<-l.Failed()
+	fsys.SetFault(nil)
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if len(got) != 2 || got[0] != nil || got[1] != nil {
+		t.Errorf("the responses are %+v, want nil twice", got)
 	}
 }

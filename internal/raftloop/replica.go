@@ -69,6 +69,7 @@ type Replica struct {
 	cleanAt      time.Time
 	stopped      chan struct{} // closed when a graceful shutdown has finished
 	stoppedOnce  bool
+	closing      bool // Step refuses all events
 	appendBuffer []byte
 	repeats      repeats
 }
@@ -315,6 +316,9 @@ func (r *Replica) Register(cb Callbacks) {
 
 // Step passes an event to raft and executes the resulting work.
 func (r *Replica) Step(now time.Time, ev raft.Event) error {
+	if r.closing {
+		return ErrClosed
+	}
 	r.stepCore(now, ev)
 	return r.settle(now)
 }
