@@ -170,7 +170,7 @@ func (t *quorumRecover) report(copies []*salvage.Copy) (*salvage.Copy, salvage.S
 		for _, v := range s.Forgetful {
 			forgetful = append(forgetful, strconv.Itoa(int(v.ID)))
 		}
-		t.e.Printf("%s may be missing: %d of the %d controllers (%s) are included, but the copy of %s is a backup, or that node had lost its disk and was still catching up.\n",
+		t.e.Printf("%s may be missing: %d of the %d controllers (%s) are included, but the copy of %s is a backup or lacks its last records, or that node had lost its disk and was still catching up.\n",
 			since, len(s.Found), len(s.Voters), strings.Join(ids, ", "), strings.Join(forgetful, ", "))
 	case len(s.Found) == 0:
 		t.e.Printf("%s may be missing: none of the %d controllers (%s) is included.\n", since, len(s.Voters), strings.Join(ids, ", "))

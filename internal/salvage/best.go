@@ -77,12 +77,13 @@ func Compare(copies []*Copy) Survey {
 }
 
 // votes reports whether a voter that starts with this copy takes part in elections.
-func (c *Copy) votes() bool { return !c.Election.CatchingUp }
+func (c *Copy) votes() bool { return !c.Election.CatchingUp && !c.Shortened }
 
 // forgetful reports whether the node may have acknowledged records that this copy lacks, because
-// the copy is an old backup, or because the node lost its disk and had not yet caught up.
+// the copy is an old backup or lacks its end, or because the node lost its disk and had not yet
+// caught up.
 func (c *Copy) forgetful() bool {
-	if c.Election.Epoch < 0 || c.Election.CatchingUp {
+	if c.Election.Epoch < 0 || c.Election.CatchingUp || c.Shortened {
 		return true // without quorum-state, the copy is a backup
 	}
 	if c.KRaft > 0 || c.Image == nil {

@@ -25,6 +25,8 @@ type Copy struct {
 	// End is the log end offset, and Epoch the leader epoch of the last record.
 	End   kafka.Offset
 	Epoch kafka.LeaderEpoch
+	// Shortened is set if the node had synced or committed records beyond End.
+	Shortened bool
 	// Written is the time when the last record was written.
 	Written time.Time
 	// KRaft and Voters are the latest kraft.version and voters in the log. At level 0, the log
@@ -56,6 +58,7 @@ func Read(base vfs.FS, dir string, now time.Time) (c *Copy, err error) {
 	}
 	defer d.Abandon() //nolint:errcheck // everything is in memory
 
+	synced := d.RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 	delta := metadata.NewDelta(metadata.Empty())
 	var replay error
 	var log raftloop.Log
@@ -87,6 +90,7 @@ func Read(base vfs.FS, dir string, now time.Time) (c *Copy, err error) {
 	}
 	c.Image, _ = delta.Apply()
 	c.End = log.EndOffset()
+	c.Shortened = c.End < max(synced, c.Election.Committed)
 	if c.End == 0 || c.Image.IsEmpty() {
 		return nil, ErrNone
 	}

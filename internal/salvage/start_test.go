@@ -1,6 +1,8 @@
 package salvage
 
 import (
+	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -149,6 +151,23 @@ func TestReadQuorumState(t *testing.T) {
 	if c, err := Read(fsys, "/d", now); err != nil || !reflect.DeepEqual(c.Election, led) {
 		t.Errorf("read %+v, %v", c, err)
 	}
+	// The copy ends at offset 3. It has lost records if the node had committed or synced more.
+	f := func(committed, synced kafka.Offset, want bool) {
+		t.Helper()
+		led.Committed = committed
+		if err := errors.Join(
+			vfs.WriteFileAtomic(fsys, "/d/"+metadataDir, raftloop.QuorumStateFile, raftloop.AppendQuorumState(nil, led)),
+			vfs.WriteFileAtomic(fsys, "/d", "recovery-point-offset-checkpoint", fmt.Appendf(nil, "0\n1\n__cluster_metadata 0 %d\n", synced)),
+		); err != nil {
+			t.Fatal(err)
+		}
+		if c, err := Read(fsys, "/d", now); err != nil || c.forgetful() != want {
+			t.Errorf("committed %d, synced %d: read %+v, %v", committed, synced, c, err)
+		}
+	}
+	f(4, 3, true)
+	f(3, 4, true)
+	f(3, 3, false)
 	if err := fsys.Remove("/d/" + metadataDir + "/" + raftloop.QuorumStateFile); err != nil {
 		t.Fatal(err)
 	}
