@@ -255,6 +255,14 @@ func (k *cluster) kinds(from int) []string {
 // state.
 func (k *cluster) checkReplay() {
 	k.t.Helper()
+	if !metadata.Equal(k.replayed(), k.c.Image()) {
+		k.t.Fatal("the records replayed differ from the working state")
+	}
+}
+
+// replayed returns the image that all written records yield.
+func (k *cluster) replayed() *metadata.Image {
+	k.t.Helper()
 	d := metadata.NewDelta(metadata.Empty())
 	for i, r := range k.log {
 		b, err := schema.AppendFrame(nil, r.Message, r.Version)
@@ -266,9 +274,7 @@ func (k *cluster) checkReplay() {
 		}
 	}
 	img, _ := d.Apply()
-	if !metadata.Equal(img, k.c.Image()) {
-		k.t.Fatal("the records replayed differ from the working state")
-	}
+	return img
 }
 
 // checkInvariants checks the invariants of all partitions and brokers (D6 and D17 in
