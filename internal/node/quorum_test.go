@@ -109,7 +109,7 @@ func (d *dynamicCluster) format(c *config.Broker, disk byte, voters raft.VoterSe
 	if err == nil {
 		err = storage.WriteMeta(fsys, dir, storage.Meta{Version: 1, ClusterID: dynamicClusterID, NodeID: kafka.BrokerID(c.NodeID), DirectoryID: directoryOf(int(c.NodeID), disk)})
 	}
-	if err == nil && voters.Len() > 0 {
+	if err == nil && c.IsController {
 		var records [][]byte
 		for _, r := range metadata.Bootstrap(metadata.BootstrapOptions{Version: metadata.LatestProductionVersion}) {
 			b, err := schema.AppendFrame(nil, r, 0)
@@ -118,7 +118,7 @@ func (d *dynamicCluster) format(c *config.Broker, disk byte, voters raft.VoterSe
 			}
 			records = append(records, b)
 		}
-		err = raftloop.FormatBootstrap(fsys, log, time.Now(), voters, 1, records...)
+		err = raftloop.FormatBootstrap(fsys, log, time.Now(), voters, int16(min(voters.Len(), 1)), records...)
 	}
 	if err != nil {
 		d.t.Fatal(err)
@@ -281,6 +281,54 @@ func TestControllersAreReplaced(t *testing.T) {
 	voters[lost] = fmt.Sprintf("%db", id)
 	expect(voters, removed)
 	create()
+	cl.Close()
+	d.stop()
+}
+
+// TestVotersManageThemselves lets a controller join a quorum on its own, and then moves it to
+// another port. The quorum should record the new address, and refuse the broker as a voter.
+func TestVotersManageThemselves(t *testing.T) {
+	d := newDynamicCluster(t, 3, 2)
+	reconfigure := func(id, port int) {
+		d.configs[id-1] = d.configure(id, port, "controller.quorum.auto.join.enable=true", "log.dirs="+d.configs[id-1].LogDirs[0])
+	}
+	reconfigure(3, d.ports[2])
+	d.start()
+	cl := client(t, d.nodes[3])
+	voterPorts := func() string {
+		req := kmsg.NewPtrDescribeQuorumRequest()
+		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+		r, err := req.RequestWith(t.Context(), cl)
+		if err != nil {
+			return err.Error()
+		}
+		var ports []uint16
+		for _, n := range r.Nodes {
+			ports = append(ports, n.Listeners[0].Port)
+		}
+		return fmt.Sprint(ports)
+	}
+	becomes(t, fmt.Sprint(d.ports[:3]), voterPorts)
+
+	free, err := freeport.Find(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop(t, d.nodes[2])
+	reconfigure(3, free[0])
+	d.nodes[2] = start(t, d.configs[2])
+	becomes(t, fmt.Sprint([]int{d.ports[0], d.ports[1], free[0]}), voterPorts)
+
+	becomes(t, fkerr.InvalidRequest.Error(), func() string {
+		req := kmsg.NewPtrAddRaftVoterRequest()
+		req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = 4, directoryOf(4, 'a'), 30_000
+		req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "127.0.0.1", Port: uint16(d.ports[3])}}
+		r, err := req.RequestWith(t.Context(), cl)
+		if err == nil {
+			err = fkerr.ErrorForCode(r.ErrorCode)
+		}
+		return fmt.Sprint(err)
+	})
 	cl.Close()
 	d.stop()
 }
