@@ -118,6 +118,8 @@ type Broker struct {
 	// registration is the epoch of this broker ID's registration in the applied metadata, or -1 if
 	// there is none.
 	registration kafka.BrokerEpoch
+	outdated     bool // the registration must be repeated; see SetOutdated
+	repeating    bool // the next request, or the one in flight, repeats it
 	offline      []offlineDir
 	err          error
 }
@@ -167,6 +169,11 @@ func (b *Broker) MetadataApplied(now time.Time, last kafka.Offset, unfenced bool
 		b.hurry(now) // the controller is waiting for this
 	}
 }
+
+// SetOutdated records whether the applied registration lacks something that a newer
+// metadata.version can store. While it does, a running broker repeats its registration after each
+// heartbeat. That doesn't change its epoch.
+func (b *Broker) SetOutdated(outdated bool) { b.outdated = outdated }
 
 // run lets a recovered broker serve clients once both the controller's response and its own
 // metadata show it as unfenced. If the response alone were sufficient, the first clients would get
@@ -277,6 +284,9 @@ func (b *Broker) Next(now time.Time) (Request, bool) {
 		return Request{}, false
 	}
 	b.inFlight = true
+	if b.repeating {
+		return Request{Kind: Registration}, true
+	}
 	var offline []kafka.DirectoryID
 	for i := range b.offline {
 		b.offline[i].sent = true
@@ -291,6 +301,14 @@ func (b *Broker) Next(now time.Time) (Request, bool) {
 // Answered handles the response to the request in flight.
 func (b *Broker) Answered(now time.Time, a Answer) {
 	b.inFlight = false
+	if b.repeating {
+		// The metadata will show whether it worked.
+		b.repeating = false
+		if b.state == Running && b.giveUp().IsZero() {
+			b.due = now.Add(b.opts.HeartbeatInterval)
+		}
+		return
+	}
 	if a.Err != nil {
 		for i := range b.offline {
 			b.offline[i].sent = false
@@ -329,6 +347,10 @@ func (b *Broker) Answered(now time.Time, a Answer) {
 	case Recovery:
 		if b.run(); a.Fenced && b.ready {
 			b.due = now.Add(min(b.opts.HeartbeatInterval, 10*time.Millisecond))
+		}
+	case Running:
+		if b.outdated {
+			b.repeating, b.due = true, now
 		}
 	case PendingControlledShutdown:
 		if a.ShouldShutDn {

@@ -287,3 +287,25 @@ func TestStopWhileStarting(t *testing.T) {
 		t.Fatalf("state %v, caught up %v", s.b.State(), s.b.CaughtUp())
 	}
 }
+
+// TestOutdatedRegistration tests that heartbeats continue while a repeated registration fails.
+func TestOutdatedRegistration(t *testing.T) {
+	s := start(t)
+	s.running()
+	f := func(want Kind, a Answer) {
+		t.Helper()
+		if r := s.ask(); r.Kind != want || want == Heartbeat && r.BrokerEpoch != 40 {
+			t.Fatalf("request %+v, want kind %d", r, want)
+		}
+		s.b.Answered(s.now, a)
+		s.state(Running)
+	}
+	s.b.SetOutdated(true)
+	f(Heartbeat, Answer{})
+	f(Registration, Answer{Err: kerr.InvalidRegistration})
+	f(Heartbeat, Answer{})
+	f(Registration, Answer{BrokerEpoch: 40})
+	s.b.SetOutdated(false)
+	f(Heartbeat, Answer{})
+	f(Heartbeat, Answer{})
+}

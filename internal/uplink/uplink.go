@@ -109,8 +109,14 @@ func (u *Uplink) run() {
 }
 
 func (u *Uplink) send(q lifecycle.Request) {
+	timeout := u.opts.RequestTimeout
+	if state, _ := u.State(); q.Kind == lifecycle.Heartbeat || state != lifecycle.Starting {
+		// A request without a response must not delay the next heartbeat until the session has
+		// expired (KAFKA-14392).
+		timeout = min(timeout, u.opts.Lifecycle.SessionTimeout/2)
+	}
 	if q.Kind == lifecycle.Registration {
-		u.opts.Controller(u.opts.Registration, u.opts.RequestTimeout, func(m kmsg.Response, err error) {
+		u.opts.Controller(u.opts.Registration, timeout, func(m kmsg.Response, err error) {
 			a := lifecycle.Answer{Err: err}
 			if resp, ok := m.(*kmsg.BrokerRegistrationResponse); ok && err == nil {
 				a.Err, a.BrokerEpoch = kerr.ForCode(resp.ErrorCode), kafka.BrokerEpoch(resp.BrokerEpoch)
@@ -132,9 +138,7 @@ func (u *Uplink) send(q lifecycle.Request) {
 			hb.CordonedLogDirs[i] = d
 		}
 	}
-	// A heartbeat without a response must not delay the next one until the session has expired
-	// (KAFKA-14392).
-	u.opts.Controller(hb, min(u.opts.RequestTimeout, u.opts.Lifecycle.SessionTimeout/2), func(m kmsg.Response, err error) {
+	u.opts.Controller(hb, timeout, func(m kmsg.Response, err error) {
 		a := lifecycle.Answer{Err: err}
 		if resp, ok := m.(*kmsg.BrokerHeartbeatResponse); ok && err == nil {
 			a = lifecycle.Answer{Err: kerr.ForCode(resp.ErrorCode), CaughtUp: resp.IsCaughtUp, Fenced: resp.IsFenced, ShouldShutDn: resp.ShouldShutdown}
@@ -183,6 +187,13 @@ func (u *Uplink) Ready() { u.with((*lifecycle.Broker).Ready) }
 // registration is the epoch of this broker ID's registration in it, or -1 if there is none.
 func (u *Uplink) MetadataApplied(last kafka.Offset, unfenced bool, registration kafka.BrokerEpoch) {
 	u.with(func(b *lifecycle.Broker, now time.Time) { b.MetadataApplied(now, last, unfenced, registration) })
+}
+
+// SetOutdated records whether this broker must repeat its registration. See lifecycle.Broker.
+func (u *Uplink) SetOutdated(outdated bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.machine.SetOutdated(outdated)
 }
 
 // ControllerFound must be called when an active controller becomes known, whether or not it is a
