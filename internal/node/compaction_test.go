@@ -105,10 +105,9 @@ func TestReadCompactedTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	end := listed(t, n, 7, "t", 0, -1).Offset
-	if end != 15 {
-		t.Fatalf("the log ends at %d", end)
-	}
+	// The last marker may be written after the response to EndTxn.
+	const end int64 = 15
+	becomes(t, fmt.Sprint(end), func() string { return fmt.Sprint(listed(t, n, 7, "t", 0, -1).Offset) })
 	// next returns the offset after the last complete batch in a fetch response.
 	next := func(offset int64) int64 {
 		p := fetchFrom(t, n, "t", 0, offset)
