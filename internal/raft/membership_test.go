@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/raft"
 )
 
 // scenario runs the commands of TestInteraction for tests in which only the outcome matters.
@@ -121,5 +122,18 @@ func TestOutdatedVoters(t *testing.T) {
 	s.play("crash 3", "crash 4", "start 5", "status")
 	if got := s.nodes[4].r.Status(); got.Leader != leader() || fmt.Sprint(ids(got.Voters)) != "[1 2]" {
 		t.Errorf("node 5 has leader %d and voters %v", got.Leader, ids(got.Voters))
+	}
+}
+
+// TestUpdateVoter tests that a leader refuses an impossible range of levels, and counts a valid
+// update as a sign of life.
+func TestUpdateVoter(t *testing.T) {
+	s := newScenario(t, "nodes 3")
+	if out := s.play("ask 1 update id=2 max=-1"); !strings.Contains(out, "UpdateRaftVoter INVALID_REQUEST") {
+		t.Error("the range from 0 to -1 was not refused")
+	}
+	s.step("crash 2", "crash 3", "advance 2s", "ask 1 update id=2", "advance 2s")
+	if role := s.nodes[0].r.Status().Role; role != raft.Leader {
+		t.Errorf("node 1 is %v", role)
 	}
 }

@@ -2,6 +2,7 @@ package raftloop
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -226,6 +227,24 @@ func TestFetchedSnapshotExpires(t *testing.T) {
 	}
 	if start := l.r.Status().LogStart; start != 5 {
 		t.Errorf("the log starts at %d, want 5", start)
+	}
+}
+
+// TestSnapshotInterval commits a batch every 20 minutes. A snapshot should be due when the oldest
+// record that no snapshot has is an hour old.
+func TestSnapshotInterval(t *testing.T) {
+	l := openReplica(t, func(o *Options) { o.MetadataLogMaxSnapshotInterval = time.Hour })
+	var due []kafka.Offset
+	l.r.Register(Callbacks{SnapshotDue: func(id kafka.OffsetAndEpoch, _ time.Time, _ string) { due = append(due, id.Offset) }})
+	var batches []byte
+	for offset := range kafka.Offset(9) {
+		batches = append(batches, l.batch(offset, 1, 1)...)
+		l.now = l.now.Add(20 * time.Minute)
+	}
+	l.begin(2, 1)
+	l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = batches, 9 })
+	if l.deliver(); !slices.Equal(due, []kafka.Offset{4, 8}) {
+		t.Errorf("snapshots were due at %v, want 4 and 8", due)
 	}
 }
 
