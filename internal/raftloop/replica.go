@@ -61,6 +61,7 @@ type Replica struct {
 
 	snapshots []snapshotFile // ascending
 	download  *download      // the snapshot being fetched from the leader, or nil
+	served    snapshotCursor
 
 	// bytesSince is the size of the record batches delivered since a snapshot was last due or
 	// loaded. firstSince is the timestamp of the first of them.
@@ -263,6 +264,9 @@ func (r *Replica) recover(now time.Time) (raft.LogState, error) {
 		infos, size, err := parse(buf)
 		if err != nil || len(infos) == 0 {
 			return state, fmt.Errorf("%s: read log at offset %d: %d batches: %w", r.dir, from, len(infos), err)
+		}
+		if err := checkBatches(buf[:size], from); err != nil {
+			return state, fmt.Errorf("%s: %w", r.dir, err)
 		}
 		if err := survey(buf[:size], r.opt.Survey); err != nil {
 			return state, fmt.Errorf("%s: read log at offset %d: %w", r.dir, from, err)
@@ -518,6 +522,9 @@ func (r *Replica) reply(p *raft.Reply) error {
 		if err != nil {
 			return err
 		}
+		if err := checkBatches(buf, p.Read.Offset); err != nil && r.replaceable() {
+			return fmt.Errorf("%s: %w; move this directory away, and the node fetches the metadata again", r.dir, err)
+		}
 		part.RecordBatches = buf
 	case p.Snapshot != nil:
 		part := &p.Msg.(*kmsg.FetchSnapshotResponse).Topics[0].Partitions[0]
@@ -546,6 +553,9 @@ func (r *Replica) readSnapshot(s *raft.SnapshotRead, part *kmsg.FetchSnapshotRes
 	if s.Position < 0 || s.Position >= size {
 		part.ErrorCode = kerr.PositionOutOfRange.Code
 		return nil
+	}
+	if err := r.served.check(f, size, s); err != nil && r.replaceable() {
+		return err
 	}
 	part.Size = size
 	part.Bytes = make([]byte, min(int64(s.MaxBytes), size-s.Position))

@@ -67,6 +67,9 @@ func (l *storageLog) Append(now time.Time, batches []byte) error {
 }
 
 func (l *storageLog) Truncate(now time.Time, end kafka.Offset) error {
+	if err := l.log.LowerRecoveryPoint(end); err != nil {
+		return err
+	}
 	if err := l.log.TruncateTo(end, now); err != nil {
 		return err
 	}
@@ -74,6 +77,9 @@ func (l *storageLog) Truncate(now time.Time, end kafka.Offset) error {
 }
 
 func (l *storageLog) Reset(now time.Time, offset kafka.Offset) error {
+	if err := l.log.LowerRecoveryPoint(0); err != nil {
+		return err
+	}
 	if err := l.log.TruncateFullyAndStartAt(offset, offset, now); err != nil {
 		return err
 	}

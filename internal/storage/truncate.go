@@ -29,6 +29,20 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 	return l.checkpointTruncated(offset, lowered, err)
 }
 
+// LowerRecoveryPoint lowers the recovery point to offset, on disk too. If it is called before a
+// truncation, a crash during the truncation doesn't look like a loss of synced records.
+func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	lowered := l.lowerRecoveryLocked(offset)
+	l.mu.Unlock()
+	if !lowered {
+		return nil
+	}
+	return l.dir.CheckpointRecoveryPoints()
+}
+
 // checkpointTruncated writes the checkpoints that must not remain above the new end. err is the
 // result of the truncation, which is returned unless it is nil.
 func (l *Log) checkpointTruncated(offset kafka.Offset, lowered bool, err error) error {
