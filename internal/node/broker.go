@@ -90,6 +90,9 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 		Cordoned: b.n.isCordoned,
 		Rolled:   func(l *storage.Log) { b.disks.Rolled(l) },
 		Removed:  func(d *storage.Dir, name string, delay time.Duration) { b.disks.RemovePartition(d, name, delay) },
+		Moved: func(tp kafka.TopicPartition, from, to string) {
+			b.n.log.Info("replica moved to another log directory", "partition", tp.String(), "from", from, "to", to)
+		},
 		Note: func(msg string, tp kafka.TopicPartition, err error) {
 			if err == nil {
 				b.n.log.Info(msg, "partition", tp.String())

@@ -27,34 +27,47 @@ func (s *Set) strand(what string, d *Dir, l *storage.Log, why error) {
 	s.opts.Note(what+" set aside as stray", l.Partition(), fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
 }
 
-// strandBroken sets aside the files of a deleted topic's offline partitions. Otherwise they would
-// conflict with a new topic of the same name.
-func (s *Set) strandBroken(topic string) {
-	var partitions []kafka.TopicPartition
+// brokenPartitions returns the partitions whose files failed their check, in order.
+func (s *Set) brokenPartitions() []kafka.TopicPartition {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.SortedFunc(maps.Keys(s.broken), comparePartitions)
+}
+
+// strandBroken sets aside the files of a partition that no longer belongs to this broker, if they
+// failed their check. Otherwise they would keep a later replica with the same name offline.
+func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 	s.mu.Lock()
-	for tp := range s.broken {
-		if tp.Topic == topic {
-			partitions = append(partitions, tp)
-			delete(s.broken, tp)
-		}
-	}
+	_, broken := s.broken[tp]
+	delete(s.broken, tp)
 	s.mu.Unlock()
-	slices.SortFunc(partitions, comparePartitions)
-	for _, tp := range partitions {
-		for _, d := range s.opts.Dirs {
-			if !d.online() {
-				continue
-			}
-			name, err := d.StrandOffline(tp, s.opts.Unique())
-			switch {
-			case err != nil:
-				s.opts.Note("partition could not be set aside", tp, err)
-			case name != "":
-				s.opts.Note("partition set aside as stray", tp, fmt.Errorf("its topic was deleted while it was offline: it is now %s/%s", d.Path(), name))
-			}
+	if !broken {
+		return
+	}
+	for _, d := range s.opts.Dirs {
+		if !d.online() {
+			continue
+		}
+		if l := d.Log(tp); l != nil { // a sound duplicate of the damaged log
+			s.strand("partition", d, l, why)
+			continue
+		}
+		name, err := d.StrandOffline(tp, s.opts.Unique())
+		switch {
+		case err != nil:
+			s.opts.Note("partition could not be set aside", tp, err)
+		case name != "":
+			s.opts.Note("partition set aside as stray", tp, fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
 		}
 	}
 }
+
+// Reasons for setting a log aside.
+var (
+	errNoTopic   = errors.New("the metadata has no such topic")
+	errNoReplica = errors.New("the metadata has no such replica on this broker")
+	errDeleted   = errors.New("its topic was deleted while it was offline")
+)
 
 // noteOffline reports the partitions that may be in offline log directories.
 func (s *Set) noteOffline() {

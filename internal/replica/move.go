@@ -203,7 +203,9 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 			s.opts.Note("checkpoints could not be written after a move between log directories", r.partition, err)
 		}
 	}
-	s.opts.Note("replica moved to another log directory", r.partition, nil)
+	if s.opts.Moved != nil {
+		s.opts.Moved(r.partition, from.Name, m.dir.Name)
+	}
 	return MoveDone
 }
 
@@ -286,12 +288,19 @@ func (s *Set) resumeMoves(image *metadata.Image) {
 }
 
 // resumeMove resumes a move of the previous process for a replica just added to the set.
+// A copy can outlive its topic if the original was offline when the topic was deleted. Such a copy
+// is set aside.
 func (s *Set) resumeMove(r *Replica) {
 	for _, d := range s.opts.Dirs {
-		if l := d.Future(r.partition); l != nil && d.Dir != r.Log().Dir() && d.online() {
+		l := d.Future(r.partition)
+		if l == nil || !d.online() {
+			continue
+		}
+		if why := s.strayBecause(s.Image(), l); why != nil {
+			s.strand("future replica", d, l, why)
+		} else if d.Dir != r.Log().Dir() && r.movesTo() == nil {
 			l.SetConfig(*r.Log().Config())
 			r.beginMove(l, d)
-			return
 		}
 	}
 }
@@ -313,13 +322,13 @@ func (s *Set) strayBecause(image *metadata.Image, l *storage.Log) error {
 	t := image.Topic(tp.Topic)
 	switch {
 	case t == nil:
-		return errors.New("the metadata has no such topic")
+		return errNoTopic
 	case !l.TopicID().IsZero() && l.TopicID() != t.ID:
 		return fmt.Errorf("the topic id is %v in the metadata, but %v in the directory", t.ID, l.TopicID())
 	}
 	p, ok := t.Partition(tp.Partition)
 	if !ok || !slices.Contains(p.Replicas, s.opts.ID) {
-		return errors.New("the metadata has no such replica on this broker")
+		return errNoReplica
 	}
 	return nil
 }

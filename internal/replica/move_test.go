@@ -29,6 +29,7 @@ type mover struct {
 	lost []string
 	// unlisted contains directories missing from log.dirs.
 	unlisted []string
+	damaged  string // the directory in which t-0 can't be opened
 	version  metadata.Version
 	set      *Set
 	delta    *metadata.Delta
@@ -135,7 +136,7 @@ func (m *mover) open() error {
 			return err
 		}
 		for _, p := range ps {
-			if p.Kind != storage.Current && p.Kind != storage.Future {
+			if p.Kind != storage.Current && p.Kind != storage.Future || path == m.damaged {
 				continue
 			}
 			if _, _, err := d.Open(p, m.config.Log, t0); err != nil {
@@ -161,6 +162,9 @@ func (m *mover) open() error {
 		},
 		Unique: func() [16]byte { m.unique++; return [16]byte{m.unique} },
 	})
+	if m.damaged != "" {
+		m.set.Broken(kafka.TopicPartition{Topic: "t"}, errors.New("bad segment"))
+	}
 	image, _ := m.delta.Apply()
 	m.set.Start(t0, image)
 	for _, d := range m.dirs {
@@ -899,4 +903,16 @@ func (m *mover) life() error {
 		}
 	}
 	return nil
+}
+
+func TestMoveIsReported(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(3)))
+	var got string
+	m.set.opts.Moved = func(p kafka.TopicPartition, from, to string) { got += fmt.Sprintln(p, from, to) }
+	m.must(m.set.AlterDir(t0, kafka.TopicPartition{Topic: "t"}, "/b"))
+	m.finish()
+	if got != "t-0 /a /b\n" {
+		t.Errorf("reported %q", got)
+	}
 }

@@ -49,6 +49,8 @@ type Options struct {
 	Assigned func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func())
 	// Moving is called when there is work for Replica.Move. It must not block.
 	Moving func(*Replica)
+	// Moved, if not nil, is called after a replica has moved between two log directories.
+	Moved func(p kafka.TopicPartition, from, to string)
 	// Cordoned reports whether the log directory at path accepts no new replicas
 	// (cordoned.log.dirs). Nil means that no directory is cordoned.
 	Cordoned func(path string) bool
@@ -225,7 +227,11 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 			if t != nil {
 				s.removeTopic(t)
 			}
-			s.strandBroken(c.Name)
+			for _, tp := range s.brokenPartitions() {
+				if tp.Topic == c.Name {
+					s.strandBroken(tp, errDeleted)
+				}
+			}
 			continue
 		}
 		t := image.TopicByID(c.ID)
@@ -260,6 +266,13 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 			}
 		}
 	}
+	for _, tp := range s.brokenPartitions() {
+		if t := image.Topic(tp.Topic); t == nil {
+			s.strandBroken(tp, errNoTopic)
+		} else if !t.Has(tp.Partition) {
+			s.strandBroken(tp, errNoReplica)
+		}
+	}
 	s.resolveDuplicates(image)
 	s.resumeMoves(image)
 	s.starting = true
@@ -288,7 +301,9 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			if r != nil {
 				s.removeReplica(r)
 			}
-			s.setAbsent(kafka.TopicPartition{Topic: t.Name, Partition: id}, nil)
+			tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
+			s.setAbsent(tp, nil)
+			s.strandBroken(tp, errNoReplica)
 			continue
 		}
 		if r == nil {
