@@ -480,6 +480,9 @@ func (s *Shard) leave(g *classicGroup, id string, instance *string, out *coordin
 // replayClassic applies a classic group's record, which contains the last assignment.
 func (s *Shard) replayClassic(k *schema.GroupMetadataKey, v *schema.GroupMetadataValue) {
 	if v == nil {
+		if g := s.groups[k.Group]; g != nil {
+			g.cancelTimers(s)
+		}
 		delete(s.groups, k.Group)
 		return
 	}

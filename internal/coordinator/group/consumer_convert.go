@@ -127,14 +127,14 @@ func (c *consumerChange) upgrade(old *classicGroup) error {
 	return nil
 }
 
-// leaveClassicGroup ends pending operations of the classic group that c replaces. Members waiting
-// for a response must rejoin.
+// leaveClassicGroup returns the responses for the waiting members of the classic group that c
+// replaces. They must rejoin. The classic group itself doesn't change, because it carries on if the
+// log rejects the records.
 func (c *consumerChange) leaveClassicGroup() []coordinator.Reply {
 	old := c.from
 	if old == nil {
 		return nil
 	}
-	old.cancelTimers(c.s)
 	var replies []coordinator.Reply
 	for _, m := range old.members {
 		if m.join != coordinator.NoCall {

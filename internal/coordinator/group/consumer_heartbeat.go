@@ -144,7 +144,12 @@ func (s *Shard) ConsumerGroupHeartbeat(now time.Time, call coordinator.Call, fro
 	if joins || full || !equalOwned(c.before.AssignedPartitions, c.m.AssignedPartitions) {
 		resp.Assignment = assignmentResponse(c.m.AssignedPartitions)
 	}
-	return coordinator.Result{Records: c.records, Replies: append(replies, coordinator.Reply{To: call, Response: resp})}
+	out := coordinator.Result{Records: c.records, Replies: append(replies, coordinator.Reply{To: call, Response: resp})}
+	if c.from != nil {
+		// The members of the classic group keep waiting if the upgrade fails.
+		out.Refused = func(_ time.Time, err error) coordinator.Result { return coordinator.Refuse(call, err) }
+	}
+	return out
 }
 
 // override sets a field if the request contains a value.
