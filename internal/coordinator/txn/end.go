@@ -181,6 +181,7 @@ func (s *Shard) timedOut(now time.Time, id string, fresh kafka.ProducerID) coord
 	}
 	r, err := s.abort(now, t, fresh)
 	if err != nil {
+		t.starving = true
 		s.starving = append(s.starving, id)
 		return coordinator.Result{}
 	}
@@ -202,6 +203,9 @@ func (s *Shard) TakeStarving() []string {
 // Feed aborts a transaction returned by TakeStarving. Without a new producer id, the shard requests
 // one again later.
 func (s *Shard) Feed(now time.Time, call coordinator.Call, id string, fresh kafka.ProducerID) coordinator.Result {
+	if t := s.byID[id]; t == nil || !t.starving {
+		return coordinator.Answer(call, nil) // the producer may have begun another transaction
+	}
 	var r coordinator.Result
 	if fresh == kafka.NoProducerID {
 		s.abortAt(now.Add(time.Second), id)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -279,5 +280,27 @@ func TestTimeoutAtTheLastEpoch(t *testing.T) {
 	w.mark(nil)
 	if again, err := w.end("x", p, 5, false); err != nil || again != next {
 		t.Errorf("the same request again: %v %v, want %v", again, err, next)
+	}
+}
+
+// A producer id that arrives late should not abort the producer's next transaction.
+func TestLateProducerID(t *testing.T) {
+	w := newWorld(t, 2)
+	w.begin("x", Ongoing, 5)
+	v := *w.Shard.byID["x"].value
+	v.ProducerEpoch = math.MaxInt16 - 1
+	w.put("x", v)
+	w.Wait(71 * time.Second)
+	if ids := w.Shard.TakeStarving(); len(ids) != 1 {
+		t.Fatalf("%q need a producer id", ids)
+	}
+	v.ProducerID, v.ProducerEpoch = 900, 0
+	v.TransactionStartTimestampMs, v.TransactionLastUpdateTimestampMs = w.Now.UnixMilli(), w.Now.UnixMilli()
+	w.put("x", v)
+	w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+		return s.Feed(now, call, "x", 901)
+	})
+	if w.state("x") != Ongoing {
+		t.Errorf("the state is %v", w.state("x"))
 	}
 }

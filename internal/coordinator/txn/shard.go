@@ -94,7 +94,7 @@ func (s *Shard) Replay(r *coordinator.Record, _ coordinator.Position) {
 	}
 	sortPartitions(v.TransactionPartitions)
 	t.value, t.previous, t.lastEpoch = v, v.PreviousProducerID, kafka.NoProducerEpoch
-	t.unmarked, t.failed = nil, nil
+	t.unmarked, t.failed, t.starving = nil, nil, false
 	if u := &s.unlogged; u.id == id && s.image != nil {
 		t.previous, t.lastEpoch = u.previous, u.lastEpoch
 	}
