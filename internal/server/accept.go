@@ -66,7 +66,7 @@ func (l *listener) accept() {
 	s := l.s
 	defer s.accepting.Done()
 	for {
-		if !s.quota.admit(l) {
+		if !l.quota.admit(l) {
 			return
 		}
 		nc, err := l.socket.AcceptTCP()
@@ -78,13 +78,22 @@ func (l *listener) accept() {
 			}
 			// The process may have run out of file descriptors, or the peer may already have closed
 			// the connection. Neither must stop the listener.
-			s.loud.say(slog.LevelError, "could not accept connection", "listener", l.Name, "error", err)
+			l.acceptFailed(time.Now(), err)
 			if !pause(l.stop, acceptRetry) {
 				return
 			}
 			continue
 		}
 		l.take(nc)
+	}
+}
+
+// acceptFailed logs an error of accept, at most once a minute. A lack of file descriptors usually
+// lasts, and makes every attempt fail.
+func (l *listener) acceptFailed(now time.Time, err error) {
+	if now.Sub(l.failureLogged) >= time.Minute {
+		l.failureLogged = now
+		l.s.log.Error("could not accept connection; retrying", "listener", l.Name, "error", err)
 	}
 }
 
@@ -97,7 +106,7 @@ const acceptRetry = 50 * time.Millisecond
 func (l *listener) take(nc *net.TCPConn) {
 	s := l.s
 	local, remote := addrPort(nc.LocalAddr()), addrPort(nc.RemoteAddr())
-	if most, ok := s.quota.enter(l, remote.Addr()); !ok {
+	if most, ok := l.quota.enter(l, remote.Addr()); !ok {
 		l.metrics.Rejected.Add(1)
 		s.loud.say(slog.LevelInfo, "rejected connection, because its address has too many connections", "listener", l.Name,
 			"remote", remote.Addr().String(), "max", most)
@@ -106,7 +115,7 @@ func (l *listener) take(nc *net.TCPConn) {
 	}
 	c := newConn(l, nc, local, remote)
 	if !s.add(c) {
-		s.quota.leave(l, remote.Addr())
+		l.quota.leave(l, remote.Addr())
 		_ = nc.Close()
 		return
 	}
@@ -227,7 +236,8 @@ func (q *connectionQuota) wait(l *listener, now time.Time) (time.Duration, chan 
 	if most := q.limits.Listeners[l.Name].Connections; most > 0 && q.per[l] >= most {
 		return -1, q.changed
 	}
-	if q.limits.Connections > 0 && q.total >= q.limits.Connections && !l.Protected {
+	exempt := l.Protected && q.s.brokerListeners.Load() > 1
+	if q.limits.Connections > 0 && q.total >= q.limits.Connections && !exempt {
 		return -1, q.changed
 	}
 	wait, own := q.rate.wait(now), q.rates[l.Name]
@@ -289,7 +299,7 @@ func (q *connectionQuota) enter(l *listener, a netip.Addr) (most int, ok bool) {
 	over := q.limits.Connections > 0 && q.total > q.limits.Connections
 	q.mu.Unlock()
 	if over {
-		q.s.closeLongestIdle()
+		q.s.closeLongestIdle(q)
 	}
 	return 0, true
 }

@@ -306,14 +306,14 @@ func (c *conn) end(err error) {
 		s = next
 	}
 	c.head, c.tail = nil, nil
-	c.s.budget.forget(c)
+	c.l.budget.forget(c)
 	c.dropWindow()
 	if c.out != nil {
 		c.out.put()
 		c.out = nil
 	}
 	c.count()
-	c.s.quota.leave(c.l, c.remote)
+	c.l.quota.leave(c.l, c.remote)
 	c.l.metrics.Connections.Add(-1)
 }
 
@@ -507,9 +507,9 @@ func (c *conn) widen(need int) bool {
 	if take > c.budgeted {
 		// Release the connection's old share first. Otherwise connections that each hold a part of
 		// the budget could wait for each other forever.
-		c.s.budget.release(c.budgeted)
+		c.l.budget.release(c.budgeted)
 		c.budgeted = 0
-		if !c.s.budget.try(c, take) {
+		if !c.l.budget.try(c, take) {
 			return false
 		}
 		c.budgeted = take
@@ -533,10 +533,10 @@ func (c *conn) readInto() []byte {
 		}
 		if c.lastSize > 0 && c.lastSize+ahead <= inPlace {
 			_, large := classOf(c.lastSize + ahead)
-			if c.s.budget.try(c, large) {
+			if c.l.budget.try(c, large) {
 				size, c.budgeted = large, large
 			} else {
-				c.s.budget.forget(c)
+				c.l.budget.forget(c)
 			}
 		}
 		c.win, c.r, c.w = getBuffer(size), 0, 0
@@ -568,7 +568,7 @@ func (c *conn) dropWindow() {
 	c.win.put()
 	c.win, c.r, c.w = nil, 0, 0
 	if c.budgeted > 0 {
-		c.s.budget.release(c.budgeted)
+		c.l.budget.release(c.budgeted)
 		c.budgeted = 0
 	}
 }

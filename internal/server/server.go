@@ -41,7 +41,7 @@ type Listener struct {
 	Controller bool   // one of controller.listener.names
 	// Protected is meant for the inter-broker listener. It accepts connections even when
 	// Limits.Connections is reached. For each of them, the server closes the longest idle
-	// connection of another listener.
+	// connection of another listener. It has no effect on a broker's only listener.
 	Protected bool
 	Table     *rpc.Table
 
@@ -97,12 +97,16 @@ type ListenerLimits struct {
 
 // Server owns listeners and connections.
 type Server struct {
-	cfg    Config
-	log    *slog.Logger
-	loud   *limiter
-	wheel  *wheel
-	budget *budget
-	quota  *connectionQuota
+	cfg   Config
+	log   *slog.Logger
+	loud  *limiter
+	wheel *wheel
+	// As in Kafka, the broker and the controller apply the limits separately. Otherwise the clients
+	// of a combined node could lock out the quorum.
+	budget, controllerBudget *budget
+	quota, controllerQuota   *connectionQuota
+	// brokerListeners is the number of listeners that aren't the controller's.
+	brokerListeners atomic.Int32
 
 	nextID    atomic.Int64
 	accepting sync.WaitGroup
@@ -128,12 +132,16 @@ const (
 type listener struct {
 	Listener
 	s       *Server
+	budget  *budget
+	quota   *connectionQuota
 	socket  *net.TCPListener
 	addr    netip.AddrPort
 	metrics Metrics
 	started bool          // guarded by s.mu, like removed
 	removed bool          // Remove was called, so the listener accepts no more connections
 	stop    chan struct{} // closed when the listener or the server stops
+
+	failureLogged time.Time // belongs to the goroutine of accept
 }
 
 const (
@@ -154,13 +162,14 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 		cfg: cfg, log: log, loud: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
 		conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
-	s.quota = newConnectionQuota(cfg.Limits, s)
+	s.controllerBudget = newBudget(cfg.QueuedBytes)
+	s.quota, s.controllerQuota = newConnectionQuota(cfg.Limits, s), newConnectionQuota(cfg.Limits, s)
 	for i := range cfg.Listeners {
 		l, err := s.newListenerLocked(cfg.Listeners[i])
 		if err != nil {
 			return nil, err
 		}
-		s.listeners = append(s.listeners, l)
+		s.setListenersLocked(append(s.listeners, l))
 	}
 	return s, nil
 }
@@ -173,7 +182,23 @@ func (s *Server) newListenerLocked(o Listener) (*listener, error) {
 		return nil, fmt.Errorf("listeners: each listener must have a different name, but two are called %s", o.Name)
 	}
 	o.Principal = cmp.Or(o.Principal, "User:ANONYMOUS")
-	return &listener{Listener: o, s: s, stop: make(chan struct{})}, nil
+	l := &listener{Listener: o, s: s, budget: s.budget, quota: s.quota, stop: make(chan struct{})}
+	if o.Controller {
+		l.budget, l.quota = s.controllerBudget, s.controllerQuota
+	}
+	return l, nil
+}
+
+func (s *Server) setListenersLocked(all []*listener) {
+	var n int32
+	for _, l := range all {
+		if !l.Controller {
+			n++
+		}
+	}
+	s.listeners = all
+	s.brokerListeners.Store(n)
+	s.quota.wakeAll() // the protected listener may no longer be the only one
 }
 
 // findLocked returns the listener with the given name, or nil.
@@ -244,7 +269,7 @@ func (s *Server) Add(ctx context.Context, o Listener) error {
 		}
 		return err
 	}
-	s.listeners = append(s.listeners, l)
+	s.setListenersLocked(append(s.listeners, l))
 	s.serveLocked(l)
 	return nil
 }
@@ -258,7 +283,7 @@ func (s *Server) Remove(name string) error {
 		s.mu.Unlock()
 		return fmt.Errorf("unknown listener %s", name)
 	}
-	s.listeners = slices.DeleteFunc(slices.Clone(s.listeners), func(o *listener) bool { return o == l })
+	s.setListenersLocked(slices.DeleteFunc(slices.Clone(s.listeners), func(o *listener) bool { return o == l }))
 	l.removed = true
 	close(l.stop)
 	err := l.socket.Close()
@@ -305,7 +330,10 @@ func (s *Server) serveLocked(l *listener) {
 }
 
 // SetLimits changes the connection limits. Existing connections remain open.
-func (s *Server) SetLimits(l Limits) { s.quota.set(l) }
+func (s *Server) SetLimits(l Limits) {
+	s.quota.set(l)
+	s.controllerQuota.set(l)
+}
 
 // Stop stops accepting connections. Each connection is closed once it has finished the requests
 // already being handled, or when ctx is done, whichever is first. Stop returns when all goroutines
@@ -332,6 +360,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 	s.quota.wakeAll()
+	s.controllerQuota.wakeAll()
 	for _, c := range left {
 		c.drain()
 	}
@@ -393,13 +422,13 @@ func (s *Server) checkDrainedLocked() {
 }
 
 // closeLongestIdle makes room for a connection on a protected listener by closing the longest idle
-// connection of the other listeners. It returns false if there is none.
-func (s *Server) closeLongestIdle() bool {
+// connection of the other listeners that q limits. It returns false if there is none.
+func (s *Server) closeLongestIdle(q *connectionQuota) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var oldest *conn
 	for c := range s.conns {
-		if !c.l.Protected && c.dead.Load() == nil && (oldest == nil || c.active.Load() < oldest.active.Load()) {
+		if c.l.quota == q && !c.l.Protected && c.dead.Load() == nil && (oldest == nil || c.active.Load() < oldest.active.Load()) {
 			oldest = c
 		}
 	}

@@ -1,0 +1,71 @@
+package server
+
+import (
+	"log/slog"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// startCombined starts the listeners of a node that is both a broker and a controller.
+func startCombined(t *testing.T, c Config) *world {
+	c.Listeners = []Listener{{Name: "BROKER", Host: "127.0.0.1", Protected: true}, {Name: "CONTROLLER", Host: "127.0.0.1", Controller: true}}
+	return start(t, c, nil)
+}
+
+// ping sends a request and waits for its response.
+func (c *client) ping() *client {
+	c.t.Helper()
+	c.send(frame(echoKey, 0, 1, false, nil))
+	c.expect(1, "")
+	return c
+}
+
+// The broker's clients must not displace the controller's connections, which carry the quorum.
+func TestLimitsAreSeparate(t *testing.T) {
+	for _, limits := range []Limits{{Connections: 2}, {PerIP: 2}} {
+		w := startCombined(t, Config{Limits: limits})
+		voter := w.dialTo("CONTROLLER").ping()
+		w.dialTo("BROKER").ping()
+		w.dialTo("BROKER").ping()
+		voter.ping()
+		w.dialTo("CONTROLLER").ping()
+	}
+}
+
+// max.connections would have no effect if a broker's only listener were exempt.
+func TestOnlyListenerIsLimited(t *testing.T) {
+	w := startCombined(t, Config{Limits: Limits{Connections: 1}})
+	w.dialTo("BROKER").ping()
+	l := w.listeners[0]
+	if wait, _ := w.quota.wait(l, time.Now()); wait >= 0 {
+		t.Fatal("the listener would accept a second connection")
+	}
+	if err := w.Add(t.Context(), Listener{Name: "CLIENTS", Host: "127.0.0.1", Table: l.Table}); err != nil {
+		t.Fatal(err)
+	}
+	w.dialTo("BROKER").ping()
+}
+
+// Large requests to the broker must not hold up the controller.
+func TestBudgetsAreSeparate(t *testing.T) {
+	w := startCombined(t, Config{QueuedBytes: 100_000})
+	body := make([]byte, 200_000)
+	w.dialTo("BROKER").send(frame(echoKey, 0, 1, false, body)[:100])
+	eventually(t, "the budget is taken", func() bool { return w.budget.available.Load() < 0 })
+	c := w.dialTo("CONTROLLER")
+	c.send(frame(echoKey, 0, 1, false, body))
+	c.expect(1, string(body))
+}
+
+func TestAcceptErrorsAreLoggedRarely(t *testing.T) {
+	var out strings.Builder
+	l := &listener{s: &Server{log: slog.New(slog.NewTextHandler(&out, nil))}}
+	for d := time.Duration(0); d < 90*time.Second; d += acceptRetry {
+		l.acceptFailed(time.Unix(0, 0).Add(d), syscall.EMFILE)
+	}
+	if n := strings.Count(out.String(), "\n"); n != 2 {
+		t.Errorf("logged %d lines in 90 seconds, want 2", n)
+	}
+}
