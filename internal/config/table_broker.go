@@ -145,7 +145,7 @@ var brokerKeys = []*Key{
 	{Name: "queued.max.requests", Type: Int, Default: "500", Check: atLeast(1), Update: ReadOnly,
 		Doc: "Maximum number of requests in progress before the node stops reading from connections."},
 	{Name: "queued.max.request.bytes", Type: Long, Default: "-1", Importance: Medium, Update: ReadOnly,
-		Doc: "Maximum total size of requests in progress; -1 means no limit."},
+		Doc: "Maximum total size of requests in progress; -1 means no limit. If it is not set, the limit on Linux is an eighth of the memory."},
 	{Name: "num.network.threads", Type: Int, Default: "3", Check: atLeast(1), Update: ClusterWide,
 		Doc: "Number of Kafka's network threads per listener; accepted for compatibility."},
 	{Name: "controller.socket.timeout.ms", Type: Int, Default: "30000", Importance: Medium, Update: ReadOnly},

@@ -20,7 +20,7 @@ func (n *Node) bind(ctx context.Context) error {
 	c := n.static
 	cfg := server.Config{
 		MaxRequestBytes: int32(c.Int("socket.request.max.bytes")),
-		QueuedBytes:     c.Int("queued.max.request.bytes"),
+		QueuedBytes:     queuedBytes(c, server.MemorySize()),
 		SendBuffer:      int(c.Int("socket.send.buffer.bytes")),
 		ReceiveBuffer:   int(c.Int("socket.receive.buffer.bytes")),
 		Backlog:         int(c.Int("socket.listen.backlog.size")),
@@ -57,6 +57,16 @@ func (n *Node) bind(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// queuedBytes returns the limit for the memory of requests in progress. Kafka has none by default,
+// but its heap has a maximum size. This process would grow until it is killed, so the default is a
+// share of the machine's memory, if that is known. The share is a guess.
+func queuedBytes(c *config.Broker, memory int64) int64 {
+	if _, set := c.Static("queued.max.request.bytes"); set || memory == 0 {
+		return c.Int("queued.max.request.bytes")
+	}
+	return max(memory/8, c.Int("socket.request.max.bytes"))
 }
 
 // listener returns the server listener for one entry of the listeners property, including its
