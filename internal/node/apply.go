@@ -13,11 +13,12 @@ import (
 //  2. The replicas come before the image used to answer clients. A client that discovers a
 //     new leader therefore finds it already leading.
 //  3. The heartbeat to the controller comes last because it may unfence this broker.
-func (n *Node) apply(_, image *metadata.Image, changes *metadata.Changes) {
+func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	n.applyMu.Lock()
 	defer n.applyMu.Unlock()
 	reconfigured := n.applyConfigs(image, changes)
 	if n.broker != nil && n.broker.started {
+		n.logTopics(old, image, changes)
 		now := time.Now()
 		n.broker.replicas.Apply(now, image, changes)
 		n.configureTopics(now, image, changes, reconfigured)
@@ -34,6 +35,25 @@ func (n *Node) apply(_, image *metadata.Image, changes *metadata.Changes) {
 	}
 	if n.broker != nil {
 		n.broker.readback.advance(image.Provenance().Offset + 1)
+	}
+}
+
+// logTopics logs which topics were created, altered or deleted.
+func (n *Node) logTopics(old, image *metadata.Image, changes *metadata.Changes) {
+	for c := range changes.Topics() {
+		switch before, after := old.TopicByID(c.ID), image.TopicByID(c.ID); {
+		case after == nil:
+			n.log.Info("deleted topic", "topic", c.Name, "topicId", c.ID.String())
+		case before == nil:
+			n.log.Info("created topic", "topic", c.Name, "topicId", c.ID.String(), "partitions", after.Len())
+		case after.Len() > before.Len():
+			n.log.Info("added partitions to topic", "topic", c.Name, "from", before.Len(), "to", after.Len())
+		}
+	}
+	for r := range changes.Configs() {
+		if r.Type == metadata.ResourceTopic && old.Topic(r.Name) != nil && image.Topic(r.Name) != nil {
+			n.log.Info("changed topic configuration", "topic", r.Name)
+		}
 	}
 }
 

@@ -86,7 +86,7 @@ func checkDirs(fsys vfs.FS, c *config.Broker) (identity, error) {
 	case len(id.dirs) == 0:
 		return id, &StartError{
 			Text: "No readable meta.properties files found.",
-			Hint: missing[0] + " is not formatted. If it had data, check that its disk is mounted. If it is new, generate an ID with `kafka-storage.sh random-uuid`, then run `kafka-storage.sh format -t ID -c server.properties`.",
+			Hint: missing[0] + " is not formatted. If it had data, check that its disk is mounted. If it is new, generate an ID with `kafka-storage.sh random-uuid`, then run " + formatAdvice(c),
 		}
 	case len(missing) > 0:
 		return id, &StartError{
@@ -184,4 +184,12 @@ func loadError(err error) error {
 		Hint: fmt.Sprintf("Move %s out of the log directory.", foreign.Path),
 		Err:  err,
 	}
+}
+
+// formatAdvice returns the command that formats a new node, as the end of a sentence.
+func formatAdvice(c *config.Broker) string {
+	if c.IsController && len(c.Voters) == 0 {
+		return "`kafka-storage.sh format --standalone -t ID -c server.properties`. To join an existing cluster, use its ID, and --no-initial-controllers instead of --standalone."
+	}
+	return "`kafka-storage.sh format -t ID -c server.properties`."
 }
