@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 )
@@ -144,6 +145,8 @@ func Explain(file string, p *Properties) *Report {
 	r.explainKeys()
 	r.checkKeys()
 	r.checkEncoding()
+	r.checkValues()
+	r.checkLogDirs()
 	r.checkConflicts()
 	r.checkListeners()
 	r.checklist()
@@ -180,6 +183,8 @@ func fixOf(k *Key, text string) string {
 	switch {
 	case strings.Contains(text, "${"):
 		return "The variable was not resolved: check that config.providers contains its provider, and that the source exists."
+	case syntaxFix(text) != "":
+		return syntaxFix(text)
 	case k.Type == Class:
 		return FixOf(&Error{ConfigException, k.Name, "Class could not be found."})
 	case k.Type == Boolean:
@@ -294,6 +299,44 @@ func (r *Report) checkEncoding() {
 			return // this may affect every key, so one finding is enough
 		default:
 			r.advise(name, "Kafka would read a different value for "+name+", because it reads every file as ISO 8859-1.", `If Kafka should also read this file, write such characters as escapes: \u00E4 for ä.`)
+		}
+	}
+}
+
+// syntaxFix returns advice for a value with quotes or a trailing comment, or "". Properties files
+// support neither.
+func syntaxFix(text string) string {
+	text = strings.TrimSpace(text)
+	switch {
+	case len(text) > 1 && (text[0] == '"' || text[0] == '\'') && text[len(text)-1] == text[0]:
+		return "Remove the quotes: they are part of the value."
+	case strings.Contains(text, " #") || strings.Contains(text, "\t#"):
+		return "Move the comment to its own line: it is part of the value."
+	}
+	return ""
+}
+
+// checkValues finds quotes and comments in values that are valid nevertheless, such as paths.
+func (r *Report) checkValues() {
+	for _, name := range r.node.p.Keys() {
+		text, _ := r.node.p.Get(name)
+		k, fix := BrokerTable.Lookup(name), syntaxFix(text)
+		if k == nil || k.Type == Password || fix == "" {
+			continue
+		}
+		if !slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Key == name && f.Fix == fix }) {
+			r.mistake(name, fmt.Sprintf("The value of %s is %s.", name, text), fix)
+		}
+	}
+}
+
+// checkLogDirs finds log directories that are listed twice.
+func (r *Report) checkLogDirs() {
+	seen := map[string]int{}
+	for dir := range strings.SplitSeq(r.node.static["log.dirs"], ",") {
+		dir = path.Clean(strings.TrimSpace(dir))
+		if seen[dir]++; seen[dir] == 2 {
+			r.mistake("log.dirs", "log.dirs lists "+dir+" twice.", "List each directory once.")
 		}
 	}
 }
