@@ -53,7 +53,7 @@ func runContainer(e *Env) int {
 }
 
 // formatContainer formats the node's directories. Like Kafka's image, it leaves a formatted node
-// alone, even if CLUSTER_ID has changed.
+// alone, and fails if the directories belong to another cluster.
 func formatContainer(e *Env, clusterID, file string) error {
 	var out bytes.Buffer
 	format := *e

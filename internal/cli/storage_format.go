@@ -163,9 +163,6 @@ func (f *storageFormatter) format(records []schema.Record, kraft int16) error {
 		default:
 			there = append(there, dir)
 			name := dir + "/meta.properties"
-			if !f.ignoreFormatted {
-				return tersef("Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
-			}
 			if m.ClusterID != f.clusterID {
 				return &JavaError{Class: "java.lang.RuntimeException",
 					Text: fmt.Sprintf("Invalid cluster.id in: %s. Expected %s, but read %s", name, f.clusterID, m.ClusterID)}
@@ -178,6 +175,9 @@ func (f *storageFormatter) format(records []schema.Record, kraft int16) error {
 		}
 	}
 	switch {
+	case len(there) > 0 && !f.ignoreFormatted:
+		// Start scripts ignore this error, so it must not hide a wrong cluster id or node id.
+		return tersef("Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", there[0])
 	case slices.Contains(unreadable, f.metadataDir):
 		return &JavaError{Class: "java.lang.RuntimeException",
 			Text: fmt.Sprintf("Encountered I/O error in metadata log directory %s. Cannot continue.", f.metadataDir)}
