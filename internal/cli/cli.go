@@ -32,6 +32,9 @@ type Env struct {
 	// A tool calls Stoppable if it shuts down by itself once Context is done. Otherwise the first
 	// signal terminates the process immediately, with the exit status that a shell would report.
 	Stoppable func()
+
+	// hint explains why the tool has failed if Kafka's message doesn't. See run.
+	hint string
 }
 
 // Tool is one entry of the table in tools.go.
@@ -40,6 +43,15 @@ type Tool struct {
 	Summary string
 	Run     func(*Env) int // returns the exit status
 	Own     bool           // our own tool, not Kafka's: it has no kafka- name
+}
+
+// run runs a tool. Its hint is printed as a log line, so scripts still find Kafka's exact message.
+func (e *Env) run(tool func(*Env) int) int {
+	status := tool(e)
+	if e.hint != "" {
+		(&toolLog{w: e.Stderr}).Line("WARN", "highwater", e.hint)
+	}
+	return status
 }
 
 // Printf writes to standard output.
@@ -145,7 +157,7 @@ func Main(argv []string) int {
 		Context: ctx, Stoppable: stoppable,
 	}
 	e.Args = addBootstrap(e, tool.Name, args, nearby)
-	status := tool.Run(e)
+	status := e.run(tool.Run)
 	if err := out.Flush(); err != nil && status == 0 {
 		fmt.Fprintf(os.Stderr, "%s: write standard output: %v\n", name, err)
 		status = 1

@@ -153,7 +153,7 @@ func argparseAdmin(e *Env, config, servers, controllers string) (*admin, error) 
 	var props []Property
 	if config != "" {
 		var err error
-		if props, err = ReadProperties(config); err != nil {
+		if props, err = e.properties(config); err != nil {
 			return nil, err
 		}
 	}

@@ -107,7 +107,7 @@ func (a *toolArgs) bootstrapProps(config *Option, key, servers string) ([]Proper
 		if err != nil {
 			return nil, err
 		}
-		if props, err = ReadProperties(path); err != nil {
+		if props, err = a.e.properties(path); err != nil {
 			return nil, err
 		}
 	}

@@ -103,7 +103,7 @@ func (c *consoleConsumer) check() (*consoleOptions, error) {
 			if err != nil {
 				return nil, err
 			}
-			if file, err = ReadProperties(path); err != nil {
+			if file, err = c.e.properties(path); err != nil {
 				return nil, err
 			}
 		}
@@ -274,7 +274,7 @@ func (c *consoleConsumer) messageFormatter() (formatter, error) {
 		if err != nil {
 			return nil, err
 		}
-		if props, err = ReadProperties(path); err != nil {
+		if props, err = c.e.properties(path); err != nil {
 			return nil, c.usage(err.Error())
 		}
 	}

@@ -257,7 +257,7 @@ func consoleProducer(e *Env) error {
 		if err != nil {
 			return err
 		}
-		if readerProps, err = ReadProperties(path); err != nil {
+		if readerProps, err = e.properties(path); err != nil {
 			return err
 		}
 	}
@@ -278,7 +278,7 @@ func consoleProducer(e *Env) error {
 			if err != nil {
 				return err
 			}
-			if props, err = ReadProperties(path); err != nil {
+			if props, err = e.properties(path); err != nil {
 				return err
 			}
 		}

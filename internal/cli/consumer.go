@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
@@ -47,10 +48,14 @@ type consumer struct {
 	// newConsumer is still running, but the Java client only runs callbacks during poll.
 	begin func()
 	begun chan struct{}
+	// joining is set once the consumer has asked a coordinator to join the group.
+	joining atomic.Bool
+	// abort ends all requests of the client. Closing it would wait for their retries.
+	abort context.CancelCauseFunc
 }
 
 // newConsumer creates a consumer. Its error is the one that KafkaConsumer's constructor throws.
-func newConsumer(e *Env, props []Property, s subscription) (*consumer, error) {
+func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*consumer, error) {
 	conf, err := newClientConfig(clientconf.Consumer, props)
 	if err != nil {
 		return nil, err
@@ -112,10 +117,20 @@ func newConsumer(e *Env, props []Property, s subscription) (*consumer, error) {
 			opts = append(opts, kgo.BlockRebalanceOnPoll())
 		}
 	}
-	if c.client, err = kgo.NewClient(opts...); err != nil {
+	var ctx context.Context
+	ctx, c.abort = context.WithCancelCause(context.Background())
+	opts = append(opts, kgo.WithContext(ctx), kgo.WithHooks(c))
+	if c.client, err = kgo.NewClient(append(opts, more...)...); err != nil {
 		return nil, fail(err)
 	}
 	return c, nil
+}
+
+// OnBrokerWrite implements kgo.HookBrokerWrite.
+func (c *consumer) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if k := kmsg.Key(key); k == kmsg.JoinGroup || k == kmsg.ConsumerGroupHeartbeat {
+		c.joining.Store(true)
+	}
 }
 
 // findCoordinator forces franz-go to look up the group's coordinator again if the old one was on an
@@ -413,14 +428,20 @@ func (c *consumer) done(r *kgo.Record) {
 	}
 }
 
+var errNoCoordinator = errors.New("the consumer was closed before it found a coordinator")
+
 // close commits the marked offsets and leaves the group.
 func (c *consumer) close() { c.closeWithin(10 * time.Second) }
 
 // closeWithin is like close, but stops waiting for the group coordinator after limit.
 func (c *consumer) closeWithin(limit time.Duration) {
 	c.begin()
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	if c.group && !c.joining.Load() {
+		c.abort(errNoCoordinator) // there is nothing to commit and no group to leave
+	}
+	ctx, cancel := context.WithTimeout(c.client.Context(), limit)
 	defer cancel()
+	context.AfterFunc(ctx, func() { c.abort(ctx.Err()) })
 	if c.commit {
 		// If the commit fails, the next consumer reads these records again.
 		_ = c.client.CommitMarkedOffsets(ctx)

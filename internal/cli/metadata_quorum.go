@@ -55,7 +55,7 @@ func metadataQuorum(e *Env, n *Namespace) error {
 			return tersef("Properties file %s does not exist.", path)
 		}
 		var err error
-		if props, err = ReadProperties(path); err != nil {
+		if props, err = e.properties(path); err != nil {
 			return err
 		}
 	}

@@ -90,7 +90,7 @@ func (t *consumerPerf) props() ([]Property, error) {
 			if err != nil {
 				return nil, err
 			}
-			if props, err = ReadProperties(path); err != nil {
+			if props, err = t.e.properties(path); err != nil {
 				return nil, err
 			}
 		}
@@ -183,7 +183,8 @@ func (t *consumerPerf) run() error {
 	} else if s.include, err = t.text(t.include); err != nil {
 		return err
 	}
-	k, err := newConsumer(t.e, props, s)
+	metrics := newPerfMetrics()
+	k, err := newConsumer(t.e, props, s, metrics.options(t.p.Has(t.printMetrics))...)
 	if err != nil {
 		return err
 	}
@@ -218,7 +219,6 @@ func (t *consumerPerf) run() error {
 	reb := &rebalances{since: time.Now()}
 	k.onAssigned = func(map[string][]int32) { reb.joined(time.Now()) }
 	k.onRevoked = func(map[string][]int32) { reb.lost(time.Now()) }
-	counters := &perfCounters{client: k.conf.ClientID(), began: time.Now()}
 
 	start := time.Now()
 	var read, bytes, lastRead, lastBytes int64
@@ -244,7 +244,6 @@ func (t *consumerPerf) run() error {
 			read++
 			bytes += int64(len(r.Key) + len(r.Value))
 			k.done(r)
-			counters.sent(len(r.Key) + len(r.Value))
 		}
 		k.ready = nil
 		if since := now.Sub(lastReport); since >= interval {
@@ -267,7 +266,7 @@ func (t *consumerPerf) run() error {
 			join, fetch, javaRate(mb, float64(fetch)/1000), javaRate(float64(read), float64(fetch)/1000))
 	}
 	if t.p.Has(t.printMetrics) {
-		counters.print(t.e, "consumer-fetch-manager-metrics")
+		metrics.printConsumer(t.e, k.conf.ClientID())
 	}
 	return nil
 }

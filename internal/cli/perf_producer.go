@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -146,7 +145,7 @@ func newProducerPerf(e *Env, p *ArgParser, n *Namespace) (*producerPerf, error) 
 	}
 	for _, o := range []string{"producer.config", "command-config"} {
 		if path := n.Get(o); path != "" {
-			if t.props, err = ReadProperties(path); err != nil {
+			if t.props, err = e.properties(path); err != nil {
 				return nil, err
 			}
 		}
@@ -246,13 +245,13 @@ func (t *producerPerf) run() error {
 			}
 		}
 	}
-	pr, err := newPerfClient(t.e, t.props, max(batch, largest+128))
+	metrics := newPerfMetrics()
+	pr, err := newPerfClient(t.e, t.props, max(batch, largest+128), metrics.options(t.metrics)...)
 	if err != nil {
 		return err
 	}
 	defer pr.client.Close()
 	t.e.Stoppable()
-	counters := &perfCounters{client: pr.conf.ClientID(), began: time.Now()}
 	t.rand = rand.New(rand.NewPCG(t.seed, t.seed))
 	if t.warmup > 0 {
 		t.e.Printf("Warmup first %d records. Steady state results will print after the complete test summary.\n", t.warmup)
@@ -285,7 +284,7 @@ func (t *producerPerf) run() error {
 		r.Timestamp = r.start
 		pr.send(&r.Record, func(_ *kgo.Record, err error) {
 			if err != nil {
-				counters.failed()
+				metrics.failed()
 				t.failed.Store(true)
 				t.e.Errorf("%s", javaLine(err))
 			} else {
@@ -294,7 +293,6 @@ func (t *producerPerf) run() error {
 				if r.steady {
 					steady.record(now, now.Sub(r.start), len(r.Key)+len(r.Value))
 				}
-				counters.sent(len(r.Key) + len(r.Value))
 			}
 			t.pool.Put(r)
 		})
@@ -319,7 +317,8 @@ func (t *producerPerf) run() error {
 		steady.total()
 	}
 	if t.metrics {
-		counters.print(t.e, "producer-metrics")
+		metrics.awaitRecords(int64(all.count))
+		metrics.printProducer(t.e, pr.conf.ClientID(), t.topic)
 	}
 	return nil
 }
@@ -502,53 +501,4 @@ func (s *perfStats) total() {
 	}
 	s.e.Printf("%d%s records sent, %f records/sec (%.2f MB/sec), %.2f ms avg latency, %.2f ms max latency, %d ms 50th, %d ms 95th, %d ms 99th, %d ms 99.9th.\n",
 		s.count, state, float64(s.count)/sec, float64(s.bytes)/sec/(1<<20), average, float64(s.maxLatency), at(0.5), at(0.95), at(0.99), at(0.999))
-}
-
-// perfCounters contains the values that --print-metrics prints: those of Kafka's client metrics
-// that this client supports.
-type perfCounters struct {
-	client string
-	began  time.Time
-
-	mu                     sync.Mutex
-	records, bytes, errors int64 // guarded by mu
-}
-
-func (c *perfCounters) sent(bytes int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.records++
-	c.bytes += int64(bytes)
-}
-
-func (c *perfCounters) failed() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.errors++
-}
-
-func (c *perfCounters) print(e *Env, group string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	verb := "record-send"
-	if group != "producer-metrics" {
-		verb = "records-consumed"
-	}
-	sec := time.Since(c.began).Seconds()
-	rows := []struct {
-		name  string
-		value float64
-	}{
-		{"byte-rate", float64(c.bytes) / sec}, {"byte-total", float64(c.bytes)}, {"record-error-total", float64(c.errors)},
-		{verb + "-rate", float64(c.records) / sec}, {verb + "-total", float64(c.records)},
-	}
-	width := 0
-	for i := range rows {
-		rows[i].name = fmt.Sprintf("%s:%s:{client-id=%s}", group, rows[i].name, c.client)
-		width = max(width, len(rows[i].name))
-	}
-	e.Printf("\n%-*s   %s\n", width, "Metric Name", "Value")
-	for _, r := range rows {
-		e.Printf("%-*s : %.3f\n", width, r.name, r.value)
-	}
 }

@@ -85,7 +85,8 @@ func (v *testNode) tool(ctx context.Context, run func(*Env) int, stdin io.Reader
 	v.t.Helper()
 	var out bytes.Buffer
 	w := &lockedOut{w: bufio.NewWriter(&out)}
-	status = run(&Env{Name: "kafka-test", Args: append([]string{"--bootstrap-server", v.addr}, args...), Stdin: stdin, Stdout: w, Stderr: w, Context: ctx, Stoppable: func() {}})
+	e := &Env{Name: "kafka-test", Args: append([]string{"--bootstrap-server", v.addr}, args...), Stdin: stdin, Stdout: w, Stderr: w, Context: ctx, Stoppable: func() {}}
+	status = e.run(run)
 	if err := w.Flush(); err != nil {
 		v.t.Error(err)
 	}

@@ -28,6 +28,21 @@ func ReadProperties(path string) ([]Property, error) {
 	return out, nil
 }
 
+// properties is like ReadProperties, but adds a hint to errors whose text is only the file's name.
+func (e *Env) properties(path string) ([]Property, error) {
+	props, err := ReadProperties(path)
+	var j *JavaError
+	if errors.As(err, &j) {
+		switch j.Class {
+		case "java.nio.file.NoSuchFileException":
+			e.hint = "The file " + path + " does not exist."
+		case "java.nio.file.AccessDeniedException":
+			e.hint = "This user may not read the file " + path + "."
+		}
+	}
+	return props, err
+}
+
 func readProperties(path string) (*config.Properties, error) {
 	b, err := os.ReadFile(path)
 	switch {

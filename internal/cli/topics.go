@@ -35,6 +35,9 @@ func runTopics(e *Env) int {
 	return runTool(t.run, func(err error) {
 		if t.admin != nil {
 			e.Printf("Error while executing topic command : %s\n", cause(err).Error())
+			if strings.HasPrefix(cause(err).Error(), "Excessively large number of") {
+				e.hint = "One request can create at most 10000 partitions. Add more in steps, with --alter."
+			}
 			return
 		}
 		e.Errorf("%s", err.Error())

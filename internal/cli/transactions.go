@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -121,6 +123,12 @@ func listTransactions(e *Env, a *admin, n *Namespace) error {
 	}
 	rows, err := a.listTransactions(req)
 	if err != nil {
+		if p := req.TransactionalIDPattern; p != nil {
+			// The response has no message. Brokers use the same syntax as Go.
+			if _, err := regexp.Compile(*p); err != nil {
+				e.hint = fmt.Sprintf("Invalid --transactional-id-pattern: %v.", err)
+			}
+		}
 		return terse("Failed to list transactions: " + err.Error() + debugHint)
 	}
 	var out [][]string
@@ -145,7 +153,17 @@ func (a *admin) listTransactions(req *kmsg.ListTransactionsRequest) ([]listedTra
 	}
 	var out []listedTransaction
 	for _, id := range ids {
-		r, err := a.broker("listTransactions", id, a.timeout, req)
+		r, err := a.try("listTransactions", a.timeout, func(ctx context.Context) (kmsg.Response, error) {
+			b, err := a.node(ctx, id)
+			if err != nil {
+				return nil, err
+			}
+			resp, err := req.RequestWith(ctx, requester{b})
+			if err == nil && resp.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
+				err = notReady{resp.ErrorCode}
+			}
+			return resp, err
+		})
 		if err != nil {
 			return nil, err
 		}

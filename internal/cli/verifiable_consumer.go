@@ -115,7 +115,7 @@ func verifiableConsumerProps(e *Env, p *ArgParser, n *Namespace) ([]Property, er
 	var props []Property
 	if path != "" {
 		var err error
-		if props, err = ReadProperties(path); err != nil {
+		if props, err = e.properties(path); err != nil {
 			return nil, &ArgError{p, err.Error()}
 		}
 	}

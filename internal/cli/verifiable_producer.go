@@ -110,7 +110,7 @@ func verifiableProduce(e *Env, p *ArgParser, n *Namespace) error {
 		path = n.Get("producer.config")
 	}
 	if path != "" {
-		more, err := ReadProperties(path)
+		more, err := e.properties(path)
 		if err != nil {
 			return &ArgError{p, err.Error()}
 		}
