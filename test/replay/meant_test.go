@@ -41,7 +41,7 @@ var meantByNode = []meant{
 	{`^configs (wrong changes|fixed key of a broker key process\.roles): .*"configOperation":(2|4|-1)`, "A wrong change gets an error that names the mistake."},
 	{`^configs word of a topic key \w+\.replication\.throttled\.replicas: `, "An empty text that is added to a list is refused. In Kafka a comma stays behind."},
 	{`^fetch limits: .*"partitionMaxBytes":-1`, "A negative limit counts as the smallest."},
-	{`^(fetch a consumer that says it is a replica|offsets an open transaction): .*"isolationLevel":[57]`, "An unknown isolation level counts as read_committed."},
+	{`^(fetch a consumer that says it is a replica|offsets an open transaction): .*"isolationLevel":[57]`, "An unknown isolation level counts as read_uncommitted."},
 	{`^fetch (waiting for a topic that goes away|a topic appears in a session): `, "An error comes with an empty list of aborted transactions."},
 	{`^metadata partitions page by page: .*"name":""`, "An empty name gets INVALID_TOPIC_EXCEPTION."},
 	{`^offsets records without a time: `, "A record without a time is not the newest."},
