@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/replica"
@@ -113,7 +115,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	}
 	// There is no notification when a follower becomes the preferred replica.
 	quiet := c.minSize <= 1 && !c.reader.Committed && c.near == nil
-	n := c.look(r.Received, quiet)
+	n := c.look(r, r.Received, quiet)
 	if req.MaxWaitMs <= 0 || n == 0 || c.size >= c.minSize || c.urgent {
 		c.respond(r)
 		return nil
@@ -146,13 +148,13 @@ func (b *Broker) nearby(rack, listener string) func(kafka.BrokerID) bool {
 
 // look reads the partitions into the response and returns their number, or 1 for a session in which
 // all partitions are quiet.
-func (c *fetchCall) look(now time.Time, quiet bool) (n int) {
+func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 	c.resp.Reset()
 	c.size, c.urgent, c.open, c.seen, c.absent = 0, false, c.open[:0], c.seen[:0], c.absent[:0]
 	left, minOne := c.maxSize, true
 	valid := c.session.Each(func(p *SessionPartition) {
 		n++
-		rep, err := c.find(p, quiet)
+		rep, err := c.find(r, p, quiet)
 		if code := kerr.Code(err); code == kerr.UnknownTopicID.Code || code == kerr.UnknownTopicOrPartition.Code {
 			p.More = false
 			c.absent = append(c.absent, absentPartition{p, err})
@@ -267,7 +269,11 @@ var noAborted = []storage.AbortedTxn{}
 
 // find returns the partition's replica. In a session, the replica is looked up once and then
 // watched.
-func (c *fetchCall) find(p *SessionPartition, quiet bool) (*replica.Replica, error) {
+func (c *fetchCall) find(r *rpc.Request, p *SessionPartition, quiet bool) (*replica.Replica, error) {
+	if err := c.authorize(r, p); err != nil {
+		p.Quiet = false
+		return nil, err
+	}
 	if rep, ok := p.Handle.(*replica.Replica); ok && !rep.Stopped() {
 		p.Quiet = quiet
 		return rep, nil
@@ -297,6 +303,17 @@ func (c *fetchCall) find(p *SessionPartition, quiet bool) (*replica.Replica, err
 		p.Handle, p.Quiet, p.Close = rep, quiet, w.Unwatch
 	}
 	return rep, nil
+}
+
+// authorize checks that the client may read a partition.
+func (c *fetchCall) authorize(r *rpc.Request, p *SessionPartition) error {
+	if c.reader.Follower < 0 {
+		return c.broker.authorizeRecords(r, kmsg.ACLOperationRead, p.Topic, p.TopicID)
+	}
+	if c.broker.Authorize.cluster(r, kmsg.ACLOperationClusterAction) != nil {
+		return kerr.TopicAuthorizationFailed
+	}
+	return nil
 }
 
 func (c *fetchCall) fail(p *SessionPartition, q *wire.FetchPartitionResponse, err error) {
@@ -359,7 +376,7 @@ func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
 		w.end()
 		c.session.Wake(nil)
 		c.reader.Noted = true
-		c.look(r.Now, quiet)
+		c.look(r, r.Now, quiet)
 		c.respond(r)
 	}
 	p.Abandon = func() {

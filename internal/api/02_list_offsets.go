@@ -56,6 +56,7 @@ func (b *Broker) ListOffsets(r *rpc.Request) *rpc.Pending {
 			resp.Topics = append(resp.Topics, rt)
 		}
 		rt := &resp.Topics[i]
+		denied := b.Authorize.topic(r, kmsg.ACLOperationDescribe, t.Topic)
 		for _, p := range t.Partitions {
 			rp := kmsg.NewListOffsetsResponseTopicPartition()
 			rp.Partition = p.Partition
@@ -64,6 +65,8 @@ func (b *Broker) ListOffsets(r *rpc.Request) *rpc.Pending {
 			switch tp := (kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}); {
 			case seen[tp] == 0: // already answered
 				continue
+			case denied != nil:
+				err = denied
 			case seen[tp] > 1:
 				err, seen[tp] = kerr.InvalidRequest, 0
 			default:

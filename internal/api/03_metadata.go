@@ -27,7 +27,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	resp.ControllerID = b.anyBroker(image)
 	resp.AuthorizedOperations = noOperations
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = clusterOperations
+		resp.AuthorizedOperations = b.Authorize.clusterOperations(r)
 	}
 	alive(image, listener, func(n *metadata.Broker, e metadata.Endpoint) {
 		rb := kmsg.NewMetadataResponseBroker()
@@ -35,13 +35,19 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 		resp.Brokers = append(resp.Brokers, rb)
 	})
 
-	ops := int32(noOperations)
-	if req.IncludeTopicAuthorizedOperations {
-		ops = topicOperations
+	visible := func(name string) bool { return b.Authorize.topic(r, kmsg.ACLOperationDescribe, name) == nil }
+	describe := func(t *metadata.Topic) kmsg.MetadataResponseTopic {
+		ops := int32(noOperations)
+		if req.IncludeTopicAuthorizedOperations {
+			ops = b.Authorize.operations(r, topicOperations, kmsg.ACLResourceTypeTopic, t.Name)
+		}
+		return describeTopic(image, listener, t, ops, r.Version)
 	}
 	if req.Topics == nil || r.Version == 0 && len(req.Topics) == 0 {
 		for t := range image.Topics() {
-			resp.Topics = append(resp.Topics, describeTopic(image, listener, t, ops, r.Version))
+			if visible(t.Name) {
+				resp.Topics = append(resp.Topics, describe(t))
+			}
 		}
 		respond(r, resp)
 		return nil
@@ -64,8 +70,15 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	for i := range req.Topics {
 		q := &req.Topics[i]
 		if byID { // names are then ignored
-			if id := kafka.TopicID(q.TopicID); !id.IsZero() {
-				resp.Topics = append(resp.Topics, b.describeByID(image, listener, id, ops, r.Version))
+			id := kafka.TopicID(q.TopicID)
+			switch t := image.TopicByID(id); {
+			case id.IsZero():
+			case t == nil:
+				resp.Topics = append(resp.Topics, refuseTopicID(id, kerr.UnknownTopicID))
+			case !visible(t.Name):
+				resp.Topics = append(resp.Topics, refuseTopicID(id, kerr.TopicAuthorizationFailed))
+			default:
+				resp.Topics = append(resp.Topics, describe(t))
 			}
 			continue
 		}
@@ -74,14 +87,14 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			continue
 		}
 		seen[name] = true
-		if t := image.Topic(name); t != nil {
-			resp.Topics = append(resp.Topics, describeTopic(image, listener, t, ops, r.Version))
+		if t := image.Topic(name); t != nil && visible(name) {
+			resp.Topics = append(resp.Topics, describe(t))
 			continue
 		}
 		err := kerr.UnknownTopicOrPartition
 		creates := b.Limits.AutoCreateTopicsEnable && (req.AllowAutoTopicCreation || r.Version < 4)
 		switch {
-		case creates && !b.mayCreate(r, name):
+		case !visible(name), creates && !b.mayCreate(r, name):
 			err = kerr.TopicAuthorizationFailed
 		case kafka.CheckTopicName(name) != "":
 			err = kerr.InvalidTopicException
@@ -121,12 +134,9 @@ func refuseMetadata(r *rpc.Request, req *kmsg.MetadataRequest, err *kerr.Error) 
 	return nil
 }
 
-func (b *Broker) describeByID(image *metadata.Image, listener string, id kafka.TopicID, ops int32, version int16) kmsg.MetadataResponseTopic {
-	if t := image.TopicByID(id); t != nil {
-		return describeTopic(image, listener, t, ops, version)
-	}
+func refuseTopicID(id kafka.TopicID, err *kerr.Error) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
-	rt.TopicID, rt.ErrorCode = id, kerr.UnknownTopicID.Code
+	rt.TopicID, rt.ErrorCode = id, err.Code
 	rt.AuthorizedOperations = noOperations
 	return rt
 }

@@ -46,7 +46,7 @@ func (g *Groups) DescribeGroups(r *rpc.Request) *rpc.Pending {
 			}
 			for _, d := range p.resp.(*kmsg.DescribeGroupsResponse).Groups {
 				if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
-					d.AuthorizedOperations = g.Broker.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
+					d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
 				}
 				resp.Groups = append(resp.Groups, d)
 			}

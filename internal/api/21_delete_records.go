@@ -49,7 +49,7 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 	acks.Reset(len(order), func() { p.Complete() })
 	for i := range order {
 		d := &order[i]
-		d.replica, d.err = b.deletable(d.topic, d.partition)
+		d.replica, d.err = b.deletable(r, d.topic, d.partition)
 		if d.err != nil {
 			continue
 		}
@@ -72,7 +72,10 @@ func (b *Broker) DeleteRecords(r *rpc.Request) *rpc.Pending {
 }
 
 // deletable returns a partition's replica if its records may be deleted.
-func (b *Broker) deletable(topic string, partition int32) (*replica.Replica, error) {
+func (b *Broker) deletable(r *rpc.Request, topic string, partition int32) (*replica.Replica, error) {
+	if err := b.Authorize.topic(r, kmsg.ACLOperationDelete, topic); err != nil {
+		return nil, err
+	}
 	if t := b.Image().Topic(topic); t == nil || !t.Has(partition) {
 		return nil, kerr.UnknownTopicOrPartition
 	}

@@ -20,10 +20,14 @@ func (b *Broker) OffsetForLeaderEpoch(r *rpc.Request) *rpc.Pending {
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		rt.Topic = t.Topic
+		allowed := b.Authorize.cluster(r, kmsg.ACLOperationClusterAction) == nil || b.Authorize.topic(r, kmsg.ACLOperationDescribe, t.Topic) == nil
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, int32(kafka.NoLeaderEpoch), kafka.NoOffset
 			rep, err := b.Replicas().Lookup(t.Topic, p.Partition)
+			if !allowed {
+				err = kerr.TopicAuthorizationFailed
+			}
 			if err == nil {
 				var epoch kafka.LeaderEpoch
 				if epoch, rp.EndOffset, err = rep.EndOffsetForEpoch(kafka.LeaderEpoch(p.CurrentLeaderEpoch), kafka.LeaderEpoch(p.LeaderEpoch)); err == nil {

@@ -20,7 +20,7 @@ import (
 
 // DescribeConfigs handles API 32.
 func (b *Broker) DescribeConfigs(r *rpc.Request) *rpc.Pending {
-	return describeConfigs(r, configView{image: b.Image(), config: b.Config(), id: b.ID, loggers: b.Loggers})
+	return describeConfigs(r, b.Authorize, configView{image: b.Image(), config: b.Config(), id: b.ID, loggers: b.Loggers})
 }
 
 // configView contains what a node needs to describe configs. Brokers and controllers describe them
@@ -32,7 +32,7 @@ type configView struct {
 	loggers Loggers
 }
 
-func describeConfigs(r *rpc.Request, v configView) *rpc.Pending {
+func describeConfigs(r *rpc.Request, a Authorize, v configView) *rpc.Pending {
 	var req kmsg.DescribeConfigsRequest
 	if !decode(r, &req) {
 		return nil
@@ -57,7 +57,11 @@ func describeConfigs(r *rpc.Request, v configView) *rpc.Pending {
 		q := &req.Resources[i]
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName, rr.ErrorMessage = q.ResourceType, q.ResourceName, new("")
-		entries, err := v.entries(q)
+		var entries []config.Entry
+		err := a.config(r, kmsg.ACLOperationDescribeConfigs, q.ResourceType, q.ResourceName)
+		if err == nil {
+			entries, err = v.entries(q)
+		}
 		if err != nil {
 			rr.ErrorCode, rr.ErrorMessage = kerr.Code(err), kerr.Message(err)
 			if err == error(kerr.UnknownTopicOrPartition) {

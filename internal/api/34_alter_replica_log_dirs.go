@@ -34,6 +34,7 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 	}
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	topics := make(map[string]int)
+	denied := b.Authorize.cluster(r, kmsg.ACLOperationAlter)
 	for _, tp := range order {
 		n, ok := topics[tp.Topic]
 		if !ok {
@@ -44,7 +45,11 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 			resp.Topics = append(resp.Topics, rt)
 		}
 		rp := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-		rp.Partition, rp.ErrorCode = tp.Partition, kerr.Code(b.Replicas().AlterDir(r.Received, tp, to[tp]))
+		err := denied
+		if err == nil {
+			err = b.Replicas().AlterDir(r.Received, tp, to[tp])
+		}
+		rp.Partition, rp.ErrorCode = tp.Partition, kerr.Code(err)
 		resp.Topics[n].Partitions = append(resp.Topics[n].Partitions, rp)
 	}
 	respond(r, resp)

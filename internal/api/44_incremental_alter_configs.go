@@ -37,6 +37,11 @@ func (b *Broker) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 	onward := *req
 	var own []*result
 	own, onward.Resources = divide(req.Resources, incrementalID, func(q *kmsg.IncrementalAlterConfigsRequestResource, duplicate bool) *result {
+		if metadata.ResourceType(q.ResourceType) == metadata.ResourceBrokerLogger { // never forwarded
+			if err := b.Authorize.cluster(r, kmsg.ACLOperationAlterConfigs); err != nil {
+				return &result{err}
+			}
+		}
 		if done, err := b.checkIncremental(q, duplicate, req.ValidateOnly); done || err != nil {
 			return &result{err}
 		}

@@ -99,6 +99,8 @@ func (c *Controller) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 		switch {
 		case !isLogger(*q):
 			return nil
+		case c.Authorize.cluster(r, kmsg.ACLOperationClusterAction) != nil:
+			return &result{kerr.ClusterAuthorizationFailed}
 		case duplicate:
 			return &result{kerr.InvalidRequest.With("Each resource must appear at most once.")}
 		}

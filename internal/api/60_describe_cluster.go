@@ -18,7 +18,7 @@ const (
 
 var endpointTypes = map[int8]string{brokerEndpoints: "BROKER", controllerEndpoints: "CONTROLLER"}
 
-func describeCluster(r *rpc.Request, serves int8, clusterID string, fill func(*kmsg.DescribeClusterRequest, *kmsg.DescribeClusterResponse)) *rpc.Pending {
+func describeCluster(r *rpc.Request, a Authorize, serves int8, clusterID string, fill func(*kmsg.DescribeClusterRequest, *kmsg.DescribeClusterResponse)) *rpc.Pending {
 	var req kmsg.DescribeClusterRequest
 	if !decode(r, &req) {
 		return nil
@@ -34,7 +34,7 @@ func describeCluster(r *rpc.Request, serves int8, clusterID string, fill func(*k
 	case serves:
 		resp.ClusterID = clusterID
 		if req.IncludeClusterAuthorizedOperations {
-			resp.ClusterAuthorizedOperations = clusterOperations
+			resp.ClusterAuthorizedOperations = a.clusterOperations(r)
 		}
 		fill(&req, resp)
 	case brokerEndpoints, controllerEndpoints:
@@ -56,7 +56,7 @@ func describeCluster(r *rpc.Request, serves int8, clusterID string, fill func(*k
 
 // DescribeCluster handles API 60 on a broker listener.
 func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
-	return describeCluster(r, brokerEndpoints, b.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	return describeCluster(r, b.Authorize, brokerEndpoints, b.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		image := b.Image()
 		resp.ControllerID = b.anyBroker(image)
 		for n := range image.Brokers() {

@@ -56,7 +56,7 @@ func (g *Groups) ConsumerGroupDescribe(r *rpc.Request) *rpc.Pending {
 					continue
 				}
 				if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {
-					d.AuthorizedOperations = g.Broker.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
+					d.AuthorizedOperations = g.Broker.Authorize.operations(r, groupOperations, kmsg.ACLResourceTypeGroup, d.Group)
 				}
 				resp.Groups = append(resp.Groups, d)
 			}

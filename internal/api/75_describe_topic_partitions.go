@@ -51,6 +51,15 @@ func (b *Broker) DescribeTopicPartitions(r *rpc.Request) *rpc.Pending {
 		slices.Sort(names)
 		names = slices.Compact(names)
 	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		err := b.Authorize.topic(r, kmsg.ACLOperationDescribe, name)
+		if err != nil && !all {
+			rt := kmsg.NewDescribeTopicPartitionsResponseTopic()
+			rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = new(name), kerr.Code(err), noOperations
+			resp.Topics = append(resp.Topics, rt)
+		}
+		return err != nil
+	})
 	left := int(max(1, min(int32(b.Limits.MaxRequestPartitionSize), req.ResponsePartitionLimit)))
 	cursor := func(topic string, partition int32) {
 		next := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
@@ -60,7 +69,8 @@ func (b *Broker) DescribeTopicPartitions(r *rpc.Request) *rpc.Pending {
 	for i, name := range names {
 		t := image.Topic(name)
 		rt := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		rt.Topic, rt.IsInternal, rt.AuthorizedOperations = &names[i], kafka.IsInternalTopic(name), topicOperations
+		rt.Topic, rt.IsInternal = &names[i], kafka.IsInternalTopic(name)
+		rt.AuthorizedOperations = b.Authorize.operations(r, topicOperations, kmsg.ACLResourceTypeTopic, name)
 		if t == nil {
 			if all {
 				continue

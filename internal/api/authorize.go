@@ -3,6 +3,9 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/rpc"
 )
 
@@ -15,14 +18,70 @@ const clusterName = "kafka-cluster"
 // may reports whether the client that sent r is allowed to perform an operation. Without an
 // authorizer, everything is allowed.
 func (b *Broker) may(r *rpc.Request, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-	return b.Authorize == nil || b.Authorize(r.Conn, op, kind, name)
+	return b.Authorize.may(r, op, kind, name)
+}
+
+func (a Authorize) may(r *rpc.Request, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	return a == nil || a(r.Conn, op, kind, name)
+}
+
+// cluster returns an error unless the client may perform op on the cluster.
+func (a Authorize) cluster(r *rpc.Request, op kmsg.ACLOperation) error {
+	if !a.may(r, op, kmsg.ACLResourceTypeCluster, clusterName) {
+		return kerr.ClusterAuthorizationFailed
+	}
+	return nil
+}
+
+// topic returns an error unless the client may perform op on a topic, which need not exist.
+func (a Authorize) topic(r *rpc.Request, op kmsg.ACLOperation, name string) error {
+	if !a.may(r, op, kmsg.ACLResourceTypeTopic, name) {
+		return kerr.TopicAuthorizationFailed
+	}
+	return nil
+}
+
+// config returns an error unless the client may perform op on the configuration of a resource.
+func (a Authorize) config(r *rpc.Request, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) error {
+	switch metadata.ResourceType(kind) {
+	case metadata.ResourceTopic:
+		return a.topic(r, op, name)
+	case metadata.ResourceGroup:
+		if !a.may(r, op, kmsg.ACLResourceTypeGroup, name) {
+			return kerr.GroupAuthorizationFailed
+		}
+		return nil
+	}
+	return a.cluster(r, op)
+}
+
+// authorizeRecords checks a Produce request or a consumer's Fetch request for one topic. Both name
+// topics by ID from version 13 on.
+func (b *Broker) authorizeRecords(r *rpc.Request, op kmsg.ACLOperation, name string, id kafka.TopicID) error {
+	if b.Authorize != nil && r.Version >= 13 {
+		t := b.Replicas().Image().TopicByID(id)
+		if t == nil {
+			return kerr.UnknownTopicID
+		}
+		name = t.Name
+	}
+	return b.Authorize.topic(r, op, name)
+}
+
+// clusterOperations returns the operations that the client may perform on the cluster. They are
+// hidden from a client that may not describe it.
+func (a Authorize) clusterOperations(r *rpc.Request) int32 {
+	if a.cluster(r, kmsg.ACLOperationDescribe) != nil {
+		return 0
+	}
+	return a.operations(r, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 }
 
 // operations returns the operations that the client may perform on a resource, as a bit set.
 // existing contains those that exist for this resource type.
-func (b *Broker) operations(r *rpc.Request, existing int32, kind kmsg.ACLResourceType, name string) (out int32) {
+func (a Authorize) operations(r *rpc.Request, existing int32, kind kmsg.ACLResourceType, name string) (out int32) {
 	for op := range 31 {
-		if bit := int32(1) << op; existing&bit != 0 && b.may(r, kmsg.ACLOperation(op), kind, name) {
+		if bit := int32(1) << op; existing&bit != 0 && a.may(r, kmsg.ACLOperation(op), kind, name) {
 			out |= bit
 		}
 	}

@@ -32,6 +32,8 @@ type Controller struct {
 
 	Leader  func() kafka.BrokerID // the quorum's leader, or -1
 	Loggers Loggers
+	// Authorize decides what clients and other nodes may do. Nil allows everything.
+	Authorize Authorize
 	// RequestTimeout is the timeout for decisions on requests without a timeout of their own.
 	RequestTimeout time.Duration
 }
@@ -67,7 +69,11 @@ func (c *Controller) decideRequest(r *rpc.Request, req kmsg.Request, body []byte
 			respondError(r, body, err)
 		}
 	}}
+	addDenied := c.screen(r, req)
 	c.Decide(req, !r.Forwarded, deadline, func(m kmsg.Response, e error) {
+		if e == nil {
+			addDenied(m)
+		}
 		if resp, err = m, e; change != nil && e == nil {
 			resp = change(m)
 		}
@@ -105,12 +111,12 @@ func (c *Controller) raft(r *rpc.Request) *rpc.Pending {
 
 // DescribeConfigs handles API 32 on a controller listener.
 func (c *Controller) DescribeConfigs(r *rpc.Request) *rpc.Pending {
-	return describeConfigs(r, configView{image: c.Image(), config: c.Config(), id: c.ID, loggers: c.Loggers})
+	return describeConfigs(r, c.Authorize, configView{image: c.Image(), config: c.Config(), id: c.ID, loggers: c.Loggers})
 }
 
 // DescribeCluster handles API 60 on a controller listener. It lists the controllers.
 func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
-	return describeCluster(r, controllerEndpoints, c.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	return describeCluster(r, c.Authorize, controllerEndpoints, c.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		for n := range c.Image().Controllers() {
 			if e, ok := n.Endpoint(r.Conn.Listener); ok {
 				resp.Brokers = append(resp.Brokers, clusterNode(int32(n.ID), e, nil, false))
@@ -138,6 +144,11 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 	}
 	for _, k := range Decided {
 		routes = append(routes, Route{k.Int16(), c.decide})
+	}
+	for i, r := range routes {
+		if op, ok := clusterOperation(kmsg.Key(r.Key)); ok {
+			routes[i].Handle = c.Authorize.guard(op, r.Handle)
+		}
 	}
 	return routes
 }
