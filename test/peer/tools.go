@@ -111,6 +111,15 @@ func Java(source string, args ...string) (*exec.Cmd, error) {
 	return javaMain(strings.TrimSuffix(filepath.Base(source), ".java"), []string{source}, args)
 }
 
+// JavaWithSpring is like Java, but adds Spring Kafka to the class path.
+func JavaWithSpring(source string, args ...string) (*exec.Cmd, error) {
+	spring, err := output(exec.Command(filepath.Join(here(), "install"), "4.4.0/spring"))
+	if err != nil {
+		return nil, err
+	}
+	return javaMain(strings.TrimSuffix(filepath.Base(source), ".java"), []string{source}, args, spring)
+}
+
 // JavaFolder is like Java, for a program consisting of all files in dir.
 func JavaFolder(dir, class string, args ...string) (*exec.Cmd, error) {
 	sources, err := filepath.Glob(filepath.Join(dir, "*.java"))
@@ -120,7 +129,7 @@ func JavaFolder(dir, class string, args ...string) (*exec.Cmd, error) {
 	return javaMain(class, sources, args)
 }
 
-func javaMain(class string, sources, args []string) (*exec.Cmd, error) {
+func javaMain(class string, sources, args []string, jarDirs ...string) (*exec.Cmd, error) {
 	home, err := Home()
 	if err != nil {
 		return nil, err
@@ -131,6 +140,9 @@ func javaMain(class string, sources, args []string) (*exec.Cmd, error) {
 		return nil, err
 	}
 	lib := filepath.Join(home, "kafka-4.4.0", "lib", "*")
+	for _, dir := range jarDirs {
+		lib += ":" + filepath.Join(dir, "*")
+	}
 	classes, err := compile(home, lib, sources)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,25 @@
+package compat
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+// TestFrameworks runs a Kafka Streams application with exactly-once processing between a Spring
+// Kafka producer and listener.
+func TestFrameworks(t *testing.T) {
+	n := peer.Started(t, peer.Options{Software: software()})
+	c, err := peer.JavaWithSpring(filepath.Join("java", "Frameworks.java"), n.Addr(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := c.CombinedOutput()
+	for _, want := range []string{"a planned failure", "[60, 60, 60, 60, 60], surplus 0, committed true"} {
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("ended with %v and printed\n%s\nwant %s", err, out, want)
+		}
+	}
+}
