@@ -755,6 +755,12 @@ func TestDiskErrors(t *testing.T) {
 		if len(r.Partitions) != 10 {
 			t.Errorf("%v of %s: %d partitions are checked", c.kind, c.name, len(r.Partitions))
 		}
+		// A file that this user may not read isn't damaged, so it must not be deleted.
+		for _, f := range run(false, c.name, c.kind, fs.ErrPermission).Findings {
+			if f.Check == c.check && f.WayOut != letRead && !strings.Contains(f.WayOut, "owner and mode") {
+				t.Errorf("%v of %s without permission: the advice is %q", c.kind, c.name, f.WayOut)
+			}
+		}
 	}
 	if r := run(true, "1/b/slow-0/00000000000000000000.log", vfs.OpOpen, fs.ErrNotExist); !r.has("1/b/slow-0/00000000000000000000.log", "vanished", Note) || !r.Live {
 		t.Errorf("a file that vanished is not said in\n%s", textOf(r, Note))
