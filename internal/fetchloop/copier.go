@@ -1,6 +1,7 @@
 package fetchloop
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -109,6 +110,7 @@ type partition struct {
 	replica  *replica.Replica
 	asked    replica.Position // position last sent to the leader
 	request  int64            // number of the last request that contained it
+	served   int64            // number of the last request that returned records for it
 	known    bool             // part of the leader's session
 	queued   bool             // contained in dirty
 	removed  bool
@@ -237,6 +239,11 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	c.requests++
 	if c.epoch == 0 || looked { // dirty was filled from a map, which has no order
 		slices.SortFunc(c.dirty, func(a, b *partition) int {
+			if c.refused && a.served != b.served {
+				// Without a session, the leader doesn't rotate the partitions, so the first ones
+				// could fill every response.
+				return cmp.Compare(a.served, b.served)
+			}
 			if c := a.id.TopicID.Compare(b.id.TopicID); c != 0 {
 				return c
 			}
@@ -343,6 +350,9 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 			if q.ErrorCode == kerr.OffsetOutOfRange.Code {
 				outOfRange = append(outOfRange, p)
 				continue
+			}
+			if len(q.Records) > 0 {
+				p.served = request
 			}
 			c.take(now, p, q)
 		}
