@@ -70,7 +70,7 @@ func TestMixedControllers(t *testing.T) {
 	m := newMixture(t, false, k, k, k, c, c, c)
 	l := m.load(gentle)
 	m.works(l, 3, "at first")
-	active := m.members[m.quorum().LeaderID-1]
+	active := m.members[m.state().LeaderID-1]
 	if err := active.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestMixedVoters(t *testing.T) {
 				t.Helper()
 				var out []byte
 				for range 20 {
-					at := m.members[m.quorum().LeaderID-1].Controller()
+					at := m.members[m.state().LeaderID-1].Controller()
 					var err error
 					if out, err = peer.Tool(first, "metadata-quorum", append([]string{"--bootstrap-controller", at}, args...)...).CombinedOutput(); err == nil {
 						return
@@ -197,7 +197,7 @@ func TestMixedUpgrade(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	for _, v := range m.quorum().CurrentVoters {
+	for _, v := range m.state().CurrentVoters {
 		if v.ReplicaDirectoryID == [16]byte{} {
 			t.Errorf("voter %d has no directory ID", v.ReplicaID)
 		}

@@ -174,17 +174,11 @@ func (m *mixture) quorum() *kmsg.DescribeQuorumResponseTopicPartition {
 func (m *mixture) lead(id int) {
 	m.t.Helper()
 	for range 20 {
-		leader := 0
-		m.until("a leader", func() bool {
-			if q := m.quorum(); q != nil {
-				leader = int(q.LeaderID)
-			}
-			return leader != 0
-		})
+		leader := int(m.state().LeaderID)
 		if leader == id {
 			return
 		}
-		m.restart(leader, nil)
+		m.replaceLeader(leader, id)
 		if len(m.nodes) == 3 {
 			m.await(3, 2*time.Minute)
 		}
@@ -192,18 +186,43 @@ func (m *mixture) lead(id int) {
 	m.t.Fatalf("node %d never became the leader", id)
 }
 
-// restart stops a node, calls down, and starts the node again.
-func (m *mixture) restart(id int, down func()) {
+// replaceLeader restarts the leader. Another voter is stopped first, so that its log is too short
+// to win the election. With three voters, only the favorite can then win.
+func (m *mixture) replaceLeader(leader, favorite int) {
 	m.t.Helper()
-	n := m.members[id-1]
+	rival := m.members[slices.IndexFunc(m.members, func(n peer.Node) bool { return m.controllers[n.ID()] && n.ID() != leader && n.ID() != favorite })]
+	m.stop(rival)
+	end := m.committed()
+	m.until("a commit without the rival", func() bool { return m.committed() > end+1 })
+	m.stop(m.members[leader-1])
+	m.start(rival)
+	m.start(m.members[leader-1])
+}
+
+// state waits for a leader, and returns the quorum's state according to it.
+func (m *mixture) state() (q *kmsg.DescribeQuorumResponseTopicPartition) {
+	m.t.Helper()
+	m.until("a leader", func() bool { q = m.quorum(); return q != nil && q.HighWatermark > 0 })
+	return q
+}
+
+func (m *mixture) committed() int64 { return m.state().HighWatermark }
+
+func (m *mixture) stop(n peer.Node) {
+	m.t.Helper()
 	if err := n.Stop(); err != nil {
 		m.t.Fatal(err)
 	}
 	m.complaints(n)
+}
+
+// restart stops a node, calls down, and starts the node again.
+func (m *mixture) restart(id int, down func()) {
+	m.t.Helper()
+	n := m.members[id-1]
+	m.stop(n)
 	m.until("another leader", func() bool { q := m.quorum(); return q != nil && int(q.LeaderID) != id })
-	if down != nil {
-		down()
-	}
+	down()
 	m.start(n)
 }
 
@@ -256,8 +275,9 @@ func (m *mixture) logStart(id int) int64 {
 func (m *mixture) snapshotFrom(leader, id int) {
 	m.t.Helper()
 	m.lead(leader)
-	end := m.quorum().HighWatermark
+	var end int64
 	m.restart(id, func() {
+		end = m.committed() + 1 // the node may have one more record
 		m.until("the leader to delete its metadata log", func() bool {
 			q := m.quorum()
 			return q != nil && m.logStart(int(q.LeaderID)) > end
@@ -290,28 +310,26 @@ func (m *mixture) complaints(n peer.Node) {
 		case level == nil || ordinary.MatchString(l+cause):
 		case level[1] != "WARN":
 			m.t.Errorf("%s node %d logged: %.500s\n%.500s", n.Software(), n.ID(), l, cause)
-		case n.Software() == peer.Highwater:
+		default:
 			m.t.Logf("node %d warned: %s", n.ID(), l)
 		}
 	}
 }
 
 // finish ends the load and stops all nodes. It checks the records, the nodes' output, and that all
-// metadata logs are equal where they overlap.
+// metadata logs have the same committed batches where they overlap.
 func (m *mixture) finish(l *load) {
 	m.t.Helper()
 	l.end()
-	// A combined Kafka node that is the last one waits five minutes for its controller. So stop
-	// Kafka's nodes first.
-	for _, s := range []peer.Software{peer.Kafka, peer.Highwater} {
-		for _, n := range m.members {
-			if n.Software() != s {
-				continue
-			}
-			if err := n.Stop(); err != nil {
-				m.t.Error(err)
-			}
-			m.complaints(n)
+	m.await(3, 2*time.Minute)
+	committed := m.committed()
+	for _, n := range m.members {
+		m.complaints(n)
+	}
+	// Don't stop the nodes cleanly. Without a quorum, Kafka would wait for five minutes.
+	for _, n := range m.members {
+		if err := n.Kill(); err != nil {
+			m.t.Error(err)
 		}
 	}
 	m.compare()
@@ -335,7 +353,7 @@ func (m *mixture) finish(l *load) {
 				if err != nil || b == nil {
 					m.t.Fatalf("%s: %v", f, errors.Join(err, errors.New("no batch")))
 				}
-				if other, ok := seen[b.BaseOffset()]; ok && other.data != string(b) {
+				if other, ok := seen[b.BaseOffset()]; ok && b.BaseOffset() < committed && other.data != string(b) {
 					m.t.Errorf("the metadata logs of nodes %d and %d differ at offset %d", other.node, n.ID(), b.BaseOffset())
 				}
 				seen[b.BaseOffset()] = batch{n.ID(), string(b)}
