@@ -239,7 +239,11 @@ func changeList(old, change string, add bool) string {
 }
 
 func (b *Broker) validBrokerConfig(props map[string]string, perBroker bool) error {
-	if err := b.Config().ValidateDynamic(props, perBroker); err != nil {
+	err := b.Config().ValidateDynamic(props, perBroker)
+	if err == nil && perBroker && b.CheckSecurity != nil {
+		err = b.CheckSecurity(b.Config().WithOwn(props))
+	}
+	if err != nil {
 		return kerr.InvalidRequest.With("%s", err.Error())
 	}
 	return nil

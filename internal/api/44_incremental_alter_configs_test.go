@@ -32,8 +32,6 @@ func TestDynamicConfigsAreJudgedAsKafkaJudgesThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := &Broker{ID: 1, Image: metadata.Empty, Config: func() *config.Broker { return c }}
-	// We refuse settings we don't support.
-	ours := map[string]string{"SSL://127.0.0.1:27391": "has the security protocol SSL, which this version does not support"}
 	n := 0
 	for line := range strings.Lines(string(text)) {
 		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
@@ -54,11 +52,6 @@ func TestDynamicConfigsAreJudgedAsKafkaJudgesThem(t *testing.T) {
 			message = *kerr.Message(err)
 		}
 		want := f[4]
-		for ask, text := range ours {
-			if strings.Contains(f[2], ask) && code == "42" && strings.Contains(message, text) {
-				code, message = f[3], want
-			}
-		}
 		// Java iterates over a set of names in a different order.
 		if strings.HasPrefix(want, "Cannot update these configs dynamically: [node.id, log.dirs]") {
 			want = "Cannot update these configs dynamically: [log.dirs, node.id]"

@@ -15,6 +15,8 @@ func (b *Broker) Routes(versions rpc.Handler) []Route {
 		{kmsg.Metadata.Int16(), b.Metadata},
 		{kmsg.FindCoordinator.Int16(), b.FindCoordinator},
 		{kmsg.ApiVersions.Int16(), versions},
+		{kmsg.SASLHandshake.Int16(), SaslHandshake},
+		{kmsg.SASLAuthenticate.Int16(), SaslAuthenticate},
 		{kmsg.DeleteRecords.Int16(), b.DeleteRecords},
 		{kmsg.OffsetForLeaderEpoch.Int16(), b.OffsetForLeaderEpoch},
 		{kmsg.AlterReplicaLogDirs.Int16(), b.AlterReplicaLogDirs},

@@ -130,6 +130,8 @@ func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
 func (c *Controller) Routes(versions rpc.Handler) []Route {
 	routes := []Route{
 		{kmsg.ApiVersions.Int16(), versions},
+		{kmsg.SASLHandshake.Int16(), SaslHandshake},
+		{kmsg.SASLAuthenticate.Int16(), SaslAuthenticate},
 		{kmsg.DescribeConfigs.Int16(), c.DescribeConfigs},
 		{kmsg.DescribeCluster.Int16(), c.DescribeCluster},
 		{kmsg.DescribeUserSCRAMCredentials.Int16(), c.DescribeUserScramCredentials},

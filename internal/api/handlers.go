@@ -17,6 +17,9 @@ type Broker struct {
 	Replicas  func() *replica.Set
 	Image     func() *metadata.Image
 	Config    func() *config.Broker
+	// CheckSecurity returns an error if the node could not use the certificates or logins of a new
+	// configuration. It reads files, and may be nil.
+	CheckSecurity func(*config.Broker) error
 
 	// Ask sends a request to the active controller.
 	Ask Ask

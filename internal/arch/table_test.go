@@ -39,9 +39,13 @@ var packages = []row{
 	{"internal/schema", pure, ""},
 	{"internal/rpc", deterministic, ""},
 	{"internal/record", deterministic, "internal/schema"},
-	{"internal/tlsconf", live, ""},
-	{"internal/clientconf", live, "internal/tlsconf"},
-	{"internal/peer", live, "internal/rpc internal/schema"},
+	{"internal/principal", pure, ""},
+	{"internal/tlsconf", live, "internal/principal"},
+	{"internal/tlsconf/tlstest", tool, ""},
+	{"internal/kerberos", live, "internal/principal internal/sasl"},
+	{"internal/saslconf", live, "internal/kerberos internal/tlsconf"},
+	{"internal/clientconf", live, "internal/saslconf"},
+	{"internal/peer", live, "internal/rpc internal/schema internal/tlsconf"},
 
 	{"internal/storage", deterministic, "internal/record"},
 	{"internal/replication", pure, "internal/schema"},
@@ -75,7 +79,7 @@ var packages = []row{
 	{"internal/ops/console", live, ""},
 
 	{"internal/node", live, "internal/api internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink " +
-		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/vfs/osfs internal/sasl"},
+		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/vfs/osfs internal/saslconf"},
 	{"internal/fsck", live, "internal/raftloop internal/replica internal/metadata"},
 	{"internal/salvage", live, "internal/raftloop internal/metadata"},
 	{"internal/cli", live, "internal/node internal/fsck internal/salvage internal/clientconf internal/freeport"},
@@ -114,7 +118,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/server", "internal/peer", "internal/ops", "internal/ops/console", "internal/tlsconf", "internal/clientconf", "internal/cli", "cmd/highwater"}
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/server", "internal/peer", "internal/ops", "internal/ops/console", "internal/tlsconf", "internal/saslconf", "internal/kerberos", "internal/clientconf", "internal/cli", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
@@ -126,6 +130,7 @@ var outside = map[string][]string{
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli", "internal/ops"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/cli", "internal/mirrorloop"},
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
+	"github.com/jcmturner/gokrb5/v8":          {"internal/kerberos"},
 	"github.com/klauspost/compress":           {"internal/codec"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }

@@ -41,19 +41,17 @@ var startDeviations = map[string]struct {
 		},
 	},
 	"ssl-without-keystore": {
-		"Kafka finds no key store; this version serves no SSL at all",
+		"Kafka reports a failed handshake with itself; we name the missing key",
 		[]string{
 			"ERROR Exiting Kafka due to fatal exception",
-			"org.apache.kafka.common.config.ConfigException: Invalid value SSL://127.0.0.1:22981 for configuration listeners: the listener has the security protocol SSL, which this version does not support",
-			"WARN Set the protocol of SSL to PLAINTEXT in listener.security.protocol.map, or remove it from listeners.",
+			"org.apache.kafka.common.config.ConfigException: Listener SSL: TLS needs a certificate; set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
 		},
 	},
 	"sasl-without-jaas": {
-		"Kafka finds no JAAS configuration; this version serves no SASL at all",
+		"we add the listener and the fix",
 		[]string{
 			"ERROR Exiting Kafka due to fatal exception",
-			"org.apache.kafka.common.config.ConfigException: Invalid value SASL_PLAINTEXT://127.0.0.1:22981 for configuration listeners: the listener has the security protocol SASL_PLAINTEXT, which this version does not support",
-			"WARN Set the protocol of SASL_PLAINTEXT to PLAINTEXT in listener.security.protocol.map, or remove it from listeners.",
+			"java.lang.IllegalArgumentException: Listener SASL_PLAINTEXT: sasl.mechanism.inter.broker.protocol=GSSAPI: Could not find a 'KafkaServer' or 'sasl_plaintext.KafkaServer' entry in the JAAS configuration. System property 'java.security.auth.login.config' is not set. Set listener.name.sasl_plaintext.gssapi.sasl.jaas.config, or choose other mechanisms",
 		},
 	},
 	"no-controller-listener-names": {

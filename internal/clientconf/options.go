@@ -2,6 +2,8 @@ package clientconf
 
 import (
 	"cmp"
+	"context"
+	"crypto/tls"
 	"net"
 	"regexp"
 	"strconv"
@@ -9,17 +11,14 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/saslconf"
 	"github.com/highwater/highwater/internal/tlsconf"
 )
 
 var (
-	hostPort  = regexp.MustCompile(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)$`)
-	jaasEntry = regexp.MustCompile(`([A-Za-z0-9_.\-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s;"']+))`)
+	hostPort = regexp.MustCompile(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)$`)
 )
 
 // Addresses validates a list of host:port addresses like Kafka's clients. key is the property
@@ -90,16 +89,32 @@ func (c *Config) Options(addrs []string) ([]kgo.Opt, error) {
 			return max(min(d, hi), lo)
 		}))
 	}
+	secured, err := c.security()
+	if _, described := err.(*config.Error); err != nil && !described {
+		err = configError("%v", err)
+	}
+	return append(opts, secured...), err
+}
+
+// security returns the options for TLS and SASL.
+func (c *Config) security() (opts []kgo.Opt, err error) {
 	protocol := strings.ToUpper(c.Get("security.protocol"))
-	if protocol == "SSL" || protocol == "SASL_SSL" {
-		conf, err := tlsconf.Client(c.Get)
+	if config.UsesTLS(protocol) {
+		settings, err := tlsconf.Load(c.Get)
 		if err != nil {
 			return nil, err
 		}
-		opts = append(opts, kgo.DialTLSConfig(conf))
+		opts = append(opts, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			host, _, err := net.SplitHostPort(addr)
+			if err != nil {
+				return nil, err
+			}
+			d := tls.Dialer{NetDialer: &net.Dialer{Timeout: c.Duration("socket.connection.setup.timeout.ms")}, Config: settings.Client(host)}
+			return d.DialContext(ctx, network, addr)
+		}))
 	}
-	if strings.HasPrefix(protocol, "SASL_") {
-		m, err := c.sasl()
+	if config.UsesSASL(protocol) {
+		m, err := saslconf.Properties{Mechanism: c.Get("sasl.mechanism"), Get: c.Get}.Client()
 		if err != nil {
 			return nil, err
 		}
@@ -121,28 +136,4 @@ func (c *Config) ClientID() string {
 		return "consumer-" + cmp.Or(c.Get("group.id"), "null") + "-" + cmp.Or(c.Get("group.instance.id"), "1")
 	}
 	return "adminclient-1"
-}
-
-// sasl returns the mechanism configured by sasl.mechanism and sasl.jaas.config.
-func (c *Config) sasl() (sasl.Mechanism, error) {
-	mechanism := c.Get("sasl.mechanism")
-	jaas := c.Get("sasl.jaas.config")
-	if jaas == "" {
-		return nil, &config.Error{Class: config.IllegalArgumentException, Text: "Could not find a 'KafkaClient' entry in the JAAS configuration. System property 'java.security.auth.login.config' is not set"}
-	}
-	options := make(map[string]string)
-	for _, m := range jaasEntry.FindAllStringSubmatch(jaas, -1) {
-		v := m[2] + m[3] + m[4]
-		options[m[1]] = strings.NewReplacer(`\"`, `"`, `\'`, `'`, `\\`, `\`).Replace(v)
-	}
-	user, password := options["username"], options["password"]
-	switch mechanism {
-	case "PLAIN":
-		return plain.Auth{User: user, Pass: password}.AsMechanism(), nil
-	case "SCRAM-SHA-256":
-		return scram.Auth{User: user, Pass: password, IsToken: options["tokenauth"] == "true"}.AsSha256Mechanism(), nil
-	case "SCRAM-SHA-512":
-		return scram.Auth{User: user, Pass: password, IsToken: options["tokenauth"] == "true"}.AsSha512Mechanism(), nil
-	}
-	return nil, configError("sasl.mechanism %s is not supported by this tool: PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512 are", mechanism)
 }

@@ -339,7 +339,8 @@ func (b *Broker) Unknown() []Unknown {
 // define.
 func prefixed(k string) bool {
 	if base, ok := listenerPrefix(k); ok {
-		return BrokerTable.Lookup(base) != nil
+		_, afterMechanism, _ := strings.Cut(base, ".")
+		return BrokerTable.Lookup(base) != nil || strings.HasPrefix(afterMechanism, "sasl.") && BrokerTable.Lookup(afterMechanism) != nil
 	}
 	for _, p := range prefixes {
 		if k == p.prefix || strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(k, p.prefix) {

@@ -57,6 +57,13 @@ func (b *Broker) ValidateDynamic(props map[string]string, perBroker bool) error 
 	return b.validateChange(n)
 }
 
+// WithOwn returns the configuration with other dynamic configs for this node. The cluster's
+// defaults stay the same.
+func (b *Broker) WithOwn(props map[string]string) *Broker {
+	c, _ := b.WithDynamic(b.cluster, props)
+	return c
+}
+
 func sortedKeys(m map[string]string, keep func(string) bool) []string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {

@@ -132,7 +132,6 @@ const (
 	inlineAssignors = "assignments are computed immediately, while the heartbeat that requires them is handled"
 	noShares        = "share groups are not supported yet"
 	noStreams       = "streams groups are not supported yet"
-	noSecurity      = "TLS and SASL listeners are not supported yet; a node does not start with one"
 	noAuthorizer    = "authorizers are not supported yet; a node does not start with one"
 	noTokens        = "delegation tokens are not supported yet"
 	noQuotas        = "quotas are stored and shown but not enforced yet"
@@ -190,11 +189,12 @@ func (b *Broker) refusals() (out []*RefuseError) {
 		})
 	}
 	for _, e := range b.Listeners {
-		if e.Protocol != "PLAINTEXT" {
+		const key = "principal.builder.class"
+		if v := b.Security(e.Listener, "")(key); secured(e.Protocol) && v != BrokerTable.Lookup(key).Default {
 			out = append(out, &RefuseError{
-				Key:  "listeners",
-				Text: fmt.Sprintf("Invalid value %s for configuration listeners: the listener has the security protocol %s, which this version does not support", e, e.Protocol),
-				Hint: fmt.Sprintf("Set the protocol of %s to PLAINTEXT in listener.security.protocol.map, or remove it from listeners.", e.Listener),
+				Key:  key,
+				Text: fmt.Sprintf("Invalid value %s for configuration %s of listener %s: Java plug-ins cannot be loaded", v, key, e.Listener),
+				Hint: "Remove the key. ssl.principal.mapping.rules and sasl.kerberos.principal.to.local.rules can change the names of users.",
 			})
 		}
 	}

@@ -30,7 +30,7 @@ func literals(t *testing.T) map[string][]string {
 		name, _ := filepath.Rel(root, path)
 		name = filepath.ToSlash(name)
 		if d.IsDir() {
-			if name == "cli" || name == "clientconf" || name == "tlsconf" || name == "schema" || name == "arch" || name == "sim" || name == "fixture" || d.Name() == "testdata" {
+			if name == "cli" || name == "clientconf" || name == "schema" || name == "arch" || name == "sim" || name == "fixture" || d.Name() == "testdata" {
 				return filepath.SkipDir
 			}
 			return nil
@@ -173,8 +173,8 @@ func TestTopicFieldsAreRead(t *testing.T) {
 // TestWithoutEffect verifies that a key without effect is reported only if its value differs from
 // the default. Secrets are never shown.
 func TestWithoutEffect(t *testing.T) {
-	b := base(t, "num.io.threads", "16", "num.network.threads", "3", "background.threads", " 10 ", "ssl.keystore.password", "geheim",
-		"super.users", "User:a", "listener.name.plaintext.ssl.keystore.password", "geheim", "listener.name.plaintext.max.connections", "5",
+	b := base(t, "num.io.threads", "16", "num.network.threads", "3", "background.threads", " 10 ", "sasl.oauthbearer.assertion.private.key.passphrase", "geheim",
+		"super.users", "User:a", "listener.name.plaintext.sasl.oauthbearer.assertion.private.key.passphrase", "geheim", "listener.name.plaintext.max.connections", "5",
 		"rsm.config.bucket", "b", "metric.reporters", "com.acme.Reporter", "zookeeper.connect", "z:1", "message.max.bytes", "1000")
 	var got []string
 	for _, n := range b.WithoutEffect() {
@@ -183,8 +183,8 @@ func TestWithoutEffect(t *testing.T) {
 		}
 		got = append(got, n.Key+"="+n.Value)
 	}
-	want := "listener.name.plaintext.ssl.keystore.password=[hidden] metric.reporters=com.acme.Reporter num.io.threads=16 rsm.config.bucket=b " +
-		"ssl.keystore.password=[hidden] super.users=User:a"
+	want := "listener.name.plaintext.sasl.oauthbearer.assertion.private.key.passphrase=[hidden] metric.reporters=com.acme.Reporter num.io.threads=16 rsm.config.bucket=b " +
+		"sasl.oauthbearer.assertion.private.key.passphrase=[hidden] super.users=User:a"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, " "), want)
 	}

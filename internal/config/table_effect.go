@@ -134,36 +134,45 @@ var brokerEffects = []effectGroup{
 	{NoEffect, noMetrics, `
 		metrics.num.samples metrics.recording.level metrics.sample.window.ms`},
 	{NoEffect, noTokens, `
-		delegation.token.expiry.check.interval.ms delegation.token.expiry.time.ms delegation.token.max.lifetime.ms
-		delegation.token.secret.key`},
-	{NoEffect, noSecurity, `
-		connection.failed.authentication.delay.ms connections.max.reauth.ms sasl.client.callback.handler.class
-		sasl.enabled.mechanisms sasl.jaas.config sasl.kerberos.kinit.cmd sasl.kerberos.min.time.before.relogin
-		sasl.kerberos.principal.to.local.rules sasl.kerberos.service.name sasl.kerberos.ticket.renew.jitter
-		sasl.kerberos.ticket.renew.window.factor sasl.login.callback.handler.class sasl.login.class
-		sasl.login.connect.timeout.ms sasl.login.read.timeout.ms sasl.login.refresh.buffer.seconds
-		sasl.login.refresh.min.period.seconds sasl.login.refresh.window.factor sasl.login.refresh.window.jitter
-		sasl.login.retry.backoff.max.ms sasl.login.retry.backoff.ms sasl.mechanism.controller.protocol
-		sasl.mechanism.inter.broker.protocol sasl.oauthbearer.allow.unverified.audience
-		sasl.oauthbearer.allow.unverified.issuer sasl.oauthbearer.assertion.algorithm
-		sasl.oauthbearer.assertion.claim.aud sasl.oauthbearer.assertion.claim.exp.seconds
-		sasl.oauthbearer.assertion.claim.iss sasl.oauthbearer.assertion.claim.jti.include
-		sasl.oauthbearer.assertion.claim.nbf.seconds sasl.oauthbearer.assertion.claim.sub
-		sasl.oauthbearer.assertion.file sasl.oauthbearer.assertion.private.key.file
-		sasl.oauthbearer.assertion.private.key.passphrase sasl.oauthbearer.assertion.template.file
+		delegation.token.expiry.check.interval.ms delegation.token.expiry.time.ms delegation.token.max.lifetime.ms`},
+	{InForce, "", `
+		connection.failed.authentication.delay.ms connections.max.reauth.ms delegation.token.secret.key
+		sasl.client.callback.handler.class sasl.enabled.mechanisms sasl.jaas.config
+		sasl.kerberos.principal.to.local.rules sasl.kerberos.service.name sasl.login.callback.handler.class
+		sasl.login.class sasl.mechanism.controller.protocol sasl.mechanism.inter.broker.protocol
+		sasl.oauthbearer.allow.unverified.audience sasl.oauthbearer.allow.unverified.issuer
 		sasl.oauthbearer.client.credentials.client.id sasl.oauthbearer.client.credentials.client.secret
 		sasl.oauthbearer.clock.skew.seconds sasl.oauthbearer.expected.audience sasl.oauthbearer.expected.issuer
-		sasl.oauthbearer.jwks.endpoint.refresh.ms sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms
-		sasl.oauthbearer.jwks.endpoint.retry.backoff.ms sasl.oauthbearer.jwks.endpoint.url
+		sasl.oauthbearer.jwks.endpoint.refresh.ms sasl.oauthbearer.jwks.endpoint.url
 		sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.jwt.validator.class sasl.oauthbearer.scope
-		sasl.oauthbearer.scope.claim.name sasl.oauthbearer.sub.claim.name sasl.oauthbearer.token.endpoint.url
-		sasl.server.callback.handler.class sasl.server.max.receive.size security.providers ssl.allow.dn.changes
-		ssl.allow.san.changes ssl.cipher.suites ssl.client.auth ssl.enabled.protocols
-		ssl.endpoint.identification.algorithm ssl.engine.factory.class ssl.key.password ssl.keymanager.algorithm
-		ssl.keystore.certificate.chain ssl.keystore.key ssl.keystore.location ssl.keystore.password ssl.keystore.type
-		ssl.principal.mapping.rules ssl.protocol ssl.provider ssl.secure.random.implementation
-		ssl.trustmanager.algorithm ssl.truststore.certificates ssl.truststore.location ssl.truststore.password
-		ssl.truststore.type`},
+		sasl.oauthbearer.sub.claim.name sasl.oauthbearer.token.endpoint.url sasl.server.callback.handler.class
+		sasl.server.max.receive.size ssl.allow.dn.changes ssl.allow.san.changes ssl.cipher.suites ssl.client.auth
+		ssl.enabled.protocols ssl.endpoint.identification.algorithm ssl.engine.factory.class ssl.key.password
+		ssl.keystore.certificate.chain ssl.keystore.key ssl.keystore.location ssl.keystore.password
+		ssl.principal.mapping.rules ssl.truststore.certificates ssl.truststore.location ssl.truststore.password`},
+	{NoEffect, "the content of a store decides its format: JKS, PKCS12 or PEM", `
+		ssl.keystore.type ssl.truststore.type`},
+	{NoEffect, "TLS comes from Go's standard library, and ssl.enabled.protocols selects its versions", `
+		security.providers ssl.keymanager.algorithm ssl.protocol ssl.provider ssl.secure.random.implementation
+		ssl.trustmanager.algorithm`},
+	{NoEffect, "Kerberos tickets are renewed without kinit, shortly before they expire", `
+		sasl.kerberos.kinit.cmd sasl.kerberos.min.time.before.relogin sasl.kerberos.ticket.renew.jitter
+		sasl.kerberos.ticket.renew.window.factor`},
+	{NoEffect, "a token is renewed by the first login after 80% of its lifetime", `
+		sasl.login.refresh.buffer.seconds sasl.login.refresh.min.period.seconds sasl.login.refresh.window.factor
+		sasl.login.refresh.window.jitter`},
+	{NoEffect, "a request to the identity provider may take 10 seconds, and a later login repeats it", `
+		sasl.login.connect.timeout.ms sasl.login.read.timeout.ms sasl.login.retry.backoff.max.ms
+		sasl.login.retry.backoff.ms sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms
+		sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`},
+	{NoEffect, "tokens come from a file or from the client credentials grant with a secret, not from assertions", `
+		sasl.oauthbearer.assertion.algorithm sasl.oauthbearer.assertion.claim.aud
+		sasl.oauthbearer.assertion.claim.exp.seconds sasl.oauthbearer.assertion.claim.iss
+		sasl.oauthbearer.assertion.claim.jti.include sasl.oauthbearer.assertion.claim.nbf.seconds
+		sasl.oauthbearer.assertion.claim.sub sasl.oauthbearer.assertion.file sasl.oauthbearer.assertion.private.key.file
+		sasl.oauthbearer.assertion.private.key.passphrase sasl.oauthbearer.assertion.template.file`},
+	{NoEffect, "only Java plug-ins use the scopes of a signed token", `
+		sasl.oauthbearer.scope.claim.name`},
 	{NoEffect, "a connection that can't be established within socket.connection.setup.timeout.ms is retried with the same timeout", `
 		socket.connection.setup.timeout.max.ms`},
 	{NoEffect, "controller listeners always open early, and broker listeners once the node has caught up on the metadata", `

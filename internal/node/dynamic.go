@@ -74,6 +74,7 @@ func (n *Node) tell(message string, note config.Notice, where ...any) {
 // configure passes changed settings to the running components. It does not cover topic defaults,
 // which configureTopics handles, nor code that reads n.Config() each time.
 func (n *Node) configure(c *config.Broker) {
+	n.security.reload(c)
 	if n.server != nil {
 		n.server.SetLimits(connectionLimits(c))
 	}
@@ -144,7 +145,12 @@ func (n *Node) reconcileListeners(ctx context.Context, c *config.Broker) {
 		if _, ok := n.broker.listening[e.Listener]; ok {
 			continue
 		}
-		if err := n.server.Add(ctx, n.listener(e)); err != nil {
+		l := n.listener(e)
+		err := n.security.protect(c, &l)
+		if err == nil {
+			err = n.server.Add(ctx, l)
+		}
+		if err != nil {
 			n.log.Error("could not open listener from dynamic config", "listener", e.Listener, "error", err)
 			continue
 		}

@@ -26,9 +26,15 @@ func (n *Node) bind(ctx context.Context) error {
 		Backlog:         int(c.Int("socket.listen.backlog.size")),
 		IdleTime:        c.Millis("connections.max.idle.ms"),
 		Limits:          connectionLimits(c),
+
+		FailedLoginDelay: c.Millis("connection.failed.authentication.delay.ms"),
 	}
 	for _, e := range c.Listeners {
-		cfg.Listeners = append(cfg.Listeners, n.listener(e))
+		l := n.listener(e)
+		if err := n.security.protect(c, &l); err != nil {
+			return err
+		}
+		cfg.Listeners = append(cfg.Listeners, l)
 	}
 	for _, e := range append(slices.Clone(c.AdvertisedBroker), c.AdvertisedController...) {
 		if e.Host == "" && n.hostName == "" {

@@ -51,14 +51,15 @@ type Node struct {
 	config atomic.Pointer[config.Broker] // static plus the newest image's dynamic configs
 	image  atomic.Pointer[metadata.Image]
 
-	dirs    []*replica.Dir
-	quorum  *raftloop.Loop
-	peers   *peers
-	loader  *loader
-	watch   controllerWatch
-	server  *server.Server
-	control *controllerSide // nil without the controller role
-	broker  *brokerSide     // nil without the broker role
+	dirs     []*replica.Dir
+	quorum   *raftloop.Loop
+	peers    *peers
+	security security
+	loader   *loader
+	watch    controllerWatch
+	server   *server.Server
+	control  *controllerSide // nil without the controller role
+	broker   *brokerSide     // nil without the broker role
 
 	applyMu       sync.Mutex      // held while an image is applied
 	loggedNotices map[string]bool // guarded by applyMu
@@ -83,6 +84,7 @@ func (n *Node) steps() []step {
 	var s []step
 	add := func(name string, start, stop func(context.Context) error) { s = append(s, step{name, start, stop}) }
 	add("lock log directories", n.openDirs, n.closeDirs)
+	add("load credentials", n.security.start, n.security.stop)
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
 	add("open metadata log", n.openQuorum, n.closeQuorum)
@@ -109,7 +111,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		o.Loggers = NewLoggers(slog.LevelInfo)
 	}
 	n := &Node{opts: o, log: o.Log, static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
-	n.watch.n = n
+	n.watch.n, n.security.n = n, n
 	if o.Config.IsBroker {
 		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n)}
 	}

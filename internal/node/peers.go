@@ -46,25 +46,23 @@ func purposeOf(req kmsg.Request) purpose {
 // peers holds this node's connections to other nodes, one set per purpose.
 type peers struct {
 	clients  [purposes]*peer.Client
-	protocol peer.Protocol // protocol of the controller listener
-	refusals bool          // a refused connection means that the process has exited
+	refusals bool // a refused connection means that the process has exited
 	answered func(to raft.Node, err error)
 }
 
 func newPeers(n *Node) *peers {
 	p := &peers{refusals: n.static.Bool(detectionKey), answered: n.watch.answered}
 	for i := range p.clients {
-		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.Millis("socket.connection.setup.timeout.ms")}
+		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.Millis("socket.connection.setup.timeout.ms"), Security: n.security.toControllers}
 		switch purpose(i) {
 		case forQuorum:
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
 		case forData:
-			c.ClientID = "broker-" + n.idText() + "-fetcher"
+			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", n.security.toBrokers
+		case forMarkers, forVerification:
+			c.Security = n.security.toBrokers
 		}
 		p.clients[i] = peer.New(c, n.log)
-	}
-	if name := n.controllerListener(); name != "" {
-		p.protocol = peer.Protocol(protocolNumbers[n.static.Protocols[name]])
 	}
 	return p
 }
@@ -96,7 +94,7 @@ func (p *peers) leaveOthers(active raft.Node) {
 }
 
 func (p *peers) endpoint(n raft.Node) peer.Endpoint {
-	return peer.Endpoint{Host: n.Host, Port: n.Port, Protocol: p.protocol}
+	return peer.Endpoint{Host: n.Host, Port: n.Port}
 }
 
 // send sends a request to a controller. It never uses a version too old to express the contents of
@@ -114,5 +112,5 @@ func (n *Node) brokerEndpoint(id kafka.BrokerID) (peer.Endpoint, bool) {
 		return peer.Endpoint{}, false
 	}
 	e, ok := b.Endpoint(n.static.InterBrokerListener)
-	return peer.Endpoint{Host: e.Host, Port: e.Port, Protocol: peer.Protocol(e.Protocol)}, ok
+	return peer.Endpoint{Host: e.Host, Port: e.Port}, ok
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -16,23 +17,11 @@ import (
 
 // Endpoint is the address of a node's listener. Equal endpoints share a connection.
 type Endpoint struct {
-	Host     string
-	Port     uint16
-	Protocol Protocol
+	Host string
+	Port uint16
 }
 
 func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
-
-// Protocol is a security protocol, as numbered by Kafka.
-type Protocol int16
-
-// Kafka's security protocols.
-const (
-	Plaintext     Protocol = 0
-	SSL           Protocol = 1
-	SASLPlaintext Protocol = 2
-	SASLSSL       Protocol = 3
-)
 
 // Config configures a Client. Zero values select Kafka's defaults for connections between nodes.
 type Config struct {
@@ -53,13 +42,8 @@ type Config struct {
 	// Cap can lower the highest version of an API, for requests whose version depends on
 	// metadata.version. It may be nil.
 	Cap func(key int16, highest int16) int16
-	// Secure sets up TLS on a new connection. If it is nil, requests to endpoints with SSL or
-	// SASL_SSL fail.
-	Secure func(context.Context, net.Conn, Endpoint) (net.Conn, error)
-	// Authenticate performs SASL authentication after ApiVersions. call sends one request on the
-	// new connection and returns the response. If Authenticate is nil, requests to endpoints with
-	// SASL fail.
-	Authenticate func(ctx context.Context, e Endpoint, call func(kmsg.Request) (kmsg.Response, error)) error
+
+	Security Security
 
 	// Dial replaces the network in tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -85,6 +69,8 @@ type Client struct {
 	ctx   context.Context
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
+
+	warned atomic.Int64 // the minute of the last warning about a failed authentication
 
 	mu     sync.Mutex // guards the fields below
 	links  map[Endpoint]*link

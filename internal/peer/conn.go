@@ -61,6 +61,11 @@ func (c *Conn) Version(key, highest int16) (int16, error) {
 
 // Send sends a request. The function body appends the request's body.
 func (c *Conn) Send(key, version int16, timeout time.Duration, body func([]byte) []byte) error {
+	if c.sent == c.got && c.c.expiring() {
+		if err := c.renew(timeout); err != nil {
+			return err
+		}
+	}
 	clientID := c.c.l.c.cfg.ClientID
 	b := append(c.out[:0], 0, 0, 0, 0)
 	b = binary.BigEndian.AppendUint16(b, uint16(key))
@@ -85,6 +90,24 @@ func (c *Conn) Send(key, version int16, timeout time.Duration, body func([]byte)
 	return err
 }
 
+// renew logs in again on the same connection (KIP-368), which keeps a follower's fetch session.
+func (c *Conn) renew(timeout time.Duration) error {
+	c.setReceiving(true)
+	defer c.setReceiving(false)
+	ctx, cancel := context.WithTimeout(c.c.l.c.ctx, timeout)
+	defer cancel()
+	if err := c.c.nc.SetDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	return c.c.logIn(ctx)
+}
+
+func (c *Conn) setReceiving(receiving bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.receiving = receiving
+}
+
 func flexible(key, version int16) bool {
 	first := schema.APIs[key].Flexible
 	return first >= 0 && version >= first
@@ -97,11 +120,7 @@ func (c *Conn) Receive(key, version int16, timeout time.Duration) ([]byte, error
 	if err := c.await(timeout); err != nil {
 		return nil, err
 	}
-	defer func() {
-		c.mu.Lock()
-		c.receiving = false
-		c.mu.Unlock()
-	}()
+	defer c.setReceiving(false)
 	var head [8]byte
 	if _, err := io.ReadFull(c.c.in, head[:]); err != nil {
 		return nil, err
@@ -200,4 +219,4 @@ func (c *Conn) Request(req kmsg.Request, timeout time.Duration) (kmsg.Response, 
 }
 
 // Close closes the connection. A waiting Receive returns net.ErrClosed.
-func (c *Conn) Close() { _ = c.c.nc.Close() }
+func (c *Conn) Close() { c.c.close() }

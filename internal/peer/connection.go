@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,7 +21,10 @@ import (
 // connection is an open connection, with the API versions that its peer supports.
 type connection struct {
 	l        *link
-	nc       net.Conn
+	socket   net.Conn
+	nc       net.Conn  // socket, or TLS on top of it
+	renew    time.Time // when the SASL session must be renewed; zero if it never ends
+	used     bool      // the link has sent a request
 	in       *bufio.Reader
 	versions [schema.MaxAPIKey + 1]served
 
@@ -57,25 +61,18 @@ func connect(ctx context.Context, l *link) (c *connection, err error) {
 			c = nil
 		}
 	}()
-	secured := l.to.Protocol == SSL || l.to.Protocol == SASLSSL
-	if secured {
-		if cfg.Secure == nil {
-			return nil, fmt.Errorf("security protocol %d is not configured", l.to.Protocol)
-		}
-		if nc, err = cfg.Secure(ctx, nc, l.to); err != nil {
-			return nil, fmt.Errorf("secure: %w", err)
+	if cfg.Security.TLS != nil {
+		if nc, err = l.handshake(ctx, nc); err != nil {
+			return nil, err
 		}
 	}
-	c = &connection{l: l, nc: nc, in: bufio.NewReaderSize(nc, 16<<10), ended: make(chan struct{})}
+	c = &connection{l: l, socket: watched, nc: nc, in: bufio.NewReaderSize(nc, 16<<10), ended: make(chan struct{})}
 	if err = c.negotiate(); err != nil {
 		return nil, err
 	}
-	if l.to.Protocol == SASLPlaintext || l.to.Protocol == SASLSSL {
-		if cfg.Authenticate == nil {
-			return nil, fmt.Errorf("security protocol %d is not configured", l.to.Protocol)
-		}
-		if err = cfg.Authenticate(ctx, l.to, c.exchange); err != nil {
-			return nil, fmt.Errorf("authenticate: %w", err)
+	if cfg.Security.SASL != nil {
+		if err = c.logIn(ctx); err != nil {
+			return nil, err
 		}
 	}
 	return c, nil
@@ -301,4 +298,4 @@ func (c *connection) read() {
 }
 
 // close closes the connection, which also ends its reader goroutine.
-func (c *connection) close() { c.once.Do(func() { _ = c.nc.Close() }) }
+func (c *connection) close() { c.once.Do(func() { _ = c.socket.Close() }) }

@@ -81,6 +81,13 @@ func (l *link) idle() bool {
 	return len(l.queued)+len(l.inFlight) == 0
 }
 
+// sending reports whether a request is in flight.
+func (l *link) sending() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.inFlight) > 0
+}
+
 // dialed is the result of a connection attempt.
 type dialed struct {
 	conn *connection
@@ -131,8 +138,14 @@ func (l *link) run() {
 				}
 			}
 			next = earlier(next, used.Add(l.c.cfg.IdleTime))
+		case conn != nil && conn.used && conn.expiring():
+			// Replace the connection once the requests in flight have their responses.
+			if !l.sending() {
+				drop(ErrDisconnected)
+				continue
+			}
 		case conn != nil:
-			used = now
+			used, conn.used = now, true
 			if err := l.write(conn); err != nil {
 				drop(fmt.Errorf("%s: %w: %w", l.to, ErrDisconnected, err))
 				continue

@@ -433,37 +433,6 @@ func TestBadAnswers(t *testing.T) {
 	}
 }
 
-func TestSecureAndAuthenticate(t *testing.T) {
-	n := newNode(t)
-	steps := []string{}
-	c := newClient(t, Config{
-		Secure: func(_ context.Context, nc net.Conn, e Endpoint) (net.Conn, error) {
-			steps = append(steps, "secure")
-			return nc, nil
-		},
-		Authenticate: func(_ context.Context, e Endpoint, call func(kmsg.Request) (kmsg.Response, error)) error {
-			resp, err := call(kmsg.NewPtrDescribeClusterRequest())
-			if err == nil {
-				steps = append(steps, resp.(*kmsg.DescribeClusterResponse).ClusterID)
-			}
-			return err
-		},
-	})
-	to := n.to
-	to.Protocol = SASLSSL
-	if _, err := ask(t, c, to); err != nil || fmt.Sprint(steps) != "[secure version 2]" {
-		t.Errorf("%v, %v", steps, err)
-	}
-	plain := newClient(t, Config{})
-	if _, err := ask(t, plain, to); err == nil || !strings.Contains(err.Error(), "security protocol 3 is not configured") {
-		t.Errorf("%v", err)
-	}
-	to.Protocol = SASLPlaintext
-	if _, err := ask(t, plain, to); err == nil || !strings.Contains(err.Error(), "security protocol 2 is not configured") {
-		t.Errorf("%v", err)
-	}
-}
-
 // TestIdleLink tests that an idle connection is closed, and reopened for the next call.
 func TestIdleLink(t *testing.T) {
 	n := newNode(t)

@@ -32,18 +32,23 @@ type Request struct {
 	Response      Response
 }
 
-// Conn describes a connection and its client. Only Principal, Software and SoftwareVersion can
-// change, and only between requests.
+// Conn describes a connection and its client. Only Principal, Token, Software and SoftwareVersion
+// can change, and only between requests.
 type Conn struct {
 	ID              string // Kafka's connection id, "127.0.0.1:9092-127.0.0.1:50000-0-1"
 	Listener        string // listener name
 	Controller      bool   // the listener is one of controller.listener.names
 	Local           netip.AddrPort
 	Remote          netip.AddrPort
-	Principal       string // "User:ANONYMOUS" on PLAINTEXT
+	Protocol        string // the listener's security protocol, such as "SASL_SSL"
+	Principal       string // "User:alice", or Anonymous
+	Token           bool   // the client has logged in with a delegation token
 	Software        string // client software name, from ApiVersions
 	SoftwareVersion string
 }
+
+// Anonymous is the principal of a client that has neither a certificate nor a login.
+const Anonymous = "User:ANONYMOUS"
 
 // Response collects the body of a response: bytes, and ranges of files. The server sends the ranges
 // without copying them if possible. The zero value is ready to use.

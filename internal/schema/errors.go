@@ -210,3 +210,14 @@ func NotActive(resp kmsg.Response) bool {
 	}
 	return refused(ErrorCode(resp))
 }
+
+// WithErrorCode sets the top-level error code of a response and returns the response. It returns
+// nil if the API has no such code.
+func WithErrorCode(resp kmsg.Response, code int16) kmsg.Response {
+	f := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode")
+	if !f.IsValid() {
+		return nil
+	}
+	f.SetInt(int64(code))
+	return resp
+}

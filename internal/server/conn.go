@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/sasl"
 )
 
 // conn is a single connection. All fields except the atomic ones belong to its goroutine. The
@@ -37,9 +38,11 @@ type conn struct {
 	s      *Server
 	info   rpc.Conn
 	tcp    *net.TCPConn
-	nc     net.Conn   // tcp, or the result of Wrap
-	raw    *rawSocket // nil if the connection is wrapped or the platform has no rawSocket
-	gate   Gate
+	nc     net.Conn      // tcp, or the result of Wrap
+	raw    *rawSocket    // nil if the connection is wrapped or the platform has no rawSocket
+	cork   *cork         // nil unless the connection is wrapped
+	login  *sasl.Session // nil without SASL, and after a login that never expires
+	budget *budget       // limits the memory for large frames
 	remote netip.Addr
 
 	// win contains the received bytes. win.b[r:w] hasn't been handled yet. win is nil while there
@@ -91,6 +94,7 @@ type conn struct {
 	active   atomic.Int64          // time of the last progress, in Unix milliseconds
 	idle     wheelNode
 	mute     wheelNode
+	loginEnd wheelNode
 }
 
 // slot is a request with the server's own state for it.
@@ -153,10 +157,10 @@ func (r *refusal) Unwrap() error { return r.err }
 func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn {
 	id := l.s.nextID.Add(1) - 1
 	c := &conn{
-		l: l, s: l.s, tcp: tcp, nc: tcp, remote: remote.Addr(), maxFrame: l.s.cfg.MaxRequestBytes,
+		l: l, s: l.s, tcp: tcp, nc: tcp, remote: remote.Addr(), maxFrame: l.s.cfg.MaxRequestBytes, budget: l.budget,
 		info: rpc.Conn{
 			ID: fmt.Sprintf("%s-%s-0-%d", local, remote, id), Listener: l.Name, Controller: l.Controller,
-			Local: local, Remote: remote, Principal: l.Principal,
+			Local: local, Remote: remote, Protocol: l.Protocol, Principal: rpc.Anonymous,
 		},
 		waking: make(chan struct{}, 1), countKey: -1,
 	}
@@ -231,20 +235,8 @@ func (c *conn) run() (err error) {
 // open performs the handshake and prepares the socket.
 func (c *conn) open() error {
 	if c.l.Wrap != nil {
-		if err := c.nc.SetDeadline(time.Now().Add(c.s.cfg.HandshakeTime)); err != nil {
+		if err := c.handshake(); err != nil {
 			return err
-		}
-		nc, err := c.l.Wrap(c.nc)
-		if err != nil {
-			c.l.metrics.FailedHandshakes.Add(1)
-			return &refusal{fmt.Errorf("handshake: %w", err)}
-		}
-		c.nc = nc
-		if err := c.nc.SetDeadline(time.Time{}); err != nil {
-			return err
-		}
-		if c.dead.Load() != nil { // killed in the meantime, but its deadline was just reset
-			return *c.dead.Load()
 		}
 	} else if canRaw {
 		rc, err := c.tcp.SyscallConn()
@@ -253,26 +245,10 @@ func (c *conn) open() error {
 		}
 		c.raw = newRawSocket(rc, c.readInto, c.nothingToRead, c.sent)
 	}
-	if c.l.Gate != nil {
-		c.gate = c.l.Gate(&c.info, c.nc)
-		c.boundFrames()
+	if c.l.SASL != nil {
+		c.requireLogin()
 	}
 	return nil
-}
-
-// boundFrames updates the maximum frame size from the gate, discarding the gate once that is open.
-func (c *conn) boundFrames() {
-	c.maxFrame = c.s.cfg.MaxRequestBytes
-	if c.gate == nil {
-		return
-	}
-	if c.gate.Open() {
-		c.gate = nil
-		return
-	}
-	if n := c.gate.MaxRequestBytes(); n > 0 {
-		c.maxFrame = min(n, c.maxFrame)
-	}
 }
 
 // end closes the connection and abandons its Pendings.
@@ -291,7 +267,11 @@ func (c *conn) end(err error) {
 	default:
 		c.s.log.Debug("connection closed", attrs...)
 	}
+	if c.dead.Load() != nil {
+		c.nc = c.tcp // TLS would wait to send its last record
+	}
 	_ = c.nc.Close() // the error no longer matters
+	c.s.wheel.remove(&c.loginEnd)
 	c.s.wheel.remove(&c.idle)
 	c.s.wheel.remove(&c.mute)
 	for s := c.head; s != nil; {
@@ -306,7 +286,7 @@ func (c *conn) end(err error) {
 		s = next
 	}
 	c.head, c.tail = nil, nil
-	c.l.budget.forget(c)
+	c.budget.forget(c)
 	c.dropWindow()
 	if c.out != nil {
 		c.out.put()
@@ -507,9 +487,9 @@ func (c *conn) widen(need int) bool {
 	if take > c.budgeted {
 		// Release the connection's old share first. Otherwise connections that each hold a part of
 		// the budget could wait for each other forever.
-		c.l.budget.release(c.budgeted)
+		c.budget.release(c.budgeted)
 		c.budgeted = 0
-		if !c.l.budget.try(c, take) {
+		if !c.budget.try(c, take) {
 			return false
 		}
 		c.budgeted = take
@@ -533,10 +513,10 @@ func (c *conn) readInto() []byte {
 		}
 		if c.lastSize > 0 && c.lastSize+ahead <= inPlace {
 			_, large := classOf(c.lastSize + ahead)
-			if c.l.budget.try(c, large) {
+			if c.budget.try(c, large) {
 				size, c.budgeted = large, large
 			} else {
-				c.l.budget.forget(c)
+				c.budget.forget(c)
 			}
 		}
 		c.win, c.r, c.w = getBuffer(size), 0, 0
@@ -568,7 +548,7 @@ func (c *conn) dropWindow() {
 	c.win.put()
 	c.win, c.r, c.w = nil, 0, 0
 	if c.budgeted > 0 {
-		c.l.budget.release(c.budgeted)
+		c.budget.release(c.budgeted)
 		c.budgeted = 0
 	}
 }
@@ -583,6 +563,9 @@ func (c *conn) handleFrames() error {
 		}
 		size := int32(binary.BigEndian.Uint32(c.win.b[c.r:]))
 		if err := checkSize(size, c.maxFrame); err != nil {
+			if c.stranger() {
+				return c.finish(c.reject(err))
+			}
 			return c.finish(&refusal{err})
 		}
 		end := c.r + 4 + int(size)
@@ -631,16 +614,8 @@ func (c *conn) finish(err error) error {
 
 // handle calls the handler for one request.
 func (c *conn) handle(frame []byte) error {
-	if c.gate != nil {
-		response, taken, err := c.gate.Raw(frame)
-		if err != nil {
-			c.l.metrics.FailedHandshakes.Add(1)
-			return &refusal{err}
-		}
-		if taken {
-			c.boundFrames()
-			return c.putRaw(response)
-		}
+	if c.login != nil && c.login.Bare() {
+		return c.bareToken(frame)
 	}
 	var h header
 	if err := h.parseFixed(frame); err != nil {
@@ -652,12 +627,6 @@ func (c *conn) handle(frame []byte) error {
 	}
 	if err := h.parseRest(frame, api.FlexibleRequest(h.version)); err != nil {
 		return &refusal{err}
-	}
-	if c.gate != nil {
-		if err := c.gate.Admit(h.key, h.version, c.now); err != nil {
-			c.l.metrics.FailedHandshakes.Add(1)
-			return &refusal{err}
-		}
 	}
 	c.countRequest(h.key)
 	if c.hasClientID != (h.clientID != nil) || c.clientID != string(h.clientID) {
@@ -683,11 +652,12 @@ func (c *conn) handle(frame []byte) error {
 	} else {
 		s.req.Response.Buf = s.buf[:0]
 	}
-	s.pending = api.Handle(&s.req)
-	s.req.Body = nil
-	if c.gate != nil {
-		c.boundFrames()
+	if c.login == nil {
+		s.pending = api.Handle(&s.req)
+	} else {
+		s.pending = c.guard(api, &s.req)
 	}
+	s.req.Body = nil
 	if s.pending != nil {
 		s.req.Response = rpc.Response{Parts: s.req.Response.Parts[:0]}
 		if done, expired := s.pending.Done(); done && direct && s.pending.Resume == nil {

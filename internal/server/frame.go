@@ -108,6 +108,8 @@ func checkSize(size int32, max int32) error {
 	switch {
 	case size < 0:
 		return fmt.Errorf("invalid receive (size = %d)", size)
+	case size > max && size>>16 == 0x1603: // the start of a TLS handshake
+		return fmt.Errorf("invalid receive (size = %d larger than %d): the client uses TLS, but the listener does not", size, max)
 	case size > max:
 		return fmt.Errorf("invalid receive (size = %d larger than %d)", size, max)
 	}

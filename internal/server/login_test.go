@@ -1,41 +1,23 @@
 package server
 
-// These tests cover the requirements of TLS and SASL: wrapped connections, and a gate that
-// initially restricts a connection.
-
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"errors"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/rpc"
-)
+	"github.com/twmb/franz-go/pkg/kmsg"
 
-func certificate(t *testing.T) tls.Certificate {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
-}
+	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/sasl"
+	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+)
 
 // TestWrapped repeats the basic tests over TLS: requests in pieces, delayed responses, for which a
 // read is interrupted in the middle of a TLS record, and files, which must be copied.
@@ -52,7 +34,12 @@ func TestWrapped(t *testing.T) {
 	defer file.Close()
 	var released atomic.Int64
 	ws := newWaits()
-	cfg := &tls.Config{Certificates: []tls.Certificate{certificate(t)}}
+	pair := tlstest.Authority(t, "broker")
+	cert, err := tls.LoadX509KeyPair(pair.File, pair.File)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := &tls.Config{Certificates: []tls.Certificate{cert}}
 	w := start(t, Config{HandshakeTime: 5 * time.Second, Listeners: []Listener{{
 		Name: "SSL", Host: "127.0.0.1",
 		Table: table(map[int16]rpc.Handler{waitKey: ws.handle, fileKey: func(r *rpc.Request) *rpc.Pending {
@@ -60,9 +47,9 @@ func TestWrapped(t *testing.T) {
 			r.Response.Buf = append(r.Response.Buf, "end"...)
 			return nil
 		}}),
-		Wrap: func(nc net.Conn) (net.Conn, error) {
+		Wrap: func(nc net.Conn) (net.Conn, string, error) {
 			c := tls.Server(nc, cfg)
-			return c, c.Handshake()
+			return c, "", c.Handshake()
 		},
 	}}}, nil)
 	c := w.dial()
@@ -101,78 +88,81 @@ func TestWrapped(t *testing.T) {
 	silent.closed()
 }
 
-// secret is a gate that reads two frames without a header and then a name, and then opens.
-type secret struct {
-	conn *rpc.Conn
-	step int
-}
-
-func (s *secret) MaxRequestBytes() int32 { return 100 }
-
-func (s *secret) Raw(frame []byte) ([]byte, bool, error) {
-	if s.step >= 2 {
-		return nil, false, nil
-	}
-	s.step++
-	if string(frame) == "wrong" {
-		return nil, false, errors.New("wrong password")
-	}
-	return append([]byte("re: "), frame...), true, nil
-}
-
-func (s *secret) Admit(key, version int16, now time.Time) error {
-	if key != apiVersionsKey {
-		return errors.New("only ApiVersions is allowed before authentication")
-	}
-	s.step, s.conn.Principal = 3, "User:alice"
-	return nil
-}
-
-func (s *secret) Open() bool { return s.step == 3 }
-
-func TestGate(t *testing.T) {
-	who := func(r *rpc.Request) *rpc.Pending {
+// startSASL starts a listener on which alice can log in with PLAIN. zeroKey returns the principal.
+func startSASL(t *testing.T, cfg Config) *world {
+	apis := table(map[int16]rpc.Handler{int16(kmsg.SASLHandshake): echo, zeroKey: func(r *rpc.Request) *rpc.Pending {
 		r.Response.Buf = append(r.Response.Buf, r.Conn.Principal...)
 		return nil
-	}
-	w := start(t, Config{Listeners: []Listener{{
-		Name: "SASL", Host: "127.0.0.1", Table: table(map[int16]rpc.Handler{zeroKey: who}),
-		Gate: func(c *rpc.Conn, _ net.Conn) Gate { return &secret{conn: c} },
-	}}}, nil)
-	raw := func(s string) []byte { return append([]byte{0, 0, 0, byte(len(s))}, s...) }
-	answerOf := func(c *client, want string) {
-		t.Helper()
-		b := make([]byte, 4+len(want))
-		if _, err := c.Read(b); err != nil || string(b[4:]) != want {
-			t.Fatalf("%q, %v", b, err)
-		}
-	}
-	good := w.dial()
-	good.send(raw("one"))
-	answerOf(good, "re: one")
-	good.send(raw("two"))
-	answerOf(good, "re: two")
-	good.send(frame(apiVersionsKey, 0, 1, false, nil))
-	good.expect(1, "")
-	good.send(frame(zeroKey, 0, 2, false, nil), frame(echoKey, 0, 3, false, make([]byte, 1000)))
-	good.expect(2, "User:alice")
-	good.expect(3, string(make([]byte, 1000)))
+	}})
+	cfg.Listeners = []Listener{{Name: "SASL", Host: "127.0.0.1", Table: apis, MaxLoginBytes: 512 << 10,
+		SASL: []sasl.Mechanism{{Name: "PLAIN", Begin: func() sasl.Exchange { return sasl.Plain{"alice": "right"} }}}}}
+	return start(t, cfg, nil)
+}
 
-	f := func(why string, frames ...[]byte) {
+// sendPassword logs in with SaslHandshake version 0.
+func (c *client) sendPassword(password string) {
+	c.send(frame(int16(kmsg.SASLHandshake), 0, 1, false, (&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}).AppendTo(nil)))
+	c.answer()
+	token := "\x00alice\x00" + password
+	c.send(append([]byte{0, 0, 0, byte(len(token))}, token...))
+}
+
+// works checks that a client can log in and then send large requests.
+func (w *world) works(t *testing.T) {
+	c, large := w.dial(), make([]byte, 1<<20)
+	c.sendPassword("right")
+	if n, err := c.Read(make([]byte, 4)); n != 4 {
+		t.Fatalf("no reply to the token: %v", err)
+	}
+	c.send(frame(zeroKey, 0, 2, false, nil), frame(echoKey, 0, 3, false, large))
+	c.expect(2, "User:alice")
+	c.expect(3, string(large))
+}
+
+func TestLogin(t *testing.T) {
+	const delay = 50 * time.Millisecond
+	w := startSASL(t, Config{FailedLoginDelay: delay})
+	w.works(t)
+	f := func(why string, least time.Duration, send func(*client)) {
 		t.Helper()
-		c := w.dial()
-		for _, b := range frames[:len(frames)-1] {
-			c.send(b)
-			b := make([]byte, 100)
-			if _, err := c.Read(b); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c.send(frames[len(frames)-1])
+		c, begin := w.dial(), time.Now()
+		send(c)
 		c.closed()
+		if took := time.Since(begin); took < least {
+			t.Errorf("%s: closed after only %v", why, took)
+		}
 		eventually(t, "the log has "+why, func() bool { return strings.Contains(w.log.String(), why) })
 	}
-	f("wrong password", raw("one"), raw("wrong"))
-	f("before authentication", raw("one"), raw("two"), frame(zeroKey, 0, 1, false, nil))
-	f("size = 101 larger than 100", []byte{0, 0, 0, 101})
+	f("wrong password for user", delay, func(c *client) { c.sendPassword("guess") })
+	f("before the SASL handshake", 0, func(c *client) { c.send(frame(zeroKey, 0, 1, false, nil)) })
+	f("larger than 524288", delay, func(c *client) { c.send([]byte{0, 8, 0, 1}) })
+	f("the client uses TLS", delay, func(c *client) { c.send([]byte{0x16, 3, 1, 0}) })
+	if log := w.log.String(); strings.Contains(log, "guess") || strings.Contains(log, "right") {
+		t.Errorf("a password is in the log:\n%s", log)
+	}
+}
+
+func TestSlowLogin(t *testing.T) {
+	startSASL(t, Config{HandshakeTime: time.Millisecond}).dial().closed()
+}
+
+// TestStrangersShareABudget has many clients announce the largest frame before their login
+// (CVE-2022-34917). They should neither get that much memory nor hold up other clients.
+func TestStrangersShareABudget(t *testing.T) {
+	const strangers = 400
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	w, before := startSASL(t, Config{QueuedBytes: 4 << 20}), heap()
+	for range strangers {
+		w.dial().send([]byte{0, 8, 0, 0})
+	}
+	eventually(t, "all sizes are read", func() bool { return w.Metrics("SASL").BytesIn.Load() == 4*strangers })
+	w.works(t)
+	if grown := heap() - before; grown > 2*loginBytes {
+		t.Errorf("the heap has grown by %d MB", grown>>20)
+	}
 }

@@ -259,6 +259,9 @@ func (c *conn) write(b []byte, more bool) error {
 	if c.raw != nil {
 		return c.raw.Write(b, more)
 	}
+	if c.cork != nil {
+		return c.writeWrapped(b)
+	}
 	n, err := c.nc.Write(b)
 	c.sent(n)
 	return err

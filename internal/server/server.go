@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/sasl"
 )
 
 // Config configures a Server.
@@ -29,8 +30,10 @@ type Config struct {
 	Limits          Limits
 	// MaxInFlight is the maximum number of outstanding requests per connection. 0 means 64.
 	MaxInFlight int
-	// HandshakeTime is the timeout for Wrap. 0 means 30 s.
+	// HandshakeTime is the timeout for Wrap, and for the first SASL login. 0 means 30 s.
 	HandshakeTime time.Duration
+	// FailedLoginDelay is connection.failed.authentication.delay.ms.
+	FailedLoginDelay time.Duration
 }
 
 // Listener is one entry of `listeners`.
@@ -45,33 +48,15 @@ type Listener struct {
 	Protected bool
 	Table     *rpc.Table
 
-	// Wrap adds TLS or a similar layer to a connection, and may perform a handshake. It runs on the
-	// connection's goroutine, with a deadline set. nil means plaintext, which is required for
-	// sending files without copying.
-	Wrap func(net.Conn) (net.Conn, error)
-	// Gate returns the authentication state of a new connection. It is called after Wrap. nil means
-	// no authentication.
-	Gate func(*rpc.Conn, net.Conn) Gate
-	// Principal is the principal of connections without a gate. "" means "User:ANONYMOUS".
-	Principal string
-}
-
-// Gate checks the requests of a connection until the peer is authenticated and may require
-// reauthentication later. Its methods are called on the connection's goroutine.
-type Gate interface {
-	// MaxRequestBytes returns the current maximum frame size. 0 means the server's limit.
-	MaxRequestBytes() int32
-	// Raw receives every frame before its header is parsed because some exchanges have no headers
-	// (SaslHandshake v0). If taken is true, the server sends response, preceded by its length. An
-	// error closes the connection.
-	Raw(frame []byte) (response []byte, taken bool, err error)
-	// Admit returns an error if the request must not be handled. The server then closes the
-	// connection. now is the time at which the request was received.
-	Admit(key, version int16, now time.Time) error
-	// Open reports whether the peer is authenticated and the gate is no longer needed. Once it has
-	// returned true, the server stops calling the gate. A gate that limits the length of a session
-	// never returns true.
-	Open() bool
+	Protocol string // the security protocol, for rpc.Conn
+	// Wrap performs the TLS handshake, and returns the principal of the client's certificate or "".
+	// It runs on the connection's goroutine, with a deadline set. nil means plaintext, which is
+	// required for sending files without copying.
+	Wrap func(net.Conn) (_ net.Conn, principal string, _ error)
+	// SASL lists the mechanisms with which clients must log in. nil means that they don't have to.
+	SASL []sasl.Mechanism
+	// MaxLoginBytes limits frames before the login (sasl.server.max.receive.size).
+	MaxLoginBytes int32
 }
 
 // Limits limits the number of connections. It can be changed while the server is running.
@@ -101,6 +86,8 @@ type Server struct {
 	log   *slog.Logger
 	loud  *limiter
 	wheel *wheel
+	// loginBudget replaces the budget of a listener for connections that haven't logged in.
+	loginBudget *budget
 	// As in Kafka, the broker and the controller apply the limits separately. Otherwise the clients
 	// of a combined node could lock out the quorum.
 	budget, controllerBudget *budget
@@ -160,7 +147,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: log, loud: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
-		conns: map[*conn]struct{}{}, drained: make(chan struct{}),
+		loginBudget: newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
 	s.controllerBudget = newBudget(cfg.QueuedBytes)
 	s.quota, s.controllerQuota = newConnectionQuota(cfg.Limits, s), newConnectionQuota(cfg.Limits, s)
@@ -181,7 +168,6 @@ func (s *Server) newListenerLocked(o Listener) (*listener, error) {
 	if s.findLocked(o.Name) != nil {
 		return nil, fmt.Errorf("listeners: each listener must have a different name, but two are called %s", o.Name)
 	}
-	o.Principal = cmp.Or(o.Principal, "User:ANONYMOUS")
 	l := &listener{Listener: o, s: s, budget: s.budget, quota: s.quota, stop: make(chan struct{})}
 	if o.Controller {
 		l.budget, l.quota = s.controllerBudget, s.controllerQuota

@@ -1,82 +1,141 @@
-// Package tlsconf converts Kafka's ssl.* properties into a tls.Config, including the files they
-// refer to. It starts no goroutines.
 package tlsconf
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
-
-	"github.com/highwater/highwater/internal/config"
 )
 
-// Client returns the tls.Config for a client. get must return the value of a property, or "" if it
-// is not set and has no default. Stores must be in PEM format, as with Kafka's ssl.*.type=PEM.
-// Errors are of type *config.Error.
-func Client(get func(key string) string) (*tls.Config, error) {
-	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if get("ssl.endpoint.identification.algorithm") == "" {
-		// In Kafka, an empty algorithm means: verify the certificate chain but not the host name.
-		conf.InsecureSkipVerify = true
-		conf.VerifyConnection = func(s tls.ConnectionState) error {
-			o := x509.VerifyOptions{Roots: conf.RootCAs, Intermediates: x509.NewCertPool()}
-			for _, p := range s.PeerCertificates[1:] {
-				o.Intermediates.AddCert(p)
+// Settings contains the parsed ssl.* properties. It is immutable.
+type Settings struct {
+	keys     []tls.Certificate
+	trusted  *x509.CertPool // nil means the system's authorities
+	keyStore string         // where keys came from, for messages
+	// trustStore is where trusted came from, for messages.
+	trustStore string
+
+	minVersion, maxVersion uint16
+	ciphers                []uint16 // nil means Go's defaults
+	checkHost              bool
+}
+
+// Load reads the properties and their stores. get must return the value of a property, or "" if it
+// is not set and has no default.
+func Load(get func(key string) string) (*Settings, error) {
+	if class := get("ssl.engine.factory.class"); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
+		return nil, fmt.Errorf("ssl.engine.factory.class: the class %s is not supported, because Java plug-ins cannot be loaded; remove the key", class)
+	}
+	s := &Settings{checkHost: get("ssl.endpoint.identification.algorithm") != ""}
+	if err := cmp.Or(s.loadKeys(get), s.loadTrusted(get), s.chooseProtocols(get)); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func splitList(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
+}
+
+// chooseProtocols sets the versions and cipher suites. It skips names that Go doesn't offer, as
+// long as something usable remains.
+func (s *Settings) chooseProtocols(get func(string) string) error {
+	names := splitList(get("ssl.enabled.protocols"))
+	var versions []uint16
+	for name, version := range map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13} {
+		if len(names) == 0 || slices.Contains(names, name) {
+			versions = append(versions, version)
+		}
+	}
+	if len(versions) == 0 {
+		return errors.New("ssl.enabled.protocols must contain TLSv1.2 or TLSv1.3")
+	}
+	if names = splitList(get("ssl.cipher.suites")); len(names) > 0 {
+		var usable []uint16
+		for _, suite := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
+			if slices.Contains(names, suite.Name) && !strings.Contains(suite.Name, "RC4") && !strings.Contains(suite.Name, "3DES") {
+				s.ciphers, usable = append(s.ciphers, suite.ID), append(usable, suite.SupportedVersions...)
 			}
-			_, err := s.PeerCertificates[0].Verify(o)
-			return err
+		}
+		versions = slices.DeleteFunc(versions, func(v uint16) bool { return !slices.Contains(usable, v) })
+		if len(versions) == 0 {
+			return errors.New("ssl.cipher.suites has no supported suite for ssl.enabled.protocols; add TLS_AES_128_GCM_SHA256 or TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256")
 		}
 	}
-	trust, err := readStore(get, "ssl.truststore", "ssl.truststore.certificates")
-	if err != nil {
-		return nil, err
+	s.minVersion, s.maxVersion = slices.Min(versions), slices.Max(versions)
+	return nil
+}
+
+// config returns the settings that clients and servers share.
+func (s *Settings) config() *tls.Config {
+	return &tls.Config{
+		Certificates: s.keys, MinVersion: s.minVersion, MaxVersion: s.maxVersion, CipherSuites: s.ciphers,
+		DynamicRecordSizingDisabled: true, // a part of a Kafka message is of no use to its receiver
 	}
-	if trust != nil {
-		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM(trust) {
-			return nil, configError("Invalid PEM truststore configs: no certificate found")
+}
+
+// Client returns the configuration for a connection to host.
+func (s *Settings) Client(host string) *tls.Config {
+	c := s.config()
+	c.ServerName = host
+	c.InsecureSkipVerify = true // replaced by the function below
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		err := s.verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth)
+		if err == nil && s.checkHost {
+			err = verifyHost(state.PeerCertificates[0], host)
 		}
-	}
-	chain, err := readStore(get, "ssl.keystore", "ssl.keystore.certificate.chain")
-	if err != nil {
-		return nil, err
-	}
-	if chain != nil {
-		key := chain
-		if k := get("ssl.keystore.key"); k != "" {
-			key = []byte(k)
-		}
-		pair, err := tls.X509KeyPair(chain, key)
 		if err != nil {
-			return nil, configError("Invalid PEM keystore configs: %v", err)
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 		}
-		conf.Certificates = []tls.Certificate{pair}
+		return nil
 	}
-	return conf, nil
+	return c
 }
 
-// readStore returns the contents of a key store or trust store, which is specified either directly
-// in a property or by a file name. It returns nil if neither is set.
-func readStore(get func(key string) string, store, inline string) ([]byte, error) {
-	if v := get(inline); v != "" {
-		return []byte(v), nil
-	}
-	path := get(store + ".location")
-	if path == "" {
-		return nil, nil
-	}
-	if t := strings.ToUpper(get(store + ".type")); t != "PEM" {
-		return nil, configError("%s.type %s is not supported by this tool: convert the store to PEM and set %s.type=PEM", store, t, store)
-	}
-	b, err := os.ReadFile(path)
+// verify checks that a trusted authority has issued a chain for the given use.
+func (s *Settings) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: s.trusted, Intermediates: newPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{use}})
 	if err != nil {
-		return nil, configError("read %s.location: %v", store, err)
+		return s.explain(chain[0], err)
 	}
-	return b, nil
+	return nil
 }
 
-func configError(format string, args ...any) error {
-	return &config.Error{Class: config.ConfigException, Text: fmt.Sprintf(format, args...)}
+// explain adds the certificate's subject and the fix to an error of its verification.
+func (s *Settings) explain(cert *x509.Certificate, err error) error {
+	fix := "replace the certificate"
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
+	switch {
+	case errors.As(err, &x509.UnknownAuthorityError{}):
+		fix = fmt.Sprintf("add its issuer %.200q to %s", cert.Issuer, s.trustStore)
+	case isInvalid && invalid.Reason == x509.Expired:
+		fix = "renew the certificate, or correct the clock"
+	case isInvalid && invalid.Reason == x509.IncompatibleUsage:
+		fix = "a client needs the extended key usage clientAuth, and a server needs serverAuth"
+	}
+	return fmt.Errorf("certificate %.200q: %w; %s", cert.Subject, err, fix)
+}
+
+// verifyHost checks that a certificate is for host. Like Java and unlike Go, it uses the common
+// name if there are no DNS names.
+func verifyHost(cert *x509.Certificate, host string) error {
+	named := *cert
+	if len(named.DNSNames) == 0 {
+		named.DNSNames = []string{cert.Subject.CommonName}
+	}
+	if err := named.VerifyHostname(host); err != nil {
+		return fmt.Errorf("%w; add %s to the certificate's alternative names, or connect to one of its names", err, host)
+	}
+	return nil
+}
+
+func newPool(certs []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range certs {
+		pool.AddCert(c)
+	}
+	return pool
 }

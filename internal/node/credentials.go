@@ -1,0 +1,66 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/sasl"
+)
+
+// credentials finds SCRAM users and delegation tokens in the node's newest metadata.
+type credentials struct {
+	n *Node
+
+	mu sync.Mutex
+	// derived caches the credentials of tokens, which are expensive to compute. The key is the
+	// mechanism and the token's ID. It is guarded by mu.
+	derived map[[2]string]sasl.Credential
+}
+
+// maxDerived limits the cache of token credentials. A full cache is emptied.
+const maxDerived = 10_000
+
+// find implements sasl.Credentials.
+func (c *credentials) find(mechanism, name string, token bool) (sasl.Credential, sasl.Identity, error) {
+	if token {
+		return c.findToken(mechanism, name)
+	}
+	m := metadata.ScramSHA256
+	if mechanism == sasl.ScramSHA512 {
+		m = metadata.ScramSHA512
+	}
+	u := c.n.Image().Scram(m, name)
+	if u == nil {
+		return sasl.Credential{}, sasl.Identity{}, fmt.Errorf("user %.100q has no credential for this mechanism; add one with kafka-configs.sh --entity-type users", name)
+	}
+	return sasl.Credential{Salt: u.Salt, StoredKey: u.StoredKey, ServerKey: u.ServerKey, Iterations: int(u.Iterations)}, sasl.Identity{Principal: "User:" + name}, nil
+}
+
+func (c *credentials) findToken(mechanism, id string) (cred sasl.Credential, who sasl.Identity, err error) {
+	secret, t := c.n.static.Value("delegation.token.secret.key").Str, c.n.Image().DelegationToken(id)
+	switch {
+	case secret == "":
+		return cred, who, errors.New("delegation tokens are disabled; set delegation.token.secret.key")
+	case t == nil:
+		return cred, who, fmt.Errorf("the delegation token %.100q is unknown or has expired; create a new one", id)
+	}
+	who = sasl.Identity{Principal: t.Owner, Token: true, Expires: time.UnixMilli(t.Expiration)}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := [2]string{mechanism, id}
+	cred, ok := c.derived[key]
+	if ok {
+		return cred, who, nil
+	}
+	if cred, err = sasl.TokenCredential(mechanism, secret, id); err != nil {
+		return cred, who, err
+	}
+	if c.derived == nil || len(c.derived) >= maxDerived {
+		c.derived = map[[2]string]sasl.Credential{}
+	}
+	c.derived[key] = cred
+	return cred, who, nil
+}

@@ -1,0 +1,234 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	franz "github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/peer"
+	"github.com/highwater/highwater/internal/sasl"
+	"github.com/highwater/highwater/internal/saslconf"
+	"github.com/highwater/highwater/internal/server"
+	"github.com/highwater/highwater/internal/tlsconf"
+)
+
+// security holds the certificates and logins of the node's listeners and of its connections to
+// other nodes.
+type security struct {
+	n           *Node
+	credentials credentials
+	// toControllers and toBrokers secure connections to other nodes.
+	toControllers, toBrokers peer.Security
+	logins                   []franz.Mechanism // to be closed
+
+	mu     sync.Mutex
+	stores map[string]stores // by listener name; guarded by mu
+}
+
+// stores contains the TLS settings of a listener name. Connections to other nodes share them.
+type stores struct {
+	*tlsconf.Settings
+	server *tlsconf.Server // nil if this node has no listener with the name
+}
+
+// listenerError adds the listener to an error in its security settings.
+func listenerError(listener string, err error) error {
+	class := config.ConfigException
+	if e, ok := errors.AsType[*config.Error](err); ok {
+		class = e.Class
+	}
+	return &StartError{Class: class, Text: fmt.Sprintf("Listener %s: %v", listener, err), Err: err}
+}
+
+// start prepares the connections to other nodes.
+func (s *security) start(context.Context) (err error) {
+	c := s.n.static
+	s.credentials.n, s.stores = s.n, map[string]stores{}
+	if s.toControllers, err = s.outgoing(s.n.controllerListener(), "sasl.mechanism.controller.protocol"); err == nil && c.IsBroker {
+		s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol")
+	}
+	return err
+}
+
+func (s *security) stop(context.Context) error {
+	for _, m := range s.logins {
+		if c, ok := m.(franz.ClosingMechanism); ok {
+			c.Close()
+		}
+	}
+	return nil
+}
+
+// outgoing returns the security of connections to other nodes' listeners with the given name.
+func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error) {
+	c := s.n.static
+	out := peer.Security{Listener: listener}
+	if config.UsesTLS(c.Protocols[listener]) {
+		if err := s.openStores(c, listener); err != nil {
+			return out, listenerError(listener, err)
+		}
+		out.TLS = func() *tlsconf.Settings { return s.storesOf(listener).Settings }
+	}
+	if config.UsesSASL(c.Protocols[listener]) {
+		var err error
+		if out.SASL, err = s.properties(c, listener, c.Text(mechanismKey)).Client(); err != nil {
+			return out, listenerError(listener, fmt.Errorf("%s=%s: %w", mechanismKey, c.Text(mechanismKey), err))
+		}
+		s.logins = append(s.logins, out.SASL)
+	}
+	return out, nil
+}
+
+func (s *security) properties(c *config.Broker, listener, mechanism string) saslconf.Properties {
+	return saslconf.Properties{Listener: listener, Mechanism: mechanism, Get: c.Security(listener, mechanism),
+		// The right to change configs must not include the right to read files or internal URLs.
+		Trusted: func(url string) bool { return slices.Contains(slices.Collect(maps.Values(c.StaticMap())), url) },
+	}
+}
+
+// protect adds TLS and SASL to a listener, as its security protocol requires.
+func (s *security) protect(c *config.Broker, l *server.Listener) (err error) {
+	name := l.Name
+	l.Protocol = c.Protocols[name]
+	if config.UsesTLS(l.Protocol) {
+		err = s.openStores(c, name)
+		l.Wrap = tlsconf.Current(func() *tlsconf.Server { return s.storesOf(name).server }).Accept
+	}
+	if err == nil && config.UsesSASL(l.Protocol) {
+		l.SASL, err = s.mechanisms(c, name)
+		size, sizeErr := c.ForListener(name, "sasl.server.max.receive.size")
+		l.MaxLoginBytes, err = int32(size.Int), cmp.Or(err, sizeErr)
+	}
+	if err != nil {
+		return listenerError(name, err)
+	}
+	return nil
+}
+
+// mechanisms returns at least one SASL mechanism for a listener.
+func (s *security) mechanisms(c *config.Broker, listener string) (out []sasl.Mechanism, err error) {
+	names, err := c.ForListener(listener, "sasl.enabled.mechanisms")
+	if err != nil || len(names.List) == 0 {
+		return nil, cmp.Or(err, errors.New("sasl.enabled.mechanisms is empty"))
+	}
+	for _, name := range names.List {
+		m, err := s.properties(c, listener, name).Server(s.n.life, s.credentials.find, s.n.log)
+		if err != nil {
+			return nil, fmt.Errorf("%s in sasl.enabled.mechanisms: %w", name, err)
+		}
+		out = append(out, m)
+	}
+	return out, nil
+}
+
+func (s *security) storesOf(listener string) stores {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stores[listener]
+}
+
+func (s *security) setStores(listener string, st stores) {
+	if err := st.CheckDates(time.Now()); err != nil {
+		s.n.log.Warn("certificate is not valid now; renew it, or correct the clock", "listener", listener, "error", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stores[listener] = st
+}
+
+// openStores reads the stores of a listener name, unless a listener already uses them.
+func (s *security) openStores(c *config.Broker, listener string) error {
+	if c == s.n.static && s.storesOf(listener).Settings != nil {
+		return nil
+	}
+	st, err := readStores(c, listener)
+	if err == nil {
+		s.setStores(listener, st)
+	}
+	return err
+}
+
+func listens(c *config.Broker, listener string) bool {
+	return slices.ContainsFunc(c.Listeners, func(e config.Endpoint) bool { return e.Listener == listener })
+}
+
+func readStores(c *config.Broker, listener string) (st stores, err error) {
+	get := c.Security(listener, "")
+	if st.Settings, err = tlsconf.Load(get); err != nil || !listens(c, listener) {
+		return st, err
+	}
+	rules := get("ssl.principal.mapping.rules")
+	if config.UsesSASL(c.Protocols[listener]) {
+		rules = "DEFAULT" // the principal comes from the login
+	}
+	if st.server, err = st.Server(get("ssl.client.auth"), rules); err == nil && c.IsBroker && listener == c.InterBrokerListener {
+		err = st.server.CheckSelf()
+	}
+	return st, err
+}
+
+// changedStores reads the stores that are in use again, and returns those that have changed and may
+// replace the current ones. The error describes the first one that may not.
+func (s *security) changedStores(c *config.Broker) (changed map[string]stores, failure error) {
+	changed = map[string]stores{}
+	for _, listener := range slices.Sorted(maps.Keys(c.Protocols)) {
+		old := s.storesOf(listener)
+		if old.Settings == nil || !config.UsesTLS(c.Protocols[listener]) || old.server != nil && !listens(c, listener) {
+			continue
+		}
+		st, err := readStores(c, listener)
+		if err == nil {
+			err = old.CheckSuccessor(st.Settings, c.Bool("ssl.allow.dn.changes"), c.Bool("ssl.allow.san.changes"))
+		}
+		if err != nil {
+			failure = cmp.Or(failure, listenerError(listener, err))
+		} else if !old.SameStores(st.Settings) {
+			changed[listener] = st
+		}
+	}
+	return changed, failure
+}
+
+// reload makes new connections use the stores in c. As in Kafka, it also picks up files that have
+// changed under the same name.
+func (s *security) reload(c *config.Broker) {
+	changed, err := s.changedStores(c)
+	if err != nil {
+		s.n.log.Error("could not reload certificates; keeping the previous ones", "error", err)
+	}
+	for listener, st := range changed {
+		s.setStores(listener, st)
+		s.n.log.Info("reloaded certificates", "listener", listener)
+	}
+}
+
+// check returns an error if the node could not apply the security settings of a new configuration.
+func (s *security) check(c *config.Broker) error {
+	if _, err := s.changedStores(c); err != nil {
+		return err
+	}
+	for _, e := range c.Listeners {
+		if listens(s.n.Config(), e.Listener) {
+			continue
+		}
+		var err error
+		if config.UsesTLS(e.Protocol) {
+			_, err = readStores(c, e.Listener)
+		}
+		if err == nil && config.UsesSASL(e.Protocol) {
+			_, err = s.mechanisms(c, e.Listener)
+		}
+		if err != nil {
+			return listenerError(e.Listener, err)
+		}
+	}
+	return nil
+}

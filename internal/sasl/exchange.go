@@ -1,0 +1,40 @@
+package sasl
+
+import "time"
+
+// Mechanism is a way to log in that a listener offers.
+type Mechanism struct {
+	Name  string
+	Begin func() Exchange
+	// MaxSession is how long a login is valid (connections.max.reauth.ms). 0 means no limit.
+	MaxSession time.Duration
+}
+
+// Exchange is the server side of one login.
+type Exchange interface {
+	// Step handles a message from the client and returns the reply. The exchange ends when Step
+	// returns an identity or an error. A nil reply, unlike an empty one, is not sent as a bare
+	// token. Step must not retain message.
+	Step(now time.Time, message []byte) (reply []byte, id *Identity, err error)
+}
+
+// Identity is the result of a successful login.
+type Identity struct {
+	Principal string    // "User:alice"
+	Token     bool      // the client used a delegation token
+	Expires   time.Time // when the credential expires; zero if it doesn't
+}
+
+// failure is an error of an exchange that has its own text for the client. For all other errors,
+// the client only learns that its credentials are invalid.
+type failure struct {
+	public string
+	reason error
+}
+
+func (f *failure) Error() string {
+	if f.reason == nil {
+		return f.public
+	}
+	return f.reason.Error()
+}

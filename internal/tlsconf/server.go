@@ -1,0 +1,152 @@
+package tlsconf
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/principal"
+)
+
+// Server is the TLS side of a listener. It is immutable.
+type Server struct {
+	*Settings
+	conf  *tls.Config
+	rules principal.CertificateRules
+}
+
+// Server returns a listener with these settings. clientAuth and rules are the values of
+// ssl.client.auth and ssl.principal.mapping.rules.
+func (s *Settings) Server(clientAuth, rules string) (*Server, error) {
+	if len(s.keys) == 0 {
+		return nil, errors.New("TLS needs a certificate; set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain")
+	}
+	l := &Server{Settings: s, conf: s.config()}
+	l.conf.ClientCAs = s.trusted
+	switch strings.ToLower(clientAuth) {
+	case "required":
+		l.conf.ClientAuth = tls.RequireAndVerifyClientCert
+	case "requested":
+		l.conf.ClientAuth = tls.VerifyClientCertIfGiven
+	case "none", "":
+	default:
+		return nil, fmt.Errorf("ssl.client.auth is %q, but must be required, requested or none", clientAuth)
+	}
+	var err error
+	if l.rules, err = principal.ParseCertificateRules(rules); err != nil {
+		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
+	}
+	return l, nil
+}
+
+// Accept performs the handshake on a new connection. It returns the client's principal, or "" if
+// the client has no certificate.
+func (l *Server) Accept(raw net.Conn) (net.Conn, string, error) {
+	c := tls.Server(raw, l.conf)
+	if err := c.Handshake(); err != nil {
+		return nil, "", l.explainHandshake(err)
+	}
+	certs := c.ConnectionState().PeerCertificates
+	if len(certs) == 0 {
+		return c, "", nil
+	}
+	name, err := principal.DistinguishedName(certs[0].RawSubject)
+	if err != nil {
+		return nil, "", err
+	}
+	user, err := l.rules.User(name)
+	return c, "User:" + user, err
+}
+
+func (l *Server) explainHandshake(err error) error {
+	if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return l.explain(bad.UnverifiedCertificates[0], bad.Err)
+	}
+	// Package tls has no error types for the last two cases.
+	switch text := err.Error(); {
+	case errors.As(err, &tls.RecordHeaderError{}):
+		return errors.New("the client doesn't use TLS; set its security.protocol to SSL or SASL_SSL")
+	case strings.Contains(text, "didn't provide a certificate"):
+		return fmt.Errorf("the client sent no certificate, but ssl.client.auth is required; give it one from an authority in %s", l.trustStore)
+	case strings.Contains(text, "remote error") && strings.Contains(text, "certificate"):
+		return fmt.Errorf("the client rejected the certificate in %s (%s); check its dates and names, and the client's trust store", l.keyStore, text)
+	}
+	return err
+}
+
+// CheckSelf returns an error if a node with these settings could not connect to this listener. It
+// ignores host names.
+func (l *Server) CheckSelf() error {
+	chain, err := x509.ParseCertificates(bytes.Join(l.keys[0].Certificate, nil))
+	if err == nil {
+		err = l.verify(chain, x509.ExtKeyUsageServerAuth)
+	}
+	if err == nil && l.conf.ClientAuth == tls.RequireAndVerifyClientCert && len(l.keys) == 1 {
+		err = l.verify(chain, x509.ExtKeyUsageClientAuth)
+	}
+	if err != nil {
+		return fmt.Errorf("brokers could not connect to each other with %s: %w", l.keyStore, err)
+	}
+	return nil
+}
+
+// CheckDates returns an error if a certificate in the key store isn't valid at the given time.
+func (s *Settings) CheckDates(now time.Time) error {
+	for _, k := range s.keys {
+		if c := k.Leaf; now.Before(c.NotBefore) || now.After(c.NotAfter) {
+			return fmt.Errorf("the certificate in %s is only valid from %s to %s", s.keyStore, c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
+		}
+	}
+	return nil
+}
+
+// SameStores reports whether two settings have the same certificates and trust the same
+// authorities.
+func (s *Settings) SameStores(o *Settings) bool {
+	return s.trusted.Equal(o.trusted) && slices.EqualFunc(s.keys, o.keys, func(a, b tls.Certificate) bool {
+		return slices.EqualFunc(a.Certificate, b.Certificate, bytes.Equal)
+	})
+}
+
+// CheckSuccessor returns an error if next must not replace s while the node runs. A new subject
+// would change the node's principal, and a lost name would lock out clients.
+func (s *Settings) CheckSuccessor(next *Settings, allowSubject, allowNames bool) error {
+	if len(s.keys) != len(next.keys) && (!allowSubject || !allowNames || len(next.keys) == 0) {
+		return fmt.Errorf("the key store has %d keys instead of %d; restart the node to use it", len(next.keys), len(s.keys))
+	}
+	for i := range min(len(s.keys), len(next.keys)) {
+		old, now := s.keys[i].Leaf, next.keys[i].Leaf
+		if !allowSubject && !strings.EqualFold(old.Subject.String(), now.Subject.String()) {
+			return fmt.Errorf("the subject would change from %q to %q; this requires ssl.allow.dn.changes=true", old.Subject, now.Subject)
+		}
+		for _, name := range alternativeNames(old) {
+			if !allowNames && !slices.Contains(alternativeNames(now), name) {
+				return fmt.Errorf("the new certificate lacks the name %s; this requires ssl.allow.san.changes=true", name)
+			}
+		}
+	}
+	return nil
+}
+
+func alternativeNames(c *x509.Certificate) []string {
+	names := slices.Concat(c.DNSNames, c.EmailAddresses)
+	for _, ip := range c.IPAddresses {
+		names = append(names, ip.String())
+	}
+	for _, uri := range c.URIs {
+		names = append(names, uri.String())
+	}
+	return names
+}
+
+// Current returns the newest Server of a listener whose certificates can be replaced.
+type Current func() *Server
+
+// Accept calls Accept on the newest Server.
+func (f Current) Accept(raw net.Conn) (net.Conn, string, error) { return f().Accept(raw) }
