@@ -87,7 +87,7 @@ var packages = []row{
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/api internal/controller internal/raft internal/lifecycle internal/coordinator/... internal/mirror " +
-		"internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink internal/coordloop internal/txnloop internal/mirrorloop internal/history"},
+		"internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink internal/coordloop internal/txnloop internal/mirrorloop internal/history internal/salvage"},
 
 	{"internal/fixture", tool, ""},
 	{"internal/mutant", tool, ""},

@@ -327,11 +327,7 @@ func (b *broker) live() error {
 		b.soon(func() error {
 			b.n.c.data.crashed[b.n.id] = crashed{epoch: b.lifecycle.Epoch(), lossy: b.n.c.data.crashed[b.n.id].lossy}
 			b.n.crashWith(true, true)
-			b.n.c.w.After(time.Second, func() {
-				if !b.n.up && b.n.life == b.life {
-					b.n.start()
-				}
-			})
+			b.n.startAfter(time.Second)
 			return nil
 		})
 		return nil

@@ -1,13 +1,17 @@
 package sim
 
 import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // logCheck compares logs. If two logs have a batch with the same offset and epoch, they are equal
 // up to that batch (K2). A new leader has everything committed before its epoch (K3). Committed
-// records are never truncated (K5). Synced records survive a crash (S1).
+// records are never truncated (K5). Synced records survive a crash (S1). Damaged batches are not
+// served (S5).
 type logCheck struct {
 	noCheck
 	c     *RaftCluster
@@ -50,6 +54,9 @@ func (k *logCheck) observe(n *raftNode, s raft.Status) {
 		return
 	}
 	at := n.log.StartOffset()
+	if n.rotten && len(n.log.entries) > 0 {
+		at = max(at, n.log.entries[0].base) // a restart may bring back records below a snapshot
+	}
 	end := n.log.EndOffset()
 	for o := at; ; o++ {
 		c, ok := k.c.commits().of[o]
@@ -67,6 +74,21 @@ func (k *logCheck) observe(n *raftNode, s raft.Status) {
 			k.c.w.Fail("K3", "leader %d of epoch %d has at offset %d epoch %d, committed in epoch %d is one of %d", n.id, s.Epoch, o, e.epoch, c.in, c.epoch)
 			return
 		}
+	}
+}
+
+func (k *logCheck) message(from, to kafka.BrokerID, _ kmsg.Request, resp kmsg.Response) {
+	m, ok := resp.(*kmsg.FetchResponse)
+	if !ok || len(m.Topics) != 1 || !k.c.node(to).rotten {
+		return
+	}
+	for buf := m.Topics[0].Partitions[0].RecordBatches; len(buf) > 0; {
+		b, rest, err := record.Next(buf)
+		if err != nil || b == nil || k.known[place{b.BaseOffset(), b.PartitionLeaderEpoch()}].sum != sumOf(b) {
+			k.c.w.Fail("S5", "node %d sends node %d a damaged batch", to, from)
+			return
+		}
+		buf = rest
 	}
 }
 

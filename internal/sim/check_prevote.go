@@ -50,7 +50,7 @@ func (k *preVoteCheck) answered(n *raftNode, by kafka.BrokerID, sent time.Time, 
 		}
 	case *kmsg.FetchRequest:
 		// A paused node may have given up the request before it sees the response.
-		late := k.c.w.Now.Sub(sent) >= requestTimeout
+		late := n.measure(k.c.w.Now.Sub(sent)) >= requestTimeout
 		if n.role.Role != raft.Follower || n.role.Leader != by || sent.Before(k.follows[n.id]) || late {
 			return
 		}

@@ -9,7 +9,8 @@ import (
 
 // progressCheck checks that a healed cluster elects a stable leader, commits records and can change
 // its voters, and that all nodes end up with the same state (K11). A controller takes over only
-// after it has received all records from before its epoch (K10).
+// after it has received all records from before its epoch, and stops before it receives any of a
+// later one (K10).
 type progressCheck struct {
 	noCheck
 	c          *RaftCluster
@@ -22,7 +23,10 @@ func newProgressCheck(c *RaftCluster) *progressCheck { return &progressCheck{c: 
 // one to two seconds, and for fetching a snapshot.
 const settled = 15 * time.Second
 
-func (k *progressCheck) applied(n *raftNode, _ kafka.Offset, _ kafka.LeaderEpoch, value []byte) {
+func (k *progressCheck) applied(n *raftNode, offset kafka.Offset, epoch kafka.LeaderEpoch, value []byte) {
+	if n.active && epoch > n.activeIn {
+		k.c.w.Fail("K10", "the controller of node %d still leads epoch %d and gets offset %d of epoch %d", n.id, n.activeIn, offset, epoch)
+	}
 	if k.c.calm && value != nil {
 		k.calmCommit++
 	}

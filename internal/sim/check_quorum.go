@@ -67,7 +67,7 @@ func (k *quorumCheck) observe(n *raftNode, s raft.Status) {
 		// One of them may have fetched at the beginning of a period, and the other at its end.
 		most *= 2
 	}
-	if silent := now.Sub(last[others-1]); silent > most+100*time.Millisecond {
+	if silent := n.measure(now.Sub(last[others-1])); silent > most+100*time.Millisecond {
 		k.c.w.Fail("K13", "node %d still leads epoch %d, a majority was silent for %v", n.id, s.Epoch, silent)
 	}
 }

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"io/fs"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/raft"
 	"github.com/highwater/highwater/internal/raftloop"
@@ -38,11 +40,11 @@ func (k *snapshotCheck) observe(n *raftNode, s raft.Status) {
 	if s.LogStart == 0 {
 		return
 	}
-	entries, err := n.disk.List("data/" + kafka.ClusterMetadataTopic + "-0")
-	if err != nil {
-		k.c.w.Fail("S", "list node %d: %v", n.id, err)
-		return
-	}
+	var entries []fs.DirEntry
+	k.c.inspect(func() (err error) {
+		entries, err = n.disk.List(metadataDir)
+		return err
+	})
 	for _, e := range entries {
 		if id, ok := raftloop.ParseSnapshotName(e.Name()); ok && id.Offset == s.LogStart {
 			return

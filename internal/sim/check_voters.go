@@ -3,25 +3,30 @@ package sim
 import (
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/raft"
 )
 
 // votersCheck checks changes of the voter set (K8):
 //   - Each change adds, removes or updates one voter, and begins only after the previous change is
-//     committed. Raising kraft.version doesn't change the voters.
+//     committed. Raising kraft.version doesn't change the voters, and all of them support it.
 //   - A leader changes the voters only after it has committed a record of its own epoch.
 //   - A new voter has the leader's log up to the leader's election, and somebody asked to add it.
 //   - A node uses the newest voter set in its log, committed or not.
+//   - A removed voter doesn't join again by itself.
 //   - A leader that is no voter any more resigns when that is committed.
 type votersCheck struct {
 	noCheck
 	c *RaftCluster
 	// asked has the replicas that an administrator wanted to add.
 	asked map[raft.ReplicaKey]bool
+	// joined has the replicas that have seen themselves in a committed voter set.
+	joined map[raft.ReplicaKey]bool
 }
 
 func newVotersCheck(c *RaftCluster) *votersCheck {
-	return &votersCheck{c: c, asked: make(map[raft.ReplicaKey]bool)}
+	return &votersCheck{c: c, asked: make(map[raft.ReplicaKey]bool), joined: make(map[raft.ReplicaKey]bool)}
 }
 
 func (k *votersCheck) observe(n *raftNode, s raft.Status) {
@@ -33,6 +38,9 @@ func (k *votersCheck) observe(n *raftNode, s raft.Status) {
 	if s.Role == raft.Leader && s.VotersOffset < s.HighWatermark && !s.Voters.Contains(n.key()) {
 		k.c.w.Fail("K8", "leader %d is not one of %v, and that is committed", n.id, s.Voters)
 	}
+	if k.c.cfg.AutoJoin && s.VotersOffset >= 0 && s.VotersOffset < s.HighWatermark && s.Voters.Contains(n.key()) {
+		k.joined[n.key()] = true
+	}
 	was := n.role
 	if s.Role != raft.Leader || was.Role != raft.Leader || s.Epoch != was.Epoch || s.VotersOffset == was.VotersOffset {
 		return
@@ -42,6 +50,14 @@ func (k *votersCheck) observe(n *raftNode, s raft.Status) {
 	// They must stay the same.
 	if was.KRaftVersion == 0 && s.KRaftVersion > 0 {
 		k.c.Stats["kraft.version raised"]++
+		if k.c.cfg.OldNodes {
+			k.c.Stats["rolling upgrades finished"]++
+		}
+		for _, v := range was.Voters.Voters() {
+			if k.c.node(v.Key.ID).old {
+				k.c.w.Fail("K8", "leader %d raises kraft.version, which voter %d doesn't support", n.id, v.Key.ID)
+			}
+		}
 		if !slices.EqualFunc(was.Voters.Voters(), s.Voters.Voters(), func(a, b raft.Voter) bool { return a.Key.Matches(b.Key) }) {
 			k.c.w.Fail("K8", "leader %d raises kraft.version and changes the voters from %v to %v", n.id, was.Voters, s.Voters)
 		}
@@ -62,6 +78,13 @@ func (k *votersCheck) observe(n *raftNode, s raft.Status) {
 		if !was.Voters.Contains(v.Key) {
 			k.added(n, s, v.Key)
 		}
+	}
+}
+
+// sending checks a request that n sends.
+func (k *votersCheck) sending(n *raftNode, req kmsg.Request) {
+	if _, ok := req.(*kmsg.AddRaftVoterRequest); ok && k.joined[n.key()] {
+		k.c.w.Fail("K8", "node %d was removed from the voters and asks to join them again", n.id)
 	}
 }
 

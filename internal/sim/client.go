@@ -56,7 +56,8 @@ type client struct {
 	n        *Net
 	from, to kafka.BrokerID
 	listener string
-	inFlight int // the largest number of unanswered requests
+	inFlight int  // the largest number of unanswered requests
+	old      bool // the process knows only oldVersions
 
 	conn       *conn // nil if not connected
 	connecting bool
@@ -243,17 +244,24 @@ func dial(c *client) *conn {
 	n.open = slices.DeleteFunc(n.open, func(o *conn) bool { return o.broken })
 	n.open = append(n.open, k)
 	refuse := n.w.Rand("net faults").Float64() < n.cfg.Refuse
-	k.up.send(func() {
+	var arrive func()
+	arrive = func() {
 		h := n.hosts[c.to]
 		switch {
 		case !h.power():
+			n.w.After(time.Second, func() { // TCP repeats its first packet
+				if !k.broken {
+					k.up.send(arrive)
+				}
+			})
 		case refuse || h.listener(c.listener) == nil:
 			k.down.send(func() { c.lost(k, errRefused) })
 		default:
 			k.server = accept(k, h)
 			k.down.send(k.negotiate)
 		}
-	})
+	}
+	k.up.send(arrive)
 	return k
 }
 
@@ -291,6 +299,11 @@ func (k *conn) version(q *call) (int16, error) {
 			break
 		}
 	}
+	if k.client.old {
+		if known, ok := oldVersions[kmsg.Key(q.key)]; ok {
+			highest = min(highest, known)
+		}
+	}
 	if lowest > highest {
 		return 0, kerr.UnsupportedVersion.With("node %d doesn't serve API %d in version %d", k.client.to, q.key, lowest)
 	}
@@ -312,6 +325,16 @@ func (k *conn) write(q *call, version int16) {
 		n.sending(k, q.key)
 	}
 	server := k.server
+	if part, torn := n.tear(f.body); torn {
+		n.stats["requests torn"]++
+		req := kmsg.RequestForKey(q.key)
+		req.SetVersion(version)
+		if schema.ReadRequest(req, part) == nil {
+			n.w.Fail("X1", "%v: %d of %d bytes decode as request %d v%d", k, len(part), len(f.body), q.key, version)
+		}
+		k.up.send(server.hangUp)
+		return
+	}
 	if r := n.w.Rand("net faults"); r.Float64() < n.cfg.Reset {
 		if r.IntN(2) == 0 {
 			k.up.send(func() { server.receive(f) })

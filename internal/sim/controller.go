@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -86,8 +87,7 @@ const sessionTimeout = 3 * time.Second
 
 // overload keeps the active controller busy for some seconds, again and again.
 func (d *partitions) overload(until time.Time) {
-	r := d.c.w.Rand("overload")
-	d.c.every(r.Int64N, d.cfg.BusyEvery, until, func() {
+	d.c.inject("overload", d.cfg.BusyEvery, until, func(r *rand.Rand) {
 		// Something that waits already must not be overtaken.
 		if l := d.c.leader(); l != nil && !d.c.w.Now.Before(l.broker.busy) {
 			l.broker.busy = d.c.w.Now.Add(time.Duration(r.Int64N(int64(2 * sessionTimeout))))

@@ -4,7 +4,8 @@
 // fetchloop.Copier, replica.Alters).
 //
 // TestRaft runs the metadata quorum alone. TestPartitions runs whole clusters: quorum, controllers,
-// brokers and producers.
+// brokers and producers. TestScenarios runs fixed sequences of faults, and TestSalvage the recovery
+// from a lost quorum.
 //
 // World contains the clock, the event heap and the streams of random numbers. Each stream has a
 // name, so drawing an additional number in one place doesn't affect the others.
@@ -13,13 +14,13 @@
 // node for each purpose. Requests are handled by the real handlers of package api. About half of
 // the servers don't read the next request until they have responded to the previous one, like
 // Kafka's. Packets arrive late, connections break, hang or are refused, and the nodes' clocks are
-// off by up to an hour.
+// off by up to an hour. The other faults are in faults.go and disk.go.
 //
 // A run first draws its configuration at random: sizes, versions, and the kind and frequency of
 // faults. Then the faults begin. After a while, the network heals and the cluster must make
 // progress. Checks run after every step. Each check_*.go file contains one family of invariants,
-// numbered as in docs/ARCHITECTURE.md. A violation stops the run and reports the seed and the last
-// events. The same seed repeats the run:
+// numbered as in docs/ARCHITECTURE.md. A violation stops the run and reports the seed, the faults
+// that the violation needs (Shrink), and the last events. The same seed repeats the run:
 //
 //	go test ./internal/sim -run 'TestPartitions$' -seed=N
 //

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -11,22 +12,34 @@ import (
 // If no seed notices, the simulator can't prove that the code keeps the rule.
 func TestMutants(t *testing.T) {
 	var all []mutant.Mutant
-	runs := map[string]func(seed uint64) error{}
+	runs := map[string]simulation{}
+	add := func(name, rule string, edits []mutant.Edit, run simulation) {
+		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: edits})
+		runs[name] = run
+	}
 	for _, m := range raftMutants {
-		all = append(all, mutant.Mutant{Name: m.name, Rule: m.rule, Edits: m.edits})
-		runs[m.name] = func(seed uint64) error {
-			_, _, err := run(seed, m.change, nil, nil)
-			return err
-		}
+		add(m.name, m.rule, m.edits, quorum(m.change))
 	}
 	for _, m := range dataMutants {
-		all = append(all, mutant.Mutant{Name: m.name, Rule: m.rule, Edits: m.edits})
-		runs[m.name] = func(seed uint64) error {
-			_, _, err := runData(seed, func(_ *RaftConfig, d *DataConfig) { m.change(d) }, nil)
-			return err
-		}
+		add(m.name, m.rule, m.edits, cluster(m.change))
 	}
-	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](seed) })
+	for _, m := range salvageMutants {
+		add(m.name, m.rule, m.edits, lostQuorum(m.change))
+	}
+	// Random faults rarely bring these situations about.
+	add("CheckQuorumCountsSelf", "a leader that is being removed needs a majority of the other voters to remain the leader", []mutant.Edit{
+		{"raft/leader.go", `if r.Voters().Contains(r.self) {
+		need--`, `if true {
+		need--`},
+	}, scripted(3, (*scenario).removeLeader))
+	add("ServeDamage", "a leader doesn't send damaged records", []mutant.Edit{
+		{"raftloop/damage.go", `return r.Status().Voters.Len() > 1`, `return false`},
+	}, scripted(3, (*scenario).damageLeader))
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	mutant.Test(t, all, func(name string, seed uint64) error {
+		_, err := runs[name](NewWorld(seed))
+		return err
+	})
 }
 
 // forgetful makes voters lose their metadata logs, as soon as the last one has caught up.
@@ -34,13 +47,15 @@ func forgetful(c *RaftConfig) {
 	c.Voters, c.ReconfigureEvery, c.ReplaceEvery, c.ForgetEvery = 3, 0, 0, time.Second
 }
 
-// raftMutants break rules of the metadata quorum. TestRaft's runs notice them.
-var raftMutants = []struct {
+type quorumMutant struct {
 	name, rule string
 	edits      []mutant.Edit
 	// change makes situations more frequent in which the rule matters. It may be nil.
 	change func(*RaftConfig)
-}{
+}
+
+// raftMutants break rules of the metadata quorum. TestRaft's runs notice them.
+var raftMutants = []quorumMutant{
 	{"VoteNotPersisted", "a vote is written before it is answered", []mutant.Edit{
 		{"raft/raft.go", `r.ready.Persist.Election = &e`, `if e.Voted.ID == kafka.NoBroker { r.ready.Persist.Election = &e }`},
 	}, nil},
@@ -78,7 +93,10 @@ var raftMutants = []struct {
 		return good
 	}`, `asked := &q.Topics[0].Partitions[0]; r.common(now, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)`},
 		{"raft/response.go", `if kafka.LeaderEpoch(asked.CandidateEpoch) != r.epoch ||`, `if false &&`},
-	}, nil},
+	}, func(c *RaftConfig) {
+		fixedVoters(c)
+		c.Net.Slow, c.Net.SlowDelay = 0.3, 2*time.Second
+	}},
 
 	// Elections (KIP-595, KIP-996).
 	{"HalfIsEnough", "a leader has the votes of more than half of the voters", []mutant.Edit{
@@ -107,18 +125,16 @@ var raftMutants = []struct {
 		{"raft/election.go", `default:
 			r.lose(now)`, `case r.role == Prospective: default: r.lose(now)`},
 	}, nil},
+	{"NoFetchTimeout", "a follower that doesn't hear its leader stands for election", []mutant.Edit{
+		{"raft/election.go", `if voter && !r.stopping() {`, `if false {`},
+		{"raft/election.go", `r.toEpoch(now, r.epoch+1)`, ``}, // the old leader would begin an election, too
+	}, nil},
+	{"FollowOldLeader", "a response of an older epoch changes nothing", []mutant.Edit{
+		{"raft/response.go", `case e < r.epoch ||`, `case e < r.epoch && l >= 0 && l != r.cfg.ID: r.follow(now, e, l, endpoints); return true, true; case e < r.epoch ||`},
+	}, nil},
 	{"NoCheckQuorum", "a leader resigns if a majority doesn't fetch", []mutant.Edit{
 		{"raft/leader.go", `if !now.Before(l.checkQuorumAt) {`, `if l.checkQuorumAt = now.Add(time.Hour); false {`},
 	}, nil},
-	{"CheckQuorumCountsSelf", "a leader that is being removed needs a majority of the other voters to remain the leader", []mutant.Edit{
-		{"raft/leader.go", `if r.Voters().Contains(r.self) {
-		need--`, `if true {
-		need--`},
-	}, func(c *RaftConfig) {
-		reconfigure(c)
-		c.Voters, c.Observers, c.CrashEvery, c.DownFor = 3, 0, 5*time.Second, 30*time.Second
-		c.StopEvery, c.PauseEvery, c.PartitionEvery = 0, 0, 0
-	}},
 	{"SingleVoterResigns", "the only voter needs no fetches to remain the leader", []mutant.Edit{
 		{"raft/leader.go", `if r.onlyVoter() {`, `if false {`},
 	}, nil},
@@ -158,7 +174,14 @@ var raftMutants = []struct {
 		b,`},
 		{"raftloop/deliver.go", `if b.LastOffset() >= r.highWatermark {`, `if false {`},
 	}, nil},
-
+	{"LateResignation", "a controller stops leading before it gets the records of its successor", []mutant.Edit{
+		{"raftloop/deliver.go", `return r.role.Role != raft.Leader || r.delivered > r.role.EpochStart`,
+			`return r.delivered > r.role.EpochStart && (!r.announced.Local || r.role.Role == raft.Leader)`},
+		{"raftloop/deliver.go", `r.endLeadership(p.Epoch)`, ``},
+	}, nil},
+	{"LingerForEver", "a proposed record is written and committed in the end", []mutant.Edit{
+		{"raft/leader.go", `l.lingerAt = now.Add(linger)`, `l.lingerAt = now.Add(time.Hour)`},
+	}, nil},
 	{"OversizedBatch", "a proposal that is too large for a batch is refused", []mutant.Edit{
 		{"raft/leader.go", `if size+batchHeader > maxBatchBytes {`, `if false {`},
 	}, nil},
@@ -185,6 +208,19 @@ var raftMutants = []struct {
 		{"raft/log.go", `(offset < l.start || offset == l.start`, `(offset == l.start`},
 	}, snapshots},
 
+	// Disks.
+	{"IgnoreLoadError", "a node that can't apply metadata ends", []mutant.Edit{
+		{"raftloop/deliver.go", `return fmt.Errorf("load snapshot %v: %w", id, err)`, ``},
+	}, badDisks},
+	{"IgnoreSyncError", "a node that can't sync its log ends", []mutant.Edit{
+		{"raftloop/replica.go", `if ready.Persist.Flush {
+		if err := r.log.Flush(); err != nil {`, `if ready.Persist.Flush { if err := r.log.Flush(); false {`},
+	}, badDisks},
+	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
+		{"storage/recover.go", `&& !below && next >= l.recoveryPoint {`, `&& !below {`},
+		{"sim/raftnode.go", `l.EndOffset() < synced`, `false`}, // this would keep the voter from voting
+	}, rotting},
+
 	// Changes of the voters (KIP-853).
 	{"ChangeTwice", "a change of the voters begins when the one before is committed", []mutant.Edit{
 		{"raft/membership.go", `if r.lead.change != nil {`, `if false {`},
@@ -208,9 +244,18 @@ var raftMutants = []struct {
 	{"AnyDirectory", "a voter is a node together with its directory", []mutant.Edit{
 		{"raft/voters.go", `(k.Directory.IsZero() || k.Directory == other.Directory)`, `true`},
 	}, replaceDisks},
-	{"AlwaysJoin", "a removed voter joins again only if controller.quorum.auto.join.enable says so", []mutant.Edit{
+	{"AlwaysJoin", "a controller joins the voters by itself only if controller.quorum.auto.join.enable says so", []mutant.Edit{
 		{"raft/membership.go", `if !r.cfg.AutoJoin ||`, `if`},
 	}, reconfigure},
+	{"JoinAgain", "a removed voter stays removed, even with controller.quorum.auto.join.enable", []mutant.Edit{
+		{"raft/membership.go", `|| r.joined ||`, `||`},
+	}, func(c *RaftConfig) { reconfigure(c); c.AutoJoin = true }},
+	{"UpgradeTooEarly", "kraft.version is raised only if all voters support it", []mutant.Edit{
+		{"raft/membership.go", `full := Voter{MaxKRaft: -1}`, `full := v; full.MaxKRaft, full.Key.Directory[0] = 1, 1`},
+	}, func(c *RaftConfig) {
+		fixedVoters(c)
+		c.Dynamic, c.OldNodes, c.RollEvery, c.UpgradeEvery = false, true, 5*time.Second, time.Second
+	}},
 	{"CommittedVoters", "a voter set counts as soon as it is in the log", []mutant.Edit{
 		{"raft/raft.go", `return r.log.voters()`, `if r.highWatermark > 0 { s, _ := r.log.votersAt(r.highWatermark); return s }; return r.log.voters()`},
 	}, reconfigure},
@@ -226,12 +271,26 @@ var raftMutants = []struct {
 	}, reconfigure},
 }
 
+// salvageMutants break rules of the recovery from a lost quorum. TestSalvage's runs notice them.
+var salvageMutants = []quorumMutant{
+	{"AnyLength", "within an epoch, the longest copy is the best", []mutant.Edit{
+		{"salvage/best.go", `cmp.Compare(a.End, b.End)`, `0`},
+		{"salvage/best.go", `return voters > 0 &&`, `return false &&`}, // R3 would notice, but R2 must
+	}, nil},
+	{"OneVoterProves", "only voters that intersect every majority prove a copy complete", []mutant.Edit{
+		{"salvage/best.go", `found > voters-majority(voters)`, `found > 0`},
+	}, nil},
+	{"OldEpoch", "the new quorum begins above all epochs of the old one", []mutant.Edit{
+		{"salvage/start.go", `return highest + epochStep`, `return 0`},
+	}, nil},
+}
+
 // dataMutants break rules of controllers, brokers and coordinators. TestPartitions' runs notice
 // them.
 var dataMutants = []struct {
 	name, rule string
 	edits      []mutant.Edit
-	change     func(*DataConfig) // as in raftMutants
+	change     func(*DataConfig) // as in quorumMutant
 }{
 	{"OneConnection", "a broker's requests to the controller don't share the connection of the quorum", []mutant.Edit{
 		// A request that waits for a commit would hold up the Fetch that brings the commit about.
@@ -246,7 +305,16 @@ var dataMutants = []struct {
 	}, func(d *DataConfig) { d.BusyEvery = 3 * time.Second }},
 	{"RegisterTwice", "a process that repeats its registration keeps its broker epoch", []mutant.Edit{
 		{"controller/brokers.go", `if same {`, `if false {`},
-	}, func(*DataConfig) {}},
+	}, producersOnly},
+	{"CommitBelowMinISR", "nothing is committed while the ISR is smaller than min.insync.replicas", []mutant.Edit{
+		{"replication/leader.go", `return len(l.partition.ISR) < l.effectiveMinISR()`, `return false`},
+	}, producersOnly},
+	{"JoinBehind", "a follower joins the ISR only if it has all committed records", []mutant.Edit{
+		{"replication/leader.go", `f.EndOffset >= l.highWatermark && f.EndOffset >= l.epochStart &&`, ``},
+	}, producersOnly},
+	{"OldBrokerEpoch", "a fetch from an earlier process of a broker is refused", []mutant.Edit{
+		{"replication/leader.go", `ok && b.Epoch > epoch {`, `ok && b.Epoch > epoch && false {`},
+	}, producersOnly},
 	{"ExpireByDataTime", "a producer expires by the time of its markers, not of its records", []mutant.Edit{
 		{"storage/append.go", `if ended, ok := l.producers.apply(b); ok {`,
 			`if p := l.producers.byID[b.ProducerID]; b.Control && p != nil { b.MarkerTime = p.lastTimestamp }; if ended, ok := l.producers.apply(b); ok {`},
@@ -264,7 +332,7 @@ var dataMutants = []struct {
 		{"coordinator/txn/end.go", `if v := s.version(); v >= 2 {`, `if v := s.version(); false {`},
 		{"coordinator/txn/end.go", `next.ClientTransactionVersion = 0
 	if next.ProducerEpoch < math.MaxInt16 {`, `next.ClientTransactionVersion = 0; if false {`},
-	}, func(d *DataConfig) { txns(d, 1) }},
+	}, func(d *DataConfig) { producersOnly(d); txns(d, 1); d.StallOneIn = 10 }},
 	{"ForgetDecision", "a new coordinator finishes the transactions that are decided", []mutant.Edit{
 		{"coordinator/txn/shard.go", `if t.preparing() {`, `if false {`},
 	}, func(d *DataConfig) { txns(d, 2); d.MoveEvery = 100 * time.Millisecond }},
@@ -305,6 +373,12 @@ var dataMutants = []struct {
 	}, func(d *DataConfig) { txns(d, 2); d.MoveEvery = 100 * time.Millisecond }},
 }
 
+// producersOnly leaves out groups and transactions, which makes a run much shorter.
+func producersOnly(d *DataConfig) {
+	d.Producers, d.Idempotent, d.TxnProducers, d.Members, d.Consumers = 1, 0, 0, 0, 0
+	d.Reader, d.MoveEvery = false, 0
+}
+
 func txns(d *DataConfig, version int16) { d.TxnProducers, d.TxnVersion = 2, version }
 
 // txnsOnly leaves out most other clients, and moves the coordinators often.
@@ -317,6 +391,7 @@ func txnsOnly(d *DataConfig) {
 // reconfigure changes the voters often.
 func reconfigure(c *RaftConfig) {
 	c.Dynamic, c.OldNodes, c.UpgradeEvery, c.ForgetEvery = true, false, 0, 0
+	c.RollEvery, c.RotEvery, c.RestoreEvery = 0, 0, 0
 	c.ReconfigureEvery = time.Second
 	c.Observers, c.AutoJoin = max(c.Observers, 1), false
 }
@@ -325,6 +400,23 @@ func reconfigure(c *RaftConfig) {
 func replaceDisks(c *RaftConfig) {
 	reconfigure(c)
 	c.Voters, c.ReplaceEvery = 3, 2*time.Second
+}
+
+// fixedVoters selects three voters that never change.
+func fixedVoters(c *RaftConfig) {
+	c.Voters, c.ReconfigureEvery, c.ReplaceEvery, c.AutoJoin = 3, 0, 0, false
+}
+
+// badDisks makes disks fail often.
+func badDisks(c *RaftConfig) {
+	snapshots(c)
+	c.DiskErrorEvery = 300 * time.Millisecond
+}
+
+// rotting flips bits often.
+func rotting(c *RaftConfig) {
+	fixedVoters(c)
+	c.Storage, c.RotEvery, c.ForgetEvery, c.RestoreEvery = true, 500*time.Millisecond, 0, 0
 }
 
 // snapshots writes a snapshot every few records, and soon deletes the log below it.

@@ -11,8 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/rpc"
 )
 
-// NetConfig sets the faults of the network. Drop, Reset, Refuse and Slow are probabilities from 0
-// to 1.
+// NetConfig sets the faults of the network. The fractions are probabilities from 0 to 1.
 type NetConfig struct {
 	MinDelay, MaxDelay time.Duration
 	// SlowDelay is the maximum additional delay of a slow packet, and Slow is the fraction of
@@ -28,6 +27,12 @@ type NetConfig struct {
 	// Refuse is the fraction of connection attempts that are refused although the server is
 	// listening.
 	Refuse float64
+	// Tear is the fraction of requests and responses during which the connection breaks, at any
+	// byte. Everything that was sent before still arrives.
+	Tear float64
+	// Repeat is the fraction of the quorum's requests that arrive a second time, on another
+	// connection and after later requests.
+	Repeat float64
 }
 
 // direction identifies the traffic from one machine to another.
@@ -38,6 +43,7 @@ type direction struct{ from, to kafka.BrokerID }
 type Net struct {
 	w     *World
 	cfg   NetConfig
+	stats map[string]int
 	cut   map[direction]bool // directions that carry nothing now
 	hosts map[kafka.BrokerID]host
 	open  []*conn // in the order in which they were made
@@ -73,9 +79,20 @@ var (
 	errRefused      = errors.New("connection refused")
 )
 
-// NewNet returns a network without machines.
-func NewNet(w *World, cfg NetConfig) *Net {
-	return &Net{w: w, cfg: cfg, cut: make(map[direction]bool), hosts: make(map[kafka.BrokerID]host), strict: make(map[kafka.BrokerID]bool)}
+// NewNet returns a network without machines. It counts its faults in stats.
+func NewNet(w *World, cfg NetConfig, stats map[string]int) *Net {
+	allow := func(name string, fraction *float64) {
+		if *fraction > 0 && !w.Fault(name) {
+			*fraction = 0
+		}
+	}
+	allow("slow", &cfg.Slow)
+	allow("drop", &cfg.Drop)
+	allow("reset", &cfg.Reset)
+	allow("refuse", &cfg.Refuse)
+	allow("tear", &cfg.Tear)
+	allow("repeat", &cfg.Repeat)
+	return &Net{w: w, stats: stats, cfg: cfg, cut: make(map[direction]bool), hosts: make(map[kafka.BrokerID]host), strict: make(map[kafka.BrokerID]bool)}
 }
 
 // Heal ends all network faults, leaving only the normal delays.
@@ -107,6 +124,21 @@ func (n *Net) ended(id kafka.BrokerID, power bool) {
 	}
 	clear(n.open[len(kept):])
 	n.open = kept
+}
+
+// tear decides whether the connection breaks during a message, and returns the part that arrives.
+//
+// Packages server and peer drop an incomplete frame, but they don't run here. The callers check the
+// second line of defense instead: the decoders don't mistake a part for a message.
+func (n *Net) tear(body []byte) (part []byte, torn bool) {
+	if n.cfg.Tear == 0 || len(body) == 0 {
+		return nil, false
+	}
+	r := n.w.Rand("tears")
+	if r.Float64() >= n.cfg.Tear {
+		return nil, false
+	}
+	return slices.Clip(body[:r.IntN(len(body))]), true
 }
 
 // pipe returns a new direction of a connection.

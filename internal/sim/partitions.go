@@ -38,6 +38,8 @@ type DataConfig struct {
 	TxnVersion   int16 // transaction.version
 	// HighEpochs makes the epochs of transactional producers start slightly below the highest one.
 	HighEpochs bool
+	// StallOneIn makes one in so many steps of a transaction take longer than its timeout.
+	StallOneIn int
 	// Late is the fraction of requests that arrive a second time, up to four seconds later. It
 	// applies to the requests and markers of transactions.
 	Late float64
@@ -66,6 +68,8 @@ func DrawData(w *World) (RaftConfig, DataConfig) {
 	c.Voters, c.Observers = 3, r.IntN(3)
 	c.Dynamic, c.OldNodes, c.Storage, c.UpgradeEvery, c.ReconfigureEvery, c.ReplaceEvery, c.ForgetEvery = false, false, false, 0, 0, 0, 0
 	c.SnapshotBytes, c.Retention, c.FetchBytes = 1<<40, 1<<40, 1<<20
+	c.RollEvery, c.DiskErrorEvery, c.RotEvery, c.ClockDrift = 0, 0, 0, 0
+	c.RestoreEvery = rarely(w.Rand("backups"))
 	c.Heal = 40 * time.Second
 	d := DataConfig{
 		Partitions: 1 + r.IntN(4), Replicas: 3, MinISR: []int{1, 2, 2, 2, 3}[r.IntN(5)], Producers: 1 + r.IntN(4),
@@ -76,6 +80,7 @@ func DrawData(w *World) (RaftConfig, DataConfig) {
 		TxnProducers: r.IntN(3),
 		TxnVersion:   []int16{0, 1, 2, 2}[r.IntN(4)],
 		HighEpochs:   r.IntN(3) == 0,
+		StallOneIn:   200,
 		Late:         []float64{0, 0.05, 0.3}[r.IntN(3)],
 		Idempotent:   r.IntN(3),
 		Consumers:    r.IntN(4),

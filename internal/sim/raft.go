@@ -31,9 +31,12 @@ type RaftCluster struct {
 	calm   bool   // the faults have ended
 	change string // why the last change of the voters has not succeeded; empty if it has
 	logger *slog.Logger
+	// inspecting is set while the simulator itself uses a disk.
+	inspecting bool
 
 	data     *partitions // nil if the run has only a quorum
 	proposed uint64
+	created  []creation // only with cfg.Topics
 	checks   []raftCheck
 	logs     *logCheck
 	commit   *commitCheck
@@ -82,7 +85,7 @@ func (noCheck) end()                                                            
 // NewRaftCluster returns a cluster with formatted disks and without running nodes.
 func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster {
 	c := &RaftCluster{w: w, cfg: cfg, logger: logger, Stats: make(map[string]int)}
-	c.net = NewNet(w, cfg.Net)
+	c.net = NewNet(w, cfg.Net, c.Stats)
 	c.net.sending = func(k *conn, key int16) {
 		if n := c.node(k.client.from); n != nil && n.doomed && key == int16(kmsg.Fetch) && k.client.listener == brokerListener {
 			n.lastFetch(k)
@@ -101,12 +104,16 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 		return func(body []byte) { c.data.fetched(r, body) }
 	}
 	for i := range cfg.Voters + cfg.Observers {
-		n := &raftNode{c: c, id: kafka.BrokerID(i + 1), disk: vfs.NewMem()}
+		n := &raftNode{c: c, id: kafka.BrokerID(i + 1), disk: vfs.NewMem(), old: cfg.OldNodes}
 		n.dir[0], n.dir[15] = 0xd0, byte(i+1)
 		// In a dynamic quorum, an observer may become a voter.
 		n.canVote = i < cfg.Voters || cfg.Dynamic
 		if cfg.ClockOffset > 0 {
 			n.offset = time.Duration(w.Rand("clocks").Int64N(int64(2*cfg.ClockOffset))) - cfg.ClockOffset
+		}
+		if cfg.ClockDrift > 0 {
+			n.drift = time.Duration(w.Rand("clocks").IntN(2*cfg.ClockDrift+1) - cfg.ClockDrift)
+			c.Stats["drifting clocks"]++
 		}
 		c.nodes = append(c.nodes, n)
 		c.net.hosts[n.id] = n
@@ -127,10 +134,9 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 // format prepares a disk as kafka-storage does. In a dynamic quorum, the bootstrap checkpoint
 // contains the voters.
 func (c *RaftCluster) format(n *raftNode) {
-	dir := "data/" + kafka.ClusterMetadataTopic + "-0"
-	err := n.disk.MkdirAll(dir)
+	err := n.disk.MkdirAll(metadataDir)
 	if err == nil && c.cfg.Dynamic && c.static.Contains(n.key()) {
-		err = raftloop.FormatBootstrap(n.disk, dir, start, c.static, 1)
+		err = raftloop.FormatBootstrap(n.disk, metadataDir, start, c.static, 1)
 	}
 	for _, d := range []string{"", "data"} {
 		if err == nil {
@@ -170,6 +176,10 @@ func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 	if c.w.Trace != nil {
 		c.w.Log("n%d>n%d %s", n.id, to, describe(s.Msg))
 	}
+	c.voters.sending(n, s.Msg)
+	if p := c.net.cfg.Repeat; p > 0 && c.w.Rand("repeats").Float64() < p {
+		c.repeat(n, to, s)
+	}
 	sent := c.w.Now
 	n.client(to, forQuorum, controllerListener).request(s.Msg, raft.MinVersion(s.Msg), s.Timeout, func(m kmsg.Response, err error) {
 		if m != nil && c.w.Trace != nil {
@@ -187,12 +197,29 @@ func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 	})
 }
 
+// repeat sends a request again up to four seconds later. Nobody reads the response.
+func (c *RaftCluster) repeat(n *raftNode, to kafka.BrokerID, s raft.Send) {
+	k := &client{n: c.net, from: n.id, to: to, listener: controllerListener, inFlight: 1, old: n.old}
+	c.w.After(upTo(c.w.Rand("repeats"), 4*time.Second), func() {
+		c.w.Log("n%d>n%d again: %s", n.id, to, describe(s.Msg))
+		k.request(s.Msg, raft.MinVersion(s.Msg), s.Timeout, func(_ kmsg.Response, err error) {
+			if err == nil {
+				c.Stats["requests repeated"]++
+			}
+			k.leave()
+		})
+	})
+}
+
 func (c *RaftCluster) observe(n *raftNode) {
 	s := n.replica.Status()
 	if s.Role != n.role.Role || s.Epoch != n.role.Epoch || s.Leader != n.role.Leader {
 		c.w.Log("n%d is %v in epoch %d, leader %d, log %d..%d, hw %d", n.id, s.Role, s.Epoch, s.Leader, s.LogStart, s.LogEnd, s.HighWatermark)
 		if s.Role == raft.Leader && n.role.Role != raft.Leader {
 			c.Stats["elections"]++
+			if slices.ContainsFunc(c.nodes[:c.cfg.Voters], func(m *raftNode) bool { return m.old != n.old }) {
+				c.Stats["elections with mixed versions"]++
+			}
 		}
 		if s.Role == raft.Resigned && n.role.Role == raft.Leader {
 			c.Stats["resignations"]++
@@ -200,7 +227,7 @@ func (c *RaftCluster) observe(n *raftNode) {
 	}
 	if n.forgot && !s.CatchingUp && s.HighWatermark >= n.regain {
 		c.Stats["caught up"]++
-		n.forgot = false
+		n.forgot, n.emptied = false, false
 	}
 	for _, k := range c.checks {
 		k.observe(n, s)
@@ -251,7 +278,7 @@ func (c *RaftCluster) leader() *raftNode {
 func (c *RaftCluster) Run() error {
 	w := c.w
 	for _, n := range c.nodes {
-		w.After(time.Duration(w.Rand("start").IntN(1000))*time.Millisecond, n.start)
+		n.startAfter(upTo(w.Rand("start"), time.Second))
 	}
 	end := w.Now.Add(c.cfg.Chaos)
 	if c.data != nil {
@@ -315,6 +342,11 @@ func (c *RaftCluster) workload(until time.Time) {
 			if !n.up || n.role.Role != raft.Leader {
 				continue
 			}
+			epoch := n.role.Epoch
+			if c.cfg.Topics {
+				n.do(n.life, func() error { return n.createTopic(epoch) })
+				continue
+			}
 			var records [][]byte
 			for range 1 + r.IntN(3) {
 				c.proposed++
@@ -324,7 +356,6 @@ func (c *RaftCluster) workload(until time.Time) {
 			if c.w.Rand("oversized").IntN(300) == 0 {
 				records = append(records, oversized()) // the leader must refuse it
 			}
-			epoch := n.role.Epoch
 			n.do(n.life, func() error {
 				last, err := n.replica.Propose(n.clock(), epoch, records)
 				if err != nil {
@@ -359,7 +390,7 @@ func (c *RaftCluster) upgrades(until time.Time) {
 	r := c.w.Rand("upgrade")
 	c.every(r.Int64N, c.cfg.UpgradeEvery, until, func() {
 		l := c.leader()
-		if l == nil || l.role.KRaftVersion > 0 {
+		if l == nil || l.old || l.role.KRaftVersion > 0 {
 			return
 		}
 		epoch := l.role.Epoch
@@ -390,107 +421,6 @@ func (c *RaftCluster) every(random func(int64) int64, period time.Duration, unti
 		c.w.After(time.Duration(random(int64(2*period)))+time.Millisecond, next)
 	}
 	c.w.After(time.Duration(random(int64(2*period)))+time.Millisecond, next)
-}
-
-// faults schedules the crashes, stops, pauses and partitions until end.
-func (c *RaftCluster) faults(end time.Time) {
-	r := c.w.Rand("faults")
-	pick := func() *raftNode { return c.nodes[r.IntN(len(c.nodes))] }
-	restart := func(n *raftNode) {
-		life := n.life
-		c.w.After(time.Duration(r.Int64N(int64(c.cfg.DownFor)))+time.Millisecond, func() {
-			if !n.up && n.life == life && !c.calm {
-				n.start()
-			}
-		})
-	}
-	if c.cfg.CrashEvery > 0 {
-		c.every(r.Int64N, c.cfg.CrashEvery, end, func() {
-			victims := []*raftNode{pick()}
-			if c.cfg.PowerCut && r.IntN(4) == 0 {
-				victims = slices.Clone(c.nodes)
-			} else if l := c.leader(); l != nil && r.IntN(2) == 0 {
-				victims[0] = l
-			}
-			for _, n := range victims {
-				if n.up {
-					n.crash()
-					restart(n)
-				}
-			}
-		})
-	}
-	if c.cfg.StopEvery > 0 {
-		c.every(r.Int64N, c.cfg.StopEvery, end, func() {
-			n := pick()
-			if !n.up {
-				return
-			}
-			n.stop()
-			life := n.life
-			c.w.After(3*time.Second, func() {
-				if !n.up && n.life == life && !c.calm {
-					n.start()
-				}
-			})
-		})
-	}
-	if c.cfg.ReplaceEvery > 0 {
-		c.every(r.Int64N, c.cfg.ReplaceEvery, end, func() { c.replaceDisk(pick()) })
-	}
-	if c.cfg.ForgetEvery > 0 {
-		forget := c.w.Rand("forget")
-		c.every(forget.Int64N, c.cfg.ForgetEvery, end, func() { c.forget(c.nodes[forget.IntN(c.cfg.Voters)]) })
-	}
-	if c.cfg.PauseEvery > 0 {
-		c.every(r.Int64N, c.cfg.PauseEvery, end, func() {
-			n := pick()
-			if l := c.leader(); l != nil && r.IntN(2) == 0 {
-				n = l
-			}
-			if n.up {
-				n.pause(time.Duration(r.Int64N(int64(6 * time.Second))))
-			}
-		})
-	}
-	if c.cfg.PartitionEvery > 0 {
-		c.every(r.Int64N, c.cfg.PartitionEvery, end, func() { c.partition(r.IntN(4), r.IntN(1<<len(c.nodes)), r.Int64N(int64(6*time.Second))) })
-	}
-}
-
-// partition isolates a set of nodes from the others for the duration d: a random set, a single
-// node, or the leader. It blocks either both directions or only one.
-func (c *RaftCluster) partition(kind, set int, d int64) {
-	switch kind {
-	case 0:
-		set = 1 << (set % len(c.nodes))
-	case 1:
-		if l := c.leader(); l != nil {
-			set = 1 << (l.id - 1)
-		}
-	}
-	oneWay := c.cfg.OneWay && kind%2 == 0
-	c.w.Log("partition %b for %v, one way %v", set, time.Duration(d), oneWay)
-	change := func(cut bool) {
-		for _, a := range c.nodes {
-			for _, b := range c.nodes {
-				in := func(n *raftNode) bool { return set&(1<<(n.id-1)) != 0 }
-				if in(a) && !in(b) {
-					c.net.Cut(a.id, b.id, cut)
-					if !oneWay {
-						c.net.Cut(b.id, a.id, cut)
-					}
-				}
-			}
-		}
-	}
-	change(true)
-	c.w.After(time.Duration(d), func() {
-		if !c.calm {
-			c.w.Log("partition %b over", set)
-			change(false)
-		}
-	})
 }
 
 func describe(m kmsg.Request) string {

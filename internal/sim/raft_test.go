@@ -16,53 +16,51 @@ import (
 )
 
 var (
-	seedFlag   = flag.Uint64("seed", 0, "run this seed only, with its trace")
-	seedsFlag  = flag.Int("seeds", 0, "how many seeds each test runs; 0 means the test's own number")
-	firstFlag  = flag.Uint64("first", 1, "first seed")
-	budgetFlag = flag.Duration("budget", 0, "begin no seed after this time; 0 means no limit")
+	seedFlag      = flag.Uint64("seed", 0, "run this seed only, with its trace")
+	seedsFlag     = flag.Int("seeds", 0, "how many seeds each test runs; 0 means the test's own number")
+	firstFlag     = flag.Uint64("first", 1, "first seed")
+	budgetFlag    = flag.Duration("budget", 0, "begin no seed after this time; 0 means no limit")
+	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
+	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail, one line each")
 )
 
-// run runs a metadata quorum under the faults of a seed.
-func run(seed uint64, change func(*RaftConfig), trace func(string), logger *slog.Logger) (w *World, c *RaftCluster, err error) {
-	w = NewWorld(seed)
-	w.Trace = trace
-	cfg := DrawRaft(w)
-	if change != nil {
-		change(&cfg)
+// simulation runs a cluster in w. The error is the first violation.
+type simulation func(w *World) (*RaftCluster, error)
+
+// quorum simulates a metadata quorum under the faults of a seed. change may be nil.
+func quorum(change func(*RaftConfig)) simulation {
+	return func(w *World) (*RaftCluster, error) {
+		cfg := DrawRaft(w)
+		if change != nil {
+			change(&cfg)
+		}
+		var logger *slog.Logger
+		if *seedFlag != 0 {
+			logger = slog.New(slog.NewTextHandler(os.Stdout, nil))
+		}
+		c := NewRaftCluster(w, cfg, logger)
+		return c, c.Run()
 	}
-	c = NewRaftCluster(w, cfg, logger)
-	return w, c, c.Run()
 }
 
-// TestRaft runs quorums under faults and checks the invariants K1 to K13 at every step. Every
-// fiftieth seed runs twice: the traces should be equal.
+// TestRaft runs quorums under faults and checks the invariants K1 to K13 at every step.
 func TestRaft(t *testing.T) {
+	sweep(t, 300, quorum(nil), "elections", "resignations", "truncations", "snapshots loaded", "log starts moved", "voter sets", "pre-votes", "claims",
+		"voters added", "voters removed", "disks replaced", "logs lost", "caught up", "kraft.version raised",
+		"elections with mixed versions", "rolling upgrades finished", "bits flipped", "flipped bits found", "backups restored", "disk errors",
+		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks")
+}
+
+// sweep runs seeds in parallel: the usual number, or as many as -seeds says. It runs every fiftieth
+// seed twice to check that both runs are equal. A run that reaches nothing proves nothing, so each
+// of the Stats in reach must occur within the usual number of seeds.
+func sweep(t *testing.T, usual int, run simulation, reach ...string) {
 	if *seedFlag != 0 {
-		level := new(slog.LevelVar)
-		w, c, err := run(*seedFlag, nil, func(l string) { fmt.Println(l) }, slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: level})))
-		t.Logf("seed %d: %v\nconfig: %v\nstats: %v", *seedFlag, w.Hash(), c.cfg, c.Stats)
-		if err != nil {
-			t.Fatal(err)
-		}
+		traceSeed(t, run)
 		return
 	}
-	ran, sum := sweep(t, 300, func(seed uint64, trace func(string)) (*World, *RaftCluster, error) { return run(seed, nil, trace, nil) })
-	// A run that reaches nothing proves nothing.
-	if !t.Failed() && ran >= 100 {
-		for _, k := range []string{"elections", "resignations", "truncations", "snapshots loaded", "log starts moved", "voter sets", "pre-votes", "claims", "voters added", "voters removed", "disks replaced", "logs lost", "caught up", "kraft.version raised"} {
-			if sum[k] == 0 {
-				t.Errorf("no seed reached: %s", k)
-			}
-		}
-	}
-}
-
-// sweep runs n seeds in parallel, or as many as -seeds says, and adds up their Stats. It runs every
-// fiftieth seed twice to check that both runs are equal, and reruns a failed seed to obtain its
-// last events.
-func sweep(t *testing.T, n int, run func(seed uint64, trace func(string)) (*World, *RaftCluster, error)) (ran int, sum map[string]int) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	n = cmp.Or(*seedsFlag, n)
+	n := cmp.Or(*seedsFlag, usual)
 	if testing.Short() {
 		n = min(n, 50)
 	}
@@ -72,31 +70,15 @@ func sweep(t *testing.T, n int, run func(seed uint64, trace func(string)) (*Worl
 		wg   sync.WaitGroup
 		mu   sync.Mutex // guards events, ran and sum
 	)
-	events := 0
-	sum = make(map[string]int)
+	events, ran, sum := 0, 0, make(map[string]int)
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
-			for !t.Failed() && (*budgetFlag == 0 || time.Since(began) < *budgetFlag) {
+			for (*keepGoingFlag || !t.Failed()) && (*budgetFlag == 0 || time.Since(began) < *budgetFlag) {
 				i := next.Add(1) - 1
 				if i >= uint64(n) {
 					return
 				}
-				seed := *firstFlag + i
-				var trace func(string)
-				if seed%50 == 0 {
-					trace = func(string) {}
-				}
-				w, c, err := run(seed, trace)
-				if err != nil {
-					w, _, _ = run(seed, func(string) {})
-					t.Errorf("seed %d: %v\nconfig: %v\n%s\nagain: go test ./internal/sim -run '%s$' -seed=%d", seed, err, c, strings.Join(w.Recent(), "\n"), t.Name(), seed)
-					return
-				}
-				if seed%50 == 0 {
-					if w2, _, err := run(seed, trace); err != nil || w2.Hash() != w.Hash() {
-						t.Errorf("seed %d is not deterministic: %s, then %s (%v)", seed, w.Hash(), w2.Hash(), err)
-					}
-				}
+				w, c := checkSeed(t, run, *firstFlag+i)
 				mu.Lock()
 				ran++
 				events += w.Events
@@ -109,5 +91,61 @@ func sweep(t *testing.T, n int, run func(seed uint64, trace func(string)) (*Worl
 	}
 	wg.Wait()
 	t.Logf("%d seeds of %d, %d events in %v: %v", ran, n, events, time.Since(began).Round(time.Millisecond), sum)
-	return ran, sum
+	if t.Failed() || ran < usual {
+		return
+	}
+	for _, k := range reach {
+		if sum[k] == 0 {
+			t.Errorf("no seed reached: %s", k)
+		}
+	}
+}
+
+// checkSeed runs one seed. If it fails, the report shows the last events of the shrunk run.
+func checkSeed(t *testing.T, run simulation, seed uint64) (*World, *RaftCluster) {
+	w, again := NewWorld(seed), NewWorld(seed)
+	again.Trace = func(string) {}
+	twice := seed%50 == 0
+	if twice {
+		w.Trace = again.Trace
+	}
+	c, err := run(w)
+	switch {
+	case err != nil && *keepGoingFlag:
+		t.Errorf("seed %d: %v", seed, err)
+	case err != nil:
+		again.Only = shrinkRun(run, w)
+		_, shrunk := run(again)
+		t.Errorf("seed %d: %v\nconfig: %v\nwith %d of its %d faults: %v\n%s\nagain: go test ./internal/sim -run '%s$' -seed=%d -faults=%s",
+			seed, err, c, len(again.Only), len(w.Faults), shrunk, strings.Join(again.Recent(), "\n"), t.Name(), seed, cmp.Or(strings.Join(again.Only, ","), "none"))
+	case twice:
+		if _, err := run(again); err != nil || again.Hash() != w.Hash() {
+			t.Errorf("seed %d is not deterministic: %s, then %s (%v)", seed, w.Hash(), again.Hash(), err)
+		}
+	}
+	return w, c
+}
+
+// shrinkRun returns the faults that a failed run needs to violate the same invariant.
+func shrinkRun(run simulation, failed *World) []string {
+	return Shrink(failed.Faults, func(only []string) bool {
+		w := NewWorld(failed.Seed)
+		w.Only = only
+		_, err := run(w)
+		return err != nil && w.Failed().Invariant == failed.Failed().Invariant
+	})
+}
+
+// traceSeed runs the seed of -seed and prints its events.
+func traceSeed(t *testing.T, run simulation) {
+	w := NewWorld(*seedFlag)
+	w.Trace = func(line string) { fmt.Println(line) }
+	if *faultsFlag != "" {
+		w.Only = strings.Split(*faultsFlag, ",")
+	}
+	c, err := run(w)
+	t.Logf("seed %d: %v\nconfig: %v\nstats: %v", w.Seed, w.Hash(), c, c.Stats)
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/lifecycle"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/raft"
 	"github.com/highwater/highwater/internal/raftloop"
 	"github.com/highwater/highwater/internal/record"
@@ -35,13 +36,19 @@ type raftNode struct {
 	disk    *vfs.Mem
 	// moved is how often the node has changed its address. The old addresses still lead to it.
 	moved uint16
+	// old is set if the process knows only oldVersions. If upgraded is set, the next one knows all.
+	old, upgraded bool
 
 	up      bool
 	doomed  bool          // the process ends right after its next fetch of partitions
 	dark    bool          // the machine has no power
-	forgot  bool          // it has lost its metadata log and has not caught up yet
+	forgot  bool          // it has lost records and has not caught up yet
+	emptied bool          // like forgot, but only if the whole metadata log was removed
+	short   bool          // at the start, its log ended before the recovery point
+	rotten  bool          // a bit on its disk has flipped
 	regain  kafka.Offset  // the highest committed offset when it lost the log
-	offset  time.Duration // the error of its clock
+	offset  time.Duration // the error of its clock at the start
+	drift   time.Duration // how much its clock gains in a microsecond
 	clients map[target]*client
 	table   *rpc.Table     // the APIs of the controller's listener; nil if it has none
 	asker   kafka.BrokerID // the sender of the request that is being handled
@@ -57,11 +64,13 @@ type raftNode struct {
 	// durable contains the entries that must survive a power failure.
 	durable []entry
 	// state is the state machine after the records and snapshots it received.
-	state  machine
-	active bool // its controller leads
-	role   raft.Status
-	known  raft.VoterSet // the voters when the process last did something
-	hw     kafka.Offset
+	state    machine
+	topics   *metadata.Delta   // nil without RaftConfig.Topics
+	active   bool              // its controller leads
+	activeIn kafka.LeaderEpoch // the epoch that it leads
+	role     raft.Status
+	known    raft.VoterSet // the voters when the process last did something
+	hw       kafka.Offset
 }
 
 // entry identifies a batch for the checks.
@@ -228,7 +237,7 @@ func (n *raftNode) client(to kafka.BrokerID, why purpose, listener string) *clie
 	at := target{to, why}
 	k := n.clients[at]
 	if k == nil {
-		k = &client{n: n.c.net, from: n.id, to: to, listener: listener, inFlight: 100}
+		k = &client{n: n.c.net, from: n.id, to: to, listener: listener, inFlight: 100, old: n.old}
 		if why == forQuorum {
 			k.inFlight = 1
 		}
@@ -254,13 +263,35 @@ func (n *raftNode) power() bool { return !n.dark }
 
 func (n *raftNode) process() int { return n.life }
 
-func (n *raftNode) clock() time.Time { return n.c.w.Now.Add(n.offset) }
+func (n *raftNode) clock() time.Time {
+	if n.drift == 0 {
+		return n.c.w.Now.Add(n.offset)
+	}
+	return start.Add(n.offset + n.measure(n.c.w.Now.Sub(start)))
+}
 
 func (n *raftNode) perform(process int, f func()) {
 	n.do(process, func() error {
 		f()
 		return nil
 	})
+}
+
+// measure returns how long d takes according to the node's clock.
+func (n *raftNode) measure(d time.Duration) time.Duration { return d + d*n.drift/time.Microsecond }
+
+// when returns the time at which the node's clock has reached t.
+func (n *raftNode) when(t time.Time) time.Time {
+	t = t.Add(-n.offset)
+	if n.drift == 0 {
+		return t
+	}
+	return start.Add(t.Sub(start)*time.Microsecond/(time.Microsecond+n.drift) + 1) // rounded up
+}
+
+// oldVersions contains the highest API versions from before pre-votes and directory ids.
+var oldVersions = map[kmsg.Key]int16{
+	kmsg.Fetch: 12, kmsg.Vote: 0, kmsg.BeginQuorumEpoch: 0, kmsg.EndQuorumEpoch: 0, kmsg.FetchSnapshot: 0, kmsg.UpdateRaftVoter: -1,
 }
 
 // serve sets up the controller's listener with the handlers of package api.
@@ -292,8 +323,8 @@ func (n *raftNode) serve() {
 		return api.Features{Supported: []api.SupportedFeature{{Name: "kraft.version", Min: 0, Max: 1}}, Epoch: -1}
 	}}
 	h.Table = api.NewTable(api.ControllerListener, false, h.Routes(v.Handle)...)
-	if n.c.cfg.OldNodes {
-		for key, highest := range map[int16]int16{1: 12, 52: 0, 53: 0, 54: 0, 59: 0} {
+	if n.old {
+		for key, highest := range oldVersions {
 			h.Table.APIs[key].Max = highest
 		}
 	}
@@ -306,6 +337,7 @@ func (n *raftNode) start() {
 	n.life++
 	life := n.life
 	n.up, n.dark, n.doomed = true, false, false
+	n.old = n.old && !n.upgraded
 	n.clients, n.table = make(map[target]*client), nil
 	if n.canVote {
 		n.serve()
@@ -316,12 +348,24 @@ func (n *raftNode) start() {
 	n.paused, n.inbox = time.Time{}, nil
 	n.state, n.hw, n.active = machine{}, -1, false
 	n.tickAt = time.Time{}
+	if n.c.cfg.Topics {
+		n.topics = metadata.NewDelta(metadata.Empty())
+	}
 	opt := raftloop.Options{
 		NodeID: n.id, DirectoryID: n.dir, ClusterID: clusterID, FS: n.disk, MetadataLogDir: "data",
 		OpenLog: func(dir string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 			l, err := n.openLog(dir, recoveryPoint)
 			if err != nil {
 				return nil, err
+			}
+			if n.rotten {
+				// Don't read the log: the code under test has to find the damage.
+				if k := len(n.durable); k > 0 && l.EndOffset() <= n.durable[k-1].last {
+					w.Fail("S1", "node %d silently drops synced records from offset %d on", n.id, l.EndOffset())
+				}
+				n.log.Log = l
+				n.log.cut(l.EndOffset())
+				return n.log, nil
 			}
 			n.log = &watchedLog{Log: l, n: n}
 			for o := l.StartOffset(); o < l.EndOffset(); {
@@ -341,7 +385,7 @@ func (n *raftNode) start() {
 		MetadataLogMaxRecordBytesBetweenSnapshots: n.c.cfg.SnapshotBytes, MetadataMaxRetentionBytes: n.c.cfg.Retention,
 		CleanInterval: 5 * time.Second,
 		Rand:          w.Rand(fmt.Sprintf("raft %d", n.id)),
-		Lost:          func() bool { return n.forgot },
+		Lost:          func() bool { return n.emptied || n.short },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
 		Background: func(work func() error, done func(error) error) error {
 			w.After(time.Duration(w.Rand("loading").IntN(3000))*time.Millisecond, func() {
@@ -386,6 +430,25 @@ func (n *raftNode) start() {
 	n.after()
 }
 
+// startAfter starts a new process after d, if the present one has ended by then and no other one
+// was started.
+func (n *raftNode) startAfter(d time.Duration) {
+	life := n.life
+	n.c.w.After(d, func() {
+		if !n.up && n.life == life {
+			n.start()
+		}
+	})
+}
+
+// restart stops a running process gracefully and starts a new one.
+func (n *raftNode) restart() {
+	if n.up {
+		n.stop()
+		n.startAfter(3 * time.Second)
+	}
+}
+
 // openLog opens the metadata log, either with package storage or with raftloop.FileLog.
 func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 	if !n.c.cfg.Storage {
@@ -396,11 +459,20 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 		return nil, err
 	}
 	n.logDir = d
+	synced := d.RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 	l, _, err := raftloop.OpenStorageLog(d, &raftloop.Options{FS: n.disk, MetadataLogSegmentBytes: n.c.cfg.SegmentBytes}, recoveryPoint, n.clock())
+	n.short = err == nil && l.EndOffset() < synced // as in package node
+	if n.short {
+		n.regain = max(n.regain, synced) // below that, the next start would find it short again
+	}
+	if n.short && n.rotten {
+		n.c.excuse(n)
+	}
 	return l, err
 }
 
-// guard runs f. If f breaks an invariant or returns an error, the run fails.
+// guard runs f. If f breaks an invariant or returns an error, the run fails. But if a fault of the
+// disk explains the error, only the process ends.
 func (n *raftNode) guard(f func() error) {
 	err := func() (err error) {
 		defer invariant.Recover(&err)
@@ -409,8 +481,19 @@ func (n *raftNode) guard(f func() error) {
 	var broken *invariant.Broken
 	switch {
 	case err == nil:
-	case errors.As(err, &broken):
+	case errors.As(err, &broken) && !n.rotten:
 		n.c.w.Fail(broken.Text[:2], "node %d: %s", n.id, broken.Text)
+	case errors.Is(err, errDisk):
+		n.c.w.Log("n%d ends: %v", n.id, err)
+		n.c.Stats["disk errors"]++
+		r := n.c.w.Rand("disk errors")
+		n.crashWith(r.IntN(2) == 0, true)
+		n.startAfter(upTo(r, time.Second))
+	case n.rotten:
+		n.c.w.Log("n%d ends: %v", n.id, err)
+		n.c.Stats["flipped bits found"]++
+		n.c.removeLog(n)
+		n.startAfter(time.Second)
 	default:
 		n.c.w.Fail("S", "node %d: %v", n.id, err)
 	}
@@ -445,6 +528,9 @@ func (n *raftNode) after() {
 	for n.replica.Behind() && w.failed == nil {
 		before := n.state.next
 		n.guard(func() error { return n.replica.Deliver(n.clock()) })
+		if !n.up {
+			return
+		}
 		if n.state.next == before {
 			break
 		}
@@ -453,7 +539,7 @@ func (n *raftNode) after() {
 	if n.broker != nil {
 		n.broker.after()
 	}
-	at := n.replica.Deadline().Add(-n.offset)
+	at := n.when(n.replica.Deadline())
 	if !n.tickAt.IsZero() && !at.Before(n.tickAt) {
 		return // the tick that is already planned comes first and plans the next one
 	}
@@ -523,11 +609,7 @@ func (n *raftNode) lastFetch(k *conn) {
 			return
 		}
 		n.crashWith(!lossy, true)
-		w.After(time.Duration(r.IntN(500))*time.Millisecond, func() {
-			if !n.up && n.life == life {
-				n.start()
-			}
-		})
+		n.startAfter(upTo(r, 500*time.Millisecond))
 	})
 }
 
@@ -546,7 +628,7 @@ func (n *raftNode) crashWith(lossless, power bool) {
 		n.c.Stats["lossy crashes"]++
 	}
 	if lossless {
-		n.guard(func() error {
+		n.c.inspect(func() error {
 			s, err := n.disk.OpenSyncer("")
 			if err != nil {
 				return err
@@ -597,7 +679,7 @@ func (n *raftNode) stop() {
 		w.Log("n%d stops", n.id)
 		n.c.Stats["clean stops"]++
 		n.guard(n.replica.Close)
-		if n.logDir != nil {
+		if n.up && n.logDir != nil {
 			n.guard(func() error { return n.logDir.Close(-1) })
 		}
 		if n.broker != nil {
@@ -625,6 +707,11 @@ func (n *raftNode) commit(b raftloop.Batch) {
 	if hw := n.replica.Status().HighWatermark; b.LastOffset >= hw {
 		n.c.w.Fail("K4", "node %d applies a batch up to %d, its high watermark is %d", n.id, b.LastOffset, hw)
 	}
+	if n.topics != nil {
+		if err := replay(n.topics, b); err != nil {
+			n.c.w.Fail("K4", "node %d: %v", n.id, err)
+		}
+	}
 	if b.Control {
 		for o := b.BaseOffset; o <= b.LastOffset; o++ {
 			n.state = n.state.apply(o, b.Epoch, nil)
@@ -641,7 +728,7 @@ func (n *raftNode) commit(b raftloop.Batch) {
 
 func (n *raftNode) load(s *raftloop.SnapshotReader) error {
 	n.c.w.Log("n%d loads snapshot %v", n.id, s.ID)
-	var content []byte
+	var values [][]byte
 	for {
 		b, ok, err := s.Next()
 		if err != nil {
@@ -651,9 +738,13 @@ func (n *raftNode) load(s *raftloop.SnapshotReader) error {
 			break
 		}
 		for _, v := range b.Records {
-			content = append(content, v...)
+			values = append(values, slices.Clone(v))
 		}
 	}
+	if n.topics != nil {
+		return n.loadImage(s, values)
+	}
+	content := slices.Concat(values...)
 	if len(content) < 16 {
 		return fmt.Errorf("snapshot %v has %d bytes", s.ID, len(content))
 	}
@@ -664,7 +755,7 @@ func (n *raftNode) load(s *raftloop.SnapshotReader) error {
 
 func (n *raftNode) leader(l raftloop.LeaderChange) {
 	n.c.w.Log("n%d told: leader %d of epoch %d, local %v", n.id, l.Leader, l.Epoch, l.Local)
-	n.active = l.Local
+	n.active, n.activeIn = l.Local, l.Epoch
 	if n.broker != nil {
 		n.broker.leader(l)
 	}
@@ -673,8 +764,18 @@ func (n *raftNode) leader(l raftloop.LeaderChange) {
 	}
 }
 
+// snapshotRecords returns the content of a snapshot of the present state.
+func (n *raftNode) snapshotRecords() [][]byte {
+	if n.topics != nil {
+		return n.imageRecords()
+	}
+	state := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(n.state.next)), n.state.sum)
+	// Make the snapshot so long that it takes several FetchSnapshot requests.
+	return [][]byte{state, make([]byte, 300), make([]byte, 2000)}
+}
+
 func (n *raftNode) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, _ string) {
-	state, life := n.state, n.life
+	values, life := n.snapshotRecords(), n.life
 	if s := n.replica.Status(); s.LogEnd > s.HighWatermark {
 		above := kafka.OffsetAndEpoch{Offset: s.LogEnd, Epoch: s.LogEndEpoch}
 		if _, err := n.replica.CreateSnapshot(above, last); err == nil {
@@ -690,9 +791,7 @@ func (n *raftNode) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, _ string
 			if err != nil {
 				return err
 			}
-			content := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(state.next)), state.sum)
-			// Make the snapshot so long that it takes several FetchSnapshot requests.
-			if err := w.Append(content, make([]byte, 300), make([]byte, 2000)); err != nil {
+			if err := w.Append(values...); err != nil {
 				return err
 			}
 			if err := w.Freeze(); err != nil {

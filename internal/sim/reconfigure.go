@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,8 +16,7 @@ import (
 // disks are replaced, it removes only voters whose disk is lost, so that those never are the
 // majority.
 func (c *RaftCluster) reconfigurations(until time.Time) {
-	r := c.w.Rand("reconfigure")
-	c.every(r.Int64N, c.cfg.ReconfigureEvery, until, func() {
+	c.inject("reconfigure", c.cfg.ReconfigureEvery, until, func(r *rand.Rand) {
 		l := c.leader()
 		if l == nil {
 			return
@@ -141,39 +140,5 @@ func (c *RaftCluster) replaceDisk(n *raftNode) {
 	n.disk, n.log, n.durable = vfs.NewMem(), nil, nil
 	n.dir[1]++
 	c.format(n)
-	life := n.life
-	c.w.After(time.Duration(c.w.Rand("replacements").IntN(1000))*time.Millisecond, func() {
-		if !n.up && n.life == life {
-			n.start()
-		}
-	})
-}
-
-// forget removes a voter's metadata log and quorum-state, as an operator does when they are
-// damaged. The node keeps its directory id, so it is still the same voter. Only one voter at a time
-// may have forgotten something.
-func (c *RaftCluster) forget(n *raftNode) {
-	for _, m := range c.nodes {
-		if m.forgot || m.log == nil {
-			return
-		}
-	}
-	if n.up {
-		n.crashWith(true, true)
-	}
-	c.w.Log("n%d loses its metadata log", n.id)
-	c.Stats["logs lost"]++
-	for _, m := range c.nodes {
-		n.regain = max(n.regain, m.hw)
-	}
-	c.commit.lost[n.key()] = n.durable
-	delete(c.election.epochs, n.key())
-	n.disk, n.log, n.durable, n.forgot = vfs.NewMem(), nil, nil, true
-	n.guard(func() error { return errors.Join(n.disk.MkdirAll("data"), n.disk.SyncDir("")) })
-	life := n.life
-	c.w.After(time.Duration(c.w.Rand("forget").IntN(1000))*time.Millisecond, func() {
-		if !n.up && n.life == life {
-			n.start()
-		}
-	})
+	n.startAfter(upTo(c.w.Rand("replacements"), time.Second))
 }

@@ -4,8 +4,11 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // frame is a request on its way to the server.
@@ -169,18 +172,33 @@ func (s *serverConn) answer() {
 		if t.look != nil {
 			t.look(body)
 		}
+		if part, torn := s.k.client.n.tear(body); torn {
+			s.k.client.n.stats["responses torn"]++
+			m := kmsg.ResponseForKey(t.key)
+			m.SetVersion(t.version)
+			if schema.ReadResponse(m, part) == nil {
+				s.k.client.n.w.Fail("X1", "%v: %d of %d bytes decode as response %d v%d", s.k, len(part), len(body), t.key, t.version)
+			}
+			s.hangUp()
+			return
+		}
 		if !resp.None {
 			s.k.down.send(func() { t.answer(body) })
 		}
 		if resp.Close {
-			s.end()
-			s.k.down.send(func() {
-				if !s.k.broken {
-					s.k.client.lost(s.k, errDisconnected)
-				}
-			})
+			s.hangUp()
 		}
 	}
+}
+
+// hangUp closes the connection from the server's side. Data sent before that still arrives.
+func (s *serverConn) hangUp() {
+	s.end()
+	s.k.down.send(func() {
+		if !s.k.broken {
+			s.k.client.lost(s.k, errDisconnected)
+		}
+	})
 }
 
 // content returns the body of a response, including the parts that come from files.

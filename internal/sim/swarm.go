@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"time"
 )
 
@@ -13,7 +14,7 @@ type RaftConfig struct {
 	// Dynamic selects kraft.version 1, which stores the voters in records. Otherwise the voters
 	// come from controller.quorum.voters.
 	Dynamic  bool
-	OldNodes bool // all nodes use API versions from before pre-votes and directory ids
+	OldNodes bool // all nodes start with API versions from before pre-votes and directory ids
 	Linger   time.Duration
 
 	Net NetConfig
@@ -22,6 +23,8 @@ type RaftConfig struct {
 	Strict int
 	// ClockOffset is the largest error of a node's clock, in either direction.
 	ClockOffset time.Duration
+	// ClockDrift is the largest error of a clock's speed, in thousandths.
+	ClockDrift int
 
 	CrashEvery time.Duration // average time between crashes of a node; 0 means never
 	PowerCut   bool          // some crashes hit all nodes at once
@@ -31,9 +34,11 @@ type RaftConfig struct {
 	PauseEvery     time.Duration
 	PartitionEvery time.Duration
 	OneWay         bool
+	BridgeEvery    time.Duration // average time between partitions in which one voter reaches both sides
 	DownFor        time.Duration // the longest time for which a crashed node stays down
 
 	ProposeEvery  time.Duration
+	Topics        bool // the records are real metadata; see topics.go
 	RecordSize    int
 	SnapshotBytes int64 // metadata.log.max.record.bytes.between.snapshots
 	Retention     int64 // metadata.max.retention.bytes
@@ -56,6 +61,11 @@ type RaftConfig struct {
 	// UpgradeEvery is the average time between attempts to raise kraft.version of a static quorum
 	// to 1. The attempts end when one succeeds. 0 means that there are none.
 	UpgradeEvery time.Duration
+	// RollEvery is the average time between the steps of a rolling upgrade of OldNodes.
+	RollEvery time.Duration
+
+	// These are the average times between the faults in disk.go. 0 means never.
+	DiskErrorEvery, RotEvery, RestoreEvery time.Duration
 
 	Chaos time.Duration // how long faults happen
 	Heal  time.Duration // how long the healed cluster has to make progress
@@ -136,10 +146,35 @@ func DrawRaft(w *World) RaftConfig {
 	if r := w.Rand("forget"); c.Voters >= 3 && c.ReconfigureEvery == 0 && c.ReplaceEvery == 0 && r.IntN(2) == 0 {
 		c.ForgetEvery = 2*time.Second + time.Duration(r.Int64N(int64(8*time.Second)))
 	}
+	c.BridgeEvery = rarely(r)
+	c.DiskErrorEvery = rarely(r)
+	if r.IntN(3) == 0 {
+		c.Net.Tear = r.Float64() * 0.05
+	}
+	if r.IntN(3) == 0 {
+		c.Net.Repeat = r.Float64() * 0.1
+	}
+	if r.IntN(3) == 0 {
+		c.ClockDrift = 50
+	}
+	if !c.Dynamic && r.IntN(4) == 0 {
+		c.OldNodes, c.RollEvery, c.UpgradeEvery = true, time.Second+upTo(r, 5*time.Second), 2*time.Second
+	}
+	if c.Storage && c.Voters >= 3 && c.ReconfigureEvery == 0 && c.ReplaceEvery == 0 {
+		c.RotEvery, c.RestoreEvery = often(8*time.Second), often(8*time.Second)
+	}
 	return c
 }
 
+// rarely returns the average time between faults of a kind that only one run in four has.
+func rarely(r *rand.Rand) time.Duration {
+	if r.IntN(4) > 0 {
+		return 0
+	}
+	return time.Second + upTo(r, 8*time.Second)
+}
+
 func (c RaftConfig) String() string {
-	return fmt.Sprintf("%d voters, %d observers, dynamic %v, old %v, linger %v, crash %v (power cut %v), stop %v, pause %v, partition %v (one way %v), net %+v, strict %b, clocks %v, propose %v, snapshots %d, retention %d, storage %v (segments %d), reconfigure %v, replace disks %v, forget %v, auto join %v, upgrade %v",
-		c.Voters, c.Observers, c.Dynamic, c.OldNodes, c.Linger, c.CrashEvery, c.PowerCut, c.StopEvery, c.PauseEvery, c.PartitionEvery, c.OneWay, c.Net, c.Strict, c.ClockOffset, c.ProposeEvery, c.SnapshotBytes, c.Retention, c.Storage, c.SegmentBytes, c.ReconfigureEvery, c.ReplaceEvery, c.ForgetEvery, c.AutoJoin, c.UpgradeEvery)
+	type fields RaftConfig // without this method
+	return fmt.Sprintf("%+v", fields(c))
 }

@@ -184,7 +184,7 @@ func (p *txnProducer) again(f func()) {
 		wait := time.Duration(10+w.Rand("txns").IntN(100)) * time.Millisecond
 		// Sometimes exceed the transaction's timeout, but not after healing, when there is little
 		// time left to commit the transaction that served checks for.
-		if w.Rand("txns").IntN(200) == 0 && !p.d.c.calm {
+		if w.Rand("txns").IntN(p.d.cfg.StallOneIn) == 0 && !p.d.c.calm {
 			wait += 5 * time.Second
 		}
 		w.After(wait, f)

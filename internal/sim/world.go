@@ -6,6 +6,7 @@ import (
 	"hash"
 	"hash/fnv"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -22,6 +23,11 @@ type World struct {
 	Events int
 	failed *Violation
 	Trace  func(line string) // called with every logged event; see Log
+
+	// Faults contains the names of the faults so far. If Only is not nil, no other faults happen
+	// than the ones that it names.
+	Faults []string
+	Only   []string
 }
 
 // Violation is a broken invariant.
@@ -51,6 +57,16 @@ func (w *World) Rand(name string) *rand.Rand {
 		w.rands[name] = r
 	}
 	return r
+}
+
+// Fault reports whether the fault with this name may happen, and records it if so.
+func (w *World) Fault(name string) bool {
+	if w.Only != nil && !slices.Contains(w.Only, name) {
+		return false
+	}
+	w.Log("fault %s", name)
+	w.Faults = append(w.Faults, name)
+	return true
 }
 
 // At schedules f for time t, after everything already scheduled for t. If t has passed, f runs at
