@@ -34,7 +34,7 @@ type leaderState struct {
 	next         kafka.Offset
 	pending      []pendingBatch
 	pendingBytes int
-	lingerAt     time.Time // when to append what is in pending
+	lingerAt     time.Time // the latest time at which pending is appended
 
 	// removed means that a voter set without this node has been committed. The leader resigns once
 	// it has responded to the requests waiting for that commit.
@@ -220,7 +220,9 @@ func (r *Raft) pollLeader(now time.Time) {
 	}
 	r.expireChange(now)
 	if len(l.pending) > 0 {
-		if !now.Before(l.lingerAt) {
+		// Collect records only while earlier ones are being committed. This forms batches under
+		// load, and doesn't delay a change on an idle leader.
+		if r.highWatermark == r.log.end || !now.Before(l.lingerAt) {
 			r.drain(now)
 		} else {
 			r.at(l.lingerAt)
