@@ -106,6 +106,7 @@ var packages = []row{
 	{"test/peer", tool, "internal/freeport"},
 	{"test/golden", tool, "test/peer internal/fixture"},
 	{"test/compat", tool, "test/peer internal/fixture"},
+	{"test/security", tool, "test/peer internal/tlsconf/tlstest"},
 	{"test/replay", tool, "test/peer"},
 	{"test/chaos", tool, "test/peer internal/fixture internal/history"},
 	{"internal/history", pure, ""},
