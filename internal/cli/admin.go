@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/clientconf"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/tlsconf"
 )
 
 // admin sends requests to brokers or to the controllers in bootstrap.controllers, as Kafka's
@@ -318,6 +319,12 @@ func finalError(err error) error {
 	var j *JavaError
 	if errors.As(err, &j) {
 		return j
+	}
+	if login, ok := errors.AsType[*clientconf.LoginError](err); ok {
+		return exception("SaslAuthenticationException", login.Error())
+	}
+	if tlsconf.Rejected(err) {
+		return exception("SslAuthenticationException", "SSL handshake failed: "+err.Error())
 	}
 	var k *fkerr.Error
 	if errors.As(err, &k) {

@@ -118,7 +118,7 @@ func (c *Config) security() (opts []kgo.Opt, err error) {
 		if err != nil {
 			return nil, err
 		}
-		opts = append(opts, kgo.SASL(m))
+		opts = append(opts, kgo.SASL(login{m}))
 	}
 	return opts, nil
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,7 +74,10 @@ func TestCertificateRotation(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range nodes {
-		must(t, alter(t, cl, onBroker, fmt.Sprint(i+1), false, set+keys))
+		change := []kadm.AlterConfig{{Name: strings.TrimSuffix(set, "="), Value: &keys}}
+		if r, err := kadm.NewClient(cl).AlterBrokerConfigs(ctx, change, int32(i+1)); err != nil || r[0].Err != nil {
+			t.Fatal(r, err)
+		}
 		becomes(t, "new new", func() string { return issuer(i, "PLAINTEXT") + " " + issuer(i, "CONTROLLER") })
 	}
 

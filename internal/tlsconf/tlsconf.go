@@ -95,6 +95,13 @@ func (s *Settings) Client(host string) *tls.Config {
 	return c
 }
 
+// Rejected reports whether a client's connection failed because one side refused the other's
+// certificate or TLS settings. Retrying won't help.
+func Rejected(err error) bool {
+	// An alert from the server has no exported type.
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &tls.RecordHeaderError{}) || strings.Contains(err.Error(), "remote error: tls: ")
+}
+
 // verify checks that a trusted authority has issued a chain for the given use.
 func (s *Settings) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
 	_, err := chain[0].Verify(x509.VerifyOptions{Roots: s.trusted, Intermediates: newPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{use}})

@@ -129,6 +129,9 @@ func TestSecuredCluster(t *testing.T) {
 			if err == nil || !strings.Contains(string(out), printed) {
 				t.Errorf("our tool: %v, want %q in:\n%s", err, printed, out)
 			}
+			if logged == "" {
+				return
+			}
 			eventually(t, logged, func() bool {
 				return slices.ContainsFunc(strings.Split(c.nodes[0].Output(), "\n"), func(line string) bool {
 					return strings.Contains(line, "listener=SECURE") && strings.Contains(line, logged)
@@ -138,8 +141,9 @@ func TestSecuredCluster(t *testing.T) {
 	}
 	refused("wrong password", c.client(t, "PLAIN", plainModule+`username="alice" password="wrong-secret";`), "Invalid username or password", "wrong password for user")
 	refused("expired token", c.client(t, "OAUTHBEARER", oauthLogin, oauthModule+`clientId="late" clientSecret="late-secret";`), "invalid_token", "expired at")
+	refused("wrong client secret", c.client(t, "OAUTHBEARER", oauthLogin, oauthModule+`clientId="alice" clientSecret="x";`), "HTTP status 401", "")
 	refused("foreign authority", c.client(t, "PLAIN", plainModule+alice, "ssl.truststore.location="+tlstest.Authority(t, "other").File),
-		"SslAuthenticationException", "the client rejected the certificate")
+		"SSL handshake failed", "the client rejected the certificate")
 	if strings.Contains(c.nodes[0].Output(), "-secret") {
 		t.Error("the log contains a password")
 	}
