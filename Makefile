@@ -1,7 +1,7 @@
 # make help says what there is.
 SHELL := bash
 
-.PHONY: help build test check sim compat chaos mixed bench record docs fuzz package image
+.PHONY: help build test check sim seeds compat chaos history mixed bench record docs fuzz package image
 
 help: ## this text
 	@sed -n 's/^\([a-z]*\):.*## /  \1	/p' $(MAKEFILE_LIST)
@@ -19,22 +19,32 @@ test: ## everything that must hold before a change lands; installs what it needs
 	.ci/run
 
 check: ## the quick part of test: no other process, no Java
-	.ci/run format vet staticcheck arch unit
+	.ci/run format vet staticcheck arch unit models
 
 sim: ## the simulator
 	.ci/run sim
 
-compat: ## real clients, the real Kafka's tools, raw requests
-	.ci/run peer golden compat
+seeds: ## 20,000 seeds of the simulator; about an hour of CPU
+	go test -count=1 -timeout 3h -v ./internal/sim -run 'TestRaft$$|TestPartitions$$' -seeds 20000
 
-chaos: ## the long run: 200 kills under load
-	CHAOS_ROUNDS=200 .ci/run chaos
+compat: ## real clients, the real Kafka's tools, raw requests
+	.ci/run peer golden compat security
+
+chaos: ## the long runs of kills, pauses, network cuts and lost quorums; about an hour
+	go test -count=1 -timeout 3h -v ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
+		-rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
+	go test -count=1 -timeout 3h -v ./test/takeover -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
+
+history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
+	for run in 1 2 3 4; do go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 171 || exit; done
+	go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 18 -broker kafka
 
 mixed: ## clusters of Highwater and the real Kafka, in every combination
 	go test -count=1 -timeout 2h ./test/chaos -run Mixed -mixtures -v
 
 bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side; some minutes
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
+	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -nodes 3
 
 record: ## asks the real Kafka anew what test/compat compares with
 	go test -count=1 -timeout 30m ./test/compat -broker=kafka -record
