@@ -123,3 +123,45 @@ func TestInterruptedTruncation(t *testing.T) {
 	f("Reset", Log.Reset, 3)
 	f("Reset", Log.Reset, 10)
 }
+
+// TestShortLogStaysShort opens and closes a log that has lost its end, as a failed start does. The
+// next start should notice the loss too. Once the log grows, the old recovery point should be gone.
+func TestShortLogStaysShort(t *testing.T) {
+	disk, log, open := syncedLog(t)
+	file, err := disk.Open("data/__cluster_metadata-0/"+fileLogName(0), vfs.ReadWrite)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := func(err error, want kafka.Offset) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var synced kafka.Offset
+		disk = disk.Crash(rand.New(rand.NewPCG(1, 2)))
+		if log, synced = open(disk); synced != want {
+			t.Fatalf("the recovery point is %d, want %d", synced, want)
+		}
+	}
+	f(errors.Join(file.Truncate(log.Size()/2), file.Sync()), 4)
+	f(log.Close(), 4)
+	l := &leader{t: t, now: time.UnixMilli(1_000_000)}
+	f(log.Append(l.now, l.batch(2, 1, 1)), 2)
+}
+
+// TestDamageEndsDelivery flips a bit in the offset and in the length of a committed batch. The
+// replica should end instead of waiting for ever.
+func TestDamageEndsDelivery(t *testing.T) {
+	for _, at := range []int64{6, 10} {
+		l := openReplica(t, nil)
+		l.begin(2, 1)
+		l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(0, 2, 1), 2 })
+		if err := l.r.opt.FS.(*vfs.Mem).FlipBit(l.r.dir+"/"+fileLogName(0), 8*at); err != nil {
+			t.Fatal(err)
+		}
+		l.r.Register(Callbacks{})
+		if l.r.Deliver(l.now) == nil {
+			t.Errorf("byte %d is damaged, and Deliver returns no error", at)
+		}
+	}
+}

@@ -68,6 +68,9 @@ func (r *Replica) deliver() error {
 	if err != nil {
 		return err
 	}
+	if b, _, err := record.Next(buf); b == nil && err == nil {
+		return fmt.Errorf("read metadata log: the batch at offset %d is incomplete", r.delivered)
+	}
 	for r.delivered < r.highWatermark {
 		b, rest, err := record.Next(buf)
 		if err != nil {
@@ -80,13 +83,13 @@ func (r *Replica) deliver() error {
 		if err := b.Check(); err != nil {
 			return fmt.Errorf("read metadata log at offset %d: %w", r.delivered, err)
 		}
+		if b.BaseOffset() != r.delivered {
+			return fmt.Errorf("read metadata log: found a batch at offset %d instead of %d", b.BaseOffset(), r.delivered)
+		}
 		if b.LastOffset() >= r.highWatermark {
 			// The high watermark is inside this batch, so deliver the batch once the high watermark
 			// has passed it.
 			return nil
-		}
-		if b.BaseOffset() != r.delivered {
-			return fmt.Errorf("read metadata log: found a batch at offset %d instead of %d", b.BaseOffset(), r.delivered)
 		}
 		if err := r.deliverBatch(b); err != nil {
 			return err

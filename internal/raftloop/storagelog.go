@@ -14,7 +14,8 @@ import (
 // storageLog stores the metadata log using package storage, as segments with indexes in Kafka's
 // format.
 type storageLog struct {
-	log *storage.Log
+	log      *storage.Log
+	appended bool // since the log was opened
 }
 
 var metadataPartition = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
@@ -61,6 +62,14 @@ func (l *storageLog) Append(now time.Time, batches []byte) error {
 	defer v.Release()
 	if len(v.Bytes) != len(batches) {
 		return fmt.Errorf("append to metadata log: %d of %d bytes are batches", len(v.Bytes), len(batches))
+	}
+	if !l.appended {
+		// If the log has lost its end, quorum-state says so by now. The new records are not synced
+		// yet, so they must not be below the old recovery point.
+		if err := l.log.LowerRecoveryPoint(l.log.EndOffset()); err != nil {
+			return err
+		}
+		l.appended = true
 	}
 	_, err = l.log.AppendAsFollower(v, now)
 	return err

@@ -462,9 +462,6 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 	synced := d.RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 	l, _, err := raftloop.OpenStorageLog(d, &raftloop.Options{FS: n.disk, MetadataLogSegmentBytes: n.c.cfg.SegmentBytes}, recoveryPoint, n.clock())
 	n.short = err == nil && l.EndOffset() < synced // as in package node
-	if n.short {
-		n.regain = max(n.regain, synced) // below that, the next start would find it short again
-	}
 	if n.short && n.rotten {
 		n.c.excuse(n)
 	}

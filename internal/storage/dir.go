@@ -509,6 +509,9 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 		return nil, r, err
 	}
 	d.mu.Lock()
+	if synced := d.loaded[recoveryPointsName][p]; l.EndOffset() < synced {
+		l.lostUpTo.Store(synced)
+	}
 	d.metadata = l
 	d.mu.Unlock()
 	return l, r, nil
@@ -746,7 +749,7 @@ func (d *Dir) RemovePartition(name string) error {
 
 // CheckpointRecoveryPoints writes recovery-point-offset-checkpoint.
 func (d *Dir) CheckpointRecoveryPoints() error {
-	return d.checkpoint(recoveryPointsName, func(l *Log) (kafka.Offset, bool) { return l.trusted(), true })
+	return d.checkpoint(recoveryPointsName, func(l *Log) (kafka.Offset, bool) { return max(l.trusted(), l.lostUpTo.Load()), true })
 }
 
 // CheckpointStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that

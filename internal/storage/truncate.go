@@ -37,7 +37,7 @@ func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
 	l.mu.Lock()
 	lowered := l.lowerRecoveryLocked(offset)
 	l.mu.Unlock()
-	if !lowered {
+	if lost := l.lostUpTo.Swap(0) > 0; !lost && !lowered {
 		return nil
 	}
 	return l.dir.CheckpointRecoveryPoints()
