@@ -221,13 +221,13 @@ func (b *Broker) refuse(r *rpc.Request, c *produceCall) bool {
 // lookupProduce returns the replica to append to. If the client may not append to this topic, it
 // returns both the replica and an error.
 func (b *Broker) lookupProduce(r *rpc.Request, t *wire.ProduceTopic, p *wire.ProducePartition) (rep *replica.Replica, err error) {
-	if err := b.authorizeRecords(r, kmsg.ACLOperationWrite, t.Name, t.ID); err != nil {
-		return nil, err
-	}
 	if r.Version >= 13 {
 		rep, err = b.Replicas().LookupID(t.ID, p.Index)
 	} else {
 		rep, err = b.Replicas().Lookup(t.Name, p.Index)
+	}
+	if err := b.authorizeRecords(r, kmsg.ACLOperationWrite, rep, t.Name, t.ID); err != nil {
+		return nil, err
 	}
 	if err == nil && kafka.IsInternalTopic(rep.Partition().Topic) && r.ClientID != adminClientID {
 		err = kerr.InvalidTopicException.With("Cannot append to internal topic %s", rep.Partition().Topic)

@@ -108,7 +108,8 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	if !follower && r.Version >= 11 {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
 	}
-	c.session = b.Sessions.Begin(r.Received, r.Version, req, follower)
+	// A follower's session may evict those of consumers, so claiming a replica ID is not enough.
+	c.session = b.Sessions.Begin(r.Received, r.Version, req, follower && b.Authorize.isBroker(r))
 	if c.session.Err() != nil {
 		c.respond(r)
 		return nil
@@ -308,7 +309,8 @@ func (c *fetchCall) find(r *rpc.Request, p *SessionPartition, quiet bool) (*repl
 // authorize checks that the client may read a partition.
 func (c *fetchCall) authorize(r *rpc.Request, p *SessionPartition) error {
 	if c.reader.Follower < 0 {
-		return c.broker.authorizeRecords(r, kmsg.ACLOperationRead, p.Topic, p.TopicID)
+		rep, _ := p.Handle.(*replica.Replica)
+		return c.broker.authorizeRecords(r, kmsg.ACLOperationRead, rep, p.Topic, p.TopicID)
 	}
 	if c.broker.Authorize.cluster(r, kmsg.ACLOperationClusterAction) != nil {
 		return kerr.TopicAuthorizationFailed

@@ -45,7 +45,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	}
 	if req.Topics == nil || r.Version == 0 && len(req.Topics) == 0 {
 		for t := range image.Topics() {
-			if visible(t.Name) {
+			if b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
 				resp.Topics = append(resp.Topics, describe(t))
 			}
 		}
@@ -87,14 +87,15 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			continue
 		}
 		seen[name] = true
-		if t := image.Topic(name); t != nil && visible(name) {
+		allowed := visible(name)
+		if t := image.Topic(name); t != nil && allowed {
 			resp.Topics = append(resp.Topics, describe(t))
 			continue
 		}
 		err := kerr.UnknownTopicOrPartition
 		creates := b.Limits.AutoCreateTopicsEnable && (req.AllowAutoTopicCreation || r.Version < 4)
 		switch {
-		case !visible(name), creates && !b.mayCreate(r, name):
+		case !allowed, creates && !b.mayCreate(r, name):
 			err = kerr.TopicAuthorizationFailed
 		case kafka.CheckTopicName(name) != "":
 			err = kerr.InvalidTopicException
@@ -102,12 +103,15 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 			create = append(create, name)
 		}
 		rt := kmsg.NewMetadataResponseTopic()
-		rt.Topic, rt.ErrorCode, rt.IsInternal = &name, err.Code, kafka.IsInternalTopic(name)
+		rt.Topic, rt.ErrorCode, rt.IsInternal = &name, err.Code, allowed && kafka.IsInternalTopic(name)
 		rt.AuthorizedOperations = noOperations
+		if req.IncludeTopicAuthorizedOperations && err != kerr.TopicAuthorizationFailed {
+			rt.AuthorizedOperations = b.Authorize.operations(r, topicOperations, kmsg.ACLResourceTypeTopic, name)
+		}
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(create) > 0 {
-		b.AutoCreate(create)
+		b.AutoCreate(r.Conn, create)
 	}
 	respond(r, resp)
 	return nil
@@ -115,7 +119,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 
 // mayCreate reports whether the client may create a topic with this name.
 func (b *Broker) mayCreate(r *rpc.Request, name string) bool {
-	return b.may(r, kmsg.ACLOperationCreate, kmsg.ACLResourceTypeCluster, clusterName) || b.may(r, kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, name)
+	return b.Authorize.quietly(r, kmsg.ACLOperationCreate, kmsg.ACLResourceTypeCluster, clusterName) || b.may(r, kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, name)
 }
 
 // refuseMetadata returns err for every topic and no other data.

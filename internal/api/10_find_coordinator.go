@@ -69,7 +69,7 @@ func (b *Broker) coordinator(r *rpc.Request, kind int8, key string) (kmsg.FindCo
 	image := b.Image()
 	t := image.Topic(topic)
 	if t == nil {
-		b.AutoCreate([]string{topic})
+		b.AutoCreate(nil, []string{topic})
 		return node, kerr.CoordinatorNotAvailable
 	}
 	p, _ := t.Partition(kafka.CoordinatorPartition(key, int32(t.Len())))

@@ -24,7 +24,7 @@ func (g *Groups) ListGroups(r *rpc.Request) *rpc.Pending {
 	for _, n := range g.Shards.Led() {
 		parts = append(parts, &part{partition: n})
 	}
-	all := g.Broker.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, clusterName)
+	all := g.Broker.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, clusterName)
 	return g.askAll(parts, func(_ *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
 		return s.ListGroups(call, req)
 	}, func(r *rpc.Request) {
@@ -40,7 +40,7 @@ func (g *Groups) ListGroups(r *rpc.Request) *rpc.Pending {
 		}
 		if !all {
 			resp.Groups = slices.DeleteFunc(resp.Groups, func(x kmsg.ListGroupsResponseGroup) bool {
-				return !g.mayGroup(r, kmsg.ACLOperationDescribe, x.Group)
+				return !g.Broker.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, x.Group)
 			})
 		}
 		respond(r, resp)

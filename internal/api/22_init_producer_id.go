@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/kafka"
@@ -19,9 +20,6 @@ import (
 
 // fencedInit is the first version of InitProducerId supporting the error PRODUCER_FENCED.
 const fencedInit = 4
-
-// twoPhaseCommit is an operation that kmsg lacks.
-const twoPhaseCommit kmsg.ACLOperation = 15
 
 // InitProducerID handles API 22.
 func (t *Transactions) InitProducerID(r *rpc.Request) *rpc.Pending {
@@ -34,9 +32,9 @@ func (t *Transactions) InitProducerID(r *rpc.Request) *rpc.Pending {
 	switch {
 	case id != nil && !b.may(r, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, *id):
 		return refuse(r, req, kerr.TransactionalIDAuthorizationFailed)
-	case id != nil && req.Enable2PC && !b.may(r, twoPhaseCommit, kmsg.ACLResourceTypeTransactionalId, *id):
+	case id != nil && req.Enable2PC && !b.may(r, auth.TwoPhaseCommit, kmsg.ACLResourceTypeTransactionalId, *id):
 		return refuse(r, req, kerr.TransactionalIDAuthorizationFailed)
-	case id == nil && !b.may(r, kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster, clusterName):
+	case id == nil && !b.mayProduce(r):
 		return refuse(r, req, kerr.ClusterAuthorizationFailed)
 	case (req.ProducerID == kafka.NoProducerID) != (req.ProducerEpoch == kafka.NoProducerEpoch):
 		return refuse(r, req, kerr.InvalidRequest)
@@ -49,6 +47,13 @@ func (t *Transactions) InitProducerID(r *rpc.Request) *rpc.Pending {
 		})
 	}
 	return b.newProducer(req)
+}
+
+// mayProduce reports whether the client may be an idempotent producer. The permission to write to
+// any one topic is enough (KIP-679).
+func (b *Broker) mayProduce(r *rpc.Request) bool {
+	return b.Authorize.quietly(r, kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster, clusterName) ||
+		b.Authorize(r.Conn, auth.Action{Operation: kmsg.ACLOperationWrite, Type: kmsg.ACLResourceTypeTopic, AnyName: true})
 }
 
 // newProducer handles a producer without a transactional ID. It has no state to resume from, so it

@@ -17,10 +17,11 @@ func (b *Broker) OffsetForLeaderEpoch(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
+	isBroker := b.Authorize.isBroker(r)
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		rt.Topic = t.Topic
-		allowed := b.Authorize.cluster(r, kmsg.ACLOperationClusterAction) == nil || b.Authorize.topic(r, kmsg.ACLOperationDescribe, t.Topic) == nil
+		allowed := isBroker || b.Authorize.topic(r, kmsg.ACLOperationDescribe, t.Topic) == nil
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, int32(kafka.NoLeaderEpoch), kafka.NoOffset

@@ -34,7 +34,7 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	b := t.Broker
-	if !b.may(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName) && !b.may(r, kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster, clusterName) {
+	if !b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName) && !b.may(r, kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster, clusterName) {
 		return refuse(r, req, kerr.ClusterAuthorizationFailed)
 	}
 	var writes []*markerWrite

@@ -25,6 +25,9 @@ func (b *Broker) AlterConfigs(r *rpc.Request) *rpc.Pending {
 	own, onward.Resources = divide(req.Resources, func(q *kmsg.AlterConfigsRequestResource) resourceID {
 		return resourceID{int8(q.ResourceType), q.ResourceName}
 	}, func(q *kmsg.AlterConfigsRequestResource, duplicate bool) *result {
+		if err := b.authorizeLocal(r, q.ResourceType); err != nil {
+			return &result{err}
+		}
 		if err := b.checkLegacy(q, duplicate); err != nil {
 			return &result{err}
 		}

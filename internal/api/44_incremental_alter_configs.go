@@ -37,10 +37,8 @@ func (b *Broker) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 	onward := *req
 	var own []*result
 	own, onward.Resources = divide(req.Resources, incrementalID, func(q *kmsg.IncrementalAlterConfigsRequestResource, duplicate bool) *result {
-		if metadata.ResourceType(q.ResourceType) == metadata.ResourceBrokerLogger { // never forwarded
-			if err := b.Authorize.cluster(r, kmsg.ACLOperationAlterConfigs); err != nil {
-				return &result{err}
-			}
+		if err := b.authorizeLocal(r, q.ResourceType); err != nil {
+			return &result{err}
 		}
 		if done, err := b.checkIncremental(q, duplicate, req.ValidateOnly); done || err != nil {
 			return &result{err}
@@ -67,6 +65,16 @@ func (b *Broker) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 		}
 		return resp
 	})
+}
+
+// authorizeLocal checks the permission for the resources that the broker itself works on. Log
+// levels are never forwarded, and validating a broker's configuration opens files that the client
+// names. The controller checks all other resources.
+func (b *Broker) authorizeLocal(r *rpc.Request, kind kmsg.ConfigResourceType) error {
+	if t := metadata.ResourceType(kind); t != metadata.ResourceBroker && t != metadata.ResourceBrokerLogger {
+		return nil
+	}
+	return b.Authorize.cluster(r, kmsg.ACLOperationAlterConfigs)
 }
 
 type resourceID struct {
@@ -109,7 +117,7 @@ func (b *Broker) alterRest(r *rpc.Request, onward kmsg.Request, n int, join func
 	}
 	inner := *r
 	inner.Body = schema.AppendMessage(nil, onward)
-	env := wrap(&inner, r.Conn.Principal, r.Conn.Remote.Addr())
+	env := wrap(&inner)
 	var resp kmsg.Response
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
 	version, key, corr := r.Version, r.Key, r.CorrelationID

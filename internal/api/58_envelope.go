@@ -31,7 +31,7 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 			r.Response.Fail = err
 			return nil
 		}
-		env := wrap(r, r.Conn.Principal, r.Conn.Remote.Addr())
+		env := wrap(r)
 		body := slices.Clone(r.Body) // for our own error, if the controller doesn't respond
 
 		var envelope *kmsg.EnvelopeResponse
@@ -60,18 +60,18 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 	}
 }
 
-func wrap(r *rpc.Request, principal string, host netip.Addr) *kmsg.EnvelopeRequest {
+func wrap(r *rpc.Request) *kmsg.EnvelopeRequest {
 	env := kmsg.NewPtrEnvelopeRequest()
 	env.RequestData = appendRequest(nil, r)
-	env.RequestPrincipal = appendPrincipal(nil, principal)
-	env.ClientHostAddress = host.Unmap().AsSlice()
+	env.RequestPrincipal = appendPrincipal(nil, r.Conn)
+	env.ClientHostAddress = r.Conn.Remote.Addr().Unmap().AsSlice()
 	return env
 }
 
-// Wrap puts a request from this node itself into an Envelope. The request's version must be set.
-func Wrap(req kmsg.Request, clientID, principal string) *kmsg.EnvelopeRequest {
-	r := &rpc.Request{Key: req.Key(), Version: req.GetVersion(), ClientID: clientID, HasClientID: true, Body: schema.AppendMessage(nil, req)}
-	return wrap(r, principal, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+// Wrap puts a request on behalf of a client into an Envelope. The request's version must be set.
+func Wrap(req kmsg.Request, clientID string, client *rpc.Conn) *kmsg.EnvelopeRequest {
+	r := &rpc.Request{Key: req.Key(), Version: req.GetVersion(), ClientID: clientID, HasClientID: true, Conn: client, Body: schema.AppendMessage(nil, req)}
+	return wrap(r)
 }
 
 // Unwrap returns the response to a request wrapped by Wrap.
@@ -125,10 +125,10 @@ func responseBody(r *rpc.Request, data []byte) ([]byte, error) {
 }
 
 // appendPrincipal appends the principal as Kafka's DefaultPrincipalData, version 0.
-func appendPrincipal(dst []byte, principal string) []byte {
-	kind, name, _ := strings.Cut(principal, ":")
+func appendPrincipal(dst []byte, client *rpc.Conn) []byte {
+	kind, name, _ := strings.Cut(client.Principal, ":")
 	p := kmsg.NewDefaultPrincipalData()
-	p.Type, p.Name = kind, name
+	p.Type, p.Name, p.TokenAuthenticated = kind, name, client.Token
 	return p.AppendTo(dst)
 }
 
@@ -155,7 +155,7 @@ func (c *Controller) Envelope(r *rpc.Request) *rpc.Pending {
 	}
 	inner := &rpc.Request{Received: r.Received, Forwarded: true, Conn: &rpc.Conn{
 		ID: r.Conn.ID, Listener: r.Conn.Listener, Controller: true, Local: r.Conn.Local, Remote: netip.AddrPortFrom(host, r.Conn.Remote.Port()),
-		Principal: principal.Type + ":" + principal.Name,
+		Principal: principal.Type + ":" + principal.Name, Token: principal.TokenAuthenticated, Protocol: r.Conn.Protocol,
 	}}
 	if !readRequest(inner, slices.Clone(req.RequestData)) {
 		return fail(kerr.InvalidRequest)

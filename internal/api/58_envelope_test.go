@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/rpc"
@@ -28,8 +29,8 @@ type controllerBeside struct {
 
 func beside(w *world) *controllerBeside {
 	c := &controllerBeside{Controller: &Controller{ID: 1, Image: w.Image, Leader: func() kafka.BrokerID { return 1 }, RequestTimeout: time.Second}}
-	c.Decide = func(req kmsg.Request, direct bool, _ time.Time, done func(kmsg.Response, error)) {
-		c.decided, c.direct = append(c.decided, req), append(c.direct, direct)
+	c.Decide = func(req kmsg.Request, x controller.Context, _ time.Time, done func(kmsg.Response, error)) {
+		c.decided, c.direct = append(c.decided, req), append(c.direct, x.Direct)
 		c.release = func() { done(c.answer(req)) }
 		if !c.later {
 			c.release()
@@ -139,7 +140,7 @@ func TestEnvelopeNotController(t *testing.T) {
 	c := beside(w)
 	c.answer = func(kmsg.Request) (kmsg.Response, error) { return nil, kerr.NotController }
 	var got *kmsg.EnvelopeResponse
-	w.Ask(Wrap(createTopics(7, "one"), "client", "User:x"), w.now, func(m kmsg.Response, err error) { got = m.(*kmsg.EnvelopeResponse) })
+	w.Ask(Wrap(createTopics(7, "one"), "client", w.conn), w.now, func(m kmsg.Response, err error) { got = m.(*kmsg.EnvelopeResponse) })
 	if got == nil || got.ErrorCode != kerr.NotController.Code || len(got.ResponseData) != 0 {
 		t.Errorf("%+v", got)
 	}
@@ -152,7 +153,7 @@ func TestEnvelopeNotController(t *testing.T) {
 	describe.Version = 2
 	describe.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	got = nil
-	w.Ask(Wrap(describe, "client", "User:x"), w.now, func(m kmsg.Response, err error) { got = m.(*kmsg.EnvelopeResponse) })
+	w.Ask(Wrap(describe, "client", w.conn), w.now, func(m kmsg.Response, err error) { got = m.(*kmsg.EnvelopeResponse) })
 	if got == nil || got.ErrorCode != kerr.NotController.Code {
 		t.Errorf("DescribeQuorum: %+v", got)
 	}
@@ -172,7 +173,7 @@ func TestEnvelopeRefuses(t *testing.T) {
 	c.answer = func(kmsg.Request) (kmsg.Response, error) { return kmsg.NewPtrCreateTopicsResponse(), nil }
 	ask := func(edit func(*kmsg.EnvelopeRequest)) int16 {
 		t.Helper()
-		env := Wrap(createTopics(7, "one"), "client", "User:x")
+		env := Wrap(createTopics(7, "one"), "client", w.conn)
 		edit(env)
 		return call(w, c.Envelope, env, kmsg.NewPtrEnvelopeResponse()).ErrorCode
 	}
@@ -186,18 +187,18 @@ func TestEnvelopeRefuses(t *testing.T) {
 		t.Errorf("a bad principal: %d", got)
 	}
 	for what, inner := range map[string]kmsg.Request{
-		"an envelope":            Wrap(createTopics(7, "one"), "client", "User:x"),
+		"an envelope":            Wrap(createTopics(7, "one"), "client", w.conn),
 		"a raft request":         kmsg.NewPtrVoteRequest(),
 		"a registration":         kmsg.NewPtrBrokerRegistrationRequest(),
 		"what isn't served here": kmsg.NewPtrMetadataRequest(),
 		"a later version":        func() kmsg.Request { r := createTopics(7, "one"); r.SetVersion(8); return r }(),
 	} {
-		data := Wrap(inner, "client", "User:x").RequestData
+		data := Wrap(inner, "client", w.conn).RequestData
 		if got := ask(func(e *kmsg.EnvelopeRequest) { e.RequestData = data }); got != kerr.InvalidRequest.Code {
 			t.Errorf("%s: %d", what, got)
 		}
 	}
-	whole := Wrap(createTopics(7, "one"), "client", "User:x").RequestData
+	whole := Wrap(createTopics(7, "one"), "client", w.conn).RequestData
 	for n := range whole {
 		n := n
 		if got := ask(func(e *kmsg.EnvelopeRequest) { e.RequestData = slices.Clone(whole[:n]) }); got != kerr.InvalidRequest.Code {

@@ -39,7 +39,7 @@ func (t *Transactions) ListTransactions(r *rpc.Request) *rpc.Pending {
 		}
 		resp.UnknownStateFilters = unknown
 		resp.TransactionStates = slices.DeleteFunc(slices.Concat(lists...), func(s kmsg.ListTransactionsResponseTransactionState) bool {
-			return !t.Broker.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, s.TransactionalID)
+			return !t.Broker.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, s.TransactionalID)
 		})
 		respond(r, resp)
 	})

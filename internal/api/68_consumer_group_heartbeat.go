@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kerr"
@@ -39,15 +40,8 @@ func (g *Groups) ConsumerGroupHeartbeat(r *rpc.Request) *rpc.Pending {
 	if err := group.CheckConsumerGroupHeartbeat(g.Broker.Config(), req); err != nil {
 		return refuse(r, req, err)
 	}
-	// A regular expression only matches topics that the client may describe. The group checks this
-	// after sending the response, by which time the connection may belong to another client.
-	var mayDescribe func(topic string) bool
-	if ask := g.Broker.Authorize; ask != nil {
-		client := *r.Conn
-		mayDescribe = func(topic string) bool {
-			return ask(&client, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, topic)
-		}
-	}
+	// A regular expression only matches topics that the client may describe.
+	mayDescribe := g.Broker.Authorize.later(r, auth.Action{Operation: kmsg.ACLOperationDescribe, Type: kmsg.ACLResourceTypeTopic, Quiet: true})
 	from := clientOf(r)
 	return askShard(r, g.Shards, req.Group, req, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 		return s.ConsumerGroupHeartbeat(now, call, from, mayDescribe, req)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
@@ -50,8 +51,8 @@ func TestConsumerGroupAuthorization(t *testing.T) {
 	}
 	w.Config = func() *config.Broker { return c }
 	var denied []string // "DESCRIBE topic"
-	w.Authorize = func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, name string) bool {
-		return !slices.Contains(denied, op.String()+" "+name)
+	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
+		return !slices.Contains(denied, a.Operation.String()+" "+a.Name)
 	}
 	g := &Groups{Broker: w.Broker, Shards: oneShard{coordinatortest.New(t, schema.LogGroup, w.Image(), func() *group.Shard {
 		return group.New(group.Options{Config: w.Config, NewID: func() kafka.UUID { return kafka.UUID{1} }})

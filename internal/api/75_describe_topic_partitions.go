@@ -52,8 +52,11 @@ func (b *Broker) DescribeTopicPartitions(r *rpc.Request) *rpc.Pending {
 		names = slices.Compact(names)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
+		if all {
+			return !b.Authorize.quietly(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name)
+		}
 		err := b.Authorize.topic(r, kmsg.ACLOperationDescribe, name)
-		if err != nil && !all {
+		if err != nil {
 			rt := kmsg.NewDescribeTopicPartitionsResponseTopic()
 			rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = new(name), kerr.Code(err), noOperations
 			resp.Topics = append(resp.Topics, rt)

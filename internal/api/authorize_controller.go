@@ -1,11 +1,12 @@
 package api
 
 import (
-	"reflect"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
+	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
@@ -15,14 +16,15 @@ import (
 // is false if the request needs no permission, or one for each of its resources.
 func clusterOperation(key kmsg.Key) (op kmsg.ACLOperation, ok bool) {
 	switch key {
-	case kmsg.ApiVersions, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
-		kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs:
+	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
+		kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.DescribeUserSCRAMCredentials,
+		kmsg.CreateDelegationToken, kmsg.RenewDelegationToken, kmsg.ExpireDelegationToken, kmsg.DescribeDelegationToken:
 		return 0, false
-	case kmsg.DescribeQuorum, kmsg.ListPartitionReassignments, kmsg.DescribeUserSCRAMCredentials:
+	case kmsg.DescribeQuorum, kmsg.DescribeACLs, kmsg.ListPartitionReassignments:
 		return kmsg.ACLOperationDescribe, true
 	case kmsg.AlterClientQuotas:
 		return kmsg.ACLOperationAlterConfigs, true
-	case kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.AlterUserSCRAMCredentials, kmsg.UpdateFeatures,
+	case kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.AlterUserSCRAMCredentials, kmsg.UpdateFeatures, kmsg.CreateACLs, kmsg.DeleteACLs,
 		kmsg.UnregisterBroker, kmsg.UnregisterController, kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.DescribeCluster:
 		return kmsg.ACLOperationAlter, true
 	}
@@ -35,22 +37,47 @@ func (a Authorize) guard(op kmsg.ACLOperation, h rpc.Handler) rpc.Handler {
 		return h
 	}
 	return func(r *rpc.Request) *rpc.Pending {
-		err := a.cluster(r, op)
-		if err == nil {
+		if err := a.cluster(r, op); err != nil {
+			return deny(r, err)
+		}
+		return h(r)
+	}
+}
+
+// errNotLoaded replaces a denial while a controller starts. A Kafka node would exit if one of its
+// quorum requests got CLUSTER_AUTHORIZATION_FAILED, but it retries after this error.
+var errNotLoaded = kerr.UnknownServerError.With("The controller has not loaded its ACLs yet.")
+
+// guard is like Authorize.guard, for listeners that open before the metadata is loaded.
+func (c *Controller) guard(op kmsg.ACLOperation, h rpc.Handler) rpc.Handler {
+	if c.Authorize == nil {
+		return h
+	}
+	return func(r *rpc.Request) *rpc.Pending {
+		loaded := c.Loaded() // before the decision, because it may change in between
+		err := c.Authorize.cluster(r, op)
+		switch {
+		case err == nil:
 			return h(r)
+		case !loaded:
+			err = errNotLoaded
 		}
-		req := kmsg.RequestForKey(r.Key)
-		if !decode(r, req) {
-			return nil
-		}
-		resp := schema.ErrorResponse(req, err)
-		if resp == nil { // all other guarded APIs have an error code for the whole response
-			resp = req.ResponseKind()
-			reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(kerr.Code(err)))
-		}
-		respond(r, resp)
+		return deny(r, err)
+	}
+}
+
+// deny responds with an error to a request that has not been decoded yet.
+func deny(r *rpc.Request, err error) *rpc.Pending {
+	req := kmsg.RequestForKey(r.Key)
+	if !decode(r, req) {
 		return nil
 	}
+	resp := schema.ErrorResponse(req, err)
+	if resp == nil { // all other guarded APIs have an error code for the whole response
+		resp = schema.WithErrorCode(req.ResponseKind(), kerr.Code(err))
+	}
+	respond(r, resp)
+	return nil
 }
 
 // screen removes the resources that the client may not change from a request. The returned function
@@ -61,79 +88,43 @@ func (c *Controller) screen(r *rpc.Request, req kmsg.Request) func(kmsg.Response
 		return func(kmsg.Response) {}
 	}
 	switch q := req.(type) {
-	case *kmsg.CreateTopicsRequest:
-		return c.screenCreation(r, q)
-	case *kmsg.DeleteTopicsRequest:
-		return c.screenDeletion(r, q)
-	case *kmsg.CreatePartitionsRequest:
-		restore := withhold(&q.Topics, func(t kmsg.CreatePartitionsRequestTopic) (kmsg.CreatePartitionsResponseTopic, error) {
-			err := a.topic(r, kmsg.ACLOperationAlter, t.Topic)
-			return kmsg.CreatePartitionsResponseTopic{Topic: t.Topic, ErrorCode: kerr.Code(err)}, err
-		})
-		return func(m kmsg.Response) { restore(&m.(*kmsg.CreatePartitionsResponse).Topics) }
 	case *kmsg.AlterConfigsRequest:
 		restore := withhold(&q.Resources, func(x kmsg.AlterConfigsRequestResource) (kmsg.AlterConfigsResponseResource, error) {
 			err := a.config(r, kmsg.ACLOperationAlterConfigs, x.ResourceType, x.ResourceName)
-			return kmsg.AlterConfigsResponseResource{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ErrorCode: kerr.Code(err)}, err
+			return kmsg.AlterConfigsResponseResource{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ErrorCode: kerr.Code(err), ErrorMessage: kerr.Message(err)}, err
 		})
 		return func(m kmsg.Response) { restore(&m.(*kmsg.AlterConfigsResponse).Resources) }
 	case *kmsg.IncrementalAlterConfigsRequest:
 		restore := withhold(&q.Resources, func(x kmsg.IncrementalAlterConfigsRequestResource) (kmsg.IncrementalAlterConfigsResponseResource, error) {
 			err := a.config(r, kmsg.ACLOperationAlterConfigs, x.ResourceType, x.ResourceName)
-			return kmsg.IncrementalAlterConfigsResponseResource{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ErrorCode: kerr.Code(err)}, err
+			return kmsg.IncrementalAlterConfigsResponseResource{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ErrorCode: kerr.Code(err), ErrorMessage: kerr.Message(err)}, err
 		})
 		return func(m kmsg.Response) { restore(&m.(*kmsg.IncrementalAlterConfigsResponse).Resources) }
 	}
 	return func(kmsg.Response) {}
 }
 
-// screenCreation also hides the configuration of new topics from clients that may not describe it.
-func (c *Controller) screenCreation(r *rpc.Request, q *kmsg.CreateTopicsRequest) func(kmsg.Response) {
-	a := c.Authorize
-	all := a.cluster(r, kmsg.ACLOperationCreate) == nil
-	hidden := map[string]bool{}
-	restore := withhold(&q.Topics, func(t kmsg.CreateTopicsRequestTopic) (out kmsg.CreateTopicsResponseTopic, err error) {
-		if !all {
-			err = a.topic(r, kmsg.ACLOperationCreate, t.Topic)
+// context describes the sender of a request to the active controller. The controller checks the
+// permissions for topics while it decides, because only it knows the names of the newest IDs.
+func (c *Controller) context(r *rpc.Request) controller.Context {
+	a, x := c.Authorize, controller.Context{Principal: r.Conn.Principal, Direct: !r.Forwarded}
+	topics := func(op kmsg.ACLOperation, quiet bool) func(string) bool {
+		return a.later(r, auth.Action{Operation: op, Type: kmsg.ACLResourceTypeTopic, Quiet: quiet})
+	}
+	switch kmsg.Key(r.Key) {
+	case kmsg.CreateTopics:
+		if !a.quietly(r, kmsg.ACLOperationCreate, kmsg.ACLResourceTypeCluster, clusterName) {
+			x.Authorized = topics(kmsg.ACLOperationCreate, false)
 		}
-		hidden[t.Topic] = a.topic(r, kmsg.ACLOperationDescribeConfigs, t.Topic) != nil
-		out.Default()
-		out.Topic, out.ErrorCode = t.Topic, kerr.Code(err)
-		return out, err
-	})
-	return func(m kmsg.Response) {
-		resp := m.(*kmsg.CreateTopicsResponse)
-		for i := range resp.Topics {
-			if t := &resp.Topics[i]; t.ErrorCode == 0 && hidden[t.Topic] {
-				t.Configs, t.NumPartitions, t.ReplicationFactor = t.Configs[:0], -1, -1
-				t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
-			}
+		x.Describable = topics(kmsg.ACLOperationDescribeConfigs, true)
+	case kmsg.DeleteTopics:
+		if !a.quietly(r, kmsg.ACLOperationDelete, kmsg.ACLResourceTypeCluster, clusterName) {
+			x.Authorized, x.Describable = topics(kmsg.ACLOperationDelete, false), topics(kmsg.ACLOperationDescribe, false)
 		}
-		restore(&resp.Topics)
+	case kmsg.CreatePartitions:
+		x.Authorized = topics(kmsg.ACLOperationAlter, false)
 	}
-}
-
-func (c *Controller) screenDeletion(r *rpc.Request, q *kmsg.DeleteTopicsRequest) func(kmsg.Response) {
-	if c.Authorize.cluster(r, kmsg.ACLOperationDelete) == nil {
-		return func(kmsg.Response) {}
-	}
-	check := func(t kmsg.DeleteTopicsRequestTopic) (kmsg.DeleteTopicsResponseTopic, error) {
-		// Don't pass on an unknown ID, because the active controller may already know it.
-		err := error(kerr.UnknownTopicID)
-		if known := c.Image().TopicByID(t.TopicID); known != nil {
-			err = c.Authorize.topic(r, kmsg.ACLOperationDelete, known.Name)
-		} else if t.Topic != nil {
-			err = c.Authorize.topic(r, kmsg.ACLOperationDelete, *t.Topic)
-		}
-		return kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID, ErrorCode: kerr.Code(err)}, err
-	}
-	restore := withhold(&q.Topics, check)
-	if len(q.TopicNames) > 0 { // before version 6
-		restore = withhold(&q.TopicNames, func(name string) (kmsg.DeleteTopicsResponseTopic, error) {
-			return check(kmsg.DeleteTopicsRequestTopic{Topic: &name})
-		})
-	}
-	return func(m kmsg.Response) { restore(&m.(*kmsg.DeleteTopicsResponse).Topics) }
+	return x
 }
 
 // withhold removes the items for which check returns an error. restore inserts check's results for

@@ -11,7 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -19,11 +21,11 @@ import (
 // allowOnly returns an authorizer that allows everything on resources named "ok". It appends the
 // operations that it denies to denied.
 func allowOnly(denied *[]string) Authorize {
-	return func(_ *rpc.Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, name string) bool {
-		if name != "ok" {
-			*denied = append(*denied, fmt.Sprint(op, " ", name))
+	return func(_ *rpc.Conn, a auth.Action) bool {
+		if a.Name != "ok" {
+			*denied = append(*denied, fmt.Sprint(a.Operation, " ", a.Name))
 		}
-		return name == "ok"
+		return a.Name == "ok"
 	}
 }
 
@@ -98,8 +100,8 @@ func TestBrokerAuthorization(t *testing.T) {
 func TestControllerAuthorization(t *testing.T) {
 	w := newWorld(t)
 	w.topic(1, "secret", 1, 1)
-	c := &Controller{Image: w.Image, Authorize: allowOnly(new([]string))}
-	c.Decide = func(req kmsg.Request, _ bool, _ time.Time, done func(kmsg.Response, error)) {
+	c := &Controller{Image: w.Image, Authorize: allowOnly(new([]string)), Loaded: func() bool { return true }}
+	c.Decide = func(req kmsg.Request, _ controller.Context, _ time.Time, done func(kmsg.Response, error)) {
 		done(schema.ErrorResponse(req, nil), nil)
 	}
 	routes := c.Routes(nil)
@@ -111,14 +113,9 @@ func TestControllerAuthorization(t *testing.T) {
 	}
 	for _, r := range routes {
 		if _, ok := clusterOperation(kmsg.Key(r.Key)); ok {
-			f(kmsg.Key(r.Key), `{"Entries":[{}],"Deletions":[{}]}`, "31")
+			f(kmsg.Key(r.Key), `{"Entries":[{}],"Deletions":[{}],"Creations":[{}],"Filters":[{}]}`, "31")
 		}
 	}
-	for _, key := range []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions} {
-		f(key, `{"Topics":[{"Topic":"secret"},{"Topic":"ok"}]}`, "29 0")
-	}
-	f(kmsg.DeleteTopics, `{"Version":5,"TopicNames":["ok","secret"]}`, "0 29")
-	f(kmsg.DeleteTopics, `{"Topics":[{"TopicID":$ID}]}`, "29")
 	for _, key := range []kmsg.Key{kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs} {
 		f(key, `{"Resources":[{"ResourceType":"BROKER"},{"ResourceType":"TOPIC","ResourceName":"ok"},{"ResourceType":"TOPIC","ResourceName":"secret"}]}`, "31 0 29")
 	}

@@ -29,10 +29,15 @@ func (b *Broker) Routes(versions rpc.Handler) []Route {
 		{kmsg.ListConfigResources.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribeConfigs, b.ListConfigResources)},
 		{kmsg.DescribeCluster.Int16(), b.DescribeCluster},
 		{kmsg.DescribeTopicPartitions.Int16(), b.DescribeTopicPartitions},
+		{kmsg.DescribeACLs.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribe, b.DescribeACLs)},
+		{kmsg.DescribeDelegationToken.Int16(), b.DescribeDelegationToken},
 	}
 	forward := Forward(b.Ask, b.Limits.RequestTimeout)
 	for _, k := range Forwarded {
 		routes = append(routes, Route{k.Int16(), forward})
+	}
+	for _, k := range tokenChanges {
+		routes = append(routes, Route{k.Int16(), b.Authorize.guardTokens(forward)})
 	}
 	return routes
 }
@@ -41,5 +46,5 @@ func (b *Broker) Routes(versions rpc.Handler) []Route {
 var Forwarded = []kmsg.Key{
 	kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials,
 	kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments, kmsg.DescribeQuorum, kmsg.ElectLeaders, kmsg.UpdateFeatures, kmsg.UnregisterBroker, kmsg.UnregisterController,
-	kmsg.AddRaftVoter, kmsg.RemoveRaftVoter,
+	kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.CreateACLs, kmsg.DeleteACLs,
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -25,8 +26,8 @@ type Controller struct {
 
 	// Decide passes a request to the active controller. It calls done once, from any goroutine:
 	// with the response after the decision has been committed, or with NOT_CONTROLLER or
-	// REQUEST_TIMED_OUT. direct is set if the request was not forwarded by a broker.
-	Decide func(req kmsg.Request, direct bool, deadline time.Time, done func(kmsg.Response, error))
+	// REQUEST_TIMED_OUT. x describes the sender.
+	Decide func(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error))
 	// Raft handles the quorum's own APIs. It passes nil to respond if the request gets no response.
 	Raft func(listener string, req kmsg.Request, respond func(kmsg.Response))
 
@@ -34,6 +35,8 @@ type Controller struct {
 	Loggers Loggers
 	// Authorize decides what clients and other nodes may do. Nil allows everything.
 	Authorize Authorize
+	// Loaded reports whether Authorize knows the ACLs yet. It is required if Authorize is set.
+	Loaded func() bool
 	// RequestTimeout is the timeout for decisions on requests without a timeout of their own.
 	RequestTimeout time.Duration
 }
@@ -70,7 +73,7 @@ func (c *Controller) decideRequest(r *rpc.Request, req kmsg.Request, body []byte
 		}
 	}}
 	addDenied := c.screen(r, req)
-	c.Decide(req, !r.Forwarded, deadline, func(m kmsg.Response, e error) {
+	c.Decide(req, c.context(r), deadline, func(m kmsg.Response, e error) {
 		if e == nil {
 			addDenied(m)
 		}
@@ -126,6 +129,9 @@ func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	})
 }
 
+// onlyOnBrokers handles the APIs that Kafka's controllers advertise but don't implement.
+func onlyOnBrokers(r *rpc.Request) *rpc.Pending { return deny(r, kerr.UnknownServerError) }
+
 // Routes returns the routes for controller listeners. versions is the ApiVersions handler.
 func (c *Controller) Routes(versions rpc.Handler) []Route {
 	routes := []Route{
@@ -134,9 +140,16 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 		{kmsg.SASLAuthenticate.Int16(), SaslAuthenticate},
 		{kmsg.DescribeConfigs.Int16(), c.DescribeConfigs},
 		{kmsg.DescribeCluster.Int16(), c.DescribeCluster},
-		{kmsg.DescribeUserSCRAMCredentials.Int16(), c.DescribeUserScramCredentials},
+		{kmsg.DescribeUserSCRAMCredentials.Int16(), onlyOnBrokers},
 		{kmsg.IncrementalAlterConfigs.Int16(), c.IncrementalAlterConfigs},
 		{kmsg.Envelope.Int16(), c.Envelope},
+		{kmsg.DescribeACLs.Int16(), c.DescribeACLs},
+		{kmsg.CreateACLs.Int16(), c.alterACLs},
+		{kmsg.DeleteACLs.Int16(), c.alterACLs},
+		{kmsg.DescribeDelegationToken.Int16(), onlyOnBrokers},
+	}
+	for _, k := range tokenChanges {
+		routes = append(routes, Route{k.Int16(), c.Authorize.guardTokens(c.decide)})
 	}
 	for _, k := range []kmsg.Key{
 		kmsg.Fetch, kmsg.FetchSnapshot, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.DescribeQuorum,
@@ -149,7 +162,7 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 	}
 	for i, r := range routes {
 		if op, ok := clusterOperation(kmsg.Key(r.Key)); ok {
-			routes[i].Handle = c.Authorize.guard(op, r.Handle)
+			routes[i].Handle = c.guard(op, r.Handle)
 		}
 	}
 	return routes

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
@@ -203,8 +204,8 @@ func TestGroupAuthorization(t *testing.T) {
 	f := func(denied string, h rpc.Handler, req kmsg.Request, into kmsg.Response, want string) {
 		t.Helper()
 		asked = ""
-		w.Authorize = func(_ *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-			what := fmt.Sprintf("%v %v %s", op, kind, name)
+		w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
+			what := fmt.Sprintf("%v %v %s", a.Operation, a.Type, a.Name)
 			if !strings.Contains(asked, what) {
 				asked += what + ", "
 			}
@@ -289,8 +290,8 @@ func TestOffsetFetchOfManyGroups(t *testing.T) {
 	w, g, in := newGroups(t)
 	ask(w, g.OffsetCommit, commitOf(9, "g", committed("a", kafka.TopicID{}, 0)), kmsg.NewPtrOffsetCommitResponse())
 	in.failed[1] = kerr.NotCoordinator
-	w.Authorize = func(_ *rpc.Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-		return kind != kmsg.ACLResourceTypeGroup || name != "secret"
+	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
+		return a.Type != kmsg.ACLResourceTypeGroup || a.Name != "secret"
 	}
 	for version := int16(8); version <= 9; version++ {
 		req := kmsg.NewPtrOffsetFetchRequest()

@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/rpc"
 )
 
 // Broker contains the dependencies of the handlers on broker listeners. Its functions don't block.
@@ -24,8 +25,9 @@ type Broker struct {
 	// Ask sends a request to the active controller.
 	Ask Ask
 	// AutoCreate asks the controller to create the topics named in a Metadata request. The request
-	// doesn't wait for them to be created.
-	AutoCreate func(names []string)
+	// doesn't wait for them to be created. The controller checks the permissions of client, or
+	// those of this broker if client is nil.
+	AutoCreate func(client *rpc.Conn, names []string)
 	// ProducerID calls done with an unused producer ID, either immediately or after the controller
 	// has sent a new block of IDs.
 	ProducerID func(done func(kafka.ProducerID, error))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/replica"
 	"github.com/highwater/highwater/internal/rpc"
@@ -158,9 +159,9 @@ func TestMetadataCreatesTopics(t *testing.T) {
 	w := newWorld(t)
 	w.Limits.AutoCreateTopicsEnable = true
 	var created []string
-	w.AutoCreate = func(names []string) { created = append(created, names...) }
-	w.Authorize = func(_ *rpc.Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-		return op != kmsg.ACLOperationCreate || kind == kmsg.ACLResourceTypeTopic && name != "forbidden"
+	w.AutoCreate = func(_ *rpc.Conn, names []string) { created = append(created, names...) }
+	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
+		return a.Operation != kmsg.ACLOperationCreate || a.Type == kmsg.ACLResourceTypeTopic && a.Name != "forbidden"
 	}
 	f := func(version int16, allow bool, want string, topics ...string) {
 		t.Helper()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
@@ -266,8 +267,8 @@ func TestTransactionAuthorization(t *testing.T) {
 	b := newBank(t)
 	p := b.init("x")
 	var denied kmsg.ACLResourceType
-	b.world.Authorize = func(_ *rpc.Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, _ string) bool {
-		return kind != denied
+	b.world.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
+		return a.Type != denied
 	}
 	denied = kmsg.ACLResourceTypeTransactionalId
 	if got := b.init("x").ErrorCode; got != kerr.TransactionalIDAuthorizationFailed.Code {

@@ -53,7 +53,7 @@ var packages = []row{
 	{"internal/metadata", pure, "internal/schema"},
 	{"internal/lifecycle", pure, "internal/schema"},
 	{"internal/sasl", pure, "internal/schema"},
-	{"internal/controller", pure, "internal/metadata"},
+	{"internal/controller", pure, "internal/auth internal/sasl"},
 	{"internal/auth", pure, "internal/metadata"},
 	{"internal/quota", pure, "internal/metadata"},
 	{"internal/coordinator", pure, "internal/metadata"},
@@ -64,7 +64,7 @@ var packages = []row{
 	{"internal/mirror", pure, "internal/metadata"},
 	{"internal/wire", deterministic, "internal/storage internal/rpc"},
 	{"internal/replica", deterministic, "internal/storage internal/replication internal/metadata"},
-	{"internal/api", deterministic, "internal/replica internal/metadata internal/coordinator/... internal/auth internal/quota internal/rpc internal/wire"},
+	{"internal/api", deterministic, "internal/replica internal/metadata internal/coordinator/... internal/controller internal/quota internal/rpc internal/wire"},
 
 	{"internal/storageloop", live, "internal/replica internal/storage"},
 	{"internal/fetchloop", live, "internal/replica internal/peer internal/wire"},
@@ -75,10 +75,11 @@ var packages = []row{
 	{"internal/txnloop", live, "internal/coordinator/txn internal/peer internal/metadata"},
 	{"internal/mirrorloop", live, "internal/mirror internal/clientconf"},
 	{"internal/server", live, "internal/rpc internal/sasl internal/auth"},
+	{"internal/audit", live, "internal/auth"},
 	{"internal/ops", live, ""},
 	{"internal/ops/console", live, ""},
 
-	{"internal/node", live, "internal/api internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink " +
+	{"internal/node", live, "internal/api internal/audit internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink " +
 		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/vfs/osfs internal/saslconf"},
 	{"internal/fsck", live, "internal/raftloop internal/replica internal/metadata"},
 	{"internal/salvage", live, "internal/raftloop internal/metadata"},

@@ -36,8 +36,8 @@ var startDeviations = map[string]struct {
 		"Kafka looks for a Java class; none can be loaded here, and a node without the authorizer that was asked for would let everybody in",
 		[]string{
 			"ERROR Exiting Kafka due to fatal exception",
-			"org.apache.kafka.common.config.ConfigException: Invalid value no.such.Authorizer for configuration authorizer.class.name: this version does not support authorizers",
-			"WARN Remove authorizer.class.name. The listeners then accept requests from anyone who can reach them.",
+			"org.apache.kafka.common.config.ConfigException: Invalid value no.such.Authorizer for configuration authorizer.class.name: Java plug-ins cannot be loaded",
+			"WARN Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer, and express the rules as ACLs.",
 		},
 	},
 	"ssl-without-keystore": {

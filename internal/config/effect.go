@@ -121,8 +121,8 @@ var prefixes = []struct{ prefix, why string }{
 	{"rsm.config.", noTiers},
 	{"rlmm.config.", noTiers},
 	{"metrics.context.", noMetrics},
-	{"super.users", noAuthorizer},
-	{"allow.everyone.if.no.acl.found", noAuthorizer},
+	{"super.users", ""},
+	{"allow.everyone.if.no.acl.found", ""},
 }
 
 // Reasons why keys have no effect.
@@ -132,8 +132,6 @@ const (
 	inlineAssignors = "assignments are computed immediately, while the heartbeat that requires them is handled"
 	noShares        = "share groups are not supported yet"
 	noStreams       = "streams groups are not supported yet"
-	noAuthorizer    = "authorizers are not supported yet; a node does not start with one"
-	noTokens        = "delegation tokens are not supported yet"
 	noQuotas        = "quotas are stored and shown but not enforced yet"
 	noMetrics       = "there are no metrics yet"
 	noReporters     = "Java plug-ins cannot be loaded"
@@ -167,13 +165,7 @@ func (b *Broker) Refuse() error {
 }
 
 func (b *Broker) refusals() (out []*RefuseError) {
-	if v := b.Text("authorizer.class.name"); v != "" {
-		out = append(out, &RefuseError{
-			Key:  "authorizer.class.name",
-			Text: fmt.Sprintf("Invalid value %s for configuration authorizer.class.name: this version does not support authorizers", v),
-			Hint: "Remove authorizer.class.name. The listeners then accept requests from anyone who can reach them.",
-		})
-	}
+	out = append(out, b.authorizerRefusals()...)
 	if b.Bool("remote.log.storage.system.enable") {
 		out = append(out, &RefuseError{
 			Key:  "remote.log.storage.system.enable",

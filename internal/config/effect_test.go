@@ -184,7 +184,7 @@ func TestWithoutEffect(t *testing.T) {
 		got = append(got, n.Key+"="+n.Value)
 	}
 	want := "listener.name.plaintext.sasl.oauthbearer.assertion.private.key.passphrase=[hidden] metric.reporters=com.acme.Reporter num.io.threads=16 rsm.config.bucket=b " +
-		"sasl.oauthbearer.assertion.private.key.passphrase=[hidden] super.users=User:a"
+		"sasl.oauthbearer.assertion.private.key.passphrase=[hidden]"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, " "), want)
 	}

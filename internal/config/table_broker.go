@@ -53,7 +53,7 @@ var brokerKeys = []*Key{
 	{Name: "config.providers", Type: List, Check: list(true, false), Importance: Low, Update: ClusterWide,
 		Doc: "Names of the config providers that resolve ${name:path:key} in values."},
 	{Name: "authorizer.class.name", Type: String, Check: nonNull{}, Importance: Low, Update: ReadOnly,
-		Doc: "Class of the authorizer; empty allows everything."},
+		Doc: "org.apache.kafka.metadata.authorizer.StandardAuthorizer enforces ACLs; empty allows everything."},
 	{Name: "early.start.listeners", Type: List, Null: true, Check: list(true, true), Update: ReadOnly,
 		Doc: "Listeners that open before the node has caught up on the metadata log."},
 	{Name: "broker.rack", Type: String, Null: true, Importance: Medium, Update: ReadOnly,

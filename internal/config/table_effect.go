@@ -4,7 +4,7 @@ package config
 // test compares these lists with the sources.
 
 var brokerEffects = []effectGroup{
-	{Refused, noAuthorizer, `
+	{InForce, "", `
 		authorizer.class.name`},
 	{Refused, noTiers, `
 		remote.log.storage.system.enable`},
@@ -133,7 +133,7 @@ var brokerEffects = []effectGroup{
 		kafka.metrics.polling.interval.secs kafka.metrics.reporters metric.reporters`},
 	{NoEffect, noMetrics, `
 		metrics.num.samples metrics.recording.level metrics.sample.window.ms`},
-	{NoEffect, noTokens, `
+	{InForce, "", `
 		delegation.token.expiry.check.interval.ms delegation.token.expiry.time.ms delegation.token.max.lifetime.ms`},
 	{InForce, "", `
 		connection.failed.authentication.delay.ms connections.max.reauth.ms delegation.token.secret.key

@@ -44,6 +44,7 @@ type Options struct {
 	NumPartitions                 int32
 	DeleteTopicEnable             bool
 	UnstableFeatureVersionsEnable bool
+	Tokens                        TokenOptions
 	// QuorumNodes contains the voters' IDs. All of them must support a feature level before it can
 	// be finalized. nil means only this node.
 	QuorumNodes []kafka.BrokerID
@@ -67,6 +68,12 @@ func OptionsOf(b *config.Broker) Options {
 		NumPartitions:                 int32(b.Int("num.partitions")),
 		DeleteTopicEnable:             b.Bool("delete.topic.enable"),
 		UnstableFeatureVersionsEnable: b.Bool("unstable.feature.versions.enable"),
+	}
+	if secret := b.Value("delegation.token.secret.key").Str; secret != "" {
+		o.Tokens = TokenOptions{
+			Secret: secret, MaxLifetime: b.Int("delegation.token.max.lifetime.ms"), RenewPeriod: b.Int("delegation.token.expiry.time.ms"),
+			CheckInterval: b.Millis("delegation.token.expiry.check.interval.ms"),
+		}
 	}
 	if b.Bool("auto.leader.rebalance.enable") {
 		o.LeaderImbalanceCheckInterval = time.Duration(b.Int("leader.imbalance.check.interval.seconds")) * time.Second
@@ -100,6 +107,8 @@ type Result struct {
 // Context contains the inputs of an operation other than its request.
 type Context struct {
 	Now time.Time
+	// Principal is the client that sent the request, even if a broker has forwarded it.
+	Principal string
 	// Authorized reports whether the principal may perform the operation on a topic. nil allows all
 	// topics.
 	Authorized func(topic string) bool
@@ -126,6 +135,7 @@ type Controller struct {
 	heart    heartbeats
 	names    collisions
 	periodic periodic
+	tokens   tokenIndex
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -135,6 +145,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next}
 	c.heart.begin(base, now)
 	c.names.begin(base)
+	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
 	return c
 }
@@ -162,6 +173,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			return err
 		}
 		c.heart.replay(at, r.Message)
+		c.tokens.replay(r.Message)
 		if x, ok := r.Message.(*schema.TopicRecord); ok {
 			c.names.add(x.Name)
 		}
@@ -316,7 +328,7 @@ func (c *Controller) uncleanElection(topic string) bool {
 	return c.topicConfig(topic, uncleanTopicKey).Bool
 }
 
-// randomID returns an unused topic ID.
+// randomID returns a new ID for a topic, an ACL or a token.
 func (c *Controller) randomID() kafka.TopicID {
 	for {
 		var b [16]byte
@@ -324,7 +336,7 @@ func (c *Controller) randomID() kafka.TopicID {
 		for i := range 8 {
 			b[i], b[8+i] = byte(hi>>(8*i)), byte(lo>>(8*i))
 		}
-		if id, ok := kafka.RandomUUID(b); ok && c.Image().TopicByID(id) == nil {
+		if id, ok := kafka.RandomUUID(b); ok && c.Image().TopicByID(id) == nil && c.Image().ACL(id) == nil {
 			return id
 		}
 	}

@@ -28,6 +28,16 @@ func (c *Controller) Handle(x Context, req kmsg.Request) (Result, bool) {
 		return c.AlterClientQuotas(x, q), true
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
 		return c.AlterUserScramCredentials(x, q), true
+	case *kmsg.CreateACLsRequest:
+		return c.CreateACLs(x, q), true
+	case *kmsg.DeleteACLsRequest:
+		return c.DeleteACLs(x, q), true
+	case *kmsg.CreateDelegationTokenRequest:
+		return c.CreateDelegationToken(x, q), true
+	case *kmsg.RenewDelegationTokenRequest:
+		return c.RenewDelegationToken(x, q), true
+	case *kmsg.ExpireDelegationTokenRequest:
+		return c.ExpireDelegationToken(x, q), true
 	case *kmsg.AlterPartitionRequest:
 		return c.AlterPartition(x, q), true
 	case *kmsg.BrokerRegistrationRequest:

@@ -59,6 +59,9 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 
 // AlterPartition handles API 56, versions 2 and 3. A partition's leader uses it to change the ISR.
 func (c *Controller) AlterPartition(x Context, req *kmsg.AlterPartitionRequest) Result {
+	if len(req.Topics) == 0 { // Kafka doesn't check the epoch in this case
+		return Result{Response: req.ResponseKind()}
+	}
 	if err := c.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); err != nil {
 		return Result{Response: schema.ErrorResponse(req, err)}
 	}

@@ -14,7 +14,7 @@ const maxElections = 1000
 
 // periodic holds the times when the periodic decisions are due. Zero means never.
 type periodic struct {
-	noOp, fence, balance, unclean time.Time
+	noOp, fence, balance, unclean, tokens time.Time
 }
 
 func (p *periodic) begin(o *Options, now time.Time) {
@@ -22,6 +22,7 @@ func (p *periodic) begin(o *Options, now time.Time) {
 	p.fence = after(now, o.SessionTimeout/8)
 	p.balance = after(now, o.LeaderImbalanceCheckInterval)
 	p.unclean = after(now, o.UncleanElectionCheckInterval)
+	p.tokens = after(now, o.Tokens.CheckInterval)
 }
 
 func after(now time.Time, d time.Duration) time.Time {
@@ -34,7 +35,7 @@ func after(now time.Time, d time.Duration) time.Time {
 // Deadline returns when Tick must be called next, even if nothing else happens. Zero means never.
 func (c *Controller) Deadline() time.Time {
 	var at time.Time
-	for _, t := range []time.Time{c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean} {
+	for _, t := range []time.Time{c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean, c.periodic.tokens} {
 		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
@@ -45,7 +46,7 @@ func (c *Controller) Deadline() time.Time {
 // Tick makes one periodic decision, if one is due. Its Result has no Response. Call it repeatedly
 // until Deadline is in the future.
 //
-// There are four kinds of decisions, checked in this order:
+// There are five kinds of decisions, checked in this order:
 //   - Brokers whose session has expired are fenced, one at a time, as in Kafka. If this process was
 //     suspended, their heartbeats may still be waiting in its sockets, so the check is postponed
 //     once.
@@ -53,6 +54,7 @@ func (c *Controller) Deadline() time.Time {
 //     can tell that they are up to date.
 //   - Leadership returns to the preferred replicas.
 //   - Leaderless partitions get a leader, if their topic permits losing records.
+//   - Expired delegation tokens are removed.
 func (c *Controller) Tick(now time.Time) Result {
 	p := &c.periodic
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
@@ -89,6 +91,13 @@ func (c *Controller) Tick(now time.Time) Result {
 		p.unclean = after(now, c.opt.UncleanElectionCheckInterval)
 		if more {
 			p.unclean = now
+		}
+		return Result{Records: records}
+	case due(p.tokens):
+		records, more := c.expiredTokens(now)
+		p.tokens = after(now, c.opt.Tokens.CheckInterval)
+		if more {
+			p.tokens = now
 		}
 		return Result{Records: records}
 	}

@@ -117,8 +117,8 @@ func (d *Decider) Wait(now time.Time) time.Duration {
 
 // Decide passes a request to the controller. It calls done once, as described at Loop.Decide,
 // unless it returns an error.
-func (d *Decider) Decide(now time.Time, req kmsg.Request, direct bool, deadline time.Time, done func(kmsg.Response, error)) error {
-	return d.decide(request{req, direct, deadline, done}, now)
+func (d *Decider) Decide(now time.Time, req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) error {
+	return d.decide(request{req, x, deadline, done}, now)
 }
 
 // Limits on one batch. maxBatchRecords is Kafka's maxRecordsPerBatch, and maxBatchBytes is the
@@ -203,7 +203,8 @@ func (d *Decider) decide(r request, now time.Time) error {
 		r.done(nil, kerr.RequestTimedOut)
 		return nil
 	}
-	res, ok := d.active.Handle(controller.Context{Now: now, Direct: r.direct}, r.req)
+	r.context.Now = now
+	res, ok := d.active.Handle(r.context, r.req)
 	if !ok {
 		r.done(nil, kerr.UnsupportedVersion)
 		return nil

@@ -83,7 +83,7 @@ type Loop struct {
 // request is a request for the Controller.
 type request struct {
 	req      kmsg.Request
-	direct   bool
+	context  controller.Context
 	deadline time.Time
 	done     func(kmsg.Response, error)
 }
@@ -130,10 +130,10 @@ func (l *Loop) Close() {
 // leadership. It is REQUEST_TIMED_OUT if the deadline passes first, in which case the decision may
 // still take effect later.
 //
-// direct is set if the request was not forwarded by a broker. req must not refer to memory that the
+// x describes the sender, and the loop sets its field Now. req must not refer to memory that the
 // caller reuses.
-func (l *Loop) Decide(req kmsg.Request, direct bool, deadline time.Time, done func(kmsg.Response, error)) {
-	r := request{req, direct, deadline, done}
+func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
+	r := request{req, x, deadline, done}
 	select {
 	case <-l.done:
 		done(nil, kerr.NotController)

@@ -129,7 +129,7 @@ type answer struct {
 
 func ask(l *Loop, req kmsg.Request, timeout time.Duration) *answer {
 	a := new(answer)
-	l.Decide(req, true, time.Now().Add(timeout), func(r kmsg.Response, err error) { a.resp, a.err, a.told = r, err, a.told+1 })
+	l.Decide(req, controller.Context{Direct: true}, time.Now().Add(timeout), func(r kmsg.Response, err error) { a.resp, a.err, a.told = r, err, a.told+1 })
 	return a
 }
 

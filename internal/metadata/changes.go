@@ -99,6 +99,9 @@ func (c *Changes) ClientQuotas() iter.Seq[[]QuotaEntity] { return values(&c.quot
 // ACLs yields the IDs of the ACLs that were added or removed.
 func (c *Changes) ACLs() iter.Seq[kafka.UUID] { return values(&c.acls) }
 
+// AnyACL reports whether any ACL was added or removed.
+func (c *Changes) AnyACL() bool { return c.acls.Len() > 0 }
+
 // Scrams yields the SCRAM credentials that were set or removed.
 func (c *Changes) Scrams() iter.Seq[ScramID] { return values(&c.scram) }
 

@@ -9,13 +9,15 @@ import (
 
 // apply applies an image. It runs on the loader's goroutine and is the only place that defines the
 // order:
-//  1. The configuration comes before the replicas because new replicas start with it.
-//  2. The replicas come before the image used to answer clients. A client that discovers a
+//  1. The ACLs come first, so that a new topic is never served under older ones.
+//  2. The configuration comes before the replicas because new replicas start with it.
+//  3. The replicas come before the image used to answer clients. A client that discovers a
 //     new leader therefore finds it already leading.
-//  3. The heartbeat to the controller comes last because it may unfence this broker.
+//  4. The heartbeat to the controller comes last because it may unfence this broker.
 func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	n.applyMu.Lock()
 	defer n.applyMu.Unlock()
+	n.authorizer.apply(image, changes)
 	reconfigured := n.applyConfigs(image, changes)
 	if n.broker != nil && n.broker.started {
 		n.logTopics(old, image, changes)
@@ -24,6 +26,7 @@ func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 		n.configureTopics(now, image, changes, reconfigured)
 	}
 	n.image.Store(image)
+	n.authorizer.checkLoaded()
 	if n.broker != nil && n.broker.started {
 		n.broker.coordinators.metadataChanged(image, changes)
 	}

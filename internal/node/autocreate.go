@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/rpc"
 )
 
 // autoCreation tracks the topics that this node is creating because a client has named them.
@@ -28,8 +29,8 @@ type autoCreation struct {
 const logAgain = time.Minute
 
 // autoCreate asks the controller to create topics that a client needs, skipping those that this
-// node is already creating.
-func (n *Node) autoCreate(names []string) {
+// node is already creating. It acts on behalf of client, or as this broker if client is nil.
+func (n *Node) autoCreate(client *rpc.Conn, names []string) {
 	c := n.Config()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
@@ -49,10 +50,13 @@ func (n *Node) autoCreate(names []string) {
 	if len(req.Topics) == 0 {
 		return
 	}
-	env := api.Wrap(req, "highwater-auto-create", "User:ANONYMOUS")
-	n.broker.ask(env, time.Now().Add(c.Millis("request.timeout.ms")), func(m kmsg.Response, err error) {
-		if err == nil {
-			m, err = api.Unwrap(req, m.(*kmsg.EnvelopeResponse))
+	var send kmsg.Request = req
+	if client != nil {
+		send = api.Wrap(req, "highwater-auto-create", client)
+	}
+	n.broker.ask(send, time.Now().Add(c.Millis("request.timeout.ms")), func(m kmsg.Response, err error) {
+		if env, ok := m.(*kmsg.EnvelopeResponse); ok && err == nil {
+			m, err = api.Unwrap(req, env)
 		}
 		resp, _ := m.(*kmsg.CreateTopicsResponse)
 		for i := range req.Topics {
@@ -61,7 +65,8 @@ func (n *Node) autoCreate(names []string) {
 				if fault = kerr.ForCode(resp.Topics[i].ErrorCode); fault != nil && resp.Topics[i].ErrorMessage != nil {
 					fault = errors.New(*resp.Topics[i].ErrorMessage)
 				}
-				if resp.Topics[i].ErrorCode == kerr.TopicAlreadyExists.Code {
+				// After NOT_CONTROLLER, the client's next attempt reaches the new controller.
+				if code := resp.Topics[i].ErrorCode; code == kerr.TopicAlreadyExists.Code || code == kerr.NotController.Code {
 					fault = nil
 				}
 			}

@@ -183,6 +183,7 @@ func (b *brokerSide) serve(ctx context.Context) error {
 	if err := b.uplink.Await(ctx, lifecycle.Running); err != nil {
 		return err
 	}
+	b.n.authorizer.caughtUp.Store(true) // otherwise the controller would not have unfenced this broker
 	return b.n.serveListeners(ctx)
 }
 
@@ -270,6 +271,7 @@ func (b *brokerSide) brokerAPI() *api.Broker {
 		AutoCreate:     b.n.autoCreate,
 		ProducerID:     func(done func(kafka.ProducerID, error)) { b.uplink.ProducerID(done) },
 		AskTransaction: b.coordinators.verifier.Ask,
+		Authorize:      b.n.authorizer.forHandlers(),
 		Loggers:        b.n.opts.Loggers,
 		Random:         mathrand.IntN,
 		Sessions:       api.NewSessions(int(c.Int("max.incremental.fetch.session.cache.slots")), newRand()),

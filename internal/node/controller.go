@@ -152,13 +152,15 @@ func (c *controllerSide) register(image *metadata.Image) {
 func (n *Node) controllerAPI() *api.Controller {
 	return &api.Controller{
 		ID: n.id, ClusterID: n.identity.clusterID, Image: n.Image, Config: n.Config,
-		Decide: func(req kmsg.Request, direct bool, deadline time.Time, done func(kmsg.Response, error)) {
-			n.control.loop.Decide(req, direct, deadline, done)
+		Decide: func(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
+			n.control.loop.Decide(req, x, deadline, done)
 		},
 		Raft: func(listener string, req kmsg.Request, respond func(kmsg.Response)) {
 			n.quorum.Handle(listener, req, respond)
 		},
 		Leader:         func() kafka.BrokerID { return n.quorum.Status().Leader },
+		Authorize:      n.authorizer.forHandlers(),
+		Loaded:         n.authorizer.checkLoaded,
 		Loggers:        n.opts.Loggers,
 		RequestTimeout: n.static.Millis("request.timeout.ms"),
 	}

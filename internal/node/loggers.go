@@ -151,12 +151,12 @@ func levelName(level slog.Level) string {
 }
 
 // loggingPackages lists our packages that log.
-var loggingPackages = []string{"cli", "controllerloop", "node", "peer", "raftloop", "replica", "server", "storageloop", "uplink"}
+var loggingPackages = []string{"audit", "cli", "controllerloop", "node", "peer", "raftloop", "replica", "server", "storageloop", "uplink"}
 
 // standsFor maps prefixes of Kafka's logger names to our packages that do the same work. The first
 // match applies.
 var standsFor = []struct{ prefix, packages string }{
-	{"kafka.network", "server"}, {"kafka.request", "server"}, {"kafka.authorizer", "server"},
+	{"kafka.network", "server"}, {"kafka.request", "server"}, {"kafka.authorizer", "audit"},
 	{"org.apache.kafka.network", "server"}, {"org.apache.kafka.common.network", "server"},
 	{"kafka.controller", "controllerloop"}, {"org.apache.kafka.controller", "controllerloop"},
 	{"org.apache.kafka.raft", "raftloop"}, {"org.apache.kafka.snapshot", "raftloop"},

@@ -51,15 +51,16 @@ type Node struct {
 	config atomic.Pointer[config.Broker] // static plus the newest image's dynamic configs
 	image  atomic.Pointer[metadata.Image]
 
-	dirs     []*replica.Dir
-	quorum   *raftloop.Loop
-	peers    *peers
-	security security
-	loader   *loader
-	watch    controllerWatch
-	server   *server.Server
-	control  *controllerSide // nil without the controller role
-	broker   *brokerSide     // nil without the broker role
+	dirs       []*replica.Dir
+	quorum     *raftloop.Loop
+	peers      *peers
+	security   security
+	authorizer *authorizer
+	loader     *loader
+	watch      controllerWatch
+	server     *server.Server
+	control    *controllerSide // nil without the controller role
+	broker     *brokerSide     // nil without the broker role
 
 	applyMu       sync.Mutex      // held while an image is applied
 	loggedNotices map[string]bool // guarded by applyMu
@@ -115,6 +116,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if o.Config.IsBroker {
 		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n)}
 	}
+	n.authorizer = newAuthorizer(n)
 	n.config.Store(o.Config)
 	n.image.Store(metadata.Empty())
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.

@@ -95,6 +95,13 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	case *kmsg.ListPartitionReassignmentsRequest:
 		r := q.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 		r.ErrorCode, r.ErrorMessage = code, text
+		for _, t := range q.Topics {
+			o := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic}
+			for _, id := range t.Partitions {
+				o.Partitions = append(o.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{Partition: id})
+			}
+			r.Topics = append(r.Topics, o)
+		}
 		return r
 	case *kmsg.UpdateFeaturesRequest:
 		r := q.ResponseKind().(*kmsg.UpdateFeaturesResponse)
@@ -170,6 +177,9 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		r := q.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 		r.ErrorCode, r.ErrorMessage = code, text
+		return r
+	}
+	if r := securityError(req, code, text); r != nil {
 		return r
 	}
 	if r := groupErrorResponse(req, code); r != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/controllerloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/lifecycle"
@@ -40,7 +41,7 @@ func (c *controlling) turn(f func() error) error {
 
 // decide passes a request to the controller. Like controllerloop.Loop, it notes the arrival of a
 // heartbeat at once, and does the periodic work before the request.
-func (c *controlling) decide(req kmsg.Request, direct bool, deadline time.Time, done func(kmsg.Response, error)) error {
+func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) error {
 	n := c.b.n
 	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
 		id, epoch := kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch)
@@ -51,7 +52,7 @@ func (c *controlling) decide(req kmsg.Request, direct bool, deadline time.Time, 
 		if err := c.decider.Tick(n.clock()); err != nil {
 			return err
 		}
-		return c.decider.Decide(n.clock(), req, direct, deadline, done)
+		return c.decider.Decide(n.clock(), req, x, deadline, done)
 	})
 }
 

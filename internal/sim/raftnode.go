@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/lifecycle"
@@ -299,9 +300,9 @@ func (n *raftNode) serve() {
 	h := &api.Controller{
 		ID: n.id, ClusterID: clusterID, RequestTimeout: 30 * time.Second,
 		Leader: func() kafka.BrokerID { return n.role.Leader },
-		Decide: func(req kmsg.Request, direct bool, deadline time.Time, done func(kmsg.Response, error)) {
+		Decide: func(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
 			n.guard(func() error {
-				return n.broker.decide(req, direct, deadline, done)
+				return n.broker.decide(req, x, deadline, done)
 			})
 		},
 		Raft: func(listener string, req kmsg.Request, answer func(kmsg.Response)) {

@@ -1,0 +1,73 @@
+package node
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/audit"
+	"github.com/highwater/highwater/internal/auth"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/rpc"
+)
+
+// authorizer applies the ACLs in the node's newest metadata to the requests on all its listeners.
+type authorizer struct {
+	n        *Node
+	enabled  bool
+	policy   auth.Policy
+	audit    audit.Log
+	acls     atomic.Pointer[auth.Index] // never older than the node's image
+	caughtUp atomic.Bool                // never reset
+}
+
+func newAuthorizer(n *Node) *authorizer {
+	a := &authorizer{
+		n: n, enabled: n.static.Text("authorizer.class.name") != "", audit: audit.Log{Logger: n.log},
+		policy: auth.Policy{SuperUsers: n.static.SuperUsers(), AllowEveryone: n.static.AllowEveryone()},
+	}
+	a.acls.Store(new(auth.Index))
+	return a
+}
+
+// forHandlers returns the function that handlers ask, or nil if no authorizer is configured.
+func (a *authorizer) forHandlers() api.Authorize {
+	if !a.enabled {
+		return nil
+	}
+	return a.authorize
+}
+
+func (a *authorizer) authorize(conn *rpc.Conn, action auth.Action) bool {
+	var acls *auth.Index
+	if a.checkLoaded() {
+		acls = a.acls.Load()
+	}
+	client := auth.Client{Principal: conn.Principal, Host: conn.Remote.Addr()}
+	d := a.policy.Decide(acls, client, action)
+	if l, level := a.n.opts.Loggers, audit.Level(d.Allowed, action.Quiet); l.Enabled(level) && l.Says("audit", level) {
+		a.audit.Write(time.Now(), client, action, d)
+	}
+	return d.Allowed
+}
+
+// apply rebuilds the index if any ACL has changed.
+func (a *authorizer) apply(image *metadata.Image, changes *metadata.Changes) {
+	if a.enabled && changes.AnyACL() {
+		a.acls.Store(auth.NewIndex(image.ACLs()))
+	}
+}
+
+// checkLoaded reports whether the node's image has reached the quorum's high watermark since the
+// start. An older image may lack a DENY, or contain an ALLOW that has been removed.
+func (a *authorizer) checkLoaded() bool {
+	if !a.enabled || a.caughtUp.Load() {
+		return true
+	}
+	end, image := a.n.quorum.Status().HighWatermark, a.n.Image()
+	if end < 0 || image.MetadataVersion() == 0 || image.Provenance().Offset+1 < end {
+		return false
+	}
+	a.caughtUp.Store(true)
+	return true
+}
