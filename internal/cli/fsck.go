@@ -171,6 +171,7 @@ func fsckConfigure(c *fsck.Check, file string, paths []string) ([]string, error)
 	if c.CleanupPolicy = props["log.cleanup.policy"]; c.CleanupPolicy == "" {
 		c.CleanupPolicy = "delete" // Kafka's default
 	}
+	c.NoCleaner = strings.EqualFold(strings.TrimSpace(props["log.cleaner.enable"]), "false")
 	c.Complete = true
 	return paths, nil
 }

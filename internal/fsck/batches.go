@@ -1,6 +1,7 @@
 package fsck
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
 
@@ -164,7 +165,9 @@ func (e *segmentWalk) walk() error {
 			continue
 		}
 		if frame != frameWhole && frame != frameLarge {
-			e.frame(frame, b, pos, why)
+			if err := e.findEnd(e.frame(frame, b, pos, why)); err != nil {
+				return err
+			}
 			break
 		}
 		if !e.whole(b, pos, frame) {
@@ -234,7 +237,7 @@ func (e *segmentWalk) keeps() string {
 }
 
 // frame adds a finding about a position without a complete batch.
-func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why string) {
+func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why string) *Finding {
 	p, w := e.p, &e.p.walk
 	left := p.scan.size - pos
 	last := e.i == len(p.segments)-1
@@ -261,7 +264,7 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 				f.Highwater = "removes the zeros and keeps the segments after them, because no record is missing."
 			}
 		}
-		return
+		return f
 	}
 	check := "torn-batch"
 	if frame == frameBad {
@@ -281,6 +284,46 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 	if w.cut == nil && !last {
 		w.next = max(w.next, e.limit) // so that the missing offsets are not reported again
 	}
+	return f
+}
+
+// findEnd determines where the log ends for Kafka if f is about a last segment that it doesn't
+// recover. Kafka starts at the last entry of the offset index and follows the sizes of the batches,
+// so it only notices damage after that entry.
+func (e *segmentWalk) findEnd(f *Finding) error {
+	const (
+		sizeEnd = 12 // a batch begins with its offset and the size of the rest
+		minSize = 14 // of the rest, in magic 0
+	)
+	p := e.p
+	if e.i < len(p.segments)-1 || p.recovers(e.i) {
+		return nil
+	}
+	var relative, position uint32
+	if n := p.offsets.entries; n > 0 {
+		b, err := p.offsets.at(n - 1)
+		if err != nil {
+			return err
+		}
+		relative, position = storage.ParseOffsetIndexEntry(b)
+	}
+	p.kafkasEnd = e.s.base
+	for pos := int64(position); pos+record.PeekHeader < p.scan.size; {
+		head, err := p.scan.read(pos, int(min(p.scan.size-pos, record.HeaderSize)))
+		if err != nil {
+			return err
+		}
+		size := int64(int32(binary.BigEndian.Uint32(head[sizeEnd-4:])))
+		if size < minSize {
+			f.Kafka = "does not start, because it finds an invalid size when it looks for the log's end."
+			break
+		}
+		pos += sizeEnd + size
+		if b := record.Batch(head); pos <= p.scan.size && headerFits(b) && b.LastOffset() >= e.s.base+int64(relative) {
+			p.kafkasEnd = b.NextOffset()
+		}
+	}
+	return nil
 }
 
 // whole checks an individual batch: its header and its checksum. It reports whether the batch can

@@ -1,6 +1,7 @@
 package fsck
 
 import (
+	"encoding/binary"
 	"fmt"
 	"path"
 	"slices"
@@ -156,4 +157,30 @@ func TestMetadataRecoveryPoint(t *testing.T) {
 	if r := runCheck(t, m, dir); !r.has("1/data/recovery-point-offset-checkpoint", "checkpoint", Error) {
 		t.Errorf("the log ends below its recovery point:\n%s", textOf(r, Note))
 	}
+}
+
+// TestEndOfDamagedLog damages the last segment of a log that was closed cleanly. Kafka looks for
+// the log's end from the last entry of the offset index on.
+func TestEndOfDamagedLog(t *testing.T) {
+	const dir, segment = "1/data/txn-0", "1/data/txn-0/00000000000000000005"
+	files := fixture.Archive(t, "3.9.2-single")
+	f := func(log, index []byte, want int64) {
+		t.Helper()
+		m := unpack(t, "3.9.2-single", dir)
+		putFile(t, m, "1/data/meta.properties", files["1/data/meta.properties"])
+		putFile(t, m, "1/data/"+storage.CleanShutdownFile, nil)
+		putFile(t, m, segment+".log", log)
+		putFile(t, m, segment+".index", index)
+		if got := runCheck(t, m, dir).partition("txn-0").EndOffset; got != want {
+			t.Errorf("the log ends at %d, want %d", got, want)
+		}
+	}
+	log, index := files[segment+".log"], []byte(nil)
+	for pos := 0; pos < len(log); pos += record.Batch(log[pos:]).Size() {
+		index = binary.BigEndian.AppendUint32(nil, uint32(record.Batch(log[pos:]).LastOffset()-5))
+		index = binary.BigEndian.AppendUint32(index, uint32(pos))
+	}
+	f(log[:1136], nil, 30)
+	f(log[:1136], index, 5)                               // the entry's batch is gone
+	f(append(make([]byte, 100), log[100:]...), index, 75) // Kafka never sees the damage
 }

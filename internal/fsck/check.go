@@ -29,6 +29,7 @@ type Check struct {
 	NodeID        kafka.BrokerID
 	MetadataDir   string // metadata.log.dir
 	CleanupPolicy string // log.cleanup.policy
+	NoCleaner     bool   // log.cleaner.enable is false
 	// Complete indicates that Paths contains all log directories of the node, as listed in
 	// server.properties.
 	Complete bool
@@ -88,7 +89,7 @@ func (c *Check) Run() (*Report, error) {
 // open reads the top level of a log directory. If path is the directory of a single partition, it
 // reads the parent log directory and checks only that partition.
 func (c *Check) open(path string) (*logDir, error) {
-	d := &logDir{fs: c.FS, path: path, state: DirState{Locked: c.Locked[path]}}
+	d := &logDir{fs: c.FS, path: path, noCleaner: c.NoCleaner, state: DirState{Locked: c.Locked[path]}}
 	slash := strings.LastIndexByte(path, '/')
 	name := path[slash+1:]
 	if _, ok := storage.ParsePartitionDirName(name); ok && slash > 0 {

@@ -456,7 +456,7 @@ func TestFaults(t *testing.T) {
 			})
 		}, log, "records", Error, "read the records"},
 		{"a batch of a later format", func() { edit(log, func(d []byte) []byte { d[16] = 3; return d }) }, log, "batch-magic", Error, "as one of magic 2"},
-		{"zeros behind the log", func() { edit(log, func(d []byte) []byte { return append(d, make([]byte, 8192)...) }) }, log, "zero-tail", Error, "after the zeros"},
+		{"zeros behind the log", func() { edit(log, func(d []byte) []byte { return append(d, make([]byte, 8192)...) }) }, log, "zero-tail", Error, "does not start"},
 		{"no offset index", func() { remove(seg + ".index") }, log, "index-missing", Warning, "recovers"},
 		{"no time index", func() { remove(seg + ".timeindex") }, log, "index-missing", Warning, "empty one"},
 		{"a wrong entry in the offset index", func() { edit(seg+".index", func(d []byte) []byte { d[7] ^= 1; return d }) }, seg + ".index", "index", Error, "does not detect this"},
@@ -468,6 +468,8 @@ func TestFaults(t *testing.T) {
 		{"an index without a log", func() { put(part+"/00000000000000099999.index", "") }, part + "/00000000000000099999.index", "orphan-index", Warning, "removes"},
 		{"no partition.metadata", func() { remove(part + "/partition.metadata") }, part, "partition-metadata", Warning, "stray"},
 		{"other names in partition.metadata", func() { put(part+"/partition.metadata", "ersion: 0\ntopic_id: JEXY6aqzQY-32P5TStzaFg") }, part + "/partition.metadata", "partition-metadata", Error, "accepts it anyway"},
+		{"invalid UTF-8 in partition.metadata", func() { put(part+"/partition.metadata", "version: 0\nt\xefpic_id: JEXY6aqzQY-32P5TStzaFg") }, part + "/partition.metadata", "partition-metadata", Error, "offline"},
+		{"invalid UTF-8 in the high watermarks", func() { put(a+"/replication-offset-checkpoint", "0\n1\nt 0 2\xff\n") }, a + "/replication-offset-checkpoint", "checkpoint", Error, "offline"},
 		{"a bad partition.metadata", func() { put(part+"/partition.metadata", "version: 7\ntopic_id: x") }, part + "/partition.metadata", "partition-metadata", Error, "offline"},
 		{"another topic's id", func() {
 			put(part+"/partition.metadata", string(getFile(t, m, a+"/__consumer_offsets-0/partition.metadata")))
@@ -777,5 +779,22 @@ func TestDamageAfterCleanStop(t *testing.T) {
 	putFile(t, m, name, b)
 	if p := runCheck(t, m, "1/data").partition("codec-snappy-0"); p.EndOffset != 393 {
 		t.Errorf("the log ends at %d, want 393", p.EndOffset)
+	}
+}
+
+// Only Kafka's cleaner reads cleaner-offset-checkpoint.
+func TestWithoutCleaner(t *testing.T) {
+	const file = "1/data/" + storage.CleanerOffsetsFile
+	m := unpack(t, "single-4.4", "1/data/steps-0")
+	putFile(t, m, file, []byte("0\n1\nkey"))
+	for off, want := range map[bool]Severity{false: Error, true: Warning} {
+		c := &Check{FS: m, Paths: []string{"1/data"}, Workers: 1, NodeID: kafka.NoBroker, NoCleaner: off}
+		r, err := c.Run()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !r.has(file, "checkpoint", want) {
+			t.Errorf("no %v in\n%s", want, textOf(r, Note))
+		}
 	}
 }

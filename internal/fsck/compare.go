@@ -44,7 +44,7 @@ func (e *segmentWalk) reportIndexes() {
 			f.Highwater = "compares each entry with its batch before it uses it, and rebuilds the indexes if they differ."
 			f.WayOut = "remove the segment's " + storage.IndexSuffix + stopped
 			if x == &p.offsets && e.i == len(p.segments)-1 && e.endsBeyond(x) {
-				p.forgotten = true
+				p.kafkasEnd = e.s.base
 				f.Kafka = fmt.Sprintf("does not detect this, and takes the log's end from the last entry. No batch has that offset, so the log ends at %d for it, and new records get the offsets of old ones.", e.s.base)
 			}
 		}
@@ -279,8 +279,8 @@ func (p *partition) finish() {
 		p.compareSnapshots(end)
 	}
 	p.forecast.EndOffset = end
-	if p.forgotten && w.cut == nil {
-		p.forecast.EndOffset = p.segments[len(p.segments)-1].base
+	if p.kafkasEnd >= 0 && w.cut == nil {
+		p.forecast.EndOffset = p.kafkasEnd
 	}
 	first := kafka.Offset(0)
 	if len(p.segments) > 0 {

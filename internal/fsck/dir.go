@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/raftloop"
@@ -18,6 +19,8 @@ type logDir struct {
 	path  string
 	only  string // name of the partition directory, if only a single partition is checked
 	state DirState
+
+	noCleaner bool // see Check.NoCleaner
 
 	findings findings
 	meta     storage.Meta
@@ -184,6 +187,9 @@ func (d *logDir) readOffsets(base string) {
 			f.Severity, f.Kafka = Warning, "continues without the file."
 		}
 	}
+	if base == storage.CleanerOffsetsFile && d.noCleaner {
+		f.Severity, f.Kafka = Warning, "does not read it while log.cleaner.enable is false."
+	}
 	if errors.Is(err, fs.ErrPermission) {
 		f.WayOut = letRead
 	}
@@ -193,7 +199,8 @@ func (d *logDir) readOffsets(base string) {
 // can't be parsed. Kafka handles other faults as failures of the disk, but not this one.
 func badNumber(b []byte) bool {
 	lines := strings.Split(strings.TrimRight(string(b), "\r\n"), "\n")
-	if len(lines) < 3 || lines[0] != "0" {
+	// Kafka decodes the text before it parses any line.
+	if !utf8.Valid(b) || len(lines) < 3 || lines[0] != "0" {
 		return false
 	}
 	if _, err := strconv.ParseInt(lines[1], 10, 32); err != nil {

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/raftloop"
@@ -43,7 +44,6 @@ type partition struct {
 	recoveryPoint, logStart, highWatermark, dirty kafka.Offset
 	policy                                        cleanupPolicy
 	newestSnapshot                                kafka.Offset // metadata log: its end, or 0
-	forgotten                                     bool         // Kafka ignores the last segment
 
 	// eachBatch, if set, is called for each batch that will be in the log after Kafka's next start.
 	eachBatch func(record.Batch)
@@ -54,6 +54,9 @@ type partition struct {
 	topicID  kafka.TopicID // zero if it isn't known
 	segments []*segment
 
+	// kafkasEnd is the log end offset that Kafka finds in a damaged last segment that it doesn't
+	// recover, or -1.
+	kafkasEnd kafka.Offset
 	// brokenEnd is set if the last segment contains a position after which no batch can be found.
 	brokenEnd    bool
 	snapshots    []kafka.Offset
@@ -100,7 +103,7 @@ func (p *partition) name(base string) string { return p.path + "/" + base }
 
 // run checks the partition.
 func (p *partition) run() {
-	p.counts.Partitions = 1
+	p.counts.Partitions, p.kafkasEnd = 1, -1
 	p.forecast = Forecast{Partition: p.path, Topic: p.dir.Partition.String(), TruncatedTo: -1}
 	if !p.list() {
 		return
@@ -309,7 +312,7 @@ func (p *partition) readPartitionMetadata() {
 	}
 	if p.topicID, err = storage.ParsePartitionMetadata(b); err != nil {
 		does := "does not start if the id can't be read. Any other fault takes the whole log directory offline, and the broker stops if it was the last one."
-		if id := kafkasPartitionMetadata.FindSubmatch(b); id != nil {
+		if id := kafkasPartitionMetadata.FindSubmatch(b); id != nil && utf8.Valid(b) {
 			if u, bad := kafka.ParseUUID(string(id[1])); bad == nil && !u.IsZero() {
 				does = "accepts it anyway, because it ignores the names."
 			}

@@ -91,6 +91,8 @@ controller.quorum.voters=1@127.0.0.1:%d
 log.dirs=%s/1/data
 log.retention.ms=-1
 offsets.retention.minutes=2147483647
+# Aborting a transaction that was left open would append a marker.
+transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000
 %s
 %s`, broker, controller, controller, dir, strings.Join(quiet, "\n"), strings.Join(alone, "\n")))
 		h.open(t, peer.Kafka, "")
