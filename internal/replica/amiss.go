@@ -62,11 +62,29 @@ func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 	}
 }
 
+// ofOtherTopic reports whether every directory of a damaged partition names a topic other than id.
+// A directory without a readable ID may hold the only copy of the current topic.
+func (s *Set) ofOtherTopic(tp kafka.TopicPartition, id kafka.TopicID) bool {
+	found := false
+	for _, d := range s.opts.Dirs {
+		if !d.online() {
+			continue
+		}
+		has, exists := d.OfflineTopicID(tp)
+		if exists && (has.IsZero() || has == id) {
+			return false
+		}
+		found = found || exists
+	}
+	return found
+}
+
 // Reasons for setting a log aside.
 var (
-	errNoTopic   = errors.New("the metadata has no such topic")
-	errNoReplica = errors.New("the metadata has no such replica on this broker")
-	errDeleted   = errors.New("its topic was deleted while it was offline")
+	errNoTopic    = errors.New("the metadata has no such topic")
+	errNoReplica  = errors.New("the metadata has no such replica on this broker")
+	errOtherTopic = errors.New("the topic has another id in the metadata")
+	errDeleted    = errors.New("its topic was deleted while it was offline")
 )
 
 // noteOffline reports the partitions that may be in offline log directories.

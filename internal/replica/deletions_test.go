@@ -247,6 +247,27 @@ func TestDeletions(t *testing.T) {
 			},
 			without: func(t *testing.T) {
 				unchanged(t, "the metadata has the replica", written)
+				// The topic of a damaged log was recreated while the broker was down.
+				deletion{
+					prepare: func(m *mover) {
+						written(m)
+						remove, create := recreation()
+						m.replay(remove)
+						m.replay(create...)
+					},
+					act: func(m *mover) error {
+						m.damaged = "/a"
+						defer func() { m.damaged = "" }()
+						return m.open()
+					},
+					check: func(m *mover, _ bool) {
+						original := newMover(m.t)
+						written(original)
+						if m.segments("/a/t-0.", "-stray") != original.segments("/a/t-0", "t-0") {
+							m.t.Error("the damaged log is not whole in one stray directory")
+						}
+					},
+				}.run(t)
 				// A topic is deleted while its partition is offline.
 				gone := schema.NewRemoveTopicRecord()
 				gone.TopicID = topicID(1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // newDamagedMover returns a stopped broker that can't open /a/t-0. With moving, there is also an
@@ -92,4 +93,32 @@ func TestDamagedLogIsReassigned(t *testing.T) {
 	if got := m.names(); !slices.Equal(got, []string{"/a/t-0", "/a/t-0-stray"}) {
 		t.Errorf("directories %q", got)
 	}
+}
+
+// If a topic was deleted and recreated while the broker was down, only partition.metadata shows to
+// which of the two a damaged log belongs.
+func TestDamagedLogOfRecreatedTopic(t *testing.T) {
+	f := func(change func(*mover), online bool, want ...string) {
+		t.Helper()
+		m := newDamagedMover(t, false)
+		remove, create := recreation()
+		m.replay(remove)
+		m.replay(create...)
+		change(m)
+		m.must(m.open())
+		if _, err := m.set.Lookup("t", 0); (err == nil) != online || !slices.Equal(m.names(), want) {
+			t.Errorf("directories %q, want %q; error %v", m.names(), want, err)
+		}
+	}
+	write := func(dir, id string) func(*mover) {
+		return func(m *mover) {
+			m.must(m.fsys.MkdirAll(dir))
+			m.must(vfs.WriteFileAtomic(m.fsys, dir, "partition.metadata", []byte("version: 0\ntopic_id: "+id)))
+		}
+	}
+	f(func(*mover) {}, true, "/a/t-0", "/a/t-0-stray")
+	f(func(m *mover) { m.must(m.fsys.RemoveAll("/a/t-0/partition.metadata")) }, false, "/a/t-0")
+	f(write("/a/t-0", "?"), false, "/a/t-0")
+	f(write("/a/t-0", topicID(2).String()), false, "/a/t-0")
+	f(write("/b/t-0", topicID(2).String()), false, "/a/t-0", "/b/t-0")
 }

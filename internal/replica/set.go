@@ -271,6 +271,8 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 			s.strandBroken(tp, errNoTopic)
 		} else if !t.Has(tp.Partition) {
 			s.strandBroken(tp, errNoReplica)
+		} else if s.ofOtherTopic(tp, t.ID) {
+			s.strandBroken(tp, errOtherTopic)
 		}
 	}
 	s.resolveDuplicates(image)

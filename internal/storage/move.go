@@ -103,6 +103,23 @@ func (d *Dir) SetAside(p PartitionDir) error {
 	return nil
 }
 
+// OfflineTopicID returns the topic ID of a partition without an open log, or zero if it can't be
+// read. exists is false only if the partition is known to have no directory here.
+func (d *Dir) OfflineTopicID(p kafka.TopicPartition) (id kafka.TopicID, exists bool) {
+	path := d.path + "/" + p.String()
+	if _, err := d.o.FS.Stat(path); isNotExist(err) {
+		return kafka.TopicID{}, false
+	}
+	b, err := d.o.FS.ReadFile(path+"/"+PartitionMetadataFile, MaxMetaSize)
+	if err == nil {
+		id, err = decodePartitionMetadata(b)
+	}
+	if err != nil {
+		return kafka.TopicID{}, true
+	}
+	return id, true
+}
+
 // StrandOffline renames the directory of a partition without an open log to …-stray and returns the
 // new name, or "" if there is no such directory.
 func (d *Dir) StrandOffline(p kafka.TopicPartition, unique [16]byte) (name string, err error) {
