@@ -239,6 +239,9 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, target
 		}
 	}
 	epoch := salvage.NextEpoch(copies)
+	if epoch < 0 {
+		return errors.New("the epoch of the old quorum is too high for another recovery")
+	}
 	for i, c := range targets {
 		for _, dir := range c.LogDirs {
 			if err := t.format(dir, metas[i], c.MetadataLogDir); err != nil {

@@ -382,10 +382,10 @@ func (r *Raft) KRaftVersion() int16 { return r.log.kraftVersion() }
 // the beginning of a snapshot.
 func (r *Raft) VotersAt(end kafka.Offset) (VoterSet, int16) { return r.log.votersAt(end) }
 
-// isVoter reports whether this replica takes part in elections. A voter that is catching up does
-// not.
+// isVoter reports whether this replica takes part in elections. A voter that is catching up or
+// superseded does not.
 func (r *Raft) isVoter() bool {
-	return r.cfg.CanVote && r.catchUp == nil && r.Voters().Contains(r.self)
+	return r.cfg.CanVote && r.catchUp == nil && r.Voters().Contains(r.self) && !r.superseded()
 }
 
 func (r *Raft) onlyVoter() bool { return r.isVoter() && r.Voters().Len() == 1 }

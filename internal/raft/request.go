@@ -48,6 +48,8 @@ func (r *Raft) forVoter(remote int32, epoch kafka.LeaderEpoch) *kerr.Error {
 		return kerr.FencedLeaderEpoch
 	case remote < 0:
 		return kerr.InvalidRequest
+	case r.leftBehind(kafka.BrokerID(remote)):
+		return kerr.InconsistentVoterSet
 	}
 	return nil
 }

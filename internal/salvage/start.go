@@ -16,17 +16,13 @@ import (
 
 const metadataDir = kafka.ClusterMetadataTopic + "-0"
 
-// epochStep is the distance between the highest epoch of the old quorum and the first one of the
-// new quorum. Old controllers started by mistake would need that many elections to catch up.
-const epochStep = 10_000
-
-// NextEpoch returns the first epoch of the new quorum.
+// NextEpoch returns the first epoch of the new quorum. It is negative if the epochs are used up.
 func NextEpoch(copies []*Copy) kafka.LeaderEpoch {
 	var highest kafka.LeaderEpoch
 	for _, c := range copies {
 		highest = max(highest, c.Epoch, c.Election.Epoch)
 	}
-	return highest + epochStep
+	return highest + raft.RecoveryEpochStep
 }
 
 // Target is a controller of the new quorum.
