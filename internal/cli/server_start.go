@@ -207,6 +207,7 @@ func runNode(e *Env, c *config.Broker, logs logOptions, started func(*node.Node)
 		return fatalStart(e, err, "")
 	}
 	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", KafkaVersion, "took", time.Since(begin).Round(time.Millisecond))
+	defer startTrimmer()()
 	notify("READY=1")
 	if started != nil {
 		started(n)

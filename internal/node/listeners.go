@@ -66,13 +66,18 @@ func (n *Node) bind(ctx context.Context) error {
 }
 
 // queuedBytes returns the limit for the memory of requests in progress. Kafka has none by default,
-// but its heap has a maximum size. This process would grow until it is killed, so the default is a
-// share of the machine's memory, if that is known. The share is a guess.
+// but its heap has a maximum size. This process would grow until it is killed, so the default is
+// 256 MB, or less on a small machine. That is room for about 200 requests of the clients' default
+// maximum size. memory is 0 if it is unknown.
 func queuedBytes(c *config.Broker, memory int64) int64 {
-	if _, set := c.Static("queued.max.request.bytes"); set || memory == 0 {
+	if _, set := c.Static("queued.max.request.bytes"); set {
 		return c.Int("queued.max.request.bytes")
 	}
-	return max(memory/8, c.Int("socket.request.max.bytes"))
+	limit := int64(256 << 20)
+	if memory > 0 {
+		limit = min(limit, memory/8)
+	}
+	return max(limit, c.Int("socket.request.max.bytes"))
 }
 
 // listener returns the server listener for one entry of the listeners property, including its

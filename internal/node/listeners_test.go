@@ -21,8 +21,9 @@ func TestQueuedBytes(t *testing.T) {
 			t.Errorf("the limit is %d, want %d", got, want)
 		}
 	}
-	f("", 0, -1)
-	f("", 8<<30, 1<<30)
+	f("", 0, 256<<20)
+	f("", 512<<30, 256<<20)
+	f("", 1<<30, 128<<20)
 	f("", 256<<20, 100<<20) // the largest request
 	f("queued.max.request.bytes=-1", 8<<30, -1)
 	f("queued.max.request.bytes=200000000", 8<<30, 200_000_000)

@@ -64,16 +64,20 @@ func (b *buffer) put() {
 // budget limits the total memory of frames above 16 KB that are being received or handled. Like
 // Kafka's pool, it grants a request while anything is left. Even a frame larger than the whole
 // budget can therefore be received, but only alone.
+//
+// Frames above maxPooled are only granted while they hold less than half of the budget. Otherwise a
+// few slow senders of such frames would keep all other producers waiting.
 type budget struct {
 	limited   bool
 	available atomic.Int64
 
-	mu      sync.Mutex // guards waiting
+	mu      sync.Mutex // guards huge and waiting
+	huge    int64      // bytes left for frames above maxPooled
 	waiting map[*conn]struct{}
 }
 
 func newBudget(bytes int64) *budget {
-	b := &budget{limited: bytes > 0, waiting: map[*conn]struct{}{}}
+	b := &budget{limited: bytes > 0, huge: bytes - bytes/2, waiting: map[*conn]struct{}{}}
 	b.available.Store(bytes)
 	return b
 }
@@ -84,17 +88,20 @@ func (b *budget) try(c *conn, n int) bool {
 	if !b.limited {
 		return true
 	}
-	if b.take(n) {
+	if n <= maxPooled && b.take(n) {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.waiting[c] = struct{}{}
-	if b.take(n) { // something was released in the meantime
-		delete(b.waiting, c)
-		return true
+	if n > maxPooled && b.huge <= 0 || !b.take(n) {
+		b.waiting[c] = struct{}{}
+		return false
 	}
-	return false
+	if n > maxPooled {
+		b.huge -= int64(n)
+	}
+	delete(b.waiting, c)
+	return true
 }
 
 func (b *budget) take(n int) bool {
@@ -112,6 +119,11 @@ func (b *budget) take(n int) bool {
 func (b *budget) release(n int) {
 	if !b.limited || n == 0 {
 		return
+	}
+	if n > maxPooled {
+		b.mu.Lock()
+		b.huge += int64(n)
+		b.mu.Unlock()
 	}
 	if b.available.Add(int64(n)) <= 0 {
 		return
