@@ -40,7 +40,7 @@ func Test(t *testing.T, mutants []Mutant, run func(name string, seed uint64) err
 		try(t, name, run)
 		return
 	}
-	args := []string{"-test.run=^" + t.Name() + "$", "-test.timeout=10m", fmt.Sprintf("-mutants=%d", *seeds)}
+	args := []string{"-test.run=^" + t.Name() + "$", "-test.timeout=60m", fmt.Sprintf("-mutants=%d", *seeds)}
 	binary := build(t, mutants)
 	for _, m := range mutants {
 		t.Run(m.Name, func(t *testing.T) {

@@ -294,9 +294,15 @@ func (m *mixture) snapshotFrom(leader, id int) {
 var ordinary = regexp.MustCompile(`NotController|NOT_CONTROLLER|NotLeaderOrFollower|Disconnect|Timeout|BrokerNotAvailable|ClosedChannel|Exceptionally slow|` +
 	`NotEnoughReplicas|OutOfOrderSequence|RequestMetrics|Connection to node|request thread|[Ss]hut ?down|event queue|Renouncing`)
 
+// ordinaryWarning matches the warnings that elections, restarts and new topics cause. Kafka takes a
+// new log for stray if it was killed before it wrote the log's topic ID.
+var ordinaryWarning = regexp.MustCompile(`Error in response for fetch request|marked as failed|Received UNKNOWN_TOPIC_ID|Non-monotonic update|marked stray|` +
+	`already been closed|Performing controller activation|resigned as leader|no active controller is known`)
+
 var logLevel = regexp.MustCompile(`^\[[^]]*\] (WARN|ERROR|FATAL) `)
 
-// complaints reports every unexpected error that a node has logged since its start.
+// complaints reports every unexpected error that a node has logged since its start. In a long run,
+// unexpected warnings fail the test too.
 func (m *mixture) complaints(n peer.Node) {
 	m.t.Helper()
 	lines := strings.Split(n.Output(), "\n")
@@ -308,7 +314,8 @@ func (m *mixture) complaints(n peer.Node) {
 		}
 		switch {
 		case level == nil || ordinary.MatchString(l+cause):
-		case level[1] != "WARN":
+		case level[1] == "WARN" && ordinaryWarning.MatchString(l):
+		case level[1] != "WARN" || *allMixtures:
 			m.t.Errorf("%s node %d logged: %.500s\n%.500s", n.Software(), n.ID(), l, cause)
 		default:
 			m.t.Logf("node %d warned: %s", n.ID(), l)
