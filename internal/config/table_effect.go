@@ -149,8 +149,7 @@ var brokerEffects = []effectGroup{
 		sasl.server.max.receive.size ssl.allow.dn.changes ssl.allow.san.changes ssl.cipher.suites ssl.client.auth
 		ssl.enabled.protocols ssl.endpoint.identification.algorithm ssl.engine.factory.class ssl.key.password
 		ssl.keystore.certificate.chain ssl.keystore.key ssl.keystore.location ssl.keystore.password
-		ssl.principal.mapping.rules ssl.truststore.certificates ssl.truststore.location ssl.truststore.password`},
-	{NoEffect, "the content of a store decides its format: JKS, PKCS12 or PEM", `
+		ssl.principal.mapping.rules ssl.truststore.certificates ssl.truststore.location ssl.truststore.password
 		ssl.keystore.type ssl.truststore.type`},
 	{NoEffect, "TLS comes from Go's standard library, and ssl.enabled.protocols selects its versions", `
 		security.providers ssl.keymanager.algorithm ssl.protocol ssl.provider ssl.secure.random.implementation

@@ -29,6 +29,11 @@ func Load(get func(key string) string) (*Settings, error) {
 	if class := get("ssl.engine.factory.class"); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
 		return nil, fmt.Errorf("ssl.engine.factory.class: the class %s is not supported, because Java plug-ins cannot be loaded; remove the key", class)
 	}
+	for _, key := range []string{"ssl.keystore.type", "ssl.truststore.type"} {
+		if !slices.Contains([]string{"", "JKS", "PKCS12", "PEM"}, strings.ToUpper(get(key))) {
+			return nil, fmt.Errorf("%s=%s is not supported; convert the store to PKCS12 or PEM", key, get(key))
+		}
+	}
 	s := &Settings{checkHost: get("ssl.endpoint.identification.algorithm") != ""}
 	if err := cmp.Or(s.loadKeys(get), s.loadTrusted(get), s.chooseProtocols(get)); err != nil {
 		return nil, err

@@ -109,6 +109,7 @@ func TestBadSettings(t *testing.T) {
 		f("correct ssl.key.password", "keystore.location=testdata/"+name, "keystore.password=store-secret", "key.password=wrong-secret")
 	}
 	f("ssl.keystore.location=none: no such file", "keystore.location=none")
+	f("ssl.keystore.type=PKCS11 is not supported", "keystore.type=PKCS11")
 	f("not a regular file", "keystore.location=testdata")
 	f("neither JKS, PKCS12 nor PEM", "keystore.location=testdata/generate")
 	f("no private key found", "keystore.location=testdata/trust.p12", "keystore.password=store-secret")

@@ -177,29 +177,6 @@ func property(text, key string) string {
 	return ""
 }
 
-// plain removes settings that Highwater doesn't support yet from a properties file: the SASL
-// listener and the authorizer.
-func plain(text string) string {
-	var out []string
-	for l := range strings.SplitSeq(text, "\n") {
-		key, value, _ := strings.Cut(l, "=")
-		switch {
-		case key == "authorizer.class.name", key == "super.users", strings.Contains(key, "sasl."), strings.HasPrefix(key, "delegation.token."):
-			continue
-		case key == "listeners", key == "advertised.listeners", key == "listener.security.protocol.map":
-			var keep []string
-			for part := range strings.SplitSeq(value, ",") {
-				if !strings.HasPrefix(part, "SASL:") {
-					keep = append(keep, part)
-				}
-			}
-			l = key + "=" + strings.Join(keep, ",")
-		}
-		out = append(out, l)
-	}
-	return strings.Join(out, "\n")
-}
-
 // start runs the node in a home with additional properties. version is the release of Kafka and is
 // ignored for Highwater.
 func (h *home) start(t *testing.T, s peer.Software, version string, more ...string) peer.Node {
@@ -222,11 +199,7 @@ func (h *home) start(t *testing.T, s peer.Software, version string, more ...stri
 // open prepares the node like start, but doesn't run it.
 func (h *home) open(t *testing.T, s peer.Software, version string, more ...string) {
 	t.Helper()
-	text := h.properties
-	if s == peer.Highwater {
-		text = plain(text)
-	}
-	text += "\n" + strings.Join(more, "\n") + "\n"
+	text := h.properties + "\n" + strings.Join(more, "\n") + "\n"
 	if err := os.WriteFile(filepath.Join(h.path, "server.properties"), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
