@@ -214,6 +214,8 @@ func TestLostKafkaQuorum(t *testing.T) {
 	}
 }
 
+var activation = regexp.MustCompile(`(?m)^\[([^]]+)\] .*Performing controller activation`)
+
 // recover begins a new quorum with what one node has, and checks it with Kafka.
 func (c *changes) recover(t *testing.T, n peer.Node) {
 	t.Helper()
@@ -255,7 +257,16 @@ func (c *changes) recover(t *testing.T, n peer.Node) {
 	if _, err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
+	// The broker serves much later than the quorum, because it waits for its old session to end.
 	served := time.Since(begin)
+	line := activation.FindStringSubmatch(n.Output())
+	if line == nil {
+		t.Fatal("Kafka's controller did not become active")
+	}
+	active, err := time.ParseInLocation(time.DateTime, line[1], time.Local)
+	if err != nil {
+		t.Fatal(err)
+	}
 	now := found(t, n)
 	lost := 0
 	for name, at := range c.acked {
@@ -266,8 +277,8 @@ func (c *changes) recover(t *testing.T, n peer.Node) {
 			t.Errorf("%s is missing; it was acknowledged at %v, and the copy reaches %v", name, at, until)
 		}
 	}
-	t.Logf("node %d: quorum-recover took %v, Kafka serves after %v and has %d objects; it never had %d of those acknowledged", n.ID(), took.Round(time.Millisecond),
-		served.Round(time.Millisecond), len(now), lost)
+	t.Logf("node %d: quorum-recover took %v, Kafka's controller is active after %v, its broker serves after %v and has %d objects; it never had %d of those acknowledged", n.ID(), took.Round(time.Millisecond),
+		active.Sub(begin).Round(time.Millisecond), served.Round(time.Millisecond), len(now), lost)
 	if err := n.Kill(); err != nil {
 		t.Fatal(err)
 	}
