@@ -15,6 +15,7 @@ var readers = map[string][]string{
 	"topics":              {"--list", "--describe"},
 	"configs":             {"--describe"},
 	"consumer-groups":     {"--list", "--describe"},
+	"acls":                {"--list"},
 	"groups":              {"--list"},
 	"reassign-partitions": {"--list"},
 	"get-offsets":         {"--topic", "--topic-partitions"},
@@ -26,7 +27,7 @@ var readers = map[string][]string{
 }
 
 // writers are the options with which the same tools make changes.
-var writers = []string{"--create", "--alter", "--delete", "--delete-offsets", "--reset-offsets", "--execute", "--cancel", "--verify"}
+var writers = []string{"--create", "--alter", "--delete", "--delete-offsets", "--reset-offsets", "--execute", "--cancel", "--verify", "--add", "--remove"}
 
 // addBootstrap adds --bootstrap-server=addr to a command line that lacks it, if the command is
 // read-only and a broker listens on addr. Otherwise it returns args unchanged, and the tool rejects

@@ -15,6 +15,8 @@ func tools() []Tool {
 
 		{Name: "topics", Summary: "create, delete, describe, list and change topics", Run: runTopics},
 		{Name: "configs", Summary: "show and change configurations, quotas and SCRAM credentials", Run: runConfigs},
+		{Name: "acls", Summary: "list, add and remove ACLs", Run: runACLs},
+		{Name: "delegation-tokens", Summary: "create, renew, expire and describe delegation tokens", Run: runDelegationTokens},
 		{Name: "console-producer", Summary: "send lines of standard input as records", Run: runConsoleProducer},
 		{Name: "console-consumer", Summary: "print records", Run: runConsoleConsumer},
 		{Name: "producer-perf-test", Summary: "measure a producer", Run: runProducerPerf},

@@ -77,6 +77,10 @@ func replayAll(ctx context.Context, t *testing.T, r *Runner, tool string) []outc
 
 // differs reports whether the tools intentionally differ from Kafka's in a case.
 func differs(name string) bool {
+	switch name {
+	case "remove-asks", "remove-answers-yes", "create-bad-lifetime":
+		return true // Kafka's tools fail with a NullPointerException, ours with an explanation
+	}
 	// Without --bootstrap-server, a tool may contact a broker on this machine that is not the
 	// test's. These cases are in internal/cli. Kafka's metadata-shell fails if a default has a
 	// quota.

@@ -1,0 +1,59 @@
+package golden
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/highwater/highwater/internal/freeport"
+)
+
+// TestSecurityTools replays the cases of acls and delegation-tokens against one Highwater node.
+// These cases read their own changes immediately, which Kafka's brokers don't guarantee.
+func TestSecurityTools(t *testing.T) {
+	if testing.Short() || *prefixFlag != "" {
+		t.Skip("builds the binary and starts a node")
+	}
+	ports, err := freeport.Find(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
+	how := command(t)
+	c := &Cluster{dir: t.TempDir(), kafka: how("storage")[0]}
+	c.nodes[0].broker = addr(0)
+	if err := os.Mkdir(filepath.Dir(c.config(1)), 0o777); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(c.config(1), fmt.Appendf(nil, securedNode, addr(0), addr(1), addr(2), c.dir), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	format := exec.Command(c.kafka, "storage", "format", "-t", clusterID, "-c", c.config(1), "-S", "SCRAM-SHA-256=[name=alice,password=alice-secret]")
+	if out, err := format.CombinedOutput(); err != nil {
+		t.Fatalf("format: %v\n%s", err, out)
+	}
+	defer c.Close()
+	if err := c.Control("start", 1); err != nil {
+		t.Fatal(err)
+	}
+	for _, tool := range []string{"acls", "delegation-tokens"} {
+		r := &Runner{Command: how, Dir: c.dir, Brokers: []string{addr(0)}, SASL: []string{addr(1)}, Controllers: []string{addr(2)}}
+		report(t, tool, replayAll(t.Context(), t, r, tool))
+	}
+}
+
+const securedNode = `process.roles=broker,controller
+node.id=1
+listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s,CONTROLLER://%s
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@%[3]s
+log.dirs=%[4]s/data
+sasl.enabled.mechanisms=SCRAM-SHA-256
+listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS
+delegation.token.secret.key=secret
+`
