@@ -37,10 +37,10 @@ import (
 
 // format prepares a directory like kafka-storage does. Node 1 is both broker and controller, and
 // uses free ports.
-func format(t *testing.T, more ...string) *config.Broker { return formatWith(t, nil, more...) }
+func format(t testing.TB, more ...string) *config.Broker { return formatWith(t, nil, more...) }
 
 // formatWith is like format, but adds extra records to those that every cluster starts with.
-func formatWith(t *testing.T, extra []schema.Record, more ...string) *config.Broker {
+func formatWith(t testing.TB, extra []schema.Record, more ...string) *config.Broker {
 	t.Helper()
 	dir := t.TempDir()
 	c := configure(t, dir, more...)
@@ -50,7 +50,7 @@ func formatWith(t *testing.T, extra []schema.Record, more ...string) *config.Bro
 
 // formatOn formats c's log directories on fsys, adding extra to the records that every cluster
 // starts with.
-func formatOn(t *testing.T, fsys vfs.FS, c *config.Broker, extra ...schema.Record) {
+func formatOn(t testing.TB, fsys vfs.FS, c *config.Broker, extra ...schema.Record) {
 	t.Helper()
 	log := c.MetadataLogDir + "/__cluster_metadata-0"
 	if err := fsys.MkdirAll(log); err != nil {
@@ -78,7 +78,7 @@ func formatOn(t *testing.T, fsys vfs.FS, c *config.Broker, extra ...schema.Recor
 	}
 }
 
-func configure(t *testing.T, dir string, more ...string) *config.Broker {
+func configure(t testing.TB, dir string, more ...string) *config.Broker {
 	t.Helper()
 	ports, err := freeport.Find(2)
 	if err != nil {
@@ -120,7 +120,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func stop(t *testing.T, n *node.Node) {
+func stop(t testing.TB, n *node.Node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -129,7 +129,7 @@ func stop(t *testing.T, n *node.Node) {
 	}
 }
 
-func client(t *testing.T, n *node.Node, opts ...kgo.Opt) *kgo.Client {
+func client(t testing.TB, n *node.Node, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.Addr("PLAINTEXT")), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
 	if err != nil {

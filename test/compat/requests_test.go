@@ -157,7 +157,8 @@ func (s *scene) advertisedBy(controller bool) map[int16][2]int16 {
 var mustServe = map[bool][]string{
 	false: {"Produce", "Fetch", "ListOffsets", "Metadata", "ApiVersions", "CreateTopics", "DeleteTopics", "CreatePartitions", "DescribeTopicPartitions", "DescribeConfigs",
 		"AlterConfigs", "IncrementalAlterConfigs", "OffsetForLeaderEpoch", "DescribeCluster", "InitProducerID", "DescribeQuorum",
-		"DeleteRecords", "AlterReplicaLogDirs", "DescribeLogDirs"},
+		"DeleteRecords", "AlterReplicaLogDirs", "DescribeLogDirs", "DescribeACLs", "CreateACLs", "DeleteACLs",
+		"CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"},
 	true: {"ApiVersions", "CreateTopics", "DeleteTopics", "CreatePartitions", "AlterConfigs", "IncrementalAlterConfigs", "DescribeCluster", "DescribeQuorum",
 		"AllocateProducerIDs", "BrokerRegistration", "BrokerHeartbeat", "ControllerRegistration", "Envelope",
 		"DescribeConfigs", "AlterClientQuotas", "DescribeUserSCRAMCredentials", "AlterUserSCRAMCredentials", "UpdateFeatures", "UnregisterBroker", "UnregisterController"},
