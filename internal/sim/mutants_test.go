@@ -180,7 +180,7 @@ var raftMutants = []quorumMutant{
 		{"raftloop/deliver.go", `r.endLeadership(p.Epoch)`, ``},
 	}, nil},
 	{"LingerForEver", "a proposed record is written and committed in the end", []mutant.Edit{
-		{"raft/leader.go", `l.lingerAt = now.Add(linger)`, `l.lingerAt = now.Add(time.Hour)`},
+		{"raft/leader.go", `r.drain(now)`, `if l.pending[len(l.pending)-1].sealed { r.drain(now) }`},
 	}, nil},
 	{"OversizedBatch", "a proposal that is too large for a batch is refused", []mutant.Edit{
 		{"raft/leader.go", `if size+batchHeader > maxBatchBytes {`, `if false {`},
@@ -218,7 +218,7 @@ var raftMutants = []quorumMutant{
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
 		{"storage/recover.go", `&& !below && next >= l.recoveryPoint {`, `&& !below {`},
-		{"sim/raftnode.go", `l.EndOffset() < synced`, `false`}, // this would keep the voter from voting
+		{"sim/raftnode.go", `l.EndOffset() < synced`, `synced < 0`}, // this would keep the voter from voting
 	}, rotting},
 
 	// Changes of the voters (KIP-853).
@@ -281,7 +281,7 @@ var salvageMutants = []quorumMutant{
 		{"salvage/best.go", `found > voters-majority(voters)`, `found > 0`},
 	}, nil},
 	{"OldEpoch", "the new quorum begins above all epochs of the old one", []mutant.Edit{
-		{"salvage/start.go", `return highest + epochStep`, `return 0`},
+		{"salvage/start.go", `var highest kafka.LeaderEpoch`, `return 0; var highest kafka.LeaderEpoch`},
 	}, nil},
 }
 
