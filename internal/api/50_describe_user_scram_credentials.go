@@ -16,7 +16,15 @@ import (
 
 // DescribeUserScramCredentials handles API 50 on a broker listener.
 func (b *Broker) DescribeUserScramCredentials(r *rpc.Request) *rpc.Pending {
-	image := b.Image()
+	return describeScram(r, b.Image())
+}
+
+// DescribeUserScramCredentials handles API 50 on a controller listener.
+func (c *Controller) DescribeUserScramCredentials(r *rpc.Request) *rpc.Pending {
+	return describeScram(r, c.Image())
+}
+
+func describeScram(r *rpc.Request, image *metadata.Image) *rpc.Pending {
 	var req kmsg.DescribeUserSCRAMCredentialsRequest
 	if !decode(r, &req) {
 		return nil

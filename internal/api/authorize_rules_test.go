@@ -120,7 +120,7 @@ func TestEveryAPIAsks(t *testing.T) {
 		}
 	}
 	walk(BrokerListener, broker)
-	walk(ControllerListener, c.Table, kmsg.DescribeDelegationToken, kmsg.DescribeUserSCRAMCredentials) // they always fail
+	walk(ControllerListener, c.Table, kmsg.DescribeDelegationToken) // it always fails
 	if w.end("a") != 0 {
 		t.Error("a record was appended")
 	}

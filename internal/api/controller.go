@@ -140,7 +140,7 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 		{kmsg.SASLAuthenticate.Int16(), SaslAuthenticate},
 		{kmsg.DescribeConfigs.Int16(), c.DescribeConfigs},
 		{kmsg.DescribeCluster.Int16(), c.DescribeCluster},
-		{kmsg.DescribeUserSCRAMCredentials.Int16(), onlyOnBrokers},
+		{kmsg.DescribeUserSCRAMCredentials.Int16(), c.DescribeUserScramCredentials},
 		{kmsg.IncrementalAlterConfigs.Int16(), c.IncrementalAlterConfigs},
 		{kmsg.Envelope.Int16(), c.Envelope},
 		{kmsg.DescribeACLs.Int16(), c.DescribeACLs},

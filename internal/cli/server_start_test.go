@@ -199,7 +199,8 @@ func TestServerStartGolden(t *testing.T) {
 			if got := rules(startLines(errs, c.UsageOnly, levels...)); !slices.Equal(got, wantErrs) {
 				t.Errorf("standard error\n%q\nwant\n%q", got, wantErrs)
 			}
-			if strings.Contains(errs, "] ERROR ") && !strings.Contains(errs, "] WARN ") {
+			// An error in the security of a listener contains its own fix.
+			if strings.Contains(errs, "] ERROR ") && !strings.Contains(errs, "] WARN ") && !strings.Contains(errs, ": Listener ") {
 				t.Errorf("no way out in %q", errs)
 			}
 		})

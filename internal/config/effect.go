@@ -91,7 +91,7 @@ func noEffect(name, text string) (why string, k *Key) {
 	}
 	if base, ok := listenerPrefix(name); ok {
 		k = BrokerTable.Lookup(base)
-		if k != nil && !perListener[base] && k.Effect == NoEffect {
+		if k != nil && k.Effect == NoEffect {
 			return k.Why, k
 		}
 		return "", k
@@ -111,8 +111,14 @@ func sameValue(a, b Value) bool {
 	return a.Null == b.Null && a.Text() == b.Text()
 }
 
-// perListener contains the keys that can be set for a single listener, as listener.name.NAME.key.
-var perListener = map[string]bool{"max.connections": true, "max.connection.creation.rate": true}
+// perListener reports whether a key can be set for a single listener, as listener.name.NAME.key.
+func perListener(key string) bool {
+	switch key {
+	case "max.connections", "max.connection.creation.rate", "connections.max.reauth.ms":
+		return true
+	}
+	return strings.HasPrefix(key, "ssl.") && !strings.HasPrefix(key, "ssl.allow.") || strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(key, "sasl.mechanism.")
+}
 
 // prefixes contains keys, and prefixes of keys, that are in no table because plug-ins or providers
 // define them. why is the reason why they have no effect here, or "" if they have one.

@@ -219,7 +219,7 @@ func (r *Report) explainKeys() {
 				e.Valid = k.Check.String()
 			}
 			e.Effect, e.Why = k.Effect.String(), k.Why
-			if prefixed && k.Effect == InForce && !perListener[base] {
+			if prefixed && k.Effect == InForce && !perListener(base) {
 				e.Effect, e.Why = NoEffect.String(), "it cannot be set for a single listener"
 			}
 			if k.Deprecated {

@@ -68,7 +68,7 @@ final class Matrix {
     static boolean faultOfKafka(JsonNode row) {
         JsonNode answer = row.get("answer");
         return switch (row.get("api").asText()) {
-            case "DescribeUserScramCredentials" -> answer.path("connection").asText().equals("silent");
+            case "DescribeUserScramCredentials" -> answer.path("connection").asText().equals("silent") || answer.path("errorCode").asInt() == -1;
             case "ShareFetch" -> answer.path("errorCode").asInt() == -1;
             default -> false;
         };
