@@ -304,14 +304,14 @@ func (e explained) Unwrap() error { return e.error }
 func (b *Broker) produceError(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p *wire.ProducePartition, err error) {
 	p.ErrorCode = kerr.Code(err)
 	var records *record.RecordErrors
-	var told explained
+	var withText explained
 	switch {
 	case errors.As(err, &records):
 		for _, e := range records.Records {
 			p.RecordErrors = append(p.RecordErrors, wire.RecordError{BatchIndex: e.Index, Message: &e.Message})
 		}
 		p.ErrorMessage = kerr.Message(records.Err)
-	case errors.As(err, &told):
+	case errors.As(err, &withText):
 		p.ErrorMessage = kerr.Message(err)
 	}
 	if p.ErrorCode == kerr.NotLeaderOrFollower.Code && r.Version >= 10 {

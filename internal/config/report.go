@@ -446,17 +446,17 @@ func CheckTogether(reports []*Report) []Finding {
 		}
 		say(level, k, k+" differs: "+strings.Join(each, "; ")+".", "Use the same value on all nodes.")
 	}
-	told := make(map[string]string)
+	usedBy := make(map[string]string)
 	for _, r := range reports {
 		if r.node.broker == nil {
 			continue
 		}
 		for _, e := range append(slices.Clone(r.node.broker.AdvertisedBroker), r.node.broker.AdvertisedController...) {
 			at := fmt.Sprintf("%s:%d", e.Host, e.Port)
-			if other, taken := told[at]; taken && other != r.File && e.Host != "" {
+			if other, taken := usedBy[at]; taken && other != r.File && e.Host != "" {
 				say(LevelMistake, "advertised.listeners", fmt.Sprintf("%s and %s both advertise %s.", other, r.File, at), "Give each node its own address.")
 			}
-			told[at] = r.File
+			usedBy[at] = r.File
 		}
 	}
 	return out

@@ -65,15 +65,15 @@ func (c *Controller) alterEach(n int, at func(i int) metadata.Resource, alter fu
 	for i := range n {
 		seen[at(i)]++
 	}
-	told := make(map[metadata.Resource]bool)
+	reported := make(map[metadata.Resource]bool)
 	var records []Record
 	for i := range n {
 		res := at(i)
 		if seen[res] > 1 {
-			if !told[res] {
+			if !reported[res] {
 				answer(i, errDuplicateResource)
 			}
-			told[res] = true
+			reported[res] = true
 			continue
 		}
 		add, err := alter(i, res)

@@ -39,7 +39,7 @@ func (c *Controller) CreateTopics(x Context, req *kmsg.CreateTopicsRequest) Resu
 	for i := range req.Topics {
 		seen[req.Topics[i].Topic]++
 	}
-	told := make(map[string]bool)
+	reported := make(map[string]bool)
 	var place *placer
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -48,10 +48,10 @@ func (c *Controller) CreateTopics(x Context, req *kmsg.CreateTopicsRequest) Resu
 		var err error
 		switch {
 		case seen[t.Topic] > 1:
-			if told[t.Topic] {
+			if reported[t.Topic] {
 				continue
 			}
-			told[t.Topic] = true
+			reported[t.Topic] = true
 			err = kerr.InvalidRequest.With("Duplicate topic name.")
 		case t.Topic == kafka.ClusterMetadataTopic:
 			err = kerr.InvalidRequest.With("Creation of internal topic %s is prohibited.", t.Topic)
@@ -298,7 +298,7 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 		}
 	}
 	var records []Record
-	told := make(map[kafka.TopicID]bool) // duplicate IDs that already have an error
+	reported := make(map[kafka.TopicID]bool) // duplicate IDs that already have an error
 	answer := func(name *string, id kafka.TopicID, err error) {
 		out := kmsg.NewDeleteTopicsResponseTopic()
 		out.Topic, out.TopicID = name, id
@@ -340,8 +340,8 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 			}
 		default:
 			if ids[a.id] > 1 {
-				if !told[a.id] {
-					told[a.id] = true
+				if !reported[a.id] {
+					reported[a.id] = true
 					answer(nil, a.id, kerr.InvalidRequest.With("Duplicate topic id."))
 				}
 				continue
@@ -384,7 +384,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 		return Result{Response: schema.ErrorResponse(req, kerr.PolicyViolation.With("Excessively large number of additional partitions per request."))}
 	}
 	var records []Record
-	told := make(map[string]bool)
+	reported := make(map[string]bool)
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		out := kmsg.NewCreatePartitionsResponseTopic()
@@ -392,10 +392,10 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 		var err error
 		switch {
 		case seen[t.Topic] > 1:
-			if told[t.Topic] {
+			if reported[t.Topic] {
 				continue
 			}
-			told[t.Topic] = true
+			reported[t.Topic] = true
 			err = kerr.InvalidRequest.With("Duplicate topic name.")
 		case !x.authorized(t.Topic):
 			err = kerr.TopicAuthorizationFailed

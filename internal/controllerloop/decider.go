@@ -134,10 +134,10 @@ const (
 // parked is a response waiting for offset to be committed.
 type parked struct {
 	request
-	resp   kmsg.Response
-	offset kafka.Offset
-	index  int // position in deadlines; -1 if not contained
-	told   bool
+	resp     kmsg.Response
+	offset   kafka.Offset
+	index    int // position in deadlines; -1 if not contained
+	answered bool
 }
 
 // activate starts the controller of a new epoch.
@@ -334,8 +334,8 @@ func (d *Decider) tellParked(p *parked, resp kmsg.Response, err error) {
 	if p.index >= 0 {
 		heap.Remove(&d.deadlines, p.index)
 	}
-	if !p.told {
-		p.told = true
+	if !p.answered {
+		p.answered = true
 		p.done(resp, err)
 	}
 }

@@ -122,14 +122,14 @@ func start(t *testing.T, log Log, edit ...func(*controller.Options)) *Loop {
 
 // answer is the result of one decision.
 type answer struct {
-	resp kmsg.Response
-	err  error
-	told int
+	resp      kmsg.Response
+	err       error
+	responses int
 }
 
 func ask(l *Loop, req kmsg.Request, timeout time.Duration) *answer {
 	a := new(answer)
-	l.Decide(req, controller.Context{Direct: true}, time.Now().Add(timeout), func(r kmsg.Response, err error) { a.resp, a.err, a.told = r, err, a.told+1 })
+	l.Decide(req, controller.Context{Direct: true}, time.Now().Add(timeout), func(r kmsg.Response, err error) { a.resp, a.err, a.responses = r, err, a.responses+1 })
 	return a
 }
 
@@ -150,7 +150,7 @@ func TestAnswersWaitForCommit(t *testing.T) {
 		defer l.Close()
 		a := ask(l, setConfig("1"), time.Minute)
 		synctest.Wait()
-		if a.told != 1 || !errors.Is(a.err, kerr.NotController) {
+		if a.responses != 1 || !errors.Is(a.err, kerr.NotController) {
 			t.Fatalf("before leading: %+v", a)
 		}
 		l.Lead(Leadership{Epoch: 1, Local: true, Image: metadata.Empty()})
@@ -161,22 +161,22 @@ func TestAnswersWaitForCommit(t *testing.T) {
 		a, b := ask(l, setConfig("1"), time.Minute), ask(l, setConfig("2"), time.Minute)
 		read := ask(l, func() kmsg.Request { r := kmsg.NewPtrListPartitionReassignmentsRequest(); return r }(), time.Minute)
 		synctest.Wait()
-		if a.told+b.told+read.told != 0 {
+		if a.responses+b.responses+read.responses != 0 {
 			t.Fatal("answered before the commit")
 		}
 		l.Committed(3)
 		synctest.Wait()
-		if a.told != 1 || a.err != nil || b.told+read.told != 0 {
+		if a.responses != 1 || a.err != nil || b.responses+read.responses != 0 {
 			t.Fatalf("after the commit of the first: %+v %+v", a, b)
 		}
 		l.Committed(log.last())
 		synctest.Wait()
-		if b.told != 1 || b.err != nil || read.told != 1 || read.err != nil {
+		if b.responses != 1 || b.err != nil || read.responses != 1 || read.err != nil {
 			t.Fatalf("after all: %+v %+v", b, read)
 		}
 		read = ask(l, kmsg.NewPtrListPartitionReassignmentsRequest(), time.Minute)
 		synctest.Wait()
-		if read.told != 1 {
+		if read.responses != 1 {
 			t.Fatal("a read waits though all is committed")
 		}
 		if v, _ := log.image(t).ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, "message.max.bytes"); v != "2" {
@@ -216,22 +216,22 @@ func TestUpgradeOfKRaftVersion(t *testing.T) {
 			t.Fatalf("refused by the quorum: %+v", a)
 		}
 		supported.Store(true)
-		if a := upgrade(true); a.told != 1 || a.err != nil || len(log.upgrades) != 0 {
+		if a := upgrade(true); a.responses != 1 || a.err != nil || len(log.upgrades) != 0 {
 			t.Fatalf("validated only: %+v, upgrades %v", a, log.upgrades)
 		}
 		before := log.last()
 		a = upgrade(false)
-		if a.told != 0 || !slices.Equal(log.upgrades, []int16{1}) {
+		if a.responses != 0 || !slices.Equal(log.upgrades, []int16{1}) {
 			t.Fatalf("before the commit: %+v, upgrades %v", a, log.upgrades)
 		}
 		l.Committed(before + 2)
 		synctest.Wait()
-		if a.told != 0 {
+		if a.responses != 0 {
 			t.Fatalf("after the commit of the quorum's batch: %+v", a)
 		}
 		l.Committed(before + 3)
 		synctest.Wait()
-		if a.told != 1 || a.err != nil || a.resp.(*kmsg.UpdateFeaturesResponse).ErrorCode != 0 {
+		if a.responses != 1 || a.err != nil || a.resp.(*kmsg.UpdateFeaturesResponse).ErrorCode != 0 {
 			t.Fatalf("after it: %+v", a)
 		}
 	})
@@ -252,14 +252,14 @@ func TestTimeout(t *testing.T) {
 		time.Sleep(5500 * time.Millisecond)
 		synctest.Wait()
 		for i, a := range late {
-			if over := i >= 5; a.told != 0 != over || over && !errors.Is(a.err, kerr.RequestTimedOut) {
+			if over := i >= 5; a.responses != 0 != over || over && !errors.Is(a.err, kerr.RequestTimedOut) {
 				t.Errorf("%d: %+v", i, a)
 			}
 		}
 		l.Committed(log.last())
 		synctest.Wait()
 		for i, a := range late {
-			if a.told != 1 || i < 5 && a.err != nil {
+			if a.responses != 1 || i < 5 && a.err != nil {
 				t.Errorf("%d: %+v", i, a)
 			}
 		}
@@ -291,7 +291,7 @@ func TestLosingLeadership(t *testing.T) {
 		l.Lead(Leadership{Epoch: 2})
 		l.Committed(log.last() + 5)
 		synctest.Wait()
-		if a.told != 1 || !errors.Is(a.err, kerr.NotController) {
+		if a.responses != 1 || !errors.Is(a.err, kerr.NotController) {
 			t.Fatalf("%+v", a)
 		}
 		log.mu.Lock()
@@ -302,7 +302,7 @@ func TestLosingLeadership(t *testing.T) {
 		synctest.Wait()
 		l.Committed(log.last() + 10)
 		synctest.Wait()
-		if a.told != 1 || a.err != nil {
+		if a.responses != 1 || a.err != nil {
 			t.Fatalf("%+v", a)
 		}
 		if got := log.count(); got != n+1 {
@@ -330,7 +330,7 @@ func TestClose(t *testing.T) {
 		l.Close()
 		b := ask(l, setConfig("1"), time.Minute)
 		for _, x := range []*answer{a, b} {
-			if x.told != 1 || !errors.Is(x.err, kerr.NotController) {
+			if x.responses != 1 || !errors.Is(x.err, kerr.NotController) {
 				t.Errorf("%+v", x)
 			}
 		}
@@ -475,7 +475,7 @@ func TestTooManyBytes(t *testing.T) {
 			synctest.Wait()
 			l.Committed(log.last())
 			synctest.Wait()
-			if a.told != 1 || a.err != nil {
+			if a.responses != 1 || a.err != nil {
 				t.Fatalf("%+v", a)
 			}
 			for _, r := range a.resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {

@@ -433,7 +433,7 @@ func (c *Copier) repair(now time.Time, ps []*partition, ask Ask) error {
 			c.failed(now, p, err)
 			continue
 		}
-		c.opts.Log.Info("log does not overlap leader's log; continuing in the leader's range", "partition", p.replica.Partition().String(), "offset", p.asked.Offset, "leaderStart", start.offset,
+		c.opts.Log.Info("local log does not overlap the leader's; resetting the fetch offset", "partition", p.replica.Partition().String(), "offset", p.asked.Offset, "leaderStart", start.offset,
 			"leaderEnd", end.offset, "now", p.replica.Log().EndOffset())
 	}
 	return nil

@@ -94,10 +94,10 @@ var ErrDirFailureTimeout = errors.New("the controller did not acknowledge a fail
 
 // offlineDir is a log directory that has failed.
 type offlineDir struct {
-	id     kafka.DirectoryID
-	failed time.Time
-	sent   bool // contained in the heartbeat in flight
-	told   bool // reported in a heartbeat that was answered
+	id       kafka.DirectoryID
+	failed   time.Time
+	sent     bool // contained in the heartbeat in flight
+	reported bool // reported in a heartbeat that was answered
 }
 
 // Broker is the state machine. It is not safe for concurrent use.
@@ -256,7 +256,7 @@ func (b *Broker) giveUp() (at time.Time) {
 		return time.Time{}
 	}
 	for _, d := range b.offline {
-		if t := d.failed.Add(b.opts.DirFailureTimeout); !d.told && (at.IsZero() || t.Before(at)) {
+		if t := d.failed.Add(b.opts.DirFailureTimeout); !d.reported && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
 	}
@@ -326,7 +326,7 @@ func (b *Broker) Answered(now time.Time, a Answer) {
 		return
 	}
 	for i := range b.offline {
-		b.offline[i].told = b.offline[i].told || b.offline[i].sent
+		b.offline[i].reported = b.offline[i].reported || b.offline[i].sent
 	}
 	b.fenced = a.Fenced
 	b.due = now.Add(b.opts.HeartbeatInterval)

@@ -106,11 +106,11 @@ func (i *Image) FeatureLevel(name string) int16 {
 // name.
 func (i *Image) Features() iter.Seq2[string, int16] {
 	return func(yield func(string, int16) bool) {
-		told := i.version == 0
+		yielded := i.version == 0
 		more := true
 		i.features.Scan(func(name string, level int16) bool {
-			if !told && name > MetadataVersionFeature {
-				told = true
+			if !yielded && name > MetadataVersionFeature {
+				yielded = true
 				if more = yield(MetadataVersionFeature, int16(i.version)); !more {
 					return false
 				}
@@ -118,7 +118,7 @@ func (i *Image) Features() iter.Seq2[string, int16] {
 			more = yield(name, level)
 			return more
 		})
-		if more && !told {
+		if more && !yielded {
 			yield(MetadataVersionFeature, int16(i.version))
 		}
 	}

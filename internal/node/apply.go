@@ -34,7 +34,7 @@ func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 		n.control.applied(image)
 	}
 	if n.broker != nil && n.broker.uplink != nil {
-		n.tellApplied(image)
+		n.reportApplied(image)
 	}
 	if n.broker != nil {
 		n.broker.readback.advance(image.Provenance().Offset + 1)
@@ -60,9 +60,9 @@ func (n *Node) logTopics(old, image *metadata.Image, changes *metadata.Changes) 
 	}
 }
 
-// tellApplied reports to the broker's lifecycle how far this node has applied the metadata and
+// reportApplied reports to the broker's lifecycle how far this node has applied the metadata and
 // whether the image shows this broker to clients.
-func (n *Node) tellApplied(image *metadata.Image) {
+func (n *Node) reportApplied(image *metadata.Image) {
 	b, epoch := image.Broker(n.id), kafka.BrokerEpoch(-1)
 	if b != nil {
 		epoch = b.Epoch

@@ -82,7 +82,7 @@ func (n *Node) autoCreated(name string, err error) {
 	delete(a.asking, name)
 	log := err != nil && now.Sub(a.logged[name]) >= logAgain
 	if log {
-		if len(a.logged) >= maxTold || a.logged == nil {
+		if len(a.logged) >= maxNotices || a.logged == nil {
 			a.logged = map[string]time.Time{}
 		}
 		a.logged[name] = now

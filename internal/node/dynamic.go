@@ -22,7 +22,7 @@ func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (c
 			changed = true
 		case r.Type == metadata.ResourceTopic:
 			for _, note := range config.StoredTopic(overrides(image, metadata.ResourceTopic, r.Name)) {
-				n.tell("check a config of this topic", note, "topic", r.Name)
+				n.warnOnce("check a config of this topic", note, "topic", r.Name)
 			}
 		}
 	}
@@ -33,10 +33,10 @@ func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (c
 	c, notes := n.static.WithDynamic(
 		overrides(image, metadata.ResourceBroker, ""), overrides(image, metadata.ResourceBroker, n.idText()))
 	for _, note := range notes {
-		n.tell("check this dynamic config", note)
+		n.warnOnce("check this dynamic config", note)
 	}
 	for _, note := range c.DynamicWithoutEffect() {
-		n.tell("config key has no effect", note)
+		n.warnOnce("config key has no effect", note)
 	}
 	for _, ch := range old.Changed(c) {
 		if own, set := n.static.Static(ch.Key); set && ch.Source == config.SourceDefaultBroker && own == ch.Was {
@@ -51,12 +51,12 @@ func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (c
 	return true
 }
 
-// maxTold limits the number of notices that are remembered. When it is exceeded, all of them are
+// maxNotices limits the number of notices that are remembered. When it is exceeded, all of them are
 // forgotten and may be logged again.
-const maxTold = 10_000
+const maxNotices = 10_000
 
-// tell logs a notice, but only once for each key and value.
-func (n *Node) tell(message string, note config.Notice, where ...any) {
+// warnOnce logs a notice, but only once for each key and value.
+func (n *Node) warnOnce(message string, note config.Notice, where ...any) {
 	id := message + "\x00" + note.Key + "\x00" + note.Value + "\x00" + note.Text
 	if len(where) > 1 {
 		id += "\x00" + where[1].(string)
@@ -64,7 +64,7 @@ func (n *Node) tell(message string, note config.Notice, where ...any) {
 	if n.loggedNotices[id] {
 		return
 	}
-	if n.loggedNotices == nil || len(n.loggedNotices) >= maxTold {
+	if n.loggedNotices == nil || len(n.loggedNotices) >= maxNotices {
 		n.loggedNotices = make(map[string]bool)
 	}
 	n.loggedNotices[id] = true

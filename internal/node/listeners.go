@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
@@ -183,35 +182,4 @@ func (n *Node) features() api.Features {
 		f.Finalized = append(f.Finalized, api.FinalizedFeature{Name: metadata.KRaftVersionFeature, Level: level})
 	}
 	return f
-}
-
-// ticker calls a function at regular intervals on its own goroutine.
-type ticker struct {
-	quit chan struct{}
-	done chan struct{}
-}
-
-func (t *ticker) start(every time.Duration, f func(now time.Time)) {
-	t.quit, t.done = make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(t.done)
-		tick := time.NewTicker(max(every, time.Millisecond))
-		defer tick.Stop()
-		for {
-			select {
-			case <-t.quit:
-				return
-			case now := <-tick.C:
-				f(now)
-			}
-		}
-	}()
-}
-
-func (t *ticker) stop() {
-	if t.quit == nil {
-		return
-	}
-	close(t.quit)
-	<-t.done
 }

@@ -30,7 +30,7 @@ const (
 	purposes
 )
 
-// purposeOf returns the purpose of a request to the active controller.
+// purposeOf selects the connection for a request to the active controller.
 func purposeOf(req kmsg.Request) purpose {
 	switch kmsg.Key(req.Key()) {
 	case kmsg.BrokerRegistration, kmsg.BrokerHeartbeat:

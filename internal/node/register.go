@@ -69,7 +69,7 @@ func (b *brokerSide) register(ctx context.Context) error {
 	b.n.applyMu.Lock() // images are already arriving
 	b.uplink = u
 	b.talks.Store(u)
-	b.n.tellApplied(b.n.Image())
+	b.n.reportApplied(b.n.Image())
 	b.n.applyMu.Unlock()
 	go b.watchUplink()
 	if err := u.Await(ctx, lifecycle.Recovery); err != nil {

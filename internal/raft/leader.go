@@ -205,7 +205,7 @@ func (r *Raft) pollLeader(now time.Time) {
 		r.resign(now, shuttingDown)
 		return
 	case l.removed:
-		r.resign(now, "is no voter any more")
+		r.resign(now, "is no longer a voter")
 		return
 	}
 	if r.onlyVoter() {

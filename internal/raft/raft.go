@@ -142,7 +142,7 @@ type Raft struct {
 	highWatermark kafka.Offset // -1 if unknown
 	ready         Ready
 	persisted     Election // as last returned by Ready
-	told          RoleChange
+	lastRole      RoleChange
 
 	conns  []conn
 	corr   uint64
@@ -187,7 +187,7 @@ type Status struct {
 func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 	r := &Raft{cfg: cfg, self: ReplicaKey{cfg.ID, cfg.Directory}, leader: kafka.NoBroker, fetching: noSnapshot, highWatermark: -1}
 	r.voted.ID = kafka.NoBroker
-	r.told.Leader, r.told.Epoch = kafka.NoBroker, -1
+	r.lastRole.Leader, r.lastRole.Epoch = kafka.NoBroker, -1
 	r.log.init(log, cfg.StaticVoters)
 	if id, ok := r.log.sendable(); ok {
 		r.highWatermark, r.ready.Committed = id.Offset, true
@@ -315,11 +315,11 @@ func errNotLeader(epoch kafka.LeaderEpoch) *kerr.Error {
 // Ready returns the work to do. Each piece of work is returned once.
 func (r *Raft) Ready() Ready {
 	r.electionToPersist()
-	if t := (RoleChange{Role: r.role, Epoch: r.epoch, Leader: r.leader}); t.Role != r.told.Role || t.Epoch != r.told.Epoch || t.Leader != r.told.Leader {
+	if t := (RoleChange{Role: r.role, Epoch: r.epoch, Leader: r.leader}); t.Role != r.lastRole.Role || t.Epoch != r.lastRole.Epoch || t.Leader != r.lastRole.Leader {
 		if r.lead != nil {
 			t.EpochStart = r.lead.epochStart
 		}
-		r.told = t
+		r.lastRole = t
 		r.ready.Role = &t
 	}
 	out := r.ready

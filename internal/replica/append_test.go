@@ -16,11 +16,11 @@ import (
 )
 
 // watch registers a long poll and counts its notifications.
-func watch(r *Replica, log bool) (w *Watch, told *int) {
-	told = new(int)
-	w = &Watch{Notify: func() { *told++ }, Log: log}
+func watch(r *Replica, log bool) (w *Watch, notified *int) {
+	notified = new(int)
+	w = &Watch{Notify: func() { *notified++ }, Log: log}
 	r.Watch(w)
-	return w, told
+	return w, notified
 }
 
 func wantState(t *testing.T, what string, s *sent, want string) {
@@ -35,7 +35,7 @@ func wantState(t *testing.T, what string, s *sent, want string) {
 func TestAppendAlone(t *testing.T) {
 	w := newWorld(t)
 	r := w.led()
-	consumer, told := watch(r, false)
+	consumer, notified := watch(r, false)
 	for i, acks := range []int16{0, 1, -1} {
 		s := appendTo(t, r, acks, batch(t, 2, t0.UnixMilli(), -1, 0))
 		if s.err != nil || s.FirstOffset != int64(2*i) || s.LastOffset != int64(2*i+1) || r.HighWatermark() != int64(2*i+2) {
@@ -47,14 +47,14 @@ func TestAppendAlone(t *testing.T) {
 				t.Error("woken though it was settled before Seal")
 			}
 		}
-		if *told != i+1 {
-			t.Errorf("consumer told %d times after %d appends", *told, i+1)
+		if *notified != i+1 {
+			t.Errorf("consumer told %d times after %d appends", *notified, i+1)
 		}
 	}
 	consumer.Unwatch()
 	consumer.Unwatch()
 	appendTo(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
-	if *told != 3 {
+	if *notified != 3 {
 		t.Error("told after Unwatch")
 	}
 }

@@ -15,7 +15,7 @@ import (
 //   - A new voter has the leader's log up to the leader's election, and somebody asked to add it.
 //   - A node uses the newest voter set in its log, committed or not.
 //   - A removed voter doesn't join again by itself.
-//   - A leader that is no voter any more resigns when that is committed.
+//   - A leader that is no longer a voter resigns when that is committed.
 type votersCheck struct {
 	noCheck
 	c *RaftCluster

@@ -157,7 +157,7 @@ var raftMutants = []quorumMutant{
 	{"OldHighWatermark", "a new leader tells nobody the high watermark that it learned as a follower", []mutant.Edit{
 		{"raft/fetch.go", `if r.highWatermark <= r.lead.epochStart {`, `if false {`},
 	}, nil},
-	{"CountLeaderWithoutVote", "a leader that is no voter any more doesn't count for the high watermark", []mutant.Edit{
+	{"CountLeaderWithoutVote", "a leader that is no longer a voter doesn't count for the high watermark", []mutant.Edit{
 		{"raft/leader.go", `if r.Voters().Contains(r.self) {
 		ends`, `if true {
 		ends`},
@@ -262,7 +262,7 @@ var raftMutants = []quorumMutant{
 	{"KeepOldAddress", "a voter that has moved updates its address in the voter set", []mutant.Edit{
 		{"raft/membership.go", `r.KRaftVersion() > 0 && own.equal(r.ownVoter(own.MinKRaft, own.MaxKRaft))`, `r.KRaftVersion() > 0 && own.Key.ID >= 0`},
 	}, reconfigure},
-	{"RemovedLeaderStays", "a leader that is no voter any more resigns", []mutant.Edit{
+	{"RemovedLeaderStays", "a leader that is no longer a voter resigns", []mutant.Edit{
 		{"raft/leader.go", `l.removed = !r.Voters().Contains(r.self) &&`, `l.removed = false &&`},
 	}, reconfigure},
 	{"ChangeNeverEnds", "a change of the voters ends, and makes room for the next one", []mutant.Edit{

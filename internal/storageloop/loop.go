@@ -251,10 +251,10 @@ func (d *dirLoop) reportFailure() bool {
 		return false
 	}
 	d.mu.Lock()
-	told := d.failed
+	alreadyFailed := d.failed
 	d.failed = true
 	d.mu.Unlock()
-	if !told {
+	if !alreadyFailed {
 		d.o.Log.Error("log directory failed and its partitions are offline; repair the disk and restart the node",
 			"dir", d.dir.Path(), "partitions", len(d.dir.Logs()), "error", err)
 		d.o.DirFailed(d.dir, err)
