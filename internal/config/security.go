@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"maps"
+	"strings"
+)
 
 // UsesTLS reports whether a security protocol is SSL or SASL_SSL.
 func UsesTLS(protocol string) bool { return strings.HasSuffix(protocol, "SSL") }
@@ -31,4 +34,17 @@ func (b *Broker) Security(listener, mechanism string) func(key string) string {
 		}
 		return ""
 	}
+}
+
+// LoginsDiffer reports whether a SASL setting of a listener is different in n.
+func (b *Broker) LoginsDiffer(n *Broker, listener string) bool {
+	settings := func(c *Broker) map[string]string {
+		m := c.WithPrefix("listener.name." + strings.ToLower(listener) + ".")
+		maps.DeleteFunc(m, func(key, _ string) bool {
+			return !strings.Contains(key, "sasl.") && !strings.HasSuffix(key, ".reauth.ms")
+		})
+		maps.Copy(m, c.WithPrefix("sasl."))
+		return m
+	}
+	return !maps.Equal(settings(b), settings(n))
 }

@@ -2,6 +2,7 @@ package kerberos
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -33,11 +34,14 @@ func (l Login) Client(service string) (sasl.Mechanism, error) {
 	}
 	if l.Keytab == "" {
 		path := strings.TrimPrefix(cmp.Or(l.Cache, os.Getenv("KRB5CCNAME"), fmt.Sprint("/tmp/krb5cc_", os.Getuid())), "FILE:")
-		cl, err := fromCache(path, conf)
-		if err != nil {
-			return nil, fmt.Errorf("read the ticket cache %s: %w; run kinit, or set keyTab and principal", path, err)
-		}
-		return kerberos.Auth{Client: cl, Service: service}.AsMechanismWithClose(), nil
+		// Read the cache for each login, because kinit replaces it.
+		return mechanism{close: func() {}, Mechanism: kerberos.Kerberos(func(context.Context) (kerberos.Auth, error) {
+			cl, err := fromCache(path, conf)
+			if err != nil {
+				err = fmt.Errorf("read the ticket cache %s: %w; run kinit, or set keyTab and principal", path, err)
+			}
+			return kerberos.Auth{Client: cl, Service: service}, err
+		})}, nil
 	}
 	keys, err := l.keytab()
 	if err != nil {
@@ -46,7 +50,33 @@ func (l Login) Client(service string) (sasl.Mechanism, error) {
 	name, realm, _ := strings.Cut(l.Principal, "@")
 	// Active Directory doesn't support FAST negotiation, and Java doesn't use it.
 	cl := client.NewWithKeytab(name, cmp.Or(realm, conf.LibDefaults.DefaultRealm), keys, conf, client.DisablePAFXFAST(true))
-	return kerberos.Auth{Client: cl, Service: service}.AsMechanismWithClose(), nil
+	return mechanism{kerberos.Auth{Client: cl, Service: service}.AsMechanism(), cl.Destroy}, nil
+}
+
+// mechanism lets a login end with its context. gokrb5 has no contexts, so the request to a silent
+// KDC continues in the background until its own timeout.
+type mechanism struct {
+	sasl.Mechanism
+	close func()
+}
+
+func (m mechanism) Close() { m.close() }
+
+func (m mechanism) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
+	var session sasl.Session
+	var message []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		session, message, err = m.Mechanism.Authenticate(ctx, host)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return session, message, err
+	case <-ctx.Done():
+		return nil, nil, fmt.Errorf("wait for the KDC: %w", ctx.Err())
+	}
 }
 
 func fromCache(path string, conf *config.Config) (cl *client.Client, err error) {

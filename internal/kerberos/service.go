@@ -130,7 +130,12 @@ func (e *exchange) accept(now time.Time, message []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ok, err := req.Verify(keys, s.skew, types.HostAddress{}, &s.name); !ok {
+	// Like Kafka, ignore the addresses in a ticket. Verify insists on one of them.
+	var address types.HostAddress
+	if req.Ticket.DecryptEncPart(keys, &s.name) == nil && len(req.Ticket.DecryptedEncPart.CAddr) > 0 {
+		address = req.Ticket.DecryptedEncPart.CAddr[0]
+	}
+	if ok, err := req.Verify(keys, s.skew, address, &s.name); !ok {
 		return nil, fmt.Errorf("the ticket for %.200q is invalid; check the clocks, and that %s has the current key of %s: %.400v",
 			req.Ticket.SName.PrincipalNameString(), s.login.Keytab, s.login.Principal, err)
 	}

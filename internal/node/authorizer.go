@@ -64,8 +64,8 @@ func (a *authorizer) checkLoaded() bool {
 	if !a.enabled || a.caughtUp.Load() {
 		return true
 	}
-	end, image := a.n.quorum.Status().HighWatermark, a.n.Image()
-	if end < 0 || image.MetadataVersion() == 0 || image.Provenance().Offset+1 < end {
+	end, image := a.n.quorum.Status().Current, a.n.Image()
+	if end == 0 || image.MetadataVersion() == 0 || image.Provenance().Offset+1 < end {
 		return false
 	}
 	a.caughtUp.Store(true)

@@ -46,6 +46,15 @@ func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (c
 		}
 		n.log.Info("changed dynamic config", "key", ch.Key, "value", ch.Value, "was", ch.Was, "source", ch.Source.String())
 	}
+	for _, e := range old.Listeners {
+		switch {
+		case !config.UsesSASL(e.Protocol) || !old.LoginsDiffer(c, e.Listener):
+		case n.isControllerListener(e.Listener):
+			n.log.Warn("dynamic SASL settings have no effect on a controller listener; put them into the file", "listener", e.Listener)
+		case n.broker.serving:
+			n.log.Warn("changed SASL settings take effect at the next start", "listener", e.Listener)
+		}
+	}
 	n.config.Store(c)
 	n.configure(c)
 	return true
@@ -121,6 +130,7 @@ func (n *Node) serveListeners(ctx context.Context) error {
 	for _, e := range n.static.Listeners {
 		if !n.isControllerListener(e.Listener) {
 			n.broker.listening[e.Listener] = e
+			n.security.adoptLogins(n.config.Load(), e.Listener)
 		}
 	}
 	n.broker.serving = true

@@ -85,14 +85,14 @@ func (w *controllerWatch) look(now time.Time) {
 		w.missed, w.warnAt = now, now.Add(noControllerAfter)
 	case !now.Before(w.warnAt):
 		w.warnAt = now.Add(noControllerAgain)
-		text, unreachable := w.reason(w.n.quorum.Status().CatchingUp)
+		text, unreachable := w.reason(w.n.quorum.Status())
 		w.n.log.Warn(text, "for", now.Sub(w.missed).Round(time.Second), "unreachable", unreachable)
 	}
 }
 
 // reason returns a likely reason for the missing controller, and the controllers that can't be
-// reached. catchingUp is set if this controller has lost its metadata log.
-func (w *controllerWatch) reason(catchingUp bool) (text, unreachable string) {
+// reached.
+func (w *controllerWatch) reason(s raft.Status) (text, unreachable string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var list []string
@@ -108,7 +108,10 @@ func (w *controllerWatch) reason(catchingUp bool) (text, unreachable string) {
 	if len(w.n.static.Voters) == 0 {
 		key = "controller.quorum.bootstrap.servers"
 	}
-	if catchingUp {
+	if s.Superseded {
+		return "no active controller is known, and quorum-recover has replaced the quorum that this node belongs to: put the new controller into " + key + ". If it is gone, run quorum-recover again", cmp.Or(strings.Join(list, ", "), "none")
+	}
+	if s.CatchingUp {
 		return "no active controller is known, and this controller can't vote because it has lost its metadata log: start a majority of the others. If a majority has lost the log, see highwater help quorum-recover", cmp.Or(strings.Join(list, ", "), "none")
 	}
 	if len(list) == 0 {

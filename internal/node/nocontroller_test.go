@@ -16,7 +16,7 @@ func TestNoController(t *testing.T) {
 	w := &controllerWatch{n: &Node{static: &config.Broker{Voters: []config.Voter{{ID: 1}}}}}
 	f := func(wantText, wantUnreachable string) {
 		t.Helper()
-		if text, unreachable := w.reason(false); !strings.Contains(text, wantText) || unreachable != wantUnreachable {
+		if text, unreachable := w.reason(raft.Status{}); !strings.Contains(text, wantText) || unreachable != wantUnreachable {
 			t.Errorf("%q, unreachable %q; want %q, %q", text, unreachable, wantText, wantUnreachable)
 		}
 	}
@@ -29,7 +29,10 @@ func TestNoController(t *testing.T) {
 	f("correct their addresses", "b:2 (no such host)")
 	w.n.static.Voters = nil
 	f("controller.quorum.bootstrap.servers", "b:2 (no such host)")
-	if text, _ := w.reason(true); !strings.Contains(text, "has lost its metadata log") {
+	if text, _ := w.reason(raft.Status{Superseded: true}); !strings.Contains(text, "quorum-recover has replaced") {
+		t.Error(text)
+	}
+	if text, _ := w.reason(raft.Status{CatchingUp: true}); !strings.Contains(text, "has lost its metadata log") {
 		t.Errorf("while it catches up: %q", text)
 	}
 }

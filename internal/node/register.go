@@ -100,7 +100,7 @@ func (b *brokerSide) watchUplink() {
 		changed, err := b.uplink.Err()
 		if err != nil {
 			if errors.Is(err, lifecycle.ErrRegistrationTimeout) && !b.n.watch.leads(b.n.quorum.Status()) {
-				text, unreachable := b.n.watch.reason(b.n.quorum.Status().CatchingUp)
+				text, unreachable := b.n.watch.reason(b.n.quorum.Status())
 				err = fmt.Errorf("%w: %s (unreachable: %s)", err, text, unreachable)
 			}
 			b.n.fail(err)

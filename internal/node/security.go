@@ -79,7 +79,12 @@ func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error
 	}
 	if config.UsesSASL(c.Protocols[listener]) {
 		var err error
-		if out.SASL, err = s.properties(c, listener, c.Text(mechanismKey)).Client(); err != nil {
+		out.SASL, err = s.properties(c, listener, c.Text(mechanismKey)).Client()
+		if errors.Is(err, saslconf.ErrNoLogin) && !s.n.isControllerListener(listener) { // a single broker can do without
+			s.n.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
+			out.SASL, err = saslconf.Failing(c.Text(mechanismKey), err), nil
+		}
+		if err != nil {
 			return out, listenerError(listener, fmt.Errorf("%s=%s: %w", mechanismKey, c.Text(mechanismKey), err))
 		}
 		s.logins = append(s.logins, out.SASL)
@@ -170,14 +175,14 @@ func readStores(c *config.Broker, listener string) (st stores, err error) {
 		rules = "DEFAULT" // the principal comes from the login
 	}
 	if st.server, err = st.Server(get("ssl.client.auth"), rules); err == nil && c.IsBroker && listener == c.InterBrokerListener {
-		err = st.server.CheckSelf()
+		err = st.server.CheckPeer(st.Settings)
 	}
 	return st, err
 }
 
-// changedStores reads the stores that are in use again, and returns those that have changed and may
-// replace the current ones. The error describes the first one that may not.
-func (s *security) changedStores(c *config.Broker) (changed map[string]stores, failure error) {
+// newStores reads the stores that are in use again, and returns those that may replace the current
+// ones. The error describes the first one that may not.
+func (s *security) newStores(c *config.Broker) (changed map[string]stores, failure error) {
 	changed = map[string]stores{}
 	for _, listener := range slices.Sorted(maps.Keys(c.Protocols)) {
 		old := s.storesOf(listener)
@@ -188,42 +193,60 @@ func (s *security) changedStores(c *config.Broker) (changed map[string]stores, f
 		if err == nil {
 			err = old.CheckSuccessor(st.Settings, c.Bool("ssl.allow.dn.changes"), c.Bool("ssl.allow.san.changes"))
 		}
+		if err == nil && c.IsBroker && listener == c.InterBrokerListener && old.server != nil && old.CheckDates(time.Now()) == nil {
+			err = cmp.Or(st.server.CheckPeer(old.Settings), old.server.CheckPeer(st.Settings))
+		}
 		if err != nil {
 			failure = cmp.Or(failure, listenerError(listener, err))
-		} else if !old.SameStores(st.Settings) {
+		} else {
 			changed[listener] = st
 		}
 	}
 	return changed, failure
 }
 
-// reload makes new connections use the stores in c. As in Kafka, it also picks up files that have
-// changed under the same name.
+// reload makes new connections use the TLS settings in c. As in Kafka, it also picks up files that
+// have changed under the same name.
 func (s *security) reload(c *config.Broker) {
-	changed, err := s.changedStores(c)
+	changed, err := s.newStores(c)
 	if err != nil {
 		s.n.log.Error("could not reload certificates; keeping the previous ones", "error", err)
 	}
 	for listener, st := range changed {
+		if !s.storesOf(listener).SameStores(st.Settings) {
+			s.n.log.Info("reloaded certificates", "listener", listener)
+		}
 		s.setStores(listener, st)
-		s.n.log.Info("reloaded certificates", "listener", listener)
+	}
+}
+
+// adoptLogins applies dynamic SASL settings to a broker listener before it serves. They weren't
+// known yet when the listener was bound.
+func (s *security) adoptLogins(c *config.Broker, listener string) {
+	if !config.UsesSASL(c.Protocols[listener]) || !s.n.static.LoginsDiffer(c, listener) {
+		return
+	}
+	m, err := s.mechanisms(c, listener)
+	if err == nil {
+		err = s.n.server.SetSASL(listener, m)
+	}
+	if err != nil {
+		s.n.log.Error("could not use dynamic SASL settings; using those from the file", "listener", listener, "error", err)
 	}
 }
 
 // check returns an error if the node could not apply the security settings of a new configuration.
 func (s *security) check(c *config.Broker) error {
-	if _, err := s.changedStores(c); err != nil {
+	if _, err := s.newStores(c); err != nil {
 		return err
 	}
 	for _, e := range c.Listeners {
-		if listens(s.n.Config(), e.Listener) {
-			continue
-		}
 		var err error
-		if config.UsesTLS(e.Protocol) {
+		added := !listens(s.n.Config(), e.Listener)
+		if added && config.UsesTLS(e.Protocol) {
 			_, err = readStores(c, e.Listener)
 		}
-		if err == nil && config.UsesSASL(e.Protocol) {
+		if err == nil && config.UsesSASL(e.Protocol) && (added || s.n.Config().LoginsDiffer(c, e.Listener)) {
 			_, err = s.mechanisms(c, e.Listener)
 		}
 		if err != nil {

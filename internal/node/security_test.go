@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/highwater/highwater/internal/tlsconf/tlstest"
 )
@@ -68,6 +69,11 @@ func TestCertificateRotation(t *testing.T) {
 			t.Errorf("%s: error code %d, issuer %s", bad, code, issuer(0, "PLAINTEXT"))
 		}
 	}
+	// These stores fit each other, but not those of the other brokers.
+	alone := tlstest.Authority(t, "broker").File
+	if code := alter(t, cl, onBroker, "1", false, set+alone, "listener.name.plaintext.ssl.truststore.location="+alone); code != fkerr.InvalidRequest.Code {
+		t.Errorf("another authority in one step: error code %d", code)
+	}
 	must(t, alter(t, cl, onBroker, "1", false, set+keys)) // the same value must reload the file again
 	write(keys+".new", second.KeyPEM+second.CertPEM)
 	if err := os.Rename(keys+".new", keys); err != nil {
@@ -92,5 +98,27 @@ func TestCertificateRotation(t *testing.T) {
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// TestDynamicLogins replaces the only user of a broker that has no login for itself.
+func TestDynamicLogins(t *testing.T) {
+	const entry = "listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required "
+	c := format(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", entry+`user_ann="hunter2";`)
+	n, log := startLogged(t, c)
+	as := func(user string) *kgo.Client {
+		return client(t, n, kgo.SASL(plain.Auth{User: user, Pass: "hunter2"}.AsMechanism()))
+	}
+	if code := alter(t, as("ann"), onBroker, "1", false, entry); code != fkerr.InvalidRequest.Code {
+		t.Errorf("an incomplete entry: error code %d", code)
+	}
+	must(t, alter(t, as("ann"), onBroker, "1", false, entry+`user_bob="hunter2";`))
+	becomes(t, "1 0", func() string { return fmt.Sprint(log.count("at the next start"), log.count("hunter2")) })
+	stop(t, n)
+	n = start(t, c)
+	defer stop(t, n)
+	if ann, bob := as("ann").Ping(t.Context()), as("bob").Ping(t.Context()); ann == nil || bob != nil {
+		t.Errorf("after the restart: ann: %v; bob: %v", ann, bob)
 	}
 }

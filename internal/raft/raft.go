@@ -139,10 +139,11 @@ type Raft struct {
 	// catchUp is set while this replica may not vote, because it has lost a part of its state.
 	catchUp *catchUp
 
-	highWatermark kafka.Offset // -1 if unknown
-	ready         Ready
-	persisted     Election // as last returned by Ready
-	lastRole      RoleChange
+	highWatermark   kafka.Offset // -1 if unknown
+	leaderCommitted kafka.Offset // the first high watermark from a leader; 0 before that
+	ready           Ready
+	persisted       Election // as last returned by Ready
+	lastRole        RoleChange
 
 	conns  []conn
 	corr   uint64
@@ -177,6 +178,11 @@ type Status struct {
 	Observers    int
 	Stopped      bool // the process may end after a Shutdown
 	CatchingUp   bool // this controller has lost its metadata log and doesn't vote yet
+	Superseded   bool // this replica has seen the epoch of a recovered quorum, but lacks its log
+	// Current is an offset at which this replica has everything that was committed before it
+	// started. It is 0 until a leader has confirmed that, unlike HighWatermark, which begins at the
+	// end of the local snapshot.
+	Current kafka.Offset
 	// MajorityGone indicates that a majority can't be reached: too many voters refused this node's
 	// last connection. No leader can be elected, and an existing leader can't remain one.
 	MajorityGone bool
@@ -364,7 +370,11 @@ func (r *Raft) Status() Status {
 		Voters: r.Voters(), VotersOffset: r.log.votersOffset(), KRaftVersion: r.KRaftVersion(), Stopped: r.stopped, CatchingUp: r.catchUp != nil && !r.catchUp.voteOnly,
 	}
 	s.MajorityGone = len(r.refusedBy) > 0 && s.Voters.Len()-count(s.Voters, r.refusedBy) <= s.Voters.Len()/2
+	s.Superseded, s.Current = r.superseded(), r.leaderCommitted
 	if r.lead != nil {
+		if s.Current == 0 && r.highWatermark > r.lead.epochStart {
+			s.Current = r.lead.epochStart + 1
+		}
 		s.EpochStart = r.lead.epochStart
 		s.Observers = len(r.lead.observers)
 	}

@@ -92,3 +92,30 @@ func oldVotersReturn(t *testing.T, dynamic bool, messages int) (err error) {
 	}
 	return nil
 }
+
+// TestCurrent restarts a node with a snapshot. Its metadata must not count as current before it has
+// heard from a leader, or its old ACLs would be enforced.
+func TestCurrent(t *testing.T) {
+	q := &quorum{now: time.UnixMilli(1_000_000)}
+	do := func(commands ...string) {
+		for _, c := range append(commands, slices.Repeat([]string{"advance 100ms", "deliver"}, 100)...) {
+			if err := q.do(strings.Fields(c)); err != nil {
+				t.Fatalf("%s: %v", c, err)
+			}
+		}
+	}
+	do("nodes 3 observers=1")
+	do("crash 4")
+	n := q.nodes[3]
+	n.snaps = []kafka.OffsetAndEpoch{{Offset: n.end(), Epoch: n.election.Epoch}}
+	do("isolate 4", "start 4")
+	if s := n.r.Status(); s.HighWatermark <= 0 || s.Current != 0 {
+		t.Errorf("alone: high watermark %d, current at %d", s.HighWatermark, s.Current)
+	}
+	do("join 4")
+	for _, m := range q.nodes {
+		if s := m.r.Status(); s.Current <= 0 || s.Current > s.HighWatermark {
+			t.Errorf("node %d: high watermark %d, current at %d", m.id, s.HighWatermark, s.Current)
+		}
+	}
+}

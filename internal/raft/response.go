@@ -325,6 +325,9 @@ func (r *Raft) fetchAnswered(now time.Time, q *kmsg.FetchRequest, m *kmsg.FetchR
 		if hw := min(p.HighWatermark, r.log.end); hw > r.highWatermark {
 			r.setHighWatermark(hw)
 		}
+		if r.leaderCommitted == 0 {
+			r.leaderCommitted = max(p.HighWatermark, 0)
+		}
 		r.catchUpFetched(now, p.HighWatermark, len(p.RecordBatches) == 0)
 	}
 	// The request may have reached the leader through a bootstrap server.

@@ -2,6 +2,7 @@ package saslconf
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/highwater/highwater/internal/sasl"
 )
+
+// ErrNoLogin indicates that a JAAS entry is valid for a listener, but not for logging in.
+var ErrNoLogin = errors.New("no credentials")
 
 // Client returns the mechanism with which a tool or a node logs in. If it implements
 // ClosingMechanism, the caller must close it.
@@ -31,11 +35,25 @@ func (p Properties) Client() (franz.Mechanism, error) {
 		}
 		return kerberosLogin(options).Client(service)
 	case auth.User == "" || auth.Pass == "":
-		return nil, fmt.Errorf("the login module for %s needs the options username and password; add them to %s or to the JAAS file", p.Mechanism, p.jaasKey())
+		return nil, fmt.Errorf("%w for %s; add the options username and password to %s or to the JAAS file", ErrNoLogin, p.Mechanism, p.jaasKey())
 	case p.Mechanism == sasl.ScramSHA256:
 		return auth.AsSha256Mechanism(), nil
 	case p.Mechanism == sasl.ScramSHA512:
 		return auth.AsSha512Mechanism(), nil
 	}
 	return franzplain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism(), nil
+}
+
+// Failing returns a mechanism whose logins fail with err.
+func Failing(name string, err error) franz.Mechanism { return failing{name, err} }
+
+type failing struct {
+	name string
+	err  error
+}
+
+func (f failing) Name() string { return f.name }
+
+func (f failing) Authenticate(context.Context, string) (franz.Session, []byte, error) {
+	return nil, nil, f.err
 }

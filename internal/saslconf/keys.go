@@ -42,7 +42,19 @@ func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, erro
 	if k.from, err = p.endpoint(keysKey); err != nil {
 		return nil, err
 	}
-	return k, k.fetch(ctx, time.Now())
+	// The provider may be starting at the same time.
+	retries, cancel := context.WithTimeout(ctx, providerTimeout)
+	defer cancel()
+	for wait := 100 * time.Millisecond; ; wait *= 2 {
+		if err = k.fetch(ctx, time.Now()); err == nil || k.from.isFile() {
+			return k, err
+		}
+		select {
+		case <-time.After(wait):
+		case <-retries.Done():
+			return nil, err
+		}
+	}
 }
 
 // find returns the keys with an ID, or all keys if it is empty. It first fetches the keys again if

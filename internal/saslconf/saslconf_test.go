@@ -145,6 +145,9 @@ func TestCachedTokens(t *testing.T) {
 	requests := 0
 	tokens := cachedTokens(func(ctx context.Context, now time.Time) (string, error) {
 		if requests++; requests > 2 {
+			if _, limited := ctx.Deadline(); limited != (requests == 3) {
+				t.Errorf("request %d has a deadline: %v", requests, limited)
+			}
 			return "", errors.New("down")
 		}
 		return issue(ctx, now)
@@ -157,6 +160,7 @@ func TestCachedTokens(t *testing.T) {
 	f(0, "1 <nil>")
 	f(79, "1 <nil>")
 	f(80, "2 <nil>")
+	f(175, "3 <nil>")
 	f(179, "3 <nil>")
 	f(180, "4 down")
 }

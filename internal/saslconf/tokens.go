@@ -71,7 +71,7 @@ func unsignedTokens(options map[string]string) (tokenSource, error) {
 		}
 	}
 	if len(claims) == 0 {
-		return nil, errors.New("OAUTHBEARER has no source of tokens; set " + tokenKey + ", or the JAAS option unsecuredLoginStringClaim_sub")
+		return nil, fmt.Errorf("%w for OAUTHBEARER; set %s, or the JAAS option unsecuredLoginStringClaim_sub", ErrNoLogin, tokenKey)
 	}
 	const lifetimeOption = "unsecuredLoginLifetimeSeconds"
 	lifetime, err := parseDuration(lifetimeOption, cmp.Or(options[lifetimeOption], "3600"), time.Second)
@@ -143,6 +143,14 @@ func cachedTokens(fetch tokenSource) tokenSource {
 		last := cache.Load()
 		if now.Before(last.renew) {
 			return last.token, nil
+		}
+		if now.Before(last.expires) {
+			// A provider that hangs must not use up the time for connecting.
+			const patience, retry = time.Second, 10 * time.Second
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, patience)
+			defer cancel()
+			cache.CompareAndSwap(last, &entry{last.token, now.Add(min(retry, last.expires.Sub(now))), last.expires})
 		}
 		token, err := fetch(ctx, now)
 		if err != nil && now.Before(last.expires) {

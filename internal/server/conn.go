@@ -43,6 +43,7 @@ type conn struct {
 	cork   *cork         // nil unless the connection is wrapped
 	login  *sasl.Session // nil without SASL, and after a login that never expires
 	budget *budget       // limits the memory for large frames
+	silent bool          // the listener has TLS or SASL, and the client has sent nothing yet
 	remote netip.Addr
 
 	// win contains the received bytes. win.b[r:w] hasn't been handled yet. win is nil while there
@@ -234,6 +235,7 @@ func (c *conn) run() (err error) {
 
 // open performs the handshake and prepares the socket.
 func (c *conn) open() error {
+	c.silent = c.l.Wrap != nil || c.l.SASL != nil
 	if c.l.Wrap != nil {
 		if err := c.handshake(); err != nil {
 			return err
@@ -431,6 +433,7 @@ func (c *conn) fill() error {
 // received counts n received bytes. It only updates active when a request is complete or another 16
 // KB have arrived, to prevent a peer from keeping a connection open by sending single bytes.
 func (c *conn) received(n int, now time.Time) {
+	c.heard()
 	before := c.w - c.r
 	c.w += n
 	c.bytesIn += int64(n)

@@ -3,6 +3,7 @@ package server
 // This file secures connections: first the TLS handshake, then the SASL login.
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -25,13 +26,7 @@ var errSlowLogin = errors.New("the login took too long")
 
 // handshake wraps the connection in TLS.
 func (c *conn) handshake() error {
-	if err := c.tcp.SetDeadline(time.Now().Add(c.s.cfg.HandshakeTime)); err != nil {
-		return err
-	}
-	if dead := c.dead.Load(); dead != nil { // the deadline of kill was just overwritten
-		return *dead
-	}
-	c.cork = &cork{Conn: c.tcp}
+	c.cork = &cork{Conn: c.tcp, owner: c}
 	nc, principal, err := c.l.Wrap(c.cork)
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, os.ErrDeadlineExceeded):
@@ -40,23 +35,34 @@ func (c *conn) handshake() error {
 		return c.reject(err)
 	}
 	c.nc = nc
-	if principal != "" && c.l.SASL == nil {
-		c.info.Principal = principal
-	}
-	if err := c.tcp.SetDeadline(time.Time{}); err != nil {
-		return err
-	}
-	if dead := c.dead.Load(); dead != nil {
-		return *dead
+	if c.l.SASL == nil {
+		c.s.wheel.remove(&c.loginEnd)
+		c.info.Principal = cmp.Or(principal, rpc.Anonymous)
 	}
 	return nil
+}
+
+// heard starts the time for the handshake and the login when the first bytes arrive. A silent
+// connection is merely idle. Controllers keep one open to each broker to notice when it exits.
+func (c *conn) heard() {
+	if c.silent {
+		c.silent = false
+		c.s.wheel.add(&c.loginEnd, time.Now().Add(c.s.cfg.HandshakeTime), (*loginWatch)(c))
+	}
 }
 
 // cork is the socket below TLS. While it has a buffer, it collects the records of one write, each
 // of which would otherwise cost a system call.
 type cork struct {
 	net.Conn
-	held []byte
+	owner *conn
+	held  []byte
+}
+
+func (k *cork) Read(b []byte) (int, error) {
+	n, err := k.Conn.Read(b)
+	k.owner.heard()
+	return n, err
 }
 
 func (k *cork) Write(b []byte) (int, error) {
@@ -90,11 +96,10 @@ func (c *conn) writeWrapped(b []byte) error {
 	return nil
 }
 
-// requireLogin limits the connection's requests, memory and time until the client has logged in.
+// requireLogin limits the connection's requests and memory until the client has logged in.
 func (c *conn) requireLogin() {
 	c.login, c.budget = sasl.NewSession(c.l.SASL), c.s.loginBudget
 	c.maxFrame = min(c.maxFrame, c.l.MaxLoginBytes)
-	c.s.wheel.add(&c.loginEnd, time.Now().Add(c.s.cfg.HandshakeTime), (*loginWatch)(c))
 }
 
 // loginWatch closes a connection that hasn't logged in after HandshakeTime.

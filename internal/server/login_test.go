@@ -40,7 +40,7 @@ func TestWrapped(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := &tls.Config{Certificates: []tls.Certificate{cert}}
-	w := start(t, Config{HandshakeTime: 5 * time.Second, Listeners: []Listener{{
+	w := start(t, Config{Listeners: []Listener{{
 		Name: "SSL", Host: "127.0.0.1",
 		Table: table(map[int16]rpc.Handler{waitKey: ws.handle, fileKey: func(r *rpc.Request) *rpc.Pending {
 			r.Response.AppendSource(&osFile{file, 0, len(content), false, &released})
@@ -143,7 +143,12 @@ func TestLogin(t *testing.T) {
 }
 
 func TestSlowLogin(t *testing.T) {
-	startSASL(t, Config{HandshakeTime: time.Millisecond}).dial().closed()
+	w := startSASL(t, Config{HandshakeTime: time.Millisecond})
+	w.dial() // a silent connection stays open
+	slow := w.dial()
+	slow.send([]byte{0})
+	slow.closed()
+	eventually(t, "one connection is left", func() bool { return w.Metrics("SASL").Connections.Load() == 1 })
 }
 
 // TestStrangersShareABudget has many clients announce the largest frame before their login

@@ -30,7 +30,8 @@ type Config struct {
 	Limits          Limits
 	// MaxInFlight is the maximum number of outstanding requests per connection. 0 means 64.
 	MaxInFlight int
-	// HandshakeTime is the timeout for Wrap, and for the first SASL login. 0 means 30 s.
+	// HandshakeTime limits the time from a client's first byte to the end of its TLS handshake and
+	// SASL login. 0 means 30 s.
 	HandshakeTime time.Duration
 	// FailedLoginDelay is connection.failed.authentication.delay.ms.
 	FailedLoginDelay time.Duration
@@ -50,7 +51,7 @@ type Listener struct {
 
 	Protocol string // the security protocol, for rpc.Conn
 	// Wrap performs the TLS handshake, and returns the principal of the client's certificate or "".
-	// It runs on the connection's goroutine, with a deadline set. nil means plaintext, which is
+	// It runs on the connection's goroutine. nil means plaintext, which is
 	// required for sending files without copying.
 	Wrap func(net.Conn) (_ net.Conn, principal string, _ error)
 	// SASL lists the mechanisms with which clients must log in. nil means that they don't have to.
@@ -313,6 +314,18 @@ func (s *Server) serveLocked(l *listener) {
 	s.accepting.Add(1)
 	go l.accept()
 	s.log.Info("listening", "listener", l.Name, "address", l.addr.String())
+}
+
+// SetSASL replaces the mechanisms of a listener that doesn't serve yet.
+func (s *Server) SetSASL(name string, mechanisms []sasl.Mechanism) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.findLocked(name)
+	if l == nil || l.started {
+		return fmt.Errorf("listener %s is unknown or already serving", name)
+	}
+	l.SASL = mechanisms
+	return nil
 }
 
 // SetLimits changes the connection limits. Existing connections remain open.

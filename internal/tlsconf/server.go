@@ -80,20 +80,25 @@ func (l *Server) explainHandshake(err error) error {
 	return err
 }
 
-// CheckSelf returns an error if a node with these settings could not connect to this listener. It
-// ignores host names.
-func (l *Server) CheckSelf() error {
-	chain, err := x509.ParseCertificates(bytes.Join(l.keys[0].Certificate, nil))
-	if err == nil {
-		err = l.verify(chain, x509.ExtKeyUsageServerAuth)
-	}
-	if err == nil && l.conf.ClientAuth == tls.RequireAndVerifyClientCert && len(l.keys) == 1 {
-		err = l.verify(chain, x509.ExtKeyUsageClientAuth)
+// CheckPeer returns an error if a broker with the given settings could not connect to this
+// listener. It ignores host names.
+func (l *Server) CheckPeer(peer *Settings) error {
+	err := peer.verifyPair(l.keys[0], x509.ExtKeyUsageServerAuth)
+	if err == nil && l.conf.ClientAuth == tls.RequireAndVerifyClientCert && len(peer.keys) == 1 {
+		err = l.verifyPair(peer.keys[0], x509.ExtKeyUsageClientAuth)
 	}
 	if err != nil {
 		return fmt.Errorf("brokers could not connect to each other with %s: %w", l.keyStore, err)
 	}
 	return nil
+}
+
+func (s *Settings) verifyPair(pair tls.Certificate, use x509.ExtKeyUsage) error {
+	chain, err := x509.ParseCertificates(bytes.Join(pair.Certificate, nil))
+	if err != nil {
+		return err
+	}
+	return s.verify(chain, use)
 }
 
 // CheckDates returns an error if a certificate in the key store isn't valid at the given time.

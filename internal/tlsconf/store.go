@@ -46,6 +46,8 @@ func (s *Settings) loadKeys(get func(string) string) error {
 	var st store
 	var err error
 	switch path, inline := get("ssl.keystore.location"), get("ssl.keystore.key")+get("ssl.keystore.certificate.chain"); {
+	case inline != "" && path != "":
+		return errors.New("ssl.keystore.location and ssl.keystore.key are both set; remove one of them")
 	case inline != "":
 		s.keyStore, err = "ssl.keystore.key and ssl.keystore.certificate.chain", st.parsePEM(inline, pass)
 	case path != "":
@@ -67,6 +69,8 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 	var st store
 	var err error
 	switch path, inline := get("ssl.truststore.location"), get("ssl.truststore.certificates"); {
+	case inline != "" && path != "":
+		return errors.New("ssl.truststore.location and ssl.truststore.certificates are both set; remove one of them")
 	case inline != "":
 		s.trustStore, err = "ssl.truststore.certificates", st.parsePEM(inline, pass)
 	case path != "":
@@ -182,7 +186,10 @@ func (st *store) parsePKCS12(data []byte, pass secrets) error {
 	key, first, rest, err := pkcs12.DecodeChain(data, pass.store)
 	if err == nil {
 		st.keys, st.certs = []any{key}, append([]*x509.Certificate{first}, rest...)
-		return nil
+		if pass.wantKeys {
+			return nil
+		}
+		return st.dropIssuers()
 	}
 	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
 		return pass.errPassword()
@@ -195,6 +202,20 @@ func (st *store) parsePKCS12(data []byte, pass secrets) error {
 		err = trustErr
 	}
 	return fmt.Errorf("%w; convert the store to PEM with openssl pkcs12 -nodes", err)
+}
+
+// dropIssuers removes the issuers of the store's key, which Java doesn't trust. A PKCS12 store has
+// a second copy of an issuer that was also imported as trusted.
+func (st *store) dropIssuers() error {
+	pairs, err := st.pairs()
+	if err != nil {
+		return err
+	}
+	for _, raw := range pairs[0].Certificate[1:] {
+		i := slices.IndexFunc(st.certs, func(c *x509.Certificate) bool { return bytes.Equal(c.Raw, raw) })
+		st.certs = slices.Delete(st.certs, i, i+1)
+	}
+	return nil
 }
 
 func (st *store) parseJKS(data []byte, pass secrets) error {

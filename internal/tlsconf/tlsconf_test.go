@@ -93,6 +93,16 @@ func TestStores(t *testing.T) {
 	f("3des.pem", "ca.pem")
 }
 
+// TestKeyStoreAsTrustStore checks that the issuer of a key is trusted only if it was imported too.
+func TestKeyStoreAsTrustStore(t *testing.T) {
+	for name, want := range map[string]int{"openssl.p12": 1, "key.jks": 1, "key.p12": 2} {
+		var st store
+		if err := st.read("testdata/"+name, secrets{store: "store-secret"}); err != nil || len(st.certs) != want {
+			t.Errorf("%s: %d trusted certificates, want %d; %v", name, len(st.certs), want, err)
+		}
+	}
+}
+
 func TestBadSettings(t *testing.T) {
 	f := func(want string, lines ...string) {
 		t.Helper()
@@ -110,6 +120,8 @@ func TestBadSettings(t *testing.T) {
 	}
 	f("ssl.keystore.location=none: no such file", "keystore.location=none")
 	f("ssl.keystore.type=PKCS11 is not supported", "keystore.type=PKCS11")
+	f("are both set", "truststore.location="+a.File, "truststore.certificates="+b.CertPEM)
+	f("are both set", "keystore.location="+a.File, "keystore.key="+b.KeyPEM)
 	f("not a regular file", "keystore.location=testdata")
 	f("neither JKS, PKCS12 nor PEM", "keystore.location=testdata/generate")
 	f("no private key found", "keystore.location=testdata/trust.p12", "keystore.password=store-secret")
