@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/saslconf"
 )
 
 const configUsage = `usage: highwater config check [--json] [--strict] [--override KEY=VALUE]… FILE…
@@ -89,6 +90,19 @@ func runConfig(e *Env) int {
 	return 0
 }
 
+// checkJAAS returns the syntax errors in a file's JAAS entries.
+func checkJAAS(p *config.Properties) (out []config.Finding) {
+	for _, key := range p.Keys() {
+		if text, _ := p.Get(key); strings.HasSuffix(key, ".sasl.jaas.config") && text != "" {
+			if err := saslconf.CheckEntry(text); err != nil {
+				out = append(out, config.Finding{Level: config.LevelMistake, Key: key, Line: p.Line(key),
+					Text: fmt.Sprintf("The value of %s is malformed: %v", key, err), Fix: `Use the form: LoginModule required name="value" …;`})
+			}
+		}
+	}
+	return out
+}
+
 // explainFile explains one file. It only fails if the file can't be read; mistakes in the file
 // become findings in the report.
 func explainFile(name string, overrides []string) (*config.Report, error) {
@@ -98,7 +112,9 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 	}
 	p, err := parseServerConfig(text, overrides)
 	if err == nil {
-		return config.Explain(name, p), nil
+		r := config.Explain(name, p)
+		r.Findings = append(r.Findings, checkJAAS(p)...)
+		return r, nil
 	}
 	// Either the file can't be split into keys and values, or a config provider failed. Report that
 	// as the first finding, and explain whatever was parsed.

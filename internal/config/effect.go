@@ -207,5 +207,7 @@ func secret(key string) bool {
 			return true
 		}
 	}
-	return false
+	base, _ := listenerPrefix(key)
+	k := BrokerTable.Lookup(nearest(base)) // the key may be mistyped
+	return k != nil && k.Type == Password
 }

@@ -29,6 +29,12 @@ var (
 	jaasProperty = regexp.MustCompile(`\$\{[^}]+\}`)
 )
 
+// CheckEntry returns the syntax error in a value of sasl.jaas.config, if there is one.
+func CheckEntry(text string) error {
+	_, err := parseEntry(text)
+	return err
+}
+
 // parseEntry parses the value of sasl.jaas.config.
 func parseEntry(text string) (module, error) {
 	p := parser{text: text}
