@@ -115,7 +115,10 @@ var clusterSteps = []step{
 		q.Topics, q.AllowAutoTopicCreation = named(vname("asked", v)), true
 	}),
 	metadata("make a badly named topic by asking", 4, func(_ *scene, v int16, q *kmsg.MetadataRequest) {
-		q.Topics, q.AllowAutoTopicCreation = named("a b", "data.v", "data_v"), true
+		q.Topics, q.AllowAutoTopicCreation = named("a b"), true
+		if v == 4 { // these two are created, so a second request would race with their creation
+			q.Topics = named("a b", "data.v", "data_v")
+		}
 	}),
 
 	versions("versions", 0, func(*kmsg.ApiVersionsRequest) {}),

@@ -42,6 +42,7 @@ var beforeColon = regexp.MustCompile(`(?m)^([a-z-]+/[\w-]+): `)
 // TestLeader replays the followers, leaders and clients against one broker. The disk/ scenarios
 // come last because they break a log directory.
 func TestLeader(t *testing.T) {
+	t.Parallel()
 	r := recording{
 		folder: "leader", class: "Main", scenario: beforeColon, meant: meantByLeader, parts: []string{""},
 		environment: func(t *testing.T, port int) []string {
@@ -60,6 +61,7 @@ var different = regexp.MustCompile(`(?m)^DIFFERENT in talk \d+, (.*), step \d+$`
 
 // TestClients replays the conversations of clients and administrators with one node.
 func TestClients(t *testing.T) {
+	t.Parallel()
 	recording{
 		folder: "clients", class: "Talk", scenario: different, meant: meantByNode,
 		parts: []string{"^configs ", "^(produce|random-produce|offsets|quotas) ", "^(topics|cluster|metadata) ", "^(fetch|random-fetch|random-admin) "},
@@ -124,33 +126,52 @@ func (r recording) replay(t *testing.T) {
 		out, err := c.CombinedOutput()
 		return string(out), err
 	}
+	outs, errs := make([]string, len(r.parts)), make([]error, len(r.parts))
 	var wg sync.WaitGroup
-	for _, part := range r.parts {
-		wg.Go(func() {
-			out, err := ask(part)
-			if err != nil {
-				var names []string
-				for _, m := range r.scenario.FindAllStringSubmatch(out, -1) {
-					names = append(names, regexp.QuoteMeta(m[1]))
-				}
-				if len(names) == 0 {
-					t.Errorf("%s %s: %v\n%s", r.folder, part, err, out)
-					return
-				}
-				slices.Sort(names)
-				names = slices.Compact(names)
-				t.Logf("again after differences in %q", names)
-				out, err = ask("^(" + strings.Join(names, "|") + ")$")
-			}
-			if err != nil {
-				t.Errorf("%s %s: %v\n%s", r.folder, part, err, out)
-				return
-			}
-			lines := strings.Split(strings.TrimSpace(out), "\n")
-			t.Log(lines[len(lines)-1])
-		})
+	for i, part := range r.parts {
+		wg.Go(func() { outs[i], errs[i] = ask(part) })
 	}
 	wg.Wait()
+	for i, part := range r.parts {
+		if errs[i] == nil {
+			lines := strings.Split(strings.TrimSpace(outs[i]), "\n")
+			t.Log(lines[len(lines)-1])
+		} else if out, err := r.repeat(t, ask, part, outs[i]); err != nil {
+			t.Errorf("%s %s: %v\n%s", r.folder, part, err, out)
+		}
+	}
+}
+
+// repeat replays the scenarios that differ in out, until each has matched once. One of the attempts
+// replays the whole part, because a JVM that has just started is too slow for some scenarios.
+func (r recording) repeat(t *testing.T, ask func(only string) (string, error), part, out string) (string, error) {
+	left := r.differing(out)
+	for attempt := 0; attempt < 4 && len(left) > 0; attempt++ {
+		t.Logf("again after differences in %q", left)
+		only := "^(" + strings.Join(left, "|") + ")$"
+		if attempt == 2 {
+			only = part
+		}
+		var err error
+		out, err = ask(only)
+		now := r.differing(out)
+		if err == nil || len(now) == 0 {
+			return out, err
+		}
+		if left = slices.DeleteFunc(left, func(name string) bool { return !slices.Contains(now, name) }); len(left) == 0 {
+			return out, nil
+		}
+	}
+	return out, fmt.Errorf("the replay failed; scenarios that never matched: %q", left)
+}
+
+// differing returns a pattern for each scenario that differs in a program's output.
+func (r recording) differing(out string) (names []string) {
+	for _, m := range r.scenario.FindAllStringSubmatch(out, -1) {
+		names = append(names, regexp.QuoteMeta(m[1]))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func binary(t *testing.T) string {

@@ -12,6 +12,7 @@ import (
 
 // TestAuthorization sends every API to both listeners, under the ACLs that change Kafka's answer.
 func TestAuthorization(t *testing.T) {
+	t.Parallel()
 	for _, open := range []bool{false, true} {
 		ask := securedNode(t, fmt.Sprint("allow.everyone.if.no.acl.found=", open))
 		out, err := ask("Matrix", "matrix.jsonl.gz", fmt.Sprint("OPEN=", open), "NO_SHARES=true")
@@ -24,6 +25,7 @@ func TestAuthorization(t *testing.T) {
 
 // TestLogins replays SASL exchanges, including those with delegation tokens.
 func TestLogins(t *testing.T) {
+	t.Parallel()
 	ask := securedNode(t, "connection.failed.authentication.delay.ms=600",
 		"listener.name.sasl_plaintext.scram-sha-256.connections.max.reauth.ms=60000",
 		"listener.name.sasl_plaintext.scram-sha-512.connections.max.reauth.ms=2000")
