@@ -32,6 +32,17 @@ const aboutQuorumRecover = `Bootstraps a new controller quorum if a majority of 
 
 Every node has a copy, including brokers. First stop the nodes, then specify the log directories of all remaining ones.`
 
+// afterQuorumRecover lists the remaining steps. Empty brokers come last: if the metadata doesn't
+// name a replica's directory, the controller can't see that the replica is empty, and may elect it.
+const afterQuorumRecover = `
+Continue in this order. A broker with an empty disk that starts too early may become a leader, and the others would then delete their records.
+1. Start the new controllers, and only the brokers that still have their data.
+   If a new controller is also a broker and has lost its data, run it with process.roles=controller and only its controller listener for now.
+2. Wait until kafka-topics.sh --describe shows no lost broker as a leader. If partitions have no leader then, run
+     kafka-leader-election.sh --bootstrap-server … --election-type unclean --all-topic-partitions
+   Repeat this until the running brokers lead all partitions of which they have a replica, and no lost broker is in their ISRs.
+3. Only then start the brokers with empty disks.`
+
 // quorumRecover implements `quorum-recover`, which bootstraps a new quorum from the best remaining
 // copy of the metadata.
 type quorumRecover struct {
@@ -266,13 +277,14 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, target
 			return err
 		}
 	}
-	t.e.Println("Done. Start the new controllers, then the brokers.")
+	t.e.Println("Done.")
 	if best.KRaft > 0 {
 		t.e.Println("controller.quorum.bootstrap.servers of every node must name a new controller. Add more controllers with kafka-metadata-quorum add-controller.")
 	} else {
 		t.e.Println("controller.quorum.voters of every node must list the new controllers.")
 	}
 	t.e.Println("Empty the directories of old controllers that aren't part of the new quorum before you ever start them again.")
+	t.e.Println(afterQuorumRecover)
 	return nil
 }
 

@@ -49,7 +49,8 @@ func TestUnlistedDirectory(t *testing.T) {
 	if got := m.names(); !slices.Equal(got, before) {
 		t.Errorf("directories %q, before %q", got, before)
 	}
-	want := "log.dirs contains no directory with ID " + dirID("/a").String() + ", which held t-0, t-1 and t-3. Is it missing from log.dirs, or not mounted?"
+	want := "log.dirs contains no directory with ID " + dirID("/a").String() + ", which held t-0, t-1 and t-3. Is it missing from log.dirs, or not mounted? " +
+		"If its disk is permanently lost, each partition is copied here once another broker leads it. If one stays without a leader, stop the brokers with empty disks"
 	if len(m.notes) != 1 || !strings.Contains(m.notes[0], want) {
 		t.Errorf("notes %q, want %q", m.notes, want)
 	}
