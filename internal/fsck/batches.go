@@ -252,7 +252,7 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 		case last:
 			f.Severity = Error
 			f.Kafka = "appends after the zeros, where the new records can't be read."
-			f.WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start recovers the log and removes the zeros."
+			e.adviseOnEnd(f, "the zeros")
 		default:
 			f.Kafka = "does not detect this."
 		}
@@ -279,12 +279,26 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 		}
 	case last && p.clean:
 		f.Kafka = "does not detect this. It appends after this position, where the new records can't be read."
-		f.WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start recovers the log and removes the rest."
+		e.adviseOnEnd(f, "the rest")
 	}
 	if w.cut == nil && !last {
 		w.next = max(w.next, e.limit) // so that the missing offsets are not reported again
 	}
 	return f
+}
+
+// adviseOnEnd completes a finding about the damaged end of a log that was closed cleanly. If synced
+// records are missing, forcing a recovery isn't enough, because Highwater's won't truncate there.
+func (e *segmentWalk) adviseOnEnd(f *Finding, damage string) {
+	p := e.p
+	if p.walk.next >= p.synced() {
+		f.WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start recovers the log and removes " + damage + "."
+		return
+	}
+	f.Highwater = fmt.Sprintf("takes the partition offline when it finds the damage, usually at the first write. It removes nothing below the recovery point %d, because it was synced.", p.synced())
+	f.WayOut = fmt.Sprintf("while the broker is stopped, restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied. "+
+		"Or give up the records from offset %d on: remove both %s and the partition's line in %s, and lower the count in that file's second line by one. Then the next start truncates the log.",
+		p.path, p.walk.next, storage.CleanShutdownFile, storage.RecoveryPointsFile)
 }
 
 // findEnd determines where the log ends for Kafka if f is about a last segment that it doesn't

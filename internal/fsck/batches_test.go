@@ -184,3 +184,28 @@ func TestEndOfDamagedLog(t *testing.T) {
 	f(log[:1136], index, 5)                               // the entry's batch is gone
 	f(append(make([]byte, 100), log[100:]...), index, 75) // Kafka never sees the damage
 }
+
+// TestTornEndAfterCleanShutdown verifies that the advice names the recovery point if synced records
+// are missing, and only then.
+func TestTornEndAfterCleanShutdown(t *testing.T) {
+	const dir, segment = "1/data/txn-0", "1/data/txn-0/00000000000000000005.log"
+	files := fixture.Archive(t, "3.9.2-single")
+	f := func(log []byte, synced bool) {
+		t.Helper()
+		m := unpack(t, "3.9.2-single", dir)
+		putFile(t, m, "1/data/meta.properties", files["1/data/meta.properties"])
+		putFile(t, m, "1/data/"+storage.CleanShutdownFile, nil)
+		putFile(t, m, "1/data/"+storage.RecoveryPointsFile, []byte("0\n1\ntxn 0 75\n"))
+		putFile(t, m, segment, log)
+		r := runCheck(t, m, dir)
+		if !slices.ContainsFunc(r.Findings, func(f *Finding) bool {
+			return f.File == segment && strings.Contains(f.WayOut, storage.CleanShutdownFile) &&
+				strings.Contains(f.WayOut, storage.RecoveryPointsFile) == synced && strings.Contains(f.Highwater, "offline") == synced
+		}) {
+			t.Errorf("synced %t:\n%s", synced, textOf(r, Warning))
+		}
+	}
+	log := files[segment]
+	f(log[:len(log)-7], true)
+	f(slices.Concat(log, log[:30]), false)
+}

@@ -240,7 +240,12 @@ func (b *brokerSide) replicaFailed(r *replica.Replica, err error) {
 		// The directory may have thousands of replicas, and its failure is logged separately.
 		level = slog.LevelDebug
 	}
-	b.n.log.Log(context.Background(), level, "replica is offline", "partition", r.Partition().String(), "error", err)
+	args := []any{"partition", r.Partition().String(), "error", err}
+	var corrupt *storage.CorruptError
+	if errors.As(err, &corrupt) {
+		args = append(args, "fix", "stop the node and follow the advice of highwater fsck "+r.Log().Dir().Path())
+	}
+	b.n.log.Log(context.Background(), level, "replica is offline", args...)
 	b.disks.Rolled(r.Log()) // wakes the check for a failed directory
 	if r.Log().Dir().Err() == nil {
 		b.handOver(r)
