@@ -65,7 +65,14 @@ func (n *Node) soleVoter() bool {
 	if first := raftloop.FirstVoters(n.opts.FS, n.static.MetadataLogDir); first.Len() > 0 {
 		return c.IsController && first.Only(n.id)
 	}
-	return c.IsController && !slices.ContainsFunc(c.Bootstrap, func(b config.HostPort) bool {
+	return c.IsController && !n.listsOtherControllers()
+}
+
+// listsOtherControllers reports whether controller.quorum.bootstrap.servers has an address that
+// isn't this node's.
+func (n *Node) listsOtherControllers() bool {
+	c := n.static
+	return slices.ContainsFunc(c.Bootstrap, func(b config.HostPort) bool {
 		return !slices.ContainsFunc(c.AdvertisedController, func(own config.Endpoint) bool {
 			return b.Port == own.Port && (b.Host == own.Host || b.Host == n.hostName || b.Host == "localhost" || b.Host == "127.0.0.1")
 		})

@@ -20,6 +20,9 @@ const (
 	noControllerAgain = time.Minute
 )
 
+const staticQuorumAdvice = "the quorum is static (kraft.version 0), so this controller can't vote without controller.quorum.voters: " +
+	"restore that key, and upgrade kraft.version to 1 before you replace it with controller.quorum.bootstrap.servers"
+
 // controllerWatch warns while there is no active controller. Without it, a node that can't reach
 // its controllers would wait silently.
 type controllerWatch struct {
@@ -27,6 +30,8 @@ type controllerWatch struct {
 	ticks  ticker
 	missed time.Time // when the controller was first missing; zero if there is one
 	warnAt time.Time
+
+	warnedStatic bool // warnIfStatic has logged its warning
 
 	mu sync.Mutex
 	// failed holds the last error of each unresponsive controller, by address. silent contains
@@ -46,7 +51,31 @@ func (w *controllerWatch) start() {
 				"voter", fmt.Sprintf("%d@%s:%d", v.ID, v.Host, v.Port), "listener", e.Listener, "port", w.n.boundPort(e))
 		}
 	}
+	w.warnIfAlone(w.n.quorum.Status())
 	w.ticks.start(time.Second, w.look)
+}
+
+// warnIfAlone warns if this node is a quorum by itself although it knows of other controllers.
+func (w *controllerWatch) warnIfAlone(s raft.Status) {
+	if s.KRaftVersion > 0 && s.Voters.Only(w.n.id) && w.n.listsOtherControllers() {
+		w.n.log.Warn("this node is the only voter, although controller.quorum.bootstrap.servers lists other addresses. " +
+			"Each node that is formatted with --standalone is a cluster of its own: format the other controllers with --no-initial-controllers, " +
+			"and add them with kafka-metadata-quorum.sh add-controller")
+	}
+}
+
+// warnIfStatic warns once if this controller has dropped out of a static quorum that still works.
+// It waits until the log is current, because the upgrade of kraft.version may be in its last part.
+func (w *controllerWatch) warnIfStatic(s raft.Status) {
+	if !w.warnedStatic && s.Current > 0 && s.LogEnd >= s.Current && w.lacksVoters(s) {
+		w.warnedStatic = true
+		w.n.log.Warn(staticQuorumAdvice)
+	}
+}
+
+// lacksVoters reports whether this controller has the log of a static quorum, but not its voters.
+func (w *controllerWatch) lacksVoters(s raft.Status) bool {
+	return w.n.static.IsController && len(w.n.static.Voters) == 0 && s.KRaftVersion == 0 && s.LogEnd > 0
 }
 
 // answered records the result of a request that the quorum sent.
@@ -75,6 +104,7 @@ func (w *controllerWatch) leads(s raft.Status) bool {
 }
 
 func (w *controllerWatch) look(now time.Time) {
+	w.warnIfStatic(w.n.quorum.Status())
 	switch {
 	case w.leads(w.n.quorum.Status()):
 		if !w.warnAt.IsZero() && now.Sub(w.missed) > noControllerAfter {
@@ -111,11 +141,15 @@ func (w *controllerWatch) reason(s raft.Status) (text, unreachable string) {
 	if s.Superseded {
 		return "no active controller is known, and quorum-recover has replaced the quorum that this node belongs to: put the new controller into " + key + ". If it is gone, run quorum-recover again", cmp.Or(strings.Join(list, ", "), "none")
 	}
+	if w.lacksVoters(s) {
+		return "no active controller is known, and " + staticQuorumAdvice, cmp.Or(strings.Join(list, ", "), "none")
+	}
 	if s.CatchingUp {
 		return "no active controller is known, and this controller can't vote because it has lost its metadata log: start a majority of the others. If a majority has lost the log, see highwater help quorum-recover", cmp.Or(strings.Join(list, ", "), "none")
 	}
 	if len(list) == 0 {
-		return "no active controller is known, although the controllers in " + key + " answer: a majority of them must run, each with the same voters and a node.id of its own", "none"
+		return "no active controller is known, although the addresses in " + key + " answer: they may be the ports of brokers instead of controllers, or belong to another cluster. " +
+			"If they are right, a majority of the controllers must run, each with the same voters and a node.id of its own", "none"
 	}
 	return "no active controller is known: start a majority of the controllers in " + key + ", or correct their addresses there. If their disks are permanently lost, see highwater help quorum-recover", strings.Join(list, ", ")
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -21,7 +22,7 @@ func TestNoController(t *testing.T) {
 		}
 	}
 	one, two := raft.Node{ID: 1, Host: "a", Port: 1}, raft.Node{ID: 2, Host: "b", Port: 2}
-	f("controllers in controller.quorum.voters answer", "none")
+	f("controller.quorum.voters answer: they may be the ports of brokers instead of controllers, or belong to another cluster", "none")
 	w.answered(two, fmt.Errorf("connect to b:2: %w", errors.New("no such host")))
 	w.answered(one, errors.New("no answer in time"))
 	f("correct their addresses", "a:1 (no answer in time), b:2 (no such host)")
@@ -56,4 +57,34 @@ func TestDeadLeader(t *testing.T) {
 	f(raft.Leader, 3, true)
 	w.answered(raft.Node{ID: 1, Host: "a", Port: 1}, nil)
 	f(raft.Follower, 1, true)
+}
+
+// TestQuorumWarnings tests the warnings about a configuration that doesn't fit the quorum.
+func TestQuorumWarnings(t *testing.T) {
+	var out strings.Builder
+	c := &config.Broker{IsController: true, AdvertisedController: []config.Endpoint{{Host: "a", Port: 1}}, Bootstrap: []config.HostPort{{Host: "a", Port: 1}}}
+	w := &controllerWatch{n: &Node{id: 1, static: c, log: slog.New(slog.NewTextHandler(&out, nil))}}
+	f := func(s raft.Status, want string) {
+		t.Helper()
+		out.Reset()
+		w.warnIfAlone(s)
+		w.warnIfStatic(s)
+		if got := out.String(); (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("logged %q, want %q", got, want)
+		}
+	}
+	alone := raft.NewVoterSet(raft.Voter{Key: raft.ReplicaKey{ID: 1}})
+	f(raft.Status{KRaftVersion: 1, Voters: alone}, "")
+	c.Bootstrap = append(c.Bootstrap, config.HostPort{Host: "b", Port: 1})
+	f(raft.Status{KRaftVersion: 1, Voters: alone}, "the only voter")
+	f(raft.Status{KRaftVersion: 1, Voters: alone.With(raft.Voter{Key: raft.ReplicaKey{ID: 2}})}, "")
+
+	f(raft.Status{}, "")
+	f(raft.Status{LogEnd: 5, Current: 9}, "")
+	f(raft.Status{LogEnd: 9, Current: 9, KRaftVersion: 1}, "")
+	f(raft.Status{LogEnd: 9, Current: 9}, "the quorum is static")
+	f(raft.Status{LogEnd: 9, Current: 9}, "") // only once
+	if text, _ := w.reason(raft.Status{LogEnd: 9}); !strings.Contains(text, "the quorum is static") {
+		t.Errorf("without a leader: %q", text)
+	}
 }
