@@ -320,7 +320,7 @@ func (r *Raft) upgraded(level int16) (VoterSet, error) {
 		}
 		if level < full.MinKRaft || level > full.MaxKRaft || full.Key.Directory.IsZero() {
 			return VoterSet{}, kerr.InvalidUpdateVersion.With("Invalid upgrade of kraft.version to KRAFT_VERSION_%d because not all of the voters support it: "+
-				"voter %d did not say that it does", level, v.Key.ID)
+				"voter %d did not say that it does. After a start or an election, a retry in a few seconds may work", level, v.Key.ID)
 		}
 		out = out.With(full)
 	}
@@ -372,14 +372,14 @@ func (r *Raft) membershipRequest(voter bool) kmsg.Request {
 	return m
 }
 
-func (r *Raft) updateVoterAnswered(now time.Time, m *kmsg.UpdateRaftVoterResponse) bool {
+func (r *Raft) updateVoterAnswered(now time.Time, n Node, m *kmsg.UpdateRaftVoterResponse) bool {
 	l := &m.CurrentLeader
 	if l.LeaderID >= 0 {
 		var endpoints []Endpoint
 		if l.Port > 0 && l.Port < 1<<16 {
 			endpoints = r.named(l.Host, uint16(l.Port))
 		}
-		if done, good := r.common(now, m.ErrorCode, l.LeaderID, l.LeaderEpoch, endpoints); done {
+		if done, good := r.common(now, n, m.ErrorCode, l.LeaderID, l.LeaderEpoch, endpoints); done {
 			return good
 		}
 	}

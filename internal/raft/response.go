@@ -50,17 +50,17 @@ func (r *Raft) response(now time.Time, ev *Response) {
 		q, is := req.(*kmsg.VoteRequest)
 		good = is && r.voteAnswered(now, n, q, m)
 	case *kmsg.BeginQuorumEpochResponse:
-		good = r.beginAnswered(now, m)
+		good = r.beginAnswered(now, n, m)
 	case *kmsg.EndQuorumEpochResponse:
 		good = r.endAnswered(now, n, m)
 	case *kmsg.FetchResponse:
 		q, is := req.(*kmsg.FetchRequest)
-		good = is && r.fetchAnswered(now, q, m, ev.Batches)
+		good = is && r.fetchAnswered(now, n, q, m, ev.Batches)
 	case *kmsg.FetchSnapshotResponse:
 		q, is := req.(*kmsg.FetchSnapshotRequest)
-		good = is && r.fetchSnapshotAnswered(now, q, m)
+		good = is && r.fetchSnapshotAnswered(now, n, q, m)
 	case *kmsg.UpdateRaftVoterResponse:
-		good = r.updateVoterAnswered(now, m)
+		good = r.updateVoterAnswered(now, n, m)
 	case *kmsg.RemoveRaftVoterResponse:
 		good = m.ErrorCode == 0
 	case *kmsg.AddRaftVoterResponse:
@@ -79,7 +79,7 @@ func (r *Raft) response(now time.Time, ev *Response) {
 // common handles the leader and the epoch that every response contains. done is set if the caller
 // has nothing left to do for the response. good is set if the next request to the sender needs no
 // backoff.
-func (r *Raft) common(now time.Time, errorCode int16, leader, epoch int32, endpoints []Endpoint) (done, good bool) {
+func (r *Raft) common(now time.Time, n Node, errorCode int16, leader, epoch int32, endpoints []Endpoint) (done, good bool) {
 	e := kafka.LeaderEpoch(epoch)
 	l := kafka.BrokerID(leader)
 	switch {
@@ -102,7 +102,8 @@ func (r *Raft) common(now time.Time, errorCode int16, leader, epoch int32, endpo
 	case errorCode == kerr.BrokerNotAvailable.Code, errorCode == kerr.InvalidRequest.Code:
 		return true, false
 	case errorCode == kerr.InvalidVoterKey.Code:
-		r.note(true, "wrong node answered at a voter's address; correct the ids and addresses in controller.quorum.voters")
+		r.note(true, "wrong node answered at a voter's address; correct the ids and addresses in controller.quorum.voters, and look for a duplicate node.id. "+
+			"If the voter of a dynamic quorum has a new disk, remove it and add it again", "host", n.Host, "port", n.Port, "expectedId", n.ID, "idOfThisNode", r.cfg.ID)
 		return true, false
 	}
 	return false, errorCode == 0
@@ -159,7 +160,7 @@ func (r *Raft) voteAnswered(now time.Time, n Node, q *kmsg.VoteRequest, m *kmsg.
 		}
 	}
 	asked := &q.Topics[0].Partitions[0]
-	if done, good := r.common(now, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints); done {
+	if done, good := r.common(now, n, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints); done {
 		return good
 	}
 	if kafka.LeaderEpoch(asked.CandidateEpoch) != r.epoch || asked.PreVote != (r.role == Prospective) {
@@ -203,7 +204,7 @@ func (r *Raft) beginQuorumEpochRequest(to ReplicaKey) kmsg.Request {
 	return m
 }
 
-func (r *Raft) beginAnswered(now time.Time, m *kmsg.BeginQuorumEpochResponse) bool {
+func (r *Raft) beginAnswered(now time.Time, n Node, m *kmsg.BeginQuorumEpochResponse) bool {
 	if !r.topLevel(m.ErrorCode, "BeginQuorumEpoch") || len(m.Topics) != 1 || len(m.Topics[0].Partitions) != 1 {
 		return false
 	}
@@ -214,7 +215,7 @@ func (r *Raft) beginAnswered(now time.Time, m *kmsg.BeginQuorumEpochResponse) bo
 			endpoints = r.named(e.Host, e.Port)
 		}
 	}
-	_, good := r.common(now, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)
+	_, good := r.common(now, n, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)
 	return good
 }
 
@@ -246,7 +247,7 @@ func (r *Raft) endAnswered(now time.Time, n Node, m *kmsg.EndQuorumEpochResponse
 			endpoints = r.named(e.Host, e.Port)
 		}
 	}
-	done, good := r.common(now, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)
+	done, good := r.common(now, n, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)
 	if !done && good && r.role == Resigned {
 		r.acked = append(r.acked, n.ID)
 	}
@@ -273,7 +274,7 @@ func (r *Raft) fetchRequest() kmsg.Request {
 	return m
 }
 
-func (r *Raft) fetchAnswered(now time.Time, q *kmsg.FetchRequest, m *kmsg.FetchResponse, batches []BatchInfo) bool {
+func (r *Raft) fetchAnswered(now time.Time, n Node, q *kmsg.FetchRequest, m *kmsg.FetchResponse, batches []BatchInfo) bool {
 	if !r.topLevel(m.ErrorCode, "Fetch") || len(m.Topics) != 1 || len(m.Topics[0].Partitions) != 1 {
 		return false
 	}
@@ -284,7 +285,7 @@ func (r *Raft) fetchAnswered(now time.Time, q *kmsg.FetchRequest, m *kmsg.FetchR
 			endpoints = r.named(e.Host, uint16(e.Port))
 		}
 	}
-	if done, good := r.common(now, p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, endpoints); done {
+	if done, good := r.common(now, n, p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, endpoints); done {
 		return good
 	}
 	if p.ErrorCode != 0 {
@@ -427,7 +428,7 @@ func (r *Raft) fetchSnapshotRequest() kmsg.Request {
 	return m
 }
 
-func (r *Raft) fetchSnapshotAnswered(now time.Time, q *kmsg.FetchSnapshotRequest, m *kmsg.FetchSnapshotResponse) bool {
+func (r *Raft) fetchSnapshotAnswered(now time.Time, n Node, q *kmsg.FetchSnapshotRequest, m *kmsg.FetchSnapshotResponse) bool {
 	if !r.topLevel(m.ErrorCode, "FetchSnapshot") || len(m.Topics) != 1 || len(m.Topics[0].Partitions) != 1 {
 		return false
 	}
@@ -438,7 +439,7 @@ func (r *Raft) fetchSnapshotAnswered(now time.Time, q *kmsg.FetchSnapshotRequest
 			endpoints = r.named(e.Host, e.Port)
 		}
 	}
-	if done, good := r.common(now, p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, endpoints); done {
+	if done, good := r.common(now, n, p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, endpoints); done {
 		return good
 	}
 	if r.role != Follower || r.fetching == noSnapshot || r.awaitSnapshot {

@@ -89,9 +89,9 @@ var raftMutants = []quorumMutant{
 	{"StaleElectionResponse", "votes of an older epoch don't count", []mutant.Edit{
 		{"raft/conn.go", `r.conns = r.conns[:0]`, ``},
 		{"raft/response.go", `asked := &q.Topics[0].Partitions[0]
-	if done, good := r.common(now, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints); done {
+	if done, good := r.common(now, n, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints); done {
 		return good
-	}`, `asked := &q.Topics[0].Partitions[0]; r.common(now, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)`},
+	}`, `asked := &q.Topics[0].Partitions[0]; r.common(now, n, p.ErrorCode, p.LeaderID, p.LeaderEpoch, endpoints)`},
 		{"raft/response.go", `if kafka.LeaderEpoch(asked.CandidateEpoch) != r.epoch ||`, `if false &&`},
 	}, func(c *RaftConfig) {
 		fixedVoters(c)
