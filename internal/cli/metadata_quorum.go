@@ -282,7 +282,11 @@ func readNewVoter(props []Property) (*newVoter, error) {
 			listeners[l.Listener] = l
 		}
 	}
-	names, ok := get("controller.listener.names")
+	keys := make(map[string]string)
+	for _, p := range props {
+		keys[p.Key], _ = get(p.Key)
+	}
+	names, ok := config.ControllerListenerNames(keys)
 	if !ok {
 		return nil, terse("controller.listener.names was not found. " + hint)
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +67,15 @@ func assume(m map[string]string) (said []string) {
 		}
 	}
 	return said
+}
+
+// ControllerListenerNames returns controller.listener.names of a file with these keys, or the value
+// that a node assumes if the key is missing. ok is false if there is neither.
+func ControllerListenerNames(keys map[string]string) (names string, ok bool) {
+	keys = maps.Clone(keys)
+	assume(keys)
+	names, ok = keys["controller.listener.names"]
+	return names, ok
 }
 
 // quorumListener returns the listener of a combined node whose port appears in the node's own entry
