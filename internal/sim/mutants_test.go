@@ -26,6 +26,9 @@ func TestMutants(t *testing.T) {
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.change))
 	}
+	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
+		{"storage/clean_txns.go", `return &cleanedTxns{aborted: aborted,`, `return &cleanedTxns{aborted: nil,`},
+	}, compacted)
 	// Random faults rarely bring these situations about.
 	add("CheckQuorumCountsSelf", "a leader that is being removed needs a majority of the other voters to remain the leader", []mutant.Edit{
 		{"raft/leader.go", `if r.Voters().Contains(r.self) {

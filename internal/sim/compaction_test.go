@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/storage"
+)
+
+// TestCompaction checks invariant S7 on logs that have been through crashes, truncations and
+// transactions of several leaders.
+func TestCompaction(t *testing.T) { sweep(t, 10, compacted, "records compacted") }
+
+// compacted runs transactions under faults, and then compacts every replica of the committed
+// offsets. That must wait until the end, because the other checks compare replicas byte by byte.
+func compacted(w *World) (*RaftCluster, error) {
+	c, err := cluster(func(d *DataConfig) { txnsOnly(d); d.SegmentBytes = 2000 })(w)
+	if err != nil {
+		return c, err
+	}
+	for _, n := range c.nodes {
+		if n.broker == nil {
+			continue
+		}
+		for id := range int32(coordinatorPartitions) {
+			r, err := n.broker.replicas.Lookup(kafka.ConsumerOffsetsTopic, id)
+			if err != nil {
+				continue // the broker has no such replica
+			}
+			if err := c.data.compact(n.broker, r); err != nil {
+				w.Fail("S7", "node %d, partition %d: %v", n.id, id, err)
+				return c, w.Failed()
+			}
+		}
+	}
+	return c, nil
+}
+
+// compact cleans a log three times, because markers go two cleans after their records.
+func (d *partitions) compact(b *broker, r *replica.Replica) error {
+	cleaner, err := storage.NewCleaner(storage.CleanerOptions{DedupeBytes: 1 << 16, LoadFactor: 0.9})
+	if err != nil {
+		return err
+	}
+	now := d.c.w.Now
+	dirty, err := r.Log().CleanRange(now)
+	if err != nil {
+		return err
+	}
+	before := d.committedValues(b, r, dirty.FirstUncleanable)
+	for range 3 {
+		now = now.Add(r.Log().Config().DeleteRetention + time.Hour)
+		stats, err := cleaner.Clean(r.Log(), dirty, now)
+		if err != nil {
+			return err
+		}
+		d.c.Stats["records compacted"] += int(stats.RecordsRead - stats.RecordsKept)
+		if after := d.committedValues(b, r, dirty.FirstUncleanable); !maps.Equal(before, after) {
+			return fmt.Errorf("compaction changed the committed values from %q to %q", before, after)
+		}
+	}
+	return nil
+}
+
+// committedValues returns the newest committed value of each key below an offset.
+func (d *partitions) committedValues(b *broker, r *replica.Replica, end kafka.Offset) map[string]string {
+	type write struct {
+		key, value string
+		committed  bool
+	}
+	var writes []*write
+	open := map[kafka.ProducerID][]*write{}
+	for batch := range d.batches(b, r, 0, r.Log().EndOffset()) {
+		producer := batch.ProducerID()
+		for rec := range batch.All() {
+			if batch.Control() {
+				marker, _ := record.ParseMarker(rec.Key, rec.Value)
+				for _, w := range open[producer] {
+					w.committed = marker.Type == record.Commit
+				}
+				delete(open, producer)
+			} else if batch.BaseOffset() < end {
+				w := &write{string(rec.Key), string(rec.Value), !batch.Transactional()}
+				writes, open[producer] = append(writes, w), append(open[producer], w)
+			}
+		}
+	}
+	values := map[string]string{}
+	for _, w := range writes {
+		if w.committed {
+			values[w.key] = w.value
+		}
+	}
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
+	return values
+}
