@@ -82,6 +82,8 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 	if conf.Bool("allow.auto.create.topics") && s.include == "" {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
+	// The probe must not consume. franz-go has a data race if it is closed while it starts to.
+	connection := opts
 	if s.assigned != nil {
 		start := map[int32]kgo.Offset{}
 		for partition, offset := range s.assigned {
@@ -107,7 +109,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 		opts = append(opts, kgo.ConsumeStartOffset(conf.Reset()), kgo.ConsumeResetOffset(conf.Reset()))
 	}
 	var missing []string
-	if missing, c.failed = probe(e.Context, opts, s.topics); len(missing) > 0 {
+	if missing, c.failed = probe(e.Context, connection, s.topics); len(missing) > 0 {
 		c.log.Line("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s] Waiting for topics that do not exist: {%s=UNKNOWN_TOPIC_OR_PARTITION}", c.hook.client, strings.Join(missing, "=UNKNOWN_TOPIC_OR_PARTITION, ")))
 	}
 	if c.group = s.assigned == nil && conf.Get("group.id") != ""; c.group {
