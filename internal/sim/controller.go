@@ -21,6 +21,9 @@ type controlling struct {
 	busy time.Time
 	// beats has the last heartbeat of each broker, and when it arrived.
 	beats map[kafka.BrokerID]beat
+	// asked is set while the controller handles a heartbeat that asks for fencing. Like Kafka, it
+	// obeys even if the heartbeat was delayed and a newer one is already waiting.
+	asked bool
 }
 
 type beat struct {
@@ -52,6 +55,9 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 		if err := c.decider.Tick(n.clock()); err != nil {
 			return err
 		}
+		q, isBeat := req.(*kmsg.BrokerHeartbeatRequest)
+		c.asked = isBeat && q.WantFence
+		defer func() { c.asked = false }()
 		return c.decider.Decide(n.clock(), req, x, deadline, done)
 	})
 }
@@ -77,7 +83,7 @@ func (c *controlling) proposed(records [][]byte) {
 		last := c.beats[kafka.BrokerID(r.BrokerID)]
 		o := n.c.node(kafka.BrokerID(r.BrokerID))
 		alive := o.up && o.broker.lifecycle.Epoch() == kafka.BrokerEpoch(r.BrokerEpoch) && o.broker.lifecycle.State() == lifecycle.Running
-		if silent := n.c.w.Now.Sub(last.at); alive && !last.leave && last.epoch == kafka.BrokerEpoch(r.BrokerEpoch) && silent < sessionTimeout {
+		if silent := n.c.w.Now.Sub(last.at); alive && !c.asked && !last.leave && last.epoch == kafka.BrokerEpoch(r.BrokerEpoch) && silent < sessionTimeout {
 			n.c.w.Fail("D19", "controller %d fences broker %d, whose last heartbeat arrived %v ago", n.id, r.BrokerID, silent)
 		}
 	}
