@@ -118,8 +118,6 @@ type Context struct {
 	// Describable reports whether the principal may find out that a topic exists (DeleteTopics), or
 	// read its configs (CreateTopics). nil allows all topics.
 	Describable func(topic string) bool
-
-	base []config.Entry // a topic's default configs; computed on first use
 }
 
 func (x *Context) authorized(topic string) bool  { return x.Authorized == nil || x.Authorized(topic) }
@@ -136,6 +134,8 @@ type Controller struct {
 	names    collisions
 	periodic periodic
 	tokens   tokenIndex
+	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears it.
+	topicDefaults []config.Entry
 }
 
 // New starts an epoch with the committed image. next is the expected offset of the first record,
@@ -174,8 +174,13 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 		}
 		c.heart.replay(at, r.Message)
 		c.tokens.replay(r.Message)
-		if x, ok := r.Message.(*schema.TopicRecord); ok {
+		switch x := r.Message.(type) {
+		case *schema.TopicRecord:
 			c.names.add(x.Name)
+		case *schema.ConfigRecord:
+			if metadata.ResourceType(x.ResourceType) == metadata.ResourceBroker {
+				c.topicDefaults = nil
+			}
 		}
 	}
 	c.next = first + kafka.Offset(len(records))

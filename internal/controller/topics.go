@@ -127,15 +127,15 @@ func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, o
 	}
 	out.NumPartitions = int32(len(records) - n)
 	out.ReplicationFactor = int16(len(records[n].Message.(*schema.PartitionRecord).Replicas))
-	if x.base == nil {
-		x.base = c.layers().ResolveAll()
+	if c.topicDefaults == nil {
+		c.topicDefaults = c.layers().ResolveAll()
 	}
-	out.Configs = make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(x.base))
-	for _, e := range x.base {
+	out.Configs = make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(c.topicDefaults))
+	for _, e := range c.topicDefaults {
 		o := kmsg.NewCreateTopicsResponseTopicConfig()
 		o.Name, o.Value, o.ReadOnly, o.Source, o.IsSensitive = e.Name, e.Value, false, int8(e.Source), e.Sensitive
 		if v, ok := configs[e.Name]; ok {
-			o.Value, o.Source = &v, int8(config.SourceTopic)
+			o.Value, o.Source = new(v), int8(config.SourceTopic)
 		}
 		out.Configs = append(out.Configs, o)
 	}

@@ -349,3 +349,21 @@ func TestConfigsOfOtherResources(t *testing.T) {
 	}
 	k.checkReplay()
 }
+
+// TestCreatedTopicShowsCurrentDefaults changes a default of the cluster between two creations.
+func TestCreatedTopicShowsCurrentDefaults(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1)
+	for _, want := range []string{"100000", "200000"} {
+		alterOne(k, kmsg.ConfigResourceTypeBroker, "", "log.retention.ms", kmsg.IncrementalAlterConfigOpSet, &want)
+		got := ""
+		for _, c := range k.create("t"+want, 1, 1).Configs {
+			if c.Name == "retention.ms" {
+				got = *c.Value
+			}
+		}
+		if got != want {
+			t.Errorf("retention.ms is %q, want %s", got, want)
+		}
+	}
+}
