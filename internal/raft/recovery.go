@@ -14,7 +14,10 @@ const RecoveryEpochStep = 20_000_000
 
 // superseded reports whether this replica knows the epoch of a recovered quorum, but doesn't have
 // its log yet. It must not stand for election until it does.
-func (r *Raft) superseded() bool { return r.epoch-r.log.lastEpoch() > RecoveryEpochStep/2 }
+func (r *Raft) superseded() bool { return acrossRecovery(r.log.lastEpoch(), r.epoch) }
+
+// acrossRecovery reports whether only a recovery can explain the distance between two epochs.
+func acrossRecovery(from, to kafka.LeaderEpoch) bool { return to-from > RecoveryEpochStep/2 }
 
 // leftBehind reports whether id is outside of this static quorum, and the quorum was recovered. An
 // old static voter keeps its voter set even after it has fetched the new log, so the new voters

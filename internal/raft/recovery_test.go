@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/raft"
@@ -97,13 +99,7 @@ func oldVotersReturn(t *testing.T, dynamic bool, messages int) (err error) {
 // heard from a leader, or its old ACLs would be enforced.
 func TestCurrent(t *testing.T) {
 	q := &quorum{now: time.UnixMilli(1_000_000)}
-	do := func(commands ...string) {
-		for _, c := range append(commands, slices.Repeat([]string{"advance 100ms", "deliver"}, 100)...) {
-			if err := q.do(strings.Fields(c)); err != nil {
-				t.Fatalf("%s: %v", c, err)
-			}
-		}
-	}
+	do := func(commands ...string) { q.settle(t, commands...) }
 	do("nodes 3 observers=1")
 	do("crash 4")
 	n := q.nodes[3]
@@ -116,6 +112,30 @@ func TestCurrent(t *testing.T) {
 	for _, m := range q.nodes {
 		if s := m.r.Status(); s.Current <= 0 || s.Current > s.HighWatermark {
 			t.Errorf("node %d: high watermark %d, current at %d", m.id, s.HighWatermark, s.Current)
+		}
+	}
+}
+
+// TestVoteFarAhead checks that a candidate with an absurd epoch doesn't stop the quorum.
+func TestVoteFarAhead(t *testing.T) {
+	q := &quorum{now: time.UnixMilli(1_000_000)}
+	q.settle(t, "nodes 3")
+	before := q.nodes[0].r.Status()
+	q.pass(waiting{from: 2, to: 1, send: raft.Send{Msg: &kmsg.VoteRequest{VoterID: -1, Topics: []kmsg.VoteRequestTopic{{
+		Topic:      kafka.ClusterMetadataTopic,
+		Partitions: []kmsg.VoteRequestTopicPartition{{CandidateID: 2, CandidateEpoch: raft.RecoveryEpochStep}},
+	}}}}})
+	q.settle(t)
+	if s := q.nodes[0].r.Status(); s.Leader != before.Leader || s.Epoch != before.Epoch {
+		t.Errorf("leader %d in epoch %d, want %d in %d", s.Leader, s.Epoch, before.Leader, before.Epoch)
+	}
+}
+
+// settle runs the commands, and then the quorum for ten seconds.
+func (q *quorum) settle(t *testing.T, commands ...string) {
+	for _, c := range append(commands, slices.Repeat([]string{"advance 100ms", "deliver"}, 100)...) {
+		if err := q.do(strings.Fields(c)); err != nil {
+			t.Fatalf("%s: %v", c, err)
 		}
 	}
 }

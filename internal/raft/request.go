@@ -135,6 +135,12 @@ func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTop
 		r.note(true, "rejected vote request with this node's own id", "directory", kafka.DirectoryID(p.CandidateDirectoryID))
 		return false, kerr.InvalidRequest
 	}
+	if acrossRecovery(lastEpoch, epoch) {
+		// The candidate is superseded. If this node took its epoch, it might be superseded too, and
+		// then pass that epoch on until no voter could stand for election.
+		r.note(true, "rejected vote request whose epoch is far ahead of its log", "candidate", p.CandidateID, "candidateEpoch", epoch)
+		return false, kerr.InvalidRequest
+	}
 	if epoch > r.epoch {
 		r.toEpoch(now, epoch)
 	}
