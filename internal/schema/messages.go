@@ -29,11 +29,20 @@ func AppendMessage(dst []byte, m Message) []byte {
 	return dst
 }
 
+// maxDecoded limits the memory that a decoded request needs beyond its own size. Nested arrays and
+// tagged fields could otherwise turn a request of 100 MB into 5 GB. The limit leaves room for an
+// array of a million elements, the longest that Kafka accepts.
+const maxDecoded = 256 << 20
+
 // ReadRequest checks a request's body with CheckRequest and decodes it at r's version. Strings and
 // byte slices are copied.
 func ReadRequest(r kmsg.Request, body []byte) error {
-	if _, err := CheckRequest(r.Key(), r.GetVersion(), body); err != nil {
+	cost, err := CheckRequest(r.Key(), r.GetVersion(), body)
+	if err != nil {
 		return err
+	}
+	if cost-len(body) > maxDecoded {
+		return fmt.Errorf("%s request would need %d MB when decoded; send several smaller ones", APIs[r.Key()].Name, cost>>20)
 	}
 	return readMessage(r, body)
 }

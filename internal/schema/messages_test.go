@@ -348,3 +348,28 @@ func FuzzMessages(f *testing.F) {
 		}
 	})
 }
+
+// taggedTopics returns a Metadata request of version 9 whose topics have unknown tagged fields.
+func taggedTopics(topics, tags int) []byte {
+	topic := binary.AppendUvarint([]byte{1}, uint64(tags))
+	for tag := range tags {
+		topic = append(binary.AppendUvarint(topic, uint64(tag)), 0)
+	}
+	return append(append(binary.AppendUvarint(nil, uint64(topics+1)), bytes.Repeat(topic, topics)...), 0, 0, 0, 0)
+}
+
+func TestManyTags(t *testing.T) {
+	for tags, valid := range map[int]bool{maxTags: true, maxTags + 1: false} {
+		if err := ReadRequest(&kmsg.MetadataRequest{Version: 9}, taggedTopics(1, tags)); (err == nil) != valid {
+			t.Errorf("%d tags: %v", tags, err)
+		}
+	}
+}
+
+// TestDecodedSize sends 6 MB in which no single count is too high.
+func TestDecodedSize(t *testing.T) {
+	err := ReadRequest(&kmsg.MetadataRequest{Version: 9}, taggedTopics(30_000, 100))
+	if err == nil || !strings.Contains(err.Error(), "when decoded") {
+		t.Errorf("got %v", err)
+	}
+}

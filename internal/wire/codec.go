@@ -10,8 +10,9 @@ import (
 // into src. After input that Kafka would reject, failed is set and every later value is zero.
 // Callers therefore only need to check for failure in loops and at the end.
 type Decoder struct {
-	src    []byte
-	failed bool
+	src      []byte
+	elements int // of all arrays so far
+	failed   bool
 }
 
 // Decode returns a Decoder for src.
@@ -29,6 +30,10 @@ const (
 	maxTags     = 10_000
 	maxString   = 32_767
 )
+
+// maxTotal limits the elements of all arrays of a message, each of which needs far more memory than
+// its few bytes. A million topics with one partition each fit.
+const maxTotal = 2 * maxElements
 
 func (d *Decoder) fail() {
 	d.failed = true
@@ -175,7 +180,8 @@ func (d *Decoder) nullableLen(flexible bool, size int) int {
 	} else {
 		n = int(d.Int32())
 	}
-	if d.failed || n > maxElements || n > 0 && n*size > len(d.src) {
+	d.elements += max(n, 0)
+	if d.failed || n > maxElements || d.elements > maxTotal || n > 0 && n*size > len(d.src) {
 		d.fail()
 		return 0
 	}

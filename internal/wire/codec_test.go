@@ -716,3 +716,14 @@ func BenchmarkFetchResponse1000(b *testing.B) {
 		f.Put()
 	}
 }
+
+// TestElementsAddUp checks that many arrays together can't exceed maxTotal.
+func TestElementsAddUp(t *testing.T) {
+	million := []byte{0, 0x0f, 0x42, 0x40}
+	d := Decode(append(bytes.Repeat(million, 3), make([]byte, maxElements)...))
+	for i, want := range []int{maxElements, maxElements, 0} {
+		if n := d.ArrayLen(false, 1); n != want || d.Failed() != (want == 0) {
+			t.Errorf("array %d has %d elements, want %d", i, n, want)
+		}
+	}
+}
