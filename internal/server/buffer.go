@@ -54,8 +54,14 @@ func getBuffer(n int) *buffer {
 	return &buffer{make([]byte, size), class}
 }
 
+// wipeBuffers makes put erase each buffer. Tests set it to notice a use after put.
+var wipeBuffers bool
+
 // put returns the buffer to its pool. The buffer must not be used after that.
 func (b *buffer) put() {
+	if wipeBuffers {
+		clear(b.b)
+	}
 	if b.class >= 0 {
 		pools[b.class].Put(b)
 	}

@@ -22,12 +22,22 @@ import (
 // separate from the budget of the others, so that strangers can't hold them up.
 const loginBytes = 32 << 20
 
-var errSlowLogin = errors.New("the login took too long")
+// freeHandshakeBytes is how much a client may send in its TLS handshake before the rest counts
+// against loginBytes. A hello and a chain of four large certificates fit. crypto/tls alone would
+// keep up to 320 KB for each unfinished handshake.
+const freeHandshakeBytes = 16 << 10
+
+var (
+	errSlowLogin      = errors.New("the login took too long")
+	errLargeHandshake = errors.New("too many clients are sending unusually large TLS handshakes")
+)
 
 // handshake wraps the connection in TLS.
 func (c *conn) handshake() error {
-	c.cork = &cork{Conn: c.tcp, owner: c}
+	c.cork = &cork{Conn: c.tcp, owner: c, handshaking: true}
 	nc, principal, err := c.l.Wrap(c.cork)
+	c.cork.handshaking = false
+	c.s.loginBudget.release(c.cork.charged)
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, os.ErrDeadlineExceeded):
 		return err // health checks and failure detection connect without sending anything
@@ -57,11 +67,23 @@ type cork struct {
 	net.Conn
 	owner *conn
 	held  []byte
+
+	handshaking bool
+	received    int // bytes of the handshake
+	charged     int // the part of received that was taken from loginBudget
 }
 
 func (k *cork) Read(b []byte) (int, error) {
 	n, err := k.Conn.Read(b)
 	k.owner.heard()
+	if k.handshaking {
+		if k.received += n; k.received > freeHandshakeBytes {
+			if !k.owner.s.loginBudget.take(n) {
+				return 0, errLargeHandshake
+			}
+			k.charged += n
+		}
+	}
 	return n, err
 }
 

@@ -22,7 +22,10 @@ import (
 	"github.com/highwater/highwater/internal/rpc"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	wipeBuffers = true
+	goleak.VerifyTestMain(m)
+}
 
 // The keys of the APIs in these tests. echo responds with the request's body. Each test sets the
 // handlers of the others.
