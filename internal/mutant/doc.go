@@ -5,5 +5,7 @@
 // Test recompiles the calling package's tests with all mutants in a single binary, and then runs
 // that binary once per mutant. Compiling a separate binary for each mutant would take minutes.
 //
+// TestGuards does the same for rules that an ordinary test covers.
+//
 // Start reading at Test. overlay.go generates the replaced files.
 package mutant

@@ -41,7 +41,7 @@ func Test(t *testing.T, mutants []Mutant, run func(name string, seed uint64) err
 		return
 	}
 	args := []string{"-test.run=^" + t.Name() + "$", "-test.timeout=60m", fmt.Sprintf("-mutants=%d", *seeds)}
-	binary := build(t, mutants)
+	binary := build(t, ".", mutants)
 	for _, m := range mutants {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()
@@ -74,9 +74,9 @@ func try(t *testing.T, name string, run func(name string, seed uint64) error) {
 	t.Errorf("%d seeds did not notice", *seeds)
 }
 
-// build compiles the tests of the package in the current directory with all mutants, and returns
-// the path of the binary.
-func build(t *testing.T, mutants []Mutant) string {
+// build compiles the tests of the package in the directory pkg with all mutants, and returns the
+// path of the binary.
+func build(t *testing.T, pkg string, mutants []Mutant) string {
 	t.Helper()
 	files, err := overlay(mutants)
 	if err != nil {
@@ -99,7 +99,7 @@ func build(t *testing.T, mutants []Mutant) string {
 		t.Fatal(err)
 	}
 	binary := filepath.Join(dir, "mutants.test")
-	c := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay="+write("overlay.json", list), "-o", binary)
+	c := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay="+write("overlay.json", list), "-o", binary, pkg)
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", c, err, out)
 	}

@@ -12,15 +12,18 @@ import (
 	"strings"
 )
 
+func internalDir() string {
+	_, self, _, _ := runtime.Caller(0)
+	return filepath.Dir(filepath.Dir(self))
+}
+
 // overlay returns the text of each file that the mutants require, by its path in the source tree.
 func overlay(mutants []Mutant) (map[string]string, error) {
-	_, self, _, _ := runtime.Caller(0)
-	internal := filepath.Dir(filepath.Dir(self))
 	files := map[string]string{}
 	var errs []error
 	for _, m := range mutants {
 		for _, e := range m.Edits {
-			path := filepath.Join(internal, filepath.FromSlash(e[0]))
+			path := filepath.Join(internalDir(), filepath.FromSlash(e[0]))
 			if _, done := files[path]; done {
 				continue
 			}
