@@ -203,11 +203,15 @@ func transact(addr string, i int, more func() bool) error {
 		q := kmsg.NewPtrProduceRequest()
 		q.Version, q.Acks, q.TimeoutMillis, q.TransactionID = 12, -1, 10_000, &id
 		q.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(i), Records: transactionalBatch(pid, epoch, sequence)}}}}
-		a, err := c.call(q)
-		if err != nil {
-			return err
+		var a kmsg.Response
+		code := int16(51) // CONCURRENT_TRANSACTIONS: the previous one is still ending
+		for code == 51 {
+			if a, err = c.call(q); err != nil {
+				return err
+			}
+			code = a.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
 		}
-		if code := a.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
+		if code != 0 {
 			return fmt.Errorf("write in a transaction: error code %d", code)
 		}
 		end := kmsg.NewPtrEndTxnRequest()

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -29,6 +30,9 @@ func dial(addr string) (*conn, error) {
 	c, err := net.DialTimeout("tcp", addr, 5*time.Second)
 	if err != nil {
 		return nil, err
+	}
+	if config, ok := tlsClients.Load(addr); ok {
+		c = tls.Client(c, config.(*tls.Config))
 	}
 	return &conn{c, bufio.NewReaderSize(c, 256<<10)}, nil
 }

@@ -20,6 +20,7 @@ var trials = []trial{
 	{"compaction", compaction},
 	{"tail latency", tails},
 	{"coordinators", coordinators},
+	{"security", security},
 	{"limited descriptors", limited}, // must be last, because it lowers this program's own limit
 }
 
@@ -42,6 +43,8 @@ var goals = map[string]goal{
 	joinRow("consumer"):             {share: 1},
 	"CPU: " + joinRow("classic"):    {share: 0.5},
 	"CPU: " + joinRow("consumer"):   {share: 0.5},
+	tlsFetchRow:                     {share: 0.8},
+	loginRow:                        {share: 0.5},
 	loadOffsetsRow:                  {own: 1},
 	tailRow(1):                      {own: 2},
 	tailRow(10):                     {own: 2},
@@ -55,6 +58,7 @@ var goals = map[string]goal{
 // units maps prefixes of row names to units. The first match counts.
 var units = [][2]string{
 	{commitRow, "µs CPU"}, {txnRow, "s"}, {txnCostRow, "µs CPU"}, {"join", "s"}, {"CPU: join", "CPU-s"}, {loadOffsetsRow, "s"}, {groupMemoryRow, "MB"},
+	{tlsFetchRow, "CPU-s/GB"}, {loginRow, "µs CPU"},
 	{"create", "s"}, {"idle", "% of a core, MB"}, {"clean", "s"}, {compactRow, "CPU-s/GB"}, {compactWall, "s/GB"}, {"memory", "MB"}, {"descriptors", ""}, {uncleanRow, ""}, {"start", "s"}, {"reading", "s"},
 	{tailRow(1), ""}, {tailRow(10), ""}, {"p99.9", "ms"}, {"produce", "s"}, {"fetch", "s"}, {"kill -9", "ms"},
 }
