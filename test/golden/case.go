@@ -65,14 +65,9 @@ func Load(path string) ([]Case, error) {
 	return out, nil
 }
 
-// asks reports whether the case is read-only. Such a case is repeated if the result differs because
-// the broker that responds may not have received the latest change yet.
+// asks reports whether the case is read-only. Its tool is run again if the result differs, because
+// replicas and groups need time to reach the recorded state.
 func (c *Case) asks() bool {
-	for _, s := range c.Setup {
-		if s[0] == "spawn" || s[0] == "cluster" {
-			return false
-		}
-	}
 	for _, a := range c.Argv {
 		switch a {
 		case "--describe", "--list", "--generate", "describe", "list":

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/highwater/highwater/internal/freeport"
 )
 
@@ -24,6 +26,8 @@ type Cluster struct {
 	dir   string
 	kafka string // the script that runs Kafka's tools and servers
 	nodes [3]node
+
+	marker marker
 }
 
 type node struct {
@@ -97,7 +101,7 @@ func (c *Cluster) config(id int) string {
 
 // Runner returns a runner for this cluster.
 func (c *Cluster) Runner(command func(string) []string, dir string) *Runner {
-	r := &Runner{Command: command, Dir: dir, Control: c.Control}
+	r := &Runner{Command: command, Dir: dir, Control: c.Control, Settle: c.Settle}
 	for _, n := range c.nodes {
 		r.Brokers = append(r.Brokers, n.broker)
 		r.SASL = append(r.SASL, n.sasl)
@@ -134,11 +138,16 @@ func (c *Cluster) Start() error {
 			return err
 		}
 	}
-	return nil
+	var err error
+	c.marker.client, err = kgo.NewClient(kgo.SeedBrokers(c.nodes[0].broker, c.nodes[1].broker, c.nodes[2].broker))
+	return err
 }
 
 // Close kills all nodes.
 func (c *Cluster) Close() error {
+	if c.marker.client != nil {
+		c.marker.client.Close()
+	}
 	var errs []error
 	for i := range c.nodes {
 		errs = append(errs, c.signal(i+1, syscall.SIGKILL))

@@ -32,11 +32,14 @@ func module() string {
 	return filepath.Join(filepath.Dir(self), "..", "..")
 }
 
-// command returns a function that returns a tool's command line. It uses -prefix, or else a binary
-// built from this tree.
+// command returns a function that returns a tool's command line. It uses -prefix,
+// $HIGHWATER_BINARY, or else a binary built from this tree.
 func command(t *testing.T) func(string) []string {
 	t.Helper()
 	prefix := *prefixFlag
+	if binary := os.Getenv("HIGHWATER_BINARY"); prefix == "" && binary != "" {
+		prefix = binary + " {tool}"
+	}
 	if prefix == "" {
 		binary := filepath.Join(t.TempDir(), "highwater")
 		build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./cmd/highwater")
@@ -52,6 +55,7 @@ func command(t *testing.T) func(string) []string {
 // outcome is the result of a case.
 type outcome struct {
 	name, diff string
+	took       time.Duration
 	err        error
 }
 
@@ -69,8 +73,9 @@ func replayAll(ctx context.Context, t *testing.T, r *Runner, tool string) []outc
 		if !only.MatchString(tool+"/"+cases[i].Name) || differs(cases[i].Name) {
 			continue
 		}
+		begin := time.Now()
 		diff, err := r.Replay(ctx, tool, &cases[i])
-		out = append(out, outcome{cases[i].Name, diff, err})
+		out = append(out, outcome{cases[i].Name, diff, time.Since(begin), err})
 	}
 	return out
 }
@@ -90,6 +95,7 @@ func differs(name string) bool {
 func report(t *testing.T, tool string, list []outcome) {
 	for _, o := range list {
 		t.Run(tool+"/"+o.name, func(t *testing.T) {
+			t.Logf("took %.1f s", o.took.Seconds())
 			switch {
 			case errors.Is(o.err, ErrSkip):
 				if os.Getenv("CI") == "true" {

@@ -28,8 +28,10 @@ type Runner struct {
 	// Control starts, stops and kills nodes, as in Control("stop", 3). If it is nil, cases that
 	// need it are skipped.
 	Control func(verb string, id int) error
-	Dir     string // a directory for the files of the cases
-	Data    string // an unpacked data directory for tools that read one; "" means none
+	// Settle, if set, waits until all brokers know the changes made so far.
+	Settle func(context.Context) error
+	Dir    string // a directory for the files of the cases
+	Data   string // an unpacked data directory for tools that read one; "" means none
 
 	files   string // the directory for the files of the current case
 	spawned []*exec.Cmd
@@ -233,34 +235,43 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// once runs a case a single time.
-func (r *Runner) once(ctx context.Context, tool string, c *Case) (got answer, err error) {
-	if r.files, err = os.MkdirTemp(r.Dir, "case"); err != nil {
-		return got, err
+func (r *Runner) settle(ctx context.Context) error {
+	if r.Settle == nil {
+		return nil
 	}
-	defer func() {
-		err = errors.Join(err, r.stopSpawned(), os.RemoveAll(r.files))
-	}()
+	return r.Settle(ctx)
+}
+
+// prepare writes the files of a case and runs its setup.
+func (r *Runner) prepare(ctx context.Context, c *Case) (err error) {
 	for name, text := range c.Files {
 		body := []byte(r.fill(text))
 		if b64, ok := strings.CutPrefix(text, "b64:"); ok {
 			if body, err = base64.StdEncoding.DecodeString(b64); err != nil {
-				return got, err
+				return err
 			}
 		}
 		path := filepath.Join(r.files, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
-			return got, err
+			return err
 		}
 		if err := os.WriteFile(path, body, 0o666); err != nil {
-			return got, err
+			return err
 		}
 	}
 	for _, s := range c.Setup {
 		if err := r.setup(ctx, s); err != nil {
-			return got, err
+			return err
+		}
+		if err := r.settle(ctx); err != nil {
+			return err
 		}
 	}
+	return nil
+}
+
+// once runs the tool of a prepared case.
+func (r *Runner) once(ctx context.Context, tool string, c *Case) (got answer, err error) {
 	timeout := time.Duration(c.Timeout) * time.Second
 	if timeout == 0 {
 		timeout = time.Minute
@@ -268,6 +279,11 @@ func (r *Runner) once(ctx context.Context, tool string, c *Case) (got answer, er
 	exit, out, errs, err := r.call(ctx, tool, c.Argv, c.Stdin, timeout)
 	if err != nil {
 		return got, err
+	}
+	if exit == (Exit{}) && !c.asks() {
+		if err := r.settle(ctx); err != nil {
+			return got, err
+		}
 	}
 	rules, err := c.rules()
 	if err != nil {
@@ -292,16 +308,24 @@ func (r *Runner) stopSpawned() error {
 
 // Replay runs a case and returns the differences, or "" if there are none. The error is either
 // ErrSkip or the reason why the case could not run.
-func (r *Runner) Replay(ctx context.Context, tool string, c *Case) (string, error) {
+func (r *Runner) Replay(ctx context.Context, tool string, c *Case) (diff string, err error) {
 	want, err := c.shaped(c.Exit, c.Stdout, c.Stderr)
 	if err != nil {
+		return "", err
+	}
+	if r.files, err = os.MkdirTemp(r.Dir, "case"); err != nil {
+		return "", err
+	}
+	defer func() {
+		err = errors.Join(err, r.stopSpawned(), os.RemoveAll(r.files))
+	}()
+	if err := r.prepare(ctx, c); err != nil {
 		return "", err
 	}
 	tries := max(c.Retry, 1)
 	if c.Retry == 0 && c.asks() {
 		tries = 3
 	}
-	diff := ""
 	for i := range tries {
 		if i > 0 {
 			if err := pause(ctx, 2*time.Second); err != nil {
