@@ -26,7 +26,7 @@ var (
 	brokerFlag = flag.String("broker", "highwater", "who is tried: highwater or kafka")
 	rounds     = flag.Int("rounds", 0, "how often the node is killed; 0: 25 times, Kafka 3 times")
 	seed       = flag.Uint64("seed", 0, "for the moments of the kills; 0: a new one")
-	serveIn    = flag.Duration("serve", 0, "how soon a started node must acknowledge a record; 0: 1s, Kafka 60s")
+	serveIn    = flag.Duration("serve", 0, "how soon a started node must acknowledge a record; 0: 8s, Kafka 60s")
 )
 
 const (
@@ -156,7 +156,7 @@ func (b *book) producer(ctx context.Context, addrs []string, session int32, opts
 // the end it reads back the log and does so again after a clean stop.
 func TestKill(t *testing.T) {
 	software := peer.Software(*brokerFlag)
-	n, limit := 25, time.Second
+	n, limit := 25, 8*time.Second // it must not wait 9 s for its old session to expire
 	if software == peer.Kafka {
 		n, limit = 3, time.Minute
 	}

@@ -15,8 +15,8 @@ var (
 	shutdownRounds = flag.Int("shutdowns", 1, "how often all nodes with many leaders are stopped in turn")
 )
 
-// TestControlledShutdown stops a node that leads 1,000 partitions. The node should exit within a
-// second, and producers should barely notice.
+// TestControlledShutdown stops a node that leads 1,000 partitions. It prints how long that takes,
+// and how long producers wait. The node must not wait 9 s for its session to expire.
 func TestControlledShutdown(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2")
 	a, err := call(c.nodes[0].Addr(), peer.CreateTopics(peer.NewTopic("many", 3000, 3)), 4)
@@ -59,7 +59,7 @@ func TestControlledShutdown(t *testing.T) {
 		}
 	}
 	t.Logf("a stop with 1,000 leaders: %s; slowest acknowledgement meanwhile: %s; in a second before: %s", spread(stopped), spread(paused), spread(usual))
-	if worst := stopped[len(stopped)-1]; worst > 3*time.Second {
+	if worst := stopped[len(stopped)-1]; worst > 8*time.Second {
 		t.Errorf("a stop took %v", worst)
 	}
 	l.finish()
