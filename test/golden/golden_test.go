@@ -23,7 +23,7 @@ var (
 	saslFlag        = flag.String("sasl", "", "the SASL_PLAINTEXT listeners of that cluster")
 	controllersFlag = flag.String("controllers", "", "the controllers of that cluster")
 	onlyFlag        = flag.String("only", "", "regular expression on tool/case")
-	toolsFlag       = flag.String("tools", "configs,cluster,features,metadata-quorum,metadata-shell,verifiable-producer,console-producer,console-consumer,get-offsets,broker-api-versions,producer-perf-test,consumer-perf-test,delete-records,log-dirs,consumer-groups,groups,transactions,verifiable-consumer,transactional-message-copier,e2e-latency,reassign-partitions,leader-election,topics", "the tools whose cases run. Keep leader-election and topics last, because their cases stop a node. internal/cli replays the cases of storage, dump-log and server-start, which need no cluster")
+	toolsFlag       = flag.String("tools", "delete-records,configs,cluster,features,metadata-quorum,metadata-shell,verifiable-producer,console-producer,console-consumer,get-offsets,broker-api-versions,producer-perf-test,consumer-perf-test,log-dirs,consumer-groups,groups,transactions,verifiable-consumer,transactional-message-copier,e2e-latency,reassign-partitions,leader-election,topics", "the tools whose cases run. Keep leader-election and topics last, because their cases stop a node. internal/cli replays the cases of storage, dump-log and server-start, which need no cluster")
 )
 
 // module returns the root directory of the source tree.
@@ -163,13 +163,13 @@ func TestTools(t *testing.T) {
 	results := make([][]outcome, len(tools))
 	var wg sync.WaitGroup
 	// More parallel tools would overload the nodes on a small machine.
-	slots := make(chan struct{}, 4)
+	slots := make(chan struct{}, 5)
 	for i, tool := range tools {
 		if alone[tool] {
 			continue
 		}
+		slots <- struct{}{} // in the order of the list, which has the slowest tools first
 		wg.Go(func() {
-			slots <- struct{}{}
 			defer func() { <-slots }()
 			results[i] = replayAll(t.Context(), t, fresh(), tool)
 		})
