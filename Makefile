@@ -1,7 +1,7 @@
 # make help says what there is.
 SHELL := bash
 
-.PHONY: help build test check sim seeds compat chaos history mixed bench record docs fuzz package image
+.PHONY: help build test check sim seeds compat chaos history mixed security bench record docs fuzz package image
 
 help: ## this text
 	@sed -n 's/^\([a-z]*\):.*## /  \1	/p' $(MAKEFILE_LIST)
@@ -32,7 +32,7 @@ compat: ## real clients, the real Kafka's tools, raw requests
 
 chaos: ## the long runs of kills, pauses, network cuts and lost quorums; about an hour
 	go test -count=1 -timeout 3h -v ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
-		-rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
+		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
 	go test -count=1 -timeout 3h -v ./test/takeover -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
@@ -41,6 +41,9 @@ history: ## groups and transactions under 684 faults, and Kafka as a control; ab
 
 mixed: ## clusters of Highwater and the real Kafka, in every combination
 	go test -count=1 -timeout 2h ./test/chaos -run Mixed -mixtures -v
+
+security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
+	go test -count=1 -timeout 30m -v ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
 
 bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side; some minutes
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
