@@ -52,6 +52,8 @@ var packages = []row{
 	{"internal/raft", pure, "internal/schema"},
 	{"internal/metadata", pure, "internal/schema"},
 	{"internal/lifecycle", pure, "internal/schema"},
+	{"internal/balance", pure, ""},
+	{"internal/safety", pure, "internal/balance"},
 	{"internal/sasl", pure, "internal/schema"},
 	{"internal/controller", pure, "internal/auth internal/sasl"},
 	{"internal/auth", pure, "internal/metadata"},
@@ -83,12 +85,12 @@ var packages = []row{
 		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/vfs/osfs internal/saslconf"},
 	{"internal/fsck", live, "internal/raftloop internal/replica internal/metadata"},
 	{"internal/salvage", live, "internal/raftloop internal/metadata"},
-	{"internal/cli", live, "internal/node internal/fsck internal/salvage internal/clientconf internal/freeport"},
+	{"internal/cli", live, "internal/node internal/fsck internal/salvage internal/clientconf internal/freeport internal/safety"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/api internal/controller internal/raft internal/lifecycle internal/coordinator/... internal/mirror " +
-		"internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink internal/coordloop internal/txnloop internal/mirrorloop internal/history internal/salvage"},
+		"internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink internal/coordloop internal/txnloop internal/mirrorloop internal/history internal/salvage internal/safety"},
 
 	{"internal/fixture", tool, ""},
 	{"internal/mutant", tool, ""},

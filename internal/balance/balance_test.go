@@ -1,0 +1,203 @@
+package balance
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+type cluster struct {
+	open       []Broker
+	partitions []Partition
+}
+
+// grown returns a cluster whose partitions are all on its first used brokers.
+func grown(r *rand.Rand, brokers, used, racks, partitions, factor int, size int64) (c cluster) {
+	for i := range brokers {
+		c.open = append(c.open, Broker{kafka.BrokerID(i), fmt.Sprint(r.IntN(racks)), 1 << 60})
+	}
+	for i := range partitions {
+		p := Partition{ID: kafka.TopicPartition{Topic: fmt.Sprint(i / 12), Partition: int32(i)}, Size: r.Int64N(size+1) >> r.IntN(6)}
+		for _, b := range r.Perm(used)[:min(factor, used)] {
+			p.Replicas = append(p.Replicas, kafka.BrokerID(b))
+		}
+		c.partitions = append(c.partitions, p)
+	}
+	return c
+}
+
+// after applies a plan, checks what every plan guarantees, and counts the copied replicas.
+func (c cluster) after(t *testing.T, moves []Move) (_ cluster, copied int) {
+	t.Helper()
+	c.partitions, c.open = slices.Clone(c.partitions), slices.Clone(c.open)
+	for _, m := range moves {
+		p := &c.partitions[m.Partition.Partition]
+		if len(slices.Compact(slices.Sorted(slices.Values(m.Replicas)))) != len(p.Replicas) || slices.Equal(m.Replicas, p.Replicas) {
+			t.Fatalf("%v moves to %v", p, m.Replicas)
+		}
+		for _, b := range m.Replicas {
+			if !slices.Contains(p.Replicas, b) {
+				copied++
+				if int(b) >= len(c.open) {
+					t.Fatalf("%v moves to the closed broker %d", p, b)
+				}
+			}
+		}
+		for i := range c.open {
+			b := &c.open[i]
+			b.Room += p.Size * int64(count(slices.Contains(p.Replicas, b.ID))-count(slices.Contains(m.Replicas, b.ID)))
+		}
+		p.Replicas = m.Replicas
+	}
+	return c, copied
+}
+
+func (c cluster) load() (replicas, leaders, bytes []int64) {
+	replicas, leaders, bytes = make([]int64, len(c.open)), make([]int64, len(c.open)), make([]int64, len(c.open))
+	for _, p := range c.partitions {
+		leaders[p.Replicas[0]]++
+		for _, b := range p.Replicas {
+			replicas[b]++
+			bytes[b] += p.Size
+		}
+	}
+	return replicas, leaders, bytes
+}
+
+func (c cluster) racks(of func(kafka.BrokerID) bool) int {
+	seen := map[string]bool{}
+	for _, b := range c.open {
+		if of(b.ID) {
+			seen[b.Rack] = true
+		}
+	}
+	return len(seen)
+}
+
+func (p Partition) has(b kafka.BrokerID) bool { return slices.Contains(p.Replicas, b) }
+
+func gap(n []int64) int64 { return slices.Max(n) - slices.Min(n) }
+
+func seeds(t *testing.T, f func(r *rand.Rand, brokers int)) {
+	var seed uint64
+	defer func() {
+		if t.Failed() {
+			t.Log("seed", seed)
+		}
+	}()
+	for seed = range uint64(300) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		f(r, 2+r.IntN(8))
+	}
+}
+
+// Without racks and sizes, the plan is perfect and copies as few replicas as any plan could.
+func TestEvenIsMinimal(t *testing.T) {
+	seeds(t, func(r *rand.Rand, n int) {
+		c := grown(r, n, 1+r.IntN(n), 1, r.IntN(80), 1+r.IntN(3), 0)
+		d, copied := c.after(t, Even(c.open, c.partitions))
+		before, _, _ := c.load()
+		replicas, leaders, _ := d.load()
+		slices.Sort(before)
+		slices.Sort(replicas)
+		least := 0
+		for i := range before {
+			least += int(max(before[i]-replicas[i], 0))
+		}
+		if gap(replicas) > 1 || gap(leaders) > 1 || copied != least {
+			t.Fatalf("replicas %v, leaders %v, %d copies instead of %d", replicas, leaders, copied, least)
+		}
+	})
+}
+
+func TestEvenRacks(t *testing.T) {
+	seeds(t, func(r *rand.Rand, n int) {
+		c := grown(r, n, 1+r.IntN(n), 1+r.IntN(4), r.IntN(80), 1+r.IntN(4), 1<<32)
+		d, _ := c.after(t, Even(c.open, c.partitions))
+		for _, p := range d.partitions {
+			if d.racks(p.has) != min(len(p.Replicas), d.racks(func(kafka.BrokerID) bool { return true })) {
+				t.Fatalf("%v in %v", p, d.open)
+			}
+		}
+		replicas, _, _ := d.load()
+		byRack := map[string][]int64{}
+		for _, b := range d.open {
+			byRack[b.Rack] = append(byRack[b.Rack], replicas[b.ID])
+		}
+		for rack := range maps.Values(byRack) {
+			if gap(rack) > 1 {
+				t.Fatalf("replicas by rack: %v", byRack)
+			}
+		}
+	})
+}
+
+func TestEvenBytes(t *testing.T) {
+	seeds(t, func(r *rand.Rand, n int) {
+		c := grown(r, n, 1+r.IntN(n), 1, 25*n, 1+r.IntN(3), 1<<32)
+		d, _ := c.after(t, Even(c.open, c.partitions))
+		if _, _, bytes := d.load(); gap(bytes) > slices.Max(bytes)/tolerance {
+			t.Fatalf("bytes: %v", bytes)
+		}
+	})
+}
+
+// A plan respects closed brokers and small disks, is reproducible, and leaves nothing to do.
+func TestEvenOnce(t *testing.T) {
+	seeds(t, func(r *rand.Rand, n int) {
+		c := grown(r, n, 1+r.IntN(n), 1+r.IntN(3), r.IntN(80), 1+r.IntN(3), 1<<32)
+		c.open = c.open[:n-r.IntN(2)]
+		small := r.IntN(len(c.open))
+		c.open[small].Room = r.Int64N(1 << 32)
+		moves := Even(c.open, c.partitions)
+		d, _ := c.after(t, moves)
+		if again := Even(d.open, d.partitions); again != nil || d.open[small].Room < 0 || !reflect.DeepEqual(moves, Even(c.open, c.partitions)) {
+			t.Fatalf("brokers %v, second plan %v", d.open, again)
+		}
+		if _, copied := c.after(t, Leaders(c.open, c.partitions)); copied > 0 {
+			t.Fatal("Leaders copies replicas")
+		}
+	})
+}
+
+func TestDrain(t *testing.T) {
+	seeds(t, func(r *rand.Rand, n int) {
+		factor := min(n, 1+r.IntN(3))
+		c := grown(r, n, n, 1+r.IntN(4), 1+r.IntN(80), factor, 1<<32)
+		leaving := []kafka.BrokerID{0, 1}[:1+r.IntN(2)]
+		moves, stuck := Drain(c.open, c.partitions, leaving)
+		if n-len(leaving) < factor {
+			if len(stuck) != len(c.partitions) || moves != nil {
+				t.Fatalf("too few brokers, but moves %v and stuck %v", moves, stuck)
+			}
+			return
+		}
+		d, copied := c.after(t, moves)
+		before, _, _ := c.load()
+		for _, b := range leaving {
+			copied -= int(before[b])
+		}
+		remaining := c.racks(func(b kafka.BrokerID) bool { return !slices.Contains(leaving, b) })
+		for i, p := range d.partitions {
+			if slices.ContainsFunc(leaving, p.has) || d.racks(p.has) < min(remaining, c.racks(c.partitions[i].has)) {
+				t.Fatalf("%v moves to %v in %v", c.partitions[i], p.Replicas, c.open)
+			}
+		}
+		if copied != 0 || stuck != nil {
+			t.Fatalf("%d needless copies, stuck: %v", copied, stuck)
+		}
+	})
+}
+
+func BenchmarkEven(b *testing.B) {
+	c := grown(rand.New(rand.NewPCG(1, 0)), 30, 24, 3, 100_000, 3, 1<<32)
+	b.ReportAllocs()
+	for b.Loop() {
+		Even(c.open, c.partitions)
+	}
+}

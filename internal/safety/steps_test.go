@@ -1,0 +1,54 @@
+package safety
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// TestSteps checks the texts and the special cases. TestSafety in package sim compares verdicts
+// with the decisions of the controller and the leaders.
+func TestSteps(t *testing.T) {
+	type ids = []kafka.BrokerID
+	a := kafka.TopicPartition{Topic: "a"}
+	c := &Cluster{
+		Brokers:    []Broker{{ID: 1, Live: true}, {ID: 2, Live: true}, {ID: 3}, {ID: 4, Live: true}},
+		Voters:     []Voter{{7, true}, {8, true}, {9, false}},
+		Partitions: []Partition{{ID: a, Leader: 1, Replicas: ids{1, 2, 3}, ISR: ids{1, 2}, MinISR: 2, Size: 100}},
+	}
+	f := func(v Verdict, want string) {
+		t.Helper()
+		if got, err := json.Marshal(v); err != nil || !strings.Contains(string(got), want) {
+			t.Errorf("got %s, %v\nwant %s", got, err, want)
+		}
+	}
+	move := func(to ...kafka.BrokerID) Verdict { return Reassign(c, []Move{{Partition: a, Replicas: to}}) }
+	const yes = `{"safe":true,"reasons":[],`
+	f(Stop(c, 3, 4, 9), yes+`"risks":[{"node":1,"quorum":false,"noWrites":["a-0"]},{"node":2,"quorum":false,"noWrites":["a-0"]},{"node":7,"quorum":true},{"node":8,"quorum":true}]}`)
+	f(Stop(c, 1), `{"safe":false,"reasons":[{"kind":"no-writes","partition":"a-0","text":"a-0 would stop accepting writes: in sync [2], min.insync.replicas=2"}]`)
+	f(Stop(c, 1, 2), "a-0 would go offline")
+	f(Stop(c, 7), "would lose their majority: 1 of 3 in sync, 2 needed")
+	f(Stop(c, 5), "node 5 is neither")
+	f(Stop(&Cluster{}), "no majority now")
+	f(RemoveController(c, 9), yes)
+	f(RemoveController(c, 8), "1 of 2 in sync, 2 needed")
+	f(RemoveController(c, 1), "not a voter")
+	f(RemoveController(&Cluster{Voters: c.Voters, StaticVoters: true}, 9), "kraft.version")
+	f(SetMinISR(c, 3), "in sync [1 2], min.insync.replicas=3")
+	f(SetMinISR(c, 2, "a", "b"), "topic b does not exist")
+	f(Drain(c, 3), yes)
+	f(Drain(c, 2, 3), "lower the replication factor")
+	f(move(1, 3), "brokers [3] are down or not in sync")
+	f(move(1, 1), "twice")
+	f(move(5), "not registered")
+	f(move(), "at least one replica")
+	c.Brokers[3].Free = new(int64(99))
+	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
+	c.Brokers[3].Cordoned = true
+	f(move(1, 2, 4), "cordoned")
+	// With one replica, min.insync.replicas=2 has no effect, until a move adds a second one.
+	c.Partitions[0].Replicas, c.Partitions[0].ISR = ids{1}, ids{1}
+	f(move(2), "until its new replicas have caught up")
+}
