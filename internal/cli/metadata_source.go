@@ -22,6 +22,10 @@ import (
 type metaReplay struct {
 	image *metadata.Image
 	next  kafka.Offset // the next offset of the log to replay
+	// onRecord, if set, sees each record of the log before it is replayed on the image.
+	onRecord func(image *metadata.Image, at metadata.Provenance, value []byte)
+	// onSnapshot, if set, learns which offsets a snapshot skips.
+	onSnapshot func(from, to kafka.Offset)
 }
 
 // log replays the complete batches in b, except those that have already been replayed.
@@ -38,6 +42,9 @@ func (r *metaReplay) log(b []byte) error {
 
 // snapshot replaces the image with the contents of a snapshot.
 func (r *metaReplay) snapshot(id kafka.OffsetAndEpoch, b []byte) error {
+	if r.onSnapshot != nil {
+		r.onSnapshot(r.next, id.Offset)
+	}
 	r.next = 0
 	d := metadata.NewDelta(metadata.Empty())
 	if _, err := r.batches(d, b, &metadata.Provenance{Offset: id.Offset - 1, Epoch: id.Epoch}); err != nil {
@@ -73,6 +80,9 @@ func (r *metaReplay) batches(d *metadata.Delta, b []byte, at *metadata.Provenanc
 			continue
 		}
 		for x, err := range batch.All() {
+			if err == nil && at == nil && r.onRecord != nil {
+				r.onRecord(d.Image(), where, x.Value)
+			}
 			if err == nil {
 				err = d.ReplayBytes(where, x.Value)
 			}

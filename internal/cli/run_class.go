@@ -10,6 +10,7 @@ import (
 // the table in tools.go are not implemented (yet).
 var toolClasses = map[string]string{
 	"kafka.Kafka": "server-start", "kafka.tools.StorageTool": "storage",
+	"kafka.tools.IsrChangeDetector": "isr-changes", // guides mention it, but Kafka never had it
 
 	"org.apache.kafka.tools.TopicCommand": "topics", "kafka.admin.TopicCommand": "topics",
 	"org.apache.kafka.tools.ConfigCommand": "configs", "kafka.admin.ConfigCommand": "configs",
@@ -96,7 +97,7 @@ options:
 	tool, known := toolClasses[class]
 	t := lookup(tool)
 	switch {
-	case t != nil && !t.Own:
+	case t != nil:
 	case slices.ContainsFunc(onlyJava, func(p string) bool { return strings.HasPrefix(class, p) }):
 		e.Errorf("%s: %s needs a Java virtual machine; run it with the kafka-run-class.sh of a Kafka distribution.", e.Name, class)
 		return 1

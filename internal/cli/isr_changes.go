@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+const aboutISRChanges = `Prints every committed change of a partition's leader or ISR until it is interrupted.
+It reads the metadata log from the controllers, so it must be able to connect to their listener.
+`
+
+// isrWatcher implements `isr-changes`, which is also kafka.tools.IsrChangeDetector.
+type isrWatcher struct {
+	e      *Env
+	topics *regexp.Regexp
+}
+
+func runISRChanges(e *Env) int {
+	return runTool(func() error { return isrChanges(e) }, func(err error) { e.Errorf("highwater isr-changes: %v", cause(err)) })
+}
+
+func isrChanges(e *Env) error {
+	t := newToolArgs(e)
+	brokers := t.Value("bootstrap-server|broker-list", "host:port,…", "Brokers, which are asked for the controllers' addresses.")
+	controllers := t.Value("bootstrap-controller", "host:port,…", "The controllers.")
+	config := t.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
+	topic := t.Value("topic", "regex", "The topics to watch. Can be repeated.").Default(".*")
+	history := t.Flag("from-beginning", "First print the earlier changes that the controller still serves: those after its latest snapshot.")
+	zookeeper := t.Value("zookeeper", "", "").Hide()
+	if err := t.parse(); err != nil {
+		return t.usage(err.Error())
+	}
+	if err := t.helpOrVersion(aboutISRChanges); err != nil {
+		return err
+	}
+	if t.p.Has(zookeeper) {
+		return errors.New("there is no ZooKeeper; name a broker with --bootstrap-server")
+	}
+	if err := t.exactlyOne(brokers, controllers); err != nil {
+		return err
+	}
+	key, servers := "bootstrap.servers", brokers
+	if t.p.Has(controllers) {
+		key, servers = "bootstrap.controllers", controllers
+	}
+	props, err := t.bootstrapProps(config, key, strings.Join(t.p.All(servers), ","))
+	if err != nil {
+		return err
+	}
+	topics, err := topicFilter(strings.Join(t.p.All(topic), ","))
+	if err != nil {
+		return err
+	}
+	a, err := newAdmin(e, props)
+	if err != nil {
+		return err
+	}
+	defer a.Close()
+	return (&isrWatcher{e, topics}).watch(newLiveSource(a), t.p.Has(history))
+}
+
+func (w *isrWatcher) watch(source *liveSource, history bool) error {
+	if err := source.connect(); err != nil {
+		return err
+	}
+	if source.controllers != source.a {
+		defer source.controllers.Close()
+	}
+	if history {
+		source.replay.onRecord = w.record
+	}
+	if _, err := source.load(); err != nil {
+		return err
+	}
+	source.replay.onRecord = w.record
+	source.replay.onSnapshot = func(from, to kafka.Offset) {
+		w.e.Errorf("Changes at offsets %d to %d are missing, because the controller has deleted that part of its log.", from, to-1)
+	}
+	w.e.Stoppable()
+	w.e.Errorf("Watching from offset %d of the metadata log.", source.replay.next)
+	for failing := false; sleep(w.e.Context, 100*time.Millisecond) == nil; w.e.Flush() {
+		_, err := source.load()
+		if _, unreadable := errors.AsType[*metadata.ReplayError](err); unreadable || denied(err) {
+			return err
+		}
+		if err != nil && w.e.Context.Err() == nil {
+			source.controllers.active = -1
+			if !failing {
+				w.e.Errorf("Waiting for the active controller: %v", err)
+			}
+		}
+		failing = err != nil
+	}
+	return w.e.stopped()
+}
+
+// record prints what a record of the log is about to change in image.
+func (w *isrWatcher) record(image *metadata.Image, at metadata.Provenance, value []byte) {
+	// A record that can't be read or applied fails in the replay that follows.
+	r := schema.NewPartitionChangeRecord()
+	id, version, body, err := schema.ReadFrameHeader(value)
+	if err != nil || id != schema.IDPartitionChangeRecord || schema.ReadAll(r, body, version) != nil {
+		return
+	}
+	topic := image.TopicByID(r.TopicID)
+	if topic == nil || !w.topics.MatchString(topic.Name) {
+		return
+	}
+	old, ok := topic.Partition(r.PartitionID)
+	now, err := old.Changed(r)
+	if !ok || err != nil || old.Leader == now.Leader && slices.Equal(old.ISR, now.ISR) {
+		return
+	}
+	change := func(old, now any) string {
+		texts := slices.Compact([]string{fmt.Sprint(old), fmt.Sprint(now)})
+		return strings.ReplaceAll(strings.Join(texts, " -> "), fmt.Sprint(kafka.NoBroker), "none")
+	}
+	note := ""
+	if now.Recovery == metadata.Recovering && now.Leader != old.Leader && now.Leader != kafka.NoBroker {
+		note = ", unclean election"
+	}
+	w.e.Printf("%s %s-%d: leader %s, ISR %s, leader epoch %d, partition epoch %d%s\n", time.UnixMilli(at.Timestamp).Format("2006-01-02T15:04:05.000Z07:00"),
+		topic.Name, r.PartitionID, change(old.Leader, now.Leader), change(old.ISR, now.ISR), now.LeaderEpoch, now.PartitionEpoch, note)
+}

@@ -1,0 +1,332 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/safety"
+)
+
+// mover carries out the plans of drain and balance.
+type mover struct {
+	*maintenance
+	rate      int64           // bytes per second; 0 means no throttle
+	parallel  int             // the number of partitions that are copied at the same time
+	throttled map[string]bool // topics
+}
+
+// perRequest limits the partitions in a request, far below the controller's limit of 10,000.
+const perRequest = 500
+
+const resumeMoves = "Moves that have begun continue, with their throttle. Repeat the command to finish the rest and to remove the throttle."
+
+// newMover adds its options to those of the command, and parses the command line.
+func newMover(m *maintenance, about string) (*mover, error) {
+	m.addChangeOptions()
+	throttle := m.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives moving replicas.")
+	parallel := m.Value("parallel", "partitions", "How many partitions are copied at the same time.").Default("20")
+	if err := m.parseArgs(about); err != nil {
+		return nil, err
+	}
+	rate, given, err := m.p.Long(throttle)
+	if err != nil || given && rate < 1 {
+		return nil, errors.New("--throttle needs one positive number of bytes per second, such as 50000000")
+	}
+	n, _, err := m.p.Int(parallel)
+	if err != nil || n < 1 || n > perRequest {
+		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
+	}
+	return &mover{m, rate, n, map[string]bool{}}, nil
+}
+
+// steadyView returns a view to plan with. Just after a move has ended, all brokers may still list
+// both its old and its new replicas. So it waits until two views in a row have the same targets.
+func (m *mover) steadyView() (*clusterView, error) {
+	before, err := m.view(false)
+	if err != nil {
+		return nil, err
+	}
+	for began := time.Now(); time.Since(began) < m.admin.timeout; {
+		if err := sleep(m.e.Context, 100*time.Millisecond); err != nil {
+			return nil, err
+		}
+		v, err := m.view(false)
+		if err != nil || !slices.ContainsFunc(v.Partitions, func(p safety.Partition) bool {
+			was, existed := before.partition(p.ID)
+			return existed && !slices.Equal(was.Target(), p.Target())
+		}) {
+			return v, err
+		}
+		before = v
+	}
+	return nil, errors.New("somebody else keeps reassigning partitions; wait until that has ended")
+}
+
+// copies returns the brokers that must copy a partition for a move.
+func copies(p safety.Partition, move safety.Move) []kafka.BrokerID {
+	return slices.DeleteFunc(slices.Clone(move.Replicas), func(id kafka.BrokerID) bool {
+		return slices.Contains(p.Replicas, id) && !slices.Contains(p.Adding, id)
+	})
+}
+
+// bytesLeft returns how much remains to be copied for these moves.
+func (v *clusterView) bytesLeft(moves ...safety.Move) (n int64) {
+	for _, move := range moves {
+		p, _ := v.partition(move.Partition)
+		for _, id := range copies(p, move) {
+			n += max(p.Size-v.size(p.ID, id), 0)
+		}
+	}
+	return n
+}
+
+func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
+	var lines []string
+	target := map[kafka.TopicPartition][]kafka.BrokerID{}
+	for _, move := range moves {
+		p, _ := v.partition(move.Partition)
+		note := sizeText(v.bytesLeft(move))
+		if p.Moving() {
+			note += ", in progress"
+		} else if len(copies(p, move)) == 0 {
+			note = "only the leader"
+		}
+		lines, target[p.ID] = append(lines, fmt.Sprintf("%s: %v -> %v (%s)", p.ID, p.Replicas, move.Replicas, note)), move.Replicas
+	}
+	m.e.Printf("Plan: reassign %s and copy %s.\n", many(len(moves), "partition"), sizeText(v.bytesLeft(moves...)))
+	m.printList(lines)
+	type load struct{ replicas, leaders, bytes int64 }
+	before, after := map[kafka.BrokerID]load{}, map[kafka.BrokerID]load{}
+	for _, p := range v.Partitions {
+		add := func(to map[kafka.BrokerID]load, replicas []kafka.BrokerID) {
+			for i, id := range replicas {
+				l := to[id]
+				if i == 0 {
+					l.leaders++
+				}
+				to[id] = load{l.replicas + 1, l.leaders, l.bytes + p.Size}
+			}
+		}
+		if target[p.ID] == nil {
+			target[p.ID] = p.Target()
+		}
+		add(before, p.Replicas)
+		add(after, target[p.ID])
+	}
+	w := tabwriter.NewWriter(m.e.Stdout, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(w, "\nBROKER\tRACK\tREPLICAS\tPREFERRED LEADERS\tSIZE")
+	for _, b := range v.Brokers {
+		x, y, state := before[b.ID], after[b.ID], ""
+		if !b.Live {
+			state = " (down)"
+		} else if b.Cordoned {
+			state = " (cordoned)"
+		}
+		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, sizeText(x.bytes), sizeText(y.bytes))
+	}
+	fmt.Fprintln(w)
+	return w.Flush()
+}
+
+// carryOut starts moves a few at a time and waits until all have ended. That may take hours, so it
+// asks package safety again before each start.
+func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
+	waiting, total := slices.Clone(moves), planned.bytesLeft(moves...)
+	var running []safety.Move
+	missed := map[kafka.TopicPartition]time.Time{}
+	return m.poll(func(elapsed time.Duration) (bool, error) {
+		v, err := m.view(false)
+		if err != nil {
+			return false, err
+		}
+		ended := func(move safety.Move) bool {
+			p, exists := v.partition(move.Partition)
+			return !exists || !p.Moving() && slices.Equal(p.Replicas, move.Replicas)
+		}
+		waiting, running = slices.DeleteFunc(waiting, ended), slices.DeleteFunc(running, ended)
+		left := slices.Concat(running, waiting)
+		if len(left) == 0 {
+			m.e.Printf("Reassigned %s in %v.\n", many(len(moves), "partition"), elapsed.Round(10*time.Millisecond))
+			return true, nil
+		}
+		for _, move := range running {
+			// The brokers may not know yet about a move that has ended at once.
+			if p, _ := v.partition(move.Partition); slices.Equal(p.Target(), move.Replicas) {
+				delete(missed, p.ID)
+			} else if missed[p.ID] = cmp.Or(missed[p.ID], time.Now()); time.Since(missed[p.ID]) > m.admin.timeout {
+				return false, fmt.Errorf("somebody else has cancelled or changed the move of %s", p.ID)
+			}
+		}
+		done, bytes := len(moves)-len(left), v.bytesLeft(left...)
+		outlook := timeLeft(elapsed, total-bytes, bytes)
+		if bytes == 0 {
+			outlook = timeLeft(elapsed, int64(done), int64(len(left)))
+		}
+		for _, r := range safety.Reassign(&v.Cluster, running).Reasons {
+			if r.Kind == safety.Stuck {
+				outlook = "; " + r.Text
+			}
+		}
+		m.progress("%d of %d partitions done, %s to copy%s", done, len(moves), sizeText(bytes), outlook)
+
+		n := 0
+		for free := m.parallel - len(running); free > 0 && n < min(len(waiting), perRequest); n++ {
+			p, _ := v.partition(waiting[n].Partition)
+			if was, _ := planned.partition(p.ID); !slices.Equal(was.Target(), p.Target()) {
+				return false, fmt.Errorf("somebody else has reassigned %s since the plan was made", p.ID)
+			}
+			if len(copies(p, waiting[n])) > 0 {
+				free--
+			}
+		}
+		next := waiting[:n]
+		running, waiting = append(running, next...), waiting[n:]
+		return false, m.start(v, next)
+	})
+}
+
+func (m *mover) start(v *clusterView, moves []safety.Move) error {
+	if len(moves) == 0 {
+		return nil
+	}
+	if !m.p.Has(m.force) {
+		if err := m.permit("continue", safety.Reassign(&v.Cluster, moves)); err != nil {
+			return err
+		}
+	}
+	target, current := map[partitionKey][]int32{}, map[partitionKey][]int32{}
+	for _, move := range moves {
+		if p, _ := v.partition(move.Partition); !slices.Equal(p.Target(), move.Replicas) {
+			target[keyOf(p.ID)], current[keyOf(p.ID)] = convertIDs[int32](move.Replicas), convertIDs[int32](p.Replicas)
+		}
+	}
+	if m.rate > 0 {
+		all := movesOf(v.ongoing, target, current)
+		for k := range all {
+			m.throttled[k.topic] = true
+		}
+		tool, live := m.reassignTool(v)
+		if err := tool.throttleMoves(live, all, m.rate); err != nil {
+			return fmt.Errorf("set the throttle: %w", cause(err))
+		}
+	}
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.AllowReplicationFactorChange = false // the controller's own check against an outdated plan
+	byTopic(sortedPartitions(target), func(topic string, partitions []int32) {
+		t := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
+		for _, n := range partitions {
+			t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: n, Replicas: target[partitionKey{topic, n}]})
+		}
+		req.Topics = append(req.Topics, t)
+	})
+	r, err := m.admin.controller("alterPartitionReassignments", req)
+	if err != nil {
+		return fmt.Errorf("reassign partitions: %w", err)
+	}
+	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
+	if err := codeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return fmt.Errorf("reassign partitions: %w", err)
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := codeError(p.ErrorCode, p.ErrorMessage); err != nil && p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+				return fmt.Errorf("reassign %s-%d: %w", t.Topic, p.Partition, err)
+			}
+		}
+	}
+	return nil
+}
+
+// reassignTool returns a kafka-reassign-partitions that prints nothing, and the live brokers.
+func (m *mover) reassignTool(v *clusterView) (_ *reassignTool, live []clusterNode) {
+	for _, b := range v.Brokers {
+		if b.Live {
+			live = append(live, clusterNode{id: int32(b.ID)})
+		}
+	}
+	return &reassignTool{toolArgs: &toolArgs{e: &Env{Stdout: io.Discard, Stderr: io.Discard}}, admin: m.admin}, live
+}
+
+// throttledTopics returns the topics that this run or an earlier one has throttled. A list of
+// replicas belongs to a move, whereas "*" is an operator's lasting choice.
+func (m *mover) throttledTopics(v *clusterView) []string {
+	return slices.DeleteFunc(sortedKeys(v.configs), func(topic string) bool {
+		return !m.throttled[topic] && !strings.Contains(v.configs[topic][leaderReplicas]+v.configs[topic][followerReplicas], ":")
+	})
+}
+
+// removeThrottle clears the topics last, because a repeated command recognizes a throttle by them.
+func (m *mover) removeThrottle(v *clusterView) error {
+	var changes []configChange
+	for _, topic := range m.throttledTopics(v) {
+		changes = append(changes, configChange{kmsg.ConfigResourceTypeTopic, topic, nil, []string{leaderReplicas, followerReplicas}})
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	if len(v.ongoing) > 0 {
+		m.e.Println("The throttle remains, because other partitions are still moving. Repeat the command later to remove it.")
+		return nil
+	}
+	tool, live := m.reassignTool(v)
+	for _, b := range live {
+		if err := tool.alterBrokers(live, []int32{b.id}, "", nil, []string{leaderRate, followerRate}); err != nil {
+			return fmt.Errorf("remove the throttle of broker %d: %w", b.id, cause(err))
+		}
+	}
+	for some := range slices.Chunk(changes, perRequest) {
+		if err := m.admin.alterConfigs(some); err != nil {
+			return fmt.Errorf("remove the throttle of topics: %w", err)
+		}
+	}
+	m.e.Println("Removed the throttle.")
+	return nil
+}
+
+// awaitingElection returns the wanted partitions whose preferred leader could lead, but doesn't.
+func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []partitionKey) {
+	for _, p := range v.Partitions {
+		if len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(v.InSync(p), p.Replicas[0]) && wanted(p) {
+			keys = append(keys, keyOf(p.ID))
+		}
+	}
+	return keys
+}
+
+// electPreferred gives partitions to their preferred leaders, and returns the view that shows it.
+func (m *maintenance) electPreferred(wanted func(safety.Partition) bool) (v *clusterView, err error) {
+	err = m.poll(func(waited time.Duration) (bool, error) {
+		if v, err = m.view(false); err != nil {
+			return false, err
+		}
+		keys := v.awaitingElection(wanted)
+		if len(keys) > 0 && waited > m.admin.timeout {
+			return false, fmt.Errorf("the preferred leader of %s was not elected; kafka-leader-election.sh shows why", keys[0])
+		}
+		for some := range slices.Chunk(keys, perRequest) {
+			req := kmsg.NewPtrElectLeadersRequest()
+			byTopic(some, func(topic string, partitions []int32) {
+				req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: partitions})
+			})
+			r, err := m.admin.controller("electLeaders", req)
+			if err != nil {
+				return false, fmt.Errorf("elect leaders: %w", err)
+			}
+			if err := codeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && denied(err) {
+				return false, fmt.Errorf("elect leaders: %w", err)
+			}
+		}
+		return len(keys) == 0, nil
+	})
+	return v, err
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/safety"
+)
+
+// TestMaintenanceArguments verifies that mistakes are reported before any connection is made.
+func TestMaintenanceArguments(t *testing.T) {
+	f := func(tool func(*Env) int, args, want string) {
+		t.Helper()
+		if status, _, errs := call(t, tool, strings.Fields(args)...); status != 2 || !strings.Contains(errs, want) {
+			t.Errorf("%s: status %d, %s", args, status, errs)
+		}
+	}
+	f(runSafe, "stop", "highwater safe stop NODE")
+	f(runSafe, "halt 1", "highwater safe stop NODE")
+	f(runSafe, "stop kafka-1", `"kafka-1" is not a node id`)
+	f(runSafe, "remove-controller 1 2", "remove-controller NODE")
+	f(runSafe, "min-isr orders 2", "min-isr 2 orders")
+	f(runSafe, "reassign missing.json", "missing.json")
+	f(runSafe, "stop 1", "--bootstrap-server")
+	f(runDrain, "--yes", "highwater drain 3")
+	f(runDrain, "1 --throttle 50MB", "such as 50000000")
+	f(runBalance, "--parallel 0", "from 1 to 500")
+	f(runBalance, "orders", "the whole cluster")
+	f(runRoll, "--restart true", "{id} or {host}")
+	f(runRoll, "--restart {id} --timeout 5", "such as 90s")
+	f(runDoctor, "--force", "--help")
+}
+
+func TestRestartCommand(t *testing.T) {
+	f := func(addr, want string) {
+		t.Helper()
+		if got, err := restartCommand("restart {host} {id}", 1, addr); got != want || (err != nil) != (want == "") {
+			t.Errorf("%s: %q, %v", addr, got, err)
+		}
+	}
+	f("kafka-1.example:9092", "restart kafka-1.example 1")
+	f("[::1]:9092", "restart ::1 1")
+	f("a;b:9092", "")
+	f("-a:9092", "")
+	f("", "")
+}
+
+// laggingView has three brokers. Broker 3 follows broker 2 in a-1, but lags behind broker 1 in a-0.
+func laggingView() *clusterView {
+	v := &clusterView{reports: map[kafka.BrokerID]*brokerReport{}}
+	for _, id := range []kafka.BrokerID{1, 2, 3} {
+		v.Brokers = append(v.Brokers, safety.Broker{ID: id, Live: true})
+		v.reports[id] = &brokerReport{metadata: &kmsg.MetadataResponse{
+			Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1}, {NodeID: 2}, {NodeID: 3}},
+			Topics: []kmsg.MetadataResponseTopic{{Topic: new("a"), Partitions: []kmsg.MetadataResponseTopicPartition{
+				{Leader: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}},
+				{Partition: 1, Leader: 2, Replicas: []int32{2, 3}, ISR: []int32{2, 3}},
+			}}},
+		}}
+	}
+	return v
+}
+
+// TestViewMerge changes the report of one broker.
+func TestViewMerge(t *testing.T) {
+	type partition = kmsg.MetadataResponseTopicPartition
+	f := func(id kafka.BrokerID, edit func(*brokerReport, *partition), want string) {
+		t.Helper()
+		v := laggingView()
+		edit(v.reports[id], &v.reports[id].metadata.Topics[0].Partitions[1])
+		v.merge()
+		if got := fmt.Sprint(v.Partitions[1].ISR, v.changing, v.doubt); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(1, func(*brokerReport, *partition) {}, "[2 3] false <nil>")
+	f(1, func(_ *brokerReport, p *partition) { p.ISR = []int32{2} }, "[2 3] true <nil>")
+	f(2, func(_ *brokerReport, p *partition) { p.ISR = []int32{2} }, "[2] true <nil>")
+	f(1, func(_ *brokerReport, p *partition) { p.ISR, p.Leader, p.LeaderEpoch = []int32{3}, 3, 1 }, "[3] true <nil>")
+	f(1, func(r *brokerReport, _ *partition) { r.metadata.Topics = nil }, "[2 3] true <nil>")
+	f(3, func(_ *brokerReport, p *partition) { p.Replicas = []int32{2} }, "disagree about the replicas of a-1")
+	f(3, func(r *brokerReport, _ *partition) { r.metadata.Brokers = nil }, "which brokers are alive")
+	f(3, func(r *brokerReport, _ *partition) { r.err = context.DeadlineExceeded }, "doesn't answer")
+	f(3, func(r *brokerReport, _ *partition) { r.sizes = map[partitionKey]int64{{"hidden", 0}: 1} }, "needs Describe")
+}
+
+// TestDoctor verifies that each piece of evidence leads to its finding and to no other.
+func TestDoctor(t *testing.T) {
+	f := func(edit func(*examination), want ...string) {
+		t.Helper()
+		x := &examination{laggingView(), time.Second, map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
+		x.merge()
+		edit(x)
+		got := x.explain(3, x.Partitions[:1])
+		for i := range want {
+			if len(got) != len(want) || !strings.Contains(got[i], want[i]) {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	}
+	type dirs = []kmsg.DescribeLogDirsResponseDir
+	const link = "only behind broker 1"
+	f(func(*examination) {}, link)
+	f(func(x *examination) { x.Partitions = x.Partitions[:1] }, "no evidence")
+	f(func(x *examination) { x.Brokers = x.Brokers[:2] }, "highwater drain 3")
+	f(func(x *examination) { x.Brokers[2].Live = false }, "network path to the active controller")
+	f(func(x *examination) { x.probes[3].answer = context.DeadlineExceeded }, "paused")
+	f(func(x *examination) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
+	f(func(x *examination) { x.reports[3].dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
+	f(func(x *examination) { x.reports[3].dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
+	f(func(x *examination) { x.Partitions[0].Leader = kafka.NoBroker }, "no leader")
+	throttle := func(replicas string) func(*examination) {
+		return func(x *examination) {
+			x.configs, x.probes[3].rates = map[string]map[string]string{"a": {followerReplicas: replicas}}, map[string]int64{followerRate: 1000}
+		}
+	}
+	f(throttle("1:3,0:3"), "1.0 kB/s")
+	f(throttle("1:3"), link)
+	copied := func(n int64) func(*examination) {
+		return func(x *examination) {
+			k := partitionKey{"a", 0}
+			x.probes[1].ends, x.probes[3].ends = [2]map[partitionKey]int64{{k: 100}, {k: 110}}, [2]map[partitionKey]int64{{k: 0}, {k: n}}
+		}
+	}
+	f(copied(0), link, "110 offsets behind and has copied nothing")
+	f(copied(5), link, "no faster")
+	f(copied(30), link, "catching up, about 4s left")
+}

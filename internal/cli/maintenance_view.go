@@ -1,0 +1,313 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/safety"
+)
+
+// clusterView is a cluster as its brokers and its active controller describe it.
+//
+// The obvious way to get it is to ask one broker. But that broker may be behind, and a broker that
+// has just died remains in every ISR until its session ends. Both would lead to a wrong yes. So all
+// brokers are asked, and a view is used only if each one answers or is fenced.
+type clusterView struct {
+	safety.Cluster
+	index   map[partitionKey]int // into Partitions
+	reports map[kafka.BrokerID]*brokerReport
+	quorum  *quorumState
+	ongoing map[partitionKey]reassignment
+	configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
+	// doubt is the reason why no decision may be based on this view, or nil.
+	doubt error
+	// changing is true if the brokers differ about topics, leaders or ISRs. For each partition, the
+	// view then has the word of its newest leader.
+	changing bool
+}
+
+// brokerReport contains the answers of one broker.
+type brokerReport struct {
+	addr     string
+	link     *kgo.Broker
+	err      error
+	metadata *kmsg.MetadataResponse // nil if the broker is fenced or didn't answer
+	dirs     []kmsg.DescribeLogDirsResponseDir
+	sizes    map[partitionKey]int64
+}
+
+func (v *clusterView) partition(id kafka.TopicPartition) (safety.Partition, bool) {
+	if i, ok := v.index[keyOf(id)]; ok {
+		return v.Partitions[i], true
+	}
+	return safety.Partition{}, false
+}
+
+// size returns the bytes of one replica, or 0 if they are unknown.
+func (v *clusterView) size(p kafka.TopicPartition, broker kafka.BrokerID) int64 {
+	if r := v.reports[broker]; r != nil {
+		return r.sizes[keyOf(p)]
+	}
+	return 0
+}
+
+// view waits for a view that is beyond doubt. Set aboutVoters if a voter is about to be taken away.
+func (m *maintenance) view(aboutVoters bool) (v *clusterView, err error) {
+	warned := false
+	err = m.poll(func(waited time.Duration) (bool, error) {
+		v = &clusterView{}
+		err := m.readQuorum(v, aboutVoters)
+		if err == nil {
+			err = m.readBrokers(v)
+		}
+		if err = cmp.Or(err, v.doubt); err == nil {
+			return !v.changing || waited > 2*time.Second, nil
+		}
+		if waited > m.admin.timeout || denied(err) {
+			return false, err
+		}
+		if waited > 2*time.Second && !warned {
+			warned = true
+			m.e.Errorf("Waiting: %v", err)
+		}
+		return false, nil
+	})
+	return v, err
+}
+
+// denied reports whether an error is about credentials or permissions, so that waiting won't help.
+func denied(err error) bool {
+	j, ok := errors.AsType[*JavaError](err)
+	return ok && slices.ContainsFunc([]string{"ClusterAuthorization", "TopicAuthorization", "SaslAuthentication", "SslAuthentication"},
+		func(name string) bool { return j.Class == exception(name+"Exception", "").Class })
+}
+
+// readQuorum finds out which voters are live. All timestamps are from the leader's clock.
+//
+// A voter that died a moment ago still looks recent. With proof, a voter counts only if it fetches
+// twice while we watch. Once is not enough, because its last fetch may still wait at the leader.
+func (m *maintenance) readQuorum(v *clusterView, proof bool) error {
+	last, fetches := map[int32]int64{}, map[int32]int{}
+	return m.poll(func(waited time.Duration) (bool, error) {
+		q, err := describeQuorum(m.admin)
+		if err != nil {
+			return false, fmt.Errorf("ask the active controller: %w", err)
+		}
+		v.quorum, v.Voters, v.StaticVoters = q, nil, q.leader.ReplicaDirectoryID == [16]byte{}
+		decided := true
+		for _, r := range q.CurrentVoters {
+			if before, ok := last[r.ReplicaID]; ok && r.LastFetchTimestamp > before {
+				fetches[r.ReplicaID]++
+			}
+			last[r.ReplicaID] = r.LastFetchTimestamp
+			recent := q.leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp <= safety.VoterLag.Milliseconds()
+			live := r.ReplicaID == q.LeaderID || recent && (!proof || fetches[r.ReplicaID] >= 2)
+			v.Voters = append(v.Voters, safety.Voter{ID: kafka.BrokerID(r.ReplicaID), Live: live})
+			unseen := r.LastCaughtUpTimestamp < 0 && waited < safety.VoterLag // the leader may be new
+			decided = decided && (live || !recent && !unseen)
+		}
+		// A leader without a majority soon regains it or resigns, so that is worth waiting for.
+		return v.HasMajority() && (decided || !proof) || waited > 2*safety.VoterLag, nil
+	})
+}
+
+// readBrokers fills in brokers and partitions. Without a quorum, it leaves out the ongoing moves.
+func (m *maintenance) readBrokers(v *clusterView) error {
+	c, err := m.admin.describeCluster(true)
+	if err != nil {
+		return fmt.Errorf("list the brokers: %w", err)
+	}
+	if v.ongoing, err = m.readMoves(v); err != nil {
+		return err
+	}
+	v.reports = map[kafka.BrokerID]*brokerReport{}
+	for _, n := range c.Brokers {
+		b, r := safety.Broker{ID: kafka.BrokerID(n.NodeID), Live: !n.IsFenced}, &brokerReport{addr: joinAddress(n.Host, n.Port)}
+		if n.Rack != nil {
+			b.Rack = *n.Rack
+		}
+		if r.link, err = m.linkTo(r.addr); err != nil {
+			return err
+		}
+		v.Brokers, v.reports[b.ID] = append(v.Brokers, b), r
+	}
+	var wg sync.WaitGroup
+	for i, b := range v.Brokers {
+		if r := v.reports[b.ID]; b.Live {
+			wg.Go(func() { r.err = m.readBroker(&v.Brokers[i], r) })
+		}
+	}
+	wg.Wait()
+	var answered []*kgo.Broker
+	for _, b := range v.Brokers {
+		if r := v.reports[b.ID]; r.metadata != nil {
+			answered = append(answered, r.link)
+		}
+	}
+	if len(answered) > 0 {
+		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout.
+		m.admin.seeds, m.admin.next = append(answered[:min(len(answered), 2)], m.admin.client.SeedBrokers()[0]), 0
+	} else {
+		v.doubt = errors.New("no broker is in service")
+	}
+	v.merge()
+	if again, err := m.readMoves(v); err != nil {
+		return err
+	} else if !reflect.DeepEqual(again, v.ongoing) {
+		v.doubt = errors.New("partitions keep starting and ending moves")
+	}
+	return m.readConfigs(v)
+}
+
+func (m *maintenance) readMoves(v *clusterView) (map[partitionKey]reassignment, error) {
+	if v.quorum == nil {
+		return nil, nil
+	}
+	moves, err := m.admin.reassignments(nil)
+	if err != nil {
+		return nil, fmt.Errorf("list the reassignments: %w", cause(err))
+	}
+	return moves, nil
+}
+
+func (m *maintenance) readBroker(b *safety.Broker, r *brokerReport) error {
+	resp, err := m.askOnce(r.link, kmsg.NewPtrDescribeLogDirsRequest())
+	if err != nil {
+		return err
+	}
+	dirs := resp.(*kmsg.DescribeLogDirsResponse)
+	if err := codeError(dirs.ErrorCode, nil); err != nil {
+		return err
+	}
+	r.dirs, r.sizes = dirs.Dirs, map[partitionKey]int64{}
+	var open, free int64
+	for _, d := range r.dirs {
+		if d.ErrorCode == 0 && !d.IsCordoned {
+			open++
+			if d.UsableBytes >= 0 {
+				free, b.Free = free+d.UsableBytes, &free
+			}
+		}
+		for _, t := range d.Topics {
+			for _, p := range t.Partitions {
+				if !p.IsFuture {
+					r.sizes[partitionKey{t.Topic, p.Partition}] = p.Size
+				}
+			}
+		}
+	}
+	b.Cordoned = open == 0
+	if resp, err = m.askOnce(r.link, kmsg.NewPtrMetadataRequest()); err == nil {
+		r.metadata = resp.(*kmsg.MetadataResponse)
+	}
+	return err
+}
+
+// merge builds the partitions from the brokers' reports, and notes where they differ.
+func (v *clusterView) merge() {
+	var live []int32
+	for _, b := range v.Brokers {
+		if b.Live {
+			live = append(live, int32(b.ID))
+		}
+	}
+	newest, mentions := map[partitionKey]*kmsg.MetadataResponseTopicPartition{}, 0
+	for _, id := range live {
+		r := v.reports[kafka.BrokerID(id)]
+		if r.err != nil {
+			v.doubt = fmt.Errorf("the cluster counts on broker %d, but it doesn't answer at %s: %w", id, r.addr, r.err)
+			continue
+		}
+		if len(r.metadata.Brokers) != len(live) || slices.ContainsFunc(r.metadata.Brokers, func(b kmsg.MetadataResponseBroker) bool { return !slices.Contains(live, b.NodeID) }) {
+			v.doubt = fmt.Errorf("broker %d disagrees about which brokers are alive", id)
+		}
+		for _, t := range r.metadata.Topics {
+			for i := range t.Partitions {
+				p := &t.Partitions[i]
+				k := partitionKey{orNull(t.Topic), p.Partition}
+				other := cmp.Or(newest[k], p)
+				if move, ok := v.ongoing[k]; !slices.Equal(p.Replicas, other.Replicas) || ok && !slices.Equal(p.Replicas, move.replicas) {
+					v.doubt = fmt.Errorf("the nodes disagree about the replicas of %s", k)
+				}
+				v.changing = v.changing || p.LeaderEpoch != other.LeaderEpoch || !slices.Equal(p.ISR, other.ISR)
+				if p == other || p.LeaderEpoch > other.LeaderEpoch || p.LeaderEpoch == other.LeaderEpoch && p.Leader == id {
+					newest[k] = p
+				}
+				mentions++
+			}
+		}
+	}
+	v.changing = v.changing || mentions != len(newest)*len(live)
+	v.index = make(map[partitionKey]int, len(newest))
+	ids := convertIDs[kafka.BrokerID, int32]
+	for i, k := range sortedPartitions(newest) {
+		n := newest[k]
+		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.topic, Partition: k.partition}, Leader: kafka.BrokerID(n.Leader),
+			Replicas: ids(n.Replicas), ISR: ids(n.ISR), Adding: ids(v.ongoing[k].adding), Removing: ids(v.ongoing[k].removing)}
+		p.Size = v.size(p.ID, p.Leader)
+		v.Partitions, v.index[k] = append(v.Partitions, p), i
+	}
+	// Metadata leaves out the topics that the user may not describe. DescribeLogDirs doesn't.
+	for id, r := range v.reports {
+		for k := range r.sizes {
+			if newest[k] == nil && r.err == nil && k.topic != kafka.ClusterMetadataTopic {
+				v.doubt = fmt.Errorf("broker %d stores %s, but doesn't describe it; this command needs Describe and DescribeConfigs on all topics", id, k)
+			}
+		}
+	}
+}
+
+// readConfigs asks each leader about its topics, because the default of min.insync.replicas may
+// differ between brokers. The highest value counts.
+func (m *maintenance) readConfigs(v *clusterView) error {
+	const minISR = "min.insync.replicas"
+	v.configs = map[string]map[string]string{}
+	led, highest := map[kafka.BrokerID][]string{}, map[string]int{}
+	for _, p := range v.Partitions {
+		led[p.Leader] = append(led[p.Leader], p.ID.Topic)
+	}
+	for id, r := range v.reports {
+		if r.metadata == nil || led[id] == nil {
+			continue
+		}
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, topic := range slices.Compact(led[id]) {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+				ConfigNames: []string{minISR, leaderReplicas, followerReplicas}})
+		}
+		resp, err := m.askOnce(r.link, req)
+		if err != nil {
+			return fmt.Errorf("ask broker %d for the configs of topics: %w", id, err)
+		}
+		for _, t := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+			if err := codeError(t.ErrorCode, t.ErrorMessage); err != nil {
+				return fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, err)
+			}
+			values := map[string]string{}
+			for _, c := range t.Configs {
+				if c.Value != nil {
+					values[c.Name] = *c.Value
+				}
+			}
+			n, err := strconv.Atoi(values[minISR])
+			if err != nil {
+				return fmt.Errorf("read %s of topic %s: %w", minISR, t.ResourceName, err)
+			}
+			v.configs[t.ResourceName], highest[t.ResourceName] = values, max(n, highest[t.ResourceName])
+		}
+	}
+	for i, p := range v.Partitions {
+		v.Partitions[i].MinISR = highest[p.ID.Topic]
+	}
+	return nil
+}

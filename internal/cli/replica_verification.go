@@ -1,0 +1,276 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// replicaVerifier implements kafka-replica-verification. In each round it fetches the same offsets
+// from all replicas, and compares the batches that all of them have committed.
+type replicaVerifier struct {
+	*brokerLinks
+	e          *Env
+	size, wait int // of a fetch, in bytes and milliseconds
+	brokers    map[int32]*kgo.Broker
+	partitions []*verifiedPartition
+	// first is the index of the partition that this round asks for first. It varies, because a
+	// response has a limited size, and busy partitions would crowd out the later ones.
+	first int
+}
+
+type verifiedPartition struct {
+	partitionKey
+	topicID  [16]byte
+	replicas []int32                            // ascending
+	fetched  []kmsg.FetchResponseTopicPartition // in this round, parallel to replicas
+	next     int64                              // the first offset that is not verified yet
+	end      int64                              // the highest high watermark seen
+}
+
+const verifierLogger = "org.apache.kafka.tools.ReplicaVerificationTool"
+
+func runReplicaVerification(e *Env) int {
+	return runTool(func() error { return verifyReplicas(e) }, func(err error) { exitStatus(e, err) })
+}
+
+func verifyReplicas(e *Env) error {
+	t := newToolArgs(e)
+	brokers := t.Value("broker-list", "host:port,…", "REQUIRED: Brokers of the cluster.")
+	config := t.Value("command-config", "file", "Properties of the client, for example for TLS and SASL. Kafka's tool lacks this option.")
+	size := t.Value("fetch-size", "bytes", "How much of a partition one request reads.").Default("1048576")
+	wait := t.Value("max-wait-ms", "ms", "How long a request waits for new records.").Default("1000")
+	include := t.Value("topics-include", "regex", "The topics to verify.").Default(".*")
+	from := t.Value("time", "timestamp", "Where to begin: at a time in milliseconds, at the end (-1) or at the start (-2).").Default("-1")
+	every := t.Value("report-interval-ms", "ms", "How often to print the largest lag.").Default("30000")
+	if err := t.parse(); err != nil {
+		return err
+	}
+	if err := t.helpOrVersion("Validate that all replicas for a set of topics have the same data."); err != nil {
+		return err
+	}
+	if err := t.require(brokers); err != nil {
+		return err
+	}
+	servers, badServers := t.text(brokers)
+	pattern, badPattern := t.text(include)
+	bytes, _, badSize := t.p.Int(size)
+	millis, _, badWait := t.p.Int(wait)
+	timestamp, _, badTime := t.p.Long(from)
+	interval, _, badInterval := t.p.Long(every)
+	topics, badFilter := topicFilter(pattern)
+	props, badConfig := t.bootstrapProps(config, "bootstrap.servers", servers)
+	if err := cmp.Or(badServers, badPattern, badSize, badWait, badTime, badInterval, badFilter, badConfig); err != nil {
+		return err
+	}
+	if _, err := clientconf.Addresses("bootstrap.servers", strings.Split(servers, ",")); err != nil {
+		return t.usage("Please provide valid host:port like host1:9091,host2:9092\n")
+	}
+	if bytes < 1 || millis < 0 || timestamp < -2 {
+		return t.usage("--fetch-size must be at least 1, --max-wait-ms at least 0, and --time at least -2.")
+	}
+	a, err := newAdmin(e, props)
+	if err != nil {
+		return err
+	}
+	v := &replicaVerifier{brokerLinks: newBrokerLinks(a), e: e, size: bytes, wait: millis, brokers: map[int32]*kgo.Broker{}}
+	defer v.close()
+	if err := v.findReplicas(topics); err != nil {
+		return err
+	}
+	if err := v.seek(v.partitions, timestamp); err != nil {
+		return err
+	}
+	return v.run(time.Duration(interval) * time.Millisecond)
+}
+
+func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
+	r, err := v.admin.any("listTopics", kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return executionError(err)
+	}
+	resp := r.(*kmsg.MetadataResponse)
+	for _, b := range resp.Brokers {
+		if v.brokers[b.NodeID], err = v.linkTo(joinAddress(b.Host, b.Port)); err != nil {
+			return err
+		}
+	}
+	for _, t := range resp.Topics {
+		if t.Topic == nil || !topics.MatchString(*t.Topic) {
+			continue
+		}
+		for _, p := range t.Partitions {
+			k := partitionKey{*t.Topic, p.Partition}
+			for _, id := range p.Replicas {
+				if v.brokers[id] == nil {
+					return tersef("Broker %d has a replica of %s, but is down. Start it, or leave the topic out with --topics-include.", id, k)
+				}
+			}
+			v.partitions = append(v.partitions, &verifiedPartition{partitionKey: k, topicID: t.TopicID, replicas: slices.Sorted(slices.Values(p.Replicas))})
+		}
+	}
+	if len(v.partitions) == 0 {
+		v.admin.log.Line("ERROR", verifierLogger, "No topics found. [topics-include] if specified, is either filtering out all topics or there is no topic.")
+		return stop{1}
+	}
+	return nil
+}
+
+// seek moves partitions forward to a timestamp, or to their end if they have no such record.
+func (v *replicaVerifier) seek(partitions []*verifiedPartition, timestamp int64) error {
+	if len(partitions) == 0 {
+		return nil
+	}
+	var keys []partitionKey
+	for _, p := range partitions {
+		keys = append(keys, p.partitionKey)
+	}
+	var older []*verifiedPartition
+	offsets := listOffsets(v.admin, keys, timestamp)
+	for _, p := range partitions {
+		r := offsets[p.partitionKey]
+		if r.err != nil {
+			return r.err
+		}
+		if p.next = max(p.next, r.offset); r.offset < 0 && timestamp >= 0 {
+			older = append(older, p)
+		}
+	}
+	return v.seek(older, -1)
+}
+
+func (v *replicaVerifier) run(interval time.Duration) error {
+	v.e.Stoppable()
+	v.print("verification process is started")
+	warned := map[replicaKey]int16{}
+	for reported := time.Now(); ; {
+		v.first = rand.IntN(len(v.partitions))
+		var wg sync.WaitGroup
+		for _, p := range v.partitions {
+			p.fetched = slices.Repeat([]kmsg.FetchResponseTopicPartition{{ErrorCode: kerr.NetworkException.Code}}, len(p.replicas))
+		}
+		for id := range v.brokers {
+			wg.Go(func() { v.fetch(id) })
+		}
+		if wg.Wait(); v.e.Context.Err() != nil {
+			return v.e.stopped()
+		}
+		pause := 100 * time.Millisecond // if one replica is stuck, the others answer at once
+		var expired []*verifiedPartition
+		for _, p := range v.partitions {
+			before := p.next
+			if err := v.compare(p); err != nil {
+				return err
+			}
+			if p.next > before {
+				pause = 0
+			}
+			for i, f := range p.fetched {
+				k := replicaKey{p.partitionKey, p.replicas[i]}
+				if f.ErrorCode != 0 && f.ErrorCode != warned[k] && f.ErrorCode != kerr.OffsetNotAvailable.Code {
+					v.admin.log.Line("WARN", verifierLogger, fmt.Sprintf("Replica %d of %s can't be read at offset %d: %v", k.broker, p.partitionKey, p.next, codeError(f.ErrorCode, nil)))
+				}
+				warned[k], p.end = f.ErrorCode, max(p.end, p.next, f.HighWatermark)
+			}
+			if slices.ContainsFunc(p.fetched, func(f kmsg.FetchResponseTopicPartition) bool { return f.ErrorCode == kerr.OffsetOutOfRange.Code }) {
+				expired = append(expired, p)
+			}
+		}
+		if time.Since(reported) > interval {
+			p := slices.MaxFunc(v.partitions, func(p, q *verifiedPartition) int { return cmp.Compare(p.end-p.next, q.end-q.next) })
+			v.print("max lag is %d for partition %s at offset %d among %d partitions", p.end-p.next, p.partitionKey, p.next, len(v.partitions))
+			reported = time.Now()
+		}
+		if err := v.seek(expired, -2); sleep(v.e.Context, pause) != nil {
+			return v.e.stopped()
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// fetch reads from one broker, and writes only that broker's elements of fetched.
+func (v *replicaVerifier) fetch(id int32) {
+	req := kmsg.NewPtrFetchRequest()
+	req.ReplicaID, req.ReplicaState.ID, req.SessionEpoch = debuggingReplica, debuggingReplica, -1
+	req.MaxWaitMillis, req.MinBytes = int32(v.wait), 1
+	type key struct {
+		topic     [16]byte
+		partition int32
+	}
+	results := map[key]*kmsg.FetchResponseTopicPartition{}
+	for _, p := range slices.Concat(v.partitions[v.first:], v.partitions[:v.first]) {
+		i := slices.Index(p.replicas, id)
+		if i < 0 {
+			continue
+		}
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.topicID})
+		}
+		t, q := &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
+		q.Partition, q.FetchOffset, q.PartitionMaxBytes = p.partition, p.next, int32(v.size)
+		t.Partitions, results[key{p.topicID, p.partition}] = append(t.Partitions, q), &p.fetched[i]
+	}
+	if len(results) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(v.e.Context, v.admin.timeout+time.Duration(v.wait)*time.Millisecond)
+	defer cancel()
+	r, err := v.brokers[id].Request(ctx, req)
+	if err != nil {
+		return // the results keep their error code
+	}
+	for _, t := range r.(*kmsg.FetchResponse).Topics {
+		for _, p := range t.Partitions {
+			if result := results[key{t.TopicID, p.Partition}]; result != nil {
+				*result = p
+			}
+		}
+	}
+}
+
+// compare advances over the batches that all replicas have returned. It computes the checksums from
+// the bytes. The stored ones would still be equal after a disk has damaged a record.
+func (v *replicaVerifier) compare(p *verifiedPartition) error {
+	for batches := make([]record.Batch, len(p.replicas)); len(batches) > 0; p.next = batches[0].NextOffset() {
+		for i := range p.fetched {
+			f := &p.fetched[i]
+			var err error
+			if batches[i], f.RecordBatches, err = record.Next(f.RecordBatches); err != nil {
+				return tersef("Replica %d of %s is damaged at offset %d: %v", p.replicas[i], p.partitionKey, p.next, err)
+			}
+			if batches[i] == nil || batches[i].NextOffset() > f.HighWatermark {
+				return nil
+			}
+		}
+		first, offset, checksum := p.replicas[0], batches[0].LastOffset(), batches[0].ComputeCRC()
+		for i, b := range batches[1:] {
+			if b.LastOffset() != offset {
+				v.print("partition %s: replica %d's offset %d doesn't match replica %d's offset %d", p.partitionKey, first, offset, p.replicas[i+1], b.LastOffset())
+				return stop{1}
+			}
+			if other := b.ComputeCRC(); other != checksum {
+				v.print("partition %s has unmatched checksum at offset %d; replica %d's checksum %d; replica %d's checksum %d", p.partitionKey, offset, first, checksum, p.replicas[i+1], other)
+			}
+		}
+	}
+	return nil
+}
+
+func (v *replicaVerifier) print(format string, args ...any) {
+	v.e.Printf("%s: %s\n", time.Now().Format("2006-01-02 15:04:05,000"), fmt.Sprintf(format, args...))
+	v.e.Flush()
+}

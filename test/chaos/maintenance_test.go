@@ -1,0 +1,267 @@
+package chaos
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+// toolRun is a running tool whose output a test reads line by line.
+type toolRun struct {
+	t      *testing.T
+	cmd    *exec.Cmd
+	lines  *bufio.Scanner
+	output string
+}
+
+func startTool(t *testing.T, name string, args ...string) *toolRun {
+	t.Helper()
+	cmd := peer.Tool(peer.Highwater, name, args...)
+	out, err := cmd.StdoutPipe()
+	if cmd.Stderr = cmd.Stdout; err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	kill := func() { _ = cmd.Process.Kill() } // it has usually ended
+	limit := time.AfterFunc(5*time.Minute, kill)
+	r := &toolRun{t: t, cmd: cmd, lines: bufio.NewScanner(out)}
+	t.Cleanup(func() { limit.Stop(); kill(); r.wait() })
+	return r
+}
+
+// next returns the rest of the next line that contains text, or false at the end of the output.
+func (r *toolRun) next(text string) (string, bool) {
+	for r.lines.Scan() {
+		r.output += r.lines.Text() + "\n"
+		if _, rest, ok := strings.Cut(r.lines.Text(), text); ok {
+			return rest, true
+		}
+	}
+	return "", false
+}
+
+func (r *toolRun) await(text string) {
+	r.t.Helper()
+	if _, ok := r.next(text); !ok {
+		r.t.Fatalf("%s ended without printing %q", r.cmd.Args[1], text)
+	}
+}
+
+func (r *toolRun) wait() (status int) {
+	if r.cmd.ProcessState == nil {
+		r.next("\n")
+		err := r.cmd.Wait()
+		r.t.Logf("%q: %v\n%s", r.cmd.Args[1:], err, r.output)
+	}
+	return r.cmd.ProcessState.ExitCode()
+}
+
+func (r *toolRun) interrupt() {
+	r.t.Helper()
+	if err := r.cmd.Process.Signal(os.Interrupt); err != nil || r.wait() != 130 {
+		r.t.Fatalf("%s did not end with status 130: %v", r.cmd.Args[1], err)
+	}
+}
+
+// operate starts a tool that knows only the first node.
+func (c *cluster) operate(line string, more ...string) *toolRun {
+	words := strings.Fields(line)
+	return startTool(c.t, words[0], slices.Concat(words[1:], more, []string{"--bootstrap-server", c.nodes[0].Addr()})...)
+}
+
+func (r *toolRun) ends(status int, texts ...string) bool {
+	return r.wait() == status && !slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(r.output, s) })
+}
+
+// expectTool runs a tool once.
+func (c *cluster) expectTool(line string, status int, texts ...string) {
+	c.t.Helper()
+	if !c.operate(line).ends(status, texts...) {
+		c.t.Fatalf("%s: want status %d and %q", line, status, texts)
+	}
+}
+
+// awaitTool repeats a tool whose answer may rightly differ while a node is slow.
+func (c *cluster) awaitTool(line string, status int, texts ...string) {
+	c.t.Helper()
+	for end := time.Now().Add(time.Minute); !c.operate(line).ends(status, texts...); pause(time.Second) {
+		if time.Now().After(end) {
+			c.t.Fatalf("%s: want status %d and %q", line, status, texts)
+		}
+	}
+}
+
+func (c *cluster) fill(name string, records int) {
+	c.t.Helper()
+	c.expectTool(fmt.Sprintf("producer-perf-test --topic %s --num-records %d --record-size 1000 --throughput -1", name, records), 0)
+}
+
+// placement counts the replicas and the leaders of each node.
+func (c *cluster) placement() string {
+	c.t.Helper()
+	c.await(2, time.Minute)
+	m, err := c.describe()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	var replicas, leaders [3]int
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			leaders[p.Leader-1]++
+			for _, id := range p.Replicas {
+				replicas[id-1]++
+			}
+		}
+	}
+	return fmt.Sprint(replicas, leaders)
+}
+
+// TestMaintenanceMoves drains a broker, with an interruption, and fills it again.
+func TestMaintenanceMoves(t *testing.T) {
+	c := newCluster(t, "broker.heartbeat.interval.ms=200", "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1")
+	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2,2:3,3:1,1:3,2:1,3:2", 0)
+	c.await(2, time.Minute)
+	c.fill(topic, 2000)
+	c.awaitTool("safe drain 3", 0, "Yes, it is safe to drain broker 3.")
+	c.expectTool("drain 9 --yes", 2, "node 9 is not a broker")
+	c.expectTool("drain 2 3 --yes --force", 1, "lower the replication factor")
+	c.expectTool("drain 3", 1, "Plan: reassign 4 partitions", "Nothing was changed")
+	c.expectTool("drain 3 --dry-run --yes", 0, "Nothing was changed")
+
+	// The tool is killed after its first moves have begun. Wherever that hits, a second run ends
+	// the work, and removes the throttle without being asked to.
+	first := c.operate("drain 3 --yes --parallel 1 --throttle 50000000")
+	first.await("0 of 4 partitions done")
+	_ = first.cmd.Process.Kill() // on a busy machine, it may have ended
+	first.wait()
+	c.awaitTool("drain 3 --yes", 0, "No replicas are left on broker 3.")
+	for _, kind := range []string{"topics", "brokers"} {
+		for end := time.Now().Add(time.Minute); ; pause(time.Second) {
+			if r := c.operate("configs --describe --entity-type " + kind); r.ends(0) && !strings.Contains(r.output, "throttled") {
+				break
+			} else if time.Now().After(end) {
+				t.Fatal("a throttle remains")
+			}
+		}
+	}
+	createReplicated(t, c.nodes[0].Addr(), "later", 6, 2)
+	c.topics = append(c.topics, "later")
+	if got := c.placement(); !strings.HasPrefix(got, "[12 12 0]") {
+		t.Fatalf("replicas and leaders after the drain: %s", got)
+	}
+	c.expectTool("drain 3 --undo --yes", 0)
+	c.awaitTool("balance --yes --throttle 50000000", 0, "Removed the throttle.")
+	if got := c.placement(); got != "[8 8 8] [4 4 4]" {
+		t.Fatalf("replicas and leaders after balancing: %s", got)
+	}
+	c.awaitTool("balance", 0, "There is nothing to do.")
+	if r := c.operate("console-consumer --from-beginning --max-messages 2000 --formatter org.apache.kafka.tools.consumer.NoOpMessageFormatter --topic " + topic); !r.ends(0, "2000 messages") {
+		t.Fatal("records are missing")
+	}
+
+	// A dead broker can be drained, too.
+	if err := c.nodes[2].Kill(); err != nil {
+		t.Fatal(err)
+	}
+	c.expectTool("drain 3 --yes", 0, "Broker 3 is down", "No replicas are left on broker 3.")
+	if got := c.placement(); !strings.HasPrefix(got, "[12 12 0]") {
+		t.Fatalf("replicas and leaders without broker 3: %s", got)
+	}
+}
+
+// TestMaintenanceRoll restarts a cluster under load, and then asks about it without one node.
+func TestMaintenanceRoll(t *testing.T) {
+	c := newCluster(t, "min.insync.replicas=2")
+	changes := c.operate("run-class kafka.tools.IsrChangeDetector")
+	changes.await("Watching")
+	l := c.load([]kind{fast})
+	c.awaitTool("safe stop 1", 0, "Yes, it is safe to stop node 1.", "without node 2, the controllers would lose their majority")
+
+	// The command returns at once, and this test restarts the node afterwards. The double space
+	// distinguishes the command in the plan from its output.
+	var restarted []string
+	for try := 0; restarted == nil; try++ {
+		roll := c.operate("roll --yes --restart", "echo please  restart {id}")
+		for id, ok := roll.next("please restart "); ok; id, ok = roll.next("please restart ") {
+			n := c.nodes[id[0]-'1']
+			m, err := c.view(n)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, p := range m.Topics[0].Partitions {
+				if len(p.ISR) < 3 {
+					t.Errorf("node %s is restarted while partition %d has the ISR %v", id, p.Partition, p.ISR)
+				}
+			}
+			if err := n.Stop(); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := n.Start(); err != nil {
+				t.Fatal(err)
+			}
+			restarted = append(restarted, id)
+		}
+		// It rightly refuses to begin while a voter is slow.
+		if !roll.ends(0, "Restarted 3 nodes") && (restarted != nil || try == 5) {
+			t.Fatal("roll failed")
+		}
+	}
+	if slices.Sort(restarted); fmt.Sprint(restarted) != "[1 2 3]" {
+		t.Errorf("restarted: %v", restarted)
+	}
+	l.end()
+	// Each node has left and joined the ISR. No change is missing, although the controller changed.
+	for epoch := 1; epoch <= 6; epoch++ {
+		if rest, _ := changes.next(c.topics[0] + "-0: "); !strings.HasSuffix(rest, fmt.Sprint("partition epoch ", epoch)) {
+			t.Fatalf("change %d is %q", epoch, rest)
+		}
+	}
+	changes.interrupt()
+
+	if err := c.nodes[2].Kill(); err != nil {
+		t.Fatal(err)
+	}
+	safe, minISR, roll := c.operate("safe stop 2"), c.operate("safe min-isr 3 --json"), c.operate("roll --yes --restart", "false {id}")
+	if !safe.ends(1, "No, it is not safe", "majority", "-0 would stop accepting writes") || !minISR.ends(1, `"kind":"no-writes"`) || !roll.ends(1, "Refused.") {
+		t.Error("a dangerous step was not refused right after a kill")
+	}
+	c.awaitTool("doctor", 1, "Broker 3 has 6 replicas out of sync", "It is fenced", "Controller 3 is not in sync")
+}
+
+// TestMaintenanceVerification changes one byte of a follower's log.
+func TestMaintenanceVerification(t *testing.T) {
+	c := newCluster(t)
+	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2:3", 0)
+	c.await(3, time.Minute)
+	c.fill(topic, 100)
+	verify := func() string {
+		r := startTool(t, "replica-verification", "--broker-list", c.nodes[0].Addr(), "--time", "-2", "--report-interval-ms", "0", "--max-wait-ms", "50")
+		r.await("max lag is 0 for partition " + topic + "-0 at offset 100 among 1 partitions")
+		r.interrupt()
+		return r.output
+	}
+	if strings.Contains(verify(), "unmatched") {
+		t.Error("equal replicas don't match")
+	}
+	f, err := os.OpenFile(filepath.Join(c.nodes[2].Data(), topic+"-0", "00000000000000000000.log"), os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt([]byte{0}, 500); err != nil {
+		t.Fatal(err)
+	}
+	if out := verify(); strings.Count(out, "unmatched checksum") != 1 || !strings.Contains(out, "replica 3's checksum") {
+		t.Error("the damage was not found")
+	}
+}
