@@ -51,6 +51,7 @@ func getProduceCall(b *Broker) *produceCall {
 		c.wake = func() { c.pending.Complete() }
 		c.finish = func(r *rpc.Request, expired bool) {
 			c.settle(r)
+			c.count(r)
 			r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
 			if !expired {
 				c.put()
@@ -129,6 +130,7 @@ func (b *Broker) produce(r *rpc.Request, c *produceCall, refused bool) *rpc.Pend
 		// There is no response to carry an error. Close the connection to make the producer refresh
 		// its metadata.
 		r.Response.None, r.Response.Close = true, failed
+		c.count(r)
 		c.put()
 		return nil
 	}
@@ -142,6 +144,7 @@ func (b *Broker) produce(r *rpc.Request, c *produceCall, refused bool) *rpc.Pend
 		}
 		c.settle(r)
 	}
+	c.count(r)
 	r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
 	c.put()
 	return nil
@@ -255,6 +258,7 @@ func (b *Broker) append(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p 
 	if err := record.CheckProduce(r.Version, p.Records); err != nil {
 		return err
 	}
+	rep.Count(replica.Produces, 1)
 	c.check = rep.Log().Config().Validation(rep.Partition(), record.Client, r.Received)
 	v, err := record.Validate(p.Records, &c.check)
 	if err != nil {
@@ -289,6 +293,7 @@ func (c *produceCall) refused(rep *replica.Replica, p *wire.ProducePartition, er
 	case kerr.CorruptMessage.Code, kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderOrFollower.Code, kerr.MessageTooLarge.Code, kerr.RecordListTooLarge.Code, kerr.KafkaStorageError.Code:
 	default:
 		p.LogStartOffset = rep.Log().StartOffset()
+		rep.Count(replica.FailedProduces, 1) // Kafka makes the same exceptions here
 	}
 	return err
 }

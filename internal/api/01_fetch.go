@@ -29,13 +29,17 @@ var errFetch = errors.New("cannot decode Fetch")
 
 // records is a storage.Slice that returns itself to a pool when released. Each partition in a
 // response has its own.
-type records struct{ storage.Slice }
+type records struct {
+	storage.Slice
+	from *replica.Replica
+}
 
 var recordsPool = sync.Pool{New: func() any { return new(records) }}
 
 // Release implements rpc.Source.
 func (s *records) Release() {
 	s.Slice.Release()
+	s.from = nil
 	recordsPool.Put(s)
 }
 
@@ -223,6 +227,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		LastFetchedEpoch: p.LastFetchedEpoch, LogStart: p.LogStartOffset,
 	}, &out)
 	if err != nil {
+		countFailedRead(rep, err)
 		c.fail(p, q, err)
 		return 0, false
 	}
@@ -238,7 +243,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		more = true
 	case out.Records.Len() > 0:
 		s := recordsPool.Get().(*records)
-		s.Slice = out.Records
+		s.Slice, s.from = out.Records, rep
 		q.Source, size = s, s.Len()
 		more = size >= left
 	default:
@@ -355,6 +360,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 		}
 	}
 	c.session.Finish(r.Received, c.resp)
+	c.count(r)
 	c.resp.AppendTo(&r.Response, r.Version)
 	c.put()
 }

@@ -43,6 +43,7 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 			if err == nil {
 				var data []byte
 				if data, err = responseBody(r, envelope.ResponseData); err == nil {
+					countForwarded(r, data)
 					r.Response.Buf = append(r.Response.Buf, data...)
 					return
 				}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/meter"
 	"github.com/highwater/highwater/internal/rpc"
 )
 
@@ -25,6 +26,7 @@ func TestHandlerAllocations(t *testing.T) {
 	f := func(what string, most float64, h rpc.Handler, req kmsg.Request, pending bool) {
 		t.Helper()
 		r := w.request(req)
+		r.Meter = new(meter.API)
 		pristine, body := slices.Clone(r.Body), r.Body
 		run := func() {
 			copy(body, pristine) // the handler writes offsets into the body

@@ -26,6 +26,7 @@ func decodeBody(r *rpc.Request, req kmsg.Request, body []byte) bool {
 // respond appends the body of resp to the request's Response.
 func respond(r *rpc.Request, resp kmsg.Response) {
 	resp.SetVersion(r.Version)
+	countErrors(r, resp)
 	r.Response.Buf = schema.AppendMessage(r.Response.Buf, resp)
 }
 

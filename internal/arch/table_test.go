@@ -37,7 +37,8 @@ var packages = []row{
 	{"internal/freeport", live, ""},
 
 	{"internal/schema", pure, ""},
-	{"internal/rpc", deterministic, ""},
+	{"internal/meter", deterministic, ""},
+	{"internal/rpc", deterministic, "internal/meter"},
 	{"internal/record", deterministic, "internal/schema"},
 	{"internal/principal", pure, ""},
 	{"internal/tlsconf", live, "internal/principal"},
@@ -78,7 +79,7 @@ var packages = []row{
 	{"internal/mirrorloop", live, "internal/mirror internal/clientconf"},
 	{"internal/server", live, "internal/rpc internal/sasl internal/auth"},
 	{"internal/audit", live, "internal/auth"},
-	{"internal/ops", live, ""},
+	{"internal/ops", live, "internal/tlsconf"},
 	{"internal/ops/console", live, ""},
 
 	{"internal/node", live, "internal/api internal/audit internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink " +

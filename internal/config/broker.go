@@ -314,6 +314,9 @@ func (b *Broker) derive() error {
 	if err := b.checkEarly(); err != nil {
 		return err
 	}
+	if _, err := b.HTTP(); err != nil {
+		return err
+	}
 	return b.validate()
 }
 

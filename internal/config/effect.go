@@ -139,7 +139,7 @@ const (
 	noShares        = "share groups are not supported yet"
 	noStreams       = "streams groups are not supported yet"
 	noQuotas        = "quotas are stored and shown but not enforced yet"
-	noMetrics       = "there are no metrics yet"
+	noMetrics       = "metrics are served on highwater.http.listener, and Prometheus computes their rates"
 	noReporters     = "Java plug-ins cannot be loaded"
 	noPools         = "there are no thread pools: each connection has a goroutine, and the Go runtime distributes them across the cores"
 	noPurgatory     = "waiting requests are removed from their list when they complete, so there is nothing to purge"

@@ -182,7 +182,7 @@ var brokerEffects = []effectGroup{
 		internal.metadata.max.batch.size.in.bytes log.initial.task.delay.ms server.max.startup.time.ms`},
 	{InForce, "", `
 		highwater.compression.validation highwater.failure.detection.enable highwater.server.log.file
-		highwater.server.log.file.max.bytes highwater.server.log.files`},
+		highwater.server.log.file.max.bytes highwater.server.log.files highwater.http.listener highwater.http.users`},
 }
 
 var topicEffects = []effectGroup{

@@ -11,6 +11,11 @@ var ownBrokerKeys = []*Key{
 		Doc: "Whether a broker or controller counts as failed as soon as its process has exited, which other nodes detect " +
 			"because its connections are closed and its port refuses new ones. With false, only the timeouts apply, as in " +
 			"Kafka."},
+	{Name: "highwater.http.listener", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
+		Doc: "Address for health checks and Prometheus metrics, such as http://:9404 or https://:9404. Empty means no listener. " +
+			"Without both TLS and users, it only binds to the loopback address."},
+	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
+		Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
 	{Name: "highwater.server.log.file", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
 		Doc: "File for the server's own log, in addition to standard output. Empty means no file."},
 	{Name: "highwater.server.log.file.max.bytes", Type: Long, Default: "104857600", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,

@@ -20,6 +20,8 @@ type Delta struct {
 	transaction *transaction
 
 	partition schema.PartitionRecord // reused for decoding
+
+	elections Elections // since the last TakeElections
 }
 
 // transaction is the state before the open metadata transaction.

@@ -22,6 +22,7 @@ func (d *Delta) replayPartitionChange(r *schema.PartitionChangeRecord) error {
 	if !ok {
 		return fmt.Errorf("no partition %s-%d", t.Name, r.PartitionID)
 	}
+	d.elections.count(&p, r)
 	if p, err = p.Changed(r); err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, r.PartitionID, err)
 	}

@@ -101,6 +101,7 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 			b.n.log.Warn(msg, "partition", tp.String(), "error", err)
 		},
 		Unique: randomBytes,
+		Count:  b.n.monitor.settings != nil,
 	})
 	b.mover = b.n.newMover()
 	var dirs []*storage.Dir
@@ -138,6 +139,7 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 	b.n.applyMu.Unlock()
 	b.disks.Start()
 	b.mover.Start()
+	b.n.monitor.hasLogs.Store(true)
 	b.ticks.start(b.n.Config().Millis("replica.lag.time.max.ms")/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
 			r.Tick(now)

@@ -25,6 +25,7 @@ func (n *Node) bind(ctx context.Context) error {
 		Backlog:         int(c.Int("socket.listen.backlog.size")),
 		IdleTime:        c.Millis("connections.max.idle.ms"),
 		Limits:          connectionLimits(c),
+		Requests:        n.monitor.requests,
 
 		FailedLoginDelay: c.Millis("connection.failed.authentication.delay.ms"),
 	}
@@ -96,6 +97,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	}
 	v := versions(true)
 	b := n.broker.brokerAPI()
+	n.monitor.sessions.Store(e.Listener, b.Sessions)
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	l.Table = api.NewTable(api.BrokerListener, unstable, slices.Concat(b.Routes(v.Handle), groups.Routes(), txns.Routes())...)

@@ -23,6 +23,7 @@ type loader struct {
 	apply func(old, image *metadata.Image, changes *metadata.Changes)
 	// snapshots returns a writer for a new snapshot.
 	snapshots func(kafka.OffsetAndEpoch, time.Time) (*raftloop.SnapshotWriter, error)
+	elections elections
 
 	mu       sync.Mutex
 	delta    *metadata.Delta
@@ -38,7 +39,7 @@ type loader struct {
 
 func newLoader(log *slog.Logger) *loader {
 	return &loader{
-		log: log, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(),
+		log: log, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(), elections: elections{since: time.Now()},
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 }
@@ -107,6 +108,7 @@ func (l *loader) replay(b raftloop.Batch) error {
 			return err
 		}
 	}
+	l.elections.add(b.Timestamp, l.delta.TakeElections())
 	return nil
 }
 

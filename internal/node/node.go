@@ -58,6 +58,7 @@ type Node struct {
 	authorizer *authorizer
 	loader     *loader
 	watch      controllerWatch
+	monitor    monitor
 	server     *server.Server
 	control    *controllerSide // nil without the controller role
 	broker     *brokerSide     // nil without the broker role
@@ -88,6 +89,7 @@ func (n *Node) steps() []step {
 	add("load credentials", n.security.start, n.security.stop)
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
+	add("serve health and metrics", n.monitor.start, n.monitor.stop)
 	add("open metadata log", n.openQuorum, n.closeQuorum)
 	if n.static.IsController {
 		add("start controller", n.startController, n.stopController)
@@ -113,6 +115,9 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n := &Node{opts: o, log: o.Log, static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
 	n.watch.n, n.security.n = n, n
+	if err := n.monitor.init(n); err != nil {
+		return nil, err
+	}
 	if o.Config.IsBroker {
 		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n)}
 	}
@@ -140,6 +145,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		n.running = append(n.running, s)
 		n.log.Debug("started", "step", s.name, "took", time.Since(begin))
 	}
+	n.monitor.started.Store(true)
 	return n, nil
 }
 
@@ -147,6 +153,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 // all steps. A second call does nothing and returns the same result.
 func (n *Node) Stop(ctx context.Context) error {
 	n.stopOnce.Do(func() {
+		n.monitor.stopping.Store(true)
 		var errs []error
 		for i := len(n.running) - 1; i >= 0; i-- {
 			s := n.running[i]

@@ -27,6 +27,7 @@ const (
 	forWatching                    // idle connections that reveal when a process exits
 	forMarkers                     // transaction markers, sent to partition leaders
 	forVerification                // transaction verification, sent to transaction coordinators
+	forLag                         // high watermarks for the metrics of consumer lag
 	purposes
 )
 
@@ -59,7 +60,7 @@ func newPeers(n *Node) *peers {
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", n.security.toBrokers
-		case forMarkers, forVerification:
+		case forMarkers, forVerification, forLag:
 			c.Security = n.security.toBrokers
 		}
 		p.clients[i] = peer.New(c, n.log)

@@ -97,6 +97,7 @@ func (n *Node) startMetadata(context.Context) error {
 	}
 	n.quorum.Start(cb)
 	n.watch.start()
+	n.monitor.hasQuorum.Store(true)
 	go func() {
 		select {
 		case err := <-n.quorum.Failed():

@@ -86,6 +86,10 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if err != nil {
 		return a, r.logErrorLocked(err)
 	}
+	if !a.Duplicate && a.FirstOffset >= 0 {
+		r.Count(BytesIn, int64(v.InputBytes))
+		r.Count(MessagesIn, a.LastOffset-a.FirstOffset+1)
+	}
 	return a, nil
 }
 

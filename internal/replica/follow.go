@@ -120,7 +120,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 				}
 				return r.logErrorLocked(err)
 			}
+			r.Count(ReplicationBytesIn, int64(v.InputBytes))
 		}
+		r.lag, r.lagRole = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
 		s.consumers = r.followHighWatermarkLocked(log, f.HighWatermark)
 		if start := min(f.LogStart, r.highWatermark.Load()); start > log.StartOffset() {
 			if _, err := log.AdvanceStartOffset(start); err != nil {

@@ -17,6 +17,7 @@ type Replica struct {
 	set       *Set
 	partition kafka.TopicPartition
 	topicID   kafka.TopicID
+	counters  *counters // of the topic; nil unless Options.Count is set
 
 	// These fields are read without the lock.
 	log           atomic.Pointer[storage.Log] // changes when the replica moves to another directory
@@ -39,6 +40,11 @@ type Replica struct {
 	followers watchList
 	minISR    int
 	after     after // state of the step that holds the lock; a field to avoid an allocation
+
+	// These fields are only for metrics.
+	countedISR int   // size of the ISR at the last call of countISRLocked
+	lag        int64 // see PartitionStats.Lag
+	lagRole    *role // the role in which lag was measured
 }
 
 // role records whether this broker leads the partition in a given leader epoch, and which broker
@@ -183,6 +189,7 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 		return nil
 	}
 	r.minISR = minISR
+	r.countedISR = len(p.ISR)
 	hw := min(r.highWatermark.Load(), end)
 	r.highWatermark.Store(hw)
 	r.leader = replication.NewLeader(replication.LeaderOptions{
@@ -262,6 +269,7 @@ func (r *Replica) Altered(now time.Time, c *replication.ISRChange, response ISRR
 		switch {
 		case r.leader == nil:
 		case response.Err != nil:
+			r.Count(FailedISRUpdates, 1)
 			again = r.leader.AlterFailed(c, response.Err)
 		default:
 			r.applyLocked(a, r.leader.Altered(c, response.ISR, response.PartitionEpoch, response.Recovering, now))

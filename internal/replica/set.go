@@ -65,6 +65,8 @@ type Options struct {
 	Note func(msg string, partition kafka.TopicPartition, err error)
 	// Unique returns 16 random bytes for the new names of renamed directories.
 	Unique func() [16]byte
+	// Count turns on the counters in Stats.
+	Count bool
 }
 
 // Set contains all replicas of this broker. A lookup holds a read lock for a few nanoseconds.
@@ -90,12 +92,15 @@ type Set struct {
 	// absent contains the partitions that should be here but couldn't be created or that may be in
 	// an offline directory. The value is the reason.
 	absent map[kafka.TopicPartition]error
+	// removedCounts is the sum of the counters of the topics that are no longer here.
+	removedCounts Counts
 }
 
 type topic struct {
 	name       string
 	id         kafka.TopicID
 	partitions []*Replica // by number; nil if this broker has no replica
+	counters   counters
 }
 
 // NewSet returns an empty set.
@@ -426,6 +431,9 @@ func (s *Set) enter(t *metadata.Topic, r *Replica) {
 		e = &topic{name: t.Name, id: t.ID}
 		s.byName[t.Name], s.byID[t.ID] = e, e
 	}
+	if s.opts.Count {
+		r.counters = &e.counters
+	}
 	id := int(r.partition.Partition)
 	if id >= len(e.partitions) {
 		e.partitions = append(e.partitions, make([]*Replica, id+1-len(e.partitions))...)
@@ -435,6 +443,7 @@ func (s *Set) enter(t *metadata.Topic, r *Replica) {
 
 func (s *Set) removeTopic(t *topic) {
 	s.mu.Lock()
+	t.counters.addTo(&s.removedCounts)
 	delete(s.byName, t.name)
 	delete(s.byID, t.id)
 	s.mu.Unlock()
@@ -450,6 +459,7 @@ func (s *Set) removeReplica(r *Replica) {
 	if t := s.byName[r.partition.Topic]; t.get(r.partition.Partition) == r {
 		t.partitions[r.partition.Partition] = nil
 		if !slices.ContainsFunc(t.partitions, func(r *Replica) bool { return r != nil }) {
+			t.counters.addTo(&s.removedCounts)
 			delete(s.byName, t.name)
 			delete(s.byID, t.id)
 		}

@@ -69,6 +69,7 @@ func (r *Replica) applyLocked(a *after, e replication.Effects) {
 		r.followers.moved()
 		a.consumers = true
 	}
+	r.countISRLocked()
 	r.settleDeletionsLocked()
 	a.alter = e.Alter
 }

@@ -12,6 +12,8 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/meter"
 )
 
 // Request is a single request. It is pooled, so it must not be referenced after the handler has
@@ -30,6 +32,9 @@ type Request struct {
 	Forwarded     bool      // received in an Envelope from a broker
 	Conn          *Conn
 	Response      Response
+
+	Meter    *meter.API // the counters of this API; nil unless the node serves metrics
+	Follower bool       // set by the handler if Meter should count a Fetch as a follower's
 }
 
 // Conn describes a connection and its client. Only Principal, Token, Software and SoftwareVersion

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/rpc"
+
+	"github.com/highwater/highwater/internal/meter"
 )
 
 // TestNoAllocations verifies that small requests don't allocate once the pools are warm.
@@ -101,7 +103,7 @@ func null(b *testing.B) net.Addr {
 func BenchmarkSmall(b *testing.B) {
 	body := make([]byte, 60)
 	request := frame(echoKey, 0, 1, false, body)
-	for _, server := range []string{"null", "highwater"} {
+	for _, server := range []string{"null", "highwater", "metered"} {
 		for _, depth := range []int{1, 10} {
 			name := server + "/alone"
 			if depth > 1 {
@@ -112,7 +114,11 @@ func BenchmarkSmall(b *testing.B) {
 				if server == "null" {
 					addr = null(b)
 				} else {
-					w := start(b, Config{IdleTime: 1e12}, nil)
+					c := Config{IdleTime: 1e12}
+					if server == "metered" {
+						c.Requests = new(meter.Requests)
+					}
+					w := start(b, c, nil)
 					a, _ := w.Addr("PLAINTEXT")
 					addr = net.TCPAddrFromAddrPort(a)
 				}

@@ -84,6 +84,9 @@ type conn struct {
 	bytesIn          int64
 	bytesOut         int64
 
+	timing timing
+	timed  int64 // answered requests with this timing that aren't counted yet
+
 	wakeFunc func() // c.wake, for Pendings
 	waking   chan struct{}
 
@@ -107,6 +110,8 @@ type slot struct {
 	node    wheelNode    // for the Pending's deadline
 	buf     []byte       // memory for a response that must wait; reused
 	next    *slot
+	// queuedAfter is the time from the request's arrival until it was queued, or 0.
+	queuedAfter time.Duration
 }
 
 func (s *slot) due(time.Time) time.Time {
@@ -647,6 +652,7 @@ func (c *conn) handle(frame []byte) error {
 		Body: h.body, Size: len(frame), Received: c.now, Now: c.now, Conn: &c.info,
 		Response: rpc.Response{Parts: s.req.Response.Parts[:0]},
 	}
+	s.req.Meter, s.queuedAfter = c.s.cfg.Requests.API(h.key, api.Name), 0
 	direct := c.head == nil
 	if direct {
 		if err := c.makeRoom(s); err != nil {
@@ -684,6 +690,7 @@ func (c *conn) handle(frame []byte) error {
 // enqueue adds a request to the queue of outstanding requests.
 func (c *conn) enqueue(s *slot) error {
 	if resp := &s.req.Response; s.pending == nil && resp.None && !resp.Close && resp.Fail == nil && resp.Throttle == 0 {
+		c.answered(s)
 		c.keep(s)
 		return nil
 	}
@@ -694,6 +701,7 @@ func (c *conn) enqueue(s *slot) error {
 	}
 	c.tail = s
 	c.queued++
+	s.beginWait()
 	c.await(s)
 	return nil
 }
@@ -814,6 +822,7 @@ func (c *conn) countOut() {
 
 // count updates the metrics. It only runs once per wake-up, because all CPUs share the counters.
 func (c *conn) count() {
+	c.countTimes()
 	c.countOut()
 	if c.bytesIn > 0 {
 		c.l.metrics.BytesIn.Add(c.bytesIn)

@@ -40,6 +40,7 @@ func (c *conn) makeRoom(s *slot) error {
 // put adds the response of s to out. If the response is large or contains file ranges, put sends
 // it.
 func (c *conn) put(s *slot) error {
+	c.answered(s)
 	resp := &s.req.Response
 	switch {
 	case resp.Fail != nil:

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/meter"
 	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/sasl"
 )
@@ -35,6 +36,8 @@ type Config struct {
 	HandshakeTime time.Duration
 	// FailedLoginDelay is connection.failed.authentication.delay.ms.
 	FailedLoginDelay time.Duration
+	// Requests counts the answered requests and their times. It may be nil.
+	Requests *meter.Requests
 }
 
 // Listener is one entry of `listeners`.

@@ -45,6 +45,9 @@ func (s *Settings) Server(clientAuth, rules string) (*Server, error) {
 	return l, nil
 }
 
+// Config returns the configuration for a server that performs the handshake itself.
+func (l *Server) Config() *tls.Config { return l.conf.Clone() }
+
 // Accept performs the handshake on a new connection. It returns the client's principal, or "" if
 // the client has no certificate.
 func (l *Server) Accept(raw net.Conn) (net.Conn, string, error) {

@@ -1,0 +1,128 @@
+package api
+
+// This file counts the error codes and the traffic of responses. It does nothing unless the node
+// serves metrics.
+
+import (
+	"reflect"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/meter"
+	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// count counts the error codes of a finished Produce.
+func (c *produceCall) count(r *rpc.Request) {
+	if r.Meter == nil {
+		return
+	}
+	codes := meter.Codes{API: r.Meter}
+	for i := range c.Topics {
+		for j := range c.Topics[i].Partitions {
+			codes.Add(c.Topics[i].Partitions[j].ErrorCode)
+		}
+	}
+	codes.Flush()
+}
+
+// count counts the error codes and the bytes of a finished Fetch.
+func (c *fetchCall) count(r *rpc.Request) {
+	if r.Meter == nil {
+		return
+	}
+	traffic := replica.BytesOut
+	if r.Follower = c.reader.Follower >= 0; r.Follower {
+		traffic = replica.ReplicationBytesOut
+	}
+	for i := range c.open {
+		c.open[i].replica.Count(replica.Fetches, 1)
+	}
+	codes := meter.Codes{API: r.Meter}
+	codes.Add(c.resp.ErrorCode)
+	for i := range c.resp.Topics {
+		for j := range c.resp.Topics[i].Partitions {
+			q := &c.resp.Topics[i].Partitions[j]
+			codes.Add(q.ErrorCode)
+			if s, ok := q.Source.(*records); ok {
+				s.from.Count(traffic, int64(s.Len()))
+			}
+		}
+	}
+	codes.Flush()
+}
+
+// countFailedRead counts a read that failed through the broker's fault.
+func countFailedRead(rep *replica.Replica, err error) {
+	switch kerr.Code(err) {
+	case kerr.UnknownServerError.Code, kerr.CorruptMessage.Code, kerr.KafkaStorageError.Code:
+		rep.Count(replica.Fetches, 1)
+		rep.Count(replica.FailedFetches, 1)
+	}
+}
+
+// countForwarded counts the error codes in a response from the controller.
+func countForwarded(r *rpc.Request, body []byte) {
+	if r.Meter == nil {
+		return
+	}
+	if resp := kmsg.ResponseForKey(r.Key); resp != nil {
+		if resp.SetVersion(r.Version); schema.ReadResponse(resp, body) == nil {
+			countErrors(r, resp)
+		}
+	}
+}
+
+// countErrors counts every field named ErrorCode in a response, at any depth.
+func countErrors(r *rpc.Request, resp kmsg.Response) {
+	v := reflect.Indirect(reflect.ValueOf(resp))
+	if r.Meter == nil || v.Kind() != reflect.Struct {
+		return
+	}
+	fields, ok := errorFieldsByType.Load(v.Type())
+	if !ok {
+		fields, _ = errorFieldsByType.LoadOrStore(v.Type(), findErrorFields(v.Type()))
+	}
+	codes := meter.Codes{API: r.Meter}
+	addErrorFields(&codes, v, fields.([]errorField))
+	codes.Flush()
+}
+
+// errorField is a field of a struct: an error code, or a slice of structs that contain some.
+type errorField struct {
+	index  int
+	inside []errorField // nil for an error code
+}
+
+var errorFieldsByType sync.Map
+
+func findErrorFields(t reflect.Type) (found []errorField) {
+	for i := range t.NumField() {
+		switch f := t.Field(i); {
+		case f.Name == "ErrorCode":
+			found = append(found, errorField{index: i})
+		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
+			if inside := findErrorFields(f.Type.Elem()); inside != nil {
+				found = append(found, errorField{i, inside})
+			}
+		}
+	}
+	return found
+}
+
+func addErrorFields(codes *meter.Codes, v reflect.Value, fields []errorField) {
+	for _, f := range fields {
+		field := v.Field(f.index)
+		if f.inside == nil {
+			codes.Add(int16(field.Int()))
+			continue
+		}
+		for i := range field.Len() {
+			addErrorFields(codes, field.Index(i), f.inside)
+		}
+	}
+}

@@ -1,0 +1,307 @@
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/vfs/osfs"
+)
+
+const withHTTP = "highwater.http.listener=http://:0"
+
+// get returns the status and the body of a response, or the error.
+func get(address, path string) string {
+	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DisableCompression: true}}
+	resp, err := c.Get("http://" + address + path)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("%d %s", resp.StatusCode, strings.TrimSpace(string(body)))
+}
+
+func scrape(nodes ...*node.Node) (all string) {
+	for _, n := range nodes {
+		all += strings.TrimPrefix(get(n.HTTPAddr(), "/metrics"), "200 ") + "\n"
+	}
+	return all
+}
+
+// values returns the values of the samples whose line contains part.
+func values(scraped, part string) string {
+	var found []string
+	for line := range strings.Lines(scraped) {
+		if line[0] != '#' && strings.Contains(line, part) {
+			found = append(found, strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]))
+		}
+	}
+	return strings.Join(found, " ")
+}
+
+func reaches(t *testing.T, nodes []*node.Node, part, want string) {
+	t.Helper()
+	becomes(t, part+": "+want, func() string { return part + ": " + values(scrape(nodes...), part) })
+}
+
+// checkNames compares the names, types and labels of a scrape with Kafka's MBeans.
+func checkNames(t *testing.T, scraped string) {
+	t.Helper()
+	table, err := os.ReadFile("testdata/mbeans.tsv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := regexp.MustCompile(`[,{]([\w-]+)=`)
+	labels := func(s string) (names string) {
+		for _, m := range keys.FindAllStringSubmatch(s, -1) {
+			if !slices.Contains([]string{"name", "networkProcessor", "quantile", "current_state"}, m[1]) {
+				names += " " + m[1]
+			}
+		}
+		return names
+	}
+	// Kafka only registers this one after a failure.
+	known := map[string]string{"kafka.server:type=BrokerTopicMetrics FailedFetchRequestsPerSec topic": "counter"}
+	for _, line := range strings.Split(strings.TrimSpace(string(table)), "\n")[1:] {
+		columns := strings.Split(line, "\t")
+		pattern := strings.Split(columns[0], ",")
+		names := strings.Fields(columns[2])
+		if columns[1] != "KafkaMbean" {
+			names = []string{strings.TrimPrefix(pattern[1], "name=")}
+		}
+		for _, name := range names {
+			kind := map[string]string{"Gauge": "gauge", "KafkaMbean": "gauge", "Meter": "counter", "Histogram": "summary"}[columns[1]]
+			if strings.HasSuffix(name, "-total") {
+				kind = "counter"
+			}
+			known[pattern[0]+" "+name+labels(columns[0])] = kind
+		}
+	}
+	seen := map[string]bool{}
+	for _, family := range strings.Split(scraped, "# HELP ")[1:] {
+		lines := strings.Split(strings.TrimSpace(family), "\n")
+		name, bean, _ := strings.Cut(lines[0], " ")
+		kind := strings.TrimPrefix(lines[1], "# TYPE "+name+" ")
+		for _, line := range lines[2:] {
+			series := line[:strings.LastIndexByte(line, ' ')]
+			if seen[series] || !strings.HasPrefix(series, name) {
+				t.Errorf("%s is repeated or in the wrong family", series)
+			}
+			seen[series] = true
+			if want := known[bean+labels(series)]; want != kind && strings.HasPrefix(name, "kafka_") && !strings.HasPrefix(name, "kafka_consumergroup_") {
+				t.Errorf("%s is a %s, but Kafka has %q", series, kind, want)
+			}
+		}
+	}
+}
+
+// TestReadyOnceQuorumExists starts a broker. It should be live, but not ready before its
+// controller has started.
+func TestReadyOnceQuorumExists(t *testing.T) {
+	ports, err := freeport.Find(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	d := newDynamicCluster(t, 1, 1, withHTTP)
+	broker := d.configure(2, d.ports[1], "highwater.http.listener=http://"+address)
+	d.format(broker, 'a', raft.VoterSet{})
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	starting.Go(func() { d.nodes[1] = start(t, broker) })
+	becomes(t, `503 {"ok":false,"problems":["the node has no contact with an active controller"]}`, func() string { return get(address, "/readyz") })
+	becomes(t, `200 {"ok":true}`, func() string { return get(address, "/livez") })
+	becomes(t, "0", func() string { return values(get(address, "/metrics")[4:], "highwater_ready") })
+	d.nodes[0] = start(t, d.configs[0])
+	starting.Wait()
+	for _, n := range d.nodes {
+		defer stop(t, n)
+		becomes(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/readyz") })
+		becomes(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/health?strict") })
+		checkNames(t, scrape(n))
+	}
+	reaches(t, d.nodes, `kafka_server_raftmetrics_current_state{current_state="observer"}`, "1")
+
+	err = tryStart(t, format(t, "highwater.http.listener=http://"+address), osfs.New(""), time.Minute)
+	if text := fmt.Sprint(err); !strings.HasPrefix(text, "highwater.http.listener: ") || !strings.Contains(text, "choose a free port") {
+		t.Errorf("with a port in use: %v", err)
+	}
+}
+
+func TestHTTPPasswordsStaySecret(t *testing.T) {
+	n, log := startLogged(t, format(t, withHTTP, "highwater.http.users=a:sesame"))
+	defer stop(t, n)
+	cl := client(t, n)
+	defer cl.Close()
+	refused, scraped := get("sesame:sesame@"+n.HTTPAddr(), "/metrics"), get("a:sesame@"+n.HTTPAddr(), "/metrics")
+	if refused[:3] != "401" || scraped[:3] != "200" {
+		t.Errorf("wrong user: %.50s; right user: %.50s", refused, scraped)
+	}
+	if strings.Contains(refused+scraped+describe(t, cl, onBroker, "1", "highwater.http.users"), "sesame") || log.count("sesame") > 0 {
+		t.Error("the password is visible")
+	}
+}
+
+// TestMetrics checks the mistakes that operators have found in Kafka's metrics and its exporters.
+func TestMetrics(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	nodes := startAll(t, formatCluster(t, 3, withHTTP, "offsets.topic.num.partitions=1", "auto.create.topics.enable=false", "broker.session.timeout.ms=120000"))
+	for _, n := range nodes {
+		defer stop(t, n)
+	}
+	reaches(t, nodes, "kafka_controller_kafkacontroller_activebrokercount", "3 3 3")
+	cl := client(t, nodes[0], kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
+		kgo.RequestRetries(1000), kgo.ProducerLinger(0))
+	defer cl.Close()
+	adm := kadm.NewClient(cl)
+	everywhere := func(t *testing.T, topic string, exists bool) {
+		t.Helper()
+		for _, n := range nodes {
+			until(t, ctx, "metadata of "+topic, func() bool { return (n.Image().Topic(topic) != nil) == exists })
+		}
+	}
+	create := func(t *testing.T, topic string, partitions ...[]int32) {
+		t.Helper()
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}}
+		for i, replicas := range partitions {
+			req.Topics[0].ReplicaAssignment = append(req.Topics[0].ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
+		}
+		must(t, ask[*kmsg.CreateTopicsResponse](t, cl, req).Topics[0].ErrorCode)
+		everywhere(t, topic, true)
+	}
+	remove := func(t *testing.T, topic string) {
+		t.Helper()
+		if _, err := adm.DeleteTopic(ctx, topic); err != nil {
+			t.Fatal(err)
+		}
+		everywhere(t, topic, false)
+		reaches(t, nodes, `topic="`+topic+`"`, "")
+	}
+
+	t.Run("creating and deleting topics raises no alert", func(t *testing.T) {
+		var scraper sync.WaitGroup
+		defer scraper.Wait()
+		busy, done := context.WithCancel(ctx)
+		defer done()
+		scraper.Go(func() {
+			for busy.Err() == nil {
+				s := scrape(nodes...)
+				for _, name := range []string{"_offlinepartitionscount", "_underreplicatedpartitions", "_underminisrpartitioncount", "_preferredreplicaimbalancecount", "_offlinereplicacount"} {
+					if got := values(s, name); got != "0 0 0" {
+						t.Errorf("%s: %s", name, got)
+						return
+					}
+				}
+			}
+		})
+		for range 10 {
+			create(t, "brief", []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2})
+			remove(t, "brief")
+		}
+		reaches(t, nodes, "_globaltopiccount", "0 0 0")
+		reaches(t, nodes, "_globalpartitioncount", "0 0 0")
+	})
+
+	create(t, "t", []int32{1, 2})
+	batch := recordtest.Batch(t, recordtest.Plain(), time.Now().UnixMilli(), "value")
+	size := strconv.Itoa(100 * len(batch))
+	t.Run("counts are exact", func(t *testing.T) {
+		produce := &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 60000,
+			Topics: []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+		unknown := &kmsg.MetadataRequest{Version: 5, Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("unknown")}}}
+		c := frames(t, nodes[0].Addr("PLAINTEXT"), slices.Repeat([]kmsg.Request{unknown, produce, produce}, 50)...)
+		defer c.Close()
+		for range 150 {
+			if _, _, err := read(c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		fetchFrom(t, nodes[0], "t", 0, 0)
+		for part, want := range map[string]string{
+			`kafka_network_requestmetrics_requests_total{request="Produce",version="9"}`: "100",
+			`_requests_total{request="Metadata",version="5"}`:                            "50",
+			`_requests_total{request="FetchConsumer",version="11"}`:                      "1",
+			`_errors_total{request="Produce",error="NONE"}`:                              "100",
+			`_errors_total{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"}`:       "50",
+			`_errors_total{request="CreateTopics",error="NONE"}`:                         "11",
+			`_totaltimems_count{request="Produce"}`:                                      "100",
+			`kafka_server_brokertopicmetrics_messagesin_total{topic="t"}`:                "100",
+			`_totalproducerequests_total{topic="t"}`:                                     "100",
+			`_bytesin_total{topic="t"}`:                                                  size,
+			`_bytesout_total{topic="t"}`:                                                 size,
+			`_replicationbytesin_total`:                                                  "0 " + size + " 0",
+			`kafka_log_log_size{topic="t",partition="0"}`:                                size + " " + size,
+			`kafka_log_log_logendoffset{topic="t",partition="0"}`:                        "100 100",
+			`kafka_server_fetcherlagmetrics_consumerlag{`:                                "0",
+		} {
+			reaches(t, nodes, part, want)
+		}
+	})
+
+	t.Run("a long poll is remote time", func(t *testing.T) {
+		req := kmsg.NewPtrFetchRequest()
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.FetchOffset = 100
+		req.Version, req.MinBytes, req.MaxWaitMillis = 11, 1, 100
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+		until(t, ctx, "remote time", func() bool {
+			exchange(t, nodes[0], req, kmsg.NewPtrFetchResponse())
+			ms, _ := strconv.ParseFloat(values(scrape(nodes[0]), `_remotetimems{request="FetchConsumer",quantile="0.99"}`), 64)
+			return ms > 80
+		})
+	})
+
+	t.Run("series follow leaders and replicas", func(t *testing.T) {
+		// Broker 2 is a follower, so the step above found only broker 1's traffic.
+		if _, err := adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"t": {0: {2}}}); err != nil {
+			t.Fatal(err)
+		}
+		reaches(t, nodes[:1], `topic="t"`, "")
+		reaches(t, nodes[1:], `_bytesin_total{topic="t"}`, "0")
+		remove(t, "t")
+		reaches(t, nodes, "_bytesin_total ", size+" 0 0")
+		reaches(t, nodes, "_replicationbytesin_total ", "0 "+size+" 0")
+	})
+
+	t.Run("consumer lag", func(t *testing.T) {
+		create(t, "read", []int32{1}, []int32{2}, []int32{3}, []int32{1}, []int32{1}, []int32{1})
+		var offsets kadm.Offsets
+		for i, at := range []int64{0, 1, 2, 9, -1} { // the last partition has no commit
+			offsets.AddOffset("read", int32(i), at, -1)
+			for range 3 {
+				if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "read", Partition: int32(i)}).FirstErr(); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		until(t, ctx, "commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
+		reaches(t, nodes, `kafka_consumergroup_lag{consumergroup="g",topic="read"`, "3 2 1 0")
+		for _, n := range nodes {
+			checkNames(t, scrape(n))
+		}
+		remove(t, "read")
+	})
+}

@@ -1,0 +1,107 @@
+package ops
+
+import (
+	"compress/gzip"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+)
+
+const metricsPath = "/metrics"
+
+func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
+	defer func() {
+		if p := recover(); p != nil { // net/http would only log it at the debug level
+			s.opts.Log.Error("HTTP request caused a panic", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			panic(http.ErrAbortHandler)
+		}
+	}()
+	w.Header().Set("Cache-Control", "no-store")
+	switch path := r.URL.Path; {
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		w.Header().Set("Allow", "GET, HEAD")
+		http.Error(w, "use GET", http.StatusMethodNotAllowed)
+	case s.opts.Probes[path] != nil:
+		answer(w, r, s.opts.Probes[path])
+	case !s.admits(r):
+		w.Header().Set("WWW-Authenticate", `Basic realm="Highwater", charset="UTF-8"`)
+		http.Error(w, "send a name and a password from highwater.http.users", http.StatusUnauthorized)
+	case path == metricsPath:
+		s.limited(w, r, func() { s.scrape(w, r) })
+	case s.opts.Questions[path] != nil:
+		s.limited(w, r, func() { answer(w, r, s.opts.Questions[path]) })
+	default:
+		paths := slices.Concat([]string{metricsPath}, slices.Sorted(maps.Keys(s.opts.Probes)), slices.Sorted(maps.Keys(s.opts.Questions)))
+		http.Error(w, "unknown path; use one of "+strings.Join(paths, " "), http.StatusNotFound)
+	}
+}
+
+// admits checks the password. It compares hashes, so that its time doesn't reveal the length.
+func (s *Server) admits(r *http.Request) bool {
+	if len(s.opts.Users) == 0 {
+		return true
+	}
+	name, sent, _ := r.BasicAuth()
+	password, known := s.opts.Users[name]
+	got, want := sha256.Sum256([]byte(sent)), sha256.Sum256([]byte(password))
+	return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && known
+}
+
+// limited calls work once fewer than maxWorking others are running.
+func (s *Server) limited(w http.ResponseWriter, r *http.Request, work func()) {
+	select {
+	case s.working <- struct{}{}:
+		defer func() { <-s.working }()
+		work()
+		return
+	case <-r.Context().Done():
+	case <-time.After(queueTime):
+	}
+	http.Error(w, "too many requests at once; try again", http.StatusTooManyRequests)
+}
+
+func answer(w http.ResponseWriter, r *http.Request, q Question) {
+	var body any
+	var yes bool
+	query, err := url.ParseQuery(r.URL.RawQuery) // URL.Query would drop bad parameters silently
+	if err == nil {
+		body, yes, err = q(r.Context(), query)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	if !yes {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_ = json.NewEncoder(w).Encode(body) // only fails if the client is gone
+}
+
+func (s *Server) scrape(w http.ResponseWriter, r *http.Request) {
+	profile, ok := profiles[r.URL.Query().Get("profile")]
+	if !ok {
+		http.Error(w, "profile must be strimzi or confluent", http.StatusBadRequest)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+	var to io.Writer = w
+	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		w.Header().Set("Content-Encoding", "gzip")
+		z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
+		defer z.Close()
+		to = z
+	}
+	out := NewWriter(to, profile)
+	s.opts.Metrics(r.Context(), out)
+	_ = out.Flush() // only fails if the client is gone
+}

@@ -1,0 +1,47 @@
+package ops
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/tlsconf"
+)
+
+// reloadTime is the age at which the next handshake reads the stores again.
+const reloadTime = time.Minute
+
+// stores holds the listener's certificates and picks up renewed files.
+type stores struct {
+	get    func(key string) string
+	log    *slog.Logger
+	config atomic.Pointer[tls.Config]
+	readAt atomic.Pointer[time.Time]
+}
+
+func (s *stores) load(now time.Time) error {
+	s.readAt.Store(&now)
+	settings, err := tlsconf.Load(s.get)
+	if err != nil {
+		return err
+	}
+	server, err := settings.Server(s.get("ssl.client.auth"), "DEFAULT")
+	if err != nil {
+		return err
+	}
+	if err := settings.CheckDates(now); err != nil {
+		s.log.Warn("certificate of the HTTP listener is not valid now; renew it, or correct the clock", "error", err)
+	}
+	s.config.Store(server.Config())
+	return nil
+}
+
+func (s *stores) current(now time.Time) *tls.Config {
+	if at := s.readAt.Load(); now.Sub(*at) >= reloadTime && s.readAt.CompareAndSwap(at, &now) {
+		if err := s.load(now); err != nil {
+			s.log.Warn("could not reload the certificates of the HTTP listener; keeping the previous ones", "error", err)
+		}
+	}
+	return s.config.Load()
+}
