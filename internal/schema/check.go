@@ -92,14 +92,17 @@ func (c *checker) fields(fields []shapeField) {
 // tagCost is the memory in bytes that kmsg needs for an unknown tagged field, which is a map entry.
 const tagCost = 100
 
-func (c *checker) tags(fields []shapeField) {
+func (c *checker) tagCount() uint32 {
 	n := c.r.Uvarint()
 	if n > maxTags {
 		c.r.fail(fmt.Errorf("too many tagged fields: %d", n))
-		return
 	}
+	return n
+}
+
+func (c *checker) tags(fields []shapeField) {
 next:
-	for ; n > 0 && c.r.err == nil; n-- {
+	for n := c.tagCount(); n > 0 && c.r.err == nil; n-- {
 		tag, size := c.r.Uvarint(), c.r.Uvarint()
 		if c.r.err != nil {
 			return
