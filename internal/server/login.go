@@ -34,10 +34,8 @@ var (
 
 // handshake wraps the connection in TLS.
 func (c *conn) handshake() error {
-	c.cork = &cork{Conn: c.tcp, owner: c, handshaking: true}
-	nc, principal, err := c.l.Wrap(c.cork)
-	c.cork.handshaking = false
-	c.s.loginBudget.release(c.cork.charged)
+	c.cork = &cork{Conn: c.tcp, owner: c}
+	nc, principal, err := c.cork.wrap()
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, os.ErrDeadlineExceeded):
 		return err // health checks and failure detection connect without sending anything
@@ -69,25 +67,53 @@ type cork struct {
 	held  []byte
 
 	handshaking bool
-	received    int // bytes of the handshake
-	charged     int // the part of received that was taken from loginBudget
+	computing   bool // it holds one of Server.handshakeTurns
+	received    int  // bytes of the handshake
+	charged     int  // the part of received that was taken from loginBudget
+}
+
+// wrap runs the TLS handshake.
+func (k *cork) wrap() (nc net.Conn, principal string, err error) {
+	k.handshaking = true
+	defer func() {
+		k.handshaking = false
+		k.endTurn()
+		k.owner.s.loginBudget.release(k.charged)
+	}()
+	return k.owner.l.Wrap(k)
 }
 
 func (k *cork) Read(b []byte) (int, error) {
+	k.endTurn()
 	n, err := k.Conn.Read(b)
 	k.owner.heard()
-	if k.handshaking {
-		if k.received += n; k.received > freeHandshakeBytes {
-			if !k.owner.s.loginBudget.take(n) {
-				return 0, errLargeHandshake
-			}
-			k.charged += n
-		}
+	if !k.handshaking || err != nil {
+		return n, err
 	}
-	return n, err
+	if k.received += n; k.received > freeHandshakeBytes {
+		if !k.owner.s.loginBudget.take(n) {
+			return 0, errLargeHandshake
+		}
+		k.charged += n
+	}
+	k.owner.s.handshakeTurns <- struct{}{}
+	k.computing = true
+	if k.owner.dead.Load() != nil || k.owner.draining.Load() {
+		return 0, io.EOF
+	}
+	return n, nil
+}
+
+// endTurn lets another handshake compute. It is called before every wait for the client.
+func (k *cork) endTurn() {
+	if k.computing {
+		k.computing = false
+		<-k.owner.s.handshakeTurns
+	}
 }
 
 func (k *cork) Write(b []byte) (int, error) {
+	k.endTurn()
 	if k.held == nil {
 		return k.Conn.Write(b)
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -92,6 +93,9 @@ type Server struct {
 	wheel *wheel
 	// loginBudget replaces the budget of a listener for connections that haven't logged in.
 	loginBudget *budget
+	// handshakeTurns limits how many TLS handshakes compute at once. Thousands of them would
+	// otherwise queue for the CPU ahead of requests and heartbeats.
+	handshakeTurns chan struct{}
 	// As in Kafka, the broker and the controller apply the limits separately. Otherwise the clients
 	// of a combined node could lock out the quorum.
 	budget, controllerBudget *budget
@@ -151,7 +155,8 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: log, loud: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
-		loginBudget: newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
+		handshakeTurns: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1)),
+		loginBudget:    newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
 	s.controllerBudget = newBudget(cfg.QueuedBytes)
 	s.quota, s.controllerQuota = newConnectionQuota(cfg.Limits, s), newConnectionQuota(cfg.Limits, s)

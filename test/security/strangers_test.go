@@ -71,13 +71,19 @@ func (n *exposed) crowd(t *testing.T, addr string, sent []byte) []net.Conn {
 		t.Cleanup(func() { c.Close() })
 		must(t, c.(*net.TCPConn).SetLinger(0)) // leave no port in TIME_WAIT
 		must(t, c.SetDeadline(time.Now().Add(2*time.Minute)))
-		c.Write(sent) // the node may close the connection before the end
 		conns[i] = c
 	}
-	begin := time.Now()
-	run(t, peer.Tool(peer.Highwater, "topics", "--bootstrap-server", n.secure, "--command-config", n.client, "--list"))
+	for _, c := range conns {
+		c.Write(sent) // the node may close the connection before the end
+	}
+	list := func(args ...string) time.Duration {
+		begin := time.Now()
+		run(t, peer.Tool(peer.Highwater, "topics", append(args, "--list")...))
+		return time.Since(begin).Round(time.Millisecond)
+	}
+	plain, secure := list("--bootstrap-server", n.Addr()), list("--bootstrap-server", n.secure, "--command-config", n.client)
 	mb := n.peakMB(t)
-	t.Logf("%d connections: peak memory %d MB; a client was served in %v", len(conns), mb, time.Since(begin).Round(time.Millisecond))
+	t.Logf("%d connections: peak memory %d MB; a plain client took %v, a new TLS client %v", len(conns), mb, plain, secure)
 	if most := 100 + len(conns)/10; mb > most {
 		t.Errorf("the node used more than %d MB", most)
 	}
