@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/quota"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/replica"
 	"github.com/highwater/highwater/internal/rpc"
@@ -36,6 +37,7 @@ type produceCall struct {
 	acks    replica.Acks
 	acked   []*replica.Ack // one entry per partition in order; nil if there is nothing to wait for
 	denied  []error        // why each partition's transaction isn't verified, in order; or empty
+	pause   time.Duration  // demanded by producer_byte_rate
 	pending *rpc.Pending
 	wake    func()                             // completes pending
 	finish  func(r *rpc.Request, expired bool) // stage two; like wake, allocated only once
@@ -52,6 +54,8 @@ func getProduceCall(b *Broker) *produceCall {
 		c.finish = func(r *rpc.Request, expired bool) {
 			c.settle(r)
 			c.count(r)
+			r.Response.Throttle = c.pause
+			c.ThrottleTimeMs = throttleTime(r)
 			r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
 			if !expired {
 				c.put()
@@ -103,6 +107,8 @@ func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
 
 // produce appends the batches and responds, unless the request was refused as a whole.
 func (b *Broker) produce(r *rpc.Request, c *produceCall, refused bool) *rpc.Pending {
+	c.pause = b.Quotas.add(b.Quotas.account(quota.Produce, r), float64(r.Size))
+	r.Response.Throttle = c.pause
 	failed := refused
 	if c.Acks == -1 {
 		c.acks.Reset(c.partitions(), c.wake)
@@ -139,12 +145,14 @@ func (b *Broker) produce(r *rpc.Request, c *produceCall, refused bool) *rpc.Pend
 			c.pending = &rpc.Pending{Deadline: r.Received.Add(time.Duration(max(c.TimeoutMs, 0)) * time.Millisecond), Finish: c.finish}
 			p := c.pending // once Seal returns false, another request may use c
 			if !c.acks.Seal() {
+				throttleTime(r) // mutes a client above request_percentage while it waits
 				return p
 			}
 		}
 		c.settle(r)
 	}
 	c.count(r)
+	c.ThrottleTimeMs = throttleTime(r)
 	r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
 	c.put()
 	return nil

@@ -53,6 +53,7 @@ type fetchCall struct {
 	version int16
 	maxSize int // maximum size of the response in bytes
 	minSize int
+	quota   account // consumer_byte_rate
 	// near is set if the consumer may be directed to a replica in its rack. It reports whether a
 	// broker is in that rack and reachable for the consumer.
 	near func(kafka.BrokerID) bool
@@ -108,6 +109,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		c.reader = replica.Reader{Follower: req.ReplicaID, FollowerEpoch: req.ReplicaEpoch}
 	}
 	c.maxSize = min(int(req.MaxBytes), b.Limits.FetchMaxBytes)
+	c.findQuota(r)
 	c.minSize = min(int(req.MinBytes), c.maxSize)
 	if !follower && r.Version >= 11 {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
@@ -349,6 +351,10 @@ func (c *fetchCall) forget() {
 
 // respond builds the response from the last call of look.
 func (c *fetchCall) respond(r *rpc.Request) {
+	if !c.admit(r) {
+		c.respondThrottled(r)
+		return
+	}
 	c.session.Filter(c.seen, c.resp)
 	if c.version >= 16 && c.reader.Follower < 0 { // followers know the brokers' addresses
 		for i := range c.resp.Topics {
@@ -362,6 +368,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 	c.session.Finish(r.Received, c.resp)
 	c.count(r)
 	c.resp.AppendTo(&r.Response, r.Version)
+	c.chargeRest(r)
 	c.put()
 }
 

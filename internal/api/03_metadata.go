@@ -111,7 +111,7 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(create) > 0 {
-		b.AutoCreate(r.Conn, create)
+		b.AutoCreate(r, create)
 	}
 	respond(r, resp)
 	return nil

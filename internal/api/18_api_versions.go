@@ -119,7 +119,7 @@ func softwareName(s []byte) bool {
 }
 
 func (a *APIVersions) respond(r *rpc.Request, code int16) {
-	flexible := r.Version >= 3
+	flexible, throttled := r.Version >= 3, throttleTime(r)
 	b := binary.BigEndian.AppendUint16(r.Response.Buf, uint16(code))
 	n := 0
 	if code == 0 {
@@ -146,7 +146,7 @@ func (a *APIVersions) respond(r *rpc.Request, code int16) {
 		}
 	}
 	if r.Version >= 1 {
-		b = binary.BigEndian.AppendUint32(b, 0) // throttle time
+		b = binary.BigEndian.AppendUint32(b, uint32(throttled))
 	}
 	if flexible {
 		var f Features

@@ -44,7 +44,7 @@ func Forward(ask Ask, timeout time.Duration) rpc.Handler {
 				var data []byte
 				if data, err = responseBody(r, envelope.ResponseData); err == nil {
 					countForwarded(r, data)
-					r.Response.Buf = append(r.Response.Buf, data...)
+					relay(r, data)
 					return
 				}
 			}

@@ -62,4 +62,7 @@ func TestHandlerAllocations(t *testing.T) {
 	f("produce acks=-1 that waits for a follower", 2, w.Produce, produceOf(13, -1, to{2, "b", 0, one}), true)
 	f("fetch", 0, w.Fetch, fetchReq(12, from{1, "a", 0, 50, 0}), false)
 	f("fetch by id", 0, w.Fetch, fetchReq(18, from{1, "a", 0, 50, 0}), false)
+	w.limit(1e12, "producer_byte_rate", "consumer_byte_rate", "request_percentage")
+	f("produce with quotas", 1, w.timed(w.Produce), produceOf(9, 1, to{1, "a", 0, one}), false)
+	f("fetch with quotas", 0, w.timed(w.Fetch), fetchReq(18, from{1, "a", 0, 50, 0}), false)
 }

@@ -33,6 +33,7 @@ type Controller struct {
 
 	Leader  func() kafka.BrokerID // the quorum's leader, or -1
 	Loggers Loggers
+	Quotas  *Quotas
 	// Authorize decides what clients and other nodes may do. Nil allows everything.
 	Authorize Authorize
 	// Loaded reports whether Authorize knows the ACLs yet. It is required if Authorize is set.
@@ -60,9 +61,14 @@ func (c *Controller) decideRequest(r *rpc.Request, req kmsg.Request, body []byte
 			deadline = r.Received.Add(time.Duration(ms) * time.Millisecond)
 		}
 	}
+	x, mutations := c.context(r), c.Quotas.mutations(r)
+	if mutations != nil {
+		x.Admit = mutations.admit
+	}
 	var resp kmsg.Response
 	var err error
 	p := &rpc.Pending{Finish: func(r *rpc.Request, expired bool) {
+		r.Response.Throttle = mutations.pause()
 		switch {
 		case err == nil:
 			respond(r, resp)
@@ -73,7 +79,7 @@ func (c *Controller) decideRequest(r *rpc.Request, req kmsg.Request, body []byte
 		}
 	}}
 	addDenied := c.screen(r, req)
-	c.Decide(req, c.context(r), deadline, func(m kmsg.Response, e error) {
+	c.Decide(req, x, deadline, func(m kmsg.Response, e error) {
 		if e == nil {
 			addDenied(m)
 		}

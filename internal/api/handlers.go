@@ -25,9 +25,9 @@ type Broker struct {
 	// Ask sends a request to the active controller.
 	Ask Ask
 	// AutoCreate asks the controller to create the topics named in a Metadata request. The request
-	// doesn't wait for them to be created. The controller checks the permissions of client, or
-	// those of this broker if client is nil.
-	AutoCreate func(client *rpc.Conn, names []string)
+	// doesn't wait for them to be created. The controller checks the permissions and quota of
+	// client, or those of this broker if client is nil.
+	AutoCreate func(client *rpc.Request, names []string)
 	// ProducerID calls done with an unused producer ID, either immediately or after the controller
 	// has sent a new block of IDs.
 	ProducerID func(done func(kafka.ProducerID, error))
@@ -43,6 +43,7 @@ type Broker struct {
 
 	Sessions *Sessions // incremental fetch sessions
 	Limits   Limits
+	Quotas   *Quotas
 }
 
 // Limits contains limits on requests, named as in server.properties.

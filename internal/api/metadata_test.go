@@ -159,7 +159,7 @@ func TestMetadataCreatesTopics(t *testing.T) {
 	w := newWorld(t)
 	w.Limits.AutoCreateTopicsEnable = true
 	var created []string
-	w.AutoCreate = func(_ *rpc.Conn, names []string) { created = append(created, names...) }
+	w.AutoCreate = func(_ *rpc.Request, names []string) { created = append(created, names...) }
 	w.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
 		return a.Operation != kmsg.ACLOperationCreate || a.Type == kmsg.ACLResourceTypeTopic && a.Name != "forbidden"
 	}

@@ -27,6 +27,7 @@ func decodeBody(r *rpc.Request, req kmsg.Request, body []byte) bool {
 func respond(r *rpc.Request, resp kmsg.Response) {
 	resp.SetVersion(r.Version)
 	countErrors(r, resp)
+	setThrottleTime(r, resp)
 	r.Response.Buf = schema.AppendMessage(r.Response.Buf, resp)
 }
 

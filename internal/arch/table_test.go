@@ -77,7 +77,7 @@ var packages = []row{
 	{"internal/coordloop", live, "internal/coordinator/... internal/replica"},
 	{"internal/txnloop", live, "internal/coordinator/txn internal/peer internal/metadata"},
 	{"internal/mirrorloop", live, "internal/mirror internal/clientconf"},
-	{"internal/server", live, "internal/rpc internal/sasl internal/auth"},
+	{"internal/server", live, "internal/quota internal/rpc internal/sasl internal/auth"},
 	{"internal/audit", live, "internal/auth"},
 	{"internal/ops", live, "internal/tlsconf"},
 	{"internal/ops/console", live, ""},

@@ -123,10 +123,11 @@ var brokerEffects = []effectGroup{
 	{NoEffect, "a coordinator keeps one buffer per partition", `
 		group.coordinator.cached.buffer.max.bytes`},
 	{NoEffect, noPools, `group.coordinator.background.threads`},
-	{NoEffect, noQuotas, `
-		alter.log.dirs.replication.quota.window.num alter.log.dirs.replication.quota.window.size.seconds
-		controller.quota.window.num controller.quota.window.size.seconds quota.window.num quota.window.size.seconds
-		replication.quota.window.num replication.quota.window.size.seconds`},
+	{InForce, "", `
+		controller.quota.window.num controller.quota.window.size.seconds quota.window.num quota.window.size.seconds`},
+	{NoEffect, noThrottles, `replication.quota.window.num replication.quota.window.size.seconds`},
+	{NoEffect, noSamples, `
+		alter.log.dirs.replication.quota.window.num alter.log.dirs.replication.quota.window.size.seconds`},
 	{NoEffect, noClientPush, `
 		telemetry.max.bytes`},
 	{NoEffect, noReporters, `
@@ -218,10 +219,10 @@ var groupEffects = []effectGroup{
 var clientMetricsEffects = []effectGroup{{NoEffect, noClientPush, `interval.ms match metrics`}}
 
 var userQuotaEffects = []effectGroup{
-	{NoEffect, noQuotas, `consumer_byte_rate controller_mutation_rate producer_byte_rate request_percentage`},
+	{InForce, "", `consumer_byte_rate controller_mutation_rate producer_byte_rate request_percentage`},
 }
 
-var ipQuotaEffects = []effectGroup{{NoEffect, noQuotas, `connection_creation_rate`}}
+var ipQuotaEffects = []effectGroup{{InForce, "", `connection_creation_rate`}}
 
 var brokerQuotaEffects = []effectGroup{
 	{NoEffect, noThrottles, `follower.replication.throttled.rate leader.replication.throttled.rate`},

@@ -118,10 +118,20 @@ type Context struct {
 	// Describable reports whether the principal may find out that a topic exists (DeleteTopics), or
 	// read its configs (CreateTopics). nil allows all topics.
 	Describable func(topic string) bool
+	// Admit charges the partitions that are about to be created or deleted for one topic to the
+	// client's quota, or refuses them. nil admits everything.
+	Admit func(partitions int) error
 }
 
 func (x *Context) authorized(topic string) bool  { return x.Authorized == nil || x.Authorized(topic) }
 func (x *Context) describable(topic string) bool { return x.Describable == nil || x.Describable(topic) }
+
+func (x *Context) admit(partitions int) error {
+	if x.Admit == nil {
+		return nil
+	}
+	return x.Admit(partitions)
+}
 
 // Controller is the active controller of one epoch.
 type Controller struct {
@@ -378,4 +388,7 @@ func (c *Controller) activeOf(replicas []kafka.BrokerID) []kafka.BrokerID {
 // setError sets a response's error fields.
 func setError(code *int16, message **string, err error) {
 	*code, *message = kerr.Code(err), kerr.Message(err)
+	if *code == kerr.ThrottlingQuotaExceeded.Code {
+		*message = nil // like Kafka
+	}
 }

@@ -117,6 +117,9 @@ func (c *Controller) createTopic(x *Context, t *kmsg.CreateTopicsRequestTopic, o
 	} else {
 		records, err = c.placedPartitions(records, id, t, place)
 	}
+	if err == nil && !kafka.IsInternalTopic(t.Topic) { // all clients depend on the internal topics
+		err = x.admit(len(records) - n)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -306,6 +309,10 @@ func (c *Controller) DeleteTopics(x Context, req *kmsg.DeleteTopicsRequest) Resu
 		resp.Topics = append(resp.Topics, out)
 	}
 	remove := func(t *metadata.Topic) {
+		if err := x.admit(t.Len()); err != nil {
+			answer(new(t.Name), t.ID, err)
+			return
+		}
 		records = append(records, c.version(&schema.RemoveTopicRecord{TopicID: t.ID}))
 		answer(new(t.Name), t.ID, nil)
 	}
@@ -401,7 +408,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 			err = kerr.TopicAuthorizationFailed
 		default:
 			var add []Record
-			if add, err = c.createPartitions(t); err == nil {
+			if add, err = c.createPartitions(&x, t); err == nil {
 				records = append(records, add...)
 			}
 		}
@@ -416,7 +423,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 	return together(req, records, resp, req.ValidateOnly)
 }
 
-func (c *Controller) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]Record, error) {
+func (c *Controller) createPartitions(x *Context, t *kmsg.CreatePartitionsRequestTopic) ([]Record, error) {
 	m := c.Image().Topic(t.Topic)
 	if m == nil {
 		return nil, kerr.UnknownTopicOrPartition
@@ -431,6 +438,9 @@ func (c *Controller) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]R
 	n := int(t.Count) - start
 	if t.Assignment != nil && len(t.Assignment) != n {
 		return nil, kerr.InvalidReplicaAssignment.With("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", n, len(t.Assignment))
+	}
+	if err := x.admit(n); err != nil {
+		return nil, err
 	}
 	p, ok := m.Partition(0)
 	if !ok {

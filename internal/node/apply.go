@@ -18,6 +18,7 @@ func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	n.applyMu.Lock()
 	defer n.applyMu.Unlock()
 	n.authorizer.apply(image, changes)
+	n.applyQuotas(image, changes)
 	reconfigured := n.applyConfigs(image, changes)
 	if n.broker != nil && n.broker.started {
 		n.logTopics(old, image, changes)

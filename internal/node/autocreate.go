@@ -30,7 +30,7 @@ const logAgain = time.Minute
 
 // autoCreate asks the controller to create topics that a client needs, skipping those that this
 // node is already creating. It acts on behalf of client, or as this broker if client is nil.
-func (n *Node) autoCreate(client *rpc.Conn, names []string) {
+func (n *Node) autoCreate(client *rpc.Request, names []string) {
 	c := n.Config()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
@@ -52,7 +52,7 @@ func (n *Node) autoCreate(client *rpc.Conn, names []string) {
 	}
 	var send kmsg.Request = req
 	if client != nil {
-		send = api.Wrap(req, "highwater-auto-create", client)
+		send = api.Wrap(req, client.ClientID, client.Conn)
 	}
 	n.broker.ask(send, time.Now().Add(c.Millis("request.timeout.ms")), func(m kmsg.Response, err error) {
 		if env, ok := m.(*kmsg.EnvelopeResponse); ok && err == nil {

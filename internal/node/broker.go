@@ -280,6 +280,7 @@ func (b *brokerSide) brokerAPI() *api.Broker {
 		AskTransaction: b.coordinators.verifier.Ask,
 		Authorize:      b.n.authorizer.forHandlers(),
 		Loggers:        b.n.opts.Loggers,
+		Quotas:         b.n.quotas,
 		Random:         mathrand.IntN,
 		Sessions:       api.NewSessions(int(c.Int("max.incremental.fetch.session.cache.slots")), newRand()),
 		Limits: api.Limits{

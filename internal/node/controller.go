@@ -161,6 +161,7 @@ func (n *Node) controllerAPI() *api.Controller {
 		Leader:         func() kafka.BrokerID { return n.quorum.Status().Leader },
 		Authorize:      n.authorizer.forHandlers(),
 		Loaded:         n.authorizer.checkLoaded,
+		Quotas:         n.quotas,
 		Loggers:        n.opts.Loggers,
 		RequestTimeout: n.static.Millis("request.timeout.ms"),
 	}

@@ -26,6 +26,7 @@ func (n *Node) bind(ctx context.Context) error {
 		IdleTime:        c.Millis("connections.max.idle.ms"),
 		Limits:          connectionLimits(c),
 		Requests:        n.monitor.requests,
+		QuotaWindow:     clientWindow(c),
 
 		FailedLoginDelay: c.Millis("connection.failed.authentication.delay.ms"),
 	}
@@ -100,7 +101,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	n.monitor.sessions.Store(e.Listener, b.Sessions)
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
-	l.Table = api.NewTable(api.BrokerListener, unstable, slices.Concat(b.Routes(v.Handle), groups.Routes(), txns.Routes())...)
+	l.Table = api.NewTable(api.BrokerListener, unstable, n.quotas.Timed(slices.Concat(b.Routes(v.Handle), groups.Routes(), txns.Routes()))...)
 	v.Table = l.Table
 	return l
 }

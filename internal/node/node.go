@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/lifecycle"
@@ -56,6 +57,7 @@ type Node struct {
 	peers      *peers
 	security   security
 	authorizer *authorizer
+	quotas     *api.Quotas
 	loader     *loader
 	watch      controllerWatch
 	monitor    monitor
@@ -122,6 +124,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n)}
 	}
 	n.authorizer = newAuthorizer(n)
+	n.quotas = newQuotas(o.Config)
 	n.config.Store(o.Config)
 	n.image.Store(metadata.Empty())
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.

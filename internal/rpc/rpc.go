@@ -35,6 +35,9 @@ type Request struct {
 
 	Meter    *meter.API // the counters of this API; nil unless the node serves metrics
 	Follower bool       // set by the handler if Meter should count a Fetch as a follower's
+
+	TimeQuota TimeQuota // nil unless the request's time counts towards a quota
+	Uncharged time.Time // start of the work that TimeQuota hasn't charged yet
 }
 
 // Conn describes a connection and its client. Only Principal, Token, Software and SoftwareVersion
@@ -63,7 +66,8 @@ type Response struct {
 	None  bool   // send no response (acks=0)
 	Close bool   // close the connection after this response, or immediately if None is set
 	// Throttle is how long the connection is muted after the response (KIP-219). The handler has
-	// already written it to the body.
+	// already written it to the body. If a handler sets it and returns a Pending, the connection is
+	// muted at once.
 	Throttle time.Duration
 	// Fail, if not nil, closes the connection without a response, as Kafka does for requests it
 	// can't decode. The server logs the error.

@@ -84,7 +84,9 @@ func (l *listener) accept() {
 			}
 			continue
 		}
-		l.take(nc)
+		if l.pace(nc) {
+			l.take(nc)
+		}
 	}
 }
 
@@ -146,7 +148,8 @@ func pause(stop <-chan struct{}, d time.Duration) bool {
 
 // connectionQuota counts connections and delays accepting when a limit is reached.
 type connectionQuota struct {
-	s *Server
+	s     *Server
+	rates creationRates
 
 	mu     sync.Mutex // guards the fields below
 	limits Limits
@@ -154,8 +157,6 @@ type connectionQuota struct {
 	byHost map[netip.Addr]int // limits.PerIPOverride with resolved host names
 	total  int
 	per    map[*listener]int
-	rate   bucket             // for the creation rate of all listeners
-	rates  map[string]*bucket // for the creation rates of single listeners, by name
 	// changed is closed and replaced when waiting acceptors should check the limits again.
 	changed chan struct{}
 }
@@ -184,16 +185,7 @@ func (q *connectionQuota) set(l Limits) {
 		}
 	}
 	q.mu.Lock()
-	now := time.Now()
 	q.limits, q.byHost = l, hosts
-	q.rate = newBucket(l.CreationRate, now)
-	q.rates = map[string]*bucket{}
-	for name, own := range l.Listeners {
-		if own.CreationRate > 0 {
-			b := newBucket(own.CreationRate, now)
-			q.rates[name] = &b
-		}
-	}
 	q.mu.Unlock()
 	q.wakeAll()
 }
@@ -209,76 +201,27 @@ func (q *connectionQuota) wakeAll() {
 // until then. It returns false when the listener stops.
 func (q *connectionQuota) admit(l *listener) bool {
 	for {
-		wait, changed := q.wait(l, time.Now())
-		if wait == 0 {
+		full, changed := q.full(l)
+		if !full {
 			return true
 		}
-		if wait < 0 { // wait until something changes
-			select {
-			case <-changed:
-			case <-l.stop:
-				return false
-			}
-			continue
-		}
-		if !pause(l.stop, wait) {
+		select {
+		case <-changed:
+		case <-l.stop:
 			return false
 		}
 	}
 }
 
-// wait returns how long l must wait before it may accept a connection. A negative result means
-// until changed is closed. If the result is 0, wait has also consumed a token of the creation
-// rates.
-func (q *connectionQuota) wait(l *listener, now time.Time) (time.Duration, chan struct{}) {
+// full reports whether l has no room for another connection. That holds until changed is closed.
+func (q *connectionQuota) full(l *listener) (full bool, changed chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if most := q.limits.Listeners[l.Name].Connections; most > 0 && q.per[l] >= most {
-		return -1, q.changed
+		return true, q.changed
 	}
 	exempt := l.Protected && q.s.brokerListeners.Load() > 1
-	if q.limits.Connections > 0 && q.total >= q.limits.Connections && !exempt {
-		return -1, q.changed
-	}
-	wait, own := q.rate.wait(now), q.rates[l.Name]
-	if own != nil {
-		wait = max(wait, own.wait(now))
-	}
-	if wait == 0 {
-		q.rate.take()
-		if own != nil {
-			own.take()
-		}
-	}
-	return wait, nil
-}
-
-// bucket is a token bucket for a creation rate. It holds at most one second's worth of tokens.
-type bucket struct {
-	rate   float64 // tokens per second; <= 0 means no limit
-	tokens float64
-	filled time.Time
-}
-
-func newBucket(rate int, now time.Time) bucket { return bucket{float64(rate), float64(rate), now} }
-
-// wait returns the time until a token is available.
-func (b *bucket) wait(now time.Time) time.Duration {
-	if b.rate <= 0 {
-		return 0
-	}
-	b.tokens = min(b.rate, b.tokens+b.rate*now.Sub(b.filled).Seconds())
-	b.filled = now
-	if b.tokens < 1 {
-		return time.Duration((1-b.tokens)/b.rate*float64(time.Second)) + time.Millisecond
-	}
-	return 0
-}
-
-func (b *bucket) take() {
-	if b.rate > 0 {
-		b.tokens--
-	}
+	return q.limits.Connections > 0 && q.total >= q.limits.Connections && !exempt, q.changed
 }
 
 // enter counts a new connection. If its address already has the maximum number, enter returns that

@@ -39,7 +39,7 @@ func TestOnlyListenerIsLimited(t *testing.T) {
 	w := startCombined(t, Config{Limits: Limits{Connections: 1}})
 	w.dialTo("BROKER").ping()
 	l := w.listeners[0]
-	if wait, _ := w.quota.wait(l, time.Now()); wait >= 0 {
+	if full, _ := w.quota.full(l); !full {
 		t.Fatal("the listener would accept a second connection")
 	}
 	if err := w.Add(t.Context(), Listener{Name: "CLIENTS", Host: "127.0.0.1", Table: l.Table}); err != nil {

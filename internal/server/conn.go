@@ -226,6 +226,7 @@ func (c *conn) run() (err error) {
 			}
 		}
 		if c.blocked() {
+			c.narrowIfMuted()
 			c.park()
 		} else if c.stopped {
 			continue // requests that could not be handled earlier are waiting
@@ -667,6 +668,7 @@ func (c *conn) handle(frame []byte) error {
 		s.pending = c.guard(api, &s.req)
 	}
 	s.req.Body = nil
+	c.throttle(s)
 	if s.pending != nil {
 		s.req.Response = rpc.Response{Parts: s.req.Response.Parts[:0]}
 		if done, expired := s.pending.Done(); done && direct && s.pending.Resume == nil {
@@ -676,6 +678,7 @@ func (c *conn) handle(frame []byte) error {
 			if err := c.makeRoom(s); err != nil {
 				return err
 			}
+			s.req.Continue()
 			p.Finish(&s.req, expired)
 		}
 	}
@@ -740,7 +743,10 @@ func (c *conn) resume() {
 		c.holding = nil
 		s.req.Now = c.now
 		s.req.Response = rpc.Response{Buf: s.buf[:0], Parts: s.req.Response.Parts[:0]}
-		if s.pending = s.pending.Resume(&s.req, expired); s.pending != nil {
+		s.req.Continue()
+		s.pending = s.pending.Resume(&s.req, expired)
+		c.throttle(s)
+		if s.pending != nil {
 			s.req.Response = rpc.Response{Parts: s.req.Response.Parts[:0]}
 		}
 		c.await(s)
@@ -762,6 +768,7 @@ func (c *conn) respondReady() error {
 			}
 			s.pending = nil
 			s.req.Now = c.now
+			s.req.Continue()
 			p.Finish(&s.req, expired)
 		} else {
 			c.held -= len(s.req.Response.Buf)

@@ -53,9 +53,7 @@ func (c *conn) put(s *slot) error {
 			return err
 		}
 	}
-	if resp.Throttle > 0 {
-		c.mutedUntil = c.now.Add(resp.Throttle)
-	}
+	c.throttle(s)
 	if resp.Close {
 		return errAskedFor
 	}

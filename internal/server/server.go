@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/meter"
+	"github.com/highwater/highwater/internal/quota"
 	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/sasl"
 )
@@ -30,6 +31,7 @@ type Config struct {
 	Backlog         int           // socket.listen.backlog.size; <= 0 means the system's default
 	IdleTime        time.Duration // connections.max.idle.ms; <= 0 means no limit
 	Limits          Limits
+	QuotaWindow     quota.Window // for the creation rates; zero means Kafka's default
 	// MaxInFlight is the maximum number of outstanding requests per connection. 0 means 64.
 	MaxInFlight int
 	// HandshakeTime limits the time from a client's first byte to the end of its TLS handshake and
@@ -136,6 +138,9 @@ type listener struct {
 	removed bool          // Remove was called, so the listener accepts no more connections
 	stop    chan struct{} // closed when the listener or the server stops
 
+	created   quota.Rate   // of new connections
+	lingering atomic.Int32 // connections that pace has refused but not closed yet
+
 	failureLogged time.Time // belongs to the goroutine of accept
 }
 
@@ -150,6 +155,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, defaultMaxRequestBytes)
 	cfg.MaxInFlight = cmp.Or(cfg.MaxInFlight, defaultMaxInFlight)
 	cfg.HandshakeTime = cmp.Or(cfg.HandshakeTime, defaultHandshakeTime)
+	cfg.QuotaWindow = cmp.Or(cfg.QuotaWindow, quota.Window{Samples: 11, Sample: time.Second})
 	if cfg.MaxRequestBytes < 0 {
 		return nil, fmt.Errorf("socket.request.max.bytes: %d is negative", cfg.MaxRequestBytes)
 	}

@@ -629,19 +629,6 @@ func (w *world) eldest() int64 { a, _ := w.activity(); return a }
 
 func (w *world) youngest() int64 { _, b := w.activity(); return b }
 
-func TestCreationRate(t *testing.T) {
-	w := start(t, Config{Limits: Limits{CreationRate: 20}}, nil)
-	begun := time.Now()
-	for range 24 { // 20 immediately, then one every 50 ms
-		c := w.dial()
-		c.send(frame(echoKey, 0, 1, false, nil))
-		c.expect(1, "")
-	}
-	if d := time.Since(begun); d < 100*time.Millisecond {
-		t.Errorf("24 connections in %v", d)
-	}
-}
-
 // TestListenerLimits checks the limits of a single listener in combination with those for all
 // listeners. Limits can be changed at any time.
 func TestListenerLimits(t *testing.T) {
@@ -660,20 +647,6 @@ func TestListenerLimits(t *testing.T) {
 	}
 	w.SetLimits(Limits{Listeners: map[string]ListenerLimits{"FEW": {CreationRate: 20}}})
 	waiting.expect(9, "")
-	begun := time.Now()
-	for range 24 { // 20 immediately, then one every 50 ms
-		ask(w.dialTo("FEW"))
-	}
-	if d := time.Since(begun); d < 100*time.Millisecond {
-		t.Errorf("24 connections in %v", d)
-	}
-	begun = time.Now()
-	for range 24 {
-		ask(w.dialTo("MANY"))
-	}
-	if d := time.Since(begun); d > 10*time.Second {
-		t.Errorf("the other listener is held back: 24 connections in %v", d)
-	}
 }
 
 // TestAddAndRemoveListener adds and removes a listener while others are serving. The connections of

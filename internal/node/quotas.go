@@ -1,0 +1,45 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/quota"
+)
+
+func newQuotas(c *config.Broker) *api.Quotas {
+	return api.NewQuotas(api.QuotaOptions{
+		Window:         clientWindow(c),
+		MutationWindow: quotaWindow(c, "controller.quota.window.num", "controller.quota.window.size.seconds"),
+		Now:            time.Now,
+	})
+}
+
+func clientWindow(c *config.Broker) quota.Window {
+	return quotaWindow(c, "quota.window.num", "quota.window.size.seconds")
+}
+
+func quotaWindow(c *config.Broker, samplesKey, secondsKey string) quota.Window {
+	return quota.Window{Samples: int(c.Int(samplesKey)), Sample: time.Duration(c.Int(secondsKey)) * time.Second}
+}
+
+// applyQuotas passes changed quotas to the handlers and the listeners.
+func (n *Node) applyQuotas(image *metadata.Image, changes *metadata.Changes) {
+	var clients, addresses bool
+	for entity := range changes.ClientQuotas() {
+		if slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool { return e.Type == "ip" }) {
+			addresses = true
+		} else {
+			clients = true
+		}
+	}
+	if clients {
+		n.quotas.SetLimits(quota.NewLimits(image.ClientQuotas()))
+	}
+	if addresses {
+		n.server.SetAddressRates(quota.ConnectionRates(image.ClientQuotas()))
+	}
+}

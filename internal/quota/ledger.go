@@ -1,0 +1,47 @@
+package quota
+
+import (
+	"container/list"
+	"time"
+)
+
+// Ledger holds a value for each recently used key. Clients choose their ids freely, so it has a
+// maximum size. The zero value is empty.
+type Ledger[K comparable, V any] struct {
+	entries map[K]*list.Element
+	byUse   list.List // of *entry, the most recently used first
+}
+
+type entry[K comparable, V any] struct {
+	key   K
+	used  time.Time
+	value V
+}
+
+// expiry is how long an unused entry is kept, as in Kafka.
+const expiry = time.Hour
+
+// Use returns the value of key, and adds a zero value if there is none. It drops the entries that
+// have expired, and the least recently used ones beyond size.
+func (l *Ledger[K, V]) Use(now time.Time, key K, size int) *V {
+	element := l.entries[key]
+	if element == nil {
+		if l.entries == nil {
+			l.entries = make(map[K]*list.Element)
+		}
+		element = l.byUse.PushFront(&entry[K, V]{key: key})
+		l.entries[key] = element
+	}
+	l.byUse.MoveToFront(element)
+	e := element.Value.(*entry[K, V])
+	e.used = now
+	for last := l.byUse.Back(); last != element; last = l.byUse.Back() {
+		old := last.Value.(*entry[K, V])
+		if len(l.entries) <= size && now.Sub(old.used) < expiry {
+			break
+		}
+		delete(l.entries, old.key)
+		l.byUse.Remove(last)
+	}
+	return &e.value
+}

@@ -1,0 +1,17 @@
+package quota
+
+import "testing"
+
+func TestLedger(t *testing.T) {
+	var l Ledger[int, int]
+	for i := range 1000 {
+		*l.Use(at(0), -1, 10)++
+		l.Use(at(0), i, 10)
+	}
+	if busy := *l.Use(at(1), -1, 10); busy != 1000 || len(l.entries) != 10 {
+		t.Errorf("the busy key has %d, among %d entries", busy, len(l.entries))
+	}
+	if l.Use(at(0).Add(expiry), 5000, 10); len(l.entries) != 2 || l.byUse.Len() != 2 {
+		t.Errorf("%d entries after the expiry", len(l.entries))
+	}
+}
