@@ -64,6 +64,8 @@ type fetchCall struct {
 	seen   []*SessionPartition // in response order
 	open   []fetchWait
 	absent []absentPartition // last in the response, unknown IDs first, as in Kafka
+
+	throttled throttledReads
 }
 
 // absentPartition is a partition that doesn't exist in the cluster.
@@ -128,7 +130,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	c.forget()
-	return c.wait(r.Received.Add(time.Duration(req.MaxWaitMs)*time.Millisecond), quiet)
+	return c.wait(r.Received.Add(c.throttled.shorten(time.Duration(req.MaxWaitMs)*time.Millisecond)), quiet)
 }
 
 // nearby returns the function that finds brokers in a consumer's rack. It returns nil if the
@@ -158,6 +160,7 @@ func (b *Broker) nearby(rack, listener string) func(kafka.BrokerID) bool {
 func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 	c.resp.Reset()
 	c.size, c.urgent, c.open, c.seen, c.absent = 0, false, c.open[:0], c.seen[:0], c.absent[:0]
+	c.throttled = throttledReads{}
 	left, minOne := c.maxSize, true
 	valid := c.session.Each(func(p *SessionPartition) {
 		n++
@@ -169,7 +172,7 @@ func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 		}
 		c.seen = append(c.seen, p)
 		q := c.resp.Add(p.Topic, p.TopicID, p.Partition)
-		read, more := c.read(now, rep, err, p, q, left, minOne)
+		read, more := c.readThrottled(now, rep, err, p, q, left, minOne)
 		p.More = more
 		if read > 0 {
 			minOne = false
@@ -367,6 +370,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 	}
 	c.session.Finish(r.Received, c.resp)
 	c.count(r)
+	c.throttled.charge(r.Now, c.resp)
 	c.resp.AppendTo(&r.Response, r.Version)
 	c.chargeRest(r)
 	c.put()

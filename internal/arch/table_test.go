@@ -66,7 +66,7 @@ var packages = []row{
 	{"internal/coordinator/share", pure, "internal/coordinator"},
 	{"internal/mirror", pure, "internal/metadata"},
 	{"internal/wire", deterministic, "internal/storage internal/rpc"},
-	{"internal/replica", deterministic, "internal/storage internal/replication internal/metadata"},
+	{"internal/replica", deterministic, "internal/storage internal/replication internal/metadata internal/quota"},
 	{"internal/api", deterministic, "internal/replica internal/metadata internal/coordinator/... internal/controller internal/quota internal/rpc internal/wire"},
 
 	{"internal/storageloop", live, "internal/replica internal/storage"},

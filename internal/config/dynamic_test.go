@@ -261,14 +261,14 @@ func TestChanged(t *testing.T) {
 			t.Errorf("got  %s\nwant %s", strings.Join(got, " "), want)
 		}
 	}
-	f(b, n, "listener.name.plaintext.max.connections:null>7@DYNAMIC_BROKER_CONFIG log.retention.ms:null>5@DYNAMIC_BROKER_CONFIG "+
+	f(b, n, "leader.replication.throttled.rate:null>9@DYNAMIC_BROKER_CONFIG listener.name.plaintext.max.connections:null>7@DYNAMIC_BROKER_CONFIG log.retention.ms:null>5@DYNAMIC_BROKER_CONFIG "+
 		"message.max.bytes:100>200@DYNAMIC_DEFAULT_BROKER_CONFIG")
-	f(n, b, "listener.name.plaintext.max.connections:7>null@DEFAULT_CONFIG log.retention.ms:5>null@DEFAULT_CONFIG message.max.bytes:200>100@STATIC_BROKER_CONFIG")
+	f(n, b, "leader.replication.throttled.rate:9>null@DEFAULT_CONFIG listener.name.plaintext.max.connections:7>null@DEFAULT_CONFIG log.retention.ms:5>null@DEFAULT_CONFIG message.max.bytes:200>100@STATIC_BROKER_CONFIG")
 	var got []string
 	for _, x := range n.DynamicWithoutEffect() {
 		got = append(got, x.Key+"="+x.Value)
 	}
-	if strings.Join(got, " ") != "leader.replication.throttled.rate=9 num.io.threads=12 log.retention.hour=[hidden]" {
+	if strings.Join(got, " ") != "num.io.threads=12 log.retention.hour=[hidden]" {
 		t.Error(got)
 	}
 	if n.BrokerQuota("leader.replication.throttled.rate") != 9 || b.BrokerQuota("leader.replication.throttled.rate") != 1<<63-1 {

@@ -134,7 +134,6 @@ var prefixes = []struct{ prefix, why string }{
 // Reasons why keys have no effect.
 const (
 	noTiers         = "tiered storage is not supported yet"
-	noThrottles     = "replication is not throttled yet"
 	inlineAssignors = "assignments are computed immediately, while the heartbeat that requires them is handled"
 	noShares        = "share groups are not supported yet"
 	noStreams       = "streams groups are not supported yet"

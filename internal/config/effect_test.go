@@ -142,7 +142,7 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 // of this package.
 func TestTopicFieldsAreRead(t *testing.T) {
 	unread := map[string]bool{ // their keys have no effect, or the controller reads the key itself
-		"UncleanLeaderElection": true, "LeaderThrottled": true, "FollowerThrottled": true, "RemoteStorage": true,
+		"UncleanLeaderElection": true, "RemoteStorage": true,
 		"LocalRetentionMs": true, "LocalRetentionBytes": true,
 	}
 	f, err := parser.ParseFile(token.NewFileSet(), "topic.go", nil, parser.SkipObjectResolution)

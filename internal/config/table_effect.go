@@ -125,7 +125,7 @@ var brokerEffects = []effectGroup{
 	{NoEffect, noPools, `group.coordinator.background.threads`},
 	{InForce, "", `
 		controller.quota.window.num controller.quota.window.size.seconds quota.window.num quota.window.size.seconds`},
-	{NoEffect, noThrottles, `replication.quota.window.num replication.quota.window.size.seconds`},
+	{InForce, "", `replication.quota.window.num replication.quota.window.size.seconds`},
 	{NoEffect, noSamples, `
 		alter.log.dirs.replication.quota.window.num alter.log.dirs.replication.quota.window.size.seconds`},
 	{NoEffect, noClientPush, `
@@ -194,7 +194,7 @@ var topicEffects = []effectGroup{
 		message.timestamp.before.max.ms message.timestamp.type min.cleanable.dirty.ratio min.compaction.lag.ms
 		min.insync.replicas preallocate retention.bytes retention.ms segment.bytes segment.index.bytes segment.jitter.ms
 		segment.ms unclean.leader.election.enable`},
-	{NoEffect, noThrottles, `follower.replication.throttled.replicas leader.replication.throttled.replicas`},
+	{InForce, "", `follower.replication.throttled.replicas leader.replication.throttled.replicas`},
 	{NoEffect, noShares, `errors.deadletterqueue.group.enable`},
 	{NoEffect, noTiers, `
 		local.retention.bytes local.retention.ms remote.copy.lag.bytes remote.copy.lag.ms remote.log.copy.disable
@@ -225,6 +225,6 @@ var userQuotaEffects = []effectGroup{
 var ipQuotaEffects = []effectGroup{{InForce, "", `connection_creation_rate`}}
 
 var brokerQuotaEffects = []effectGroup{
-	{NoEffect, noThrottles, `follower.replication.throttled.rate leader.replication.throttled.rate`},
+	{InForce, "", `follower.replication.throttled.rate leader.replication.throttled.rate`},
 	{InForce, "", `replica.alter.log.dirs.io.max.bytes.per.second`},
 }

@@ -24,7 +24,8 @@ type Copier struct {
 	leader     kafka.BrokerID
 	partitions map[kafka.TopicIDPartition]*partition
 	dirty      []*partition // to be added or forgotten by the next request
-	delayed    []*partition // left out of the session after an error, until their retry time
+	delayed    []*partition // left out of the session by an error or a throttle, until their retry time
+	lagging    []*partition // throttled and behind the leader
 	unanswered int          // requests in flight: 0, 1, or for a short time 2
 	requests   int64        // number of requests sent
 	session    int32        // session id assigned by the leader, or 0
@@ -49,7 +50,7 @@ const never = time.Hour
 // Empty reports whether there is nothing to copy.
 func (c *Copier) Empty() bool { return len(c.partitions) == 0 }
 
-// Paused reports whether all partitions are waiting after an error and no request is in flight.
+// Paused reports whether all partitions are delayed and no request is in flight.
 func (c *Copier) Paused() bool { return len(c.partitions) == len(c.delayed) && c.unanswered == 0 }
 
 // Due reports whether the caller must call Request and send the result. It may ask for a second
@@ -87,6 +88,7 @@ func (c *Copier) Update(now time.Time, r *replica.Replica, mine bool) {
 		c.partitions[id] = p
 	}
 	p.failures, p.retry = 0, time.Time{} // earlier errors belong to the previous role
+	p.lags = false
 	c.queue(p)
 	if at, ok := r.Position(); ok {
 		if err := r.BeginFollowing(now, at.LeaderEpoch); err != nil && !errors.Is(err, replica.ErrSuperseded) {
@@ -114,7 +116,9 @@ type partition struct {
 	known    bool             // part of the leader's session
 	queued   bool             // contained in dirty
 	removed  bool
-	failures int // consecutive failures
+	lags     bool // throttled, and below the leader's high watermark in this leader epoch
+	listed   bool // contained in lagging
+	failures int  // consecutive failures
 	retry    time.Time
 }
 
@@ -158,8 +162,8 @@ func (c *Copier) remove(p *partition) {
 	}
 }
 
-// RetryDelayed returns partitions to the session after their backoff. The result is the time until
-// the next one is due.
+// RetryDelayed returns partitions to the session after their backoff, and delays those that are
+// throttled. The result is the time until the next one is due.
 func (c *Copier) RetryDelayed(now time.Time) time.Duration {
 	next := never
 	c.delayed = slices.DeleteFunc(c.delayed, func(p *partition) bool {
@@ -171,7 +175,7 @@ func (c *Copier) RetryDelayed(now time.Time) time.Duration {
 		c.queue(p)
 		return true
 	})
-	return next
+	return min(next, c.holdBack(now))
 }
 
 // lastQuick is the number of consecutive failures attributed to a leader with stale metadata.
@@ -383,6 +387,9 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		c.queue(p)
 	default:
 		err = p.replica.AppendFetched(now, p.asked, replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset})
+		if err == nil {
+			c.charge(now, p, q)
+		}
 		if len(q.Records) > 0 || p.replica.Log().StartOffset() != p.asked.LogStart {
 			c.queue(p)
 		}

@@ -261,10 +261,11 @@ func (b *leader) other(out []byte, api, version int16, body []byte) []byte {
 
 // follower is broker 2. It has replicas of topic 1, "t", whose partitions are led by broker 1.
 type follower struct {
-	t     testing.TB
-	set   *replica.Set
-	loop  *Loop
-	delta *metadata.Delta
+	throttled replica.Throttled
+	t         testing.TB
+	set       *replica.Set
+	loop      *Loop
+	delta     *metadata.Delta
 }
 
 func newFollower(t testing.TB, l *leader, edit func(*Options)) *follower {
@@ -283,6 +284,12 @@ func newFollower(t testing.TB, l *leader, edit func(*Options)) *follower {
 	f.loop = New(o)
 	replicas := replicatest.Options(t, 2)
 	replicas.LagMax, replicas.Following = time.Minute, f.loop.Update
+	config := replicas.Config
+	replicas.Config = func(image *metadata.Image, topic string) replica.TopicConfig {
+		c := config(image, topic)
+		c.FollowerThrottled = f.throttled
+		return c
+	}
 	f.set = replica.NewSet(replicas)
 	t.Cleanup(func() { f.loop.Stop(); client.Close() })
 	f.apply(metadatatest.Topic(1, "t"))

@@ -130,6 +130,7 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 		return loadError(err)
 	}
 	b.n.applyMu.Lock()
+	b.setThrottles(b.n.Config())
 	b.replicas.Start(time.Now(), b.n.Image())
 	b.coordinators.metadataChanged(b.n.Image(), new(metadata.Changes)) // the shards wait for this
 	b.started = true

@@ -100,6 +100,9 @@ func (n *Node) configure(c *config.Broker) {
 		b.disks.SetCleaner(cleanerOptions(c))
 		b.fetchers.SetFetchers(int(c.Int("num.replica.fetchers")))
 	}
+	if b.started {
+		b.setThrottles(c)
+	}
 	if b.serving {
 		n.reconcileListeners(context.Background(), c)
 	}

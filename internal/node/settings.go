@@ -61,7 +61,10 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 	case "zstd":
 		log.Compression, log.CompressionLevel = codec.Zstd, t.ZstdLevel
 	}
-	return replica.TopicConfig{Log: log, MinISR: t.MinInsyncReplicas}
+	return replica.TopicConfig{
+		Log: log, MinISR: t.MinInsyncReplicas,
+		LeaderThrottled: throttled(c, t.LeaderThrottled), FollowerThrottled: throttled(c, t.FollowerThrottled),
+	}
 }
 
 // cleanerOptions returns the options for log compaction.

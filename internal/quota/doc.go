@@ -2,7 +2,8 @@
 //
 // Limits finds the quota of a client, and the group of clients that share it. Rate measures bytes,
 // request time and connections in samples, and Bucket counts controller mutations. Both arrive at
-// Kafka's throttle times. Ledger holds them for a bounded number of groups.
+// Kafka's throttle times. Ledger holds them for a bounded number of groups. Pacer throttles
+// replication.
 //
 // The package is pure. Limits is immutable; the other types need their owner's lock. Nothing
 // allocates except for a new group. Start reading at Limits.Find in limits.go.

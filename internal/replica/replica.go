@@ -25,6 +25,8 @@ type Replica struct {
 	highWatermark atomic.Int64
 	damageNoted   atomic.Bool // a corrupt batch has been reported
 
+	leaderThrottled, followerThrottled atomic.Bool
+
 	mu sync.Mutex
 	// leader is nil unless this broker leads the partition. It is guarded by mu, like all fields
 	// below.

@@ -19,6 +19,9 @@ import (
 type TopicConfig struct {
 	Log    storage.Config
 	MinISR int // min.insync.replicas
+
+	LeaderThrottled   Throttled // leader.replication.throttled.replicas
+	FollowerThrottled Throttled // follower.replication.throttled.replicas
 }
 
 // Options configures a Set. Its functions may be called while Set.mu is held, so they must return
@@ -74,6 +77,8 @@ type Set struct {
 	opts  Options
 	image atomic.Pointer[metadata.Image]
 	lost  atomic.Pointer[[]kafka.BrokerID] // see SetLost; nil if none
+
+	leaderThrottle, followerThrottle Throttle
 
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
@@ -383,6 +388,7 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	}
 	r := &Replica{set: s, partition: tp, topicID: t.ID}
 	r.log.Store(log)
+	r.setThrottled(c)
 	r.highWatermark.Store(log.HighWatermark())
 	r.role.Store(&role{leader: kafka.NoBroker, epoch: kafka.NoLeaderEpoch})
 	s.enter(t, r)
@@ -491,6 +497,7 @@ func (s *Set) Configure(now time.Time, image *metadata.Image, name string) {
 	for _, r := range replicas {
 		if r != nil {
 			r.configure(c.Log)
+			r.setThrottled(&c)
 			r.SetMinISR(now, c.MinISR)
 		}
 	}
