@@ -83,7 +83,7 @@ var packages = []row{
 	{"internal/ops/console", live, ""},
 
 	{"internal/node", live, "internal/api internal/audit internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink " +
-		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/vfs/osfs internal/saslconf"},
+		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/safety internal/vfs/osfs internal/saslconf"},
 	{"internal/fsck", live, "internal/raftloop internal/replica internal/metadata"},
 	{"internal/salvage", live, "internal/raftloop internal/metadata"},
 	{"internal/cli", live, "internal/node internal/fsck internal/salvage internal/clientconf internal/freeport internal/safety"},

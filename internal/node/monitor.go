@@ -45,7 +45,7 @@ func (m *monitor) start(context.Context) (err error) {
 	m.server, err = ops.Listen(ops.Options{
 		HTTP: *m.settings, Log: m.n.log,
 		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
-		Questions: map[string]ops.Question{"/health": m.health},
+		Questions: m.questions(),
 		Metrics:   m.scrape,
 	})
 	if err != nil {

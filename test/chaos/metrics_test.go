@@ -88,6 +88,8 @@ func TestMetricsFollowKill(t *testing.T) {
 		c.await(len(replicas), time.Minute)
 	}
 	create("three", a, b, victim)
+	asked := &cluster{t: t, nodes: c.nodes[:1]} // each answer takes a second
+	asked.awaitHTTP(fmt.Sprint("/safe/stop?broker=", a), 200)
 	create("two", b, victim)
 	create("one", victim)
 	healthy := func() {
@@ -104,6 +106,9 @@ func TestMetricsFollowKill(t *testing.T) {
 
 	if err := c.nodes[2].Kill(); err != nil {
 		t.Fatal(err)
+	}
+	if status, body := httpGet(c.nodes[0], fmt.Sprint("/safe/stop?broker=", a)); status != 503 || !strings.Contains(body, "no-quorum") {
+		t.Errorf("stopping a second node right after the kill: %d %s", status, body)
 	}
 	c.awaitHTTP("underreplicatedpartitions", 2)
 	c.awaitHTTP("underminisrpartitioncount", 1)

@@ -1,0 +1,242 @@
+package node
+
+// This file answers the questions of highwater safe over HTTP.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/safety"
+)
+
+// safeWait limits the time for finding out the cluster's state. It exceeds safety.VoterLag.
+const safeWait = 5 * time.Second
+
+// judge judges one step.
+type judge = func(*safety.Cluster) safety.Verdict
+
+// questions returns the paths that need a password, except for the metrics.
+func (m *monitor) questions() map[string]ops.Question {
+	return map[string]ops.Question{
+		"/health": m.health,
+		"/safe/stop": m.safe(func(p *parameters) judge {
+			ids := p.takeIDs("broker")
+			return func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }
+		}),
+		"/safe/drain": m.safe(func(p *parameters) judge {
+			ids := p.takeIDs("broker")
+			return func(c *safety.Cluster) safety.Verdict { return safety.Drain(c, ids...) }
+		}),
+		"/safe/remove-controller": m.safe(func(p *parameters) judge {
+			id := kafka.BrokerID(p.takeNumber("controller"))
+			return func(c *safety.Cluster) safety.Verdict { return safety.RemoveController(c, id) }
+		}),
+		"/safe/min-isr": m.safe(func(p *parameters) judge {
+			value, topics := p.takeNumber("value"), p.takeList("topic")
+			return func(c *safety.Cluster) safety.Verdict { return safety.SetMinISR(c, int(value), topics...) }
+		}),
+		"/safe/reassign": m.safe(func(p *parameters) judge {
+			tp := kafka.TopicPartition{Topic: p.takeOne("topic"), Partition: p.takeNumber("partition")}
+			moves := []safety.Move{{Partition: tp, Replicas: p.takeIDs("replicas")}}
+			return func(c *safety.Cluster) safety.Verdict { return safety.Reassign(c, moves) }
+		}),
+	}
+}
+
+func (m *monitor) safe(parse func(*parameters) judge) ops.Question {
+	return func(ctx context.Context, query url.Values) (any, bool, error) {
+		p := parameters{left: query}
+		judge := parse(&p)
+		for name := range p.left { // a yes must not be the answer to a different question
+			p.refuse("unknown parameter %q", name)
+		}
+		if p.err != nil {
+			return nil, false, p.err
+		}
+		c, err := m.currentCluster(ctx)
+		if err != nil {
+			reason := safety.Reason{Kind: safety.NoQuorum, Text: "the state of the cluster is unknown: " + err.Error()}
+			return safety.Verdict{Reasons: []safety.Reason{reason}, Risks: []safety.Risk{}}, false, nil
+		}
+		v := judge(c)
+		return v, v.Safe, nil
+	}
+}
+
+// currentCluster describes the cluster at some moment after the call began. The node's image alone
+// may be old, and a voter that has just died still looks live to the leader. So this waits until
+// each live voter has fetched again, and until the image has everything committed by then.
+func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
+	if problem := m.staleness(); problem != "" {
+		return nil, errors.New(problem)
+	}
+	ctx, cancel := context.WithTimeout(ctx, safeWait)
+	defer cancel()
+	pause := func() error {
+		select {
+		case <-ctx.Done():
+			return errors.New("this node could not catch up with the active controller in time")
+		case <-time.After(25 * time.Millisecond):
+			return nil
+		}
+	}
+	first, err := m.describeQuorum(ctx)
+	if err != nil {
+		return nil, err
+	}
+	q := first
+	for range 2 { // the first fetch may be an old one that was still waiting at the leader
+		for since := q.now; !q.confirmedSince(since); {
+			if err := pause(); err != nil {
+				return nil, err
+			}
+			if q, err = m.describeQuorum(ctx); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if q.LeaderEpoch != first.LeaderEpoch || q.HighWatermark < 0 {
+		return nil, errors.New("the active controller has just changed")
+	}
+	for m.n.Image().Provenance().Offset+1 < q.HighWatermark {
+		if err := pause(); err != nil {
+			return nil, err
+		}
+	}
+	return m.describeCluster(m.n.Image(), q), nil
+}
+
+func (m *monitor) describeCluster(image *metadata.Image, q quorumState) *safety.Cluster {
+	c := &safety.Cluster{StaticVoters: m.n.quorum.Status().KRaftVersion == 0}
+	for _, v := range q.CurrentVoters {
+		c.Voters = append(c.Voters, safety.Voter{ID: kafka.BrokerID(v.ReplicaID), Live: q.live(v)})
+	}
+	for b := range image.Brokers() {
+		open := slices.ContainsFunc(b.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(b.CordonedDirs, d) })
+		c.Brokers = append(c.Brokers, safety.Broker{
+			ID: b.ID, Rack: *cmp.Or(b.Rack, new("")), Live: !b.Fenced && !b.ShuttingDown, Cordoned: len(b.LogDirs) > 0 && !open,
+		})
+	}
+	for t := range image.Topics() {
+		minISR := topicConfig(m.n.Config(), image, t.Name).MinISR
+		for id, p := range t.Partitions() {
+			c.Partitions = append(c.Partitions, safety.Partition{
+				ID: kafka.TopicPartition{Topic: t.Name, Partition: id}, Leader: p.Leader,
+				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: minISR,
+			})
+		}
+	}
+	return c
+}
+
+// quorumState is the leader's description of the quorum.
+type quorumState struct {
+	kmsg.DescribeQuorumResponseTopicPartition
+	now int64 // on the leader's clock, in milliseconds
+}
+
+type voterState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+
+func (q quorumState) live(v voterState) bool {
+	return v.LastCaughtUpTimestamp >= 0 && q.now-v.LastCaughtUpTimestamp <= safety.VoterLag.Milliseconds()
+}
+
+// confirmedSince reports whether all live voters have fetched since a time on the leader's clock.
+func (q quorumState) confirmedSince(ms int64) bool {
+	return !slices.ContainsFunc(q.CurrentVoters, func(v voterState) bool {
+		return v.ReplicaID != q.LeaderID && q.live(v) && v.LastFetchTimestamp <= ms
+	})
+}
+
+func (m *monitor) describeQuorum(ctx context.Context) (q quorumState, err error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	var resp *kmsg.DescribeQuorumResponse
+	done := make(chan error, 1)
+	// A shorter timeout could fail the clients' requests, which share the connection.
+	m.n.askController(req, m.n.static.Millis("request.timeout.ms"), func(r kmsg.Response, err error) {
+		resp, _ = r.(*kmsg.DescribeQuorumResponse)
+		done <- err
+	})
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	switch {
+	case err != nil:
+	case resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1:
+		err = kerr.ForCode(cmp.Or(resp.ErrorCode, kerr.UnknownServerError.Code))
+	default:
+		q.DescribeQuorumResponseTopicPartition = resp.Topics[0].Partitions[0]
+		err = kerr.ForCode(q.ErrorCode)
+	}
+	if err != nil {
+		return q, fmt.Errorf("describe the quorum: %w", err)
+	}
+	for _, v := range q.CurrentVoters { // the leader reports the current time for itself
+		q.now = max(q.now, v.LastFetchTimestamp)
+	}
+	return q, nil
+}
+
+// parameters parses a query, and keeps the first error.
+type parameters struct {
+	left url.Values
+	err  error
+}
+
+func (p *parameters) refuse(format string, args ...any) {
+	p.err = cmp.Or(p.err, fmt.Errorf(format, args...))
+}
+
+// takeList accepts both a=1,2 and a=1&a=2.
+func (p *parameters) takeList(name string) (list []string) {
+	for _, v := range p.left[name] {
+		list = append(list, strings.Split(v, ",")...)
+	}
+	delete(p.left, name)
+	return list
+}
+
+func (p *parameters) takeOne(name string) string {
+	list := p.takeList(name)
+	if len(list) != 1 {
+		p.refuse("parameter %s needs exactly one value", name)
+		return ""
+	}
+	return list[0]
+}
+
+func (p *parameters) takeNumber(name string) int32 { return p.number(name, p.takeOne(name)) }
+
+func (p *parameters) takeIDs(name string) (ids []kafka.BrokerID) {
+	for _, text := range p.takeList(name) {
+		ids = append(ids, kafka.BrokerID(p.number(name, text)))
+	}
+	if len(ids) == 0 {
+		p.refuse("parameter %s is missing; for example, add %[1]s=1", name)
+	}
+	return ids
+}
+
+func (p *parameters) number(name, text string) int32 {
+	n, err := strconv.ParseUint(text, 10, 31)
+	if err != nil {
+		p.refuse("parameter %s must be a number from 0, not %q", name, text)
+	}
+	return int32(n)
+}

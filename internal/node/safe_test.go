@@ -1,0 +1,47 @@
+package node_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// TestSafeOverHTTP asks controller 1 and broker 2, which has the only replica of a partition.
+func TestSafeOverHTTP(t *testing.T) {
+	d := newDynamicCluster(t, 1, 1, withHTTP)
+	d.start()
+	defer stop(t, d.nodes[0])
+	defer stop(t, d.nodes[1])
+	f := func(path, status, part string) {
+		t.Helper()
+		for _, n := range d.nodes {
+			want := path + ": " + status + " with " + part
+			becomes(t, want, func() string {
+				got := get(n.HTTPAddr(), "/safe/"+path)
+				if strings.HasPrefix(got, status) && strings.Contains(got, part) {
+					return want
+				}
+				return got
+			})
+		}
+	}
+	f("stop?broker=2", "200", `"safe":true`)
+	cl := client(t, d.nodes[1])
+	defer cl.Close()
+	if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	f("stop?broker=2", "503", `"kind":"offline","partition":"t-0"`)
+	f("stop?broker=2&broker=1", "503", "majority")
+	f("stop?broker=9", "503", `"invalid"`)
+	f("drain?broker=2", "503", "t-0")
+	f("remove-controller?controller=1", "503", `"safe":false`)
+	f("min-isr?value=1&topic=t", "200", `"safe":true`)
+	f("reassign?topic=t&partition=0&replicas=2", "200", `"safe":true`)
+	f("reassign?topic=t&partition=1&replicas=2", "503", `"invalid"`)
+	f("stop", "400", "add broker=1")
+	f("stop?broker=4294967298", "400", "must be a number")
+	f("remove-controller?controller=1,2", "400", "exactly one")
+	f("min-isr?value=1&topics=t", "400", `unknown parameter "topics"`)
+}
