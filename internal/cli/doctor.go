@@ -197,7 +197,11 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 	for _, id := range slices.Sorted(maps.Keys(lagging)) {
 		if lines := x.explain(id, lagging[id]); len(lines) > 0 {
 			found = true
-			m.e.Printf("Broker %d has %s out of sync:\n", id, many(len(lagging[id]), "replica"))
+			if n := len(lagging[id]); n > 0 {
+				m.e.Printf("Broker %d has %s out of sync:\n", id, many(n, "replica"))
+			} else {
+				m.e.Printf("Broker %d needs attention:\n", id)
+			}
 			m.printList(lines)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/safety"
 )
 
@@ -97,7 +98,11 @@ func (m *maintenance) connect() error {
 	a.log.w = io.Discard // these commands expect nodes to be down, and say so themselves
 	m.brokerLinks = newBrokerLinks(a)
 	for i, seed := range a.seeds {
-		if _, err = m.askOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
+		var r kmsg.Response
+		if r, err = m.askOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
+			if r.(*kmsg.DescribeClusterResponse).ErrorCode == kerr.MismatchedEndpointType.Code {
+				return errors.New("--bootstrap-server names a controller's listener; use the address of a broker")
+			}
 			a.next = i
 			return nil
 		}
