@@ -58,6 +58,7 @@ func (c *fetchCall) respondThrottled(r *rpc.Request) {
 	c.forget()
 	c.resp.Topics = c.resp.Topics[:0]
 	c.session.Throttled(c.resp)
+	c.count(r)
 	c.resp.AppendTo(&r.Response, r.Version)
 	c.put()
 }

@@ -31,6 +31,8 @@ type API struct {
 	// Remote is the time for which a request waited after its handler had returned. Local is the
 	// rest of Total.
 	Total, Local, Remote Histogram
+	// Throttle is the pause that a quota demanded after the request. It is not part of Total.
+	Throttle Histogram
 
 	errors [codes]atomic.Int64 // by code + 1, because the lowest code is -1
 }
@@ -57,13 +59,14 @@ func (r *Requests) Used() (used []*API) {
 }
 
 // Answered counts n requests that took the same time.
-func (a *API) Answered(version int16, n int64, total, remote time.Duration) {
+func (a *API) Answered(version int16, n int64, total, remote, throttle time.Duration) {
 	if version >= 0 && version < versions { // ApiVersions answers any version
 		a.Versions[version].Add(n)
 	}
 	a.Total.Add(total, n)
 	a.Local.Add(total-remote, n)
 	a.Remote.Add(remote, n)
+	a.Throttle.Add(throttle, n)
 }
 
 // Errors returns how often each error code has occurred, including 0.

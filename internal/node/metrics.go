@@ -98,6 +98,7 @@ func (m *monitor) writeRequests(w *ops.Writer) {
 	each(b.Histogram("TotalTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Total })
 	each(b.Histogram("LocalTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Local })
 	each(b.Histogram("RemoteTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Remote })
+	each(b.Histogram("ThrottleTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Throttle })
 }
 
 func errorName(code int16) string {

@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/raft"
 	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -160,6 +161,18 @@ func TestHTTPPasswordsStaySecret(t *testing.T) {
 	}
 	if strings.Contains(refused+scraped+describe(t, cl, onBroker, "1", "highwater.http.users"), "sesame") || log.count("sesame") > 0 {
 		t.Error("the password is visible")
+	}
+}
+
+func TestMetricsShowThrottling(t *testing.T) {
+	limit := &schema.ClientQuotaRecord{Key: "producer_byte_rate", Value: 1}
+	limit.Entity = []schema.ClientQuotaRecordEntityData{{EntityType: "user"}}
+	n := start(t, formatWith(t, []schema.Record{limit}, withHTTP))
+	defer stop(t, n)
+	exchange(t, n, &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Topic: strings.Repeat("t", 200)}}}, kmsg.NewPtrProduceResponse())
+	reaches(t, []*node.Node{n}, `_throttletimems_count{request="Produce"}`, "1")
+	if got := values(scrape(n), `_throttletimems{request="Produce",quantile="0.50"}`); got == "0" {
+		t.Error("no throttle time")
 	}
 }
 

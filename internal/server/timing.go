@@ -16,6 +16,7 @@ type timing struct {
 	version  int16
 	received time.Time
 	remote   time.Duration
+	throttle time.Duration
 }
 
 // beginWait notes that the handler has returned, and the request now waits in the queue.
@@ -31,7 +32,7 @@ func (c *conn) answered(s *slot) {
 	if r.Meter == nil {
 		return
 	}
-	t := timing{api: r.Meter, version: r.Version, received: r.Received}
+	t := timing{api: r.Meter, version: r.Version, received: r.Received, throttle: r.Response.Throttle}
 	if s.queuedAfter > 0 {
 		t.remote = max(c.now.Sub(r.Received)-s.queuedAfter, 0)
 	}
@@ -56,9 +57,9 @@ func (c *conn) countTimes() {
 	}
 	t := &c.timing
 	total := time.Since(t.received)
-	t.api.Answered(t.version, c.timed, total, t.remote)
+	t.api.Answered(t.version, c.timed, total, t.remote, t.throttle)
 	if t.fetcher != nil {
-		t.fetcher.Answered(t.version, c.timed, total, t.remote)
+		t.fetcher.Answered(t.version, c.timed, total, t.remote, t.throttle)
 	}
 	c.timed = 0
 }
