@@ -116,7 +116,7 @@ func untimed(r *rpc.Request) bool {
 // Now implements rpc.TimeQuota.
 func (q *Quotas) Now() time.Time { return q.opts.Now() }
 
-// Charge implements rpc.TimeQuota. As in Kafka, the pause is at most one sample, so that a stall of the
+// Charge implements rpc.TimeQuota. As in Kafka, the pause is at most one sample, so that a stalled
 // broker doesn't lock clients out.
 func (q *Quotas) Charge(r *rpc.Request) time.Duration {
 	since := r.Uncharged

@@ -92,11 +92,11 @@ func TestRequestQuota(t *testing.T) {
 	w := newWorld(t)
 	w.topic(1, "a", 1, 1, 2)
 	beside(w).answer = func(req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
-	f := func(h rpc.Handler, req kmsg.Request, workMs time.Duration, want int) {
+	f := func(h rpc.Handler, req kmsg.Request, work time.Duration, want int) {
 		t.Helper()
 		w.limit(1, "request_percentage")
 		r, p := w.begin(w.timed(func(r *rpc.Request) *rpc.Pending {
-			w.now = w.now.Add(workMs * time.Millisecond)
+			w.now = w.now.Add(work * time.Millisecond)
 			return h(r)
 		}), req)
 		w.now = w.now.Add(2 * time.Second) // waiting is free
