@@ -144,7 +144,8 @@ type Controller struct {
 	names    collisions
 	periodic periodic
 	tokens   tokenIndex
-	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears it.
+	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears
+	// it.
 	topicDefaults []config.Entry
 }
 
