@@ -33,6 +33,7 @@ type roller struct {
 	*maintenance
 	command string
 	timeout time.Duration
+	pause   time.Duration
 	first   *clusterView // the cluster before the first restart
 }
 
@@ -42,6 +43,7 @@ func rollCommand(m *maintenance) (err error) {
 	m.addChangeOptions()
 	restart := m.Value("restart", "command", "REQUIRED: A shell command that stops a node and starts it again. {id} and {host} stand for the node.")
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
+	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default("5s")
 	if err := m.parseArgs(aboutRoll); err != nil {
 		return err
 	}
@@ -55,6 +57,12 @@ func rollCommand(m *maintenance) (err error) {
 	}
 	if err != nil || r.timeout <= 0 {
 		return errors.New("--timeout needs one duration with a unit, such as 90s or 30m")
+	}
+	if text, err = m.text(pause); err == nil {
+		r.pause, err = time.ParseDuration(text)
+	}
+	if err != nil || r.pause < 0 {
+		return errors.New("--pause needs one duration with a unit, such as 0s or 1m")
 	}
 	ids, err := nodeIDs(m.p.Rest)
 	if err != nil {
@@ -169,6 +177,15 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 	began := time.Now()
 	for i, id := range ids {
 		r.resume = "To continue, repeat the command with these nodes: " + joinInts(ids[i:], " ")
+		if i > 0 && r.pause > 0 {
+			r.e.Flush()
+			if err := sleep(r.e.Context, r.pause); err != nil {
+				return err
+			}
+			if v, err = r.awaitSync(ids[i-1]); err != nil {
+				return err
+			}
+		}
 		if !r.p.Has(r.force) {
 			if err := r.permit(fmt.Sprint("stop node ", id), safety.Stop(&v.Cluster, id)); err != nil {
 				return err

@@ -191,7 +191,7 @@ func TestMaintenanceRoll(t *testing.T) {
 	// distinguishes the command in the plan from its output.
 	var restarted []string
 	for try := 0; restarted == nil; try++ {
-		roll := c.operate("roll --yes --restart", "echo please  restart {id}")
+		roll := c.operate("roll --yes --pause 0s --restart", "echo please  restart {id}")
 		for id, ok := roll.next("please restart "); ok; id, ok = roll.next("please restart ") {
 			n := c.nodes[id[0]-'1']
 			m, err := c.view(n)
