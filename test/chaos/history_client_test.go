@@ -198,12 +198,13 @@ func (r *recorder) transact() error {
 		for range 1 + r.rng.IntN(20) {
 			r.send(cl, r.To, 0, &failed)
 		}
-		if r.rng.IntN(10) > 0 { // otherwise records may be in flight when the transaction ends
+		abort := r.rng.IntN(5) == 0
+		if !abort || r.rng.IntN(10) > 0 { // otherwise records may be in flight during the abort
 			if err := cl.Flush(context.Background()); err != nil {
 				return err
 			}
 		}
-		if r.rng.IntN(5) == 0 || failed.Load() {
+		if abort || failed.Load() {
 			if err := cl.AbortBufferedRecords(context.Background()); err != nil {
 				return err
 			}
@@ -211,9 +212,6 @@ func (r *recorder) transact() error {
 				return fmt.Errorf("abort: %w", err)
 			}
 			continue
-		}
-		if err := cl.Flush(context.Background()); err != nil {
-			return err
 		}
 		op := r.begin(history.Op{Kind: history.Commit, Txn: r.txn})
 		if err := cl.EndTransaction(context.Background(), kgo.TryCommit); err != nil {
