@@ -217,12 +217,13 @@ func (c *chunk) put(i int, p *Partition) error {
 		c.slots = c.slots[:i+1]
 	}
 	s := &c.slots[i]
+	before := *s
 	if s.exists {
 		c.waste += s.len()
 		if c.waste > 64 && c.waste > (len(c.ids)+len(c.dirs))/2 {
 			s.exists = false
 			*c = *c.copy(c.owner)
-			s = &c.slots[i]
+			s, before = &c.slots[i], slot{}
 		}
 	}
 	*s = slot{
@@ -240,6 +241,12 @@ func (c *chunk) put(i int, p *Partition) error {
 	}
 	if len(p.Directories) > maxReplicas {
 		return fmt.Errorf("too many directories: %d", len(p.Directories))
+	}
+	if before.exists && slices.Equal(c.dirs[before.dirs:][:before.nDirs], p.Directories) {
+		// Directories are most of a partition's bytes, and an election doesn't change them.
+		s.dirs, s.nDirs = before.dirs, before.nDirs
+		c.waste -= int(s.nDirs)
+		return nil
 	}
 	for _, d := range p.Directories {
 		if d != kafka.DirMigrating {
