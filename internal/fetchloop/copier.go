@@ -2,8 +2,10 @@ package fetchloop
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -194,14 +196,16 @@ func leaderIsLate(err error) bool {
 
 // failed removes a partition from the session for a while after an error.
 func (c *Copier) failed(now time.Time, p *partition, err error) {
-	log := c.opts.Log.Debug
+	level := slog.LevelDebug
 	if p.failures == 0 && !leaderIsLate(err) {
 		p.failures = lastQuick
 	}
 	if p.failures == lastQuick {
-		log = c.opts.Log.Warn
+		level = slog.LevelWarn
 	}
-	log("could not copy partition from its leader; retrying", "partition", p.replica.Partition().String(), "leader", c.leader, "error", err)
+	if ctx := context.Background(); c.opts.Log.Enabled(ctx, level) { // thousands may fail at once
+		c.opts.Log.Log(ctx, level, "could not copy partition from its leader; retrying", "partition", p.replica.Partition().String(), "leader", c.leader, "error", err)
+	}
 	p.retry = now.Add(backoff(p.failures, c.opts.Backoff))
 	p.failures++
 	if !slices.Contains(c.delayed, p) {

@@ -114,11 +114,16 @@ func (l *Loop) fetches(f *fetcher, r *replica.Replica) bool {
 
 // Stop stops all fetchers and waits for them.
 func (l *Loop) Stop() {
+	l.Cancel()
+	l.wait.Wait()
+}
+
+// Cancel stops all fetchers for good, without waiting for them.
+func (l *Loop) Cancel() {
 	l.stop()
 	l.mu.Lock()
 	for _, f := range l.fetchers {
 		f.interrupt()
 	}
 	l.mu.Unlock()
-	l.wait.Wait()
 }

@@ -23,6 +23,9 @@ func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	if n.broker != nil && n.broker.started {
 		n.logTopics(old, image, changes)
 		now := time.Now()
+		if n.broker.stopping && handedOver(image, n.id) {
+			n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
+		}
 		n.broker.replicas.Apply(now, image, changes)
 		n.configureTopics(now, image, changes, reconfigured)
 	}
@@ -40,6 +43,21 @@ func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	if n.broker != nil {
 		n.broker.readback.advance(image.Provenance().Offset + 1)
 	}
+}
+
+// handedOver reports whether a broker is shutting down, and no leader waits for its fetches.
+func handedOver(image *metadata.Image, id kafka.BrokerID) bool {
+	if b := image.Broker(id); b == nil || !b.ShuttingDown {
+		return false
+	}
+	for t := range image.Topics() {
+		for _, p := range t.Partitions() {
+			if len(p.ISR) > 1 && p.InISR(id) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // logTopics logs which topics were created, altered or deleted.

@@ -42,7 +42,8 @@ type brokerSide struct {
 	started bool // the replicas have been loaded and follow the images
 	// serving, guarded by Node.applyMu, is set once the broker listeners accept clients. From then
 	// on, dynamic configs may add or remove listeners.
-	serving bool
+	serving  bool
+	stopping bool // guarded by Node.applyMu; the shutdown has begun
 	// listening holds the bound broker listeners by name. Once serving is set, it is guarded by
 	// Node.applyMu.
 	listening map[string]config.Endpoint
@@ -199,7 +200,7 @@ const drainTime = 2 * time.Second
 // appends after the background work has stopped and the logs are being closed.
 func (b *brokerSide) shutDown(ctx context.Context) error {
 	b.n.applyMu.Lock()
-	b.serving = false
+	b.serving, b.stopping = false, true
 	b.n.applyMu.Unlock()
 	var err error
 	if b.n.static.Bool("controlled.shutdown.enable") && b.n.life.Err() == nil {

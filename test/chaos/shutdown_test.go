@@ -1,10 +1,12 @@
 package chaos
 
 import (
+	"context"
 	"flag"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/test/peer"
@@ -12,6 +14,7 @@ import (
 
 var (
 	restartRounds  = flag.Int("restarts", 0, "how often all nodes are restarted in turn under load; 0: once")
+	retryBackoff   = flag.Duration("backoff", time.Millisecond, "the producer's retry backoff in TestControlledShutdown")
 	shutdownRounds = flag.Int("shutdowns", 1, "how often all nodes with many leaders are stopped in turn")
 )
 
@@ -28,7 +31,10 @@ func TestControlledShutdown(t *testing.T) {
 	}
 	c.topics = []string{"many"}
 	c.await(3, time.Minute)
-	l := c.load([]kind{fast})
+	// The client sleeps once after each refusal, even if that names the new leader.
+	l := c.load([]kind{{"fast", func(ctx context.Context, b *book, addrs []string) error {
+		return b.producer(ctx, addrs, 0, append(impatient(), kgo.RetryBackoffFn(func(int) time.Duration { return *retryBackoff }))...)
+	}}})
 	pause(time.Second)
 	b := l.books[0]
 	slowest := func() time.Duration {
