@@ -121,11 +121,18 @@ func TestVoteFarAhead(t *testing.T) {
 	q := &quorum{now: time.UnixMilli(1_000_000)}
 	q.settle(t, "nodes 3")
 	before := q.nodes[0].r.Status()
-	q.pass(waiting{from: 2, to: 1, send: raft.Send{Msg: &kmsg.VoteRequest{VoterID: -1, Topics: []kmsg.VoteRequestTopic{{
+	n := q.nodes[0]
+	n.lastID++
+	var answer *kmsg.VoteResponseTopicPartition
+	n.asked[n.lastID] = func(r kmsg.Response) { answer = &r.(*kmsg.VoteResponse).Topics[0].Partitions[0] }
+	n.step(raft.Request{ID: n.lastID, Listener: "CONTROLLER", Msg: &kmsg.VoteRequest{VoterID: -1, Topics: []kmsg.VoteRequestTopic{{
 		Topic:      kafka.ClusterMetadataTopic,
 		Partitions: []kmsg.VoteRequestTopicPartition{{CandidateID: 2, CandidateEpoch: raft.RecoveryEpochStep}},
-	}}}}})
+	}}}})
 	q.settle(t)
+	if answer == nil || answer.VoteGranted || answer.ErrorCode != 0 {
+		t.Errorf("K12: got %+v, want a rejection without an error", answer)
+	}
 	if s := q.nodes[0].r.Status(); s.Leader != before.Leader || s.Epoch != before.Epoch {
 		t.Errorf("leader %d in epoch %d, want %d in %d", s.Leader, s.Epoch, before.Leader, before.Epoch)
 	}

@@ -139,7 +139,7 @@ func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTop
 		// The candidate is superseded. If this node took its epoch, it might be superseded too, and
 		// then pass that epoch on until no voter could stand for election.
 		r.note(true, "rejected vote request whose epoch is far ahead of its log", "candidate", p.CandidateID, "candidateEpoch", epoch)
-		return false, kerr.InvalidRequest
+		return false, nil // K12: INVALID_REQUEST would make a Kafka candidate exit
 	}
 	if epoch > r.epoch {
 		r.toEpoch(now, epoch)
