@@ -27,7 +27,12 @@ const loginBytes = 32 << 20
 // keep up to 320 KB for each unfinished handshake.
 const freeHandshakeBytes = 16 << 10
 
+// maxHandshakeBytes leaves room for the largest messages that crypto/tls accepts. With padded
+// records, one client could otherwise use up loginBytes.
+const maxHandshakeBytes = 512 << 10
+
 var (
+	errHugeHandshake  = errors.New("the TLS handshake is larger than 512 KB; shorten the client's certificate chain")
 	errSlowLogin      = errors.New("the login took too long")
 	errLargeHandshake = errors.New("too many clients are sending unusually large TLS handshakes")
 )
@@ -90,7 +95,10 @@ func (k *cork) Read(b []byte) (int, error) {
 	if !k.handshaking || err != nil {
 		return n, err
 	}
-	if k.received += n; k.received > freeHandshakeBytes {
+	if k.received += n; k.received > maxHandshakeBytes {
+		return 0, errHugeHandshake
+	}
+	if k.received > freeHandshakeBytes {
 		if !k.owner.s.loginBudget.take(n) {
 			return 0, errLargeHandshake
 		}

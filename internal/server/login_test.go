@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"crypto/tls"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -133,7 +134,7 @@ func TestLogin(t *testing.T) {
 		}
 		eventually(t, "the log has "+why, func() bool { return strings.Contains(w.log.String(), why) })
 	}
-	f("wrong password for user", delay, func(c *client) { c.sendPassword("guess") })
+	f("it must match user_alice in the listener's sasl.jaas.config", delay, func(c *client) { c.sendPassword("guess") })
 	f("before the SASL handshake", 0, func(c *client) { c.send(frame(zeroKey, 0, 1, false, nil)) })
 	f("larger than 524288", delay, func(c *client) { c.send([]byte{0, 8, 0, 1}) })
 	f("the client uses TLS", delay, func(c *client) { c.send([]byte{0x16, 3, 1, 0}) })
@@ -170,4 +171,21 @@ func TestStrangersShareABudget(t *testing.T) {
 	if grown := heap() - before; grown > 2*loginBytes {
 		t.Errorf("the heap has grown by %d MB", grown>>20)
 	}
+}
+
+// TestEndlessHandshake checks that one client can't take the budget of all others. crypto/tls
+// limits the size of messages, but not the padding of the records that carry them.
+func TestEndlessHandshake(t *testing.T) {
+	const size = 1 << 20
+	result := make(chan error, 1)
+	w := start(t, Config{Listeners: []Listener{{Name: "SSL", Host: "127.0.0.1", Wrap: func(nc net.Conn) (net.Conn, string, error) {
+		_, err := io.CopyN(io.Discard, nc, size)
+		result <- err
+		return nc, "", err
+	}}}}, nil)
+	w.dial().Write(make([]byte, size)) // the server closes the connection before the end
+	if err := <-result; err == nil || !strings.Contains(err.Error(), "handshake is larger") {
+		t.Errorf("the handshake ended with %v", err)
+	}
+	eventually(t, "the budget is free", func() bool { return w.loginBudget.available.Load() == loginBytes })
 }
