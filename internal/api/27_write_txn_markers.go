@@ -37,6 +37,7 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 	if !b.Authorize.quietly(r, kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster, clusterName) && !b.may(r, kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster, clusterName) {
 		return refuse(r, req, kerr.ClusterAuthorizationFailed)
 	}
+	r.TimeQuota = nil // a pause would hold up the transactions of all clients
 	var writes []*markerWrite
 	groups := 0
 	for i := range req.Markers {

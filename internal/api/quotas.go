@@ -106,11 +106,11 @@ func (q *Quotas) Timed(routes []Route) []Route {
 	return routes
 }
 
-// untimed reports whether a request is exempt from request_percentage. Fetches of followers and
-// Produce with acks=0 are exempt too, but only their handlers can recognize them.
+// untimed reports whether a request is exempt from request_percentage. Fetches of followers,
+// Produce with acks=0 and authorized WriteTxnMarkers are exempt too. Their handlers decide that.
 func untimed(r *rpc.Request) bool {
 	beforeLogin := r.Conn.Principal == rpc.Anonymous && strings.HasPrefix(r.Conn.Protocol, "SASL")
-	return r.Key == kmsg.WriteTxnMarkers.Int16() || r.Key == kmsg.ApiVersions.Int16() && beforeLogin
+	return r.Key == kmsg.ApiVersions.Int16() && beforeLogin
 }
 
 // Now implements rpc.TimeQuota.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -143,5 +144,21 @@ func TestMutationQuotaThroughEnvelope(t *testing.T) {
 	r, p := w.begin(c.Envelope, Wrap(createTopics(7, "t"), "client", w.conn))
 	if finish(r, p); r.Response.Throttle != 0 {
 		t.Error("the connection of the forwarding broker is muted")
+	}
+}
+
+// Transaction markers are exempt from request_percentage only if the sender may write them.
+func TestMarkersAndRequestQuota(t *testing.T) {
+	w := newWorld(t)
+	for _, allowed := range []bool{true, false} {
+		w.limit(1, "request_percentage")
+		w.Authorize = func(*rpc.Conn, auth.Action) bool {
+			w.now = w.now.Add(time.Second)
+			return allowed
+		}
+		r, p := w.begin(w.timed((&Transactions{Broker: w.Broker}).WriteTxnMarkers), &kmsg.WriteTxnMarkersRequest{Version: 1})
+		if finish(r, p); (r.Response.Throttle == 0) != allowed {
+			t.Errorf("allowed %v: muted for %v", allowed, r.Response.Throttle)
+		}
 	}
 }
