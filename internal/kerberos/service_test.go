@@ -3,15 +3,20 @@ package kerberos
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jcmturner/gofork/encoding/asn1"
 	"github.com/jcmturner/gokrb5/v8/asn1tools"
+	"github.com/jcmturner/gokrb5/v8/crypto"
 	"github.com/jcmturner/gokrb5/v8/gssapi"
+	"github.com/jcmturner/gokrb5/v8/iana/asnAppTag"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
@@ -36,10 +41,20 @@ func TestService(t *testing.T) {
 	must(err)
 
 	// conversation returns the two messages of a client whose clock is off by skew.
-	conversation := func(realm, server string, skew time.Duration) [2][]byte {
+	conversation := func(realm, server string, skew time.Duration, addresses ...net.IP) [2][]byte {
 		ann, end := types.NewPrincipalName(1, "ann"), now.Add(time.Hour)
 		ticket, key, err := messages.NewTicket(ann, realm, types.NewPrincipalName(1, server), "HOME", types.NewKrbFlags(), keys, aes, 1, now, now, end, end)
 		must(err)
+		if len(addresses) > 0 {
+			serviceKey := keys.Entries[0].Key
+			opened := ticket
+			must(opened.Decrypt(serviceKey))
+			opened.DecryptedEncPart.CAddr = types.HostAddressesFromNetIPs(addresses)
+			plain, err := asn1.Marshal(opened.DecryptedEncPart)
+			must(err)
+			ticket.EncPart, err = crypto.GetEncryptedData(asn1tools.AddASNAppTag(plain, asnAppTag.EncTicketPart), serviceKey, keyusage.KDC_REP_TICKET, 1)
+			must(err)
+		}
 		authenticator, err := types.NewAuthenticator("HOME", ann)
 		must(err)
 		authenticator.CTime = authenticator.CTime.Add(skew)
@@ -70,10 +85,12 @@ func TestService(t *testing.T) {
 	}
 	f(good, "&{User:ann false")
 	f(good, "replay")
+	f(conversation("HOME", "kafka/host", 0, net.IPv4(192, 0, 2, 1)), "&{User:ann false")
 	f([2][]byte{conversation("HOME", "kafka/host", 0)[0], good[1]}, "wrong signature")
 	f(conversation("AWAY", "kafka/host", 0), `no rule matches "ann@AWAY"`)
 	f(conversation("HOME", "mail/host", 0), `the ticket for "mail/host" is invalid`)
 	f(conversation("HOME", "kafka/host", -time.Hour), "clock skew")
+	f(conversation("HOME", "kafka/host", time.Hour), "check the clocks")
 
 	login.Principal = "kafka/other@HOME"
 	if _, err := NewService(login, nil); err == nil || !strings.Contains(err.Error(), "has no key for kafka/other@HOME") {

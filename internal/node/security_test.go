@@ -3,6 +3,8 @@ package node_test
 import (
 	"context"
 	"crypto/tls"
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/tlsconf/tlstest"
 )
@@ -121,4 +124,33 @@ func TestDynamicLogins(t *testing.T) {
 	if ann, bob := as("ann").Ping(t.Context()), as("bob").Ping(t.Context()); ann == nil || bob != nil {
 		t.Errorf("after the restart: ann: %v; bob: %v", ann, bob)
 	}
+}
+
+// TestTokenLogin logs in with a delegation token until its owner expires it.
+func TestTokenLogin(t *testing.T) {
+	const listener, module = "listener.name.plaintext.", ".sasl.jaas.config=org.apache.kafka.common.security."
+	n := start(t, format(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN", "delegation.token.secret.key=key",
+		listener+"plain"+module+`plain.PlainLoginModule required user_ann="a";`, listener+"scram-sha-256"+module+"scram.ScramLoginModule required;"))
+	defer stop(t, n)
+	owner := kadm.NewClient(client(t, n, kgo.SASL(plain.Auth{User: "ann", Pass: "a"}.AsMechanism())))
+	token, err := owner.CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{})
+	if err != nil || token.Owner.Name != "ann" {
+		t.Fatalf("owner %v: %v", token.Owner, err)
+	}
+	login := scram.Auth{User: token.TokenID, Pass: base64.StdEncoding.EncodeToString(token.HMAC), IsToken: true}
+	createAnother := func() string {
+		cl := client(t, n, kgo.SASL(login.AsSha256Mechanism()), kgo.RequestRetries(0))
+		defer cl.Close()
+		_, err := kadm.NewClient(cl).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{})
+		if e, ok := errors.AsType[*fkerr.Error](err); ok {
+			return e.Message
+		}
+		return fmt.Sprint(err)
+	}
+	becomes(t, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", createAnother)
+	if _, err := owner.ExpireDelegationToken(t.Context(), token.HMAC, -time.Millisecond); err != nil {
+		t.Fatal(err)
+	}
+	becomes(t, "SASL_AUTHENTICATION_FAILED", createAnother)
 }

@@ -74,6 +74,7 @@ func TestSignedTokens(t *testing.T) {
 	f(Claims{"aud": "kafka", "nbf": start.Unix() + 30}, accepted)
 	f(Claims{"nbf": start.Unix() + 31}, "synchronize the clocks")
 	f(Claims{"exp": start.Unix() - 30}, "expired at")
+	f(Claims{"exp": start.Unix() - 30}, "the client needs a new one")
 	f(Claims{"exp": nil}, `no claim "exp"`)
 	f(Claims{"iat": nil}, `no claim "iat"`)
 	f(Claims{"sub": " "}, `no claim "sub"`)

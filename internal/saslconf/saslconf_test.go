@@ -164,3 +164,34 @@ func TestCachedTokens(t *testing.T) {
 	f(179, "3 <nil>")
 	f(180, "4 down")
 }
+
+// TestProviderStartsLate checks that the first request for the keys is repeated.
+func TestProviderStartsLate(t *testing.T) {
+	var requests atomic.Int32
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) == 1 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		fmt.Fprint(w, `{"keys":[]}`)
+	}))
+	defer provider.Close()
+	_, err := properties(oauth, keysKey+"="+provider.URL, "sasl.oauthbearer.jwks.endpoint.refresh.ms=3600000").keySet(t.Context(), discard)
+	contains(t, "<nil> after 2", err, " after ", requests.Load())
+}
+
+// TestScramIterations checks that a server can't make a client compute for minutes
+// (CVE-2026-10143). The limit is in franz-go.
+func TestScramIterations(t *testing.T) {
+	const mechanism = "SCRAM-SHA-256"
+	m, err := properties(mechanism, "sasl.jaas.config="+loginModules[mechanism]+` required username="ann" password="hunter2";`).Client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	session, first, err := m.Authenticate(t.Context(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, nonce, _ := strings.Cut(string(first), ",r=")
+	_, _, err = session.Challenge([]byte("r=" + nonce + "x,s=AAAA,i=2000000"))
+	contains(t, "iterations 2000000", err)
+}
