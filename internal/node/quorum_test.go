@@ -193,22 +193,45 @@ func TestControllersAreReplaced(t *testing.T) {
 		})
 		d.allLive()
 	}
+	// change sends a change of the voters. Like Kafka, the leader answers REQUEST_TIMED_OUT while
+	// the new voter lags behind or the previous change isn't committed. Only that error is retried.
+	change := func(req kmsg.Request, want error) {
+		t.Helper()
+		var got error
+		becomes(t, "answered", func() string {
+			var r kmsg.Response
+			if r, got = cl.Request(ctx, req); got != nil {
+				return "answered"
+			}
+			var message *string
+			switch r := r.(type) {
+			case *kmsg.AddRaftVoterResponse:
+				got, message = fkerr.ErrorForCode(r.ErrorCode), r.ErrorMessage
+			case *kmsg.RemoveRaftVoterResponse:
+				got, message = fkerr.ErrorForCode(r.ErrorCode), r.ErrorMessage
+			}
+			if errors.Is(got, fkerr.RequestTimedOut) && message != nil {
+				t.Logf("retrying: %s", *message)
+				return *message
+			}
+			return "answered"
+		})
+		if !errors.Is(got, want) {
+			t.Fatalf("%+v: got %v, want %v", req, got, want)
+		}
+	}
 	add := func(id int, disk byte, want error) {
 		t.Helper()
 		req, cluster := kmsg.NewPtrAddRaftVoterRequest(), dynamicClusterID
 		req.ClusterID, req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = &cluster, int32(id), directoryOf(id, disk), 30_000
 		req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "127.0.0.1", Port: uint16(d.ports[id-1])}}
-		if r, err := req.RequestWith(ctx, cl); err != nil || !errors.Is(fkerr.ErrorForCode(r.ErrorCode), want) {
-			t.Fatalf("add controller %d: %v, %+v", id, err, r)
-		}
+		change(req, want)
 	}
 	remove := func(id int, disk byte, want error) {
 		t.Helper()
 		req, cluster := kmsg.NewPtrRemoveRaftVoterRequest(), dynamicClusterID
 		req.ClusterID, req.VoterID, req.VoterDirectoryID = &cluster, int32(id), directoryOf(id, disk)
-		if r, err := req.RequestWith(ctx, cl); err != nil || !errors.Is(fkerr.ErrorForCode(r.ErrorCode), want) {
-			t.Fatalf("remove controller %d: %v, %+v", id, err, r)
-		}
+		change(req, want)
 	}
 	topics := 0
 	create := func() {
