@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/replica"
 	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/wire"
 )
 
@@ -31,6 +32,8 @@ type partitionCheck struct {
 	crashed  map[kafka.BrokerID]crashed
 	acks     int
 	calmAcks int
+
+	registered map[int32]*schema.RegisterBrokerRecord // the latest record of each broker
 }
 
 // written is a batch below the high watermark.
@@ -53,7 +56,24 @@ type crashed struct {
 
 func newPartitionCheck(c *RaftCluster) *partitionCheck {
 	return &partitionCheck{c: c, delta: metadata.NewDelta(metadata.Empty()), newest: metadata.Empty(), committed: make(map[int32][]written), replicas: make(map[*replica.Replica]*progress),
-		crashed: make(map[kafka.BrokerID]crashed)}
+		crashed: make(map[kafka.BrokerID]crashed), registered: make(map[int32]*schema.RegisterBrokerRecord)}
+}
+
+// checkRegistrations checks that a process keeps its broker epoch when it registers twice in a row.
+// As in Kafka, it gets a new epoch if a late request of another process came in between. All three
+// records can be in one batch.
+func (k *partitionCheck) checkRegistrations(b raftloop.Batch) {
+	for _, value := range b.Records {
+		id, version, body, err := schema.ReadFrameHeader(value)
+		var now schema.RegisterBrokerRecord
+		if err != nil || id != schema.IDRegisterBrokerRecord || schema.ReadAll(&now, body, version) != nil {
+			continue
+		}
+		if was := k.registered[now.BrokerID]; was != nil && was.IncarnationID == now.IncarnationID && was.BrokerEpoch != now.BrokerEpoch {
+			k.c.w.Fail("D5", "the same process of broker %d has epoch %d, and had %d", now.BrokerID, now.BrokerEpoch, was.BrokerEpoch)
+		}
+		k.registered[now.BrokerID] = &now
+	}
 }
 
 // replay applies a committed batch of the metadata log unless another node has already delivered
@@ -67,13 +87,8 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 		return
 	}
 	before := k.newest.Topic(topicName)
-	old := k.newest
 	k.newest, _ = k.delta.Apply()
-	for now := range k.newest.Brokers() {
-		if was := old.Broker(now.ID); was != nil && was.Incarnation == now.Incarnation && was.Epoch != now.Epoch {
-			k.c.w.Fail("D5", "the same process of broker %d has epoch %d, and had %d", now.ID, now.Epoch, was.Epoch)
-		}
-	}
+	k.checkRegistrations(b)
 	k.whole()
 	if t := k.newest.Topic(topicName); t != nil {
 		for id, p := range t.Partitions() {
