@@ -30,6 +30,7 @@ type loader struct {
 	image    *metadata.Image // changes since image must be found by comparing the images
 	replaced bool            // changes since image are only available as a diff
 	broken   bool            // a batch could not be replayed, so delta may contain part of it
+	current  bool            // the replay has reached the high watermark at least once
 
 	wake    chan struct{} // capacity 1
 	stop    chan struct{}
@@ -78,7 +79,15 @@ func (l *loader) run() {
 	}
 }
 
-func (l *loader) signal() {
+// signal wakes the applier. more is set if further committed records follow. At startup, the
+// applier waits for them, so that configs and credentials from the past never take effect.
+func (l *loader) signal(more bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if more && !l.current {
+		return
+	}
+	l.current = true
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -90,7 +99,7 @@ func (l *loader) signal() {
 func (l *loader) commit(b raftloop.Batch) {
 	err := l.replay(b)
 	invariant.Check(err == nil, "metadata: %v", err)
-	l.signal()
+	l.signal(b.More)
 }
 
 func (l *loader) replay(b raftloop.Batch) error {
@@ -134,7 +143,7 @@ func (l *loader) snapshot(r *raftloop.SnapshotReader) error {
 	l.mu.Lock()
 	l.delta, l.replaced = d, true
 	l.mu.Unlock()
-	l.signal()
+	l.signal(r.More)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -59,5 +60,26 @@ func TestUnreadableBatchIsNotApplied(t *testing.T) {
 			}
 		}
 		l.close()
+	})
+}
+
+// TestPastIsNotApplied replays a log at startup. The first image should contain all of it. Later, a
+// backlog should not hold up the applier.
+func TestPastIsNotApplied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLoader(slog.New(slog.DiscardHandler))
+		var applied []kafka.Offset
+		l.apply = func(_, image *metadata.Image, _ *metadata.Changes) {
+			applied = append(applied, image.Provenance().Offset)
+		}
+		l.start()
+		for i, more := range []bool{true, true, false, true} {
+			l.commit(raftloop.Batch{BaseOffset: kafka.Offset(i), LastOffset: kafka.Offset(i), Control: true, More: more})
+			synctest.Wait()
+		}
+		l.close()
+		if want := []kafka.Offset{2, 3}; !slices.Equal(applied, want) {
+			t.Errorf("applied the images at %v, want %v", applied, want)
+		}
 	})
 }

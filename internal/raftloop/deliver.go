@@ -104,6 +104,7 @@ func (r *Replica) deliverBatch(b record.Batch) error {
 		return err
 	}
 	r.endLeadership(p.Epoch)
+	p.More = p.LastOffset+1 < r.highWatermark
 	if r.cb.Commit != nil {
 		r.cb.Commit(p)
 	}
@@ -151,6 +152,7 @@ func (r *Replica) deliverSnapshot(id kafka.OffsetAndEpoch) error {
 		return err
 	}
 	r.endLeadership(id.Epoch)
+	s.More = id.Offset < r.highWatermark
 	r.loading = true
 	return r.opt.Background(func() error {
 		var err error

@@ -159,6 +159,8 @@ type Batch struct {
 	// Records holds the values. Record i has the offset BaseOffset+i. Control batches have none.
 	Records [][]byte
 	Control bool
+	// More is set if the log already has later committed records, which are delivered next.
+	More bool
 }
 
 // Log stores the metadata log. Offsets have no gaps. All calls come from one goroutine.

@@ -220,6 +220,8 @@ type SnapshotReader struct {
 	// KRaftVersion and Voters come from the header batch. At kraft.version 0 it contains no voters.
 	KRaftVersion int16
 	Voters       raft.VoterSet
+	// More is set like Batch.More when the snapshot is passed to Callbacks.Snapshot.
+	More bool
 
 	name   string
 	file   vfs.File
