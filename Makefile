@@ -24,8 +24,8 @@ check: ## the quick part of test: no other process, no Java
 sim: ## the simulator
 	.ci/run sim
 
-seeds: ## 20,000 seeds of the simulator; about an hour of CPU
-	go test -count=1 -timeout 3h -v ./internal/sim -run 'TestRaft$$|TestPartitions$$' -seeds 20000
+seeds: ## 20,000 seeds of the simulator; about two hours of CPU
+	go test -count=1 -timeout 3h -v ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
 
 compat: ## real clients, the real Kafka's tools, raw requests
 	.ci/run peer golden compat security

@@ -24,7 +24,7 @@ type Edit [3]string
 
 // seeds limits how long a test searches for a seed that detects a mutant. For most mutants, it is
 // one of the first five.
-var seeds = flag.Int("mutants", 100, "how many seeds each mutant gets")
+var seeds = flag.Int("mutants", 200, "how many seeds each mutant gets")
 
 // variable is the environment variable that selects the active mutant. The edited functions read it
 // on each call.

@@ -233,7 +233,7 @@ func (b *broker) commit(batch raftloop.Batch) {
 	}
 	if !b.applying {
 		b.applying = true
-		b.in(time.Duration(b.n.c.w.Rand("apply").IntN(20))*time.Millisecond, b.apply)
+		b.in(time.Duration(b.n.c.w.Rand("apply").IntN(20))*time.Millisecond+b.stall(), b.apply)
 	}
 }
 
@@ -273,6 +273,7 @@ func (b *broker) apply() error {
 	now := b.n.clock()
 	if b.replicas != nil {
 		b.replicas.Apply(now, image, changes)
+		b.configure(changes)
 		b.listed = nil
 		b.groups.metadataChanged(image, changes)
 		b.txns.metadataChanged(image, changes)
@@ -448,12 +449,12 @@ func (b *broker) recover() error {
 	b.txns, b.verifier = newTxns(b)
 	b.replicas = replica.NewSet(replica.Options{
 		ID: b.n.id, Dirs: []*replica.Dir{b.dir}, LagMax: lagMax,
-		Config: func(*metadata.Image, string) replica.TopicConfig { return b.n.c.data.topic },
+		Config: b.n.c.data.topicConfig,
 		Alter: func(r *replica.Replica, c *replication.ISRChange) {
 			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
 			b.n.c.Stats["ISR changes"]++
 			b.alters.Add(r, c)
-			b.soon(b.alter)
+			b.in(b.stall(), b.alter)
 		},
 		Following: func(r *replica.Replica) {
 			b.following(r)
@@ -481,6 +482,7 @@ func (b *broker) recover() error {
 		},
 	})
 	b.replicas.Start(b.n.clock(), b.image)
+	b.maintain()
 	var tick func() error
 	tick = func() error {
 		for _, r := range b.all() {

@@ -34,6 +34,8 @@ type partitionCheck struct {
 	calmAcks int
 
 	registered map[int32]*schema.RegisterBrokerRecord // the latest record of each broker
+	deleted    map[int32]kafka.Offset                 // the highest offset of any DeleteRecords
+	started    map[int32]kafka.Offset                 // the highest log start of any replica
 }
 
 // written is a batch below the high watermark.
@@ -56,7 +58,8 @@ type crashed struct {
 
 func newPartitionCheck(c *RaftCluster) *partitionCheck {
 	return &partitionCheck{c: c, delta: metadata.NewDelta(metadata.Empty()), newest: metadata.Empty(), committed: make(map[int32][]written), replicas: make(map[*replica.Replica]*progress),
-		crashed: make(map[kafka.BrokerID]crashed), registered: make(map[int32]*schema.RegisterBrokerRecord)}
+		crashed: make(map[kafka.BrokerID]crashed), registered: make(map[int32]*schema.RegisterBrokerRecord),
+		deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset)}
 }
 
 // checkRegistrations checks that a process keeps its broker epoch when it registers twice in a row.
@@ -101,6 +104,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.c.w.Log("partition %d: leader %d of epoch %d, ISR %v, ELR %v, last known ELR %v", id, p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnownELR)
 			}
 			k.electable(id, &p)
+			k.checkState(id, &p)
 		}
 	}
 }
@@ -126,8 +130,9 @@ func (k *partitionCheck) look(b *broker) {
 		id := r.Partition().Partition
 		hw := r.HighWatermark()
 		if hw > p.highWatermark {
-			k.compare(b, r, p.highWatermark, hw)
+			k.compare(b, r, max(p.highWatermark, r.Log().StartOffset()), hw)
 		}
+		k.checkOffsets(b, r)
 		leads, epoch := r.Leads()
 		end := r.Log().EndOffset()
 		if hw == p.highWatermark && end == p.end && (leads && p.leads == epoch || !leads && p.leads < 0) {
@@ -138,6 +143,7 @@ func (k *partitionCheck) look(b *broker) {
 		if newest && hw > p.highWatermark {
 			k.electable(id, &state)
 		}
+		k.checkReaders(b, r)
 		p.highWatermark = hw
 		if end < p.end {
 			k.c.Stats["partition truncations"]++
@@ -293,6 +299,7 @@ func (k *partitionCheck) converged(partitions int) {
 			k.c.w.Fail("D18", "partition %d has leader %d and ISR %v of %v after healing", id, p.Leader, p.ISR, p.Replicas)
 			continue
 		}
+		k.checkMoved(id, &p)
 		for _, m := range p.Replicas {
 			b := k.c.node(m).broker
 			r, err := b.replicas.Lookup(topicName, id)
@@ -304,8 +311,11 @@ func (k *partitionCheck) converged(partitions int) {
 				k.c.w.Fail("D18", "partition %d: the log of node %d ends at %d with high watermark %d, committed are %d", id, m, end, r.HighWatermark(), k.end(id))
 				continue
 			}
-			all := k.read(b, r, 0, k.end(id))
-			for i, e := range k.committed[id] {
+			start := r.Log().StartOffset()
+			all := k.read(b, r, start, k.end(id))
+			kept := slices.DeleteFunc(slices.Clone(k.committed[id]), func(e written) bool { return e.last < start })
+			k.checkEpochs(b, r, all)
+			for i, e := range kept {
 				if i >= len(all) || all[i] != e {
 					k.c.w.Fail("D1", "node %d lost record %d at offset %d of partition %d", m, e.id, e.base, id)
 					break

@@ -51,6 +51,9 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 		c.beats[id] = beat{n.c.w.Now, epoch, q.WantFence || q.WantShutdown}
 		c.decider.BrokerHeard(id, epoch, n.clock())
 	}
+	if q, ok := req.(*kmsg.AlterPartitionRequest); ok {
+		done = n.c.data.checkISRChange(q, done)
+	}
 	return c.turn(func() error {
 		if err := c.decider.Tick(n.clock()); err != nil {
 			return err

@@ -4,8 +4,9 @@
 // fetchloop.Copier, replica.Alters).
 //
 // TestRaft runs the metadata quorum alone. TestPartitions runs whole clusters: quorum, controllers,
-// brokers and producers. TestScenarios runs fixed sequences of faults, and TestSalvage the recovery
-// from a lost quorum.
+// brokers and producers. TestOperations adds an administrator, lost disks and power failures of all
+// nodes. TestScenarios runs fixed sequences of faults, and TestSalvage the recovery from a lost
+// quorum.
 //
 // World contains the clock, the event heap and the streams of random numbers. Each stream has a
 // name, so drawing an additional number in one place doesn't affect the others.

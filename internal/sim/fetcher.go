@@ -28,7 +28,7 @@ type fetcher struct {
 // following moves a replica to the fetcher of its current leader, or away from all fetchers if it
 // has none.
 func (b *broker) following(r *replica.Replica) {
-	b.soon(func() error {
+	b.in(b.stall(), func() error {
 		before := b.of[r]
 		p, ok := r.Position()
 		if !ok {

@@ -23,6 +23,9 @@ func TestMutants(t *testing.T) {
 	for _, m := range dataMutants {
 		add(m.name, m.rule, m.edits, cluster(m.change))
 	}
+	for _, m := range replicationMutants {
+		add(m.name, m.rule, m.edits, operated(m.change))
+	}
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.change))
 	}

@@ -59,6 +59,8 @@ type DataConfig struct {
 	// BusyEvery is the average time between long operations of the active controller, during which
 	// it handles nothing else. 0 means never.
 	BusyEvery time.Duration
+
+	Operations OperationsConfig
 }
 
 // DrawData draws the configuration of a cluster of brokers. The first three are also controllers.
@@ -120,6 +122,9 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	topic := replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: data.MinISR}
 	topic.Log.SegmentBytes = data.SegmentBytes
 	topic.Log.TimestampBeforeMax, topic.Log.TimestampAfterMax = math.MaxInt64, math.MaxInt64
+	if data.Operations.Synced {
+		topic.Log.FlushMessages = 1
+	}
 	c.data = &partitions{c: c, cfg: data, topic: topic}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
@@ -163,6 +168,7 @@ func (d *partitions) workload(until time.Time) {
 	if d.cfg.MoveEvery > 0 {
 		d.c.w.After(5*time.Second, d.move)
 	}
+	d.operate(d.c.w.Now.Add(d.c.cfg.Chaos))
 }
 
 // createTopic sends the request to a random broker, which forwards it to the active controller. It
@@ -179,6 +185,9 @@ func (d *partitions) createTopic() {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = topicName, int32(d.cfg.Partitions), int16(d.cfg.Replicas)
 	minISR := fmt.Sprint(d.cfg.MinISR)
+	if d.cfg.Operations.MinISR {
+		minISR = "3"
+	}
 	t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "min.insync.replicas", Value: &minISR})
 	req.Topics = append(req.Topics, t)
 	k := &client{n: d.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
@@ -212,7 +221,9 @@ func (p *producer) produce() {
 	p.d.produced++
 	id := p.d.produced
 	b := record.NewBuilder(record.DefaultBatchOptions(0))
-	b.Append(w.Now.UnixMilli(), nil, append(binary.BigEndian.AppendUint64(nil, id), make([]byte, r.IntN(p.d.cfg.RecordSize))...))
+	for range max(p.d.cfg.Operations.BatchRecords, 1) {
+		b.Append(w.Now.UnixMilli(), nil, append(binary.BigEndian.AppendUint64(nil, id), make([]byte, r.IntN(p.d.cfg.RecordSize))...))
+	}
 	batch, err := b.AppendTo(nil)
 	if err != nil {
 		w.Fail("X1", "build batch: %v", err)
@@ -319,6 +330,9 @@ func (d *partitionCheck) partition(id int32) (metadata.Partition, bool) {
 // unsynced data. Since the cluster can't know whether a disk has lost data, fewer than
 // min.insync.replicas brokers may be crashed at a time if any of them has.
 func (d *partitions) crash(n *raftNode) (lossy, ok bool) {
+	if d.cfg.Operations.Synced {
+		return true, true
+	}
 	others := 0
 	for id, o := range d.crashed {
 		if id != n.id {

@@ -98,8 +98,12 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 			return nil
 		}
 		var q wire.FetchRequest
-		if b := n.broker.image.Broker(k.client.from); b == nil || !q.Decode(r.Body, r.Version, nil) || q.ReplicaEpoch < 0 || q.ReplicaEpoch >= b.Epoch {
+		b := n.broker.image.Broker(k.client.from)
+		if b == nil || !q.Decode(r.Body, r.Version, nil) {
 			return nil
+		}
+		if q.ReplicaEpoch < 0 || q.ReplicaEpoch >= b.Epoch {
+			return c.data.checkLeaderEpochs(n.broker, &q, r.Version)
 		}
 		return func(body []byte) { c.data.fetched(r, body) }
 	}

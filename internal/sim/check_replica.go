@@ -1,0 +1,95 @@
+package sim
+
+// These checks of partitionCheck look at one partition's metadata, or at one replica.
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/replica"
+)
+
+// checkState checks that the lists of a partition agree with each other (D6).
+func (k *partitionCheck) checkState(id int32, p *metadata.Partition) {
+	fail := func(broker kafka.BrokerID, problem string) {
+		k.c.w.Fail("D6", "partition %d: broker %d %s: %+v", id, broker, problem, *p)
+	}
+	for _, m := range slices.Concat(p.ISR, p.ELR, p.Adding, p.Removing) {
+		switch {
+		case !p.HasReplica(m):
+			fail(m, "is no replica")
+		case p.InISR(m) && slices.Contains(p.ELR, m):
+			fail(m, "is in the ISR and in the ELR")
+		case p.InISR(m) && k.newest.Broker(m).Fenced:
+			fail(m, "is fenced, but in the ISR")
+		case slices.Contains(p.Adding, m) && slices.Contains(p.Removing, m):
+			fail(m, "is both added and removed")
+		}
+	}
+	if p.Leader != kafka.NoBroker && !p.InISR(p.Leader) {
+		fail(p.Leader, "leads outside of the ISR")
+	}
+}
+
+// checkOffsets checks the order of a replica's offsets (D9), and that only committed records are
+// deleted, on request (D14).
+func (k *partitionCheck) checkOffsets(b *broker, r *replica.Replica) {
+	start, hw, end := r.Log().StartOffset(), r.HighWatermark(), r.Log().EndOffset()
+	if start > hw || hw > end {
+		k.c.w.Fail("D9", "node %d: %v starts at %d, has high watermark %d and ends at %d", b.n.id, r.Partition(), start, hw, end)
+	}
+	id := r.Partition().Partition
+	if start == 0 || start <= k.started[id] {
+		return
+	}
+	k.started[id] = start
+	if start > k.end(id) || start > k.deleted[id] && !k.c.data.cfg.Operations.Retention {
+		k.c.w.Fail("D14", "node %d: %v starts at %d; committed are %d, and deleted %d", b.n.id, r.Partition(), start, k.end(id), k.deleted[id])
+	}
+}
+
+// checkReaders checks that neither a consumer (D10) nor the cleaner (D16) gets uncommitted records.
+func (k *partitionCheck) checkReaders(b *broker, r *replica.Replica) {
+	committed := k.end(r.Partition().Partition)
+	if r.Log().EndOffset() <= committed {
+		return
+	}
+	var out replica.Read
+	q := replica.ReadRequest{Offset: committed, MaxBytes: 1, MinOneBatch: true, LeaderEpoch: -1, LastFetchedEpoch: -1}
+	if r.Read(b.n.clock(), replica.Reader{Follower: -1, AnyReplica: true}, q, &out) == nil {
+		if out.Records.Len() > 0 {
+			k.c.w.Fail("D10", "node %d: a consumer reads %v at the uncommitted offset %d", b.n.id, r.Partition(), committed)
+		}
+		out.Records.Release()
+	}
+	if c, err := r.Log().CleanRange(b.n.clock()); err == nil && c.FirstUncleanable > committed {
+		k.c.w.Fail("D16", "node %d would compact %v up to %d; committed are %d", b.n.id, r.Partition(), c.FirstUncleanable, committed)
+	}
+}
+
+// checkMoved checks at the end of a run that the reassignment is complete, and that the former
+// replicas are gone (D18).
+func (k *partitionCheck) checkMoved(id int32, p *metadata.Partition) {
+	if p.Reassigning() {
+		k.c.w.Fail("D18", "partition %d is still being reassigned after healing: %+v", id, *p)
+	}
+	for _, n := range k.c.nodes {
+		if n.broker != nil && !p.HasReplica(n.id) && n.broker.dir.Log(kafka.TopicPartition{Topic: topicName, Partition: id}) != nil {
+			k.c.w.Fail("D18", "node %d keeps a log of partition %d, whose replicas are %v", n.id, id, p.Replicas)
+		}
+	}
+}
+
+// checkEpochs checks that a replica's leader epochs end where its batches say (D20). As in
+// Kafka, a crash can bring back deleted batches, but not their epochs.
+func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []written) {
+	for i, e := range batches {
+		if e.last < k.started[r.Partition().Partition] || i+1 < len(batches) && batches[i+1].epoch == e.epoch {
+			continue
+		}
+		if epoch, end := r.Log().EndOffsetForEpoch(e.epoch); epoch != e.epoch || end != e.last+1 {
+			k.c.w.Fail("D20", "node %d: epoch %d of %v ends at %d, but the log says that epoch %d ends at %d", b.n.id, e.epoch, r.Partition(), e.last+1, epoch, end)
+		}
+	}
+}

@@ -1,0 +1,281 @@
+package sim
+
+// This file simulates an administrator who moves replicas, changes configs and deletes records
+// during the faults.
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/controller"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/quota"
+	"github.com/highwater/highwater/internal/replica"
+)
+
+// OperationsConfig selects the administrator's operations. Each duration is the average time
+// between two operations, or 0 for never.
+type OperationsConfig struct {
+	ReassignEvery  time.Duration
+	ElectEvery     time.Duration // preferred elections
+	ConfigureEvery time.Duration
+	DeleteEvery    time.Duration // DeleteRecords
+	WipeEvery      time.Duration // a broker loses all of its partitions' files
+
+	// These select the configs that change.
+	ThrottleRate int64 // bytes per second; 0 means that no replica is ever throttled
+	Retention    bool
+	MinISR       bool // begins at 3, and is lowered to DataConfig.MinISR
+
+	BatchRecords int // records in each batch of the plain producers; 0 means 1
+	// Synced sets flush.messages=1. Any number of nodes may then lose power at the same time.
+	Synced bool
+	// Stall is the longest time for which a single goroutine of a broker doesn't run: the one that
+	// applies metadata, tells the fetchers about it, or sends ISR changes.
+	Stall time.Duration
+}
+
+// DrawOperations draws a cluster of four or five brokers with an administrator.
+func DrawOperations(w *World) (RaftConfig, DataConfig) {
+	c, d := DrawData(w)
+	r := w.Rand("operations")
+	often := func() time.Duration {
+		if r.IntN(3) == 0 {
+			return 0
+		}
+		return 100*time.Millisecond + upTo(r, 3*time.Second)
+	}
+	c.Observers = 1 + r.IntN(2)
+	d.Members, d.Consumers, d.MoveEvery = 0, 0, 0
+	o := &d.Operations
+	o.ReassignEvery, o.ElectEvery, o.ConfigureEvery = often(), often(), often()
+	o.MinISR = r.IntN(4) == 0
+	if r.IntN(2) == 0 {
+		o.ThrottleRate = int64(1000 + r.IntN(50_000))
+	}
+	if r.IntN(3) > 0 {
+		// The checks of the other clients need the whole log.
+		d.TxnProducers, d.Idempotent, d.Reader = 0, 0, false
+		d.SegmentBytes = int32(2000 + r.IntN(5000))
+		o.DeleteEvery, o.Retention, o.BatchRecords = often(), r.IntN(2) == 0, 1+r.IntN(3)
+	}
+	if o.Synced = r.IntN(4) == 0; o.Synced {
+		c.PowerCut, c.CrashEvery, c.RestoreEvery = true, 2*time.Second+upTo(r, 6*time.Second), 0
+	} else {
+		o.WipeEvery = rarely(r)
+	}
+	if r.IntN(2) == 0 {
+		o.Stall = upTo(r, 4*time.Second)
+	}
+	return c, d
+}
+
+// stall returns how long a goroutine of the broker waits before its next step.
+func (b *broker) stall() time.Duration {
+	c := b.n.c
+	if most := c.data.cfg.Operations.Stall; most > 0 && !c.calm && c.w.Rand("stalls").IntN(4) == 0 {
+		return upTo(c.w.Rand("stalls"), most)
+	}
+	return 0
+}
+
+// operate schedules the operations until end.
+func (d *partitions) operate(end time.Time) {
+	o := &d.cfg.Operations
+	d.c.inject("reassign", o.ReassignEvery, end, d.reassign)
+	d.c.inject("elect", o.ElectEvery, end, func(r *rand.Rand) {
+		d.administer(d.c.anyNode(r), kmsg.NewPtrElectLeadersRequest(), func(kmsg.Response) {})
+	})
+	d.c.inject("configure", o.ConfigureEvery, end, d.changeConfig)
+	d.c.inject("delete", o.DeleteEvery, end, d.deleteRecords)
+	d.c.inject("wipe", o.WipeEvery, end, d.wipe)
+}
+
+// administer sends a request to a broker once. It calls answered if there is a response.
+func (d *partitions) administer(to *raftNode, req kmsg.Request, answered func(kmsg.Response)) {
+	k := &client{n: d.c.net, from: outside, to: to.id, listener: brokerListener, inFlight: 1}
+	k.request(req, 0, 2*time.Second, func(m kmsg.Response, err error) {
+		if err == nil {
+			answered(m)
+		}
+		k.leave()
+	})
+}
+
+// reassign moves a partition to three or four random brokers, or cancels its move.
+func (d *partitions) reassign(r *rand.Rand) {
+	p := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: int32(r.IntN(d.cfg.Partitions))}
+	stat := "reassignments cancelled"
+	if r.IntN(4) > 0 {
+		stat = "reassignments"
+		for _, i := range r.Perm(len(d.c.nodes))[:3+r.IntN(3)/2] {
+			p.Replicas = append(p.Replicas, int32(d.c.nodes[i].id))
+		}
+	}
+	d.c.w.Log("reassign partition %d to %v", p.Partition, p.Replicas)
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topicName, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
+	d.administer(d.c.anyNode(r), req, func(m kmsg.Response) {
+		if t := m.(*kmsg.AlterPartitionAssignmentsResponse).Topics; len(t) == 1 && t[0].Partitions[0].ErrorCode == 0 {
+			d.c.Stats[stat]++
+		}
+	})
+}
+
+// The topic configs that the administrator changes.
+const (
+	minISRKey            = "min.insync.replicas"
+	retentionKey         = "retention.bytes"
+	leaderThrottledKey   = "leader.replication.throttled.replicas"
+	followerThrottledKey = "follower.replication.throttled.replicas"
+)
+
+func (d *partitions) changeConfig(r *rand.Rand) {
+	var key, value string
+	switch o, kind := &d.cfg.Operations, r.IntN(3); {
+	case kind == 0 && o.MinISR:
+		d.lowerMinISR()
+		return
+	case kind == 1 && o.Retention:
+		key, value = retentionKey, strconv.Itoa(r.IntN(2)*r.IntN(20_000))
+	case o.ThrottleRate > 0:
+		key, value = []string{leaderThrottledKey, followerThrottledKey}[r.IntN(2)], []string{"*", "*", ""}[r.IntN(3)]
+	default:
+		return
+	}
+	d.administer(d.c.anyNode(r), d.configRequest(key, value), func(m kmsg.Response) { d.countChange(key, m) })
+}
+
+// lowerMinISR lowers min.insync.replicas while no partition depends on its ELR. The request skips
+// the network, so that this is still true when it arrives. As in Kafka, other changes of this key
+// are not safe; see docs/operations/failures.md.
+func (d *partitions) lowerMinISR() {
+	l := d.c.leader()
+	if l == nil || l.role.LogEnd != d.newest.Provenance().Offset+1 || d.c.w.Now.Before(l.paused) || d.c.w.Now.Before(l.broker.busy) {
+		return
+	}
+	for id := range int32(d.cfg.Partitions) {
+		if p, ok := d.partition(id); !ok || len(p.ISR) < 3 {
+			return
+		}
+	}
+	req := d.configRequest(minISRKey, strconv.Itoa(d.cfg.MinISR))
+	l.do(l.life, func() error {
+		return l.broker.decider.Decide(l.clock(), req, controller.Context{}, l.clock().Add(time.Second), func(m kmsg.Response, _ error) { d.countChange(minISRKey, m) })
+	})
+}
+
+func (d *partitions) configRequest(key, value string) kmsg.Request {
+	d.c.w.Log("set %s=%s", key, value)
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topicName,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+	}}
+	return req
+}
+
+func (d *partitions) countChange(key string, m kmsg.Response) {
+	if resp, ok := m.(*kmsg.IncrementalAlterConfigsResponse); ok && resp.Resources[0].ErrorCode == 0 {
+		d.c.Stats["changes of "+key]++
+	}
+}
+
+// topicConfig returns a topic's configuration with the administrator's changes.
+func (d *partitions) topicConfig(image *metadata.Image, topic string) replica.TopicConfig {
+	c := d.topic
+	value := func(key string) string {
+		v, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
+		return v
+	}
+	if n, err := strconv.Atoi(value(minISRKey)); err == nil {
+		c.MinISR = n
+	}
+	if n, err := strconv.ParseInt(value(retentionKey), 10, 64); err == nil {
+		c.Log.RetentionBytes = n
+	}
+	c.LeaderThrottled.All, c.FollowerThrottled.All = value(leaderThrottledKey) == "*", value(followerThrottledKey) == "*"
+	return c
+}
+
+// deleteRecords deletes up to an offset near the end of the committed records. The leader must
+// refuse an offset beyond it.
+func (d *partitions) deleteRecords(r *rand.Rand) {
+	id := int32(r.IntN(d.cfg.Partitions))
+	n := d.leader(id)
+	if n == nil {
+		return
+	}
+	offset := max(d.end(id)+3-r.Int64N(15), 0)
+	d.deleted[id] = max(d.deleted[id], offset)
+	d.c.w.Log("delete partition %d below %d", id, offset)
+	req := kmsg.NewPtrDeleteRecordsRequest()
+	req.TimeoutMillis = 1000
+	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topicName, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: id, Offset: offset}}}}
+	d.administer(n, req, func(m kmsg.Response) {
+		if m.(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].ErrorCode == 0 {
+			d.c.Stats["record deletions"]++
+		}
+	})
+}
+
+// wipe kills a broker and empties its log directory, if the partitions have to survive that.
+func (d *partitions) wipe(r *rand.Rand) {
+	n := d.c.anyNode(r)
+	if !n.up {
+		return
+	}
+	lossy, ok := d.crash(n)
+	if !ok {
+		return
+	}
+	if lossy {
+		d.c.Stats["disks wiped"]++
+		n.restore("logs", []file{{name: "logs", isDir: true}})
+	} else {
+		n.crashWith(true, true)
+	}
+	n.startAfter(upTo(r, time.Second))
+}
+
+// configure passes changed topic configs to the replicas, as package node does.
+func (b *broker) configure(changes *metadata.Changes) {
+	for r := range changes.Configs() {
+		if r.Type == metadata.ResourceTopic {
+			b.replicas.Configure(b.n.clock(), b.image, r.Name)
+		}
+	}
+}
+
+// maintain starts the broker's retention and sets the rates of its throttles. After the faults, the
+// rates are raised above the producers', because no follower could catch up otherwise.
+func (b *broker) maintain() {
+	o := &b.n.c.data.cfg.Operations
+	if o.ThrottleRate == 0 && !o.Retention && o.DeleteEvery == 0 {
+		return
+	}
+	rate, window := o.ThrottleRate, quota.Window{Samples: 11, Sample: time.Second}
+	if b.n.c.calm {
+		rate = 10 << 20
+	}
+	leader, follower := b.replicas.Throttles()
+	leader.SetRate(rate, window)
+	follower.SetRate(rate, window)
+	b.in(time.Second, func() error {
+		b.maintain()
+		var errs []error
+		for _, r := range b.all() {
+			gone, err := r.Log().DeleteOldSegments(b.n.clock())
+			b.n.c.Stats["segments deleted"] += len(gone)
+			errs = append(errs, err)
+		}
+		if b.n.c.w.Rand("retention").IntN(5) == 0 {
+			errs = append(errs, b.dir.CheckpointStartOffsets())
+		}
+		return errors.Join(errs...)
+	})
+}

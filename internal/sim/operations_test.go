@@ -1,0 +1,22 @@
+package sim
+
+import "testing"
+
+// operated simulates a cluster with an administrator under the faults of a seed. change may be nil.
+func operated(change func(*RaftConfig, *DataConfig)) simulation {
+	return func(w *World) (*RaftCluster, error) {
+		cfg, data := DrawOperations(w)
+		if change != nil {
+			change(&cfg, &data)
+		}
+		c := NewDataCluster(w, cfg, data)
+		return c, c.Run()
+	}
+}
+
+// TestOperations moves replicas, changes configs and deletes records under faults. No other record
+// should be lost, and every move should end.
+func TestOperations(t *testing.T) {
+	sweep(t, 60, operated(nil), "reassignments", "reassignments cancelled", "record deletions", "segments deleted", "disks wiped",
+		"changes of "+minISRKey, "changes of "+retentionKey, "changes of "+leaderThrottledKey, "changes of "+followerThrottledKey)
+}

@@ -1,0 +1,167 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/mutant"
+)
+
+// replicationMutants break rules of partition leaders, followers and their elections.
+// TestOperations' runs notice them.
+var replicationMutants = []struct {
+	name, rule string
+	edits      []mutant.Edit
+	change     func(*RaftConfig, *DataConfig) // as in quorumMutant
+}{
+	// The ISR (KIP-903, KIP-966).
+	{"AnyIncarnation", "a new process doesn't inherit the registration of the previous one", []mutant.Edit{
+		{"controller/brokers.go", `old != nil && old.Incarnation == kafka.UUID(req.IncarnationID)`, `old != nil`},
+	}, wiping},
+	{"KeepFollowersOverSkippedEpoch", "a leader forgets its followers' offsets if another broker may have led in between", []mutant.Edit{
+		{"replica/replica.go", `leads && p.LeaderEpoch > epoch+1 {`, `leads && p.LeaderEpoch > epoch+1 && false {`},
+	}, stalling},
+	{"JoinBelowHighWatermark", "a follower joins the ISR only if it has reached the high watermark", []mutant.Edit{
+		{"replication/leader.go", `f.EndOffset >= l.highWatermark &&`, ``},
+	}, churning},
+	{"JoinBelowEpochStart", "a follower joins the ISR only if it has reached the start of the leader's epoch", []mutant.Edit{
+		{"replication/leader.go", `f.EndOffset >= l.epochStart &&`, ``},
+	}, churning},
+	{"CountFetchOfOtherEpoch", "a follower joins the ISR only if it has fetched in the leader's epoch", []mutant.Edit{
+		{"replica/replica.go", `case asked == kafka.NoLeaderEpoch || asked == ro.epoch:`, `case true:`},
+	}, stalling},
+	{"AlterWithOldBrokerEpoch", "the controller compares the broker epoch of each proposed member", []mutant.Edit{
+		{"controller/isr.go", `|| m.BrokerEpoch != -1 && int64(b.Epoch) != m.BrokerEpoch {`, `{`},
+	}, rejoining},
+	{"AlterWithOldPartitionEpoch", "the controller refuses an ISR change that is based on an older state", []mutant.Edit{
+		{"controller/isr.go", `case partitionEpoch < p.PartitionEpoch:`, `case false:`},
+	}, stalling},
+	{"AlterWithFencedBroker", "a fenced broker doesn't join the ISR", []mutant.Edit{
+		{"controller/isr.go", `if b == nil || !b.Active() ||`, `if b == nil ||`},
+	}, rejoining},
+	{"IgnoreProposedMember", "the high watermark waits for a follower that may have joined the ISR", []mutant.Edit{
+		{"replication/leader.go", `(l.inMaximalISR(f.ID) || l.aboutToJoin(f, now))`, `slices.Contains(l.partition.ISR, f.ID)`},
+	}, churning},
+	{"TrustCrashedReplica", "a broker that crashed leaves the ELR", []mutant.Edit{
+		{"controller/brokers.go", `req.PreviousBrokerEpoch == stored)`, `stored == stored)`},
+	}, wiping},
+	{"ElectFencedLastLeader", "the last known leader is elected only when it is back", []mutant.Edit{
+		{"controller/change.go", `&& b.acceptable(last[0]) {`, `{`},
+	}, blackouts},
+
+	// Followers (KIP-101, KIP-279, KIP-320).
+	{"KeepOldLeaderEpoch", "a follower takes over each new leader epoch, even of the same leader", []mutant.Edit{
+		{"replica/set.go", `ro.leads || ro.epoch != p.LeaderEpoch ||`, `ro.leads ||`},
+	}, churning},
+	{"ResponseOfOtherEpoch", "a follower drops a response from another leader epoch", []mutant.Edit{
+		{"replica/follow.go", `if ro.leads || ro.epoch != epoch || ro.leader == kafka.NoBroker {`, `if false {`},
+	}, stalling},
+	{"NoDivergence", "a leader compares the epoch of a follower's last record with its own log", []mutant.Edit{
+		{"replica/read.go", `if epoch < q.LastFetchedEpoch || epochEnd < q.Offset {`, `if false {`},
+	}, churning},
+	{"IgnoreUnknownEpoch", "a follower's records from an epoch that the leader lacks diverge", []mutant.Edit{
+		{"replica/read.go", `epoch < q.LastFetchedEpoch ||`, ``},
+	}, stalling},
+	{"KeepEmptyEpoch", "a truncation that removes no record still removes epochs", []mutant.Edit{
+		{"storage/truncate.go", `l.epochs.truncateEnd(end) // this broker`, `// this broker`},
+	}, churning},
+	{"HighWatermarkBeforeTruncation", "a follower takes the high watermark only when its log no longer diverges", []mutant.Edit{
+		{"fetchloop/copier.go", `var end kafka.Offset`, `var end kafka.Offset
+			if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
+				err = p.replica.AppendFetched(now, p.asked, replica.Fetched{HighWatermark: q.HighWatermark}); c.queue(p); break
+			}`},
+	}, churning},
+	{"CountDivergingFetch", "a diverging follower confirms no records", []mutant.Edit{
+		{"replica/read.go", `out.Diverging, out.DivergingEpoch,`, `_ = r.followerFetched(now, ro.epoch, reader, q, end); out.Diverging, out.DivergingEpoch,`},
+	}, churning},
+	{"KeepTruncatedProducers", "a truncation rebuilds the state of the producers", []mutant.Edit{
+		{"storage/truncate.go", `if err := l.loadProducersLocked(end, now, false, nil); err != nil {`, `if false {`},
+	}, func(c *RaftConfig, d *DataConfig) { churning(c, d); d.Idempotent = 2 }},
+
+	// Reassignments.
+	{"KeepRemovedInISR", "a removed replica leaves the ISR", []mutant.Edit{
+		{"controller/change.go", `b.isr, b.replicas, b.removing, b.adding = isr,`, `b.isr, b.replicas, b.removing, b.adding = b.isr,`},
+	}, churning},
+	{"CompleteEarly", "old replicas are removed when all new ones are in sync", []mutant.Edit{
+		{"controller/change.go", `|| !containsAll(isr, b.adding) {`, `{`},
+	}, churning},
+	{"KeepMovedLog", "a broker deletes the log of a replica that has moved away", []mutant.Edit{
+		{"replica/set.go", `s.removeReplica(r)`, ``},
+	}, churning},
+
+	// The start of the log, and its readers.
+	{"DeleteUncommitted", "DeleteRecords stops at the high watermark", []mutant.Edit{
+		{"storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
+	}, deleting},
+	{"RetentionPastHighWatermark", "retention deletes only committed records", []mutant.Edit{
+		{"storage/retention.go", `|| hw < next {`, `|| hw < 0 {`},
+	}, deleting},
+	{"RestartKeepsHighWatermark", "a follower that empties its log adjusts its high watermark", []mutant.Edit{
+		{"replica/follow.go", `a.consumers = r.followHighWatermarkLocked(log, r.highWatermark.Load())`, ``},
+	}, deleting},
+	{"StartInsideBatch", "an empty follower accepts the batch that contains the leader's log start", []mutant.Edit{
+		{"replica/follow.go", `|| log.Size() > 0 ||`, `|| true ||`},
+	}, func(c *RaftConfig, d *DataConfig) { deleting(c, d); d.Operations.Retention = false }},
+	{"CleanUncommitted", "the cleaner stops at the high watermark", []mutant.Edit{
+		{"storage/clean_range.go", `l.LastStableOffset(l.hw.Load())`, `l.LastStableOffset(end)`},
+	}, deleting},
+	{"ReadUncommitted", "consumers read only below the high watermark", []mutant.Edit{
+		{"replica/read.go", `case follower:`, `case true:`},
+	}, churning},
+
+	// Disks.
+	{"KeepCleanMark", "a starting broker removes the clean-shutdown mark", []mutant.Edit{
+		{"storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + cleanShutdownName)`, `var err error`},
+	}, func(c *RaftConfig, d *DataConfig) {
+		wiping(c, d)
+		d.Operations.WipeEvery, c.StopEvery = 0, 2*time.Second
+	}},
+	{"RenameUnsynced", "a file is synced before it replaces another", []mutant.Edit{
+		{"vfs/vfs.go", `writeTmp(fsys, name, data, true)`, `writeTmp(fsys, name, data, false)`},
+	}, blackouts},
+	{"FollowerUnsynced", "with flush.messages=1, a follower syncs records before it confirms them", []mutant.Edit{
+		{"replica/follow.go", `if a.MustFlush {`, `if false {`},
+	}, blackouts},
+}
+
+// churning changes leaders and replicas often, under plain producers.
+func churning(c *RaftConfig, d *DataConfig) {
+	producersOnly(d)
+	d.Producers, d.BusyEvery, d.MinISR, d.PartitionBytes = 3, 0, 2, 500
+	d.Operations = OperationsConfig{ReassignEvery: 400 * time.Millisecond, ElectEvery: 200 * time.Millisecond}
+}
+
+// wiping lets brokers lose records often.
+func wiping(c *RaftConfig, d *DataConfig) {
+	churning(c, d)
+	c.CrashEvery, d.Operations.WipeEvery, d.Detect = 3*time.Second, time.Second, true
+}
+
+// blackouts lets all nodes lose power at once, again and again.
+func blackouts(c *RaftConfig, d *DataConfig) {
+	churning(c, d)
+	d.Operations.Synced = true
+	c.PowerCut, c.CrashEvery, c.RestoreEvery, c.DownFor = true, 2*time.Second, 0, time.Second
+}
+
+// deleting moves the start of the logs often.
+func deleting(c *RaftConfig, d *DataConfig) {
+	churning(c, d)
+	d.SegmentBytes = 2000
+	o := &d.Operations
+	o.DeleteEvery, o.ConfigureEvery, o.Retention, o.BatchRecords = 300*time.Millisecond, time.Second, true, 3
+}
+
+// stalling lets brokers act on old metadata, in a cluster whose network is fast.
+func stalling(c *RaftConfig, d *DataConfig) {
+	churning(c, d)
+	c.Net = NetConfig{MinDelay: 200 * time.Microsecond, MaxDelay: 10 * time.Millisecond}
+	c.StopEvery, c.BridgeEvery, c.PartitionEvery, c.DownFor = 0, 0, 0, 300*time.Millisecond
+	d.Operations.Stall, d.Detect = 3*time.Second, true
+}
+
+// rejoining lets a broker lose its records again while its leader proposes it for the ISR.
+func rejoining(c *RaftConfig, d *DataConfig) {
+	stalling(c, d)
+	c.CrashEvery, c.PauseEvery, d.Partitions, d.PartitionBytes = 0, 0, 2, 1<<20
+	d.Operations = OperationsConfig{WipeEvery: 300 * time.Millisecond, Stall: 6 * time.Second}
+}
