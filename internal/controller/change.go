@@ -37,8 +37,8 @@ const noLeaderChange = -2
 //     in the ISR, or in the ELR when the ISR is empty, and if its broker and directory are online.
 //     If neither the ISR nor the ELR has a member, the last known leader may lead again, which
 //     counts as an unclean election (balanced recovery). If an unclean election was requested, any
-//     live replica may lead. When a partition loses its leader, that replica becomes the last known
-//     leader.
+//     live replica may lead (see unclean.go). When a partition loses its leader, that replica
+//     becomes the last known leader.
 //  4. The leader epoch is incremented whenever the leader changes or a replica is removed.
 type change struct {
 	topic     kafka.TopicID
@@ -52,6 +52,9 @@ type change struct {
 	acceptable func(kafka.BrokerID) bool
 	// defaultDir returns the directory for a new replica on a broker.
 	defaultDir func(kafka.BrokerID) kafka.DirectoryID
+	// choose, if not nil, decides an unclean election with several candidates. It returns NoBroker to
+	// apply Kafka's rule, or wait to leave the partition without a leader for now.
+	choose func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
 
 	election election
 	replicas []kafka.BrokerID
@@ -176,6 +179,16 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 	for _, id := range b.replicas {
 		if b.valid(id) {
 			return id, false
+		}
+	}
+	if b.election == electUnclean && b.choose != nil {
+		if live := slices.DeleteFunc(slices.Clone(b.replicas), func(id kafka.BrokerID) bool { return !b.acceptable(id) }); len(live) > 1 {
+			switch best, wait := b.choose(live); {
+			case wait:
+				return kafka.NoBroker, false
+			case best != kafka.NoBroker:
+				return best, true
+			}
 		}
 	}
 	if last := b.now.LastKnownELR; b.elr && len(b.isr) == 0 && len(b.elrNext) == 0 && len(last) == 1 && slices.Contains(b.replicas, last[0]) && b.acceptable(last[0]) {

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/unclean"
 )
 
 // MaxRecords is the maximum number of records that one operation may write (Kafka's
@@ -45,6 +46,9 @@ type Options struct {
 	DeleteTopicEnable             bool
 	UnstableFeatureVersionsEnable bool
 	Tokens                        TokenOptions
+	// CompareCopies makes unclean elections choose the best copy. The caller must then run
+	// Result.Survey.
+	CompareCopies bool
 	// QuorumNodes contains the voters' IDs. All of them must support a feature level before it can
 	// be finalized. nil means only this node.
 	QuorumNodes []kafka.BrokerID
@@ -102,6 +106,12 @@ type Result struct {
 	// which may be from an earlier operation. Appended updates the state in the Controller that
 	// depends on the offset.
 	Appended func(last kafka.Offset)
+	// Survey, if not nil, must be run by the caller. After that, Then makes the rest of the decision.
+	// For a request, the records and the response all come from Then.
+	Survey *unclean.Survey
+	Then   func() Result
+	// Compared explains the unclean elections in Records that followed a survey.
+	Compared []Comparison
 }
 
 // Context contains the inputs of an operation other than its request.
@@ -144,6 +154,8 @@ type Controller struct {
 	names    collisions
 	periodic periodic
 	tokens   tokenIndex
+	// surveying is set while electByConfig waits for a survey.
+	surveying bool
 	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears
 	// it.
 	topicDefaults []config.Entry

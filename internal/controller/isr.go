@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/unclean"
 )
 
 // leaderUpdate describes what happened to a broker. Unused fields are NoBroker.
@@ -48,6 +49,9 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 	}
 	if c.uncleanElection(t.Name) {
 		ch.election = electUnclean
+		if c.opt.CompareCopies {
+			ch.choose = c.postpone
+		}
 	}
 	ch.unclean = u.unclean
 	ch.isr = withoutAll(p.ISR, []kafka.BrokerID{u.remove, u.unclean})
@@ -176,6 +180,11 @@ func (c *Controller) checkAlterPartition(req *kmsg.AlterPartitionRequest, q *kms
 
 // ElectLeaders handles API 43, versions 0 to 2.
 func (c *Controller) ElectLeaders(x Context, req *kmsg.ElectLeadersRequest) Result {
+	return c.electLeaders(req, nil)
+}
+
+func (c *Controller) electLeaders(req *kmsg.ElectLeadersRequest, done *unclean.Survey) Result {
+	b := &ballot{done: done, together: true}
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	var kind election
 	switch {
@@ -201,7 +210,7 @@ func (c *Controller) ElectLeaders(x Context, req *kmsg.ElectLeadersRequest) Resu
 			out.Topic = t.Name
 			for id := range t.Partitions() {
 				var err error
-				if records, err = c.electLeader(records, t.Name, id, kind); kerr.Code(err) != kerr.ElectionNotNeeded.Code {
+				if records, err = c.electLeader(records, t.Name, id, kind, b); kerr.Code(err) != kerr.ElectionNotNeeded.Code {
 					add(&out, id, err)
 				}
 			}
@@ -213,7 +222,7 @@ func (c *Controller) ElectLeaders(x Context, req *kmsg.ElectLeadersRequest) Resu
 			out.Topic = t.Topic
 			for _, id := range t.Partitions {
 				var err error
-				records, err = c.electLeader(records, t.Topic, id, kind)
+				records, err = c.electLeader(records, t.Topic, id, kind, b)
 				add(&out, id, err)
 			}
 			resp.Topics = append(resp.Topics, out)
@@ -222,10 +231,13 @@ func (c *Controller) ElectLeaders(x Context, req *kmsg.ElectLeadersRequest) Resu
 	if len(records) > MaxRecords {
 		return Result{Response: schema.ErrorResponse(req, ErrTooLarge)}
 	}
-	return Result{Records: records, Response: resp}
+	if b.waits {
+		return Result{Survey: &b.next, Then: func() Result { return c.electLeaders(req, &b.next) }}
+	}
+	return Result{Records: records, Response: resp, Compared: b.compared}
 }
 
-func (c *Controller) electLeader(records []Record, topic string, id int32, kind election) ([]Record, error) {
+func (c *Controller) electLeader(records []Record, topic string, id int32, kind election, b *ballot) ([]Record, error) {
 	t := c.Image().Topic(topic)
 	if t == nil {
 		return records, kerr.UnknownTopicOrPartition.With("No such topic as %s", topic)
@@ -237,7 +249,7 @@ func (c *Controller) electLeader(records []Record, topic string, id int32, kind 
 	if kind == electPreferred && p.Leader == p.PreferredLeader() || kind == electUnclean && p.Leader != kafka.NoBroker {
 		return records, kerr.ElectionNotNeeded
 	}
-	r := c.elect(t, id, &p, kind)
+	r := c.elect(t, id, &p, kind, b)
 	switch {
 	case r == nil && kind == electPreferred:
 		return records, kerr.PreferredLeaderNotAvailable
@@ -245,10 +257,4 @@ func (c *Controller) electLeader(records []Record, topic string, id int32, kind 
 		return records, kerr.EligibleLeadersNotAvailable
 	}
 	return append(records, c.version(r)), nil
-}
-
-func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, kind election) *schema.PartitionChangeRecord {
-	ch := c.change(t, id, p)
-	ch.election = kind
-	return ch.build()
 }

@@ -3,7 +3,6 @@ package controller
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -22,6 +21,9 @@ func (p *periodic) begin(o *Options, now time.Time) {
 	p.fence = after(now, o.SessionTimeout/8)
 	p.balance = after(now, o.LeaderImbalanceCheckInterval)
 	p.unclean = after(now, o.UncleanElectionCheckInterval)
+	if o.CompareCopies {
+		p.unclean = now // the previous controller may have been waiting for a survey
+	}
 	p.tokens = after(now, o.Tokens.CheckInterval)
 }
 
@@ -76,8 +78,11 @@ func (c *Controller) Tick(now time.Time) Result {
 		p.noOp = after(now, c.opt.MaxIdleInterval)
 		return Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}
 	case due(p.balance):
-		records, more := c.elections(func(t *metadata.Topic, q *metadata.Partition) (election, bool) {
-			return electPreferred, q.Leader != q.PreferredLeader()
+		records, more := c.elections(maxElections, func(t *metadata.Topic, id int32, q *metadata.Partition) *schema.PartitionChangeRecord {
+			if q.Leader == q.PreferredLeader() {
+				return nil
+			}
+			return c.elect(t, id, q, electPreferred, nil)
 		})
 		p.balance = after(now, c.opt.LeaderImbalanceCheckInterval)
 		if more {
@@ -85,14 +90,12 @@ func (c *Controller) Tick(now time.Time) Result {
 		}
 		return Result{Records: records}
 	case due(p.unclean):
-		records, more := c.elections(func(t *metadata.Topic, q *metadata.Partition) (election, bool) {
-			return electUnclean, q.Leader == kafka.NoBroker && c.uncleanElection(t.Name)
-		})
+		res, more := c.electByConfig(nil, maxElections)
 		p.unclean = after(now, c.opt.UncleanElectionCheckInterval)
 		if more {
 			p.unclean = now
 		}
-		return Result{Records: records}
+		return res
 	case due(p.tokens):
 		records, more := c.expiredTokens(now)
 		p.tokens = after(now, c.opt.Tokens.CheckInterval)
@@ -104,17 +107,13 @@ func (c *Controller) Tick(now time.Time) Result {
 	return Result{}
 }
 
-// elections holds an election for each partition for which wants returns true. more is set if it
-// stopped at maxElections.
-func (c *Controller) elections(wants func(*metadata.Topic, *metadata.Partition) (election, bool)) (records []Record, more bool) {
+// elections calls elect for each partition and collects the records. more is set if it stopped at
+// the limit.
+func (c *Controller) elections(limit int, elect func(*metadata.Topic, int32, *metadata.Partition) *schema.PartitionChangeRecord) (records []Record, more bool) {
 	for t := range c.Image().Topics() {
 		for id, p := range t.Partitions() {
-			kind, yes := wants(t, &p)
-			if !yes {
-				continue
-			}
-			if r := c.elect(t, id, &p, kind); r != nil {
-				if records = append(records, c.version(r)); len(records) == maxElections {
+			if r := elect(t, id, &p); r != nil {
+				if records = append(records, c.version(r)); len(records) == limit {
 					return records, true
 				}
 			}

@@ -24,10 +24,12 @@ type Decider struct {
 	committed kafka.Offset
 	parked    []*parked // in ascending offset order
 	deadlines deadlines
+	tasks     []*task
 }
 
 // NewDecider returns a Decider for a node that is not the leader yet.
 func NewDecider(o Options) *Decider {
+	o.Controller.CompareCopies = o.Ask != nil
 	d := &Decider{opt: o, log: o.Logger, committed: -1}
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
@@ -98,7 +100,10 @@ func (d *Decider) BrokerRefuses(now time.Time, id kafka.BrokerID, epoch kafka.Br
 // Tick responds to expired requests and makes the periodic decisions that are due.
 func (d *Decider) Tick(now time.Time) error {
 	d.expire(now)
-	return d.tick(now)
+	if err := d.tick(now); err != nil {
+		return err
+	}
+	return d.stepTasks(now)
 }
 
 // Wait returns the time until Tick has something to do, but at most an hour.
@@ -111,6 +116,12 @@ func (d *Decider) Wait(now time.Time) time.Duration {
 	}
 	if len(d.deadlines) > 0 {
 		wait = min(wait, d.deadlines[0].deadline.Sub(now))
+	}
+	for _, t := range d.tasks {
+		if t.answered {
+			return 0
+		}
+		wait = min(wait, t.Deadline().Sub(now))
 	}
 	return max(wait, 0)
 }
@@ -164,7 +175,12 @@ func (d *Decider) drop() {
 	for _, p := range d.parked {
 		d.tellParked(p, nil, kerr.NotController)
 	}
-	d.parked, d.deadlines = nil, nil
+	for _, t := range d.tasks {
+		if t.waiting != nil {
+			t.waiting.done(nil, kerr.NotController)
+		}
+	}
+	d.parked, d.deadlines, d.tasks = nil, nil, nil
 }
 
 // tick makes the periodic decisions that are due.
@@ -209,6 +225,15 @@ func (d *Decider) decide(r request, now time.Time) error {
 		r.done(nil, kerr.UnsupportedVersion)
 		return nil
 	}
+	return d.respond(r, res, now)
+}
+
+// respond writes the decision about a request, and responds once it is committed.
+func (d *Decider) respond(r request, res controller.Result, now time.Time) error {
+	if res.Survey != nil {
+		d.survey(now, res, &r)
+		return nil
+	}
 	wrote, err := d.write(res, now)
 	if errors.Is(err, controller.ErrTooLarge) {
 		r.done(schema.ErrorResponse(r.req, err), nil)
@@ -246,6 +271,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 		}
 	}
 	records := res.Records
+	elected := d.active.UncleanElections(records)
 	for len(records) > 0 {
 		values, n, err := encode(records)
 		if err != nil {
@@ -267,6 +293,11 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	}
 	if res.Appended != nil {
 		res.Appended(d.active.NextOffset() - 1)
+	}
+	d.logCompared(res.Compared)
+	d.repair(now, elected)
+	if res.Survey != nil {
+		d.survey(now, res, nil)
 	}
 	return true, nil
 }

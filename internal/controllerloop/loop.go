@@ -34,6 +34,9 @@ type Options struct {
 	Controller controller.Options
 	Log        Log
 	Logger     *slog.Logger
+	// Ask sends a request to a broker without blocking, and calls done once. A Loop accepts that call
+	// from any goroutine. If Ask is nil, unclean elections work as in Kafka.
+	Ask func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(now time.Time, resp kmsg.Response, err error))
 	// Fatal is called at most once, on the Loop's goroutine, with an error after which this process
 	// must exit.
 	Fatal func(error)
@@ -66,7 +69,7 @@ type Loop struct {
 	log *slog.Logger
 
 	inbox chan request
-	wake  chan struct{} // capacity 1; signals news or signs
+	wake  chan struct{} // capacity 1; signals news, signs or answers
 	stop  chan struct{}
 	done  chan struct{}
 	once  sync.Once
@@ -76,6 +79,8 @@ type Loop struct {
 	// signs contains what has been observed about broker processes since the last turn. Each entry
 	// refers to the broker's newest process.
 	signs map[kafka.BrokerID]sign
+	// answers contains the results of Options.Ask. Each task limits its open questions.
+	answers []func()
 
 	decider *Decider // used only by the goroutine
 }
@@ -109,11 +114,25 @@ type sign struct {
 // New returns a Loop that has not been started.
 func New(o Options) *Loop {
 	l := &Loop{opt: o, log: o.Logger, inbox: make(chan request, inboxSize), wake: make(chan struct{}, 1),
-		stop: make(chan struct{}), done: make(chan struct{}), decider: NewDecider(o), signs: make(map[kafka.BrokerID]sign)}
+		stop: make(chan struct{}), done: make(chan struct{}), signs: make(map[kafka.BrokerID]sign)}
 	if l.log == nil {
 		l.log = slog.New(slog.DiscardHandler)
 	}
+	if o.Ask != nil {
+		o.Ask = l.ask
+	}
+	l.decider = NewDecider(o)
 	return l
+}
+
+// ask calls Options.Ask, and passes the answer to the Loop's goroutine.
+func (l *Loop) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(time.Time, kmsg.Response, error)) {
+	l.opt.Ask(to, req, timeout, func(now time.Time, resp kmsg.Response, err error) {
+		l.mu.Lock()
+		l.answers = append(l.answers, func() { done(now, resp, err) })
+		l.mu.Unlock()
+		l.signal()
+	})
 }
 
 // Start starts the goroutine.
@@ -278,9 +297,12 @@ func (l *Loop) turn(r request, got bool) (err error) {
 
 func (l *Loop) takeNews(now time.Time) error {
 	l.mu.Lock()
-	list := l.news
-	l.news = nil
+	list, answers := l.news, l.answers
+	l.news, l.answers = nil, nil
 	l.mu.Unlock()
+	for _, deliver := range answers {
+		deliver()
+	}
 	for _, n := range list {
 		if n.lead == nil {
 			l.decider.Committed(n.committed)

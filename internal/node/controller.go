@@ -58,7 +58,7 @@ func (n *Node) startController(context.Context) error {
 	for _, v := range n.static.Voters {
 		o.QuorumNodes = append(o.QuorumNodes, kafka.BrokerID(v.ID))
 	}
-	c.loop = controllerloop.New(controllerloop.Options{Controller: o, Log: n.quorum, Logger: n.log, Fatal: n.fail})
+	c.loop = controllerloop.New(controllerloop.Options{Controller: o, Log: n.quorum, Logger: n.log, Ask: n.askBroker, Fatal: n.fail})
 	c.loop.Start()
 	n.control = c
 	return n.server.Serve(n.static.ControllerListenerNames...)

@@ -28,6 +28,8 @@ const (
 	forMarkers                     // transaction markers, sent to partition leaders
 	forVerification                // transaction verification, sent to transaction coordinators
 	forLag                         // high watermarks for the metrics of consumer lag
+	forElections                   // the controller's questions about unclean elections
+	forRepairs                     // the controller's abort markers after unclean elections
 	purposes
 )
 
@@ -60,7 +62,7 @@ func newPeers(n *Node) *peers {
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", n.security.toBrokers
-		case forMarkers, forVerification, forLag:
+		case forMarkers, forVerification, forLag, forElections, forRepairs:
 			c.Security = n.security.toBrokers
 		}
 		p.clients[i] = peer.New(c, n.log)

@@ -28,6 +28,7 @@ type security struct {
 	// toControllers and toBrokers secure connections to other nodes.
 	toControllers, toBrokers peer.Security
 	logins                   []franz.Mechanism // to be closed
+	noBrokers                bool              // toBrokers is unusable
 
 	mu     sync.Mutex
 	stores map[string]stores // by listener name; guarded by mu
@@ -52,8 +53,13 @@ func listenerError(listener string, err error) error {
 func (s *security) start(context.Context) (err error) {
 	c := s.n.static
 	s.credentials.n, s.stores = s.n, map[string]stores{}
-	if s.toControllers, err = s.outgoing(s.n.controllerListener(), "sasl.mechanism.controller.protocol"); err == nil && c.IsBroker {
-		s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol")
+	if s.toControllers, err = s.outgoing(s.n.controllerListener(), "sasl.mechanism.controller.protocol"); err != nil {
+		return err
+	}
+	s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol")
+	if err != nil && !c.IsBroker { // Kafka's controllers start without these settings
+		s.n.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
+		s.noBrokers, err = true, nil
 	}
 	return err
 }
@@ -80,7 +86,7 @@ func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error
 	if config.UsesSASL(c.Protocols[listener]) {
 		var err error
 		out.SASL, err = s.properties(c, listener, c.Text(mechanismKey)).Client()
-		if errors.Is(err, saslconf.ErrNoLogin) && !s.n.isControllerListener(listener) { // a single broker can do without
+		if errors.Is(err, saslconf.ErrNoLogin) && c.IsBroker && !s.n.isControllerListener(listener) { // a single broker can do without
 			s.n.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
 			out.SASL, err = saslconf.Failing(c.Text(mechanismKey), err), nil
 		}

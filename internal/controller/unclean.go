@@ -1,0 +1,108 @@
+package controller
+
+// Kafka gives an unclean election to the first live replica. With Options.CompareCopies, an
+// election with several candidates takes two decisions instead. The first leaves the partition
+// without a leader and returns a survey of the candidates. The second elects the best copy.
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/unclean"
+)
+
+// ballot is the state of one decision with unclean elections.
+type ballot struct {
+	done *unclean.Survey // the survey that this decision has waited for, or nil
+	next unclean.Survey  // the survey to run if an election waits
+	// together means that no election takes place if one waits. Then next must cover all of them.
+	together bool
+	waits    bool
+	compared []Comparison
+}
+
+// Comparison contains the copies that an unclean election has chosen from.
+type Comparison struct {
+	Partition kafka.TopicPartition
+	Copies    []unclean.Copy
+}
+
+// overdue is a deadline that has always passed.
+var overdue = time.Unix(0, 0)
+
+// postpone is a change.choose that leaves the election to the next Tick.
+func (c *Controller) postpone([]kafka.BrokerID) (best kafka.BrokerID, wait bool) {
+	c.periodic.unclean = overdue
+	return kafka.NoBroker, true
+}
+
+// elect returns the record of an election, or nil. Only unclean elections use the ballot.
+func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, kind election, b *ballot) *schema.PartitionChangeRecord {
+	ch := c.change(t, id, p)
+	ch.election = kind
+	if !c.opt.CompareCopies {
+		return ch.build()
+	}
+	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
+		key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
+		var candidates []unclean.Candidate
+		for _, id := range live {
+			candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+		}
+		copies, ok := b.done.Copies(key, candidates)
+		if !ok || b.together {
+			b.next.Add(key, candidates)
+		}
+		if ok {
+			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+		}
+		b.waits = b.waits || !ok
+		return unclean.Best(copies), !ok
+	}
+	return ch.build()
+}
+
+// electByConfig elects leaders for the leaderless partitions whose topics permit losing records.
+// Only one survey runs at a time. The decision after it looks at all partitions again.
+func (c *Controller) electByConfig(done *unclean.Survey, limit int) (res Result, more bool) {
+	b := &ballot{done: done}
+	res.Records, more = c.elections(limit, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+		if p.Leader != kafka.NoBroker || !c.uncleanElection(t.Name) {
+			return nil
+		}
+		return c.elect(t, id, p, electUnclean, b)
+	})
+	res.Compared = b.compared
+	if b.waits && !c.surveying {
+		c.surveying = true
+		res.Survey, res.Then = &b.next, func() Result {
+			c.surveying = false
+			res, _ := c.electByConfig(&b.next, math.MaxInt)
+			return res
+		}
+	}
+	return res, more
+}
+
+// UncleanElections returns the partitions in which the records elect a replica that wasn't in sync.
+// It must be called before Apply. The return of the last known leader doesn't count, because that
+// follows every crash of a partition's only replica.
+func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPartition) {
+	for _, r := range records {
+		x, ok := r.Message.(*schema.PartitionChangeRecord)
+		if !ok || x.Leader < 0 || len(x.ISR) != 1 {
+			continue
+		}
+		if t := c.Image().TopicByID(x.TopicID); t != nil {
+			leader := kafka.BrokerID(x.Leader)
+			if p, ok := t.Partition(x.PartitionID); ok && !p.InISR(leader) && !slices.Contains(p.ELR, leader) && !slices.Contains(p.LastKnownELR, leader) {
+				elected = append(elected, kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID})
+			}
+		}
+	}
+	return elected
+}

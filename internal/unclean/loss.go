@@ -1,0 +1,74 @@
+package unclean
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Loss is what can be known about the records that an election has lost, while the replicas that
+// have them are away. Only those replicas know where the lost range ends.
+type Loss struct {
+	Leader kafka.BrokerID
+	Copies []Copy
+	Away   []kafka.BrokerID // the replicas that were not asked, or didn't answer
+	// From is the end of the new leader's log, or -1 if that is unknown. All records that the old
+	// leader had at or above it are lost.
+	From kafka.Offset
+	// Exact means that no record below From is lost. That is certain if the new leader's last record
+	// came from the old leader. Otherwise the old leader may have had other records below From.
+	Exact bool
+	// Open contains the transactions without an end marker below From, if AskOpen was called.
+	Open []Transaction
+}
+
+// AskOpen makes the survey also ask for the open transactions of a partition that was added.
+func (s *Survey) AskOpen(p Partition) {
+	s.at(time.Time{}, func() {
+		for _, c := range s.copies[p] {
+			askOpen(&s.Task, c.Broker, p.TopicPartition, func(open []producer, _ error) {
+				for _, o := range open {
+					c.open = append(c.open, Transaction{Partition: p.TopicPartition, Producer: o.ProducerID, FirstOffset: o.CurrentTxnStartOffset})
+				}
+			})
+		}
+	})
+}
+
+// Loss describes the election of leader, which took place after the survey.
+func (s *Survey) Loss(p Partition, replicas []kafka.BrokerID, leader kafka.BrokerID) Loss {
+	l := Loss{Leader: leader, Away: slices.Clone(replicas), From: kafka.NoOffset}
+	for _, c := range s.copies[p] {
+		l.Copies = append(l.Copies, *c)
+		l.Away = slices.DeleteFunc(l.Away, func(id kafka.BrokerID) bool { return id == c.Broker && c.End >= 0 })
+		if c.Broker == leader {
+			l.From, l.Exact, l.Open = c.End, c.End == 0 || c.Epoch >= 0 && c.Epoch == p.LeaderEpoch-1, c.open
+		}
+	}
+	return l
+}
+
+// Lines describes the loss to an operator.
+func (l Loss) Lines() (lines []string) {
+	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	for _, c := range l.Copies {
+		add("%v", c)
+	}
+	if l.From < 0 {
+		add("The lost range is unknown, because the end of the new leader's log is unknown.")
+		return lines
+	}
+	add("Lost: any records from offset %d on. New records will reuse these offsets.", l.From)
+	if !l.Exact {
+		add("The loss may begin earlier: this copy is not known to end with a record from the last leader.")
+	}
+	if len(l.Away) > 0 {
+		add("Only brokers %v can know where the lost range ends. A Highwater broker logs the range and saves its records when it returns.", l.Away)
+	}
+	for _, t := range l.Open {
+		add("Producer %d has a transaction from offset %d without an end marker. If the marker was lost, it gets aborted, even if it was committed.", t.Producer, t.FirstOffset)
+	}
+	return lines
+}

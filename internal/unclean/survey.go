@@ -1,0 +1,220 @@
+package unclean
+
+// The best copy is the one whose last record has the highest leader epoch, and among those the
+// longest. Length alone is not enough: a former leader may have a long tail that nobody else has.
+//
+// ListOffsets with replica id -2 returns the log end offset of any replica. It also returns an
+// epoch, but that is the partition's current one, which is the same on all replicas. Only leaders
+// answer OffsetForLeaderEpoch. But every replica checks the last fetched epoch of a consumer's
+// Fetch, and reports a divergence if that epoch ends before the fetch offset. So a Fetch at the log
+// end shows whether the last record is newer than a given epoch, and a binary search finds its
+// epoch. No records are transferred, and all partitions of a broker share each request.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// Survey asks the replicas of leaderless partitions where their logs end. The zero value is empty.
+type Survey struct {
+	Task
+	copies   map[Partition][]*Copy
+	byBroker map[kafka.BrokerID][]*Copy
+}
+
+// Partition is a partition during one leader epoch without a leader. A replica answers only once it
+// knows of that epoch. From then on, its log doesn't grow.
+type Partition struct {
+	kafka.TopicPartition
+	TopicID     kafka.TopicID
+	LeaderEpoch kafka.LeaderEpoch
+}
+
+// Candidate is a broker process. Its answer says nothing about a later process of that broker.
+type Candidate struct {
+	Broker      kafka.BrokerID
+	BrokerEpoch kafka.BrokerEpoch
+}
+
+// Copy describes the log of one replica.
+type Copy struct {
+	Candidate
+	End   kafka.Offset      // the log end offset; -1 if unknown
+	Epoch kafka.LeaderEpoch // of the last record; -1 if unknown, or if there is no record
+	Err   error             // why End or Epoch is unknown
+
+	of        Partition
+	open      []Transaction
+	low, high kafka.LeaderEpoch // the inclusive range of epochs that remain to be tried
+	found     kafka.LeaderEpoch // the lowest epoch so far that reaches End, or -1
+}
+
+func (c Copy) String() string {
+	switch {
+	case c.End < 0:
+		return fmt.Sprintf("broker %d: unknown (%v)", c.Broker, c.Err)
+	case c.Err != nil:
+		return fmt.Sprintf("broker %d: end offset %d, leader epoch unknown (%v)", c.Broker, c.End, c.Err)
+	case c.Epoch < 0:
+		return fmt.Sprintf("broker %d: end offset %d, no records", c.Broker, c.End)
+	}
+	return fmt.Sprintf("broker %d: end offset %d, leader epoch %d", c.Broker, c.End, c.Epoch)
+}
+
+// Add adds a partition. It must be called before Start.
+func (s *Survey) Add(p Partition, candidates []Candidate) {
+	if s.copies == nil {
+		s.copies, s.byBroker = map[Partition][]*Copy{}, map[kafka.BrokerID][]*Copy{}
+	}
+	if s.copies[p] != nil {
+		return
+	}
+	for _, k := range candidates {
+		if s.byBroker[k.Broker] == nil {
+			s.at(time.Time{}, func() { s.askEnds(s.byBroker[k.Broker]) })
+		}
+		c := &Copy{Candidate: k, End: kafka.NoOffset, Epoch: kafka.NoLeaderEpoch, Err: errNoAnswer, of: p, found: kafka.NoLeaderEpoch, high: p.LeaderEpoch}
+		s.copies[p], s.byBroker[k.Broker] = append(s.copies[p], c), append(s.byBroker[k.Broker], c)
+	}
+}
+
+// Copies returns the results for the given candidates. ok is false if another survey is needed,
+// because the partition or a candidate is new. A new candidate is ignored if the time is up.
+func (s *Survey) Copies(p Partition, candidates []Candidate) (copies []Copy, ok bool) {
+	if s == nil || s.copies[p] == nil {
+		return nil, false
+	}
+	for _, c := range s.copies[p] {
+		if slices.Contains(candidates, c.Candidate) {
+			copies = append(copies, *c)
+		}
+	}
+	return copies, s.expired || len(copies) == len(candidates)
+}
+
+// Best returns the broker with the best copy, or -1 if none has answered. The first of equal copies
+// wins. A copy without an epoch competes by its end offset alone.
+func Best(copies []Copy) kafka.BrokerID {
+	newest := kafka.NoLeaderEpoch
+	for _, c := range copies {
+		newest = max(newest, c.Epoch)
+	}
+	best := Copy{Candidate: Candidate{Broker: kafka.NoBroker}, End: kafka.NoOffset}
+	for _, c := range copies {
+		if (c.Epoch == newest || c.Epoch < 0) && c.End >= 0 && cmp.Or(cmp.Compare(c.End, best.End), cmp.Compare(c.Epoch, best.Epoch)) > 0 {
+			best = c
+		}
+	}
+	return best.Broker
+}
+
+// Special values in ListOffsets.
+const (
+	anyReplica = -2
+	latest     = -1
+	earliest   = -2
+)
+
+// askEnds asks one broker for the end offsets of its copies.
+func (s *Survey) askEnds(copies []*Copy) {
+	req := &kmsg.ListOffsetsRequest{ReplicaID: anyReplica}
+	for i, c := range copies {
+		if i == 0 || copies[i-1].of.Topic != c.of.Topic {
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: c.of.Topic})
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{
+			Partition: c.of.Partition, CurrentLeaderEpoch: int32(c.of.LeaderEpoch), Timestamp: latest,
+		})
+	}
+	ask(&s.Task, copies[0].Broker, req, func(resp *kmsg.ListOffsetsResponse, err error) {
+		answers := map[kafka.TopicPartition]*kmsg.ListOffsetsResponseTopicPartition{}
+		for _, t := range resp.Topics {
+			for i, p := range t.Partitions {
+				answers[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = &t.Partitions[i]
+			}
+		}
+		s.advance(copies, s.askEnds, func(c *Copy) error {
+			p := answers[c.of.TopicPartition]
+			if p == nil {
+				return cmp.Or(err, errNoAnswer)
+			}
+			if p.ErrorCode == 0 {
+				c.End = p.Offset
+			}
+			return kerr.ForCode(p.ErrorCode)
+		})
+	})
+}
+
+// askEpochs takes one step of the binary search for each of one broker's copies.
+func (s *Survey) askEpochs(copies []*Copy) {
+	req := kmsg.NewPtrFetchRequest()
+	req.ReplicaID, req.SessionEpoch, req.MaxBytes = -1, -1, 1
+	for i, c := range copies {
+		if i == 0 || copies[i-1].of.Topic != c.of.Topic {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: c.of.Topic, TopicID: c.of.TopicID})
+		}
+		t, p := &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.CurrentLeaderEpoch, p.PartitionMaxBytes = c.of.Partition, int32(c.of.LeaderEpoch), 1
+		p.FetchOffset, p.LastFetchedEpoch = c.End, int32(c.middle())
+		t.Partitions = append(t.Partitions, p)
+	}
+	ask(&s.Task, copies[0].Broker, req, func(resp *kmsg.FetchResponse, err error) {
+		answers := map[kafka.TopicIDPartition]*kmsg.FetchResponseTopicPartition{}
+		for _, t := range resp.Topics {
+			for i, p := range t.Partitions {
+				answers[kafka.TopicIDPartition{TopicID: t.TopicID, Partition: p.Partition}] = &t.Partitions[i]
+			}
+		}
+		s.advance(copies, s.askEpochs, func(c *Copy) error {
+			switch p := answers[kafka.TopicIDPartition{TopicID: c.of.TopicID, Partition: c.of.Partition}]; {
+			case p == nil:
+				return cmp.Or(err, kerr.ForCode(resp.ErrorCode), errNoAnswer)
+			case p.ErrorCode == kerr.OffsetOutOfRange.Code: // the log has no epoch this high
+				c.high = c.middle() - 1
+			case p.ErrorCode != 0:
+				return kerr.ForCode(p.ErrorCode)
+			case p.LogStartOffset == c.End:
+				c.high = kafka.NoLeaderEpoch
+			case p.DivergingEpoch.EndOffset >= 0 && p.DivergingEpoch.EndOffset < c.End:
+				c.low = c.middle() + 1
+			default: // the last record has this epoch or an older one
+				c.found, c.high = c.middle(), c.middle()-1
+			}
+			return nil
+		})
+	})
+}
+
+func (c *Copy) middle() kafka.LeaderEpoch { return c.low + (c.high-c.low)/2 }
+
+// advance calls take for each copy. It repeats the request for those that failed, and continues the
+// search for the others.
+func (s *Survey) advance(copies []*Copy, repeat func([]*Copy), take func(*Copy) error) {
+	var failed, searching []*Copy
+	for _, c := range copies {
+		switch c.Err = take(c); {
+		case permanent(c.Err):
+		case c.Err != nil:
+			failed = append(failed, c)
+		case c.low <= c.high:
+			c.Err, searching = errNoAnswer, append(searching, c)
+		default:
+			c.Epoch = c.found
+		}
+	}
+	if len(failed) > 0 {
+		s.retry(func() { repeat(failed) })
+	}
+	if len(searching) > 0 {
+		s.askEpochs(searching)
+	}
+}
