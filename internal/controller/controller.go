@@ -106,8 +106,8 @@ type Result struct {
 	// which may be from an earlier operation. Appended updates the state in the Controller that
 	// depends on the offset.
 	Appended func(last kafka.Offset)
-	// Survey, if not nil, must be run by the caller. After that, Then makes the rest of the decision.
-	// For a request, the records and the response all come from Then.
+	// Survey, if not nil, must be run by the caller. After that, Then makes the rest of the
+	// decision. For a request, the records and the response all come from Then.
 	Survey *unclean.Survey
 	Then   func() Result
 	// Compared explains the unclean elections in Records that followed a survey.
@@ -156,6 +156,9 @@ type Controller struct {
 	tokens   tokenIndex
 	// surveying is set while electByConfig waits for a survey.
 	surveying bool
+	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
+	// first saw that.
+	lagging map[kafka.BrokerID]time.Time
 	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears
 	// it.
 	topicDefaults []config.Entry

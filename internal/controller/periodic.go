@@ -8,7 +8,7 @@ import (
 )
 
 // maxElections is the maximum number of leaders that one periodic decision moves, as in Kafka. If
-// there are more, the next decision follows immediately.
+// there are more, another decision follows.
 const maxElections = 1000
 
 // periodic holds the times when the periodic decisions are due. Zero means never.
@@ -54,7 +54,7 @@ func (c *Controller) Deadline() time.Time {
 //     once.
 //   - A no-op record advances the log when nothing else happens, so that brokers and controllers
 //     can tell that they are up to date.
-//   - Leadership returns to the preferred replicas.
+//   - Leadership returns to the preferred replicas, a few partitions at a time.
 //   - Leaderless partitions get a leader, if their topic permits losing records.
 //   - Expired delegation tokens are removed.
 func (c *Controller) Tick(now time.Time) Result {
@@ -78,15 +78,10 @@ func (c *Controller) Tick(now time.Time) Result {
 		p.noOp = after(now, c.opt.MaxIdleInterval)
 		return Result{Records: []Record{{&schema.NoOpRecord{}, 0}}}
 	case due(p.balance):
-		records, more := c.elections(maxElections, func(t *metadata.Topic, id int32, q *metadata.Partition) *schema.PartitionChangeRecord {
-			if q.Leader == q.PreferredLeader() {
-				return nil
-			}
-			return c.elect(t, id, q, electPreferred, nil)
-		})
+		records, more := c.returnLeaders(now)
 		p.balance = after(now, c.opt.LeaderImbalanceCheckInterval)
 		if more {
-			p.balance = now
+			p.balance = now.Add(stepInterval)
 		}
 		return Result{Records: records}
 	case due(p.unclean):

@@ -1,0 +1,65 @@
+package controller
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// A broker that has just returned has cold caches and is busy catching up. So it gets its leaders
+// back only when all its replicas are in sync, and then in small steps. The values are guesses.
+const (
+	leadersPerStep = 20 // for each broker
+	stepInterval   = 250 * time.Millisecond
+	// maxLaggingChecks limits the wait, in units of leader.imbalance.check.interval.seconds. One
+	// broken replica must not keep all leaders away from its broker forever.
+	maxLaggingChecks = 3
+)
+
+// returnLeaders moves some leaders to their preferred replicas. more is set if others could follow.
+func (c *Controller) returnLeaders(now time.Time) (records []Record, more bool) {
+	c.findLagging(now)
+	moved := map[kafka.BrokerID]int{}
+	records, full := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+		to := p.PreferredLeader()
+		since, lags := c.lagging[to]
+		switch {
+		case p.Leader == to:
+			return nil
+		case p.Leader == kafka.NoBroker: // any leader is better than none
+		case lags && now.Sub(since) < maxLaggingChecks*c.opt.LeaderImbalanceCheckInterval:
+			return nil
+		case moved[to] >= leadersPerStep:
+			more = true
+			return nil
+		}
+		r := c.elect(t, id, p, electPreferred, nil)
+		if r != nil {
+			moved[to]++
+		}
+		return r
+	})
+	return records, more || full
+}
+
+// findLagging updates c.lagging. It ignores replicas that can't catch up or are being reassigned.
+func (c *Controller) findLagging(now time.Time) {
+	lagging := map[kafka.BrokerID]time.Time{}
+	for t := range c.Image().Topics() {
+		for _, p := range t.Partitions() {
+			if p.Leader == kafka.NoBroker || len(p.ISR) == len(p.Replicas) {
+				continue
+			}
+			for _, id := range p.Replicas {
+				if !p.InISR(id) && !slices.Contains(p.Adding, id) && !slices.Contains(p.Removing, id) && c.mayLead(id, &p) {
+					lagging[id] = cmp.Or(c.lagging[id], now)
+				}
+			}
+		}
+	}
+	c.lagging = lagging
+}
