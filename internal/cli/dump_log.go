@@ -89,7 +89,7 @@ func (d *dumpLog) run() error {
 func (d *dumpLog) file(path string) error {
 	d.e.Printf("Dumping %s\n", path)
 	switch name := base(path); filepath.Ext(name) {
-	case ".log", ".checkpoint":
+	case ".log", ".checkpoint", ".diverged":
 		return d.dumpSegment(path)
 	case ".index":
 		maxMessage, _, err := d.p.Int(d.maxMessage)

@@ -28,7 +28,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 	}
 	name := base(path)
 	switch {
-	case strings.HasSuffix(name, ".log"):
+	case strings.HasSuffix(name, ".log"), strings.HasSuffix(name, ".diverged"):
 		first, err := firstOffset(path)
 		if err != nil {
 			return err

@@ -169,6 +169,9 @@ func (p *partition) list() bool {
 		case strings.Contains(name, storage.LogSuffix+storage.AsideSuffix):
 			p.findings.add(Warning, p.name(name), "aside", "ignores it.", "a segment that Highwater set aside, because offsets were missing or a batch was damaged before it").
 				Highwater = "also ignores it."
+		case strings.HasSuffix(name, storage.DivergedSuffix):
+			f := p.findings.add(Note, p.name(name), "diverged", "ignores it.", "records that this replica saved before it truncated them; an unclean election may have lost them")
+			f.Highwater, f.WayOut = "also ignores it.", "read it with kafka-dump-log --print-data-log, and delete it when you no longer need it."
 		case strings.HasSuffix(name, ".tmp"):
 			p.findings.add(Note, p.name(name), "leftover", "leaves it, and overwrites it when it next replaces the file.", "the unfinished replacement of a small file").
 				Highwater = "removes it at startup."

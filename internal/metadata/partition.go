@@ -33,6 +33,9 @@ type Partition struct {
 	// Directories contains the log directory of each entry in Replicas. It is nil if all of them
 	// are DirMigrating, as before 3.7-IV2.
 	Directories []kafka.DirectoryID
+	// CleanSince is a leader epoch after which every leader came from the ISR or the ELR. No record
+	// stores it. After loading a snapshot it is the current epoch, so it may differ between nodes.
+	CleanSince kafka.LeaderEpoch
 }
 
 // Directory returns the log directory of a broker's replica, or DirMigrating if it is unknown.
@@ -60,7 +63,7 @@ func (p *Partition) PreferredLeader() kafka.BrokerID {
 	return p.Replicas[0]
 }
 
-// Equal reports whether all fields are equal.
+// Equal reports whether all fields except CleanSince are equal.
 func (p *Partition) Equal(q *Partition) bool {
 	return p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch && p.Recovery == q.Recovery &&
 		slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.ISR, q.ISR) && slices.Equal(p.Removing, q.Removing) &&
@@ -106,6 +109,7 @@ type chunk struct {
 type slot struct {
 	leader         kafka.BrokerID
 	leaderEpoch    kafka.LeaderEpoch
+	cleanSince     kafka.LeaderEpoch
 	partitionEpoch kafka.PartitionEpoch
 	ids, dirs      uint32 // start of the slot's lists
 	counts         [6]uint16
@@ -179,7 +183,7 @@ func (t *Topic) Partitions() iter.Seq2[int32, Partition] {
 
 func (c *chunk) get(i int) Partition {
 	s := &c.slots[i]
-	p := Partition{Leader: s.leader, LeaderEpoch: s.leaderEpoch, PartitionEpoch: s.partitionEpoch, Recovery: s.recovery}
+	p := Partition{Leader: s.leader, LeaderEpoch: s.leaderEpoch, PartitionEpoch: s.partitionEpoch, Recovery: s.recovery, CleanSince: s.cleanSince}
 	at := s.ids
 	take := func(list int) []kafka.BrokerID {
 		n := uint32(s.counts[list])
@@ -228,7 +232,7 @@ func (c *chunk) put(i int, p *Partition) error {
 	}
 	*s = slot{
 		leader: p.Leader, leaderEpoch: p.LeaderEpoch, partitionEpoch: p.PartitionEpoch, recovery: p.Recovery, exists: true,
-		ids: uint32(len(c.ids)), dirs: uint32(len(c.dirs)), isrShared: slices.Equal(p.Replicas, p.ISR),
+		ids: uint32(len(c.ids)), dirs: uint32(len(c.dirs)), isrShared: slices.Equal(p.Replicas, p.ISR), cleanSince: p.CleanSince,
 	}
 	for list, l := range [...][]kafka.BrokerID{p.Replicas, p.ISR, p.Removing, p.Adding, p.ELR, p.LastKnownELR} {
 		if len(l) > maxReplicas {

@@ -24,6 +24,7 @@ func (d *Delta) replayPartition(r *schema.PartitionRecord) error {
 		Leader:         kafka.BrokerID(r.Leader),
 		LeaderEpoch:    kafka.LeaderEpoch(r.LeaderEpoch),
 		PartitionEpoch: kafka.PartitionEpoch(r.PartitionEpoch),
+		CleanSince:     kafka.LeaderEpoch(r.LeaderEpoch),
 		Recovery:       recovery,
 		Directories:    r.Directories,
 	}

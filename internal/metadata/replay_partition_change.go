@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/schema"
@@ -32,6 +33,13 @@ func (d *Delta) replayPartitionChange(r *schema.PartitionChangeRecord) error {
 // Changed returns the partition's state after a PartitionChangeRecord. If the record has no
 // directories, the current ones keep their positions.
 func (p Partition) Changed(r *schema.PartitionChangeRecord) (Partition, error) {
+	// A reassignment can add a replica to the ISR and elect it in one record. That looks like an
+	// unclean election, except that a leader was there to vouch for the replica.
+	to := kafka.BrokerID(r.Leader)
+	vouched := p.Leader != kafka.NoBroker && p.Recovery == Recovered && slices.Contains(p.Adding, to) && RecoveryState(r.LeaderRecoveryState) != Recovering
+	if to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched {
+		p.CleanSince = p.LeaderEpoch + 1
+	}
 	replicas := p.Replicas
 	if r.Replicas != nil {
 		replicas = brokerIDs(r.Replicas)

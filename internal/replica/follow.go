@@ -185,13 +185,17 @@ func (r *Replica) TruncateDiverging(now time.Time, p Position, leader replicatio
 		// A correct leader never sends this. It must not empty the log.
 		return p.Offset, fmt.Errorf("leader %d reports diverging epoch %d with end offset %d for %v", p.Leader, leader.Epoch, leader.End, r.partition)
 	}
+	cut := func(log *storage.Log) kafka.Offset {
+		var own replication.EpochEnd
+		own.Epoch, own.End = log.EndOffsetForEpoch(leader.Epoch)
+		return replication.Truncation(leader, own, p.Offset)
+	}
+	r.saveTail(p, cut(r.Log()))
 	err = r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
 		if log.EndOffset() != p.Offset {
 			return ErrSuperseded
 		}
-		var own replication.EpochEnd
-		own.Epoch, own.End = log.EndOffsetForEpoch(leader.Epoch)
-		return log.TruncateTo(replication.Truncation(leader, own, p.Offset), now)
+		return log.TruncateTo(cut(log), now)
 	})
 	return r.Log().EndOffset(), err
 }
@@ -202,6 +206,7 @@ func (r *Replica) TakeLeaderRange(now time.Time, p Position, start, end kafka.Of
 	if start < 0 || end < start {
 		return fmt.Errorf("leader %d reports offsets %d to %d for %v", p.Leader, start, end, r.partition)
 	}
+	r.saveTail(p, end)
 	return r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
 		if log.EndOffset() != p.Offset {
 			return ErrSuperseded

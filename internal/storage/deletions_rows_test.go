@@ -301,6 +301,9 @@ func runningRows() map[string]deletion {
 		"A follower cuts its log.": {
 			prepare: killedLog(c),
 			act: opened(c, func(_ *Dir, l *Log) error {
+				if _, err := l.SaveTail(20); err != nil {
+					return err
+				}
 				if err := l.TruncateTo(20, time.UnixMilli(0)); err != nil {
 					return err
 				}
@@ -310,6 +313,9 @@ func runningRows() map[string]deletion {
 				l, got := restarted(t, fsys, c)
 				if end := l.EndOffset(); end < 20 || end > 30 || !slices.Equal(got, span(0, end)) || done && end != 20 {
 					t.Errorf("the log ends at %d and has %v", end, got)
+				}
+				if saved := savedTail(t, fsys, l); (saved != nil || l.EndOffset() < 30) && !slices.Equal(saved, span(20, 30)) {
+					t.Errorf("the log ends at %d, and %v are saved", l.EndOffset(), saved)
 				}
 			},
 			without: func(t *testing.T) {

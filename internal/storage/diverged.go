@@ -1,0 +1,89 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// SaveTail copies the batches from offset on to a synced file in the log's directory, and returns
+// its path. The caller is about to truncate them. The file has the format of a segment. Its name
+// contains the first and the last offset and the last leader epoch. These determine the content, so
+// a repetition after a crash replaces the file with an equal one.
+//
+// A failed write leaves no file behind, and the log remains usable.
+func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
+	l.flushing.Lock() // keeps truncations and cleaners from changing the segments
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	dir, end, err := l.path, l.EndOffset(), l.writableLocked()
+	l.mu.Unlock()
+	if err != nil {
+		return "", err
+	}
+	epoch, _ := l.epochs.at(end - 1)
+	name := dir + "/" + segmentName(offset, "") + fmt.Sprintf(".to-%d.epoch-%d%s", end-1, epoch, DivergedSuffix)
+	if err := l.saveTail(dir, name, offset); err != nil {
+		_ = l.fs.Remove(name + ".tmp") // otherwise the next start removes it
+		return "", fmt.Errorf("write %s: %w", name, err)
+	}
+	return name, nil
+}
+
+// DivergedSuffix ends the names of SaveTail's files. Neither Kafka nor Highwater loads them.
+const DivergedSuffix = ".diverged"
+
+func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
+	f, err := l.fs.Create(name + ".tmp")
+	if err != nil {
+		return err
+	}
+	if err = l.copyTail(io.NewOffsetWriter(f, 0), dir, from); err == nil {
+		err = f.Sync()
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if err := l.fs.Rename(name+".tmp", name); err != nil {
+		return err
+	}
+	return l.fs.SyncDir(dir)
+}
+
+// copyTail copies one segment after the other. It doesn't check the batches, because one damaged
+// batch must not cost the others.
+func (l *Log) copyTail(w io.Writer, dir string, from kafka.Offset) error {
+	v := l.view.Load()
+	for _, s := range v.segments[max(v.floor(from), 0):] {
+		if err := l.copySegment(w, dir, s, max(from, s.base)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset) error {
+	_, size := s.end()
+	if size == 0 {
+		return nil
+	}
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	first, ok, err := l.locate(s, f, from, size)
+	if err != nil || !ok {
+		return err
+	}
+	// A full disk would take all partitions of the directory offline.
+	n := size - first.pos
+	if _, free, err := l.fs.Space(dir); err == nil && n > free/2 {
+		return vfs.ErrNoSpace
+	}
+	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)
+	return err
+}
