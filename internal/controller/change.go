@@ -52,8 +52,8 @@ type change struct {
 	acceptable func(kafka.BrokerID) bool
 	// defaultDir returns the directory for a new replica on a broker.
 	defaultDir func(kafka.BrokerID) kafka.DirectoryID
-	// choose, if not nil, decides an unclean election with several candidates. It returns NoBroker to
-	// apply Kafka's rule, or wait to leave the partition without a leader for now.
+	// choose, if not nil, decides an unclean election with several candidates. It returns NoBroker
+	// to apply Kafka's rule, or wait to leave the partition without a leader for now.
 	choose func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
 
 	election election

@@ -98,11 +98,28 @@ func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPa
 			continue
 		}
 		if t := c.Image().TopicByID(x.TopicID); t != nil {
-			leader := kafka.BrokerID(x.Leader)
-			if p, ok := t.Partition(x.PartitionID); ok && !p.InISR(leader) && !slices.Contains(p.ELR, leader) && !slices.Contains(p.LastKnownELR, leader) {
+			p, _ := t.Partition(x.PartitionID)
+			if after, err := p.Changed(x); err == nil && after.CleanSince > p.CleanSince && !slices.Contains(p.LastKnownELR, after.Leader) {
 				elected = append(elected, kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID})
 			}
 		}
 	}
 	return elected
+}
+
+// Unrepaired returns the partitions in which an earlier controller may have held an unclean
+// election by config, without finishing the repair of their transactions. No record says so, but
+// the old leader is usually still away. After an election by command, the tool also repairs them.
+func (c *Controller) Unrepaired() (found []kafka.TopicPartition) {
+	for t := range c.Image().Topics() {
+		if !c.uncleanElection(t.Name) {
+			continue
+		}
+		for id, p := range t.Partitions() {
+			if p.CleanSince > 0 && p.Leader != kafka.NoBroker && len(p.ISR) < len(p.Replicas) {
+				found = append(found, kafka.TopicPartition{Topic: t.Name, Partition: id})
+			}
+		}
+	}
+	return found
 }

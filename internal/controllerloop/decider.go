@@ -164,6 +164,7 @@ func (d *Decider) activate(to *Leadership, now time.Time) error {
 	} else {
 		d.log.Info("became active controller", "epoch", to.Epoch, "metadataVersion", v.String(), "inTransaction", to.InTransaction)
 	}
+	d.repair(now, d.active.Unrepaired())
 	_, err = d.write(res, now)
 	return err
 }
@@ -294,7 +295,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	if res.Appended != nil {
 		res.Appended(d.active.NextOffset() - 1)
 	}
-	d.logCompared(res.Compared)
+	d.logUnclean(res.Compared, elected)
 	d.repair(now, elected)
 	if res.Survey != nil {
 		d.survey(now, res, nil)

@@ -34,8 +34,8 @@ type Options struct {
 	Controller controller.Options
 	Log        Log
 	Logger     *slog.Logger
-	// Ask sends a request to a broker without blocking, and calls done once. A Loop accepts that call
-	// from any goroutine. If Ask is nil, unclean elections work as in Kafka.
+	// Ask sends a request to a broker without blocking, and calls done once. A Loop accepts that
+	// call from any goroutine. If Ask is nil, unclean elections work as in Kafka.
 	Ask func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(now time.Time, resp kmsg.Response, err error))
 	// Fatal is called at most once, on the Loop's goroutine, with an error after which this process
 	// must exit.

@@ -70,8 +70,8 @@ func (d *Decider) survey(now time.Time, res controller.Result, r *request) {
 	}})
 }
 
-func (d *Decider) logCompared(all []controller.Comparison) {
-	for _, c := range all {
+func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.TopicPartition) {
+	for _, c := range compared {
 		log := d.log.With("partition", c.Partition.String(), "copies", fmt.Sprintf("%q", c.Copies))
 		if best := unclean.Best(c.Copies); best != kafka.NoBroker {
 			log.Info("chose the best copy for an unclean election", "broker", best)
@@ -79,11 +79,14 @@ func (d *Decider) logCompared(all []controller.Comparison) {
 			log.Warn("no replica reported its log end; the unclean election follows the order of the replicas")
 		}
 	}
+	for _, p := range elected {
+		d.log.Warn("elected a leader that was not in sync; records may be lost", "partition", p.String(), "leader", d.leaderOf(p))
+	}
 }
 
 // repair starts to abort the transactions that lost their end marker in unclean elections.
 func (d *Decider) repair(now time.Time, elected []kafka.TopicPartition) {
-	if len(elected) == 0 || d.opt.Ask == nil {
+	if len(elected) == 0 || d.opt.Ask == nil || d.active.Image().Topic(kafka.TransactionStateTopic) == nil {
 		return
 	}
 	about := func(t unclean.Transaction) *slog.Logger {
@@ -93,7 +96,6 @@ func (d *Decider) repair(now time.Time, elected []kafka.TopicPartition) {
 		about(t).Warn("aborted transaction that lost its end marker")
 	}}
 	for _, p := range elected {
-		d.log.Warn("elected a leader that was not in sync; records may be lost", "partition", p.String(), "leader", d.leaderOf(p))
 		r.Add(p)
 	}
 	r.Start(now, repairTime)

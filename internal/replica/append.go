@@ -30,7 +30,11 @@ type AppendOptions struct {
 // flush.messages failed or the leadership changed during it.
 func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ack *Ack) (a storage.Appended, err error) {
 	var leader *replication.Leader
+	rolled := false
 	err = r.step(func(s *after) error {
+		if rolled, err = r.abortOrphanLocked(s, now, v, o); err != nil {
+			return err
+		}
 		if a, err = r.appendLocked(now, v, o); err != nil {
 			return err
 		}
@@ -42,7 +46,7 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 	if err == nil && a.MustFlush {
 		err = r.flushAppended(now, leader, a, ack)
 	}
-	if err == nil && a.Rolled {
+	if rolled || err == nil && a.Rolled {
 		r.set.opts.Rolled(r.Log())
 	}
 	return a, err

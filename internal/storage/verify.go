@@ -136,3 +136,24 @@ func (l *Log) expireVerificationsLocked(now time.Time, after time.Duration) {
 
 // SetVerification changes whether the first batch of a transaction must be verified.
 func (d *Dir) SetVerification(on bool) { d.verify.Store(on) }
+
+// Orphan returns the state of b's producer, if b is acceptable and proves that the producer's open
+// transaction has ended without a marker in this log. tv is the transaction.version of a marker.
+func (l *Log) Orphan(b *record.Facts, origin record.Origin, tv int16) (ProducerState, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.producers.byID[b.ProducerID]
+	if p == nil || p.txnFirstOffset < 0 || b.ProducerEpoch <= p.epoch || l.producers.check(b, origin, tv, l.partition) != nil {
+		return ProducerState{}, false
+	}
+	var ended bool
+	if b.Control {
+		// A transaction's own marker may raise the epoch by one. tv can't tell, because older
+		// coordinators don't send it.
+		ended = b.Marker == record.Commit && b.ProducerEpoch-1 > p.epoch
+	} else {
+		v := l.verifying[b.ProducerID]
+		ended = v != nil && v.verified == b.ProducerEpoch
+	}
+	return ProducerState{p.id, p.epoch, p.lastSequence(), p.lastTimestamp, p.coordinatorEpoch, p.txnFirstOffset}, ended
+}

@@ -17,8 +17,9 @@ type Loss struct {
 	// From is the end of the new leader's log, or -1 if that is unknown. All records that the old
 	// leader had at or above it are lost.
 	From kafka.Offset
-	// Exact means that no record below From is lost. That is certain if the new leader's last record
-	// came from the old leader. Otherwise the old leader may have had other records below From.
+	// Exact means that no record below From is lost. That is certain if the new leader's last
+	// record came from the old leader. Otherwise the old leader may have had other records below
+	// From.
 	Exact bool
 	// Open contains the transactions without an end marker below From, if AskOpen was called.
 	Open []Transaction

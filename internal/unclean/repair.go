@@ -164,7 +164,8 @@ func (r *Repair) findID(t *Transaction, leader kafka.BrokerID, p producer) {
 	}
 }
 
-// askCoordinator looks the coordinator up, because the broker that listed the id may be a former one.
+// askCoordinator looks the coordinator up, because the broker that listed the id may be a former
+// one.
 func (r *Repair) askCoordinator(t *Transaction, leader kafka.BrokerID, p producer) {
 	ids := []string{t.TransactionalID}
 	ask(&r.Task, leader, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: ids}, func(resp *kmsg.FindCoordinatorResponse, err error) {

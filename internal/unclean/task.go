@@ -23,7 +23,8 @@ type Task struct {
 	expired bool
 }
 
-// Question is a request for a broker. The caller must call Answer once, after Timeout at the latest.
+// Question is a request for a broker. The caller must call Answer once, after Timeout at the
+// latest.
 type Question struct {
 	To      kafka.BrokerID
 	Request kmsg.Request

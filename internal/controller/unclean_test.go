@@ -1,0 +1,85 @@
+package controller
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/unclean"
+)
+
+// TestSurveyGoesWrong covers missing answers, and changes during a survey. The simulator covers
+// surveys that succeed.
+func TestSurveyGoesWrong(t *testing.T) {
+	type ends = map[kafka.BrokerID]int64
+	// Brokers without an end never answer. The others refuse to reveal their epochs.
+	f := func(answers ends, meanwhile func(*cluster), want kafka.BrokerID) {
+		t.Helper()
+		for _, byConfig := range []bool{true, false} {
+			k := newCluster(t, bootstrap(33))
+			k.c.opt.CompareCopies = true
+			k.run(1, 2, 3, 4, 5)
+			k.create("t", -1, -1, []int32{1, 2, 3, 4, 5})
+			k.alterISR(1, "t", 0, 1)
+			k.gone(5)
+			var res Result
+			if byConfig {
+				setTopicConfig(k, "t", "unclean.leader.election.enable", "true")
+				k.gone(1)
+				k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+				res = k.c.Tick(k.now)
+			} else {
+				k.gone(1)
+				res = k.c.ElectLeaders(Context{Now: k.now}, &kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1})
+			}
+			k.now = k.now.Add(lateHeartbeat)
+			meanwhile(k)
+			for ; res.Survey != nil; res = k.apply(res.Then()) {
+				answerEnds(k.now, res.Survey, answers)
+			}
+			if got := k.partition("t", 0).Leader; got != want {
+				t.Errorf("by config %v: leader %d, want %d", byConfig, got, want)
+			}
+			k.checkInvariants(t)
+		}
+	}
+	all, nothing := ends{2: 5, 3: 7, 4: 9, 5: 11}, func(*cluster) {}
+	f(all, nothing, 4)
+	f(ends{2: 5, 3: 7, 4: 7}, nothing, 3)
+	f(ends{2: 5, 3: 7}, nothing, 3)
+	f(nil, nothing, 2)
+	f(all, func(k *cluster) { k.gone(4) }, 3)
+	f(all, func(k *cluster) { k.heartbeat(5) }, 5)
+	f(all, func(k *cluster) { k.heartbeat(1) }, 1)
+}
+
+func answerEnds(now time.Time, s *unclean.Survey, ends map[kafka.BrokerID]int64) {
+	for s.Start(now, unclean.Timeout); !s.Done(); now = now.Add(10 * time.Millisecond) {
+		for _, q := range s.Step(now) {
+			switch end, ok := ends[q.To]; {
+			case !ok:
+			case q.Request.Key() == int16(kmsg.Fetch):
+				q.Answer(now, nil, kerr.TopicAuthorizationFailed)
+			default:
+				q.Answer(now, &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{
+					{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: end}}},
+				}}, nil)
+			}
+		}
+	}
+}
+
+func TestSingleCandidateDoesNotWait(t *testing.T) {
+	k := newCluster(t, bootstrap(33), "unclean.leader.election.enable", "true")
+	k.c.opt.CompareCopies = true
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	k.alterISR(1, "t", 0, 1)
+	k.gone(1)
+	if p := k.partition("t", 0); p.Leader != 2 || p.CleanSince != p.LeaderEpoch {
+		t.Errorf("%+v", p)
+	}
+}

@@ -1,0 +1,77 @@
+package unclean
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// TestRepair has an open transaction with producer epoch 5, and varies the coordinator's answer.
+func TestRepair(t *testing.T) {
+	type state = kmsg.DescribeTransactionsResponseTransactionState
+	f := func(s state, writesPerLook int32, want string) {
+		t.Helper()
+		got, p := "left alone", producer{ProducerEpoch: 5}
+		answer := func(req kmsg.Request) kmsg.Response {
+			resp := req.ResponseKind()
+			switch r := resp.(type) {
+			case *kmsg.ListOffsetsResponse:
+				one(&one(&r.Topics).Partitions)
+			case *kmsg.DescribeProducersResponse:
+				p.LastSequence += writesPerLook
+				one(&one(&r.Topics).Partitions).ActiveProducers = []producer{p}
+			case *kmsg.ListTransactionsResponse:
+				if s.State != "" {
+					one(&r.TransactionStates).TransactionalID = "x"
+				}
+			case *kmsg.FindCoordinatorResponse:
+				one(&r.Coordinators)
+			case *kmsg.DescribeTransactionsResponse:
+				r.TransactionStates = []state{s}
+			case *kmsg.WriteTxnMarkersResponse:
+				if m := req.(*kmsg.WriteTxnMarkersRequest).Markers[0]; m.Committed || m.ProducerEpoch != 5 {
+					t.Errorf("marker %+v", m)
+				}
+				one(&one(&one(&r.Markers).Topics).Partitions)
+			}
+			return resp
+		}
+		r := Repair{
+			Leader:  func(kafka.TopicPartition) kafka.BrokerID { return 1 },
+			Brokers: func() []kafka.BrokerID { return []kafka.BrokerID{1, 2} },
+			Aborted: func(Transaction) { got = "aborted" },
+		}
+		r.Add(kafka.TopicPartition{Topic: "t"})
+		now := time.Unix(1e9, 0)
+		for r.Start(now, time.Second); !r.Done(); now = now.Add(time.Millisecond) {
+			for _, q := range r.Step(now) {
+				q.Answer(now, answer(q.Request), nil)
+			}
+		}
+		if len(r.Unsettled()) > 0 {
+			got = "reported"
+		}
+		if got != want {
+			t.Errorf("%+v: %s, want %s", s, got, want)
+		}
+	}
+	here := []kmsg.DescribeTransactionsResponseTransactionStateTopic{{Topic: "t", Partitions: []int32{0}}}
+	f(state{State: "CompleteCommit", ProducerEpoch: 6}, 0, "aborted")
+	f(state{State: "CompleteAbort", ProducerEpoch: 5}, 0, "aborted")
+	f(state{State: "Ongoing", ProducerEpoch: 5}, 0, "aborted")
+	f(state{State: "Ongoing", ProducerEpoch: 6, Topics: here}, 0, "aborted")
+	f(state{State: "Ongoing", ProducerEpoch: 5, Topics: here}, 0, "left alone")
+	f(state{State: "PrepareCommit", ProducerEpoch: 6, Topics: here}, 0, "reported")
+	f(state{State: "CompleteCommit", ProducerEpoch: 4}, 0, "reported")
+	f(state{State: "CompleteCommit", ProducerEpoch: 5}, 1, "reported")
+	f(state{}, 0, "reported")
+}
+
+// one gives a list one element, and returns it.
+func one[T any](list *[]T) *T {
+	*list = make([]T, 1)
+	return &(*list)[0]
+}
