@@ -27,7 +27,7 @@ func leaderElection(e *Env) error {
 	topic := a.Value("topic", "topic name", "The topic of one partition.")
 	partition := a.Value("partition", "partition id", "The partition of --topic.")
 	all := a.Flag("all-topic-partitions", "Elect leaders for all partitions that need it.")
-	kind := a.Value("election-type", "election type", "REQUIRED: \"preferred\" makes the first replica of each partition the leader. \"unclean\" elects any live replica for partitions without a leader, which may lose records.")
+	kind := a.Value("election-type", "election type", "REQUIRED: \"preferred\" makes the first replica of each partition the leader. \"unclean\" elects the best live replica for partitions without a leader, which may lose records.")
 	if err := a.parse(); err != nil {
 		return err
 	}
@@ -122,8 +122,13 @@ func leaderElection(e *Env) error {
 	if err != nil {
 		return err
 	}
-	defer ad.Close()
-	return ad.electLeaders(e, name, unclean, of)
+	links := newBrokerLinks(ad)
+	defer links.close()
+	var u *uncleanElection
+	if unclean {
+		u = surveyReplicas(e, links, of)
+	}
+	return ad.electLeaders(e, name, u, of)
 }
 
 // parseElectionFile returns the partitions listed in --path-to-json-file.
@@ -166,11 +171,11 @@ func parseElectionFile(text []byte) ([]partitionKey, error) {
 }
 
 // electLeaders requests leader elections and prints the results. If of is nil, the request covers
-// every partition that needs a new leader.
-func (a *admin) electLeaders(e *Env, kind string, unclean bool, of []partitionKey) error {
+// every partition that needs a new leader. unclean is nil for a preferred election.
+func (a *admin) electLeaders(e *Env, kind string, unclean *uncleanElection, of []partitionKey) error {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
-	if unclean {
+	if unclean != nil {
 		req.ElectionType = 1
 	}
 	if of != nil {
@@ -219,6 +224,9 @@ func (a *admin) electLeaders(e *Env, kind string, unclean bool, of []partitionKe
 	}
 	for _, s := range failed {
 		e.Printf("Error completing leader election (%s) for partition: %s\n", kind, s)
+	}
+	if unclean != nil {
+		unclean.finish(r.(*kmsg.ElectLeadersResponse))
 	}
 	if len(failed) > 0 {
 		return adminFailed("%d replica(s) could not be elected", len(failed))
