@@ -1,0 +1,410 @@
+package sim
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/controller"
+	"github.com/highwater/highwater/internal/controllerloop"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/unclean"
+)
+
+// TestUncleanElections runs random schedules that end in an unclean election, and checks:
+//
+//	U1: the replica with the highest last epoch and end offset wins
+//	U2: the reported loss is true, and the old leader saves exactly the lost batches
+//	U3: read_committed consumers continue within five seconds
+//	U4: no aborted record becomes visible, and no live transaction is aborted
+//	U5: clean failovers save nothing
+func TestUncleanElections(t *testing.T) {
+	sweep(t, 500, runDisaster, "by config", "by command", "controller restarts", "the first replica loses", "the longest log loses",
+		"exact starts", "earlier starts", "lost markers", "live transactions", "producers that go on", "clean truncations")
+}
+
+// disaster is one schedule. Node 1 is the controller and the transaction coordinator, and the other
+// nodes have the partition. Its topic isn't topicName, whose checks allow no loss.
+type disaster struct {
+	*RaftCluster
+	rand      *rand.Rand
+	clients   map[kafka.BrokerID]*client
+	producers []*scriptedProducer
+	records   uint64
+	committed map[uint64]bool // by record
+}
+
+type scriptedProducer struct {
+	name     string
+	id       kafka.ProducerID
+	epoch    kafka.ProducerEpoch
+	sequence int32
+	open     []uint64 // the records of its transaction
+}
+
+var stricken = kafka.TopicPartition{Topic: "stricken"}
+
+func runDisaster(w *World) (c *RaftCluster, err error) {
+	r := w.Rand("disaster")
+	c = NewDataCluster(w, RaftConfig{
+		Voters: 1, Observers: 3 + r.IntN(2), SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
+		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
+	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: int32(300 + r.IntN(3000)), AlterTimeout: time.Second, Detect: true})
+	defer func() {
+		if w.Failed() != nil {
+			_, err = recover(), w.Failed()
+		}
+	}()
+	d := &disaster{RaftCluster: c, rand: r, clients: map[kafka.BrokerID]*client{}, committed: map[uint64]bool{}}
+	d.setUp()
+	d.decay()
+	d.strike()
+	return c, nil
+}
+
+// must ends the schedule unless ok is set.
+func (d *disaster) must(ok bool, invariant, format string, args ...any) {
+	if !ok {
+		d.w.Fail(invariant, format, args...)
+		panic(d.w.Failed())
+	}
+}
+
+func (d *disaster) until(what string, done func() bool) {
+	for end := d.w.Now.Add(time.Minute); !done(); {
+		d.must(d.w.Run(d.w.Now.Add(2*time.Millisecond)) == nil && d.w.Now.Before(end), "X1", "waited in vain for %s", what)
+	}
+}
+
+func (d *disaster) to(id kafka.BrokerID) *client {
+	if d.clients[id] == nil {
+		d.clients[id] = &client{n: d.net, from: outside, to: id, listener: brokerListener, inFlight: 5}
+	}
+	return d.clients[id]
+}
+
+// insist repeats a request until the error code in its response is 0.
+func insist[R kmsg.Response](d *disaster, to kafka.BrokerID, req kmsg.Request, code func(R) int16) (resp R) {
+	waiting, done := false, false
+	d.until(kmsg.NameForKey(req.Key()), func() bool {
+		if !waiting && !done {
+			waiting = true
+			d.to(to).request(req, 0, 20*time.Second, func(m kmsg.Response, err error) {
+				resp, _ = m.(R)
+				waiting, done = false, err == nil && code(resp) == 0
+			})
+		}
+		return done
+	})
+	return resp
+}
+
+// startController starts node 1, with a controller that can ask brokers.
+func (d *disaster) startController() {
+	n := d.node(1)
+	n.start()
+	b, o := n.broker, controller.OptionsOf(properties())
+	o.ClusterID, o.Incarnation, o.Rand, o.LeaderImbalanceCheckInterval = clusterID, b.incarnation, d.rand, 0
+	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b},
+		Ask: func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(time.Time, kmsg.Response, error)) {
+			n.client(to, forVerification, brokerListener).request(req, 0, timeout, func(m kmsg.Response, err error) {
+				n.perform(b.life, func() { done(n.clock(), m, err) })
+			})
+		},
+	})
+}
+
+func (d *disaster) serving() bool {
+	return !slices.ContainsFunc(d.nodes, func(n *raftNode) bool { return n.up && n.broker.table == nil })
+}
+
+func (d *disaster) state() (p metadata.Partition) {
+	if t := d.data.newest.Topic(stricken.Topic); t != nil {
+		p, _ = t.Partition(0)
+	}
+	return p
+}
+
+func (d *disaster) replica(id kafka.BrokerID) *replica.Replica {
+	r, err := d.node(id).broker.replicas.Lookup(stricken.Topic, 0)
+	d.must(err == nil, "X1", "node %d: %v", id, err)
+	return r
+}
+
+func (d *disaster) logOf(id kafka.BrokerID) []record.Batch {
+	r := d.replica(id)
+	return slices.Collect(d.data.batches(d.node(id).broker, r, 0, r.Log().EndOffset()))
+}
+
+func (d *disaster) setUp() {
+	d.startController()
+	var replicas []int32
+	for _, i := range d.rand.Perm(len(d.nodes) - 1) {
+		d.nodes[i+1].start()
+		replicas = append(replicas, int32(i+2))
+	}
+	d.until("the brokers", d.serving)
+	type assignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment
+	insist(d, 1, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
+		{Topic: stricken.Topic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment{{Replicas: replicas}}},
+		{Topic: kafka.TransactionStateTopic, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: assignment{{Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{1}}}},
+	}}, func(r *kmsg.CreateTopicsResponse) int16 { return r.Topics[0].ErrorCode })
+	for _, name := range []string{"a", "b"} {
+		req := &kmsg.InitProducerIDRequest{TransactionalID: &name, TransactionTimeoutMillis: 900_000, ProducerID: -1, ProducerEpoch: -1}
+		r := insist(d, 1, atMost{req, 5}, func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })
+		d.producers = append(d.producers, &scriptedProducer{name: name, id: r.ProducerID, epoch: r.ProducerEpoch})
+	}
+}
+
+// write writes a batch of one record, in a transaction unless p is nil.
+func (d *disaster) write(p *scriptedProducer, acks int16) {
+	d.records++
+	o, req := record.DefaultBatchOptions(0), &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 15_000}
+	if p != nil {
+		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional, req.TransactionID = p.id, p.epoch, p.sequence, true, &p.name
+		p.sequence, p.open = p.sequence+1, append(p.open, d.records)
+	}
+	b := record.NewBuilder(o)
+	b.Append(d.rand.Int64N(1e12), nil, binary.BigEndian.AppendUint64(nil, d.records))
+	batch, err := b.Build()
+	d.must(err == nil, "X1", "build batch: %v", err)
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: stricken.Topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}
+	insist(d, d.state().Leader, atMost{req, 12}, func(r *kmsg.ProduceResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+}
+
+func (d *disaster) end(p *scriptedProducer, commit bool) {
+	req := &kmsg.EndTxnRequest{TransactionalID: p.name, ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit}
+	r := insist(d, 1, req, func(r *kmsg.EndTxnResponse) int16 { return r.ErrorCode })
+	for _, id := range p.open {
+		d.committed[id] = commit
+	}
+	p.epoch, p.sequence, p.open = r.ProducerEpoch, 0, nil
+}
+
+func (d *disaster) work() {
+	for range d.rand.IntN(7) {
+		switch p := d.producers[d.rand.IntN(2)]; {
+		case d.rand.IntN(4) == 0:
+			d.write(nil, -1)
+		case len(p.open) > 0 && d.rand.IntN(3) > 0:
+			d.end(p, d.rand.IntN(2) == 0)
+		default:
+			d.write(p, -1)
+		}
+	}
+}
+
+// isolate cuts or restores the links between one replica and the others.
+func (d *disaster) isolate(id kafka.BrokerID, cut bool) {
+	for _, other := range d.state().Replicas {
+		d.net.Cut(id, other, cut)
+		d.net.Cut(other, id, cut)
+	}
+}
+
+func (d *disaster) kill(id kafka.BrokerID, lossless bool) {
+	d.node(id).crashWith(lossless, true)
+	d.until("the fencing", func() bool { return d.data.newest.Broker(id).Fenced })
+}
+
+// decay takes one replica after the other out of the ISR. They return, but can't catch up.
+func (d *disaster) decay() {
+	for d.work(); len(d.state().ISR) > 1; d.work() {
+		p := d.state()
+		id, tail := p.ISR[d.rand.IntN(len(p.ISR))], 0
+		d.isolate(id, true)
+		if id == p.Leader {
+			tail = d.rand.IntN(12)
+		}
+		for range tail {
+			d.write(nil, 1)
+		}
+		d.kill(id, d.rand.IntN(5) > 0)
+		d.node(id).start()
+		if len(p.ISR) == len(p.Replicas) && tail > 0 && d.rand.IntN(3) == 0 {
+			d.work()
+			d.isolate(id, false)
+			d.until("the full ISR", func() bool { return len(d.state().ISR) == len(p.Replicas) })
+			d.must(len(d.saved(id)) == 0, "U5", "node %d saved its tail after a clean election", id)
+			d.Stats["clean truncations"]++
+		}
+	}
+	d.until("the brokers", d.serving)
+}
+
+// saved returns the content of a node's .diverged files, and checks their names.
+func (d *disaster) saved(id kafka.BrokerID) (all []byte) {
+	disk, dir := d.node(id).disk, "logs/"+stricken.String()
+	entries, err := disk.List(dir)
+	d.must(err == nil, "S", "%v", err)
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), storage.DivergedSuffix) {
+			b, err := disk.ReadFile(dir+"/"+e.Name(), 1<<20)
+			d.must(err == nil && len(b) > 0, "S", "%s: %v", e.Name(), err)
+			var last record.Batch
+			for rest := b; len(rest) > 0; {
+				last, rest, err = record.Next(rest)
+				d.must(last != nil, "U2", "%s: %v", e.Name(), err)
+			}
+			want := fmt.Sprintf("%020d.to-%d.epoch-%d.diverged", record.Batch(b).BaseOffset(), last.LastOffset(), last.PartitionLeaderEpoch())
+			d.must(e.Name() == want, "U2", "%s should be %s", e.Name(), want)
+			all = append(all, b...)
+		}
+	}
+	return all
+}
+
+func (d *disaster) strike() {
+	byConfig, old := d.rand.IntN(2) == 0, d.state().Leader
+	if byConfig {
+		insist(d, 1, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: stricken.Topic,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "unclean.leader.election.enable", Value: new("true")}},
+		}}}, func(r *kmsg.IncrementalAlterConfigsResponse) int16 { return r.Resources[0].ErrorCode })
+	}
+	live := slices.DeleteFunc(slices.Clone(d.state().Replicas), func(id kafka.BrokerID) bool { return id == old })
+	best := d.best(live)
+	had, kept := d.logOf(old), d.logOf(best)
+	common := 0 // an index and an offset, because each batch has one record
+	for common < min(len(had), len(kept)) && bytes.Equal(had[common], kept[common]) {
+		common++
+	}
+	d.kill(old, true)
+	began := d.w.Now
+	if byConfig {
+		d.Stats["by config"]++
+		if d.rand.IntN(5) == 0 {
+			d.Stats["controller restarts"]++
+			d.node(1).crashWith(true, true)
+			d.startController()
+		}
+	} else {
+		d.Stats["by command"]++
+		d.command(live, old, kafka.Offset(len(kept)), kafka.Offset(common))
+	}
+	d.until("the election", func() bool { return d.state().Leader != kafka.NoBroker })
+	d.must(d.state().Leader == best, "U1", "node %d won, and node %d has the best copy", d.state().Leader, best)
+	d.net.Heal()
+	d.transactions(kept, began)
+
+	d.node(old).start()
+	d.until("the full ISR", func() bool { return len(d.state().ISR) == len(d.state().Replicas) })
+	d.must(bytes.Equal(d.saved(old), slices.Concat(had[common:]...)), "U2", "node %d did not save exactly offsets %d to %d", old, common, len(had)-1)
+}
+
+// best finds the best copy by reading the logs.
+func (d *disaster) best(live []kafka.BrokerID) kafka.BrokerID {
+	epoch, length := map[kafka.BrokerID]kafka.LeaderEpoch{}, map[kafka.BrokerID]int{}
+	for _, id := range live {
+		for _, b := range d.logOf(id) {
+			epoch[id], length[id] = b.PartitionLeaderEpoch(), length[id]+1
+		}
+	}
+	best := slices.MaxFunc(live, func(a, b kafka.BrokerID) int { return cmp.Or(cmp.Compare(epoch[a], epoch[b]), length[a]-length[b]) })
+	if best != live[0] {
+		d.Stats["the first replica loses"]++
+	}
+	if slices.ContainsFunc(live, func(id kafka.BrokerID) bool { return length[id] > length[best] }) {
+		d.Stats["the longest log loses"]++
+	}
+	return best
+}
+
+// command surveys and elects like kafka-leader-election, and checks the report.
+func (d *disaster) command(live []kafka.BrokerID, old kafka.BrokerID, end, firstLost kafka.Offset) {
+	var s unclean.Survey
+	var candidates []unclean.Candidate
+	for _, id := range live {
+		candidates = append(candidates, unclean.Candidate{Broker: id})
+	}
+	p := unclean.Partition{TopicPartition: stricken, TopicID: d.data.newest.Topic(stricken.Topic).ID, LeaderEpoch: d.state().LeaderEpoch}
+	s.Add(p, candidates)
+	s.Start(d.w.Now, unclean.Timeout)
+	d.until("the survey", func() bool {
+		for _, q := range s.Step(d.w.Now) {
+			d.to(q.To).request(q.Request, 0, unclean.Timeout, func(m kmsg.Response, err error) { q.Answer(d.w.Now, m, err) })
+		}
+		return s.Done()
+	})
+	insist(d, 1, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 15_000, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: stricken.Topic, Partitions: []int32{0}}}},
+		func(r *kmsg.ElectLeadersResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	loss := s.Loss(p, d.state().Replicas, d.state().Leader)
+	d.must(loss.From == end && (!loss.Exact || loss.From == firstLost) && slices.Equal(loss.Away, []kafka.BrokerID{old}),
+		"U2", "the best log ends at %d and the loss begins at %d, but the report is %q", end, firstLost, loss.Lines())
+	if loss.Exact {
+		d.Stats["exact starts"]++
+	} else if firstLost < loss.From {
+		d.Stats["earlier starts"]++
+	}
+}
+
+// outcomes returns for each transactional record whether a marker commits it, and the records that
+// have no marker.
+func outcomes(log []record.Batch) (visible map[uint64]bool, open map[kafka.ProducerID][]uint64) {
+	visible, open = map[uint64]bool{}, map[kafka.ProducerID][]uint64{}
+	for _, b := range log {
+		for rec := range b.All() {
+			if b.Control() {
+				m, _ := record.ParseMarker(rec.Key, rec.Value)
+				for _, id := range open[b.ProducerID()] {
+					visible[id] = m.Type == record.Commit
+				}
+				delete(open, b.ProducerID())
+			} else if b.Transactional() {
+				open[b.ProducerID()] = append(open[b.ProducerID()], binary.BigEndian.Uint64(rec.Value))
+			}
+		}
+	}
+	return visible, open
+}
+
+// transactions lets some producers race with the repair, and commits the live transactions.
+func (d *disaster) transactions(kept []record.Batch, began time.Time) {
+	_, open := outcomes(kept)
+	var alive []uint64
+	for _, p := range d.producers {
+		switch {
+		case len(open[p.id]) == 0:
+		case slices.Contains(p.open, open[p.id][0]):
+			d.Stats["live transactions"]++
+		default:
+			d.Stats["lost markers"]++
+			if len(p.open) == 0 && d.rand.IntN(3) == 0 {
+				d.Stats["producers that go on"]++
+				d.write(p, -1)
+			}
+		}
+	}
+	pause := d.w.Now.Add(time.Duration(d.rand.IntN(2)) * 500 * time.Millisecond)
+	d.until("the pause", func() bool { return !d.w.Now.Before(pause) })
+	for _, p := range d.producers {
+		if alive = append(alive, p.open...); len(p.open) > 0 {
+			d.end(p, true)
+		}
+	}
+	d.write(nil, -1)
+	r := d.replica(d.state().Leader)
+	d.until("the consumers", func() bool {
+		d.must(d.w.Now.Sub(began) <= 5*time.Second, "U3", "read_committed consumers are stuck")
+		t, _, err := r.Offset(replica.Reader{Follower: -1, Committed: true}, kafka.NoLeaderEpoch, replica.LatestTimestamp)
+		return err == nil && t.Offset == r.Log().EndOffset()
+	})
+	visible, _ := outcomes(d.logOf(d.state().Leader))
+	for id := range d.records {
+		is, exists := visible[id]
+		d.must(!is || d.committed[id], "U4", "record %d of an aborted transaction is visible", id)
+		d.must(is || !exists || !slices.Contains(alive, id), "U4", "record %d of a live transaction was aborted", id)
+	}
+}
