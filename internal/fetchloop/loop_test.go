@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -284,6 +285,12 @@ func newFollower(t testing.TB, l *leader, edit func(*Options)) *follower {
 	f.loop = New(o)
 	replicas := replicatest.Options(t, 2)
 	replicas.LagMax, replicas.Following = time.Minute, f.loop.Update
+	fail := replicas.Note
+	replicas.Note = func(msg string, p kafka.TopicPartition, err error) {
+		if !strings.HasPrefix(msg, "saved records") { // tests truncate below the high watermark
+			fail(msg, p, err)
+		}
+	}
 	config := replicas.Config
 	replicas.Config = func(image *metadata.Image, topic string) replica.TopicConfig {
 		c := config(image, topic)
