@@ -172,6 +172,8 @@ type Existing struct {
 	Home     string
 	// The listener ports in server.properties. 0 means that the node doesn't have that role.
 	Broker, Controller int
+	// Command is the program that runs the node, with its arguments. Default: server-start.
+	Command []string
 }
 
 // Open returns a node for an existing directory, which is killed at the end of the test. Its
@@ -179,7 +181,7 @@ type Existing struct {
 // regardless of log.dirs.
 func Open(t testing.TB, e Existing) Node {
 	t.Helper()
-	p := &process{software: e.Software, version: e.Version, id: e.ID, place: Place{Host: loopback}, home: e.Home, broker: e.Broker, controller: e.Controller}
+	p := &process{software: e.Software, version: e.Version, command: e.Command, id: e.ID, place: Place{Host: loopback}, home: e.Home, broker: e.Broker, controller: e.Controller}
 	t.Cleanup(func() {
 		if err := p.Kill(); err != nil {
 			t.Error(err)
@@ -192,6 +194,7 @@ func Open(t testing.TB, e Existing) Node {
 type process struct {
 	software           Software
 	version            string
+	command            []string
 	id                 int
 	place              Place
 	home               string
@@ -277,6 +280,9 @@ func (p *process) Start() (time.Duration, error) {
 		return 0, fmt.Errorf("%s node %d is already running", p.software, p.id)
 	}
 	c := Tool(p.software, "server-start", p.Config())
+	if p.command != nil {
+		c = exec.Command(p.command[0], p.command[1:]...)
+	}
 	if c.Err != nil {
 		return 0, c.Err
 	}
