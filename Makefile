@@ -1,7 +1,7 @@
 # make help says what there is.
 SHELL := bash
 
-.PHONY: help build test check sim seeds compat chaos history mixed security bench record docs fuzz package image
+.PHONY: help build test check sim seeds compat chaos history mixed guides security bench record docs fuzz package image
 
 help: ## this text
 	@sed -n 's/^\([a-z]*\):.*## /  \1	/p' $(MAKEFILE_LIST)
@@ -41,6 +41,9 @@ history: ## groups and transactions under 684 faults, and Kafka as a control; ab
 
 mixed: ## clusters of Highwater and the real Kafka, in every combination
 	go test -count=1 -timeout 2h ./test/chaos -run Mixed -mixtures -v
+
+guides: ## failures and growth as guides describe them, next to the real Kafka; OLDER=binary adds upgrades
+	go test -count=1 -timeout 1h -v ./test/guides -kafka -older='$(abspath $(OLDER))'
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	go test -count=1 -timeout 30m -v ./test/security -run 'Guards|Unfinished' -guards -strangers 10000

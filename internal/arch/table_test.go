@@ -112,6 +112,7 @@ var packages = []row{
 	{"test/golden", tool, "test/peer internal/fixture"},
 	{"test/compat", tool, "test/peer internal/fixture"},
 	{"test/security", tool, "test/peer internal/tlsconf/tlstest"},
+	{"test/guides", tool, "test/peer"},
 	{"test/replay", tool, "test/peer"},
 	{"test/chaos", tool, "test/peer internal/fixture internal/history"},
 	{"internal/history", pure, ""},

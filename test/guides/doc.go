@@ -1,0 +1,16 @@
+// Package guides plays the scenarios that guides to Kafka's replication describe: brokers and racks
+// fail, and clusters grow, shrink and are upgraded. Each runs with real processes and the Java
+// client, with eligible leader replicas (ELR) on and off.
+//
+//	go test ./test/guides                              Highwater
+//	go test ./test/guides -kafka -timeout=1h           also Apache Kafka, and compare the results
+//	go test ./test/guides -run Upgrade -older=BINARY   from an older Highwater to this one, and back
+//
+// The expectations are what Kafka 4.4 does, even where a guide says otherwise. Run with -kafka
+// after you change one. Each cluster is operated with the tools of its own software.
+//
+// All clients and Kafka's tools share one JVM. Highwater's clusters run in parallel. With -kafka,
+// one cluster runs at a time, and there are at most five JVMs.
+//
+// Start reading at TestFailures.
+package guides
