@@ -79,6 +79,9 @@ func (m *monitor) safe(parse func(*parameters) judge) ops.Question {
 // currentCluster describes the cluster at some moment after the call began. The node's image alone
 // may be old, and a voter that has just died still looks live to the leader. So this waits until
 // each live voter has fetched again, and until the image has everything committed by then.
+//
+// Likewise, a frozen broker stays in every ISR until its session ends. Brokers fetch the metadata
+// log too, so each one that is in service must give the same proof, or there is no answer.
 func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	if problem := m.staleness(); problem != "" {
 		return nil, errors.New(problem)
@@ -99,7 +102,10 @@ func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	}
 	q := first
 	for range 2 { // the first fetch may be an old one that was still waiting at the leader
-		for since := q.now; !q.confirmedSince(since); {
+		for since := q.now; !q.confirmedSince(since) || q.checkBrokers(m.n.Image(), since) != nil; {
+			if err := q.checkBrokers(m.n.Image(), since); err != nil && q.now-since > safety.VoterLag.Milliseconds() {
+				return nil, err
+			}
 			if err := pause(); err != nil {
 				return nil, err
 			}
@@ -116,7 +122,11 @@ func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 			return nil, err
 		}
 	}
-	return m.describeCluster(m.n.Image(), q), nil
+	image := m.n.Image() // it may have more brokers by now
+	if err := q.checkBrokers(image, first.now); err != nil {
+		return nil, err
+	}
+	return m.describeCluster(image, q), nil
 }
 
 func (m *monitor) describeCluster(image *metadata.Image, q quorumState) *safety.Cluster {
@@ -159,6 +169,21 @@ func (q quorumState) confirmedSince(ms int64) bool {
 	return !slices.ContainsFunc(q.CurrentVoters, func(v voterState) bool {
 		return v.ReplicaID != q.LeaderID && q.live(v) && v.LastFetchTimestamp <= ms
 	})
+}
+
+// checkBrokers returns an error if a broker in service hasn't fetched since a time on the leader's
+// clock.
+func (q quorumState) checkBrokers(image *metadata.Image, ms int64) error {
+	heard := map[int32]bool{q.LeaderID: true}
+	for _, r := range slices.Concat(q.CurrentVoters, q.Observers) {
+		heard[r.ReplicaID] = heard[r.ReplicaID] || r.LastFetchTimestamp > ms
+	}
+	for b := range image.Brokers() {
+		if !b.Fenced && !b.ShuttingDown && !heard[int32(b.ID)] {
+			return fmt.Errorf("the cluster counts on broker %d, but the active controller doesn't hear from it", b.ID)
+		}
+	}
+	return nil
 }
 
 func (m *monitor) describeQuorum(ctx context.Context) (q quorumState, err error) {

@@ -45,3 +45,21 @@ func TestSafeOverHTTP(t *testing.T) {
 	f("remove-controller?controller=1,2", "400", "exactly one")
 	f("min-isr?value=1&topics=t", "400", `unknown parameter "topics"`)
 }
+
+// TestSafeWithSilentBroker asks while a broker is gone, but not yet fenced.
+func TestSafeWithSilentBroker(t *testing.T) {
+	d := newDynamicCluster(t, 1, 1, withHTTP, "highwater.failure.detection.enable=false", "controlled.shutdown.enable=false", "broker.session.timeout.ms=600000")
+	d.start()
+	defer stop(t, d.nodes[0])
+	stop(t, d.nodes[1])
+	becomes(t, "no", func() string {
+		got := get(d.nodes[0].HTTPAddr(), "/safe/min-isr?value=1")
+		if strings.HasPrefix(got, "200") {
+			t.Fatal(got)
+		}
+		if strings.Contains(got, "counts on broker 2") {
+			return "no"
+		}
+		return got
+	})
+}
