@@ -3,10 +3,12 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,6 +40,8 @@ type security struct {
 type stores struct {
 	*tlsconf.Settings
 	server *tlsconf.Server // nil if this node has no listener with the name
+	// uses lists what the certificate is needed for.
+	uses []x509.ExtKeyUsage
 }
 
 // listenerError adds the listener to an error in its security settings.
@@ -171,19 +175,73 @@ func listens(c *config.Broker, listener string) bool {
 	return slices.ContainsFunc(c.Listeners, func(e config.Endpoint) bool { return e.Listener == listener })
 }
 
+// betweenBrokers reports whether this node connects to other brokers' listeners with this name.
+func betweenBrokers(c *config.Broker, listener string) bool {
+	return c.IsBroker && listener == c.InterBrokerListener
+}
+
+func betweenNodes(c *config.Broker, listener string) bool {
+	return betweenBrokers(c, listener) || slices.Contains(c.ControllerListenerNames, listener)
+}
+
 func readStores(c *config.Broker, listener string) (st stores, err error) {
 	get := c.Security(listener, "")
-	if st.Settings, err = tlsconf.Load(get); err != nil || !listens(c, listener) {
+	if st.Settings, err = tlsconf.Load(get); err != nil {
 		return st, err
+	}
+	if !listens(c, listener) {
+		// A broker can't see whether the controllers ask for its certificate. Assume that they do.
+		if auth := c.WithPrefix(listenerPrefix(listener))["ssl.client.auth"]; !strings.EqualFold(strings.TrimSpace(auth), "none") {
+			st.uses = append(st.uses, x509.ExtKeyUsageClientAuth)
+		}
+		return st, nil
 	}
 	rules := get("ssl.principal.mapping.rules")
 	if config.UsesSASL(c.Protocols[listener]) {
 		rules = "DEFAULT" // the principal comes from the login
 	}
-	if st.server, err = st.Server(get("ssl.client.auth"), rules); err == nil && c.IsBroker && listener == c.InterBrokerListener {
+	if st.server, err = st.Server(get("ssl.client.auth"), rules); err != nil {
+		return st, err
+	}
+	st.uses = append(st.uses, x509.ExtKeyUsageServerAuth)
+	if betweenNodes(c, listener) && st.server.ChecksClients() {
+		st.uses = append(st.uses, x509.ExtKeyUsageClientAuth)
+	}
+	if betweenBrokers(c, listener) {
 		err = st.server.CheckPeer(st.Settings)
 	}
 	return st, err
+}
+
+func listenerPrefix(listener string) string {
+	return "listener.name." + strings.ToLower(listener) + "."
+}
+
+// checkNext returns an error if next would fail where st works. Open connections would hide that
+// until the next election or restart.
+func (st stores) checkNext(next stores, c *config.Broker, listener string, now time.Time) error {
+	err := cmp.Or(st.CheckRenewal(next.Settings, now), st.CheckSuccessor(next.Settings, c.Bool("ssl.allow.dn.changes"), c.Bool("ssl.allow.san.changes")))
+	if err != nil {
+		return err
+	}
+	for _, use := range next.uses {
+		if lacked := slices.Contains(st.uses, use) && st.CheckUse(use) != nil; !lacked {
+			err = cmp.Or(err, next.CheckUse(use))
+		}
+		if betweenNodes(c, listener) {
+			err = cmp.Or(err, st.CheckTrust(next.Settings, use, now))
+		}
+	}
+	switch {
+	case err != nil && next.server == nil:
+		return fmt.Errorf("this broker could not connect to the controllers: %w (if they don't ask for certificates, set %sssl.client.auth=none)", err, listenerPrefix(listener))
+	case err != nil && betweenNodes(c, listener):
+		return fmt.Errorf("nodes could not connect to each other: %w", err)
+	case err == nil && betweenBrokers(c, listener) && st.server != nil && st.CheckDates(now) == nil:
+		// This also covers a change of ssl.client.auth, which the other brokers don't have yet.
+		return cmp.Or(next.server.CheckPeer(st.Settings), st.server.CheckPeer(next.Settings))
+	}
+	return err
 }
 
 // newStores reads the stores that are in use again, and returns those that may replace the current
@@ -197,10 +255,7 @@ func (s *security) newStores(c *config.Broker) (changed map[string]stores, failu
 		}
 		st, err := readStores(c, listener)
 		if err == nil {
-			err = old.CheckSuccessor(st.Settings, c.Bool("ssl.allow.dn.changes"), c.Bool("ssl.allow.san.changes"))
-		}
-		if err == nil && c.IsBroker && listener == c.InterBrokerListener && old.server != nil && old.CheckDates(time.Now()) == nil {
-			err = cmp.Or(st.server.CheckPeer(old.Settings), old.server.CheckPeer(st.Settings))
+			err = old.checkNext(st, c, listener, time.Now())
 		}
 		if err != nil {
 			failure = cmp.Or(failure, listenerError(listener, err))

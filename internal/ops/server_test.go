@@ -115,6 +115,8 @@ func TestRenewedCertificate(t *testing.T) {
 	f(renewed, time.Second, "old")
 	f(renewed, reloadTime, "new")
 	f(renewed+".missing", 2*reloadTime, "new")
+	f(authority.Issue(t, "expired", tlstest.Expired).File, 3*reloadTime, "new")
+	f(authority.Issue(t, "newer").File, 4*reloadTime, "newer")
 }
 
 // pipes is a listener in memory, for tests with a virtual clock.

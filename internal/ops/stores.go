@@ -2,6 +2,7 @@ package ops
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ type stores struct {
 	get    func(key string) string
 	log    *slog.Logger
 	config atomic.Pointer[tls.Config]
+	inUse  atomic.Pointer[tlsconf.Settings] // the source of config
 	readAt atomic.Pointer[time.Time]
 }
 
@@ -30,9 +32,18 @@ func (s *stores) load(now time.Time) error {
 	if err != nil {
 		return err
 	}
+	if old := s.inUse.Load(); old != nil {
+		if err := old.CheckRenewal(settings, now); err != nil {
+			return err
+		}
+		if err := settings.CheckUse(x509.ExtKeyUsageServerAuth); err != nil && old.CheckUse(x509.ExtKeyUsageServerAuth) == nil {
+			return err
+		}
+	}
 	if err := settings.CheckDates(now); err != nil {
 		s.log.Warn("certificate of the HTTP listener is not valid now; renew it, or correct the clock", "error", err)
 	}
+	s.inUse.Store(settings)
 	s.config.Store(server.Config())
 	return nil
 }
@@ -40,7 +51,7 @@ func (s *stores) load(now time.Time) error {
 func (s *stores) current(now time.Time) *tls.Config {
 	if at := s.readAt.Load(); now.Sub(*at) >= reloadTime && s.readAt.CompareAndSwap(at, &now) {
 		if err := s.load(now); err != nil {
-			s.log.Warn("could not reload the certificates of the HTTP listener; keeping the previous ones", "error", err)
+			s.log.Error("could not reload the certificates of the HTTP listener; keeping the previous ones", "error", err)
 		}
 	}
 	return s.config.Load()

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/highwater/highwater/internal/principal"
 )
@@ -47,6 +45,9 @@ func (s *Settings) Server(clientAuth, rules string) (*Server, error) {
 
 // Config returns the configuration for a server that performs the handshake itself.
 func (l *Server) Config() *tls.Config { return l.conf.Clone() }
+
+// ChecksClients reports whether the listener verifies the certificates of its clients.
+func (l *Server) ChecksClients() bool { return l.conf.ClientAuth != tls.NoClientCert }
 
 // Accept performs the handshake on a new connection. It returns the client's principal, or "" if
 // the client has no certificate.
@@ -102,55 +103,6 @@ func (s *Settings) verifyPair(pair tls.Certificate, use x509.ExtKeyUsage) error 
 		return err
 	}
 	return s.verify(chain, use)
-}
-
-// CheckDates returns an error if a certificate in the key store isn't valid at the given time.
-func (s *Settings) CheckDates(now time.Time) error {
-	for _, k := range s.keys {
-		if c := k.Leaf; now.Before(c.NotBefore) || now.After(c.NotAfter) {
-			return fmt.Errorf("the certificate in %s is only valid from %s to %s", s.keyStore, c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
-		}
-	}
-	return nil
-}
-
-// SameStores reports whether two settings have the same certificates and trust the same
-// authorities.
-func (s *Settings) SameStores(o *Settings) bool {
-	return s.trusted.Equal(o.trusted) && slices.EqualFunc(s.keys, o.keys, func(a, b tls.Certificate) bool {
-		return slices.EqualFunc(a.Certificate, b.Certificate, bytes.Equal)
-	})
-}
-
-// CheckSuccessor returns an error if next must not replace s while the node runs. A new subject
-// would change the node's principal, and a lost name would lock out clients.
-func (s *Settings) CheckSuccessor(next *Settings, allowSubject, allowNames bool) error {
-	if len(s.keys) != len(next.keys) && (!allowSubject || !allowNames || len(next.keys) == 0) {
-		return fmt.Errorf("the key store has %d keys instead of %d; restart the node to use it", len(next.keys), len(s.keys))
-	}
-	for i := range min(len(s.keys), len(next.keys)) {
-		old, now := s.keys[i].Leaf, next.keys[i].Leaf
-		if !allowSubject && !strings.EqualFold(old.Subject.String(), now.Subject.String()) {
-			return fmt.Errorf("the subject would change from %q to %q; this requires ssl.allow.dn.changes=true", old.Subject, now.Subject)
-		}
-		for _, name := range alternativeNames(old) {
-			if !allowNames && !slices.Contains(alternativeNames(now), name) {
-				return fmt.Errorf("the new certificate lacks the name %s; this requires ssl.allow.san.changes=true", name)
-			}
-		}
-	}
-	return nil
-}
-
-func alternativeNames(c *x509.Certificate) []string {
-	names := slices.Concat(c.DNSNames, c.EmailAddresses)
-	for _, ip := range c.IPAddresses {
-		names = append(names, ip.String())
-	}
-	for _, uri := range c.URIs {
-		names = append(names, uri.String())
-	}
-	return names
 }
 
 // Current returns the newest Server of a listener whose certificates can be replaced.

@@ -64,3 +64,8 @@ func (issuer *Pair) Issue(t testing.TB, name string, changes ...func(*x509.Certi
 
 // Expired is a change for Issue.
 func Expired(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) }
+
+// OnlyFor returns a change for Issue that limits the certificate to one use.
+func OnlyFor(use x509.ExtKeyUsage) func(*x509.Certificate) {
+	return func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{use} }
+}

@@ -1,0 +1,85 @@
+package node
+
+import (
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+)
+
+// TestReloadedStores changes the settings of the only listener with TLS. After a refusal, the old
+// stores must stay in use.
+func TestReloadedStores(t *testing.T) {
+	ca, other := tlstest.Authority(t, "ca"), tlstest.Authority(t, "other")
+	keys := func(issuer *tlstest.Pair, changes ...func(*x509.Certificate)) string {
+		return "\nssl.keystore.location=" + issuer.Issue(t, "node", changes...).File
+	}
+	const (
+		broker     = "process.roles=broker\nnode.id=2\nlisteners=CLIENT://h:1,BROKER://h:2"
+		controller = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://h:3"
+		combined   = "process.roles=broker,controller\nnode.id=1\nlisteners=BROKER://h:2,CONTROLLER://h:3"
+		required   = "\nssl.client.auth=required"
+	)
+	first, good, foreign, expired := keys(ca), keys(ca), keys(other), keys(ca, tlstest.Expired)
+	serverOnly := keys(ca, tlstest.OnlyFor(x509.ExtKeyUsageServerAuth))
+	clientOnly := keys(ca, tlstest.OnlyFor(x509.ExtKeyUsageClientAuth))
+	trustOther := "\nssl.truststore.location=" + other.File
+	f := func(listener, before, change, refusal string) {
+		t.Helper()
+		parse := func(text string) *config.Broker {
+			protocols := strings.Replace("CLIENT:PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT", listener+":PLAINTEXT", listener+":SSL", 1)
+			p, err := config.ParseProperties([]byte("controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@h:3\ninter.broker.listener.name=BROKER\n" +
+				"listener.security.protocol.map=" + protocols + "\nssl.truststore.location=" + ca.File + first + "\n" + text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c, err := config.NewBroker(p)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return c
+		}
+		s := &security{n: &Node{static: parse(before), log: slog.New(slog.DiscardHandler)}, stores: map[string]stores{}}
+		s.n.config.Store(s.n.static)
+		if err := s.openStores(s.n.static, listener); err != nil {
+			t.Fatal(err)
+		}
+		old, next := s.storesOf(listener), parse(before+change)
+		err := s.check(next)
+		s.reload(next)
+		if kept := s.storesOf(listener).Settings == old.Settings; kept != (refusal != "") || kept != (err != nil) || !strings.Contains(fmt.Sprint(err), refusal) {
+			t.Errorf("kept the old stores: %v; got %v, want %q", kept, err, refusal)
+		}
+	}
+	for _, node := range []string{combined + required, controller + required, controller + "\nssl.client.auth=requested", broker} {
+		f("CONTROLLER", node, good, "")
+		f("CONTROLLER", node, serverOnly, "clientAuth")
+		f("CONTROLLER", node, expired, "only valid from")
+		f("CONTROLLER", node, foreign, "unknown authority")
+		f("CONTROLLER", node, trustOther, "unknown authority")
+		f("CONTROLLER", node, foreign+trustOther, "unknown authority")
+		f("CONTROLLER", node+expired, good, "")
+		f("CONTROLLER", node+expired, foreign, "unknown authority")
+		f("CONTROLLER", node+expired, "", "")      // other keys can still be changed
+		f("CONTROLLER", node+trustOther, good, "") // a node need not trust itself
+		f("CONTROLLER", node+trustOther, serverOnly, "clientAuth")
+	}
+	f("CONTROLLER", controller, serverOnly, "")
+	f("CONTROLLER", controller, clientOnly, "serverAuth")
+	f("CONTROLLER", controller+serverOnly, required, "clientAuth")
+	f("CONTROLLER", controller+serverOnly+required, "", "") // a single controller is no client
+	f("CONTROLLER", broker, clientOnly, "")
+	f("CONTROLLER", broker+"\nssl.keystore.location=", "", "")
+	f("CONTROLLER", broker, serverOnly+"\nlistener.name.controller.ssl.client.auth=none", "")
+	f("BROKER", broker+"\nssl.client.auth=requested", serverOnly, "clientAuth")
+	f("BROKER", broker, foreign+trustOther, "unknown authority")
+	f("CLIENT", broker+required, foreign, "")
+	f("CLIENT", broker, expired, "only valid from")
+	f("CLIENT", broker, keys(ca, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }), "only valid from")
+	f("CLIENT", broker, clientOnly, "serverAuth")
+}

@@ -1,0 +1,139 @@
+package tlsconf
+
+// This file decides whether new stores may replace those of a running node.
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// CheckRenewal returns an error if next has other certificates than s, and they aren't valid now.
+func (s *Settings) CheckRenewal(next *Settings, now time.Time) error {
+	if err := next.CheckDates(now); err != nil && !s.sameKeys(next) {
+		return fmt.Errorf("%w; use a certificate that is valid now, or correct the clock", err)
+	}
+	return nil
+}
+
+// CheckDates returns an error if a certificate in the key store isn't valid at the given time.
+func (s *Settings) CheckDates(now time.Time) error {
+	for _, c := range s.dated() {
+		if now.Before(c.NotBefore) || now.After(c.NotAfter) {
+			return fmt.Errorf("the certificate %.200q in %s is only valid from %s to %s", c.Subject, s.keyStore, c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
+		}
+	}
+	return nil
+}
+
+// Expiry returns when the first certificate in the key store expires, or zero if there is none.
+func (s *Settings) Expiry() (first time.Time) {
+	for _, c := range s.dated() {
+		if first.IsZero() || c.NotAfter.Before(first) {
+			first = c.NotAfter
+		}
+	}
+	return first
+}
+
+// dated returns the certificates whose dates matter. Peers use their own copy of a root.
+func (s *Settings) dated() (certs []*x509.Certificate) {
+	for _, k := range s.keys {
+		isRoot := func(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, c.RawIssuer) }
+		certs = append(append(certs, k.Leaf), slices.DeleteFunc(issuers(k), isRoot)...)
+	}
+	return certs
+}
+
+func issuers(pair tls.Certificate) []*x509.Certificate {
+	certs, _ := x509.ParseCertificates(bytes.Join(pair.Certificate[1:], nil)) // Load has parsed them
+	return certs
+}
+
+// CheckUse returns an error if the key store has certificates, but none for the given use.
+func (s *Settings) CheckUse(use x509.ExtKeyUsage) error {
+	if len(s.keys) == 0 || slices.ContainsFunc(s.keys, func(k tls.Certificate) bool {
+		uses := k.Leaf.ExtKeyUsage
+		return len(uses)+len(k.Leaf.UnknownExtKeyUsage) == 0 || slices.Contains(uses, use) || slices.Contains(uses, x509.ExtKeyUsageAny)
+	}) {
+		return nil
+	}
+	return fmt.Errorf("the certificate in %s lacks the extended key usage %v", s.keyStore, use)
+}
+
+// CheckTrust returns an error if nodes with the stores of s and next would reject each other's
+// certificates for the given use. The other nodes' stores are unknown, so s stands in for them. If
+// s rejects its own certificate, the nodes must have different stores, and nothing can be said.
+func (s *Settings) CheckTrust(next *Settings, use x509.ExtKeyUsage, now time.Time) error {
+	if s.SameStores(next) {
+		return nil
+	}
+	if end := s.Expiry(); end.Before(now) {
+		if s.accept(s, use, end) != nil || s.sameKeys(next) {
+			return nil
+		}
+		return next.accept(next, use, now) // nobody accepts the old certificate any more
+	}
+	if s.accept(s, use, now) != nil {
+		return nil
+	}
+	return cmp.Or(next.accept(next, use, now), s.accept(next, use, now), next.accept(s, use, now))
+}
+
+// accept returns an error if peer has certificates, but s trusts none of them for the given use.
+func (s *Settings) accept(peer *Settings, use x509.ExtKeyUsage, at time.Time) (failure error) {
+	for _, k := range peer.keys {
+		_, err := k.Leaf.Verify(x509.VerifyOptions{Roots: s.trusted, Intermediates: newPool(issuers(k)), KeyUsages: []x509.ExtKeyUsage{use}, CurrentTime: at})
+		if err == nil {
+			return nil
+		}
+		failure = fmt.Errorf("%s: %w", peer.keyStore, s.explain(k.Leaf, err))
+	}
+	return failure
+}
+
+// SameStores reports whether two settings have the same certificates and trust the same
+// authorities.
+func (s *Settings) SameStores(o *Settings) bool { return s.trusted.Equal(o.trusted) && s.sameKeys(o) }
+
+func (s *Settings) sameKeys(o *Settings) bool {
+	return slices.EqualFunc(s.keys, o.keys, func(a, b tls.Certificate) bool {
+		return slices.EqualFunc(a.Certificate, b.Certificate, bytes.Equal)
+	})
+}
+
+// CheckSuccessor returns an error if next must not replace s while the node runs. A new subject
+// would change the node's principal, and a lost name would lock out clients.
+func (s *Settings) CheckSuccessor(next *Settings, allowSubject, allowNames bool) error {
+	if len(s.keys) != len(next.keys) && (!allowSubject || !allowNames || len(next.keys) == 0) {
+		return fmt.Errorf("the key store has %d keys instead of %d; restart the node to use it", len(next.keys), len(s.keys))
+	}
+	for i := range min(len(s.keys), len(next.keys)) {
+		old, now := s.keys[i].Leaf, next.keys[i].Leaf
+		if !allowSubject && !strings.EqualFold(old.Subject.String(), now.Subject.String()) {
+			return fmt.Errorf("the subject would change from %q to %q; this requires ssl.allow.dn.changes=true", old.Subject, now.Subject)
+		}
+		for _, name := range alternativeNames(old) {
+			if !allowNames && !slices.Contains(alternativeNames(now), name) {
+				return fmt.Errorf("the new certificate lacks the name %s; this requires ssl.allow.san.changes=true", name)
+			}
+		}
+	}
+	return nil
+}
+
+func alternativeNames(c *x509.Certificate) []string {
+	names := slices.Concat(c.DNSNames, c.EmailAddresses)
+	for _, ip := range c.IPAddresses {
+		names = append(names, ip.String())
+	}
+	for _, uri := range c.URIs {
+		names = append(names, uri.String())
+	}
+	return names
+}
