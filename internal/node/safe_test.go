@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -13,20 +14,23 @@ func TestSafeOverHTTP(t *testing.T) {
 	d.start()
 	defer stop(t, d.nodes[0])
 	defer stop(t, d.nodes[1])
+	var asked sync.WaitGroup // an answer takes a second, so ask at the same time
+	defer asked.Wait()
 	f := func(path, status, part string) {
-		t.Helper()
+		want := status + " with " + part
 		for _, n := range d.nodes {
-			want := path + ": " + status + " with " + part
-			becomes(t, want, func() string {
+			ask := func() string {
 				got := get(n.HTTPAddr(), "/safe/"+path)
 				if strings.HasPrefix(got, status) && strings.Contains(got, part) {
 					return want
 				}
 				return got
-			})
+			}
+			asked.Go(func() { t.Run(path, func(t *testing.T) { becomes(t, want, ask) }) })
 		}
 	}
 	f("stop?broker=2", "200", `"safe":true`)
+	asked.Wait()
 	cl := client(t, d.nodes[1])
 	defer cl.Close()
 	if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
