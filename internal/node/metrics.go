@@ -5,10 +5,13 @@ package node
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/metadata"
@@ -21,6 +24,7 @@ import (
 func (m *monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeProcess(w)
 	m.writeListeners(w)
+	m.writeCertificates(w)
 	m.writeRequests(w)
 	if m.hasQuorum.Load() {
 		image, status := m.n.Image(), m.n.quorum.Status()
@@ -70,6 +74,17 @@ func (m *monitor) writeListeners(w *ops.Writer) {
 	each(b.Counter("failed-authentication-total"), func(l *server.Metrics) int64 { return l.FailedHandshakes.Load() })
 	each(b.Counter("incoming-byte-total"), func(l *server.Metrics) int64 { return l.BytesIn.Load() })
 	each(b.Counter("outgoing-byte-total"), func(l *server.Metrics) int64 { return l.BytesOut.Load() })
+}
+
+func (m *monitor) writeCertificates(w *ops.Writer) {
+	c := m.n.Config()
+	f := w.Gauge("highwater_certificate_expiry_timestamp_seconds", "When the certificate in use expires.")
+	for _, name := range slices.Sorted(maps.Keys(c.Protocols)) {
+		inUse := config.UsesTLS(c.Protocols[name]) && (listens(c, name) || betweenNodes(c, name))
+		if st := m.n.security.storesOf(name); inUse && st.Settings != nil && !st.Expiry().IsZero() {
+			f.Int(st.Expiry().Unix(), w.Label("listener", name))
+		}
+	}
 }
 
 func (m *monitor) writeRequests(w *ops.Writer) {

@@ -154,3 +154,14 @@ func TestTokenLogin(t *testing.T) {
 	}
 	becomes(t, "SASL_AUTHENTICATION_FAILED", createAnother)
 }
+
+func TestCertificateExpiryMetric(t *testing.T) {
+	ca := tlstest.Authority(t, "ca")
+	pair := ca.Issue(t, "node")
+	n := start(t, format(t, withHTTP, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
+		"ssl.keystore.location="+pair.File, "ssl.truststore.location="+ca.File))
+	defer stop(t, n)
+	becomes(t, fmt.Sprint(pair.Cert.NotAfter.Unix()), func() string {
+		return values(scrape(n), `highwater_certificate_expiry_timestamp_seconds{listener="CONTROLLER"}`)
+	})
+}

@@ -64,6 +64,11 @@ func Listen(o Options) (*Server, error) {
 		if err := stores.load(time.Now()); err != nil {
 			return nil, err
 		}
+		metrics := o.Metrics
+		o.Metrics = func(ctx context.Context, w *Writer) {
+			metrics(ctx, w)
+			stores.writeExpiry(w, time.Now())
+		}
 	}
 	l, err := net.Listen("tcp", net.JoinHostPort(o.Host, strconv.Itoa(o.Port)))
 	if err != nil {

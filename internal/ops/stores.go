@@ -56,3 +56,8 @@ func (s *stores) current(now time.Time) *tls.Config {
 	}
 	return s.config.Load()
 }
+
+func (s *stores) writeExpiry(w *Writer, now time.Time) {
+	s.current(now) // a scraper keeps its connection, so there may be no handshake that reloads
+	w.Gauge("highwater_http_certificate_expiry_timestamp_seconds", "When the certificate of the HTTP listener expires.").Int(s.inUse.Load().Expiry().Unix())
+}
