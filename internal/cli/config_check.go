@@ -9,13 +9,16 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/saslconf"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 const configUsage = `usage: highwater config check [--json] [--strict] [--override KEY=VALUE]… FILE…
 Explains each FILE, a node's server.properties: the meaning and effect of every key, mistakes and how to fix them, and
 what a cluster needs to survive the loss of a machine. With the files of several nodes of one cluster, it also reports
-contradictions between them. Nothing is started, opened or changed.
+contradictions between them. It reads the stores and the JAAS file, but starts and changes nothing.
+A problem that may not exist on the node's own machine is marked "verify", and doesn't change the exit status.
   --json            print one JSON object
   --strict          treat advice and the checklist as mistakes
   --override K=V    like kafka-server-start's option, applied to every file
@@ -23,11 +26,12 @@ Exit status: 0 if there are no mistakes, 1 if there are any, 2 if a file cannot 
 
 // checked is the result of `config check`, as --json prints it.
 type checked struct {
-	Files    []*config.Report `json:"files"`
-	Together []config.Finding `json:"together"`
-	Errors   int              `json:"errors"`
-	Mistakes int              `json:"mistakes"`
-	Advice   int              `json:"advice"` // includes the checklist items that don't hold
+	Files      []*config.Report `json:"files"`
+	Together   []config.Finding `json:"together"`
+	Errors     int              `json:"errors"`
+	Mistakes   int              `json:"mistakes"`
+	Advice     int              `json:"advice"` // includes the checklist items that don't hold
+	Unverified int              `json:"unverified,omitempty"`
 }
 
 // runConfig implements `highwater config`, which has only one command, check.
@@ -113,7 +117,10 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 	p, err := parseServerConfig(text, overrides)
 	if err == nil {
 		r := config.Explain(name, p)
-		r.Findings = append(r.Findings, checkJAAS(p)...)
+		r.Add(checkJAAS(p)...)
+		if c := r.Broker(); c != nil {
+			r.Add(node.CheckSecurity(c, osfs.New(""))...)
+		}
 		return r, nil
 	}
 	// Either the file can't be split into keys and values, or a config provider failed. Report that
@@ -141,6 +148,8 @@ func (c *checked) count() {
 				c.Errors++
 			case config.LevelMistake:
 				c.Mistakes++
+			case config.LevelUnknown:
+				c.Unverified++
 			default:
 				c.Advice++
 			}
@@ -168,7 +177,7 @@ func (c *checked) print(e *Env) {
 		e.Println("\nThe files together")
 		printFindings(e, c.Together)
 	}
-	if len(c.Files) > 1 || c.Errors+c.Mistakes+c.Advice > 0 {
+	if len(c.Files) > 1 || c.Errors+c.Mistakes+c.Unverified+c.Advice > 0 {
 		e.Println()
 	}
 	switch {
@@ -176,6 +185,8 @@ func (c *checked) print(e *Env) {
 		e.Printf("%s, %s, %s: a node will not start with this configuration.\n", many(c.Errors, "error"), many(c.Mistakes, "mistake"), adviceText(c.Advice))
 	case c.Mistakes > 0:
 		e.Printf("%s, %s.\n", many(c.Mistakes, "mistake"), adviceText(c.Advice))
+	case c.Unverified > 0:
+		e.Printf("%s could not be verified here, and may keep a node from starting; %s.\n", many(c.Unverified, "setting"), adviceText(c.Advice))
 	case c.Advice > 0:
 		e.Printf("No mistakes, %s.\n", adviceText(c.Advice))
 	default:

@@ -332,7 +332,7 @@ func (b *Broker) Unknown() []Unknown {
 	var out []Unknown
 	for _, k := range slices.Sorted(maps.Keys(b.static)) {
 		if BrokerTable.Lookup(k) == nil && !prefixed(k) {
-			out = append(out, Unknown{k, hint(k)})
+			out = append(out, Unknown{shownKey(k, b.static[k]), hint(k)})
 		}
 	}
 	return out

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -17,6 +18,8 @@ const (
 	LevelError   Level = "error"   // the node won't start
 	LevelMistake Level = "mistake" // the node starts, but probably not as intended
 	LevelAdvice  Level = "advice"
+	// LevelUnknown is for a problem here that may not exist where the node runs.
+	LevelUnknown Level = "verify"
 )
 
 // Finding describes a problem in a file that should be fixed.
@@ -146,18 +149,28 @@ func Explain(file string, p *Properties) *Report {
 	r.checkKeys()
 	r.checkEncoding()
 	r.checkValues()
+	r.checkSuperUsers()
 	r.checkLogDirs()
 	r.checkConflicts()
 	r.checkListeners()
 	r.checklist()
-	rank := map[Level]int{LevelError: 0, LevelMistake: 1, LevelAdvice: 2}
+	r.Add()
+	return r
+}
+
+// Broker returns the configuration without its invalid values, or nil if that isn't usable.
+func (r *Report) Broker() *Broker { return r.node.broker }
+
+// Add adds findings, and sorts all of them by level and line.
+func (r *Report) Add(findings ...Finding) {
+	r.Findings = append(r.Findings, findings...)
+	rank := map[Level]int{LevelError: 0, LevelMistake: 1, LevelUnknown: 2, LevelAdvice: 3}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		if d := rank[a.Level] - rank[b.Level]; d != 0 {
 			return d
 		}
 		return a.Line - b.Line
 	})
-	return r
 }
 
 // FixOf returns advice on how to fix an error returned by NewBroker.
@@ -235,10 +248,10 @@ func (r *Report) explainKeys() {
 				e.Value = Hidden
 			}
 		default:
-			if !secret(name) {
+			// Without a hint, this may be a part of a secret whose line lacks a backslash.
+			if e.Key, e.Why = shownKey(name, text), hint(name); e.Why != "" && !secret(name) {
 				e.Value = text
 			}
-			e.Why = hint(name)
 		}
 		r.Keys = append(r.Keys, e)
 	}
@@ -249,10 +262,27 @@ func knownPrefix(name string) bool {
 	return !listener && prefixed(name)
 }
 
+const missingBackslash = "If it continues the line above, end that line with a backslash. Otherwise remove it."
+
+// shownKey hides an unknown key that looks like the rest of a value, such as a quoted password or a
+// line of a private key.
+func shownKey(name, text string) string {
+	const pemLine = 64
+	fragment := strings.ContainsAny(name, `"';+/`) || !strings.Contains(name, ".") && (len(name) >= pemLine || strings.Trim(text, "= ") == "")
+	if fragment && BrokerTable.Lookup(name) == nil && !prefixed(name) && hint(name) == "" {
+		return Hidden
+	}
+	return name
+}
+
 // checkKeys finds keys that are unused, repeated or deprecated.
 func (r *Report) checkKeys() {
 	l := r.node
 	for _, name := range l.p.Keys() {
+		if shownKey(name, l.static[name]) == Hidden {
+			r.add(Finding{LevelMistake, "", l.line(name), "This line sets no known key.", missingBackslash})
+			continue
+		}
 		if at := l.p.Earlier(name); at != nil {
 			r.mistake(name, fmt.Sprintf("%s is set %d times in the file (also in line %s). The last one wins.", name, len(at)+1, joinInts(at)), "Keep only one.")
 		}
@@ -261,6 +291,8 @@ func (r *Report) checkKeys() {
 		case k == nil && !prefixed(name):
 			what := hint(name)
 			switch {
+			case what == "" && (!strings.Contains(name, ".") || strings.HasPrefix(name, "user_")):
+				r.mistake(name, name+" is unknown and has no effect.", missingBackslash)
 			case what == "":
 				r.mistake(name, name+" is unknown and has no effect.", "Remove it, unless it belongs to a Kafka plug-in.")
 			case strings.HasPrefix(what, "no such key; did you mean "):
@@ -281,6 +313,7 @@ func (r *Report) checkKeys() {
 			switch {
 			case listener != strings.ToLower(listener):
 				r.mistake(name, name+" is ignored: the listener's name must be in lower case.", "Write "+strings.Replace(name, listener, strings.ToLower(listener), 1)+".")
+			case listener == "http" && l.text(httpListenerKey) != "":
 			case l.broker != nil && l.broker.Protocols[strings.ToUpper(listener)] == "":
 				r.mistake(name, fmt.Sprintf("%s is ignored: there is no listener %s.", name, strings.ToUpper(listener)), "Correct the name, or remove the line.")
 			}
@@ -293,7 +326,7 @@ func (r *Report) checkEncoding() {
 	for _, name := range r.node.p.FileOrder() {
 		v, differs := r.node.p.Misread(name)
 		switch {
-		case !differs:
+		case !differs, shownKey(name, r.node.static[name]) == Hidden:
 		case v == "":
 			r.advise(name, "Kafka would not find "+name+" in this file, because it doesn't support byte order marks.", "If Kafka should also read this file, save it as UTF-8 without a byte order mark.")
 			return // this may affect every key, so one finding is enough
@@ -326,6 +359,17 @@ func (r *Report) checkValues() {
 		}
 		if !slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Key == name && f.Fix == fix }) {
 			r.mistake(name, fmt.Sprintf("The value of %s is %s.", name, text), fix)
+		}
+	}
+}
+
+var commaBeforeUser = regexp.MustCompile(`[,\s]User:`)
+
+// checkSuperUsers finds principals that aren't separated by semicolons.
+func (r *Report) checkSuperUsers() {
+	for p := range strings.SplitSeq(r.node.static["super.users"], ";") {
+		if p = strings.TrimSpace(p); commaBeforeUser.MatchString(p) {
+			r.mistake("super.users", fmt.Sprintf("super.users takes %q as the name of one user.", p), "Separate principals with semicolons.")
 		}
 	}
 }

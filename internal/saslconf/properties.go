@@ -173,3 +173,12 @@ func kerberosLogin(options map[string]string) kerberos.Login {
 		Keytab: strings.TrimPrefix(options["keyTab"], "file:"), Cache: options["ticketCache"],
 	}
 }
+
+// CheckModule returns an error if the mechanism has no usable login module. It contacts nobody.
+func (p Properties) CheckModule() error {
+	_, err := p.options()
+	return err
+}
+
+// UsesPassword reports whether the mechanism is PLAIN or SCRAM.
+func (p Properties) UsesPassword() bool { return p.Mechanism != oauth && p.Mechanism != gssapi }

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"crypto/x509"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+)
+
+const plainModule = "org.apache.kafka.common.security.plain.PlainLoginModule required "
+
+func writeIn(t *testing.T, dir, name, text string) string {
+	t.Helper()
+	path := filepath.Join(dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestConfigCheckSecurity(t *testing.T) {
+	t.Setenv("KAFKA_OPTS", "")
+	dir, ca := t.TempDir(), tlstest.Authority(t, "ca")
+	const keys, jaas = "ssl.keystore.location=", "listener.name.client.plain.sasl.jaas.config="
+	base := strings.Join([]string{"process.roles=broker,controller", "node.id=1", "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@h:3",
+		"listeners=CLIENT://h:1,PLAINTEXT://h:2,CONTROLLER://h:3", "listener.security.protocol.map=CLIENT:SASL_SSL,PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
+		"log.dirs=" + dir, "sasl.enabled.mechanisms=PLAIN", jaas + plainModule + ";", keys + ca.Issue(t, "node").File, "ssl.truststore.location=" + ca.File, ""}, "\n")
+	f := func(lines string, status int, want string) {
+		t.Helper()
+		key, _, _ := strings.Cut(lines, "=")
+		file := writeIn(t, dir, "server.properties", strings.Replace(base, "\n"+key+"=", "\n#", 1)+lines)
+		got, out, _ := call(t, runConfig, "check", file)
+		_, asJSON, _ := call(t, runConfig, "check", "--json", file)
+		if got != status || !strings.Contains(out, want) || strings.Contains(out+asJSON, "hunter2") {
+			t.Errorf("status %d, want %d with %q and without the password:\n%s", got, status, want, out)
+		}
+	}
+	missing, wrongPassword := keys+dir+"/missing.p12", keys+"../tlsconf/testdata/key.p12\nssl.keystore.password=hunter2"
+	expired := ca.Issue(t, "node", tlstest.Expired).File
+	f("", 0, "No mistakes,")
+	f(wrongPassword, 1, "the password is wrong")
+	f(missing, 0, "no such file")
+	f(missing, 0, "1 setting could not be verified")
+	f(keys, 1, "TLS needs a certificate")
+	f(keys+expired, 1, "only valid from")
+	f("highwater.http.listener=https://:1\nlistener.name.http."+keys+expired, 1, "only valid from")
+	f(keys+ca.Issue(t, "node", tlstest.OnlyFor(x509.ExtKeyUsageServerAuth)).File+"\nssl.client.auth=required", 1, "clientAuth")
+	f("highwater.http.listener=https://:1\nlistener.name.http.ssl.client.auth=none", 0, "No mistakes,")
+	f(jaas, 0, "Could not find a 'KafkaServer'")
+	f(jaas+"com.acme.Login required;", 1, "is not supported")
+	f("super.users=User:a,User:b", 1, "semicolons")
+	f("super.users=User:CN=a,OU=b;User:c", 0, "No mistakes,")
+	for _, rest := range []string{`user_admin="hunter2";`, `user_a.b="hunter2";`, `"hunter2";`, "oncall:hunter2", "MIIhunter2==", "MIIhunter2\nMIIhunter2"} {
+		f(jaas+plainModule+"\n  "+rest, 1, "backslash")
+	}
+
+	// The log directory shows whose machine this is.
+	writeIn(t, dir, "meta.properties", "version=1\ncluster.id=c\nnode.id=1\n")
+	f(missing, 1, "will not start")
+	writeIn(t, dir, "meta.properties", "version=1\ncluster.id=c\nnode.id=2\n")
+	f(wrongPassword, 0, "could not be verified")
+
+	status, out, _ := call(t, runConfig, "check", "--strict", "testdata/config/broker1.properties",
+		"--override=highwater.http.listener=https://:1", "--override="+missing)
+	if status != 0 {
+		t.Errorf("--strict fails for another machine's file:\n%s", out)
+	}
+}
