@@ -44,6 +44,8 @@ type connectionHook struct {
 	mu        sync.Mutex
 	connected bool                 // guarded by mu
 	refused   error                // guarded by mu; why the broker rejects this client
+	refusedBy string               // guarded by mu; that broker's address
+	refusedAt time.Time            // guarded by mu
 	warned    map[string]time.Time // guarded by mu; time of the last warning by address, to limit warnings to one per second
 	// lost, if set, is called in its own goroutine with the id of an unreachable broker, at most
 	// once per second.
@@ -54,18 +56,21 @@ type connectionHook struct {
 func (h *connectionHook) OnBrokerConnect(meta kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	addr := net.JoinHostPort(meta.Host, strconv.Itoa(int(meta.Port)))
 	if err == nil {
 		h.connected = true
+		if addr == h.refusedBy {
+			h.refused = nil
+		}
 		return
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed) {
 		return
 	}
 	if final := finalError(err); final != nil {
-		h.refused = final
+		h.refused, h.refusedBy, h.refusedAt = final, addr, time.Now()
 		return
 	}
-	addr := net.JoinHostPort(meta.Host, strconv.Itoa(int(meta.Port)))
 	if h.warned == nil {
 		h.warned = make(map[string]time.Time)
 	}
@@ -84,6 +89,20 @@ func (h *connectionHook) OnBrokerConnect(meta kgo.BrokerMetadata, _ time.Duratio
 func (h *connectionHook) refusal() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	return h.refused
+}
+
+// loginPause is how long a producer fails its records after a refusal, before it logs in again. It
+// is the default of reconnect.backoff.max.ms.
+const loginPause = time.Second
+
+// recentRefusal is like refusal, but returns nil once it is time for another login.
+func (h *connectionHook) recentRefusal() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.refusedAt) >= loginPause {
+		return nil
+	}
 	return h.refused
 }
 

@@ -255,7 +255,7 @@ func (q *partitionQueue) send(b *producerBatch) *attempt {
 		err = q.initProducer(ctx)
 	}
 	if err == nil {
-		err = p.hook.refusal()
+		err = p.hook.recentRefusal()
 	}
 	if err != nil {
 		if final := finalError(err); final != nil {
