@@ -295,7 +295,7 @@ func (t *configsTool) alterScram(user string, add []Property, del []string) erro
 	for _, p := range add {
 		m := scramValue.FindStringSubmatch(p.Value)
 		if m == nil {
-			return illegalArgument(fmt.Sprintf("Invalid credential property %s=%s", strings.ReplaceAll(p.Key, "-", "_"), p.Value))
+			return illegalArgument(fmt.Sprintf("Invalid credential property %s=[hidden]. Write %s=[password=…] or [iterations=…,password=…].", strings.ReplaceAll(p.Key, "-", "_"), p.Key))
 		}
 		iterations := minIterations
 		if m[1] != "" {

@@ -36,10 +36,11 @@ func parseScrams(args []string) ([]*metadata.ScramCredential, error) {
 	return out, nil
 }
 
+// parseScram keeps values out of its errors. After a typo, any of them may contain the password.
 func parseScram(arg string) (*metadata.ScramCredential, error) {
 	mechanism, text, ok := strings.Cut(arg, "=")
-	if !ok {
-		return nil, tersef("Failed to find equals sign in SCRAM argument '%s'", arg)
+	if !ok || strings.ContainsAny(mechanism, "[:,") {
+		return nil, terse("Failed to find equals sign in SCRAM argument. Write SCRAM-SHA-512=[name=…,password=…]")
 	}
 	c := &metadata.ScramCredential{Iterations: scramMinIterations}
 	var digest func() hash.Hash
@@ -59,10 +60,10 @@ func parseScram(arg string) (*metadata.ScramCredential, error) {
 		return nil, terse("Expected configuration string to end with ]")
 	}
 	given := make(map[string]string)
-	for _, part := range strings.Split(text[1:len(text)-1], ",") {
+	for i, part := range strings.Split(text[1:len(text)-1], ",") {
 		k, v, ok := strings.Cut(strings.TrimSpace(part), "=")
 		if !ok {
-			return nil, tersef("No equals sign found in SCRAM component: %s", strings.TrimSpace(part))
+			return nil, tersef("No equals sign found in SCRAM component %d", i+1)
 		}
 		if len(v) >= 2 && v[0] == '"' && v[len(v)-1] == '"' {
 			v = v[1 : len(v)-1]
@@ -81,13 +82,13 @@ func parseScram(arg string) (*metadata.ScramCredential, error) {
 	salt, hasSalt := take("salt")
 	if hasSalt {
 		if c.Salt, err = base64.StdEncoding.DecodeString(salt); err != nil {
-			return nil, tersef("Failed to decode given salt: %s", salt)
+			return nil, terse("Failed to decode given salt: it must be base64")
 		}
 	}
 	if s, ok := take("iterations"); ok {
 		n, err := strconv.ParseInt(s, 10, 32)
 		if err != nil {
-			return nil, tersef("Failed to parse iterations count: %s", s)
+			return nil, terse("Failed to parse iterations count: it must be a number")
 		}
 		c.Iterations = int32(n)
 	}
@@ -102,7 +103,7 @@ func parseScram(arg string) (*metadata.ScramCredential, error) {
 		return nil, terse("You must supply 'salt' with 'saltedpassword' to add-scram")
 	default:
 		if salted, err = base64.StdEncoding.DecodeString(saltedText); err != nil {
-			return nil, tersef("Failed to decode given saltedPassword: %s", saltedText)
+			return nil, terse("Failed to decode given saltedPassword: it must be base64")
 		}
 	}
 	if len(given) > 0 {
