@@ -37,6 +37,8 @@ type admin struct {
 	active      int32 // id of the active controller, -1 if unknown
 	// readCommitted makes end-offset lookups return the last stable offset.
 	readCommitted bool
+	// plainTimeouts is for our own tools, whose errors need not look like the AdminClient's.
+	plainTimeouts bool
 }
 
 // errNoNode indicates that the address of the required node is unknown.
@@ -270,7 +272,7 @@ func (a *admin) try(call string, timeout time.Duration, send func(context.Contex
 	start := time.Now()
 	deadline := start.Add(timeout)
 	backoff := max(a.conf.Duration("retry.backoff.ms"), 10*time.Millisecond)
-	tries, noNode := 0, false
+	tries, noNode, reason := 0, false, ""
 	for {
 		ctx, cancel := context.WithDeadline(a.ctx, minTime(deadline, time.Now().Add(a.conf.Duration("request.timeout.ms"))))
 		tries++
@@ -289,7 +291,13 @@ func (a *admin) try(call string, timeout time.Duration, send func(context.Contex
 			noNode = true
 		}
 		left := time.Until(deadline)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			reason = ": " + err.Error()
+		}
 		if left <= 0 {
+			if a.plainTimeouts {
+				return nil, exception("TimeoutException", fmt.Sprintf("no answer within %v%s", timeout, reason))
+			}
 			if noNode || !a.hook.everConnected() {
 				return nil, exception("TimeoutException", "Timed out waiting for a node assignment. Call: "+call)
 			}

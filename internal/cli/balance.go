@@ -58,7 +58,6 @@ func balanceCommand(base *maintenance) error {
 	if err := m.confirm(); err != nil {
 		return err
 	}
-	m.resume = resumeMoves
 	if err := m.carryOut(v, moves); err != nil {
 		return err
 	}

@@ -79,7 +79,6 @@ func (m *mover) drain(v *clusterView, ids []kafka.BrokerID) error {
 	if err := m.confirm(); err != nil {
 		return err
 	}
-	m.resume = resumeMoves
 	if err := m.setCordons(cordon, true); err != nil {
 		return err
 	}
@@ -165,11 +164,14 @@ func (m *mover) setCordons(ids []kafka.BrokerID, on bool) error {
 		if err == nil {
 			err = configResult(r)
 		}
+		if err == nil && on {
+			m.resume = "The cordon remains. Repeat the command to finish, or add --undo to remove the cordon."
+		}
 		if err == nil {
 			err = m.awaitCordon(id, on)
 		}
 		if err != nil {
-			return fmt.Errorf("change %s of broker %d: %w", cordonKey, id, err)
+			return fmt.Errorf("change %s of broker %d: %w", cordonKey, id, needs("AlterConfigs", err))
 		}
 	}
 	return nil

@@ -64,6 +64,7 @@ func isrChanges(e *Env) error {
 		return err
 	}
 	defer a.Close()
+	a.plainTimeouts = true
 	return (&isrWatcher{e, topics}).watch(newLiveSource(a), t.p.Has(history))
 }
 

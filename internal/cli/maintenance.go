@@ -96,6 +96,7 @@ func (m *maintenance) connect() error {
 		return err
 	}
 	a.log.w = io.Discard // these commands expect nodes to be down, and say so themselves
+	a.plainTimeouts = true
 	m.brokerLinks = newBrokerLinks(a)
 	for i, seed := range a.seeds {
 		var r kmsg.Response

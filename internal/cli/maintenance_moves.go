@@ -142,6 +142,9 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 // asks package safety again before each start.
 func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 	waiting, total := slices.Clone(moves), planned.bytesLeft(moves...)
+	if len(planned.ongoing) > 0 {
+		m.resume = resumeMoves
+	}
 	var running []safety.Move
 	missed := map[kafka.TopicPartition]time.Time{}
 	return m.poll(func(elapsed time.Duration) (bool, error) {
@@ -216,8 +219,11 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 			m.throttled[k.topic] = true
 		}
 		tool, live := m.reassignTool(v)
+		if m.resume != resumeMoves {
+			m.resume = strings.TrimSpace(m.resume + " A throttle may be set. It is removed when a repeated command finishes.")
+		}
 		if err := tool.throttleMoves(live, all, m.rate); err != nil {
-			return fmt.Errorf("set the throttle: %w", cause(err))
+			return fmt.Errorf("set the throttle: %w", needs("AlterConfigs", cause(err)))
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -229,13 +235,18 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		}
 		req.Topics = append(req.Topics, t)
 	})
+	before := m.resume
+	m.resume = resumeMoves // even a request without a response may start moves
 	r, err := m.admin.controller("alterPartitionReassignments", req)
 	if err != nil {
 		return fmt.Errorf("reassign partitions: %w", err)
 	}
 	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
 	if err := codeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return fmt.Errorf("reassign partitions: %w", err)
+		if denied(err) {
+			m.resume = before
+		}
+		return fmt.Errorf("reassign partitions: %w", needs("Alter", err))
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -281,12 +292,12 @@ func (m *mover) removeThrottle(v *clusterView) error {
 	tool, live := m.reassignTool(v)
 	for _, b := range live {
 		if err := tool.alterBrokers(live, []int32{b.id}, "", nil, []string{leaderRate, followerRate}); err != nil {
-			return fmt.Errorf("remove the throttle of broker %d: %w", b.id, cause(err))
+			return fmt.Errorf("remove the throttle of broker %d: %w", b.id, needs("AlterConfigs", cause(err)))
 		}
 	}
 	for some := range slices.Chunk(changes, perRequest) {
 		if err := m.admin.alterConfigs(some); err != nil {
-			return fmt.Errorf("remove the throttle of topics: %w", err)
+			return fmt.Errorf("remove the throttle of topics: %w", needs("AlterConfigs", err))
 		}
 	}
 	m.e.Println("Removed the throttle.")
@@ -323,7 +334,7 @@ func (m *maintenance) electPreferred(wanted func(safety.Partition) bool) (v *clu
 				return false, fmt.Errorf("elect leaders: %w", err)
 			}
 			if err := codeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && denied(err) {
-				return false, fmt.Errorf("elect leaders: %w", err)
+				return false, fmt.Errorf("elect leaders: %w", needs("Alter", err))
 			}
 		}
 		return len(keys) == 0, nil

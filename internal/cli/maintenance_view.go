@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/safety"
 )
 
@@ -31,6 +33,8 @@ type clusterView struct {
 	configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
 	// doubt is the reason why no decision may be based on this view, or nil.
 	doubt error
+	// hidden is a topic that a broker stores but doesn't describe, or "".
+	hidden string
 	// changing is true if the brokers differ about topics, leaders or ISRs. For each partition, the
 	// view then has the word of its newest leader.
 	changing bool
@@ -92,6 +96,20 @@ func denied(err error) bool {
 		func(name string) bool { return j.Class == exception(name+"Exception", "").Class })
 }
 
+// needs adds the missing operation to an authorization error, and returns other errors unchanged.
+func needs(operation string, err error) error {
+	j, ok := errors.AsType[*JavaError](err)
+	if !ok || j.Code != kerr.ClusterAuthorizationFailed.Code && j.Code != kerr.TopicAuthorizationFailed.Code {
+		return err
+	}
+	resource := "the cluster"
+	if j.Code == kerr.TopicAuthorizationFailed.Code {
+		resource = "all topics"
+	}
+	text := strings.TrimSuffix(codeError(j.Code, nil).Text, ".")
+	return codeError(j.Code, new(fmt.Sprintf("%s; the user needs %s on %s", text, operation, resource)))
+}
+
 // readQuorum finds out which voters are live. All timestamps are from the leader's clock.
 //
 // A voter that died a moment ago still looks recent. With proof, a voter counts only if it fetches
@@ -101,7 +119,7 @@ func (m *maintenance) readQuorum(v *clusterView, proof bool) error {
 	return m.poll(func(waited time.Duration) (bool, error) {
 		q, err := describeQuorum(m.admin)
 		if err != nil {
-			return false, fmt.Errorf("ask the active controller: %w", err)
+			return false, fmt.Errorf("ask the active controller: %w", needs("Describe", err))
 		}
 		v.quorum, v.Voters, v.StaticVoters = q, nil, q.leader.ReplicaDirectoryID == [16]byte{}
 		decided := true
@@ -166,7 +184,28 @@ func (m *maintenance) readBrokers(v *clusterView) error {
 	} else if !reflect.DeepEqual(again, v.ongoing) {
 		v.doubt = errors.New("partitions keep starting and ending moves")
 	}
+	v.doubt = cmp.Or(m.checkHidden(v), v.doubt)
 	return m.readConfigs(v)
+}
+
+// checkHidden returns an error if an ACL hides a stored topic. A topic is also missing just after
+// its creation or deletion, which is worth waiting for. Asking for it by name shows the difference.
+func (m *maintenance) checkHidden(v *clusterView) error {
+	if v.hidden == "" {
+		return nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &v.hidden}}, false
+	r, err := m.askOnce(m.admin.seeds[0], req)
+	if err != nil {
+		return nil // the view is in doubt already
+	}
+	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return fmt.Errorf("describe topic %s: %w", v.hidden, needs("Describe and DescribeConfigs", codeError(t.ErrorCode, nil)))
+		}
+	}
+	return nil
 }
 
 func (m *maintenance) readMoves(v *clusterView) (map[partitionKey]reassignment, error) {
@@ -175,7 +214,7 @@ func (m *maintenance) readMoves(v *clusterView) (map[partitionKey]reassignment, 
 	}
 	moves, err := m.admin.reassignments(nil)
 	if err != nil {
-		return nil, fmt.Errorf("list the reassignments: %w", cause(err))
+		return nil, fmt.Errorf("list the reassignments: %w", needs("Describe", cause(err)))
 	}
 	return moves, nil
 }
@@ -187,7 +226,7 @@ func (m *maintenance) readBroker(b *safety.Broker, r *brokerReport) error {
 	}
 	dirs := resp.(*kmsg.DescribeLogDirsResponse)
 	if err := codeError(dirs.ErrorCode, nil); err != nil {
-		return err
+		return needs("Describe", err)
 	}
 	r.dirs, r.sizes = dirs.Dirs, map[partitionKey]int64{}
 	var open, free int64
@@ -261,6 +300,7 @@ func (v *clusterView) merge() {
 	for id, r := range v.reports {
 		for k := range r.sizes {
 			if newest[k] == nil && r.err == nil && k.topic != kafka.ClusterMetadataTopic {
+				v.hidden = k.topic
 				v.doubt = fmt.Errorf("broker %d stores %s, but doesn't describe it; this command needs Describe and DescribeConfigs on all topics", id, k)
 			}
 		}
@@ -291,7 +331,7 @@ func (m *maintenance) readConfigs(v *clusterView) error {
 		}
 		for _, t := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 			if err := codeError(t.ErrorCode, t.ErrorMessage); err != nil {
-				return fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, err)
+				return fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, needs("DescribeConfigs", err))
 			}
 			values := map[string]string{}
 			for _, c := range t.Configs {

@@ -176,7 +176,8 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 	}
 	began := time.Now()
 	for i, id := range ids {
-		r.resume = "To continue, repeat the command with these nodes: " + joinInts(ids[i:], " ")
+		repeat := "To continue, repeat the command with these nodes: " + joinInts(ids[i:], " ")
+		r.resume = repeat
 		if i > 0 && r.pause > 0 {
 			r.e.Flush()
 			if err := sleep(r.e.Context, r.pause); err != nil {
@@ -193,12 +194,14 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 		}
 		r.e.Printf("Restarting node %d (%d of %d%s).\n", id, i+1, len(ids), timeLeft(time.Since(began), int64(i), int64(len(ids)-i)))
 		r.e.Flush()
+		r.resume = fmt.Sprintf("Node %d may be down. Check that first, and start it if it doesn't run.\n%s", id, repeat)
 		if err := r.restart(id, v.address(id), commands[i]); err != nil {
 			return fmt.Errorf("restart node %d: %w", id, err)
 		}
 		if v, err = r.awaitSync(id); err != nil {
 			return err
 		}
+		r.resume = repeat
 		// Otherwise the nodes that were restarted first would end up with all leaders.
 		elected, err := r.electPreferred(func(p safety.Partition) bool { return p.Replicas[0] == id })
 		if err != nil {

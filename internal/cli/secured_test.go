@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	fkerr "github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/config"
+)
+
+// securedNode has the PLAIN users admin and ops. Only admin and a later SCRAM user late have rights.
+type securedNode struct{ *testNode }
+
+func startSecuredNode(t *testing.T) securedNode {
+	return securedNode{startTestNode(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config="+plainModule+`username=admin password=p user_admin=p user_ops=p;`,
+		"listener.name.plaintext.scram-sha-256.sasl.jaas.config="+plainModule+";",
+		"authorizer.class.name="+config.StandardAuthorizer, "super.users=User:admin;User:late;User:ANONYMOUS")}
+}
+
+// until repeats a command until its output contains want.
+func (v securedNode) until(user string, run func(*Env) int, args, want string) string {
+	v.t.Helper()
+	file := writeIn(v.t, v.t.TempDir(), "client.properties",
+		"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="+plainModule+"username="+user+" password=p;")
+	ctx, cancel := context.WithTimeout(v.t.Context(), time.Minute)
+	defer cancel()
+	for {
+		_, out := v.tool(ctx, run, nil, append(strings.Fields(args), "--command-config", file)...)
+		if strings.Contains(out, want) {
+			return out
+		}
+		if sleep(ctx, 50*time.Millisecond) != nil {
+			v.t.Fatalf("%s: want %q in:\n%s", args, want, out)
+		}
+	}
+}
+
+func TestProducerLogsInAgain(t *testing.T) {
+	v := startSecuredNode(t)
+	p, err := newProducer(&Env{Stderr: io.Discard}, []Property{{"bootstrap.servers", v.addr}, {"security.protocol", "SASL_PLAINTEXT"},
+		{"sasl.mechanism", "SCRAM-SHA-256"}, {"sasl.jaas.config", plainModule + "username=late password=p;"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	defer p.close(ctx)
+	send := func() error {
+		result := make(chan error, 1)
+		p.send(ctx, &kgo.Record{Topic: "t"}, func(_ *kgo.Record, err error) { result <- err })
+		return <-result
+	}
+	if err := send(); !denied(err) {
+		t.Fatalf("before the user exists: %v", err)
+	}
+	v.until("admin", runConfigs, "--alter --user late --add-config SCRAM-SHA-256=[password=p]", "Completed")
+	recovers := func() {
+		t.Helper()
+		for err := send(); err != nil; err = send() {
+			if sleep(ctx, 20*time.Millisecond) != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	recovers()
+	// Now the metadata is known, so no other request logs in.
+	p.hook.OnBrokerConnect(kgo.BrokerMetadata{}, 0, nil, fkerr.SaslAuthenticationFailed)
+	recovers()
+}
+
+// TestRefusalEnds verifies that a consumer doesn't end because of a login that has since succeeded.
+func TestRefusalEnds(t *testing.T) {
+	var h connectionHook
+	f := func(host string, err error, refused bool) {
+		t.Helper()
+		if h.OnBrokerConnect(kgo.BrokerMetadata{Host: host}, 0, nil, err); (h.refusal() != nil) != refused {
+			t.Errorf("got %v", h.refusal())
+		}
+	}
+	f("a", fkerr.SaslAuthenticationFailed, true)
+	f("b", nil, true)
+	f("a", nil, false)
+}
+
+func TestScramSecretsStayHidden(t *testing.T) {
+	f := func(err error) {
+		t.Helper()
+		if err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("got %v", err)
+		}
+	}
+	f(new(configsTool).alterScram("a", []Property{{"SCRAM-SHA-512", "pasword=hunter2"}}, nil))
+	for _, arg := range []string{"[password:hunter2]", "[password:hunter2,name=a]", "=[name=a,password:hunter2]", "=[name=a,password=x,hunter2]",
+		"=[name=a,salt=hunter2]", "=[name=a,salt=AAAA,saltedpassword=hunter2]", "=[name=a,iterations=4096;password=hunter2]"} {
+		_, err := parseScram("SCRAM-SHA-512" + arg)
+		f(err)
+	}
+}
+
+// TestMaintenanceNamesMissingACLs grants one operation after another.
+func TestMaintenanceNamesMissingACLs(t *testing.T) {
+	v := startSecuredNode(t)
+	allow := func(what string) {
+		v.until("admin", runACLs, "--add --allow-principal User:ops --operation "+what, "Adding")
+	}
+	v.until("ops", runSafe, "stop 1", "needs Describe on the cluster")
+	allow("Describe --cluster")
+	if out := v.until("ops", runDrain, "1 --yes", "needs AlterConfigs on the cluster"); strings.Contains(out, "Moves") {
+		t.Error(out)
+	}
+	v.until("admin", runTopics, "--create --topic t", "Created")
+	v.until("ops", runSafe, "stop 1", "describe topic t: Topic authorization failed; the user needs Describe and")
+	allow("Describe --topic t")
+	v.until("ops", runSafe, "stop 1", "needs DescribeConfigs on all topics")
+}
+
+func TestRollWarnsAboutCurrentNode(t *testing.T) {
+	v := startTestNode(t)
+	_, out := v.tool(t.Context(), runRoll, nil, "--yes", "--force", "--restart", "exit {id}")
+	if !strings.Contains(out, "Node 1 may be down") {
+		t.Error(out)
+	}
+}
+
+func TestMaintenanceTimeout(t *testing.T) {
+	v := startTestNode(t)
+	_, out := v.tool(t.Context(), func(e *Env) int {
+		return runMaintenance(e, func(m *maintenance) error {
+			if err := errors.Join(m.parseArgs(""), m.connect()); err != nil {
+				return err
+			}
+			_, err := m.admin.try("describeMetadataQuorum", time.Millisecond, func(context.Context) (kmsg.Response, error) { return nil, context.DeadlineExceeded })
+			return err
+		})
+	}, nil)
+	if !strings.HasSuffix(out, ": no answer within 1ms\n") {
+		t.Error(out)
+	}
+}
