@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 )
 
-// securedNode has the PLAIN users admin and ops. Only admin and a later SCRAM user late have rights.
+// securedNode has the PLAIN users admin and ops. The super users are admin and late.
 type securedNode struct{ *testNode }
 
 func startSecuredNode(t *testing.T) securedNode {

@@ -83,7 +83,7 @@ func (k *securityCheck) checkStores(listener string, get func(string) string, st
 	}
 	report(config.LevelMistake, st.CheckDates(time.Now()), "Renew it, or correct the clock.")
 	for _, use := range st.uses {
-		// A single controller connects to nobody, and a broker only guesses what controllers ask for.
+		// A single controller connects to nobody. A broker only guesses what is needed.
 		if st.server != nil && (use == x509.ExtKeyUsageServerAuth || k.c.IsBroker || len(k.c.Voters) != 1) {
 			report(config.LevelMistake, st.CheckUse(use), "Have it issued for both serverAuth and clientAuth.")
 		}
