@@ -23,6 +23,7 @@ const alterTimeout = 30 * time.Second
 var (
 	scramMechanisms = map[string]int8{"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
 	clientQuotas    = map[string]bool{"producer_byte_rate": true, "consumer_byte_rate": true, "request_percentage": true, "controller_mutation_rate": true}
+	onlyIterations  = regexp.MustCompile(`^iterations=[0-9]*$`)
 	scramValue      = regexp.MustCompile(`^(?s)(?:iterations=(-?[0-9]*),)?password=(.*)$`)
 )
 
@@ -295,7 +296,11 @@ func (t *configsTool) alterScram(user string, add []Property, del []string) erro
 	for _, p := range add {
 		m := scramValue.FindStringSubmatch(p.Value)
 		if m == nil {
-			return illegalArgument(fmt.Sprintf("Invalid credential property %s=[hidden]. Write %s=[password=…] or [iterations=…,password=…].", strings.ReplaceAll(p.Key, "-", "_"), p.Key))
+			shown := "[hidden]. Write [password=…] or [iterations=…,password=…]."
+			if onlyIterations.MatchString(p.Value) { // anything else may contain the password
+				shown = p.Value
+			}
+			return illegalArgument(fmt.Sprintf("Invalid credential property %s=%s", strings.ReplaceAll(p.Key, "-", "_"), shown))
 		}
 		iterations := minIterations
 		if m[1] != "" {
