@@ -33,11 +33,16 @@ func (r *Replica) saveTail(p Position, offset kafka.Offset) {
 // watermark can't rule that out, because after a crash it is seconds old. But clean elections lose
 // no committed records.
 func (r *Replica) mayBeCommitted(log *storage.Log, offset kafka.Offset) bool {
+	return offset < r.highWatermark.Load() || r.uncleanAfter(log, offset)
+}
+
+// uncleanAfter reports whether an unclean election may have followed the record at offset.
+func (r *Replica) uncleanAfter(log *storage.Log, offset kafka.Offset) bool {
 	t := r.set.image.Load().TopicByID(r.topicID)
 	if t == nil {
 		return false
 	}
 	p, _ := t.Partition(r.partition.Partition)
 	epoch, _ := log.EpochAt(offset)
-	return offset < r.highWatermark.Load() || epoch < p.CleanSince
+	return epoch < p.CleanSince
 }

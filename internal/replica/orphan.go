@@ -23,7 +23,7 @@ func (r *Replica) abortOrphanLocked(s *after, now time.Time, v *record.Validated
 		return false, nil
 	}
 	p, ok := log.Orphan(b, o.Origin, o.TransactionVersion)
-	if !ok || p.CurrentTxnFirstOffset >= ro.epochStart {
+	if !ok || p.CurrentTxnFirstOffset >= ro.epochStart || !r.uncleanAfter(log, p.CurrentTxnFirstOffset) {
 		return false, nil
 	}
 	check := log.Config().Validation(r.partition, record.Coordinator, now)
