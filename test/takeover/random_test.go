@@ -54,6 +54,9 @@ const parts = 2
 // partition roll and be compacted.
 const most = 1500
 
+// smallestSegment is the lowest segment size of a random topic. Brokers refuse larger batches.
+const smallestSegment = 4000
+
 // kinds lists the topics in a random directory. All have small segments.
 var kinds = []struct {
 	name    string
@@ -76,7 +79,7 @@ func (h *history) grow(ctx context.Context, t *testing.T, admin *kadm.Client, r 
 		for name, v := range k.configs {
 			c[name] = &v
 		}
-		size := fmt.Sprint(4000 + r.IntN(60000))
+		size := fmt.Sprint(smallestSegment + r.IntN(60000))
 		c["internal.segment.bytes"] = &size
 		name := k.name + "-" + tag
 		if _, err := admin.CreateTopic(ctx, parts, 1, c, name); err != nil {
@@ -129,7 +132,7 @@ func (h *history) storm(ctx context.Context, t *testing.T, n peer.Node, r *rand.
 		// UnknownTopicRetries is necessary because a broker discovers new topics with a delay.
 		o := []kgo.Opt{kgo.SeedBrokers(n.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.AlwaysRetryEOF(),
 			kgo.ProducerBatchCompression(codecs[r.IntN(len(codecs))].codec), kgo.ProducerLinger(time.Duration(r.IntN(5)) * time.Millisecond), kgo.MaxBufferedRecords(200),
-			kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond)}
+			kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerBatchMaxBytes(smallestSegment - 200)}
 		switch {
 		case inTransactions:
 			o = append(o, kgo.TransactionalID("txn-"+tag))
