@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -68,6 +69,9 @@ func replayAll(ctx context.Context, t *testing.T, r *Runner, tool string) []outc
 	if err != nil {
 		return []outcome{{name: "only", err: err}}
 	}
+	// This case was recorded while the unthrottled move of an earlier case happened to be running.
+	// A throttled move is certain to be running.
+	cases = moveAfter(cases, "execute-factor-change-refused", "ongoing-execute")
 	var out []outcome
 	for i := range cases {
 		if !only.MatchString(tool+"/"+cases[i].Name) || differs(cases[i].Name) {
@@ -78,6 +82,16 @@ func replayAll(ctx context.Context, t *testing.T, r *Runner, tool string) []outc
 		out = append(out, outcome{cases[i].Name, diff, time.Since(begin), err})
 	}
 	return out
+}
+
+// moveAfter moves the case with the given name behind a later one, if both exist.
+func moveAfter(cases []Case, name, later string) []Case {
+	from := slices.IndexFunc(cases, func(c Case) bool { return c.Name == name })
+	to := slices.IndexFunc(cases, func(c Case) bool { return c.Name == later })
+	if from < 0 || to < from {
+		return cases
+	}
+	return slices.Concat(cases[:from], cases[from+1:to+1], cases[from:from+1], cases[to+1:])
 }
 
 // differs reports whether the tools intentionally differ from Kafka's in a case.
