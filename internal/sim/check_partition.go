@@ -166,6 +166,12 @@ func (k *partitionCheck) look(b *broker) {
 // batch below its high watermark defines what is committed, and the others must match it.
 func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.Offset) {
 	id := r.Partition().Partition
+	if to < k.end(id) {
+		// DeleteRecords can raise a follower's high watermark to the middle of a committed batch.
+		for find(k.committed[id], to) < 0 {
+			to--
+		}
+	}
 	for _, e := range k.read(b, r, from, to) {
 		c := k.committed[id]
 		if e.base == k.end(id) {
