@@ -363,7 +363,7 @@ func (l *opening) loadSmallFiles(names []string) error {
 		}
 	}
 	if _, found := slices.BinarySearch(names, epochsName); !found {
-		return l.rebuildEpochs()
+		return l.rebuildEpochs(math.MaxInt64)
 	}
 	name := l.path + "/" + epochsName
 	b, err := l.fs.ReadFile(name, maxCheckpointSize)
@@ -373,17 +373,26 @@ func (l *opening) loadSmallFiles(names []string) error {
 	entries, err := decodeEpochs(b)
 	if err != nil {
 		l.found.note("leader epochs are damaged; rebuilding them from the log", "error", corrupt(name, -1, "%v", err))
-		return l.rebuildEpochs()
+		return l.rebuildEpochs(math.MaxInt64)
 	}
 	l.epochs.entries, l.epochs.stored = entries, entries
-	return nil
+	if l.clean || len(entries) == 0 || len(l.segments) == 0 || entries[0].Start <= max(l.startOffset, l.segments[0].base) {
+		return nil
+	}
+	// The history was written after DeleteRecords, but the new log start wasn't. The records are
+	// back, and a leader needs their epochs to see where a follower diverges.
+	err = l.rebuildEpochs(entries[0].Start)
+	for _, e := range entries {
+		l.epochs.assign(e.Epoch, e.Start)
+	}
+	return err
 }
 
-// rebuildEpochs rebuilds the leader epoch history from all readable batches.
-func (l *opening) rebuildEpochs() error {
+// rebuildEpochs rebuilds the leader epoch history from all readable batches below end.
+func (l *opening) rebuildEpochs(end kafka.Offset) error {
 	l.epochs.entries = nil
 	for _, s := range l.segments {
-		if s.size() == 0 {
+		if s.size() == 0 || s.base >= end {
 			continue
 		}
 		f, err := s.log.use()
@@ -399,6 +408,9 @@ func (l *opening) rebuildEpochs() error {
 			}
 			if serr != nil || !ok {
 				break // recovery will find the bad batch again and truncate the log there
+			}
+			if h.BaseOffset() >= end {
+				break
 			}
 			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset())
 		}
