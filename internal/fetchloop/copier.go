@@ -33,6 +33,7 @@ type Copier struct {
 	session    int32        // session id assigned by the leader, or 0
 	epoch      int32        // session epoch of the next request; 0 starts a new session
 	refused    bool         // the leader has no room for a session
+	draining   bool         // a repair waits until no request is in flight
 	lastStarts time.Time    // when lookAtStarts last ran
 
 	// Reused memory.
@@ -61,7 +62,7 @@ func (c *Copier) Due() bool {
 	if c.unanswered == 0 {
 		return !c.Paused()
 	}
-	return c.unanswered == 1 && len(c.dirty) > 0 && c.epoch > 0
+	return c.unanswered == 1 && len(c.dirty) > 0 && c.epoch > 0 && !c.draining
 }
 
 // Disconnected must be called when the connection is lost, which also loses every request in
@@ -301,6 +302,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		c.epoch++
 	}
 	c.unanswered++
+	c.draining = false
 	return req
 }
 
@@ -412,6 +414,7 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 // replicas accordingly.
 func (c *Copier) repair(now time.Time, ps []*partition, ask Ask) error {
 	if c.unanswered > 0 {
+		c.draining = true
 		for _, p := range ps {
 			c.queue(p) // the next response will report it again
 		}
