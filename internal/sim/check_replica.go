@@ -81,11 +81,10 @@ func (k *partitionCheck) checkMoved(id int32, p *metadata.Partition) {
 	}
 }
 
-// checkEpochs checks that a replica's leader epochs end where its batches say (D20). As in
-// Kafka, a crash can bring back deleted batches, but not their epochs.
+// checkEpochs checks that a replica's leader epochs end where its batches say (D20).
 func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []written) {
 	for i, e := range batches {
-		if e.last < k.started[r.Partition().Partition] || i+1 < len(batches) && batches[i+1].epoch == e.epoch {
+		if i+1 < len(batches) && batches[i+1].epoch == e.epoch {
 			continue
 		}
 		if epoch, end := r.Log().EndOffsetForEpoch(e.epoch); epoch != e.epoch || end != e.last+1 {

@@ -20,3 +20,9 @@ func TestOperations(t *testing.T) {
 	sweep(t, 60, operated(nil), "reassignments", "reassignments cancelled", "record deletions", "segments deleted", "disks wiped",
 		"changes of "+minISRKey, "changes of "+retentionKey, "changes of "+leaderThrottledKey, "changes of "+followerThrottledKey)
 }
+
+// TestRareOperations runs the seeds of two rare situations.
+func TestRareOperations(t *testing.T) {
+	checkSeed(t, operated(nil), 2350) // a crash brings back deleted records on a leader
+	checkSeed(t, operated(nil), 2510) // a follower is out of range with two fetches in flight
+}
