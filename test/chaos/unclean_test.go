@@ -103,11 +103,6 @@ func TestUncleanElection(t *testing.T) {
 
 	out, report := tool("leader-election", "--bootstrap-server", stable.Addr(), "--election-type", "unclean", "--all-topic-partitions")
 	t.Log(out, report)
-	for _, late := range []string{"(no answer in time)", "(timed out", "deadline exceeded)"} {
-		if strings.Contains(report+m.members[4].Output(), late) {
-			t.Skip("this machine is too busy: a broker missed the time limit of the survey")
-		}
-	}
 	if want := "Successfully completed leader election (UNCLEAN) for partitions orders-0\n"; out != want {
 		t.Errorf("standard output is %q, want %q", out, want)
 	}

@@ -1,6 +1,7 @@
 package guides
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os/exec"
@@ -13,15 +14,13 @@ import (
 var older = flag.String("older", "", "the absolute path of an older highwater binary, for TestUpgrade")
 
 // TestUpgrade changes three combined nodes from an older binary to this one, node by node and under
-// load, and back again.
+// load, and back again. Without -older, both are this binary, so only the restarts are tested.
 func TestUpgrade(t *testing.T) {
-	if *older == "" {
-		t.Skip("needs -older")
-	}
 	newer, err := peer.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
+	previous := cmp.Or(*older, newer)
 	eachELR(t, func(t *testing.T, elr bool) {
 		c := newCluster(t, peer.Highwater, elr)
 		ids := []int{1, 2, 3}
@@ -30,10 +29,10 @@ func TestUpgrade(t *testing.T) {
 		c.set(c.voters(ids...), "metadata.log.max.record.bytes.between.snapshots=1000")
 		for _, id := range ids {
 			c.configure(id, combined)
-			if out, err := exec.Command(*older, append([]string{"storage"}, c.formatArgs(id)...)...).CombinedOutput(); err != nil {
+			if out, err := exec.Command(previous, append([]string{"storage"}, c.formatArgs(id)...)...).CombinedOutput(); err != nil {
 				t.Fatalf("format node %d: %v\n%s", id, err, out)
 			}
-			c.runWith(id, *older, "server-start", c.nodes[id].Config())
+			c.runWith(id, previous, "server-start", c.nodes[id].Config())
 		}
 		c.start(ids...)
 		c.expect("brokers", "1,2,3")
@@ -50,7 +49,7 @@ func TestUpgrade(t *testing.T) {
 		}
 		pay()
 
-		for _, binary := range []string{newer, *older} {
+		for _, binary := range []string{newer, previous} {
 			for _, id := range ids {
 				c.stop(id)
 				c.progress()
