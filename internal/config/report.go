@@ -248,8 +248,7 @@ func (r *Report) explainKeys() {
 				e.Value = Hidden
 			}
 		default:
-			// Without a hint, this may be a part of a secret whose line lacks a backslash.
-			if e.Key, e.Why = shownKey(name, text), hint(name); e.Why != "" && !secret(name) {
+			if e.Key, e.Why = shownKey(name, text), hint(name); e.Key != Hidden && !secret(name) && !strayOption(name, text) {
 				e.Value = text
 			}
 		}
@@ -263,6 +262,12 @@ func knownPrefix(name string) bool {
 }
 
 const missingBackslash = "If it continues the line above, end that line with a backslash. Otherwise remove it."
+
+// strayOption reports whether an unknown key looks like a JAAS option whose previous line lacks a
+// backslash. Its value may be a password.
+func strayOption(name, text string) bool {
+	return hint(name) == "" && (!strings.Contains(name, ".") || strings.HasPrefix(name, "user_") || strings.ContainsAny(text, `"';`))
+}
 
 // shownKey hides an unknown key that looks like the rest of a value, such as a quoted password or a
 // line of a private key.
@@ -291,7 +296,7 @@ func (r *Report) checkKeys() {
 		case k == nil && !prefixed(name):
 			what := hint(name)
 			switch {
-			case what == "" && (!strings.Contains(name, ".") || strings.HasPrefix(name, "user_")):
+			case strayOption(name, l.static[name]):
 				r.mistake(name, name+" is unknown and has no effect.", missingBackslash)
 			case what == "":
 				r.mistake(name, name+" is unknown and has no effect.", "Remove it, unless it belongs to a Kafka plug-in.")
