@@ -35,6 +35,8 @@ type Broker struct {
 	// AskTransaction is called before the first batch of a transaction is appended. Without it,
 	// transactional batches are refused.
 	AskTransaction AskTransaction
+	// ShareStates reaches the share coordinators.
+	ShareStates ShareStates
 	// Authorize is called before each operation. nil allows everything.
 	Authorize Authorize
 
