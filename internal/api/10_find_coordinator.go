@@ -1,12 +1,16 @@
 package api
 
 // FindCoordinator, versions 0 to 6 (KIP-98, 699, 890, 932). It returns the broker that coordinates
-// a group or a transactional ID, which is the leader of the partition that stores its state. If the
-// internal topic doesn't exist yet, the request creates it, and the client retries.
+// a group, a transactional ID or a share partition, which is the leader of the partition that
+// stores its state. If the internal topic doesn't exist yet, the request creates it, and the client
+// retries.
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -17,6 +21,7 @@ import (
 const (
 	groupKey       = 0
 	transactionKey = 1
+	shareKey       = 2
 )
 
 // FindCoordinator handles API 10.
@@ -40,6 +45,9 @@ func (b *Broker) FindCoordinator(r *rpc.Request) *rpc.Pending {
 	for _, key := range req.CoordinatorKeys {
 		node, err := b.coordinator(r, req.CoordinatorType, key)
 		node.Key, node.ErrorCode = key, kerr.Code(err)
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			node.ErrorMessage = kerr.Message(err) // the only error for which Kafka sends a text
+		}
 		resp.Coordinators = append(resp.Coordinators, node)
 	}
 	respond(r, resp)
@@ -63,6 +71,19 @@ func (b *Broker) coordinator(r *rpc.Request, kind int8, key string) (kmsg.FindCo
 		if !b.may(r, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, key) {
 			return node, kerr.TransactionalIDAuthorizationFailed
 		}
+	case shareKey:
+		topic = kafka.ShareGroupStateTopic
+		if r.Version < 6 {
+			return node, kerr.InvalidRequest
+		}
+		if err := b.Authorize.cluster(r, kmsg.ACLOperationClusterAction); err != nil {
+			return node, err
+		}
+		parsed, ok := share.ParseKey(key)
+		if !ok {
+			return node, kerr.InvalidRequest
+		}
+		key = parsed.String()
 	default:
 		return node, kerr.InvalidRequest
 	}

@@ -15,8 +15,6 @@ import (
 // order, and reports every failure as the error code of a partition.
 type ShareStates interface {
 	Initialize(req *kmsg.InitializeShareGroupStateRequest, done func(*kmsg.InitializeShareGroupStateResponse))
-	Read(req *kmsg.ReadShareGroupStateRequest, done func(*kmsg.ReadShareGroupStateResponse))
-	Write(req *kmsg.WriteShareGroupStateRequest, done func(*kmsg.WriteShareGroupStateResponse))
 	ReadSummary(req *kmsg.ReadShareGroupStateSummaryRequest, done func(*kmsg.ReadShareGroupStateSummaryResponse))
 	Delete(req *kmsg.DeleteShareGroupStateRequest, done func(*kmsg.DeleteShareGroupStateResponse))
 	// EndOffsets asks the partitions' leaders for their high watermarks. offsets and errs have one

@@ -77,6 +77,7 @@ var packages = []row{
 	{"internal/uplink", live, "internal/lifecycle internal/peer"},
 	{"internal/coordloop", live, "internal/coordinator/... internal/replica"},
 	{"internal/txnloop", live, "internal/coordinator/txn internal/peer internal/metadata"},
+	{"internal/shareloop", live, "internal/coordinator/share internal/peer"},
 	{"internal/mirrorloop", live, "internal/mirror internal/clientconf"},
 	{"internal/server", live, "internal/quota internal/rpc internal/sasl internal/auth"},
 	{"internal/audit", live, "internal/auth"},
@@ -84,7 +85,7 @@ var packages = []row{
 	{"internal/ops/console", live, ""},
 
 	{"internal/node", live, "internal/api internal/audit internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink " +
-		"internal/coordloop internal/txnloop internal/mirrorloop internal/server internal/ops/... internal/safety internal/vfs/osfs internal/saslconf"},
+		"internal/coordloop internal/txnloop internal/shareloop internal/mirrorloop internal/server internal/ops/... internal/safety internal/vfs/osfs internal/saslconf"},
 	{"internal/fsck", live, "internal/raftloop internal/replica internal/metadata"},
 	{"internal/salvage", live, "internal/raftloop internal/metadata"},
 	{"internal/cli", live, "internal/node internal/fsck internal/salvage internal/clientconf internal/freeport internal/safety"},

@@ -93,10 +93,7 @@ var brokerEffects = []effectGroup{
 		group.share.min.heartbeat.interval.ms group.share.min.partition.max.record.locks
 		group.share.min.record.lock.duration.ms group.share.min.session.timeout.ms
 		group.share.partition.max.record.locks group.share.persister.class.name group.share.record.lock.duration.ms
-		group.share.session.timeout.ms share.coordinator.append.linger.ms share.coordinator.cached.buffer.max.bytes
-		share.coordinator.cold.partition.snapshot.interval.ms share.coordinator.load.buffer.size
-		share.coordinator.snapshot.update.records.per.snapshot share.coordinator.state.topic.compression.codec
-		share.coordinator.state.topic.prune.interval.ms share.coordinator.threads share.coordinator.write.timeout.ms`},
+		group.share.session.timeout.ms share.coordinator.append.linger.ms share.coordinator.cached.buffer.max.bytes`},
 	{NoEffect, noStreams, `
 		group.streams.acceptable.recovery.lag group.streams.assignment.interval.ms
 		group.streams.assignor.offload.enable group.streams.assignors group.streams.heartbeat.interval.ms
@@ -184,6 +181,10 @@ var brokerEffects = []effectGroup{
 	{InForce, "", `
 		highwater.compression.validation highwater.failure.detection.enable highwater.server.log.file
 		highwater.server.log.file.max.bytes highwater.server.log.files highwater.http.listener highwater.http.users`},
+	{InForce, "", `
+		share.coordinator.cold.partition.snapshot.interval.ms share.coordinator.load.buffer.size
+		share.coordinator.snapshot.update.records.per.snapshot share.coordinator.state.topic.compression.codec
+		share.coordinator.state.topic.prune.interval.ms share.coordinator.threads share.coordinator.write.timeout.ms`},
 }
 
 var topicEffects = []effectGroup{

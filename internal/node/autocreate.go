@@ -102,6 +102,7 @@ func (n *Node) autoCreated(name string, err error) {
 var replicationKeys = map[string]string{
 	kafka.ConsumerOffsetsTopic:  "offsets.topic.replication.factor",
 	kafka.TransactionStateTopic: "transaction.state.log.replication.factor",
+	kafka.ShareGroupStateTopic:  "share.coordinator.state.topic.replication.factor",
 }
 
 // creatableTopic returns the settings of an automatically created topic. An internal topic gets the

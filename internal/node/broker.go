@@ -280,6 +280,7 @@ func (b *brokerSide) brokerAPI() *api.Broker {
 		AutoCreate:     b.n.autoCreate,
 		ProducerID:     func(done func(kafka.ProducerID, error)) { b.uplink.ProducerID(done) },
 		AskTransaction: b.coordinators.verifier.Ask,
+		ShareStates:    b.coordinators.shareStates,
 		Authorize:      b.n.authorizer.forHandlers(),
 		Loggers:        b.n.opts.Loggers,
 		Quotas:         b.n.quotas,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/coordloop"
 	"github.com/highwater/highwater/internal/kafka"
@@ -14,16 +15,21 @@ import (
 	"github.com/highwater/highwater/internal/peer"
 	"github.com/highwater/highwater/internal/replica"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/shareloop"
 	"github.com/highwater/highwater/internal/txnloop"
 )
 
-// coordinators holds this broker's shards of the group coordinator and the transaction coordinator.
+// coordinators holds this broker's shards of the group, transaction and share coordinators.
 type coordinators struct {
 	groups *coordloop.Loop[*group.Shard]
 	txns   *coordloop.Loop[*txn.Shard]
 	// markers and verifier connect the transaction coordinators to the partition leaders.
 	markers  *txnloop.Markers
 	verifier *txnloop.Verifier
+
+	shares *coordloop.Loop[*share.Shard]
+	// shareStates reaches the share coordinators of all brokers.
+	shareStates *shareloop.States
 }
 
 func newCoordinators(n *Node) *coordinators {
@@ -66,6 +72,7 @@ func newCoordinators(n *Node) *coordinators {
 		}
 	}
 	all.markers, all.verifier = txnloop.NewMarkers(options(forMarkers)), txnloop.NewVerifier(options(forVerification))
+	all.addShares(n)
 	return all
 }
 
@@ -76,10 +83,13 @@ func (c *coordinators) update(r *replica.Replica) {
 		c.groups.Update(r)
 	case kafka.TransactionStateTopic:
 		c.txns.Update(r)
+	case kafka.ShareGroupStateTopic:
+		c.shares.Update(r)
 	}
 }
 
 func (c *coordinators) metadataChanged(image *metadata.Image, changes *metadata.Changes) {
+	c.shares.MetadataChanged(image, changes)
 	c.groups.MetadataChanged(image, changes)
 	c.txns.MetadataChanged(image, changes)
 }
@@ -88,4 +98,6 @@ func (c *coordinators) stop() {
 	c.markers.Close()
 	c.groups.Stop()
 	c.txns.Stop()
+	c.shareStates.Close()
+	c.shares.Stop()
 }

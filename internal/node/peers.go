@@ -30,6 +30,7 @@ const (
 	forLag                         // high watermarks for the metrics of consumer lag
 	forElections                   // the controller's questions about unclean elections
 	forRepairs                     // the controller's abort markers after unclean elections
+	forShares                      // requests to share coordinators
 	purposes
 )
 
@@ -62,7 +63,7 @@ func newPeers(n *Node) *peers {
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", n.security.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs:
+		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares:
 			c.Security = n.security.toBrokers
 		}
 		p.clients[i] = peer.New(c, n.log)

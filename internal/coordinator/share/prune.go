@@ -1,0 +1,94 @@
+package share
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// Loaded implements coordinator.Shard. The image is at least as new as the previous coordinator's,
+// so a topic that it lacks was deleted.
+func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result {
+	s.image, s.nextPrune, s.nextCold = image, now.Add(s.opts.PruneInterval), now.Add(s.opts.ColdInterval)
+	return s.dropDeletedTopics()
+}
+
+// MetadataChanged implements coordinator.Shard.
+func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *metadata.Changes) coordinator.Result {
+	s.image = image
+	for t := range changes.Topics() {
+		if t.Deleted {
+			return s.dropDeletedTopics()
+		}
+	}
+	return coordinator.Result{}
+}
+
+func (s *Shard) dropDeletedTopics() coordinator.Result {
+	res := coordinator.Result{Split: true}
+	for _, k := range s.keys() {
+		if s.image.TopicByID(k.Topic) == nil {
+			res.Records = append(res.Records, tombstone(k))
+		}
+	}
+	return res
+}
+
+func (s *Shard) keys() []Key { return slices.SortedFunc(maps.Keys(s.stored), Key.Compare) }
+
+// Deadline implements coordinator.Shard.
+func (s *Shard) Deadline() time.Time {
+	switch {
+	case s.lastOffset == kafka.NoOffset:
+		return time.Time{}
+	case s.nextCold.Before(s.nextPrune):
+		return s.nextCold
+	}
+	return s.nextPrune
+}
+
+// Tick implements coordinator.Shard.
+func (s *Shard) Tick(now time.Time) coordinator.Result {
+	if !s.nextCold.After(now) {
+		s.nextCold = now.Add(s.opts.ColdInterval)
+		return s.rewriteCold(now)
+	}
+	s.nextPrune = now.Add(s.opts.PruneInterval)
+	oldest := s.lastOffset
+	for _, k := range s.keys() {
+		oldest = min(oldest, s.stored[k].snapshotAt)
+	}
+	// The older records are needed until the snapshots that replace them are committed.
+	return coordinator.Result{Then: func(time.Time) coordinator.Result {
+		s.obsolete = oldest
+		return coordinator.Result{}
+	}}
+}
+
+// rewriteCold rewrites old snapshots, which would otherwise prevent pruning. It writes nothing if
+// no state has changed since it was last rewritten.
+func (s *Shard) rewriteCold(now time.Time) coordinator.Result {
+	res, keys := coordinator.Result{Split: true}, s.keys()
+	changed := func(k Key) bool { return s.stored[k].updates > 0 || s.stored[k].created == s.stored[k].written }
+	if !slices.ContainsFunc(keys, changed) {
+		return res
+	}
+	for _, k := range keys {
+		if next := *s.stored[k]; now.Sub(time.UnixMilli(next.written)) >= s.opts.ColdInterval {
+			next.snapshotEpoch++
+			res.Records = append(res.Records, snapshot(now, k, &next))
+		}
+	}
+	return res
+}
+
+// TakeObsolete returns the offset below which the log can be deleted, once per PruneInterval. At
+// other times it returns 0.
+func (s *Shard) TakeObsolete() (before kafka.Offset) {
+	before, s.obsolete = s.obsolete, 0
+	return before
+}

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/coordinator/share"
+	"github.com/highwater/highwater/internal/coordloop"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/shareloop"
+)
+
+// addShares creates the share coordinator and its client. Neither starts a goroutine or a timer
+// until a share group exists.
+func (c *coordinators) addShares(n *Node) {
+	conf := n.static
+	c.shares = coordloop.New(coordloop.Options[*share.Shard]{
+		New: func(int32, kafka.LeaderEpoch) *share.Shard {
+			return share.New(share.Options{
+				UpdatesPerSnapshot: int(conf.Int("share.coordinator.snapshot.update.records.per.snapshot")),
+				PruneInterval:      conf.Millis("share.coordinator.state.topic.prune.interval.ms"),
+				ColdInterval:       conf.Millis("share.coordinator.cold.partition.snapshot.interval.ms"),
+			})
+		},
+		Turned: n.pruneShareState,
+		Topic:  kafka.ShareGroupStateTopic, Records: schema.LogShare,
+		Codec:        codec.Type(conf.Int("share.coordinator.state.topic.compression.codec")),
+		WriteTimeout: conf.Millis("share.coordinator.write.timeout.ms"),
+		LoadBytes:    int(conf.Int("share.coordinator.load.buffer.size")),
+		Logger:       n.log,
+	}, int32(conf.Int("share.coordinator.state.topic.num.partitions")), int(conf.Int("share.coordinator.threads")))
+	c.shareStates = shareloop.NewStates(shareloop.Options{
+		ID: n.id, Shards: c.shares, Image: n.Image, Send: n.brokerSender(forShares),
+		CreateTopic: func() { n.autoCreate(nil, []string{kafka.ShareGroupStateTopic}) },
+	})
+}
+
+// brokerSender returns a function that sends requests to brokers by their ID.
+func (n *Node) brokerSender(why purpose) shareloop.Send {
+	return func(to kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
+		if at, ok := n.brokerEndpoint(to); ok {
+			n.peers.clients[why].Send(at, req, n.static.Millis("request.timeout.ms"), done)
+		} else {
+			done(nil, kerr.BrokerNotAvailable)
+		}
+	}
+}
+
+// pruneShareState deletes the records that a shard no longer needs.
+func (n *Node) pruneShareState(partition int32, s *share.Shard) {
+	before := s.TakeObsolete()
+	if before == 0 {
+		return
+	}
+	r, err := n.broker.replicas.Lookup(kafka.ShareGroupStateTopic, partition)
+	if err == nil && before > r.Log().StartOffset() {
+		var followers replica.Acks // nobody waits for them
+		followers.Reset(1, func() {})
+		_, err = r.DeleteRecords(time.Now(), before, followers.Add())
+	}
+	if err != nil && !errors.Is(err, kerr.NotLeaderOrFollower) {
+		n.log.Warn("could not delete obsolete share group state", "partition", partition, "error", err)
+	}
+}
