@@ -1,7 +1,7 @@
 # make help says what there is.
 SHELL := bash
 
-.PHONY: help build test check sim seeds compat chaos history mixed guides security bench record docs fuzz package image
+.PHONY: help build test check sim seeds compat chaos history faults mixed guides security bench record docs fuzz package image
 
 help: ## this text
 	@sed -n 's/^\([a-z]*\):.*## /  \1	/p' $(MAKEFILE_LIST)
@@ -37,7 +37,11 @@ chaos: ## the long runs of kills, pauses, network cuts and lost quorums; about a
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
 	for run in 1 2 3 4; do go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 171 || exit; done
-	go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 18 -broker kafka
+	go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 21 -broker kafka
+
+faults: ## the same checker with 22 faults of each of the 14 kinds, and one of each for Kafka; half an hour
+	for run in 1 2; do go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
+	go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
 
 mixed: ## clusters of Highwater and the real Kafka, in every combination
 	go test -count=1 -timeout 2h ./test/chaos -run Mixed -mixtures -v

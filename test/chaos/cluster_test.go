@@ -34,7 +34,12 @@ func newCluster(t *testing.T, properties ...string) *cluster {
 
 func newClusterAt(t *testing.T, places []peer.Place, properties ...string) *cluster {
 	t.Helper()
-	nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Software(*brokerFlag), Home: t.TempDir(), Properties: properties, Places: places})
+	return newClusterIn(t, t.TempDir(), places, properties...)
+}
+
+func newClusterIn(t *testing.T, home string, places []peer.Place, properties ...string) *cluster {
+	t.Helper()
+	nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Software(*brokerFlag), Home: home, Properties: properties, Places: places})
 	if err != nil {
 		t.Fatal(err)
 	}

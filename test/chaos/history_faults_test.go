@@ -23,13 +23,12 @@ import (
 var groups = []string{"consumer", "classic", "eager"}
 
 // TestHistory records the operations of producers, copiers and readers while nodes and clients are
-// killed, paused and disconnected. It then looks for the anomalies defined in package history. Each
-// group copies the same topic in transactions. Every committed record should have exactly one copy
-// in each target.
+// killed, paused and disconnected, and disks lose power, fill up and slow down. It then looks for
+// the anomalies defined in package history. Each group copies the same topic in transactions. Every
+// committed record should have exactly one copy in each target.
 func TestHistory(t *testing.T) {
-	rounds := 6
 	if *faults > 0 {
-		rounds, groups = *faults, append(groups, "java")
+		groups = append(groups, "java")
 	}
 	if !inNetwork(t) {
 		return
@@ -65,8 +64,8 @@ func TestHistory(t *testing.T) {
 	for _, name := range groups { // every group must work before the first fault
 		s.awaitCommitted("copy-"+name, map[int32]int64{0: 1})
 	}
-	happened := map[string]int{}
-	for _, f := range deal(s.rng, rounds) {
+	planned, happened := schedule(s.rng), map[string]int{}
+	for _, f := range planned {
 		begin := time.Now()
 		what := f.happen(s)
 		t.Logf("%s: %s, for %v", f.name, what, time.Since(begin).Round(time.Millisecond))
@@ -107,7 +106,10 @@ func TestHistory(t *testing.T) {
 		counts[fmt.Sprintf("%s %s", op.Kind, op.Result)]++
 	}
 	t.Logf("%d operations: %v", len(ops), counts)
-	t.Logf("%d faults: %v", rounds, happened)
+	t.Logf("%d anomalies after %d faults:", len(found), len(planned))
+	for _, k := range kinds {
+		t.Logf("%4d %s", happened[k.name], k.name)
+	}
 	s.each(peer.Node.Stop)
 	s.compare()
 }
@@ -189,8 +191,8 @@ type faultKind struct {
 	happen func(*scene) string
 }
 
-// kinds is the deck that a long run deals its faults from. Half of them are kills.
-var kinds = []faultKind{
+// kinds is the deck that a long run deals its faults from. About half of them are kills.
+var kinds = append([]faultKind{
 	{"kill of a node", 4, func(s *scene) string {
 		n, who := s.victim()
 		s.must(n.Kill())
@@ -256,6 +258,20 @@ var kinds = []faultKind{
 		return ""
 	}},
 	{"reassignment", 1, (*scene).reassign},
+}, diskKinds...)
+
+// schedule returns the faults that the flags ask for, in random order.
+func schedule(rng *rand.Rand) (out []faultKind) {
+	switch {
+	case *faults > 0:
+		return deal(rng, *faults)
+	case *eachFault > 0:
+		out = slices.Repeat(kinds, *eachFault)
+	default:
+		out = append(deal(rng, 4), diskKinds...)
+	}
+	rng.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
+	return out
 }
 
 // deal returns n faults. Every deck contains each kind as many times as it specifies.
@@ -290,7 +306,7 @@ func (s *scene) reassign() string {
 	s.t.Helper()
 	topic, partition, to := s.topics[s.rng.IntN(len(s.topics))], int32(s.rng.IntN(partitions)), []int32{1, 2, 3}
 	if s.rng.IntN(2) == 0 {
-		topic, partition = []string{"__consumer_offsets", "__transaction_state"}[s.rng.IntN(2)], int32(s.rng.IntN(coordinatorPartitions))
+		topic, partition = coordinatorTopics[s.rng.IntN(2)], int32(s.rng.IntN(coordinatorPartitions))
 	}
 	s.rng.Shuffle(3, func(i, j int) { to[i], to[j] = to[j], to[i] })
 	for _, replicas := range [][]int32{to[:2], {to[1], to[0], to[2]}} {

@@ -30,7 +30,8 @@ import (
 )
 
 var (
-	faults      = flag.Int("faults", 0, "how many faults happen while a history of groups and transactions is recorded; 0: 6")
+	faults      = flag.Int("faults", 0, "how many faults happen while a history of groups and transactions is recorded; 0: 7, among them each fault of a disk")
+	eachFault   = flag.Int("each-fault", 0, "instead of -faults: how often each kind of fault happens; without Java clients")
 	historyKept = flag.String("keep-history", "", "a directory for the history and the output of the nodes, if a test that records a history fails")
 )
 
@@ -45,6 +46,8 @@ var shortGroups = []string{
 
 // coordinatorPartitions is the number of partitions of each coordinator topic.
 const coordinatorPartitions = 5
+
+var coordinatorTopics = []string{"__consumer_offsets", "__transaction_state"}
 
 // process is a client process.
 type process struct {
@@ -77,7 +80,7 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	if peer.Software(*brokerFlag) == peer.Highwater {
 		properties, patience = append(properties, shortSessions...), time.Minute
 	}
-	s := &scene{cluster: newClusterAt(t, places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}, patience: patience}
+	s := &scene{cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}, patience: patience}
 	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.addrs()...))...)
 	if err != nil {
 		t.Fatal(err)

@@ -58,10 +58,11 @@ func inNetwork(t *testing.T) bool {
 	return false
 }
 
-// places returns the namespaces that the nodes run in.
+// places returns the namespaces that the nodes run in. `ip netns exec` would give each node a copy
+// of all mounts, which would keep the disks of the other nodes from being unmounted.
 func places() (out []peer.Place) {
 	for id := 1; id <= 3; id++ {
-		out = append(out, peer.Place{Host: fmt.Sprintf("10.77.0.%d", id), Exec: []string{"ip", "netns", "exec", fmt.Sprintf("%s-%d", os.Getenv(inside), id)}})
+		out = append(out, peer.Place{Host: fmt.Sprintf("10.77.0.%d", id), Exec: []string{"nsenter", fmt.Sprintf("--net=/var/run/netns/%s-%d", os.Getenv(inside), id)}})
 	}
 	return out
 }
