@@ -4,6 +4,7 @@ package api
 // offsets.
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -35,9 +36,7 @@ func (g *Groups) DeleteGroups(r *rpc.Request) *rpc.Pending {
 		}
 	}
 	parts := g.parts(allowed)
-	return g.askAll(parts, func(p *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return s.DeleteGroups(call, p.groups)
-	}, func(r *rpc.Request) {
+	pending := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
 		for _, p := range parts {
 			if p.err != nil {
 				for _, name := range p.groups {
@@ -48,5 +47,54 @@ func (g *Groups) DeleteGroups(r *rpc.Request) *rpc.Pending {
 			resp.Groups = append(resp.Groups, p.resp.(*kmsg.DeleteGroupsResponse).Groups...)
 		}
 		respond(r, resp)
+	}}
+	done := afterAll(len(parts), pending.Complete)
+	for _, p := range parts {
+		g.clearShareGroups(p, func(failed map[string]int16, err error) {
+			if p.err = err; err != nil {
+				done()
+				return
+			}
+			g.Shards.Do(p.partition, func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
+				return s.DeleteGroups(call, p.groups, failed)
+			}, func(resp kmsg.Response, err error) {
+				p.resp, p.err = resp, err
+				done()
+			})
+		})
+	}
+	return pending
+}
+
+// clearShareGroups deletes the state that the share coordinators have for the empty share groups
+// in p. It calls done with their error code for each such group, or with the shard's error.
+func (g *Groups) clearShareGroups(p *part, done func(codes map[string]int16, err error)) {
+	var next []*kmsg.DeleteShareGroupStateRequest
+	g.Shards.Do(p.partition, func(s *group.Shard, _ time.Time, call coordinator.Call) (out coordinator.Result) {
+		out, next = s.ClearShareGroups(call, p.groups)
+		return out
+	}, func(_ kmsg.Response, err error) {
+		if err != nil {
+			done(nil, err)
+			return
+		}
+		codes := make([]int16, len(next))
+		answered := afterAll(len(next), func() {
+			byGroup := map[string]int16{}
+			for i, req := range next {
+				byGroup[req.GroupID] = codes[i]
+			}
+			done(byGroup, nil)
+		})
+		for i, req := range next {
+			g.Broker.ShareStates.Delete(req, func(resp *kmsg.DeleteShareGroupStateResponse) {
+				for _, t := range resp.Topics {
+					for _, x := range t.Partitions {
+						codes[i] = cmp.Or(codes[i], x.ErrorCode)
+					}
+				}
+				answered()
+			})
+		}
 	})
 }

@@ -26,20 +26,7 @@ func (g *Groups) ConsumerGroupDescribe(r *rpc.Request) *rpc.Pending {
 		d.Group, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), text
 		resp.Groups = append(resp.Groups, d)
 	}
-	var allowed []string
-	for _, name := range req.Groups {
-		switch {
-		case !g.consumerProtocol():
-			refuseGroup(name, kerr.UnsupportedVersion, nil)
-		case !g.mayGroup(r, kmsg.ACLOperationDescribe, name):
-			refuseGroup(name, kerr.GroupAuthorizationFailed, nil)
-		case name == "":
-			refuseGroup(name, kerr.InvalidGroupID, nil)
-		default:
-			allowed = append(allowed, name)
-		}
-	}
-	parts := g.parts(allowed)
+	parts := g.describable(r, g.consumerProtocol(), req.Groups, refuseGroup)
 	return g.askAll(parts, func(p *part, s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
 		return s.ConsumerGroupDescribe(call, p.groups)
 	}, func(r *rpc.Request) {
@@ -52,7 +39,7 @@ func (g *Groups) ConsumerGroupDescribe(r *rpc.Request) *rpc.Pending {
 			}
 			for _, d := range p.resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
 				if !g.seesAll(r, &d) {
-					refuseGroup(d.Group, kerr.TopicAuthorizationFailed, kerr.Message(kerr.TopicAuthorizationFailed.With("The group has described topic(s) that the client is not authorized to describe.")))
+					refuseGroup(d.Group, errHiddenTopics, kerr.Message(errHiddenTopics))
 					continue
 				}
 				if req.IncludeAuthorizedOperations && d.ErrorCode == 0 {

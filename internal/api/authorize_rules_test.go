@@ -52,7 +52,8 @@ func TestEveryAPIAsks(t *testing.T) {
 	b := newBank(t)
 	w := b.world
 	b.init("a")
-	w.apply(&schema.FeatureLevelRecord{Name: "group.version", FeatureLevel: 1}, &schema.DelegationTokenRecord{TokenID: "a", Owner: "a:a"})
+	w.enableGroupProtocols()
+	w.apply(&schema.DelegationTokenRecord{TokenID: "a", Owner: "a:a"})
 	settings := w.Config().StaticMap()
 	settings["delegation.token.secret.key"] = "s"
 	conf, err := config.NewBroker(config.NewProperties(settings))

@@ -13,7 +13,6 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -22,9 +21,8 @@ import (
 func TestRandomCoordinatorRequests(t *testing.T) {
 	for seed := range uint64(20) {
 		b := newBank(t)
-		level := schema.NewFeatureLevelRecord()
-		level.Name, level.FeatureLevel = metadata.GroupVersionFeature, 1
-		b.apply(level)
+		b.enableGroupProtocols()
+		b.world.ShareStates = newStartOffsets()
 		ids := byte(0)
 		b.groups.Runner = coordinatortest.New(t, schema.LogGroup, b.set.Image(), func() *group.Shard {
 			return group.New(group.Options{Config: b.world.Config, NewID: func() kafka.UUID { ids++; return kafka.UUID{ids} }})

@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,11 @@ func (g *Groups) Routes() []Route {
 		{kmsg.OffsetDelete.Int16(), g.OffsetDelete},
 		{kmsg.ConsumerGroupHeartbeat.Int16(), g.ConsumerGroupHeartbeat},
 		{kmsg.ConsumerGroupDescribe.Int16(), g.ConsumerGroupDescribe},
+		{kmsg.ShareGroupHeartbeat.Int16(), g.ShareGroupHeartbeat},
+		{kmsg.ShareGroupDescribe.Int16(), g.ShareGroupDescribe},
+		{kmsg.DescribeShareGroupOffsets.Int16(), g.DescribeShareGroupOffsets},
+		{kmsg.AlterShareGroupOffsets.Int16(), g.AlterShareGroupOffsets},
+		{kmsg.DeleteShareGroupOffsets.Int16(), g.DeleteShareGroupOffsets},
 	}
 }
 
@@ -55,6 +61,11 @@ func (g *Groups) checkGroup(r *rpc.Request, op kmsg.ACLOperation, name string) e
 // mayTopic reports whether the client may perform an operation on a topic.
 func (g *Groups) mayTopic(r *rpc.Request, op kmsg.ACLOperation, name string) bool {
 	return g.Broker.may(r, op, kmsg.ACLResourceTypeTopic, name)
+}
+
+// mayDescribeAll reports whether the client may describe each of the topics.
+func (g *Groups) mayDescribeAll(r *rpc.Request, topics []string) bool {
+	return !slices.ContainsFunc(topics, func(name string) bool { return !g.mayTopic(r, kmsg.ACLOperationDescribe, name) })
 }
 
 // refuse responds with an error for the whole request.
@@ -99,13 +110,7 @@ func (g *Groups) parts(names []string) (out []*part) {
 // askAll runs op for each part, and calls answer once all of them have completed.
 func (g *Groups) askAll(parts []*part, op func(p *part, s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result, answer func(r *rpc.Request)) *rpc.Pending {
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { answer(r) }}
-	var left atomic.Int64
-	left.Store(int64(len(parts)) + 1)
-	done := func() {
-		if left.Add(-1) == 0 {
-			p.Complete()
-		}
-	}
+	done := afterAll(len(parts), p.Complete)
 	for _, x := range parts {
 		g.Shards.Do(x.partition, func(s *group.Shard, now time.Time, call coordinator.Call) coordinator.Result {
 			return op(x, s, now, call)
@@ -114,9 +119,51 @@ func (g *Groups) askAll(parts []*part, op func(p *part, s *group.Shard, now time
 			done()
 		})
 	}
-	done()
 	return p
 }
+
+// afterAll returns a function whose nth call calls then. If n is 0, it calls then at once.
+func afterAll(n int, then func()) (done func()) {
+	if n == 0 {
+		then()
+	}
+	var calls atomic.Int64
+	return func() {
+		if calls.Add(1) == int64(n) {
+			then()
+		}
+	}
+}
+
+// respondLater returns a Pending for a request with several steps. finish sends resp, or an error
+// for the whole request.
+func respondLater(req kmsg.Request, resp kmsg.Response) (p *rpc.Pending, finish func(error)) {
+	p = &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
+	return p, func(err error) {
+		if err != nil {
+			resp = schema.ErrorResponse(req, err)
+		}
+		p.Complete()
+	}
+}
+
+// describable splits the groups that the client may describe by shard, and refuses the others.
+// enabled says whether their protocol is enabled.
+func (g *Groups) describable(r *rpc.Request, enabled bool, names []string, refuse func(name string, err error, text *string)) []*part {
+	var allowed []string
+	for _, name := range names {
+		if !enabled {
+			refuse(name, kerr.UnsupportedVersion, nil)
+		} else if err := g.checkGroup(r, kmsg.ACLOperationDescribe, name); err != nil {
+			refuse(name, err, nil)
+		} else {
+			allowed = append(allowed, name)
+		}
+	}
+	return g.parts(allowed)
+}
+
+var errHiddenTopics = kerr.TopicAuthorizationFailed.With("The group has described topic(s) that the client is not authorized to describe.")
 
 // committable looks up a commit's topic by ID or name, and checks whether the client may commit
 // offsets for it. If not, it returns nil and the error to report for all of the topic's partitions.

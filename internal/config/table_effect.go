@@ -83,17 +83,12 @@ var brokerEffects = []effectGroup{
 		replica.socket.receive.buffer.bytes`},
 	{NoEffect, noShares, `
 		errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.topic.name.prefix
-		group.share.assignment.interval.ms group.share.assignor.offload.enable group.share.assignors
-		group.share.delivery.count.limit group.share.dlq.manager.class.name group.share.heartbeat.interval.ms
-		group.share.initialize.retry.interval.ms group.share.max.assignment.interval.ms
-		group.share.max.delivery.count.limit group.share.max.heartbeat.interval.ms
+		group.share.delivery.count.limit group.share.dlq.manager.class.name group.share.max.delivery.count.limit
 		group.share.max.partition.max.record.locks group.share.max.record.lock.duration.ms
-		group.share.max.session.timeout.ms group.share.max.share.sessions group.share.max.size
-		group.share.min.assignment.interval.ms group.share.min.delivery.count.limit
-		group.share.min.heartbeat.interval.ms group.share.min.partition.max.record.locks
-		group.share.min.record.lock.duration.ms group.share.min.session.timeout.ms
-		group.share.partition.max.record.locks group.share.persister.class.name group.share.record.lock.duration.ms
-		group.share.session.timeout.ms share.coordinator.append.linger.ms share.coordinator.cached.buffer.max.bytes`},
+		group.share.max.share.sessions group.share.min.delivery.count.limit group.share.min.partition.max.record.locks
+		group.share.min.record.lock.duration.ms group.share.partition.max.record.locks
+		group.share.persister.class.name group.share.record.lock.duration.ms share.coordinator.append.linger.ms
+		share.coordinator.cached.buffer.max.bytes`},
 	{NoEffect, noStreams, `
 		group.streams.acceptable.recovery.lag group.streams.assignment.interval.ms
 		group.streams.assignor.offload.enable group.streams.assignors group.streams.heartbeat.interval.ms
@@ -114,7 +109,15 @@ var brokerEffects = []effectGroup{
 		group.initial.rebalance.delay.ms group.max.session.timeout.ms group.max.size group.min.session.timeout.ms
 		offset.metadata.max.bytes offsets.commit.timeout.ms offsets.load.buffer.size
 		offsets.retention.check.interval.ms offsets.retention.minutes offsets.topic.compression.codec`},
-	{NoEffect, inlineAssignors, `group.consumer.assignor.offload.enable`},
+	{InForce, "", `
+		group.share.assignment.interval.ms group.share.heartbeat.interval.ms
+		group.share.initialize.retry.interval.ms group.share.max.assignment.interval.ms
+		group.share.max.heartbeat.interval.ms group.share.max.session.timeout.ms group.share.max.size
+		group.share.min.assignment.interval.ms group.share.min.heartbeat.interval.ms
+		group.share.min.session.timeout.ms group.share.session.timeout.ms`},
+	{NoEffect, oneAssignor, `group.share.assignors`},
+	{NoEffect, inlineAssignors, `
+		group.consumer.assignor.offload.enable group.share.assignor.offload.enable`},
 	{NoEffect, "a coordinator appends the records of all requests that have arrived, and does not wait for more", `
 		group.coordinator.append.linger.ms`},
 	{NoEffect, "a coordinator keeps one buffer per partition", `
@@ -204,12 +207,14 @@ var topicEffects = []effectGroup{
 
 var groupEffects = []effectGroup{
 	{InForce, "", `consumer.assignment.interval.ms consumer.heartbeat.interval.ms consumer.session.timeout.ms`},
-	{NoEffect, inlineAssignors, `consumer.assignor.offload.enable`},
+	{InForce, "", `
+		share.assignment.interval.ms share.heartbeat.interval.ms share.session.timeout.ms`},
+	{NoEffect, inlineAssignors, `
+		consumer.assignor.offload.enable share.assignor.offload.enable`},
 	{NoEffect, noShares, `
-		errors.deadletterqueue.copy.record.enable errors.deadletterqueue.topic.name share.assignment.interval.ms
-		share.assignor.offload.enable share.auto.offset.reset share.delivery.count.limit share.heartbeat.interval.ms
-		share.isolation.level share.partition.max.record.locks share.record.lock.duration.ms
-		share.renew.acknowledge.enable share.session.timeout.ms`},
+		errors.deadletterqueue.copy.record.enable errors.deadletterqueue.topic.name share.auto.offset.reset
+		share.delivery.count.limit share.isolation.level share.partition.max.record.locks
+		share.record.lock.duration.ms share.renew.acknowledge.enable`},
 	{NoEffect, noStreams, `
 		streams.acceptable.recovery.lag streams.assignment.interval.ms streams.assignor.name
 		streams.assignor.offload.enable streams.heartbeat.interval.ms streams.initial.rebalance.delay.ms

@@ -72,13 +72,18 @@ func writeGroupCounts(w *ops.Writer, groups []group.Stats) {
 	}
 	b = w.Beans("kafka.server", "group-coordinator-metrics")
 	f := b.Gauge("group-count")
-	for _, kind := range []string{"classic", "consumer"} {
+	for _, kind := range []string{"classic", "consumer", "share", "streams"} {
 		f.Int(count(kind, ""), w.Label("protocol", kind))
 	}
-	f = b.Gauge("consumer-group-count")
-	for _, state := range []string{"Empty", "Assigning", "Reconciling", "Stable"} {
-		f.Int(count("consumer", state), w.Label("state", state))
+	byState := func(kind string, states ...string) {
+		f := b.Gauge(kind + "-group-count")
+		for _, state := range states {
+			f.Int(count(kind, state), w.Label("state", state))
+		}
 	}
+	byState("consumer", "Empty", "Assigning", "Reconciling", "Stable")
+	byState("share", "Empty", "Stable")
+	byState("streams", "Empty", "NotReady", "Assigning", "Reconciling", "Stable")
 }
 
 // groups returns the groups of the loaded shards. complete is false if a shard took too long.

@@ -182,7 +182,7 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	if r := securityError(req, code, text); r != nil {
 		return r
 	}
-	if r := groupErrorResponse(req, code); r != nil {
+	if r := groupErrorResponse(req, code, text); r != nil {
 		return r
 	}
 	return transactionsError(req, code)

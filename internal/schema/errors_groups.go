@@ -5,7 +5,7 @@ import (
 )
 
 // groupErrorResponse is ErrorResponse for requests to a group coordinator.
-func groupErrorResponse(req kmsg.Request, code int16) kmsg.Response {
+func groupErrorResponse(req kmsg.Request, code int16, text *string) kmsg.Response {
 	switch q := req.(type) {
 	case *kmsg.OffsetCommitRequest:
 		r := q.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -53,6 +53,18 @@ func groupErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	case *kmsg.OffsetDeleteRequest:
 		r := q.ResponseKind().(*kmsg.OffsetDeleteResponse)
 		r.ErrorCode = code
+		return r
+	case *kmsg.ShareGroupHeartbeatRequest:
+		r := q.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
+		r.ErrorCode, r.ErrorMessage = code, text
+		return r
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		r := q.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
+		r.ErrorCode, r.ErrorMessage = code, text
+		return r
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		r := q.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
+		r.ErrorCode, r.ErrorMessage = code, text
 		return r
 	}
 	return nil

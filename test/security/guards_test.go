@@ -28,7 +28,7 @@ func TestGuards(t *testing.T) {
 	f("2026-33557", "a token's signature is verified", "TestSignedTokens",
 		"sasl/jwt.go", `v.verify(token)`, `ParseClaims(token)`)
 	f("2026-41115", "ConsumerGroupDescribe needs DESCRIBE on the group", "TestEveryAPIAsks",
-		"api/69_consumer_group_describe.go", `g.mayGroup(r, kmsg.ACLOperationDescribe,`, `g.mayGroup(r, kmsg.ACLOperationRead,`)
+		"api/groups.go", `g.checkGroup(r, kmsg.ACLOperationDescribe,`, `g.checkGroup(r, kmsg.ACLOperationRead,`)
 	f("2026-35554", "a buffer returns to its pool after its last use", "TestEcho",
 		"server/response.go", `c.l.metrics.Flushes.Add(1)`, `c.out.put()`)
 	f("2023-25194", "only known login modules are accepted", "TestRefusedSettings",

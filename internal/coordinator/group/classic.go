@@ -33,7 +33,7 @@ func (s *Shard) JoinGroup(now time.Time, call coordinator.Call, from Client, req
 	}
 	var out coordinator.Result
 	g, exists := old.(*classicGroup)
-	if !exists && old != nil && !old.empty() {
+	if !exists && old != nil && (!old.empty() || old.kind() == kindShare) {
 		return coordinator.Answer(call, joinError("", kerr.InconsistentGroupProtocol))
 	}
 	if !exists {

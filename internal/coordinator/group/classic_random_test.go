@@ -133,7 +133,7 @@ func (f *classicFuzz) step() {
 			s.DescribeGroups(call, []string{"g"}, 6)
 			s.ConsumerGroupDescribe(call, []string{"g"})
 			s.ListGroups(call, kmsg.NewPtrListGroupsRequest())
-			return s.DeleteGroups(call, []string{"g"})
+			return s.DeleteGroups(call, []string{"g"}, nil)
 		}
 	case 17:
 		f.Held = !f.Held

@@ -53,7 +53,7 @@ func (s *Shard) replayConsumer(r *coordinator.Record) {
 		}
 	case *schema.ConsumerGroupTargetAssignmentMemberKey:
 		if v, _ := r.Value.(*schema.ConsumerGroupTargetAssignmentMemberValue); v != nil {
-			s.replayedGroup(k.GroupID).target[k.MemberID] = readTarget(v)
+			s.replayedGroup(k.GroupID).target[k.MemberID] = readAssignment(v.TopicPartitions)
 		} else if g := s.consumerGroup(k.GroupID); g != nil {
 			delete(g.target, k.MemberID)
 		}
@@ -89,10 +89,18 @@ func (s *Shard) replayedGroup(id string) *consumerGroup {
 	return g
 }
 
-// readTarget converts a target assignment from the log to its canonical order.
-func readTarget(v *schema.ConsumerGroupTargetAssignmentMemberValue) assignor.Assignment {
-	a := make(assignor.Assignment, 0, len(v.TopicPartitions))
-	for _, t := range v.TopicPartitions {
+// assignedTopic is a topic of an assignment in the log. Each record has its own name for this type.
+type assignedTopic = struct {
+	TopicID     kafka.UUID
+	Partitions  []int32
+	UnknownTags []schema.RawTag
+}
+
+// readAssignment converts an assignment from the log to its canonical order.
+func readAssignment[T ~assignedTopic](topics []T) assignor.Assignment {
+	a := make(assignor.Assignment, 0, len(topics))
+	for _, x := range topics {
+		t := assignedTopic(x)
 		if len(t.Partitions) == 0 {
 			continue
 		}

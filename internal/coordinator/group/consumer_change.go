@@ -163,11 +163,7 @@ func (c *consumerChange) assign() (assignor.Assignment, int32, error) {
 		}
 		return g.target[old.id]
 	}
-	interval := c.s.timing(g.id, assignmentInterval)
-	// The time of the last assignment may be in the future if another coordinator computed it
-	// because clocks can differ.
-	age := c.now.Sub(time.UnixMilli(g.targetTime))
-	if g.targetEpoch >= c.epoch || g.targetTime != 0 && 0 <= age && age < interval {
+	if g.targetEpoch >= c.epoch || assignedRecently(c.now, g.targetTime, c.s.timing(g.id, assignmentInterval)) {
 		return mine(), g.targetEpoch, nil
 	}
 
@@ -207,6 +203,13 @@ func (c *consumerChange) assign() (assignor.Assignment, int32, error) {
 	c.add(&schema.ConsumerGroupTargetAssignmentMetadataKey{GroupID: g.id},
 		&schema.ConsumerGroupTargetAssignmentMetadataValue{AssignmentEpoch: c.epoch, AssignmentTimestamp: c.now.UnixMilli()})
 	return target, c.epoch, nil
+}
+
+// assignedRecently reports whether a target assignment is younger than interval. Its time may be in
+// the future if another coordinator computed it, because clocks can differ.
+func assignedRecently(now time.Time, targetTime int64, interval time.Duration) bool {
+	age := now.Sub(time.UnixMilli(targetTime))
+	return targetTime != 0 && 0 <= age && age < interval
 }
 
 // assignorInput creates an assignor's input from the members. Members that subscribe to the same

@@ -353,8 +353,10 @@ func (g *consumerGroup) checkCommit(by *committer) (perPartition, error) {
 	}, nil
 }
 
-func (g *consumerGroup) unknown(member string) error {
-	return kerr.UnknownMemberID.With("Member %s is not a member of group %s.", member, g.id)
+func (g *consumerGroup) unknown(member string) error { return unknownMember(g.id, member) }
+
+func unknownMember(group, member string) error {
+	return kerr.UnknownMemberID.With("Member %s is not a member of group %s.", member, group)
 }
 
 func (g *consumerGroup) checkFetch(member *string, epoch int32) error {

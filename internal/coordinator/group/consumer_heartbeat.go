@@ -42,7 +42,6 @@ func Assignors(c *config.Broker) []string {
 
 // CheckConsumerGroupHeartbeat rejects requests that are invalid regardless of the group's state.
 func CheckConsumerGroupHeartbeat(c *config.Broker, req *kmsg.ConsumerGroupHeartbeatRequest) error {
-	blank := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	refuse := kerr.InvalidRequest.With
 	switch {
 	case (req.Version >= memberMakesID || req.MemberEpoch > 0 || req.MemberEpoch == epochLeaves) && blank(&req.MemberID):
@@ -151,6 +150,9 @@ func (s *Shard) ConsumerGroupHeartbeat(now time.Time, call coordinator.Call, fro
 	}
 	return out
 }
+
+// blank reports whether a field is present but empty.
+func blank(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 
 // override sets a field if the request contains a value.
 func override(field **string, by *string) {

@@ -22,11 +22,16 @@ func partitionsRecord(m *consumerMember) *memberPartitions {
 }
 
 func targetRecord(a assignor.Assignment) *schema.ConsumerGroupTargetAssignmentMemberValue {
-	v := &schema.ConsumerGroupTargetAssignmentMemberValue{TopicPartitions: make([]schema.ConsumerGroupTargetAssignmentMemberValueTopicPartition, len(a))}
+	return &schema.ConsumerGroupTargetAssignmentMemberValue{TopicPartitions: assignmentRecord[schema.ConsumerGroupTargetAssignmentMemberValueTopicPartition](a)}
+}
+
+// assignmentRecord is the reverse of readAssignment.
+func assignmentRecord[T ~assignedTopic](a assignor.Assignment) []T {
+	out := make([]T, len(a))
 	for i, t := range a {
-		v.TopicPartitions[i].TopicID, v.TopicPartitions[i].Partitions = t.ID, t.Partitions
+		out[i] = T(assignedTopic{TopicID: t.ID, Partitions: t.Partitions})
 	}
-	return v
+	return out
 }
 
 // appendRemoval appends the records that remove a member.

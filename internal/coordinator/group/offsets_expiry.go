@@ -19,7 +19,7 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 }
 
 // expired returns tombstones for expired offsets, for offsets of deleted topics, and for groups
-// that then have neither offsets nor members.
+// that then have neither offsets nor members. Share groups never expire.
 func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
 	keep := time.Duration(s.opts.Config().Int("offsets.retention.minutes")) * time.Minute
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
@@ -37,7 +37,7 @@ func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
 				}
 			}
 		}
-		if !left && g.empty() {
+		if !left && g.empty() && g.kind() != kindShare {
 			g.cancelTimers(s)
 			out = g.appendTombstones(out)
 		}

@@ -41,7 +41,7 @@ func (w *classicWorld) end(producer int64, committed bool) {
 func (w *classicWorld) deleteGroup(group string) int16 {
 	w.t.Helper()
 	c := w.Do(func(s *Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return s.DeleteGroups(call, []string{group})
+		return s.DeleteGroups(call, []string{group}, nil)
 	})
 	return c.Response.(*kmsg.DeleteGroupsResponse).Groups[0].ErrorCode
 }
@@ -460,7 +460,7 @@ func TestOffsetsWithoutGroup(t *testing.T) {
 // TestOffsetsOfShareGroup requests the offsets of a share group, which has none.
 func TestOffsetsOfShareGroup(t *testing.T) {
 	w := newClassicWorld(t)
-	w.Shard.replayForeign("g", kindShare, true)
+	w.Shard.groups["g"] = newShareGroup("g")
 	if got := w.commit("g", "", nil, -1, 9, 7); got != kerr.GroupIDNotFound.Code {
 		t.Errorf("commit: error %d", got)
 	}

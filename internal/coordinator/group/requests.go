@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -69,15 +70,16 @@ func (s *Shard) DescribeGroups(call coordinator.Call, groups []string, version i
 	return coordinator.Answer(call, resp)
 }
 
-// DeleteGroups deletes groups without members, and their offsets.
-func (s *Shard) DeleteGroups(call coordinator.Call, groups []string) coordinator.Result {
+// DeleteGroups deletes groups without members, and their offsets. Share groups must have passed
+// ClearShareGroups. failed contains the error codes of those whose state could not be deleted.
+func (s *Shard) DeleteGroups(call coordinator.Call, groups []string, failed map[string]int16) coordinator.Result {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	var records []coordinator.Record
 	for _, name := range groups {
 		var err error
 		if g := s.groups[name]; g == nil {
 			err = groupNotFound(name)
-		} else if err = g.checkDelete(); err == nil {
+		} else if err = cmp.Or(g.checkDelete(), kerr.ForCode(failed[name]), checkCleared(g)); err == nil {
 			topics := s.offsets.groups[name]
 			for i := range topics {
 				for n := range topics[i].all() {

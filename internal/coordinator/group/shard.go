@@ -57,6 +57,9 @@ const (
 	consumerJoin      // per classic member: deadline for rejoining
 	consumerSync      // per classic member: deadline for requesting its assignment
 	consumerRegex     // per group: search for the topics of its regular expressions
+
+	shareSession        // per member
+	shareInitialization // per topic, whose id is in member: wait for the share coordinators
 )
 
 // New returns an empty Shard. Its state must then be loaded with Replay.
@@ -82,13 +85,26 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	case *schema.GroupMetadataKey:
 		v, _ := r.Value.(*schema.GroupMetadataValue)
 		s.replayClassic(k, v)
-	case *schema.ShareGroupMetadataKey:
-		s.replayForeign(k.GroupID, kindShare, r.Value != nil)
 	case *schema.StreamsGroupMetadataKey:
 		s.replayForeign(k.GroupID, kindStreams, r.Value != nil)
 	default:
-		s.replayConsumer(r)
+		if !s.replayShare(r) {
+			s.replayConsumer(r)
+		}
 	}
+}
+
+// replayed returns the group to which a record belongs. It creates the group if necessary, which
+// replaces a classic group that only exists because of committed offsets. A tombstone of an unknown
+// group gets a group outside the shard, so it has no effect.
+func replayed[G group](s *Shard, id string, r *coordinator.Record, create func(id string) G) G {
+	g, ok := s.groups[id].(G)
+	if !ok {
+		if g = create(id); r.Value != nil {
+			s.groups[id] = g
+		}
+	}
+	return g
 }
 
 // EndTransaction commits or discards the offsets of a producer's open transaction.
@@ -112,7 +128,9 @@ func (s *Shard) Loaded(now time.Time, image *metadata.Image) coordinator.Result 
 func (s *Shard) MetadataChanged(now time.Time, image *metadata.Image, changes *metadata.Changes) coordinator.Result {
 	s.image = image
 	s.consumerMetadataChanged(now, changes)
-	return s.deleteOffsetsOfTopics(changes)
+	out := s.deleteOffsetsOfTopics(changes)
+	out.Records = append(out.Records, s.forgetSharedTopics(changes)...)
+	return out
 }
 
 // Tick runs the next due timer.

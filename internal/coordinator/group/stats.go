@@ -31,6 +31,8 @@ func (s *Shard) Stats() (all []Stats) {
 			stats.Members = len(g.members)
 		case *consumerGroup:
 			stats.Members = len(g.members)
+		case *shareGroup:
+			stats.Members = len(g.members)
 		default:
 			continue
 		}

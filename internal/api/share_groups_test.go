@@ -1,0 +1,110 @@
+package api
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// startOffsets is a ShareStates for one group. Every partition ends at offset 100.
+type startOffsets struct {
+	stored map[startKey]kafka.Offset
+	code   int16 // fails all changes
+}
+
+type startKey struct {
+	topic     kafka.TopicID
+	partition int32
+}
+
+func newStartOffsets() *startOffsets { return &startOffsets{stored: map[startKey]kafka.Offset{}} }
+
+func (s *startOffsets) Initialize(req *kmsg.InitializeShareGroupStateRequest, done func(*kmsg.InitializeShareGroupStateResponse)) {
+	resp := new(kmsg.InitializeShareGroupStateResponse)
+	for _, t := range req.Topics {
+		x := kmsg.InitializeShareGroupStateResponseTopic{TopicID: t.TopicID}
+		for _, p := range t.Partitions {
+			if s.code == 0 {
+				s.stored[startKey{t.TopicID, p.Partition}] = p.StartOffset
+			}
+			x.Partitions = append(x.Partitions, kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: p.Partition, ErrorCode: s.code})
+		}
+		resp.Topics = append(resp.Topics, x)
+	}
+	done(resp)
+}
+
+func (s *startOffsets) Delete(req *kmsg.DeleteShareGroupStateRequest, done func(*kmsg.DeleteShareGroupStateResponse)) {
+	resp := new(kmsg.DeleteShareGroupStateResponse)
+	for _, t := range req.Topics {
+		x := kmsg.DeleteShareGroupStateResponseTopic{TopicID: t.TopicID}
+		for _, p := range t.Partitions {
+			if s.code == 0 {
+				delete(s.stored, startKey{t.TopicID, p.Partition})
+			}
+			x.Partitions = append(x.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: p.Partition, ErrorCode: s.code})
+		}
+		resp.Topics = append(resp.Topics, x)
+	}
+	done(resp)
+}
+
+func (s *startOffsets) ReadSummary(req *kmsg.ReadShareGroupStateSummaryRequest, done func(*kmsg.ReadShareGroupStateSummaryResponse)) {
+	resp := new(kmsg.ReadShareGroupStateSummaryResponse)
+	for _, t := range req.Topics {
+		x := kmsg.ReadShareGroupStateSummaryResponseTopic{TopicID: t.TopicID}
+		for _, p := range t.Partitions {
+			x.Partitions = append(x.Partitions, kmsg.ReadShareGroupStateSummaryResponseTopicPartition{Partition: p.Partition, StartOffset: s.stored[startKey{t.TopicID, p.Partition}]})
+		}
+		resp.Topics = append(resp.Topics, x)
+	}
+	done(resp)
+}
+
+func (*startOffsets) EndOffsets(partitions []kafka.TopicPartition, done func([]kafka.Offset, []error)) {
+	done(slices.Repeat([]kafka.Offset{100}, len(partitions)), make([]error, len(partitions)))
+}
+
+// enableGroupProtocols turns on consumer groups, share groups and streams groups.
+func (w *world) enableGroupProtocols() {
+	for _, name := range []string{metadata.GroupVersionFeature, metadata.ShareVersionFeature, metadata.StreamsVersionFeature} {
+		w.apply(&schema.FeatureLevelRecord{Name: name, FeatureLevel: 1})
+	}
+}
+
+// TestShareGroupOffsetRequests sets and deletes offsets while the share coordinators fail at times.
+func TestShareGroupOffsetRequests(t *testing.T) {
+	w, g, _ := newGroups(t)
+	state := newStartOffsets()
+	w.ShareStates = state
+	f := func(key kmsg.Key, body, want string, stored int) {
+		t.Helper()
+		if got := w.route(g.Routes(), key, body); !strings.Contains(got, want) || len(state.stored) != stored {
+			t.Errorf("%s: %s and %d partitions, want %s and %d", key.Name(), got, len(state.stored), want, stored)
+		}
+	}
+	const offsets = `{"GroupID":"g","Topics":[{"Topic":"a","Partitions":[{"Partition":1,"StartOffset":7}]},{"Topic":"b","Partitions":[{}]}]}`
+	const topic, whole = `{"GroupID":"g","Topics":[{"Topic":"b"}]}`, `{"Groups":["g"]}`
+	f(kmsg.AlterShareGroupOffsets, offsets, `"ErrorCode":35`, 0)
+	w.enableGroupProtocols()
+	f(kmsg.AlterShareGroupOffsets, offsets, `"Topic":"b"`, 2)
+	f(kmsg.DescribeShareGroupOffsets, `{"Version":1,"Groups":[{"GroupID":"g"}]}`, `"Lag":93`, 2)
+
+	state.code = kerr.CoordinatorNotAvailable.Code
+	f(kmsg.AlterShareGroupOffsets, offsets, `"ErrorCode":15`, 2)
+	f(kmsg.DeleteShareGroupOffsets, topic, `"ErrorCode":15`, 2)
+	f(kmsg.DeleteGroups, whole, `"ErrorCode":15`, 2)
+
+	state.code = 0
+	f(kmsg.DeleteShareGroupOffsets, topic, `"Topic":"b"`, 1)
+	f(kmsg.DeleteShareGroupOffsets, topic, `no offset information`, 1)
+	f(kmsg.DeleteGroups, whole, `"Group":"g"`, 0)
+	f(kmsg.DeleteGroups, whole, `"ErrorCode":69`, 0)
+}
