@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -18,12 +20,15 @@ import (
 var clusterLoads = []load{
 	{"acks=all 1 KB, one at a time", "µs/req", "1.35", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.015, depth: 1, conns: 1})},
 	{"acks=all 1 KB × 10 connections", "µs/req", "1.35", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.1, depth: 5, conns: 10})},
+	{"acks=all 1 KB, 32 in flight", "µs/req", "", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.05, depth: 32, conns: 1})},
 	{"acks=all 100 KB", "CPU-s/GB", "1.35", produce(writing{topic: "r100k", batch: 102400, record: 1024, gb: 1, depth: 5, conns: 1})},
 }
 
 var clusterTrials = []trial{
+	{"reassignment", moves},
 	{"idle cluster", idleCluster},
 	{"failover", failover},
+	{"clean start", clusterStarts},
 }
 
 // acks returns the load's acks setting, which is all replicas if topics have more than one.
@@ -35,12 +40,12 @@ func (r *rival) acks() int {
 }
 
 func startCluster(s peer.Software, home string, properties ...string) (*rival, error) {
-	usual := []string{"log.retention.ms=-1", "min.insync.replicas=2", "controller.quorum.append.linger.ms=0"}
+	usual := []string{"log.retention.ms=-1", "min.insync.replicas=2", "controller.quorum.append.linger.ms=0", "log.segment.delete.delay.ms=1000"}
 	nodes, err := peer.CreateCluster(3, peer.Options{Software: s, Home: home, Properties: append(usual, properties...)})
 	if err != nil {
 		return nil, err
 	}
-	r := &rival{name: string(s), addr: nodes[0].Addr(), nodes: nodes, replicas: 3, stop: func() {
+	r := &rival{name: string(s), addr: nodes[0].Addr(), home: home, nodes: nodes, replicas: 3, stop: func() {
 		for _, n := range nodes {
 			n.Kill()
 		}
@@ -84,6 +89,7 @@ func startNullCluster(dir string) (*rival, error) {
 		before := stop
 		stop = func() { c.Process.Signal(syscall.SIGTERM); c.Wait(); before() }
 	}
+	r.home = dir
 	r.pids, r.stop, r.replicas = func() []int { return pids }, stop, 3
 	return r, nil
 }
@@ -105,4 +111,59 @@ func idleCluster(r *rival, o *options, put func(string, float64)) error {
 	put(fmt.Sprintf("idle with %d partitions: CPU of a node", partitions), (after-before)/watched.Seconds()*100/3)
 	put(fmt.Sprintf("idle with %d partitions: memory of a node", partitions), mb/3)
 	return nil
+}
+
+func rejoinRow(n int) string { return fmt.Sprintf("start with %d replicas: serving", n) }
+
+// clusterStarts gives every node many replicas and restarts one node after another. It reports the
+// slowest node.
+func clusterStarts(r *rival, o *options, put func(string, float64)) error {
+	counts, err := o.counts()
+	if err != nil {
+		return err
+	}
+	n := slices.Max(counts)
+	if err := makePartitions(r.addr, 0, n, r.replicas); err != nil {
+		return err
+	}
+	var serving, synced time.Duration
+	for _, node := range r.nodes {
+		if err := allInSync(node); err != nil {
+			return err
+		}
+		settled(r)
+		if err := node.Stop(); err != nil {
+			return err
+		}
+		settled(r)
+		begin := time.Now()
+		if _, err := node.Start(); err != nil {
+			return err
+		}
+		serving = max(serving, time.Since(begin))
+		if err := allInSync(node); err != nil {
+			return err
+		}
+		synced = max(synced, time.Since(begin))
+	}
+	put(rejoinRow(n), serving.Seconds())
+	put(fmt.Sprintf("start with %d replicas: all in sync", n), synced.Seconds())
+	return nil
+}
+
+// allInSync waits until a node reports every replica of the cluster as in sync.
+func allInSync(n peer.Node) error {
+	q := kmsg.NewPtrMetadataRequest()
+	q.Version = 4
+	return poll("all replicas in sync", func() (ok bool, err error) {
+		<-time.After(100 * time.Millisecond) // the response is large
+		err = within(n.Addr(), func(c *conn) error {
+			a, err := c.call(q)
+			ok = err == nil && !slices.ContainsFunc(a.(*kmsg.MetadataResponse).Topics, func(t kmsg.MetadataResponseTopic) bool {
+				return slices.ContainsFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) < len(p.Replicas) })
+			})
+			return err
+		})
+		return ok, err
+	})
 }

@@ -32,7 +32,7 @@ func limited(r *rival, o *options, put func(row string, value float64)) error {
 		return fmt.Errorf("set the descriptor limit: %w", err)
 	}
 	return beside(r, o, "limited", nil, func(n *rival) error {
-		if err := makePartitions(n.addr, 0, limitedPartitions); err != nil {
+		if err := makePartitions(n.addr, 0, limitedPartitions, 1); err != nil {
 			return err
 		}
 		most := 0

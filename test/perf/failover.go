@@ -126,11 +126,7 @@ func within(n string, ask func(c *conn) error) error {
 func createOn(addr, topic string, replicas ...peer.Node) error {
 	return within(addr, func(c *conn) error {
 		t := peer.NewTopic(topic, -1, -1, "min.insync.replicas=2")
-		var ids []int32
-		for _, n := range replicas {
-			ids = append(ids, int32(n.ID()))
-		}
-		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: ids}}
+		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: nodeIDs(replicas)}}
 		q := peer.CreateTopics(t)
 		q.Version = 4
 		a, err := c.call(q)

@@ -58,6 +58,7 @@ type rival struct {
 	stop func()
 	node peer.Node // nil for the null broker, and for a cluster
 
+	home     string      // the directory of a cluster
 	nodes    []peer.Node // the nodes of a cluster
 	replicas int         // per topic; 0 means 1
 

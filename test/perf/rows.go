@@ -114,6 +114,11 @@ func produce(w writing) func(*rival, float64) (*sample, error) {
 		var left atomic.Int64
 		n := max(int64(w.gb*scale*1e9)/int64(len(batch)), 20)
 		left.Store(n)
+		if r.replicas > 1 {
+			if err := prepareMemory(r.home, n*int64(len(batch)*r.replicas)); err != nil {
+				return nil, err
+			}
+		}
 		return measure(r, func() (int64, []time.Duration, error) {
 			lat, err := pipeline(addrs[0], w.conns, w.depth, func() bool { return left.Add(-1) >= 0 }, frame, func(answer []byte) ([]byte, error) {
 				if code := binary.BigEndian.Uint16(answer[4+4+2+len(w.topic)+4+4:]); code != 0 {

@@ -21,7 +21,7 @@ const most = 9000
 // makePartitions creates the topics many-0, many-1, … until there are n partitions in total, of
 // which made already exist. Each topic has 1000 partitions, or fewer if fewer are needed.
 // makePartitions waits until the last partition has a leader.
-func makePartitions(addr string, made, n int) error {
+func makePartitions(addr string, made, n, replicas int) error {
 	c, err := dial(addr)
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func makePartitions(addr string, made, n int) error {
 		create.Version, create.TimeoutMillis = 4, 300_000
 		for asked := 0; asked < most && made < n; {
 			last, size = fmt.Sprintf("many-%d", made), min(1000, n-made, most-asked)
-			create.Topics = append(create.Topics, peer.NewTopic(last, int32(size), 1))
+			create.Topics = append(create.Topics, peer.NewTopic(last, int32(size), int16(replicas)))
 			asked, made = asked+size, made+size
 		}
 		a, err := c.call(create)
@@ -82,7 +82,7 @@ func cleanStarts(r *rival, o *options, put func(row string, value float64)) erro
 			continue // it would fail to start with "Too many open files"
 		}
 		begin := time.Now()
-		if err := makePartitions(r.addr, made, n); err != nil {
+		if err := makePartitions(r.addr, made, n, 1); err != nil {
 			return err
 		}
 		made = n

@@ -50,6 +50,10 @@ func makeTopic(addr, topic string, configs ...string) error {
 
 // alterTopic sets one config of a topic.
 func alterTopic(addr, topic, key, value string) error {
+	return alterConfig(addr, kmsg.ConfigResourceTypeTopic, topic, key, value)
+}
+
+func alterConfig(addr string, kind kmsg.ConfigResourceType, name, key, value string) error {
 	c, err := dial(addr)
 	if err != nil {
 		return err
@@ -57,7 +61,7 @@ func alterTopic(addr, topic, key, value string) error {
 	defer c.Close()
 	q := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, topic
+	r.ResourceType, r.ResourceName = kind, name
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}}
 	q.Resources = append(q.Resources, r)
 	a, err := c.call(q)
@@ -65,7 +69,7 @@ func alterTopic(addr, topic, key, value string) error {
 		return err
 	}
 	if code := a.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode; code != 0 {
-		return fmt.Errorf("alter %s of %s: error code %d", key, topic, code)
+		return fmt.Errorf("alter %s of %s: error code %d", key, name, code)
 	}
 	return nil
 }

@@ -35,6 +35,9 @@ var goals = map[string]goal{
 	startRow(100_000):               {own: 5, share: 0.1},
 	memoryRow(10_000):               {own: 120},
 	memoryRow(100_000):              {own: 500},
+	rejoinRow(10_000):               {own: 1},
+	moveRow:                         {own: 1.3},
+	throttledRow:                    {own: 5},
 	uncleanRow:                      {own: 1.2},
 	compactRow:                      {share: 0.5},
 	commitRow:                       {share: 0.33},
@@ -58,7 +61,7 @@ var goals = map[string]goal{
 // units maps prefixes of row names to units. The first match counts.
 var units = [][2]string{
 	{commitRow, "µs CPU"}, {txnRow, "s"}, {txnCostRow, "µs CPU"}, {"join", "s"}, {"CPU: join", "CPU-s"}, {loadOffsetsRow, "s"}, {groupMemoryRow, "MB"},
-	{tlsFetchRow, "CPU-s/GB"}, {loginRow, "µs CPU"},
+	{tlsFetchRow, "CPU-s/GB"}, {loginRow, "µs CPU"}, {"copy", "s"}, {"reassign", "s"},
 	{"create", "s"}, {"idle", "% of a core, MB"}, {"clean", "s"}, {compactRow, "CPU-s/GB"}, {compactWall, "s/GB"}, {"memory", "MB"}, {"descriptors", ""}, {uncleanRow, ""}, {"start", "s"}, {"reading", "s"},
 	{tailRow(1), ""}, {tailRow(10), ""}, {"p99.9", "ms"}, {"produce", "s"}, {"fetch", "s"}, {"kill -9", "ms"},
 }
