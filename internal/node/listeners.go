@@ -20,8 +20,8 @@ func (n *Node) bind(ctx context.Context) error {
 	cfg := server.Config{
 		MaxRequestBytes: int32(c.Int("socket.request.max.bytes")),
 		QueuedBytes:     queuedBytes(c, server.MemorySize()),
-		SendBuffer:      int(c.Int("socket.send.buffer.bytes")),
-		ReceiveBuffer:   int(c.Int("socket.receive.buffer.bytes")),
+		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes"),
+		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes"),
 		Backlog:         int(c.Int("socket.listen.backlog.size")),
 		IdleTime:        c.Millis("connections.max.idle.ms"),
 		Limits:          connectionLimits(c),
@@ -79,6 +79,15 @@ func queuedBytes(c *config.Broker, memory int64) int64 {
 		limit = min(limit, memory/8)
 	}
 	return max(limit, c.Int("socket.request.max.bytes"))
+}
+
+// socketBuffer returns the configured size of a socket buffer. Without one, the kernel adapts the
+// size to the traffic. Kafka's default of 100 KB would interrupt a large transfer many times.
+func socketBuffer(c *config.Broker, key string) int {
+	if _, set := c.Static(key); set {
+		return int(c.Int(key))
+	}
+	return -1
 }
 
 // listener returns the server listener for one entry of the listeners property, including its
