@@ -24,10 +24,12 @@ import (
 type Copier struct {
 	opts       *Options
 	leader     kafka.BrokerID
+	send       func(*wire.FetchRequest) error
 	partitions map[kafka.TopicIDPartition]*partition
 	dirty      []*partition // to be added or forgotten by the next request
 	delayed    []*partition // left out of the session by an error or a throttle, until their retry time
 	lagging    []*partition // throttled and behind the leader
+	unwritten  []unwritten  // only during Answered
 	unanswered int          // requests in flight: 0, 1, or for a short time 2
 	requests   int64        // number of requests sent
 	session    int32        // session id assigned by the leader, or 0
@@ -43,8 +45,9 @@ type Copier struct {
 }
 
 // NewCopier returns a Copier without partitions. It ignores the options concerning connections.
-func NewCopier(o *Options, leader kafka.BrokerID) *Copier {
-	return &Copier{opts: o, leader: leader, partitions: make(map[kafka.TopicIDPartition]*partition)}
+// Answered may call send with the next request.
+func NewCopier(o *Options, leader kafka.BrokerID, send func(*wire.FetchRequest) error) *Copier {
+	return &Copier{opts: o, leader: leader, send: send, partitions: make(map[kafka.TopicIDPartition]*partition)}
 }
 
 // never is returned by RetryDelayed if no partition is waiting.
@@ -114,6 +117,7 @@ type partition struct {
 	id       kafka.TopicIDPartition
 	replica  *replica.Replica
 	asked    replica.Position // position last sent to the leader
+	ahead    replica.Position // position after an unwritten response, or zero
 	request  int64            // number of the last request that contained it
 	served   int64            // number of the last request that returned records for it
 	known    bool             // part of the leader's session
@@ -281,6 +285,9 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 			}
 			continue
 		}
+		if p.ahead.Offset > 0 && at.LeaderEpoch == p.asked.LeaderEpoch && at.Offset == p.asked.Offset {
+			at.Offset, at.LastEpoch = p.ahead.Offset, p.ahead.LastEpoch
+		}
 		p.asked, p.request, p.known = at, c.requests, true
 		c.parts = append(c.parts, wire.FetchPartition{
 			Partition: p.id.Partition, CurrentLeaderEpoch: at.LeaderEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
@@ -299,7 +306,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		i = j
 	}
 	if c.epoch > 0 {
-		c.epoch++
+		c.epoch = max(c.epoch+1, 1) // 1 follows the largest epoch
 	}
 	c.unanswered++
 	c.draining = false
@@ -364,8 +371,13 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 			if len(q.Records) > 0 {
 				p.served = request
 			}
-			c.take(now, p, q)
+			if !c.postpone(p, q) {
+				c.take(now, p, q)
+			}
 		}
+	}
+	if err := c.fetchAhead(now, c.unanswered == 0 && c.epoch > 0 && len(outOfRange) == 0); err != nil {
+		return err
 	}
 	if len(outOfRange) > 0 {
 		return c.repair(now, outOfRange, ask)

@@ -31,7 +31,9 @@ type fetcher struct {
 }
 
 func newFetcher(l *Loop, id fetcherID) *fetcher {
-	return &fetcher{l: l, id: id, signal: make(chan struct{}, 1), copier: NewCopier(&l.opts, id.leader)}
+	f := &fetcher{l: l, id: id, signal: make(chan struct{}, 1)}
+	f.copier = NewCopier(&l.opts, id.leader, f.send)
+	return f
 }
 
 // update notifies the goroutine that a replica was added or removed, or has a new leader epoch.
@@ -107,8 +109,7 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 		return f.connect() // changes can't interrupt connect, so check for them now
 	}
 	if f.copier.Due() {
-		req := f.copier.Request(now)
-		if err := f.conn.Send(int16(kmsg.Fetch), f.version, f.l.opts.Timeout, func(b []byte) []byte { return req.AppendTo(b, f.version) }); err != nil {
+		if err := f.send(f.copier.Request(now)); err != nil {
 			return err
 		}
 	}
@@ -130,6 +131,10 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 	return f.copier.Answered(time.Now(), &f.resp, func(req kmsg.Request) (kmsg.Response, error) {
 		return f.conn.Request(req, f.l.opts.Timeout)
 	})
+}
+
+func (f *fetcher) send(req *wire.FetchRequest) error {
+	return f.conn.Send(int16(kmsg.Fetch), f.version, f.l.opts.Timeout, func(b []byte) []byte { return req.AppendTo(b, f.version) })
 }
 
 func (f *fetcher) connect() error {

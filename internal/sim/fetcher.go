@@ -41,7 +41,12 @@ func (b *broker) following(r *replica.Replica) {
 		}
 		f := b.fetchers[p.Leader]
 		if f == nil {
-			f = &fetcher{b: b, leader: p.Leader, copier: fetchloop.NewCopier(&b.options, p.Leader)}
+			f = &fetcher{b: b, leader: p.Leader}
+			f.copier = fetchloop.NewCopier(&b.options, p.Leader, func(req *wire.FetchRequest) error {
+				b.n.c.Stats["fetches ahead of the log"]++
+				f.send(req)
+				return nil
+			})
 			b.fetchers[p.Leader] = f
 		}
 		if before != nil && before != f {
