@@ -217,6 +217,7 @@ func (b *brokerSide) shutDown(ctx context.Context) error {
 		if err = b.uplink.Stop(ask); ask.Err() != nil {
 			err = nil
 		}
+		b.redirectProducers(ask)
 		look.stop()
 		forget()
 		cancel()
