@@ -248,7 +248,9 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 	b, p := c.registration(id), c.heart.get(id)
 	caughtUp := req.CurrentMetadataOffset >= p.recorded
 	next := c.nextState(b, p, req, caughtUp)
-	if next == stateUnfenced && x.Now.Before(p.deafUntil) {
+	// A failed directory must be recorded before the broker is unfenced and its replicas elected.
+	failing := b.Fenced && slices.ContainsFunc(req.OfflineLogDirs, func(d [16]byte) bool { return slices.Contains(b.LogDirs, d) })
+	if next == stateUnfenced && (x.Now.Before(p.deafUntil) || failing) {
 		next = stateFenced
 	}
 	var records []Record

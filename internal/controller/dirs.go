@@ -71,10 +71,14 @@ func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int
 			return records
 		}
 	}
+	u := leaderUpdate{remove: b.ID, add: kafka.NoBroker, unclean: kafka.NoBroker}
 	if b.HasDirectory(dir) {
-		return records
+		if after.Leader != kafka.NoBroker || p.Directory(b.ID) != kafka.DirLost {
+			return records
+		}
+		u.remove = kafka.NoBroker // the replica works again, and may be the only one that can lead
 	}
-	return c.updateLeader(records, leaderUpdate{remove: b.ID, add: kafka.NoBroker, unclean: kafka.NoBroker}, t, id, &after)
+	return c.updateLeader(records, u, t, id, &after)
 }
 
 // directoriesOffline removes a broker's replicas in failed directories from the ISRs.

@@ -252,23 +252,7 @@ func (b *brokerSide) replicaFailed(r *replica.Replica, err error) {
 	}
 	b.n.log.Log(context.Background(), level, "replica is offline", args...)
 	b.disks.Rolled(r.Log()) // wakes the check for a failed directory
-	if r.Log().Dir().Err() == nil {
-		b.handOver(r)
-	}
-}
-
-// handOver makes the controller remove a failed replica from the ISR and elect another leader. The
-// controller only handles failed directories, so handOver reports this replica's directory as lost.
-// The next image restores the real directory. Nothing can be done for the only member of an ISR.
-func (b *brokerSide) handOver(r *replica.Replica) {
-	image := b.n.Image()
-	t := image.TopicByID(r.TopicID())
-	if t == nil || !image.MetadataVersion().Facts().DirectoryAssignmentSupported {
-		return
-	}
-	if p, ok := t.Partition(r.Partition().Partition); ok && p.InISR(b.n.id) && len(p.ISR) > 1 {
-		b.uplink.Assign(kafka.TopicIDPartition{TopicID: r.TopicID(), Partition: r.Partition().Partition}, kafka.DirLost, nil)
-	}
+	r.HandOver()
 }
 
 // brokerAPI returns the dependencies of the handlers of broker listeners.

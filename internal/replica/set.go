@@ -325,6 +325,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			}
 			r = s.addReplica(now, t, id, &p, config)
 			if r == nil {
+				s.handOverAbsent(t, id, &p)
 				continue
 			}
 			if have == nil {
@@ -332,6 +333,8 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 				have = s.byName[t.Name]
 				s.mu.RUnlock()
 			}
+		} else if r.role.Load().offline != nil {
+			r.HandOver()
 		} else if l := r.Log(); l.Dir().Err() == nil && r.movesTo() == nil {
 			s.assign(r, s.dirOf(l), &p)
 		}

@@ -1,0 +1,43 @@
+package replica
+
+// A single replica can fail while its log directory works. The controller only knows of failed
+// directories, so the broker reports the replica's directory as lost. The controller then removes
+// the replica from the ISR and doesn't elect it. The broker reports the real directory again when
+// it has opened the log.
+
+import (
+	"errors"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// HandOver lets other replicas take over from this one, which has failed. It takes no locks.
+func (r *Replica) HandOver() {
+	if t := r.set.Image().TopicByID(r.topicID); t != nil && r.Log().Dir().Err() == nil {
+		if p, ok := t.Partition(r.partition.Partition); ok {
+			r.set.reportLost(t, r.partition.Partition, &p)
+		}
+	}
+}
+
+// handOverAbsent lets other replicas take over from one whose log couldn't be opened or created.
+func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition) {
+	tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
+	s.mu.RLock()
+	broken, why := s.broken[tp] != nil, s.absent[tp]
+	s.mu.RUnlock()
+	if errors.As(why, new(*offlineDirError)) || errors.As(why, new(*missingDirError)) {
+		return // the controller knows about whole directories
+	}
+	// A lost replica is only created as a copy of a leader. So one broker must keep trying.
+	if broken || p.Leader == s.opts.ID && len(p.ISR) > 1 {
+		s.reportLost(t, id, p)
+	}
+}
+
+func (s *Set) reportLost(t *metadata.Topic, id int32, p *metadata.Partition) {
+	if p.InISR(s.opts.ID) && len(p.Replicas) > 1 && p.Directory(s.opts.ID) != kafka.DirLost && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+		s.opts.Assigned(kafka.TopicIDPartition{TopicID: t.ID, Partition: id}, kafka.DirLost, nil)
+	}
+}
