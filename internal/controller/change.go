@@ -55,6 +55,8 @@ type change struct {
 	// choose, if not nil, decides an unclean election with several candidates. It returns NoBroker
 	// to apply Kafka's rule, or wait to leave the partition without a leader for now.
 	choose func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
+	// succeed, if not nil, is like choose, but may replace the last known leader.
+	succeed func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
 
 	election election
 	replicas []kafka.BrokerID
@@ -70,7 +72,7 @@ type change struct {
 
 func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partition) *change {
 	img := c.Image()
-	return &change{
+	ch := &change{
 		topic: topic.ID, partition: id, now: p,
 		facts: img.MetadataVersion().Facts(), elr: img.ELREnabled(), minISR: c.minISR(topic.Name, p),
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
@@ -78,6 +80,10 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		unclean: kafka.NoBroker, moved: kafka.NoBroker,
 	}
+	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
+		ch.succeed = c.postpone
+	}
+	return ch
 }
 
 // build returns the record, or nil if nothing changes.
@@ -181,9 +187,13 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 			return id, false
 		}
 	}
-	if b.election == electUnclean && b.choose != nil {
+	last, choose := b.returningLeader(), b.succeed
+	if b.election == electUnclean {
+		choose = b.choose
+	}
+	if choose != nil && (b.election == electUnclean || last != kafka.NoBroker) {
 		if live := slices.DeleteFunc(slices.Clone(b.replicas), func(id kafka.BrokerID) bool { return !b.acceptable(id) }); len(live) > 1 {
-			switch best, wait := b.choose(live); {
+			switch best, wait := choose(live); {
 			case wait:
 				return kafka.NoBroker, false
 			case best != kafka.NoBroker:
@@ -191,8 +201,8 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 			}
 		}
 	}
-	if last := b.now.LastKnownELR; b.elr && len(b.isr) == 0 && len(b.elrNext) == 0 && len(last) == 1 && slices.Contains(b.replicas, last[0]) && b.acceptable(last[0]) {
-		return last[0], true
+	if last != kafka.NoBroker {
+		return last, true
 	}
 	if b.election == electUnclean {
 		for _, id := range b.replicas {
@@ -202,6 +212,14 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 		}
 	}
 	return kafka.NoBroker, false
+}
+
+// returningLeader returns the last known leader if it may lead again, or else NoBroker.
+func (b *change) returningLeader() kafka.BrokerID {
+	if last := b.now.LastKnownELR; b.elr && len(b.isr) == 0 && len(b.elrNext) == 0 && len(last) == 1 && slices.Contains(b.replicas, last[0]) && b.acceptable(last[0]) {
+		return last[0]
+	}
+	return kafka.NoBroker
 }
 
 // lastKnownLeader records the last leader when the partition loses it and clears it once there is a

@@ -55,6 +55,15 @@ func TestOverriddenReassignment(t *testing.T) {
 		}
 	}
 	move(0, 2, 3)
+	move(0, 3, 4)
+	move(0) // a cancellation
+	// As in Kafka, a replica from the abandoned target remains.
+	k.expect("a", 0, "leader=0 epoch=1 replicas=[0 1 2] isr=[0 1]")
+
+	k = newCluster(t, bootstrap(33))
+	k.run(0, 1, 2, 3, 4)
+	k.create("a", -1, -1, []int32{0, 1})
+	move(0, 2, 3)
 	k.alterISR(0, "a", 0, 0, 1, 2)
 	k.gone(1)
 	k.gone(0)

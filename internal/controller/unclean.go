@@ -40,41 +40,59 @@ func (c *Controller) postpone([]kafka.BrokerID) (best kafka.BrokerID, wait bool)
 	return kafka.NoBroker, true
 }
 
-// elect returns the record of an election, or nil. Only unclean elections use the ballot.
+// elect returns the record of an election, or nil. Without a ballot, it compares no copies.
 func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, kind election, b *ballot) *schema.PartitionChangeRecord {
 	ch := c.change(t, id, p)
 	ch.election = kind
-	if !c.opt.CompareCopies {
+	if !c.opt.CompareCopies || b == nil {
 		return ch.build()
 	}
+	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
-		key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
-		var candidates []unclean.Candidate
-		for _, id := range live {
-			candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
-		}
-		copies, ok := b.done.Copies(key, candidates)
-		if !ok || b.together {
-			b.next.Add(key, candidates)
-		}
+		copies, ok := c.copies(b, key, live)
 		if ok {
 			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
 		}
-		b.waits = b.waits || !ok
+		return unclean.Best(copies), !ok
+	}
+	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
+		copies, ok := c.copies(b, key, live)
+		if copies = unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1); ok && len(copies) > 0 {
+			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+		}
 		return unclean.Best(copies), !ok
 	}
 	return ch.build()
 }
 
-// electByConfig elects leaders for the leaderless partitions whose topics permit losing records.
+// copies returns what the last survey found. If ok is false, the next survey will ask the brokers.
+func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID) (copies []unclean.Copy, ok bool) {
+	var candidates []unclean.Candidate
+	for _, id := range live {
+		candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+	}
+	if copies, ok = b.done.Copies(key, candidates); !ok || b.together {
+		b.next.Add(key, candidates)
+	}
+	b.waits = b.waits || !ok
+	return copies, ok
+}
+
+// electByConfig elects leaders for the leaderless partitions whose topics permit losing records,
+// or whose last known leader is back.
+//
 // Only one survey runs at a time. The decision after it looks at all partitions again.
 func (c *Controller) electByConfig(done *unclean.Survey, limit int) (res Result, more bool) {
 	b := &ballot{done: done}
 	res.Records, more = c.elections(limit, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
-		if p.Leader != kafka.NoBroker || !c.uncleanElection(t.Name) {
-			return nil
+		switch {
+		case p.Leader != kafka.NoBroker:
+		case c.uncleanElection(t.Name):
+			return c.elect(t, id, p, electUnclean, b)
+		case c.opt.CompareCopies && len(p.LastKnownELR) > 0:
+			return c.elect(t, id, p, electOnline, b)
 		}
-		return c.elect(t, id, p, electUnclean, b)
+		return nil
 	})
 	res.Compared = b.compared
 	if b.waits && !c.surveying {

@@ -83,3 +83,50 @@ func TestSingleCandidateDoesNotWait(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 }
+
+// A replica must not be elected while its directory is lost, and should be once it is back.
+func TestElectionAndLostDirectory(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.register(1, 1, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = [][16]byte{dir(1, 1), dir(1, 2)} })
+	k.heartbeat(1)
+	id := k.create("t", -1, -1, []int32{1}).TopicID
+	expect := func(want kafka.BrokerID) {
+		t.Helper()
+		if p := k.partition("t", 0); p.Leader != want {
+			t.Fatalf("want leader %d: %+v", want, p)
+		}
+	}
+	assign := func(to [16]byte) {
+		k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 1, BrokerEpoch: k.epoch(1), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+			ID: to, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1)}},
+		}}})
+	}
+	assign(kafka.DirLost)
+	expect(kafka.NoBroker)
+	assign(dir(1, 2))
+	expect(1)
+
+	k.heartbeat(1, func(q *kmsg.BrokerHeartbeatRequest) { q.WantFence = true })
+	for range 2 {
+		k.heartbeat(1, func(q *kmsg.BrokerHeartbeatRequest) { q.OfflineLogDirs = [][16]byte{dir(1, 2)} })
+		expect(kafka.NoBroker)
+	}
+	if k.c.registration(1).Fenced {
+		t.Error("the broker is still fenced")
+	}
+}
+
+func TestUncleanElectionByDynamicDefault(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2)
+	for _, name := range []string{"t", "strict"} {
+		k.create(name, -1, -1, []int32{1, 2})
+		k.alterISR(1, name, 0, 1)
+	}
+	setTopicConfig(k, "strict", "unclean.leader.election.enable", "false")
+	alterOne(k, kmsg.ConfigResourceTypeBroker, "", "unclean.leader.election.enable", kmsg.IncrementalAlterConfigOpSet, new("true"))
+	k.gone(1)
+	if a, b := k.partition("t", 0).Leader, k.partition("strict", 0).Leader; a != 2 || b != kafka.NoBroker {
+		t.Errorf("the leaders are %d and %d", a, b)
+	}
+}

@@ -11,6 +11,7 @@ import (
 // Loss is what can be known about the records that an election has lost, while the replicas that
 // have them are away. Only those replicas know where the lost range ends.
 type Loss struct {
+	Topic  string
 	Leader kafka.BrokerID
 	Copies []Copy
 	Away   []kafka.BrokerID // the replicas that were not asked, or didn't answer
@@ -40,7 +41,7 @@ func (s *Survey) AskOpen(p Partition) {
 
 // Loss describes the election of leader, which took place after the survey.
 func (s *Survey) Loss(p Partition, replicas []kafka.BrokerID, leader kafka.BrokerID) Loss {
-	l := Loss{Leader: leader, Away: slices.Clone(replicas), From: kafka.NoOffset}
+	l := Loss{Topic: p.Topic, Leader: leader, Away: slices.Clone(replicas), From: kafka.NoOffset}
 	for _, c := range s.copies[p] {
 		l.Copies = append(l.Copies, *c)
 		l.Away = slices.DeleteFunc(l.Away, func(id kafka.BrokerID) bool { return id == c.Broker && c.End >= 0 })
@@ -56,6 +57,13 @@ func (l Loss) Lines() (lines []string) {
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	for _, c := range l.Copies {
 		add("%v", c)
+	}
+	own := slices.DeleteFunc(slices.Clone(l.Copies), func(c Copy) bool { return c.Broker != l.Leader }) // wins a tie
+	if best := Best(slices.Concat(own, l.Copies)); l.From >= 0 && best != l.Leader {
+		add("Broker %d had a better copy. The controller is Kafka's, or it could not ask that broker; see its log.", best)
+	}
+	if l.Topic == kafka.TransactionStateTopic {
+		add("The coordinator may have forgotten open transactions. Look for them with kafka-transactions.sh find-hanging.")
 	}
 	if l.From < 0 {
 		add("The lost range is unknown, because the end of the new leader's log is unknown.")

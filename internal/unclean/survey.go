@@ -100,7 +100,8 @@ func (s *Survey) Copies(p Partition, candidates []Candidate) (copies []Copy, ok 
 }
 
 // Best returns the broker with the best copy, or -1 if none has answered. The first of equal copies
-// wins. A copy without an epoch competes by its end offset alone.
+// wins. A copy without an epoch competes by its end offset alone, unless its unfinished search has
+// shown that it is older than another.
 func Best(copies []Copy) kafka.BrokerID {
 	newest := kafka.NoLeaderEpoch
 	for _, c := range copies {
@@ -108,11 +109,32 @@ func Best(copies []Copy) kafka.BrokerID {
 	}
 	best := Copy{Candidate: Candidate{Broker: kafka.NoBroker}, End: kafka.NoOffset}
 	for _, c := range copies {
+		if c.Err != nil && c.found >= 0 && c.found < newest {
+			continue
+		}
 		if (c.Epoch == newest || c.Epoch < 0) && c.End >= 0 && cmp.Or(cmp.Compare(c.End, best.End), cmp.Compare(c.Epoch, best.Epoch)) > 0 {
 			best = c
 		}
 	}
 	return best.Broker
+}
+
+// Supersets returns the copies that have every record of the last leader's copy, and more. A leader
+// loses records in a power cut or with its disk. led is the epoch in which it was the leader.
+//
+// A higher epoch alone proves nothing: the leader may have committed its older records since.
+func Supersets(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) (found []Copy) {
+	i := slices.IndexFunc(copies, func(c Copy) bool { return c.Broker == leader && c.Err == nil })
+	if i < 0 {
+		return nil
+	}
+	own := copies[i]
+	for _, c := range copies {
+		if c.Err == nil && c.End > own.End && (own.Epoch < 0 || c.Epoch == own.Epoch || c.Epoch == led) {
+			found = append(found, c)
+		}
+	}
+	return found
 }
 
 // Special values in ListOffsets.

@@ -1,0 +1,52 @@
+package unclean
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+func logOf(broker kafka.BrokerID, epoch kafka.LeaderEpoch, end kafka.Offset) Copy {
+	return Copy{Candidate: Candidate{Broker: broker}, Epoch: epoch, End: end, found: epoch}
+}
+
+func unfinished(c Copy) Copy {
+	c.Epoch, c.Err = kafka.NoLeaderEpoch, errNoAnswer
+	return c
+}
+
+func TestUnfinishedSearch(t *testing.T) {
+	for bound, want := range map[kafka.LeaderEpoch]kafka.BrokerID{4: 2, 7: 1, -1: 1} {
+		if got := Best([]Copy{unfinished(logOf(1, bound, 900)), logOf(2, 7, 500)}); got != want {
+			t.Errorf("epoch at most %d: broker %d wins, want %d", bound, got, want)
+		}
+	}
+}
+
+// Broker 1 led in epoch 6. Only a copy with all of its records may replace it.
+func TestSupersets(t *testing.T) {
+	f := func(leader, other Copy, want int) {
+		t.Helper()
+		if got := Supersets([]Copy{leader, other}, 1, 6); len(got) != want {
+			t.Errorf("%v and %v: got %v", leader, other, got)
+		}
+	}
+	f(logOf(1, 6, 10), logOf(2, 6, 11), 1)
+	f(logOf(1, 4, 10), logOf(2, 6, 11), 1)
+	f(logOf(1, -1, 0), logOf(2, 3, 1), 1)
+	f(logOf(1, 6, 10), logOf(2, 6, 10), 0)
+	f(logOf(1, 4, 10), logOf(2, 5, 11), 0)
+	f(logOf(1, 6, 10), logOf(2, 5, 11), 0)
+	f(unfinished(logOf(1, 6, 10)), logOf(2, 6, 11), 0)
+	f(logOf(1, -1, 0), unfinished(logOf(2, 6, 11)), 0)
+}
+
+func TestLossNamesBetterCopy(t *testing.T) {
+	for end, want := range map[kafka.Offset]bool{10: false, 11: true} {
+		l := Loss{Leader: 2, From: 10, Copies: []Copy{logOf(1, 3, end), logOf(2, 3, 10)}}
+		if text := strings.Join(l.Lines(), "\n"); strings.Contains(text, "Broker 1 had a better copy") != want {
+			t.Error(text)
+		}
+	}
+}
