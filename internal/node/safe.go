@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -126,13 +127,15 @@ func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	if err := q.checkBrokers(image, first.now); err != nil {
 		return nil, err
 	}
-	return m.describeCluster(image, q), nil
+	return m.describeCluster(image, q)
 }
 
-func (m *monitor) describeCluster(image *metadata.Image, q quorumState) *safety.Cluster {
+func (m *monitor) describeCluster(image *metadata.Image, q quorumState) (*safety.Cluster, error) {
 	c := &safety.Cluster{StaticVoters: m.n.quorum.Status().KRaftVersion == 0}
 	for _, v := range q.CurrentVoters {
-		c.Voters = append(c.Voters, safety.Voter{ID: kafka.BrokerID(v.ReplicaID), Live: q.live(v)})
+		b := image.Broker(kafka.BrokerID(v.ReplicaID))
+		stopping := b != nil && b.ShuttingDown && !b.Fenced
+		c.Voters = append(c.Voters, safety.Voter{ID: kafka.BrokerID(v.ReplicaID), Live: q.live(v) && !stopping})
 	}
 	for b := range image.Brokers() {
 		open := slices.ContainsFunc(b.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(b.CordonedDirs, d) })
@@ -141,7 +144,10 @@ func (m *monitor) describeCluster(image *metadata.Image, q quorumState) *safety.
 		})
 	}
 	for t := range image.Topics() {
-		minISR := topicConfig(m.n.Config(), image, t.Name).MinISR
+		minISR, err := clusterMinISR(m.n.Config(), image, t.Name)
+		if err != nil {
+			return nil, err
+		}
 		for id, p := range t.Partitions() {
 			c.Partitions = append(c.Partitions, safety.Partition{
 				ID: kafka.TopicPartition{Topic: t.Name, Partition: id}, Leader: p.Leader,
@@ -149,7 +155,28 @@ func (m *monitor) describeCluster(image *metadata.Image, q quorumState) *safety.
 			})
 		}
 	}
-	return c
+	return c, nil
+}
+
+// clusterMinISR returns the highest min.insync.replicas that a leader of the topic may use. Without
+// ELR, the value can come from each broker's own config. We assume that their files agree.
+func clusterMinISR(c *config.Broker, image *metadata.Image, topic string) (int, error) {
+	const key = "min.insync.replicas"
+	minISR := topicConfig(c, image, topic).MinISR
+	if _, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key); ok {
+		return minISR, nil
+	}
+	_, inCluster := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
+	if _, inFile := c.Static(key); !inCluster && !inFile && !c.IsBroker {
+		return 0, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
+	}
+	for b := range image.Brokers() {
+		text, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.ID))}, key)
+		if own, err := strconv.Atoi(text); err == nil {
+			minISR = max(minISR, own)
+		}
+	}
+	return minISR, nil
 }
 
 // quorumState is the leader's description of the quorum.

@@ -84,6 +84,14 @@ func (t *trial) reassign(moves []Move) {
 			t.after.Partitions[i], t.moved[i] = t.after.completed(p), true
 		}
 	}
+	// Running moves need space too. It is unknown how far they are, so they count in full.
+	for _, p := range t.before.Partitions {
+		for _, id := range without(p.Adding, p.ISR) {
+			if incoming[id] > 0 {
+				incoming[id] += p.Size
+			}
+		}
+	}
 	// Replicas that leave a broker are not subtracted, because they may be the last to move.
 	for _, b := range t.before.Brokers {
 		if b.Free != nil && incoming[b.ID] > *b.Free {
@@ -140,6 +148,9 @@ func SetMinISR(c *Cluster, minISR int, topics ...string) Verdict {
 	for i, p := range c.Partitions {
 		if _, named := found[p.ID.Topic]; named || len(topics) == 0 {
 			t.after.Partitions[i].MinISR, found[p.ID.Topic] = minISR, true
+			if p.Leader == kafka.NoBroker && len(p.ISR) == 0 {
+				t.refuseFor(p.ID, Offline, "would stay offline: it has no leader, and the change makes the controller forget who may lead it")
+			}
 		}
 	}
 	for _, name := range topics {

@@ -51,4 +51,10 @@ func TestSteps(t *testing.T) {
 	// With one replica, min.insync.replicas=2 has no effect, until a move adds a second one.
 	c.Partitions[0].Replicas, c.Partitions[0].ISR = ids{1}, ids{1}
 	f(move(2), "until its new replicas have caught up")
+	c.Brokers[1].Free = new(int64(150))
+	c.Partitions = append(c.Partitions, Partition{ID: kafka.TopicPartition{Topic: "b"}, Leader: 1, Replicas: ids{1, 2}, ISR: ids{1}, Adding: ids{2}, MinISR: 1, Size: 80})
+	f(move(2), "broker 2 would receive 180 bytes")
+	c.Partitions[0].Leader, c.Partitions[0].ISR = kafka.NoBroker, nil
+	f(SetMinISR(c, 1), "a-0 would stay offline")
+	f(SetMinISR(c, 1, "b"), yes)
 }
