@@ -57,15 +57,24 @@ func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
 // batch must not cost the others.
 func (l *Log) copyTail(w io.Writer, dir string, from kafka.Offset) error {
 	v := l.view.Load()
-	for _, s := range v.segments[max(v.floor(from), 0):] {
-		if err := l.copySegment(w, dir, s, max(from, s.base)); err != nil {
+	segments := v.segments[max(v.floor(from), 0):]
+	var later int64
+	for _, s := range segments {
+		_, size := s.end()
+		later += size
+	}
+	for _, s := range segments {
+		_, size := s.end()
+		later -= size
+		if err := l.copySegment(w, dir, s, max(from, s.base), later); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset) error {
+// copySegment copies nothing unless there is also room for the bytes of the later segments.
+func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset, later int64) error {
 	_, size := s.end()
 	if size == 0 {
 		return nil
@@ -81,7 +90,7 @@ func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset
 	}
 	// A full disk would take all partitions of the directory offline.
 	n := size - first.pos
-	if _, free, err := l.fs.Space(dir); err == nil && n > free/2 {
+	if _, free, err := l.fs.Space(dir); err == nil && n+later > free/2 {
 		return vfs.ErrNoSpace
 	}
 	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)
