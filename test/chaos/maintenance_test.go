@@ -187,38 +187,17 @@ func TestMaintenanceRoll(t *testing.T) {
 	l := c.load([]kind{fast})
 	c.awaitTool("safe stop 1", 0, "Yes, it is safe to stop node 1.", "without node 2, the controllers would lose their majority")
 
-	// The command returns at once, and this test restarts the node afterwards. The double space
-	// distinguishes the command in the plan from its output.
-	var restarted []string
-	for try := 0; restarted == nil; try++ {
-		roll := c.operate("roll --yes --pause 0s --restart", "echo please  restart {id}")
-		for id, ok := roll.next("please restart "); ok; id, ok = roll.next("please restart ") {
-			n := c.nodes[id[0]-'1']
-			m, err := c.view(n)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, p := range m.Topics[0].Partitions {
-				if len(p.ISR) < 3 {
-					t.Errorf("node %s is restarted while partition %d has the ISR %v", id, p.Partition, p.ISR)
-				}
-			}
-			if err := n.Stop(); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := n.Start(); err != nil {
-				t.Fatal(err)
-			}
-			restarted = append(restarted, id)
+	c.roll(0, func(node int) {
+		m, err := c.view(c.nodes[node])
+		if err != nil {
+			t.Fatal(err)
 		}
-		// It rightly refuses to begin while a voter is slow.
-		if !roll.ends(0, "Restarted 3 nodes") && (restarted != nil || try == 5) {
-			t.Fatal("roll failed")
+		for _, p := range m.Topics[0].Partitions {
+			if len(p.ISR) < 3 {
+				t.Errorf("node %d is restarted while partition %d has the ISR %v", node+1, p.Partition, p.ISR)
+			}
 		}
-	}
-	if slices.Sort(restarted); fmt.Sprint(restarted) != "[1 2 3]" {
-		t.Errorf("restarted: %v", restarted)
-	}
+	})
 	l.end()
 	// Each node has left and joined the ISR. No change is missing, although the controller changed.
 	for epoch := 1; epoch <= 6; epoch++ {

@@ -40,6 +40,7 @@ func TestReturningLeader(t *testing.T) {
 			state(2, -1)
 			m.start(m.members[order[1]])
 			state(3, 2)
+			m.awaitTool("configs --alter --topic orders --add-config min.insync.replicas=1", 0)
 			m.awaitTool("get-offsets --topic orders", 0, "orders:0:100")
 		})
 	}

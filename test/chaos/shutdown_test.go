@@ -13,7 +13,6 @@ import (
 )
 
 var (
-	restartRounds  = flag.Int("restarts", 0, "how often all nodes are restarted in turn under load; 0: once")
 	retryBackoff   = flag.Duration("backoff", time.Millisecond, "the producer's retry backoff in TestControlledShutdown")
 	shutdownRounds = flag.Int("shutdowns", 1, "how often all nodes with many leaders are stopped in turn")
 )
@@ -68,35 +67,5 @@ func TestControlledShutdown(t *testing.T) {
 	if worst := stopped[len(stopped)-1]; worst > 8*time.Second {
 		t.Errorf("a stop took %v", worst)
 	}
-	l.finish()
-}
-
-// TestRollingRestart restarts all nodes in turn under load from clients with their usual settings.
-// No client should report an error.
-func TestRollingRestart(t *testing.T) {
-	rounds := 1
-	if *restartRounds > 0 {
-		rounds = *restartRounds
-	}
-	c := newCluster(t, "min.insync.replicas=2")
-	l := c.load(usual, "segment.bytes=4194304")
-	var stopped, served, resumed []time.Duration
-	for range rounds {
-		for _, n := range c.nodes {
-			begin := time.Now()
-			if err := n.Stop(); err != nil {
-				t.Fatal(err)
-			}
-			stopped = append(stopped, time.Since(begin))
-			resumed = append(resumed, l.progress("after a stop", time.Minute))
-			took, err := n.Start()
-			if err != nil {
-				t.Fatal(err)
-			}
-			served = append(served, took)
-			c.await(3, time.Minute)
-		}
-	}
-	t.Logf("%d restarts; a stop: %s; a start: %s; every client wrote to every partition after a stop: %s", len(stopped), spread(stopped), spread(served), spread(resumed))
 	l.finish()
 }

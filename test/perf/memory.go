@@ -10,7 +10,7 @@ import (
 // writes are on disk, and then fills and deletes a file of the given size in dir.
 //
 // The kernel reuses that file's pages first. On a virtual machine, the first use of a page can cost
-// twice as much as all of a broker's work on it, and which broker pays for that is a matter of luck.
+// twice as much as all of a broker's work on it, and luck decides which broker pays for that.
 func prepareMemory(dir string, bytes int64) error {
 	syscall.Sync()
 	f, err := os.CreateTemp(dir, "pages")

@@ -1,0 +1,78 @@
+package chaos
+
+import (
+	"flag"
+	"slices"
+	"testing"
+	"time"
+)
+
+var (
+	restartRounds = flag.Int("restarts", 1, "how often all nodes are restarted in turn under load")
+	rollPause     = flag.Duration("roll-pause", 500*time.Millisecond, "the --pause of highwater roll in TestRollingRestart")
+)
+
+// TestRollingRestart runs `highwater roll` under load from clients with their usual settings. No
+// client should report an error. The test prints how long their writes paused.
+func TestRollingRestart(t *testing.T) {
+	c := newCluster(t, "min.insync.replicas=2")
+	l := c.load(usual, "segment.bytes=4194304")
+	pause(4 * *rollPause) // the JVM compiles its code first
+	var stops []time.Time
+	for range *restartRounds {
+		c.roll(*rollPause, func(int) { stops = append(stops, time.Now()) })
+		pause(*rollPause)
+	}
+	l.progress("after the restarts", time.Minute)
+	stops = append(stops, time.Now())
+	l.finish()
+	for _, b := range l.books {
+		pauses := b.longestPauses(stops)
+		t.Logf("%s, longest pause of a partition in each restart: %v", b.topic, pauses)
+		slices.Sort(pauses)
+		t.Logf("%s, %d restarts: %s, p99 %v", b.topic, len(pauses), spread(pauses), pauses[(len(pauses)*99-1)/100])
+	}
+}
+
+// roll runs `highwater roll` and restarts the nodes that it names. It calls before with the index
+// of each.
+func (c *cluster) roll(between time.Duration, before func(node int)) {
+	c.t.Helper()
+	var restarted []int
+	for try := 0; restarted == nil; try++ {
+		// The double space distinguishes the command in the plan from its output.
+		roll := c.operate("roll --yes --pause "+between.String()+" --restart", "echo please  restart {id}")
+		for id, ok := roll.next("please restart "); ok; id, ok = roll.next("please restart ") {
+			i := int(id[0] - '1')
+			before(i)
+			if err := c.nodes[i].Stop(); err != nil {
+				c.t.Fatal(err)
+			}
+			if _, err := c.nodes[i].Start(); err != nil {
+				c.t.Fatal(err)
+			}
+			restarted = append(restarted, i)
+		}
+		// It rightly refuses to begin while a voter is slow.
+		if !roll.ends(0, "Restarted 3 nodes") && (restarted != nil || try == 5) {
+			c.t.Fatal("roll failed")
+		}
+	}
+	if slices.Sort(restarted); !slices.Equal(restarted, []int{0, 1, 2}) {
+		c.t.Errorf("restarted: %v", restarted)
+	}
+}
+
+// longestPauses returns the longest time between two acknowledgements of one partition, for each
+// period between two marks. A pause belongs to the period in which it ends.
+func (b *book) longestPauses(marks []time.Time) []time.Duration {
+	pauses := make([]time.Duration, len(marks)-1)
+	var last [partitions]time.Time
+	for _, a := range b.acks {
+		if i, _ := slices.BinarySearchFunc(marks, a.acked, time.Time.Compare); i > 0 && i < len(marks) {
+			pauses[i-1] = max(pauses[i-1], a.acked.Sub(last[a.partition]).Round(time.Millisecond))
+		}
+		last[a.partition] = a.acked
+	}
+	return pauses
+}
