@@ -29,7 +29,7 @@ func (c *fetchCall) admit(r *rpc.Request) bool {
 		q, size := c.broker.Quotas, float64(c.size)
 		now, window := q.Now(), q.opts.Window
 		a.shard.mu.Lock()
-		rate := a.shard.rates.Use(now, a.key, groupsPerShard)
+		rate := a.rateLocked(now)
 		// No pause makes room for a batch that is larger than the whole window. It is sent first
 		// and paid for afterwards, because the consumer would otherwise be stuck forever.
 		onCredit := size > window.Burst(a.limit) && rate.Pause(now, window, a.limit) == 0

@@ -37,11 +37,11 @@ type QuotaOptions struct {
 // client id may have 32 KB.
 type quotaShard struct {
 	mu      sync.Mutex
-	rates   quota.Ledger[uint64, quota.Rate]
+	rates   quota.Ledger[uint64, namedRate]
 	buckets quota.Ledger[uint64, quota.Bucket]
 }
 
-// groupsPerShard limits the rates of all shards to about 30 MB.
+// groupsPerShard limits the rates of all shards to about 50 MB.
 const groupsPerShard = 4096
 
 // NewQuotas returns Quotas without any limits.
@@ -53,6 +53,7 @@ func (q *Quotas) SetLimits(l *quota.Limits) { q.limits.Store(l) }
 // account is one quota of a group of clients. Its limit is 0 if there is no quota.
 type account struct {
 	limit float64
+	group quota.Group
 	key   uint64
 	shard *quotaShard
 }
@@ -72,7 +73,7 @@ func (q *Quotas) account(kind quota.Kind, r *rpc.Request) account {
 		return account{}
 	}
 	key := maphash.Comparable(q.seed, group)
-	return account{limit, key, &q.shards[key%uint64(len(q.shards))]}
+	return account{limit, group, key, &q.shards[key%uint64(len(q.shards))]}
 }
 
 // add records usage, and returns how long the client must pause.
@@ -83,7 +84,7 @@ func (q *Quotas) add(a account, amount float64) time.Duration {
 	now := q.Now()
 	a.shard.mu.Lock()
 	defer a.shard.mu.Unlock()
-	rate := a.shard.rates.Use(now, a.key, groupsPerShard)
+	rate := a.rateLocked(now)
 	rate.Add(now, q.opts.Window, amount)
 	return rate.Pause(now, q.opts.Window, a.limit)
 }

@@ -26,6 +26,8 @@ func (m *monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeListeners(w)
 	m.writeCertificates(w)
 	m.writeRequests(w)
+	m.writeQuotas(w)
+	w.Idle(&m.idle)
 	if m.hasQuorum.Load() {
 		image, status := m.n.Image(), m.n.quorum.Status()
 		m.writeQuorum(w, image, status)

@@ -76,7 +76,7 @@ func checkNames(t *testing.T, scraped string) {
 	keys := regexp.MustCompile(`[,{]([\w-]+)=`)
 	labels := func(s string) (names string) {
 		for _, m := range keys.FindAllStringSubmatch(s, -1) {
-			if !slices.Contains([]string{"name", "networkProcessor", "quantile", "current_state"}, m[1]) {
+			if !slices.Contains([]string{"name", "networkProcessor", "quantile", "current_state", "client_id"}, m[1]) {
 				names += " " + m[1]
 			}
 		}
@@ -99,6 +99,7 @@ func checkNames(t *testing.T, scraped string) {
 			known[pattern[0]+" "+name+labels(columns[0])] = kind
 		}
 	}
+	known["kafka.server:type=KafkaRequestHandlerPool RequestHandlerAvgIdlePercent"] = "gauge" // the meter's rate
 	seen := map[string]bool{}
 	for _, family := range strings.Split(scraped, "# HELP ")[1:] {
 		lines := strings.Split(strings.TrimSpace(family), "\n")
@@ -167,12 +168,23 @@ func TestHTTPPasswordsStaySecret(t *testing.T) {
 func TestMetricsShowThrottling(t *testing.T) {
 	limit := &schema.ClientQuotaRecord{Key: "producer_byte_rate", Value: 1}
 	limit.Entity = []schema.ClientQuotaRecordEntityData{{EntityType: "user"}}
-	n := start(t, formatWith(t, []schema.Record{limit}, withHTTP))
+	n := start(t, formatWith(t, []schema.Record{limit}, withHTTP, "quota.window.num=100"))
 	defer stop(t, n)
 	exchange(t, n, &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{{Topic: strings.Repeat("t", 200)}}}, kmsg.NewPtrProduceResponse())
 	reaches(t, []*node.Node{n}, `_throttletimems_count{request="Produce"}`, "1")
 	if got := values(scrape(n), `_throttletimems{request="Produce",quantile="0.50"}`); got == "0" {
 		t.Error("no throttle time")
+	}
+	scraped := scrape(n)
+	checkNames(t, scraped)
+	for name, within := range map[string][2]float64{
+		`kafka_server_produce_throttle_time{user="ANONYMOUS"`: {100_000, 200_000},
+		`kafka_server_produce_byte_rate{user="ANONYMOUS"`:     {2, 3},
+		"_requesthandleravgidle_percent":                      {0, 1},
+	} {
+		if v, err := strconv.ParseFloat(values(scraped, name), 64); err != nil || v < within[0] || v > within[1] {
+			t.Errorf("%s is %v, %v", name, v, err)
+		}
 	}
 }
 

@@ -22,6 +22,7 @@ type monitor struct {
 	settings *config.HTTP    // nil without an HTTP listener, like the next two
 	requests *meter.Requests // updated by the server
 	server   *ops.Server
+	idle     ops.Idle
 	sessions sync.Map // the *api.Sessions of each broker listener, by name
 
 	// Requests may use Node.quorum and Node.loader once hasQuorum is set, and the replicas and

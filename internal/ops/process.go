@@ -15,9 +15,8 @@ var started = time.Now()
 // its disk traffic as MBeans of server. It omits the values that the system doesn't provide.
 func (w *Writer) Process(server Beans) {
 	w.Gauge("process_start_time_seconds", "Unix time at which the process started.").Int(started.Unix())
-	var usage syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) == nil {
-		w.Counter("process_cpu_seconds_total", "User and system CPU time.").Float(float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e9)
+	if used, ok := cpuTime(); ok {
+		w.Counter("process_cpu_seconds_total", "User and system CPU time.").Float(used.Seconds())
 	}
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {

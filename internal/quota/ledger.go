@@ -2,6 +2,7 @@ package quota
 
 import (
 	"container/list"
+	"iter"
 	"time"
 )
 
@@ -44,4 +45,15 @@ func (l *Ledger[K, V]) Use(now time.Time, key K, size int) *V {
 		l.byUse.Remove(last)
 	}
 	return &e.value
+}
+
+// Values returns the values that haven't expired. That doesn't count as using them.
+func (l *Ledger[K, V]) Values(now time.Time) iter.Seq[*V] {
+	return func(yield func(*V) bool) {
+		for element := l.byUse.Front(); element != nil; element = element.Next() {
+			if e := element.Value.(*entry[K, V]); now.Sub(e.used) >= expiry || !yield(&e.value) {
+				return
+			}
+		}
+	}
 }

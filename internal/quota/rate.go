@@ -49,9 +49,20 @@ func (r *Rate) Add(now time.Time, w Window, amount float64) {
 	s.sum += amount
 }
 
-// Pause drops the samples that have left the window, and returns how long usage must stop for the
-// average to fall to limit.
+// Pause returns how long usage must stop for the average to fall to limit.
 func (r *Rate) Pause(now time.Time, w Window, limit float64) time.Duration {
+	sum, seconds := r.measure(now, w)
+	return pause(sum/limit - seconds)
+}
+
+// PerSecond returns the average usage.
+func (r *Rate) PerSecond(now time.Time, w Window) float64 {
+	sum, seconds := r.measure(now, w)
+	return sum / max(seconds, 0.001)
+}
+
+// measure drops the samples that have left the window. It returns the remaining usage and its time.
+func (r *Rate) measure(now time.Time, w Window) (sum, seconds float64) {
 	at := now.Sub(r.origin)
 	sum, oldest, length := 0.0, at, w.seconds()*float64(time.Second)
 	for i := range r.samples {
@@ -66,7 +77,7 @@ func (r *Rate) Pause(now time.Time, w Window, limit float64) time.Duration {
 	// an infinite rate.
 	covered := at - oldest
 	padding := max(0, w.Samples-1-int(covered/w.Sample))
-	return pause(sum/limit - covered.Seconds() - float64(padding)*w.Sample.Seconds())
+	return sum, covered.Seconds() + float64(padding)*w.Sample.Seconds()
 }
 
 // pause converts seconds to a throttle time that a response can carry.
