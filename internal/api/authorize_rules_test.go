@@ -81,7 +81,7 @@ func TestEveryAPIAsks(t *testing.T) {
 	versions := new(APIVersions).Handle
 	c.Table = NewTable(ControllerListener, false, c.Routes(versions)...)
 	groups := &Groups{Broker: w.Broker, Shards: b.groups}
-	broker := NewTable(BrokerListener, false, slices.Concat(w.Routes(versions), groups.Routes(), b.Transactions.Routes())...)
+	broker := NewTable(BrokerListener, false, slices.Concat(w.Routes(versions), groups.Routes(), b.Transactions.Routes(), newCrew(b).shares.Routes())...)
 
 	// first contains checks that Kafka once lacked or documented wrongly.
 	first := map[kmsg.Key]string{

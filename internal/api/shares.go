@@ -7,17 +7,21 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/sharing"
 )
 
 // Shares handles the requests for the records of share groups, and for their durable state.
 type Shares struct {
 	Broker *Broker
 	Shards Shards[*share.Shard]
+	Set    *sharing.Set
 }
 
 // Routes returns the routes for these requests.
 func (s *Shares) Routes() []Route {
 	return []Route{
+		{kmsg.ShareFetch.Int16(), s.ShareFetch},
+		{kmsg.ShareAcknowledge.Int16(), s.ShareAcknowledge},
 		{kmsg.InitializeShareGroupState.Int16(), s.State},
 		{kmsg.ReadShareGroupState.Int16(), s.State},
 		{kmsg.WriteShareGroupState.Int16(), s.State},

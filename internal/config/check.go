@@ -232,14 +232,20 @@ func (offsetReset) check(key string, v Value) *Error {
 		if v.Str == "latest" || v.Str == "earliest" {
 			return nil
 		}
-		if d, ok := strings.CutPrefix(v.Str, "by_duration:"); ok {
-			if n, ok := parseISODuration(d); ok && n >= 0 {
-				return nil
-			}
+		if n, ok := ResetSeconds(v.Str); ok && n >= 0 {
+			return nil
 		}
 	}
 	return invalid(key, v.shown(), fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', "+
 		"'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.", v.shown(), key))
+}
+
+// ResetSeconds returns the duration of an offset reset strategy such as "by_duration:PT1H".
+func ResetSeconds(strategy string) (seconds float64, ok bool) {
+	if d, ok := strings.CutPrefix(strategy, "by_duration:"); ok {
+		return parseISODuration(d)
+	}
+	return 0, false
 }
 
 // parseISODuration parses a duration in the format of java.time.Duration, PnDTnHnMn.nS, and returns

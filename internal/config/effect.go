@@ -135,7 +135,6 @@ var prefixes = []struct{ prefix, why string }{
 const (
 	noTiers         = "tiered storage is not supported yet"
 	inlineAssignors = "assignments are computed immediately, while the heartbeat that requires them is handled"
-	noShares        = "share groups are not supported yet"
 	oneAssignor     = "there is only Kafka's built-in assignor"
 	noStreams       = "streams groups are not supported yet"
 	noMetrics       = "metrics are served on highwater.http.listener, and Prometheus computes their rates"

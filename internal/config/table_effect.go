@@ -81,14 +81,6 @@ var brokerEffects = []effectGroup{
 		remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix`},
 	{NoEffect, "the operating system chooses the size of followers' receive buffers", `
 		replica.socket.receive.buffer.bytes`},
-	{NoEffect, noShares, `
-		errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.topic.name.prefix
-		group.share.delivery.count.limit group.share.dlq.manager.class.name group.share.max.delivery.count.limit
-		group.share.max.partition.max.record.locks group.share.max.record.lock.duration.ms
-		group.share.max.share.sessions group.share.min.delivery.count.limit group.share.min.partition.max.record.locks
-		group.share.min.record.lock.duration.ms group.share.partition.max.record.locks
-		group.share.persister.class.name group.share.record.lock.duration.ms share.coordinator.append.linger.ms
-		share.coordinator.cached.buffer.max.bytes`},
 	{NoEffect, noStreams, `
 		group.streams.acceptable.recovery.lag group.streams.assignment.interval.ms
 		group.streams.assignor.offload.enable group.streams.assignors group.streams.heartbeat.interval.ms
@@ -119,9 +111,9 @@ var brokerEffects = []effectGroup{
 	{NoEffect, inlineAssignors, `
 		group.consumer.assignor.offload.enable group.share.assignor.offload.enable`},
 	{NoEffect, "a coordinator appends the records of all requests that have arrived, and does not wait for more", `
-		group.coordinator.append.linger.ms`},
+		group.coordinator.append.linger.ms share.coordinator.append.linger.ms`},
 	{NoEffect, "a coordinator keeps one buffer per partition", `
-		group.coordinator.cached.buffer.max.bytes`},
+		group.coordinator.cached.buffer.max.bytes share.coordinator.cached.buffer.max.bytes`},
 	{NoEffect, noPools, `group.coordinator.background.threads`},
 	{InForce, "", `
 		controller.quota.window.num controller.quota.window.size.seconds quota.window.num quota.window.size.seconds`},
@@ -188,6 +180,14 @@ var brokerEffects = []effectGroup{
 		share.coordinator.cold.partition.snapshot.interval.ms share.coordinator.load.buffer.size
 		share.coordinator.snapshot.update.records.per.snapshot share.coordinator.state.topic.compression.codec
 		share.coordinator.state.topic.prune.interval.ms share.coordinator.threads share.coordinator.write.timeout.ms`},
+	{InForce, "", `
+		errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.topic.name.prefix
+		group.share.delivery.count.limit group.share.max.delivery.count.limit group.share.max.partition.max.record.locks
+		group.share.max.record.lock.duration.ms group.share.max.share.sessions group.share.min.delivery.count.limit
+		group.share.min.partition.max.record.locks group.share.min.record.lock.duration.ms
+		group.share.partition.max.record.locks group.share.record.lock.duration.ms`},
+	{NoEffect, "share groups always use the built-in state store and dead letter queues", `
+		group.share.dlq.manager.class.name group.share.persister.class.name`},
 }
 
 var topicEffects = []effectGroup{
@@ -199,10 +199,11 @@ var topicEffects = []effectGroup{
 		min.insync.replicas preallocate retention.bytes retention.ms segment.bytes segment.index.bytes segment.jitter.ms
 		segment.ms unclean.leader.election.enable`},
 	{InForce, "", `follower.replication.throttled.replicas leader.replication.throttled.replicas`},
-	{NoEffect, noShares, `errors.deadletterqueue.group.enable`},
 	{NoEffect, noTiers, `
 		local.retention.bytes local.retention.ms remote.copy.lag.bytes remote.copy.lag.ms remote.log.copy.disable
 		remote.log.delete.on.disable remote.storage.enable`},
+	{InForce, "", `
+		errors.deadletterqueue.group.enable`},
 }
 
 var groupEffects = []effectGroup{
@@ -211,15 +212,15 @@ var groupEffects = []effectGroup{
 		share.assignment.interval.ms share.heartbeat.interval.ms share.session.timeout.ms`},
 	{NoEffect, inlineAssignors, `
 		consumer.assignor.offload.enable share.assignor.offload.enable`},
-	{NoEffect, noShares, `
-		errors.deadletterqueue.copy.record.enable errors.deadletterqueue.topic.name share.auto.offset.reset
-		share.delivery.count.limit share.isolation.level share.partition.max.record.locks
-		share.record.lock.duration.ms share.renew.acknowledge.enable`},
 	{NoEffect, noStreams, `
 		streams.acceptable.recovery.lag streams.assignment.interval.ms streams.assignor.name
 		streams.assignor.offload.enable streams.heartbeat.interval.ms streams.initial.rebalance.delay.ms
 		streams.num.standby.replicas streams.num.warmup.replicas streams.rack.aware.assignment.tags
 		streams.session.timeout.ms streams.task.offset.interval.ms`},
+	{InForce, "", `
+		errors.deadletterqueue.copy.record.enable errors.deadletterqueue.topic.name share.auto.offset.reset
+		share.delivery.count.limit share.isolation.level share.partition.max.record.locks share.record.lock.duration.ms
+		share.renew.acknowledge.enable`},
 }
 
 var clientMetricsEffects = []effectGroup{{NoEffect, noClientPush, `interval.ms match metrics`}}

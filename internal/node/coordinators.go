@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/replica"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/shareloop"
+	"github.com/highwater/highwater/internal/sharing"
 	"github.com/highwater/highwater/internal/txnloop"
 )
 
@@ -30,6 +31,9 @@ type coordinators struct {
 	shares *coordloop.Loop[*share.Shard]
 	// shareStates reaches the share coordinators of all brokers.
 	shareStates *shareloop.States
+	// sharing serves the records of share groups.
+	sharing     *sharing.Set
+	deadLetters *shareloop.DeadLetters
 }
 
 func newCoordinators(n *Node) *coordinators {
@@ -98,6 +102,7 @@ func (c *coordinators) stop() {
 	c.markers.Close()
 	c.groups.Stop()
 	c.txns.Stop()
+	c.deadLetters.Close()
 	c.shareStates.Close()
 	c.shares.Stop()
 }

@@ -42,6 +42,7 @@ func (m *monitor) scrape(ctx context.Context, w *ops.Writer) {
 		m.writePartitions(w, stats.Partitions)
 		m.writeDisks(w)
 		m.writeSessions(w)
+		m.writeShares(w)
 		m.writeGroups(ctx, w)
 	}
 }

@@ -31,6 +31,7 @@ const (
 	forElections                   // the controller's questions about unclean elections
 	forRepairs                     // the controller's abort markers after unclean elections
 	forShares                      // requests to share coordinators
+	forDeadLetters                 // records for the dead letter queues of share groups
 	purposes
 )
 
@@ -63,7 +64,7 @@ func newPeers(n *Node) *peers {
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", n.security.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares:
+		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters:
 			c.Security = n.security.toBrokers
 		}
 		p.clients[i] = peer.New(c, n.log)

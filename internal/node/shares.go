@@ -14,9 +14,10 @@ import (
 	"github.com/highwater/highwater/internal/replica"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/shareloop"
+	"github.com/highwater/highwater/internal/sharing"
 )
 
-// addShares creates the share coordinator and its client. Neither starts a goroutine or a timer
+// addShares creates the parts that share groups need. None of them starts a goroutine or a timer
 // until a share group exists.
 func (c *coordinators) addShares(n *Node) {
 	conf := n.static
@@ -38,6 +39,20 @@ func (c *coordinators) addShares(n *Node) {
 	c.shareStates = shareloop.NewStates(shareloop.Options{
 		ID: n.id, Shards: c.shares, Image: n.Image, Send: n.brokerSender(forShares),
 		CreateTopic: func() { n.autoCreate(nil, []string{kafka.ShareGroupStateTopic}) },
+	})
+	c.deadLetters = shareloop.NewDeadLetters(shareloop.DeadLetterOptions{
+		Image: n.Image, Config: n.Config, Send: n.brokerSender(forDeadLetters), Log: n.log,
+		Ask: func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
+			n.broker.ask(req, deadline, done)
+		},
+	})
+	c.sharing = sharing.NewSet(sharing.Options{
+		Image: n.Image, Config: n.Config, Coordinator: c.shareStates.Do, DeadLetters: c.deadLetters.Write, Now: time.Now,
+		Replica: func(id kafka.TopicID, partition int32) (*replica.Replica, error) {
+			return n.broker.replicas.LookupID(id, partition)
+		},
+		After:       func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
+		MaxSessions: int(conf.Int("group.share.max.share.sessions")),
 	})
 }
 

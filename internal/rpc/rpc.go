@@ -40,8 +40,8 @@ type Request struct {
 	Uncharged time.Time // start of the work that TimeQuota hasn't charged yet
 }
 
-// Conn describes a connection and its client. Only Principal, Token, Software and SoftwareVersion
-// can change, and only between requests.
+// Conn describes a connection and its client. Only Principal, Token, Software, SoftwareVersion and
+// OnClose can change, and only between requests.
 type Conn struct {
 	ID              string // Kafka's connection id, "127.0.0.1:9092-127.0.0.1:50000-0-1"
 	Listener        string // listener name
@@ -53,6 +53,8 @@ type Conn struct {
 	Token           bool   // the client has logged in with a delegation token
 	Software        string // client software name, from ApiVersions
 	SoftwareVersion string
+	// OnClose, if a handler sets it, is called once after the connection has been closed.
+	OnClose func()
 }
 
 // Anonymous is the principal of a client that has neither a certificate nor a login.

@@ -294,6 +294,9 @@ func (c *conn) end(err error) {
 		s = next
 	}
 	c.head, c.tail = nil, nil
+	if c.info.OnClose != nil {
+		c.info.OnClose()
+	}
 	c.budget.forget(c)
 	c.dropWindow()
 	if c.out != nil {

@@ -1,0 +1,271 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
+	"github.com/highwater/highwater/internal/coordinator/share"
+	"github.com/highwater/highwater/internal/delivery"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/sharing"
+)
+
+// crew is a bank with the share group g, which reads partition 0 of topic a from the beginning.
+type crew struct {
+	*bank
+	shares *Shares
+	states *alone[*share.Shard]
+	epochs map[string]int32
+	timers []func()
+	// letters are the records written to the dead letter queue.
+	letters []string
+}
+
+var crewKey = share.Key{Group: "g", Topic: topicID(1)}
+
+func newCrew(b *bank) *crew {
+	c := &crew{bank: b, epochs: map[string]int32{}}
+	b.apply(&schema.FeatureLevelRecord{Name: "share.version", FeatureLevel: 2})
+	c.states = &alone[*share.Shard]{Runner: coordinatortest.New(b.t, schema.LogShare, b.set.Image(), func() *share.Shard {
+		return share.New(share.Options{UpdatesPerSnapshot: 2, PruneInterval: time.Hour, ColdInterval: time.Hour})
+	})}
+	c.shares = &Shares{Broker: b.world.Broker, Shards: c.states, Set: sharing.NewSet(sharing.Options{
+		Image: b.set.Image, Config: b.world.Config, Replica: b.set.LookupID, Now: func() time.Time { return b.now }, MaxSessions: 2,
+		Coordinator: func(kind kmsg.Key, it share.Item, done func(share.Item)) { done(c.state(kind, it)) },
+		DeadLetters: c.deadLetters,
+		After: func(d time.Duration, f func()) func() bool {
+			if d == 0 {
+				f()
+			} else {
+				c.timers = append(c.timers, f)
+			}
+			return func() bool { return false }
+		},
+	})}
+	c.reset(1, 0)
+	return c
+}
+
+func (c *crew) state(kind kmsg.Key, it share.Item) share.Item {
+	req := share.Request(kind, []share.Item{it})
+	req.SetVersion(req.MaxVersion())
+	return share.ResponseItems(it.Group, call(c.world, c.shares.State, req, kind.Response()))[0]
+}
+
+func (c *crew) reset(epoch int32, offset kafka.Offset) {
+	c.state(kmsg.InitializeShareGroupState, share.Item{Key: crewKey, State: share.State{StateEpoch: epoch, StartOffset: offset}})
+}
+
+func (c *crew) deadLetters(name string, from *replica.Replica, letters []delivery.DeadLetter, done func()) {
+	for len(letters) > 0 {
+		batch, rest, err := sharing.DeadLetterBatch(c.now, name, from, letters, true, 600)
+		if err != nil || len(batch) > 600 {
+			c.t.Fatalf("%d bytes: %v", len(batch), err)
+		}
+		r := record.NewReader(batch)
+		for r.Next() {
+			c.letters = append(c.letters, string(r.Record().Value))
+		}
+		r.Close()
+		letters = rest
+	}
+	done()
+}
+
+func (c *crew) configure(key, value string) {
+	c.apply(&schema.ConfigRecord{ResourceType: int8(metadata.ResourceGroup), ResourceName: "g", Name: key, Value: &value})
+}
+
+func (c *crew) write(values ...string) {
+	c.produced(produceOf(9, 1, to{1, "a", 0, batchOf(c.t, values...)}), nil)
+}
+
+func (c *crew) fetchOf(member string, maxRecords int32) *kmsg.ShareFetchRequest {
+	c.epochs[member]++
+	return &kmsg.ShareFetchRequest{
+		Version: 2, GroupID: &crewKey.Group, MemberID: &member, ShareSessionEpoch: c.epochs[member] - 1,
+		MaxWaitMillis: 500, MaxBytes: 1 << 20, MaxRecords: maxRecords, BatchSize: maxRecords,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: crewKey.Topic, Partitions: make([]kmsg.ShareFetchRequestTopicPartition, 1)}},
+	}
+}
+
+// gets checks a response: its errors, its ranges as first-last*count, and the number of records.
+func (c *crew) gets(r *rpc.Request, p *rpc.Pending, want string) {
+	c.t.Helper()
+	finish(r, p)
+	resp, got := answer(c.t, r, kmsg.NewPtrShareFetchResponse()), ""
+	if resp.ErrorCode != 0 {
+		got = fmt.Sprint("error ", resp.ErrorCode)
+	}
+	for _, t := range resp.Topics {
+		q := t.Partitions[0]
+		for _, a := range q.AcquiredRecords {
+			got += fmt.Sprintf("%d-%d*%d ", a.FirstOffset, a.LastOffset, a.DeliveryCount)
+		}
+		if q.ErrorCode != 0 {
+			got += fmt.Sprintf("error %d, leader %d of %d", q.ErrorCode, q.CurrentLeader.LeaderID, len(resp.NodeEndpoints))
+		} else if len(q.Records) > 0 {
+			got += fmt.Sprint("in ", len(valuesOf(c.t, q.Records)))
+		}
+	}
+	if got != want {
+		c.t.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func (c *crew) takes(member string, maxRecords int32, want string) {
+	c.t.Helper()
+	r, p := c.begin(c.shares.ShareFetch, c.fetchOf(member, maxRecords))
+	c.gets(r, p, want)
+}
+
+// waits starts a fetch, and checks that event ends its wait.
+func (c *crew) waits(member string, event func(), want string) {
+	c.t.Helper()
+	r, p := c.begin(c.shares.ShareFetch, c.fetchOf(member, 100))
+	before, _ := p.Done()
+	event()
+	if after, _ := p.Done(); before || !after {
+		c.t.Fatalf("done before the event: %v; after it: %v", before, after)
+	}
+	c.gets(r, p, want)
+}
+
+func (c *crew) acks(member string, first, last int64, kind int8, want *kerr.Error) {
+	c.t.Helper()
+	p := kmsg.ShareAcknowledgeRequestTopicPartition{AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
+		{FirstOffset: first, LastOffset: last, AcknowledgeTypes: []int8{kind}},
+	}}
+	resp := call(c.world, c.shares.ShareAcknowledge, &kmsg.ShareAcknowledgeRequest{
+		Version: 2, GroupID: &crewKey.Group, MemberID: &member, ShareSessionEpoch: c.epochs[member],
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: crewKey.Topic, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}},
+	}, kmsg.NewPtrShareAcknowledgeResponse())
+	if c.epochs[member]++; resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != code(want) {
+		c.t.Fatalf("got %+v, want %v", resp, want)
+	}
+}
+
+func TestShareFetchWaits(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.waits("a", func() { c.write("0", "1", "2") }, "0-2*1 in 3")
+	first := c.conn
+	c.conn = &rpc.Conn{ID: "second", Listener: first.Listener}
+	c.waits("b", func() { c.acks("a", 1, 1, delivery.Release, nil) }, "1-1*2 in 3")
+	c.waits("b", first.OnClose, "0-0*2 2-2*2 in 3")
+	c.waits("b", func() { c.now = c.now.Add(30 * time.Second); c.timers[0]() }, "0-2*3 in 3")
+	c.waits("b", func() { c.lead(1, 0, 2) }, "error 6, leader 2 of 1")
+	c.acks("b", 0, 2, delivery.Accept, kerr.NotLeaderOrFollower)
+}
+
+func TestShareSessions(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.write("0", "1")
+	c.write("2")
+	c.takes("a", 1, "0-1*1 in 2")
+	c.takes("b", 1, "2-2*1 in 1")
+	c.takes("c", 1, "error 133")
+	c.takes("c", 1, "error 122")
+	c.epochs["a"] = 7
+	c.takes("a", 1, "error 123")
+	c.epochs["a"], c.epochs["b"] = sharing.CloseEpoch, sharing.CloseEpoch
+	c.acks("a", 0, 0, delivery.Accept, nil)
+	c.takes("b", 1, "")
+	c.takes("a", 9, "1-2*2 in 3")
+	c.conn.OnClose()
+	c.reset(2, 0)
+	c.takes("b", 9, "0-2*1 in 3")
+	c.apply(&schema.FeatureLevelRecord{Name: "share.version"})
+	c.takes("b", 9, "error 35")
+}
+
+func TestShareStateFailures(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.write("0", "1")
+	c.states.failure = kerr.NotCoordinator
+	c.takes("a", 9, "error 15, leader 0 of 0")
+	c.states.failure = nil
+	c.takes("a", 9, "0-1*1 in 2")
+	c.states.failure = kerr.NotCoordinator
+	c.acks("a", 0, 0, delivery.Accept, kerr.CoordinatorNotAvailable)
+	c.states.failure = nil
+	c.acks("a", 0, 0, delivery.Accept, nil)
+	c.reset(2, 0)
+	c.acks("a", 1, 1, delivery.Accept, kerr.NotLeaderOrFollower)
+	c.takes("a", 9, "0-1*1 in 2")
+}
+
+// TestShareStart tests that a group keeps its first position even if it has acknowledged nothing.
+func TestShareStart(t *testing.T) {
+	f := func(strategy, first, second string) {
+		t.Helper()
+		c := newCrew(newBank(t))
+		c.reset(1, kafka.NoOffset)
+		c.configure("share.auto.offset.reset", strategy)
+		c.write("0")
+		c.now = c.now.Add(time.Hour)
+		c.takes("a", 9, first)
+		c.conn.OnClose()
+		c.write("1")
+		c.takes("b", 9, second)
+	}
+	f("latest", "", "1-1*1 in 1")
+	f("by_duration:PT59M", "", "1-1*1 in 1")
+	f("by_duration:PT61M", "0-0*1 in 1", "0-0*2 1-1*1 in 2")
+	f("earliest", "0-0*1 in 1", "0-0*2 1-1*1 in 2")
+}
+
+func TestShareReadCommitted(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.configure("share.isolation.level", "read_committed")
+	id := c.init("x").ProducerID
+	c.produced(c.produceIn("x", id, 0, 0, 12), nil)
+	c.write("1")
+	c.takes("a", 1, "")
+	call(c.world, c.EndTxn, &kmsg.EndTxnRequest{Version: 5, TransactionalID: "x", ProducerID: id}, kmsg.NewPtrEndTxnResponse())
+	c.mark()
+	c.produced(c.produceIn("x", id, 1, 0, 12), nil)
+	c.end("x", id, 1)
+	c.mark()
+	c.takes("a", 3, "1-3*1 in 3")
+}
+
+func TestShareFetchBytes(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.limit(1000, "consumer_byte_rate")
+	c.write("0")
+	req := c.fetchOf("a", 9)
+	req.MinBytes = 1000
+	r, p := c.begin(c.shares.ShareFetch, req)
+	c.write(strings.Repeat("x", 6000))
+	c.write(strings.Repeat("x", 6000))
+	c.gets(r, p, "0-1*1 in 2")
+	r, p = c.begin(c.shares.ShareFetch, c.fetchOf("a", 9))
+	if c.gets(r, p, "2-2*1 in 1"); r.Response.Throttle < 2*time.Second {
+		t.Errorf("muted for %v", r.Response.Throttle)
+	}
+}
+
+func TestShareDeadLetters(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.configure("errors.deadletterqueue.topic.name", "dlq.a")
+	c.write("0", "1", "2")
+	c.write(strings.Repeat("x", 600), "4")
+	c.takes("a", 9, "0-4*1 in 5")
+	c.acks("a", 1, 4, delivery.Reject, nil)
+	stored := c.state(kmsg.ReadShareGroupStateSummary, share.Item{Key: crewKey})
+	if !slices.Equal(c.letters, []string{"1", "2", "", "4"}) || stored.Finished != 4 {
+		t.Errorf("letters %q, state %+v", c.letters, stored)
+	}
+}

@@ -1,0 +1,19 @@
+package node
+
+import (
+	"github.com/highwater/highwater/internal/delivery"
+	"github.com/highwater/highwater/internal/ops"
+)
+
+// writeShares writes the share sessions of this broker, and their acknowledgements.
+func (m *monitor) writeShares(w *ops.Writer) {
+	stats := m.n.broker.coordinators.sharing.Stats()
+	b := w.Beans("kafka.server", "ShareSessionCache")
+	b.Gauge("ShareSessionsCount").Int(int64(stats.Sessions))
+	b.Gauge("SharePartitionsCount").Int(int64(stats.SessionPartitions))
+	b.Counter("ShareSessionEvictionsPerSec").Int(stats.Evictions)
+	f := w.Beans("kafka.server", "ShareGroupMetrics").Counter("RecordAcknowledgementsPerSec")
+	for i, kind := range []string{"Accept", "Release", "Reject", "Renew"} {
+		f.Int(stats.Acknowledged[int(delivery.Accept)+i], w.Label("ackType", kind))
+	}
+}

@@ -1,0 +1,28 @@
+package storage
+
+import (
+	"github.com/highwater/highwater/internal/record"
+)
+
+// Headers calls f with the header and size of each complete batch in the slice, until f returns
+// false. The header is only valid during the call.
+func (s *Slice) Headers(f func(header record.Batch, size int) bool) error {
+	if s.n == 0 {
+		return nil
+	}
+	scan := scanHeaders(s.f, s.pos, s.seg.size())
+	defer scan.close()
+	for end := s.pos + int64(s.n); scan.pos < end; {
+		header, _, size, ok, err := scan.next()
+		if err != nil {
+			return s.log.readFailed(err)
+		}
+		if !ok || scan.pos > end || !f(header, size) {
+			break
+		}
+	}
+	return nil
+}
+
+// Narrow reduces the slice to the bytes between two batch boundaries, for sending.
+func (s *Slice) Narrow(from, end int) { s.pos, s.n = s.pos+int64(from), end-from }
