@@ -31,6 +31,8 @@ type Shards[S coordinator.Shard] interface {
 type Groups struct {
 	Broker *Broker
 	Shards Shards[*group.Shard]
+
+	creations creations
 }
 
 // Transactions handles requests sent by transactional producers to their coordinator, and by

@@ -38,6 +38,9 @@ func (g *Groups) Routes() []Route {
 		{kmsg.DescribeShareGroupOffsets.Int16(), g.DescribeShareGroupOffsets},
 		{kmsg.AlterShareGroupOffsets.Int16(), g.AlterShareGroupOffsets},
 		{kmsg.DeleteShareGroupOffsets.Int16(), g.DeleteShareGroupOffsets},
+		{kmsg.StreamsGroupHeartbeat.Int16(), g.StreamsGroupHeartbeat},
+		{kmsg.StreamsGroupDescribe.Int16(), g.StreamsGroupDescribe},
+		{kmsg.StreamsGroupTopologyDescriptionUpdate.Int16(), g.StreamsGroupTopologyDescriptionUpdate},
 	}
 }
 

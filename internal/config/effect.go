@@ -136,7 +136,7 @@ const (
 	noTiers         = "tiered storage is not supported yet"
 	inlineAssignors = "assignments are computed immediately, while the heartbeat that requires them is handled"
 	oneAssignor     = "there is only Kafka's built-in assignor"
-	noStreams       = "streams groups are not supported yet"
+	noWarmups       = "as in Kafka 4.4, streams groups get no warm-up tasks"
 	noMetrics       = "metrics are served on highwater.http.listener, and Prometheus computes their rates"
 	noSamples       = "moves between log directories are paced evenly, without samples"
 	noReporters     = "Java plug-ins cannot be loaded"

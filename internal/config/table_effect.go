@@ -81,16 +81,6 @@ var brokerEffects = []effectGroup{
 		remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix`},
 	{NoEffect, "the operating system chooses the size of followers' receive buffers", `
 		replica.socket.receive.buffer.bytes`},
-	{NoEffect, noStreams, `
-		group.streams.acceptable.recovery.lag group.streams.assignment.interval.ms
-		group.streams.assignor.offload.enable group.streams.assignors group.streams.heartbeat.interval.ms
-		group.streams.initial.rebalance.delay.ms group.streams.max.assignment.interval.ms
-		group.streams.max.heartbeat.interval.ms group.streams.max.session.timeout.ms group.streams.max.size
-		group.streams.max.standby.replicas group.streams.max.warmup.replicas group.streams.min.assignment.interval.ms
-		group.streams.min.heartbeat.interval.ms group.streams.min.session.timeout.ms
-		group.streams.min.task.offset.interval.ms group.streams.num.standby.replicas group.streams.num.warmup.replicas
-		group.streams.rack.aware.assignment.tags group.streams.session.timeout.ms
-		group.streams.task.offset.interval.ms`},
 	{InForce, "", `
 		group.consumer.assignment.interval.ms group.consumer.assignors group.consumer.heartbeat.interval.ms
 		group.consumer.max.assignment.interval.ms group.consumer.max.heartbeat.interval.ms
@@ -107,9 +97,22 @@ var brokerEffects = []effectGroup{
 		group.share.max.heartbeat.interval.ms group.share.max.session.timeout.ms group.share.max.size
 		group.share.min.assignment.interval.ms group.share.min.heartbeat.interval.ms
 		group.share.min.session.timeout.ms group.share.session.timeout.ms`},
-	{NoEffect, oneAssignor, `group.share.assignors`},
+	{NoEffect, oneAssignor, `
+		group.share.assignors group.streams.assignors`},
+	{NoEffect, noWarmups, `
+		group.streams.max.warmup.replicas group.streams.num.warmup.replicas`},
+	{InForce, "", `
+		group.streams.acceptable.recovery.lag group.streams.assignment.interval.ms group.streams.heartbeat.interval.ms
+		group.streams.initial.rebalance.delay.ms group.streams.max.assignment.interval.ms
+		group.streams.max.heartbeat.interval.ms group.streams.max.session.timeout.ms group.streams.max.size
+		group.streams.max.standby.replicas group.streams.min.assignment.interval.ms
+		group.streams.min.heartbeat.interval.ms group.streams.min.session.timeout.ms
+		group.streams.min.task.offset.interval.ms group.streams.num.standby.replicas
+		group.streams.rack.aware.assignment.tags group.streams.session.timeout.ms
+		group.streams.task.offset.interval.ms`},
 	{NoEffect, inlineAssignors, `
-		group.consumer.assignor.offload.enable group.share.assignor.offload.enable`},
+		group.consumer.assignor.offload.enable group.share.assignor.offload.enable
+		group.streams.assignor.offload.enable`},
 	{NoEffect, "a coordinator appends the records of all requests that have arrived, and does not wait for more", `
 		group.coordinator.append.linger.ms share.coordinator.append.linger.ms`},
 	{NoEffect, "a coordinator keeps one buffer per partition", `
@@ -210,13 +213,16 @@ var groupEffects = []effectGroup{
 	{InForce, "", `consumer.assignment.interval.ms consumer.heartbeat.interval.ms consumer.session.timeout.ms`},
 	{InForce, "", `
 		share.assignment.interval.ms share.heartbeat.interval.ms share.session.timeout.ms`},
-	{NoEffect, inlineAssignors, `
-		consumer.assignor.offload.enable share.assignor.offload.enable`},
-	{NoEffect, noStreams, `
-		streams.acceptable.recovery.lag streams.assignment.interval.ms streams.assignor.name
-		streams.assignor.offload.enable streams.heartbeat.interval.ms streams.initial.rebalance.delay.ms
-		streams.num.standby.replicas streams.num.warmup.replicas streams.rack.aware.assignment.tags
+	{NoEffect, oneAssignor, `
+		streams.assignor.name`},
+	{NoEffect, noWarmups, `
+		streams.num.warmup.replicas`},
+	{InForce, "", `
+		streams.acceptable.recovery.lag streams.assignment.interval.ms streams.heartbeat.interval.ms
+		streams.initial.rebalance.delay.ms streams.num.standby.replicas streams.rack.aware.assignment.tags
 		streams.session.timeout.ms streams.task.offset.interval.ms`},
+	{NoEffect, inlineAssignors, `
+		consumer.assignor.offload.enable share.assignor.offload.enable streams.assignor.offload.enable`},
 	{InForce, "", `
 		errors.deadletterqueue.copy.record.enable errors.deadletterqueue.topic.name share.auto.offset.reset
 		share.delivery.count.limit share.isolation.level share.partition.max.record.locks share.record.lock.duration.ms

@@ -66,6 +66,10 @@ func groupErrorResponse(req kmsg.Request, code int16, text *string) kmsg.Respons
 		r := q.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
 		r.ErrorCode, r.ErrorMessage = code, text
 		return r
+	case *kmsg.StreamsGroupHeartbeatRequest:
+		r := q.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
+		r.ErrorCode, r.ErrorMessage, r.Status = code, text, []kmsg.StreamsGroupHeartbeatResponseStatus{}
+		return r
 	}
 	return nil
 }

@@ -313,11 +313,8 @@ func (g *consumerGroup) resolve(regex string, v *schema.ConsumerGroupRegularExpr
 func (g *consumerGroup) subscribed(topic string) bool { return g.topics[topic] > 0 }
 
 func (g *consumerGroup) checkCommit(by *committer) (perPartition, error) {
-	if by.generation < 0 && g.empty() {
-		return nil, nil // a consumer that isn't a group member, or an administrator
-	}
-	if by.transactional && by.generation == -1 && by.member == "" && by.instance == nil {
-		return nil, nil // old producers don't send a member id
+	if by.needsNoMember(g) {
+		return nil, nil
 	}
 	m := g.members[by.member]
 	if m == nil {

@@ -239,7 +239,7 @@ func (c *consumerChange) findMember(id string, instance *string, joins, classic 
 		c.before = c.g.member(id)
 		return nil
 	case !classic && !old.usesClassic() && old.MemberEpoch != epochLeavesForNow:
-		return kerr.UnreleasedInstanceID.With("Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", id, *instance, old.id)
+		return unreleasedInstance(id, *instance, old.id)
 	}
 	m := *old
 	m.id, m.MemberEpoch, m.PreviousMemberEpoch = id, 0, 0
@@ -254,12 +254,24 @@ func (c *consumerChange) findMember(id string, instance *string, joins, classic 
 // checkInstance checks that a request comes from the current owner of an instance id.
 func (g *consumerGroup) checkInstance(m *consumerMember, id, instance string) error {
 	if m == nil {
-		return kerr.UnknownMemberID.With("Instance id %s is unknown.", instance)
+		return unknownInstance(instance)
 	}
 	if m.id != id {
-		return kerr.FencedInstanceID.With("Static member %s with instance id %s was fenced by member %s.", id, instance, m.id)
+		return fencedInstance(id, instance, m.id)
 	}
 	return nil
+}
+
+func unreleasedInstance(member, instance, owner string) error {
+	return kerr.UnreleasedInstanceID.With("Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", member, instance, owner)
+}
+
+func unknownInstance(instance string) error {
+	return kerr.UnknownMemberID.With("Instance id %s is unknown.", instance)
+}
+
+func fencedInstance(member, instance, owner string) error {
+	return kerr.FencedInstanceID.With("Static member %s with instance id %s was fenced by member %s.", member, instance, owner)
 }
 
 // checkEpoch decides whether a member may continue with its current epoch. The previous epoch is

@@ -82,6 +82,13 @@ type committer struct {
 	version       int16
 }
 
+// needsNoMember reports whether a group with member epochs accepts the commit from outside. An
+// empty group does so for administrators and for consumers that assign partitions themselves. Old
+// transactional producers don't send a member id.
+func (by *committer) needsNoMember(g group) bool {
+	return by.generation < 0 && g.empty() || by.transactional && by.generation == -1 && by.member == "" && by.instance == nil
+}
+
 // perPartition checks whether offsets of a partition may be committed. The topic's id is zero if
 // the request only contains its name.
 type perPartition func(topic string, id kafka.TopicID, partition int32) error

@@ -18,6 +18,9 @@ func (s *Shard) ListGroups(call coordinator.Call, req *kmsg.ListGroupsRequest) c
 	for _, x := range req.StatesFilter {
 		states[strings.TrimSpace(strings.ToLower(x))] = true
 	}
+	if states["not_ready"] { // Kafka's name for this state in a filter
+		states["notready"] = true
+	}
 	types := map[string]bool{}
 	for _, x := range req.TypesFilter {
 		types[strings.ToLower(x)] = true

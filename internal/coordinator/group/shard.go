@@ -60,6 +60,10 @@ const (
 
 	shareSession        // per member
 	shareInitialization // per topic, whose id is in member: wait for the share coordinators
+
+	streamsSession   // per member
+	streamsRebalance // per member: deadline for revoking tasks
+	streamsDelay     // per group: wait for more members before the first assignment
 )
 
 // New returns an empty Shard. Its state must then be loaded with Replay.
@@ -70,8 +74,7 @@ func New(o Options) *Shard {
 	return &Shard{opts: o, groups: map[string]group{}}
 }
 
-// Replay applies a record; see coordinator.Shard. For share groups and streams groups, it only
-// records that they exist.
+// Replay applies a record; see coordinator.Shard.
 func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	if k, ok := r.Key.(*schema.OffsetCommitKey); ok {
 		v, _ := r.Value.(*schema.OffsetCommitValue)
@@ -85,10 +88,8 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	case *schema.GroupMetadataKey:
 		v, _ := r.Value.(*schema.GroupMetadataValue)
 		s.replayClassic(k, v)
-	case *schema.StreamsGroupMetadataKey:
-		s.replayForeign(k.GroupID, kindStreams, r.Value != nil)
 	default:
-		if !s.replayShare(r) {
+		if !s.replayShare(r) && !s.replayStreams(r) {
 			s.replayConsumer(r)
 		}
 	}

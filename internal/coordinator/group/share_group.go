@@ -94,7 +94,7 @@ func (s *Shard) replayShare(r *coordinator.Record) bool {
 		}
 	case *schema.ShareGroupTargetAssignmentMetadataKey:
 		g := of(k.GroupID)
-		g.targetEpoch, g.targetTime = -1, 0
+		g.targetEpoch, g.targetTime = 1, 0
 		if v, ok := r.Value.(*schema.ShareGroupTargetAssignmentMetadataValue); ok {
 			g.targetEpoch, g.targetTime = v.AssignmentEpoch, v.AssignmentTimestamp
 		}

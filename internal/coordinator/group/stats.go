@@ -20,8 +20,8 @@ type Commit struct {
 	Offset kafka.Offset
 }
 
-// Stats describes the shard's classic and consumer groups. It leaves out negative offsets, with
-// which clients clear a commit, and those of open transactions.
+// Stats describes the shard's groups. It leaves out negative offsets, with which clients clear a
+// commit, and those of open transactions.
 func (s *Shard) Stats() (all []Stats) {
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[name]
@@ -33,8 +33,8 @@ func (s *Shard) Stats() (all []Stats) {
 			stats.Members = len(g.members)
 		case *shareGroup:
 			stats.Members = len(g.members)
-		default:
-			continue
+		case *streamsGroup:
+			stats.Members = len(g.members)
 		}
 		for _, t := range s.offsets.groups[name] {
 			for partition, p := range t.all() {

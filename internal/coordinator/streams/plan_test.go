@@ -1,0 +1,61 @@
+package streams
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// planOf plans subtopologies in JSON. The topics that exist are named after their size, like "t3".
+func planOf(t *testing.T, subtopologies string) (*Plan, error) {
+	t.Helper()
+	var req kmsg.StreamsGroupHeartbeatRequestTopology
+	if err := json.Unmarshal([]byte("["+subtopologies+"]"), &req.Subtopologies); err != nil {
+		t.Fatal(err)
+	}
+	topology, err := NewTopology(&req)
+	if err != nil {
+		return nil, err
+	}
+	return topology.Plan(func(name string) int32 {
+		n, _ := strconv.Atoi(name[1:])
+		return int32(n)
+	})
+}
+
+func TestPlan(t *testing.T) {
+	f := func(subtopologies, want string) {
+		t.Helper()
+		p, err := planOf(t, subtopologies)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(p.tasks, p.Problem)
+			for _, x := range p.Create {
+				got += fmt.Sprintf(" %s:%d", x.Topic, x.NumPartitions)
+			}
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	const writers = `{"SubtopologyID":"8","SourceTopics":["t3"],"RepartitionSinkTopics":["r"]},{"SubtopologyID":"9","SourceTopics":["t5"],"RepartitionSinkTopics":["s"]},`
+	const joined = `,"CopartitionGroups":[{"RepartitionSourceTopics":[0,1]}]}`
+	f(`{"SubtopologyID":"0","SourceTopics":["t2","t3"]}`, "map[0:3] <nil>")
+	f(`{"SourceTopics":["t2","x"]}`, "Source topics x are missing")
+	f(`{"SourceTopics":["t2"],"StateChangelogTopics":[{"Topic":"c3"}]}`, "expected 2, found 3")
+	f(writers+`{"RepartitionSourceTopics":[{"Topic":"r"}],"StateChangelogTopics":[{"Topic":"c"}]}`, "r:3 c:3")
+	f(writers+`{"RepartitionSourceTopics":[{"Topic":"r"}],"RepartitionSinkTopics":["q"]},{"SubtopologyID":"1","RepartitionSourceTopics":[{"Topic":"q"}]}`, "q:3 r:3")
+	f(writers+`{"RepartitionSourceTopics":[{"Topic":"r"},{"Topic":"s"}]`+joined, "r:5 s:5")
+	f(writers+`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":2},{"Topic":"s"}]`+joined, "r:2 s:2")
+	f(`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":2},{"Topic":"s","NumPartitions":1}]`+joined, "[{r=2, s=1}]")
+	f(`{"RepartitionSourceTopics":[{"Topic":"r"}],"RepartitionSinkTopics":["r"]}`, "loops")
+	f(`{"RepartitionSourceTopics":[{"Topic":"r"}]`+joined, "does not read")
+	f(`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":-1}]}`, "negative")
+	f(`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":2000000000}]}`, "more than 1048576 tasks")
+	f(`{},{}`, "same id")
+	f(strings.Repeat(`{},`, maxSubtopologies)+`{}`, "more than 5000")
+}
