@@ -16,21 +16,13 @@ import (
 
 // DescribeUserScramCredentials handles API 50 on a broker listener.
 func (b *Broker) DescribeUserScramCredentials(r *rpc.Request) *rpc.Pending {
-	return describeScram(r, b.Image())
-}
-
-// DescribeUserScramCredentials handles API 50 on a controller listener.
-func (c *Controller) DescribeUserScramCredentials(r *rpc.Request) *rpc.Pending {
-	return describeScram(r, c.Image())
-}
-
-func describeScram(r *rpc.Request, image *metadata.Image) *rpc.Pending {
 	var req kmsg.DescribeUserSCRAMCredentialsRequest
 	if !decode(r, &req) {
 		return nil
 	}
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.ErrorMessage = new("")
+	image := b.Image()
 	asked := make(map[string]int)
 	var users []string
 	for _, u := range req.Users {

@@ -17,10 +17,10 @@ import (
 func clusterOperation(key kmsg.Key) (op kmsg.ACLOperation, ok bool) {
 	switch key {
 	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
-		kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs,
+		kmsg.DescribeConfigs, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.DescribeUserSCRAMCredentials,
 		kmsg.CreateDelegationToken, kmsg.RenewDelegationToken, kmsg.ExpireDelegationToken, kmsg.DescribeDelegationToken:
 		return 0, false
-	case kmsg.DescribeQuorum, kmsg.DescribeACLs, kmsg.ListPartitionReassignments, kmsg.DescribeUserSCRAMCredentials:
+	case kmsg.DescribeQuorum, kmsg.DescribeACLs, kmsg.ListPartitionReassignments:
 		return kmsg.ACLOperationDescribe, true
 	case kmsg.AlterClientQuotas:
 		return kmsg.ACLOperationAlterConfigs, true

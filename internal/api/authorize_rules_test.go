@@ -121,7 +121,7 @@ func TestEveryAPIAsks(t *testing.T) {
 		}
 	}
 	walk(BrokerListener, broker)
-	walk(ControllerListener, c.Table, kmsg.DescribeDelegationToken) // it always fails
+	walk(ControllerListener, c.Table, kmsg.DescribeDelegationToken, kmsg.DescribeUserSCRAMCredentials) // they always fail
 	if w.end("a") != 0 {
 		t.Error("a record was appended")
 	}

@@ -146,13 +146,13 @@ func (c *Controller) Routes(versions rpc.Handler) []Route {
 		{kmsg.SASLAuthenticate.Int16(), SaslAuthenticate},
 		{kmsg.DescribeConfigs.Int16(), c.DescribeConfigs},
 		{kmsg.DescribeCluster.Int16(), c.DescribeCluster},
-		{kmsg.DescribeUserSCRAMCredentials.Int16(), c.DescribeUserScramCredentials},
 		{kmsg.IncrementalAlterConfigs.Int16(), c.IncrementalAlterConfigs},
 		{kmsg.Envelope.Int16(), c.Envelope},
 		{kmsg.DescribeACLs.Int16(), c.DescribeACLs},
 		{kmsg.CreateACLs.Int16(), c.alterACLs},
 		{kmsg.DeleteACLs.Int16(), c.alterACLs},
 		{kmsg.DescribeDelegationToken.Int16(), onlyOnBrokers},
+		{kmsg.DescribeUserSCRAMCredentials.Int16(), onlyOnBrokers},
 	}
 	for _, k := range tokenChanges {
 		routes = append(routes, Route{k.Int16(), c.Authorize.guardTokens(c.decide)})
