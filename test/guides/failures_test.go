@@ -2,8 +2,11 @@ package guides
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/test/peer"
 )
 
 // TestFailures lets the brokers 0, 1 and 2 fail. Node 9 is the controller. It is also a broker
@@ -150,6 +153,12 @@ func oneAfterTheOther(c *cluster) {
 	c.must("write patient new 5")
 	c.expect("read patient 0", allRecords+" new:0-4")
 	c.expect("read hasty 0", allRecords+" new:0-4")
+	if c.software == peer.Highwater { // Kafka doesn't report the loss
+		c.until("the report of the ten lost records", func() (string, bool) {
+			out := c.nodes[1].Output()
+			return out, regexp.MustCompile(`saved records .*hasty-0.* lacks offsets 11 to 20`).MatchString(out)
+		})
+	}
 }
 
 // firstStopsCleanly shows what ELR is for. Broker 0 has every committed record, and with ELR the
