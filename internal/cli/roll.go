@@ -31,10 +31,11 @@ Without NODE, it restarts all brokers and voters, the active controller last. It
 // roller implements `roll`.
 type roller struct {
 	*maintenance
-	command string
-	timeout time.Duration
-	pause   time.Duration
-	first   *clusterView // the cluster before the first restart
+	command   string
+	timeout   time.Duration
+	pause     time.Duration
+	leadAfter time.Duration
+	first     *clusterView // the cluster before the first restart
 }
 
 func runRoll(e *Env) int { return runMaintenance(e, rollCommand) }
@@ -44,6 +45,7 @@ func rollCommand(m *maintenance) (err error) {
 	restart := m.Value("restart", "command", "REQUIRED: A shell command that stops a node and starts it again. {id} and {host} stand for the node.")
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
 	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default("5s")
+	leadAfter := m.Value("lead-after", "duration", "How long a node stays in sync before it gets its leaders back.").Default("0s")
 	if err := m.parseArgs(aboutRoll); err != nil {
 		return err
 	}
@@ -63,6 +65,12 @@ func rollCommand(m *maintenance) (err error) {
 	}
 	if err != nil || r.pause < 0 {
 		return errors.New("--pause needs one duration with a unit, such as 0s or 1m")
+	}
+	if text, err = m.text(leadAfter); err == nil {
+		r.leadAfter, err = time.ParseDuration(text)
+	}
+	if err != nil || r.leadAfter < 0 {
+		return errors.New("--lead-after needs one duration with a unit, such as 0s or 35s")
 	}
 	ids, err := nodeIDs(m.p.Rest)
 	if err != nil {
@@ -179,11 +187,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 		repeat := "To continue, repeat the command with these nodes: " + joinInts(ids[i:], " ")
 		r.resume = repeat
 		if i > 0 && r.pause > 0 {
-			r.e.Flush()
-			if err := sleep(r.e.Context, r.pause); err != nil {
-				return err
-			}
-			if v, err = r.awaitSync(ids[i-1]); err != nil {
+			if v, err = r.awaitSyncAfter(r.pause, ids[i-1]); err != nil {
 				return err
 			}
 		}
@@ -202,6 +206,11 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 			return err
 		}
 		r.resume = repeat
+		if r.leadAfter > 0 {
+			if v, err = r.awaitSyncAfter(r.leadAfter, id); err != nil {
+				return err
+			}
+		}
 		// Otherwise the nodes that were restarted first would end up with all leaders.
 		elected, err := r.electPreferred(func(p safety.Partition) bool { return p.Replicas[0] == id })
 		if err != nil {
@@ -255,6 +264,14 @@ func (r *roller) restart(id kafka.BrokerID, addr, command string) error {
 		r.progress("waiting: the command has ended, but node %d has not stopped yet", id)
 		return false, nil
 	})
+}
+
+func (r *roller) awaitSyncAfter(d time.Duration, restarted kafka.BrokerID) (*clusterView, error) {
+	r.e.Flush()
+	if err := sleep(r.e.Context, d); err != nil {
+		return nil, err
+	}
+	return r.awaitSync(restarted)
 }
 
 func (r *roller) awaitSync(restarted kafka.BrokerID) (v *clusterView, err error) {

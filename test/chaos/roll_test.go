@@ -10,6 +10,7 @@ import (
 var (
 	restartRounds = flag.Int("restarts", 1, "how often all nodes are restarted in turn under load")
 	rollPause     = flag.Duration("roll-pause", 500*time.Millisecond, "the --pause of highwater roll in TestRollingRestart")
+	leadAfter     = flag.Duration("lead-after", time.Millisecond, "the --lead-after of highwater roll")
 )
 
 // TestRollingRestart runs `highwater roll` under load from clients with their usual settings. No
@@ -41,7 +42,7 @@ func (c *cluster) roll(between time.Duration, before func(node int)) {
 	var restarted []int
 	for try := 0; restarted == nil; try++ {
 		// The double space distinguishes the command in the plan from its output.
-		roll := c.operate("roll --yes --pause "+between.String()+" --restart", "echo please  restart {id}")
+		roll := c.operate("roll --yes --pause "+between.String()+" --lead-after "+leadAfter.String()+" --restart", "echo please  restart {id}")
 		for id, ok := roll.next("please restart "); ok; id, ok = roll.next("please restart ") {
 			i := int(id[0] - '1')
 			before(i)
