@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 const rebalanceHint = "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. See https://kafka.apache.org/documentation/#consumer_rebalance_protocol"
@@ -28,32 +30,37 @@ type consoleConsumer struct {
 
 func runConsoleConsumer(e *Env) int {
 	c := &consoleConsumer{toolArgs: newToolArgs(e), log: &toolLog{w: e.Stderr}}
-	return runTool(c.run, func(err error) { e.Errorf("Exception in thread \"main\" %s", javaLine(err)) })
+	return runTool(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", javaLine(err)) })
 }
 
 func (c *consoleConsumer) options() {
-	c.topic = c.Value("topic", "topic", "The topic to read.")
+	c.commonOptions()
 	c.include = c.Value("include", "Java regex (String)", "A regular expression for topics to read.")
 	c.partition = c.Value("partition", "partition", "The partition to read. --offset selects where to start.")
 	c.offset = c.Value("offset", "consume offset", "Where to start: an offset, earliest or latest.").Default("latest")
+	c.consumerConfig = c.Value("consumer.config", "config file", "(DEPRECATED) use --command-config.")
+	c.fromBeginning = c.Flag("from-beginning", "If there is no committed offset, start with the earliest record instead of the latest.")
+	c.skip = c.Flag("skip-message-on-error", "Skip records that can't be printed.")
+	c.isolation = c.Value("isolation-level", "String", "read_committed skips records of open and aborted transactions; read_uncommitted reads all records.").Default("read_uncommitted")
+	c.group = c.Value("group", "consumer group id", "The consumer group's id.")
+}
+
+// commonOptions declares the options that kafka-console-share-consumer has too.
+func (c *consoleConsumer) commonOptions() {
+	c.topic = c.Value("topic", "topic", "The topic to read.")
 	c.consumerProperty = c.Value("consumer-property", "consumer_prop", "(DEPRECATED) use --command-property.")
 	c.commandProperty = c.Value("command-property", "consumer_prop", "A consumer property, key=value.")
-	c.consumerConfig = c.Value("consumer.config", "config file", "(DEPRECATED) use --command-config.")
 	c.commandConfig = c.Value("command-config", "config file", "A file with consumer properties; --command-property takes precedence.")
 	c.formatter = c.Value("formatter", "class", "The class that formats records: org.apache.kafka.tools.consumer.DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter, TransactionLogMessageFormatter or org.apache.kafka.tools.consumer.group.share.ShareGroupStateMessageFormatter.").Default("org.apache.kafka.tools.consumer.DefaultMessageFormatter")
 	c.property = c.Value("property", "prop", "(DEPRECATED) use --formatter-property.")
-	c.formatterProperty = c.Value("formatter-property", "prop", "A property of the formatter, key=value: print.timestamp, print.key, print.offset, print.epoch, print.partition, print.headers, print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer.")
+	c.formatterProperty = c.Value("formatter-property", "prop", "A property of the formatter, key=value: print.timestamp, print.key, print.offset, print.delivery, print.epoch, print.partition, print.headers, print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer.")
 	c.formatterConfig = c.Value("formatter-config", "config file", "A file with formatter properties; --formatter-property takes precedence.")
-	c.fromBeginning = c.Flag("from-beginning", "If there is no committed offset, start with the earliest record instead of the latest.")
 	c.maxMessages = c.Value("max-messages", "num_messages", "Stop after this many records.")
 	c.timeout = c.Value("timeout-ms", "timeout_ms", "Stop if no record arrives for this long.")
-	c.skip = c.Flag("skip-message-on-error", "Skip records that can't be printed.")
 	c.bootstrap = c.Value("bootstrap-server", "server to connect to", "REQUIRED: The servers to connect to.")
 	c.keyDeserializer = c.Value("key-deserializer", "deserializer for keys", "The class that deserializes keys.")
 	c.valueDeserializer = c.Value("value-deserializer", "deserializer for values", "The class that deserializes values.")
 	c.events = c.Flag("enable-systest-events", "Also log the consumer's lifecycle events (for system tests).")
-	c.isolation = c.Value("isolation-level", "String", "read_committed skips records of open and aborted transactions; read_uncommitted reads all records.").Default("read_uncommitted")
-	c.group = c.Value("group", "consumer group id", "The consumer group's id.")
 }
 
 // consoleOptions contains the checked values of the command line.
@@ -86,6 +93,16 @@ func (c *consoleConsumer) check() (*consoleOptions, error) {
 	if err := c.require(c.bootstrap); err != nil {
 		return nil, err
 	}
+	return c.readOptions(func(out *consoleOptions, file, extra []Property, groups []string) (err error) {
+		if out.props, err = c.consumerProps(file, extra, groups); err != nil {
+			return err
+		}
+		return c.position(&out.sub)
+	})
+}
+
+// readOptions reads the common options. subscribe sets the properties and the subscription.
+func (c *consoleConsumer) readOptions(subscribe func(out *consoleOptions, file, extra []Property, groups []string) error) (*consoleOptions, error) {
 	for _, pair := range [][2]*Option{{c.consumerProperty, c.commandProperty}, {c.consumerConfig, c.commandConfig}} {
 		old, now := pair[0], pair[1]
 		if c.p.Has(old) && c.p.Has(now) {
@@ -113,10 +130,7 @@ func (c *consoleConsumer) check() (*consoleOptions, error) {
 	if err != nil {
 		return nil, err
 	}
-	if out.props, err = c.consumerProps(file, extra, groups); err != nil {
-		return nil, err
-	}
-	if err := c.position(&out.sub); err != nil {
+	if err := subscribe(out, file, extra, groups); err != nil {
 		return nil, err
 	}
 	if n, ok, err := c.p.Long(c.timeout); err != nil {
@@ -159,7 +173,7 @@ func (c *consoleConsumer) groups(file, extra []Property) ([]string, error) {
 		for _, s := range javaOrder(ids, 0) {
 			quoted = append(quoted, "'"+s+"'")
 		}
-		return nil, c.usage("The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') do not match. Detected group ids: " + strings.Join(quoted, ", "))
+		return nil, c.usage("The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--" + c.consumerConfig.Names[0] + "') do not match. Detected group ids: " + strings.Join(quoted, ", "))
 	}
 	if len(ids) > 0 && c.p.Has(c.partition) {
 		return nil, c.usage("Options group and partition cannot be specified together.")
@@ -302,8 +316,8 @@ func (c *consoleConsumer) messageFormatter() (formatter, error) {
 
 const consoleLogger = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 
-func (c *consoleConsumer) run() error {
-	o, err := c.check()
+func (c *consoleConsumer) run(check func() (*consoleOptions, error)) error {
+	o, err := check()
 	if err != nil {
 		return err
 	}
@@ -335,7 +349,7 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 	if err != nil {
 		return err
 	}
-	if o.sub.assigned == nil && !strings.EqualFold(k.conf.Get("group.protocol"), "consumer") {
+	if o.sub.assigned == nil && o.sub.verdict == 0 && !strings.EqualFold(k.conf.Get("group.protocol"), "consumer") {
 		c.e.Errorf("%s", rebalanceHint)
 	}
 	c.e.Stoppable()
@@ -384,6 +398,7 @@ func (c *consoleConsumer) process(k *consumer, o *consoleOptions, count *int) er
 				return err
 			}
 			c.log.Line("ERROR", consoleLogger, "Error processing message, skipping this message: ", javaLine(err))
+			r.Ack(kgo.AckReject) // does nothing outside of share groups
 		}
 		k.done(r)
 	}

@@ -28,6 +28,8 @@ type subscription struct {
 	// serial delays rebalances until the next call to poll. Until then, this consumer still owns
 	// the partitions of the records returned by the previous call.
 	serial bool
+	// verdict, if set, makes the group a share group. It is how records are acknowledged.
+	verdict kgo.AckStatus
 }
 
 // consumer is a franz-go consumer that behaves like the Java client with the same properties.
@@ -52,6 +54,9 @@ type consumer struct {
 	joining atomic.Bool
 	// abort ends all requests of the client. Closing it would wait for their retries.
 	abort context.CancelCauseFunc
+	// In a share group, the records in handled are yet to be acknowledged with verdict.
+	verdict kgo.AckStatus
+	handled []*kgo.Record
 }
 
 // newConsumer creates a consumer. Its error is the one that KafkaConsumer's constructor throws.
@@ -60,7 +65,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 	if err != nil {
 		return nil, err
 	}
-	if err := conf.CheckGroupProtocol(); err != nil {
+	if err := conf.CheckGroupProtocol(); err != nil && s.verdict == 0 {
 		return nil, configException(err)
 	}
 	fail := func(err error) error {
@@ -70,7 +75,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 		}
 		return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: "Failed to construct kafka consumer", Inner: j}
 	}
-	c := &consumer{conf: conf, log: &toolLog{w: e.Stderr}, begun: make(chan struct{})}
+	c := &consumer{conf: conf, log: &toolLog{w: e.Stderr}, begun: make(chan struct{}), verdict: s.verdict}
 	c.begin = sync.OnceFunc(func() { close(c.begun) })
 	c.hook = newHook(conf, c.log)
 	c.hook.lost = c.findCoordinator
@@ -106,13 +111,17 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 		} else {
 			opts = append(opts, kgo.ConsumeTopics(s.topics...))
 		}
-		opts = append(opts, kgo.ConsumeStartOffset(conf.Reset()), kgo.ConsumeResetOffset(conf.Reset()))
+		if s.verdict == 0 {
+			opts = append(opts, kgo.ConsumeStartOffset(conf.Reset()), kgo.ConsumeResetOffset(conf.Reset()))
+		}
 	}
 	var missing []string
 	if missing, c.failed = probe(e.Context, connection, s.topics); len(missing) > 0 {
 		c.log.Line("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s] Waiting for topics that do not exist: {%s=UNKNOWN_TOPIC_OR_PARTITION}", c.hook.client, strings.Join(missing, "=UNKNOWN_TOPIC_OR_PARTITION, ")))
 	}
-	if c.group = s.assigned == nil && conf.Get("group.id") != ""; c.group {
+	if c.group = s.assigned == nil && conf.Get("group.id") != ""; s.verdict != 0 {
+		opts = append(opts, c.shareOpts()...)
+	} else if c.group {
 		c.commit = conf.Bool("enable.auto.commit")
 		opts = append(opts, c.groupOpts()...)
 		if s.serial {
@@ -130,7 +139,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 
 // OnBrokerWrite implements kgo.HookBrokerWrite.
 func (c *consumer) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if k := kmsg.Key(key); k == kmsg.JoinGroup || k == kmsg.ConsumerGroupHeartbeat {
+	if k := kmsg.Key(key); k == kmsg.JoinGroup || k == kmsg.ConsumerGroupHeartbeat || k == kmsg.ShareGroupHeartbeat {
 		c.joining.Store(true)
 	}
 }
@@ -348,6 +357,7 @@ func (c *consumer) receive(ctx context.Context, timeout time.Duration) (*kgo.Rec
 // control records.
 func (c *consumer) poll(ctx context.Context, timeout time.Duration) error {
 	c.begin()
+	c.acknowledge()
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -427,6 +437,8 @@ func pollError(f kgo.FetchError) error {
 func (c *consumer) done(r *kgo.Record) {
 	if c.commit {
 		c.client.MarkCommitRecords(r)
+	} else if c.verdict != 0 {
+		c.handled = append(c.handled, r)
 	}
 }
 
@@ -447,6 +459,11 @@ func (c *consumer) closeWithin(limit time.Duration) {
 	if c.commit {
 		// If the commit fails, the next consumer reads these records again.
 		_ = c.client.CommitMarkedOffsets(ctx)
+	}
+	if c.verdict != 0 {
+		c.acknowledge()
+		_ = c.client.FlushAcks(ctx) // if it fails, the records are delivered again
+		c.client.MarkAcks(kgo.AckRelease)
 	}
 	c.client.AllowRebalance()
 	// If leaving fails, the coordinator removes this member after the session timeout.

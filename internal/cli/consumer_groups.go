@@ -16,6 +16,8 @@ import (
 type consumerGroups struct {
 	*toolArgs
 	admin *admin
+	// current returns a group's offsets. An offset is negative if the group has none yet.
+	current func(group string) (map[partitionKey]committedOffset, error)
 
 	bootstrap, group, topic, commandConfig, timeout     *Option
 	allTopics, allGroups                                *Option
@@ -29,21 +31,34 @@ type consumerGroups struct {
 
 func runConsumerGroups(e *Env) int {
 	g := &consumerGroups{toolArgs: newToolArgs(e)}
+	g.current = func(group string) (map[partitionKey]committedOffset, error) {
+		return g.admin.groupOffsets(group, false)
+	}
 	return runTool(g.run, func(err error) { e.Errorf("Exception in thread \"main\" %s", javaLine(err)) })
 }
 
 func (g *consumerGroups) options() {
+	g.commonOptions()
 	g.bootstrap = g.Value("bootstrap-server", "server to connect to", "The servers to connect to. Required for everything but --validate-regex.")
 	g.group = g.Value("group", "group id", "The consumer group. Can be repeated.")
 	g.topic = g.Value("topic", "topic", "A topic whose offsets are reset or deleted, or some of its partitions: topic:0,1,2. Can be repeated.")
-	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
 	g.list = g.Flag("list", "List the consumer groups.")
-	g.describe = g.Flag("describe", "Show a group's offsets, members or state.")
 	g.allGroups = g.Flag("all-groups", "Apply to all consumer groups.")
+	g.reset = g.Flag("reset-offsets", "Set the offsets of a group without active members. Select topics with --topic or --all-topics, and the new offsets with one of --to-datetime, --by-duration, --to-earliest, --to-latest, --shift-by, --from-file, --to-current and --to-offset. --dry-run shows the new offsets, and --execute applies them.")
+	g.byDuration = g.Value("by-duration", "duration", "Reset to the first record of the last PnDTnHnMnS, such as PT1H30M.")
+	g.shiftBy = g.Value("shift-by", "number-of-offsets", "Shift the current offsets by this number, backwards if it is negative.")
+	g.kind = g.Optional("type", "String", "With --list: show the types, or only groups of the given types: classic,consumer.")
+	g.regex = g.Value("validate-regex", "regex", "Validate a regular expression for topic subscriptions in the consumer protocol.")
+	g.scenarios = []*Option{g.fromFile, g.toDatetime, g.byDuration, g.toLatest, g.toCurrent, g.toEarliest, g.toOffset, g.shiftBy}
+}
+
+// commonOptions declares the options that kafka-share-groups has too.
+func (g *consumerGroups) commonOptions() {
+	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
+	g.describe = g.Flag("describe", "Show a group's offsets, members or state.")
 	g.remove = g.Flag("delete", "Delete groups and their offsets.")
 	g.timeout = g.Value("timeout", "timeout (ms)", "Timeout of each request.").Default("30000")
 	g.commandConfig = g.Value("command-config", "command config property file", "A file with properties for the AdminClient.")
-	g.reset = g.Flag("reset-offsets", "Set the offsets of a group without active members. Select topics with --topic or --all-topics, and the new offsets with one of --to-datetime, --by-duration, --to-earliest, --to-latest, --shift-by, --from-file, --to-current and --to-offset. --dry-run shows the new offsets, and --execute applies them.")
 	g.deleteOffsets = g.Flag("delete-offsets", "Delete a group's offsets for topics.")
 	g.dryRun = g.Flag("dry-run", "Only show the new offsets.")
 	g.execute = g.Flag("execute", "Set the new offsets.")
@@ -51,18 +66,13 @@ func (g *consumerGroups) options() {
 	g.toOffset = g.Value("to-offset", "offset", "Reset to this offset.")
 	g.fromFile = g.Value("from-file", "path to CSV file", "Reset to the offsets in a file with lines topic,partition,offset, or group,topic,partition,offset for several groups.")
 	g.toDatetime = g.Value("to-datetime", "datetime", "Reset to the first record at or after a time, such as 2026-01-31T12:00:00.000.")
-	g.byDuration = g.Value("by-duration", "duration", "Reset to the first record of the last PnDTnHnMnS, such as PT1H30M.")
 	g.toEarliest = g.Flag("to-earliest", "Reset to the first record.")
 	g.toLatest = g.Flag("to-latest", "Reset to the end.")
 	g.toCurrent = g.Flag("to-current", "Reset to the current offsets.")
-	g.shiftBy = g.Value("shift-by", "number-of-offsets", "Shift the current offsets by this number, backwards if it is negative.")
 	g.members = g.Flag("members", "With --describe: show the members.")
 	g.verbose = g.Flag("verbose", "With --describe: show more.")
 	g.offsets = g.Flag("offsets", "With --describe: show the offsets. This is the default.")
 	g.state = g.Optional("state", "String", "With --describe: show the group's state. With --list: show the states, or only groups in the given ones.")
-	g.kind = g.Optional("type", "String", "With --list: show the types, or only groups of the given types: classic,consumer.")
-	g.regex = g.Value("validate-regex", "regex", "Validate a regular expression for topic subscriptions in the consumer protocol.")
-	g.scenarios = []*Option{g.fromFile, g.toDatetime, g.byDuration, g.toLatest, g.toCurrent, g.toEarliest, g.toOffset, g.shiftBy}
 	g.needsDescribe = []*Option{g.members, g.verbose, g.offsets}
 }
 
@@ -77,7 +87,11 @@ func (g *consumerGroups) run() error {
 	if g.p.Has(g.regex) {
 		return g.validateRegex()
 	}
-	err := g.act()
+	return g.report("consumer", g.connected(g.act))
+}
+
+// report prints the error of an action on a kind of group.
+func (g *consumerGroups) report(kind string, err error) error {
 	var s stop
 	var bad *JavaError
 	var o *OptionError
@@ -87,7 +101,7 @@ func (g *consumerGroups) run() error {
 	case errors.As(err, &bad) && bad.Class == "java.lang.IllegalArgumentException", errors.As(err, &o):
 		return g.usage(err.Error())
 	}
-	g.fail("Executing consumer group command failed due to " + err.Error())
+	g.fail("Executing " + kind + " group command failed due to " + err.Error())
 	printTrace(g.e, err)
 	return nil
 }
@@ -95,7 +109,8 @@ func (g *consumerGroups) run() error {
 // fail prints an error the way Kafka's tool does: to standard output, without ending the tool.
 func (g *consumerGroups) fail(text string) { g.e.Printf("\nError: %s\n", text) }
 
-func (g *consumerGroups) check() error {
+// checkAvailable refuses options that need another action.
+func (g *consumerGroups) checkAvailable() error {
 	for _, o := range []*Option{g.state, g.kind} {
 		if g.p.Has(o) && !g.p.Has(g.list) && (o == g.kind || !g.p.Has(g.describe)) {
 			return unavailable(o)
@@ -105,6 +120,13 @@ func (g *consumerGroups) check() error {
 		if g.p.Has(o) && !g.p.Has(g.describe) {
 			return unavailable(o)
 		}
+	}
+	return nil
+}
+
+func (g *consumerGroups) check() error {
+	if err := g.checkAvailable(); err != nil {
+		return err
 	}
 	if err := g.helpOrVersion("This tool helps to list, describe, delete and manage the offsets of consumer groups."); err != nil {
 		return err
@@ -220,8 +242,8 @@ func (g *consumerGroups) validateRegex() error {
 	return nil
 }
 
-// act connects to the cluster and performs the action.
-func (g *consumerGroups) act() error {
+// connected connects to the cluster and performs the action.
+func (g *consumerGroups) connected(action func() error) error {
 	servers, err := g.text(g.bootstrap)
 	if err != nil {
 		return err
@@ -241,6 +263,10 @@ func (g *consumerGroups) act() error {
 	if g.p.Has(g.timeout) || !hasProperty(props, "default.api.timeout.ms") {
 		g.admin.setTimeout(time.Duration(ms) * time.Millisecond)
 	}
+	return action()
+}
+
+func (g *consumerGroups) act() error {
 	switch {
 	case g.p.Has(g.list):
 		return g.listGroups()
@@ -381,9 +407,15 @@ func (g *consumerGroups) deleteGroups() error {
 	if err != nil {
 		return err
 	}
+	g.deleteEach("consumer", ids, g.admin.deleteGroup)
+	return nil
+}
+
+// deleteEach deletes groups of one kind and prints the results.
+func (g *consumerGroups) deleteEach(kind string, ids []string, remove func(id string) error) {
 	var deleted, failed []string
 	for _, id := range ids {
-		if err := g.admin.deleteGroup(id); err != nil {
+		if err := remove(id); err != nil {
 			failed = append(failed, fmt.Sprintf("* Group '%s' could not be deleted due to: %s", id, javaLine(err)))
 		} else {
 			deleted = append(deleted, "'"+id+"'")
@@ -391,15 +423,14 @@ func (g *consumerGroups) deleteGroups() error {
 	}
 	names := strings.Join(deleted, ", ")
 	if len(failed) == 0 {
-		g.e.Printf("Deletion of requested consumer groups (%s) was successful.\n", names)
-		return nil
+		g.e.Printf("Deletion of requested %s groups (%s) was successful.\n", kind, names)
+		return
 	}
-	g.fail("Deletion of some consumer groups failed:")
+	g.fail("Deletion of some " + kind + " groups failed:")
 	for _, f := range failed {
 		g.e.Println(f)
 	}
 	if len(deleted) > 0 {
-		g.e.Printf("\nThese consumer groups were deleted successfully: %s\n", names)
+		g.e.Printf("\nThese %s groups were deleted successfully: %s\n", kind, names)
 	}
-	return nil
 }

@@ -165,17 +165,22 @@ func (g *consumerGroups) resetOffsets() error {
 		}
 		plans = append(plans, plan)
 	}
+	g.printPlans(plans)
+	return nil
+}
+
+func (g *consumerGroups) printPlans(plans []resetPlan) {
 	if g.p.Has(g.export) {
 		for _, p := range plans {
 			for _, k := range p.keys() {
-				if len(ids) != 1 {
+				if len(plans) != 1 {
 					g.e.Printf("%s,", csvField(p.group))
 				}
 				g.e.Printf("%s,%d,%d\n", csvField(k.topic), k.partition, p.offsets[k])
 			}
 		}
 		g.e.Println("")
-		return nil
+		return
 	}
 	group, topic := 15, 15
 	for _, p := range plans {
@@ -191,7 +196,6 @@ func (g *consumerGroups) resetOffsets() error {
 		}
 	}
 	g.e.Println("")
-	return nil
 }
 
 // csvField quotes a field in the same cases as Kafka's tool: if it has more than 24 characters, or
@@ -208,7 +212,7 @@ func (g *consumerGroups) partitionsToReset(id string) ([]partitionKey, error) {
 	var keys []partitionKey
 	switch {
 	case g.p.Has(g.allTopics):
-		committed, err := g.admin.groupOffsets(id, false)
+		committed, err := g.current(id)
 		if err != nil {
 			return nil, runtimeError(executionError(err))
 		}
@@ -396,20 +400,22 @@ func (g *consumerGroups) withinLog(wanted map[partitionKey]int64) (map[partition
 
 // fromCurrent implements --shift-by and --to-current.
 func (g *consumerGroups) fromCurrent(id string, keys []partitionKey) (map[partitionKey]int64, error) {
-	committed, err := g.admin.groupOffsets(id, false)
+	committed, err := g.current(id)
 	if err != nil {
 		return nil, runtimeError(executionError(err))
 	}
-	shift, _, err := g.p.Long(g.shiftBy)
-	if err != nil {
-		return nil, err
+	var shift int64
+	if g.p.Has(g.shiftBy) {
+		if shift, _, err = g.p.Long(g.shiftBy); err != nil {
+			return nil, err
+		}
 	}
 	out := map[partitionKey]int64{}
 	var none []partitionKey
 	for _, k := range keys {
 		c, ok := committed[k]
 		switch {
-		case ok:
+		case ok && c.offset >= 0:
 			out[k] = c.offset + shift
 		case g.p.Has(g.shiftBy):
 			return nil, illegalArgument(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", k))

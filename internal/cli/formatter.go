@@ -127,8 +127,12 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 		b = strconv.AppendInt(b, r.Offset, 10)
 		sep(f.delivery, f.epoch, f.headers, f.key, f.value)
 	}
-	if f.delivery { // only share groups have a delivery count
-		b = append(b, "Delivery:NOT_PRESENT"...)
+	if f.delivery {
+		if n := r.DeliveryCount(); n > 0 {
+			b = strconv.AppendInt(append(b, "Delivery:"...), int64(n), 10)
+		} else { // only share groups have a delivery count
+			b = append(b, "Delivery:NOT_PRESENT"...)
+		}
 		sep(f.epoch, f.headers, f.key, f.value)
 	}
 	if f.epoch { // ConsoleConsumer drops the records' leader epochs

@@ -22,7 +22,7 @@ func TestUnknownTool(t *testing.T) {
 	f("topcs", `unknown tool "topcs"; did you mean topics?`)
 	f("kafka-topic.sh", `unknown tool "kafka-topic.sh"; did you mean topics?`)
 	f("reassign-partitions", "kafka-reassign-partitions is not part of this version")
-	f("kafka-share-groups.sh", "kafka-share-groups is not part of this version")
+	f("kafka-mirror-maker.sh", "kafka-mirror-maker is not part of this version")
 	f("x", "unknown tool \"x\"; `highwater help` lists them")
 	if _, out, errs := call(t, runHelp, "run-class"); !strings.Contains(out+errs, "USAGE") {
 		t.Errorf("help run-class: %s%s", out, errs)
