@@ -15,6 +15,7 @@ var readers = map[string][]string{
 	"topics":              {"--list", "--describe"},
 	"configs":             {"--describe"},
 	"consumer-groups":     {"--list", "--describe"},
+	"share-groups":        {"--list", "--describe"},
 	"acls":                {"--list"},
 	"groups":              {"--list"},
 	"reassign-partitions": {"--list"},
