@@ -245,7 +245,11 @@ func (b *broker) leader(l raftloop.LeaderChange) {
 			to.Image, _ = b.delta.Apply()
 			b.replaced = true
 			to.InTransaction, to.NextOffset = b.delta.InTransaction(), b.n.replica.Status().LogEnd
-			for _, r := range metadata.Bootstrap(metadata.BootstrapOptions{Version: metadata.LatestProductionVersion}) {
+			o := metadata.BootstrapOptions{Version: metadata.LatestProductionVersion}
+			if b.n.c.data.cfg.WithoutELR {
+				o.Features = []metadata.FeatureSetting{{Name: metadata.EligibleLeaderReplicasVersionFeature}}
+			}
+			for _, r := range metadata.Bootstrap(o) {
 				to.Bootstrap = append(to.Bootstrap, controller.Record{Message: r})
 			}
 		}

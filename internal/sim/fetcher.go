@@ -31,7 +31,7 @@ func (b *broker) following(r *replica.Replica) {
 	b.in(b.stall(), func() error {
 		before := b.of[r]
 		p, ok := r.Position()
-		if !ok {
+		if !ok || b.n.c.data.held[placement{b.n.id, r.Partition().Topic}] {
 			delete(b.of, r)
 			if before != nil {
 				before.copier.Update(b.n.clock(), r, false)

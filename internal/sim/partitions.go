@@ -59,6 +59,8 @@ type DataConfig struct {
 	// BusyEvery is the average time between long operations of the active controller, during which
 	// it handles nothing else. 0 means never.
 	BusyEvery time.Duration
+	// WithoutELR turns eligible leader replicas off.
+	WithoutELR bool
 
 	Operations OperationsConfig
 }
@@ -109,9 +111,16 @@ type partitions struct {
 	owners map[int32]*consumer         // which consumer owns a partition, as far as the consumers know
 	sent   map[uint64]kafka.ProducerID // the producers of idempotent records
 	*recorder
+	held map[placement]bool // the replicas that don't fetch
 
 	produced uint64
 	until    time.Time // when the producers stop
+}
+
+// placement identifies a broker's replicas of a topic.
+type placement struct {
+	broker kafka.BrokerID
+	topic  string
 }
 
 const topicName = "t"

@@ -53,11 +53,12 @@ func TestRaft(t *testing.T) {
 
 // sweep runs seeds in parallel: the usual number, or as many as -seeds says. It runs every fiftieth
 // seed twice to check that both runs are equal. A run that reaches nothing proves nothing, so each
-// of the Stats in reach must occur within the usual number of seeds.
-func sweep(t *testing.T, usual int, run simulation, reach ...string) {
+// of the Stats in reach must occur within the usual number of seeds. It returns the sum of the
+// Stats.
+func sweep(t *testing.T, usual int, run simulation, reach ...string) map[string]int {
 	if *seedFlag != 0 {
 		traceSeed(t, run)
-		return
+		return nil
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	n := cmp.Or(*seedsFlag, usual)
@@ -92,13 +93,14 @@ func sweep(t *testing.T, usual int, run simulation, reach ...string) {
 	wg.Wait()
 	t.Logf("%d seeds of %d, %d events in %v: %v", ran, n, events, time.Since(began).Round(time.Millisecond), sum)
 	if t.Failed() || ran < usual {
-		return
+		return sum
 	}
 	for _, k := range reach {
 		if sum[k] == 0 {
 			t.Errorf("no seed reached: %s", k)
 		}
 	}
+	return sum
 }
 
 // checkSeed runs one seed. If it fails, the report shows the last events of the shrunk run.

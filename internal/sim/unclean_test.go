@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -38,8 +37,7 @@ func TestUncleanElections(t *testing.T) {
 // disaster is one schedule. Node 1 is the controller and the transaction coordinator, and the other
 // nodes have the partition. Its topic isn't topicName, whose checks allow no loss.
 type disaster struct {
-	*RaftCluster
-	rand      *rand.Rand
+	script
 	clients   map[kafka.BrokerID]*client
 	producers []*scriptedProducer
 	records   uint64
@@ -67,25 +65,11 @@ func runDisaster(w *World) (c *RaftCluster, err error) {
 			_, err = recover(), w.Failed()
 		}
 	}()
-	d := &disaster{RaftCluster: c, rand: r, clients: map[kafka.BrokerID]*client{}, committed: map[uint64]bool{}}
+	d := &disaster{script: script{c, r}, clients: map[kafka.BrokerID]*client{}, committed: map[uint64]bool{}}
 	d.setUp()
 	d.decay()
 	d.strike()
 	return c, nil
-}
-
-// must ends the schedule unless ok is set.
-func (d *disaster) must(ok bool, invariant, format string, args ...any) {
-	if !ok {
-		d.w.Fail(invariant, format, args...)
-		panic(d.w.Failed())
-	}
-}
-
-func (d *disaster) until(what string, done func() bool) {
-	for end := d.w.Now.Add(time.Minute); !done(); {
-		d.must(d.w.Run(d.w.Now.Add(2*time.Millisecond)) == nil && d.w.Now.Before(end), "X1", "waited in vain for %s", what)
-	}
 }
 
 func (d *disaster) to(id kafka.BrokerID) *client {
@@ -124,10 +108,6 @@ func (d *disaster) startController() {
 			})
 		},
 	})
-}
-
-func (d *disaster) serving() bool {
-	return !slices.ContainsFunc(d.nodes, func(n *raftNode) bool { return n.up && n.broker.table == nil })
 }
 
 func (d *disaster) state() (p metadata.Partition) {

@@ -1,0 +1,299 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/safety"
+)
+
+// site is the cluster of TestDangerousSteps. Its damage lasts: a follower that has fallen behind
+// stays behind. Otherwise luck would hide a wrong yes.
+type site struct {
+	script
+	changes int // numbers the writes to the quorum
+}
+
+// siteTopics have one partition each.
+var siteTopics = []string{"a", "b", "c"}
+
+func newSite(w *World) *site {
+	r := w.Rand("site")
+	nodes := 3 + r.IntN(4)
+	voters := min(nodes, []int{1, 2, 3, 3, 3, 4, 5, 5}[r.IntN(8)])
+	c := NewDataCluster(w, RaftConfig{
+		Voters: voters, Observers: nodes - voters, Dynamic: true, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
+		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
+	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: time.Second, Detect: true, WithoutELR: r.IntN(2) == 0})
+	c.data.held = map[placement]bool{}
+	return &site{script: script{c, r}}
+}
+
+func (s *site) setUp() {
+	for _, n := range s.nodes {
+		n.start()
+	}
+	s.until("the brokers", s.serving)
+	req := &kmsg.CreateTopicsRequest{TimeoutMillis: 5000}
+	for _, name := range siteTopics {
+		minISR := []string{"1", "1", "2", "2", "2", "3"}[s.rand.IntN(6)]
+		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: int16(s.factor()),
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: minISRKey, Value: &minISR}}})
+	}
+	s.askController(req)
+	s.rest()
+	s.must(slices.Min(s.probe()) == writable, "X1", "a new partition accepts no writes")
+}
+
+// damage leaves the quorum a majority.
+func (s *site) damage() {
+	topic, n := s.anyTopic(), s.anyNode(s.rand)
+	switch p, voters := s.partition(topic), s.leader().role.Voters; s.rand.IntN(5) {
+	case 0, 1: // a node stops, and may return without catching up
+		s.stop(n.id)
+		live := 0
+		for _, v := range voters.Voters() {
+			if s.node(v.Key.ID).up {
+				live++
+			}
+		}
+		if 2*live <= voters.Len() || s.rand.IntN(2) == 0 {
+			for _, topic := range siteTopics {
+				s.hold(n.id, topic, true)
+			}
+			n.start()
+			s.until("the restart", s.serving)
+		}
+	case 2: // a follower falls behind
+		if id := p.Replicas[s.rand.IntN(len(p.Replicas))]; p.Leader != kafka.NoBroker && id != p.Leader {
+			s.hold(id, topic, true)
+			s.until("a smaller ISR", func() bool {
+				s.write(topic, 1)
+				s.pass(lagMax / 2)
+				return !s.partition(topic).InISR(id) || s.partition(topic).Leader == id
+			})
+		}
+	default: // a move begins, and one replica may catch up
+		s.reassign(topic, s.some(s.factor()))
+		s.hold(n.id, topic, false)
+	}
+	s.must(s.settle(), "X1", "the quorum doesn't commit although a majority runs")
+}
+
+// hold keeps a replica from fetching, or lets it fetch again.
+func (s *site) hold(id kafka.BrokerID, topic string, held bool) {
+	if s.data.held[placement{id, topic}] == held {
+		return
+	}
+	s.w.Log("n%d holds %s: %v", id, topic, held)
+	s.data.held[placement{id, topic}] = held
+	if b := s.node(id).broker; b != nil && b.replicas != nil {
+		if r, err := b.replicas.Lookup(topic, 0); err == nil {
+			b.following(r)
+		}
+	}
+}
+
+// stop ends processes at the same time, each either cleanly or by a kill.
+func (s *site) stop(ids ...kafka.BrokerID) {
+	for _, id := range ids {
+		if n := s.node(id); n.up && s.rand.IntN(2) == 0 {
+			n.stop()
+		} else if n.up {
+			n.crashWith(true, true)
+		}
+	}
+	for _, id := range ids {
+		s.until("the stop", func() bool { return !s.node(id).up })
+	}
+}
+
+// killAny kills a running node, if there is one.
+func (s *site) killAny() kafka.BrokerID {
+	for _, id := range s.some(len(s.nodes)) {
+		if n := s.node(id); n.up {
+			n.crashWith(true, true)
+			return id
+		}
+	}
+	return kafka.NoBroker
+}
+
+func (s *site) reassign(topic string, to []kafka.BrokerID) {
+	s.w.Log("reassign %s to %v", topic, to)
+	p := make([]kmsg.AlterPartitionAssignmentsRequestTopicPartition, 1)
+	for _, id := range to {
+		p[0].Replicas = append(p[0].Replicas, int32(id))
+		if !s.partition(topic).HasReplica(id) {
+			s.hold(id, topic, true)
+		}
+	}
+	s.askController(&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 5000, AllowReplicationFactorChange: true,
+		Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: p}}})
+}
+
+// finishMoves lets all new replicas catch up, and reports whether there are any.
+func (s *site) finishMoves() (moving bool) {
+	for _, topic := range siteTopics {
+		for _, id := range s.partition(topic).Adding {
+			s.hold(id, topic, false)
+			moving = true
+		}
+	}
+	if moving {
+		s.rest()
+	}
+	return moving
+}
+
+// configure reports whether the quorum has committed the change.
+func (s *site) configure(topic, key string, value int) bool {
+	req := s.data.configRequest(key, fmt.Sprint(value)).(*kmsg.IncrementalAlterConfigsRequest)
+	req.Resources[0].ResourceName = topic
+	resp, ok := s.askController(req).(*kmsg.IncrementalAlterConfigsResponse)
+	return ok && resp.Resources[0].ErrorCode == 0
+}
+
+// settle waits until the cluster has reacted to what happened. It returns false if the quorum
+// commits nothing for longer than an election takes.
+func (s *site) settle() bool {
+	s.changes++
+	for end := s.w.Now.Add(8 * time.Second); !s.configure(siteTopics[0], retentionKey, 1<<30+s.changes); s.pass(100 * time.Millisecond) {
+		if s.w.Now.After(end) {
+			return false
+		}
+	}
+	s.rest()
+	return true
+}
+
+// rest waits until exactly the stopped brokers are fenced, all others have the newest metadata, and
+// that hasn't changed for longer than a fetch waits.
+func (s *site) rest() {
+	s.until("the cluster to rest", func() bool {
+		image := s.data.newest
+		for _, topic := range siteTopics {
+			for _, id := range s.partition(topic).ISR { // a held replica may have been elected
+				s.hold(id, topic, false)
+			}
+		}
+		behind := slices.ContainsFunc(s.nodes, func(n *raftNode) bool {
+			return n.up == image.Broker(n.id).Fenced || n.up && n.broker.image.Provenance().Offset < image.Provenance().Offset
+		})
+		if !behind {
+			s.pass(600 * time.Millisecond)
+		}
+		return !behind && s.data.newest == image
+	})
+}
+
+// describe collects the facts as package node does, from the metadata and from DescribeQuorum.
+func (s *site) describe() *safety.Cluster {
+	if slices.ContainsFunc(s.nodes[:s.cfg.Voters], func(n *raftNode) bool { return !n.up }) {
+		s.pass(safety.VoterLag)
+	}
+	resp, ok := s.askController(&kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+		{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
+	}}).(*kmsg.DescribeQuorumResponse)
+	s.must(ok && len(resp.Topics) == 1, "X1", "DescribeQuorum: %+v", resp)
+	c := &safety.Cluster{}
+	for _, v := range resp.Topics[0].Partitions[0].CurrentVoters {
+		c.Voters = append(c.Voters, safety.Voter{ID: kafka.BrokerID(v.ReplicaID), Live: s.w.Now.Sub(time.UnixMilli(v.LastCaughtUpTimestamp)) <= safety.VoterLag})
+	}
+	for b := range s.data.newest.Brokers() {
+		c.Brokers = append(c.Brokers, safety.Broker{ID: b.ID, Live: b.Active()})
+	}
+	for _, name := range siteTopics {
+		p := s.partition(name)
+		c.Partitions = append(c.Partitions, safety.Partition{ID: kafka.TopicPartition{Topic: name}, Leader: p.Leader,
+			Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: s.minISR(name)})
+	}
+	return c
+}
+
+// service is what a producer gets from a partition. More is better.
+type service int
+
+const (
+	offline  service = iota
+	refusing         // a leader answers, but acknowledges nothing with acks=all
+	writable
+)
+
+// probe writes to each topic with acks=all. Like a client, it retries while leaders change.
+func (s *site) probe() []service {
+	out := make([]service, len(siteTopics))
+	for i, topic := range siteTopics {
+		for try := 0; try < 3 && out[i] == offline; try++ {
+			switch s.write(topic, -1) {
+			case 0:
+				out[i] = writable
+			case kerr.NotEnoughReplicas.Code, kerr.NotEnoughReplicasAfterAppend.Code, kerr.RequestTimedOut.Code:
+				out[i] = refusing
+			default:
+				s.pass(50 * time.Millisecond)
+			}
+		}
+		s.w.Log("%s offers %d: %+v", topic, out[i], *s.partition(topic))
+	}
+	return out
+}
+
+// write sends a record to a broker that believes it leads, and returns the error code.
+func (s *site) write(topic string, acks int16) int16 {
+	b := record.NewBuilder(record.DefaultBatchOptions(0))
+	b.Append(s.w.Now.UnixMilli(), nil, []byte("probe"))
+	batch, err := b.Build()
+	s.must(err == nil, "X1", "build batch: %v", err)
+	req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 1500,
+		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+	if resp, ok := s.ask(s.data.leaderOf(topic, 0), brokerListener, atMost{req, 12}).(*kmsg.ProduceResponse); ok {
+		return resp.Topics[0].Partitions[0].ErrorCode
+	}
+	return kerr.LeaderNotAvailable.Code
+}
+
+func (s *site) askController(req kmsg.Request) kmsg.Response {
+	return s.ask(s.leader(), controllerListener, req)
+}
+
+// ask sends a request once. It returns nil if n is nil or doesn't respond.
+func (s *site) ask(n *raftNode, listener string, req kmsg.Request) (resp kmsg.Response) {
+	if n == nil {
+		return nil
+	}
+	k, done := &client{n: s.net, from: outside, to: n.id, listener: listener, inFlight: 1}, false
+	defer k.leave()
+	k.request(req, 0, 2*time.Second, func(m kmsg.Response, _ error) { resp, done = m, true })
+	s.until("a response or a timeout", func() bool { return done })
+	return resp
+}
+
+func (s *site) partition(topic string) *metadata.Partition {
+	t := s.data.newest.Topic(topic)
+	if t == nil {
+		s.must(false, "X1", "topic %s doesn't exist", topic)
+	}
+	p, _ := t.Partition(0)
+	return &p
+}
+
+func (s *site) minISR(topic string) int { return s.data.topicConfig(s.data.newest, topic).MinISR }
+
+func (s *site) anyTopic() string { return siteTopics[s.rand.IntN(len(siteTopics))] }
+
+func (s *site) factor() int { return min(len(s.nodes), []int{1, 2, 3, 3, 3, 4}[s.rand.IntN(6)]) }
+
+func (s *site) some(n int) (ids []kafka.BrokerID) {
+	for _, i := range s.rand.Perm(len(s.nodes))[:n] {
+		ids = append(ids, s.nodes[i].id)
+	}
+	return ids
+}
