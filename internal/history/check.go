@@ -199,7 +199,8 @@ func (c *checker) writes() {
 				c.report(AbortedRead, "%v offset %d: value %d of client %d, transaction %d", p, s.offset, s.value, op.Client, op.Txn)
 			case !s.polled && result == OK && c.happened[key]:
 				if !torn[key] {
-					c.report(TornTransaction, "client %d, transaction %d: others of its records were polled, but not value %d at %v offset %d", op.Client, op.Txn, s.value, p, s.offset)
+					c.report(TornTransaction, "client %d, transaction %d: others of its records were polled, but not value %d at %v offset %d; commit acknowledged: %v",
+						op.Client, op.Txn, s.value, p, s.offset, c.commits[key].Result == OK)
 				}
 				torn[key] = true
 			case !s.polled && result == OK && s.offset < highest:

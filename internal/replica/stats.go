@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/replication"
 )
 
 // Counter identifies something that is counted for each topic.
@@ -163,4 +164,13 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
 		}
 	}
 	return p
+}
+
+// InspectLeader calls f under the replica's lock if this broker leads. f must not change anything.
+func (r *Replica) InspectLeader(f func(*replication.Leader)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.leader != nil {
+		f(r.leader)
+	}
 }

@@ -66,6 +66,9 @@ type broker struct {
 	txns     *shards[*txn.Shard]
 	verifier *txnloop.Verifier
 	ids      [2]kafka.ProducerID // the next producer id, and the end of the block
+
+	fetchedIn map[followed]kafka.LeaderEpoch // the highest epoch in the fetches that it received
+	failedLog string                         // the directory of the log that had an I/O error
 }
 
 // properties returns the configuration shared by all nodes. The parts under test receive their
@@ -93,7 +96,7 @@ const lagMax = 2 * time.Second
 func newBroker(n *raftNode) (*broker, error) {
 	b := &broker{
 		n: n, life: n.life, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(),
-		fetchers: make(map[kafka.BrokerID]*fetcher), of: make(map[*replica.Replica]*fetcher),
+		fetchers: make(map[kafka.BrokerID]*fetcher), of: make(map[*replica.Replica]*fetcher), fetchedIn: make(map[followed]kafka.LeaderEpoch),
 	}
 	r := n.c.w.Rand("incarnations")
 	for i := range b.incarnation {
@@ -457,6 +460,7 @@ func (b *broker) recover() error {
 		Alter: func(r *replica.Replica, c *replication.ISRChange) {
 			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
 			b.n.c.Stats["ISR changes"]++
+			b.n.c.data.checkJoin(b, r, c)
 			b.alters.Add(r, c)
 			b.in(b.stall(), b.alter)
 		},
@@ -469,7 +473,7 @@ func (b *broker) recover() error {
 			var broken *invariant.Broken
 			if errors.As(err, &broken) {
 				w.Fail(broken.Text[:2], "node %d: %s", b.n.id, broken.Text)
-			} else {
+			} else if !errors.Is(err, errDisk) {
 				w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
 			}
 		},
@@ -485,7 +489,7 @@ func (b *broker) recover() error {
 			return id
 		},
 	})
-	b.replicas.Start(b.n.clock(), b.image)
+	b.startReplicas()
 	b.maintain()
 	var tick func() error
 	tick = func() error {
@@ -502,6 +506,7 @@ func (b *broker) recover() error {
 
 // close closes the log directory, even if its logs were never opened.
 func (b *broker) close() error {
+	defer b.checkCleanMark()
 	if b.replicas == nil {
 		return b.dir.Leave(b.lifecycle.Epoch())
 	}

@@ -38,11 +38,13 @@ func (k *partitionCheck) checkISRChange(req *kmsg.AlterPartitionRequest, done fu
 }
 
 // checkLeaderEpochs returns a check of the response to a follower's fetch, or nil if the fetch has
-// no outdated leader epoch.
+// no outdated leader epoch. It also notes the epochs for checkJoin.
 func (k *partitionCheck) checkLeaderEpochs(b *broker, req *wire.FetchRequest, version int16) func([]byte) {
 	var outdated []kafka.TopicIDPartition
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
+			f := followed{kafka.TopicIDPartition{TopicID: t.ID, Partition: p.Partition}, req.ReplicaID}
+			b.fetchedIn[f] = max(b.fetchedIn[f], p.CurrentLeaderEpoch)
 			if r, err := b.replicas.LookupID(t.ID, p.Partition); err == nil {
 				if _, epoch := r.LeaderAndEpoch(); p.CurrentLeaderEpoch < epoch {
 					outdated = append(outdated, kafka.TopicIDPartition{TopicID: t.ID, Partition: p.Partition})

@@ -48,6 +48,7 @@ type progress struct {
 	highWatermark kafka.Offset
 	leads         kafka.LeaderEpoch // the epoch in which it leads, or -1
 	end           kafka.Offset      // the log's end offset
+	isr           []kafka.BrokerID  // as it knows it, if it leads
 }
 
 // crashed describes a process that terminated without warning.
@@ -131,9 +132,15 @@ func (k *partitionCheck) look(b *broker) {
 		hw := r.HighWatermark()
 		if hw > p.highWatermark {
 			k.compare(b, r, max(p.highWatermark, r.Log().StartOffset()), hw)
+			k.checkSlowReader(b, r, p.highWatermark)
 		}
 		k.checkOffsets(b, r)
 		leads, epoch := r.Leads()
+		if leads {
+			k.checkShrink(b, r, p)
+		} else {
+			p.isr = nil
+		}
 		end := r.Log().EndOffset()
 		if hw == p.highWatermark && end == p.end && (leads && p.leads == epoch || !leads && p.leads < 0) {
 			continue // nothing has changed since the previous step

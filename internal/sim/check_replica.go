@@ -92,3 +92,11 @@ func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []wr
 		}
 	}
 }
+
+// checkSlowReader plays a fetch that loaded the high watermark old and was then interrupted by the
+// last step. Fetches take no lock, so this can happen. It must not see an open transaction (D10).
+func (k *partitionCheck) checkSlowReader(b *broker, r *replica.Replica, old kafka.Offset) {
+	if limit, stable := r.Log().LastStableOffset(old), r.Log().LastStableOffset(r.HighWatermark()); limit > stable {
+		k.c.w.Fail("D10", "node %d: an interrupted fetch reads %v up to %d, but a transaction is open at %d", b.n.id, r.Partition(), limit, stable)
+	}
+}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"runtime/debug"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +42,21 @@ func TestMutants(t *testing.T) {
 	add("ServeDamage", "a leader doesn't send damaged records", []mutant.Edit{
 		{"raftloop/damage.go", `return r.Status().Voters.Len() > 1`, `return false`},
 	}, scripted(3, (*scenario).damageLeader))
+	add("SafeIgnoresMinISR", "safe refuses a step that leaves too few replicas in sync", []mutant.Edit{
+		{"safety/cluster.go", `case inSync < p.Required():`, `case false:`},
+	}, runDangerousStep)
+	add("SafeIgnoresStuckMove", "safe refuses a move that wouldn't end", []mutant.Edit{
+		{"safety/verdict.go", `case !t.moved[i] || !end.Moving():`, `case true:`},
+	}, runDangerousStep)
+	for _, bugs := range []map[int]knownBug{specGuards, kafkaBugs} {
+		for _, bug := range bugs {
+			for name := range strings.FieldsSeq(bug.mutants) {
+				if runs[name] == nil {
+					t.Errorf("%s: there is no mutant %s", bug.what, name)
+				}
+			}
+		}
+	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	mutant.Test(t, all, func(name string, seed uint64) error {
 		_, err := runs[name](NewWorld(seed))

@@ -25,6 +25,7 @@ type OperationsConfig struct {
 	ConfigureEvery time.Duration
 	DeleteEvery    time.Duration // DeleteRecords
 	WipeEvery      time.Duration // a broker loses all of its partitions' files
+	LogErrorEvery  time.Duration // a write or sync of a segment fails
 
 	// These select the configs that change.
 	ThrottleRate int64 // bytes per second; 0 means that no replica is ever throttled
@@ -93,6 +94,7 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("configure", o.ConfigureEvery, end, d.changeConfig)
 	d.c.inject("delete", o.DeleteEvery, end, d.deleteRecords)
 	d.c.inject("wipe", o.WipeEvery, end, d.wipe)
+	d.c.inject("log-error", o.LogErrorEvery, end, d.logError)
 }
 
 // administer sends a request to a broker once. It calls answered if there is a response.

@@ -26,3 +26,8 @@ func TestRareOperations(t *testing.T) {
 	checkSeed(t, operated(nil), 2350) // a crash brings back deleted records on a leader
 	checkSeed(t, operated(nil), 2510) // a follower is out of range with two fetches in flight
 }
+
+// TestLogErrors adds I/O errors in the partitions' logs to the faults of TestOperations.
+func TestLogErrors(t *testing.T) {
+	sweep(t, 30, operated(failing), "failed segment writes", "failed segment syncs")
+}

@@ -99,10 +99,10 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 		}
 		var q wire.FetchRequest
 		b := n.broker.image.Broker(k.client.from)
-		if b == nil || !q.Decode(r.Body, r.Version, nil) {
+		if k.client.from >= outside || !q.Decode(r.Body, r.Version, nil) {
 			return nil
 		}
-		if q.ReplicaEpoch < 0 || q.ReplicaEpoch >= b.Epoch {
+		if b == nil || q.ReplicaEpoch < 0 || q.ReplicaEpoch >= b.Epoch {
 			return c.data.checkLeaderEpochs(n.broker, &q, r.Version)
 		}
 		return func(body []byte) { c.data.fetched(r, body) }

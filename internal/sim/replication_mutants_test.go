@@ -17,6 +17,23 @@ var replicationMutants = []struct {
 	{"AnyIncarnation", "a new process doesn't inherit the registration of the previous one", []mutant.Edit{
 		{"controller/brokers.go", `old != nil && old.Incarnation == kafka.UUID(req.IncarnationID)`, `old != nil`},
 	}, wiping},
+	{"OldRegistrationResponse", "a process doesn't take the response to its predecessor's registration", []mutant.Edit{
+		// The response is lost with the old process's connection, so the mutant has to deliver it.
+		{"sim/broker.go", `b.register()`, `b.register()
+			if old := n.c.data.newest.Broker(n.id); old != nil { b.lifecycle.Answered(now, lifecycle.Answer{BrokerEpoch: old.Epoch}) }`},
+	}, func(c *RaftConfig, d *DataConfig) { wiping(c, d); d.Detect = false }},
+	{"JoinWithOldProgress", "in a new epoch, a leader doesn't trust what it knew about followers outside of the ISR", []mutant.Edit{
+		{"replication/leader.go", `f.endAtFetch, f.fetchedAt, f.CaughtUp = logEnd, time.Time{}, time.Time{}`,
+			`if !slices.Contains(p.ISR, f.ID) && l.mayJoin(f) { e := l.advance(now); e.Alter = l.propose(append(slices.Clone(p.ISR), f.ID)); return e }`},
+	}, stalling},
+	{"JoinWithoutFetch", "a follower whose offset is unknown doesn't join the ISR", []mutant.Edit{
+		{"replication/leader.go", `if len(keep) == len(l.partition.ISR) {`, `for _, f := range l.followers {
+			if f.EndOffset < 0 && !slices.Contains(l.partition.ISR, f.ID) && l.eligible(&f) { keep = append(keep, f.ID) }
+		}; if len(keep) == len(l.partition.ISR) {`},
+	}, stalling},
+	{"ShrinkKeepsHighWatermark", "the high watermark advances when the controller confirms a smaller ISR", []mutant.Edit{
+		{"replication/leader.go", `return l.Update(p, now)`, `l.setPartition(p, now); return Effects{}`},
+	}, stalling},
 	{"KeepFollowersOverSkippedEpoch", "a leader forgets its followers' offsets if another broker may have led in between", []mutant.Edit{
 		{"replica/replica.go", `leads && p.LeaderEpoch > epoch+1 {`, `leads && p.LeaderEpoch > epoch+1 && false {`},
 	}, stalling},
@@ -51,6 +68,17 @@ var replicationMutants = []struct {
 	// Followers (KIP-101, KIP-279, KIP-320).
 	{"KeepOldLeaderEpoch", "a follower takes over each new leader epoch, even of the same leader", []mutant.Edit{
 		{"replica/set.go", `ro.leads || ro.epoch != p.LeaderEpoch ||`, `ro.leads ||`},
+	}, churning},
+	{"FetcherKeepsEpoch", "a fetcher starts over with a partition whose leader has a new epoch", []mutant.Edit{
+		{"fetchloop/copier.go", `follows := ok &&`, `if p.request > 0 { at.LeaderEpoch = p.asked.LeaderEpoch }; follows := ok &&`},
+	}, churning},
+	{"ResponseOfOtherOffset", "a follower drops a response for another offset than its log end", []mutant.Edit{
+		{"fetchloop/copier.go", `|| p.request > request {`, `{`},
+		{"replica/follow.go", `if log.EndOffset() != p.Offset {
+			return ErrSuperseded
+		}
+		if v != nil`, `if v != nil`},
+		{"storage/append.go", `if overlaps ||`, `if overlaps && a.Origin != record.Replica ||`},
 	}, churning},
 	{"ResponseOfOtherEpoch", "a follower drops a response from another leader epoch", []mutant.Edit{
 		{"replica/follow.go", `if ro.leads || ro.epoch != epoch || ro.leader == kafka.NoBroker {`, `if false {`},
@@ -107,8 +135,33 @@ var replicationMutants = []struct {
 	{"ReadUncommitted", "consumers read only below the high watermark", []mutant.Edit{
 		{"replica/read.go", `case follower:`, `case true:`},
 	}, churning},
+	{"ReadHighWatermarkTwice", "a fetch derives the last stable offset from one reading of the high watermark", []mutant.Edit{
+		{"storage/log.go", `return u
+	}
+	return hw`, `return u }; return l.hw.Load()`},
+	}, func(_ *RaftConfig, d *DataConfig) { d.Operations = OperationsConfig{}; txns(d, 2) }},
 
 	// Disks.
+	{"AppendAfterError", "a log accepts no records after an I/O error", []mutant.Edit{
+		{"storage/log.go", `l.failure.CompareAndSwap(nil, &wrapped)`, ``},
+		{"replica/append.go", `r.failLocked(err)
+	return r.offlineErr(r.role.Load().offline)`, `return r.offlineErr(err)`},
+	}, failing},
+	{"CleanMarkAfterError", "a directory with an I/O error gets no clean-shutdown mark", []mutant.Edit{
+		{"storage/dir.go", `if errors.Join(errs...) == nil && d.Doubt() == nil {`, `if true {`},
+	}, failing},
+	{"CleanMarkBeforeRecovery", "a broker that stops before its recovery writes no clean-shutdown mark", []mutant.Edit{
+		{"storage/dir.go", `untouched := d.clean &&`, `untouched :=`},
+	}, func(c *RaftConfig, d *DataConfig) {
+		stalling(c, d)
+		c.CrashEvery, c.StopEvery = 2*time.Second, time.Second
+	}},
+	{"DeleteStray", "a log that the metadata doesn't name is set aside, not deleted", []mutant.Edit{
+		{"replica/set.go", `s.strand("partition", d, l, why)`, `s.deleteDir(d, l)`},
+	}, wiping},
+	{"StartWithOldMetadata", "a broker compares its logs with the metadata only when that is current", []mutant.Edit{
+		{"lifecycle/broker.go", `return b.state >= Recovery && b.registered && b.metadataEnd >= kafka.Offset(b.epoch)`, `return true`},
+	}, blackouts},
 	{"KeepCleanMark", "a starting broker removes the clean-shutdown mark", []mutant.Edit{
 		{"storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + cleanShutdownName)`, `var err error`},
 	}, func(c *RaftConfig, d *DataConfig) {
@@ -164,4 +217,10 @@ func rejoining(c *RaftConfig, d *DataConfig) {
 	stalling(c, d)
 	c.CrashEvery, c.PauseEvery, d.Partitions, d.PartitionBytes = 0, 0, 2, 1<<20
 	d.Operations = OperationsConfig{WipeEvery: 300 * time.Millisecond, Stall: 6 * time.Second}
+}
+
+// failing makes writes and syncs of segments fail.
+func failing(_ *RaftConfig, d *DataConfig) {
+	producersOnly(d)
+	d.Producers, d.MinISR, d.Operations.LogErrorEvery = 3, max(d.MinISR, 2), 2*time.Second
 }
