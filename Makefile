@@ -26,6 +26,7 @@ sim: ## the simulator
 
 seeds: ## 20,000 seeds of the simulator; about two hours of CPU
 	go test -count=1 -timeout 3h -v ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
+	go test -count=1 -timeout 1h -v ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
 
 compat: ## real clients, the real Kafka's tools, raw requests
 	.ci/run peer golden compat security

@@ -297,12 +297,12 @@ func (b *broker) apply() error {
 func (b *broker) after() {
 	now := b.n.clock()
 	if b.controlling != nil {
-		b.tick(0, max(b.decider.Wait(now), b.busy.Sub(b.n.c.w.Now)), func() error {
+		b.tick(0, max(b.decider.Wait(now), b.busy.Sub(b.n.c.w.Now)), func(b *broker) error {
 			return b.turn(func() error { return b.decider.Tick(b.n.clock()) })
 		})
 	}
 	if at := b.lifecycle.Deadline(); !at.IsZero() {
-		b.tick(1, at.Sub(now), b.live)
+		b.tick(1, at.Sub(now), (*broker).live)
 	}
 	if b.replicas != nil {
 		b.n.c.data.look(b)
@@ -310,7 +310,7 @@ func (b *broker) after() {
 }
 
 // tick schedules f to run after d, unless timer i will already have fired by then.
-func (b *broker) tick(i int, d time.Duration, f func() error) {
+func (b *broker) tick(i int, d time.Duration, f func(*broker) error) {
 	at := b.n.c.w.Now.Add(max(d, 0))
 	if !b.ticks[i].IsZero() && !at.Before(b.ticks[i]) {
 		return
@@ -320,7 +320,7 @@ func (b *broker) tick(i int, d time.Duration, f func() error) {
 		if b.ticks[i].Equal(at) {
 			b.n.do(b.life, func() error {
 				b.ticks[i] = time.Time{}
-				return f()
+				return f(b)
 			})
 		}
 	})

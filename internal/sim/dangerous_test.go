@@ -24,7 +24,8 @@ func TestDangerousSteps(t *testing.T) {
 		reach = append(reach, step+" safe=true", step+" safe=false")
 	}
 	sum := sweep(t, 300, runDangerousStep, reach...)
-	if 100*sum["needless refusals"] > sum["refusals"] {
+	// A short run is too small a sample for a rate, so it may have five.
+	if sum["needless refusals"] > max(sum["refusals"]/100, 5) {
 		t.Errorf("%d of %d refusals are needless, which is more than 1 %%", sum["needless refusals"], sum["refusals"])
 	}
 }

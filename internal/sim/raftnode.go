@@ -272,6 +272,10 @@ func (n *raftNode) clock() time.Time {
 }
 
 func (n *raftNode) perform(process int, f func()) {
+	if !n.c.w.Now.Before(n.paused) { // without do, the closure needs no allocation
+		n.run(process, func() error { f(); return nil })
+		return
+	}
 	n.do(process, func() error {
 		f()
 		return nil
@@ -476,9 +480,11 @@ func (n *raftNode) guard(f func() error) {
 		defer invariant.Recover(&err)
 		return f()
 	}()
+	if err == nil {
+		return // before broken is allocated
+	}
 	var broken *invariant.Broken
 	switch {
-	case err == nil:
 	case errors.As(err, &broken) && !n.rotten:
 		n.c.w.Fail(broken.Text[:2], "node %d: %s", n.id, broken.Text)
 	case errors.Is(err, errDisk):
@@ -503,17 +509,18 @@ func (n *raftNode) do(life int, f func() error) {
 	if !n.up || n.life != life {
 		return
 	}
-	run := func() {
-		if n.up && n.life == life {
-			n.guard(f)
-			n.after()
-		}
-	}
 	if n.c.w.Now.Before(n.paused) {
-		n.inbox = append(n.inbox, run)
+		n.inbox = append(n.inbox, func() { n.run(life, f) })
 		return
 	}
-	run()
+	n.run(life, f)
+}
+
+func (n *raftNode) run(life int, f func() error) {
+	if n.up && n.life == life {
+		n.guard(f)
+		n.after()
+	}
 }
 
 // after runs after each step to deliver committed records, run the checks and schedule the next

@@ -11,7 +11,7 @@ import (
 // then brings the records back, and they need their epoch again.
 func TestEpochsOfRecordsThatReturn(t *testing.T) {
 	fsys := vfs.NewMem()
-	d, l := faultLog(t, fsys, DefaultConfig())
+	d, l := faultLog(t, fsys, deletionConfig())
 	numbered(t, l, 12)
 	old, _ := l.LatestEpoch()
 	path := l.path
@@ -25,7 +25,7 @@ func TestEpochsOfRecordsThatReturn(t *testing.T) {
 	if err := vfs.WriteFileAtomic(fsys, path, epochsName, encodeEpochs(l.epochs.entries)); err != nil {
 		t.Fatal(err)
 	}
-	l, offsets := restarted(t, fsys, DefaultConfig())
+	l, offsets := restarted(t, fsys, deletionConfig())
 	if len(offsets) != 12 {
 		t.Fatalf("the log has the offsets %v, want all 12", offsets)
 	}
