@@ -36,7 +36,8 @@ func (k *partitionCheck) checkState(id int32, p *metadata.Partition) {
 // deleted, on request (D14).
 func (k *partitionCheck) checkOffsets(b *broker, r *replica.Replica) {
 	start, hw, end := r.Log().StartOffset(), r.HighWatermark(), r.Log().EndOffset()
-	if start > hw || hw > end {
+	// An I/O error may interrupt a change of these offsets. That replica then serves nothing.
+	if (start > hw || hw > end) && r.Log().Err() == nil {
 		k.c.w.Fail("D9", "node %d: %v starts at %d, has high watermark %d and ends at %d", b.n.id, r.Partition(), start, hw, end)
 	}
 	id := r.Partition().Partition
