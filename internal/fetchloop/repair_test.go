@@ -19,7 +19,7 @@ func TestRepairWithTwoFetchesInFlight(t *testing.T) {
 	f := newFollower(t, l, nil)
 	a, b := f.follow(0), f.follow(1)
 	f.loop.Stop() // only c fetches
-	now, c := time.Now(), NewCopier(&f.loop.opts, 1)
+	now, c := time.Now(), NewCopier(&f.loop.opts, 1, nil)
 	ask := func(req kmsg.Request) (kmsg.Response, error) { // the leader's logs start and end at 7
 		resp := new(kmsg.ListOffsetsResponse)
 		for _, q := range req.(*kmsg.ListOffsetsRequest).Topics {
