@@ -37,7 +37,7 @@ func (k *partitionCheck) checkState(id int32, p *metadata.Partition) {
 func (k *partitionCheck) checkOffsets(b *broker, r *replica.Replica) {
 	start, hw, end := r.Log().StartOffset(), r.HighWatermark(), r.Log().EndOffset()
 	// An I/O error may interrupt a change of these offsets. That replica then serves nothing.
-	if (start > hw || hw > end) && r.Log().Err() == nil {
+	if (start > hw || hw > end) && online(r) {
 		k.c.w.Fail("D9", "node %d: %v starts at %d, has high watermark %d and ends at %d", b.n.id, r.Partition(), start, hw, end)
 	}
 	id := r.Partition().Partition
@@ -100,4 +100,10 @@ func (k *partitionCheck) checkSlowReader(b *broker, r *replica.Replica, old kafk
 	if limit, stable := r.Log().LastStableOffset(old), r.Log().LastStableOffset(r.HighWatermark()); limit > stable {
 		k.c.w.Fail("D10", "node %d: an interrupted fetch reads %v up to %d, but a transaction is open at %d", b.n.id, r.Partition(), limit, stable)
 	}
+}
+
+// online reports whether a replica answers requests.
+func online(r *replica.Replica) bool {
+	_, err := r.Producers()
+	return err == nil
 }
