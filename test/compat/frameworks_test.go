@@ -23,3 +23,18 @@ func TestFrameworks(t *testing.T) {
 		}
 	}
 }
+
+// TestStreamsProtocol runs two instances of an application whose tasks the broker assigns.
+func TestStreamsProtocol(t *testing.T) {
+	n := peer.Started(t, peer.Options{Software: software(), Properties: []string{
+		"group.streams.num.standby.replicas=1", "group.streams.initial.rebalance.delay.ms=100", "group.streams.assignment.interval.ms=100",
+		"group.streams.min.heartbeat.interval.ms=200", "group.streams.heartbeat.interval.ms=200",
+	}})
+	c, err := peer.Java(filepath.Join("java", "StreamsProtocol.java"), n.Addr(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), "all counts are right") {
+		t.Fatalf("ended with %v and printed\n%s", err, out)
+	}
+}

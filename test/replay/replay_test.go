@@ -77,10 +77,20 @@ func TestClients(t *testing.T) {
 func TestCoordinators(t *testing.T) {
 	recording{
 		folder: "clients", class: "Talk", file: "coordinators.jsonl.gz", scenario: different, meant: meantByCoordinators,
-		parts: []string{"^(classic|random-classic) ", "^(consumer|random-consumer) ", "^(offsets|restart|transactions-old) ", "^(transactions|random-transactions) "},
+		parts: []string{"^(classic|random-classic) ", "^(consumer|random-consumer|share|streams) ", "^(offsets|restart|transactions-old) ", "^(transactions|random-transactions) "},
 		environment: func(t *testing.T, port int) []string {
 			return conversations(t, port)
 		},
+	}.replay(t)
+}
+
+// TestGroupTypes replays the scenarios in clients/groups: details of streams groups and share
+// groups.
+func TestGroupTypes(t *testing.T) {
+	t.Parallel()
+	recording{
+		folder: "clients", class: "Talk", file: "groups.jsonl.gz", scenario: different, meant: meantByCoordinators, parts: []string{""},
+		environment: func(t *testing.T, port int) []string { return conversations(t, port) },
 	}.replay(t)
 }
 

@@ -15,7 +15,7 @@ func TestAuthorization(t *testing.T) {
 	t.Parallel()
 	for _, open := range []bool{false, true} {
 		ask := securedNode(t, fmt.Sprint("allow.everyone.if.no.acl.found=", open))
-		out, err := ask("Matrix", "matrix.jsonl.gz", fmt.Sprint("OPEN=", open), "NO_SHARES=true")
+		out, err := ask("Matrix", "matrix.jsonl.gz", fmt.Sprint("OPEN=", open))
 		t.Log(out)
 		if err != nil {
 			t.Errorf("open=%v: %v", open, err)

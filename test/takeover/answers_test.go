@@ -232,8 +232,8 @@ func sameConfigs(t *testing.T, want, got *answers, kinds ...string) {
 
 // keepsGroups checks that existing groups and transactions have not changed. There may be new ones.
 // The lag of a share group may grow because the tests write more records, and the coordinator may
-// have moved to another node. Groups of the types in except are ignored.
-func keepsGroups(t *testing.T, want, got *answers, except ...string) {
+// have moved to another node.
+func keepsGroups(t *testing.T, want, got *answers) {
 	t.Helper()
 	for _, section := range []string{"groups", "transactions"} {
 		w, _ := want.admin[section].(map[string]any)
@@ -242,12 +242,6 @@ func keepsGroups(t *testing.T, want, got *answers, except ...string) {
 			continue // the broker did not respond to this, or there were none
 		}
 		old := map[string]any{}
-		w = maps.Clone(w)
-		maps.DeleteFunc(w, func(_ string, v any) bool {
-			group, _ := v.(map[string]any)
-			kind, _ := group["type"].(string)
-			return slices.Contains(except, kind)
-		})
 		for name := range w {
 			old[name] = g[name]
 		}

@@ -103,7 +103,7 @@ func TestTakeOver(t *testing.T) {
 			sameAdmin(t, want, found, served...)
 			sameConfigs(t, want, found, "TOPIC", "BROKER")
 			if !c.own { // an old release describes groups differently
-				keepsGroups(t, want, found, "Share", "Streams")
+				keepsGroups(t, want, found)
 			}
 			// Highwater writes and stops cleanly.
 			written := load(t, n, r, "first", true, trimmedWhole)
