@@ -44,7 +44,7 @@ func (b *Broker) FindCoordinator(r *rpc.Request) *rpc.Pending {
 	}
 	for _, key := range req.CoordinatorKeys {
 		node, err := b.coordinator(r, req.CoordinatorType, key)
-		node.Key, node.ErrorCode = key, kerr.Code(err)
+		node.Key, node.ErrorCode, node.ErrorMessage = key, kerr.Code(err), new("")
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 			node.ErrorMessage = kerr.Message(err) // the only error for which Kafka sends a text
 		}

@@ -53,6 +53,8 @@ func (b *Broker) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 			rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 			rr.ResourceType, rr.ResourceName = req.Resources[i].ResourceType, req.Resources[i].ResourceName
 			switch {
+			case own[i] != nil && own[i].err == error(kerr.ClusterAuthorizationFailed):
+				rr.ErrorCode = kerr.ClusterAuthorizationFailed.Code // Kafka sends no text
 			case own[i] != nil:
 				rr.ErrorCode, rr.ErrorMessage = kerr.Code(own[i].err), kerr.Message(own[i].err)
 			case err != nil:

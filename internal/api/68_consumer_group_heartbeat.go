@@ -27,15 +27,12 @@ func (g *Groups) ConsumerGroupHeartbeat(r *rpc.Request) *rpc.Pending {
 		return refuse(r, req, kerr.UnsupportedVersion)
 	}
 	if !g.mayGroup(r, kmsg.ACLOperationRead, req.Group) {
-		return refuse(r, req, kerr.GroupAuthorizationFailed)
+		respond(r, &kmsg.ConsumerGroupHeartbeatResponse{ErrorCode: kerr.GroupAuthorizationFailed.Code})
+		return nil
 	}
-	for _, topic := range req.SubscribedTopicNames {
-		if !g.mayTopic(r, kmsg.ACLOperationDescribe, topic) {
-			resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-			resp.ErrorCode = kerr.TopicAuthorizationFailed.Code
-			respond(r, resp)
-			return nil
-		}
+	if !g.mayDescribeAll(r, req.SubscribedTopicNames) {
+		respond(r, &kmsg.ConsumerGroupHeartbeatResponse{ErrorCode: kerr.TopicAuthorizationFailed.Code})
+		return nil
 	}
 	if err := group.CheckConsumerGroupHeartbeat(g.Broker.Config(), req); err != nil {
 		return refuse(r, req, err)

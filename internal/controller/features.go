@@ -237,7 +237,7 @@ func (c *Controller) ControllerRegistration(x Context, req *kmsg.ControllerRegis
 	slices.SortStableFunc(r.Features, func(a, b schema.RegisterControllerRecordControllerFeature) int {
 		return strings.Compare(a.Name, b.Name)
 	})
-	return atomic([]Record{{r, 0}}, req.ResponseKind())
+	return atomic([]Record{{r, 0}}, &kmsg.ControllerRegistrationResponse{Version: req.Version, ErrorMessage: new("")})
 }
 
 // UnregisterController handles API 94, version 0.

@@ -28,6 +28,9 @@ func (c *Controller) AlterPartitionReassignments(x Context, req *kmsg.AlterParti
 			r, err := c.reassign(t.Topic, q, req.Version == 0 || req.AllowReplicationFactorChange)
 			if err != nil {
 				setError(&o.ErrorCode, &o.ErrorMessage, err)
+				if err == error(kerr.NoReassignmentInProgress) {
+					o.ErrorMessage = nil // like Kafka
+				}
 			} else if r != nil {
 				records = append(records, c.version(r))
 			}

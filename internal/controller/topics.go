@@ -414,7 +414,7 @@ func (c *Controller) CreatePartitions(x Context, req *kmsg.CreatePartitionsReque
 		}
 		if err != nil {
 			setError(&out.ErrorCode, &out.ErrorMessage, err)
-			if err == error(kerr.UnknownTopicOrPartition) {
+			if err == error(kerr.UnknownTopicOrPartition) || err == error(kerr.TopicAuthorizationFailed) {
 				out.ErrorMessage = nil // like Kafka
 			}
 		}

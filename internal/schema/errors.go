@@ -162,6 +162,14 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 		r := q.ResponseKind().(*kmsg.ControllerRegistrationResponse)
 		r.ErrorCode, r.ErrorMessage = code, text
 		return r
+	case *kmsg.AddRaftVoterRequest:
+		r := q.ResponseKind().(*kmsg.AddRaftVoterResponse)
+		r.ErrorCode, r.ErrorMessage = code, text
+		return r
+	case *kmsg.RemoveRaftVoterRequest:
+		r := q.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
+		r.ErrorCode, r.ErrorMessage = code, text
+		return r
 	case *kmsg.UnregisterControllerRequest:
 		r := q.ResponseKind().(*kmsg.UnregisterControllerResponse)
 		r.ErrorCode, r.ErrorMessage = code, text
