@@ -16,6 +16,7 @@ var readers = map[string][]string{
 	"configs":             {"--describe"},
 	"consumer-groups":     {"--list", "--describe"},
 	"share-groups":        {"--list", "--describe"},
+	"streams-groups":      {"--list", "--describe"},
 	"acls":                {"--list"},
 	"groups":              {"--list"},
 	"reassign-partitions": {"--list"},

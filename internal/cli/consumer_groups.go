@@ -39,22 +39,27 @@ func runConsumerGroups(e *Env) int {
 
 func (g *consumerGroups) options() {
 	g.commonOptions()
+	g.relativeOptions()
 	g.bootstrap = g.Value("bootstrap-server", "server to connect to", "The servers to connect to. Required for everything but --validate-regex.")
 	g.group = g.Value("group", "group id", "The consumer group. Can be repeated.")
 	g.topic = g.Value("topic", "topic", "A topic whose offsets are reset or deleted, or some of its partitions: topic:0,1,2. Can be repeated.")
+	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
 	g.list = g.Flag("list", "List the consumer groups.")
 	g.allGroups = g.Flag("all-groups", "Apply to all consumer groups.")
 	g.reset = g.Flag("reset-offsets", "Set the offsets of a group without active members. Select topics with --topic or --all-topics, and the new offsets with one of --to-datetime, --by-duration, --to-earliest, --to-latest, --shift-by, --from-file, --to-current and --to-offset. --dry-run shows the new offsets, and --execute applies them.")
-	g.byDuration = g.Value("by-duration", "duration", "Reset to the first record of the last PnDTnHnMnS, such as PT1H30M.")
-	g.shiftBy = g.Value("shift-by", "number-of-offsets", "Shift the current offsets by this number, backwards if it is negative.")
 	g.kind = g.Optional("type", "String", "With --list: show the types, or only groups of the given types: classic,consumer.")
 	g.regex = g.Value("validate-regex", "regex", "Validate a regular expression for topic subscriptions in the consumer protocol.")
+}
+
+// relativeOptions adds the ways to reset offsets that share groups lack. It follows commonOptions.
+func (g *consumerGroups) relativeOptions() {
+	g.byDuration = g.Value("by-duration", "duration", "Reset to the first record of the last PnDTnHnMnS, such as PT1H30M.")
+	g.shiftBy = g.Value("shift-by", "number-of-offsets", "Shift the current offsets by this number, backwards if it is negative.")
 	g.scenarios = []*Option{g.fromFile, g.toDatetime, g.byDuration, g.toLatest, g.toCurrent, g.toEarliest, g.toOffset, g.shiftBy}
 }
 
-// commonOptions declares the options that kafka-share-groups has too.
+// commonOptions declares the options that the tools for share groups and streams groups have too.
 func (g *consumerGroups) commonOptions() {
-	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
 	g.describe = g.Flag("describe", "Show a group's offsets, members or state.")
 	g.remove = g.Flag("delete", "Delete groups and their offsets.")
 	g.timeout = g.Value("timeout", "timeout (ms)", "Timeout of each request.").Default("30000")
@@ -431,6 +436,9 @@ func (g *consumerGroups) deleteEach(kind string, ids []string, remove func(id st
 		g.e.Println(f)
 	}
 	if len(deleted) > 0 {
+		if kind == "streams" {
+			names += "." // only this one of Kafka's tools ends the sentence
+		}
 		g.e.Printf("\nThese %s groups were deleted successfully: %s\n", kind, names)
 	}
 }

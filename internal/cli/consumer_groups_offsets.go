@@ -43,6 +43,12 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 			keys = append(keys, partitionKey{arg, p.Partition})
 		}
 	}
+	g.deletePartitionOffsets(id, keys, results)
+	return nil
+}
+
+// deletePartitionOffsets deletes offsets, and prints their results together with the given ones.
+func (g *consumerGroups) deletePartitionOffsets(id string, keys []partitionKey, results map[partitionKey]error) {
 	failed, err := g.admin.deleteGroupOffsets(id, keys)
 	top := err
 	for _, k := range keys {
@@ -82,7 +88,6 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 		g.e.Printf("\n%-*s %-10s %-15s", width, k.topic, partition, status)
 	}
 	g.e.Println("")
-	return nil
 }
 
 // javaCode returns the broker's error code from an error, 0 for nil, and -1 for any other error.
@@ -286,6 +291,11 @@ func (g *consumerGroups) newOffsets(id string) (map[partitionKey]int64, error) {
 	if err := g.checkPartitions(keys); err != nil {
 		return nil, err
 	}
+	return g.scenarioOffsets(id, keys)
+}
+
+// scenarioOffsets returns the offsets that the options choose for some partitions.
+func (g *consumerGroups) scenarioOffsets(id string, keys []partitionKey) (map[partitionKey]int64, error) {
 	same := func(offset int64) map[partitionKey]int64 {
 		out := map[partitionKey]int64{}
 		for _, k := range keys {

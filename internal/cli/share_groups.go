@@ -20,6 +20,7 @@ func (g *shareGroups) options() {
 	g.bootstrap = g.Value("bootstrap-server", "server to connect to", "REQUIRED: The servers to connect to.")
 	g.group = g.Value("group", "share group", "The share group.")
 	g.topic = g.Value("topic", "topic", "A topic whose offsets are reset or deleted. To reset some partitions: topic:0,1,2. Can be repeated.")
+	g.allTopics = g.Flag("all-topics", "Reset the offsets of every topic that the group has read.")
 	g.list = g.Flag("list", "List the share groups.")
 	g.allGroups = g.Flag("all-groups", "Apply to all share groups.")
 	g.reset = g.Flag("reset-offsets", "Set the start offsets of a group without active members. Needs --dry-run or --execute.")

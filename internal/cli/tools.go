@@ -31,6 +31,7 @@ func tools() []Tool {
 		{Name: "cluster", Summary: "print a cluster's id, nodes and APIs; unregister brokers and controllers", Run: runCluster},
 		{Name: "consumer-groups", Summary: "list, describe and delete consumer groups; set their offsets", Run: runConsumerGroups},
 		{Name: "share-groups", Summary: "list, describe and delete share groups; set their offsets", Run: runShareGroups},
+		{Name: "streams-groups", Summary: "list, describe and delete streams groups; set their offsets", Run: runStreamsGroups},
 		{Name: "groups", Summary: "list groups of all types", Run: runGroups},
 		{Name: "transactions", Summary: "show transactions; find and abort hanging ones", Run: runTransactions},
 		{Name: "metadata-quorum", Summary: "show the quorum of controllers; add and remove voters", Run: runMetadataQuorum},

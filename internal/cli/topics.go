@@ -443,18 +443,23 @@ func (t *topicsTool) deleteTopic() error {
 	if err := t.mustExist(names); err != nil {
 		return err
 	}
+	return t.admin.deleteTopics(names)
+}
+
+// deleteTopics deletes topics and returns the first error.
+func (a *admin) deleteTopics(names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis = int32(min(t.admin.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
 	req.TopicNames = names // for versions up to 5
 	for _, n := range names {
 		rt := kmsg.NewDeleteTopicsRequestTopic()
 		rt.Topic = kmsg.StringPtr(n)
 		req.Topics = append(req.Topics, rt)
 	}
-	r, err := t.admin.controller("deleteTopics", req)
+	r, err := a.controller("deleteTopics", req)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// streamsDescription is a streams group and its coordinator. Topology isn't nil.
+type streamsDescription struct {
+	kmsg.StreamsGroupDescribeResponseGroup
+	node groupNode
+}
+
+func (g *streamsGroups) describeGroup(id string) (*streamsDescription, error) {
+	req := kmsg.NewPtrStreamsGroupDescribeRequest()
+	req.Groups, req.IncludeTopologyDescription = []string{id}, g.p.Has(g.topology)
+	first := func(r kmsg.Response) kmsg.StreamsGroupDescribeResponseGroup {
+		if groups := r.(*kmsg.StreamsGroupDescribeResponse).Groups; len(groups) > 0 {
+			return groups[0]
+		}
+		return kmsg.StreamsGroupDescribeResponseGroup{ErrorCode: kerr.UnknownServerError.Code}
+	}
+	r, node, err := g.admin.coordinator("describeStreamsGroups", id, req, func(r kmsg.Response) int16 { return first(r).ErrorCode })
+	if err != nil {
+		return nil, err
+	}
+	d := &streamsDescription{first(r), node}
+	if err := codeError(d.ErrorCode, d.ErrorMessage); err != nil {
+		return nil, err
+	}
+	d.Topology = cmp.Or(d.Topology, new(kmsg.StreamsGroupDescribeResponseGroupTopology))
+	return d, nil
+}
+
+// isSource reports whether a topic is an input from outside the application.
+func (d *streamsDescription) isSource(topic string) bool {
+	return slices.ContainsFunc(d.Topology.Subtopologies, func(s kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) bool {
+		return slices.Contains(s.SourceTopics, topic)
+	})
+}
+
+func (g *streamsGroups) describeGroups(ids []string) (result error) {
+	for _, id := range ids {
+		d, err := g.describeGroup(id)
+		switch {
+		case err != nil:
+			return executionError(err)
+		case g.p.Has(g.topology):
+			result = cmp.Or(g.printTopology(d), result)
+		case g.p.Has(g.state):
+			g.printState(d)
+		case len(d.Members) == 0:
+		case g.p.Has(g.members):
+			g.printMembers(d)
+		default:
+			if err := g.printOffsets(d); err != nil {
+				return err
+			}
+		}
+	}
+	return result
+}
+
+func (g *streamsGroups) printState(d *streamsDescription) {
+	if d.State == "Empty" {
+		g.fail("Streams group '" + d.Group + "' has no active members.")
+	}
+	node, name := fmt.Sprintf("%s:%d (%d)", d.node.host, d.node.port, d.node.id), *cmp.Or(d.AssignorName, new(""))
+	line := func(group, coordinator, assignor, state, epoch, targetEpoch, members any) {
+		g.e.Printf("%-*v %-*v %-*v %-25v ", max(15, columns(d.Group)), group, max(25, columns(node)), coordinator, max(15, columns(name)), assignor, state)
+		if g.p.Has(g.verbose) {
+			g.e.Printf("%-15v %-25v ", epoch, targetEpoch)
+		}
+		g.e.Printf("%v\n", members)
+	}
+	line("GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS")
+	line(d.Group, node, name, d.State, d.Epoch, d.AssignmentEpoch, len(d.Members))
+}
+
+func (g *streamsGroups) printMembers(d *streamsDescription) {
+	type member = kmsg.StreamsGroupDescribeResponseGroupMember
+	ids := widest(d.Members, func(m member) string { return m.MemberID })
+	processes := widest(d.Members, func(m member) string { return m.ProcessID })
+	clients := widest(d.Members, func(m member) string { return m.ClientID })
+	line := func(group, targetEpoch, topologyEpoch, id, protocol, epoch, process, client, tasks any) {
+		g.e.Printf("%-*v ", max(15, columns(d.Group)), group)
+		if g.p.Has(g.verbose) {
+			g.e.Printf("%-25v %-15v%-*v %-15v %-15v ", targetEpoch, topologyEpoch, ids, id, protocol, epoch)
+		} else {
+			g.e.Printf("%-*v ", ids, id)
+		}
+		g.e.Printf("%-*v %-*v %v\n", processes, process, clients, client, tasks)
+	}
+	line("GROUP", "TARGET-ASSIGNMENT-EPOCH", "TOPOLOGY-EPOCH", "MEMBER", "MEMBER-PROTOCOL", "MEMBER-EPOCH", "PROCESS", "CLIENT-ID", "ASSIGNMENTS")
+	for _, m := range d.Members {
+		protocol, tasks := "streams", tasksText("", m.Assignment)
+		if m.IsClassic {
+			protocol = "classic"
+		}
+		if g.p.Has(g.verbose) {
+			tasks += tasksText("TARGET-", m.TargetAssignment)
+		}
+		line(d.Group, d.AssignmentEpoch, d.Topology.Epoch, m.MemberID, protocol, m.MemberEpoch, m.ProcessID, m.ClientID, tasks)
+	}
+}
+
+// tasksText returns tasks as "ACTIVE: 0:[0,1]; 1:[0]; ".
+func tasksText(prefix string, a kmsg.StreamsAssignment) string {
+	var b strings.Builder
+	add := func(role string, tasks []kmsg.TaskIDs) {
+		if len(tasks) > 0 {
+			b.WriteString(prefix + role + ": ")
+		}
+		for _, t := range tasks {
+			fmt.Fprintf(&b, "%s:[%s]; ", t.SubtopologyID, joinInts(t.Partitions, ","))
+		}
+	}
+	add("ACTIVE", a.ActiveTasks)
+	add("STANDBY", a.StandbyTasks)
+	add("WARMUP", a.WarmupTasks)
+	return b.String()
+}
+
+// activePartitions returns the partitions that the active tasks read. A topic can have fewer
+// partitions than there are tasks.
+func (g *streamsGroups) activePartitions(d *streamsDescription) (keys []partitionKey, err error) {
+	active := map[string][]int32{}
+	for _, m := range d.Members {
+		for _, t := range m.Assignment.ActiveTasks {
+			active[t.SubtopologyID] = append(active[t.SubtopologyID], t.Partitions...)
+		}
+	}
+	topics := map[string]bool{}
+	for _, s := range d.Topology.Subtopologies {
+		names := slices.Clone(s.SourceTopics)
+		for _, t := range s.RepartitionSourceTopics {
+			names = append(names, t.Topic)
+		}
+		for _, name := range names {
+			for _, p := range active[s.SubtopologyID] {
+				keys, topics[name] = append(keys, partitionKey{name, p}), true
+			}
+		}
+	}
+	existing, err := g.admin.topicPartitions(sortedKeys(topics))
+	sortKeys(keys)
+	return slices.DeleteFunc(keys, func(k partitionKey) bool { return int(k.partition) >= len(existing[k.topic]) }), err
+}
+
+func (g *streamsGroups) printOffsets(d *streamsDescription) error {
+	keys, err := g.activePartitions(d)
+	if err != nil {
+		return executionError(err)
+	}
+	committed, err := g.current(d.Group)
+	if err != nil {
+		return runtimeError(executionError(err))
+	}
+	starts, err := g.offsetsAt(keys, -2)
+	if err != nil {
+		return err
+	}
+	ends, err := g.offsetsAt(keys, -1)
+	if err != nil {
+		return err
+	}
+	topics := widest(keys, func(k partitionKey) string { return k.topic })
+	line := func(group, topic, partition, offset, epoch, end, lag any) {
+		g.e.Printf("%-*v %-*v %-10v ", max(15, columns(d.Group)), group, topics, topic, partition)
+		if g.p.Has(g.verbose) {
+			g.e.Printf("%-15v %-15v %-15v %-15v\n", offset, epoch, end, lag)
+		} else {
+			g.e.Printf("%v\n", lag)
+		}
+	}
+	line("GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LEADER-EPOCH", "LOG-END-OFFSET", "OFFSET-LAG")
+	for _, k := range keys {
+		var offset, epoch any = missing, missing
+		from := starts[k]
+		if c, ok := committed[k]; ok {
+			if offset, from = c.offset, c.offset; c.epoch >= 0 {
+				epoch = c.epoch
+			}
+		}
+		line(d.Group, k.topic, k.partition, offset, epoch, ends[k], ends[k]-from)
+	}
+	return nil
+}
+
+// printTopology prints the description that a plug-in of a Kafka broker has stored.
+func (g *streamsGroups) printTopology(d *streamsDescription) error {
+	const pluginFailed = 2
+	t := d.TopologyDescription
+	switch {
+	case d.TopologyDescriptionStatus == pluginFailed:
+		g.fail("The broker failed to fetch the topology description for streams group '" + d.Group + "'. See the broker logs for details.")
+		return stop{1}
+	case t == nil:
+		g.fail("No topology description is stored for streams group '" + d.Group + "'.")
+		return stop{1}
+	}
+	g.e.Println("Topologies:")
+	for _, s := range t.Subtopologies {
+		g.printSubtopology(s.SubtopologyID, s.Nodes...)
+	}
+	for i, s := range t.GlobalStores {
+		g.printSubtopology(fmt.Sprint(len(t.Subtopologies)+i, " for global store (will not generate tasks)"), s.Source, s.Processor)
+	}
+	g.e.Println("")
+	return nil
+}
+
+func (g *streamsGroups) printSubtopology(name string, nodes ...kmsg.TopologyDescriptionNode) {
+	const source, sink = 1, 3
+	list := func(names []string) string { return strings.Join(slices.Sorted(slices.Values(names)), ", ") }
+	before := map[string][]string{}
+	for _, n := range nodes {
+		for _, next := range n.Successors {
+			before[next] = append(before[next], n.Name)
+		}
+	}
+	g.e.Printf("   Sub-topology: %s\n", name)
+	for _, n := range nodes {
+		to, from := "      --> "+cmp.Or(list(n.Successors), "none"), "      <-- "+cmp.Or(list(before[n.Name]), "none")
+		switch n.NodeType {
+		case source:
+			g.e.Printf("    Source: %s (topics: [%s])\n%s\n", n.Name, list(n.SourceTopics), to)
+		case sink:
+			g.e.Printf("    Sink: %s (topic: %s)\n%s\n", n.Name, *cmp.Or(n.SinkTopic, new("null")), from)
+		default:
+			g.e.Printf("    Processor: %s (stores: [%s])\n%s\n%s\n", n.Name, list(n.Stores), to, from)
+		}
+	}
+	g.e.Println("")
+}
