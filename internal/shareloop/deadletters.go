@@ -67,7 +67,7 @@ func (d *DeadLetters) Write(group string, from *replica.Replica, letters []deliv
 		if d.life.Err() != nil {
 			return
 		}
-		if err != nil {
+		if leads, _ := from.Leads(); err != nil && leads { // otherwise the next leader writes them
 			d.opts.Log.Error("could not write to dead letter queue; the share group skips the records", "group", group,
 				"partition", from.Partition().String(), "firstOffset", rest[0].First, "lastOffset", rest[len(rest)-1].Last, "error", err)
 		}

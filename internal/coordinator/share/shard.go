@@ -29,6 +29,7 @@ type Shard struct {
 
 	lastOffset          kafka.Offset // of the last record replayed; -1 if there is none
 	nextPrune, nextCold time.Time
+	replaced            kafka.Offset // becomes obsolete after the next interval
 	obsolete            kafka.Offset // the records below it can be deleted; 0 if already reported
 }
 

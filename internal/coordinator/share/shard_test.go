@@ -98,9 +98,11 @@ func TestPruning(t *testing.T) {
 		r.Written = all
 	}
 	r.Wait(time.Minute)
+	prune(0)
+	r.Wait(time.Minute)
 	prune(1) // the idle partition holds back the rest
 	r.Held = true
-	r.Wait(time.Hour)
+	r.Wait(time.Hour + 5*time.Minute)
 	if got := r.Shard.TakeObsolete(); got > 1 {
 		t.Fatalf("pruning to %d before the new snapshots are committed", got)
 	}
