@@ -96,6 +96,14 @@ func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
 		r.Response.Fail = errProduce
 		return nil
 	}
+	if p := b.awaitLeadership(r, c); p != nil || r.Response.Fail != nil {
+		return p
+	}
+	return b.admit(r, c)
+}
+
+// admit checks the request's transaction, if it has one, and then appends.
+func (b *Broker) admit(r *rpc.Request, c *produceCall) *rpc.Pending {
 	refused := b.refuse(r, c)
 	if c.HasTransactionalID && !refused {
 		if p := b.verify(r, c); p != nil || r.Response.Fail != nil {
@@ -229,14 +237,17 @@ func (b *Broker) refuse(r *rpc.Request, c *produceCall) bool {
 	return true
 }
 
+func (b *Broker) findReplica(r *rpc.Request, t *wire.ProduceTopic, p *wire.ProducePartition) (*replica.Replica, error) {
+	if r.Version >= 13 {
+		return b.Replicas().LookupID(t.ID, p.Index)
+	}
+	return b.Replicas().Lookup(t.Name, p.Index)
+}
+
 // lookupProduce returns the replica to append to. If the client may not append to this topic, it
 // returns both the replica and an error.
 func (b *Broker) lookupProduce(r *rpc.Request, t *wire.ProduceTopic, p *wire.ProducePartition) (rep *replica.Replica, err error) {
-	if r.Version >= 13 {
-		rep, err = b.Replicas().LookupID(t.ID, p.Index)
-	} else {
-		rep, err = b.Replicas().Lookup(t.Name, p.Index)
-	}
+	rep, err = b.findReplica(r, t, p)
 	if err := b.authorizeRecords(r, kmsg.ACLOperationWrite, rep, t.Name, t.ID); err != nil {
 		return nil, err
 	}
@@ -333,20 +344,28 @@ func (b *Broker) produceError(r *rpc.Request, c *produceCall, t *wire.ProduceTop
 	}
 }
 
-// currentLeader returns a partition's leader and leader epoch according to the metadata, or -1 and
-// -1 if they are unknown.
+// currentLeader returns a partition's leader and leader epoch, or -1 and -1 if they are unknown.
 func (b *Broker) currentLeader(name string, id kafka.TopicID, partition int32) (kafka.BrokerID, kafka.LeaderEpoch) {
 	image := b.Image()
 	t := image.Topic(name)
 	if name == "" {
 		t = image.TopicByID(id)
 	}
-	if t != nil {
-		if p, ok := t.Partition(partition); ok {
-			return p.Leader, p.LeaderEpoch
+	if t == nil {
+		return kafka.NoBroker, kafka.NoLeaderEpoch
+	}
+	p, ok := t.Partition(partition)
+	if !ok {
+		return kafka.NoBroker, kafka.NoLeaderEpoch
+	}
+	// A replica resigns before the image changes. If the response named the old leader, the client
+	// would back off instead of moving on.
+	if rep, err := b.Replicas().LookupID(t.ID, partition); err == nil {
+		if leader, epoch := rep.LeaderAndEpoch(); epoch > p.LeaderEpoch {
+			return leader, epoch
 		}
 	}
-	return kafka.NoBroker, kafka.NoLeaderEpoch
+	return p.Leader, p.LeaderEpoch
 }
 
 // addEndpoint adds a broker's address to nodes unless it is already present or clients can't reach

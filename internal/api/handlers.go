@@ -32,6 +32,9 @@ type Broker struct {
 	// has sent a new block of IDs.
 	ProducerID func(done func(kafka.ProducerID, error))
 	Loggers    Loggers
+	// AfterMetadata calls done once this broker has applied all metadata that it has received. It
+	// may be nil.
+	AfterMetadata func(done func())
 	// AskTransaction is called before the first batch of a transaction is appended. Without it,
 	// transactional batches are refused.
 	AskTransaction AskTransaction

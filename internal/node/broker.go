@@ -262,6 +262,7 @@ func (b *brokerSide) brokerAPI() *api.Broker {
 		ID: b.n.id, ClusterID: b.n.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
 		Image: b.n.Image, Config: b.n.Config, CheckSecurity: b.n.security.check,
 		Ask:            b.ask,
+		AfterMetadata:  b.afterMetadata,
 		AutoCreate:     b.n.autoCreate,
 		ProducerID:     func(done func(kafka.ProducerID, error)) { b.uplink.ProducerID(done) },
 		AskTransaction: b.coordinators.verifier.Ask,

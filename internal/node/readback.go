@@ -77,6 +77,9 @@ func (b *brokerSide) ask(req kmsg.Request, deadline time.Time, done func(kmsg.Re
 			done(m, err)
 			return
 		}
-		b.readback.after(b.n.quorum.Status().LogEnd, func() { done(m, err) })
+		b.afterMetadata(func() { done(m, err) })
 	})
 }
+
+// afterMetadata calls done once this broker has applied all metadata that it has received so far.
+func (b *brokerSide) afterMetadata(done func()) { b.readback.after(b.n.quorum.Status().LogEnd, done) }

@@ -1,0 +1,56 @@
+package api
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+func TestProduceBeforeTheElectionIsApplied(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 2, 2, 1)
+	var applied func()
+	w.AfterMetadata = func(done func()) { applied = done }
+	send := func(partition int32, meanwhile func()) (code int16, waited bool) {
+		r, p := w.begin(w.Broker.Produce, produceOf(13, 1, to{1, "a", partition, batchOf(t, "x")}))
+		if p != nil {
+			if p.Resume == nil || !p.Deadline.Equal(w.now.Add(leadershipWait)) {
+				t.Fatalf("later requests could overtake this one, or it could wait for too long: %+v", p)
+			}
+			meanwhile()
+		}
+		finish(r, p)
+		return answer(t, r, kmsg.NewPtrProduceResponse()).Topics[0].Partitions[0].ErrorCode, p != nil
+	}
+
+	if code, waited := send(0, func() { w.lead(1, 0, 1); applied() }); code != 0 || !waited || w.end("a") != 1 {
+		t.Errorf("elected meanwhile: error code %d, waited %v, log end %d", code, waited, w.end("a"))
+	}
+	if code, waited := send(0, func() {}); code != 0 || waited {
+		t.Errorf("the leader: error code %d, waited %v", code, waited)
+	}
+	if code, waited := send(1, func() {}); code != kerr.NotLeaderOrFollower.Code || !waited {
+		t.Errorf("the metadata never arrives: error code %d, waited %v", code, waited)
+	}
+	w.AfterMetadata = func(done func()) { done() }
+	if code, waited := send(1, func() {}); code != kerr.NotLeaderOrFollower.Code || waited {
+		t.Errorf("the metadata is up to date: error code %d, waited %v", code, waited)
+	}
+}
+
+// TestRefusalNamesTheNewLeader sends a request after the replica has resigned, but before the image
+// for clients has changed.
+func TestRefusalNamesTheNewLeader(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	old := w.set.Image()
+	w.Image = func() *metadata.Image { return old }
+	w.lead(1, 0, 2)
+	resp := w.produce(produceOf(13, 1, to{1, "a", 0, batchOf(t, "x")}))
+	if p := resp.Topics[0].Partitions[0]; p.CurrentLeader.LeaderID != 2 || p.CurrentLeader.LeaderEpoch != 1 || len(resp.Brokers) != 1 {
+		t.Errorf("%+v, endpoints %+v", p, resp.Brokers)
+	}
+}
