@@ -275,6 +275,9 @@ func (c *conn) end(err error) {
 	default:
 		c.s.log.Debug("connection closed", attrs...)
 	}
+	if errors.Is(err, errStopped) {
+		c.resetIfIdle()
+	}
 	if c.dead.Load() != nil {
 		c.nc = c.tcp // TLS would wait to send its last record
 	}
@@ -306,6 +309,21 @@ func (c *conn) end(err error) {
 	c.count()
 	c.l.quota.leave(c.l, c.remote)
 	c.l.metrics.Connections.Add(-1)
+}
+
+// resetAfter is how long a client gets to read its last response before a reset. The value is a
+// guess.
+const resetAfter = 50 * time.Millisecond
+
+// resetIfIdle makes Close send a TCP reset, unless that could destroy a response.
+//
+// Some clients, such as franz-go, don't watch idle connections. After an orderly close their next
+// write succeeds, the response never comes, and they back off. After a reset the write fails, and
+// they reconnect at once.
+func (c *conn) resetIfIdle() {
+	if time.Since(time.UnixMilli(c.active.Load())) >= resetAfter && allDelivered(c.tcp) {
+		_ = c.tcp.SetLinger(0) // an orderly close is correct too
+	}
 }
 
 // wake makes the connection's goroutine check everything again. It doesn't block and may be called

@@ -28,6 +28,17 @@ func setBacklog(raw syscall.RawConn, n int) error {
 	return err
 }
 
+// allDelivered reports whether the peer's kernel has acknowledged every byte that was written.
+func allDelivered(conn syscall.Conn) bool {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return false
+	}
+	var unsent int
+	failed := raw.Control(func(fd uintptr) { unsent, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
+	return failed == nil && err == nil && unsent == 0
+}
+
 // rawSocket is a plain TCP connection that avoids some overhead of package net. It only takes a
 // window from the pool when there is data to read. When it writes, it can tell the kernel that more
 // data follows. Its sendfile starts at a given offset, whereas package net's starts at the file's

@@ -11,6 +11,8 @@ func setBuffers(fd uintptr, send, receive int) error { return nil }
 
 func setBacklog(raw syscall.RawConn, n int) error { return nil }
 
+func allDelivered(syscall.Conn) bool { return false }
+
 // canRaw is false on this platform. Connections use package net, and file ranges are copied.
 const canRaw = false
 
