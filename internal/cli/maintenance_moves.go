@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -324,20 +325,55 @@ func (m *maintenance) electPreferred(wanted func(safety.Partition) bool) (v *clu
 		if len(keys) > 0 && waited > m.admin.timeout {
 			return false, fmt.Errorf("the preferred leader of %s was not elected; kafka-leader-election.sh shows why", keys[0])
 		}
-		for some := range slices.Chunk(keys, perRequest) {
-			req := kmsg.NewPtrElectLeadersRequest()
-			byTopic(some, func(topic string, partitions []int32) {
-				req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: partitions})
-			})
-			r, err := m.admin.controller("electLeaders", req)
-			if err != nil {
-				return false, fmt.Errorf("elect leaders: %w", err)
+		for i, some := range v.byLeader(keys) {
+			if i > 0 {
+				if err := sleep(m.e.Context, betweenLeaders); err != nil {
+					return false, err
+				}
 			}
-			if err := codeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && denied(err) {
-				return false, fmt.Errorf("elect leaders: %w", needs("Alter", err))
+			if err := m.elect(some); err != nil {
+				return false, fmt.Errorf("elect leaders: %w", err)
 			}
 		}
 		return len(keys) == 0, nil
 	})
 	return v, err
+}
+
+// betweenLeaders is the time between taking partitions from one leader and from the next.
+//
+// The first refusal makes a producer refresh its metadata. If another leader changed at the same
+// moment, the producer sends a batch to its successor while an earlier batch is still on its way to
+// the old leader. That batch is out of order, and the producer backs off.
+const betweenLeaders = 50 * time.Millisecond
+
+// byLeader groups partitions by their current leader.
+func (v *clusterView) byLeader(keys []partitionKey) (groups [][]partitionKey) {
+	led := map[kafka.BrokerID][]partitionKey{}
+	for _, key := range keys {
+		p := v.Partitions[v.index[key]]
+		led[p.Leader] = append(led[p.Leader], key)
+	}
+	for _, leader := range slices.Sorted(maps.Keys(led)) {
+		groups = append(groups, led[leader])
+	}
+	return groups
+}
+
+// elect asks for the preferred leaders. The caller finds out whether they were elected.
+func (m *maintenance) elect(keys []partitionKey) error {
+	for some := range slices.Chunk(keys, perRequest) {
+		req := kmsg.NewPtrElectLeadersRequest()
+		byTopic(some, func(topic string, partitions []int32) {
+			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: partitions})
+		})
+		r, err := m.admin.controller("electLeaders", req)
+		if err != nil {
+			return err
+		}
+		if err := codeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && denied(err) {
+			return needs("Alter", err)
+		}
+	}
+	return nil
 }
