@@ -18,6 +18,9 @@ var (
 func TestRollingRestart(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2")
 	l := c.load(usual, "segment.bytes=4194304")
+	for _, b := range l.books {
+		b.reserve(*restartRounds * 100_000)
+	}
 	pause(4 * *rollPause) // the JVM compiles its code first
 	var stops []time.Time
 	for range *restartRounds {
@@ -28,11 +31,22 @@ func TestRollingRestart(t *testing.T) {
 	stops = append(stops, time.Now())
 	l.finish()
 	for _, b := range l.books {
-		pauses := b.longestPauses(stops)
-		t.Logf("%s, longest pause of a partition in each restart: %v", b.topic, pauses)
-		slices.Sort(pauses)
-		t.Logf("%s, %d restarts: %s, p99 %v", b.topic, len(pauses), spread(pauses), pauses[(len(pauses)*99-1)/100])
+		report := func(of string, stream func(ack) int32) {
+			pauses := b.longestPauses(stops, stream)
+			slices.Sort(pauses)
+			t.Logf("%s, %d restarts, longest pause of %s: %s, p99 %v", b.topic, len(pauses), of, spread(pauses), pauses[(len(pauses)*99-1)/100])
+		}
+		report("the client", func(ack) int32 { return 0 })
+		report("a partition", func(a ack) int32 { return a.partition })
 	}
+}
+
+// reserve makes room for n more records. Growing a large slice stalls this process for longer than
+// the pauses that it measures.
+func (b *book) reserve(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.acks, b.reads = slices.Grow(b.acks, n), slices.Grow(b.reads, n)
 }
 
 // roll runs `highwater roll` and restarts the nodes that it names. It calls before with the index
@@ -64,16 +78,16 @@ func (c *cluster) roll(between time.Duration, before func(node int)) {
 	}
 }
 
-// longestPauses returns the longest time between two acknowledgements of one partition, for each
+// longestPauses returns the longest time between two acknowledgements of one stream, for each
 // period between two marks. A pause belongs to the period in which it ends.
-func (b *book) longestPauses(marks []time.Time) []time.Duration {
+func (b *book) longestPauses(marks []time.Time, stream func(ack) int32) []time.Duration {
 	pauses := make([]time.Duration, len(marks)-1)
 	var last [partitions]time.Time
 	for _, a := range b.acks {
 		if i, _ := slices.BinarySearchFunc(marks, a.acked, time.Time.Compare); i > 0 && i < len(marks) {
-			pauses[i-1] = max(pauses[i-1], a.acked.Sub(last[a.partition]).Round(time.Millisecond))
+			pauses[i-1] = max(pauses[i-1], a.acked.Sub(last[stream(a)]).Round(time.Millisecond))
 		}
-		last[a.partition] = a.acked
+		last[stream(a)] = a.acked
 	}
 	return pauses
 }
