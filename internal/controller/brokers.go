@@ -189,6 +189,10 @@ const lateHeartbeat = time.Second
 func (c *Controller) endSession(b *metadata.Broker) []Record {
 	p := c.heart.get(b.ID)
 	p.session, p.presumed = false, false
+	if c.heart.starting(b.ID) {
+		p.registered = time.Time{}
+		c.electSoon()
+	}
 	if b.Fenced {
 		return c.updateLeaders(nil, leaderUpdate{remove: b.ID, add: kafka.NoBroker, unclean: kafka.NoBroker}, inISR(b.ID))
 	}
@@ -368,9 +372,9 @@ func (c *Controller) controlledShutdown(records []Record, b *metadata.Broker) []
 // shutdown, its log may lack acknowledged records, so it is no longer an eligible leader (KIP-966).
 func (c *Controller) brokerShutdown(records []Record, id kafka.BrokerID, clean bool) []Record {
 	if !c.Image().ELREnabled() || clean {
-		return c.updateLeaders(records, leaderUpdate{remove: id, add: kafka.NoBroker, unclean: kafka.NoBroker}, inISR(id))
+		return c.updateLeaders(records, leaderUpdate{remove: id, add: kafka.NoBroker, unclean: kafka.NoBroker, restarts: true}, inISR(id))
 	}
-	u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: id}
+	u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: id, restarts: true}
 	records = c.updateLeaders(records, u, inISR(id))
 	return c.updateLeaders(records, u, inELR(id))
 }

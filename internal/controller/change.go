@@ -57,6 +57,8 @@ type change struct {
 	choose func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
 	// succeed, if not nil, is like choose, but may replace the last known leader.
 	succeed func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
+	// starting, if not nil, reports whether an unclean election should wait for a broker.
+	starting func(kafka.BrokerID) bool
 
 	election election
 	replicas []kafka.BrokerID
@@ -78,7 +80,8 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
-		unclean: kafka.NoBroker, moved: kafka.NoBroker,
+		starting: c.heart.starting,
+		unclean:  kafka.NoBroker, moved: kafka.NoBroker,
 	}
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
@@ -192,6 +195,9 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 		choose = b.choose
 	}
 	if choose != nil && (b.election == electUnclean || last != kafka.NoBroker) {
+		if b.starting != nil && slices.ContainsFunc(b.replicas, b.starting) {
+			return kafka.NoBroker, false
+		}
 		if live := slices.DeleteFunc(slices.Clone(b.replicas), func(id kafka.BrokerID) bool { return !b.acceptable(id) }); len(live) > 1 {
 			switch best, wait := choose(live); {
 			case wait:

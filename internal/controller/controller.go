@@ -198,7 +198,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 		if err := c.delta.Replay(metadata.Provenance{Offset: at, Epoch: c.epoch, Timestamp: now.UnixMilli()}, r.Message); err != nil {
 			return err
 		}
-		c.heart.replay(at, r.Message)
+		c.heart.replay(at, r.Message, now)
 		c.tokens.replay(r.Message)
 		switch x := r.Message.(type) {
 		case *schema.TopicRecord:
@@ -207,6 +207,11 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			if metadata.ResourceType(x.ResourceType) == metadata.ResourceBroker {
 				c.topicDefaults = nil
 			}
+			if x.Name == "unclean.leader.election.enable" {
+				c.electSoon()
+			}
+		case *schema.UnregisterBrokerRecord:
+			c.electSoon() // an election may have been waiting for this broker
 		}
 	}
 	c.next = first + kafka.Offset(len(records))

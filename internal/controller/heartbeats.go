@@ -32,6 +32,9 @@ type pulse struct {
 	// disconnected is when the process's connections were last observed to close. If no heartbeat
 	// has arrived since then, the process may have exited.
 	disconnected time.Time
+	// registered is when the process registered with this controller. It is reset when the broker
+	// is unfenced, or when elections no longer wait for it.
+	registered time.Time
 	// deafUntil is the time until which heartbeats are ignored because they were sent by a process
 	// that has since exited.
 	deafUntil time.Time
@@ -48,18 +51,24 @@ func (h *heartbeats) begin(base *metadata.Image, now time.Time) {
 	}
 }
 
-func (h *heartbeats) replay(at kafka.Offset, r schema.Record) {
+func (h *heartbeats) replay(at kafka.Offset, r schema.Record, now time.Time) {
 	switch r := r.(type) {
 	case *schema.RegisterBrokerRecord:
 		id, p := kafka.BrokerID(r.BrokerID), &pulse{epoch: kafka.BrokerEpoch(r.BrokerEpoch), offset: -1, recorded: at, shutdown: -1}
+		if r.Fenced {
+			p.registered = now
+		}
 		if old := h.get(id); old != nil && old.epoch == p.epoch { // the same process
-			p.last, p.session = old.last, old.session
+			p.last, p.session, p.registered = old.last, old.session, old.registered
 		}
 		h.brokers.Set(id, p)
 	case *schema.UnregisterBrokerRecord:
 		h.brokers.Delete(kafka.BrokerID(r.BrokerID))
 	case *schema.BrokerRegistrationChangeRecord:
 		h.fenced(r.BrokerID, r.Fenced == 1)
+		if p := h.get(kafka.BrokerID(r.BrokerID)); p != nil && r.Fenced == -1 {
+			p.registered = time.Time{}
+		}
 	case *schema.FenceBrokerRecord:
 		h.fenced(r.ID, true)
 	}
@@ -74,6 +83,24 @@ func (h *heartbeats) fenced(id int32, yes bool) {
 func (h *heartbeats) get(id kafka.BrokerID) *pulse {
 	p, _ := h.brokers.Get(id)
 	return p
+}
+
+// starting reports whether a broker has just registered and is not unfenced yet.
+func (h *heartbeats) starting(id kafka.BrokerID) bool {
+	p := h.get(id)
+	return p != nil && !p.registered.IsZero()
+}
+
+// dropSlowStarts stops counting the brokers that registered before a given time as starting. It
+// reports whether there were any.
+func (h *heartbeats) dropSlowStarts(before time.Time) (dropped bool) {
+	h.brokers.Scan(func(_ kafka.BrokerID, p *pulse) bool {
+		if !p.registered.IsZero() && p.registered.Before(before) {
+			p.registered, dropped = time.Time{}, true
+		}
+		return true
+	})
+	return dropped
 }
 
 func (h *heartbeats) shuttingDown(id kafka.BrokerID) bool {

@@ -17,6 +17,8 @@ type leaderUpdate struct {
 	remove  kafka.BrokerID // is removed from the ISRs and can no longer lead
 	add     kafka.BrokerID // may lead, although it isn't active yet
 	unclean kafka.BrokerID // is removed from the ISRs and ELRs
+	// restarts is set if remove or unclean is registering as a new process.
+	restarts bool
 }
 
 func inISR(id kafka.BrokerID) func(*metadata.Partition) bool {
@@ -46,6 +48,12 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 	ch.acceptable = func(b kafka.BrokerID) bool {
 		r := c.registration(b)
 		return r != nil && b != u.remove && b != u.unclean && (b == u.add || r.Active()) && r.HasDirectory(p.Directory(b))
+	}
+	ch.starting = func(b kafka.BrokerID) bool {
+		if b == u.remove || b == u.unclean {
+			return u.restarts
+		}
+		return b != u.add && c.heart.starting(b)
 	}
 	if c.uncleanElection(t.Name) {
 		ch.election = electUnclean

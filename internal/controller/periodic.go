@@ -65,6 +65,9 @@ func (c *Controller) Tick(now time.Time) Result {
 		interval := c.opt.SessionTimeout / 8
 		late := now.Sub(p.fence) > interval
 		p.fence = after(now, interval)
+		if c.heart.dropSlowStarts(now.Add(-c.opt.SessionTimeout)) {
+			c.electSoon()
+		}
 		if late {
 			return Result{}
 		}

@@ -3,6 +3,10 @@ package controller
 // Kafka gives an unclean election to the first live replica. With Options.CompareCopies, an
 // election with several candidates takes two decisions instead. The first leaves the partition
 // without a leader and returns a survey of the candidates. The second elects the best copy.
+//
+// An automatic election also waits for replicas whose brokers are starting, but only for one
+// session timeout. Otherwise the registration of a broker with the complete log could set off an
+// election that it can't take part in.
 
 import (
 	"math"
@@ -36,8 +40,15 @@ var overdue = time.Unix(0, 0)
 
 // postpone is a change.choose that leaves the election to the next Tick.
 func (c *Controller) postpone([]kafka.BrokerID) (best kafka.BrokerID, wait bool) {
-	c.periodic.unclean = overdue
+	c.electSoon()
 	return kafka.NoBroker, true
+}
+
+// electSoon makes the next Tick look for leaderless partitions that can get a leader.
+func (c *Controller) electSoon() {
+	if c.opt.CompareCopies {
+		c.periodic.unclean = overdue
+	}
 }
 
 // elect returns the record of an election, or nil. Without a ballot, it compares no copies.
@@ -46,6 +57,9 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	ch.election = kind
 	if !c.opt.CompareCopies || b == nil {
 		return ch.build()
+	}
+	if b.together {
+		ch.starting = nil // the operator has chosen the moment
 	}
 	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
 	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
