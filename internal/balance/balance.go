@@ -7,7 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// Broker is a broker that is open for new replicas. Dead and cordoned brokers are left out.
+// Broker is a broker that may hold replicas. It is open unless it is dead or cordoned.
 type Broker struct {
 	ID   kafka.BrokerID
 	Rack string // brokers without a rack count as one rack
@@ -30,8 +30,12 @@ type Move struct {
 // Drain replaces every replica on the leaving brokers, and moves no other. A new replica goes to a
 // broker with room for it, then to the rack with the fewest replicas of the partition, then to the
 // broker with the fewest replicas. stuck lists the partitions for which too few brokers remain.
-func Drain(open []Broker, partitions []Partition, leaving []kafka.BrokerID) (moves []Move, stuck []kafka.TopicPartition) {
-	l := newLayout(slices.DeleteFunc(slices.Clone(open), func(b Broker) bool { return slices.Contains(leaving, b.ID) }), partitions)
+//
+// closed lists the dead and cordoned brokers. They get no replicas, but those that they keep count
+// for their racks.
+func Drain(open, closed []Broker, partitions []Partition, leaving []kafka.BrokerID) (moves []Move, stuck []kafka.TopicPartition) {
+	stays := func(b Broker) bool { return !slices.Contains(leaving, b.ID) }
+	l := newLayout(filter(open, stays), partitions, filter(closed, stays)...)
 	// Large partitions go first, so that the small ones can fill the gaps.
 	bySize := slices.Clone(l.partitions)
 	slices.SortStableFunc(bySize, func(p, q *partition) int { return cmp.Compare(q.Size, p.Size) })
@@ -71,6 +75,7 @@ type layout struct {
 type broker struct {
 	Broker
 	open     bool
+	stays    bool // its replicas count for its rack
 	replicas []*partition
 	topics   map[string]int // the number of replicas of each topic
 	leaders  int
@@ -87,10 +92,13 @@ type partition struct {
 	stuck  bool
 }
 
-func newLayout(open []Broker, partitions []Partition) *layout {
+func newLayout(open []Broker, partitions []Partition, closed ...Broker) *layout {
 	l, byID := &layout{}, map[kafka.BrokerID]*broker{}
+	for _, b := range closed {
+		byID[b.ID] = &broker{Broker: b, stays: true, topics: map[string]int{}}
+	}
 	for _, b := range open {
-		byID[b.ID] = &broker{Broker: b, open: true, topics: map[string]int{}}
+		byID[b.ID] = &broker{Broker: b, open: true, stays: true, topics: map[string]int{}}
 		l.open = append(l.open, byID[b.ID])
 	}
 	slices.SortFunc(l.open, func(a, b *broker) int { return cmp.Compare(a.ID, b.ID) })
@@ -159,10 +167,10 @@ func (p *partition) prefer(b *broker) {
 
 func (p *partition) lacks(b *broker) bool { return !slices.Contains(p.on, b) }
 
-// inRack counts the replicas on the open brokers of b's rack.
+// inRack counts the replicas that remain in b's rack.
 func (p *partition) inRack(b *broker) (n int) {
 	for _, o := range p.on {
-		n += count(o.open && o.Rack == b.Rack)
+		n += count(o.stays && o.Rack == b.Rack)
 	}
 	return n
 }

@@ -170,7 +170,7 @@ func TestDrain(t *testing.T) {
 		factor := min(n, 1+r.IntN(3))
 		c := grown(r, n, n, 1+r.IntN(4), 1+r.IntN(80), factor, 1<<32)
 		leaving := []kafka.BrokerID{0, 1}[:1+r.IntN(2)]
-		moves, stuck := Drain(c.open, c.partitions, leaving)
+		moves, stuck := Drain(c.open, nil, c.partitions, leaving)
 		if n-len(leaving) < factor {
 			if len(stuck) != len(c.partitions) || moves != nil {
 				t.Fatalf("too few brokers, but moves %v and stuck %v", moves, stuck)
@@ -192,6 +192,17 @@ func TestDrain(t *testing.T) {
 			t.Fatalf("%d needless copies, stuck: %v", copied, stuck)
 		}
 	})
+}
+
+// Broker 5 is down, but will be back in rack b. So broker 1 is the right choice, although it is
+// fuller than broker 2.
+func TestDrainCountsRacksOfDeadBrokers(t *testing.T) {
+	open := []Broker{{ID: 1, Rack: "a"}, {ID: 2, Rack: "b"}, {ID: 3, Rack: "c"}, {ID: 4, Rack: "a"}}
+	partitions := []Partition{{Replicas: []kafka.BrokerID{5, 4, 3}}, {ID: kafka.TopicPartition{Topic: "other"}, Replicas: []kafka.BrokerID{1}}}
+	moves, _ := Drain(open, []Broker{{ID: 5, Rack: "b"}}, partitions, []kafka.BrokerID{4})
+	if len(moves) != 1 || !slices.Equal(moves[0].Replicas, []kafka.BrokerID{5, 1, 3}) {
+		t.Errorf("moves: %v", moves)
+	}
 }
 
 func BenchmarkEven(b *testing.B) {

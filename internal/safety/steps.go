@@ -50,7 +50,13 @@ func DrainPlan(c *Cluster, brokers ...kafka.BrokerID) (moves []Move, stuck []kaf
 		}
 	}
 	open, partitions := c.Layout()
-	more, stuck := balance.Drain(open, partitions, brokers)
+	var closed []balance.Broker
+	for _, b := range c.Brokers {
+		if !b.Live || b.Cordoned {
+			closed = append(closed, balance.Broker{ID: b.ID, Rack: b.Rack})
+		}
+	}
+	more, stuck := balance.Drain(open, closed, partitions, brokers)
 	return append(moves, more...), stuck
 }
 
