@@ -67,7 +67,8 @@ type Stats struct {
 	Partitions []PartitionStats // without the offline ones
 	Offline    int
 	// FollowerLag contains, for each other broker, the most offsets by which it is behind in a
-	// partition that this broker leads. A follower only counts once it has fetched.
+	// partition that this broker leads. A follower that hasn't fetched in this leader epoch lacks at
+	// least the records of this epoch.
 	FollowerLag map[kafka.BrokerID]int64
 }
 
@@ -159,9 +160,11 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
 	p.UnderMinISR, p.AtMinISR = r.leader.UnderMinISR(), len(state.ISR) == min(r.minISR, len(state.Replicas))
 	p.Reassigning = len(state.AddingReplicas)+len(state.RemovingReplicas) > 0
 	for _, f := range r.leader.Followers() {
-		if f.EndOffset >= 0 {
-			followerLag[f.ID] = max(followerLag[f.ID], r.leader.LogEnd()-f.EndOffset)
+		end := f.EndOffset
+		if end < 0 {
+			end = r.role.Load().epochStart
 		}
+		followerLag[f.ID] = max(followerLag[f.ID], r.leader.LogEnd()-end)
 	}
 	return p
 }

@@ -52,3 +52,11 @@ func TestStatsOfFormerLeader(t *testing.T) {
 		t.Errorf("as a follower: %+v", s)
 	}
 }
+
+func TestLagOfFollowerThatNeverFetched(t *testing.T) {
+	w := newWorld(t)
+	appendTo(t, w.led(2), 1, batch(t, 3, t0.UnixMilli(), -1, 0))
+	if lag := w.set.Stats().FollowerLag; lag[2] != 3 {
+		t.Errorf("lag: %v", lag)
+	}
+}
