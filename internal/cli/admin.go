@@ -12,6 +12,7 @@ import (
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/highwater/highwater/internal/clientconf"
 	"github.com/highwater/highwater/internal/config"
@@ -99,6 +100,12 @@ func (a *admin) connect(addrs []string) (*kgo.Client, *connectionHook, error) {
 	opts, err := a.conf.Options(addrs)
 	if err != nil {
 		return nil, nil, configException(err)
+	}
+	if a.controllers {
+		// franz-go refreshes its metadata regularly. A controller would close the connection.
+		versions := kversion.Stable()
+		versions.SetMaxKeyVersion(kmsg.Metadata.Int16(), -1)
+		opts = append(opts, kgo.MaxVersions(versions))
 	}
 	cl, err := kgo.NewClient(append(append(opts, toolOptions(hook)...), kgo.RequestRetries(0))...)
 	return cl, hook, err

@@ -178,6 +178,8 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 			state = "Offline"
 		} else if n < p.Required() {
 			state = "Refusing writes with acks=all"
+		} else if n >= len(p.Replicas)-len(p.Adding) {
+			state = "Copying to new replicas"
 		}
 		states[state] = append(states[state], p.ID.String())
 		for _, id := range behind {

@@ -55,6 +55,10 @@ func (d *dumpLog) dumpSegment(path string) error {
 	contents := d.contents()
 	deep := contents || d.p.Has(d.deep)
 	lastOffset, pos := int64(-1), int64(0)
+	if strings.HasSuffix(name, ".diverged") {
+		first, _ := firstOffset(path) // checked above
+		lastOffset = first - 1
+	}
 	defer d.gaps.unique(path, false)
 	for {
 		b, ok, err := view.next(pos)

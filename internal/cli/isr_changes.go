@@ -79,6 +79,9 @@ func (w *isrWatcher) watch(source *liveSource, history bool) error {
 		source.replay.onRecord = w.record
 	}
 	if _, err := source.load(); err != nil {
+		if source.controllers != source.a && source.controllers.hook.refusal() != nil {
+			w.e.Errorf("The controllers' listener refuses these settings. Give its own in --command-config, with --bootstrap-controller.")
+		}
 		return err
 	}
 	source.replay.onRecord = w.record

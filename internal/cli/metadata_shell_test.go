@@ -2,11 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/fixture"
 )
@@ -80,6 +82,25 @@ local
 `
 	if d := cmp.Diff(want, out.String()); d != "" {
 		t.Errorf("(- want, + got)\n%s", d)
+	}
+}
+
+// A controller closes the connection of a client that asks for Metadata, and logs a warning.
+func TestControllersGetNoMetadataRequests(t *testing.T) {
+	v := startTestNode(t)
+	a, err := newAdmin(&Env{Stderr: io.Discard, Context: t.Context()}, []Property{{"bootstrap.servers", v.addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	source := newLiveSource(a)
+	if _, err := source.load(); err != nil {
+		t.Fatal(err)
+	}
+	defer source.controllers.Close()
+	_, err = source.controllers.seeds[0].Request(t.Context(), kmsg.NewPtrMetadataRequest())
+	if err == nil || !strings.Contains(err.Error(), "request key is unknown") {
+		t.Errorf("the client did not refuse to send it: %v", err)
 	}
 }
 

@@ -192,6 +192,9 @@ func (v *replicaVerifier) run(interval time.Duration) error {
 		if time.Since(reported) > interval {
 			p := slices.MaxFunc(v.partitions, func(p, q *verifiedPartition) int { return cmp.Compare(p.end-p.next, q.end-q.next) })
 			v.print("max lag is %d for partition %s at offset %d among %d partitions", p.end-p.next, p.partitionKey, p.next, len(v.partitions))
+			if n := countUnreadable(warned); n > 0 {
+				v.admin.log.Line("WARN", verifierLogger, fmt.Sprintf("This report leaves out %s that can't be read.", many(n, "replica")))
+			}
 			reported = time.Now()
 		}
 		if err := v.seek(expired, -2); sleep(v.e.Context, pause) != nil {
@@ -200,6 +203,16 @@ func (v *replicaVerifier) run(interval time.Duration) error {
 			return err
 		}
 	}
+}
+
+// countUnreadable counts the replicas whose last fetch has failed.
+func countUnreadable(codes map[replicaKey]int16) (n int) {
+	for _, code := range codes {
+		if code != 0 && code != kerr.OffsetNotAvailable.Code {
+			n++
+		}
+	}
+	return n
 }
 
 // fetch reads from one broker, and writes only that broker's elements of fetched.

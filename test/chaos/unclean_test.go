@@ -121,6 +121,9 @@ func TestUncleanElection(t *testing.T) {
 		m.start(m.nodes[0])
 		m.await(3, time.Minute)
 	}
-	out, _ = tool("dump-log", "--print-data-log", "--files", filepath.Join(old.Data(), "orders-0", name))
+	out, report = tool("dump-log", "--print-data-log", "--files", filepath.Join(old.Data(), "orders-0", name))
 	contains(out, "endTxnMarker: COMMIT", "payload: lost")
+	if report != "" {
+		t.Errorf("dump-log complains about the saved records: %s", report)
+	}
 }
