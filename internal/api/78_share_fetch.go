@@ -130,6 +130,11 @@ func (c *shareFetch) fetch(r *rpc.Request) *rpc.Pending {
 
 // attempt responds if there is something to report or if this is the last attempt.
 func (c *shareFetch) attempt(r *rpc.Request, last bool) *rpc.Pending {
+	// A client that is already above its quota acquires nothing. Otherwise each new connection
+	// would get another burst, and the pauses would grow until they outlast the locks.
+	if c.Broker.Quotas.add(c.quota, 0) > 0 {
+		return c.respond(r)
+	}
 	last = last || !r.Now.Before(c.deadline)
 	pending := &rpc.Pending{Deadline: c.deadline}
 	for _, p := range c.open {

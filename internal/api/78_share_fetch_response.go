@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/wire"
 )
 
-// respond sends the response. A client above its quota still gets its records and pauses
+// respond sends the response. A client gets the records that take it above its quota, and pauses
 // afterwards. Withholding them would leave them locked, and use up one of their deliveries.
 func (c *shareFetch) respond(r *rpc.Request) *rpc.Pending {
 	resp := kmsg.NewPtrShareFetchResponse()

@@ -257,6 +257,25 @@ func TestShareFetchBytes(t *testing.T) {
 	}
 }
 
+// TestShareFetchAboveQuota tests that members can't add up their bursts, and that a new connection
+// doesn't help.
+func TestShareFetchAboveQuota(t *testing.T) {
+	c := newCrew(newBank(t))
+	c.limit(1000, "consumer_byte_rate")
+	for range 3 {
+		c.write(strings.Repeat("x", 6000))
+	}
+	c.takes("a", 9, "0-0*1 in 1")
+	c.takes("a", 9, "1-1*1 in 1")
+	c.conn = &rpc.Conn{ID: "second", Listener: c.conn.Listener}
+	r, p := c.begin(c.shares.ShareFetch, c.fetchOf("b", 9))
+	if c.gets(r, p, ""); r.Response.Throttle < 2*time.Second || r.Response.Throttle > 3*time.Second {
+		t.Errorf("muted for %v", r.Response.Throttle)
+	}
+	c.now = c.now.Add(12 * time.Second)
+	c.takes("b", 9, "2-2*1 in 1")
+}
+
 func TestShareDeadLetters(t *testing.T) {
 	c := newCrew(newBank(t))
 	c.configure("errors.deadletterqueue.topic.name", "dlq.a")
