@@ -152,9 +152,23 @@ func (c *shareFetch) attempt(r *rpc.Request, last bool) *rpc.Pending {
 	pending.Abandon = forget
 	pending.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
 		forget()
-		return c.attempt(r, expired)
+		return c.attempt(r, c.dropForbidden(r) || expired)
 	}
 	return pending
+}
+
+// dropForbidden fails the partitions that the client may no longer read, and reports whether there
+// were any.
+func (c *shareFetch) dropForbidden(r *rpc.Request) bool {
+	before := len(c.open)
+	c.open = slices.DeleteFunc(c.open, func(p *sharePart) bool {
+		err := c.Broker.Authorize.topic(r, kmsg.ACLOperationRead, p.from.Replica().Partition().Topic)
+		if err != nil {
+			p.listed, p.fetchErr.code = true, kerr.Code(err)
+		}
+		return err != nil
+	})
+	return len(c.open) < before
 }
 
 func (c *shareFetch) hasMinBytes() bool {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/delivery"
@@ -274,6 +275,17 @@ func TestShareFetchAboveQuota(t *testing.T) {
 	}
 	c.now = c.now.Add(12 * time.Second)
 	c.takes("b", 9, "2-2*1 in 1")
+}
+
+// TestShareFetchLosesPermission revokes READ on the topic while a fetch is waiting.
+func TestShareFetchLosesPermission(t *testing.T) {
+	c, reads := newCrew(newBank(t)), true
+	c.world.Authorize = func(_ *rpc.Conn, a auth.Action) bool {
+		return reads || a.Operation != kmsg.ACLOperationRead || a.Type != kmsg.ACLResourceTypeTopic
+	}
+	c.waits("a", func() { reads = false; c.write("private") }, "error 29, leader 0 of 0")
+	reads = true
+	c.takes("a", 9, "0-0*1 in 1")
 }
 
 func TestShareDeadLetters(t *testing.T) {
