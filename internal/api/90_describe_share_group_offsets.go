@@ -6,6 +6,7 @@ package api
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,6 +25,12 @@ type (
 	sharePartitionOffset = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 )
 
+// maxDescribedShares limits the partitions that one request looks up. Each takes at most four bytes
+// in the request, and several hundred until its coordinator has answered. The value is a guess.
+const maxDescribedShares = 250_000
+
+var errTooManyShares = kerr.InvalidRequest.With("The request asks for more than %d partitions. Send several smaller ones.", maxDescribedShares)
+
 // DescribeShareGroupOffsets handles API 90.
 func (g *Groups) DescribeShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
@@ -34,6 +41,7 @@ func (g *Groups) DescribeShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 	resp.Groups = make([]kmsg.DescribeShareGroupOffsetsResponseGroup, len(req.Groups))
 	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) { respond(r, resp) }}
 	done := afterAll(len(req.Groups), p.Complete)
+	asked := new(atomic.Int64)
 	for i, x := range req.Groups {
 		out := &resp.Groups[i]
 		out.GroupID = x.GroupID
@@ -45,7 +53,7 @@ func (g *Groups) DescribeShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 			out.ErrorCode = kerr.GroupAuthorizationFailed.Code
 			done()
 		case x.Topics == nil:
-			g.describeAllShared(r, out, done)
+			g.describeAllShared(r, asked, out, done)
 		default:
 			var allowed []sharedTopic
 			for _, t := range x.Topics {
@@ -55,14 +63,14 @@ func (g *Groups) DescribeShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 					allowed = append(allowed, t)
 				}
 			}
-			g.describeShared(allowed, out, done)
+			g.describeShared(allowed, asked, out, done)
 		}
 	}
 	return p
 }
 
 // describeAllShared adds all topics of a group that the client may describe to out.
-func (g *Groups) describeAllShared(r *rpc.Request, out *kmsg.DescribeShareGroupOffsetsResponseGroup, done func()) {
+func (g *Groups) describeAllShared(r *rpc.Request, asked *atomic.Int64, out *kmsg.DescribeShareGroupOffsetsResponseGroup, done func()) {
 	visible := g.Broker.Authorize.later(r, auth.Action{Operation: kmsg.ACLOperationDescribe, Type: kmsg.ACLResourceTypeTopic, Quiet: true})
 	var topics []sharedTopic
 	g.Shards.Do(g.Shards.Partition(out.GroupID), func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
@@ -74,16 +82,22 @@ func (g *Groups) describeAllShared(r *rpc.Request, out *kmsg.DescribeShareGroupO
 			done()
 			return
 		}
-		g.describeShared(slices.DeleteFunc(topics, func(t sharedTopic) bool { return visible != nil && !visible(t.Topic) }), out, done)
+		g.describeShared(slices.DeleteFunc(topics, func(t sharedTopic) bool { return visible != nil && !visible(t.Topic) }), asked, out, done)
 	})
 }
 
-// describeShared adds topics to out, in front of those that it has.
-func (g *Groups) describeShared(topics []sharedTopic, out *kmsg.DescribeShareGroupOffsetsResponseGroup, done func()) {
+// describeShared adds topics to out, in front of those that it has. asked counts the partitions of
+// the whole request.
+func (g *Groups) describeShared(topics []sharedTopic, asked *atomic.Int64, out *kmsg.DescribeShareGroupOffsetsResponseGroup, done func()) {
 	image, names := g.Broker.Image(), map[kafka.TopicID]string{}
 	req := &kmsg.ReadShareGroupStateSummaryRequest{GroupID: out.GroupID}
 	var unknown []sharedTopicOffsets
 	for _, x := range topics {
+		if asked.Add(int64(len(x.Partitions))) > maxDescribedShares {
+			out.Topics, out.ErrorCode, out.ErrorMessage = nil, errTooManyShares.Code, kerr.Message(errTooManyShares)
+			done()
+			return
+		}
 		t := image.Topic(x.Topic)
 		if t == nil {
 			unknown = append(unknown, noShareOffsets(x, nil))

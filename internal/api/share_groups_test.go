@@ -108,3 +108,16 @@ func TestShareGroupOffsetRequests(t *testing.T) {
 	f(kmsg.DeleteGroups, whole, `"Group":"g"`, 0)
 	f(kmsg.DeleteGroups, whole, `"ErrorCode":69`, 0)
 }
+
+// TestDescribeManyShareOffsets tests that the limit applies to all groups of a request together.
+func TestDescribeManyShareOffsets(t *testing.T) {
+	w, g, _ := newGroups(t)
+	w.ShareStates = newStartOffsets()
+	w.enableGroupProtocols()
+	x := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: "g", Topics: []sharedTopic{{Topic: "a", Partitions: make([]int32, 150_000)}}}
+	req := &kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{x, x}}
+	got := call(w, g.DescribeShareGroupOffsets, req, kmsg.NewPtrDescribeShareGroupOffsetsResponse()).Groups
+	if got[0].ErrorCode != 0 || got[1].ErrorCode != kerr.InvalidRequest.Code || len(got[1].Topics) > 0 {
+		t.Errorf("codes %d and %d, %d topics", got[0].ErrorCode, got[1].ErrorCode, len(got[1].Topics))
+	}
+}
