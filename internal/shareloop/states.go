@@ -107,15 +107,16 @@ func (s *States) enqueue(l lane, c *call) (wasIdle bool) {
 	return !busy
 }
 
-// take removes the calls for a lane's next request, which can name each partition only once.
-func (s *States) take(l lane) map[share.Key]*call {
+// take removes the calls for a lane's next request, which can name each partition only once. Calls
+// for the same summary share an answer, because clients can ask for it any number of times.
+func (s *States) take(l lane) map[share.Key][]*call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	calls := map[share.Key]*call{}
+	calls := map[share.Key][]*call{}
 	var later []*call
 	for _, c := range s.waiting[l] {
-		if calls[c.item.Key] == nil {
-			calls[c.item.Key] = c
+		if calls[c.item.Key] == nil || l.api == kmsg.ReadShareGroupStateSummary {
+			calls[c.item.Key] = append(calls[c.item.Key], c)
 		} else {
 			later = append(later, c)
 		}
@@ -133,19 +134,21 @@ func (s *States) sendNext(l lane) {
 	}
 	var items []share.Item
 	for _, k := range slices.SortedFunc(maps.Keys(calls), share.Key.Compare) {
-		items = append(items, calls[k].item)
+		items = append(items, calls[k][0].item)
 	}
 	s.opts.Send(l.to, share.Request(l.api, items), func(resp kmsg.Response, err error) {
 		if err == nil {
 			for _, result := range share.ResponseItems(l.group, resp) {
-				if c := calls[result.Key]; c != nil {
-					delete(calls, result.Key)
+				for _, c := range calls[result.Key] {
 					s.finish(c, result)
 				}
+				delete(calls, result.Key)
 			}
 		}
-		for _, c := range calls {
-			s.fail(c, kerr.CoordinatorNotAvailable)
+		for _, unanswered := range calls {
+			for _, c := range unanswered {
+				s.fail(c, kerr.CoordinatorNotAvailable)
+			}
 		}
 		s.sendNext(l)
 	})

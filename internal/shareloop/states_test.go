@@ -59,6 +59,29 @@ func TestBatching(t *testing.T) {
 	}
 }
 
+// TestRepeatedSummaries tests that a client can't cause one request after another by repeating a
+// partition.
+func TestRepeatedSummaries(t *testing.T) {
+	image, finished := clusterImage(t), 0
+	var responses []func()
+	s := NewStates(Options{ID: 1, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
+		responses = append(responses, func() { done(share.Response(kmsg.ReadShareGroupStateSummary, share.RequestItems(req)), nil) })
+	}})
+	for range 1000 {
+		s.Do(kmsg.ReadShareGroupStateSummary, item(0), func(got share.Item) {
+			if got.Err == nil {
+				finished++
+			}
+		})
+	}
+	for i := 0; i < len(responses); i++ {
+		responses[i]()
+	}
+	if len(responses) != 2 || finished != 1000 {
+		t.Errorf("%d requests; %d calls finished", len(responses), finished)
+	}
+}
+
 func TestRetries(t *testing.T) {
 	// The coordinator responds with failure until the outage is over.
 	f := func(partition int32, failure error, outage time.Duration, want error) {
