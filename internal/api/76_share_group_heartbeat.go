@@ -56,7 +56,7 @@ func (g *Groups) ShareGroupHeartbeat(r *rpc.Request) *rpc.Pending {
 		}
 		if next != nil {
 			// The member doesn't wait. A later heartbeat assigns the partitions or tries again.
-			g.initializeShareState(next, func(*kmsg.InitializeShareGroupStateResponse, error) {})
+			g.initializeShareState(next, false, func(*kmsg.InitializeShareGroupStateResponse, error) {})
 		}
 		return resp
 	})
@@ -68,11 +68,12 @@ func (g *Groups) shareProtocol() bool {
 }
 
 // initializeShareState sends a request to the share coordinators, and their response to the group's
-// shard. It calls done with that response and the shard's error.
-func (g *Groups) initializeShareState(req *kmsg.InitializeShareGroupStateRequest, done func(*kmsg.InitializeShareGroupStateResponse, error)) {
+// shard. It calls done with that response and the shard's error. chosen says whether a client has
+// chosen the offsets.
+func (g *Groups) initializeShareState(req *kmsg.InitializeShareGroupStateRequest, chosen bool, done func(*kmsg.InitializeShareGroupStateResponse, error)) {
 	g.Broker.ShareStates.Initialize(req, func(resp *kmsg.InitializeShareGroupStateResponse) {
 		g.Shards.Do(g.Shards.Partition(req.GroupID), func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-			return s.ShareStateInitialized(call, req.GroupID, resp)
+			return s.ShareStateInitialized(call, req.GroupID, resp, chosen)
 		}, func(_ kmsg.Response, err error) { done(resp, err) })
 	})
 }

@@ -41,7 +41,7 @@ func (g *Groups) AlterShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 			finish(err)
 			return
 		}
-		g.initializeShareState(next, func(stored *kmsg.InitializeShareGroupStateResponse, err error) {
+		g.initializeShareState(next, true, func(stored *kmsg.InitializeShareGroupStateResponse, err error) {
 			copyInitializationErrors(resp, stored)
 			finish(err)
 		})

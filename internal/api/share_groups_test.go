@@ -109,6 +109,49 @@ func TestShareGroupOffsetRequests(t *testing.T) {
 	f(kmsg.DeleteGroups, whole, `"ErrorCode":69`, 0)
 }
 
+// unevenOffsets is a startOffsets whose coordinator for partition 1 can be unavailable, and whose
+// deletions wait until the test continues them.
+type unevenOffsets struct {
+	*startOffsets
+	failing  bool
+	deletion func()
+}
+
+func (s *unevenOffsets) Initialize(req *kmsg.InitializeShareGroupStateRequest, done func(*kmsg.InitializeShareGroupStateResponse)) {
+	s.startOffsets.Initialize(req, func(resp *kmsg.InitializeShareGroupStateResponse) {
+		if s.failing {
+			delete(s.stored, startKey{resp.Topics[0].TopicID, 1})
+			resp.Topics[0].Partitions[1].ErrorCode = kerr.CoordinatorNotAvailable.Code
+		}
+		done(resp)
+	})
+}
+
+func (s *unevenOffsets) Delete(req *kmsg.DeleteShareGroupStateRequest, done func(*kmsg.DeleteShareGroupStateResponse)) {
+	s.deletion = func() { s.startOffsets.Delete(req, done) }
+}
+
+const (
+	alterBoth = `{"GroupID":"g","Topics":[{"Topic":"a","Partitions":[{"Partition":0,"StartOffset":7},{"Partition":1,"StartOffset":7}]}]}`
+	joinShare = `{"GroupID":"g","MemberID":"m","SubscribedTopicNames":["a"]}`
+)
+
+// TestShareOffsetsPartlySet tests that an offset reported as set survives the first member.
+func TestShareOffsetsPartlySet(t *testing.T) {
+	w, g, _ := newGroups(t)
+	state := &unevenOffsets{startOffsets: newStartOffsets(), failing: true}
+	w.ShareStates = state
+	w.enableGroupProtocols()
+	if got := errorCodes(w.route(g.Routes(), kmsg.AlterShareGroupOffsets, alterBoth)); got != "0 0 15" {
+		t.Fatalf("codes %s", got)
+	}
+	state.failing = false
+	w.route(g.Routes(), kmsg.ShareGroupHeartbeat, joinShare)
+	if a := w.Image().Topic("a"); state.stored[startKey{a.ID, 0}] != 7 || len(state.stored) != a.Len() {
+		t.Errorf("the group starts at %v", state.stored)
+	}
+}
+
 // TestDescribeManyShareOffsets tests that the limit applies to all groups of a request together.
 func TestDescribeManyShareOffsets(t *testing.T) {
 	w, g, _ := newGroups(t)

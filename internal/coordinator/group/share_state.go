@@ -144,8 +144,9 @@ func (s *Shard) awaitInitialization(now time.Time, group string, id kafka.TopicI
 }
 
 // ShareStateInitialized records the share coordinators' response. If a partition has failed, the
-// next heartbeat tries its whole topic again. The reply has no response.
-func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp *kmsg.InitializeShareGroupStateResponse) coordinator.Result {
+// next heartbeat tries its whole topic again. If a client has chosen the offsets, the heartbeat
+// only tries the failed partitions, so that the others keep theirs. The reply has no response.
+func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp *kmsg.InitializeShareGroupStateResponse, chosen bool) coordinator.Result {
 	g, err := s.shareGroup(group)
 	if err != nil {
 		return coordinator.Refuse(call, err)
@@ -157,7 +158,7 @@ func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp 
 		var code int16
 		for _, p := range x.Partitions {
 			code = cmp.Or(code, p.ErrorCode)
-			if sortedHas(t.initializing, p.Partition) { // not deleted in the meantime
+			if p.ErrorCode == 0 && sortedHas(t.initializing, p.Partition) { // not deleted in the meantime
 				done = append(done, p.Partition)
 			}
 		}
@@ -165,7 +166,8 @@ func (s *Shard) ShareStateInitialized(call coordinator.Call, group string, resp 
 			// The mark remains, because some partitions may have state that a deletion must find.
 			s.opts.Note("could not initialize a topic for the share group", "group", group, "topic", t.name, "error", kerr.ForCode(code))
 			s.timers.Cancel(initializationTimer(group, x.TopicID))
-		} else if len(done) > 0 {
+		}
+		if len(done) > 0 && (code == 0 || chosen) {
 			t.initializing, t.initialized = without(t.initializing, union(done)), union(t.initialized, done)
 			changed[x.TopicID] = t
 		}

@@ -35,7 +35,7 @@ func (w *topicWorld) initialized(req *kmsg.InitializeShareGroupStateRequest, err
 		resp.Topics = append(resp.Topics, x)
 	}
 	w.Do(func(s *Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return s.ShareStateInitialized(call, "g", resp)
+		return s.ShareStateInitialized(call, "g", resp, false)
 	})
 }
 
