@@ -70,8 +70,8 @@ func (g *Groups) DeleteGroups(r *rpc.Request) *rpc.Pending {
 // in p. It calls done with their error code for each such group, or with the shard's error.
 func (g *Groups) clearShareGroups(p *part, done func(codes map[string]int16, err error)) {
 	var next []*kmsg.DeleteShareGroupStateRequest
-	g.Shards.Do(p.partition, func(s *group.Shard, _ time.Time, call coordinator.Call) (out coordinator.Result) {
-		out, next = s.ClearShareGroups(call, p.groups)
+	g.Shards.Do(p.partition, func(s *group.Shard, now time.Time, call coordinator.Call) (out coordinator.Result) {
+		out, next = s.ClearShareGroups(now, call, p.groups)
 		return out
 	}, func(_ kmsg.Response, err error) {
 		if err != nil {

@@ -39,8 +39,8 @@ func (g *Groups) DeleteShareGroupOffsets(r *rpc.Request) *rpc.Pending {
 	}
 	p, finish := respondLater(req, resp)
 	var next *kmsg.DeleteShareGroupStateRequest
-	g.Shards.Do(g.Shards.Partition(req.GroupID), func(s *group.Shard, _ time.Time, call coordinator.Call) (out coordinator.Result) {
-		out, next = s.DeleteShareGroupOffsets(call, req.GroupID, allowed)
+	g.Shards.Do(g.Shards.Partition(req.GroupID), func(s *group.Shard, now time.Time, call coordinator.Call) (out coordinator.Result) {
+		out, next = s.DeleteShareGroupOffsets(now, call, req.GroupID, allowed)
 		return out
 	}, func(got kmsg.Response, err error) {
 		if err == nil {

@@ -152,6 +152,23 @@ func TestShareOffsetsPartlySet(t *testing.T) {
 	}
 }
 
+// TestShareMemberJoinsDuringDeletion tests that a slow deletion can't remove the state that was
+// created for a new member. The group would never create it again.
+func TestShareMemberJoinsDuringDeletion(t *testing.T) {
+	w, g, _ := newGroups(t)
+	state := &unevenOffsets{startOffsets: newStartOffsets()}
+	w.ShareStates = state
+	w.enableGroupProtocols()
+	w.route(g.Routes(), kmsg.AlterShareGroupOffsets, alterBoth)
+	w.route(g.Routes(), kmsg.DeleteShareGroupOffsets, `{"GroupID":"g","Topics":[{"Topic":"a"}]}`)
+	w.route(g.Routes(), kmsg.ShareGroupHeartbeat, joinShare)
+	state.deletion()
+	w.route(g.Routes(), kmsg.ShareGroupHeartbeat, joinShare)
+	if len(state.stored) != w.Image().Topic("a").Len() {
+		t.Errorf("the group starts at %v", state.stored)
+	}
+}
+
 // TestDescribeManyShareOffsets tests that the limit applies to all groups of a request together.
 func TestDescribeManyShareOffsets(t *testing.T) {
 	w, g, _ := newGroups(t)

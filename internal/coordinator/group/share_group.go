@@ -169,7 +169,7 @@ func (g *shareGroup) loaded(s *Shard, now time.Time, _ *coordinator.Result) {
 	}
 	// The previous coordinator's requests may still be under way.
 	for _, id := range g.stored.topicIDs() {
-		if len(g.stored[id].initializing) > 0 {
+		if g.stored[id].busy() {
 			s.awaitInitialization(now, g.id, id)
 		}
 	}

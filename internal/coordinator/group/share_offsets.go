@@ -79,7 +79,7 @@ func (s *Shard) emptyShareGroup(id string) (*shareGroup, error) {
 
 // DeleteShareGroupOffsets starts to delete an empty share group's progress in some topics. In the
 // response, the topics that are being deleted have an id. ShareStateDeleted is the last step.
-func (s *Shard) DeleteShareGroupOffsets(call coordinator.Call, group string, topics []string) (coordinator.Result, *kmsg.DeleteShareGroupStateRequest) {
+func (s *Shard) DeleteShareGroupOffsets(now time.Time, call coordinator.Call, group string, topics []string) (coordinator.Result, *kmsg.DeleteShareGroupStateRequest) {
 	g, err := s.emptyShareGroup(group)
 	if err != nil {
 		return coordinator.Refuse(call, err), nil
@@ -104,18 +104,18 @@ func (s *Shard) DeleteShareGroupOffsets(call coordinator.Call, group string, top
 	}
 	resp.Topics = append(resp.Topics, refused...)
 	out := coordinator.Answer(call, resp)
-	next := s.markDeleting(g, ids, &out)
+	next := s.markDeleting(now, g, ids, &out)
 	return out, next
 }
 
 // ClearShareGroups starts to delete all progress of those groups that are empty share groups.
 // DeleteGroups is the last step.
-func (s *Shard) ClearShareGroups(call coordinator.Call, groups []string) (out coordinator.Result, next []*kmsg.DeleteShareGroupStateRequest) {
+func (s *Shard) ClearShareGroups(now time.Time, call coordinator.Call, groups []string) (out coordinator.Result, next []*kmsg.DeleteShareGroupStateRequest) {
 	out = coordinator.Answer(call, nil)
 	out.Split = true
 	for _, name := range groups {
 		if g, err := s.emptyShareGroup(name); err == nil {
-			if req := s.markDeleting(g, g.stored.topicIDs(), &out); len(req.Topics) > 0 {
+			if req := s.markDeleting(now, g, g.stored.topicIDs(), &out); len(req.Topics) > 0 {
 				next = append(next, req)
 			}
 		}
@@ -124,7 +124,7 @@ func (s *Shard) ClearShareGroups(call coordinator.Call, groups []string) (out co
 }
 
 // markDeleting adds the record that marks topics to out, and returns the request to delete them.
-func (s *Shard) markDeleting(g *shareGroup, ids []kafka.TopicID, out *coordinator.Result) *kmsg.DeleteShareGroupStateRequest {
+func (s *Shard) markDeleting(now time.Time, g *shareGroup, ids []kafka.TopicID, out *coordinator.Result) *kmsg.DeleteShareGroupStateRequest {
 	req, changed := &kmsg.DeleteShareGroupStateRequest{GroupID: g.id}, shareState{}
 	for _, id := range ids {
 		stored, t := g.stored[id], s.image.TopicByID(id)
@@ -132,6 +132,9 @@ func (s *Shard) markDeleting(g *shareGroup, ids []kafka.TopicID, out *coordinato
 		if t == nil {
 			continue
 		}
+		// If a new member's initialization overtook this request, the group would count the
+		// partitions as initialized although their state is gone.
+		s.awaitInitialization(now, g.id, id)
 		x := kmsg.DeleteShareGroupStateRequestTopic{TopicID: id}
 		for p := range int32(t.Len()) {
 			// The mark of an earlier attempt doesn't say which partitions had state.

@@ -34,6 +34,9 @@ type shareTopic struct {
 	deleting                  bool
 }
 
+// busy reports whether a request to the share coordinators may be under way.
+func (t shareTopic) busy() bool { return len(t.initializing) > 0 || t.deleting }
+
 // readShareState converts a record, which is nil for a tombstone.
 func readShareState(v *schema.ShareGroupStatePartitionMetadataValue) shareState {
 	if v == nil {
@@ -94,7 +97,7 @@ func (c *shareChange) initializeNew() *kmsg.InitializeShareGroupStateRequest {
 			continue
 		}
 		stored := c.g.stored[t.ID]
-		if len(stored.initialized) >= t.Len() || len(stored.initializing) > 0 && c.s.timers.Has(initializationTimer(c.g.id, t.ID)) {
+		if len(stored.initialized) >= t.Len() || stored.busy() && c.s.timers.Has(initializationTimer(c.g.id, t.ID)) {
 			continue
 		}
 		// In a new topic, share.auto.offset.reset decides where the group starts. A partition added
@@ -137,7 +140,7 @@ func initializationTimer(group string, id kafka.TopicID) timer {
 	return timer{shareInitialization, group, id.String()}
 }
 
-// awaitInitialization keeps heartbeats from repeating the initialization of a topic for a while.
+// awaitInitialization keeps heartbeats from initializing a busy topic for a while.
 func (s *Shard) awaitInitialization(now time.Time, group string, id kafka.TopicID) {
 	s.timers.Set(initializationTimer(group, id), now.Add(s.opts.Config().Millis("group.share.initialize.retry.interval.ms")),
 		func(time.Time) coordinator.Result { return coordinator.Result{} })
