@@ -57,6 +57,11 @@ type planner struct {
 	existing      func(topic string) int32
 	// fixed contains the repartition topics, and whether the application sets their partitions.
 	fixed map[string]bool
+	// waiting contains the subtopologies that have no input with a size yet, and their sinks from
+	// the first one without a size on. readers contains the subtopologies that wait for a topic.
+	// Without them, each round of sizeRepartitionTopics would look at all topics again.
+	waiting map[*subtopology][]string
+	readers map[string][]*subtopology
 }
 
 // Plan decides how many tasks and partitions the application needs. existing returns the number of
@@ -142,6 +147,15 @@ func (p *planner) sizeRepartitionTopics() error {
 			p.fixed[x.Name] = p.partitions[x.Name] != 0
 		}
 	}
+	p.waiting, p.readers = map[*subtopology][]string{}, map[string][]*subtopology{}
+	for _, s := range p.subtopologies {
+		if p.largestInput(s) == 0 {
+			p.waiting[s] = s.RepartitionSinkTopics
+			for _, x := range s.RepartitionSourceTopics {
+				p.readers[x.Name] = append(p.readers[x.Name], s)
+			}
+		}
+	}
 	for open := p.subtopologies; len(open) > 0; {
 		var left []*subtopology
 		for _, s := range open {
@@ -164,16 +178,31 @@ func (p *planner) sizeRepartitionTopics() error {
 
 // sizeSinks reports false if it needs the size of an input first.
 func (p *planner) sizeSinks(s *subtopology) bool {
+	if sinks, waits := p.waiting[s]; waits {
+		for len(sinks) > 0 && p.partitions[sinks[0]] != 0 { // another subtopology writes it too
+			sinks = sinks[1:]
+			p.waiting[s] = sinks
+		}
+		return len(sinks) == 0
+	}
+	n := p.largestInput(s)
+	for _, name := range s.RepartitionSinkTopics {
+		if p.partitions[name] == 0 {
+			p.partitions[name] = n
+			for _, reader := range p.readers[name] {
+				delete(p.waiting, reader)
+			}
+		}
+	}
+	return true
+}
+
+func (p *planner) largestInput(s *subtopology) int32 {
 	n := p.largest(s.SourceTopics)
 	for _, x := range s.RepartitionSourceTopics {
 		n = max(n, p.partitions[x.Name])
 	}
-	for _, name := range s.RepartitionSinkTopics {
-		if p.partitions[name] = cmp.Or(p.partitions[name], n); p.partitions[name] == 0 {
-			return false
-		}
-	}
-	return true
+	return n
 }
 
 // copartition gives the topics of each join the same size.

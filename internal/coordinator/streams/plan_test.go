@@ -3,9 +3,11 @@ package streams
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -52,10 +54,33 @@ func TestPlan(t *testing.T) {
 	f(writers+`{"RepartitionSourceTopics":[{"Topic":"r"},{"Topic":"s"}]`+joined, "r:5 s:5")
 	f(writers+`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":2},{"Topic":"s"}]`+joined, "r:2 s:2")
 	f(`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":2},{"Topic":"s","NumPartitions":1}]`+joined, "[{r=2, s=1}]")
+	f(writers+`{"RepartitionSourceTopics":[{"Topic":"q"}],"RepartitionSinkTopics":["r","s"]}`, "never used as a sink")
 	f(`{"RepartitionSourceTopics":[{"Topic":"r"}],"RepartitionSinkTopics":["r"]}`, "loops")
 	f(`{"RepartitionSourceTopics":[{"Topic":"r"}]`+joined, "does not read")
 	f(`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":-1}]}`, "negative")
 	f(`{"RepartitionSourceTopics":[{"Topic":"r","NumPartitions":2000000000}]}`, "more than 1048576 tasks")
 	f(`{},{}`, "same id")
 	f(strings.Repeat(`{},`, maxSubtopologies)+`{}`, "more than 5000")
+}
+
+// TestPlanOfLongChain plans a chain whose last subtopology has very many inputs. The coordinator
+// serves no other group in the meantime.
+func TestPlanOfLongChain(t *testing.T) {
+	chain := make([]kmsg.StreamsGroupHeartbeatRequestTopologySubtopology, maxSubtopologies)
+	for i := range chain {
+		chain[i].SubtopologyID, chain[i].RepartitionSinkTopics = strconv.Itoa(len(chain)-i), []string{fmt.Sprint("r", i+1)}
+		chain[i].RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: fmt.Sprint("r", i)}}
+	}
+	chain[0].RepartitionSourceTopics[0].NumPartitions = 2
+	last := &chain[len(chain)-1]
+	last.RepartitionSourceTopics = slices.Repeat(last.RepartitionSourceTopics, 500_000)
+	topology, err := NewTopology(&kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: chain})
+	if err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	p, err := topology.Plan(func(string) int32 { return 0 })
+	if took := time.Since(began); err != nil || p.tasks[last.SubtopologyID] != 2 || took > 20*time.Second {
+		t.Errorf("took %v: %v", took, err)
+	}
 }
