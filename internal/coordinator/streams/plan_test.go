@@ -84,3 +84,14 @@ func TestPlanOfLongChain(t *testing.T) {
 		t.Errorf("took %v: %v", took, err)
 	}
 }
+
+// TestRepeatedInputs tests that an input counts once. Responses list the partitions of each input.
+func TestRepeatedInputs(t *testing.T) {
+	p, err := planOf(t, `{"SourceTopics":["t3","t2","t3"]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := p.topology.Inputs(""); !slices.Equal(got, []string{"t3", "t2"}) {
+		t.Errorf("got %q", got)
+	}
+}

@@ -144,12 +144,17 @@ func (t *Topology) Reader(topic string) (subtopology string, ok bool) {
 	return subtopology, ok
 }
 
-// Inputs returns the topics that a subtopology reads.
-func (t *Topology) Inputs(subtopology string) []string {
+// Inputs returns the topics that a subtopology reads, each of them once.
+func (t *Topology) Inputs(subtopology string) (names []string) {
 	if s := t.byID[subtopology]; s != nil {
-		return inputs(s)
+		seen := map[string]bool{}
+		for _, name := range inputs(s) {
+			if !seen[name] {
+				names, seen[name] = append(names, name), true
+			}
+		}
 	}
-	return nil
+	return names
 }
 
 func inputs(s *subtopology) []string {
