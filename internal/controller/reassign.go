@@ -60,7 +60,8 @@ func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsReq
 	if err := c.checkAssignment(target, -1); err != nil {
 		return nil, err
 	}
-	if was := len(p.Replicas) - len(p.Adding); !anyFactor && len(target) != was {
+	// During a reassignment, the replication factor is that of its target.
+	if was := len(withoutAll(p.Replicas, p.Removing)); !anyFactor && len(target) != was {
 		return nil, kerr.InvalidReplicationFactor.With("The replication factor is changed from %d to %d", was, len(target))
 	}
 	// A reassignment may already be in progress. Replicas that it was adding and that are also in

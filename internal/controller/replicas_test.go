@@ -80,6 +80,29 @@ func TestOverriddenReassignment(t *testing.T) {
 	k.checkReplay()
 }
 
+func TestReassignmentKeepsFactorOfTarget(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(0, 1, 2, 3, 4)
+	k.create("a", -1, -1, []int32{0, 1})
+	move := func(anyFactor bool, want int16, replicas ...int32) {
+		t.Helper()
+		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+		req.Version, req.AllowReplicationFactorChange = 1, anyFactor
+		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "a", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}}}}
+		if got := k.do(req).(*kmsg.AlterPartitionAssignmentsResponse).Topics[0].Partitions[0].ErrorCode; got != want {
+			t.Errorf("move to %v: %v, want %v", replicas, kerr.ForCode(got), kerr.ForCode(want))
+		}
+	}
+	refused := kerr.InvalidReplicationFactor.Code
+	move(false, 0, 0, 2)
+	move(false, 0, 0, 3)
+	move(false, 0, 0, 4)
+	move(false, refused, 0, 3, 4)
+	move(true, 0, 0, 3, 4)
+	move(false, 0, 0, 2, 4)
+	move(false, refused, 0, 2)
+}
+
 // Racks of different sizes each get a replica of every partition. A dead broker counts for the
 // replication factor until it is unregistered.
 func TestUnevenRacks(t *testing.T) {
