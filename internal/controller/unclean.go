@@ -71,6 +71,7 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	}
 	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
 		copies, ok := c.copies(b, key, live)
+		b.next.AskSupersets(key, p.LastKnownELR[0])
 		if copies = unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1); ok && len(copies) > 0 {
 			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
 		}

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -68,6 +69,69 @@ func answerEnds(now time.Time, s *unclean.Survey, ends map[kafka.BrokerID]int64)
 					{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: end}}},
 				}}, nil)
 			}
+		}
+	}
+}
+
+// After a power cut of all brokers, the controller fences them one by one. So the last known leader
+// has led in an epoch without records.
+func TestLastLeaderLostWholeEpoch(t *testing.T) {
+	type epochs = []int32 // of each record in a log
+	f := func(other, leader epochs, want kafka.BrokerID) {
+		t.Helper()
+		k := newCluster(t, bootstrap(33))
+		k.c.opt.CompareCopies = true
+		k.run(1, 2)
+		k.create("t", -1, -1, []int32{1, 2})
+		for _, id := range []int32{1, 2, 1} { // leader epochs 1 to 3
+			k.gone(id)
+			k.now = k.now.Add(lateHeartbeat)
+			k.heartbeat(id)
+			k.alterISR(3-id, "t", 0, 1, 2)
+		}
+		k.gone(2)
+		k.gone(1)
+		for _, id := range []int32{2, 1} {
+			k.register(id, 2)
+			k.heartbeat(id)
+		}
+		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+		for res := k.c.Tick(k.now); res.Survey != nil; res = k.apply(res.Then()) {
+			answerLogs(k.now, res.Survey, map[kafka.BrokerID]epochs{1: leader, 2: other})
+		}
+		if p := k.partition("t", 0); p.Leader != want {
+			t.Errorf("logs %v and %v: want leader %d: %+v", other, leader, want, p)
+		}
+	}
+	f(epochs{1, 1, 3}, epochs{1, 1}, 2)
+	f(epochs{1, 1, 2, 3}, epochs{1}, 2)
+	f(epochs{1, 3, 3}, epochs{1, 1}, 1)
+	f(epochs{0, 0, 3}, epochs{0, 1}, 1)
+	f(epochs{1, 1}, epochs{1, 1}, 1)
+}
+
+// answerLogs answers for brokers whose logs have records with the given leader epochs.
+func answerLogs(now time.Time, s *unclean.Survey, logs map[kafka.BrokerID][]int32) {
+	for s.Start(now, unclean.Timeout); !s.Done(); {
+		for _, q := range s.Step(now) {
+			log := logs[q.To]
+			req, ok := q.Request.(*kmsg.FetchRequest)
+			if !ok {
+				q.Answer(now, &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{
+					{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: int64(len(log))}}},
+				}}, nil)
+				continue
+			}
+			p, asked := kmsg.NewFetchResponseTopicPartition(), req.Topics[0].Partitions[0].LastFetchedEpoch
+			switch end, _ := slices.BinarySearch(log, asked+1); {
+			case asked > log[len(log)-1]:
+				p.ErrorCode = kerr.OffsetOutOfRange.Code
+			case end == 0:
+				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = asked, 0
+			case end < len(log):
+				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = log[end-1], int64(end)
+			}
+			q.Answer(now, &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{TopicID: req.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil)
 		}
 	}
 }

@@ -54,6 +54,8 @@ type Copy struct {
 	open      []Transaction
 	low, high kafka.LeaderEpoch // the inclusive range of epochs that remain to be tried
 	found     kafka.LeaderEpoch // the lowest epoch so far that reaches End, or -1
+	leader    *Copy             // the last leader's copy, until this one is compared with it
+	extends   bool              // it has all records of the last leader's copy
 }
 
 func (c Copy) String() string {
@@ -82,6 +84,16 @@ func (s *Survey) Add(p Partition, candidates []Candidate) {
 		}
 		c := &Copy{Candidate: k, End: kafka.NoOffset, Epoch: kafka.NoLeaderEpoch, Err: errNoAnswer, of: p, found: kafka.NoLeaderEpoch, high: p.LeaderEpoch}
 		s.copies[p], s.byBroker[k.Broker] = append(s.copies[p], c), append(s.byBroker[k.Broker], c)
+	}
+}
+
+// AskSupersets makes the survey also compare the copies of a partition with that of its last
+// leader, for Supersets. It must be called after Add and before Start.
+func (s *Survey) AskSupersets(p Partition, leader kafka.BrokerID) {
+	if i := slices.IndexFunc(s.copies[p], func(c *Copy) bool { return c.Broker == leader }); i >= 0 {
+		for _, c := range s.copies[p] {
+			c.leader = s.copies[p][i]
+		}
 	}
 }
 
@@ -130,7 +142,7 @@ func Supersets(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) (fou
 	}
 	own := copies[i]
 	for _, c := range copies {
-		if c.Err == nil && c.End > own.End && (own.Epoch < 0 || c.Epoch == own.Epoch || c.Epoch == led) {
+		if c.Err == nil && c.End > own.End && (own.Epoch < 0 || c.Epoch == own.Epoch || c.Epoch == led || c.extends) {
 			found = append(found, c)
 		}
 	}
@@ -176,8 +188,11 @@ func (s *Survey) askEnds(copies []*Copy) {
 	})
 }
 
-// askEpochs takes one step of the binary search for each of one broker's copies.
-func (s *Survey) askEpochs(copies []*Copy) {
+// fetched returns the part of a Fetch response that belongs to a copy, or nil and the reason.
+type fetched func(*Copy) (*kmsg.FetchResponseTopicPartition, error)
+
+// fetchAtEnds sends one broker a Fetch at the ends of its copies, with the given last epochs.
+func (s *Survey) fetchAtEnds(copies []*Copy, epoch func(*Copy) kafka.LeaderEpoch, then func(fetched)) {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.SessionEpoch, req.MaxBytes = -1, -1, 1
 	for i, c := range copies {
@@ -186,7 +201,7 @@ func (s *Survey) askEpochs(copies []*Copy) {
 		}
 		t, p := &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.CurrentLeaderEpoch, p.PartitionMaxBytes = c.of.Partition, int32(c.of.LeaderEpoch), 1
-		p.FetchOffset, p.LastFetchedEpoch = c.End, int32(c.middle())
+		p.FetchOffset, p.LastFetchedEpoch = c.End, int32(epoch(c))
 		t.Partitions = append(t.Partitions, p)
 	}
 	ask(&s.Task, copies[0].Broker, req, func(resp *kmsg.FetchResponse, err error) {
@@ -196,10 +211,22 @@ func (s *Survey) askEpochs(copies []*Copy) {
 				answers[kafka.TopicIDPartition{TopicID: t.TopicID, Partition: p.Partition}] = &t.Partitions[i]
 			}
 		}
+		then(func(c *Copy) (*kmsg.FetchResponseTopicPartition, error) {
+			if p := answers[kafka.TopicIDPartition{TopicID: c.of.TopicID, Partition: c.of.Partition}]; p != nil {
+				return p, nil
+			}
+			return nil, cmp.Or(err, kerr.ForCode(resp.ErrorCode), errNoAnswer)
+		})
+	})
+}
+
+// askEpochs takes one step of the binary search for each of one broker's copies.
+func (s *Survey) askEpochs(copies []*Copy) {
+	s.fetchAtEnds(copies, (*Copy).middle, func(answer fetched) {
 		s.advance(copies, s.askEpochs, func(c *Copy) error {
-			switch p := answers[kafka.TopicIDPartition{TopicID: c.of.TopicID, Partition: c.of.Partition}]; {
-			case p == nil:
-				return cmp.Or(err, kerr.ForCode(resp.ErrorCode), errNoAnswer)
+			switch p, err := answer(c); {
+			case err != nil:
+				return err
 			case p.ErrorCode == kerr.OffsetOutOfRange.Code: // the log has no epoch this high
 				c.high = c.middle() - 1
 			case p.ErrorCode != 0:
@@ -238,5 +265,31 @@ func (s *Survey) advance(copies []*Copy, repeat func([]*Copy), take func(*Copy) 
 	}
 	if len(searching) > 0 {
 		s.askEpochs(searching)
+	}
+	s.compare(copies)
+}
+
+// compare looks at the partitions of these copies. If a copy is longer and newer than the last
+// leader's, it asks where the epoch of that leader's last record ends in the copy.
+func (s *Survey) compare(copies []*Copy) {
+	var brokers []kafka.BrokerID
+	due, leaders := map[kafka.BrokerID][]*Copy{}, map[*Copy]*Copy{}
+	for _, answered := range copies {
+		for _, c := range s.copies[answered.of] {
+			if l := c.leader; l != nil && l.Epoch >= 0 && c.Epoch > l.Epoch && c.End > l.End {
+				if due[c.Broker] == nil {
+					brokers = append(brokers, c.Broker)
+				}
+				due[c.Broker], leaders[c], c.leader = append(due[c.Broker], c), l, nil
+			}
+		}
+	}
+	for _, id := range brokers {
+		s.fetchAtEnds(due[id], func(c *Copy) kafka.LeaderEpoch { return leaders[c].Epoch }, func(answer fetched) {
+			for _, c := range due[id] {
+				p, err := answer(c)
+				c.extends = err == nil && p.ErrorCode == 0 && p.DivergingEpoch.Epoch == int32(leaders[c].Epoch) && p.DivergingEpoch.EndOffset >= leaders[c].End
+			}
+		})
 	}
 }
