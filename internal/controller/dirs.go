@@ -63,6 +63,10 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int32, p metadata.Partition, b *metadata.Broker, dir kafka.DirectoryID) []Record {
 	ch := c.change(t, id, &p)
 	ch.moved, ch.dir = b.ID, dir
+	if p.Leader != kafka.NoBroker && !b.HasDirectory(p.Directory(b.ID)) && b.HasDirectory(dir) {
+		// The broker may have replaced the lost log with an empty one, so it must leave the ELR.
+		ch.unclean = b.ID
+	}
 	after := p
 	if r := ch.build(); r != nil {
 		records = append(records, c.version(r))

@@ -180,6 +180,31 @@ func TestElectionAndLostDirectory(t *testing.T) {
 	}
 }
 
+// Broker 2 is eligible, and returns without the directory of its replica. It copies the partition
+// to its other directory, and must not lead before it has caught up.
+func TestReplacedReplicaIsNotEligible(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2)
+	id := k.create("t", -1, -1, []int32{1, 2}).TopicID
+	setTopicConfig(k, "t", "min.insync.replicas", "2")
+	k.gone(2)
+	k.register(2, 2, func(q *kmsg.BrokerRegistrationRequest) {
+		q.LogDirs, q.PreviousBrokerEpoch = [][16]byte{dir(2, 1)}, k.epoch(2)
+	})
+	k.heartbeat(2)
+	if p := k.partition("t", 0); !slices.Contains(p.ELR, 2) {
+		t.Fatalf("broker 2 is not eligible: %+v", p)
+	}
+	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 2, BrokerEpoch: k.epoch(2), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+		ID: dir(2, 1), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1)}},
+	}}})
+	k.gone(1)
+	if p := k.partition("t", 0); p.Leader != kafka.NoBroker {
+		t.Errorf("an empty replica leads: %+v", p)
+	}
+	k.checkInvariants(t)
+}
+
 func TestUncleanElectionByDynamicDefault(t *testing.T) {
 	k := newCluster(t, bootstrap(33))
 	k.run(1, 2)

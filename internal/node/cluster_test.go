@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
 	"github.com/highwater/highwater/internal/config"
@@ -165,4 +166,44 @@ func TestCluster(t *testing.T) {
 			}
 		}
 	}
+}
+
+// createOn creates topic t with one partition on the given brokers.
+func createOn(t *testing.T, cl *kgo.Client, replicas ...int32) {
+	t.Helper()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}}}
+	if resp, err := req.RequestWith(t.Context(), cl); err != nil || resp.Topics[0].ErrorCode != 0 {
+		t.Fatal(resp, err)
+	}
+}
+
+// TestRemovedReplicaIsNotEligible stops both replicas of a partition, and removes the files of the
+// follower. If it became the leader, the other replica would truncate all records.
+func TestRemovedReplicaIsNotEligible(t *testing.T) {
+	cs := formatCluster(t, 5, "min.insync.replicas=2")
+	nodes := startAll(t, cs)
+	defer func() {
+		for _, n := range nodes {
+			stop(t, n)
+		}
+	}()
+	cl := client(t, nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
+	createOn(t, cl, 1, 2)
+	err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr()
+	if cl.Close(); err != nil {
+		t.Fatal(err)
+	}
+	stop(t, nodes[1])
+	stop(t, nodes[0])
+	if err := os.RemoveAll(filepath.Join(cs[1].LogDirs[0], "t-0")); err != nil {
+		t.Fatal(err)
+	}
+	nodes[1] = start(t, cs[1])
+	nodes[0] = start(t, cs[0])
+	becomes(t, "1 [1 2]", func() string {
+		p, _ := nodes[0].Image().Topic("t").Partition(0)
+		return fmt.Sprint(p.Leader, p.ISR)
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/storage"
 	"github.com/highwater/highwater/internal/uplink"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -25,6 +26,13 @@ func (b *brokerSide) register(ctx context.Context) error {
 			break
 		}
 		previous = epoch
+	}
+	var dirs []*storage.Dir
+	for _, d := range b.n.brokerDirs() {
+		dirs = append(dirs, d.Dir)
+	}
+	if previous >= 0 && storage.LacksLogs(dirs) {
+		previous = -1 // otherwise the new, empty replica would remain an eligible leader
 	}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.BrokerID, req.ClusterID, req.IncarnationID = int32(b.n.id), b.n.identity.clusterID, randomUUID()

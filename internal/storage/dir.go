@@ -356,6 +356,30 @@ func (d *Dir) Loaded() {
 	}
 }
 
+// LacksLogs reports whether a partition with synced records in one of these directories now has a
+// log in none of them. Call it before the logs are opened.
+func LacksLogs(dirs []*Dir) bool {
+	present := map[kafka.TopicPartition]bool{}
+	for _, d := range dirs {
+		listed, _ := d.Partitions() // loading the logs reports the error
+		for _, p := range listed {
+			if p.Kind == Current || p.Kind == Future {
+				present[p.Partition] = true
+			}
+		}
+	}
+	return slices.ContainsFunc(dirs, func(d *Dir) bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		for tp, o := range d.loaded[recoveryPointsName] { // any order
+			if o > 0 && !present[tp] && tp.Topic != kafka.ClusterMetadataTopic {
+				return true
+			}
+		}
+		return false
+	})
+}
+
 // TakeMissing returns the partitions that are in the checkpoint but had no log at startup, with
 // their recovery points. It clears the list.
 func (d *Dir) TakeMissing() map[kafka.TopicPartition]kafka.Offset {
