@@ -188,7 +188,7 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		p, ok := t.Partition(r.partition.Partition)
 		d, was := s.dirOf(r.Log()), p.Directory(s.opts.ID)
 		switch {
-		case !ok:
+		case !ok, was == kafka.DirLost: // the replica had failed, and is being reported again
 		case was == d.ID:
 			former[d]++
 		case s.lacks(was) && p.Leader == kafka.NoBroker:

@@ -52,6 +52,23 @@ func TestMissingPartitions(t *testing.T) {
 	}
 }
 
+// A replica that had failed is reported in its directory again. The operator has nothing to do.
+func TestRepairedReplicaNeedsNoAdvice(t *testing.T) {
+	w := newWorld(t)
+	w.replay(topicRecord(1, "a"), partitionRecord(1, 0, self))
+	image, _ := w.delta.Apply()
+	w.set.Start(t0, image)
+	w.restart()
+	w.replay(change(1, 0, func(c *schema.PartitionChangeRecord) {
+		c.Leader, c.Directories = int32(kafka.NoBroker), []kafka.UUID{kafka.DirLost}
+	}))
+	image, _ = w.delta.Apply()
+	w.set.Start(t0, image)
+	if len(w.notes) != 0 || len(w.assigned) == 0 {
+		t.Errorf("notes %q, assigned %v", w.notes, w.assigned)
+	}
+}
+
 // TestDirectoryWithAnotherID starts with logs that the metadata places in a directory that this
 // node doesn't have. The message should suggest restoring the old id only if no other partition is
 // assigned to the directory's current id.
