@@ -307,22 +307,20 @@ func (v *clusterView) merge() {
 	}
 }
 
-// readConfigs asks each leader about its topics, because the default of min.insync.replicas may
-// differ between brokers. The highest value counts.
+// readConfigs asks each broker about all topics, because the default of min.insync.replicas may
+// differ between brokers, and any of them may be the next leader.
 func (m *maintenance) readConfigs(v *clusterView) error {
 	const minISR = "min.insync.replicas"
 	v.configs = map[string]map[string]string{}
-	led, highest := map[kafka.BrokerID][]string{}, map[string]int{}
-	for _, p := range v.Partitions {
-		led[p.Leader] = append(led[p.Leader], p.ID.Topic)
-	}
+	own, highest := map[kafka.BrokerID]map[string]int{}, map[string]int{}
 	for id, r := range v.reports {
-		if r.metadata == nil || led[id] == nil {
+		if r.metadata == nil || len(r.metadata.Topics) == 0 {
 			continue
 		}
+		own[id] = map[string]int{}
 		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, topic := range slices.Compact(led[id]) {
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		for _, t := range r.metadata.Topics {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: orNull(t.Topic),
 				ConfigNames: []string{minISR, leaderReplicas, followerReplicas}})
 		}
 		resp, err := m.askOnce(r.link, req)
@@ -344,10 +342,11 @@ func (m *maintenance) readConfigs(v *clusterView) error {
 				return fmt.Errorf("read %s of topic %s: %w", minISR, t.ResourceName, err)
 			}
 			v.configs[t.ResourceName], highest[t.ResourceName] = values, max(n, highest[t.ResourceName])
+			own[id][t.ResourceName] = n
 		}
 	}
 	for i, p := range v.Partitions {
-		v.Partitions[i].MinISR = highest[p.ID.Topic]
+		v.Partitions[i].MinISR, v.Partitions[i].NextMinISR = cmp.Or(own[p.Leader][p.ID.Topic], highest[p.ID.Topic]), highest[p.ID.Topic]
 	}
 	return nil
 }

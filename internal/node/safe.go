@@ -144,39 +144,43 @@ func (m *monitor) describeCluster(image *metadata.Image, q quorumState) (*safety
 		})
 	}
 	for t := range image.Topics() {
-		minISR, err := clusterMinISR(m.n.Config(), image, t.Name)
+		minISR, highest, err := clusterMinISR(m.n.Config(), image, t.Name)
 		if err != nil {
 			return nil, err
 		}
 		for id, p := range t.Partitions() {
 			c.Partitions = append(c.Partitions, safety.Partition{
 				ID: kafka.TopicPartition{Topic: t.Name, Partition: id}, Leader: p.Leader,
-				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: minISR,
+				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: cmp.Or(minISR[p.Leader], highest), NextMinISR: highest,
 			})
 		}
 	}
 	return c, nil
 }
 
-// clusterMinISR returns the highest min.insync.replicas that a leader of the topic may use. Without
-// ELR, the value can come from each broker's own config. We assume that their files agree.
-func clusterMinISR(c *config.Broker, image *metadata.Image, topic string) (int, error) {
+// clusterMinISR returns the min.insync.replicas that each broker uses for a topic. Without ELR, the
+// value can come from each broker's own config. We assume that their files agree.
+func clusterMinISR(c *config.Broker, image *metadata.Image, topic string) (byBroker map[kafka.BrokerID]int, highest int, err error) {
 	const key = "min.insync.replicas"
-	minISR := topicConfig(c, image, topic).MinISR
-	if _, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key); ok {
-		return minISR, nil
+	ofTopic, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
+	if ok {
+		ofTopic = strconv.Itoa(topicConfig(c, image, topic).MinISR) // an invalid value has no effect
 	}
-	_, inCluster := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
-	if _, inFile := c.Static(key); !inCluster && !inFile && !c.IsBroker {
-		return 0, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
+	ofCluster, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
+	ofFile, _ := c.Static(key)
+	if cmp.Or(ofTopic, ofCluster, ofFile) == "" && !c.IsBroker {
+		return nil, 0, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
 	}
+	byBroker = map[kafka.BrokerID]int{}
 	for b := range image.Brokers() {
-		text, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.ID))}, key)
-		if own, err := strconv.Atoi(text); err == nil {
-			minISR = max(minISR, own)
+		own, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.ID))}, key)
+		n, err := strconv.Atoi(strings.TrimSpace(cmp.Or(ofTopic, own, ofCluster, ofFile, "1")))
+		if err != nil {
+			return nil, 0, fmt.Errorf("read %s of topic %s: %w", key, topic, err)
 		}
+		byBroker[b.ID], highest = n, max(highest, n)
 	}
-	return minISR, nil
+	return byBroker, highest, nil
 }
 
 // quorumState is the leader's description of the quorum.

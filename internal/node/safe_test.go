@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // TestSafeOverHTTP asks controller 1 and broker 2, which has the only replica of a partition.
@@ -48,6 +49,36 @@ func TestSafeOverHTTP(t *testing.T) {
 	f("stop?broker=4294967298", "400", "must be a number")
 	f("remove-controller?controller=1,2", "400", "exactly one")
 	f("min-isr?value=1&topics=t", "400", `unknown parameter "topics"`)
+}
+
+// TestSafeWithOwnMinISR lets the leader need one in-sync replica, and its follower two.
+func TestSafeWithOwnMinISR(t *testing.T) {
+	nodes := startAll(t, formatCluster(t, 3, withHTTP, "min.insync.replicas=2"))
+	for _, n := range nodes {
+		defer stop(t, n)
+	}
+	cl := client(t, nodes[0])
+	defer cl.Close()
+	createOn(t, cl, 1, 2)
+	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
+	if resp, err := noELR.RequestWith(t.Context(), cl); err != nil || resp.ErrorCode != 0 {
+		t.Fatal(resp, err)
+	}
+	if resp, err := kadm.NewClient(cl).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("1")}}, 1); err != nil || resp[0].Err != nil {
+		t.Fatal(resp, err)
+	}
+	f := func(broker, want string) {
+		t.Helper()
+		becomes(t, want, func() string {
+			got := get(nodes[0].HTTPAddr(), "/safe/stop?broker="+broker)
+			if strings.Contains(got, want) {
+				return want
+			}
+			return got
+		})
+	}
+	f("2", `"safe":true`)
+	f("1", "t-0 would stop accepting writes")
 }
 
 // TestSafeWithSilentBroker asks while a broker is gone, but not yet fenced.

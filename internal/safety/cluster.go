@@ -43,8 +43,11 @@ type Partition struct {
 	Leader           kafka.BrokerID // or NoBroker
 	Replicas, ISR    []kafka.BrokerID
 	Adding, Removing []kafka.BrokerID
-	MinISR           int   // the topic's min.insync.replicas
+	MinISR           int   // the topic's min.insync.replicas, as its leader sees it
 	Size             int64 // of one replica in bytes; 0 if unknown
+	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
+	// ELR, each broker can have a default of its own.
+	NextMinISR int
 }
 
 // Move gives a partition new replicas.
@@ -135,6 +138,9 @@ func (c *Cluster) settled(p Partition) Partition {
 // min.insync.replicas for this.
 func (c *Cluster) completed(p Partition) Partition {
 	if len(c.awaited(p)) == 0 {
+		if slices.Contains(p.Removing, p.Leader) {
+			p.MinISR = max(p.MinISR, p.NextMinISR)
+		}
 		p.Replicas, p.ISR, p.Adding, p.Removing = p.Target(), without(p.ISR, p.Removing), nil, nil
 	}
 	return p

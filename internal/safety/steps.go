@@ -21,6 +21,11 @@ func Stop(c *Cluster, nodes ...kafka.BrokerID) Verdict {
 	for i, v := range c.Voters {
 		t.after.Voters[i].Live = v.Live && !slices.Contains(nodes, v.ID)
 	}
+	for i, p := range c.Partitions {
+		if slices.Contains(nodes, p.Leader) {
+			t.after.Partitions[i].MinISR = max(p.MinISR, p.NextMinISR)
+		}
+	}
 	return t.verdict()
 }
 
@@ -153,7 +158,7 @@ func SetMinISR(c *Cluster, minISR int, topics ...string) Verdict {
 	}
 	for i, p := range c.Partitions {
 		if _, named := found[p.ID.Topic]; named || len(topics) == 0 {
-			t.after.Partitions[i].MinISR, found[p.ID.Topic] = minISR, true
+			t.after.Partitions[i].MinISR, t.after.Partitions[i].NextMinISR, found[p.ID.Topic] = minISR, 0, true
 			if p.Leader == kafka.NoBroker && len(p.ISR) == 0 {
 				t.refuseFor(p.ID, Offline, "would stay offline: it has no leader, and the change makes the controller forget who may lead it")
 			}

@@ -44,6 +44,12 @@ func TestSteps(t *testing.T) {
 	f(move(1, 1), "twice")
 	f(move(5), "not registered")
 	f(move(), "at least one replica")
+	c.Partitions[0].MinISR, c.Partitions[0].NextMinISR = 1, 3
+	f(Stop(c, 2), yes)
+	f(Stop(c, 1), "in sync [2], min.insync.replicas=3")
+	f(move(1, 3, 4), yes)
+	f(move(2, 3, 4), "when its move ends")
+	c.Partitions[0].MinISR, c.Partitions[0].NextMinISR = 2, 0
 	c.Brokers[3].Free = new(int64(99))
 	f(Drain(c, 3), "broker 4 would receive 100 bytes, but has room for 99")
 	c.Brokers[3].Cordoned = true

@@ -217,6 +217,19 @@ func TestMaintenanceRoll(t *testing.T) {
 	c.awaitTool("doctor", 1, "Broker 3 has 6 replicas out of sync", "It is fenced", "Controller 3 is not in sync")
 }
 
+// TestMaintenanceOwnMinISR lets the leader need one in-sync replica, while its follower would need
+// two.
+func TestMaintenanceOwnMinISR(t *testing.T) {
+	c := newCluster(t, "min.insync.replicas=2")
+	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2", 0)
+	if r := startTool(t, "features", "--bootstrap-server", c.nodes[0].Addr(), "disable", "--feature", "eligible.leader.replicas.version"); !r.ends(0) {
+		t.Fatal(r.output)
+	}
+	c.awaitTool("configs --alter --broker 1 --add-config min.insync.replicas=1", 0)
+	c.awaitTool("safe stop 2", 0, "Yes, it is safe")
+	c.expectTool("safe stop 1", 1, "would stop accepting writes")
+}
+
 // TestMaintenanceVerification changes one byte of a follower's log.
 func TestMaintenanceVerification(t *testing.T) {
 	c := newCluster(t)
