@@ -9,6 +9,7 @@ package api
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,6 +39,7 @@ type produceCall struct {
 	acked   []*replica.Ack // one entry per partition in order; nil if there is nothing to wait for
 	denied  []error        // why each partition's transaction isn't verified, in order; or empty
 	pause   time.Duration  // demanded by producer_byte_rate
+	kept    bool           // the records no longer point into the connection's buffer
 	pending *rpc.Pending
 	wake    func()                             // completes pending
 	finish  func(r *rpc.Request, expired bool) // stage two; like wake, allocated only once
@@ -69,8 +71,19 @@ func (c *produceCall) put() {
 	c.Produce.Put()
 	c.Produce, c.broker, c.pending = nil, nil, nil
 	clear(c.acked)
-	c.acked, c.denied = c.acked[:0], nil
+	c.acked, c.denied, c.kept = c.acked[:0], nil, false
 	produceCalls.Put(c)
+}
+
+// keepBody copies the request before a wait, because r.Body is only valid until the handler
+// returns. If it reports false, the request has failed.
+func (c *produceCall) keepBody(r *rpc.Request) bool {
+	if !c.kept && !c.Decode(slices.Clone(r.Body), r.Version, c.broker.Replicas().Intern) {
+		r.Response.Fail = errProduce
+		return false
+	}
+	c.kept = true
+	return true
 }
 
 func (c *produceCall) partitions() (n int) {

@@ -5,7 +5,6 @@ package api
 // usually 100 ms or more. So a follower first applies the metadata that it has already received.
 
 import (
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/rpc"
@@ -29,9 +28,7 @@ func (b *Broker) awaitLeadership(r *rpc.Request, c *produceCall) *rpc.Pending {
 	if done, _ := p.Done(); done {
 		return nil
 	}
-	// The body is only valid until the handler returns.
-	if !c.Decode(slices.Clone(r.Body), r.Version, b.Replicas().Intern) {
-		r.Response.Fail = errProduce
+	if !c.keepBody(r) {
 		return nil
 	}
 	return p

@@ -54,3 +54,17 @@ func TestRefusalNamesTheNewLeader(t *testing.T) {
 		t.Errorf("%+v, endpoints %+v", p, resp.Brokers)
 	}
 }
+
+// TestEarlyProduceBeginsTransaction waits twice: for the election, and then for the coordinator.
+func TestEarlyProduceBeginsTransaction(t *testing.T) {
+	b := newBank(t)
+	producer := b.init("x")
+	b.lead(1, 0, 2)
+	b.AfterMetadata = func(func()) {}
+	r, p := b.begin(b.world.Broker.Produce, b.produceIn("x", producer.ProducerID, 0, 0, 12))
+	b.lead(1, 0, 1)
+	finish(r, p)
+	if code := answer(t, r, kmsg.NewPtrProduceResponse()).Topics[0].Partitions[0].ErrorCode; code != 0 || b.asked != 1 {
+		t.Errorf("error code %d after %d questions to the coordinator", code, b.asked)
+	}
+}

@@ -66,9 +66,7 @@ func (b *Broker) verify(r *rpc.Request, c *produceCall) *rpc.Pending {
 	if len(v.parts) == 0 {
 		return nil
 	}
-	// The body is only valid until the handler returns.
-	if !c.Decode(slices.Clone(r.Body), r.Version, b.Replicas().Intern) {
-		r.Response.Fail = errProduce
+	if !c.keepBody(r) {
 		return nil
 	}
 	return b.ask(r, c, v)

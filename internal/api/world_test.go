@@ -144,6 +144,7 @@ func (w *world) begin(h rpc.Handler, req kmsg.Request) (*rpc.Request, *rpc.Pendi
 	for i := range r.Body {
 		r.Body[i] = 0xee
 	}
+	r.Body = nil
 	return r, p
 }
 
