@@ -58,7 +58,8 @@ type conn struct {
 	maxFrame int32
 	// now is the time of the last wake-up. It is the receive time of all requests from a single
 	// read.
-	now time.Time
+	now      time.Time
+	lastSent time.Time // now at the last write
 
 	out   *buffer // collected responses: out.b[:n]
 	n     int
@@ -321,9 +322,14 @@ const resetAfter = 50 * time.Millisecond
 // write succeeds, the response never comes, and they back off. After a reset the write fails, and
 // they reconnect at once.
 func (c *conn) resetIfIdle() {
-	if time.Since(time.UnixMilli(c.active.Load())) >= resetAfter && allDelivered(c.tcp) {
+	if c.idleFor(resetAfter) && allDelivered(c.tcp) {
 		_ = c.tcp.SetLinger(0) // an orderly close is correct too
 	}
+}
+
+// idleFor reports whether the last request and the last response are both at least d old.
+func (c *conn) idleFor(d time.Duration) bool {
+	return time.Since(c.lastSent) >= d && time.Since(time.UnixMilli(c.active.Load())) >= d
 }
 
 // wake makes the connection's goroutine check everything again. It doesn't block and may be called

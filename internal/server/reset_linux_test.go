@@ -53,3 +53,11 @@ func TestStopDeliversToSlowReaders(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestStopDoesNotResetAfterAResponse answers a request that has waited for a long time.
+func TestStopDoesNotResetAfterAResponse(t *testing.T) {
+	c := &conn{now: time.Now().Add(time.Hour)} // a busy machine must not make the response old
+	if c.sent(10); c.idleFor(resetAfter) {
+		t.Error("the connection counts as idle")
+	}
+}

@@ -270,6 +270,7 @@ func (c *conn) write(b []byte, more bool) error {
 // connection is not idle.
 func (c *conn) sent(n int) {
 	c.bytesOut += int64(n)
+	c.lastSent = c.now
 	if n >= window {
 		c.active.Store(time.Now().UnixMilli())
 	}
