@@ -6,6 +6,7 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -182,6 +183,15 @@ func createOn(t *testing.T, cl *kgo.Client, replicas ...int32) {
 // TestRemovedReplicaIsNotEligible stops both replicas of a partition, and removes the files of the
 // follower. If it became the leader, the other replica would truncate all records.
 func TestRemovedReplicaIsNotEligible(t *testing.T) {
+	t.Run("nothing is left", func(t *testing.T) { removeReplica(t, os.RemoveAll) })
+	t.Run("only an unfinished move is left", func(t *testing.T) {
+		removeReplica(t, func(dir string) error {
+			return errors.Join(os.RemoveAll(dir), os.Mkdir(dir+"."+strings.Repeat("a", 32)+"-future", 0o755))
+		})
+	})
+}
+
+func removeReplica(t *testing.T, remove func(dir string) error) {
 	cs := formatCluster(t, 5, "min.insync.replicas=2")
 	nodes := startAll(t, cs)
 	defer func() {
@@ -197,7 +207,7 @@ func TestRemovedReplicaIsNotEligible(t *testing.T) {
 	}
 	stop(t, nodes[1])
 	stop(t, nodes[0])
-	if err := os.RemoveAll(filepath.Join(cs[1].LogDirs[0], "t-0")); err != nil {
+	if err := remove(filepath.Join(cs[1].LogDirs[0], "t-0")); err != nil {
 		t.Fatal(err)
 	}
 	nodes[1] = start(t, cs[1])

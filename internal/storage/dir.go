@@ -363,7 +363,7 @@ func LacksLogs(dirs []*Dir) bool {
 	for _, d := range dirs {
 		listed, _ := d.Partitions() // loading the logs reports the error
 		for _, p := range listed {
-			if p.Kind == Current || p.Kind == Future {
+			if p.Kind == Current { // the copy of an unfinished move may be incomplete
 				present[p.Partition] = true
 			}
 		}
