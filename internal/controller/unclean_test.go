@@ -110,10 +110,16 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 	f(epochs{1, 1}, epochs{1, 1}, 1)
 }
 
-// answerLogs answers for brokers whose logs have records with the given leader epochs.
+// answerLogs answers for brokers whose logs have records with the given leader epochs. Every
+// other request to a broker fails.
 func answerLogs(now time.Time, s *unclean.Survey, logs map[kafka.BrokerID][]int32) {
-	for s.Start(now, unclean.Timeout); !s.Done(); {
+	fails := map[kafka.BrokerID]bool{}
+	for s.Start(now, time.Minute); !s.Done(); now = now.Add(10 * time.Millisecond) {
 		for _, q := range s.Step(now) {
+			if fails[q.To] = !fails[q.To]; fails[q.To] {
+				q.Answer(now, nil, kerr.NetworkException)
+				continue
+			}
 			log := logs[q.To]
 			req, ok := q.Request.(*kmsg.FetchRequest)
 			if !ok {

@@ -285,11 +285,27 @@ func (s *Survey) compare(copies []*Copy) {
 		}
 	}
 	for _, id := range brokers {
-		s.fetchAtEnds(due[id], func(c *Copy) kafka.LeaderEpoch { return leaders[c].Epoch }, func(answer fetched) {
-			for _, c := range due[id] {
-				p, err := answer(c)
-				c.extends = err == nil && p.ErrorCode == 0 && p.DivergingEpoch.Epoch == int32(leaders[c].Epoch) && p.DivergingEpoch.EndOffset >= leaders[c].End
-			}
-		})
+		s.askExtends(due[id], leaders)
 	}
+}
+
+// askExtends compares one broker's copies with those of their last leaders.
+func (s *Survey) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
+	s.fetchAtEnds(copies, func(c *Copy) kafka.LeaderEpoch { return leaders[c].Epoch }, func(answer fetched) {
+		var failed []*Copy
+		for _, c := range copies {
+			p, err := answer(c)
+			if err == nil {
+				err = kerr.ForCode(p.ErrorCode)
+			}
+			if err == nil {
+				c.extends = p.DivergingEpoch.Epoch == int32(leaders[c].Epoch) && p.DivergingEpoch.EndOffset >= leaders[c].End
+			} else if !permanent(err) && kerr.Code(err) != kerr.OffsetOutOfRange.Code {
+				failed = append(failed, c)
+			}
+		}
+		if len(failed) > 0 {
+			s.retry(func() { s.askExtends(failed, leaders) })
+		}
+	})
 }
