@@ -162,6 +162,9 @@ func (c *Controller) BrokerRefuses(id kafka.BrokerID, epoch kafka.BrokerEpoch, n
 // so that heartbeats queued for a busy controller keep their sessions alive.
 func (c *Controller) Heard(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
 	if p := c.heart.get(id); p != nil && p.epoch == epoch && at.After(p.last) && !at.Before(p.deafUntil) {
+		if p.presumed && c.heart.starting(id) {
+			c.heart.await(p, at)
+		}
 		p.last, p.session, p.presumed = at, true, false
 	}
 }
@@ -190,7 +193,7 @@ func (c *Controller) endSession(b *metadata.Broker) []Record {
 	p := c.heart.get(b.ID)
 	p.session, p.presumed = false, false
 	if c.heart.starting(b.ID) {
-		p.registered = time.Time{}
+		p.awaitedUntil = time.Time{}
 		c.electSoon()
 	}
 	if b.Fenced {

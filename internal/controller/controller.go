@@ -169,7 +169,7 @@ type Controller struct {
 // Activate.
 func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Offset, now time.Time) *Controller {
 	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next}
-	c.heart.begin(base, now)
+	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
@@ -209,6 +209,10 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			}
 			if x.Name == "unclean.leader.election.enable" {
 				c.electSoon()
+			}
+		case *schema.RegisterBrokerRecord:
+			if !c.heart.starting(kafka.BrokerID(x.BrokerID)) {
+				c.electSoon() // its registration has left the elections for later
 			}
 		case *schema.UnregisterBrokerRecord:
 			c.electSoon() // an election may have been waiting for this broker

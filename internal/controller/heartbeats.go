@@ -14,6 +14,7 @@ import (
 // is not in the log, so a new controller measures every session from its own start.
 type heartbeats struct {
 	brokers btree.Map[kafka.BrokerID, *pulse]
+	timeout time.Duration // of a session
 }
 
 // pulse is the state of one broker.
@@ -32,9 +33,10 @@ type pulse struct {
 	// disconnected is when the process's connections were last observed to close. If no heartbeat
 	// has arrived since then, the process may have exited.
 	disconnected time.Time
-	// registered is when the process registered with this controller. It is reset when the broker
-	// is unfenced, or when elections no longer wait for it.
-	registered time.Time
+	// awaitedUntil is set while unclean elections wait for this broker to be unfenced.
+	awaitedUntil time.Time
+	// started is when the last full wait began. It is reset when the broker is unfenced.
+	started time.Time
 	// deafUntil is the time until which heartbeats are ignored because they were sent by a process
 	// that has since exited.
 	deafUntil time.Time
@@ -45,9 +47,13 @@ type pulse struct {
 	shutdown kafka.Offset
 }
 
-func (h *heartbeats) begin(base *metadata.Image, now time.Time) {
+func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time.Time) {
+	h.timeout = timeout
 	for b := range base.Brokers() {
 		h.brokers.Set(b.ID, &pulse{last: now, epoch: b.Epoch, session: !b.Fenced, presumed: true, offset: -1, recorded: kafka.Offset(b.Epoch), shutdown: -1})
+		if b.Fenced { // its first heartbeat would show that it is starting
+			h.get(b.ID).awaitedUntil = now.Add(silence)
+		}
 	}
 }
 
@@ -55,11 +61,14 @@ func (h *heartbeats) replay(at kafka.Offset, r schema.Record, now time.Time) {
 	switch r := r.(type) {
 	case *schema.RegisterBrokerRecord:
 		id, p := kafka.BrokerID(r.BrokerID), &pulse{epoch: kafka.BrokerEpoch(r.BrokerEpoch), offset: -1, recorded: at, shutdown: -1}
-		if r.Fenced {
-			p.registered = now
+		if old := h.get(id); old != nil {
+			p.started, p.awaitedUntil = old.started, old.awaitedUntil
+			if old.epoch == p.epoch { // the same process
+				p.last, p.session = old.last, old.session
+			}
 		}
-		if old := h.get(id); old != nil && old.epoch == p.epoch { // the same process
-			p.last, p.session, p.registered = old.last, old.session, old.registered
+		if r.Fenced {
+			h.await(p, now)
 		}
 		h.brokers.Set(id, p)
 	case *schema.UnregisterBrokerRecord:
@@ -67,7 +76,7 @@ func (h *heartbeats) replay(at kafka.Offset, r schema.Record, now time.Time) {
 	case *schema.BrokerRegistrationChangeRecord:
 		h.fenced(r.BrokerID, r.Fenced == 1)
 		if p := h.get(kafka.BrokerID(r.BrokerID)); p != nil && r.Fenced == -1 {
-			p.registered = time.Time{}
+			p.started, p.awaitedUntil = time.Time{}, time.Time{}
 		}
 	case *schema.FenceBrokerRecord:
 		h.fenced(r.ID, true)
@@ -85,18 +94,25 @@ func (h *heartbeats) get(id kafka.BrokerID) *pulse {
 	return p
 }
 
-// starting reports whether a broker has just registered and is not unfenced yet.
-func (h *heartbeats) starting(id kafka.BrokerID) bool {
-	p := h.get(id)
-	return p != nil && !p.registered.IsZero()
+// await makes unclean elections wait for a fenced broker that is alive. A broker that keeps
+// crashing during its start gets only one wait in ten session timeouts.
+func (h *heartbeats) await(p *pulse, now time.Time) {
+	if p.started.IsZero() || now.Sub(p.started) > 10*h.timeout {
+		p.started, p.awaitedUntil = now, now.Add(h.timeout)
+	}
 }
 
-// dropSlowStarts stops counting the brokers that registered before a given time as starting. It
-// reports whether there were any.
-func (h *heartbeats) dropSlowStarts(before time.Time) (dropped bool) {
+// starting reports whether unclean elections wait for a broker.
+func (h *heartbeats) starting(id kafka.BrokerID) bool {
+	p := h.get(id)
+	return p != nil && !p.awaitedUntil.IsZero()
+}
+
+// dropSlowStarts ends the waits whose time is up, and reports whether there were any.
+func (h *heartbeats) dropSlowStarts(now time.Time) (dropped bool) {
 	h.brokers.Scan(func(_ kafka.BrokerID, p *pulse) bool {
-		if !p.registered.IsZero() && p.registered.Before(before) {
-			p.registered, dropped = time.Time{}, true
+		if !p.awaitedUntil.IsZero() && p.awaitedUntil.Before(now) {
+			p.awaitedUntil, dropped = time.Time{}, true
 		}
 		return true
 	})

@@ -65,7 +65,7 @@ func (c *Controller) Tick(now time.Time) Result {
 		interval := c.opt.SessionTimeout / 8
 		late := now.Sub(p.fence) > interval
 		p.fence = after(now, interval)
-		if c.heart.dropSlowStarts(now.Add(-c.opt.SessionTimeout)) {
+		if c.heart.dropSlowStarts(now) {
 			c.electSoon()
 		}
 		if late {

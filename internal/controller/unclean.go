@@ -4,9 +4,9 @@ package controller
 // election with several candidates takes two decisions instead. The first leaves the partition
 // without a leader and returns a survey of the candidates. The second elects the best copy.
 //
-// An automatic election also waits for replicas whose brokers are starting, but only for one
-// session timeout. Otherwise the registration of a broker with the complete log could set off an
-// election that it can't take part in.
+// An automatic election also waits for replicas whose brokers are starting, for about one
+// session timeout each. Otherwise the registration of a broker with the complete log could set off
+// an election that it can't take part in.
 
 import (
 	"math"
