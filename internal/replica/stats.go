@@ -67,8 +67,8 @@ type Stats struct {
 	Partitions []PartitionStats // without the offline ones
 	Offline    int
 	// FollowerLag contains, for each other broker, the most offsets by which it is behind in a
-	// partition that this broker leads. A follower that hasn't fetched in this leader epoch lacks at
-	// least the records of this epoch.
+	// partition that this broker leads. A follower that hasn't fetched in this leader epoch lacks
+	// at least the records of this epoch.
 	FollowerLag map[kafka.BrokerID]int64
 }
 
