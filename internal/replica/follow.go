@@ -112,6 +112,11 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 		if log.EndOffset() != p.Offset {
 			return ErrSuperseded
 		}
+		if r.unverifiableLocked(log, p, f.LogStart) {
+			if err := log.TruncateFullyAndStartAt(p.Offset, kafka.NoOffset, now); err != nil {
+				return r.logErrorLocked(err)
+			}
+		}
 		if v != nil && len(v.Batches) > 0 {
 			if a, err = appendCopy(now, log, v); err != nil {
 				var unexpected *storage.UnexpectedOffsetError
@@ -122,7 +127,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			}
 			r.Count(ReplicationBytesIn, int64(v.InputBytes))
 		}
-		r.lag, r.lagRole = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
+		r.lag, r.fetchedIn = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
 		s.consumers = r.followHighWatermarkLocked(log, f.HighWatermark)
 		if start := min(f.LogStart, r.highWatermark.Load()); start > log.StartOffset() {
 			if _, err := log.AdvanceStartOffset(start); err != nil {
@@ -141,6 +146,18 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 		return r.flushCopy(log, a.LastOffset+1)
 	}
 	return nil
+}
+
+// unverifiableLocked reports whether the log may contain records that the leader never had, although
+// the leader has accepted a fetch at its end. A leader can only check the records that it still has.
+//
+// Such a log must be emptied. Moving its start isn't enough, because a crash can undo that.
+func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart kafka.Offset) bool {
+	if leaderStart != p.Offset || log.Size() == 0 || r.highWatermark.Load() >= p.Offset {
+		return false
+	}
+	verified := p.LastEpoch == p.LeaderEpoch || r.fetchedIn != nil && r.fetchedIn.epoch == p.LeaderEpoch
+	return !verified
 }
 
 // appendCopy appends batches received from the leader. After DeleteRecords, the leader's log start

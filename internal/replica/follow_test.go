@@ -34,3 +34,32 @@ func TestTruncationBelowHighWatermark(t *testing.T) {
 		t.Errorf("high watermark %d, want 3", r.HighWatermark())
 	}
 }
+
+// A former leader has records that were never committed. The new leader has written others at these
+// offsets and deleted them again, so it can't report the divergence. If the follower only moved its
+// log start, a crash could bring its own records back.
+func TestUncommittedRecordsBelowLeadersStart(t *testing.T) {
+	f := func(committed bool, leaderStart, wantBatches int64) {
+		t.Helper()
+		w := newWorld(t)
+		r := w.led(2)
+		appendTo(t, r, 1, batch(t, 3, t0.UnixMilli(), -1, 0))
+		if committed {
+			if _, err := w.fetch(r, 2, 3); err != nil {
+				t.Fatal(err)
+			}
+		}
+		size := r.Log().Size()
+		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+		at, _ := r.Position()
+		if err := r.AppendFetched(t0, at, Fetched{HighWatermark: 3, LogStart: leaderStart}); err != nil {
+			t.Fatal(err)
+		}
+		if log := r.Log(); log.Size() != wantBatches*size || log.StartOffset() != leaderStart || log.EndOffset() != 3 || r.HighWatermark() != 3 {
+			t.Errorf("%d bytes, offsets %d to %d, high watermark %d", log.Size(), log.StartOffset(), log.EndOffset(), r.HighWatermark())
+		}
+	}
+	f(false, 3, 0)
+	f(false, 2, 1) // the leader has checked the last record, and so all of them
+	f(true, 3, 1)
+}

@@ -43,10 +43,11 @@ type Replica struct {
 	minISR    int
 	after     after // state of the step that holds the lock; a field to avoid an allocation
 
+	fetchedIn *role // the role during the last fetch that a leader has accepted
+
 	// These fields are only for metrics.
 	countedISR int   // size of the ISR at the last call of countISRLocked
 	lag        int64 // see PartitionStats.Lag
-	lagRole    *role // the role in which lag was measured
 }
 
 // role records whether this broker leads the partition in a given leader epoch, and which broker

@@ -148,7 +148,7 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leader == nil {
-		if ro := r.role.Load(); r.lagRole != nil && r.lagRole.epoch == ro.epoch {
+		if ro := r.role.Load(); r.fetchedIn != nil && r.fetchedIn.epoch == ro.epoch {
 			p.Lag = r.lag
 		}
 		return p

@@ -21,10 +21,11 @@ func TestOperations(t *testing.T) {
 		"changes of "+minISRKey, "changes of "+retentionKey, "changes of "+leaderThrottledKey, "changes of "+followerThrottledKey)
 }
 
-// TestRareOperations runs the seeds of two rare situations.
+// TestRareOperations runs the seeds of rare situations.
 func TestRareOperations(t *testing.T) {
 	checkSeed(t, operated(nil), 2350) // a crash brings back deleted records on a leader
 	checkSeed(t, operated(nil), 2510) // a follower is out of range with two fetches in flight
+	checkSeed(t, operated(nil), 4991) // a follower diverges below the leader's log start
 }
 
 // TestLogErrors adds I/O errors in the partitions' logs to the faults of TestOperations.
