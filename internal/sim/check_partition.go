@@ -301,6 +301,20 @@ func (k *partitionCheck) acked(partition int32, offset kafka.Offset, id uint64) 
 	}
 }
 
+// logEnds returns the log end offset of each replica, or -1 for one without a log.
+func (k *partitionCheck) logEnds(id int32, replicas []kafka.BrokerID) (ends []kafka.Offset) {
+	for _, m := range replicas {
+		end := kafka.NoOffset
+		if b := k.c.node(m).broker; b != nil && b.replicas != nil {
+			if r, err := b.replicas.Lookup(topicName, id); err == nil {
+				end = r.Log().EndOffset()
+			}
+		}
+		ends = append(ends, end)
+	}
+	return ends
+}
+
 // converged checks at the end of a run that all replicas are equal and in the ISR.
 func (k *partitionCheck) converged(partitions int) {
 	if k.calmAcks == 0 {
@@ -309,7 +323,7 @@ func (k *partitionCheck) converged(partitions int) {
 	for id := range int32(partitions) {
 		p, ok := k.partition(id)
 		if !ok || p.Leader == kafka.NoBroker || len(p.ISR) != len(p.Replicas) {
-			k.c.w.Fail("D18", "partition %d has leader %d and ISR %v of %v after healing", id, p.Leader, p.ISR, p.Replicas)
+			k.c.w.Fail("D18", "partition %d has leader %d and ISR %v of %v after healing; the logs end at %v", id, p.Leader, p.ISR, p.Replicas, k.logEnds(id, p.Replicas))
 			continue
 		}
 		k.checkMoved(id, &p)

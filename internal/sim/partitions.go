@@ -214,6 +214,13 @@ type producer struct {
 	to map[kafka.BrokerID]*client
 }
 
+// farBehind reports whether a follower has a long way to go. With small fetches, a lone leader may
+// accept records faster than any follower could copy them, so producers wait after the faults.
+func (d *partitions) farBehind(id int32) bool {
+	p, ok := d.partition(id)
+	return ok && len(p.ISR) < len(p.Replicas) && slices.Min(d.logEnds(id, p.Replicas)) < d.end(id)-500
+}
+
 func (p *producer) produce() {
 	w := p.d.c.w
 	r := w.Rand("producers")
@@ -223,7 +230,7 @@ func (p *producer) produce() {
 	next := func() { w.After(time.Duration(r.Int64N(int64(2*p.d.cfg.ProduceEvery)))+time.Millisecond, p.produce) }
 	partition := int32(r.IntN(p.d.cfg.Partitions))
 	n := p.d.leader(partition)
-	if n == nil {
+	if n == nil || p.d.c.calm && p.d.farBehind(partition) {
 		w.After(100*time.Millisecond, p.produce)
 		return
 	}
