@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"strconv"
 	"sync"
@@ -13,7 +14,8 @@ import (
 
 // TestReplaceKafka replaces Apache Kafka with Highwater in a live cluster, one node at a time and
 // under load, and then switches back to Kafka. Afterwards, every acknowledged record should be
-// present exactly once and in order, and all replicas should be identical.
+// present exactly once and in order, and all replicas should be identical. The test prints how long
+// writes paused in each step.
 func TestReplaceKafka(t *testing.T) {
 	nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Kafka, Home: t.TempDir(), Properties: []string{"min.insync.replicas=2"}})
 	if err != nil {
@@ -40,6 +42,13 @@ func TestReplaceKafka(t *testing.T) {
 			}
 		})
 	}
+	progress := func(when string) {
+		t.Helper()
+		(&load{c: c, books: []*book{b}}).progress(when, time.Minute)
+	}
+	progress("at first")
+	var steps []string
+	marks := []time.Time{time.Now()}
 	replace := func(i int, by peer.Software) {
 		t.Helper()
 		if err := c.nodes[i].Stop(); err != nil {
@@ -51,13 +60,9 @@ func TestReplaceKafka(t *testing.T) {
 			t.Fatalf("node %d as %s: %v", i+1, by, err)
 		}
 		inSync := c.await(3, time.Minute)
-		before := b.acked.Load()
-		for end := time.Now().Add(time.Minute); b.acked.Load() < before+200; pause(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("nothing is acknowledged with node %d as %s", i+1, by)
-			}
-		}
-		t.Logf("node %d is %s: serves after %v, in sync %v later", i+1, by, took.Round(time.Millisecond), inSync.Round(time.Millisecond))
+		progress(fmt.Sprintf("with node %d as %s", i+1, by))
+		marks = append(marks, time.Now())
+		steps = append(steps, fmt.Sprintf("node %d is %s: serves after %v, in sync %v later", i+1, by, took.Round(time.Millisecond), inSync.Round(time.Millisecond)))
 	}
 	for i := range 3 {
 		replace(i, peer.Highwater)
@@ -69,6 +74,9 @@ func TestReplaceKafka(t *testing.T) {
 	wg.Wait()
 	for _, err := range b.errs[:min(len(b.errs), 10)] {
 		t.Error(err)
+	}
+	for i, longest := range b.longestPauses(marks, func(a ack) int32 { return a.partition }) {
+		t.Logf("%s; writes to a partition paused for at most %v", steps[i], longest)
 	}
 	t.Logf("%d records acknowledged", len(b.acks))
 	b.verify(t, c.addrs()...)
