@@ -104,10 +104,25 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 			if !known || was.PartitionEpoch != p.PartitionEpoch {
 				k.c.w.Log("partition %d: leader %d of epoch %d, ISR %v, ELR %v, last known ELR %v", id, p.Leader, p.LeaderEpoch, p.ISR, p.ELR, p.LastKnownELR)
 			}
+			if k.cancelledLastCopy(&was, &p) {
+				k.c.Stats["runs abandoned"]++
+				k.c.w.Abandon("a cancelled reassignment has removed the last intact copy")
+			}
 			k.electable(id, &p)
 			k.checkState(id, &p)
 		}
 	}
+}
+
+// cancelledLastCopy reports whether a cancelled reassignment has removed a replica with all
+// committed records, and left only those that have lost data. Kafka allows that too; see
+// docs/operations/failures.md.
+func (k *partitionCheck) cancelledLastCopy(was, now *metadata.Partition) bool {
+	intact := func(id kafka.BrokerID) bool {
+		return (was.InISR(id) || slices.Contains(was.ELR, id)) && !k.crashed[id].lossy
+	}
+	cancelled := slices.ContainsFunc(was.Adding, func(id kafka.BrokerID) bool { return !now.HasReplica(id) && intact(id) })
+	return cancelled && !slices.ContainsFunc(now.Replicas, intact)
 }
 
 func (k *partitionCheck) end(partition int32) kafka.Offset {

@@ -291,7 +291,7 @@ func (c *RaftCluster) Run() error {
 		c.workload(end.Add(c.cfg.Heal - 5*time.Second))
 	}
 	c.faults(end)
-	if err := w.Run(end); err != nil {
+	if err := w.Run(end); err != nil || w.abandoned {
 		return err
 	}
 	w.Log("healed")
@@ -314,7 +314,7 @@ func (c *RaftCluster) Run() error {
 	if c.cfg.ReconfigureEvery > 0 {
 		w.After(settled, c.lastChange)
 	}
-	if err := w.Run(end.Add(c.cfg.Heal)); err != nil {
+	if err := w.Run(end.Add(c.cfg.Heal)); err != nil || w.abandoned {
 		return err
 	}
 	for _, k := range c.checks {

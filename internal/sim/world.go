@@ -15,14 +15,15 @@ type World struct {
 	Seed uint64
 	Now  time.Time
 
-	queue  eventQueue
-	seq    uint64
-	rands  map[string]*rand.Rand
-	hash   hash.Hash64
-	recent []string // the last events, which the report of a failure shows
-	Events int
-	failed *Violation
-	Trace  func(line string) // called with every logged event; see Log
+	queue     eventQueue
+	seq       uint64
+	rands     map[string]*rand.Rand
+	hash      hash.Hash64
+	recent    []string // the last events, which the report of a failure shows
+	Events    int
+	failed    *Violation
+	abandoned bool
+	Trace     func(line string) // called with every logged event; see Log
 
 	// Faults contains the names of the faults so far. If Only is not nil, no other faults happen
 	// than the ones that it names.
@@ -85,7 +86,7 @@ func (w *World) After(d time.Duration, f func()) { w.At(w.Now.Add(d), f) }
 // Run executes the scheduled events up to and including end, or until an invariant is violated.
 func (w *World) Run(end time.Time) error {
 	last := int64(end.Sub(start))
-	for w.failed == nil && len(w.queue) > 0 && w.queue[0].at <= last {
+	for w.failed == nil && !w.abandoned && len(w.queue) > 0 && w.queue[0].at <= last {
 		e := w.queue.pop()
 		w.Now = start.Add(time.Duration(e.at))
 		w.Events++
@@ -117,10 +118,16 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Fail reports an invariant violation. The first one ends the run, and any others are ignored.
 func (w *World) Fail(invariant, format string, args ...any) {
-	if w.failed == nil {
+	if w.failed == nil && !w.abandoned {
 		w.failed = &Violation{invariant, fmt.Sprintf(format, args...)}
 		w.Log("VIOLATION %s", w.failed)
 	}
+}
+
+// Abandon ends a run in which the faults have gone beyond what the invariants promise to survive.
+func (w *World) Abandon(why string) {
+	w.Log("abandoned: %s", why)
+	w.abandoned = true
 }
 
 // Failed returns the first invariant violation or nil.
