@@ -148,8 +148,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	return nil
 }
 
-// unverifiableLocked reports whether the log may contain records that the leader never had, although
-// the leader has accepted a fetch at its end. A leader can only check the records that it still has.
+// unverifiableLocked reports whether the log may contain records that the leader never had,
+// although the leader has accepted a fetch at its end. A leader can only check the records that it
+// still has.
 //
 // Such a log must be emptied. Moving its start isn't enough, because a crash can undo that.
 func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart kafka.Offset) bool {

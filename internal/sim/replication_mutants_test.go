@@ -77,7 +77,7 @@ var replicationMutants = []struct {
 		{"replica/follow.go", `if log.EndOffset() != p.Offset {
 			return ErrSuperseded
 		}
-		if v != nil`, `if v != nil`},
+		if r.unverifiableLocked`, `if r.unverifiableLocked`},
 		{"storage/append.go", `if overlaps ||`, `if overlaps && a.Origin != record.Replica ||`},
 	}, churning},
 	{"ResponseOfOtherEpoch", "a follower drops a response from another leader epoch", []mutant.Edit{
