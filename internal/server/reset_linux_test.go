@@ -54,8 +54,8 @@ func TestStopDeliversToSlowReaders(t *testing.T) {
 	}
 }
 
-// TestStopDoesNotResetAfterAResponse answers a request that has waited for a long time.
-func TestStopDoesNotResetAfterAResponse(t *testing.T) {
+// A small response ends the idleness of a connection, however old its request is.
+func TestSmallResponseEndsIdleness(t *testing.T) {
 	c := &conn{now: time.Now().Add(time.Hour)} // a busy machine must not make the response old
 	if c.sent(10); c.idleFor(resetAfter) {
 		t.Error("the connection counts as idle")
