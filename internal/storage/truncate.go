@@ -67,6 +67,10 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 	if offset < v.segments[0].base {
 		return l.restartLocked(offset, min(offset, l.start.Load()), now)
 	}
+	writers, err := l.tailWritersLocked(offset)
+	if err != nil {
+		return false, err
+	}
 	l.cuts.Add(1)
 	lowered = l.lowerRecoveryLocked(offset)
 	keep := v.floor(offset)
@@ -92,7 +96,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 		return lowered, err
 	}
 	l.start.Store(min(l.start.Load(), end))
-	if err := l.loadProducersLocked(end, now, false, nil); err != nil {
+	if err := l.restoreProducersLocked(writers, end, now); err != nil {
 		return lowered, err
 	}
 	return lowered, l.fs.SyncDir(l.path)
