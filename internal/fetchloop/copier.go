@@ -25,9 +25,11 @@ type Copier struct {
 	opts       *Options
 	leader     kafka.BrokerID
 	send       func(*wire.FetchRequest) error
+	background Background
+	truncating int // number of truncations that have not ended
 	partitions map[kafka.TopicIDPartition]*partition
 	dirty      []*partition // to be added or forgotten by the next request
-	delayed    []*partition // left out of the session by an error or a throttle, until their retry time
+	delayed    []*partition // left out of the session by an error, a throttle or a truncation
 	lagging    []*partition // throttled and behind the leader
 	unwritten  []unwritten  // only during Answered
 	unanswered int          // requests in flight: 0, 1, or for a short time 2
@@ -46,8 +48,8 @@ type Copier struct {
 
 // NewCopier returns a Copier without partitions. It ignores the options concerning connections.
 // Answered may call send with the next request.
-func NewCopier(o *Options, leader kafka.BrokerID, send func(*wire.FetchRequest) error) *Copier {
-	return &Copier{opts: o, leader: leader, send: send, partitions: make(map[kafka.TopicIDPartition]*partition)}
+func NewCopier(o *Options, leader kafka.BrokerID, send func(*wire.FetchRequest) error, background Background) *Copier {
+	return &Copier{opts: o, leader: leader, send: send, background: background, partitions: make(map[kafka.TopicIDPartition]*partition)}
 }
 
 // never is returned by RetryDelayed if no partition is waiting.
@@ -93,6 +95,7 @@ func (c *Copier) Update(now time.Time, r *replica.Replica, mine bool) {
 		p = &partition{id: id, replica: r}
 		c.partitions[id] = p
 	}
+	p.truncation = nil                   // its result belongs to the previous role
 	p.failures, p.retry = 0, time.Time{} // earlier errors belong to the previous role
 	p.lags = false
 	c.queue(p)
@@ -127,6 +130,8 @@ type partition struct {
 	listed   bool // contained in lagging
 	failures int  // consecutive failures
 	retry    time.Time
+	// truncation is the position that is being truncated in the background, or nil.
+	truncation *replica.Position
 }
 
 func backoff(failures int, most time.Duration) time.Duration {
@@ -160,7 +165,7 @@ func (c *Copier) queue(p *partition) {
 
 func (c *Copier) remove(p *partition) {
 	delete(c.partitions, p.id)
-	p.removed = true
+	p.removed, p.truncation = true, nil
 	if i := slices.Index(c.delayed, p); i >= 0 {
 		c.delayed = slices.Delete(c.delayed, i, i+1)
 	}
@@ -174,6 +179,9 @@ func (c *Copier) remove(p *partition) {
 func (c *Copier) RetryDelayed(now time.Time) time.Duration {
 	next := never
 	c.delayed = slices.DeleteFunc(c.delayed, func(p *partition) bool {
+		if p.truncation != nil {
+			return false
+		}
 		if left := p.retry.Sub(now); left > 0 {
 			next = min(next, left)
 			return false
@@ -248,6 +256,9 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	}
 	if c.epoch == 0 && !c.refused {
 		req.MaxWaitMs = 0
+	}
+	if c.truncating > 0 {
+		req.MaxWaitMs = min(req.MaxWaitMs, waitWhileTruncatingMs)
 	}
 	c.requests++
 	if c.epoch == 0 || looked { // dirty was filled from a map, which has no order
@@ -361,7 +372,7 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 		for j := range t.Partitions {
 			q := &t.Partitions[j]
 			p := c.partitions[kafka.TopicIDPartition{TopicID: t.ID, Partition: q.Partition}]
-			if p == nil || !p.known || p.request > request {
+			if p == nil || !p.known || p.truncation != nil || p.request > request {
 				continue
 			}
 			if q.ErrorCode == kerr.OffsetOutOfRange.Code {
@@ -396,13 +407,8 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		// backoff early.
 		err = kerr.ForCode(q.ErrorCode)
 	case q.DivergingEpoch != -1 || q.DivergingEndOffset != -1:
-		var end kafka.Offset
-		end, err = p.replica.TruncateDiverging(now, p.asked, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset})
-		if err == nil && end < p.asked.Offset {
-			c.opts.Log.Info("truncated log to match leader", "partition", p.replica.Partition().String(), "from", p.asked.Offset, "to", end, "leader", c.leader,
-				"leaderEpoch", p.asked.LeaderEpoch)
-		}
-		c.queue(p)
+		c.truncateDiverging(now, p, replication.EpochEnd{Epoch: q.DivergingEpoch, End: q.DivergingEndOffset})
+		return
 	default:
 		err = p.replica.AppendFetched(now, p.asked, replica.Fetched{Records: q.Records, HighWatermark: q.HighWatermark, LogStart: q.LogStartOffset})
 		if err == nil {
@@ -412,6 +418,11 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 			c.queue(p)
 		}
 	}
+	c.settle(now, p, err)
+}
+
+// settle handles the result of a change to a partition's log.
+func (c *Copier) settle(now time.Time, p *partition, err error) {
 	switch {
 	case err == nil:
 		p.failures = 0
@@ -447,20 +458,11 @@ func (c *Copier) repair(now time.Time, ps []*partition, ask Ask) error {
 	}
 	for _, p := range ps {
 		end, start := ends[p.id], starts[p.id]
-		err := errors.Join(end.err, start.err)
-		if err == nil {
-			err = p.replica.TakeLeaderRange(now, p.asked, start.offset, end.offset)
-		}
-		c.queue(p)
-		switch {
-		case errors.Is(err, replica.ErrSuperseded):
-			continue
-		case err != nil:
+		if err := errors.Join(end.err, start.err); err != nil {
 			c.failed(now, p, err)
-			continue
+		} else {
+			c.takeLeaderRange(now, p, start.offset, end.offset)
 		}
-		c.opts.Log.Info("local log does not overlap the leader's; resetting the fetch offset", "partition", p.replica.Partition().String(), "offset", p.asked.Offset, "leaderStart", start.offset,
-			"leaderEnd", end.offset, "now", p.replica.Log().EndOffset())
 	}
 	return nil
 }

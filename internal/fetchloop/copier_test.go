@@ -16,7 +16,7 @@ func TestTurnsWithoutSession(t *testing.T) {
 	l.logs[key{topic, 0}], l.logs[key{topic, 1}] = new(log), new(log)
 	f := newFollower(t, l, nil)
 	now := time.Now()
-	c := NewCopier(&f.loop.opts, 1, nil)
+	c := NewCopier(&f.loop.opts, 1, nil, nil)
 	c.Update(now, f.follow(0), true)
 	c.Update(now, f.follow(1), true)
 	f.loop.Stop() // only c fetches
@@ -52,7 +52,7 @@ func TestFetchAhead(t *testing.T) {
 		asked = append(asked, [2]int64{req.Topics[0].Partitions[0].FetchOffset, r.Log().EndOffset()})
 		return nil
 	}
-	c := NewCopier(&f.loop.opts, 1, send)
+	c := NewCopier(&f.loop.opts, 1, send, nil)
 	c.Update(now, r, true)
 	const highWatermark, damaged = 4, 1
 	for i := range 7 {

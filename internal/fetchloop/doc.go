@@ -12,6 +12,8 @@
 // responds to the first request immediately. A Kafka leader doesn't read the second request until
 // it has responded to the first one, which takes at most replica.fetch.wait.max.ms.
 //
+// Truncations run on goroutines of their own, so that they don't delay other partitions.
+//
 // Copier implements the protocol. The fetcher around it owns the connection.
 //
 // Start reading at fetcher.run. Copier.take shows the meaning of each error.

@@ -22,6 +22,7 @@ type fetcher struct {
 
 	mu      sync.Mutex
 	changed []*replica.Replica // replicas whose role has changed
+	ended   []func(time.Time)  // the callbacks of background work that has ended
 	conn    *peer.Conn
 
 	copier   *Copier
@@ -32,7 +33,7 @@ type fetcher struct {
 
 func newFetcher(l *Loop, id fetcherID) *fetcher {
 	f := &fetcher{l: l, id: id, signal: make(chan struct{}, 1)}
-	f.copier = NewCopier(&l.opts, id.leader, f.send)
+	f.copier = NewCopier(&l.opts, id.leader, f.send, f.background)
 	return f
 }
 
@@ -42,6 +43,23 @@ func (f *fetcher) update(r *replica.Replica) {
 	f.changed = append(f.changed, r)
 	f.mu.Unlock()
 	f.interrupt()
+}
+
+// background implements Background.
+func (f *fetcher) background(work func(), done func(time.Time)) {
+	f.l.wait.Go(func() {
+		select {
+		case f.l.truncations <- struct{}{}:
+		case <-f.l.ctx.Done():
+			return
+		}
+		work()
+		<-f.l.truncations
+		f.mu.Lock()
+		f.ended = append(f.ended, done)
+		f.mu.Unlock()
+		f.interrupt()
+	})
 }
 
 // interrupt makes the goroutine check for changes, even if it is waiting for a response.
@@ -168,16 +186,19 @@ func (f *fetcher) disconnect() {
 }
 
 // takeChanges passes the replicas that were added or removed, or have a new leader epoch, to the
-// copier.
+// copier. It also reports the background work that has ended.
 func (f *fetcher) takeChanges(now time.Time) {
 	select {
 	case <-f.signal:
 	default:
 	}
 	f.mu.Lock()
-	changed := f.changed
-	f.changed = nil
+	changed, ended := f.changed, f.ended
+	f.changed, f.ended = nil, nil
 	f.mu.Unlock()
+	for _, done := range ended {
+		done(now)
+	}
 	for _, r := range changed {
 		f.copier.Update(now, r, f.l.fetches(f, r))
 	}

@@ -41,12 +41,18 @@ type Loop struct {
 	stop context.CancelFunc
 	wait sync.WaitGroup
 	seed maphash.Seed
+	// truncations contains a token for each truncation that is running.
+	truncations chan struct{}
 
 	mu       sync.Mutex // guards the fields below
 	count    int        // fetchers per leader
 	fetchers map[fetcherID]*fetcher
 	of       map[*replica.Replica]*fetcher
 }
+
+// maxTruncations limits the logs that are truncated at the same time. Their syncs can share a
+// commit of the file system's journal, but each needs a thread and open files.
+const maxTruncations = 8
 
 type fetcherID struct {
 	leader kafka.BrokerID
@@ -56,6 +62,7 @@ type fetcherID struct {
 // New returns a Loop without any replicas.
 func New(o Options) *Loop {
 	l := &Loop{opts: o, seed: maphash.MakeSeed(), count: max(o.Fetchers, 1), fetchers: make(map[fetcherID]*fetcher), of: make(map[*replica.Replica]*fetcher)}
+	l.truncations = make(chan struct{}, maxTruncations)
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	return l
 }

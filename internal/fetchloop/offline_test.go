@@ -44,7 +44,7 @@ func TestLeavesAndReturns(t *testing.T) {
 	f := newFollower(t, l, nil)
 	r, other := f.follow(0), f.follow(1)
 	now := time.Now()
-	c := NewCopier(&f.loop.opts, 1, nil)
+	c := NewCopier(&f.loop.opts, 1, nil, nil)
 	c.Update(now, r, true)
 	c.Update(now, other, true)
 	first := c.Request(now)

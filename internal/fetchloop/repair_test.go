@@ -19,7 +19,8 @@ func TestRepairWithTwoFetchesInFlight(t *testing.T) {
 	f := newFollower(t, l, nil)
 	a, b := f.follow(0), f.follow(1)
 	f.loop.Stop() // only c fetches
-	now, c := time.Now(), NewCopier(&f.loop.opts, 1, nil)
+	var later jobs
+	now, c := time.Now(), NewCopier(&f.loop.opts, 1, nil, later.add)
 	ask := func(req kmsg.Request) (kmsg.Response, error) { // the leader's logs start and end at 7
 		resp := new(kmsg.ListOffsetsResponse)
 		for _, q := range req.(*kmsg.ListOffsetsRequest).Topics {
@@ -34,6 +35,8 @@ func TestRepairWithTwoFetchesInFlight(t *testing.T) {
 		if err := c.Answered(now, resp, ask); err != nil {
 			t.Fatal(err)
 		}
+		later.run(now)
+		c.RetryDelayed(now)
 	}
 	c.Update(now, a, true)
 	c.Request(now)

@@ -21,7 +21,7 @@ func TestThrottle(t *testing.T) {
 	f.throttled.All = true
 	behind, inSync := f.follow(0), f.follow(1)
 	f.loop.Stop() // only c fetches
-	now, c := time.Now(), NewCopier(&f.loop.opts, 1, nil)
+	now, c := time.Now(), NewCopier(&f.loop.opts, 1, nil, nil)
 	c.Update(now, behind, true)
 	c.Update(now, inSync, true)
 	session := map[int32]kafka.Offset{}

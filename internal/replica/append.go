@@ -29,6 +29,10 @@ type AppendOptions struct {
 // After an error the caller must drop ack. In that case nothing was appended, unless the sync for
 // flush.messages failed or the leadership changed during it.
 func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ack *Ack) (a storage.Appended, err error) {
+	// A follower may hold the lock for a long truncation, and the producer's connection would wait.
+	if _, err := r.serving(kafka.NoLeaderEpoch, true); err != nil {
+		return a, err
+	}
 	var leader *replication.Leader
 	rolled := false
 	err = r.step(func(s *after) error {

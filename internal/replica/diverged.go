@@ -15,7 +15,7 @@ import (
 func (r *Replica) saveTail(p Position, offset kafka.Offset) {
 	log := r.Log()
 	offset = max(offset, log.StartOffset())
-	if now, ok := r.Position(); !ok || now.LeaderEpoch != p.LeaderEpoch || now.Offset != p.Offset || offset >= p.Offset || !r.mayBeCommitted(log, offset) {
+	if !r.isAt(p) || offset >= p.Offset || !r.mayBeCommitted(log, offset) {
 		return
 	}
 	lost := fmt.Sprintf("leader %d lacks offsets %d to %d", p.Leader, offset, p.Offset-1)

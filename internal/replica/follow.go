@@ -41,11 +41,21 @@ func (r *Replica) Position() (p Position, ok bool) {
 		return p, false
 	}
 	log := r.Log()
-	p = Position{Leader: ro.leader, LeaderEpoch: ro.epoch, Offset: log.EndOffset(), LastEpoch: kafka.NoLeaderEpoch, LogStart: log.StartOffset()}
+	p = Position{Leader: ro.leader, LeaderEpoch: ro.epoch, LastEpoch: kafka.NoLeaderEpoch, LogStart: log.StartOffset()}
 	if e, ok := log.LatestEpoch(); ok {
 		p.LastEpoch = e
 	}
+	// Read the offset last. During a truncation, the old offset with the new epoch could confirm
+	// records that this replica never had.
+	p.Offset = log.EndOffset()
 	return p, true
+}
+
+// isAt reports whether the role and the log are still those of a fetch at p. A truncation may run
+// late, so the offset isn't enough: the log may have reached it again with the leader's records.
+func (r *Replica) isAt(p Position) bool {
+	now, ok := r.Position()
+	return ok && now.LeaderEpoch == p.LeaderEpoch && now.Offset == p.Offset && now.LastEpoch == p.LastEpoch
 }
 
 // followerLocked returns the follower's log if the response to a request from epoch may still
@@ -154,8 +164,11 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 //
 // Such a log must be emptied. Moving its start isn't enough, because a crash can undo that.
 func (r *Replica) unverifiableLocked(log *storage.Log, p Position, leaderStart kafka.Offset) bool {
-	if leaderStart != p.Offset || log.Size() == 0 || r.highWatermark.Load() >= p.Offset {
+	if leaderStart != p.Offset || log.Size() == 0 {
 		return false
+	}
+	if r.highWatermark.Load() >= p.Offset && !r.uncleanAfter(log, p.Offset) {
+		return false // committed, and no election can have lost them
 	}
 	verified := p.LastEpoch == p.LeaderEpoch || r.fetchedIn != nil && r.fetchedIn.epoch == p.LeaderEpoch
 	return !verified
@@ -210,7 +223,7 @@ func (r *Replica) TruncateDiverging(now time.Time, p Position, leader replicatio
 	}
 	r.saveTail(p, cut(r.Log()))
 	err = r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
-		if log.EndOffset() != p.Offset {
+		if !r.isAt(p) {
 			return ErrSuperseded
 		}
 		return log.TruncateTo(cut(log), now)
@@ -226,7 +239,7 @@ func (r *Replica) TakeLeaderRange(now time.Time, p Position, start, end kafka.Of
 	}
 	r.saveTail(p, end)
 	return r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
-		if log.EndOffset() != p.Offset {
+		if !r.isAt(p) {
 			return ErrSuperseded
 		}
 		cut, anew := replication.OutOfRange(p.Offset, start, end)

@@ -1,8 +1,11 @@
 package replica
 
 import (
+	"encoding/binary"
+	"errors"
 	"testing"
 
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/replication"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -39,7 +42,7 @@ func TestTruncationBelowHighWatermark(t *testing.T) {
 // offsets and deleted them again, so it can't report the divergence. If the follower only moved its
 // log start, a crash could bring its own records back.
 func TestUncommittedRecordsBelowLeadersStart(t *testing.T) {
-	f := func(committed bool, leaderStart, wantBatches int64) {
+	f := func(committed, unclean bool, leaderStart, wantBatches int64) {
 		t.Helper()
 		w := newWorld(t)
 		r := w.led(2)
@@ -50,7 +53,10 @@ func TestUncommittedRecordsBelowLeadersStart(t *testing.T) {
 			}
 		}
 		size := r.Log().Size()
-		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+		if unclean {
+			w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.ISR = []int32{1} }))
+		}
+		w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = 2, []int32{2} }))
 		at, _ := r.Position()
 		if err := r.AppendFetched(t0, at, Fetched{HighWatermark: 3, LogStart: leaderStart}); err != nil {
 			t.Fatal(err)
@@ -59,7 +65,48 @@ func TestUncommittedRecordsBelowLeadersStart(t *testing.T) {
 			t.Errorf("%d bytes, offsets %d to %d, high watermark %d", log.Size(), log.StartOffset(), log.EndOffset(), r.HighWatermark())
 		}
 	}
-	f(false, 3, 0)
-	f(false, 2, 1) // the leader has checked the last record, and so all of them
-	f(true, 3, 1)
+	f(false, false, 3, 0)
+	f(true, true, 3, 0)
+	f(false, false, 2, 1) // the leader has checked the last record, and so all of them
+	f(true, false, 3, 1)
+}
+
+// A truncation may run long after the leader's response. If the log has reached the same offset
+// again by then, it contains the leader's records, and they may be committed.
+func TestLateTruncation(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	appendTo(t, r, 1, batch(t, 3, t0.UnixMilli(), -1, 0))
+	appendTo(t, r, 1, batch(t, 3, t0.UnixMilli(), -1, 0))
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+	old, _ := r.Position()
+	diverging := replication.EpochEnd{Epoch: old.LastEpoch, End: 3}
+	if _, err := r.TruncateDiverging(t0, old, diverging); err != nil {
+		t.Fatal(err)
+	}
+	at, _ := r.Position()
+	records := batch(t, 3, t0.UnixMilli(), -1, 0)
+	binary.BigEndian.PutUint64(records, 3)
+	binary.BigEndian.PutUint32(records[12:], uint32(at.LeaderEpoch))
+	if err := r.AppendFetched(t0, at, Fetched{Records: records}); err != nil {
+		t.Fatal(err)
+	}
+	if end, err := r.TruncateDiverging(t0, old, diverging); end != 6 || !errors.Is(err, ErrSuperseded) {
+		t.Errorf("after a diverging epoch, the log ends at %d: %v", end, err)
+	}
+	if err := r.TakeLeaderRange(t0, old, 0, 3); r.Log().EndOffset() != 6 || !errors.Is(err, ErrSuperseded) {
+		t.Errorf("after OFFSET_OUT_OF_RANGE, the log ends at %d: %v", r.Log().EndOffset(), err)
+	}
+}
+
+// A producer gets its refusal while a follower holds the lock, as it does during a truncation.
+func TestRefusalNeedsNoLock(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, err := r.Append(t0, nil, AppendOptions{}, nil); !errors.Is(err, kerr.NotLeaderOrFollower) {
+		t.Error(err)
+	}
 }

@@ -46,7 +46,7 @@ func (b *broker) following(r *replica.Replica) {
 				b.n.c.Stats["fetches ahead of the log"]++
 				f.send(req)
 				return nil
-			})
+			}, f.background)
 			b.fetchers[p.Leader] = f
 		}
 		if before != nil && before != f {
@@ -56,6 +56,19 @@ func (b *broker) following(r *replica.Replica) {
 		b.of[r] = f
 		f.copier.Update(b.n.clock(), r, true)
 		f.step()
+		return nil
+	})
+}
+
+// background implements fetchloop.Background. Anything may happen before and after the work.
+func (f *fetcher) background(work func(), done func(time.Time)) {
+	f.b.in(f.b.stall(), func() error {
+		work()
+		f.b.in(f.b.stall(), func() error {
+			done(f.b.n.clock())
+			f.step()
+			return nil
+		})
 		return nil
 	})
 }

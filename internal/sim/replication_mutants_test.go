@@ -93,16 +93,16 @@ var replicationMutants = []struct {
 		{"storage/truncate.go", `l.epochs.truncateEnd(end) // this broker`, `// this broker`},
 	}, churning},
 	{"HighWatermarkBeforeTruncation", "a follower takes the high watermark only when its log no longer diverges", []mutant.Edit{
-		{"fetchloop/copier.go", `var end kafka.Offset`, `var end kafka.Offset
-			if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
+		{"fetchloop/copier.go", `c.truncateDiverging(now,`, `if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
 				err = p.replica.AppendFetched(now, p.asked, replica.Fetched{HighWatermark: q.HighWatermark}); c.queue(p); break
-			}`},
+			}
+			c.truncateDiverging(now,`},
 	}, churning},
 	{"CountDivergingFetch", "a diverging follower confirms no records", []mutant.Edit{
 		{"replica/read.go", `out.Diverging, out.DivergingEpoch,`, `_ = r.followerFetched(now, ro.epoch, reader, q, end); out.Diverging, out.DivergingEpoch,`},
 	}, churning},
 	{"KeepTruncatedProducers", "a truncation rebuilds the state of the producers", []mutant.Edit{
-		{"storage/truncate.go", `if err := l.loadProducersLocked(end, now, false, nil); err != nil {`, `if false {`},
+		{"storage/truncate.go", `if err := l.restoreProducersLocked(writers, end, now); err != nil {`, `if _ = writers; false {`},
 	}, func(c *RaftConfig, d *DataConfig) { churning(c, d); d.Idempotent = 2 }},
 
 	// Reassignments.
