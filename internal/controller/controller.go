@@ -207,7 +207,7 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			if metadata.ResourceType(x.ResourceType) == metadata.ResourceBroker {
 				c.topicDefaults = nil
 			}
-			if x.Name == "unclean.leader.election.enable" {
+			if x.Name == uncleanTopicKey.Name {
 				c.electSoon()
 			}
 		case *schema.RegisterBrokerRecord:
