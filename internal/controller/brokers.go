@@ -87,7 +87,7 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 		if old != nil {
 			stored = int64(old.Epoch)
 		}
-		records = c.brokerShutdown(records, id, req.PreviousBrokerEpoch == stored)
+		records = c.brokerShutdown(records, id, dirs, req.PreviousBrokerEpoch == stored)
 		r.BrokerEpoch = c.next
 	}
 	return append(records, c.version(r)), r.BrokerEpoch, nil
@@ -260,6 +260,7 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 	if next == stateUnfenced && (x.Now.Before(p.deafUntil) || failing) {
 		next = stateFenced
 	}
+	p.failedDirs = slices.Clone(req.OfflineLogDirs)
 	var records []Record
 	switch next {
 	case stateFenced, stateShutdownNow:
@@ -373,9 +374,15 @@ func (c *Controller) controlledShutdown(records []Record, b *metadata.Broker) []
 
 // brokerShutdown updates the partitions of a broker that returns as a new process. After an unclean
 // shutdown, its log may lack acknowledged records, so it is no longer an eligible leader (KIP-966).
-func (c *Controller) brokerShutdown(records []Record, id kafka.BrokerID, clean bool) []Record {
+// After a clean one, the same applies to the replicas that it will replace because their directory
+// is not in dirs.
+func (c *Controller) brokerShutdown(records []Record, id kafka.BrokerID, dirs []kafka.DirectoryID, clean bool) []Record {
 	if !c.Image().ELREnabled() || clean {
-		return c.updateLeaders(records, leaderUpdate{remove: id, add: kafka.NoBroker, unclean: kafka.NoBroker, restarts: true}, inISR(id))
+		b := &metadata.Broker{ID: id, LogDirs: dirs}
+		u := leaderUpdate{remove: id, add: kafka.NoBroker, unclean: kafka.NoBroker, restarts: true, returning: b}
+		return c.updateLeaders(records, u, func(p *metadata.Partition) bool {
+			return p.InISR(id) || p.Leader != kafka.NoBroker && slices.Contains(p.ELR, id) && lacksDirectory(b, p)
+		})
 	}
 	u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: id, restarts: true}
 	records = c.updateLeaders(records, u, inISR(id))

@@ -31,7 +31,8 @@ const noLeaderChange = -2
 //     removed are then dropped from the replica list and the ISR.
 //  2. With ELR: while the ISR is smaller than min.insync.replicas, a replica that leaves it becomes
 //     eligible, unless its broker went down uncleanly or it is no longer a replica. (Kafka keeps
-//     the latter.) When the ISR is large enough again, the ELR is cleared.
+//     the latter.) When the ISR is large enough again, the ELR is cleared. A replica also leaves
+//     the ELR as soon as its broker may replace it with an empty one (see dirs.go).
 //  3. The leader is kept if it is still valid. Otherwise the first valid replica becomes the
 //     leader because the replicas are listed in order of preference. A replica is valid if it is
 //     in the ISR, or in the ELR when the ISR is empty, and if its broker and directory are online.
@@ -50,6 +51,9 @@ type change struct {
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
 	acceptable func(kafka.BrokerID) bool
+	// lost, if not nil, reports whether a broker has started without the directory of its replica.
+	// Such a replica leaves the ELR if the partition has a leader after this change.
+	lost func(kafka.BrokerID) bool
 	// defaultDir returns the directory for a new replica on a broker.
 	defaultDir func(kafka.BrokerID) kafka.DirectoryID
 	// choose, if not nil, decides an unclean election with several candidates. It returns NoBroker
@@ -86,6 +90,9 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
 	}
+	if p.Leader == kafka.NoBroker {
+		ch.lost = func(b kafka.BrokerID) bool { return c.mayReplace(b, p) }
+	}
 	return ch
 }
 
@@ -96,6 +103,9 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	b.completeReassignment()
 	b.eligible()
 	leader, unclean := b.elect()
+	if leader != kafka.NoBroker && b.lost != nil {
+		b.elrNext = slices.DeleteFunc(slices.Clone(b.elrNext), b.lost)
+	}
 	if leader != b.now.Leader {
 		switch {
 		case unclean:

@@ -14,6 +14,24 @@ import (
 // This file handles brokers' log directories (KIP-858). Registrations and heartbeats report which
 // directories are online, and which ones accept no new replicas. Brokers also report the directory
 // of each replica. A replica in an offline directory can't lead or be in an ISR.
+//
+// A broker that starts without a replica's directory creates an empty log in another one as soon as
+// it sees that the partition has a leader. That replica must leave the ELR. The broker's report of
+// the new directory is too late for this: the leader may be gone by then, and the report looks like
+// that of a complete log that was moved manually. So the replica leaves the ELR when its broker
+// registers or, if the partition has no leader then, in the record that elects one.
+
+// lacksDirectory reports whether b is registered without the directory of its replica of p.
+func lacksDirectory(b *metadata.Broker, p *metadata.Partition) bool {
+	return !b.HasDirectory(p.Directory(b.ID))
+}
+
+// mayReplace reports whether a broker may create an empty log for its replica of p once p has a
+// leader. It doesn't do so if the directory has failed while the broker was running.
+func (c *Controller) mayReplace(id kafka.BrokerID, p *metadata.Partition) bool {
+	b := c.registration(id)
+	return b != nil && lacksDirectory(b, p) && !slices.Contains(c.heart.get(id).failedDirs, [16]byte(p.Directory(id)))
+}
 
 // AssignReplicasToDirs handles API 73, version 0. A broker uses it to report the directories of its
 // replicas.
@@ -63,7 +81,7 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int32, p metadata.Partition, b *metadata.Broker, dir kafka.DirectoryID) []Record {
 	ch := c.change(t, id, &p)
 	ch.moved, ch.dir = b.ID, dir
-	if p.Leader != kafka.NoBroker && !b.HasDirectory(p.Directory(b.ID)) && b.HasDirectory(dir) {
+	if p.Leader != kafka.NoBroker && lacksDirectory(b, &p) && b.HasDirectory(dir) {
 		// The broker may have replaced the lost log with an empty one, so it must leave the ELR.
 		ch.unclean = b.ID
 	}

@@ -45,6 +45,8 @@ type pulse struct {
 	// The offset that the other brokers must reach before it may stop; -1 if it is not shutting
 	// down.
 	shutdown kafka.Offset
+	// failedDirs are the directories that the latest heartbeat reported as offline.
+	failedDirs [][16]byte
 }
 
 func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time.Time) {

@@ -19,6 +19,9 @@ type leaderUpdate struct {
 	unclean kafka.BrokerID // is removed from the ISRs and ELRs
 	// restarts is set if remove or unclean is registering as a new process.
 	restarts bool
+	// returning, if not nil, has the ID and the directories with which remove is registering. The
+	// image doesn't contain that registration yet.
+	returning *metadata.Broker
 }
 
 func inISR(id kafka.BrokerID) func(*metadata.Partition) bool {
@@ -54,6 +57,15 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 			return u.restarts
 		}
 		return b != u.add && c.heart.starting(b)
+	}
+	if u.returning != nil {
+		others := ch.lost
+		ch.lost = func(b kafka.BrokerID) bool {
+			if b == u.returning.ID {
+				return lacksDirectory(u.returning, p)
+			}
+			return others != nil && others(b)
+		}
 	}
 	if c.uncleanElection(t.Name) {
 		ch.election = electUnclean

@@ -198,9 +198,6 @@ func TestReplacedReplicaIsNotEligible(t *testing.T) {
 		q.LogDirs, q.PreviousBrokerEpoch = [][16]byte{dir(2, 1)}, k.epoch(2)
 	})
 	k.heartbeat(2)
-	if p := k.partition("t", 0); !slices.Contains(p.ELR, 2) {
-		t.Fatalf("broker 2 is not eligible: %+v", p)
-	}
 	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 2, BrokerEpoch: k.epoch(2), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
 		ID: dir(2, 1), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1)}},
 	}}})

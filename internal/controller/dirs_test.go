@@ -1,0 +1,95 @@
+package controller
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// twoReplicas returns a cluster in which broker 1 leads t-0, broker 2 follows, and both are needed
+// for min.insync.replicas.
+func twoReplicas(t *testing.T) *cluster {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	setTopicConfig(k, "t", "min.insync.replicas", "2")
+	return k
+}
+
+// restartWith starts a broker with the given log directory after a clean shutdown.
+func (k *cluster) restartWith(id int32, incarnation byte, d [16]byte) {
+	k.t.Helper()
+	r := k.register(id, incarnation, func(q *kmsg.BrokerRegistrationRequest) {
+		q.LogDirs, q.PreviousBrokerEpoch = [][16]byte{d}, k.epoch(id)
+	})
+	if r.ErrorCode != 0 || k.heartbeat(id).IsFenced {
+		k.t.Fatalf("broker %d is not in service: %+v", id, r)
+	}
+}
+
+// reportDir reports the directory of a broker's replica of t-0.
+func (k *cluster) reportDir(id int32, d [16]byte) {
+	k.t.Helper()
+	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: id, BrokerEpoch: k.epoch(id), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+		ID: d, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
+			TopicID: k.c.Image().Topic("t").ID, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1),
+		}},
+	}}})
+}
+
+// Broker 2 returns without the directory of its replica. It sees a leader, so it creates an empty
+// log. The leader dies before broker 2 has reported the new directory.
+func TestLeaderDiesBeforeReplacedReplicaIsReported(t *testing.T) {
+	f := func(name, want string, replace func(k *cluster)) {
+		t.Run(name, func(t *testing.T) {
+			k := twoReplicas(t)
+			replace(k)
+			k.gone(1)
+			k.reportDir(2, dir(2, 1))
+			k.run(3) // unfencing any broker starts elections
+			k.expect("t", 0, want)
+			k.checkInvariants(t)
+			k.checkReplay()
+		})
+	}
+	f("eligible", "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1] last=[1]", func(k *cluster) {
+		k.gone(2)
+		k.restartWith(2, 2, dir(2, 1))
+	})
+	f("still in the ISR", "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1] last=[1]", func(k *cluster) {
+		k.now = k.now.Add(2 * k.c.opt.SessionTimeout)
+		k.restartWith(2, 2, dir(2, 1))
+	})
+	f("the leader returns later", "leader=-1 epoch=3 replicas=[1 2] isr=[] elr=[1] last=[1]", func(k *cluster) {
+		k.gone(2)
+		k.gone(1)
+		k.restartWith(2, 2, dir(2, 1))
+		k.restartWith(1, 2, dir(1, 0))
+	})
+}
+
+// Without a leader, a broker creates no empty log. If it reports another directory, the log was
+// moved there, and may be the only complete one.
+func TestMovedReplicaStaysEligible(t *testing.T) {
+	k := twoReplicas(t)
+	k.gone(2)
+	k.gone(1)
+	k.restartWith(2, 2, dir(2, 1))
+	k.reportDir(2, dir(2, 1))
+	k.run(3)
+	k.expect("t", 0, "leader=2 epoch=2 replicas=[1 2] isr=[2] elr=[1]")
+}
+
+// A broker doesn't replace the logs of a directory that fails while it runs.
+func TestReplicaInFailedDirectoryStaysEligible(t *testing.T) {
+	k := twoReplicas(t)
+	k.register(2, 1, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(2, 1)) })
+	k.heartbeat(2, func(q *kmsg.BrokerHeartbeatRequest) { q.OfflineLogDirs = [][16]byte{dir(2, 0)} })
+	k.gone(1)
+	k.expect("t", 0, "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1 2] last=[1]")
+	k.restartWith(1, 2, dir(1, 0))
+	k.expect("t", 0, "leader=1 epoch=2 replicas=[1 2] isr=[1] elr=[2]")
+
+	k.reportDir(2, dir(2, 1)) // a log in another directory may be empty
+	k.expect("t", 0, "leader=1 epoch=2 replicas=[1 2] isr=[1]")
+}
