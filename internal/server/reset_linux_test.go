@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
 	"strings"
 	"syscall"
 	"testing"
@@ -40,24 +42,53 @@ func TestStopResetsIdleConnections(t *testing.T) {
 
 // TestStopDeliversToSlowReaders stops a server whose kernel still holds the end of a response.
 func TestStopDeliversToSlowReaders(t *testing.T) {
-	w := start(t, Config{}, nil)
+	// The response fits in the server's send buffer, but not in the client's receive buffer. Linux
+	// doubles both sizes, and by default limits them to 416 KB.
+	w := start(t, Config{SendBuffer: 1 << 20}, nil)
 	c := w.dial()
-	body := strings.Repeat("x", 512<<10)
-	c.send(frame(echoKey, 0, 1, false, []byte(body)))
-	idle(t, w.Server)
-	stopped := make(chan error)
-	go func() { stopped <- w.Stop(context.Background()) }()
-	idle(t, w.Server)
-	c.expect(1, body)
-	if err := <-stopped; err != nil {
-		t.Error(err)
+	if err := c.Conn.(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
+		t.Fatal(err)
 	}
+	body := strings.Repeat("x", 256<<10)
+	c.send(frame(echoKey, 0, 1, false, []byte(body)))
+	eventually(t, "the response is written", func() bool { return w.Metrics("PLAINTEXT").BytesOut.Load() > int64(len(body)) })
+	idle(t, w.Server)
+	// Read only after the stop. An earlier read could empty the send buffer before the close.
+	if err := w.Stop(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+	c.expect(1, body)
 }
 
-// A small response ends the idleness of a connection, however old its request is.
-func TestSmallResponseEndsIdleness(t *testing.T) {
-	c := &conn{now: time.Now().Add(time.Hour)} // a busy machine must not make the response old
-	if c.sent(10); c.idleFor(resetAfter) {
-		t.Error("the connection counts as idle")
+// A request or a small response ends the idleness of a connection, so it is closed without a reset.
+func TestOnlyIdleConnectionsAreReset(t *testing.T) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
 	}
+	defer l.Close()
+	f := func(name string, use func(*conn), want error) {
+		t.Helper()
+		peer, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer peer.Close()
+		tcp, err := l.AcceptTCP()
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := &conn{tcp: tcp, now: time.Now().Add(time.Hour)} // a busy machine must not make it idle
+		use(c)
+		c.resetIfIdle()
+		if err := tcp.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := peer.Read(make([]byte, 1)); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", name, err, want)
+		}
+	}
+	f("idle", func(*conn) {}, syscall.ECONNRESET)
+	f("request", func(c *conn) { c.active.Store(c.now.UnixMilli()) }, io.EOF)
+	f("small response", func(c *conn) { c.sent(10) }, io.EOF)
 }
