@@ -133,3 +133,27 @@ func TestDoctor(t *testing.T) {
 	f(copied(5), link, "no faster")
 	f(copied(30), link, "catching up, about 4s left")
 }
+
+// A move adds replicas that are out of sync at first. That alone is no loss of redundancy.
+func TestDoctorRecognizesMoves(t *testing.T) {
+	f := func(isr, adding []int32, minISR int, want string) {
+		t.Helper()
+		x := &examination{laggingView(), time.Second, map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
+		x.ongoing = map[partitionKey]reassignment{{"a", 0}: {adding: adding}}
+		for _, r := range x.reports {
+			r.metadata.Topics[0].Partitions[0].ISR = isr
+		}
+		x.merge()
+		x.Partitions[0].MinISR = minISR
+		var out strings.Builder
+		m := &maintenance{toolArgs: newToolArgs(&Env{Stdout: &out})}
+		if !m.printDiagnosis(x) || !strings.Contains(out.String(), "\n"+want+": a-0\n") {
+			t.Errorf("ISR %v, adding %v: want %q in:\n%s", isr, adding, want, &out)
+		}
+	}
+	f([]int32{1, 2}, []int32{3}, 1, "Copying to new replicas")
+	f([]int32{1}, []int32{2, 3}, 1, "Copying to new replicas")
+	f([]int32{1, 2}, nil, 1, "Under-replicated, but writable")
+	f([]int32{1}, []int32{3}, 1, "Under-replicated, but writable")
+	f([]int32{1}, []int32{2, 3}, 2, "Refusing writes with acks=all")
+}
