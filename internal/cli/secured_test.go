@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -121,6 +122,29 @@ func TestMaintenanceNamesMissingACLs(t *testing.T) {
 	v.until("ops", runSafe, "stop 1", "describe topic t: Topic authorization failed; the user needs Describe and")
 	allow("Describe --topic t")
 	v.until("ops", runSafe, "stop 1", "needs DescribeConfigs on all topics")
+}
+
+// The node's brokers need SASL, but its controllers' listener doesn't offer it.
+func TestISRChangesExplainsRefusedLogin(t *testing.T) {
+	v := startSecuredNode(t)
+	quorum := v.until("admin", func(e *Env) int {
+		e.Args = append(e.Args, "describe", "--status")
+		return runMetadataQuorum(e)
+	}, "", "CONTROLLER://")
+	controller := regexp.MustCompile(`CONTROLLER://([\d.:]+)`).FindStringSubmatch(quorum)[1]
+	f := func(option, addr, password string, wantHint bool) {
+		t.Helper()
+		file := writeIn(t, t.TempDir(), "client.properties",
+			"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="+plainModule+"username=admin password="+password+";")
+		status, _, errs := call(t, runISRChanges, option, addr, "--command-config", file)
+		const hint = "The controllers' listener refuses these settings. Give its own in --command-config, with --bootstrap-controller."
+		if status != 1 || strings.Contains(errs, hint) != wantHint {
+			t.Errorf("%s with password %s ended with %d and printed\n%s", option, password, status, errs)
+		}
+	}
+	f("--bootstrap-server", v.addr, "p", true)
+	f("--bootstrap-server", v.addr, "wrong", false)     // the broker refuses
+	f("--bootstrap-controller", controller, "p", false) // the user has named the controller already
 }
 
 func TestRollWarnsAboutCurrentNode(t *testing.T) {
