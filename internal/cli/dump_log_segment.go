@@ -27,6 +27,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 		return err
 	}
 	name := base(path)
+	lastOffset := int64(-1)
 	switch {
 	case strings.HasSuffix(name, ".log"), strings.HasSuffix(name, ".diverged"):
 		first, err := firstOffset(path)
@@ -34,6 +35,9 @@ func (d *dumpLog) dumpSegment(path string) error {
 			return err
 		}
 		d.e.Printf("Log starting offset: %d\n", first)
+		if strings.HasSuffix(name, ".diverged") {
+			lastOffset = first - 1 // a saved tail starts in the middle of a log, which is no gap
+		}
 	case name == "bootstrap.checkpoint":
 		d.e.Println("KRaft bootstrap snapshot")
 	default:
@@ -54,11 +58,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 	}
 	contents := d.contents()
 	deep := contents || d.p.Has(d.deep)
-	lastOffset, pos := int64(-1), int64(0)
-	if strings.HasSuffix(name, ".diverged") {
-		first, _ := firstOffset(path) // checked above
-		lastOffset = first - 1
-	}
+	pos := int64(0)
 	defer d.gaps.unique(path, false)
 	for {
 		b, ok, err := view.next(pos)

@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/record"
 )
 
 // dumpRun runs the tool within this process.
@@ -407,4 +408,25 @@ func FuzzDumpLog(f *testing.F) {
 			t.Fatalf("status %d, %q", status, errs)
 		}
 	})
+}
+
+// A saved tail starts at the offset in its name. Kafka's tool expects offset 0 in any segment.
+func TestDumpLogGapBeforeFirstRecord(t *testing.T) {
+	var b record.Builder
+	b.Reset(record.DefaultBatchOptions(3))
+	b.Append(1, nil, []byte("x"))
+	batch, err := b.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := func(name, want string) {
+		t.Helper()
+		status, _, errs := dumpRun("--deep-iteration", "--files", writeIn(t, t.TempDir(), name, string(batch)))
+		if _, gaps, _ := strings.Cut(errs, "\n"); status != 0 || strings.TrimSpace(gaps) != want {
+			t.Errorf("%s ended with %d and printed\n%s\nwant %q", name, status, errs, want)
+		}
+	}
+	f("00000000000000000003.to-3.epoch-1.diverged", "")
+	f("00000000000000000002.to-3.epoch-1.diverged", "1 is followed by 3")
+	f("00000000000000000003.log", "-1 is followed by 3")
 }
