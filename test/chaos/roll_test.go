@@ -2,6 +2,8 @@ package chaos
 
 import (
 	"flag"
+	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -23,22 +25,41 @@ func TestRollingRestart(t *testing.T) {
 	}
 	pause(4 * *rollPause) // the JVM compiles its code first
 	var stops []time.Time
+	var stolen []time.Duration // at each of the stops
+	mark := func(int) { stops, stolen = append(stops, time.Now()), append(stolen, stolenTime()) }
 	for range *restartRounds {
-		c.roll(*rollPause, func(int) { stops = append(stops, time.Now()) })
+		c.roll(*rollPause, mark)
 		pause(*rollPause)
 	}
 	l.progress("after the restarts", time.Minute)
-	stops = append(stops, time.Now())
+	mark(0)
 	l.finish()
+	t.Logf("the hypervisor withheld %v of CPU time in %v", stolen[len(stolen)-1]-stolen[0], stops[len(stops)-1].Sub(stops[0]).Round(time.Second))
 	for _, b := range l.books {
+		for i, d := range b.longestPauses(stops, wholeClient) {
+			if d > 50*time.Millisecond {
+				t.Logf("%s paused for %v in restart %d, when the hypervisor withheld %v", b.topic, d, i+1, stolen[i+1]-stolen[i])
+			}
+		}
 		report := func(of string, stream func(ack) int32) {
 			pauses := b.longestPauses(stops, stream)
 			slices.Sort(pauses)
 			t.Logf("%s, %d restarts, longest pause of %s: %s, p99 %v", b.topic, len(pauses), of, spread(pauses), pauses[(len(pauses)*99-1)/100])
 		}
-		report("the client", func(ack) int32 { return 0 })
+		report("the client", wholeClient)
 		report("a partition", func(a ack) int32 { return a.partition })
 	}
+}
+
+func wholeClient(ack) int32 { return 0 }
+
+// stolenTime returns how long the CPUs of this virtual machine have waited for its host, or 0 if
+// that is unknown. A busy host pauses all nodes and clients at once.
+func stolenTime() time.Duration {
+	stat, _ := os.ReadFile("/proc/stat")
+	var other, ticks int64
+	_, _ = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d %d", &other, &other, &other, &other, &other, &other, &other, &ticks)
+	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
 // reserve makes room for n more records. Growing a large slice stalls this process for longer than
