@@ -87,7 +87,7 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 		if old != nil {
 			stored = int64(old.Epoch)
 		}
-		records = c.brokerShutdown(records, id, dirs, req.PreviousBrokerEpoch == stored)
+		records = c.brokerShutdown(records, id, dirs, req.PreviousBrokerEpoch == stored && !c.mayLackUnreported(old, dirs))
 		r.BrokerEpoch = c.next
 	}
 	return append(records, c.version(r)), r.BrokerEpoch, nil

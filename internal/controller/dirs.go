@@ -15,8 +15,8 @@ import (
 // directories are online, and which ones accept no new replicas. Brokers also report the directory
 // of each replica. A replica in an offline directory can't lead or be in an ISR.
 //
-// A broker that starts without a replica's directory creates an empty log in another one as soon as
-// it sees that the partition has a leader. That replica must leave the ELR. The broker's report of
+// A broker that starts without a replica's directory may create an empty log in another one once it
+// sees that the partition has a leader. That replica must leave the ELR. The broker's report of
 // the new directory is too late for this: the leader may be gone by then, and the report looks like
 // that of a complete log that was moved manually. So the replica leaves the ELR when its broker
 // registers or, if the partition has no leader then, in the record that elects one.
@@ -27,10 +27,28 @@ func lacksDirectory(b *metadata.Broker, p *metadata.Partition) bool {
 }
 
 // mayReplace reports whether a broker may create an empty log for its replica of p once p has a
-// leader. It doesn't do so if the directory has failed while the broker was running.
+// leader. It doesn't do so if the directory has failed while the broker was running. A new
+// controller learns that from the next heartbeat, and assumes the worst until then.
 func (c *Controller) mayReplace(id kafka.BrokerID, p *metadata.Partition) bool {
 	b := c.registration(id)
 	return b != nil && lacksDirectory(b, p) && !slices.Contains(c.heart.get(id).failedDirs, [16]byte(p.Directory(id)))
+}
+
+// mayLackUnreported reports whether a broker returns without one of its directories, and has a
+// replica whose directory it never reported. That replica may be gone, and the broker would create
+// an empty one even without a leader. So its shutdown doesn't count as clean.
+func (c *Controller) mayLackUnreported(old *metadata.Broker, dirs []kafka.DirectoryID) bool {
+	if old == nil || !slices.ContainsFunc(old.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(dirs, d) }) {
+		return false
+	}
+	for t := range c.Image().Topics() {
+		for _, p := range t.Partitions() {
+			if d := p.Directory(old.ID); p.HasReplica(old.ID) && (d == kafka.DirUnassigned || d == kafka.DirMigrating) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // AssignReplicasToDirs handles API 73, version 0. A broker uses it to report the directories of its

@@ -93,3 +93,17 @@ func TestReplicaInFailedDirectoryStaysEligible(t *testing.T) {
 	k.reportDir(2, dir(2, 1)) // a log in another directory may be empty
 	k.expect("t", 0, "leader=1 epoch=2 replicas=[1 2] isr=[1]")
 }
+
+// A broker stops before it has reported a replica's directory, and returns without that directory.
+func TestUnreportedReplicaIsNotEligible(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1)
+	k.register(2, 1, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(2, 1)) })
+	k.heartbeat(2)
+	k.create("t", -1, -1, []int32{1, 2})
+	setTopicConfig(k, "t", "min.insync.replicas", "2")
+	k.gone(2)
+	k.gone(1)
+	k.restartWith(2, 2, dir(2, 1))
+	k.expect("t", 0, "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1] last=[1]")
+}
