@@ -130,7 +130,7 @@ type partition struct {
 	listed   bool // contained in lagging
 	failures int  // consecutive failures
 	retry    time.Time
-	// truncation is the position that is being truncated in the background, or nil.
+	// truncation is the position for which a truncation is running, or nil.
 	truncation *replica.Position
 }
 

@@ -13,9 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/replication"
 )
 
-// Background runs work without blocking the Copier. Afterwards it calls done like a method of the
-// Copier, never concurrently with one and never from inside one. If the broker stops, it may call
-// neither.
+// Background runs work without blocking the Copier. Afterwards it calls done on the Copier's
+// goroutine, between calls of its methods. If the broker stops, it may call neither.
 type Background func(work func(), done func(now time.Time))
 
 // waitWhileTruncatingMs limits how long the leader holds a request during a truncation. A Kafka

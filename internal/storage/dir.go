@@ -45,6 +45,10 @@ type Dir struct {
 	recovered atomic.Int64 // bytes that recovery has read; see RecoveredBytes
 	linked    atomic.Bool  // some file is a symbolic link and may be on another disk
 
+	// saving lets one SaveTail run at a time, so that its check of the free space holds. It is
+	// taken before a Log's locks.
+	saving sync.Mutex
+
 	mu   sync.Mutex // guards the fields below; taken after a Log's locks
 	logs map[kafka.TopicPartition]*Log
 	// sorted contains all of logs in order. It is nil if they have changed since it was built.

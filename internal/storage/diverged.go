@@ -16,6 +16,8 @@ import (
 //
 // A failed write leaves no file behind, and the log remains usable.
 func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
+	l.dir.saving.Lock()
+	defer l.dir.saving.Unlock()
 	l.flushing.Lock() // keeps truncations and cleaners from changing the segments
 	defer l.flushing.Unlock()
 	l.mu.Lock()

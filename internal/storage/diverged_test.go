@@ -3,6 +3,8 @@ package storage
 import (
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,5 +49,49 @@ func TestSaveTailOnFullDisk(t *testing.T) {
 	}
 	if err := l.TruncateTo(20, time.UnixMilli(0)); err != nil {
 		t.Error(err)
+	}
+}
+
+// slowSpace gives other goroutines time to run after it has measured the free space.
+type slowSpace struct {
+	vfs.FS
+	left *atomic.Int64 // the free space after all tails that seemed to fit
+	size int64         // of each tail
+}
+
+func (s slowSpace) Space(dir string) (total, free int64, err error) {
+	total, free, err = s.FS.Space(dir)
+	if s.size <= free/2 {
+		s.left.Add(-s.size)
+	}
+	<-time.After(10 * time.Millisecond)
+	return total, free, err
+}
+
+// Several tails that are saved at the same time must not fill the disk together.
+func TestConcurrentTailsLeaveRoom(t *testing.T) {
+	r := newRewindLog(t)
+	var logs []*Log
+	for i := range int32(8) {
+		l, err := r.dir.Create(kafka.TopicPartition{Topic: "x", Partition: i}, kafka.TopicID{2}, DefaultConfig(), rewindNow)
+		if err != nil {
+			t.Fatal(err)
+		}
+		(&rewindLog{t: t, log: l, want: newProducers(0)}).write(idempotent, 100_000, false)
+		logs = append(logs, l)
+	}
+	const room = 350_000
+	total, free, _ := r.fsys.Space(r.log.path)
+	r.fsys.SetCapacity(total - free + room)
+	var left atomic.Int64
+	left.Store(room)
+	var all sync.WaitGroup
+	for _, l := range logs {
+		l.fs = slowSpace{l.fs, &left, l.Size()}
+		all.Go(func() { _, _ = l.SaveTail(0) }) // only two fit
+	}
+	all.Wait()
+	if want := room - 2*logs[0].Size(); left.Load() != want {
+		t.Errorf("the saves left %d bytes, want %d", left.Load(), want)
 	}
 }

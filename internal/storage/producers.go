@@ -30,7 +30,7 @@ type producers struct {
 	snapshot kafka.Offset
 }
 
-// producer is the state of one producer id. The fields have the same meaning as in Kafka's
+// producer is the state of one producer id. Most fields have the same meaning as in Kafka's
 // ProducerStateEntry.
 type producer struct {
 	id               kafka.ProducerID
@@ -38,6 +38,7 @@ type producer struct {
 	coordinatorEpoch int32               // -1 before the first marker
 	lastTimestamp    int64
 	txnFirstOffset   kafka.Offset // -1 if no transaction is open
+	since            kafka.Offset // offset of its first batch; 0 if it comes from a snapshot
 	n                int          // number of batches, oldest first
 	batches          [maxDuplicates]batchMeta
 }
@@ -205,7 +206,7 @@ func (ps *producers) apply(b *record.Facts) (ended txn, ok bool) {
 		return txn{}, false
 	}
 	if p == nil {
-		p = &producer{id: b.ProducerID, epoch: kafka.NoProducerEpoch, coordinatorEpoch: -1, lastTimestamp: record.NoTimestamp, txnFirstOffset: -1}
+		p = &producer{id: b.ProducerID, epoch: kafka.NoProducerEpoch, coordinatorEpoch: -1, lastTimestamp: record.NoTimestamp, txnFirstOffset: -1, since: b.FirstOffset}
 		ps.add(p)
 	}
 	p.setEpoch(b.ProducerEpoch)

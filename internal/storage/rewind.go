@@ -94,8 +94,8 @@ func (l *Log) restoreProducersLocked(writers map[kafka.ProducerID]tailWriter, en
 	ps.unreplicated = slices.DeleteFunc(ps.unreplicated, func(t txn) bool { return t.lastOffset >= end })
 	ps.ongoing = slices.DeleteFunc(ps.ongoing, func(t txn) bool { _, wrote := writers[t.producerID]; return wrote })
 	for id := range writers {
-		if first := ps.byID[id].txnFirstOffset; first >= 0 {
-			ps.ongoing = append(ps.ongoing, txn{producerID: id, firstOffset: first, lastOffset: -1})
+		if p := ps.byID[id]; p != nil && p.txnFirstOffset >= 0 {
+			ps.ongoing = append(ps.ongoing, txn{producerID: id, firstOffset: p.txnFirstOffset, lastOffset: -1})
 		}
 	}
 	slices.SortFunc(ps.ongoing, func(a, b txn) int { return cmp.Compare(a.firstOffset, b.firstOffset) })
@@ -115,7 +115,11 @@ func (l *Log) rewindLocked(writers map[kafka.ProducerID]tailWriter, end kafka.Of
 		if p == nil {
 			return false, nil // it has expired
 		}
-		left = append(left, p)
+		if p.since >= end {
+			delete(l.producers.byID, id)
+		} else {
+			left = append(left, p)
+		}
 	}
 	s := l.view.Load().active()
 	for window := int64(firstRewindWindow); len(left) > 0; window *= 8 {
@@ -143,8 +147,8 @@ func (l *Log) rewindLocked(writers map[kafka.ProducerID]tailWriter, end kafka.Of
 // dropBatches removes the batches from end on, if that is all it takes to restore the state. It
 // serves producers that write rarely. The caller has checked that no marker is removed.
 //
-// Fewer than five batches remain. That is enough to detect every retry, because the producer sent
-// the removed batches only after the older ones were acknowledged.
+// Afterwards the state has fewer than five batches. That is enough to detect every retry: the state
+// had five, and at most five are in flight, so all older batches were acknowledged.
 func (p *producer) dropBatches(end kafka.Offset) bool {
 	inOlderTransaction := p.txnFirstOffset >= 0 && p.txnFirstOffset < end
 	if p.n < maxDuplicates || p.batches[0].lastOffset >= end || p.transactional() && !inOlderTransaction {
@@ -160,8 +164,8 @@ func (p *producer) dropBatches(end kafka.Offset) bool {
 // transactional reports whether the producer has an open transaction or has ended one.
 func (p *producer) transactional() bool { return p.txnFirstOffset >= 0 || p.coordinatorEpoch >= 0 }
 
-// adopt replaces the state with recent, if older batches couldn't have changed recent. recent comes
-// from a replay of the log's last batches, and is nil if the producer wrote none of them.
+// adopt sets p to recent if the replayed batches alone determine the state. recent comes from a
+// replay of the log's last batches, and is nil if the producer wrote none of them.
 func (p *producer) adopt(recent *producer, w tailWriter) bool {
 	if recent == nil {
 		return false
@@ -170,6 +174,7 @@ func (p *producer) adopt(recent *producer, w tailWriter) bool {
 	transactionKnown := recent.coordinatorEpoch >= 0 || !p.transactional() && !w.marker
 	batchesKnown := recent.n == maxDuplicates || recent.n > 0 && recent.batches[0].firstSequence() == 0 || recent.n == 0 && w.begins == recent.epoch
 	if transactionKnown && batchesKnown {
+		recent.since = p.since
 		*p = *recent
 	}
 	return transactionKnown && batchesKnown

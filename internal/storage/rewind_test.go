@@ -194,3 +194,15 @@ func TestRewindOfRareProducer(t *testing.T) {
 		t.Errorf("%d reads for a log of 2000 batches", reads)
 	}
 }
+
+// The removed batch is the only one of its producer.
+func TestRewindOfNewProducer(t *testing.T) {
+	r := newRewindLog(t)
+	for range 2000 {
+		r.write(idempotent, 4000, false)
+	}
+	r.write(rare, 10, false)
+	if reads := r.truncate(1); reads > 100 {
+		t.Errorf("%d reads for a log of 2000 batches", reads)
+	}
+}
