@@ -242,6 +242,33 @@ func TestTruncationRemembersBatches(t *testing.T) {
 	}
 }
 
+// A process that is killed during a truncation must not report lost records at its next start.
+func TestKillDuringTruncationReportsNoLoss(t *testing.T) {
+	now := time.UnixMilli(1000)
+	for n, done := int64(0), false; !done; n++ {
+		fsys := vfs.NewMem()
+		d, l := faultLog(t, fsys, DefaultConfig())
+		sequenced(t, l, 9)
+		if err := errors.Join(l.Flush(9), d.CheckpointRecoveryPoints()); err != nil {
+			t.Fatal(err)
+		}
+		last := fsys.Ops() + n
+		fsys.SetFault(func(op vfs.Op) error {
+			if op.N > last {
+				return vfs.ErrPowerCut
+			}
+			return nil
+		})
+		done = l.TruncateTo(3, now) == nil
+		fsys.SetFault(nil)
+		_ = d.Abandon() // it reports the failure again
+		_, found, err := newDir(t, fsys).Open(PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, DefaultConfig(), now)
+		if err != nil || strings.Contains(fmt.Sprint(found.Notes), "that were synced") {
+			t.Fatalf("killed after %d operations: %v, %v", n, found.Notes, err)
+		}
+	}
+}
+
 // TestBadMarkerFarBelow damages a marker after the newest snapshot. The marker is so far below the
 // log end offset that recovery doesn't look for batches of producers there. Recovery should still
 // reject the damaged marker.

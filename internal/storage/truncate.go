@@ -20,6 +20,9 @@ import (
 func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
+	if err := l.announceTruncation(offset); err != nil {
+		return err
+	}
 	l.mu.Lock()
 	lowered, err := l.truncateLocked(offset, now)
 	if err != nil {
@@ -27,6 +30,18 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 	}
 	l.mu.Unlock()
 	return l.checkpointTruncated(offset, lowered, err)
+}
+
+// announceTruncation lowers the recovery point on disk before any record is removed. Otherwise a
+// crash during the truncation would look like a loss of synced records. The caller holds flushing.
+func (l *Log) announceTruncation(offset kafka.Offset) error {
+	l.mu.Lock()
+	lowered := l.writableLocked() == nil && offset < l.EndOffset() && l.lowerRecoveryLocked(offset)
+	l.mu.Unlock()
+	if !lowered {
+		return nil
+	}
+	return l.dir.CheckpointRecoveryPoints()
 }
 
 // LowerRecoveryPoint lowers the recovery point to offset, on disk too. If it is called before a
@@ -72,7 +87,6 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 		return false, err
 	}
 	l.cuts.Add(1)
-	lowered = l.lowerRecoveryLocked(offset)
 	keep := v.floor(offset)
 	gone := v.segments[keep+1:]
 	s := v.segments[keep]
@@ -91,6 +105,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 		l.created, l.jitter = now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	}
 	end := s.next()
+	lowered = l.lowerRecoveryLocked(end) // offset may have been inside a batch
 	l.epochs.truncateEnd(end)
 	if err := l.writeEpochs(l.path, end); err != nil {
 		return lowered, err
@@ -218,6 +233,9 @@ func (x *indexes) cut(base, next kafka.Offset, pos int64) error {
 func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Time) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
+	if err := l.announceTruncation(offset); err != nil {
+		return err
+	}
 	l.mu.Lock()
 	if logStart < 0 {
 		logStart = offset
