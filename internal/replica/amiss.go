@@ -128,6 +128,17 @@ func (s *Set) noteMissingDirs() {
 	}
 }
 
+// noteReplaced reports the logs that were created because their log directory is missing.
+func (s *Set) noteReplaced() {
+	if len(s.replaced) == 0 {
+		return
+	}
+	slices.SortFunc(s.replaced, comparePartitions)
+	s.opts.Note("copying partitions from their leaders again, because their log directory is missing", s.replaced[0],
+		fmt.Errorf("no directory in log.dirs is the one that held %s. If you didn't remove or replace it, check log.dirs and the mounts", list(s.replaced)))
+	s.replaced = nil
+}
+
 // list joins the names of partitions for use in a sentence: "a-0, a-1 and b-0".
 func list(partitions []kafka.TopicPartition) string {
 	var names []string

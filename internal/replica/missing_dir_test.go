@@ -61,6 +61,10 @@ func TestUnlistedDirectory(t *testing.T) {
 	if got := m.names(); len(got) != len(before)+1 || !slices.Contains(got, "/b/t-3") && !slices.Contains(got, "/c/t-3") {
 		t.Errorf("directories %q, before %q", got, before)
 	}
+	m.commit()
+	if len(m.notes) != 2 || !strings.HasPrefix(m.notes[1], "copying partitions from their leaders again") || !strings.Contains(m.notes[1], "held t-3.") {
+		t.Errorf("notes %q, want one more about the copy of t-3", m.notes)
+	}
 	m.closeAll()
 	m.unlisted = nil
 	m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = self }))

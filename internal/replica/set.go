@@ -82,10 +82,11 @@ type Set struct {
 
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
-	// directories may be created while it is held. It is acquired before mu. It guards preferred
-	// and starting.
+	// directories may be created while it is held. It is acquired before mu. It guards preferred,
+	// replaced and starting.
 	changing  sync.Mutex
 	preferred map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
+	replaced  []kafka.TopicPartition        // for noteReplaced
 	starting  bool                          // true while Start runs
 
 	mu     sync.RWMutex // guards the fields below, and the topics in the maps
@@ -228,6 +229,7 @@ func (s *Set) All() []*Replica {
 func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Changes) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	defer s.noteReplaced()
 	s.image.Store(image)
 	for c := range changes.Topics() {
 		if c.Deleted {
@@ -294,6 +296,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.starting = false
 	s.noteOffline()
 	s.noteMissingDirs()
+	s.noteReplaced()
 	s.noteMissing()
 	s.noteRenamed(image)
 }
@@ -410,6 +413,9 @@ func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID
 		var log *storage.Log
 		if log, err = d.Create(tp, id, c.Log, now); err == nil {
 			delete(s.preferred, tp)
+			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost {
+				s.replaced = append(s.replaced, tp)
+			}
 			return log, nil
 		}
 	}
