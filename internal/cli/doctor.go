@@ -30,6 +30,9 @@ const aboutDoctor = `Explains under-replicated partitions: which broker lags, an
 The exit status is 0 if all is well, 1 if there are findings, and 2 if there is no answer.
 `
 
+const offlineAdvice = `An offline partition waits for a replica that is known to have all committed records; kafka-topics.sh --describe lists them as Isr, Elr or LastKnownElr.
+If none of them can return with its log, kafka-leader-election.sh --election-type unclean elects another one, which may lose records.`
+
 // debuggingReplica is the replica id with which a client may ask a follower about its log.
 const debuggingReplica = -2
 
@@ -190,6 +193,9 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 	for _, state := range sortedKeys(states) {
 		m.e.Printf("%s: %s\n", state, m.someOf(states[state]))
 	}
+	if len(states["Offline"]) > 0 {
+		m.e.Println(offlineAdvice)
+	}
 	for _, v := range x.Voters {
 		if !v.Live {
 			found = true
@@ -221,10 +227,14 @@ func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition) []s
 	lines := x.strain(id, "It")
 	var leaders []kafka.BrokerID
 	var moving, leaderless int
+	var missing []string
 	throttles := map[string]bool{}
 	for _, p := range lagging {
 		if x.probes[p.Leader] == nil {
 			leaderless++
+			if _, stored := x.reports[id].sizes[keyOf(p.ID)]; !stored {
+				missing = append(missing, p.ID.String())
+			}
 			continue
 		}
 		if !slices.Contains(leaders, p.Leader) {
@@ -244,6 +254,13 @@ func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition) []s
 	}
 	if leaderless > 0 {
 		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", many(leaderless, "partition")))
+	}
+	if len(missing) > 0 {
+		others := ""
+		if len(missing) > 1 {
+			others = fmt.Sprintf(" and %d more", len(missing)-1)
+		}
+		lines = append(lines, fmt.Sprintf("It has no usable copy of %s%s. A log directory may be missing; its server log says more.", missing[0], others))
 	}
 	if moving > 0 {
 		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", many(moving, "partition")))

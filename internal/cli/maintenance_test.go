@@ -115,7 +115,11 @@ func TestDoctor(t *testing.T) {
 	f(func(x *examination) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
 	f(func(x *examination) { x.reports[3].dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
 	f(func(x *examination) { x.reports[3].dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
-	f(func(x *examination) { x.Partitions[0].Leader = kafka.NoBroker }, "no leader")
+	offline := func(sizes map[partitionKey]int64) func(*examination) {
+		return func(x *examination) { x.Partitions[0].Leader, x.reports[3].sizes = kafka.NoBroker, sizes }
+	}
+	f(offline(map[partitionKey]int64{{"a", 0}: 0}), "no leader")
+	f(offline(nil), "no leader", "no usable copy of a-0. A log directory may be missing")
 	throttle := func(replicas string) func(*examination) {
 		return func(x *examination) {
 			x.configs, x.probes[3].rates = map[string]map[string]string{"a": {followerReplicas: replicas}}, map[string]int64{followerRate: 1000}
@@ -150,10 +154,14 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 		if !m.printDiagnosis(x) || !strings.Contains(out.String(), "\n"+want+": a-0\n") {
 			t.Errorf("ISR %v, adding %v: want %q in:\n%s", isr, adding, want, &out)
 		}
+		if strings.Contains(out.String(), offlineAdvice) != (want == "Offline") {
+			t.Errorf("only an offline partition needs advice on elections:\n%s", &out)
+		}
 	}
 	f([]int32{1, 2}, []int32{3}, 1, "Copying to new replicas")
 	f([]int32{1}, []int32{2, 3}, 1, "Copying to new replicas")
 	f([]int32{1, 2}, nil, 1, "Under-replicated, but writable")
 	f([]int32{1}, []int32{3}, 1, "Under-replicated, but writable")
 	f([]int32{1}, []int32{2, 3}, 2, "Refusing writes with acks=all")
+	f(nil, nil, 1, "Offline")
 }
