@@ -61,7 +61,7 @@ func balanceCommand(base *maintenance) error {
 	if err := m.carryOut(v, moves); err != nil {
 		return err
 	}
-	if v, err = m.electPreferred(all); err != nil {
+	if v, err = m.electPreferred(0, all); err != nil {
 		return err
 	}
 	return m.removeThrottle(v)

@@ -316,18 +316,20 @@ func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys
 }
 
 // electPreferred gives partitions to their preferred leaders, and returns the view that shows it.
-func (m *maintenance) electPreferred(wanted func(safety.Partition) bool) (v *clusterView, err error) {
+// It may spend the time spread on pauses between the old leaders.
+func (m *maintenance) electPreferred(spread time.Duration, wanted func(safety.Partition) bool) (v *clusterView, err error) {
 	err = m.poll(func(waited time.Duration) (bool, error) {
 		if v, err = m.view(false); err != nil {
 			return false, err
 		}
 		keys := v.awaitingElection(wanted)
-		if len(keys) > 0 && waited > m.admin.timeout {
+		if len(keys) > 0 && waited > m.admin.timeout+spread {
 			return false, fmt.Errorf("the preferred leader of %s was not elected; kafka-leader-election.sh shows why", keys[0])
 		}
-		for i, some := range v.byLeader(keys) {
+		groups := v.byLeader(keys)
+		for i, some := range groups {
 			if i > 0 {
-				if err := sleep(m.e.Context, betweenLeaders); err != nil {
+				if err := sleep(m.e.Context, electionGap(spread, len(groups))); err != nil {
 					return false, err
 				}
 			}
@@ -340,12 +342,25 @@ func (m *maintenance) electPreferred(wanted func(safety.Partition) bool) (v *clu
 	return v, err
 }
 
-// betweenLeaders is the time between taking partitions from one leader and from the next.
+// betweenLeaders is the shortest time between taking partitions from one leader and from the next.
 //
 // The first refusal makes a producer refresh its metadata. If another leader changed at the same
 // moment, the producer sends a batch to its successor while an earlier batch is still on its way to
 // the old leader. That batch is out of order, and the producer backs off.
 const betweenLeaders = 50 * time.Millisecond
+
+// betweenRefreshes is a little more than the Java client's retry.backoff.max.ms. A Java producer
+// delays a metadata refresh that follows the previous one sooner. Near the end of that delay, it
+// occasionally sends nothing for up to 200 ms.
+const betweenRefreshes = 1100 * time.Millisecond
+
+// electionGap returns the time between the elections for two of several old leaders.
+func electionGap(spread time.Duration, leaders int) time.Duration {
+	if time.Duration(leaders-1)*betweenRefreshes <= spread {
+		return betweenRefreshes
+	}
+	return betweenLeaders
+}
 
 // byLeader groups partitions by their current leader.
 func (v *clusterView) byLeader(keys []partitionKey) (groups [][]partitionKey) {

@@ -165,3 +165,17 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 	f([]int32{1}, []int32{2, 3}, 2, "Refusing writes with acks=all")
 	f(nil, nil, 1, "Offline")
 }
+
+// Elections leave Java producers time between their refreshes, unless that would take too long.
+func TestElectionGap(t *testing.T) {
+	f := func(spread time.Duration, leaders int, want time.Duration) {
+		t.Helper()
+		if got := electionGap(spread, leaders); got != want {
+			t.Errorf("%d leaders in %v: %v, want %v", leaders, spread, got, want)
+		}
+	}
+	f(0, 2, betweenLeaders)
+	f(electionSpread, 2, betweenRefreshes)
+	f(electionSpread, 14, betweenRefreshes)
+	f(electionSpread, 15, betweenLeaders)
+}

@@ -28,6 +28,10 @@ const aboutRoll = `Restarts one node after another, and waits each time until al
 Without NODE, it restarts all brokers and voters, the active controller last. It shows its plan and asks first.
 `
 
+// electionSpread is how long a restarted node may wait for the last of its leaders, to spare the
+// clients.
+const electionSpread = 15 * time.Second
+
 // roller implements `roll`.
 type roller struct {
 	*maintenance
@@ -45,7 +49,7 @@ func rollCommand(m *maintenance) (err error) {
 	restart := m.Value("restart", "command", "REQUIRED: A shell command that stops a node and starts it again. {id} and {host} stand for the node.")
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
 	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default("5s")
-	leadAfter := m.Value("lead-after", "duration", "How long a node stays in sync before it gets its leaders back.").Default("0s")
+	leadAfter := m.Value("lead-after", "duration", "How long a node stays in sync before it gets its leaders back.").Default("1s")
 	if err := m.parseArgs(aboutRoll); err != nil {
 		return err
 	}
@@ -212,7 +216,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 			}
 		}
 		// Otherwise the nodes that were restarted first would end up with all leaders.
-		elected, err := r.electPreferred(func(p safety.Partition) bool { return p.Replicas[0] == id })
+		elected, err := r.electPreferred(electionSpread, func(p safety.Partition) bool { return p.Replicas[0] == id })
 		if err != nil {
 			return err
 		}

@@ -177,7 +177,8 @@ var brokerEffects = []effectGroup{
 		internal.metadata.delete.delay.millis internal.metadata.log.segment.bytes
 		internal.metadata.max.batch.size.in.bytes log.initial.task.delay.ms server.max.startup.time.ms`},
 	{InForce, "", `
-		highwater.compression.validation highwater.failure.detection.enable highwater.server.log.file
+		highwater.compression.validation highwater.controlled.shutdown.linger.ms
+		highwater.failure.detection.enable highwater.server.log.file
 		highwater.server.log.file.max.bytes highwater.server.log.files highwater.http.listener highwater.http.users`},
 	{InForce, "", `
 		share.coordinator.cold.partition.snapshot.interval.ms share.coordinator.load.buffer.size

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/storage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -216,4 +218,36 @@ func removeReplica(t *testing.T, remove func(dir string) error) {
 		p, _ := nodes[0].Image().Topic("t").Partition(0)
 		return fmt.Sprint(p.Leader, p.ISR)
 	})
+}
+
+// A stopping broker that lingers still answers after its leaders have moved.
+func TestLingeringStop(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	defer cancel()
+	nodes := startAll(t, formatCluster(t, 3, "highwater.controlled.shutdown.linger.ms=60000"))
+	stop, hurry := context.WithCancel(ctx)
+	defer hurry()
+	addr, stopped := nodes[0].Addr("PLAINTEXT"), make(chan struct{})
+	await := func(what string, done func() bool) {
+		for !done() {
+			if <-time.After(5 * time.Millisecond); ctx.Err() != nil {
+				t.Fatal("timed out waiting until", what)
+			}
+		}
+	}
+	serving := func(b *metadata.Broker) bool { return b != nil && !b.Fenced }
+	await("two brokers know each other", func() bool { return serving(nodes[0].Image().Broker(2)) && serving(nodes[1].Image().Broker(1)) })
+	go func() { _ = nodes[0].Stop(stop); close(stopped) }()
+	await("the controller has fenced the broker", func() bool { return !serving(nodes[1].Image().Broker(1)) })
+	<-time.After(500 * time.Millisecond) // longer than a stop without the key keeps its listeners
+	if conn, err := net.Dial("tcp", addr); err != nil {
+		t.Error(err)
+	} else {
+		conn.Close()
+	}
+	hurry()
+	<-stopped
+	for _, n := range nodes[1:] {
+		_ = n.Stop(stop) // it is cancelled, so they don't linger
+	}
 }

@@ -15,14 +15,29 @@ const (
 // redirectProducers keeps the listeners open for a moment after the leaders have moved, until no
 // more Produce requests arrive. A refusal names the new leader (KIP-951). A producer that finds
 // its connection closed instead needs up to a second to look for it.
+//
+// The operator can ask for a longer time. Both the refusal and the closed connection make a Java
+// producer refresh its metadata. If they are less than a second apart, it delays the second
+// refresh. Near the end of that delay, it occasionally sends nothing for up to 200 ms.
 func (b *brokerSide) redirectProducers(ctx context.Context) {
 	others := false
 	for broker := range b.n.Image().Brokers() {
 		others = others || broker.ID != b.n.id && !broker.Fenced
 	}
+	if !others {
+		return
+	}
+	linger, cancel := context.WithTimeout(ctx, b.n.static.Millis("highwater.controlled.shutdown.linger.ms"))
+	defer cancel()
+	b.awaitQuietProducers(ctx)
+	<-linger.Done()
+}
+
+// awaitQuietProducers waits until no more Produce requests arrive, at most for redirectLimit.
+func (b *brokerSide) awaitQuietProducers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, redirectLimit)
 	defer cancel()
-	for seen := int64(0); others && b.produceRequests() != seen; {
+	for seen := int64(0); b.produceRequests() != seen; {
 		seen = b.produceRequests()
 		select {
 		case <-ctx.Done():

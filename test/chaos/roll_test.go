@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -13,15 +14,16 @@ var (
 	restartRounds = flag.Int("restarts", 1, "how often all nodes are restarted in turn under load")
 	rollPause     = flag.Duration("roll-pause", 500*time.Millisecond, "the --pause of highwater roll in TestRollingRestart")
 	leadAfter     = flag.Duration("lead-after", time.Millisecond, "the --lead-after of highwater roll")
+	stopLinger    = flag.Int("linger-ms", 1200, "highwater.controlled.shutdown.linger.ms in TestRollingRestart")
 )
 
 // TestRollingRestart runs `highwater roll` under load from clients with their usual settings. No
 // client should report an error. The test prints how long their writes paused.
 func TestRollingRestart(t *testing.T) {
-	c := newCluster(t, "min.insync.replicas=2")
+	c := newCluster(t, "min.insync.replicas=2", fmt.Sprint("highwater.controlled.shutdown.linger.ms=", *stopLinger))
 	l := c.load(usual, "segment.bytes=4194304")
 	for _, b := range l.books {
-		b.reserve(*restartRounds * 100_000)
+		b.reserve(*restartRounds * 150_000)
 	}
 	pause(4 * *rollPause) // the JVM compiles its code first
 	var stops []time.Time
@@ -42,13 +44,32 @@ func TestRollingRestart(t *testing.T) {
 			}
 		}
 		report := func(of string, stream func(ack) int32) {
-			pauses := b.longestPauses(stops, stream)
-			slices.Sort(pauses)
-			t.Logf("%s, %d restarts, longest pause of %s: %s, p99 %v", b.topic, len(pauses), of, spread(pauses), pauses[(len(pauses)*99-1)/100])
+			all := b.longestPauses(stops, stream)
+			var calm []time.Duration
+			for i, d := range all {
+				if !busyHost(stolen[i+1]-stolen[i], stops[i+1].Sub(stops[i])) {
+					calm = append(calm, d)
+				}
+			}
+			t.Logf("%s, longest pause of %s: %s; without a busy host: %s", b.topic, of, summary(all), summary(calm))
 		}
 		report("the client", wholeClient)
 		report("a partition", func(a ack) int32 { return a.partition })
 	}
+}
+
+// busyHost reports whether the hypervisor withheld 5 % or more of the CPU time during a period.
+func busyHost(stolen, period time.Duration) bool {
+	return stolen >= period*time.Duration(runtime.NumCPU())/20
+}
+
+// summary formats the longest pauses of some restarts.
+func summary(pauses []time.Duration) string {
+	if len(pauses) == 0 {
+		return "no restarts"
+	}
+	slices.Sort(pauses)
+	return fmt.Sprintf("%d restarts, %s, p99 %v", len(pauses), spread(pauses), pauses[(len(pauses)*99-1)/100])
 }
 
 func wholeClient(ack) int32 { return 0 }
