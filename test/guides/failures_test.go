@@ -78,9 +78,10 @@ func leaderDies(c *cluster) {
 	finish := c.load("all", 1)
 	c.must("write one safe 10")
 
+	c.must("prepare one acks=1")
 	c.pause(1, 2)
 	// This is more than fits into the response to a fetch that was waiting already.
-	c.must("write one risky 1500 acks=1")
+	c.must("write one risky 1500")
 	c.kill(0)
 	c.resume(1, 2)
 	c.expect("state all one", "leader=1 isr=1,2; leader=1 isr=1,2")

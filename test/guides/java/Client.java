@@ -19,6 +19,7 @@ public class Client {
     final String servers;
     final Admin admin;
     Load load;
+    KafkaProducer<String, byte[]> prepared; // for the next write, or null
 
     Client(String servers) {
         this.servers = servers;
@@ -43,6 +44,7 @@ public class Client {
             case "replicas": return partitions(a).map(p -> p.replicas().stream().map(Node::id).toList()).toList();
             case "in-sync": return partitions(a).map(p -> p.isr().size() + " of " + p.replicas().size()).distinct().sorted().collect(Collectors.joining(", "));
             case "throttles": return throttles(new ConfigResource(ConfigResource.Type.valueOf(a[0]), a[1]));
+            case "prepare": return prepare(a[0], Arrays.copyOfRange(a, 1, a.length));
             case "write": return write(a[0], a[1], Integer.parseInt(a[2]), Arrays.copyOfRange(a, 3, a.length));
             case "read": return read(new TopicPartition(a[0], Integer.parseInt(a[1])), -1);
             case "peek": return read(new TopicPartition(a[0], 0), Long.parseLong(a[1]));
@@ -100,11 +102,20 @@ public class Client {
         return new ProducerRecord<>(topic, partition, label + ":" + n, VALUE);
     }
 
+    // prepare creates the producer of the next write, and lets it find the topic's leader. A new
+    // producer may ask any broker for that, and waits 30 seconds for one that is paused.
+    String prepare(String topic, String... settings) {
+        prepared = new KafkaProducer<>(quick(settings), new StringSerializer(), new ByteArraySerializer());
+        prepared.partitionsFor(topic);
+        return "ok";
+    }
+
     // write sends numbered records to partition 0, in a transaction if the settings have an id.
     String write(String topic, String label, int count, String... settings) throws Exception {
         Properties p = quick(settings);
         boolean transactional = p.containsKey("transactional.id");
-        try (var producer = new KafkaProducer<>(p, new StringSerializer(), new ByteArraySerializer())) {
+        try (var producer = prepared != null ? prepared : new KafkaProducer<>(p, new StringSerializer(), new ByteArraySerializer())) {
+            prepared = null;
             if (transactional) {
                 producer.initTransactions();
                 producer.beginTransaction();
