@@ -59,7 +59,7 @@ var replicationMutants = []struct {
 		{"replication/leader.go", `(l.inMaximalISR(f.ID) || l.aboutToJoin(f, now))`, `slices.Contains(l.partition.ISR, f.ID)`},
 	}, churning},
 	{"TrustCrashedReplica", "a broker that crashed leaves the ELR", []mutant.Edit{
-		{"controller/brokers.go", `req.PreviousBrokerEpoch == stored)`, `stored == stored)`},
+		{"controller/brokers.go", `req.PreviousBrokerEpoch == stored &&`, `stored == stored &&`},
 	}, wiping},
 	{"ElectFencedLastLeader", "the last known leader is elected only when it is back", []mutant.Edit{
 		{"controller/change.go", `&& b.acceptable(last[0]) {`, `{`},
