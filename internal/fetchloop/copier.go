@@ -130,7 +130,8 @@ type partition struct {
 	listed   bool // contained in lagging
 	failures int  // consecutive failures
 	retry    time.Time
-	// truncation is the position for which a truncation is running, or nil.
+	// truncation identifies the truncation that the partition waits for, or is nil. Only the
+	// pointer is compared.
 	truncation *replica.Position
 }
 

@@ -12,7 +12,8 @@
 // responds to the first request immediately. A Kafka leader doesn't read the second request until
 // it has responded to the first one, which takes at most replica.fetch.wait.max.ms.
 //
-// Truncations run on goroutines of their own, so that they don't delay other partitions.
+// A truncation after a diverging epoch or OFFSET_OUT_OF_RANGE runs on its own goroutine, so that it
+// doesn't delay other partitions.
 //
 // Copier implements the protocol. The fetcher around it owns the connection.
 //

@@ -27,7 +27,7 @@ type tailWriter struct {
 }
 
 // tailWritersLocked returns the producers of the batches from offset on. It returns nil if the tail
-// is too long for a rewind, or damaged.
+// is too long for a rewind, is damaged, or leaves no batch in the active segment.
 func (l *Log) tailWritersLocked(offset kafka.Offset) (map[kafka.ProducerID]tailWriter, error) {
 	s := l.view.Load().active()
 	if offset <= s.base || l.producers.end != s.next() {
@@ -70,7 +70,7 @@ func (l *Log) tailWritersLocked(offset kafka.Offset) (map[kafka.ProducerID]tailW
 
 // unlessCorrupt returns nil for a *CorruptError, and any other error unchanged.
 func unlessCorrupt(err error) error {
-	if bad := (*CorruptError)(nil); errors.As(err, &bad) {
+	if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
 		return nil
 	}
 	return err
@@ -90,7 +90,7 @@ func (l *Log) restoreProducersLocked(writers map[kafka.ProducerID]tailWriter, en
 		return err
 	}
 	ps := l.producers
-	ps.end, ps.snapshot = end, min(ps.snapshot, end-1)
+	ps.end, ps.snapshot = end, min(ps.snapshot, end-1) // below end, so that a snapshot is written
 	ps.unreplicated = slices.DeleteFunc(ps.unreplicated, func(t txn) bool { return t.lastOffset >= end })
 	ps.ongoing = slices.DeleteFunc(ps.ongoing, func(t txn) bool { _, wrote := writers[t.producerID]; return wrote })
 	for id := range writers {
