@@ -26,7 +26,7 @@ type EpochHistory struct {
 
 // assign records that epoch starts at start, dropping conflicting entries because the latest
 // information takes precedence. Conflicts occur when a follower appends its leader's batches after
-// a truncation.
+// a truncation. An epoch that is continued keeps its start.
 func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
 	if epoch < 0 || start < 0 {
 		return
@@ -41,11 +41,13 @@ func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n = len(h.entries)
-	for n > 0 && (h.entries[n-1].Epoch >= epoch || h.entries[n-1].Start >= start) {
+	for n > 0 && (h.entries[n-1].Epoch > epoch || h.entries[n-1].Start >= start) {
 		n--
 	}
-	h.entries = append(slices.Clip(h.entries[:n]), EpochStart{epoch, start})
-	h.dirty = true
+	h.entries, h.dirty = slices.Clip(h.entries[:n]), true
+	if n == 0 || h.entries[n-1].Epoch < epoch {
+		h.entries = append(h.entries, EpochStart{epoch, start})
+	}
 }
 
 func (h *EpochHistory) latest() (EpochStart, bool) {

@@ -271,6 +271,10 @@ func (w *world) truncate() error {
 	}
 	w.before = nil
 	w.learnProducers()
+	if e, ok := w.log.LatestEpoch(); ok && to%2 == 0 {
+		w.epoch = e // the leader has more records of the last epoch that is left
+		return nil
+	}
 	w.epoch++
 	return w.log.AssignEpoch(w.epoch, w.log.EndOffset())
 }

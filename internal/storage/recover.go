@@ -412,7 +412,7 @@ func (l *opening) rebuildEpochs(end kafka.Offset) error {
 			if h.BaseOffset() >= end {
 				break
 			}
-			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset())
+			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
 		}
 		scan.close()
 		s.log.release()
@@ -426,9 +426,13 @@ func (l *opening) rebuildEpochs(end kafka.Offset) error {
 // learnEpoch updates the history with the epoch of a batch in the log. If they contradict each
 // other, the batch takes precedence: the file wasn't written before the crash, or still contains an
 // epoch that was truncated. Otherwise the history is more accurate about the start of an epoch.
-func (l *Log) learnEpoch(epoch kafka.LeaderEpoch, base kafka.Offset) {
-	if known, ok := l.epochs.at(base); epoch >= 0 && (!ok || known != epoch) {
-		l.epochs.assign(epoch, base)
+//
+// A contradiction also removes all later epochs, so the caller must go on to the end of the log.
+func (l *Log) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
+	atFirst, _ := l.epochs.at(first)
+	atLast, _ := l.epochs.at(last)
+	if atFirst != epoch || atLast != epoch {
+		l.epochs.assign(epoch, first)
 	}
 }
 
@@ -707,7 +711,9 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if err := s.idx.add(s.base, pos, len(b), facts.LastOffset, facts.MaxTimestamp, interval); err != nil {
 			return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.path(), err)
 		}
-		l.learnEpoch(facts.LeaderEpoch, facts.FirstOffset)
+		if !below { // the history was synced with this segment
+			l.learnEpoch(facts.LeaderEpoch, facts.FirstOffset, facts.LastOffset)
+		}
 		if facts.FirstOffset >= known {
 			if ended, ok := ps.apply(&facts); ok {
 				if ended.aborted {

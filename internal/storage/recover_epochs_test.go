@@ -2,8 +2,13 @@ package storage
 
 import (
 	"errors"
+	"slices"
 	"testing"
+	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -31,5 +36,114 @@ func TestEpochsOfRecordsThatReturn(t *testing.T) {
 	}
 	if e := l.epochs.entries; len(e) == 0 || e[0].Epoch != old || e[0].Start != 0 {
 		t.Errorf("the epochs are %v, want epoch %d from offset 0", e, old)
+	}
+}
+
+// copyEpoch appends a batch of n records of an epoch, as a follower does.
+func copyEpoch(t *testing.T, l *Log, epoch kafka.LeaderEpoch, n int) {
+	t.Helper()
+	o := record.DefaultBatchOptions(l.EndOffset())
+	o.LeaderEpoch = epoch
+	r := record.NewBuilder(o)
+	for range n {
+		r.Append(1000, nil, []byte("value"))
+	}
+	b, err := r.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := recordtest.Validate(t, b, record.Options{Partition: l.Partition(), Origin: record.Replica, LeaderEpoch: epoch})
+	defer v.Release()
+	if _, err := l.AppendAsFollower(v, time.UnixMilli(1000)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A power failure can remove the records of an epoch that the file still lists. The follower may
+// then copy more records of the epoch before it, and crash again.
+func TestStaleEpochInFile(t *testing.T) {
+	type batch struct {
+		epoch   kafka.LeaderEpoch
+		records int
+	}
+	f := func(stale EpochStart, batches []batch, want ...EpochStart) {
+		t.Helper()
+		fsys := vfs.NewMem()
+		d, l := faultLog(t, fsys, DefaultConfig())
+		copyEpoch(t, l, 0, 12)
+		copyEpoch(t, l, 1, 12)
+		if err := errors.Join(l.Flush(24), d.CheckpointRecoveryPoints()); err != nil {
+			t.Fatal(err)
+		}
+		for _, b := range batches {
+			copyEpoch(t, l, b.epoch, b.records)
+		}
+		known := []EpochStart{{0, 0}, {1, 12}}
+		if err := errors.Join(d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, epochsName, encodeEpochs(append(known, stale)))); err != nil {
+			t.Fatal(err)
+		}
+		_, l, err := startLogs(fsys, DefaultConfig())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := l.Epochs(), append(known, want...); !slices.Equal(got, want) {
+			t.Errorf("with %v in the file and the batches %v, the epochs are %v, want %v", stale, batches, got, want)
+		}
+	}
+	f(EpochStart{2, 24}, []batch{{1, 6}})
+	f(EpochStart{2, 24}, []batch{{1, 6}, {6, 1}}, EpochStart{6, 30})
+	f(EpochStart{2, 24}, []batch{{1, 6}, {2, 1}}, EpochStart{2, 30})
+	f(EpochStart{2, 24}, []batch{{3, 6}}, EpochStart{3, 24})
+	f(EpochStart{2, 24}, []batch{{2, 6}}, EpochStart{2, 24})
+	// The stale epoch starts inside a batch.
+	f(EpochStart{2, 26}, []batch{{1, 6}})
+	f(EpochStart{2, 26}, []batch{{1, 6}, {2, 1}}, EpochStart{2, 30})
+}
+
+// A truncation removes epochs from the file too. Kafka's recovery would keep a stale epoch, and it
+// may get the directory after a crash.
+func TestTruncationRemovesEpochsFromFile(t *testing.T) {
+	f := func(records int) {
+		t.Helper()
+		fsys := vfs.NewMem()
+		_, l := faultLog(t, fsys, DefaultConfig())
+		copyEpoch(t, l, 1, 12)
+		if err := l.AssignEpoch(2, 12); err != nil {
+			t.Fatal(err)
+		}
+		if records > 0 {
+			copyEpoch(t, l, 2, records)
+		}
+		if err := errors.Join(l.Flush(l.EndOffset()), l.TruncateTo(12, time.UnixMilli(1000))); err != nil {
+			t.Fatal(err)
+		}
+		got, err := fsys.ReadFile(l.path+"/"+epochsName, maxCheckpointSize)
+		if want := "0\n1\n1 0\n"; err != nil || string(got) != want {
+			t.Errorf("after removing %d records the file has %q (%v), want %q", records, got, err, want)
+		}
+	}
+	f(6)
+	f(0)
+}
+
+// Recovery may read an old segment again, but trust the ones after it. Their epochs must stay.
+func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, deletionConfig())
+	for epoch := range kafka.LeaderEpoch(8) {
+		copyEpoch(t, l, epoch, 25)
+	}
+	l.SetHighWatermark(l.EndOffset())
+	_, err := l.AdvanceStartOffset(25)
+	want := l.Epochs()
+	if err := errors.Join(err, l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.Abandon(),
+		vfs.WriteFileAtomic(fsys, l.path, segmentName(0, txnIndexSuffix), []byte("damaged"))); err != nil {
+		t.Fatal(err)
+	}
+	if _, l, err = startLogs(fsys, deletionConfig()); err != nil {
+		t.Fatal(err)
+	}
+	if got := l.Epochs(); !slices.Equal(got, want) {
+		t.Errorf("the epochs are %v, want %v", got, want)
 	}
 }

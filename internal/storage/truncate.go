@@ -76,8 +76,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 	}
 	v := l.view.Load()
 	if end := v.active().next(); offset >= end {
-		l.epochs.truncateEnd(end) // this broker may have led an epoch without appending
-		return false, l.writeEpochs(l.path, end)
+		return false, l.truncateEpochs(end) // this broker may have led an epoch without appending
 	}
 	if offset < v.segments[0].base {
 		return l.restartLocked(offset, min(offset, l.start.Load()), now)
@@ -106,8 +105,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 	}
 	end := s.next()
 	lowered = l.lowerRecoveryLocked(end) // offset may have been inside a batch
-	l.epochs.truncateEnd(end)
-	if err := l.writeEpochs(l.path, end); err != nil {
+	if err := l.truncateEpochs(end); err != nil {
 		return lowered, err
 	}
 	l.start.Store(min(l.start.Load(), end))
@@ -115,6 +113,13 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 		return lowered, err
 	}
 	return lowered, l.fs.SyncDir(l.path)
+}
+
+// truncateEpochs removes the epochs that start at or after end, also from the file. The log may
+// continue with an older epoch, and after a crash Kafka's recovery would trust the file.
+func (l *Log) truncateEpochs(end kafka.Offset) error {
+	l.epochs.truncateEnd(end)
+	return l.writeEpochs(l.path, math.MaxInt64)
 }
 
 // truncateSegmentsLocked removes segments immediately, ignoring file.delete.delay.ms. If their
