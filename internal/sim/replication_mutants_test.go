@@ -90,7 +90,7 @@ var replicationMutants = []struct {
 		{"replica/read.go", `epoch < q.LastFetchedEpoch ||`, ``},
 	}, stalling},
 	{"KeepEmptyEpoch", "a truncation that removes no record still removes epochs", []mutant.Edit{
-		{"storage/truncate.go", `l.epochs.truncateEnd(end) // this broker`, `// this broker`},
+		{"storage/truncate.go", `l.truncateEpochs(end) // this broker`, `nil // this broker`},
 	}, churning},
 	{"HighWatermarkBeforeTruncation", "a follower takes the high watermark only when its log no longer diverges", []mutant.Edit{
 		{"fetchloop/copier.go", `c.truncateDiverging(now,`, `if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
