@@ -38,17 +38,8 @@ func (c *Controller) mayReplace(id kafka.BrokerID, p *metadata.Partition) bool {
 // replica whose directory it never reported. That replica may be gone, and the broker would create
 // an empty one even without a leader. So its shutdown doesn't count as clean.
 func (c *Controller) mayLackUnreported(old *metadata.Broker, dirs []kafka.DirectoryID) bool {
-	if old == nil || !slices.ContainsFunc(old.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(dirs, d) }) {
-		return false
-	}
-	for t := range c.Image().Topics() {
-		for _, p := range t.Partitions() {
-			if d := p.Directory(old.ID); p.HasReplica(old.ID) && (d == kafka.DirUnassigned || d == kafka.DirMigrating) {
-				return true
-			}
-		}
-	}
-	return false
+	return old != nil && slices.ContainsFunc(old.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(dirs, d) }) &&
+		c.Image().HasUnreportedReplica(old.ID)
 }
 
 // AssignReplicasToDirs handles API 73, version 0. A broker uses it to report the directories of its

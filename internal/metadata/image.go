@@ -442,3 +442,15 @@ func (i *Image) DelegationToken(id string) *DelegationToken {
 func (i *Image) DelegationTokens() iter.Seq[*DelegationToken] { return values(&i.tokens) }
 
 func compareIDs(a, b kafka.UUID) int { return a.Compare(b) }
+
+// HasUnreportedReplica reports whether a broker has a replica whose log directory is unknown.
+func (i *Image) HasUnreportedReplica(id kafka.BrokerID) bool {
+	for t := range i.Topics() {
+		for _, p := range t.Partitions() {
+			if d := p.Directory(id); p.HasReplica(id) && (d == kafka.DirUnassigned || d == kafka.DirMigrating) {
+				return true
+			}
+		}
+	}
+	return false
+}

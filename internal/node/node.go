@@ -278,6 +278,9 @@ func (n *Node) closeDirs(context.Context) error {
 		n.dirs = nil
 		return errors.Join(errs...)
 	}
+	if n.broker.replicas.MayHaveLostUnreported() {
+		epoch = -1 // the logs are clean, but the next registration doesn't claim a clean shutdown
+	}
 	err := n.broker.disks.Close(epoch)
 	for _, d := range n.dirs {
 		// This is the separate metadata log directory. Its log is already closed.

@@ -39,6 +39,13 @@ func (s *Set) offlineDirs() []string {
 	return names
 }
 
+// MayHaveLostUnreported reports whether a directory is offline while the metadata doesn't know the
+// directory of some replica. That replica may be in the offline one, and the next process would
+// create an empty log for it. So the controller must not take this shutdown for a clean one.
+func (s *Set) MayHaveLostUnreported() bool {
+	return len(s.offlineDirs()) > 0 && s.Image().HasUnreportedReplica(s.opts.ID)
+}
+
 // offlineDirError is the reason for not creating a replica whose log may be in an offline log
 // directory.
 type offlineDirError struct{ dirs string }

@@ -73,6 +73,27 @@ func TestUnlistedDirectory(t *testing.T) {
 	}
 }
 
+// A replica whose directory the controller doesn't know may be in any directory that is offline.
+func TestMayHaveLostUnreported(t *testing.T) {
+	f := func(dir kafka.DirectoryID, lost []string, want bool) {
+		t.Helper()
+		m := newMover(t)
+		p := partitionRecord(1, 1, self)
+		p.Directories = []kafka.UUID{dir}
+		m.replay(p)
+		m.lost = lost
+		if err := m.open(); err != nil {
+			t.Fatal(err)
+		}
+		if got := m.set.MayHaveLostUnreported(); got != want {
+			t.Errorf("directory %v, offline %v: %v, want %v", dir, lost, got, want)
+		}
+	}
+	f(kafka.DirUnassigned, []string{"/c"}, true)
+	f(kafka.DirUnassigned, nil, false)
+	f(dirID("/c"), []string{"/c"}, false)
+}
+
 // TestDifferentLogsOfOnePartition tests logs of the same partition in two directories, neither of
 // which contains all records of the other. It is impossible to determine which one is right, so
 // both should be kept, and the partition should be offline at every start until one of them is
