@@ -14,7 +14,7 @@ var (
 	restartRounds = flag.Int("restarts", 1, "how often all nodes are restarted in turn under load")
 	rollPause     = flag.Duration("roll-pause", 500*time.Millisecond, "the --pause of highwater roll in TestRollingRestart")
 	leadAfter     = flag.Duration("lead-after", time.Millisecond, "the --lead-after of highwater roll")
-	stopLinger    = flag.Int("linger-ms", 1200, "highwater.controlled.shutdown.linger.ms in TestRollingRestart")
+	stopLinger    = flag.Int("linger-ms", 0, "highwater.controlled.shutdown.linger.ms in TestRollingRestart")
 )
 
 // TestRollingRestart runs `highwater roll` under load from clients with their usual settings. No
