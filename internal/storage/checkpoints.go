@@ -12,6 +12,14 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
+var checkpointNames = [...]string{recoveryPointsName, startOffsetsName, highWatermarksName, cleanerOffsetsName}
+
+// staleEntry is a partition that a checkpoint file may still list although its log is gone.
+type staleEntry struct {
+	file      string
+	partition kafka.TopicPartition
+}
+
 // CheckpointRecoveryPoints writes recovery-point-offset-checkpoint.
 func (d *Dir) CheckpointRecoveryPoints() error {
 	return d.checkpoint(recoveryPointsName, func(l *Log) (kafka.Offset, bool) { return max(l.trusted(), l.lostUpTo.Load()), true })
@@ -49,9 +57,9 @@ func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) 
 	if err := d.Err(); err != nil {
 		return err
 	}
+	stale := d.staleIn(name) // before the logs are listed, so that none of these is among them
 	logs := d.All()
 	entries := make([]checkpointEntry, 0, len(logs))
-	written := make(map[kafka.TopicPartition]bool, len(logs))
 	d.mu.Lock()
 	if name == recoveryPointsName && d.metadata != nil {
 		logs = append(logs[:len(logs):len(logs)], d.metadata)
@@ -60,27 +68,21 @@ func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) 
 	for _, l := range logs {
 		if o, ok := offset(l); ok {
 			entries = append(entries, checkpointEntry{l.partition, o})
-			written[l.partition] = true
 		}
 	}
-	for _, e := range d.others(name) {
-		entries = append(entries, e)
-		written[e.partition] = true
+	content := encodeOffsets(append(entries, d.others(name)...))
+	// On an idle broker, the content is usually unchanged.
+	if sum := sha256.Sum256(content); d.sums[name] != sum {
+		delete(d.sums, name)
+		if err := vfs.WriteFileAtomic(d.o.FS, d.path, name, content); err != nil {
+			return d.fail(fmt.Errorf("write %s/%s: %w", d.path, name, err))
+		}
+		d.sums[name] = sum
 	}
-	content := encodeOffsets(entries)
-	sum := sha256.Sum256(content)
-	if d.sums[name] == sum {
-		return nil // unchanged, as usual on an idle broker
-	}
-	delete(d.sums, name)
-	if err := vfs.WriteFileAtomic(d.o.FS, d.path, name, content); err != nil {
-		return d.fail(fmt.Errorf("write %s/%s: %w", d.path, name, err))
-	}
-	d.sums[name] = sum
-	if name == recoveryPointsName {
-		d.mu.Lock()
-		d.written = written
-		d.mu.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, e := range stale {
+		delete(d.stale, e)
 	}
 	return nil
 }
@@ -114,13 +116,37 @@ func (d *Dir) others(name string) (out []checkpointEntry) {
 	return out
 }
 
+// markStaleLocked notes that the checkpoint files may still list a log that has left the directory.
+// Each file loses the entry when it is next written.
+func (d *Dir) markStaleLocked(l *Log) {
+	for _, name := range checkpointNames {
+		if name != cleanerOffsetsName || l.cleaned.Load() >= 0 { // no timer writes that file
+			d.stale[staleEntry{name, l.partition}] = true
+		}
+	}
+}
+
+// staleIn returns the stale entries of one file.
+func (d *Dir) staleIn(name string) (out []staleEntry) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for e := range d.stale { // any order
+		if e.file == name {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
 // forget removes the checkpoint entries of an earlier log with the same name, to prevent them from
 // being applied to a new one.
 func (d *Dir) forget(p kafka.TopicPartition) error {
+	stale := false
 	d.mu.Lock()
-	stale := d.written[p]
-	for _, offsets := range d.loaded {
-		delete(offsets, p)
+	for _, name := range checkpointNames {
+		_, loaded := d.loaded[name][p]
+		stale = stale || loaded || d.stale[staleEntry{name, p}]
+		delete(d.loaded[name], p)
 	}
 	delete(d.refused, p)
 	d.mu.Unlock()

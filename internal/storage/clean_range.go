@@ -40,19 +40,6 @@ func (l *Log) CleanedTo() kafka.Offset { return l.cleaned.Load() }
 // is written later.
 func (l *Log) SetCleanedTo(offset kafka.Offset) { l.cleaned.Store(offset) }
 
-// lowerCleaned marks everything at or above offset as dirty after a truncation.
-func (l *Log) lowerCleaned(offset kafka.Offset) (lowered bool) {
-	for {
-		old := l.cleaned.Load()
-		if old <= offset {
-			return false
-		}
-		if l.cleaned.CompareAndSwap(old, offset) {
-			return true
-		}
-	}
-}
-
 // between returns the segments containing offsets in [from, to). The first one may begin below
 // from.
 func (v *view) between(from, to kafka.Offset) []*segment {

@@ -57,7 +57,7 @@ type Dir struct {
 	metadata *Log                                             // see OpenLog
 	listed   []PartitionDir                                   // see Partitions
 	loaded   map[string]map[kafka.TopicPartition]kafka.Offset // checkpoints read at startup
-	written  map[kafka.TopicPartition]bool                    // partitions in the latest recovery point checkpoint
+	stale    map[staleEntry]bool                              // see markStaleLocked
 	refused  map[kafka.TopicPartition]error                   // errors of logs that couldn't be opened
 	missing  map[kafka.TopicPartition]kafka.Offset            // see TakeMissing
 	doubt    error                                            // see Doubt
@@ -91,7 +91,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 	}
 	d := &Dir{
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
-		loaded: map[string]map[kafka.TopicPartition]kafka.Offset{}, written: map[kafka.TopicPartition]bool{},
+		loaded: map[string]map[kafka.TopicPartition]kafka.Offset{}, stale: map[staleEntry]bool{},
 		refused: map[kafka.TopicPartition]error{}, sums: map[string][32]byte{},
 	}
 	d.SetProducerExpiration(o.ProducerExpiration)
@@ -123,7 +123,7 @@ func (d *Dir) readSmallFiles() error {
 	case !isNotExist(err):
 		return fmt.Errorf("read log directory %s: %w", d.path, err)
 	}
-	for _, name := range []string{recoveryPointsName, startOffsetsName, highWatermarksName, cleanerOffsetsName} {
+	for _, name := range checkpointNames {
 		b, err := d.o.FS.ReadFile(d.path+"/"+name, maxCheckpointSize)
 		if err != nil && !isNotExist(err) {
 			return fmt.Errorf("read log directory %s: %w", d.path, err)
@@ -141,9 +141,6 @@ func (d *Dir) readSmallFiles() error {
 	_, err = d.o.FS.Stat(d.path + "/" + metaName)
 	d.formatted = err == nil
 	d.dirty = !d.clean
-	for tp := range d.loaded[recoveryPointsName] {
-		d.written[tp] = true
-	}
 	return nil
 }
 
@@ -353,6 +350,8 @@ func (d *Dir) Loaded() {
 		for tp, o := range offsets {
 			if d.refused[tp] != nil || tp.Topic == kafka.ClusterMetadataTopic {
 				kept[tp] = o
+			} else if d.logs[tp] == nil && d.futures[tp] == nil {
+				d.stale[staleEntry{name, tp}] = true
 			}
 		}
 		d.loaded[name] = kept
@@ -719,6 +718,7 @@ func (d *Dir) retire(l *Log, name string) (string, error) {
 	if d.futures[l.partition] == l {
 		delete(d.futures, l.partition)
 	}
+	d.markStaleLocked(l)
 	d.mu.Unlock()
 	l.path = to
 	err := l.shutLocked(ErrClosed)

@@ -157,25 +157,27 @@ func (l *Log) Moving() bool { return l.moving.Load() }
 // bytes appended. caughtUp is set if l had reached the end of from at the start of the call. If
 // l.Err is nil after an error, the error was caused by reading from.
 func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, caughtUp bool, _ []byte, err error) {
+	from.mu.Lock() // waits for a running truncation
+	cuts := from.cuts.Load()
+	from.mu.Unlock()
 	if err := l.align(from, now); err != nil {
 		return 0, false, buf, err
 	}
-	next, end := l.EndOffset(), from.EndOffset()
-	if next < end {
-		s, err := from.Read(next, limit, true, end)
+	if next, end := l.EndOffset(), from.EndOffset(); next < end {
+		var s Slice
+		s, buf, err = from.readInto(buf, next, limit, end)
+		defer s.Release()
+		switch {
+		case from.cuts.Load() != cuts:
+			return 0, false, buf, nil // from was truncated, so the batches may not continue l
+		case err != nil:
+		case s.Len() == 0: // compaction has removed everything up to the end
+			err = l.skipTo(from, end, now)
+		default:
+			n, err = l.copySlice(from, &s, buf, now)
+		}
 		if err != nil {
 			return 0, false, buf, err
-		}
-		n, buf, err = l.copySlice(from, &s, buf, now)
-		s.Release()
-		if err != nil {
-			return n, false, buf, err
-		}
-		if n == 0 {
-			// Compaction has removed everything up to the end.
-			if err := l.skipTo(from, end, now); err != nil {
-				return 0, false, buf, err
-			}
 		}
 	}
 	l.SetHighWatermark(max(l.HighWatermark(), min(from.HighWatermark(), l.EndOffset())))
@@ -184,7 +186,7 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 			return n, false, buf, err
 		}
 	}
-	return n, l.EndOffset() == from.EndOffset(), buf, nil
+	return n, l.EndOffset() == from.EndOffset() && from.cuts.Load() == cuts, buf, nil
 }
 
 // align makes l a prefix of from. If they have nothing in common, l restarts at the start offset of
@@ -199,11 +201,7 @@ func (l *Log) align(from *Log, now time.Time) error {
 		}
 	}
 	if to < next && to > l.StartOffset() && to >= start {
-		if err := l.TruncateTo(to, now); err != nil {
-			return err
-		}
-		l.SetHighWatermark(min(l.HighWatermark(), to))
-		return nil
+		return l.TruncateTo(to, now)
 	}
 	if to < next || next < start {
 		return l.startAt(from, start, now)
@@ -272,10 +270,12 @@ func commonEnd(a []EpochStart, aEnd kafka.Offset, b []EpochStart, bEnd kafka.Off
 	return -1
 }
 
-// copySlice appends the batches in s, which is a slice of from.
-func (l *Log) copySlice(from *Log, s *Slice, buf []byte, now time.Time) (int, []byte, error) {
-	if s.Len() == 0 {
-		return 0, buf, nil
+// readInto reads batches like Read, and copies them to buf or a larger buffer. The caller must
+// release the slice, also after an error.
+func (l *Log) readInto(buf []byte, offset kafka.Offset, limit int, end kafka.Offset) (Slice, []byte, error) {
+	s, err := l.Read(offset, limit, true, end)
+	if err != nil || s.Len() == 0 {
+		return s, buf, err
 	}
 	if cap(buf) < s.Len() {
 		buf = make([]byte, s.Len())
@@ -285,29 +285,34 @@ func (l *Log) copySlice(from *Log, s *Slice, buf []byte, now time.Time) (int, []
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return 0, buf, fmt.Errorf("copy %v: %w", from.partition, err)
+		return s, buf, fmt.Errorf("copy %v: %w", l.partition, err)
 	}
+	return s, buf, nil
+}
+
+// copySlice appends the batches in buf, which were read from the slice s of from.
+func (l *Log) copySlice(from *Log, s *Slice, buf []byte, now time.Time) (int, error) {
 	v, err := record.Validate(buf, &record.Options{Partition: l.partition, Origin: record.Replica, LeaderEpoch: math.MaxInt32})
 	if err != nil {
-		return 0, buf, corrupt(s.f.Name(), s.pos, "%v", err)
+		return 0, corrupt(s.f.Name(), s.pos, "%v", err)
 	}
 	defer v.Release()
 	if len(v.Batches) == 0 {
-		return 0, buf, corrupt(s.f.Name(), s.pos, "no batch where offset %d should be", s.offset)
+		return 0, corrupt(s.f.Name(), s.pos, "no batch where offset %d should be", s.offset)
 	}
 	if first := v.Batches[0].FirstOffset; first < l.EndOffset() {
 		// The log start offset may be inside a batch, and batches are copied as a whole.
 		if l.Size() > 0 {
-			return 0, buf, corrupt(s.f.Name(), s.pos, "the batch at offset %d starts at %d, which was already copied", s.offset, first)
+			return 0, corrupt(s.f.Name(), s.pos, "the batch at offset %d starts at %d, which was already copied", s.offset, first)
 		}
 		if err := l.startAt(from, first, now); err != nil {
-			return 0, buf, err
+			return 0, err
 		}
 	}
 	if _, err := l.AppendAsFollower(v, now); err != nil {
-		return 0, buf, err
+		return 0, err
 	}
-	return len(v.Bytes), buf, nil
+	return len(v.Bytes), nil
 }
 
 // skipTo advances the log end offset to end without adding records.

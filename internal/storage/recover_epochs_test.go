@@ -42,7 +42,13 @@ func TestEpochsOfRecordsThatReturn(t *testing.T) {
 // copyEpoch appends a batch of n records of an epoch, as a follower does.
 func copyEpoch(t *testing.T, l *Log, epoch kafka.LeaderEpoch, n int) {
 	t.Helper()
-	o := record.DefaultBatchOptions(l.EndOffset())
+	copyAt(t, l, l.EndOffset(), epoch, n)
+}
+
+// copyAt is like copyEpoch for a batch that may leave a gap.
+func copyAt(t *testing.T, l *Log, base kafka.Offset, epoch kafka.LeaderEpoch, n int) {
+	t.Helper()
+	o := record.DefaultBatchOptions(base)
 	o.LeaderEpoch = epoch
 	r := record.NewBuilder(o)
 	for range n {

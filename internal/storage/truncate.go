@@ -3,6 +3,7 @@ package storage
 import (
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -11,32 +12,75 @@ import (
 )
 
 // TruncateTo removes all records from offset onward. If offset is inside a batch, the whole batch
-// is removed. If the log already ends at or before offset, TruncateTo removes only epochs without
-// records. The caller is responsible for the high watermark.
-//
-// The recovery point on disk must not remain above the new end. Otherwise records appended there
-// later would be trusted after a crash although they were never synced. Therefore TruncateTo writes
-// the checkpoint before it returns.
+// is removed. The log then ends after its last batch, which is before offset if compaction has left
+// a gap there. If the log already ends at or before offset, TruncateTo removes only epochs without
+// records.
 func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
+	return l.truncate(offset, func() error {
+		if err := l.truncateLocked(offset, now); err != nil {
+			return fmt.Errorf("truncate %v to %d: %w", l.partition, offset, err)
+		}
+		return nil
+	})
+}
+
+// truncate calls cutLocked, which removes at least the records from offset onward.
+//
+// No checkpoint may remain above the new end. After a crash, the records appended there later would
+// count as synced, deleted, committed or compacted. So truncate writes each checkpoint whose offset
+// it has lowered.
+func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if err := l.announceTruncation(offset); err != nil {
 		return err
 	}
 	l.mu.Lock()
-	lowered, err := l.truncateLocked(offset, now)
-	if err != nil {
-		err = l.fail(fmt.Errorf("truncate %v to %d: %w", l.partition, offset, err))
+	recovery, start := l.recovery.Load(), l.start.Load()
+	err := l.writableLocked()
+	if err == nil {
+		if err = cutLocked(); err != nil {
+			err = l.fail(err)
+		}
+	}
+	end := l.EndOffset()
+	listed := l.partition.Topic != kafka.ClusterMetadataTopic // it has only a recovery point
+	checkpoints := [...]struct {
+		lowered bool
+		write   func() error
+	}{
+		{l.recovery.Load() < recovery, l.dir.CheckpointRecoveryPoints},
+		{listed && l.start.Load() < start, l.dir.CheckpointStartOffsets},
+		{listed && lowerTo(&l.hw, end), l.dir.CheckpointHighWatermarks},
+		{lowerTo(&l.cleaned, end), l.dir.CheckpointCleanedOffsets},
 	}
 	l.mu.Unlock()
-	return l.checkpointTruncated(offset, lowered, err)
+	for _, c := range checkpoints {
+		if c.lowered && err == nil {
+			err = c.write()
+		}
+	}
+	return err
+}
+
+// lowerTo lowers an offset to limit, and reports whether it was higher.
+func lowerTo(offset *atomic.Int64, limit kafka.Offset) bool {
+	for {
+		old := offset.Load()
+		if old <= limit {
+			return false
+		}
+		if offset.CompareAndSwap(old, limit) {
+			return true
+		}
+	}
 }
 
 // announceTruncation lowers the recovery point on disk before any record is removed. Otherwise a
 // crash during the truncation would look like a loss of synced records. The caller holds flushing.
 func (l *Log) announceTruncation(offset kafka.Offset) error {
 	l.mu.Lock()
-	lowered := l.writableLocked() == nil && offset < l.EndOffset() && l.lowerRecoveryLocked(offset)
+	lowered := l.writableLocked() == nil && offset < l.EndOffset() && lowerTo(&l.recovery, offset)
 	l.mu.Unlock()
 	if !lowered {
 		return nil
@@ -50,7 +94,7 @@ func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
-	lowered := l.lowerRecoveryLocked(offset)
+	lowered := lowerTo(&l.recovery, offset)
 	l.mu.Unlock()
 	if lost := l.lostUpTo.Swap(0) > 0; !lost && !lowered {
 		return nil
@@ -58,32 +102,17 @@ func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
 	return l.dir.CheckpointRecoveryPoints()
 }
 
-// checkpointTruncated writes the checkpoints that must not remain above the new end. err is the
-// result of the truncation, which is returned unless it is nil.
-func (l *Log) checkpointTruncated(offset kafka.Offset, lowered bool, err error) error {
-	if lowered && err == nil {
-		err = l.dir.CheckpointRecoveryPoints()
-	}
-	if l.lowerCleaned(offset) && err == nil {
-		err = l.dir.CheckpointCleanedOffsets()
-	}
-	return err
-}
-
-func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, err error) {
-	if err := l.writableLocked(); err != nil {
-		return false, err
-	}
+func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	v := l.view.Load()
 	if end := v.active().next(); offset >= end {
-		return false, l.truncateEpochs(end) // this broker may have led an epoch without appending
+		return l.truncateEpochs(end) // this broker may have led an epoch without appending
 	}
 	if offset < v.segments[0].base {
 		return l.restartLocked(offset, min(offset, l.start.Load()), now)
 	}
 	writers, err := l.tailWritersLocked(offset)
 	if err != nil {
-		return false, err
+		return err
 	}
 	l.cuts.Add(1)
 	keep := v.floor(offset)
@@ -92,27 +121,27 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) (lowered bool, 
 	// Make the shorter log visible to new readers before the files change.
 	l.view.Store(&view{v.segments[: keep+1 : keep+1]})
 	if err := l.truncateSegmentsLocked(gone, now); err != nil {
-		return lowered, err
+		return err
 	}
 	// If the next segment was compacted, this one may end before the next one's base offset.
 	// cutSegmentLocked determines the actual end.
 	s.checked.Store(true)
 	if err := l.cutSegmentLocked(s, offset); err != nil {
-		return lowered, err
+		return err
 	}
 	if len(gone) > 0 || s.size() == 0 {
 		l.created, l.jitter = now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	}
 	end := s.next()
-	lowered = l.lowerRecoveryLocked(end) // offset may have been inside a batch
+	lowerTo(&l.recovery, end) // offset may have been inside a batch or a gap
 	if err := l.truncateEpochs(end); err != nil {
-		return lowered, err
+		return err
 	}
 	l.start.Store(min(l.start.Load(), end))
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
-		return lowered, err
+		return err
 	}
-	return lowered, l.fs.SyncDir(l.path)
+	return l.fs.SyncDir(l.path)
 }
 
 // truncateEpochs removes the epochs that start at or after end, also from the file. The log may
@@ -131,15 +160,6 @@ func (l *Log) truncateSegmentsLocked(segments []*segment, now time.Time) error {
 	return l.removeNowLocked(segments)
 }
 
-// lowerRecoveryLocked lowers the recovery point. The caller holds flushing, so no Flush is running.
-func (l *Log) lowerRecoveryLocked(offset kafka.Offset) bool {
-	if offset >= l.recovery.Load() {
-		return false
-	}
-	l.recovery.Store(offset)
-	return true
-}
-
 // cutSegmentLocked truncates a segment before the batch containing offset.
 func (l *Log) cutSegmentLocked(s *segment, offset kafka.Offset) error {
 	f, err := s.log.use()
@@ -155,9 +175,6 @@ func (l *Log) cutSegmentLocked(s *segment, offset kafka.Offset) error {
 	}
 	if ok {
 		pos, next = place.pos, min(offset, place.base)
-		if place.base > offset { // offset is in a gap
-			next = offset
-		}
 	}
 	s.setEnd(next, pos)
 	if pos < size {
@@ -201,8 +218,12 @@ func (l *Log) cutSegmentLocked(s *segment, offset kafka.Offset) error {
 	s.checked.Store(true)
 	// Otherwise a power failure after the next Flush could restore the old index entries.
 	s.indexUnsynced.Store(true)
-	_, err = l.endLocked(s, pos) // finds timestamps after the last index entry
-	return err
+	// This also finds timestamps after the last index entry.
+	if next, err = l.endLocked(s, pos); err != nil {
+		return err
+	}
+	s.setEnd(next, pos)
+	return nil
 }
 
 // cut drops index entries at or above the offset next or the position pos.
@@ -236,53 +257,52 @@ func (x *indexes) cut(base, next kafka.Offset, pos int64) error {
 // TruncateFullyAndStartAt empties the log and sets the offset of its next record. The log start
 // offset becomes logStart, or offset if logStart is negative.
 func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Time) error {
-	l.flushing.Lock()
-	defer l.flushing.Unlock()
-	if err := l.announceTruncation(offset); err != nil {
-		return err
-	}
-	l.mu.Lock()
 	if logStart < 0 {
 		logStart = offset
 	}
-	lowered, err := false, l.writableLocked()
-	if err == nil {
-		if lowered, err = l.restartLocked(offset, logStart, now); err != nil {
-			err = l.fail(fmt.Errorf("truncate %v fully: %w", l.partition, err))
+	return l.truncate(offset, func() error {
+		if err := l.restartLocked(offset, logStart, now); err != nil {
+			return fmt.Errorf("truncate %v fully: %w", l.partition, err)
 		}
-	}
-	l.mu.Unlock()
-	return l.checkpointTruncated(offset, lowered, err)
+		return nil
+	})
 }
 
 // restartLocked replaces all segments with an empty one at offset.
-func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) (lowered bool, err error) {
-	v := l.view.Load()
+func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error {
 	l.cuts.Add(1)
-	lowered = l.lowerRecoveryLocked(offset)
-	if !lowered && offset > l.recovery.Load() {
-		l.recovery.Store(offset) // there is no data below it that could be lost
+	lowerTo(&l.recovery, offset)
+	// After a crash, an old snapshot at offset would give its producers to the new segment.
+	if len(l.snapshots) > 0 {
+		if err := l.dropSnapshotsLocked(func(kafka.Offset) bool { return true }); err != nil {
+			return err
+		}
+		if err := l.fs.SyncDir(l.path); err != nil {
+			return err
+		}
 	}
 	// Remove the old files first because the new segment may have the same name as an old one.
-	if err := l.truncateSegmentsLocked(v.segments, now); err != nil {
-		return lowered, err
+	if err := l.truncateSegmentsLocked(l.view.Load().segments, now); err != nil {
+		return err
 	}
 	s, err := l.newSegmentLocked(offset, now)
 	if err != nil {
-		return lowered, err
+		return err
 	}
 	l.view.Store(&view{[]*segment{s}})
 	l.start.Store(logStart)
 	l.epochs.clear()
 	if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
-		return lowered, err
-	}
-	if err := l.dropSnapshotsLocked(func(kafka.Offset) bool { return true }); err != nil {
-		return lowered, err
+		return err
 	}
 	l.producers = newProducers(offset)
 	l.publishUnstableLocked()
-	return lowered, l.fs.SyncDir(l.path)
+	if err := l.fs.SyncDir(l.path); err != nil {
+		return err
+	}
+	// Until now, a power failure could bring back old records that were never synced.
+	l.recovery.Store(offset)
+	return nil
 }
 
 // AdvanceStartOffset advances the log start offset, for DeleteRecords and for a follower's fetch.
