@@ -238,6 +238,22 @@ func (r *Raft) successionOver(now time.Time) bool {
 	return all-gone <= all/2 || gone == all-1
 }
 
+// running forgets a refused connection to a node, because a message from it has arrived. This
+// replica may have no reason to connect to it again.
+func (r *Raft) running(node kafka.BrokerID) {
+	r.refusedBy = slices.DeleteFunc(r.refusedBy, func(id kafka.BrokerID) bool { return id == node })
+}
+
+// majorityGone implements Status.MajorityGone. A follower talks only to its leader, so its other
+// refusals may be old.
+func (r *Raft) majorityGone() bool {
+	if len(r.refusedBy) == 0 || r.role == Follower && !slices.Contains(r.refusedBy, r.leader) {
+		return false
+	}
+	all := r.Voters().Len()
+	return all-count(r.Voters(), r.refusedBy) <= all/2
+}
+
 // refused handles a refused connection, which means that no process is listening on the address of
 // node n.
 func (r *Raft) refused(now time.Time, n Node) {

@@ -60,6 +60,7 @@ func (r *Raft) handleFetch(now time.Time, ev *Request, m *kmsg.FetchRequest) {
 		r.reply(ev.ID, r.emptyFetchResponse(&f, kerr.InvalidRequest))
 		return
 	}
+	r.running(key.ID)
 	reply, wait := r.tryFetch(now, &f, true)
 	if !wait || m.MaxWaitMillis == 0 || len(r.parked) >= maxParked {
 		r.ready.Reply = append(r.ready.Reply, reply)

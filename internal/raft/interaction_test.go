@@ -579,6 +579,9 @@ func (m *member) status() {
 	s := m.r.Status()
 	m.q.printf("%d: %v epoch=%d leader=%d log=%d..%d(%d) hw=%d voters=%v@%d stopped=%v", m.id, s.Role, s.Epoch, s.Leader, s.LogStart, s.LogEnd, s.LogEndEpoch, s.HighWatermark,
 		ids(s.Voters), s.VotersOffset, s.Stopped)
+	if s.MajorityGone {
+		m.q.printf("%d: the majority is gone", m.id)
+	}
 }
 
 func ids(s raft.VoterSet) []kafka.BrokerID {

@@ -153,7 +153,7 @@ type Raft struct {
 
 	shutdownAt time.Time // when a graceful stop ends at the latest; zero while running
 	stopped    bool
-	refusedBy  []kafka.BrokerID // nodes whose last response was a refused connection
+	refusedBy  []kafka.BrokerID // nodes that refused a connection, and sent nothing since
 	acked      []kafka.BrokerID // voters that acknowledged EndQuorumEpoch
 	successors []ReplicaKey
 }
@@ -369,7 +369,7 @@ func (r *Raft) Status() Status {
 		HighWatermark: r.highWatermark, LogStart: r.log.start, LogEnd: r.log.end, LogEndEpoch: r.log.lastEpoch(), EpochStart: -1,
 		Voters: r.Voters(), VotersOffset: r.log.votersOffset(), KRaftVersion: r.KRaftVersion(), Stopped: r.stopped, CatchingUp: r.catchUp != nil && !r.catchUp.voteOnly,
 	}
-	s.MajorityGone = len(r.refusedBy) > 0 && s.Voters.Len()-count(s.Voters, r.refusedBy) <= s.Voters.Len()/2
+	s.MajorityGone = r.majorityGone()
 	s.Superseded, s.Current = r.superseded(), r.leaderCommitted
 	if r.lead != nil {
 		if s.Current == 0 && r.highWatermark > r.lead.epochStart {

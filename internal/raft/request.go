@@ -184,6 +184,7 @@ func (r *Raft) handleBeginQuorumEpoch(now time.Time, listener string, m *kmsg.Be
 	p := &m.Topics[0].Partitions[0]
 	err := r.forVoter(p.LeaderID, kafka.LeaderEpoch(p.LeaderEpoch))
 	if err == nil {
+		r.running(kafka.BrokerID(p.LeaderID))
 		var endpoints []Endpoint
 		for _, e := range m.LeaderEndpoints {
 			endpoints = append(endpoints, Endpoint{e.Name, e.Host, e.Port})

@@ -40,7 +40,7 @@ func (r *Raft) response(now time.Time, ev *Response) {
 		r.backOff(now, n)
 		return
 	}
-	r.refusedBy = slices.DeleteFunc(r.refusedBy, func(id kafka.BrokerID) bool { return id == n.ID })
+	r.running(n.ID)
 	if n.ID == r.leader {
 		r.unreachable = false
 	}
