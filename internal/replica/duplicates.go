@@ -23,8 +23,8 @@ type copyOf struct {
 
 // resolveDuplicates finds partitions with more than one log. If one log contains all records of the
 // others, it is kept. The others are deleted if the metadata places the replica in that log's
-// directory, and set aside as stray otherwise. If no log contains all records, all of them are kept
-// and the partition is offline.
+// directory. Otherwise, or if they have saved records, they are set aside as stray. If no log
+// contains all records, all of them are kept and the partition is offline.
 func (s *Set) resolveDuplicates(image *metadata.Image) {
 	if len(s.opts.Dirs) < 2 {
 		return
@@ -67,10 +67,13 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 				continue
 			}
 			why := fmt.Errorf("%s has all records of %s", keep.log.Path(), c.log.Path())
-			if keep.dir.ID == directory && !directory.IsReserved() {
-				s.opts.Note("deleted redundant log left by a move between log directories", tp, why)
+			switch {
+			case c.log.MayHaveSavedTail():
+				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s files", why, storage.DivergedSuffix))
+			case keep.dir.ID == directory && !directory.IsReserved():
+				s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", tp, why)
 				s.deleteDir(c.dir, c.log)
-			} else {
+			default:
 				s.strand("partition", c.dir, c.log, why)
 			}
 		}

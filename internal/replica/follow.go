@@ -193,7 +193,7 @@ func appendCopy(now time.Time, log *storage.Log, v *record.Validated) (storage.A
 // because a new leader can be behind the previous one, and the log can be truncated below it.
 func (r *Replica) followHighWatermarkLocked(log *storage.Log, reported kafka.Offset) (moved bool) {
 	hw := replication.FollowerHighWatermark(reported, log.StartOffset(), log.EndOffset())
-	if hw == r.highWatermark.Load() {
+	if hw == r.highWatermark.Load() && hw == log.HighWatermark() { // a truncation lowers the log's
 		return false
 	}
 	r.highWatermark.Store(hw)

@@ -110,3 +110,22 @@ func TestRefusalNeedsNoLock(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The leader's log start and high watermark are inside its first batch. The follower empties its
+// log to take the whole batch, and must then move its start again.
+func TestHighWatermarkInsideFirstBatch(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+	at, _ := r.Position()
+	if err := r.TakeLeaderRange(t0, at, 45, 50); err != nil {
+		t.Fatal(err)
+	}
+	at, _ = r.Position()
+	records := batch(t, 10, t0.UnixMilli(), -1, 0)
+	binary.BigEndian.PutUint64(records, 40)
+	binary.BigEndian.PutUint32(records[12:], uint32(at.LeaderEpoch))
+	if err := r.AppendFetched(t0, at, Fetched{Records: records, HighWatermark: 45, LogStart: 45}); err != nil || r.Log().StartOffset() != 45 {
+		t.Errorf("the log starts at %d, want 45: %v", r.Log().StartOffset(), err)
+	}
+}

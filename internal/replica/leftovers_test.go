@@ -122,3 +122,18 @@ func TestDamagedLogOfRecreatedTopic(t *testing.T) {
 	f(write("/a/t-0", topicID(2).String()), false, "/a/t-0")
 	f(write("/b/t-0", topicID(2).String()), false, "/a/t-0", "/b/t-0")
 }
+
+// Records that a replica saved after an unclean election exist nowhere else. A redundant log that
+// has some must not be deleted.
+func TestDuplicateWithSavedRecords(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(9)))
+	_, err := m.replica(0).Log().SaveTail(5)
+	m.must(err)
+	m.closeAll()
+	m.copyLog("/a/t-0", "/b/t-0")
+	m.must(m.open())
+	if got := m.names(); !slices.Equal(got, []string{"/a/t-0", "/b/t-0-stray"}) {
+		t.Errorf("directories %q", got)
+	}
+}

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/vfs"
@@ -37,6 +40,12 @@ func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
 
 // DivergedSuffix ends the names of SaveTail's files. Neither Kafka nor Highwater loads them.
 const DivergedSuffix = ".diverged"
+
+// MayHaveSavedTail reports whether the log's directory has a file of SaveTail, or can't be listed.
+func (l *Log) MayHaveSavedTail() bool {
+	entries, err := l.fs.List(l.Path())
+	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), DivergedSuffix) })
+}
 
 func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
 	f, err := l.fs.Create(name + ".tmp")

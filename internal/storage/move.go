@@ -170,6 +170,8 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 		switch {
 		case from.cuts.Load() != cuts:
 			return 0, false, buf, nil // from was truncated, so the batches may not continue l
+		case err != nil && next < from.StartOffset():
+			return 0, false, buf, nil // the next call starts l again
 		case err != nil:
 		case s.Len() == 0: // compaction has removed everything up to the end
 			err = l.skipTo(from, end, now)
@@ -193,6 +195,9 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 // from.
 func (l *Log) align(from *Log, now time.Time) error {
 	start, end := from.StartOffset(), from.EndOffset()
+	if l.StartOffset() > start { // from was truncated below its start
+		return l.startAt(from, start, now)
+	}
 	next := l.EndOffset()
 	to := min(next, end)
 	if e, ok := l.epochs.latest(); ok {

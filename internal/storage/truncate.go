@@ -27,37 +27,61 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 // truncate calls cutLocked, which removes at least the records from offset onward.
 //
 // No checkpoint may remain above the new end. After a crash, the records appended there later would
-// count as synced, deleted, committed or compacted. So truncate writes each checkpoint whose offset
-// it has lowered.
+// count as synced, deleted, committed or compacted. So the checkpoints are lowered before any
+// record is removed. They are lowered again if the log then ends before offset.
 func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if err := l.announceTruncation(offset); err != nil {
+	err := l.checkpointLowered(func() error {
+		if offset < l.EndOffset() {
+			l.limitOffsetsLocked(offset)
+		}
+		return nil
+	})
+	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	recovery, start := l.recovery.Load(), l.start.Load()
-	err := l.writableLocked()
-	if err == nil {
-		if err = cutLocked(); err != nil {
-			err = l.fail(err)
+	return l.checkpointLowered(func() error {
+		if err := cutLocked(); err != nil {
+			return l.fail(err)
 		}
+		l.limitOffsetsLocked(l.EndOffset())
+		return nil
+	})
+}
+
+// limitOffsetsLocked lowers the offsets that have checkpoints to end. The caller holds flushing.
+func (l *Log) limitOffsetsLocked(end kafka.Offset) {
+	lowerTo(&l.recovery, end)
+	lowerTo(&l.start, max(end, l.view.Load().segments[0].base))
+	lowerTo(&l.cleaned, end)
+	if l.hasCheckpoints() {
+		lowerTo(&l.hw, end)
 	}
-	end := l.EndOffset()
-	listed := l.partition.Topic != kafka.ClusterMetadataTopic // it has only a recovery point
-	checkpoints := [...]struct {
-		lowered bool
-		write   func() error
-	}{
-		{l.recovery.Load() < recovery, l.dir.CheckpointRecoveryPoints},
-		{listed && l.start.Load() < start, l.dir.CheckpointStartOffsets},
-		{listed && lowerTo(&l.hw, end), l.dir.CheckpointHighWatermarks},
-		{lowerTo(&l.cleaned, end), l.dir.CheckpointCleanedOffsets},
+}
+
+// hasCheckpoints is false for the metadata log, which has only a recovery point.
+func (l *Log) hasCheckpoints() bool { return l.partition.Topic != kafka.ClusterMetadataTopic }
+
+// checkpointLowered calls changeLocked, and then writes each checkpoint whose offset went down.
+func (l *Log) checkpointLowered(changeLocked func() error) error {
+	offsets := func() [4]kafka.Offset {
+		if !l.hasCheckpoints() {
+			return [4]kafka.Offset{l.recovery.Load()}
+		}
+		return [4]kafka.Offset{l.recovery.Load(), l.start.Load(), l.hw.Load(), l.cleaned.Load()}
 	}
+	l.mu.Lock()
+	before, err := offsets(), l.writableLocked()
+	if err == nil {
+		err = changeLocked()
+	}
+	after := offsets()
 	l.mu.Unlock()
-	for _, c := range checkpoints {
-		if c.lowered && err == nil {
-			err = c.write()
+	d := l.dir
+	for i, write := range [...]func() error{d.CheckpointRecoveryPoints, d.CheckpointStartOffsets, d.CheckpointHighWatermarks, d.CheckpointCleanedOffsets} {
+		if err == nil && after[i] < before[i] {
+			err = write()
 		}
 	}
 	return err
@@ -74,18 +98,6 @@ func lowerTo(offset *atomic.Int64, limit kafka.Offset) bool {
 			return true
 		}
 	}
-}
-
-// announceTruncation lowers the recovery point on disk before any record is removed. Otherwise a
-// crash during the truncation would look like a loss of synced records. The caller holds flushing.
-func (l *Log) announceTruncation(offset kafka.Offset) error {
-	l.mu.Lock()
-	lowered := l.writableLocked() == nil && offset < l.EndOffset() && lowerTo(&l.recovery, offset)
-	l.mu.Unlock()
-	if !lowered {
-		return nil
-	}
-	return l.dir.CheckpointRecoveryPoints()
 }
 
 // LowerRecoveryPoint lowers the recovery point to offset, on disk too. If it is called before a
@@ -133,7 +145,6 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 		l.created, l.jitter = now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	}
 	end := s.next()
-	lowerTo(&l.recovery, end) // offset may have been inside a batch or a gap
 	if err := l.truncateEpochs(end); err != nil {
 		return err
 	}
@@ -271,7 +282,6 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 // restartLocked replaces all segments with an empty one at offset.
 func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error {
 	l.cuts.Add(1)
-	lowerTo(&l.recovery, offset)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
 	if len(l.snapshots) > 0 {
 		if err := l.dropSnapshotsLocked(func(kafka.Offset) bool { return true }); err != nil {

@@ -23,6 +23,40 @@ func (f *beforeRename) Rename(from, to string) error {
 	return f.FS.Rename(from, to)
 }
 
+// killAfter kills the process after n disk operations of change, and opens the log again. done is
+// set if change needed no more than that.
+func killAfter(t *testing.T, fsys *vfs.Mem, l *Log, n int64, change func() error) (_ *Log, done bool) {
+	t.Helper()
+	last := fsys.Ops() + n
+	fsys.SetFault(func(op vfs.Op) error {
+		if op.N > last {
+			return vfs.ErrPowerCut
+		}
+		return nil
+	})
+	done = change() == nil
+	fsys.SetFault(nil)
+	_ = l.dir.Abandon()
+	return openAgain(t, fsys), done
+}
+
+func newFuture(t *testing.T, fsys vfs.FS) *Log {
+	t.Helper()
+	l, err := newDir(t, fsys).CreateFuture(faultPartition, kafka.TopicID{1}, [16]byte{1}, DefaultConfig(), time.UnixMilli(1000))
+	must(t, err)
+	return l
+}
+
+// copyAll copies until the future log l has caught up.
+func copyAll(t *testing.T, l, from *Log) {
+	t.Helper()
+	for done := false; !done; {
+		var err error
+		_, done, _, err = l.CopyFrom(from, 1<<20, nil, time.UnixMilli(1000))
+		must(t, err)
+	}
+}
+
 // A follower has copied a compacted log, and truncates it at an offset that has no record.
 func TestTruncationIntoGap(t *testing.T) {
 	fsys := vfs.NewMem()
@@ -47,17 +81,8 @@ func TestKillWhileLogIsEmptied(t *testing.T) {
 		numbered(t, l, 10)
 		must(t, d.Close(1))
 		l = openAgain(t, fsys)
-		last := fsys.Ops() + n
-		fsys.SetFault(func(op vfs.Op) error {
-			if op.N > last {
-				return vfs.ErrPowerCut
-			}
-			return nil
-		})
-		done = l.TruncateFullyAndStartAt(10, kafka.NoOffset, time.UnixMilli(1000)) == nil
-		fsys.SetFault(nil)
-		_ = l.dir.Abandon()
-		if l = openAgain(t, fsys); l.Size() == 0 && len(l.Producers()) > 0 {
+		l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateFullyAndStartAt(10, kafka.NoOffset, time.UnixMilli(1000)) })
+		if l.Size() == 0 && len(l.Producers()) > 0 {
 			t.Errorf("killed after %d operations, the empty log has the producers %+v", n, l.Producers())
 		}
 	}
@@ -95,24 +120,66 @@ func TestTruncationDuringCopy(t *testing.T) {
 	now := time.UnixMilli(1000)
 	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
 	fsys := &beforeRename{FS: vfs.NewMem()}
-	l, err := newDir(t, fsys).CreateFuture(faultPartition, kafka.TopicID{1}, [16]byte{1}, DefaultConfig(), now)
-	must(t, err)
-	catchUp := func() {
-		for done := false; !done; {
-			_, done, _, err = l.CopyFrom(from, 1<<20, nil, now)
-			must(t, err)
-		}
-	}
+	l := newFuture(t, fsys)
 	copySingles(t, from, 1, 20)
-	catchUp()
+	copyAll(t, l, from)
 	must(t, l.PrepareTakeOver(), from.TruncateTo(15, now))
 	fsys.call = func() { // while the copy is truncated to 15
 		must(t, from.TruncateTo(10, now))
 		copySingles(t, from, 3, 30)
 	}
-	catchUp()
+	copyAll(t, l, from)
 	must(t, l.TakeOver(from))
 	if same, err := l.Holds(from); !same || from.EndOffset() != 30 {
 		t.Errorf("the moved log differs from the original, which ends at %d: %v", from.EndOffset(), err)
+	}
+}
+
+// A kill must not leave a checkpoint above the end of a truncated log. With the old log start, the
+// log would reopen empty at that offset, and its replica would skip the leader's records before it.
+func TestKillDuringTruncationBelowStart(t *testing.T) {
+	for n, done := int64(0), false; !done; n++ {
+		fsys := vfs.NewMem()
+		_, l := checkpointedLog(t, fsys)
+		l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
+		if end := l.EndOffset(); end != 20 && end != 50 || l.CleanedTo() > end {
+			t.Errorf("killed after %d operations, the log ends at %d and is cleaned to %d", n, end, l.CleanedTo())
+		}
+	}
+}
+
+// An empty copy has no epochs that would show that its source was truncated below its start.
+func TestSourceOfEmptyCopyIsTruncated(t *testing.T) {
+	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	copySingles(t, from, 1, 40)
+	from.SetHighWatermark(40)
+	_, err := from.AdvanceStartOffset(40)
+	must(t, err)
+	l := newFuture(t, vfs.NewMem())
+	copyAll(t, l, from)
+	must(t, from.TruncateTo(20, time.UnixMilli(1000)))
+	copySingles(t, from, 3, 60)
+	copyAll(t, l, from)
+	if l.StartOffset() != 20 || l.EndOffset() != 60 {
+		t.Errorf("the copy has %d..%d, want 20..60", l.StartOffset(), l.EndOffset())
+	}
+}
+
+// A copy that has fallen behind its source's start begins again. That isn't a fault of the source.
+func TestCopyEndsBeforeSourceStart(t *testing.T) {
+	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	copyEpoch(t, from, 1, 10)
+	copyAt(t, from, 20, 2, 5)
+	l := newFuture(t, vfs.NewMem())
+	copyAll(t, l, from)
+	must(t, from.TruncateTo(17, time.UnixMilli(1000)))
+	copySingles(t, from, 1, 17)
+	copySingles(t, from, 3, 30)
+	from.SetHighWatermark(30)
+	_, err := from.AdvanceStartOffset(15)
+	must(t, err)
+	copyAll(t, l, from) // it truncates the copy to 17, which then ends at 10
+	if l.StartOffset() != 15 || l.EndOffset() != 30 {
+		t.Errorf("the copy has %d..%d, want 15..30", l.StartOffset(), l.EndOffset())
 	}
 }
