@@ -153,6 +153,7 @@ func (k *partitionCheck) look(b *broker) {
 		leads, epoch := r.Leads()
 		if leads {
 			k.checkShrink(b, r, p)
+			k.checkOwnEpoch(b, r, epoch)
 		} else {
 			p.isr = nil
 		}

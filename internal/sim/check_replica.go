@@ -94,6 +94,14 @@ func (k *partitionCheck) checkEpochs(b *broker, r *replica.Replica, batches []wr
 	}
 }
 
+// checkOwnEpoch checks that a leader's log is in the leader's epoch (D20). Otherwise the leader
+// can't tell others where that epoch begins or ends.
+func (k *partitionCheck) checkOwnEpoch(b *broker, r *replica.Replica, leads kafka.LeaderEpoch) {
+	if latest, _ := r.Log().LatestEpoch(); latest != leads && online(r) {
+		k.c.w.Fail("D20", "node %d leads %v in epoch %d, but its log is in epoch %d", b.n.id, r.Partition(), leads, latest)
+	}
+}
+
 // checkSlowReader plays a fetch that loaded the high watermark old and was then interrupted by the
 // last step. Fetches take no lock, so this can happen. It must not see an open transaction (D10).
 func (k *partitionCheck) checkSlowReader(b *broker, r *replica.Replica, old kafka.Offset) {
