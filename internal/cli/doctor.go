@@ -230,11 +230,12 @@ func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition) []s
 	var missing []string
 	throttles := map[string]bool{}
 	for _, p := range lagging {
+		sizes := x.reports[id].sizes
+		if _, stored := sizes[keyOf(p.ID)]; sizes != nil && !stored && !slices.Contains(p.Adding, id) {
+			missing = append(missing, p.ID.String())
+		}
 		if x.probes[p.Leader] == nil {
 			leaderless++
-			if _, stored := x.reports[id].sizes[keyOf(p.ID)]; !stored {
-				missing = append(missing, p.ID.String())
-			}
 			continue
 		}
 		if !slices.Contains(leaders, p.Leader) {
@@ -256,11 +257,7 @@ func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition) []s
 		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", many(leaderless, "partition")))
 	}
 	if len(missing) > 0 {
-		others := ""
-		if len(missing) > 1 {
-			others = fmt.Sprintf(" and %d more", len(missing)-1)
-		}
-		lines = append(lines, fmt.Sprintf("It has no usable copy of %s%s. A log directory may be missing; its server log says more.", missing[0], others))
+		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more.", firstFew(missing)))
 	}
 	if moving > 0 {
 		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", many(moving, "partition")))

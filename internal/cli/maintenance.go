@@ -140,7 +140,15 @@ func (m *maintenance) printList(lines []string) {
 
 // someOf joins the first few names, or all with --verbose.
 func (m *maintenance) someOf(names []string) string {
-	if len(names) > 4 && !m.p.Has(m.verbose) {
+	if len(names) > 1 && m.p.Has(m.verbose) {
+		return strings.Join(names, ", ")
+	}
+	return firstFew(names)
+}
+
+// firstFew joins the first few names, and counts the others.
+func firstFew(names []string) string {
+	if len(names) > 4 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:3], ", "), len(names)-3)
 	}
 	return strings.Join(names, ", ")

@@ -119,7 +119,8 @@ func TestDoctor(t *testing.T) {
 		return func(x *examination) { x.Partitions[0].Leader, x.reports[3].sizes = kafka.NoBroker, sizes }
 	}
 	f(offline(map[partitionKey]int64{{"a", 0}: 0}), "no leader")
-	f(offline(nil), "no leader", "no usable copy of a-0. A log directory may be missing")
+	f(func(x *examination) { x.reports[3].sizes = map[partitionKey]int64{} }, "no usable copy of a-0.")
+	f(offline(map[partitionKey]int64{}), "no leader", "no usable copy of a-0. A log may be damaged")
 	throttle := func(replicas string) func(*examination) {
 		return func(x *examination) {
 			x.configs, x.probes[3].rates = map[string]map[string]string{"a": {followerReplicas: replicas}}, map[string]int64{followerRate: 1000}

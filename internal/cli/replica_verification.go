@@ -119,6 +119,9 @@ func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
 					return tersef("Broker %d has a replica of %s, but is down. Start it, or leave the topic out with --topics-include.", id, k)
 				}
 			}
+			if p.Leader < 0 {
+				return tersef("%s has no leader; highwater doctor says why. Bring it back, or leave the topic out with --topics-include.", k)
+			}
 			v.partitions = append(v.partitions, &verifiedPartition{partitionKey: k, topicID: t.TopicID, replicas: slices.Sorted(slices.Values(p.Replicas))})
 		}
 	}

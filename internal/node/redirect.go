@@ -27,7 +27,12 @@ func (b *brokerSide) redirectProducers(ctx context.Context) {
 	if !others {
 		return
 	}
-	linger, cancel := context.WithTimeout(ctx, b.n.static.Millis("highwater.controlled.shutdown.linger.ms"))
+	const key = "highwater.controlled.shutdown.linger.ms"
+	wait := b.n.static.Millis(key)
+	if wait > 0 {
+		b.n.log.Info("keeping connections open before stopping", key, wait.Milliseconds())
+	}
+	linger, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	b.awaitQuietProducers(ctx)
 	<-linger.Done()
