@@ -192,9 +192,16 @@ func TestMixedUpgrade(t *testing.T) {
 	m.works(l, 3, "at first")
 	for _, leader := range []int{1, 3} { // the second upgrade has nothing left to do
 		m.lead(leader)
-		out, err := peer.Tool(peer.Kafka, "features", "--bootstrap-server", m.nodes[0].Addr(), "upgrade", "--feature", "kraft.version=1").CombinedOutput()
-		if err != nil {
-			t.Fatalf("%v\n%s", err, out)
+		// Voters of both kinds tell a new leader their versions after a few seconds.
+		for tries := 1; ; tries++ {
+			out, err := peer.Tool(peer.Kafka, "features", "--bootstrap-server", m.nodes[0].Addr(), "upgrade", "--feature", "kraft.version=1").CombinedOutput()
+			if err == nil {
+				break
+			}
+			if tries == 3 || !strings.Contains(string(out), "not all of the voters support it") {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			pause(2 * time.Second)
 		}
 	}
 	for _, v := range m.state().CurrentVoters {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -186,15 +187,25 @@ func (m *mixture) lead(id int) {
 	m.t.Fatalf("node %d never became the leader", id)
 }
 
-// replaceLeader restarts the leader. Another voter is stopped first, so that its log is too short
-// to win the election. With three voters, only the favorite can then win.
+// replaceLeader restarts the leader of three or four voters. It first lets the logs of the
+// favorite's rivals fall behind, so that only the favorite can win the election.
 func (m *mixture) replaceLeader(leader, favorite int) {
 	m.t.Helper()
 	rival := m.members[slices.IndexFunc(m.members, func(n peer.Node) bool { return m.controllers[n.ID()] && n.ID() != leader && n.ID() != favorite })]
 	m.stop(rival)
 	end := m.committed()
 	m.until("a commit without the rival", func() bool { return m.committed() > end+1 })
-	m.stop(m.members[leader-1])
+	if len(m.state().CurrentVoters) <= 3 {
+		m.stop(m.members[leader-1])
+	} else {
+		// The fourth voter is paused while the leader appends a few idle records.
+		fourth := m.members[slices.IndexFunc(m.members, func(n peer.Node) bool { return n != rival && n.ID() != leader && n.ID() != favorite })]
+		err := syscall.Kill(fourth.PID(), syscall.SIGSTOP)
+		pause(1600 * time.Millisecond)
+		if err := errors.Join(err, m.members[leader-1].Kill(), syscall.Kill(fourth.PID(), syscall.SIGCONT)); err != nil {
+			m.t.Fatal(err)
+		}
+	}
 	m.start(rival)
 	m.start(m.members[leader-1])
 }
