@@ -244,14 +244,10 @@ func (r *Raft) running(node kafka.BrokerID) {
 	r.refusedBy = slices.DeleteFunc(r.refusedBy, func(id kafka.BrokerID) bool { return id == node })
 }
 
-// majorityGone implements Status.MajorityGone. A follower talks only to its leader, so its other
-// refusals may be old.
+// majorityGone implements Status.MajorityGone.
 func (r *Raft) majorityGone() bool {
-	if len(r.refusedBy) == 0 || r.role == Follower && !slices.Contains(r.refusedBy, r.leader) {
-		return false
-	}
 	all := r.Voters().Len()
-	return all-count(r.Voters(), r.refusedBy) <= all/2
+	return len(r.refusedBy) > 0 && all-count(r.Voters(), r.refusedBy) <= all/2
 }
 
 // refused handles a refused connection, which means that no process is listening on the address of

@@ -292,6 +292,7 @@ func (r *Raft) fetchAnswered(now time.Time, n Node, q *kmsg.FetchRequest, m *kms
 		r.note(true, "could not fetch metadata", "error", kerr.ForCode(p.ErrorCode))
 		return false
 	}
+	r.refusedBy = nil // a follower talks only to its leader, so it wouldn't see the others return
 	if r.role != Follower || r.fetching != noSnapshot {
 		return true
 	}
