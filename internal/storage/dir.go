@@ -290,6 +290,13 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 			return nil, r, err
 		}
 	}
+	if end := l.EndOffset(); l.cleaned.Load() > end && l.Size() == 0 {
+		// The process ended while it emptied the log. The next records must not count as compacted.
+		l.cleaned.Store(end)
+		if err := d.CheckpointCleanedOffsets(); err != nil {
+			return nil, r, err
+		}
+	}
 	return l, r, nil
 }
 

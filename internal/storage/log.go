@@ -49,6 +49,8 @@ type Log struct {
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
+	// nextStart is the offset of a running truncation, if that is below the log start.
+	nextStart atomic.Pointer[kafka.Offset]
 	// cuts counts truncations and calls to SetMoving. If the value changes, a cleaner must discard
 	// what it has read.
 	cuts atomic.Uint64

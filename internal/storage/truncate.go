@@ -38,6 +38,12 @@ func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 		}
 		return nil
 	})
+	if err == nil && offset < l.StartOffset() && l.hasCheckpoints() {
+		// Only the file gets the lower start for now, so that nobody reads deleted records.
+		l.nextStart.Store(&offset)
+		defer l.nextStart.Store(nil)
+		err = l.dir.CheckpointStartOffsets()
+	}
 	if err != nil {
 		return err
 	}
@@ -50,10 +56,10 @@ func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 	})
 }
 
-// limitOffsetsLocked lowers the offsets that have checkpoints to end. The caller holds flushing.
+// limitOffsetsLocked lowers the recovery point, the cleaned offset and the high watermark to end.
+// The caller holds flushing.
 func (l *Log) limitOffsetsLocked(end kafka.Offset) {
 	lowerTo(&l.recovery, end)
-	lowerTo(&l.start, max(end, l.view.Load().segments[0].base))
 	lowerTo(&l.cleaned, end)
 	if l.hasCheckpoints() {
 		lowerTo(&l.hw, end)

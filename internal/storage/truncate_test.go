@@ -138,14 +138,29 @@ func TestTruncationDuringCopy(t *testing.T) {
 // A kill must not leave a checkpoint above the end of a truncated log. With the old log start, the
 // log would reopen empty at that offset, and its replica would skip the leader's records before it.
 func TestKillDuringTruncationBelowStart(t *testing.T) {
-	for n, done := int64(0), false; !done; n++ {
-		fsys := vfs.NewMem()
-		_, l := checkpointedLog(t, fsys)
-		l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
-		if end := l.EndOffset(); end != 20 && end != 50 || l.CleanedTo() > end {
-			t.Errorf("killed after %d operations, the log ends at %d and is cleaned to %d", n, end, l.CleanedTo())
+	f := func(prepare func(*Log)) {
+		t.Helper()
+		for n, done := int64(0), false; !done; n++ {
+			fsys := vfs.NewMem()
+			_, l := checkpointedLog(t, fsys)
+			prepare(l)
+			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
+			if end := l.EndOffset(); end > 20 && end != 50 || l.CleanedTo() > end {
+				t.Errorf("killed after %d operations, the log ends at %d and is cleaned to %d", n, end, l.CleanedTo())
+			}
+			if start, hw := l.StartOffset(), l.HighWatermark(); start < 40 && hw > start {
+				t.Errorf("killed after %d operations, the deleted records %d..%d are committed again", n, start, hw)
+			}
 		}
 	}
+	f(func(*Log) {})
+	// The first segment is gone, but the checkpoint still has the start that was inside it.
+	f(func(l *Log) {
+		_, err := l.rollLocked(50, time.UnixMilli(1000))
+		_, moved := l.AdvanceStartOffset(50)
+		_, deleted := l.DeleteOldSegments(time.UnixMilli(1000))
+		must(t, err, moved, deleted)
+	})
 }
 
 // An empty copy has no epochs that would show that its source was truncated below its start.
