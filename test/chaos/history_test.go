@@ -24,6 +24,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/history"
 	"github.com/highwater/highwater/test/peer"
@@ -62,6 +63,7 @@ type scene struct {
 	*cluster
 	rng     *rand.Rand
 	admin   *kadm.Client
+	direct  *kgo.Client // the client of admin, for requests to one node
 	clients map[string]*process
 	started int // numbers the client processes
 	// patience is how long a group or transaction may take once all nodes are running.
@@ -85,7 +87,7 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.admin = kadm.NewClient(cl)
+	s.admin, s.direct = kadm.NewClient(cl), cl
 	t.Cleanup(func() {
 		cl.Close()
 		for _, p := range s.clients {
@@ -324,26 +326,67 @@ func (s *scene) readBack(topic string) map[int32]int64 {
 // committed records a fetch of a group's committed offsets. It returns nil if no coordinator
 // responds in time or if there is always an open transaction with offsets. Unstable offsets are of
 // little use because a commit succeeds before the group coordinator knows about it.
+//
+// A node that was cut off answers with old offsets until it learns that it has been replaced. So
+// the fetch goes only to a coordinator that all nodes have named after the fetch began.
 func (s *scene) committed(group string) map[int32]int64 {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Second)
 	defer cancel()
 	op := history.Op{Kind: history.Fetch, Group: group, Begin: now()}
-	answer, err := s.admin.FetchOffsets(kadm.RequireStable(ctx), group)
-	if err != nil || answer.Error() != nil {
-		return nil
+	var offsets map[int32]int64
+	for ok := false; !ok; pause(5 * time.Millisecond) {
+		if ctx.Err() != nil {
+			return nil
+		}
+		if coordinator, agreed := s.agreedCoordinator(ctx, group); agreed {
+			offsets, ok = s.stableOffsets(ctx, coordinator, group)
+		}
 	}
 	op.End, op.Result = now(), history.OK
-	out := map[int32]int64{}
-	answer.Each(func(o kadm.OffsetResponse) {
-		out[o.Partition] = o.At
-		op.Records = append(op.Records, history.Record{Partition: history.Partition{Topic: o.Topic, Partition: o.Partition}, Offset: o.At})
-	})
+	for p, offset := range offsets {
+		op.Records = append(op.Records, history.Record{Partition: history.Partition{Topic: "in", Partition: p}, Offset: offset})
+	}
 	s.started++
 	op.Client = s.started
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.recording.Add(op)
-	return out
+	return offsets
+}
+
+// agreedCoordinator returns a group's coordinator if all nodes name the same one.
+func (s *scene) agreedCoordinator(ctx context.Context, group string) (id int32, agreed bool) {
+	for i, n := range s.nodes {
+		req := kmsg.NewPtrFindCoordinatorRequest()
+		req.CoordinatorKeys = []string{group}
+		resp, err := req.RequestWith(ctx, s.direct.Broker(n.ID()))
+		if err != nil || len(resp.Coordinators) != 1 || resp.Coordinators[0].ErrorCode != 0 || i > 0 && resp.Coordinators[0].NodeID != id {
+			return 0, false
+		}
+		id = resp.Coordinators[0].NodeID
+	}
+	return id, true
+}
+
+// stableOffsets asks one node for a group's offsets. All groups consume the same topic.
+func (s *scene) stableOffsets(ctx context.Context, node int32, group string) (_ map[int32]int64, ok bool) {
+	req, g := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
+	g.Group = group
+	req.Groups, req.RequireStable = append(req.Groups, g), true
+	resp, err := req.RequestWith(ctx, s.direct.Broker(int(node)))
+	if err != nil || len(resp.Groups) != 1 || resp.Groups[0].ErrorCode != 0 {
+		return nil, false
+	}
+	offsets := map[int32]int64{}
+	for _, t := range resp.Groups[0].Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				return nil, false
+			}
+			offsets[p.Partition] = p.Offset
+		}
+	}
+	return offsets, true
 }
 
 // awaitCommitted waits until a group has committed these offsets.
