@@ -31,6 +31,7 @@ type loader struct {
 	replaced bool            // changes since image are only available as a diff
 	broken   bool            // a batch could not be replayed, so delta may contain part of it
 	current  bool            // the replay has reached the high watermark at least once
+	closed   bool            // no more snapshots may begin
 
 	wake    chan struct{} // capacity 1
 	stop    chan struct{}
@@ -47,7 +48,11 @@ func newLoader(log *slog.Logger) *loader {
 
 func (l *loader) start() { go l.run() }
 
+// close waits for the applier and for snapshots. The quorum's loop may still be running.
 func (l *loader) close() {
+	l.mu.Lock()
+	l.closed = true
+	l.mu.Unlock()
 	close(l.stop)
 	<-l.done
 	l.writing.Wait()
@@ -165,15 +170,15 @@ func (l *loader) committed() (image *metadata.Image, inTransaction bool) {
 // snapshotDue writes a snapshot of the committed state on a separate goroutine.
 func (l *loader) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, reason string) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return
+	}
 	if l.delta.InTransaction() {
-		l.mu.Unlock()
 		return // snapshotDue will be called again
 	}
 	image := l.freezeLocked()
-	l.mu.Unlock()
-	l.writing.Add(1)
-	go func() {
-		defer l.writing.Done()
+	l.writing.Go(func() {
 		begin := time.Now()
 		err := l.writeSnapshot(id, last, image)
 		switch {
@@ -183,7 +188,7 @@ func (l *loader) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, reason str
 		default:
 			l.log.Info("wrote metadata snapshot", "snapshot", id.String(), "reason", reason, "took", time.Since(begin))
 		}
-	}()
+	})
 }
 
 func (l *loader) writeSnapshot(id kafka.OffsetAndEpoch, last time.Time, image *metadata.Image) error {

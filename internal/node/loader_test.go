@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
@@ -82,4 +83,17 @@ func TestPastIsNotApplied(t *testing.T) {
 			t.Errorf("applied the images at %v, want %v", applied, want)
 		}
 	})
+}
+
+// The quorum's loop outlives the loader. A snapshot that began then would outlive the node.
+func TestNoSnapshotAfterClose(t *testing.T) {
+	l := newLoader(slog.New(slog.DiscardHandler))
+	l.snapshots = func(kafka.OffsetAndEpoch, time.Time) (*raftloop.SnapshotWriter, error) {
+		t.Error("a snapshot began after the loader was closed")
+		return nil, raftloop.ErrSnapshotExists
+	}
+	l.start()
+	l.close()
+	l.snapshotDue(kafka.OffsetAndEpoch{Offset: 1}, time.Time{}, "")
+	l.writing.Wait()
 }

@@ -31,6 +31,7 @@ type follower struct {
 	next    kafka.Offset
 	epoch   kafka.LeaderEpoch // the epoch in which this node leads, or -1
 	loaded  int
+	closing bool // no more snapshots may begin
 	writing sync.WaitGroup
 	flushes *atomic.Int64
 	dir     *storage.Dir
@@ -132,8 +133,11 @@ func (f *follower) leader(l LeaderChange) {
 
 func (f *follower) due(id kafka.OffsetAndEpoch, last time.Time, _ string) {
 	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closing {
+		return
+	}
 	values := append([]uint64(nil), f.values...)
-	f.mu.Unlock()
 	f.writing.Go(func() {
 		w, err := f.loop.CreateSnapshot(id, last)
 		if errors.Is(err, ErrSnapshotExists) {
@@ -164,6 +168,9 @@ func (f *follower) wait(what func() bool) {
 
 func (f *follower) close() {
 	f.t.Helper()
+	f.mu.Lock()
+	f.closing = true
+	f.mu.Unlock()
 	f.writing.Wait()
 	f.loop.Shutdown(f.t.Context())
 	if err := f.loop.Close(); err != nil {
