@@ -1,11 +1,14 @@
 package storage
 
 import (
+	"bytes"
+	"errors"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -161,6 +164,61 @@ func TestKillDuringTruncationBelowStart(t *testing.T) {
 		_, deleted := l.DeleteOldSegments(time.UnixMilli(1000))
 		must(t, err, moved, deleted)
 	})
+}
+
+// A truncation below the log start writes the lower start to the checkpoint before it removes any
+// record. Meanwhile the deleted records are still in the segment, and nobody may read them.
+func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
+	f := func(truncate func(*Log, time.Time) error) {
+		t.Helper()
+		fsys := &beforeRename{FS: vfs.NewMem()}
+		d := newDir(t, fsys)
+		l, err := d.Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
+		must(t, err)
+		copySingles(t, l, 1, 50)
+		l.SetHighWatermark(50)
+		_, err = l.AdvanceStartOffset(40)
+		must(t, err, d.CheckpointStartOffsets())
+
+		// Each checkpoint is written to a temporary file, which is then renamed.
+		lowered := false
+		var check func()
+		check = func() {
+			if l.EndOffset() != 50 || lowered {
+				return
+			}
+			fsys.call = check
+			for _, offset := range []kafka.Offset{20, 39} {
+				s, err := l.Read(offset, 1<<20, true, 50)
+				if err == nil {
+					s.Release()
+				}
+				if !errors.Is(err, kerr.OffsetOutOfRange) {
+					t.Errorf("a read of the deleted offset %d returned the error %v, want OFFSET_OUT_OF_RANGE", offset, err)
+				}
+			}
+			next, err := fsys.ReadFile(d.path+"/"+startOffsetsName+".tmp", 1<<20)
+			lowered = err == nil && bytes.Equal(next, encodeOffsets([]checkpointEntry{{faultPartition, 20}}))
+		}
+		fsys.call = check
+		must(t, truncate(l, time.UnixMilli(1000)))
+		if !lowered {
+			t.Error("the lower start was not checkpointed before the records were removed")
+		}
+
+		// The lower start must not limit later checkpoints.
+		copySingles(t, l, 2, 30)
+		l.SetHighWatermark(30)
+		_, err = l.AdvanceStartOffset(25)
+		must(t, err, d.CheckpointStartOffsets())
+		got, err := fsys.ReadFile(d.path+"/"+startOffsetsName, 1<<20)
+		must(t, err)
+		if want := encodeOffsets([]checkpointEntry{{faultPartition, 25}}); !bytes.Equal(got, want) {
+			t.Errorf("the next checkpoint is %q, want %q", got, want)
+		}
+	}
+	f(func(l *Log, now time.Time) error { return l.TruncateTo(20, now) })
+	f(func(l *Log, now time.Time) error { return l.TruncateFullyAndStartAt(20, kafka.NoOffset, now) })
 }
 
 // An empty copy has no epochs that would show that its source was truncated below its start.
