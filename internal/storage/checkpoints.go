@@ -38,7 +38,7 @@ func (d *Dir) CheckpointStartOffsets() error {
 }
 
 // CheckpointHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
-// lock.
+// mu.
 func (d *Dir) CheckpointHighWatermarks() error {
 	if err := d.checkPresent(); err != nil {
 		return err
@@ -61,6 +61,7 @@ func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) 
 		return err
 	}
 	stale := d.staleIn(name) // before the logs are listed, so that none of these is among them
+	others := d.others(name) // also before, or a log that is being opened could be in neither list
 	logs := d.All()
 	entries := make([]checkpointEntry, 0, len(logs))
 	d.mu.Lock()
@@ -73,7 +74,7 @@ func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) 
 			entries = append(entries, checkpointEntry{l.partition, o})
 		}
 	}
-	content := encodeOffsets(append(entries, d.others(name)...))
+	content := encodeOffsets(append(entries, withoutLogs(others, logs)...))
 	// On an idle broker, the content is usually unchanged.
 	if sum := sha256.Sum256(content); d.sums[name] != sum {
 		delete(d.sums, name)
@@ -117,6 +118,18 @@ func (d *Dir) others(name string) (out []checkpointEntry) {
 	}
 	slices.SortFunc(out, func(a, b checkpointEntry) int { return comparePartitions(a.partition, b.partition) })
 	return out
+}
+
+// withoutLogs removes the entries that belong to one of the logs.
+func withoutLogs(entries []checkpointEntry, logs []*Log) []checkpointEntry {
+	if len(entries) == 0 {
+		return nil
+	}
+	open := make(map[kafka.TopicPartition]bool, len(logs))
+	for _, l := range logs {
+		open[l.partition] = true
+	}
+	return slices.DeleteFunc(entries, func(e checkpointEntry) bool { return open[e.partition] })
 }
 
 // markStaleLocked notes that the checkpoint files may still list a log that has left the directory.

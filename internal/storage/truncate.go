@@ -39,7 +39,8 @@ func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 		return nil
 	})
 	if err == nil && offset < l.StartOffset() && l.hasCheckpoints() {
-		// Only the file gets the lower start for now, so that nobody reads deleted records.
+		// Only the file gets the lower start for now, so that nobody reads deleted records. A crash
+		// before the cut brings them back, but the other order would hide records that come later.
 		l.nextStart.Store(&offset)
 		defer l.nextStart.Store(nil)
 		err = l.dir.CheckpointStartOffsets()

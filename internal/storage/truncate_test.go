@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -254,5 +255,53 @@ func TestCopyEndsBeforeSourceStart(t *testing.T) {
 	copyAll(t, l, from) // it truncates the copy to 17, which then ends at 10
 	if l.StartOffset() != 15 || l.EndOffset() != 30 {
 		t.Errorf("the copy has %d..%d, want 15..30", l.StartOffset(), l.EndOffset())
+	}
+}
+
+// The cleaner may look at a log while a truncation writes its checkpoints.
+func TestCleanerKeepsLoweredOffset(t *testing.T) {
+	for n, done := int64(0), false; !done; n++ {
+		mem := vfs.NewMem()
+		fsys := &beforeRename{FS: mem}
+		d := newDir(t, fsys)
+		l, err := d.Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
+		must(t, err)
+		copySingles(t, l, 1, 50)
+		l.SetHighWatermark(50)
+		l.SetCleanedTo(45)
+		_, err = l.AdvanceStartOffset(40)
+		must(t, err, l.Flush(50), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+		old := l
+		fsys.call = func() { _, _ = old.CleanRange(time.UnixMilli(1000)) }
+		l, done = killAfter(t, mem, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
+		if l.CleanedTo() > l.EndOffset() {
+			t.Errorf("kill after %d: ends at %d, cleaned to %d", n, l.EndOffset(), l.CleanedTo())
+		}
+	}
+}
+
+// The callback stands for a second goroutine that opens a log during a checkpoint.
+func TestOpenDuringCheckpoint(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, _ := checkpointedLog(t, fsys)
+	b, err := d.Create(kafka.TopicPartition{Topic: "zzz"}, kafka.TopicID{2}, DefaultConfig(), time.UnixMilli(0))
+	must(t, err)
+	copySingles(t, b, 1, 10)
+	b.SetCleanedTo(7)
+	must(t, d.CheckpointCleanedOffsets(), d.Abandon())
+	d = newDir(t, fsys)
+	ps, err := d.Partitions()
+	must(t, err)
+	_, _, err = d.Open(ps[0], DefaultConfig(), time.UnixMilli(0))
+	must(t, err)
+	must(t, d.checkpoint(cleanerOffsetsName, func(l *Log) (kafka.Offset, bool) {
+		_, _, err := d.Open(ps[1], DefaultConfig(), time.UnixMilli(0))
+		must(t, err)
+		return l.cleaned.Load(), true
+	}))
+	got, err := fsys.ReadFile(d.path+"/"+cleanerOffsetsName, 1<<20)
+	must(t, err)
+	if !strings.Contains(string(got), ps[1].Partition.Topic+" ") {
+		t.Errorf("the checkpoint lost %v: %q", ps[1].Partition, got)
 	}
 }
