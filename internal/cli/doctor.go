@@ -203,7 +203,7 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(lagging)) {
-		if lines := x.explain(id, lagging[id]); len(lines) > 0 {
+		if lines := x.explain(id, lagging[id], m.someOf); len(lines) > 0 {
 			found = true
 			if n := len(lagging[id]); n > 0 {
 				m.e.Printf("Broker %d has %s out of sync:\n", id, many(n, "replica"))
@@ -220,7 +220,8 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 }
 
 // explain returns what is known about a broker and the partitions in which it is out of sync.
-func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition) []string {
+// list joins the names of partitions.
+func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition, list func([]string) string) []string {
 	if absent := x.absence(id); absent != "" {
 		return []string{absent}
 	}
@@ -257,7 +258,7 @@ func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition) []s
 		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", many(leaderless, "partition")))
 	}
 	if len(missing) > 0 {
-		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more.", firstFew(missing)))
+		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more.", list(missing)))
 	}
 	if moving > 0 {
 		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", many(moving, "partition")))

@@ -98,7 +98,7 @@ func TestDoctor(t *testing.T) {
 		x := &examination{laggingView(), time.Second, map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
 		x.merge()
 		edit(x)
-		got := x.explain(3, x.Partitions[:1])
+		got := x.explain(3, x.Partitions[:1], firstFew)
 		for i := range want {
 			if len(got) != len(want) || !strings.Contains(got[i], want[i]) {
 				t.Fatalf("got %q, want %q", got, want)
