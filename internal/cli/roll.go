@@ -15,7 +15,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/safety"
 )
 
@@ -202,6 +205,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 		}
 		r.e.Printf("Restarting node %d (%d of %d%s).\n", id, i+1, len(ids), timeLeft(time.Since(began), int64(i), int64(len(ids)-i)))
 		r.e.Flush()
+		r.announce(v, id)
 		r.resume = fmt.Sprintf("Node %d may be down. Check that first, and start it if it doesn't run.\n%s", id, repeat)
 		if err := r.restart(id, v.address(id), commands[i]); err != nil {
 			return fmt.Errorf("restart node %d: %w", id, err)
@@ -225,6 +229,19 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 	}
 	r.e.Printf("Restarted %s in %v.\n", many(len(ids), "node"), time.Since(began).Round(100*time.Millisecond))
 	return nil
+}
+
+// announce tells a broker that its next stop is part of a roll. It then keeps its connections open
+// a little longer. That only spares Java producers a pause, so a failure doesn't stop the roll.
+func (r *roller) announce(v *clusterView, id kafka.BrokerID) {
+	if b, _ := v.Broker(id); !b.Live {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.e.Context, time.Second)
+	defer cancel()
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = node.RollSoftware, KafkaVersion
+	_, _ = v.reports[id].link.Request(ctx, req)
 }
 
 // restart runs the operator's command and waits until the node's old process is gone.

@@ -9,7 +9,8 @@ var ownBrokerKeys = []*Key{
 			"header only checks the batch header and the CRC and trusts the producer for the rest."},
 	{Name: "highwater.controlled.shutdown.linger.ms", Type: Long, Default: "0", Check: between(0, 60000), Importance: Low, Update: ReadOnly, Ours: true,
 		Doc: "The shortest time for which a stopping broker keeps its connections open after its leaders have moved. " +
-			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long."},
+			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long. " +
+			"During highwater roll, a broker waits at least 1200 ms without this key."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
 		Doc: "Whether a broker or controller counts as failed as soon as its process has exited, which other nodes detect " +
 			"because its connections are closed and its port refuses new ones. With false, only the timeouts apply, as in " +

@@ -38,6 +38,8 @@ type brokerSide struct {
 	ticks        ticker
 	creation     autoCreation
 	readback     readback
+	// rollAnnounced is when `highwater roll` last announced a restart, or nil.
+	rollAnnounced atomic.Pointer[time.Time]
 
 	started bool // the replicas have been loaded and follow the images
 	// serving, guarded by Node.applyMu, is set once the broker listeners accept clients. From then

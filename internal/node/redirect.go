@@ -2,9 +2,12 @@ package node
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/rpc"
 )
 
 const (
@@ -12,13 +15,44 @@ const (
 	redirectLimit = 300 * time.Millisecond
 )
 
+// RollSoftware is the client software name with which `highwater roll` announces a restart, in an
+// ApiVersions request. Unlike a dynamic config, this leaves nothing behind if the roll is
+// interrupted, and Kafka's brokers ignore it.
+const RollSoftware = "highwater-roll"
+
+const (
+	rollLinger = 1200 * time.Millisecond // longer than a Java client's longest metadata backoff
+	rollNotice = 10 * time.Minute        // how long an announcement is valid
+)
+
+// noticeRoll wraps the ApiVersions handler, and records when a restart was announced.
+func (b *brokerSide) noticeRoll(versions rpc.Handler) rpc.Handler {
+	return func(r *rpc.Request) *rpc.Pending {
+		p := versions(r)
+		loggingIn := strings.HasPrefix(r.Conn.Protocol, "SASL_") && r.Conn.Principal == rpc.Anonymous
+		if r.Conn.Software == RollSoftware && !loggingIn {
+			b.rollAnnounced.Store(new(time.Now()))
+		}
+		return p
+	}
+}
+
+// linger returns how long the broker keeps its connections open after its leaders have moved.
+//
+// Both a refusal and a closed connection make a Java producer refresh its metadata. If they are
+// less than a second apart, it delays the second refresh. Near the end of that delay, it
+// occasionally sends nothing for up to 200 ms. A rolling restart can afford to wait that second.
+func (b *brokerSide) linger(now time.Time) time.Duration {
+	wait := b.n.static.Millis("highwater.controlled.shutdown.linger.ms")
+	if at := b.rollAnnounced.Load(); at != nil && now.Sub(*at) < rollNotice {
+		return max(wait, rollLinger)
+	}
+	return wait
+}
+
 // redirectProducers keeps the listeners open for a moment after the leaders have moved, until no
 // more Produce requests arrive. A refusal names the new leader (KIP-951). A producer that finds
 // its connection closed instead needs up to a second to look for it.
-//
-// The operator can ask for a longer time. Both the refusal and the closed connection make a Java
-// producer refresh its metadata. If they are less than a second apart, it delays the second
-// refresh. Near the end of that delay, it occasionally sends nothing for up to 200 ms.
 func (b *brokerSide) redirectProducers(ctx context.Context) {
 	others := false
 	for broker := range b.n.Image().Brokers() {
@@ -27,10 +61,9 @@ func (b *brokerSide) redirectProducers(ctx context.Context) {
 	if !others {
 		return
 	}
-	const key = "highwater.controlled.shutdown.linger.ms"
-	wait := b.n.static.Millis(key)
+	wait := b.linger(time.Now())
 	if wait > 0 {
-		b.n.log.Info("keeping connections open before stopping", key, wait.Milliseconds())
+		b.n.log.Info("keeping connections open before stopping", "linger", wait)
 	}
 	linger, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

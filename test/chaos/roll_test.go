@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -14,13 +15,12 @@ var (
 	restartRounds = flag.Int("restarts", 1, "how often all nodes are restarted in turn under load")
 	rollPause     = flag.Duration("roll-pause", 500*time.Millisecond, "the --pause of highwater roll in TestRollingRestart")
 	leadAfter     = flag.Duration("lead-after", time.Millisecond, "the --lead-after of highwater roll")
-	stopLinger    = flag.Int("linger-ms", 0, "highwater.controlled.shutdown.linger.ms in TestRollingRestart")
 )
 
 // TestRollingRestart runs `highwater roll` under load from clients with their usual settings. No
 // client should report an error. The test prints how long their writes paused.
 func TestRollingRestart(t *testing.T) {
-	c := newCluster(t, "min.insync.replicas=2", fmt.Sprint("highwater.controlled.shutdown.linger.ms=", *stopLinger))
+	c := newCluster(t, "min.insync.replicas=2")
 	l := c.load(usual, "segment.bytes=4194304")
 	for _, b := range l.books {
 		b.reserve(*restartRounds * 150_000)
@@ -104,6 +104,9 @@ func (c *cluster) roll(between time.Duration, before func(node int)) {
 			before(i)
 			if err := c.nodes[i].Stop(); err != nil {
 				c.t.Fatal(err)
+			}
+			if !strings.Contains(c.nodes[i].Output(), "linger=1.2s") {
+				c.t.Errorf("node %d has not kept its connections open for the roll", i+1)
 			}
 			if _, err := c.nodes[i].Start(); err != nil {
 				c.t.Fatal(err)

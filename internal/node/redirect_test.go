@@ -1,0 +1,49 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/rpc"
+)
+
+func TestLingerAfterAnnouncement(t *testing.T) {
+	roll := rpc.Conn{Protocol: "PLAINTEXT", Principal: rpc.Anonymous, Software: RollSoftware}
+	for _, c := range []struct {
+		name, key   string
+		conn        rpc.Conn
+		later, want time.Duration
+	}{
+		{"another tool", "0", rpc.Conn{Protocol: "PLAINTEXT", Software: "highwater"}, 0, 0},
+		{"a roll", "0", roll, time.Minute, rollLinger},
+		{"a roll long ago", "0", roll, rollNotice, 0},
+		{"a shorter linger in the config", "100", roll, 0, rollLinger},
+		{"a longer linger in the config", "5000", roll, 0, 5 * time.Second},
+		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: RollSoftware}, 0, 0},
+		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: RollSoftware}, 0, rollLinger},
+	} {
+		b := &brokerSide{n: &Node{static: lingerConfig(t, c.key)}}
+		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &c.conn})
+		if got := b.linger(time.Now().Add(c.later)); got != c.want {
+			t.Errorf("%s: the broker lingers for %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func lingerConfig(t *testing.T, ms string) *config.Broker {
+	t.Helper()
+	p, err := config.ParseProperties([]byte(`process.roles=broker
+node.id=1
+controller.listener.names=CONTROLLER
+controller.quorum.voters=2@127.0.0.1:9093
+highwater.controlled.shutdown.linger.ms=` + ms))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := config.NewBroker(p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
