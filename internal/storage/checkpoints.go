@@ -61,20 +61,19 @@ func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) 
 		return err
 	}
 	stale := d.staleIn(name) // before the logs are listed, so that none of these is among them
-	others := d.others(name) // also before, or a log that is being opened could be in neither list
-	logs := d.All()
-	entries := make([]checkpointEntry, 0, len(logs))
-	d.mu.Lock()
+	d.mu.Lock()              // for both lists, or a log that is being opened could be in neither
+	logs, others := d.allLocked(), d.othersLocked(name)
 	if name == recoveryPointsName && d.metadata != nil {
 		logs = append(logs[:len(logs):len(logs)], d.metadata)
 	}
 	d.mu.Unlock()
+	entries := make([]checkpointEntry, 0, len(logs))
 	for _, l := range logs {
 		if o, ok := offset(l); ok {
 			entries = append(entries, checkpointEntry{l.partition, o})
 		}
 	}
-	content := encodeOffsets(append(entries, withoutLogs(others, logs)...))
+	content := encodeOffsets(append(entries, others...))
 	// On an idle broker, the content is usually unchanged.
 	if sum := sha256.Sum256(content); d.sums[name] != sum {
 		delete(d.sums, name)
@@ -106,11 +105,9 @@ func (l *Log) trusted() kafka.Offset {
 	return o
 }
 
-// others returns a checkpoint's entries for partitions without open logs, either because they
+// othersLocked returns a checkpoint's entries for partitions without open logs, either because they
 // haven't been opened yet or because opening them failed.
-func (d *Dir) others(name string) (out []checkpointEntry) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (d *Dir) othersLocked(name string) (out []checkpointEntry) {
 	for tp, o := range d.loaded[name] {
 		if d.logs[tp] == nil && d.futures[tp] == nil && (d.metadata == nil || tp != d.metadata.partition) {
 			out = append(out, checkpointEntry{tp, o})
@@ -118,18 +115,6 @@ func (d *Dir) others(name string) (out []checkpointEntry) {
 	}
 	slices.SortFunc(out, func(a, b checkpointEntry) int { return comparePartitions(a.partition, b.partition) })
 	return out
-}
-
-// withoutLogs removes the entries that belong to one of the logs.
-func withoutLogs(entries []checkpointEntry, logs []*Log) []checkpointEntry {
-	if len(entries) == 0 {
-		return nil
-	}
-	open := make(map[kafka.TopicPartition]bool, len(logs))
-	for _, l := range logs {
-		open[l.partition] = true
-	}
-	return slices.DeleteFunc(entries, func(e checkpointEntry) bool { return open[e.partition] })
 }
 
 // markStaleLocked notes that the checkpoint files may still list a log that has left the directory.

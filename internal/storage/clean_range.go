@@ -57,9 +57,9 @@ func (v *view) between(from, to kafka.Offset) []*segment {
 // sealedFrom returns the sealed segments, starting with the one containing from.
 func (v *view) sealedFrom(from kafka.Offset) []*segment { return v.between(from, v.active().base) }
 
-// resetCleaned moves the cleaned offset from old to the log start. During a truncation, it leaves
-// that to a later call, because the log may end before its current start.
-func (l *Log) resetCleaned(old kafka.Offset) {
+// raiseCleaned raises the cleaned offset from old to the log start. If a truncation may be running,
+// it leaves that to a later call, because the log may then end before its current start.
+func (l *Log) raiseCleaned(old kafka.Offset) {
 	if l.flushing.TryLock() {
 		defer l.flushing.Unlock()
 		l.cleaned.CompareAndSwap(old, l.start.Load())
@@ -84,11 +84,11 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 		if !c.Delete {
 			r.Notes = []Note{{"compaction restarts at the start of the log, because the checkpointed offset is below it", []any{"checkpointed", r.FirstDirty, "start", start}}}
 		}
-		l.resetCleaned(r.FirstDirty)
+		l.raiseCleaned(r.FirstDirty)
 		r.FirstDirty = start
 	case r.FirstDirty > end:
 		r.Notes = []Note{{"compaction restarts at the start of the log, because the checkpointed offset is above its end", []any{"checkpointed", r.FirstDirty, "start", start, "end", end}}}
-		l.resetCleaned(r.FirstDirty)
+		l.cleaned.CompareAndSwap(r.FirstDirty, min(start, end))
 		r.FirstDirty = start
 	}
 	if l.Moving() {

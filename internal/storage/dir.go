@@ -620,6 +620,10 @@ func (d *Dir) Log(p kafka.TopicPartition) *Log {
 func (d *Dir) Logs() []*Log {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.logsLocked()
+}
+
+func (d *Dir) logsLocked() []*Log {
 	if d.sorted == nil && len(d.logs) > 0 {
 		d.sorted = make([]*Log, 0, len(d.logs))
 		for _, l := range d.logs {
@@ -634,12 +638,21 @@ func (d *Dir) Logs() []*Log {
 // modify the slice.
 func (d *Dir) All() []*Log {
 	d.mu.Lock()
-	moving := len(d.futures) > 0
-	d.mu.Unlock()
-	if !moving {
-		return d.Logs()
+	defer d.mu.Unlock()
+	return d.allLocked()
+}
+
+func (d *Dir) allLocked() []*Log {
+	logs := d.logsLocked()
+	if len(d.futures) == 0 {
+		return logs
 	}
-	return d.which(func(*Log) bool { return true })
+	logs = slices.Clone(logs)
+	for _, l := range d.futures {
+		logs = append(logs, l)
+	}
+	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+	return logs
 }
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has

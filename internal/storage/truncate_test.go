@@ -305,3 +305,16 @@ func TestOpenDuringCheckpoint(t *testing.T) {
 		t.Errorf("the checkpoint lost %v: %q", ps[1].Partition, got)
 	}
 }
+
+// A cleaned offset above the end must go at once. Later records would count as compacted.
+func TestCleanedOffsetAboveEndDuringFlush(t *testing.T) {
+	_, l := faultLog(t, vfs.NewMem(), DefaultConfig())
+	copySingles(t, l, 1, 20)
+	l.SetCleanedTo(45)
+	l.flushing.Lock()
+	_, err := l.CleanRange(time.UnixMilli(1000))
+	l.flushing.Unlock()
+	if must(t, err); l.CleanedTo() != 0 {
+		t.Errorf("cleaned to %d, want 0", l.CleanedTo())
+	}
+}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/test/peer"
 )
 
 var (
@@ -105,7 +107,7 @@ func (c *cluster) roll(between time.Duration, before func(node int)) {
 			if err := c.nodes[i].Stop(); err != nil {
 				c.t.Fatal(err)
 			}
-			if !strings.Contains(c.nodes[i].Output(), "linger=1.2s") {
+			if n := c.nodes[i]; n.Software() == peer.Highwater && !strings.Contains(n.Output(), "linger=1.2s") {
 				c.t.Errorf("node %d has not kept its connections open for the roll", i+1)
 			}
 			if _, err := c.nodes[i].Start(); err != nil {
