@@ -213,7 +213,7 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 			m.printList(lines)
 		}
 	}
-	if x.doubt != nil && !found {
+	if x.doubt != nil && (!found || denied(x.doubt)) { // other doubts repeat a finding
 		m.e.Printf("The picture is incomplete: %v.\n", x.doubt)
 	}
 	return found || x.doubt != nil

@@ -382,13 +382,27 @@ func (m *maintenance) elect(keys []partitionKey) error {
 		byTopic(some, func(topic string, partitions []int32) {
 			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: partitions})
 		})
-		r, err := m.admin.controller("electLeaders", req)
-		if err != nil {
+		if err := m.sendElection(req); err != nil {
 			return err
 		}
-		if err := codeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && denied(err) {
-			return needs("Alter", err)
-		}
+	}
+	return nil
+}
+
+// mayElect returns an error if the user may not elect leaders. It changes nothing.
+func (m *maintenance) mayElect() error {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.Topics = []kmsg.ElectLeadersRequestTopic{} // nil would mean all partitions
+	return m.sendElection(req)
+}
+
+func (m *maintenance) sendElection(req *kmsg.ElectLeadersRequest) error {
+	r, err := m.admin.controller("electLeaders", req)
+	if err != nil {
+		return err
+	}
+	if err := codeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && denied(err) {
+		return needs("Alter", err)
 	}
 	return nil
 }

@@ -180,3 +180,16 @@ func TestElectionGap(t *testing.T) {
 	f(electionSpread, 14, betweenRefreshes)
 	f(electionSpread, 15, betweenLeaders)
 }
+
+// Another finding must not hide that the user can't see all topics.
+func TestDoctorMentionsHiddenTopics(t *testing.T) {
+	var out strings.Builder
+	m := &maintenance{toolArgs: newToolArgs(&Env{Stdout: &out})}
+	x := &examination{clusterView: &clusterView{quorum: &quorumState{DescribeQuorumResponseTopicPartition: &kmsg.DescribeQuorumResponseTopicPartition{}}, doubt: codeError(kerr.TopicAuthorizationFailed.Code, nil)}}
+	x.Voters = []safety.Voter{{ID: 3}}
+	m.printDiagnosis(x)
+	m.e.Flush()
+	if got := out.String(); !strings.Contains(got, "Controller 3 is not in sync") || !strings.Contains(got, "The picture is incomplete") {
+		t.Error(got)
+	}
+}

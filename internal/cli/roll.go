@@ -89,8 +89,16 @@ func rollCommand(m *maintenance) (err error) {
 	if r.first, err = m.view(true); err != nil {
 		return err
 	}
+	if err := m.mayElect(); err != nil {
+		return fmt.Errorf("check the right to elect leaders: %w", err)
+	}
 	if len(ids) == 0 {
 		ids = r.first.restartOrder()
+		for _, id := range r.first.nodes() {
+			if !slices.Contains(ids, id) {
+				r.e.Printf("Broker %d is down and is left out.\n", id)
+			}
+		}
 	}
 	commands, err := r.plan(ids)
 	if err != nil {
@@ -174,6 +182,9 @@ func (r *roller) plan(ids []kafka.BrokerID) (commands []string, err error) {
 	r.e.Printf("Plan: restart %s, one at a time.\n", many(len(ids), "node"))
 	r.printList(lines)
 	for i, id := range ids {
+		if !r.first.up(id) {
+			r.e.Printf("Node %d is not in service. If it doesn't run, start it first.\n", id)
+		}
 		if err := r.permit(fmt.Sprint("stop node ", id), verdicts[i]); err != nil {
 			return nil, err
 		}

@@ -122,6 +122,11 @@ func TestMaintenanceNamesMissingACLs(t *testing.T) {
 	v.until("ops", runSafe, "stop 1", "describe topic t: Topic authorization failed; the user needs Describe and")
 	allow("Describe --topic t")
 	v.until("ops", runSafe, "stop 1", "needs DescribeConfigs on all topics")
+	allow("DescribeConfigs --topic t")
+	allow("DescribeConfigs --cluster")
+	v.until("ops", runRoll, "--restart {id} --force --dry-run", "the user needs Alter on the cluster")
+	allow("Alter --cluster")
+	v.until("ops", runRoll, "--restart {id} --force --dry-run", "Nothing was changed")
 }
 
 // The node's brokers need SASL, but its controllers' listener doesn't offer it.

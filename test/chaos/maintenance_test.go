@@ -211,9 +211,10 @@ func TestMaintenanceRoll(t *testing.T) {
 		t.Fatal(err)
 	}
 	safe, minISR, roll := c.operate("safe stop 2"), c.operate("safe min-isr 3 --json"), c.operate("roll --yes --restart", "false {id}")
-	if !safe.ends(1, "No, it is not safe", "majority", "-0 would stop accepting writes") || !minISR.ends(1, `"kind":"no-writes"`) || !roll.ends(1, "Refused.") {
+	if !safe.ends(1, "No, it is not safe", "majority", "-0 would stop accepting writes") || !minISR.ends(1, `"kind":"no-writes"`) || !roll.ends(1, "Broker 3 is down and is left out.", "Refused.") {
 		t.Error("a dangerous step was not refused right after a kill")
 	}
+	c.awaitTool("roll 3 --dry-run --restart {id}", 0, "Node 3 is not in service. If it doesn't run, start it first.")
 	c.awaitTool("doctor", 1, "Broker 3 has 6 replicas out of sync", "It is fenced", "Controller 3 is not in sync")
 }
 
@@ -256,4 +257,19 @@ func TestMaintenanceVerification(t *testing.T) {
 	if out := verify(); strings.Count(out, "unmatched checksum") != 1 || !strings.Contains(out, "replica 3's checksum") {
 		t.Error("the damage was not found")
 	}
+}
+
+// roll checks its rights with an election for no partitions. That must not count as one for all.
+func TestMaintenanceDryRollElectsNobody(t *testing.T) {
+	c := newCluster(t, "auto.leader.rebalance.enable=false")
+	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2:3", 0)
+	if err := c.nodes[0].Stop(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.nodes[0].Start(); err != nil {
+		t.Fatal(err)
+	}
+	c.awaitTool("doctor", 0, "All replicas and controllers are in sync.")
+	c.awaitTool("roll --dry-run --restart {id}", 0, "Nothing was changed")
+	c.awaitTool("leader-election --election-type preferred --all-topic-partitions", 0, "Successfully completed leader election")
 }
