@@ -177,7 +177,8 @@ func ready(addr, topic string, partitions int, replicas ...int) ([]string, error
 	if code := a.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; code != 0 && code != exists {
 		return nil, fmt.Errorf("create %s: error code %d", topic, code)
 	}
-	for begin := time.Now(); time.Since(begin) < time.Minute; <-time.After(10 * time.Millisecond) {
+	// Kafka can take more than a minute to create 10,000 replicas per node.
+	for begin := time.Now(); time.Since(begin) < 5*time.Minute; <-time.After(10 * time.Millisecond) {
 		m := kmsg.NewPtrMetadataRequest()
 		m.Version = 4
 		m.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
@@ -207,7 +208,7 @@ func ready(addr, topic string, partitions int, replicas ...int) ([]string, error
 			return leaders, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no leaders after a minute", topic)
+	return nil, fmt.Errorf("%s has no leaders after five minutes", topic)
 }
 
 // acknowledged waits until partition 0 of a topic accepts a write.

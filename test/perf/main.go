@@ -185,6 +185,7 @@ func run(o options, out io.Writer) (*report, error) {
 				continue
 			}
 			if err := t.run(r, &o, func(row string, value float64) { rep.put(r.name, row, value) }); err != nil {
+				rep.print(out, rows) // the figures so far took many minutes
 				return nil, fmt.Errorf("%s of %s: %w", t.name, r.name, err)
 			}
 		}
