@@ -16,12 +16,12 @@ const (
 )
 
 // RollSoftware is the client software name with which `highwater roll` announces a restart, in an
-// ApiVersions request. Unlike a dynamic config, this leaves nothing behind if the roll is
-// interrupted, and Kafka's brokers ignore it.
+// ApiVersions request. Unlike a dynamic config, an announcement expires by itself if the roll is
+// interrupted. Kafka's brokers ignore it.
 const RollSoftware = "highwater-roll"
 
 const (
-	rollLinger = 1200 * time.Millisecond // longer than a Java client's longest metadata backoff
+	rollLinger = 1200 * time.Millisecond // more than Java's default retry.backoff.max.ms
 	rollNotice = 10 * time.Minute        // how long an announcement is valid
 )
 

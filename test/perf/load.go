@@ -177,7 +177,7 @@ func ready(addr, topic string, partitions int, replicas ...int) ([]string, error
 	if code := a.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; code != 0 && code != exists {
 		return nil, fmt.Errorf("create %s: error code %d", topic, code)
 	}
-	// Kafka can take more than a minute to create 10,000 replicas per node.
+	// With 10,000 replicas per node, Kafka may still have no leaders after a minute.
 	for begin := time.Now(); time.Since(begin) < 5*time.Minute; <-time.After(10 * time.Millisecond) {
 		m := kmsg.NewPtrMetadataRequest()
 		m.Version = 4
