@@ -82,6 +82,11 @@ func (n *Node) logTopics(old, image *metadata.Image, changes *metadata.Changes) 
 // reportApplied reports to the broker's lifecycle how far this node has applied the metadata and
 // whether the image shows this broker to clients.
 func (n *Node) reportApplied(image *metadata.Image) {
+	if n.ownEnd > 0 && image.Provenance().Offset < n.ownEnd {
+		// No leader has confirmed this image. A controller with another history would take its
+		// offset for proof that the broker has caught up, and newer partitions would become strays.
+		return
+	}
 	b, epoch := image.Broker(n.id), kafka.BrokerEpoch(-1)
 	if b != nil {
 		epoch = b.Epoch

@@ -54,6 +54,7 @@ type Node struct {
 
 	dirs       []*replica.Dir
 	quorum     *raftloop.Loop
+	ownEnd     kafka.Offset // the end of the metadata snapshot that the node had at its start
 	peers      *peers
 	security   security
 	authorizer *authorizer

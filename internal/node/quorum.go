@@ -68,9 +68,13 @@ func (n *Node) openQuorum(context.Context) error {
 		}
 		return nil, errors.New("the metadata log's directory is not open")
 	}
-	o.Lost = func() bool { return lost }
-	n.quorum, err = raftloop.Open(o, time.Now())
-	return n.metadataError(err)
+	o.Lost, o.ProposesWhenActive = func() bool { return lost }, true
+	if n.quorum, err = raftloop.Open(o, time.Now()); err != nil {
+		return n.metadataError(err)
+	}
+	id, _ := n.quorum.LatestSnapshot()
+	n.ownEnd = id.Offset
+	return nil
 }
 
 func (n *Node) closeQuorum(ctx context.Context) error {

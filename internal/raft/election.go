@@ -107,7 +107,7 @@ func (r *Raft) stand(now time.Time) {
 func (r *Raft) electionMaybeWon(now time.Time) {
 	switch {
 	case count(r.Voters(), r.granted) <= r.Voters().Len()/2:
-	case r.role == Prospective:
+	case r.role == Prospective && !r.awaitsAll(now):
 		r.stand(now)
 	case r.role == Candidate:
 		r.takeOffice(now)
@@ -338,6 +338,11 @@ func (r *Raft) pollElection(now time.Time) {
 	r.at(r.electionAt)
 	if r.backoff {
 		return
+	}
+	if r.role == Prospective && !r.awaitAllUntil.IsZero() {
+		if r.electionMaybeWon(now); r.role != Prospective {
+			return
+		}
 	}
 	for _, v := range r.Voters().Voters() {
 		id := v.Key.ID

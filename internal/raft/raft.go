@@ -36,7 +36,14 @@ type Config struct {
 
 	ElectionTimeout time.Duration // election.timeout.ms
 	// FirstElection is how long a starting voter waits for a leader. 0 means ElectionTimeout.
-	FirstElection         time.Duration
+	FirstElection time.Duration
+	// AwaitAll is how long a candidate that may lack the quorum's history waits for the pre-votes
+	// of all voters. See newcomers.go. 0 means that a majority is always enough.
+	AwaitAll time.Duration
+	// SaveCommitted is how often a new high watermark is written to quorum-state. 0 means that it
+	// is only written with other changes.
+	SaveCommitted time.Duration
+
 	ElectionBackoffMax    time.Duration // election.backoff.max.ms
 	FetchTimeout          time.Duration // fetch.timeout.ms
 	RequestTimeout        time.Duration // request.timeout.ms
@@ -135,6 +142,15 @@ type Raft struct {
 
 	// floor is the high watermark that this replica knew before its restart.
 	floor kafka.Offset
+	// saveCommitted is set if the next Ready writes a new high watermark to quorum-state. saveAt is
+	// when it is set again.
+	saveCommitted bool
+	saveAt        time.Time
+
+	// otherVoters is set if the static voters were different before the start. awaitAllUntil ends
+	// the wait for all pre-votes, and is zero before it begins.
+	otherVoters   bool
+	awaitAllUntil time.Time
 
 	// catchUp is set while this replica may not vote, because it has lost a part of its state.
 	catchUp *catchUp
@@ -166,6 +182,7 @@ type Status struct {
 	LeaderEndpoint []Endpoint
 	Voted          ReplicaKey
 	HighWatermark  kafka.Offset // -1 if unknown
+	Committed      kafka.Offset // like HighWatermark, but also what was known before the start
 	LogStart       kafka.Offset
 	LogEnd         kafka.Offset // without proposed records that still wait for the linger time
 	LogEndEpoch    kafka.LeaderEpoch
@@ -199,6 +216,8 @@ func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 		r.highWatermark, r.ready.Committed = id.Offset, true
 	}
 	r.persisted, r.floor, r.joined = election, election.Committed, election.Joined
+	r.saveAt = now.Add(cfg.SaveCommitted)
+	r.noteOldVoters(election)
 	switch {
 	case !cfg.CanVote:
 	case r.onlyVoter() && (r.KRaftVersion() == 0 || !election.CatchingUp):
@@ -297,6 +316,9 @@ func (r *Raft) Step(now time.Time, ev Event) {
 			r.stopped = r.role != Leader && r.role != Resigned
 		}
 	}
+	if r.cfg.SaveCommitted > 0 && r.saved() > r.persisted.Committed && (r.stopping() || !now.Before(r.saveAt)) {
+		r.saveCommitted, r.saveAt = true, now.Add(r.cfg.SaveCommitted)
+	}
 	r.poll(now)
 }
 
@@ -341,11 +363,10 @@ func (r *Raft) electionToPersist() {
 		// a leader has always voted for itself, so Kafka leaves it out
 		e.Voted = ReplicaKey{ID: kafka.NoBroker}
 	}
-	if !r.onlyVoter() { // nobody truncates the log of the only voter
-		e.Committed = r.committed()
-	}
-	p := &r.persisted
-	if e.Epoch == p.Epoch && e.Leader == p.Leader && e.Voted == p.Voted && e.KRaftVersion == p.KRaftVersion &&
+	e.Committed = r.saved()
+	p, due := &r.persisted, r.saveCommitted
+	r.saveCommitted = false
+	if !due && e.Epoch == p.Epoch && e.Leader == p.Leader && e.Voted == p.Voted && e.KRaftVersion == p.KRaftVersion &&
 		e.CatchingUp == p.CatchingUp && e.Joined == p.Joined && e.Committed >= p.Committed {
 		return
 	}
@@ -362,6 +383,14 @@ func (r *Raft) electionToPersist() {
 // committed returns an offset below which all records are known to be committed.
 func (r *Raft) committed() kafka.Offset { return max(r.highWatermark, r.floor) }
 
+// saved returns the high watermark to write to quorum-state, which precedes the log's next sync.
+func (r *Raft) saved() kafka.Offset {
+	if r.onlyVoter() {
+		return 0 // its whole log is committed
+	}
+	return max(min(r.highWatermark, r.log.flushed), r.floor)
+}
+
 // Status returns the replica's present state.
 func (r *Raft) Status() Status {
 	s := Status{
@@ -370,7 +399,7 @@ func (r *Raft) Status() Status {
 		Voters: r.Voters(), VotersOffset: r.log.votersOffset(), KRaftVersion: r.KRaftVersion(), Stopped: r.stopped, CatchingUp: r.catchUp != nil && !r.catchUp.voteOnly,
 	}
 	s.MajorityGone = r.majorityGone()
-	s.Superseded, s.Current = r.superseded(), r.leaderCommitted
+	s.Superseded, s.Current, s.Committed = r.superseded(), r.leaderCommitted, r.committed()
 	if r.lead != nil {
 		if s.Current == 0 && r.highWatermark > r.lead.epochStart {
 			s.Current = r.lead.epochStart + 1

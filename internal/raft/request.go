@@ -155,7 +155,7 @@ func (r *Raft) considerVote(now time.Time, voterID int32, p *kmsg.VoteRequestTop
 	}
 	theirs := kafka.OffsetAndEpoch{Offset: p.LastOffset, Epoch: lastEpoch}
 	upToDate := compareOffsetAndEpoch(theirs, r.log.endOffsetAndEpoch()) >= 0
-	granted := r.canVoteFor(candidate, upToDate, p.PreVote)
+	granted := r.canVoteFor(candidate, upToDate, p.PreVote) || p.PreVote && p.LastOffset == 0 && r.lacksHistory()
 	if granted && !p.PreVote {
 		r.vote(candidate)
 	}

@@ -84,6 +84,10 @@ func (r *Raft) common(now time.Time, n Node, errorCode int16, leader, epoch int3
 	l := kafka.BrokerID(leader)
 	switch {
 	case e < r.epoch || errorCode == kerr.UnknownLeaderEpoch.Code:
+		if e < r.epoch && errorCode == kerr.UnknownLeaderEpoch.Code && n.ID == r.leader && l != kafka.NoBroker {
+			r.note(true, "the former leader is in an older epoch than this node, so the quorum may have another history. If controllers with "+
+				"empty disks have elected each other, stop them, and see highwater help quorum-recover", "leaderEpoch", r.epoch, "controller", n.ID, "itsEpoch", e)
+		}
 		// Either the response is outdated, or the sender has not heard of this epoch yet.
 		return true, errorCode != kerr.UnknownLeaderEpoch.Code
 	case e > r.epoch || errorCode == kerr.FencedLeaderEpoch.Code || errorCode == kerr.NotLeaderOrFollower.Code:
@@ -153,6 +157,7 @@ func (r *Raft) voteAnswered(now time.Time, n Node, q *kmsg.VoteRequest, m *kmsg.
 		return false
 	}
 	p := &m.Topics[0].Partitions[0]
+	r.noteRefusal(p)
 	var endpoints []Endpoint
 	for _, e := range m.NodeEndpoints {
 		if e.NodeID == p.LeaderID {

@@ -144,7 +144,10 @@ func (n *metadataNode) fetched(edit func(*kmsg.FetchResponseTopicPartition)) err
 	edit(&p)
 	m := q.ResponseKind().(*kmsg.FetchResponse)
 	m.Topics = []kmsg.FetchResponseTopic{{TopicID: kafka.MetadataTopic, Partitions: []kmsg.FetchResponseTopicPartition{p}}}
-	return n.r.Answered(n.now, s.Corr, m, nil)
+	if err := n.r.Answered(n.now, s.Corr, m, nil); err != nil || !n.r.Comparing() {
+		return err
+	}
+	return n.fetched(func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches = n.r.fetches[s.Corr].own })
 }
 
 // snapshotFetched responds to the FetchSnapshot that the node has sent to its leader.
@@ -385,6 +388,26 @@ func TestDeletions(t *testing.T) {
 				d.run(t)
 			}
 		})
+	}
+}
+
+// TestNewSnapshotDamaged flips a bit in the newest snapshot of a running node. The older snapshot
+// and the log must stay.
+func TestNewSnapshotDamaged(t *testing.T) {
+	s := newSite(t, 1, 1)
+	s.start(1)
+	n, name := &s.nodes[1], ""
+	for range 2 {
+		s.create(5)
+		name = s.snapshot(n)
+	}
+	data, err := n.disk.ReadFile(name, 1<<20)
+	must(t, err)
+	data[len(data)/2] ^= 1
+	must(t, vfs.WriteFileAtomic(n.disk, ".", name, data))
+	s.run(2 * time.Minute)
+	if len(n.r.snapshots) != 2 || n.r.log.StartOffset() != 0 {
+		t.Errorf("snapshots %v, and the log begins at %d", n.r.snapshots, n.r.log.StartOffset())
 	}
 }
 

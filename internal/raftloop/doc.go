@@ -20,5 +20,6 @@
 // log's segments. All are in metadata.log.dir/__cluster_metadata-0. A checkpoint is written as
 // .part, synced, and then renamed. A damaged one is never used.
 //
-// Start reading at Loop in loop.go, then replica.go.
+// Start reading at Loop in loop.go, then replica.go. history.go guards against a quorum with
+// another history.
 package raftloop

@@ -18,10 +18,11 @@ type download struct {
 	file   vfs.File // for writing
 	reader *SnapshotReader
 	header bool // the header batch was read
+	origin *origin
 }
 
 func newDownload(fsys vfs.FS, dir string, id kafka.OffsetAndEpoch) (*download, error) {
-	d := &download{id: id, name: fmt.Sprintf("%s/%020d-%010d-1%s", dir, id.Offset, id.Epoch, partSuffix)}
+	d := &download{id: id, origin: newOrigin(), name: fmt.Sprintf("%s/%020d-%010d-1%s", dir, id.Offset, id.Epoch, partSuffix)}
 	var err error
 	if d.file, err = fsys.Create(d.name); err != nil {
 		return nil, fmt.Errorf("create %s: %w", d.name, err)
@@ -58,8 +59,12 @@ func (d *download) check(last bool) error {
 			d.header = true
 			continue
 		}
-		if _, more, err := d.reader.Next(); err != nil || !more {
+		b, more, err := d.reader.Next()
+		if err != nil || !more {
 			return err
+		}
+		for _, v := range b.Records {
+			d.origin.note(v)
 		}
 	}
 }
@@ -70,8 +75,8 @@ func (d *download) close() error { return errors.Join(d.file.Close(), d.reader.C
 func (d *download) abort(fsys vfs.FS) error { return errors.Join(d.close(), fsys.Remove(d.name)) }
 
 // fetchedChunk writes a piece of a snapshot that the leader sent. The result is nil if more pieces
-// are needed.
-func (r *Replica) fetchedChunk(c *raft.SnapshotChunk) (*raft.SnapshotFetched, error) {
+// are needed. admit may refuse the complete snapshot.
+func (r *Replica) fetchedChunk(c *raft.SnapshotChunk, admit func(*download) error) (*raft.SnapshotFetched, error) {
 	if c.Position == 0 {
 		if err := r.dropDownload(); err != nil {
 			return nil, err
@@ -91,6 +96,9 @@ func (r *Replica) fetchedChunk(c *raft.SnapshotChunk) (*raft.SnapshotFetched, er
 	}
 	if !c.Last {
 		return nil, nil
+	}
+	if err := admit(d); err != nil {
+		return nil, errors.Join(err, r.dropDownload())
 	}
 	r.download = nil
 	if err := errors.Join(d.file.Sync(), d.close()); err != nil {

@@ -21,7 +21,7 @@ func fetchInPieces(t testing.TB, data []byte, size int) (int, *raft.SnapshotFetc
 	id := kafka.OffsetAndEpoch{Offset: 9, Epoch: 1}
 	for pos := 0; ; {
 		end := min(pos+size, len(data))
-		ev, err := r.fetchedChunk(&raft.SnapshotChunk{ID: id, Position: int64(pos), Data: data[pos:end], Last: end == len(data)})
+		ev, err := r.fetchedChunk(&raft.SnapshotChunk{ID: id, Position: int64(pos), Data: data[pos:end], Last: end == len(data)}, func(*download) error { return nil })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -70,12 +70,13 @@ func Open(opt Options, now time.Time) (*Loop, error) {
 		l.log = slog.New(slog.DiscardHandler)
 	}
 	peer := opt.Peer
-	opt.Background = l.background
+	fsys := &patientFS{FS: opt.FS, log: l.log}
+	opt.FS, opt.Background = fsys, l.background
 	r, err := OpenReplica(opt, now, func(s raft.Send) { l.send(peer, s) })
 	if err != nil {
 		return nil, err
 	}
-	l.replica = r
+	l.replica, fsys.stop = r, l.stop
 	return l, nil
 }
 

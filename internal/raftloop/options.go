@@ -33,6 +33,10 @@ type Options struct {
 	// Lost, if set, is called after OpenLog. It reports whether the log lacks records that it once
 	// had. A voter then doesn't vote until it has caught up.
 	Lost func() bool
+	// ProposesWhenActive promises that a leader proposes nothing until Callbacks.Leader has named
+	// it, as controllers do, Kafka's too. A record then proves that the start of its epoch is
+	// committed, even if quorum-state doesn't say so.
+	ProposesWhenActive bool
 
 	Controller         bool            // process.roles has controller
 	ControllerListener string          // first of controller.listener.names

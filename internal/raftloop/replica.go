@@ -46,6 +46,10 @@ type Replica struct {
 	send    func(raft.Send)
 	answers map[uint64]func(kmsg.Response) // by request id: the callers waiting for a Reply
 	lastID  uint64
+	// fetches contains the Fetch requests that are under way, by Corr. compared is the leader whose
+	// history is known to be this node's.
+	fetches  map[uint64]pendingFetch
+	compared leadership
 
 	cb         Callbacks
 	registered bool
@@ -67,7 +71,9 @@ type Replica struct {
 	// loaded. firstSince is the timestamp of the first of them.
 	bytesSince   int64
 	firstSince   time.Time
+	now          time.Time // of the last step
 	cleanAt      time.Time
+	cleaning     bool          // clean is waiting for its background work
 	stopped      chan struct{} // closed when a graceful shutdown has finished
 	stoppedOnce  bool
 	closing      bool // Step refuses all events
@@ -86,6 +92,13 @@ type snapshotFile struct {
 // 200 ms to start listening.
 const firstElection = 5
 
+// awaitAll is how many election timeouts a new cluster waits for a voter that doesn't answer. It is
+// a guess at how far apart nodes start that are started together.
+const awaitAll = 5
+
+// saveCommitted is how often the high watermark is saved. Kafka does that as often for partitions.
+const saveCommitted = 5 * time.Second
+
 // UnfinishedSuffix is the suffix of the directory in which the command quorum-recover prepares a
 // new metadata log.
 const UnfinishedSuffix = ".new"
@@ -95,7 +108,7 @@ const UnfinishedSuffix = ".new"
 func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, error) {
 	opt.Defaults()
 	r := &Replica{opt: opt, dir: opt.MetadataLogDir + "/" + kafka.ClusterMetadataTopic + "-0", slog: opt.Log, send: send,
-		answers: make(map[uint64]func(kmsg.Response)), stopped: make(chan struct{}), cleanAt: now.Add(opt.CleanInterval)}
+		answers: make(map[uint64]func(kmsg.Response)), fetches: make(map[uint64]pendingFetch), stopped: make(chan struct{}), cleanAt: now.Add(opt.CleanInterval)}
 	if r.slog == nil {
 		r.slog = slog.New(slog.DiscardHandler)
 	}
@@ -122,9 +135,12 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 	if r.log, err = opt.OpenLog(r.dir, recoveryPoint); err != nil {
 		return nil, err
 	}
-	state, err := r.recover(now)
+	state, committed, err := r.recover(now)
 	if err != nil {
 		return nil, errors.Join(err, r.log.Close())
+	}
+	if opt.ProposesWhenActive {
+		election.Committed = max(election.Committed, committed)
 	}
 	if opt.Controller {
 		election.CatchingUp = election.CatchingUp || opt.Lost != nil && opt.Lost()
@@ -134,6 +150,7 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 		ID: opt.NodeID, Directory: opt.DirectoryID, ClusterID: opt.ClusterID, CanVote: opt.Controller,
 		Listener: opt.ControllerListener, Endpoints: opt.Endpoints, StaticVoters: opt.QuorumVoters,
 		Bootstrap: opt.QuorumBootstrapServers, AutoJoin: opt.QuorumAutoJoinEnable,
+		AwaitAll: awaitAll * opt.QuorumElectionTimeout, SaveCommitted: saveCommitted,
 		FirstElection:   opt.QuorumElectionTimeout / firstElection,
 		ElectionTimeout: opt.QuorumElectionTimeout, ElectionBackoffMax: opt.QuorumElectionBackoffMax,
 		FetchTimeout: opt.QuorumFetchTimeout, RequestTimeout: opt.QuorumRequestTimeout,
@@ -180,8 +197,26 @@ func (r *Replica) findSnapshots() error {
 	return nil
 }
 
-// recover makes the log consistent with the snapshots and reads the control records.
-func (r *Replica) recover(now time.Time) (raft.LogState, error) {
+// recover opens the snapshots and reads the control records. The log proves that the records below
+// committed are committed.
+func (r *Replica) recover(now time.Time) (state raft.LogState, committed kafka.Offset, err error) {
+	if state, err = r.align(now); err != nil {
+		return state, 0, err
+	}
+	from := state.StartOffset
+	if r.hasLatest {
+		from = max(from, r.latest.Offset)
+	}
+	found, err := r.scan(from, r.opt.Survey)
+	state.Control = append(state.Control, found.control...)
+	if err == nil && r.opt.Admit != nil {
+		err = r.opt.Admit()
+	}
+	return state, found.committed, err
+}
+
+// align makes the log consistent with the snapshots.
+func (r *Replica) align(now time.Time) (raft.LogState, error) {
 	var state raft.LogState
 	if r.hasLatest {
 		control, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(r.latest), r.latest, r.opt.Survey)
@@ -249,37 +284,45 @@ func (r *Replica) recover(now time.Time) (raft.LogState, error) {
 		}
 	}
 	// From now on, everything in the log counts as flushed, so flush it.
-	if err := r.log.Flush(); err != nil {
-		return state, err
-	}
-	from := state.StartOffset
-	if r.hasLatest {
-		from = max(from, r.latest.Offset)
-	}
-	for from < state.EndOffset {
+	return state, r.log.Flush()
+}
+
+// scanned is the result of scan.
+type scanned struct {
+	control   []raft.ControlAt
+	committed kafka.Offset
+}
+
+// scan verifies the log from an offset on. If show is not nil, it is called with the value of each
+// record.
+func (r *Replica) scan(from kafka.Offset, show func(value []byte)) (found scanned, err error) {
+	var epochBegun kafka.Offset // the end of the last LeaderChange
+	for from < r.log.EndOffset() {
 		buf, err := r.log.Read(from, deliverBytes)
 		if err != nil {
-			return state, err
+			return found, err
 		}
 		infos, size, err := parse(buf)
 		if err != nil || len(infos) == 0 {
-			return state, fmt.Errorf("%s: read log at offset %d: %d batches: %w", r.dir, from, len(infos), err)
+			return found, fmt.Errorf("%s: read log at offset %d: %d batches: %w", r.dir, from, len(infos), err)
 		}
 		if err := checkBatches(buf[:size], from); err != nil {
-			return state, fmt.Errorf("%s: %w", r.dir, err)
+			return found, fmt.Errorf("%s: %w", r.dir, err)
 		}
-		if err := survey(buf[:size], r.opt.Survey); err != nil {
-			return state, fmt.Errorf("%s: read log at offset %d: %w", r.dir, from, err)
+		if err := survey(buf[:size], show); err != nil {
+			return found, fmt.Errorf("%s: read log at offset %d: %w", r.dir, from, err)
 		}
 		for _, b := range infos {
-			state.Control = append(state.Control, b.Control...)
+			found.control = append(found.control, b.Control...)
 			from = b.LastOffset + 1
+			if len(b.Control) == 0 {
+				found.committed = epochBegun // see Options.ProposesWhenActive
+			} else if _, ok := b.Control[0].Record.(raft.LeaderChange); ok {
+				epochBegun = from
+			}
 		}
 	}
-	if r.opt.Admit != nil {
-		return state, r.opt.Admit()
-	}
-	return state, nil
+	return found, nil
 }
 
 // replacesLog reports whether a snapshot is ahead of the log, or belongs to a log that this one has
@@ -343,6 +386,7 @@ func (r *Replica) takeReady() (ready raft.Ready, stopped bool) {
 
 // settle executes the work returned by Ready until there is none left.
 func (r *Replica) settle(now time.Time) error {
+	r.now = now
 	for {
 		ready, stopped := r.takeReady()
 		if stopped && !r.stoppedOnce {
@@ -360,7 +404,7 @@ func (r *Replica) settle(now time.Time) error {
 	}
 	if !now.Before(r.cleanAt) {
 		r.cleanAt = now.Add(r.opt.CleanInterval)
-		return r.clean(now)
+		return r.clean()
 	}
 	return nil
 }
@@ -398,6 +442,9 @@ func (r *Replica) apply(now time.Time, ready *raft.Ready) (events []raft.Event, 
 		events = append(events, raft.Flushed{EndOffset: r.log.EndOffset()})
 	}
 	for _, s := range ready.Send {
+		if _, ok := s.Msg.(*kmsg.FetchRequest); ok {
+			r.fetches[s.Corr] = pendingFetch{Send: s}
+		}
 		r.send(s)
 	}
 	for i := range ready.Reply {
@@ -439,7 +486,7 @@ func (r *Replica) persist(now time.Time, p *raft.Persist) (events []raft.Event, 
 		events = append(events, raft.Truncated{EndOffset: r.log.EndOffset()})
 	}
 	if p.SnapshotChunk != nil {
-		ev, err := r.fetchedChunk(p.SnapshotChunk)
+		ev, err := r.fetchedChunk(p.SnapshotChunk, r.checkOrigin)
 		if err != nil {
 			return nil, err
 		}
@@ -577,6 +624,10 @@ func (r *Replica) Answered(now time.Time, corr uint64, m kmsg.Response, err erro
 		}
 		ev.Batches = infos
 	}
+	if f, ok := r.fetches[corr]; ok && !r.closing {
+		delete(r.fetches, corr)
+		return r.fetchAnswered(now, f, ev)
+	}
 	return r.Step(now, ev)
 }
 
@@ -678,37 +729,6 @@ func (r *Replica) SnapshotCreated(now time.Time, id kafka.OffsetAndEpoch) error 
 	}
 	r.addSnapshot(f)
 	return r.Step(now, raft.SnapshotCreated{ID: id})
-}
-
-// clean removes the oldest snapshot, and the log below the next one, while either of two limits is
-// exceeded: the total size is above metadata.max.retention.bytes, or the oldest snapshot is older
-// than metadata.max.retention.ms. It always keeps one snapshot.
-func (r *Replica) clean(now time.Time) error {
-	for len(r.snapshots) >= 2 {
-		total := r.log.Size()
-		for _, s := range r.snapshots {
-			total += s.size
-		}
-		first, next := r.snapshots[0], r.snapshots[1]
-		tooLarge := r.opt.MetadataMaxRetentionBytes >= 0 && total > r.opt.MetadataMaxRetentionBytes
-		tooOld := r.opt.MetadataMaxRetention >= 0 && !first.last.IsZero() && now.Sub(first.last) > r.opt.MetadataMaxRetention
-		if !tooLarge && !tooOld || next.id.Offset > r.delivered {
-			return nil
-		}
-		if err := r.log.DeletePrefix(now, next.id.Offset); err != nil {
-			return err
-		}
-		if err := r.dropSnapshotsBelow(next.id.Offset); err != nil {
-			return err
-		}
-		r.slog.Info("deleted metadata log below snapshot", "snapshot", next.id, "deleted", first.id)
-		ev := raft.LogStart{Offset: next.id.Offset}
-		for _, s := range r.snapshots {
-			ev.Snapshots = append(ev.Snapshots, s.id)
-		}
-		r.stepCore(now, ev)
-	}
-	return nil
 }
 
 // Close closes the log. Requests that are still waiting get nil as their response.

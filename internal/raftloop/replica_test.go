@@ -1,6 +1,7 @@
 package raftloop
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -9,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/raft"
 	"github.com/highwater/highwater/internal/vfs"
@@ -17,10 +17,11 @@ import (
 
 // leader simulates the leader of a quorum of three. The replica under test is node 1.
 type leader struct {
-	t    *testing.T
-	now  time.Time
-	r    *Replica
-	sent []raft.Send // requests that have not been answered yet
+	t       *testing.T
+	now     time.Time
+	r       *Replica
+	sent    []raft.Send // requests that have not been answered yet
+	stopped error
 }
 
 func openReplica(t *testing.T, change func(*Options)) *leader {
@@ -87,8 +88,14 @@ func (l *leader) answer(offset kafka.Offset, edit func(*kmsg.FetchResponseTopicP
 	edit(&p)
 	m := q.ResponseKind().(*kmsg.FetchResponse)
 	m.Topics = []kmsg.FetchResponseTopic{{TopicID: kafka.MetadataTopic, Partitions: []kmsg.FetchResponseTopicPartition{p}}}
-	if err := l.r.Answered(l.now, s.Corr, m, nil); err != nil {
+	if err := l.r.Answered(l.now, s.Corr, m, nil); errors.Is(err, ErrOtherHistory) {
+		l.stopped = err
+	} else if err != nil {
 		l.t.Fatal(err)
+	}
+	if l.r.Comparing() {
+		own := l.r.fetches[s.Corr].own
+		l.answer(own.BaseOffset(), func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches = own })
 	}
 }
 
@@ -134,14 +141,8 @@ func TestForeignLeader(t *testing.T) {
 		o.FS, o.OpenLog = fsys, func(dir string, _ kafka.Offset) (Log, error) { return OpenFileLog(fsys, dir) }
 	})
 	l.begin(3, 3)
-	err := func() (err error) {
-		defer invariant.Recover(&err)
-		l.answer(5, func(p *kmsg.FetchResponseTopicPartition) {
-			p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 1, 2
-		})
-		return nil
-	}()
-	if err == nil || !strings.Contains(err.Error(), "up to offset 5 is committed") {
+	l.answer(5, func(p *kmsg.FetchResponseTopicPartition) { p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 1, 2 })
+	if err := l.stopped; err == nil || !strings.Contains(err.Error(), "those below 5 are committed") {
 		t.Errorf("truncated committed records: %v", err)
 	}
 }
@@ -287,17 +288,18 @@ func TestLeadershipEndsBeforeCommit(t *testing.T) {
 // TestShorterRecoveredLog lets a replica join a quorum that was recovered from a shorter copy than
 // its own. The high watermark of the old quorum should not prevent truncations in the new one.
 func TestShorterRecoveredLog(t *testing.T) {
+	const first = raft.RecoveryEpochStep + 2
 	l := openReplica(t, nil)
 	l.begin(2, 1)
 	l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(0, 9, 1), 9 })
 	l.begin(3, 2)
 	l = l.restart()
-	l.begin(2, 101)
-	l.sendSnapshot(9, kafka.OffsetAndEpoch{Offset: 3, Epoch: 100})
-	l.answer(3, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches = l.batch(3, 1, 101) })
+	l.begin(2, first+1)
+	l.sendSnapshot(9, kafka.OffsetAndEpoch{Offset: 3, Epoch: first})
+	l.answer(3, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches = l.batch(3, 1, first+1) })
 	l = l.restart()
-	l.begin(3, 102)
-	l.answer(4, func(p *kmsg.FetchResponseTopicPartition) { p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 100, 3 })
+	l.begin(3, first+2)
+	l.answer(4, func(p *kmsg.FetchResponseTopicPartition) { p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = first, 3 })
 	l.answer(3, func(*kmsg.FetchResponseTopicPartition) {})
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -106,7 +107,8 @@ func (k *commitCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp km
 		return
 	}
 	known, answered := q.Topics[0].Partitions[0].HighWatermark, m.Topics[0].Partitions[0].HighWatermark
-	if answered >= 0 && answered < known {
+	// A request that is repeated after its first attempt had an older version has the default.
+	if answered >= 0 && answered < known && known != math.MaxInt64 {
 		k.c.w.Fail("K5", "leader %d answers node %d with the high watermark %d, which already has %d", to, from, answered, known)
 	}
 }

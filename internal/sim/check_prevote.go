@@ -85,7 +85,7 @@ func (k *preVoteCheck) message(from, to kafka.BrokerID, req kmsg.Request, resp k
 	}
 	if m.Topics[0].Partitions[0].VoteGranted {
 		k.c.Stats["pre-votes"]++
-		if k.hears[to] && before.Role == raft.Follower && kafka.LeaderEpoch(p.CandidateEpoch) <= before.Epoch {
+		if k.hears[to] && !n.replica.Comparing() && before.Role == raft.Follower && kafka.LeaderEpoch(p.CandidateEpoch) <= before.Epoch {
 			k.c.w.Fail("K9", "node %d grants node %d a pre-vote in epoch %d and hears leader %d", to, from, before.Epoch, before.Leader)
 		}
 		if now.Epoch == before.Epoch && now.Voted != before.Voted {

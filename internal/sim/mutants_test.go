@@ -216,10 +216,10 @@ var raftMutants = []quorumMutant{
 		{"raftloop/replica.go", `if id.Offset > hw {`, `if false {`},
 	}, snapshots},
 	{"DeletePastSnapshot", "the log is deleted only below a snapshot", []mutant.Edit{
-		{"raftloop/replica.go", `if err := r.log.DeletePrefix(now, next.id.Offset); err != nil {`, `if err := r.log.DeletePrefix(now, r.delivered); err != nil {`},
+		{"raftloop/retention.go", `if err := r.log.DeletePrefix(now, next.id.Offset); err != nil {`, `if err := r.log.DeletePrefix(now, r.delivered); err != nil {`},
 	}, snapshots},
 	{"DropSnapshotAtStart", "the snapshot at which the log starts is kept", []mutant.Edit{
-		{"raftloop/replica.go", `if err := r.dropSnapshotsBelow(next.id.Offset); err != nil {`, `if err := r.dropSnapshotsBelow(next.id.Offset+1); err != nil {`},
+		{"raftloop/retention.go", `if err := r.dropSnapshotsBelow(next.id.Offset); err != nil {`, `if err := r.dropSnapshotsBelow(next.id.Offset+1); err != nil {`},
 		{"raft/log.go", `l.snapshots = slices.Clone(ev.Snapshots)
 	invariant.Check(l.start == 0 || l.hasSnapshotAt(l.start),`, `l.snapshots = slices.Clone(ev.Snapshots); invariant.Check(true,`},
 	}, snapshots},

@@ -388,9 +388,9 @@ func (n *raftNode) start() {
 		Controller:           n.canVote, ControllerListener: controllerListener, QuorumAppendLinger: n.c.cfg.Linger,
 		QuorumFetchMaxBytes: n.c.cfg.FetchBytes, QuorumFetchSnapshotMaxBytes: n.c.cfg.ChunkBytes,
 		MetadataLogMaxRecordBytesBetweenSnapshots: n.c.cfg.SnapshotBytes, MetadataMaxRetentionBytes: n.c.cfg.Retention,
-		CleanInterval: 5 * time.Second,
-		Rand:          w.Rand(fmt.Sprintf("raft %d", n.id)),
-		Lost:          func() bool { return n.emptied || n.short },
+		CleanInterval: 5 * time.Second, ProposesWhenActive: n.c.data != nil,
+		Rand: w.Rand(fmt.Sprintf("raft %d", n.id)),
+		Lost: func() bool { return n.emptied || n.short },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
 		Background: func(work func() error, done func(error) error) error {
 			w.After(time.Duration(w.Rand("loading").IntN(3000))*time.Millisecond, func() {

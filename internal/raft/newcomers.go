@@ -1,0 +1,66 @@
+package raft
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// A majority proves that a candidate has all committed records only if it overlaps the majorities
+// that committed them. It doesn't if voters were added to controller.quorum.voters, or were
+// formatted again: two empty voters of three would elect each other and begin another history.
+//
+// An empty voter can't tell that case from a new cluster. So a candidate with an empty log, or with
+// other static voters than before its start, wants the pre-votes of all voters. A new cluster gets
+// them at once. If some voters don't answer, a majority is enough after Config.AwaitAll. An empty
+// candidate starts that wait again after each refusal, because the voter that refused has a log and
+// can win the election itself.
+//
+// This only makes the right outcome likely. If another history begins after all, package raftloop
+// stops the nodes of the old one before they lose anything.
+
+// noteOldVoters compares the static voters with those in quorum-state.
+func (r *Raft) noteOldVoters(e Election) {
+	if r.KRaftVersion() > 0 || len(e.Voters) == 0 {
+		return
+	}
+	r.otherVoters = count(r.Voters(), e.Voters) != r.Voters().Len() || len(e.Voters) != r.Voters().Len()
+	if r.otherVoters && slices.Equal(e.Voters, []kafka.BrokerID{r.cfg.ID}) {
+		r.floor = r.log.end // the only voter commits whatever it has on disk
+	}
+}
+
+// awaitsAll reports whether a replica with the pre-votes of a majority must wait for the others.
+func (r *Raft) awaitsAll(now time.Time) bool {
+	doubtful := r.log.end == 0 || r.otherVoters && r.leaderCommitted == 0
+	if !doubtful || r.cfg.AwaitAll == 0 || count(r.Voters(), r.granted) == r.Voters().Len() {
+		return false
+	}
+	if r.awaitAllUntil.IsZero() {
+		r.awaitAllUntil = now.Add(r.cfg.AwaitAll)
+		r.note(false, "waiting for the pre-votes of all voters, because one of them may have metadata that this node lacks", "wait", r.cfg.AwaitAll)
+	}
+	if !now.Before(r.awaitAllUntil) {
+		return false
+	}
+	r.at(r.awaitAllUntil)
+	return true
+}
+
+// noteRefusal makes an empty candidate wait again after a voter has refused it.
+func (r *Raft) noteRefusal(p *kmsg.VoteResponseTopicPartition) {
+	if r.log.end == 0 && !p.VoteGranted && (p.ErrorCode == 0 || p.ErrorCode == kerr.FencedLeaderEpoch.Code) {
+		r.awaitAllUntil = time.Time{}
+	}
+}
+
+// lacksHistory reports whether this replica, which is catching up and can't vote, knows of no
+// committed record. It must not refuse an empty candidate's pre-vote, or a new cluster would wait
+// for it forever.
+func (r *Raft) lacksHistory() bool {
+	return r.catchUp != nil && r.committed() == 0 && (r.role != Follower || !r.fetched)
+}

@@ -1,0 +1,182 @@
+package raftloop
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// This file keeps a replica from giving up committed metadata to a quorum with another history.
+//
+// Raft compares logs by offsets and epochs. That isn't enough if controllers with empty disks have
+// elected each other: they count from the same offset and epoch again, under the same cluster id.
+// A follower would cut its log, replace it with their snapshot, or append their records to its own.
+//
+// So the first response of a leader is held back. The replica fetches a batch that it already has
+// and that the leader must have too, and compares the checksums. They cover timestamps, so two
+// histories don't have the same. A snapshot has no batches to compare; see origin.go.
+//
+// A quorum that quorum-recover began may replace anything. Its epochs identify it.
+
+// ErrOtherHistory is wrapped by the error that stops a replica whose leader has another history.
+var ErrOtherHistory = errors.New("the quorum has another history than this node")
+
+// leadership is a leader at one address in one epoch.
+type leadership struct {
+	node  raft.Node
+	epoch int32
+}
+
+// pendingFetch is a Fetch without a response yet.
+type pendingFetch struct {
+	raft.Send
+	// held is the response to Send while the leader is asked for the batch own, and nil before.
+	held *raft.Response
+	own  record.Batch
+}
+
+func (f *pendingFetch) request() *kmsg.FetchRequest { return f.Msg.(*kmsg.FetchRequest) }
+
+func (f *pendingFetch) asked() *kmsg.FetchRequestTopicPartition {
+	return &f.request().Topics[0].Partitions[0]
+}
+
+// fetchResult returns the partition of a successful Fetch response, or nil.
+func fetchResult(ev *raft.Response) *kmsg.FetchResponseTopicPartition {
+	m, ok := ev.Msg.(*kmsg.FetchResponse)
+	if !ok || ev.Err != nil || m.ErrorCode != 0 || len(m.Topics) != 1 || len(m.Topics[0].Partitions) != 1 || m.Topics[0].Partitions[0].ErrorCode != 0 {
+		return nil
+	}
+	return &m.Topics[0].Partitions[0]
+}
+
+// Comparing reports whether a response of the leader is being held back.
+func (r *Replica) Comparing() bool {
+	for _, f := range r.fetches {
+		if f.held != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// fetchAnswered passes the response to a Fetch to raft, once the leader is known to continue this
+// log.
+func (r *Replica) fetchAnswered(now time.Time, f pendingFetch, ev raft.Response) error {
+	p, s, asked := fetchResult(&ev), r.Status(), f.asked()
+	from := leadership{f.To, asked.CurrentLeaderEpoch}
+	switch {
+	case p == nil:
+		r.compared = leadership{} // another process may answer the next request
+		return r.Step(now, ev)
+	case kafka.LeaderEpoch(from.epoch) != s.Epoch || asked.FetchOffset != s.LogEnd || kafka.LeaderEpoch(asked.LastFetchedEpoch) != s.LogEndEpoch:
+		return r.Step(now, *cmp.Or(f.held, &ev)) // raft ignores a response that is outdated
+	case s.Superseded:
+		return r.Step(now, ev)
+	case f.held != nil:
+		if differs(f.own, p) {
+			return r.otherHistory("the batch at offset %d differs", f.own.BaseOffset())
+		}
+		if fetchResult(f.held).DivergingEpoch.Epoch < 0 {
+			r.compared = from
+		}
+		return r.Step(now, *f.held)
+	}
+	// The leader must have the record before shared, in the same batch as this log.
+	shared, committed := s.LogEnd, min(s.Committed, s.LogEnd)
+	switch end := p.DivergingEpoch; {
+	case end.Epoch >= 0:
+		if end.EndOffset < committed {
+			return r.otherHistory("only the records below offset %d are the same, but those below %d are committed", end.EndOffset, committed)
+		}
+		shared = min(shared, end.EndOffset)
+		if epoch, ok := r.epochAt(shared - 1); !ok || epoch != kafka.LeaderEpoch(end.Epoch) {
+			shared = committed
+		}
+	case p.SnapshotID.EndOffset >= 0:
+		if id := p.SnapshotID; id.EndOffset > 0 && id.EndOffset <= committed {
+			return r.otherHistory("its snapshot at offset %d lacks the records that are committed below %d", id.EndOffset, committed)
+		}
+		return r.Step(now, ev)
+	case r.compared == from:
+		return r.Step(now, ev)
+	}
+	if shared <= s.LogStart {
+		if p.DivergingEpoch.Epoch < 0 {
+			r.compared = from
+		}
+		return r.Step(now, ev)
+	}
+	return r.askForBatch(f, &ev, shared-1)
+}
+
+// askForBatch holds a response back, and asks its sender for the batch with a record of this log.
+func (r *Replica) askForBatch(f pendingFetch, ev *raft.Response, offset kafka.Offset) error {
+	buf, err := r.log.Read(offset, 1)
+	if err != nil {
+		return err
+	}
+	if err := checkBatches(buf, offset); err != nil {
+		return fmt.Errorf("%s: %w; move this directory away, and the node fetches the metadata again", r.dir, err)
+	}
+	if f.own, _, err = record.Next(buf); err != nil {
+		return err
+	}
+	f.held = ev
+	r.fetches[f.Corr] = f
+
+	m := *f.request()
+	m.Topics = slices.Clone(m.Topics)
+	m.Topics[0].Partitions = slices.Clone(m.Topics[0].Partitions)
+	// Without an id, this request doesn't lower the offset that the leader knows of this replica.
+	m.ReplicaID, m.ReplicaState.ID = int32(kafka.NoBroker), int32(kafka.NoBroker)
+	m.MaxWaitMillis, m.MaxBytes = 0, int32(len(f.own))
+	p := &m.Topics[0].Partitions[0]
+	p.FetchOffset, p.LastFetchedEpoch = f.own.BaseOffset(), int32(r.epochBefore(f.own.BaseOffset()))
+	r.send(raft.Send{Corr: f.Corr, To: f.To, Msg: &m, Timeout: f.Timeout})
+	return nil
+}
+
+// epochBefore returns the epoch of the record before offset, which may be in a snapshot.
+func (r *Replica) epochBefore(offset kafka.Offset) (epoch kafka.LeaderEpoch) {
+	for _, s := range r.snapshots {
+		if s.id.Offset == offset {
+			return s.id.Epoch
+		}
+	}
+	for _, e := range r.log.Epochs() {
+		if e.Offset < offset {
+			epoch = e.Epoch
+		}
+	}
+	return epoch
+}
+
+// differs reports whether the leader has something else in place of a batch. A leader that has
+// deleted the batch, or sends a damaged one, proves nothing.
+func differs(own record.Batch, p *kmsg.FetchResponseTopicPartition) bool {
+	if p.DivergingEpoch.Epoch >= 0 {
+		return true
+	}
+	b, _, err := record.Next(p.RecordBatches)
+	return err == nil && b != nil && b.Check() == nil && b.CRC() != own.CRC()
+}
+
+// otherHistory returns the error that stops this node. The arguments describe the leader's log.
+func (r *Replica) otherHistory(format string, args ...any) error {
+	s := r.Status()
+	return fmt.Errorf("%w: compared with the leader of epoch %d, %s. This node stops, and keeps its metadata and partitions. "+
+		"Probably controllers with empty disks have elected each other, or one was formatted with --standalone. "+
+		"To keep this node's metadata, stop all nodes, empty and format the directories of those controllers, and start the old controllers first. "+
+		"If no old controller has all of it, see highwater help quorum-recover. "+
+		"To give it up instead, move away %s: partitions that the quorum doesn't know are then renamed to -stray",
+		ErrOtherHistory, s.Epoch, fmt.Sprintf(format, args...), r.dir)
+}
