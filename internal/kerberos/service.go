@@ -2,6 +2,7 @@ package kerberos
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 	"github.com/jcmturner/gokrb5/v8/gssapi"
 	"github.com/jcmturner/gokrb5/v8/iana"
 	"github.com/jcmturner/gokrb5/v8/iana/asnAppTag"
-	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
 	"github.com/jcmturner/gokrb5/v8/iana/flags"
 	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
 	"github.com/jcmturner/gokrb5/v8/iana/msgtype"
@@ -47,11 +47,11 @@ func NewService(l Login, rules []string) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := l.keytab(); err != nil {
+	name, realm := types.ParseSPNString(l.Principal)
+	if _, err := l.keys(realm); err != nil {
 		return nil, err
 	}
-	s := &Service{login: l, skew: conf.LibDefaults.Clockskew}
-	s.name, _ = types.ParseSPNString(l.Principal)
+	s := &Service{login: l, name: name, skew: conf.LibDefaults.Clockskew}
 	if s.rules, err = principal.ParseKerberosRules(conf.LibDefaults.DefaultRealm, rules); err != nil {
 		return nil, fmt.Errorf("sasl.kerberos.principal.to.local.rules: %w", err)
 	}
@@ -61,11 +61,35 @@ func NewService(l Login, rules []string) (*Service, error) {
 // Begin returns the exchange of a new login.
 func (s *Service) Begin() sasl.Exchange { return &exchange{service: s} }
 
+// verify decrypts and checks a request. It tries all keys of the ticket's type, because the version
+// in the keytab may differ from the KDC's.
+func (s *Service) verify(req *messages.APReq) error {
+	t := &req.Ticket
+	keys, err := s.login.keys(t.Realm)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(keys, func(k key) bool { return k.KeyType == t.EncPart.EType && t.Decrypt(k.EncryptionKey) == nil })
+	if i < 0 {
+		return fmt.Errorf("no key decrypts it (version %d, encryption type %d)", t.EncPart.KVNO, t.EncPart.EType)
+	}
+	// Like Kafka, ignore the addresses in a ticket. Verify insists on one of them.
+	var address types.HostAddress
+	if len(t.DecryptedEncPart.CAddr) > 0 {
+		address = t.DecryptedEncPart.CAddr[0]
+	}
+	if ok, err := req.Verify(keytabOf(s.name, t.Realm, t.EncPart.KVNO, keys[i]), s.skew, address, &s.name); !ok {
+		return cmp.Or(err, errMalformed)
+	}
+	return nil
+}
+
 // firstUse records an authenticator and reports whether it is new.
 func (s *Service) firstUse(now time.Time, authenticator []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.After(s.periodEnd) {
+	// Authenticators expire by the wall clock. If it was set back, they stay valid for longer.
+	if now.After(s.periodEnd) && now.Round(0).After(s.periodEnd) {
 		s.seen[0], s.seen[1], s.periodEnd = map[[sha256.Size]byte]bool{}, s.seen[0], now.Add(2*s.skew)
 	}
 	hash := sha256.Sum256(authenticator)
@@ -126,16 +150,7 @@ func (e *exchange) accept(now time.Time, message []byte) ([]byte, error) {
 		return nil, errMalformed
 	}
 	s := e.service
-	keys, err := s.login.keytab() // read each time, so that new keys need no restart
-	if err != nil {
-		return nil, err
-	}
-	// Like Kafka, ignore the addresses in a ticket. Verify insists on one of them.
-	var address types.HostAddress
-	if req.Ticket.DecryptEncPart(keys, &s.name) == nil && len(req.Ticket.DecryptedEncPart.CAddr) > 0 {
-		address = req.Ticket.DecryptedEncPart.CAddr[0]
-	}
-	if ok, err := req.Verify(keys, s.skew, address, &s.name); !ok {
+	if err := s.verify(&req); err != nil {
 		return nil, fmt.Errorf("the ticket for %.200q is invalid; check the clocks, and that %s has the current key of %s: %.400v",
 			req.Ticket.SName.PrincipalNameString(), s.login.Keytab, s.login.Principal, err)
 	}
@@ -152,7 +167,7 @@ func (e *exchange) accept(now time.Time, message []byte) ([]byte, error) {
 	if len(req.Authenticator.SubKey.KeyValue) > 0 {
 		e.key = req.Authenticator.SubKey
 	}
-	if t := e.key.KeyType; t < etypeID.AES128_CTS_HMAC_SHA1_96 || t > etypeID.AES256_CTS_HMAC_SHA384_192 {
+	if t := e.key.KeyType; !isAES(t) {
 		return nil, fmt.Errorf("the session key has encryption type %d; enable AES for %s at the KDC", t, s.login.Principal)
 	}
 	e.identity = &sasl.Identity{Principal: "User:" + user}

@@ -170,7 +170,8 @@ func (p Properties) modules() (modules []module, source string, err error) {
 func kerberosLogin(options map[string]string) kerberos.Login {
 	return kerberos.Login{
 		Config: systemProperty("java.security.krb5.conf"), Principal: options["principal"],
-		Keytab: strings.TrimPrefix(options["keyTab"], "file:"), Cache: options["ticketCache"],
+		Realm: systemProperty("java.security.krb5.realm"), KDC: systemProperty("java.security.krb5.kdc"),
+		Keytab: strings.TrimPrefix(strings.TrimPrefix(options["keyTab"], "file:"), "FILE:"), Cache: options["ticketCache"],
 	}
 }
 
