@@ -150,7 +150,7 @@ mtime: %q
 depends: [passwd, util-linux, init-system-helpers]
 contents:
   - {type: tree, src: %[4]s/tree, dst: /}
-  - {type: config|noreplace, src: %[4]s/server.properties, dst: /etc/highwater/server.properties, file_info: {mode: 0644}}
+  - {type: config|noreplace, src: %[4]s/server.properties, dst: /etc/highwater/server.properties, file_info: {mode: 0640}}
 scripts:
   postinstall: %[4]s/postinst
   preremove: %[4]s/prerm

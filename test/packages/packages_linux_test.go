@@ -88,10 +88,24 @@ func TestDebianPackage(t *testing.T) {
 	m.path = "/usr/bin/"
 	m.run("", "dpkg", "--install", "/highwater.deb")
 
+	private := func(when string) {
+		t.Helper()
+		got := m.run("", "stat", "--format=%a %G", "/etc/highwater/server.properties", "/var/lib/highwater", "/var/log/highwater")
+		if want := "640 highwater\n750 highwater\n750 highwater\n"; got != want {
+			t.Errorf("%s, the modes and groups are %q, want %q", when, got, want)
+		}
+	}
+	private("after the installation")
+
 	// There is no systemd here, so run the commands from the unit directly.
 	unit, err := os.ReadFile(filepath.Join(m.root, "usr/lib/systemd/system/highwater.service"))
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, line := range []string{"StateDirectoryMode=0750", "LogsDirectoryMode=0750", "UMask=0027"} {
+		if !strings.Contains(string(unit), "\n"+line+"\n") {
+			t.Errorf("the unit lacks %s, so systemd lets every user read the node's files", line)
+		}
 	}
 	command, user := "", ""
 	for line := range strings.Lines(string(unit)) {
@@ -117,8 +131,10 @@ func TestDebianPackage(t *testing.T) {
 		t.Errorf("server.log has no end: %v\n%s", err, b)
 	}
 
-	// Reinstalling the package should keep the node.
+	// Reinstalling the package should keep the node, and close a configuration that all can read.
+	m.run("", "sh", "-c", "chmod 644 /etc/highwater/server.properties && chgrp root /etc/highwater/server.properties")
 	m.run("", "dpkg", "--install", "/highwater.deb")
+	private("after another installation")
 	stop = m.start("setpriv", as...)
 	if got := m.consume(); got != "Hello\n" {
 		t.Errorf("after another installation, got %q", got)
