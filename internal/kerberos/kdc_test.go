@@ -99,7 +99,8 @@ func startKDC(t *testing.T) *testKDC {
 	return k
 }
 
-// set replaces the principals and the lifetime of tickets. It returns the number of requests so far.
+// set replaces the principals and the lifetime of tickets. It returns the number of requests so
+// far.
 func (k *testKDC) set(life time.Duration, keys ...testKey) int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
