@@ -57,10 +57,7 @@ func issuers(pair tls.Certificate) []*x509.Certificate {
 
 // CheckUse returns an error if the key store has certificates, but none for the given use.
 func (s *Settings) CheckUse(use x509.ExtKeyUsage) error {
-	if len(s.keys) == 0 || slices.ContainsFunc(s.keys, func(k tls.Certificate) bool {
-		uses := k.Leaf.ExtKeyUsage
-		return len(uses)+len(k.Leaf.UnknownExtKeyUsage) == 0 || slices.Contains(uses, use) || slices.Contains(uses, x509.ExtKeyUsageAny)
-	}) {
+	if len(s.keys) == 0 || slices.ContainsFunc(s.keys, func(k tls.Certificate) bool { return allows(k.Leaf, use) }) {
 		return nil
 	}
 	return fmt.Errorf("the certificate in %s lacks the extended key usage %v", s.keyStore, use)
@@ -88,11 +85,11 @@ func (s *Settings) CheckTrust(next *Settings, use x509.ExtKeyUsage, now time.Tim
 // accept returns an error if peer has certificates, but s trusts none of them for the given use.
 func (s *Settings) accept(peer *Settings, use x509.ExtKeyUsage, at time.Time) (failure error) {
 	for _, k := range peer.keys {
-		_, err := k.Leaf.Verify(x509.VerifyOptions{Roots: s.trusted, Intermediates: newPool(issuers(k)), KeyUsages: []x509.ExtKeyUsage{use}, CurrentTime: at})
+		err := s.verifyAt(append([]*x509.Certificate{k.Leaf}, issuers(k)...), use, at)
 		if err == nil {
 			return nil
 		}
-		failure = fmt.Errorf("%s: %w", peer.keyStore, s.explain(k.Leaf, err))
+		failure = fmt.Errorf("%s: %w", peer.keyStore, err)
 	}
 	return failure
 }

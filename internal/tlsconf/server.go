@@ -26,12 +26,13 @@ func (s *Settings) Server(clientAuth, rules string) (*Server, error) {
 		return nil, errors.New("TLS needs a certificate; set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain")
 	}
 	l := &Server{Settings: s, conf: s.config()}
-	l.conf.ClientCAs = s.trusted
+	l.conf.ClientCAs = s.trusted // only announced to clients; verifyClient does the verification
+	l.conf.VerifyConnection = l.verifyClient
 	switch strings.ToLower(clientAuth) {
 	case "required":
-		l.conf.ClientAuth = tls.RequireAndVerifyClientCert
+		l.conf.ClientAuth = tls.RequireAnyClientCert
 	case "requested":
-		l.conf.ClientAuth = tls.VerifyClientCertIfGiven
+		l.conf.ClientAuth = tls.RequestClientCert
 	case "none", "":
 	default:
 		return nil, fmt.Errorf("ssl.client.auth is %q, but must be required, requested or none", clientAuth)
@@ -41,6 +42,18 @@ func (s *Settings) Server(clientAuth, rules string) (*Server, error) {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
 	return l, nil
+}
+
+// verifyClient checks the client's certificate, if it has sent one. Package tls also calls it when
+// a session is resumed.
+func (l *Server) verifyClient(state tls.ConnectionState) error {
+	if len(state.PeerCertificates) == 0 {
+		return nil
+	}
+	if err := l.verify(state.PeerCertificates, x509.ExtKeyUsageClientAuth); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+	}
+	return nil
 }
 
 // Config returns the configuration for a server that performs the handshake itself.
@@ -70,7 +83,7 @@ func (l *Server) Accept(raw net.Conn) (net.Conn, string, error) {
 
 func (l *Server) explainHandshake(err error) error {
 	if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return l.explain(bad.UnverifiedCertificates[0], bad.Err)
+		return bad.Err // explained by verify
 	}
 	// Package tls has no error types for the last two cases.
 	switch text := err.Error(); {
@@ -88,7 +101,7 @@ func (l *Server) explainHandshake(err error) error {
 // listener. It ignores host names.
 func (l *Server) CheckPeer(peer *Settings) error {
 	err := peer.verifyPair(l.keys[0], x509.ExtKeyUsageServerAuth)
-	if err == nil && l.conf.ClientAuth == tls.RequireAndVerifyClientCert && len(peer.keys) == 1 {
+	if err == nil && l.conf.ClientAuth == tls.RequireAnyClientCert && len(peer.keys) == 1 {
 		err = l.verifyPair(peer.keys[0], x509.ExtKeyUsageClientAuth)
 	}
 	if err != nil {

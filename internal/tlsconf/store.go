@@ -14,18 +14,18 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
-	"github.com/youmark/pkcs8"
-	"software.sslmate.com/src/go-pkcs12"
 
 	"github.com/highwater/highwater/internal/config"
 )
 
 // store is the content of a key store or a trust store.
 type store struct {
-	keys  []any
-	certs []*x509.Certificate
+	keys    []any
+	certs   []*x509.Certificate
+	skipped error // why a certificate is not in certs, or nil
 }
 
 // secrets contains the passwords of a store.
@@ -75,18 +75,30 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		s.trustStore, err = "ssl.truststore.certificates", st.parsePEM(inline, pass)
 	case path != "":
 		s.trustStore, err = "ssl.truststore.location="+path, st.read(path, pass)
+	case isFile(JavaOption(javaTrustStore)): // like Java, ignore a file that doesn't exist
+		path, pass = JavaOption(javaTrustStore), secrets{storeKey: "-D" + javaTrustStore + "Password", store: JavaOption(javaTrustStore + "Password")}
+		s.trustStore, err = "-D"+javaTrustStore+"="+path, st.read(path, pass)
 	default:
 		s.trustStore = "a trust store (ssl.truststore.location is not set)"
 		return nil
 	}
 	if err == nil && len(st.certs) == 0 {
-		err = errors.New("no certificate found")
+		err = st.orSkipped("no certificate found")
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.trustStore, err)
 	}
-	s.trusted = newPool(st.certs)
+	s.anchors, s.skipped = timeless(st.certs), st.skipped
+	s.trusted = newPool(s.anchors)
 	return nil
+}
+
+// javaTrustStore is the option with the trust store for all who have none of their own.
+const javaTrustStore = "javax.net.ssl.trustStore"
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 // maxStore limits how much of a file is read. Java's store of all public authorities has 200 KB.
@@ -109,6 +121,8 @@ func (st *store) read(path string, pass secrets) error {
 		return err
 	case bytes.HasPrefix(data, []byte{0xfe, 0xed, 0xfe, 0xed}):
 		return st.parseJKS(data, pass)
+	case bytes.HasPrefix(data, []byte{0xce, 0xce, 0xce, 0xce}):
+		return errors.New("JCEKS stores are not supported; convert it with keytool -importkeystore -deststoretype PKCS12")
 	case len(data) > 1 && data[0] == 0x30 && data[1] >= 0x80: // a long ASN.1 sequence
 		return st.parsePKCS12(data, pass)
 	}
@@ -126,17 +140,17 @@ var pemBlock = regexp.MustCompile(`(?s)-+BEGIN\s+([A-Z0-9 ]+)-+(.*?)-+END\s`)
 func (st *store) parsePEM(text string, pass secrets) error {
 	for _, m := range pemBlock.FindAllStringSubmatch(text, -1) {
 		kind := m[1]
-		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(m[2]), ""))
+		der, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.Join(strings.Fields(m[2]), ""), "="))
 		isKey := pass.wantKeys && strings.HasSuffix(kind, "PRIVATE KEY")
 		switch {
-		case kind != "CERTIFICATE" && !isKey:
+		case !strings.HasSuffix(kind, "CERTIFICATE") && !isKey: // openssl may write TRUSTED or X509 before it
 			continue
 		case strings.Contains(m[2], "DEK-Info"):
 			return errors.New("the private key has OpenSSL's legacy encryption; convert it with openssl pkcs8 -topk8")
 		case err != nil:
 			return fmt.Errorf("a %s block is not valid base64", kind)
 		case isKey:
-			err = st.addKey(kind, der, pass.key)
+			err = st.addKey(kind, der, newPassword(pass.key))
 		default:
 			err = st.addCert(der)
 		}
@@ -147,17 +161,33 @@ func (st *store) parsePEM(text string, pass secrets) error {
 	return nil
 }
 
+// addCert adds a certificate, and ignores what follows it. It skips one that Go finds irregular,
+// because stores often contain old certificates that nobody uses.
 func (st *store) addCert(der []byte) error {
-	c, err := x509.ParseCertificate(der)
-	if err != nil {
-		return err
+	var shell certificateShell
+	if !decode(der, &shell) {
+		return errors.New("a certificate is damaged")
 	}
-	st.certs = append(st.certs, c)
+	if c, err := x509.ParseCertificate(shell.Raw); err != nil {
+		st.skipped = err
+	} else {
+		st.certs = append(st.certs, c)
+	}
 	return nil
 }
 
+// orSkipped adds the reason for a skipped certificate to an error that it may have caused.
+func (st *store) orSkipped(text string) error {
+	if st.skipped != nil {
+		return fmt.Errorf("%s; one was skipped: %w", text, st.skipped)
+	}
+	return errors.New(text)
+}
+
+const encryptedKey = "ENCRYPTED PRIVATE KEY"
+
 // addKey adds a private key. kind is the type of its PEM block.
-func (st *store) addKey(kind string, der []byte, password string) error {
+func (st *store) addKey(kind string, der []byte, p password) error {
 	var key any
 	var err error
 	switch kind {
@@ -165,60 +195,27 @@ func (st *store) addKey(kind string, der []byte, password string) error {
 		key, err = x509.ParsePKCS1PrivateKey(der)
 	case "EC PRIVATE KEY":
 		key, err = x509.ParseECPrivateKey(der)
-	case "ENCRYPTED PRIVATE KEY":
-		if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(password)); err != nil {
-			key, err = decryptOldKey(der, password)
-		}
-		if err != nil {
+	case encryptedKey:
+		if der, err = p.decryptKey(der); errors.As(err, &unsupportedError{}) {
+			return fmt.Errorf("decrypt the private key: %w", err)
+		} else if err != nil {
 			return errKeyPassword
 		}
+		fallthrough
 	default:
 		key, err = x509.ParsePKCS8PrivateKey(der)
 	}
 	if err != nil {
-		return errors.New("the private key is not a valid RSA, ECDSA or Ed25519 key")
+		return errors.New("the private key is not a valid RSA, ECDSA or Ed25519 key; DSA, RSASSA-PSS and Ed448 keys, and curves other than NIST's, are not supported")
 	}
 	st.keys = append(st.keys, key)
 	return nil
 }
 
-func (st *store) parsePKCS12(data []byte, pass secrets) error {
-	key, first, rest, err := pkcs12.DecodeChain(data, pass.store)
-	if err == nil {
-		st.keys, st.certs = []any{key}, append([]*x509.Certificate{first}, rest...)
-		if pass.wantKeys {
-			return nil
-		}
-		return st.dropIssuers()
-	}
-	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
-		return pass.errPassword()
-	}
-	var trustErr error
-	if st.certs, trustErr = pkcs12.DecodeTrustStore(data, pass.store); trustErr == nil {
-		return nil
-	}
-	if !pass.wantKeys {
-		err = trustErr
-	}
-	return fmt.Errorf("%w; convert the store to PEM with openssl pkcs12 -nodes", err)
-}
-
-// dropIssuers removes the issuers of the store's key, which Java doesn't trust. A PKCS12 store has
-// a second copy of an issuer that was also imported as trusted.
-func (st *store) dropIssuers() error {
-	pairs, err := st.pairs()
-	if err != nil {
-		return err
-	}
-	for _, raw := range pairs[0].Certificate[1:] {
-		i := slices.IndexFunc(st.certs, func(c *x509.Certificate) bool { return bytes.Equal(c.Raw, raw) })
-		st.certs = slices.Delete(st.certs, i, i+1)
-	}
-	return nil
-}
-
 func (st *store) parseJKS(data []byte, pass secrets) error {
+	if strings.ContainsFunc(pass.store+pass.key, func(r rune) bool { return r > unicode.MaxLatin1 }) {
+		return errors.New("JKS passwords with characters beyond Latin-1 are not supported; convert the store with keytool -importkeystore -deststoretype PKCS12")
+	}
 	jks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
 	// The checksum comes last. Java doesn't check it for a trust store without a password.
 	err := jks.Load(bytes.NewReader(data), latin1(pass.store))
@@ -227,7 +224,7 @@ func (st *store) parseJKS(data []byte, pass secrets) error {
 	}
 	for _, alias := range jks.Aliases() {
 		if e, err := jks.GetTrustedCertificateEntry(alias); err == nil {
-			_ = st.addCert(e.Certificate.Content) // copies of cacerts have old ones that Go rejects
+			st.skipped = cmp.Or(st.addCert(e.Certificate.Content), st.skipped)
 			continue
 		}
 		chain, err := jks.GetPrivateKeyEntryCertificateChain(alias)
@@ -239,7 +236,7 @@ func (st *store) parseJKS(data []byte, pass secrets) error {
 			if err != nil {
 				return errKeyPassword
 			}
-			if err := st.addKey("PRIVATE KEY", e.PrivateKey, ""); err != nil {
+			if err := st.addKey("PRIVATE KEY", e.PrivateKey, password{}); err != nil {
 				return err
 			}
 		} else {
@@ -275,18 +272,25 @@ func (st *store) pairs() ([]tls.Certificate, error) {
 			return ok && signer.Public().(interface{ Equal(crypto.PublicKey) bool }).Equal(c.PublicKey)
 		})
 		if i < 0 {
-			return nil, errors.New("no certificate belongs to the private key")
+			return nil, st.orSkipped("no certificate belongs to the private key")
 		}
 		pair := tls.Certificate{PrivateKey: key, Leaf: st.certs[i]}
-		for left := slices.Clone(st.certs); i >= 0; {
-			c := left[i]
+		for _, c := range st.chain(pair.Leaf) {
 			pair.Certificate = append(pair.Certificate, c.Raw)
-			left = slices.DeleteFunc(left, c.Equal)
-			i = slices.IndexFunc(left, func(issuer *x509.Certificate) bool {
-				return bytes.Equal(issuer.RawSubject, c.RawIssuer) && issuer.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil
-			})
 		}
 		out = append(out, pair)
 	}
 	return out, nil
+}
+
+// chain returns a certificate, followed by those of its issuers that are in the store.
+func (st *store) chain(c *x509.Certificate) (chain []*x509.Certificate) {
+	for left := slices.Clone(st.certs); ; {
+		chain, left = append(chain, c), slices.DeleteFunc(left, c.Equal)
+		i := slices.IndexFunc(left, func(issuer *x509.Certificate) bool { return issued(issuer, c) })
+		if i < 0 {
+			return chain
+		}
+		c = left[i]
+	}
 }

@@ -13,8 +13,10 @@ import (
 // Settings contains the parsed ssl.* properties. It is immutable.
 type Settings struct {
 	keys     []tls.Certificate
-	trusted  *x509.CertPool // nil means the system's authorities
-	keyStore string         // where keys came from, for messages
+	trusted  *x509.CertPool      // nil means the system's authorities
+	anchors  []*x509.Certificate // the content of trusted
+	skipped  error               // why a certificate in the trust store is not in trusted, or nil
+	keyStore string              // where keys came from, for messages
 	// trustStore is where trusted came from, for messages.
 	trustStore string
 
@@ -105,49 +107,4 @@ func (s *Settings) Client(host string) *tls.Config {
 func Rejected(err error) bool {
 	// An alert from the server has no exported type.
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, &tls.RecordHeaderError{}) || strings.Contains(err.Error(), "remote error: tls: ")
-}
-
-// verify checks that a trusted authority has issued a chain for the given use.
-func (s *Settings) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error {
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: s.trusted, Intermediates: newPool(chain[1:]), KeyUsages: []x509.ExtKeyUsage{use}})
-	if err != nil {
-		return s.explain(chain[0], err)
-	}
-	return nil
-}
-
-// explain adds the certificate's subject and the fix to an error of its verification.
-func (s *Settings) explain(cert *x509.Certificate, err error) error {
-	fix := "replace the certificate"
-	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
-	switch {
-	case errors.As(err, &x509.UnknownAuthorityError{}):
-		fix = fmt.Sprintf("add its issuer %.200q to %s", cert.Issuer, s.trustStore)
-	case isInvalid && invalid.Reason == x509.Expired:
-		fix = "renew the certificate, or correct the clock"
-	case isInvalid && invalid.Reason == x509.IncompatibleUsage:
-		fix = "a client needs the extended key usage clientAuth, and a server needs serverAuth"
-	}
-	return fmt.Errorf("certificate %.200q: %w; %s", cert.Subject, err, fix)
-}
-
-// verifyHost checks that a certificate is for host. Like Java and unlike Go, it uses the common
-// name if there are no DNS names.
-func verifyHost(cert *x509.Certificate, host string) error {
-	named := *cert
-	if len(named.DNSNames) == 0 {
-		named.DNSNames = []string{cert.Subject.CommonName}
-	}
-	if err := named.VerifyHostname(host); err != nil {
-		return fmt.Errorf("%w; add %s to the certificate's alternative names, or connect to one of its names", err, host)
-	}
-	return nil
-}
-
-func newPool(certs []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	for _, c := range certs {
-		pool.AddCert(c)
-	}
-	return pool
 }
