@@ -156,7 +156,7 @@ var brokerEffects = []effectGroup{
 	{NoEffect, "a token is renewed by the first login after 80% of its lifetime", `
 		sasl.login.refresh.buffer.seconds sasl.login.refresh.min.period.seconds sasl.login.refresh.window.factor
 		sasl.login.refresh.window.jitter`},
-	{NoEffect, "a request to the identity provider may take 10 seconds, and a later login repeats it", `
+	{NoEffect, "a request to the identity provider may take 10 seconds, and one for a token or for the first keys is repeated for that long", `
 		sasl.login.connect.timeout.ms sasl.login.read.timeout.ms sasl.login.retry.backoff.max.ms
 		sasl.login.retry.backoff.ms sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms
 		sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`},

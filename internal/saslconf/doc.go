@@ -5,8 +5,10 @@
 // any other class is refused. As with Kafka's scripts, Java's system properties come from the
 // environment variable KAFKA_OPTS.
 //
-// The package starts no goroutines. Keys and tokens of an identity provider are refreshed by the
-// login that finds them outdated. Errors never contain a secret or a provider's response.
+// Keys and tokens of an identity provider are refreshed when a login finds them outdated. A request
+// for keys has its own goroutine, which ends with the listener's context or after 10 seconds.
+// Errors never contain a secret. Of a provider's response, they only quote why it has refused a
+// token.
 //
 // Start reading at Properties.Server in server.go.
 package saslconf

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/highwater/highwater/internal/tlsconf"
 )
 
 // module is a login module in a JAAS configuration: Class required key="value" …;
@@ -55,7 +57,7 @@ func parseFile(text string) (map[string][]module, error) {
 			m := p.module()
 			for key, value := range m.options {
 				m.options[key] = jaasProperty.ReplaceAllStringFunc(value, func(s string) string {
-					v := systemProperty(s[2 : len(s)-1])
+					v := tlsconf.JavaOption(s[2 : len(s)-1])
 					if v == "" { // the placeholder must not become a password
 						p.fail("KAFKA_OPTS to define the system property in the option " + key)
 					}

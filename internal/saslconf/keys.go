@@ -1,6 +1,7 @@
 package saslconf
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,18 +10,19 @@ import (
 	"sync"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-
 	"github.com/highwater/highwater/internal/config"
 )
 
 const keysKey = "sasl.oauthbearer.jwks.endpoint.url"
 
-// keysPause is the minimum time between two requests for the keys. Without it, anyone could flood
-// the provider by sending tokens with unknown key IDs.
-const keysPause = 10 * time.Second
-
-type jsonKey = jose.JSONWebKey
+const (
+	// keysPause is the minimum time from the end of a request for the keys to the next one. Without
+	// it, anyone could flood the provider by sending tokens with unknown key IDs.
+	keysPause = 10 * time.Second
+	// keysPatience is how long a login with a known key waits for the refresh that it has started.
+	// After a quiet time, that key may have been withdrawn long ago. The value is a guess.
+	keysPatience = 500 * time.Millisecond
+)
 
 // keySet caches the public keys of an identity provider (RFC 7517).
 type keySet struct {
@@ -28,9 +30,13 @@ type keySet struct {
 	maxAge time.Duration
 	log    *slog.Logger
 
-	mu             sync.Mutex // guards the fields below
-	keys           []jsonKey
+	mu       sync.Mutex // guards the fields below
+	document []byte     // what keys came from
+	keys     []jsonKey
+	// fetched is when keys were last confirmed. tried is when the last request ended, or for a file
+	// when its last error was logged.
 	fetched, tried time.Time
+	running        chan struct{} // closed when the request in progress ends; nil without one
 }
 
 func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, error) {
@@ -42,44 +48,73 @@ func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, erro
 	if k.from, err = p.endpoint(keysKey); err != nil {
 		return nil, err
 	}
-	// The provider may be starting at the same time.
-	retries, cancel := context.WithTimeout(ctx, providerTimeout)
-	defer cancel()
-	for wait := 100 * time.Millisecond; ; wait *= 2 {
-		if err = k.fetch(ctx, time.Now()); err == nil || k.from.isFile() {
-			return k, err
-		}
-		select {
-		case <-time.After(wait):
-		case <-retries.Done():
-			return nil, err
-		}
-	}
+	// The provider may be starting at the same time, and then answers with anything.
+	return k, retry(ctx, func() error { return k.fetch(ctx, time.Now()) }, func(error) bool { return !k.from.isFile() })
 }
 
-// find returns the keys with an ID, or all keys if it is empty. It first fetches the keys again if
-// they are old or if the ID is unknown. Concurrent calls don't wait for that.
+// find returns the keys with an ID, or all keys if it is empty. It reads a file each time, so that
+// a removed key stops working at once. It asks a provider if the keys are old or the ID is unknown.
 func (k *keySet) find(ctx context.Context, now time.Time, id string) []jsonKey {
-	keys, refresh := k.cached(now, id)
-	if !refresh {
-		return keys
+	if k.from.isFile() {
+		if err := k.fetch(ctx, now); err != nil && k.endPause(now) {
+			k.warn(err)
+		}
+		return k.cached(id)
 	}
-	if err := k.fetch(ctx, now); err != nil {
-		k.log.Warn("could not refresh the keys for OAUTHBEARER; using the previous ones", "error", err)
+	known := len(k.cached(id)) > 0
+	done, started := k.refresh(ctx, now, known)
+	switch {
+	case !known && done != nil:
+		<-done // at most providerTimeout
+	case started:
+		select {
+		case <-done:
+		case <-time.After(keysPatience):
+		}
 	}
-	keys, _ = k.cached(now, id)
-	return keys
+	return k.cached(id)
 }
 
-// cached returns the known keys with an ID. If refresh is true, the caller must fetch the keys.
-func (k *keySet) cached(now time.Time, id string) (keys []jsonKey, refresh bool) {
+func (k *keySet) cached(id string) []jsonKey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	keys = slices.DeleteFunc(slices.Clone(k.keys), func(key jsonKey) bool { return id != "" && key.KeyID != id })
-	if (len(keys) == 0 || now.Sub(k.fetched) >= k.maxAge) && now.Sub(k.tried) >= keysPause {
-		k.tried, refresh = now, true
+	return slices.DeleteFunc(slices.Clone(k.keys), func(key jsonKey) bool { return id != "" && key.KeyID != id })
+}
+
+// endPause reports whether the pause is over, and then begins the next one.
+func (k *keySet) endPause(now time.Time) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if now.Sub(k.tried) < keysPause {
+		return false
 	}
-	return keys, refresh
+	k.tried = now
+	return true
+}
+
+// refresh starts a request for the keys if one is due. It returns the request in progress, or nil.
+func (k *keySet) refresh(ctx context.Context, now time.Time, known bool) (done chan struct{}, started bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.running != nil || known && now.Sub(k.fetched) < k.maxAge || now.Sub(k.tried) < keysPause {
+		return k.running, false
+	}
+	k.running = make(chan struct{})
+	go func() {
+		began := time.Now()
+		if err := k.fetch(ctx, now); err != nil && ctx.Err() == nil {
+			k.warn(err)
+		}
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		close(k.running)
+		k.running, k.tried = nil, now.Add(time.Since(began))
+	}()
+	return k.running, true
+}
+
+func (k *keySet) warn(err error) {
+	k.log.Warn("could not refresh the keys for OAUTHBEARER; using the previous ones", "error", err)
 }
 
 func (k *keySet) fetch(ctx context.Context, now time.Time) error {
@@ -87,19 +122,36 @@ func (k *keySet) fetch(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	var set struct{ Keys []json.RawMessage }
-	if json.Unmarshal(config.DecodeText(data), &set) != nil || set.Keys == nil {
-		return fmt.Errorf("%s: %s is not a JSON Web Key Set", keysKey, k.from.url.Redacted())
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.document == nil || !bytes.Equal(data, k.document) {
+		keys, err := k.parse(data)
+		if err != nil {
+			return err
+		}
+		k.document, k.keys = data, keys
 	}
-	var keys []jsonKey
-	for _, raw := range set.Keys {
-		var key jsonKey
-		if key.UnmarshalJSON(raw) == nil { // RFC 7517 says to ignore unknown kinds of keys
+	k.fetched = now
+	return nil
+}
+
+// parse returns the usable keys in a document. A set without any is valid, because the provider may
+// have withdrawn the old ones.
+func (k *keySet) parse(data []byte) (keys []jsonKey, err error) {
+	var set struct{ Keys []map[string]any }
+	_ = json.Unmarshal(config.DecodeText(data), &set) // an entry that is no object must not hide the others
+	if set.Keys == nil {
+		return nil, fmt.Errorf("%s: %s is not a JSON Web Key Set", keysKey, k.from.url.Redacted())
+	}
+	for _, fields := range set.Keys {
+		if key, err := parseKey(fields); err != nil {
+			k.log.Warn("skipped a key for OAUTHBEARER; its tokens will be refused", "keyID", fields["kid"], "reason", err)
+		} else {
 			keys = append(keys, key)
 		}
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.keys, k.fetched = keys, now
-	return nil
+	if len(keys) == 0 {
+		k.log.Error("the key set for OAUTHBEARER has no usable key; every token will be refused", "url", k.from.url.Redacted())
+	}
+	return keys, nil
 }

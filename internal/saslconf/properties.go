@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerberos"
 	"github.com/highwater/highwater/internal/sasl"
+	"github.com/highwater/highwater/internal/tlsconf"
 )
 
 // Properties contains the settings of one mechanism.
@@ -92,19 +93,6 @@ func parseDuration(key, text string, unit time.Duration) (time.Duration, error) 
 	return min(max(time.Duration(n), 0), century/unit) * unit, nil
 }
 
-// systemProperty returns the value of -Dname=value in the variables that Kafka's scripts pass to
-// Java.
-func systemProperty(name string) (value string) {
-	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"} {
-		for option := range strings.FieldsSeq(os.Getenv(variable)) {
-			if v, ok := strings.CutPrefix(strings.Trim(option, `"'`), "-D"+name+"="); ok {
-				value = strings.Trim(v, `"'`)
-			}
-		}
-	}
-	return value
-}
-
 // jaasKey returns the full name of the property with the mechanism's JAAS entry.
 func (p Properties) jaasKey() string {
 	if p.Listener == "" {
@@ -145,7 +133,7 @@ func (p Properties) modules() (modules []module, source string, err error) {
 		return []module{m}, p.jaasKey(), nil
 	}
 	const property = "java.security.auth.login.config"
-	path := strings.TrimPrefix(strings.TrimPrefix(systemProperty(property), "="), "file:")
+	path := strings.TrimPrefix(strings.TrimPrefix(tlsconf.JavaOption(property), "="), "file:")
 	var sections map[string][]module
 	if path == "" {
 		path = "not set"
@@ -169,8 +157,8 @@ func (p Properties) modules() (modules []module, source string, err error) {
 
 func kerberosLogin(options map[string]string) kerberos.Login {
 	return kerberos.Login{
-		Config: systemProperty("java.security.krb5.conf"), Principal: options["principal"],
-		Realm: systemProperty("java.security.krb5.realm"), KDC: systemProperty("java.security.krb5.kdc"),
+		Config: tlsconf.JavaOption("java.security.krb5.conf"), Principal: options["principal"],
+		Realm: tlsconf.JavaOption("java.security.krb5.realm"), KDC: tlsconf.JavaOption("java.security.krb5.kdc"),
 		Keytab: strings.TrimPrefix(strings.TrimPrefix(options["keyTab"], "file:"), "FILE:"), Cache: options["ticketCache"],
 	}
 }

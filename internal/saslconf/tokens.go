@@ -116,7 +116,8 @@ func (p Properties) providerTokens(options map[string]string) (tokenSource, erro
 		form.Set("scope", scope)
 	}
 	return cachedTokens(func(ctx context.Context, _ time.Time) (string, error) {
-		data, err := from.read(ctx, form, id, secret)
+		var data []byte
+		err := retry(ctx, func() (err error) { data, err = from.read(ctx, form, id, secret); return err }, temporary)
 		if err != nil {
 			return "", err
 		}
@@ -146,11 +147,11 @@ func cachedTokens(fetch tokenSource) tokenSource {
 		}
 		if now.Before(last.expires) {
 			// A provider that hangs must not use up the time for connecting.
-			const patience, retry = time.Second, 10 * time.Second
+			const patience, pause = time.Second, 10 * time.Second
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, patience)
 			defer cancel()
-			cache.CompareAndSwap(last, &entry{last.token, now.Add(min(retry, last.expires.Sub(now))), last.expires})
+			cache.CompareAndSwap(last, &entry{last.token, now.Add(min(pause, last.expires.Sub(now))), last.expires})
 		}
 		token, err := fetch(ctx, now)
 		if err != nil && now.Before(last.expires) {
