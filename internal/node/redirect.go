@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/rpc"
 )
 
@@ -29,12 +30,21 @@ const (
 func (b *brokerSide) noticeRoll(versions rpc.Handler) rpc.Handler {
 	return func(r *rpc.Request) *rpc.Pending {
 		p := versions(r)
-		loggingIn := strings.HasPrefix(r.Conn.Protocol, "SASL_") && r.Conn.Principal == rpc.Anonymous
-		if r.Conn.Software == RollSoftware && !loggingIn {
+		if r.Conn.Software == RollSoftware && b.mayRoll(r.Conn) {
 			b.rollAnnounced.Store(new(time.Now()))
 		}
 		return p
 	}
+}
+
+// mayRoll reports whether a client may alter the cluster, which a roll also needs for its
+// elections.
+func (b *brokerSide) mayRoll(client *rpc.Conn) bool {
+	if strings.HasPrefix(client.Protocol, "SASL_") && client.Principal == rpc.Anonymous {
+		return false // ApiVersions is allowed before the login
+	}
+	a := b.n.authorizer
+	return !a.enabled || a.authorize(client, auth.Action{Operation: kmsg.ACLOperationAlter, Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName})
 }
 
 // linger returns how long the broker keeps its connections open after its leaders have moved.

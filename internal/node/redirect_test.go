@@ -1,10 +1,16 @@
 package node
 
 import (
+	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/rpc"
 )
 
@@ -23,10 +29,29 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: RollSoftware}, 0, 0},
 		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: RollSoftware}, 0, rollLinger},
 	} {
-		b := &brokerSide{n: &Node{static: lingerConfig(t, c.key)}}
+		b := &brokerSide{n: &Node{static: lingerConfig(t, c.key), authorizer: new(authorizer)}}
 		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &c.conn})
 		if got := b.linger(time.Now().Add(c.later)); got != c.want {
 			t.Errorf("%s: the broker lingers for %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+// With an authorizer, only a client that may alter the cluster can announce a roll.
+func TestAnnouncementNeedsPermission(t *testing.T) {
+	n := &Node{static: lingerConfig(t, "0"), opts: Options{Loggers: NewLoggers(slog.LevelError)}}
+	n.authorizer = &authorizer{n: n, enabled: true}
+	n.authorizer.caughtUp.Store(true)
+	acl := func(user string, op kmsg.ACLOperation) *metadata.ACL {
+		return &metadata.ACL{ResourceType: int8(kmsg.ACLResourceTypeCluster), ResourceName: auth.ClusterName, PatternType: int8(kmsg.ACLResourcePatternTypeLiteral),
+			Principal: user, Host: "*", Operation: int8(op), Permission: int8(kmsg.ACLPermissionTypeAllow)}
+	}
+	n.authorizer.acls.Store(auth.NewIndex(slices.Values([]*metadata.ACL{acl("User:ops", kmsg.ACLOperationAlter), acl("User:guest", kmsg.ACLOperationDescribe)})))
+	for user, want := range map[string]time.Duration{"User:ops": rollLinger, "User:guest": 0, rpc.Anonymous: 0} {
+		b := &brokerSide{n: n}
+		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &rpc.Conn{Protocol: "SSL", Principal: user, Software: RollSoftware}})
+		if got := b.linger(time.Now()); got != want {
+			t.Errorf("%s: the broker lingers for %v, want %v", user, got, want)
 		}
 	}
 }
