@@ -16,7 +16,8 @@ import (
 // bind creates the handler tables and binds every listener's port to detect port conflicts right at
 // startup. It does not accept connections yet.
 func (n *Node) bind(ctx context.Context) error {
-	c := n.static
+	c, shares := n.static, n.descriptors()
+	n.log.Info("limiting connections to the file descriptors that the logs don't need", "broker", shares.broker, "controller", shares.controller)
 	cfg := server.Config{
 		MaxRequestBytes: int32(c.Int("socket.request.max.bytes")),
 		QueuedBytes:     queuedBytes(c, server.MemorySize()),
@@ -29,6 +30,8 @@ func (n *Node) bind(ctx context.Context) error {
 		QuotaWindow:     clientWindow(c),
 
 		FailedLoginDelay: c.Millis("connection.failed.authentication.delay.ms"),
+
+		BrokerDescriptors: shares.broker, ControllerDescriptors: shares.controller,
 	}
 	for _, e := range c.Listeners {
 		l := n.listener(e)
@@ -69,7 +72,8 @@ func (n *Node) bind(ctx context.Context) error {
 // queuedBytes returns the limit for the memory of requests in progress. Kafka has none by default,
 // but its heap has a maximum size. This process would grow until it is killed, so the default is
 // 256 MB, or less on a small machine. That is room for about 200 requests of the clients' default
-// maximum size. memory is 0 if it is unknown.
+// maximum size. A request above the limit is still received, but alone. memory is 0 if it is
+// unknown.
 func queuedBytes(c *config.Broker, memory int64) int64 {
 	if _, set := c.Static("queued.max.request.bytes"); set {
 		return c.Int("queued.max.request.bytes")
@@ -78,7 +82,7 @@ func queuedBytes(c *config.Broker, memory int64) int64 {
 	if memory > 0 {
 		limit = min(limit, memory/8)
 	}
-	return max(limit, c.Int("socket.request.max.bytes"))
+	return limit
 }
 
 // socketBuffer returns the configured size of a socket buffer. Without one, the kernel adapts the

@@ -44,7 +44,7 @@ func (m *monitor) start(context.Context) (err error) {
 		return nil
 	}
 	m.server, err = ops.Listen(ops.Options{
-		HTTP: *m.settings, Log: m.n.log,
+		HTTP: *m.settings, Log: m.n.log, MaxConnections: m.n.descriptors().http,
 		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
 		Questions: m.questions(),
 		Metrics:   m.scrape,

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -32,6 +33,8 @@ const (
 type Options struct {
 	config.HTTP
 	Log *slog.Logger
+	// MaxConnections is the number of file descriptors for connections. 0 means 128.
+	MaxConnections int
 
 	// Probes are cheap and need no password. Questions may be expensive and need one. The keys are
 	// paths.
@@ -113,7 +116,7 @@ func (s *Server) Close() error {
 	return err
 }
 
-// track enforces maxConnections by closing the oldest connection. If it refused the newest one,
+// track enforces MaxConnections by closing the oldest connection. If it refused the newest one,
 // silent clients could make a liveness probe fail, and so get the node killed.
 func (s *Server) track(c net.Conn, state http.ConnState) {
 	s.mu.Lock()
@@ -123,7 +126,7 @@ func (s *Server) track(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		s.running.Add(1)
-		if len(s.waiting)+len(s.active) >= maxConnections {
+		if len(s.waiting)+len(s.active) >= cmp.Or(s.opts.MaxConnections, maxConnections) {
 			from := &s.waiting
 			if len(s.active) > len(s.waiting) {
 				from = &s.active

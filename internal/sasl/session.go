@@ -203,6 +203,10 @@ func (s *Session) logIn(now time.Time, id *Identity) error {
 			strings.Replace(s.identity.Principal, ":", ".", 1), strings.Replace(id.Principal, ":", ".", 1))}
 	}
 	s.state, s.exchange, s.identity, s.ends = loggedIn, nil, id, id.Expires
+	if !s.ends.IsZero() {
+		// The client is given a duration. Count it on the monotonic clock, as the client does.
+		s.ends = now.Add(s.ends.Sub(now))
+	}
 	if limit := s.mechanism.MaxSession; limit > 0 && (s.ends.IsZero() || s.ends.Sub(now) > limit) {
 		s.ends = now.Add(limit)
 	}

@@ -124,6 +124,7 @@ func (l *listener) take(nc *net.TCPConn) {
 	l.metrics.Accepted.Add(1)
 	l.metrics.Connections.Add(1)
 	go c.serve()
+	l.makeRoom(c)
 }
 
 func addrPort(a net.Addr) netip.AddrPort {
@@ -148,8 +149,9 @@ func pause(stop <-chan struct{}, d time.Duration) bool {
 
 // connectionQuota counts connections and delays accepting when a limit is reached.
 type connectionQuota struct {
-	s     *Server
-	rates creationRates
+	s           *Server
+	rates       creationRates
+	descriptors int // limits total, whatever limits allows; 0 means no limit
 
 	mu     sync.Mutex // guards the fields below
 	limits Limits
@@ -157,13 +159,14 @@ type connectionQuota struct {
 	byHost map[netip.Addr]int // limits.PerIPOverride with resolved host names
 	total  int
 	per    map[*listener]int
+	warned time.Time // when the lack of descriptors was logged
 	// changed is closed and replaced when waiting acceptors should check the limits again.
 	changed chan struct{}
 }
 
-func newConnectionQuota(l Limits, s *Server) *connectionQuota {
-	q := &connectionQuota{s: s, byAddr: map[netip.Addr]int{}, per: map[*listener]int{}, changed: make(chan struct{})}
-	q.set(l)
+func newConnectionQuota(s *Server, descriptors int) *connectionQuota {
+	q := &connectionQuota{s: s, descriptors: descriptors, byAddr: map[netip.Addr]int{}, per: map[*listener]int{}, changed: make(chan struct{})}
+	q.set(s.cfg.Limits)
 	return q
 }
 
@@ -217,7 +220,7 @@ func (q *connectionQuota) admit(l *listener) bool {
 func (q *connectionQuota) full(l *listener) (full bool, changed chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if most := q.limits.Listeners[l.Name].Connections; most > 0 && q.per[l] >= most {
+	if most := q.limits.Listeners[l.Name].Connections; most > 0 && q.per[l] >= most || q.outOfDescriptorsLocked(l) {
 		return true, q.changed
 	}
 	exempt := l.Protected && q.s.brokerListeners.Load() > 1
@@ -228,22 +231,17 @@ func (q *connectionQuota) full(l *listener) (full bool, changed chan struct{}) {
 // maximum and false.
 func (q *connectionQuota) enter(l *listener, a netip.Addr) (most int, ok bool) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	most, bounded := q.byHost[a]
 	if !bounded {
 		most, bounded = max(q.limits.PerIP, 0), q.limits.PerIP != 0
 	}
 	if bounded && q.byAddr[a] >= most {
-		q.mu.Unlock()
 		return most, false
 	}
 	q.byAddr[a]++
 	q.total++
 	q.per[l]++
-	over := q.limits.Connections > 0 && q.total > q.limits.Connections
-	q.mu.Unlock()
-	if over {
-		q.s.closeLongestIdle(q)
-	}
 	return 0, true
 }
 

@@ -52,11 +52,49 @@ func TestOnlyListenerIsLimited(t *testing.T) {
 func TestBudgetsAreSeparate(t *testing.T) {
 	w := startCombined(t, Config{QueuedBytes: 100_000})
 	body := make([]byte, 200_000)
-	w.dialTo("BROKER").send(frame(echoKey, 0, 1, false, body)[:100])
+	w.dialTo("BROKER").send(frame(echoKey, 0, 1, false, body)[:100_000])
 	eventually(t, "the budget is taken", func() bool { return w.budget.available.Load() < 0 })
 	c := w.dialTo("CONTROLLER")
 	c.send(frame(echoKey, 0, 1, false, body))
 	c.expect(1, string(body))
+}
+
+// open returns the number of a listener's connections.
+func (w *world) open(listener string) int64 { return w.Metrics(listener).Connections.Load() }
+
+// Silent clients on the brokers' own listener must neither use more descriptors than allowed, nor
+// displace a connection that is in use, nor keep another one out.
+func TestDescriptorsOfSharedListener(t *testing.T) {
+	const most = 16
+	w := startCombined(t, Config{BrokerDescriptors: most, ControllerDescriptors: most, turnover: time.Nanosecond})
+	for _, listener := range []string{"BROKER", "CONTROLLER"} {
+		node := w.dialTo(listener).ping()
+		for range 3 * most {
+			w.dialTo(listener)
+		}
+		w.dialTo(listener).ping()
+		node.ping()
+		eventually(t, "the connections are within the limit", func() bool { return w.open(listener) <= most })
+	}
+	if n := strings.Count(w.log.String(), "raise the limit of open files"); n != 2 {
+		t.Errorf("%d warnings, want one for the broker and one for the controller", n)
+	}
+}
+
+// Clients on a listener of their own wait, and make room for brokers.
+func TestDescriptorsOfSeparateListeners(t *testing.T) {
+	w := start(t, Config{BrokerDescriptors: 3, turnover: time.Nanosecond,
+		Listeners: []Listener{{Name: "CLIENTS", Host: "127.0.0.1"}, {Name: "BROKERS", Host: "127.0.0.1", Protected: true}}}, nil)
+	first := w.dialTo("BROKERS").ping()
+	w.dialTo("CLIENTS").ping()
+	w.dialTo("CLIENTS").ping()
+	if full, _ := w.quota.full(w.listeners[0]); !full {
+		t.Error("the clients' listener would accept another connection")
+	}
+	w.dialTo("BROKERS").ping()
+	w.dialTo("BROKERS").ping()
+	eventually(t, "the clients are disconnected", func() bool { return w.open("CLIENTS") == 0 })
+	first.ping()
 }
 
 func TestAcceptErrorsAreLoggedRarely(t *testing.T) {

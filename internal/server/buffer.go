@@ -75,6 +75,7 @@ func (b *buffer) put() {
 // few slow senders of such frames would keep all other producers waiting.
 type budget struct {
 	limited   bool
+	half      int64
 	available atomic.Int64
 
 	mu      sync.Mutex // guards huge and waiting
@@ -83,7 +84,7 @@ type budget struct {
 }
 
 func newBudget(bytes int64) *budget {
-	b := &budget{limited: bytes > 0, huge: bytes - bytes/2, waiting: map[*conn]struct{}{}}
+	b := &budget{limited: bytes > 0, half: bytes / 2, huge: bytes - bytes/2, waiting: map[*conn]struct{}{}}
 	b.available.Store(bytes)
 	return b
 }
@@ -110,10 +111,18 @@ func (b *budget) try(c *conn, n int) bool {
 	return true
 }
 
-func (b *budget) take(n int) bool {
+// tryPart takes n bytes for the beginning of a frame, if that leaves more than half of the budget.
+func (b *budget) tryPart(n int) bool {
+	return !b.limited || n <= maxPooled && b.takeAbove(n, b.half+int64(n))
+}
+
+func (b *budget) take(n int) bool { return b.takeAbove(n, 0) }
+
+// takeAbove takes n bytes if more than least are available.
+func (b *budget) takeAbove(n int, least int64) bool {
 	for {
 		a := b.available.Load()
-		if a <= 0 {
+		if a <= least {
 			return false
 		}
 		if b.available.CompareAndSwap(a, a-int64(n)) {

@@ -53,8 +53,9 @@ type conn struct {
 	// lastSize is the size of the last frame above 16 KB, or 0 if there was none recently. It is
 	// used to predict the size of the next one.
 	lastSize int
-	quiet    int // number of small frames since then
-	budgeted int // number of bytes of win that count towards the server's budget
+	quiet    int  // number of small frames since then
+	budgeted int  // number of bytes of win that count towards the server's budget
+	partial  bool // budgeted is only a part of what the first frame needs
 	maxFrame int32
 	// now is the time of the last wake-up. It is the receive time of all requests from a single
 	// read.
@@ -96,7 +97,8 @@ type conn struct {
 	draining atomic.Bool
 	opened   atomic.Bool           // the handshake is complete
 	dead     atomic.Pointer[error] // why the connection must be closed immediately
-	active   atomic.Int64          // time of the last progress, in Unix milliseconds
+	active   atomic.Int64          // stamp of the last progress
+	served   atomic.Bool           // a request was handled, after the login if there is one
 	idle     wheelNode
 	mute     wheelNode
 	loginEnd wheelNode
@@ -148,7 +150,7 @@ const (
 var (
 	errStopped   = errors.New("the server is stopping")
 	errIdle      = errors.New("idle for too long")
-	errMakeRoom  = errors.New("closed to make room for a connection to a protected listener")
+	errMakeRoom  = errors.New("closed to make room for a connection that may come from a node")
 	errAskedFor  = errors.New("the request requires closing the connection")
 	errShortFile = errors.New("file is shorter than the range to send")
 )
@@ -172,7 +174,7 @@ func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn 
 		waking: make(chan struct{}, 1), countKey: -1,
 	}
 	c.wakeFunc = c.wake
-	c.active.Store(time.Now().UnixMilli())
+	c.active.Store(stamp(time.Now()))
 	return c
 }
 
@@ -329,8 +331,17 @@ func (c *conn) resetIfIdle() {
 
 // idleFor reports whether the last request and the last response are both at least d old.
 func (c *conn) idleFor(d time.Duration) bool {
-	return time.Since(c.lastSent) >= d && time.Since(time.UnixMilli(c.active.Load())) >= d
+	return time.Since(c.lastSent) >= d && time.Since(c.lastActive()) >= d
 }
+
+// epoch is the origin of stamps.
+var epoch = time.Now()
+
+// stamp returns a time in one word. It uses the monotonic clock, because a step of the wall clock
+// must not make every connection idle.
+func stamp(t time.Time) int64 { return int64(t.Sub(epoch)) }
+
+func (c *conn) lastActive() time.Time { return epoch.Add(time.Duration(c.active.Load())) }
 
 // wake makes the connection's goroutine check everything again. It doesn't block and may be called
 // from any goroutine.
@@ -372,10 +383,7 @@ type idleWatch conn
 
 func (i *idleWatch) due(now time.Time) time.Time {
 	c := (*conn)(i)
-	end := time.UnixMilli(c.active.Load()).Add(c.s.cfg.IdleTime)
-	// active only contains wall time, because it must fit in one word. Ignore the monotonic clock
-	// in now.
-	if left := end.Sub(now.Round(0)); left > 0 {
+	if left := c.s.cfg.IdleTime - max(now.Sub(c.lastActive()), 0); left > 0 {
 		return now.Add(left)
 	}
 	c.kill(errIdle)
@@ -471,122 +479,13 @@ func (c *conn) received(n int, now time.Time) {
 	c.w += n
 	c.bytesIn += int64(n)
 	if before>>14 != (c.w-c.r)>>14 || c.complete() {
-		c.active.Store(now.UnixMilli())
+		c.active.Store(stamp(now))
 	}
 }
 
 // complete reports whether the window starts with a complete request.
 func (c *conn) complete() bool {
 	return c.w-c.r >= 4 && c.w-c.r-4 >= int(int32(binary.BigEndian.Uint32(c.win.b[c.r:])))
-}
-
-// reserve makes room in the window for the rest of its first frame and returns false if the budget
-// is exhausted, in which case the connection has to wait.
-func (c *conn) reserve() bool {
-	if c.win == nil {
-		return true // readInto allocates a window
-	}
-	have, need := c.w-c.r, window
-	if have >= 4 {
-		need = 4 + int(binary.BigEndian.Uint32(c.win.b[c.r:])) // handleFrames has already checked the size
-		if need > window {
-			need += ahead
-		}
-	}
-	if c.raw == nil && have < 4 {
-		need = 4
-	}
-	if need <= len(c.win.b)-c.r && c.w < len(c.win.b) {
-		return true
-	}
-	if need > len(c.win.b) && !c.widen(need) {
-		return false
-	}
-	if c.r > 0 {
-		copy(c.win.b, c.win.b[c.r:c.w])
-		c.r, c.w = 0, have
-	}
-	return true
-}
-
-// widen replaces the window with one that has room for need bytes and returns false if the budget
-// is exhausted.
-func (c *conn) widen(need int) bool {
-	_, size := classOf(need)
-	if size > maxPooled {
-		size = need
-	}
-	take := size
-	if take <= window {
-		take = 0
-	}
-	if take > c.budgeted {
-		// Release the connection's old share first. Otherwise connections that each hold a part of
-		// the budget could wait for each other forever.
-		c.budget.release(c.budgeted)
-		c.budgeted = 0
-		if !c.budget.try(c, take) {
-			return false
-		}
-		c.budgeted = take
-	}
-	wider := getBuffer(need)
-	have := copy(wider.b, c.win.b[c.r:c.w])
-	c.win.put()
-	c.win, c.r, c.w = wider, 0, have
-	return true
-}
-
-// readInto returns the memory for the next read. If there is no window, it gets one from the pool.
-// If the connection recently sent a large frame, the new window has room for another one, allowing
-// frames up to 256 KB to be parsed in place. A read ends shortly after the end of a large frame, so
-// there is little data to move to the front later, and the front stays in the CPU cache.
-func (c *conn) readInto() []byte {
-	if c.win == nil {
-		size := window
-		if c.raw == nil {
-			size = wrapped
-		}
-		if c.lastSize > 0 && c.lastSize+ahead <= inPlace {
-			_, large := classOf(c.lastSize + ahead)
-			if c.budget.try(c, large) {
-				size, c.budgeted = large, large
-			} else {
-				c.budget.forget(c)
-			}
-		}
-		c.win, c.r, c.w = getBuffer(size), 0, 0
-	}
-	end := len(c.win.b)
-	switch {
-	case c.w-c.r >= 4:
-		if size := 4 + int(binary.BigEndian.Uint32(c.win.b[c.r:])); size > window {
-			end = min(end, c.r+size+ahead)
-		}
-	case c.lastSize > window && end > window:
-		end = min(end, c.r+c.lastSize+ahead)
-	}
-	return c.win.b[c.w:max(end, c.w+1)]
-}
-
-// nothingToRead returns an empty window to the pool before the connection waits, so an idle
-// connection needs no memory for it.
-func (c *conn) nothingToRead() {
-	if c.r == c.w {
-		c.dropWindow()
-	}
-}
-
-func (c *conn) dropWindow() {
-	if c.win == nil {
-		return
-	}
-	c.win.put()
-	c.win, c.r, c.w = nil, 0, 0
-	if c.budgeted > 0 {
-		c.budget.release(c.budgeted)
-		c.budgeted = 0
-	}
 }
 
 // handleFrames calls the handlers for all complete requests in the window, stopping early if the
@@ -665,6 +564,9 @@ func (c *conn) handle(frame []byte) error {
 		return &refusal{err}
 	}
 	c.countRequest(h.key)
+	if !c.served.Load() && !c.stranger() {
+		c.served.Store(true)
+	}
 	if c.hasClientID != (h.clientID != nil) || c.clientID != string(h.clientID) {
 		c.clientID, c.hasClientID = string(h.clientID), h.clientID != nil
 	}

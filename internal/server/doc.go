@@ -5,8 +5,10 @@
 // The package guarantees:
 //
 //   - A peer can't make the server allocate memory just by announcing a large frame. A frame's size
-//     is first checked against MaxRequestBytes, and frames above 16 KB wait for the node's budget
-//     (QueuedBytes).
+//     is first checked against MaxRequestBytes. Its memory then grows with the bytes that arrive,
+//     and above 16 KB it waits for the node's budget (QueuedBytes, window.go).
+//   - Connections stay within their file descriptors, and other nodes can still connect when these
+//     are used up (descriptors.go).
 //   - The handlers of a connection run one after the other, in the order of the requests, and the
 //     responses are sent in the same order. Waits overlap, however: after a handler returns a
 //     Pending, the next requests can be handled, up to MaxInFlight.

@@ -179,8 +179,8 @@ func (c *conn) adoptLogin() {
 		c.info.Principal = id.Principal // reauthentication can't change it
 		c.s.wheel.remove(&c.loginEnd)
 		c.budget.forget(c)
-		c.budget.release(c.budgeted)
-		c.budget, c.budgeted, c.maxFrame = c.l.budget, 0, c.s.cfg.MaxRequestBytes
+		c.releaseShare()
+		c.budget, c.maxFrame = c.l.budget, c.s.cfg.MaxRequestBytes
 	}
 	c.info.Token = id.Token
 	if c.login.Permanent() {

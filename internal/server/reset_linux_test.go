@@ -18,7 +18,7 @@ func idle(t *testing.T, s *Server) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for c := range s.conns {
-			if time.Since(time.UnixMilli(c.active.Load())) < 2*resetAfter {
+			if time.Since(c.lastActive()) < 2*resetAfter {
 				return false
 			}
 		}
@@ -79,6 +79,7 @@ func TestOnlyIdleConnectionsAreReset(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := &conn{tcp: tcp, now: time.Now().Add(time.Hour)} // a busy machine must not make it idle
+		c.active.Store(stamp(time.Now().Add(-time.Hour)))
 		use(c)
 		c.resetIfIdle()
 		if err := tcp.Close(); err != nil {
@@ -89,6 +90,6 @@ func TestOnlyIdleConnectionsAreReset(t *testing.T) {
 		}
 	}
 	f("idle", func(*conn) {}, syscall.ECONNRESET)
-	f("request", func(c *conn) { c.active.Store(c.now.UnixMilli()) }, io.EOF)
+	f("request", func(c *conn) { c.active.Store(stamp(c.now)) }, io.EOF)
 	f("small response", func(c *conn) { c.sent(10) }, io.EOF)
 }

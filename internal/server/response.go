@@ -2,6 +2,8 @@ package server
 
 import (
 	"encoding/binary"
+	"errors"
+	"syscall"
 	"time"
 
 	"github.com/highwater/highwater/internal/rpc"
@@ -191,17 +193,26 @@ func (c *conn) putBytes(b []byte) error {
 // copied, if the file and the connection support it. Otherwise putRange reads the range into out.
 func (c *conn) putRange(p *rpc.Part) error {
 	size := p.Len()
+	var off int64
 	if c.raw != nil && size >= copyRange {
 		if fd, pos, ok := p.Fd(); ok {
 			if err := c.writeOut(true); err != nil {
 				return err
 			}
-			sent, err := c.raw.Sendfile(fd, pos, size)
-			c.l.metrics.FileBytesOut.Add(sent)
-			return err
+			var err error
+			off, err = c.raw.Sendfile(fd, pos, size)
+			c.l.metrics.FileBytesOut.Add(off)
+			// sendfile(2) advises copying after these errors. They may only concern this file
+			// system.
+			if !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+				return err
+			}
+			if !c.s.copiesFiles.Swap(true) {
+				c.s.log.Warn("sendfile is not supported for a log file; copying records instead, which takes more CPU time", "error", err)
+			}
 		}
 	}
-	for off, left := int64(0), size; left > 0; {
+	for left := size - int(off); left > 0; {
 		n := min(left, chunk)
 		if err := c.space(n); err != nil {
 			return err
@@ -272,6 +283,6 @@ func (c *conn) sent(n int) {
 	c.bytesOut += int64(n)
 	c.lastSent = c.now
 	if n >= window {
-		c.active.Store(time.Now().UnixMilli())
+		c.active.Store(stamp(time.Now()))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"runtime"
@@ -32,6 +33,10 @@ type Config struct {
 	IdleTime        time.Duration // connections.max.idle.ms; <= 0 means no limit
 	Limits          Limits
 	QuotaWindow     quota.Window // for the creation rates; zero means Kafka's default
+	// BrokerDescriptors and ControllerDescriptors limit the connections of all the broker's and all
+	// the controller's listeners, whatever Limits allows. 0 means no limit. See descriptors.go.
+	BrokerDescriptors, ControllerDescriptors int
+	turnover                                 time.Duration // tests set it; 0 means defaultTurnover
 	// MaxInFlight is the maximum number of outstanding requests per connection. 0 means 64.
 	MaxInFlight int
 	// HandshakeTime limits the time from a client's first byte to the end of its TLS handshake and
@@ -50,7 +55,7 @@ type Listener struct {
 	Port       int    // 0 lets the system choose a port; see Server.Addr
 	Controller bool   // one of controller.listener.names
 	// Protected is meant for the inter-broker listener. It accepts connections even when
-	// Limits.Connections is reached. For each of them, the server closes the longest idle
+	// Limits.Connections is reached. For each of them, the server closes a long idle
 	// connection of another listener. It has no effect on a broker's only listener.
 	Protected bool
 	Table     *rpc.Table
@@ -105,6 +110,8 @@ type Server struct {
 	// brokerListeners is the number of listeners that aren't the controller's.
 	brokerListeners atomic.Int32
 
+	copiesFiles atomic.Bool // sendfile was unsupported, and that is logged
+
 	nextID    atomic.Int64
 	accepting sync.WaitGroup
 	serving   sync.WaitGroup
@@ -134,9 +141,10 @@ type listener struct {
 	socket  *net.TCPListener
 	addr    netip.AddrPort
 	metrics Metrics
-	started bool          // guarded by s.mu, like removed
-	removed bool          // Remove was called, so the listener accepts no more connections
-	stop    chan struct{} // closed when the listener or the server stops
+	started bool               // guarded by s.mu, like removed
+	removed bool               // Remove was called, so the listener accepts no more connections
+	conns   map[*conn]struct{} // the listener's part of s.conns; guarded by s.mu
+	stop    chan struct{}      // closed when the listener or the server stops
 
 	created   quota.Rate   // of new connections
 	lingering atomic.Int32 // connections that pace has refused but not closed yet
@@ -165,7 +173,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 		loginBudget:    newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}
 	s.controllerBudget = newBudget(cfg.QueuedBytes)
-	s.quota, s.controllerQuota = newConnectionQuota(cfg.Limits, s), newConnectionQuota(cfg.Limits, s)
+	s.quota, s.controllerQuota = newConnectionQuota(s, cfg.BrokerDescriptors), newConnectionQuota(s, cfg.ControllerDescriptors)
 	for i := range cfg.Listeners {
 		l, err := s.newListenerLocked(cfg.Listeners[i])
 		if err != nil {
@@ -183,7 +191,7 @@ func (s *Server) newListenerLocked(o Listener) (*listener, error) {
 	if s.findLocked(o.Name) != nil {
 		return nil, fmt.Errorf("listeners: each listener must have a different name, but two are called %s", o.Name)
 	}
-	l := &listener{Listener: o, s: s, budget: s.budget, quota: s.quota, stop: make(chan struct{})}
+	l := &listener{Listener: o, s: s, budget: s.budget, quota: s.quota, conns: map[*conn]struct{}{}, stop: make(chan struct{})}
 	if o.Controller {
 		l.budget, l.quota = s.controllerBudget, s.controllerQuota
 	}
@@ -288,12 +296,7 @@ func (s *Server) Remove(name string) error {
 	l.removed = true
 	close(l.stop)
 	err := l.socket.Close()
-	var left []*conn
-	for c := range s.conns {
-		if c.l == l {
-			left = append(left, c)
-		}
-	}
+	left := slices.Collect(maps.Keys(l.conns))
 	s.mu.Unlock()
 	for _, c := range left {
 		c.drain()
@@ -411,7 +414,7 @@ func (s *Server) add(c *conn) bool {
 	if s.state != listening || c.l.removed {
 		return false
 	}
-	s.conns[c] = struct{}{}
+	s.conns[c], c.l.conns[c] = struct{}{}, struct{}{}
 	s.serving.Add(1)
 	return true
 }
@@ -419,6 +422,7 @@ func (s *Server) add(c *conn) bool {
 func (s *Server) remove(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
+	delete(c.l.conns, c)
 	s.checkDrainedLocked()
 	s.mu.Unlock()
 	s.serving.Done()
@@ -432,21 +436,4 @@ func (s *Server) checkDrainedLocked() {
 			close(s.drained)
 		}
 	}
-}
-
-// closeLongestIdle makes room for a connection on a protected listener by closing the longest idle
-// connection of the other listeners that q limits. It returns false if there is none.
-func (s *Server) closeLongestIdle(q *connectionQuota) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var oldest *conn
-	for c := range s.conns {
-		if c.l.quota == q && !c.l.Protected && c.dead.Load() == nil && (oldest == nil || c.active.Load() < oldest.active.Load()) {
-			oldest = c
-		}
-	}
-	if oldest != nil {
-		oldest.kill(errMakeRoom)
-	}
-	return oldest != nil
 }

@@ -21,7 +21,8 @@ type creationRates struct {
 
 const (
 	maxAddresses = 1 << 14 // addresses whose rate is measured; about 8 MB
-	// maxLingering limits the file descriptors of refused connections. More are closed at once.
+	// maxLingering limits the file descriptors of refused connections, as does a 32nd of those for
+	// the served ones. More are closed at once.
 	maxLingering = 256
 	// resolveTime limits how long name servers can delay SetAddressRates.
 	resolveTime = 2 * time.Second
@@ -70,7 +71,7 @@ func (l *listener) pace(nc *net.TCPConn) bool {
 	}
 	l.metrics.Rejected.Add(1)
 	s.loud.say(slog.LevelInfo, "rejected connection, because its address exceeds connection_creation_rate", "listener", l.Name, "remote", remote.String())
-	if l.lingering.Load() >= maxLingering {
+	if n, most := int(l.lingering.Load()), l.quota.descriptors; n >= maxLingering || most > 0 && n >= most/32 {
 		_ = nc.Close()
 		return false
 	}

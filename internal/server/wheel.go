@@ -72,7 +72,13 @@ func newWheel(base time.Time) *wheel {
 
 // ticks converts a time to ticks, rounding up to avoid firing too early.
 func (w *wheel) ticks(t time.Time) int64 {
-	return int64((t.Sub(w.base) + time.Millisecond - 1) / time.Millisecond)
+	const century = 100 * 365 * 24 * time.Hour
+	d := t.Sub(w.base)
+	if t == t.Round(0) { // only wall time, which may have been stepped since base
+		now := time.Now()
+		d = now.Sub(w.base) + min(max(t.Sub(now), -century), century)
+	}
+	return int64((min(d, century) + time.Millisecond - 1) / time.Millisecond)
 }
 
 // add adds n or moves it if it is already in the wheel.
