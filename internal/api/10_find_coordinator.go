@@ -93,7 +93,7 @@ func (b *Broker) coordinator(r *rpc.Request, kind int8, key string) (kmsg.FindCo
 		b.AutoCreate(nil, []string{topic})
 		return node, kerr.CoordinatorNotAvailable
 	}
-	p, _ := t.Partition(kafka.CoordinatorPartition(key, int32(t.Len())))
+	p, _ := t.Partition(b.CoordinatorPartition(t, key))
 	e, ok := leaderEndpoint(image, r.Conn.Listener, &p)
 	if !ok {
 		return node, kerr.CoordinatorNotAvailable

@@ -75,7 +75,7 @@ func (g *Groups) describeAllShared(r *rpc.Request, asked *atomic.Int64, out *kms
 	var topics []sharedTopic
 	g.Shards.Do(g.Shards.Partition(out.GroupID), func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
 		topics = s.SharedPartitions(out.GroupID)
-		return coordinator.Answer(call, nil)
+		return coordinator.AnswerAtOnce(call, nil)
 	}, func(_ kmsg.Response, err error) {
 		if err != nil {
 			out.ErrorCode, out.ErrorMessage = kerr.Code(err), kerr.Message(err)

@@ -38,6 +38,8 @@ type Broker struct {
 	// AskTransaction is called before the first batch of a transaction is appended. Without it,
 	// transactional batches are refused.
 	AskTransaction AskTransaction
+	// CoordinatorPartition returns the partition of an internal topic that holds a key's state.
+	CoordinatorPartition func(t *metadata.Topic, key string) int32
 	// ShareStates reaches the share coordinators.
 	ShareStates ShareStates
 	// Authorize is called before each operation. nil allows everything.

@@ -53,7 +53,8 @@ func newWorld(t testing.TB) *world {
 	o.Alter = func(_ *replica.Replica, c *replication.ISRChange) { w.alters = append(w.alters, c) }
 	w.set = replica.NewSet(o)
 	w.Broker = &Broker{
-		ID: 1, ClusterID: "cluster", Replicas: func() *replica.Set { return w.set }, Image: w.set.Image,
+		CoordinatorPartition: func(t *metadata.Topic, key string) int32 { return kafka.CoordinatorPartition(key, int32(t.Len())) },
+		ID:                   1, ClusterID: "cluster", Replicas: func() *replica.Set { return w.set }, Image: w.set.Image,
 		Random:   func(n int) int { return n - 1 },
 		Sessions: NewSessions(10, rand.New(rand.NewPCG(1, 2))),
 		Limits:   Limits{FetchMaxBytes: 55 << 20, MaxRequestPartitionSize: 2000, RequestTimeout: 30 * time.Second},

@@ -434,6 +434,10 @@ func (c *Controller) createPartitions(x *Context, t *kmsg.CreatePartitionsReques
 		return nil, kerr.InvalidPartitions.With("Topic already has %d partition(s).", start)
 	case int(t.Count) < start:
 		return nil, kerr.InvalidPartitions.With("The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, start, t.Count)
+	case kafka.IsInternalTopic(t.Topic):
+		// Kafka accepts this, and loses the state at the next restart.
+		return nil, kerr.InvalidPartitions.With("The internal topic %s must keep its %d partition(s). "+
+			"With another number, groups and transactions would no longer find their state.", t.Topic, start)
 	}
 	n := int(t.Count) - start
 	if t.Assignment != nil && len(t.Assignment) != n {

@@ -20,6 +20,10 @@ type Shard interface {
 	// EndTransaction applies a transaction marker in the partition's log. It commits or discards
 	// the records of the producer's open transaction.
 	EndTransaction(producer kafka.ProducerID, epoch kafka.ProducerEpoch, committed bool)
+	// Appended is called after each operation. All records so far lie below end.
+	Appended(end kafka.Offset)
+	// Committed is called with the high watermark, before the replies that waited for it are sent.
+	Committed(highWatermark kafka.Offset)
 	// Loaded is called once, after the whole log has been replayed. Operations are only called
 	// after that.
 	Loaded(now time.Time, image *metadata.Image) Result
@@ -82,6 +86,9 @@ type Result struct {
 	// Replies are sent once Records, and everything that this shard wrote before, are committed. If
 	// the append fails, the calls receive an error instead.
 	Replies []Reply
+	// AtOnce sends Replies without that wait. It is for operations that write nothing, and whose
+	// replies don't depend on uncommitted records; see Uncommitted.
+	AtOnce bool
 	// Refused is called if the log rejects Records, for example because they are too large. err is
 	// the error that clients should receive. In this case, Replies are not sent. Without Refused,
 	// they are replaced by errors, and if Applied is set, the shard is reloaded.
@@ -109,6 +116,16 @@ type Marker struct {
 // Answer returns a Result that only sends a response.
 func Answer(to Call, response kmsg.Response) Result {
 	return Result{Replies: []Reply{{To: to, Response: response}}}
+}
+
+// AnswerAtOnce is like Answer, but doesn't wait for the records of other operations.
+func AnswerAtOnce(to Call, response kmsg.Response) Result {
+	return Result{Replies: []Reply{{To: to, Response: response}}, AtOnce: true}
+}
+
+// RefuseAtOnce is like Refuse, but doesn't wait for the records of other operations.
+func RefuseAtOnce(to Call, err error) Result {
+	return Result{Replies: []Reply{{To: to, Err: err}}, AtOnce: true}
 }
 
 // Refuse returns a Result that only sends an error for the whole request.

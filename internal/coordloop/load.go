@@ -22,7 +22,7 @@ type loader struct {
 	// these values.
 	offset  schema.Record
 	records int
-	unknown int // number of records with types that this version doesn't support
+	unknown int // number of records with types or versions that this version doesn't support
 	began   time.Time
 }
 
@@ -45,7 +45,7 @@ func (r *Runner[S]) load(now time.Time, log *storage.Log) (done bool, err error)
 	end := log.EndOffset()
 	if r.next >= end {
 		if l.unknown > 0 {
-			r.log.Warn("ignored coordinator records of unknown types; a newer version may have written them", "records", l.unknown)
+			r.log.Warn("ignored coordinator records of unknown types or versions; a newer version may have written them", "records", l.unknown)
 		}
 		if l.records > 0 {
 			r.log.Info("loaded coordinator", "records", l.records, "took", now.Sub(l.began))
@@ -130,6 +130,12 @@ func (r *Runner[S]) replayBatch(b record.Batch) error {
 		if x.Value != nil {
 			value, version, err := schema.ReadValueOver(l.offset, r.opts.Records, key.Info().ID, x.Value)
 			if err != nil {
+				// As in Kafka, only the transaction coordinator goes on without such a value.
+				var unknown *schema.VersionError
+				if errors.As(err, &unknown) && r.opts.Records == schema.LogTransaction {
+					l.unknown++
+					continue
+				}
 				return err
 			}
 			if _, ok := value.(*schema.OffsetCommitValue); ok {

@@ -2,6 +2,8 @@ package coordloop
 
 import (
 	"errors"
+	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,9 +22,9 @@ type Loop[S coordinator.Shard] struct {
 	opts Options[S]
 	// loading limits the number of shards that load their log concurrently because each needs a
 	// buffer.
-	loading    chan struct{}
-	partitions atomic.Int32
-	running    sync.WaitGroup
+	loading chan struct{}
+	layout  atomic.Pointer[layout]
+	running sync.WaitGroup
 
 	mu      sync.RWMutex
 	stopped bool
@@ -30,17 +32,39 @@ type Loop[S coordinator.Shard] struct {
 	byID    map[int32]*shardLoop[S]
 }
 
+// layout is the number of partitions over which the names are spread, and the topic that had them.
+type layout struct {
+	topic      kafka.TopicID
+	partitions int32
+}
+
 // New returns a Loop without shards. partitions is the number of partitions with which the topic
 // will be created, and threads the number of shards that may be loaded concurrently.
 func New[S coordinator.Shard](o Options[S], partitions int32, threads int) *Loop[S] {
 	l := &Loop[S]{opts: o, loading: make(chan struct{}, threads), byID: map[int32]*shardLoop[S]{}, image: metadata.Empty()}
-	l.partitions.Store(partitions)
+	l.layout.Store(&layout{partitions: partitions})
 	return l
 }
 
 // Partition returns the partition whose shard contains a group or a transactional id.
 func (l *Loop[S]) Partition(name string) int32 {
-	return kafka.CoordinatorPartition(name, l.partitions.Load())
+	return kafka.CoordinatorPartition(name, l.layout.Load().partitions)
+}
+
+// PartitionIn is like Partition for a caller whose metadata contains the topic, and may be newer
+// than the Loop's.
+func (l *Loop[S]) PartitionIn(t *metadata.Topic, name string) int32 {
+	return kafka.CoordinatorPartition(name, l.partitions(t))
+}
+
+// partitions returns the number of partitions that the topic had when this process first saw it.
+// Kafka's controller can add more. Using those would move most names away from their state, and
+// Kafka's brokers don't use them either until they restart.
+func (l *Loop[S]) partitions(t *metadata.Topic) int32 {
+	if old := l.layout.Load(); old.topic != t.ID {
+		l.layout.CompareAndSwap(old, &layout{t.ID, int32(t.Len())})
+	}
+	return l.layout.Load().partitions
 }
 
 // Led returns the partitions whose shard is on this broker, in ascending order. This includes
@@ -101,7 +125,7 @@ func (l *Loop[S]) Update(at *replica.Replica) {
 // MetadataChanged passes a new image to all shards.
 func (l *Loop[S]) MetadataChanged(image *metadata.Image, changes *metadata.Changes) {
 	if t := image.Topic(l.opts.Topic); t != nil {
-		l.partitions.Store(int32(t.Len()))
+		l.partitions(t)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,7 +161,7 @@ type shardLoop[S coordinator.Shard] struct {
 	runner *Runner[S]
 	wake   chan struct{} // capacity 1: there are events, the high watermark has advanced, or the shard has ended
 	began  time.Time     // start of the last load
-	unread int           // number of consecutive loads that failed to read the log
+	unread int           // number of loads begun since the log was last read to its end
 
 	mu     sync.Mutex
 	ended  bool
@@ -201,7 +225,7 @@ func (s *shardLoop[S]) run() {
 	s.runner.at.Watch(watch)
 	defer watch.Unwatch()
 
-	err := s.load()
+	err := s.guard(s.load)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var events []event[S]
@@ -210,26 +234,49 @@ func (s *shardLoop[S]) run() {
 			break
 		}
 		if err != nil {
-			err = s.reload(events, err)
+			err = s.guard(func() error { return s.reload(events, err) })
 			continue
 		}
-		if due := s.runner.Deadline(); due.IsZero() {
-			timer.Stop()
-		} else {
-			timer.Reset(time.Until(due))
-		}
-		select {
-		case <-s.wake:
-		case <-timer.C:
-		}
-		var running bool
-		if events, running = s.take(events); !running {
-			err = ErrEnded
-		} else {
-			err = s.turn(events)
-		}
+		err = s.guard(func() error {
+			s.sleep(timer)
+			var running bool
+			if events, running = s.take(events); !running {
+				return ErrEnded
+			}
+			return s.turn(events)
+		})
 	}
 	s.finish(events)
+}
+
+// guard calls f, and turns a panic into an error after which the shard is loaded again. The
+// request that caused the panic fails. Other shards don't notice anything.
+func (s *shardLoop[S]) guard(f func() error) (err error) {
+	defer func() {
+		p := recover()
+		if p == nil {
+			return
+		}
+		s.runner.log.Error("coordinator failed because of a bug; loading it again", "panic", p, "stack", string(debug.Stack()))
+		s.runner.reply(coordinator.Reply{To: s.runner.running, Err: kerr.UnknownServerError})
+		if err = ErrReload; s.unread > 0 {
+			err = fmt.Errorf("panic: %v", p) // the log itself causes it, so wait longer each time
+		}
+	}()
+	return f()
+}
+
+// sleep waits until there may be something to do.
+func (s *shardLoop[S]) sleep(timer *time.Timer) {
+	if due := s.runner.Deadline(); due.IsZero() {
+		timer.Stop()
+	} else {
+		timer.Reset(time.Until(due))
+	}
+	select {
+	case <-s.wake:
+	case <-timer.C:
+	}
 }
 
 // turn processes the queued events and all resulting work. It clears each event that the runner has
@@ -254,7 +301,7 @@ func (s *shardLoop[S]) turn(events []event[S]) error {
 
 // load loads the shard and then allows requests.
 func (s *shardLoop[S]) load() error {
-	s.began = time.Now()
+	s.began, s.unread = time.Now(), s.unread+1
 	s.loop.loading <- struct{}{}
 	defer func() { <-s.loop.loading }()
 	for {
@@ -316,8 +363,7 @@ func (s *shardLoop[S]) reload(events []event[S], cause error) error {
 	s.runner.End(kerr.NotCoordinator)
 	s.runner.Reset()
 	if !errors.Is(cause, ErrReload) {
-		pause := min(reloadPause<<s.unread, maxReloadPause)
-		s.unread = min(s.unread+1, 10)
+		pause := min(reloadPause<<min(max(s.unread-1, 0), 10), maxReloadPause)
 		s.runner.log.Error("could not load coordinator; its clients have to wait", "error", cause, "retryIn", pause)
 		s.pause(pause)
 	} else if time.Since(s.began) < reloadPause {

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/replication"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -35,6 +36,10 @@ type Options[S coordinator.Shard] struct {
 	// AllInSync makes appends fail while fewer than min.insync.replicas replicas are in sync. Each
 	// operation is then appended separately, before the shard applies it.
 	AllInSync bool
+	// FailFast makes waiting requests fail as soon as fewer than min.insync.replicas replicas are in
+	// sync, because the high watermark stands still then. It is for coordinators that serve other
+	// brokers: these send the requests for all partitions over one connection.
+	FailFast bool
 	// WriteTimeout limits how long a response waits for its records to be committed.
 	WriteTimeout time.Duration
 	// LoadBytes is the read size used for loading the log.
@@ -80,7 +85,12 @@ type Runner[S coordinator.Shard] struct {
 
 	lastCall coordinator.Call
 	calls    map[coordinator.Call]Done
+	running  coordinator.Call // whose operation Do is running, if any
 	loader   loader
+	// ready contains the replies that don't wait for the high watermark.
+	ready []coordinator.Reply
+	// rests is when the next Turn is due if the last one has left work undone, and otherwise zero.
+	rests time.Time
 	// held contains results waiting for the high watermark, in ascending order of end.
 	held []held
 }
@@ -118,8 +128,10 @@ func (r *Runner[S]) Start(now time.Time, image *metadata.Image) error {
 // Runner ends.
 func (r *Runner[S]) Do(now time.Time, op Operation[S], done Done) error {
 	r.lastCall++
-	r.calls[r.lastCall] = done
-	return r.carryOut(now, op(r.shard, now, r.lastCall))
+	r.calls[r.lastCall], r.running = done, r.lastCall
+	err := r.carryOut(now, op(r.shard, now, r.lastCall))
+	r.running = coordinator.NoCall
+	return err
 }
 
 // MetadataChanged passes a new image to the shard.
@@ -127,12 +139,21 @@ func (r *Runner[S]) MetadataChanged(now time.Time, image *metadata.Image, change
 	return r.carryOut(now, r.shard.MetadataChanged(now, image, changes))
 }
 
-// Turn performs all due work: timers, appends, and responses whose records are committed. Call it
+// A turn runs at most turnSteps timers and continuations. The next turn follows after turnRest, or
+// with the next request. So a timer that is always due can't keep the shard from serving requests,
+// or from seeing the time advance. The values are guesses.
+const (
+	turnSteps = 1000
+	turnRest  = time.Millisecond
+)
+
+// Turn performs the due work: timers, appends, and responses whose records are committed. Call it
 // after one or more operations, when the high watermark has advanced, and at Deadline.
 func (r *Runner[S]) Turn(now time.Time) error {
-	for {
+	steps := 0
+	for more := true; more && steps < turnSteps; steps++ {
 		due := r.shard.Deadline()
-		for !due.IsZero() && !due.After(now) {
+		for ; !due.IsZero() && !due.After(now) && steps < turnSteps; steps++ {
 			if err := r.carryOut(now, r.shard.Tick(now)); err != nil {
 				return err
 			}
@@ -141,13 +162,13 @@ func (r *Runner[S]) Turn(now time.Time) error {
 		if err := r.flush(now); err != nil {
 			return err
 		}
-		more, err := r.release(now)
-		if err != nil {
+		var err error
+		if more, err = r.release(now); err != nil {
 			return err
 		}
-		if !more {
-			break
-		}
+	}
+	if r.rests = (time.Time{}); steps >= turnSteps {
+		r.rests = now.Add(turnRest)
 	}
 	r.expire(now)
 	if r.opts.Turned != nil {
@@ -159,6 +180,9 @@ func (r *Runner[S]) Turn(now time.Time) error {
 // Deadline returns the time at which Turn must be called if nothing else happens. The zero value
 // means never.
 func (r *Runner[S]) Deadline() time.Time {
+	if !r.rests.IsZero() {
+		return r.rests
+	}
 	due := r.shard.Deadline()
 	for i := range r.held {
 		if len(r.held[i].replies) > 0 {
@@ -174,7 +198,7 @@ func (r *Runner[S]) Deadline() time.Time {
 // End responds to all pending requests with err. The Runner must not be used afterwards.
 func (r *Runner[S]) End(err error) {
 	calls := r.calls
-	r.calls, r.held = map[coordinator.Call]Done{}, nil
+	r.calls, r.held, r.ready = map[coordinator.Call]Done{}, nil, nil
 	for _, call := range slices.Sorted(maps.Keys(calls)) { // in a fixed order so that simulator runs are reproducible
 		calls[call](nil, err)
 	}
@@ -200,7 +224,11 @@ func (r *Runner[S]) carryOut(now time.Time, res coordinator.Result) error {
 	default:
 		err = r.write(now, &res, res.Records)
 	}
+	r.shard.Appended(r.next)
 	if err == nil {
+		if res.AtOnce {
+			r.ready, res.Replies = append(r.ready, res.Replies...), nil
+		}
 		r.hold(now, res.Replies, res.Then)
 		return nil
 	}
@@ -237,6 +265,12 @@ func (r *Runner[S]) release(now time.Time) (more bool, err error) {
 	if leads, since := r.at.LeadsSince(); !leads || since != r.since {
 		return false, ErrEnded
 	}
+	r.shard.Committed(committed)
+	for i := 0; i < len(r.ready); i++ { // in the simulator, a reply can cause the next request
+		r.reply(r.ready[i])
+	}
+	clear(r.ready)
+	r.ready = r.ready[:0]
 	n := 0
 	for n < len(r.held) && r.held[n].end <= committed {
 		n++
@@ -263,8 +297,12 @@ func (r *Runner[S]) release(now time.Time) (more bool, err error) {
 // expire responds to requests if their records weren't committed in time. The records may still be
 // committed later, so keep the actions that are to follow the commit.
 func (r *Runner[S]) expire(now time.Time) {
+	stuck := false
+	if r.opts.FailFast && len(r.held) > 0 {
+		r.at.InspectLeader(func(l *replication.Leader) { stuck = l.UnderMinISR() })
+	}
 	n := 0
-	for ; n < len(r.held) && !r.held[n].expires.After(now); n++ {
+	for ; n < len(r.held) && (stuck || !r.held[n].expires.After(now)); n++ {
 		for _, reply := range r.held[n].replies {
 			r.reply(coordinator.Reply{To: reply.To, Err: kerr.CoordinatorNotAvailable})
 		}

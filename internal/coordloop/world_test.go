@@ -63,6 +63,10 @@ func (n *notes) EndTransaction(p kafka.ProducerID, _ kafka.ProducerEpoch, commit
 	delete(n.pending, p)
 }
 
+func (n *notes) Appended(kafka.Offset) {}
+
+func (n *notes) Committed(kafka.Offset) {}
+
 func (n *notes) Loaded(time.Time, *metadata.Image) coordinator.Result { return coordinator.Result{} }
 
 func (n *notes) MetadataChanged(time.Time, *metadata.Image, *metadata.Changes) coordinator.Result {

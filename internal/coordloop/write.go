@@ -1,6 +1,7 @@
 package coordloop
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -106,7 +107,9 @@ func (r *Runner[S]) writeMarker(now time.Time, m *coordinator.Marker) error {
 		kind = record.Commit
 	}
 	batch := record.MarkerBatch(0, kafka.NoLeaderEpoch, now.UnixMilli(), m.Producer, m.Epoch, record.Marker{Type: kind, CoordinatorEpoch: m.CoordinatorEpoch})
-	if _, err := r.append(now, batch, replica.AppendOptions{TransactionVersion: m.Version}); err != nil {
+	// A marker that can't be committed must not wait, because the markers of other transactions
+	// come over the same connection.
+	if _, err := r.append(now, batch, replica.AppendOptions{Acks: -1, TransactionVersion: m.Version}); err != nil {
 		return err
 	}
 	r.shard.EndTransaction(m.Producer, m.Epoch, m.Committed)
@@ -151,7 +154,7 @@ func (r *Runner[S]) append(now time.Time, batch []byte, o replica.AppendOptions)
 		return storage.Appended{}, err
 	}
 	defer v.Release()
-	o.Origin, o.Since, o.Acks = record.Coordinator, r.since, 1
+	o.Origin, o.Since, o.Acks = record.Coordinator, r.since, cmp.Or(o.Acks, 1)
 	if r.opts.AllInSync {
 		o.Acks = -1
 	}

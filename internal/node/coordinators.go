@@ -60,6 +60,7 @@ func newCoordinators(n *Node) *coordinators {
 			Turned: func(partition int32, s *txn.Shard) { all.markers.Turn(partition, s) },
 			Topic:  kafka.TransactionStateTopic, Records: schema.LogTransaction,
 			AllInSync:    true,
+			FailFast:     true,
 			BaseSequence: kafka.NoSequence,
 			WriteTimeout: c.Millis("request.timeout.ms"),
 			LoadBytes:    int(c.Int("transaction.state.log.load.buffer.size")),
@@ -90,6 +91,17 @@ func (c *coordinators) update(r *replica.Replica) {
 	case kafka.ShareGroupStateTopic:
 		c.shares.Update(r)
 	}
+}
+
+// partition returns the partition of an internal topic that holds the state of a key.
+func (c *coordinators) partition(t *metadata.Topic, key string) int32 {
+	switch t.Name {
+	case kafka.ConsumerOffsetsTopic:
+		return c.groups.PartitionIn(t, key)
+	case kafka.TransactionStateTopic:
+		return c.txns.PartitionIn(t, key)
+	}
+	return c.shares.PartitionIn(t, key)
 }
 
 func (c *coordinators) metadataChanged(image *metadata.Image, changes *metadata.Changes) {

@@ -19,6 +19,8 @@ import (
 
 // Shards runs operations on this broker's shards. See api.Shards.
 type Shards interface {
+	// PartitionIn returns the partition of the coordinator's topic that holds a key.
+	PartitionIn(t *metadata.Topic, key string) int32
 	Do(partition int32, op func(s *share.Shard, now time.Time, call coordinator.Call) coordinator.Result, done func(kmsg.Response, error))
 }
 
@@ -83,7 +85,7 @@ func (s *States) attempt(c *call) {
 		s.fail(c, kerr.CoordinatorNotAvailable)
 		return
 	}
-	partition := kafka.CoordinatorPartition(c.item.Key.String(), int32(t.Len()))
+	partition := s.opts.Shards.PartitionIn(t, c.item.Key.String())
 	if p, _ := t.Partition(partition); p.Leader != s.opts.ID {
 		if l := (lane{p.Leader, c.api, c.item.Group}); s.enqueue(l, c) {
 			s.sendNext(l)

@@ -30,6 +30,11 @@ func clusterImage(t *testing.T, more ...schema.Record) *metadata.Image {
 	return image
 }
 
+// elsewhere is a broker without shards.
+type elsewhere struct{ Shards }
+
+func (elsewhere) PartitionIn(*metadata.Topic, string) int32 { return 0 }
+
 func item(partition int32) share.Item {
 	return share.Item{Key: share.Key{Group: "g", Topic: metadatatest.TopicID(1), Partition: partition}}
 }
@@ -39,7 +44,7 @@ func TestBatching(t *testing.T) {
 	image, finished := clusterImage(t), 0
 	var sizes []int
 	var responses []func()
-	s := NewStates(Options{ID: 1, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
+	s := NewStates(Options{ID: 1, Shards: elsewhere{}, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
 		items := share.RequestItems(req)
 		sizes = append(sizes, len(items))
 		responses = append(responses, func() { done(share.Response(kmsg.WriteShareGroupState, items), nil) })
@@ -64,7 +69,7 @@ func TestBatching(t *testing.T) {
 func TestRepeatedSummaries(t *testing.T) {
 	image, finished := clusterImage(t), 0
 	var responses []func()
-	s := NewStates(Options{ID: 1, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
+	s := NewStates(Options{ID: 1, Shards: elsewhere{}, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
 		responses = append(responses, func() { done(share.Response(kmsg.ReadShareGroupStateSummary, share.RequestItems(req)), nil) })
 	}})
 	for range 1000 {
@@ -88,7 +93,7 @@ func TestRetries(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			image, began, result := clusterImage(t), time.Now(), make(chan error, 1)
-			s := NewStates(Options{ID: 1, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
+			s := NewStates(Options{ID: 1, Shards: elsewhere{}, Image: func() *metadata.Image { return image }, Send: func(_ kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
 				items := share.RequestItems(req)
 				if time.Since(began) < outage {
 					items[0].Err = failure

@@ -571,7 +571,8 @@ func (b *broker) serve() {
 	r := b.n.c.w.Rand(fmt.Sprintf("broker %d", b.n.id))
 	h := &api.Broker{
 		ID: b.n.id, ClusterID: clusterID, Replicas: func() *replica.Set { return b.replicas }, Image: func() *metadata.Image { return b.image }, Config: properties,
-		Ask: b.ask, AskTransaction: b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, ProducerID: b.producerID,
+		CoordinatorPartition: func(_ *metadata.Topic, key string) int32 { return b.groups.Partition(key) },
+		Ask:                  b.ask, AskTransaction: b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, ProducerID: b.producerID,
 		Random: r.IntN, Sessions: api.NewSessions(1000, r),
 		Limits: api.Limits{FetchMaxBytes: 50 << 20, MaxRequestPartitionSize: 2000, RequestTimeout: 10 * time.Second},
 	}

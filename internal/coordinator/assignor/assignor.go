@@ -107,7 +107,7 @@ func (g *Group) ownersBefore(topics []kafka.TopicID) owners {
 				continue
 			}
 			for _, p := range t.Partitions {
-				if int(p) < len(list) && list[p] == nobody {
+				if p >= 0 && int(p) < len(list) && list[p] == nobody {
 					list[p] = int32(i)
 				}
 			}

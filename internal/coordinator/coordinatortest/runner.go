@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/clocktest"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -34,8 +35,15 @@ type Runner[S coordinator.Shard] struct {
 	// Refuse is the error with which the log rejects the next write. It is then cleared.
 	Refuse error
 
-	waiting []coordinator.Result
-	calls   []*Call
+	committed kafka.Offset
+	waiting   []waiting
+	calls     []*Call
+}
+
+// waiting is a result whose replies are sent once the log is committed up to end.
+type waiting struct {
+	coordinator.Result
+	end kafka.Offset
 }
 
 // Entry is a record or a transaction marker in the log.
@@ -56,7 +64,7 @@ type Call struct {
 
 // New returns a Runner for a shard with an empty log. log determines the types of its records.
 func New[S coordinator.Shard](t testing.TB, log schema.Log, image *metadata.Image, make func() S) *Runner[S] {
-	r := &Runner[S]{t: t, log: log, make: make, image: image, Now: time.UnixMilli(1_700_000_000_000)}
+	r := &Runner[S]{t: t, log: log, make: make, image: image, Now: clocktest.At(time.UnixMilli(1_700_000_000_000), 0)}
 	r.Restart()
 	return r
 }
@@ -67,6 +75,7 @@ func (r *Runner[S]) Restart() {
 	r.waiting = nil
 	r.Shard = r.Rebuild()
 	r.finish(r.Shard.Loaded(r.Now, r.image))
+	r.Shard.Committed(r.committed)
 }
 
 // Rebuild returns a second shard that has replayed the log.
@@ -117,12 +126,15 @@ func (r *Runner[S]) Wait(d time.Duration) {
 			r.t.Fatalf("the shard's deadline stays at %v", due)
 		}
 		if due.After(r.Now) {
-			r.Now = due
+			r.Now = r.Now.Add(due.Sub(r.Now)) // due may be from before a step of the wall clock
 		}
 		r.finish(r.Shard.Tick(r.Now))
 	}
 	r.Now = end
 }
+
+// StepClock sets the wall clock forward by d, or back if d is negative. No time passes.
+func (r *Runner[S]) StepClock(d time.Duration) { r.Now = clocktest.Step(r.Now, d) }
 
 // SetImage updates the shard's metadata.
 func (r *Runner[S]) SetImage(image *metadata.Image, changes *metadata.Changes) {
@@ -137,7 +149,7 @@ func (r *Runner[S]) Commit() {
 	for len(r.waiting) > 0 {
 		next := r.waiting[0]
 		r.waiting = r.waiting[1:]
-		r.reply(next)
+		r.commit(next)
 	}
 }
 
@@ -168,11 +180,25 @@ func (r *Runner[S]) finish(out coordinator.Result) {
 		r.Written = append(r.Written, Entry{Marker: m, At: at})
 		r.Shard.EndTransaction(m.Producer, m.Epoch, m.Committed)
 	}
-	if r.Held || len(r.waiting) > 0 {
-		r.waiting = append(r.waiting, out)
-		return
+	w := waiting{out, kafka.Offset(len(r.Written))}
+	r.Shard.Appended(w.end)
+	switch {
+	case out.AtOnce && (len(out.Records) > 0 || out.Marker != nil):
+		r.t.Fatal("a result that writes doesn't wait for the commit")
+	case out.AtOnce:
+		r.reply(out)
+	case r.Held || len(r.waiting) > 0:
+		r.waiting = append(r.waiting, w)
+	default:
+		r.commit(w)
 	}
-	r.reply(out)
+}
+
+func (r *Runner[S]) commit(w waiting) {
+	r.t.Helper()
+	r.committed = w.end
+	r.Shard.Committed(w.end)
+	r.reply(w.Result)
 }
 
 // refuse handles an operation after the log has rejected its records.

@@ -45,7 +45,7 @@ func (s *Shard) JoinGroup(now time.Time, call coordinator.Call, from Client, req
 			old.cancelTimers(s)
 		}
 		g = newClassicGroup(req.Group, now.UnixMilli())
-		s.groups[req.Group] = g
+		s.setGroup(req.Group, g)
 	}
 	j := &joiner{call: call, from: from, req: req}
 	switch {
@@ -483,7 +483,7 @@ func (s *Shard) replayClassic(k *schema.GroupMetadataKey, v *schema.GroupMetadat
 		if g := s.groups[k.Group]; g != nil {
 			g.cancelTimers(s)
 		}
-		delete(s.groups, k.Group)
+		s.setGroup(k.Group, nil)
 		return
 	}
 	g := newClassicGroup(k.Group, v.CurrentStateTimestamp)
@@ -512,7 +512,7 @@ func (s *Shard) replayClassic(k *schema.GroupMetadataKey, v *schema.GroupMetadat
 		}
 	}
 	g.findTopics()
-	s.groups[k.Group] = g
+	s.setGroup(k.Group, g)
 }
 
 // orNil returns nil for "".

@@ -212,3 +212,18 @@ func TestLargeGroup(t *testing.T) {
 		t.Errorf("%s with %d members", w.state("g"), w.members("g"))
 	}
 }
+
+// A static member stays in a rebalance that it doesn't join. The group must wait for its session,
+// whatever its rebalance timeout is.
+func TestStaticMemberWithoutRebalanceTimeout(t *testing.T) {
+	for _, timeout := range []int32{0, -1} {
+		w := newClassicWorld(t)
+		other, static := w.member("g", "a"), w.static("g", "b")
+		static.rest = timeout
+		steady(other, static)
+		other.leave()
+		if w.Wait(11 * time.Second); w.state("g") != "Empty" {
+			t.Errorf("timeout %d: the group is in the state %s", timeout, w.state("g"))
+		}
+	}
+}

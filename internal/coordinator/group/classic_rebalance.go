@@ -58,7 +58,7 @@ func (s *Shard) rebalance(now time.Time, g *classicGroup, reason, member string,
 		s.endJoin(now, g, out)
 		return
 	}
-	s.limitJoin(now, g)
+	s.limitJoin(now, g, g.rebalanceTimeout())
 }
 
 func (s *Shard) firstDelay() time.Duration {
@@ -82,9 +82,13 @@ func (s *Shard) waitForMore(now time.Time, g *classicGroup, delay, left time.Dur
 	})
 }
 
-// limitJoin ends the join phase after the members' longest rebalance timeout.
-func (s *Shard) limitJoin(now time.Time, g *classicGroup) {
-	s.timers.Set(timer{kind: classicJoin, group: g.id}, now.Add(g.rebalanceTimeout()), func(now time.Time) (out coordinator.Result) {
+// rejoinWait is the shortest time for which a group waits again if no member has joined. Clients
+// choose the rebalance timeout, and it may be zero. The value is a guess.
+const rejoinWait = time.Second
+
+// limitJoin ends the join phase after timeout.
+func (s *Shard) limitJoin(now time.Time, g *classicGroup, timeout time.Duration) {
+	s.timers.Set(timer{kind: classicJoin, group: g.id}, now.Add(timeout), func(now time.Time) (out coordinator.Result) {
 		if s.groups[g.id] == g {
 			s.endJoin(now, g, &out)
 		}
@@ -121,7 +125,8 @@ func (s *Shard) endJoin(now time.Time, g *classicGroup, out *coordinator.Result)
 		}
 	}
 	if len(g.members) > 0 && !g.electLeader() {
-		s.limitJoin(now, g) // nobody has joined; the members' sessions will expire in the meantime
+		// Nobody has joined. The members' sessions will expire in the meantime.
+		s.limitJoin(now, g, max(g.rebalanceTimeout(), rejoinWait))
 		return
 	}
 	g.generation++

@@ -27,7 +27,7 @@ func (s *Shard) replayConsumer(r *coordinator.Record) {
 		v, _ := r.Value.(*schema.ConsumerGroupMetadataValue)
 		if v == nil {
 			if g := s.consumerGroup(k.GroupID); g != nil {
-				delete(s.groups, k.GroupID)
+				s.setGroup(k.GroupID, nil)
 			}
 			return
 		}
@@ -84,7 +84,7 @@ func (s *Shard) replayedGroup(id string) *consumerGroup {
 	g := s.consumerGroup(id)
 	if g == nil {
 		g = newConsumerGroup(id)
-		s.groups[id] = g
+		s.setGroup(id, g)
 	}
 	return g
 }

@@ -181,11 +181,17 @@ func (g *consumerGroup) heartbeatClassic(s *Shard, now time.Time, call coordinat
 	}
 	s.watchSession(now, g.id, m.id, millis(m.ClassicMemberMetadata.SessionTimeoutMs))
 	resp := kmsg.NewPtrHeartbeatResponse()
-	if m.MemberEpoch < g.targetEpoch || m.State == memberRevoking || m.State == memberWaiting && !g.waits(m) {
+	if m.MemberEpoch < g.targetEpoch || m.State == memberRevoking || m.State == memberWaiting && !g.waits(m) || s.lacksTarget(now, g) {
 		resp.ErrorCode = kerr.RebalanceInProgress.Code
 		s.mustJoin(now, g, m)
 	}
 	return coordinator.Answer(call, resp)
+}
+
+// lacksTarget reports whether a group needs a new target that only a JoinGroup can compute, because
+// no member sends the heartbeats of the consumer protocol. Kafka leaves such a group as it is.
+func (s *Shard) lacksTarget(now time.Time, g *consumerGroup) bool {
+	return g.classic == len(g.members) && (g.epoch > g.targetEpoch || !now.Before(g.refreshAt) && s.metadataHash(g.topics) != g.hash)
 }
 
 // waits reports whether another member still owns any partition in m's target.
@@ -203,6 +209,7 @@ func (g *consumerGroup) waits(m *consumerMember) bool {
 func (g *consumerGroup) leaveClassic(s *Shard, now time.Time, call coordinator.Call, req *kmsg.LeaveGroupRequest) coordinator.Result {
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	var gone []*consumerMember
+	named := map[*consumerMember]bool{}
 	for _, who := range req.Members {
 		m := g.members[who.MemberID]
 		var err error
@@ -214,8 +221,8 @@ func (g *consumerGroup) leaveClassic(s *Shard, now time.Time, call coordinator.C
 		} else if m == nil {
 			err = g.unknown(who.MemberID)
 		}
-		if err == nil && !slices.Contains(gone, m) {
-			gone = append(gone, m)
+		if err == nil && !named[m] {
+			gone, named[m] = append(gone, m), true
 		}
 		resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: who.MemberID, InstanceID: who.InstanceID, ErrorCode: kerr.Code(err)})
 	}

@@ -2,11 +2,14 @@ package group
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/assignor"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -95,13 +98,11 @@ func (c *consumerChange) upgrade(old *classicGroup) error {
 			SubscribedTopicNames: distinct(wants.Topics), SubscribedTopicRegex: new(string), RebalanceTimeoutMs: x.rebalance,
 			ClassicMemberMetadata: &schema.ConsumerGroupMemberMetadataValueClassicMemberMetadata{SessionTimeoutMs: x.session, SupportedProtocols: support},
 		})
-		var owned []ownedTopic
-		for _, t := range has.AssignedPartitions {
-			if topic := s.image.Topic(t.Topic); topic != nil {
-				owned = append(owned, ownedTopic{TopicID: topic.ID, Partitions: t.Partitions})
-			}
+		owned, why := s.adopt(g, has.AssignedPartitions)
+		if why != "" {
+			return refuse(why)
 		}
-		g.assign(x.id, &memberPartitions{MemberEpoch: g.epoch, PreviousMemberEpoch: g.epoch, AssignedPartitions: normalize(owned, g.epoch)})
+		g.assign(x.id, &memberPartitions{MemberEpoch: g.epoch, PreviousMemberEpoch: g.epoch, AssignedPartitions: owned})
 		var target assignor.Assignment
 		for _, t := range g.members[x.id].AssignedPartitions {
 			target = append(target, assignor.Topic{ID: t.TopicID, Partitions: t.Partitions})
@@ -125,6 +126,35 @@ func (c *consumerChange) upgrade(old *classicGroup) error {
 	}
 	c.g = g
 	return nil
+}
+
+// adopt converts the partitions that a classic group's leader has assigned to a member of g. The
+// leader is a client, so they may be anything. If they can't become a record that Kafka loads, adopt
+// says why.
+func (s *Shard) adopt(g *consumerGroup, assigned []schema.ConsumerProtocolAssignmentTopicPartition) (owned []ownedTopic, why string) {
+	byTopic := map[kafka.TopicID][]int32{}
+	for _, t := range assigned {
+		topic := s.image.Topic(t.Topic)
+		if topic == nil {
+			continue
+		}
+		for _, p := range t.Partitions {
+			if p < 0 {
+				return nil, fmt.Sprintf("a member was assigned partition %d of topic %s.", p, t.Topic)
+			}
+			if g.owned(topic.ID, p) {
+				return nil, fmt.Sprintf("partition %d of topic %s is assigned to more than one member.", p, t.Topic)
+			}
+		}
+		byTopic[topic.ID] = append(byTopic[topic.ID], t.Partitions...)
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(byTopic), kafka.TopicID.Compare) {
+		slices.Sort(byTopic[id])
+		for _, p := range slices.Compact(byTopic[id]) {
+			owned = appendOwned(owned, id, p, g.epoch)
+		}
+	}
+	return owned, ""
 }
 
 // leaveClassicGroup returns the responses for the waiting members of the classic group that c
@@ -213,7 +243,7 @@ func (s *Shard) downgrade(now time.Time, g *consumerGroup, before []coordinator.
 	out.Records = append(out.Records, to.record(func(m *classicMember) []byte { return m.assignment }))
 
 	g.cancelTimers(s)
-	s.groups[g.id] = to
+	s.setGroup(g.id, to)
 	for _, m := range to.members {
 		s.keepAlive(now, to, m, millis(m.session))
 	}

@@ -17,10 +17,11 @@ func (s *Shard) ConsumerGroupDescribe(call coordinator.Call, groups []string) co
 		d := &resp.Groups[i]
 		*d = kmsg.NewConsumerGroupDescribeResponseGroup()
 		d.Group, d.Members = name, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
-		g := s.consumerGroup(name)
+		found := s.committedGroup(name)
+		g, _ := found.(*consumerGroup)
 		if g == nil {
 			err := notFound(name)
-			if s.groups[name] != nil {
+			if found != nil {
 				err = notConsumerGroup(name)
 			}
 			d.ErrorCode, d.ErrorMessage = kerr.Code(err), kerr.Message(err)
@@ -31,7 +32,7 @@ func (s *Shard) ConsumerGroupDescribe(call coordinator.Call, groups []string) co
 			d.Members = append(d.Members, s.describeMember(g, g.members[id]))
 		}
 	}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 func notFound(group string) error { return kerr.GroupIDNotFound.With("Group %s not found.", group) }

@@ -97,8 +97,9 @@ func (o *offsets) remove(group, topic string, partition int32) {
 	}
 }
 
-// end commits or aborts the offsets of a producer's transaction.
-func (o *offsets) end(producer kafka.ProducerID, committed bool) {
+// endOffsets commits or aborts the offsets of a producer's transaction.
+func (s *Shard) endOffsets(producer kafka.ProducerID, committed bool) {
+	o := &s.offsets
 	for _, k := range o.open[producer] {
 		p := o.get(k.group, k.topic, k.partition)
 		if p == nil {
@@ -109,6 +110,7 @@ func (o *offsets) end(producer kafka.ProducerID, committed bool) {
 			continue // it was deleted
 		}
 		if x := p.pending[i].offset; committed && x.at > p.committed.at {
+			s.replaceOffset(k, p)
 			p.committed = x
 		}
 		p.pending = slices.Delete(p.pending, i, i+1)
@@ -125,7 +127,11 @@ func (o *offsets) end(producer kafka.ProducerID, committed bool) {
 // replayOffset applies the record of a committed offset. The value is nil for a tombstone.
 func (s *Shard) replayOffset(k *schema.OffsetCommitKey, v *schema.OffsetCommitValue, from coordinator.Position) {
 	o := &s.offsets
+	key := groupPartition{k.Group, k.Topic, k.Partition}
 	if v == nil {
+		if p := o.get(k.Group, k.Topic, k.Partition); p != nil {
+			s.replaceOffset(key, p)
+		}
 		o.remove(k.Group, k.Topic, k.Partition)
 		return
 	}
@@ -133,13 +139,14 @@ func (s *Shard) replayOffset(k *schema.OffsetCommitKey, v *schema.OffsetCommitVa
 		// Committed offsets create a group even if no member has joined it. Kafka calls this a
 		// simple group.
 		if s.groups[k.Group] == nil {
-			s.groups[k.Group] = newClassicGroup(k.Group, -1)
+			s.setGroup(k.Group, newClassicGroup(k.Group, -1))
 		}
 		o.last.group, o.last.topics = k.Group, o.groups[k.Group]
 	}
 	x := offset{offset: v.Offset, leaderEpoch: v.LeaderEpoch, metadata: v.Metadata, topic: v.TopicID, committed: v.CommitTimestamp, expires: v.ExpireTimestamp, at: from.Offset}
 	p := o.put(k.Topic, k.Partition)
 	if from.Producer == kafka.NoProducerID {
+		s.replaceOffset(key, p)
 		p.committed = x
 	} else if i := slices.IndexFunc(p.pending, func(x pendingOffset) bool { return x.producer == from.Producer }); i >= 0 {
 		p.pending[i].offset = x
@@ -148,7 +155,7 @@ func (s *Shard) replayOffset(k *schema.OffsetCommitKey, v *schema.OffsetCommitVa
 		if o.open == nil {
 			o.open = map[kafka.ProducerID][]groupPartition{}
 		}
-		o.open[from.Producer] = append(o.open[from.Producer], groupPartition{k.Group, k.Topic, k.Partition})
+		o.open[from.Producer] = append(o.open[from.Producer], key)
 	}
 }
 

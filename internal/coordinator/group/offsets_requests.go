@@ -175,25 +175,34 @@ var noMetadata = ""
 // OffsetFetch responds with the committed offsets of a group: those of the partitions in the
 // request, or all of them if its topics are nil. If stable is set, partitions with an offset in an
 // open transaction get an error instead. The response has one element in Groups.
+//
+// Only a request for stable offsets can wait, and only for records that may change its answer.
 func (s *Shard) OffsetFetch(call coordinator.Call, req *kmsg.OffsetFetchRequestGroup, stable bool) coordinator.Result {
 	out := kmsg.OffsetFetchResponseGroup{Group: req.Group}
 	g := s.groups[req.Group]
 	if g != nil {
 		if err := g.checkFetch(req.MemberID, req.MemberEpoch); err != nil {
-			return coordinator.Refuse(call, err)
+			return coordinator.RefuseAtOnce(call, err)
 		}
+	}
+	topics, changed := s.committedOffsets(req.Group)
+	waits := stable && (changed || s.committed.loadedEnd > s.committed.highWatermark)
+	if waits {
+		topics = s.offsets.groups[req.Group]
+	} else {
+		g = s.committedGroup(req.Group)
 	}
 	// A log can contain offsets older than the deletion of their group. Ignore them.
 	switch {
 	case req.Topics == nil && g == nil:
 		out.Topics = []kmsg.OffsetFetchResponseGroupTopic{}
 	case req.Topics == nil:
-		out.Topics = s.offsets.fetchAll(req.Group, stable)
+		out.Topics = topics.fetchAll(stable)
 	default:
 		out.Topics = make([]kmsg.OffsetFetchResponseGroupTopic, len(req.Topics))
 		for i := range req.Topics {
 			t := &req.Topics[i]
-			offsets := s.offsets.groups[req.Group].topic(t.Topic)
+			offsets := topics.topic(t.Topic)
 			rt := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: make([]kmsg.OffsetFetchResponseGroupTopicPartition, len(t.Partitions))}
 			for j, n := range t.Partitions {
 				p := partitionOffsets{committed: noOffset}
@@ -212,7 +221,10 @@ func (s *Shard) OffsetFetch(call coordinator.Call, req *kmsg.OffsetFetchRequestG
 	}
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	resp.Groups = []kmsg.OffsetFetchResponseGroup{out}
-	return coordinator.Answer(call, resp)
+	if waits {
+		return coordinator.Answer(call, resp)
+	}
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 // answer returns a partition's committed offset for an OffsetFetch response.
@@ -229,12 +241,11 @@ func (p *partitionOffsets) answer(n int32, stable bool) kmsg.OffsetFetchResponse
 }
 
 // fetchAll returns all committed offsets of a group, in order.
-func (o *offsets) fetchAll(group string, stable bool) []kmsg.OffsetFetchResponseGroupTopic {
-	topics := o.groups[group]
-	out := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(topics))
-	for i := range topics {
-		t := kmsg.OffsetFetchResponseGroupTopic{Topic: topics[i].name}
-		for n, p := range topics[i].all() {
+func (g groupOffsets) fetchAll(stable bool) []kmsg.OffsetFetchResponseGroupTopic {
+	out := make([]kmsg.OffsetFetchResponseGroupTopic, 0, len(g))
+	for i := range g {
+		t := kmsg.OffsetFetchResponseGroupTopic{Topic: g[i].name}
+		for n, p := range g[i].all() {
 			if p.has() {
 				t.Partitions = append(t.Partitions, p.answer(n, stable))
 			}

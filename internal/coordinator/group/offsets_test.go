@@ -370,6 +370,8 @@ func TestCommitAllocations(t *testing.T) {
 		for i := range out.Records {
 			s.Replay(&out.Records[i], coordinator.Position{Offset: 1, Producer: kafka.NoProducerID})
 		}
+		s.Appended(2)
+		s.Committed(2)
 	})
 	if got > 8 {
 		t.Errorf("%v allocations", got)
@@ -386,7 +388,9 @@ func TestOffsetAfterDeletedGroup(t *testing.T) {
 		if k == key {
 			r.Value = schema.NewOffsetCommitValue()
 		}
-		w.Shard.Replay(&r, coordinator.Position{Offset: kafka.Offset(i), Producer: kafka.NoProducerID})
+		w.Do(func(*Shard, time.Time, coordinator.Call) coordinator.Result {
+			return coordinator.Result{Records: []coordinator.Record{r}}
+		})
 		if exists := w.state("g") != ""; exists != (k == key) {
 			t.Errorf("record %d: the group exists: %v", i, exists)
 		}
@@ -443,7 +447,10 @@ func TestCommitOfConsumer(t *testing.T) {
 func TestOffsetsWithoutGroup(t *testing.T) {
 	w := newClassicWorld(t)
 	w.commit("g", "", nil, -1, 9, 7)
-	w.Shard.Replay(&coordinator.Record{Key: &schema.GroupMetadataKey{Group: "g"}}, coordinator.Position{Offset: 1, Producer: kafka.NoProducerID})
+	w.Do(func(*Shard, time.Time, coordinator.Call) coordinator.Result {
+		return coordinator.Result{Records: []coordinator.Record{{Key: &schema.GroupMetadataKey{Group: "g"}}}}
+	})
+	w.Restart()
 	if got := w.fetch("g", false); got != "-1" {
 		t.Errorf("offset %s of a group that doesn't exist", got)
 	}

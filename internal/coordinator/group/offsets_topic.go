@@ -16,6 +16,18 @@ func (g groupOffsets) find(topic string) (int, bool) {
 	return slices.BinarySearchFunc(g, topic, func(t topicOffsets, name string) int { return cmp.Compare(t.name, name) })
 }
 
+// clone returns a copy in which committed offsets can be added and changed.
+func (g groupOffsets) clone() groupOffsets {
+	g = slices.Clone(g)
+	for i := range g {
+		g[i].pages = slices.Clone(g[i].pages)
+		for j := range g[i].pages {
+			g[i].pages[j].offsets = slices.Clone(g[i].pages[j].offsets)
+		}
+	}
+	return g
+}
+
 // topic returns the offsets of one topic or nil.
 func (g groupOffsets) topic(name string) *topicOffsets {
 	if i, ok := g.find(name); ok {

@@ -2,8 +2,6 @@ package group
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,14 +24,13 @@ func (s *Shard) ListGroups(call coordinator.Call, req *kmsg.ListGroupsRequest) c
 		types[strings.ToLower(x)] = true
 	}
 	resp := kmsg.NewPtrListGroupsResponse()
-	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[name]
+	for _, g := range s.committedGroups() {
 		if len(states) > 0 && !states[strings.ToLower(g.state())] || len(types) > 0 && !types[g.kind()] {
 			continue
 		}
-		resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: g.protocolType(), GroupState: g.state(), GroupType: g.kind()})
+		resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.name(), ProtocolType: g.protocolType(), GroupState: g.state(), GroupType: g.kind()})
 	}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 // DescribeGroups responds with the state and the members of classic groups.
@@ -44,12 +41,13 @@ func (s *Shard) DescribeGroups(call coordinator.Call, groups []string, version i
 		d := &resp.Groups[i]
 		*d = kmsg.NewDescribeGroupsResponseGroup()
 		d.Group = name
-		g, _ := s.groups[name].(*classicGroup)
+		found := s.committedGroup(name)
+		g, _ := found.(*classicGroup)
 		if g == nil {
 			d.State = "Dead"
 			if version >= 6 {
 				err := groupNotFound(name)
-				if s.groups[name] != nil {
+				if found != nil {
 					err = kerr.GroupIDNotFound.With("Group %s is not a classic group.", name)
 				}
 				d.ErrorCode, d.ErrorMessage = kerr.Code(err), kerr.Message(err)
@@ -70,7 +68,7 @@ func (s *Shard) DescribeGroups(call coordinator.Call, groups []string, version i
 			}
 		}
 	}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 // DeleteGroups deletes groups without members, and their offsets. Share groups must have passed

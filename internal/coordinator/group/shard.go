@@ -32,6 +32,7 @@ type Shard struct {
 	offsets   offsets
 	consumers consumers
 	timers    coordinator.Timers[timer]
+	committed committed
 }
 
 // timer is the key of a timer.
@@ -71,7 +72,9 @@ func New(o Options) *Shard {
 	if o.Note == nil {
 		o.Note = func(string, ...any) {}
 	}
-	return &Shard{opts: o, groups: map[string]group{}}
+	s := &Shard{opts: o, groups: map[string]group{}}
+	s.committed.groups.Limit, s.committed.offsets.Limit = coordinator.UsualLimit, coordinator.UsualLimit
+	return s
 }
 
 // Replay applies a record; see coordinator.Shard.
@@ -102,7 +105,7 @@ func replayed[G group](s *Shard, id string, r *coordinator.Record, create func(i
 	g, ok := s.groups[id].(G)
 	if !ok {
 		if g = create(id); r.Value != nil {
-			s.groups[id] = g
+			s.setGroup(id, g)
 		}
 	}
 	return g
@@ -110,7 +113,7 @@ func replayed[G group](s *Shard, id string, r *coordinator.Record, create func(i
 
 // EndTransaction commits or discards the offsets of a producer's open transaction.
 func (s *Shard) EndTransaction(producer kafka.ProducerID, epoch kafka.ProducerEpoch, committed bool) {
-	s.offsets.end(producer, committed)
+	s.endOffsets(producer, committed)
 }
 
 // Loaded starts serving the groups loaded from the log.

@@ -46,8 +46,10 @@ func newShareGroup(id string) *shareGroup {
 }
 
 // shareGroup returns a share group, or the error for clients.
-func (s *Shard) shareGroup(id string) (*shareGroup, error) {
-	switch g := s.groups[id].(type) {
+func (s *Shard) shareGroup(id string) (*shareGroup, error) { return asShareGroup(id, s.groups[id]) }
+
+func asShareGroup(id string, found group) (*shareGroup, error) {
+	switch g := found.(type) {
 	case nil:
 		return nil, groupNotFound(id)
 	case *shareGroup:
@@ -65,7 +67,7 @@ func (s *Shard) replayShare(r *coordinator.Record) bool {
 		if v, ok := r.Value.(*schema.ShareGroupMetadataValue); ok {
 			g.epoch, g.hash = v.Epoch, v.MetadataHash
 		} else if s.groups[g.id] == g {
-			delete(s.groups, g.id)
+			s.setGroup(g.id, nil)
 		}
 	case *schema.ShareGroupMemberMetadataKey:
 		g := of(k.GroupID)
@@ -180,7 +182,7 @@ func (s *Shard) ShareGroupDescribe(call coordinator.Call, groups []string) coord
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
 	for _, name := range groups {
 		d := kmsg.NewShareGroupDescribeResponseGroup()
-		g, err := s.shareGroup(name)
+		g, err := asShareGroup(name, s.committedGroup(name))
 		d.GroupID, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), kerr.Message(err)
 		if err == nil {
 			d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.Assignor = g.state(), g.epoch, g.targetEpoch, "simple"
@@ -190,7 +192,7 @@ func (s *Shard) ShareGroupDescribe(call coordinator.Call, groups []string) coord
 		}
 		resp.Groups = append(resp.Groups, d)
 	}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 func (s *Shard) describeShareMember(id string, m *shareMember) kmsg.ShareGroupDescribeResponseGroupMember {

@@ -66,7 +66,11 @@ func newStreamsGroup(id string) *streamsGroup {
 
 // streamsGroup returns a streams group, or the error for clients.
 func (s *Shard) streamsGroup(id string) (*streamsGroup, error) {
-	switch g := s.groups[id].(type) {
+	return asStreamsGroup(id, s.groups[id])
+}
+
+func asStreamsGroup(id string, found group) (*streamsGroup, error) {
+	switch g := found.(type) {
 	case nil:
 		return nil, groupNotFound(id)
 	case *streamsGroup:
@@ -84,7 +88,7 @@ func (s *Shard) replayStreams(r *coordinator.Record) bool {
 		if v, ok := r.Value.(*schema.StreamsGroupMetadataValue); ok {
 			g.StreamsGroupMetadataValue = *v
 		} else if s.groups[g.id] == g {
-			delete(s.groups, g.id)
+			s.setGroup(g.id, nil)
 		}
 	case *schema.StreamsGroupTopologyKey:
 		g := of(k.GroupID)

@@ -101,7 +101,7 @@ func (s *Shard) StreamsGroupDescribe(call coordinator.Call, groups []string) coo
 	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
 	for _, name := range groups {
 		d := kmsg.NewStreamsGroupDescribeResponseGroup()
-		g, err := s.streamsGroup(name)
+		g, err := asStreamsGroup(name, s.committedGroup(name))
 		d.Group, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), kerr.Message(err)
 		if err == nil {
 			d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.state(), g.Epoch, g.targetEpoch, kmsg.StringPtr(streams.AssignorName)
@@ -114,7 +114,7 @@ func (s *Shard) StreamsGroupDescribe(call coordinator.Call, groups []string) coo
 		}
 		resp.Groups = append(resp.Groups, d)
 	}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 func (g *streamsGroup) describeMember(m *streamsMember) kmsg.StreamsGroupDescribeResponseGroupMember {

@@ -79,7 +79,8 @@ func (s *Shard) rewriteCold(now time.Time) coordinator.Result {
 		return res
 	}
 	for _, k := range keys {
-		if next := *s.stored[k]; now.Sub(time.UnixMilli(next.written)) >= s.opts.ColdInterval {
+		// A snapshot is from the future if the clock has been set back.
+		if next := *s.stored[k]; now.Sub(time.UnixMilli(next.written)).Abs() >= s.opts.ColdInterval {
 			next.snapshotEpoch++
 			res.Records = append(res.Records, snapshot(now, k, &next))
 		}

@@ -14,6 +14,7 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	switch k := r.Key.(type) {
 	case *schema.ShareSnapshotKey:
 		key := Key{k.GroupID, k.TopicID, k.Partition}
+		s.change(key)
 		if v, ok := r.Value.(*schema.ShareSnapshotValue); ok {
 			s.ensure(key, from.Offset).replaySnapshot(v, from.Offset)
 		} else {
@@ -21,10 +22,25 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 		}
 	case *schema.ShareUpdateKey:
 		if v, ok := r.Value.(*schema.ShareUpdateValue); ok {
-			s.ensure(Key{k.GroupID, k.TopicID, k.Partition}, from.Offset).replayUpdate(v)
+			key := Key{k.GroupID, k.TopicID, k.Partition}
+			s.change(key)
+			s.ensure(key, from.Offset).replayUpdate(v)
 		}
 	}
 }
+
+// change keeps a state's summary for reads until the record that changes it is committed.
+func (s *Shard) change(k Key) {
+	if s.image != nil {
+		s.uncommitted.Replace(k, s.summary(k))
+	}
+}
+
+// Appended implements coordinator.Shard.
+func (s *Shard) Appended(end kafka.Offset) { s.uncommitted.Appended(end) }
+
+// Committed implements coordinator.Shard.
+func (s *Shard) Committed(highWatermark kafka.Offset) { s.uncommitted.Committed(highWatermark) }
 
 // EndTransaction implements coordinator.Shard. This topic has no transactions.
 func (s *Shard) EndTransaction(kafka.ProducerID, kafka.ProducerEpoch, bool) {}

@@ -26,6 +26,8 @@ type Shard struct {
 	opts   Options
 	image  *metadata.Image
 	stored map[Key]*stored
+	// uncommitted contains the committed summary of each state that has changed since.
+	uncommitted coordinator.Uncommitted[Key, State]
 
 	lastOffset          kafka.Offset // of the last record replayed; -1 if there is none
 	nextPrune, nextCold time.Time
@@ -47,7 +49,20 @@ type stored struct {
 
 // New returns an empty Shard.
 func New(o Options) *Shard {
-	return &Shard{opts: o, stored: map[Key]*stored{}, lastOffset: kafka.NoOffset}
+	s := &Shard{opts: o, stored: map[Key]*stored{}, lastOffset: kafka.NoOffset}
+	s.uncommitted.Limit = coordinator.UsualLimit
+	return s
+}
+
+// summary returns a share partition's current state without its batches.
+func (s *Shard) summary(k Key) State {
+	x := s.stored[k]
+	if x == nil {
+		return State{StartOffset: kafka.NoOffset, Finished: -1}
+	}
+	summary := x.State
+	summary.Batches = nil
+	return summary
 }
 
 // Handle executes one partition of a request, and replaces it with the result. The reply has no
@@ -56,6 +71,7 @@ func (s *Shard) Handle(now time.Time, call coordinator.Call, kind kmsg.Key, it *
 	res := coordinator.Answer(call, nil)
 	old, asked := s.stored[it.Key], it.State
 	*it = Item{Key: it.Key, Err: s.check(kind, it, old)}
+	res.AtOnce = kind == kmsg.ReadShareGroupStateSummary
 	if it.Err != nil {
 		return res
 	}
@@ -76,9 +92,9 @@ func (s *Shard) Handle(now time.Time, call coordinator.Call, kind kmsg.Key, it *
 			res.Records = append(res.Records, tombstone(it.Key))
 		}
 	case kmsg.ReadShareGroupStateSummary:
-		it.State = State{StartOffset: kafka.NoOffset, Finished: -1}
-		if old != nil {
-			it.State = old.State
+		var changed bool
+		if it.State, changed = s.uncommitted.Get(it.Key); !changed {
+			it.State = s.summary(it.Key)
 		}
 	}
 	return res

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // Producer identifies the producer that adds partitions to a transaction.
@@ -22,13 +23,20 @@ type Producer struct {
 // without partitions. clientVersion is the transaction.version supported by the client (0 or 2).
 // The response is nil.
 func (s *Shard) Add(now time.Time, call coordinator.Call, p Producer, partitions []kafka.TopicPartition, clientVersion int16) coordinator.Result {
+	return s.waitOnlyFor(p.TransactionalID, s.add(now, call, p, partitions, clientVersion))
+}
+
+func (s *Shard) add(now time.Time, call coordinator.Call, p Producer, partitions []kafka.TopicPartition, clientVersion int16) coordinator.Result {
 	t := s.byID[p.TransactionalID]
-	if t != nil && t.preparing() {
+	if t == nil {
+		return coordinator.Refuse(call, kerr.InvalidProducerIDMapping)
+	}
+	if t.preparing() {
 		// Return this error even if the id or epoch is wrong because the producer may already have
 		// new ones.
 		return coordinator.Refuse(call, kerr.ConcurrentTransactions)
 	}
-	if err := p.check(t); err != nil {
+	if err := p.check(t.value); err != nil {
 		return coordinator.Refuse(call, err)
 	}
 	if t.state() == Ongoing && !slices.ContainsFunc(partitions, func(p kafka.TopicPartition) bool { return !contains(t.value.TransactionPartitions, p) }) {
@@ -45,38 +53,43 @@ func (s *Shard) Add(now time.Time, call coordinator.Call, p Producer, partitions
 	}
 	next.TransactionStatus, next.ClientTransactionVersion = int8(Ongoing), clientVersion
 	next.TransactionPartitions, next.TransactionLastUpdateTimestampMs = union(next.TransactionPartitions, partitions), now.UnixMilli()
-	r := s.write(t, &next, t.lastEpoch)
+	r := s.write(now, t, &next, t.lastEpoch)
 	r.Replies = []coordinator.Reply{{To: call}}
 	return r
 }
 
-func (p *Producer) check(t *transaction) error {
+func (p *Producer) check(v *schema.TransactionLogValue) error {
 	switch {
-	case t == nil || t.value.ProducerID != p.ID:
+	case v == nil || v.ProducerID != p.ID:
 		return kerr.InvalidProducerIDMapping
-	case t.value.ProducerEpoch != p.Epoch:
+	case v.ProducerEpoch != p.Epoch:
 		return kerr.ProducerFenced
-	case t.preparing():
+	case State(v.TransactionStatus).preparing():
 		return kerr.ConcurrentTransactions
 	}
 	return nil
 }
 
 // Verify checks which partitions are part of a producer's transaction. The response is an
-// *kmsg.AddPartitionsToTxnResponse with this transaction.
+// *kmsg.AddPartitionsToTxnResponse with this transaction. It never waits: the committed state
+// decides, and the partition's leader notices a marker that arrives in the meantime.
 func (s *Shard) Verify(call coordinator.Call, p Producer, partitions []kafka.TopicPartition) coordinator.Result {
-	t := s.byID[p.TransactionalID]
-	if err := p.check(t); err != nil {
-		return coordinator.Refuse(call, err)
+	if t := s.byID[p.TransactionalID]; t != nil && t.loadedEnd > s.highWatermark {
+		// The record may have been acknowledged, or it may still get lost.
+		return coordinator.RefuseAtOnce(call, kerr.ConcurrentTransactions)
+	}
+	v := s.committed(p.TransactionalID)
+	if err := p.check(v); err != nil {
+		return coordinator.RefuseAtOnce(call, err)
 	}
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	resp.Transactions = []kmsg.AddPartitionsToTxnResponseTransaction{Added(p.TransactionalID, partitions, func(p kafka.TopicPartition) error {
-		if !contains(t.value.TransactionPartitions, p) {
+		if !contains(v.TransactionPartitions, p) {
 			return kerr.TransactionAbortable
 		}
 		return nil
 	})}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 // Added creates the part of an AddPartitionsToTxn response for one transaction.

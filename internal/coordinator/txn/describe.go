@@ -17,22 +17,27 @@ import (
 // ids returns all transactional ids in order.
 func (s *Shard) ids() []string { return slices.Sorted(maps.Keys(s.byID)) }
 
-// Describe returns the state of a transactional id. The response is a
+// Describe returns the committed state of a transactional id. The response is a
 // *kmsg.DescribeTransactionsResponse that only contains this state.
 func (s *Shard) Describe(call coordinator.Call, id string) coordinator.Result {
-	t := s.byID[id]
-	if t == nil {
-		return coordinator.Refuse(call, kerr.TransactionalIDNotFound)
+	t, v := s.byID[id], s.committed(id)
+	if t == nil || v == nil {
+		return coordinator.RefuseAtOnce(call, kerr.TransactionalIDNotFound)
+	}
+	state := State(v.TransactionStatus)
+	// Partitions are no longer part of the transaction once their marker has been written. A record
+	// only follows the decision after all of them.
+	marked := func(p kafka.TopicPartition) bool {
+		return state.preparing() && (v != t.value || t.unmarked != nil && !t.unmarked[p])
 	}
 	d := kmsg.NewDescribeTransactionsResponseTransactionState()
-	d.TransactionalID, d.State, d.ProducerID, d.ProducerEpoch = id, t.state().String(), t.value.ProducerID, t.value.ProducerEpoch
-	d.TimeoutMillis, d.StartTimestamp = t.value.TransactionTimeoutMs, t.value.TransactionStartTimestampMs
-	for _, in := range t.value.TransactionPartitions {
+	d.TransactionalID, d.State, d.ProducerID, d.ProducerEpoch = id, state.String(), v.ProducerID, v.ProducerEpoch
+	d.TimeoutMillis, d.StartTimestamp = v.TransactionTimeoutMs, v.TransactionStartTimestampMs
+	for _, in := range v.TransactionPartitions {
 		dt := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
 		dt.Topic = in.Topic
 		for _, p := range in.PartitionIDs {
-			// Partitions are no longer part of the transaction once their marker has been written.
-			if t.unmarked == nil || t.unmarked[kafka.TopicPartition{Topic: in.Topic, Partition: p}] {
+			if !marked(kafka.TopicPartition{Topic: in.Topic, Partition: p}) {
 				dt.Partitions = append(dt.Partitions, p)
 			}
 		}
@@ -42,12 +47,12 @@ func (s *Shard) Describe(call coordinator.Call, id string) coordinator.Result {
 	}
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	resp.TransactionStates = []kmsg.DescribeTransactionsResponseTransactionState{d}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 // Filter selects transactional ids. A Filter with only a negative MinDuration selects all of them.
 type Filter struct {
-	ProducerIDs []kafka.ProducerID
+	ProducerIDs []kafka.ProducerID // in ascending order
 	States      []State
 	// OnlyStates enables the filter in States, even if States is empty.
 	OnlyStates bool
@@ -60,14 +65,19 @@ type Filter struct {
 // NewFilter returns the filter of a ListTransactions request, and the names in it that aren't valid
 // states.
 func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, err error) {
-	f = Filter{ProducerIDs: req.ProducerIDFilters, OnlyStates: len(req.StateFilters) > 0, MinDuration: -1}
+	f = Filter{ProducerIDs: slices.Sorted(slices.Values(req.ProducerIDFilters)), OnlyStates: len(req.StateFilters) > 0, MinDuration: -1}
 	if d := req.DurationFilterMillis; d >= 0 {
 		f.MinDuration = time.Duration(min(d, int64(maxDuration/time.Millisecond))) * time.Millisecond
 	}
+	seen := map[string]bool{}
 	for _, name := range req.StateFilters {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
 		if i := slices.Index(stateNames[:], name); i >= 0 {
 			f.States = append(f.States, State(i))
-		} else if !slices.Contains(unknown, name) {
+		} else {
 			unknown = append(unknown, name)
 		}
 	}
@@ -83,7 +93,8 @@ func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, e
 const maxDuration = time.Duration(1<<63 - 1)
 
 func (f *Filter) matches(now time.Time, id string, v *schema.TransactionLogValue) bool {
-	return (len(f.ProducerIDs) == 0 || slices.Contains(f.ProducerIDs, v.ProducerID)) &&
+	_, named := slices.BinarySearch(f.ProducerIDs, v.ProducerID)
+	return (len(f.ProducerIDs) == 0 || named) &&
 		(!f.OnlyStates || slices.Contains(f.States, State(v.TransactionStatus))) &&
 		(f.MinDuration < 0 || now.UnixMilli()-v.TransactionStartTimestampMs > f.MinDuration.Milliseconds()) &&
 		(f.Pattern == nil || f.Pattern.MatchString(id))
@@ -93,13 +104,13 @@ func (f *Filter) matches(now time.Time, id string, v *schema.TransactionLogValue
 func (s *Shard) List(now time.Time, call coordinator.Call, f *Filter) coordinator.Result {
 	resp := kmsg.NewPtrListTransactionsResponse()
 	for _, id := range s.ids() {
-		if v := s.byID[id].value; f.matches(now, id, v) {
+		if v := s.committed(id); v != nil && f.matches(now, id, v) {
 			l := kmsg.NewListTransactionsResponseTransactionState()
 			l.TransactionalID, l.ProducerID, l.TransactionState = id, v.ProducerID, State(v.TransactionStatus).String()
 			resp.TransactionStates = append(resp.TransactionStates, l)
 		}
 	}
-	return coordinator.Answer(call, resp)
+	return coordinator.AnswerAtOnce(call, resp)
 }
 
 // sweepLater sets the timer that removes expired transactional ids.

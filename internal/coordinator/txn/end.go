@@ -20,6 +20,10 @@ const newClient = 5
 // End commits or aborts a transaction for an EndTxn request. fresh is a new producer id or -1; see
 // ErrNeedProducerID.
 func (s *Shard) End(now time.Time, call coordinator.Call, req *kmsg.EndTxnRequest, fresh kafka.ProducerID) coordinator.Result {
+	return s.waitOnlyFor(req.TransactionalID, s.end(now, call, req, fresh))
+}
+
+func (s *Shard) end(now time.Time, call coordinator.Call, req *kmsg.EndTxnRequest, fresh kafka.ProducerID) coordinator.Result {
 	t := s.byID[req.TransactionalID]
 	if t == nil {
 		return coordinator.Refuse(call, kerr.InvalidProducerIDMapping)
@@ -147,7 +151,7 @@ func (s *Shard) decide(now time.Time, t *transaction, next *schema.TransactionLo
 	if next.TransactionPartitions == nil {
 		next.TransactionPartitions = []topicPartitions{}
 	}
-	r := s.write(t, next, lastEpoch)
+	r := s.write(now, t, next, lastEpoch)
 	r.Then = func(now time.Time) coordinator.Result { return s.decided(now, t.id) }
 	return r
 }
@@ -160,11 +164,11 @@ func (s *Shard) startTimer(now time.Time, t *transaction) {
 	if at.IsZero() {
 		return
 	}
-	// The start time may be in the future if another coordinator wrote it because clocks can
-	// differ.
-	if latest := now.Add(time.Duration(t.value.TransactionTimeoutMs+1) * time.Millisecond); at.After(latest) {
-		at = latest
-	}
+	// The record's time is on the wall clock, which may have been set since the shard was loaded.
+	// So only the time that is left is taken from it. The start may be in the future, because the
+	// clock of another coordinator can differ.
+	timeout := time.Duration(t.value.TransactionTimeoutMs+1) * time.Millisecond
+	at = now.Add(max(0, min(at.Sub(now), timeout)))
 	interval := s.opts.Config().Millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")
 	steps := max(1, (at.Sub(s.loaded)+interval-1)/interval)
 	s.abortAt(s.loaded.Add(steps*interval), t.id)

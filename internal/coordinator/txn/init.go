@@ -14,6 +14,10 @@ import (
 // id and epoch, and is rejected if it has been replaced by another one (KIP-360). fresh is a new
 // producer id or -1; see ErrNeedProducerID. The request must contain a transactional id.
 func (s *Shard) InitProducerID(now time.Time, call coordinator.Call, req *schema.InitProducerIDRequest, fresh kafka.ProducerID) coordinator.Result {
+	return s.waitOnlyFor(*req.TransactionalID, s.initProducerID(now, call, req, fresh))
+}
+
+func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema.InitProducerIDRequest, fresh kafka.ProducerID) coordinator.Result {
 	timeout := req.TransactionTimeoutMillis
 	c := s.opts.Config()
 	switch {
@@ -77,7 +81,7 @@ func (s *Shard) InitProducerID(now time.Time, call coordinator.Call, req *schema
 	}
 	next.TransactionStatus, next.TransactionPartitions, next.TransactionTimeoutMs = int8(Empty), nil, timeout
 	next.TransactionStartTimestampMs, next.TransactionLastUpdateTimestampMs = -1, now.UnixMilli()
-	r := s.write(t, &next, last)
+	r := s.write(now, t, &next, last)
 	resp := req.ResponseKind().(*schema.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = next.ProducerID, next.ProducerEpoch
 	r.Replies = []coordinator.Reply{{To: call, Response: resp}}

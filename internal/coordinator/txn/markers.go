@@ -129,7 +129,7 @@ func (s *Shard) finish(now time.Time, t *transaction) coordinator.Result {
 	// Replay cancels this timer, so it only fires if the append fails.
 	s.timers.Set(timerKey{finishTimer, t.id}, now.Add(finishAfter), func(now time.Time) coordinator.Result { return s.finish(now, t) })
 	next := completed(t.value, now)
-	return s.write(t, &next, t.lastEpoch)
+	return s.write(now, t, &next, t.lastEpoch)
 }
 
 // completed returns the record that follows a Prepare… record. If the producer's epochs are

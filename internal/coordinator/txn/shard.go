@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -35,12 +36,17 @@ type Shard struct {
 	image  *metadata.Image // nil until the log is loaded
 	timers coordinator.Timers[timerKey]
 	byID   map[string]*transaction
+	// uncommitted contains the last committed record of each id that has a newer one. It is nil for
+	// a new id.
+	uncommitted   coordinator.Uncommitted[string, *schema.TransactionLogValue]
+	highWatermark kafka.Offset
 	// unlogged contains state that the current operation's record doesn't include. Replay consumes
 	// it.
 	unlogged struct {
-		id        string
 		previous  kafka.ProducerID
 		lastEpoch kafka.ProducerEpoch
+		// now has the monotonic reading that the record's timestamps lack.
+		now time.Time
 	}
 	// markers contains the markers to send.
 	markers []Markers
@@ -70,7 +76,7 @@ const (
 func New(o Options) *Shard { return &Shard{opts: o, byID: map[string]*transaction{}} }
 
 // Replay applies a record; see coordinator.Shard. It retains the record's value.
-func (s *Shard) Replay(r *coordinator.Record, _ coordinator.Position) {
+func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	key, ok := r.Key.(*schema.TransactionLogKey)
 	if !ok {
 		s.note("ignored unknown record in transaction log", "type", fmt.Sprintf("%T", r.Key))
@@ -93,15 +99,51 @@ func (s *Shard) Replay(r *coordinator.Record, _ coordinator.Position) {
 		s.byID[id] = t
 	}
 	sortPartitions(v.TransactionPartitions)
+	old := t.value
 	t.value, t.previous, t.lastEpoch = v, v.PreviousProducerID, kafka.NoProducerEpoch
 	t.unmarked, t.failed, t.starving = nil, nil, false
-	if u := &s.unlogged; u.id == id && s.image != nil {
-		t.previous, t.lastEpoch = u.previous, u.lastEpoch
+	if s.image == nil {
+		t.loadedEnd = from.Offset + 1
+		return
 	}
-	if s.image != nil {
+	s.uncommitted.Replace(id, old)
+	t.previous, t.lastEpoch = s.unlogged.previous, s.unlogged.lastEpoch
+	// A transaction that goes on keeps its timer, which no step of the wall clock affects.
+	if t.state() != Ongoing || !s.timers.Has(timerKey{abortTimer, id}) {
 		s.stopTimers(id)
-		s.startTimer(time.UnixMilli(v.TransactionLastUpdateTimestampMs), t)
+		s.startTimer(s.unlogged.now, t)
 	}
+}
+
+// Appended implements coordinator.Shard.
+func (s *Shard) Appended(end kafka.Offset) { s.uncommitted.Appended(end) }
+
+// Committed implements coordinator.Shard.
+func (s *Shard) Committed(highWatermark kafka.Offset) {
+	s.highWatermark = highWatermark
+	s.uncommitted.Committed(highWatermark)
+}
+
+// committed returns the last committed record of a transactional id, or nil. A record from the
+// loaded log counts as committed, because the previous coordinator may have acknowledged it.
+func (s *Shard) committed(id string) *schema.TransactionLogValue {
+	if v, changed := s.uncommitted.Get(id); changed {
+		return v
+	}
+	if t := s.byID[id]; t != nil {
+		return t.value
+	}
+	return nil
+}
+
+// waitOnlyFor frees the result of a request about one transactional id from waiting for the records
+// of other ids. CONCURRENT_TRANSACTIONS never waits, because it only makes the client try again.
+func (s *Shard) waitOnlyFor(id string, r coordinator.Result) coordinator.Result {
+	_, changed := s.uncommitted.Get(id)
+	t := s.byID[id]
+	settled := !changed && (t == nil || t.loadedEnd <= s.highWatermark)
+	r.AtOnce = len(r.Records) == 0 && (settled || errors.Is(r.Replies[0].Err, kerr.ConcurrentTransactions))
+	return r
 }
 
 // EndTransaction does nothing, because transactions never write to __transaction_state.
@@ -154,9 +196,9 @@ func (s *Shard) note(msg string, args ...any) {
 
 // write returns the Result that appends the next record of a transactional id. lastEpoch is the new
 // value of transaction.lastEpoch.
-func (s *Shard) write(t *transaction, v *schema.TransactionLogValue, lastEpoch kafka.ProducerEpoch) coordinator.Result {
+func (s *Shard) write(now time.Time, t *transaction, v *schema.TransactionLogValue, lastEpoch kafka.ProducerEpoch) coordinator.Result {
 	u := &s.unlogged
-	u.id, u.previous, u.lastEpoch = t.id, t.value.ProducerID, lastEpoch
+	u.now, u.previous, u.lastEpoch = now, t.value.ProducerID, lastEpoch
 	v.PreviousProducerID, v.NextProducerEpoch, v.UnknownTags = t.value.ProducerID, kafka.NoProducerEpoch, nil
 	format := int16(1)
 	if s.version() < 1 {

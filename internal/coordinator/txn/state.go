@@ -37,6 +37,8 @@ func (s State) String() string {
 	return stateNames[s]
 }
 
+func (s State) preparing() bool { return s == PrepareCommit || s == PrepareAbort }
+
 // complete returns the state that follows PrepareCommit or PrepareAbort.
 func (s State) complete() State { return s + 2 }
 
@@ -52,6 +54,8 @@ type transaction struct {
 	// response, and otherwise -1. No record contains it, so such a retry fails after the shard has
 	// been reloaded, as in Kafka.
 	lastEpoch kafka.ProducerEpoch
+	// loadedEnd is the offset after the last record that the shard found when it loaded the log.
+	loadedEnd kafka.Offset
 	// unmarked contains the partitions that still need a marker. It is nil unless the state is
 	// Prepare… and the record is committed.
 	unmarked map[kafka.TopicPartition]bool
@@ -63,9 +67,7 @@ type transaction struct {
 
 func (t *transaction) state() State { return State(t.value.TransactionStatus) }
 
-func (t *transaction) preparing() bool {
-	return t.state() == PrepareCommit || t.state() == PrepareAbort
-}
+func (t *transaction) preparing() bool { return t.state().preparing() }
 
 // exhausted reports whether a producer's epoch can't be bumped. The highest epoch is never assigned
 // to a producer, so that the coordinator can always fence it.

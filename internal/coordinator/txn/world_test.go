@@ -69,8 +69,8 @@ func (w *world) ask(op func(now time.Time, call coordinator.Call, fresh kafka.Pr
 // put writes a record as if the shard had returned it.
 func (w *world) put(id string, v schema.TransactionLogValue) {
 	w.t.Helper()
-	w.Do(func(s *Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		r := s.write(s.byID[id], &v, kafka.NoProducerEpoch)
+	w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+		r := s.write(now, s.byID[id], &v, kafka.NoProducerEpoch)
 		r.Replies = []coordinator.Reply{{To: call}}
 		return r
 	})

@@ -1,0 +1,114 @@
+package coordinator
+
+import (
+	"iter"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Uncommitted remembers the values that a shard has replaced, until the records that replaced them
+// are committed. A shard applies each record at once. With these values, it can still answer a read
+// from the committed state, without waiting for the high watermark.
+//
+// The shard passes on its calls of Appended and Committed. The zero value is ready for use.
+type Uncommitted[K comparable, V any] struct {
+	// Limit is the number of old values that are kept for one key, or 0 for any number. It bounds
+	// the memory while nothing can be committed. Beyond it, Get can return a value that isn't
+	// committed yet, but never one that is older than the committed one.
+	Limit int
+
+	// changes is in the order of the log. A change is known by its number, which is its index plus
+	// dropped.
+	changes []change[K, V]
+	dropped int
+	// first is the index of the oldest change that isn't committed. The changes from the index open
+	// on belong to the running operation, so their end isn't known yet.
+	first, open int
+	byKey       map[K]chain
+}
+
+// UsualLimit is a Limit that a healthy partition hardly ever reaches. The value is a guess.
+const UsualLimit = 8
+
+type change[K comparable, V any] struct {
+	key  K
+	old  V
+	end  kafka.Offset // the change is committed once the high watermark is here
+	next int          // number of the key's next change
+}
+
+// chain contains the numbers of a key's oldest and newest change.
+type chain struct{ oldest, newest, length int }
+
+// Replace notes that the running operation replaces a key's value.
+func (u *Uncommitted[K, V]) Replace(key K, old V) {
+	number := u.dropped + len(u.changes)
+	c, ok := u.byKey[key]
+	switch {
+	case !ok:
+		if u.byKey == nil {
+			u.byKey = map[K]chain{}
+		}
+		c.oldest = number
+	case c.length == u.Limit:
+		return
+	default:
+		u.changes[c.newest-u.dropped].next = number
+	}
+	u.byKey[key] = chain{c.oldest, number, c.length + 1}
+	u.changes = append(u.changes, change[K, V]{key: key, old: old})
+}
+
+// Appended notes that the records of all operations so far lie below end.
+func (u *Uncommitted[K, V]) Appended(end kafka.Offset) {
+	for ; u.open < len(u.changes); u.open++ {
+		u.changes[u.open].end = end
+	}
+}
+
+// Committed forgets the values that committed records have replaced.
+func (u *Uncommitted[K, V]) Committed(highWatermark kafka.Offset) {
+	for ; u.first < u.open && u.changes[u.first].end <= highWatermark; u.first++ {
+		x := &u.changes[u.first]
+		if c := u.byKey[x.key]; c.length == 1 {
+			delete(u.byKey, x.key)
+		} else {
+			u.byKey[x.key] = chain{x.next, c.newest, c.length - 1}
+		}
+	}
+	if u.first == 0 || u.first < len(u.changes)/2 {
+		return
+	}
+	if u.first == len(u.changes) && u.first > keptChanges {
+		*u = Uncommitted[K, V]{Limit: u.Limit}
+		return
+	}
+	n := copy(u.changes, u.changes[u.first:])
+	clear(u.changes[n:])
+	u.changes, u.dropped, u.open, u.first = u.changes[:n], u.dropped+u.first, u.open-u.first, 0
+}
+
+// keptChanges is the number of changes above which their memory is freed instead of reused. The
+// value is a guess.
+const keptChanges = 1024
+
+// Get returns a key's committed value. changed is false if that is its current value.
+func (u *Uncommitted[K, V]) Get(key K) (committed V, changed bool) {
+	c, changed := u.byKey[key]
+	if changed {
+		committed = u.changes[c.oldest-u.dropped].old
+	}
+	return committed, changed
+}
+
+// All iterates over the changed keys and their committed values, in the order of the log.
+func (u *Uncommitted[K, V]) All() iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) {
+		for i := u.first; i < len(u.changes); i++ {
+			x := &u.changes[i]
+			if u.byKey[x.key].oldest == u.dropped+i && !yield(x.key, x.old) {
+				return
+			}
+		}
+	}
+}
