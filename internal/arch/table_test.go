@@ -96,15 +96,16 @@ var packages = []row{
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/api internal/controller internal/raft internal/lifecycle internal/coordinator/... internal/mirror " +
-		"internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink internal/coordloop internal/txnloop internal/mirrorloop internal/history internal/salvage internal/safety"},
+		"internal/storageloop internal/fetchloop internal/raftloop internal/controllerloop internal/uplink internal/coordloop internal/txnloop internal/mirrorloop internal/history internal/salvage internal/safety internal/clocktest"},
 
+	{"internal/clocktest", tool, ""},
 	{"internal/fixture", tool, ""},
 	{"internal/mutant", tool, ""},
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, ""},
 	{"internal/record/recordtest", tool, "internal/record"},
 	{"internal/replica/replicatest", tool, "internal/replica internal/metadata/metadatatest"},
-	{"internal/coordinator/coordinatortest", tool, "internal/coordinator"},
+	{"internal/coordinator/coordinatortest", tool, "internal/coordinator internal/clocktest"},
 	{"internal/metadata/metadatatest", tool, "internal/metadata"},
 	{"internal/schema/gen", tool, ""},
 	{"internal/config/gen", tool, ""},
@@ -117,6 +118,7 @@ var packages = []row{
 	{"test/compat", tool, "test/peer internal/fixture"},
 	{"test/security", tool, "test/peer internal/tlsconf/tlstest"},
 	{"test/guides", tool, "test/peer"},
+	{"test/extremes", tool, "test/peer internal/schema"},
 	{"test/replay", tool, "test/peer"},
 	{"test/chaos", tool, "test/peer internal/fixture internal/history"},
 	{"internal/history", pure, ""},

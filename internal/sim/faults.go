@@ -23,6 +23,7 @@ func (c *RaftCluster) faults(end time.Time) {
 	c.inject("disk-error", c.cfg.DiskErrorEvery, end, c.diskError)
 	c.inject("rot", c.cfg.RotEvery, end, c.rot)
 	c.inject("restore", c.cfg.RestoreEvery, end, c.backUp)
+	c.inject("step", c.cfg.StepEvery, end, c.stepClock)
 	c.inject("roll", c.cfg.RollEvery, end, c.roll)
 }
 

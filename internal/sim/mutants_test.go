@@ -355,6 +355,9 @@ var dataMutants = []struct {
 		{"coordinator/txn/end.go", `next.ClientTransactionVersion = 0
 	if next.ProducerEpoch < math.MaxInt16 {`, `next.ClientTransactionVersion = 0; if false {`},
 	}, func(d *DataConfig) { producersOnly(d); txns(d, 1); d.StallOneIn = 10 }},
+	{"TimeoutOnWallClock", "a step of the wall clock doesn't change the timeout of later transactions", []mutant.Edit{
+		{"coordinator/txn/end.go", `at = now.Add(max(0, min(at.Sub(now), timeout)))`, `_ = timeout`},
+	}, func(d *DataConfig) { producersOnly(d); txns(d, 2); d.StallOneIn = 10 }},
 	{"ForgetDecision", "a new coordinator finishes the transactions that are decided", []mutant.Edit{
 		{"coordinator/txn/shard.go", `if t.preparing() {`, `if false {`},
 	}, func(d *DataConfig) { txns(d, 2); d.MoveEvery = 100 * time.Millisecond }},

@@ -19,5 +19,6 @@ func cluster(change func(*DataConfig)) simulation {
 func TestPartitions(t *testing.T) {
 	sweep(t, 150, cluster(nil), "acks", "partition leaders", "ISR changes", "unanswered ISR changes", "partition truncations", "lossy crashes", "clean stops",
 		"coordinators moved", "late requests", "transactional offsets", "producer ids changed", "producers that vanished", "batches sent again",
-		"partitions of consumers", "members fenced", "old commits", "busy controllers", "backups restored", "bridges", "requests torn", "responses torn")
+		"partitions of consumers", "members fenced", "old commits", "busy controllers", "backups restored", "bridges", "requests torn", "responses torn",
+		"clocks set forward", "clocks set back")
 }

@@ -48,7 +48,7 @@ func TestRaft(t *testing.T) {
 	sweep(t, 300, quorum(nil), "elections", "resignations", "truncations", "snapshots loaded", "log starts moved", "voter sets", "pre-votes", "claims",
 		"voters added", "voters removed", "disks replaced", "logs lost", "caught up", "kraft.version raised",
 		"elections with mixed versions", "rolling upgrades finished", "bits flipped", "flipped bits found", "backups restored", "disk errors",
-		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks")
+		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks", "clocks set forward", "clocks set back")
 }
 
 // sweep runs seeds in parallel: the usual number, or as many as -seeds says. It runs every fiftieth

@@ -49,6 +49,7 @@ type raftNode struct {
 	rotten  bool          // a bit on its disk has flipped
 	regain  kafka.Offset  // the highest committed offset when it lost the log
 	offset  time.Duration // the error of its clock at the start
+	stepped time.Duration // how far its wall clock has been set since
 	drift   time.Duration // how much its clock gains in a microsecond
 	clients map[target]*client
 	table   *rpc.Table     // the APIs of the controller's listener; nil if it has none
@@ -264,13 +265,6 @@ func (n *raftNode) power() bool { return !n.dark }
 
 func (n *raftNode) process() int { return n.life }
 
-func (n *raftNode) clock() time.Time {
-	if n.drift == 0 {
-		return n.c.w.Now.Add(n.offset)
-	}
-	return start.Add(n.offset + n.measure(n.c.w.Now.Sub(start)))
-}
-
 func (n *raftNode) perform(process int, f func()) {
 	if !n.c.w.Now.Before(n.paused) { // without do, the closure needs no allocation
 		n.run(process, func() error { f(); return nil })
@@ -280,18 +274,6 @@ func (n *raftNode) perform(process int, f func()) {
 		f()
 		return nil
 	})
-}
-
-// measure returns how long d takes according to the node's clock.
-func (n *raftNode) measure(d time.Duration) time.Duration { return d + d*n.drift/time.Microsecond }
-
-// when returns the time at which the node's clock has reached t.
-func (n *raftNode) when(t time.Time) time.Time {
-	t = t.Add(-n.offset)
-	if n.drift == 0 {
-		return t
-	}
-	return start.Add(t.Sub(start)*time.Microsecond/(time.Microsecond+n.drift) + 1) // rounded up
 }
 
 // oldVersions contains the highest API versions from before pre-votes and directory ids.

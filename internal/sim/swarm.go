@@ -25,6 +25,8 @@ type RaftConfig struct {
 	ClockOffset time.Duration
 	// ClockDrift is the largest error of a clock's speed, in thousandths.
 	ClockDrift int
+	// StepEvery is the average time between steps of a node's wall clock. 0 means never.
+	StepEvery time.Duration
 
 	CrashEvery time.Duration // average time between crashes of a node; 0 means never
 	PowerCut   bool          // some crashes hit all nodes at once
@@ -145,6 +147,9 @@ func DrawRaft(w *World) RaftConfig {
 	}
 	if r := w.Rand("forget"); c.Voters >= 3 && c.ReconfigureEvery == 0 && c.ReplaceEvery == 0 && r.IntN(2) == 0 {
 		c.ForgetEvery = 2*time.Second + time.Duration(r.Int64N(int64(8*time.Second)))
+	}
+	if r := w.Rand("steps"); r.IntN(2) == 0 {
+		c.StepEvery = 500*time.Millisecond + upTo(r, 5*time.Second)
 	}
 	c.BridgeEvery = rarely(r)
 	c.DiskErrorEvery = rarely(r)
