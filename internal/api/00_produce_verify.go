@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/storage"
 )
 
@@ -78,7 +79,7 @@ func (b *Broker) verify(r *rpc.Request, c *produceCall) *rpc.Pending {
 func (b *Broker) beginVerification(r *rpc.Request, c *produceCall, v *verification) {
 	q := &v.question
 	q.Default()
-	q.TransactionalID, q.VerifyOnly = c.TransactionalID, r.Version < addingProduce
+	q.TransactionalID, q.VerifyOnly = schema.Text(c.TransactionalID), r.Version < addingProduce
 	v.parts, c.denied = v.parts[:0], nil
 	n := -1
 	for i := range c.Topics {

@@ -78,7 +78,9 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 // endTransaction appends a marker to a partition that this broker leads.
 func (b *Broker) endTransaction(now time.Time, w *markerWrite) error {
 	rep, err := b.Replicas().Lookup(w.partition.Topic, w.partition.Partition)
-	if err != nil {
+	// The other internal topics take no part in transactions. Kafka can't load a transaction log
+	// that contains a marker.
+	if err != nil || kafka.IsInternalTopic(w.partition.Topic) {
 		return kerr.UnknownTopicOrPartition
 	}
 	m := record.Marker{Type: record.Abort, CoordinatorEpoch: w.marker.CoordinatorEpoch}

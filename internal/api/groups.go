@@ -233,7 +233,7 @@ func mergeTopics[T any](refused, topics []T, key func(*T) topicKey, join func(to
 
 // clientOf returns the client information that a group stores.
 func clientOf(r *rpc.Request) group.Client {
-	return group.Client{ID: r.ClientID, Host: "/" + javaAddress(r.Conn.Remote.Addr())}
+	return group.Client{ID: schema.Shorten(schema.Text(r.ClientID), schema.MaxString), Host: "/" + javaAddress(r.Conn.Remote.Addr())}
 }
 
 // javaAddress formats an address like Java does, with IPv6 addresses unabbreviated.

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/rpc"
@@ -28,8 +30,13 @@ func respond(r *rpc.Request, resp kmsg.Response) {
 	resp.SetVersion(r.Version)
 	countErrors(r, resp)
 	setThrottleTime(r, resp)
-	r.Response.Buf = schema.AppendMessage(r.Response.Buf, resp)
+	n := len(r.Response.Buf)
+	if r.Response.Buf = schema.AppendMessage(r.Response.Buf, resp); len(r.Response.Buf) == n {
+		r.Response.Fail = errTooLong
+	}
 }
+
+var errTooLong = errors.New("a string or a list is too long for the response")
 
 // respondError responds to a request that failed as a whole. body is the request's body.
 func respondError(r *rpc.Request, body []byte, err error) {

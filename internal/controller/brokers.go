@@ -36,6 +36,9 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	if req.ClusterID != c.opt.ClusterID {
 		return nil, 0, kerr.InconsistentClusterID.With("Expected cluster ID %s, but got cluster ID %s", c.opt.ClusterID, req.ClusterID)
 	}
+	if req.BrokerID < 0 {
+		return nil, 0, errNegativeID // records use negative ids for "no leader" and "no change"
+	}
 	img := c.Image()
 	facts := img.MetadataVersion().Facts()
 	id := kafka.BrokerID(req.BrokerID)
@@ -57,6 +60,9 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	r := schema.NewRegisterBrokerRecord()
 	r.BrokerID, r.IncarnationID, r.Rack, r.LogDirs = req.BrokerID, req.IncarnationID, req.Rack, dirs
 	for _, l := range req.Listeners {
+		if err := checkListener(l.Name, l.SecurityProtocol); err != nil {
+			return nil, 0, err
+		}
 		r.EndPoints = append(r.EndPoints, schema.RegisterBrokerRecordBrokerEndpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
 	}
 	sawVersion := false
@@ -91,6 +97,20 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 		r.BrokerEpoch = c.next
 	}
 	return append(records, c.version(r)), r.BrokerEpoch, nil
+}
+
+var errNegativeID = kerr.InvalidRegistration.With("A node's id cannot be negative.")
+
+// checkListener refuses a listener whose record Kafka could not load.
+func checkListener(name string, securityProtocol int16) error {
+	const saslSSL = 3 // the last of the four protocols
+	switch {
+	case name == "":
+		return kerr.InvalidRegistration.With("Listeners must be named.")
+	case securityProtocol < 0 || securityProtocol > saslSSL:
+		return kerr.InvalidRegistration.With("Unknown security protocol %d in listener %s.", securityProtocol, name)
+	}
+	return nil
 }
 
 // hasSession reports whether the broker has sent a heartbeat within the session timeout. The broker

@@ -91,3 +91,18 @@ func TestRegistrationAfterCleanStop(t *testing.T) {
 		k.c = New(k.c.opt, k.c.Image(), 2, k.c.NextOffset(), k.now)
 	}, 0)
 }
+
+// Kafka can't load the record of such a registration, so the way back would be closed.
+func TestCheckListener(t *testing.T) {
+	f := func(name string, protocol int16, valid bool) {
+		t.Helper()
+		if err := checkListener(name, protocol); (err == nil) != valid {
+			t.Errorf("listener %q with protocol %d: %v", name, protocol, err)
+		}
+	}
+	f("A", 0, true)
+	f("A", 3, true)
+	f("A", 4, false)
+	f("A", -1, false)
+	f("", 0, false)
+}

@@ -228,7 +228,13 @@ func (c *Controller) ControllerRegistration(x Context, req *kmsg.ControllerRegis
 		return Result{Response: schema.ErrorResponse(req, kerr.UnsupportedVersion.With("The current MetadataVersion is too old to support controller registrations."))}
 	}
 	r := &schema.RegisterControllerRecord{ControllerID: req.ControllerID, IncarnationID: req.IncarnationID}
+	if req.ControllerID < 0 {
+		return Result{Response: schema.ErrorResponse(req, errNegativeID)}
+	}
 	for _, l := range req.Listeners {
+		if err := checkListener(l.Name, l.SecurityProtocol); err != nil {
+			return Result{Response: schema.ErrorResponse(req, err)}
+		}
 		r.EndPoints = append(r.EndPoints, schema.RegisterControllerRecordControllerEndpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
 	}
 	for _, f := range req.Features {

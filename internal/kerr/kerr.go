@@ -8,6 +8,7 @@ package kerr
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 )
@@ -28,10 +29,16 @@ func define(code int16, name string, retriable bool) *Error {
 	return e
 }
 
+// maxText limits a message, which may quote names that a client chose. A response can't contain a
+// string of 32 KiB, and some handlers add to the message.
+const maxText = 30_000
+
 // With returns a copy of e with a specific message.
 func (e *Error) With(format string, args ...any) *Error {
 	c := *e
-	c.Text = fmt.Sprintf(format, args...)
+	if c.Text = fmt.Sprintf(format, args...); len(c.Text) > maxText {
+		c.Text = strings.ToValidUTF8(c.Text[:maxText], "") + "..."
+	}
 	return &c
 }
 

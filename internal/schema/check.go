@@ -1,6 +1,9 @@
 package schema
 
-import "fmt"
+import (
+	"fmt"
+	"unicode/utf8"
+)
 
 // shape describes the structure of a request or response for the check, without field names.
 type shape struct {
@@ -45,28 +48,30 @@ const (
 // can be twenty times the size of the body, so a server that limits memory must count cost instead
 // of the frame size.
 func CheckRequest(key, version int16, body []byte) (cost int, err error) {
-	return check(requestShapes[:], key, version, body, "request")
+	c, err := check(requestShapes[:], key, version, body, "request")
+	return c.cost, err
 }
 
 // CheckResponse is CheckRequest for a response's body.
 func CheckResponse(key, version int16, body []byte) (cost int, err error) {
-	return check(responseShapes[:], key, version, body, "response")
+	c, err := check(responseShapes[:], key, version, body, "response")
+	return c.cost, err
 }
 
-func check(shapes []*shape, key, version int16, body []byte, what string) (int, error) {
+func check(shapes []*shape, key, version int16, body []byte, what string) (checker, error) {
 	if key < 0 || int(key) >= len(shapes) || shapes[key] == nil {
-		return 0, fmt.Errorf("unknown API key %d", key)
+		return checker{}, fmt.Errorf("unknown API key %d", key)
 	}
 	s := shapes[key]
 	if version < s.lo || version > s.hi {
-		return 0, fmt.Errorf("%s %s has no version %d", APIs[key].Name, what, version)
+		return checker{}, fmt.Errorf("%s %s has no version %d", APIs[key].Name, what, version)
 	}
 	c := checker{r: Reader{src: body, strict: true}, version: version, flexible: s.flexible >= 0 && version >= s.flexible, cost: len(body)}
 	c.fields(s.fields)
 	if c.r.err != nil {
-		return c.cost, fmt.Errorf("%s %s version %d: %w", APIs[key].Name, what, version, c.r.err)
+		return c, fmt.Errorf("%s %s version %d: %w", APIs[key].Name, what, version, c.r.err)
 	}
-	return c.cost, nil
+	return c, nil
 }
 
 type checker struct {
@@ -74,6 +79,7 @@ type checker struct {
 	version  int16
 	flexible bool
 	cost     int
+	notUTF8  bool // a string isn't
 }
 
 func (c *checker) fields(fields []shapeField) {
@@ -178,7 +184,7 @@ func (c *checker) scalar(k kind, flexible, nullable bool) {
 		case n > maxString:
 			c.r.fail(fmt.Errorf("string of %d bytes is too long", n))
 		case n >= 0:
-			c.r.take(n)
+			c.text(c.r.take(n))
 		case !nullable:
 			c.r.fail(fmt.Errorf("unexpected null string"))
 		}
@@ -193,6 +199,17 @@ func (c *checker) scalar(k kind, flexible, nullable bool) {
 		}
 	default:
 		c.r.take(widths[k])
+	}
+}
+
+// text checks that a string can be written again after Text has replaced its invalid bytes.
+func (c *checker) text(b []byte) {
+	if utf8.Valid(b) {
+		return
+	}
+	n := len(Text(string(b)))
+	if c.notUTF8, c.cost = true, c.cost+n; n > maxString {
+		c.r.fail(fmt.Errorf("string of %d bytes is not UTF-8, and too long to replace its invalid bytes", len(b)))
 	}
 }
 

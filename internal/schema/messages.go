@@ -3,6 +3,7 @@ package schema
 import (
 	"fmt"
 	"math"
+	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,15 +19,18 @@ type Message interface {
 }
 
 // AppendMessage appends the body of a request or response, encoded like Kafka at the message's
-// version. It calls Prepare.
+// version. It calls Prepare. It appends nothing if a string or a list is too long for its field.
 func AppendMessage(dst []byte, m Message) []byte {
 	Prepare(m)
 	n := len(dst)
-	dst = m.AppendTo(dst)
-	if r, ok := m.(*kmsg.StopReplicaRequest); ok && r.Version == 4 {
-		swapStopReplica(dst[n:], 4)
+	grown := m.AppendTo(dst)
+	if len(grown) < n {
+		return dst
 	}
-	return dst
+	if r, ok := m.(*kmsg.StopReplicaRequest); ok && r.Version == 4 {
+		swapStopReplica(grown[n:], 4)
+	}
+	return grown
 }
 
 // maxDecoded limits the memory that a decoded request needs beyond its own size. Nested arrays and
@@ -35,16 +39,20 @@ func AppendMessage(dst []byte, m Message) []byte {
 const maxDecoded = 256 << 20
 
 // ReadRequest checks a request's body with CheckRequest and decodes it at r's version. Strings and
-// byte slices are copied.
+// byte slices are copied. Each string is a valid Text.
 func ReadRequest(r kmsg.Request, body []byte) error {
-	cost, err := CheckRequest(r.Key(), r.GetVersion(), body)
+	c, err := check(requestShapes[:], r.Key(), r.GetVersion(), body, "request")
 	if err != nil {
 		return err
 	}
-	if cost-len(body) > maxDecoded {
-		return fmt.Errorf("%s request would need %d MB when decoded; send several smaller ones", APIs[r.Key()].Name, cost>>20)
+	if c.cost-len(body) > maxDecoded {
+		return fmt.Errorf("%s request would need %d MB when decoded; send several smaller ones", APIs[r.Key()].Name, c.cost>>20)
 	}
-	return readMessage(r, body)
+	err = readMessage(r, body)
+	if c.notUTF8 {
+		mendTexts(reflect.ValueOf(r))
+	}
+	return err
 }
 
 // ReadResponse checks a response's body with CheckResponse and decodes it at r's version.

@@ -126,7 +126,7 @@ func (g *classicGroup) supports(req *kmsg.JoinGroupRequest) bool {
 // joinNew handles the JoinGroup request of a client without a member id.
 func (s *Shard) joinNew(now time.Time, g *classicGroup, j *joiner, out *coordinator.Result) {
 	if j.req.InstanceID != nil {
-		id := *j.req.InstanceID + "-" + javaUUID(s.opts.NewID())
+		id := s.memberID(*j.req.InstanceID)
 		if old := g.static[*j.req.InstanceID]; old != nil {
 			s.replaceStatic(now, g, old, id, j, out)
 		} else {
@@ -134,7 +134,7 @@ func (s *Shard) joinNew(now time.Time, g *classicGroup, j *joiner, out *coordina
 		}
 		return
 	}
-	id := j.from.ID + "-" + javaUUID(s.opts.NewID())
+	id := s.memberID(j.from.ID)
 	if j.req.Version < 4 {
 		s.joinFirst(now, g, id, j, out)
 		return
@@ -156,6 +156,12 @@ func (s *Shard) joinNew(now time.Time, g *classicGroup, j *joiner, out *coordina
 		return out
 	})
 	out.Replies = append(out.Replies, coordinator.Reply{To: j.call, Response: joinError(id, kerr.MemberIDRequired)})
+}
+
+// memberID returns a new member id that begins with a name, or with as much of it as fits.
+func (s *Shard) memberID(name string) string {
+	unique := "-" + javaUUID(s.opts.NewID())
+	return schema.Shorten(name, schema.MaxString-len(unique)) + unique
 }
 
 // joinKnown handles the JoinGroup request of a client with a member id.
