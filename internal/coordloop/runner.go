@@ -36,9 +36,9 @@ type Options[S coordinator.Shard] struct {
 	// AllInSync makes appends fail while fewer than min.insync.replicas replicas are in sync. Each
 	// operation is then appended separately, before the shard applies it.
 	AllInSync bool
-	// FailFast makes waiting requests fail as soon as fewer than min.insync.replicas replicas are in
-	// sync, because the high watermark stands still then. It is for coordinators that serve other
-	// brokers: these send the requests for all partitions over one connection.
+	// FailFast makes waiting requests fail as soon as fewer than min.insync.replicas replicas are
+	// in sync, because the high watermark stands still then. It is for coordinators that serve
+	// other brokers: these send the requests for all partitions over one connection.
 	FailFast bool
 	// WriteTimeout limits how long a response waits for its records to be committed.
 	WriteTimeout time.Duration

@@ -97,10 +97,7 @@ func (c *client) next() (kmsg.Request, string) {
 	if !c.started && c.r.IntN(2) == 0 {
 		req = c.requests[0].Request()
 	}
-	f := &filler{r: c.r, odds: pick(c.r, 0, 0, 0.03, 0.1, 0.3)}
-	f.usual = func(field string, t reflect.Type) any { return c.usual(f, kmsg.Key(req.Key()), field, t) }
-	c.assigns = false
-	f.fill(reflect.ValueOf(req).Elem(), "")
+	f := c.fill(req, pick(c.r, 0, 0, 0.03, 0.1, 0.3))
 	versions := c.world.versions[req.Key()]
 	req.SetVersion(pick(c.r, versions[1], versions[0]+int16(c.r.IntN(int(versions[1]-versions[0])+1))))
 	c.world.spare(req)
@@ -109,6 +106,15 @@ func (c *client) next() (kmsg.Request, string) {
 		id = f.spoiled(id)
 	}
 	return req, id
+}
+
+// fill sets the fields of a request. Each gets an extreme value with the given probability.
+func (c *client) fill(req kmsg.Request, odds float64) *filler {
+	f := &filler{r: c.r, odds: odds}
+	f.usual = func(field string, t reflect.Type) any { return c.usual(f, kmsg.Key(req.Key()), field, t) }
+	c.assigns = false
+	f.fill(reflect.ValueOf(req).Elem(), "")
+	return f
 }
 
 // usual returns what a good client would put into a field of a request.

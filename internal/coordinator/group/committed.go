@@ -68,7 +68,7 @@ func (s *Shard) committedGroup(id string) group {
 
 // committedGroups returns the groups that a read sees, in order.
 func (s *Shard) committedGroups() (all []group) {
-	names := slices.Collect(maps.Keys(s.groups))
+	names := slices.Collect(maps.Keys(s.groups)) // in any order because they are sorted below
 	for name := range s.committed.groups.All() {
 		names = append(names, name)
 	}

@@ -129,8 +129,8 @@ func (c *consumerChange) upgrade(old *classicGroup) error {
 }
 
 // adopt converts the partitions that a classic group's leader has assigned to a member of g. The
-// leader is a client, so they may be anything. If they can't become a record that Kafka loads, adopt
-// says why.
+// leader is a client, so they may be anything. If they can't become a record that Kafka loads,
+// adopt says why.
 func (s *Shard) adopt(g *consumerGroup, assigned []schema.ConsumerProtocolAssignmentTopicPartition) (owned []ownedTopic, why string) {
 	byTopic := map[kafka.TopicID][]int32{}
 	for _, t := range assigned {
