@@ -69,6 +69,18 @@ func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	})
 }
 
+// listsControllers returns an error if the metadata can't name the controllers. Health checks rely
+// on it to notice a controller that has never had a quorum.
+func listsControllers(v metadata.Version) error {
+	switch {
+	case !v.Known():
+		return kerr.UnsupportedVersion.With("There is no finalized MetadataVersion, so direct-to-controller communication is not supported.")
+	case !v.Facts().ControllerRegistrationSupported:
+		return kerr.UnsupportedVersion.With("Direct-to-controller communication is not supported with the current MetadataVersion.")
+	}
+	return nil
+}
+
 func clusterNode(id int32, e metadata.Endpoint, rack *string, fenced bool) kmsg.DescribeClusterResponseBroker {
 	rb := kmsg.NewDescribeClusterResponseBroker()
 	rb.NodeID, rb.Host, rb.Port, rb.Rack, rb.IsFenced = id, e.Host, int32(e.Port), rack, fenced

@@ -126,7 +126,12 @@ func (c *Controller) DescribeConfigs(r *rpc.Request) *rpc.Pending {
 // DescribeCluster handles API 60 on a controller listener. It lists the controllers.
 func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	return describeCluster(r, c.Authorize, controllerEndpoints, c.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-		for n := range c.Image().Controllers() {
+		image := c.Image()
+		if err := listsControllers(image.MetadataVersion()); err != nil {
+			resp.ErrorCode, resp.ErrorMessage = kerr.Code(err), kerr.Message(err)
+			return
+		}
+		for n := range image.Controllers() {
 			if e, ok := n.Endpoint(r.Conn.Listener); ok {
 				resp.Brokers = append(resp.Brokers, clusterNode(int32(n.ID), e, nil, false))
 			}
