@@ -50,6 +50,7 @@ func (c *fetchCall) count(r *rpc.Request) {
 			codes.Add(q.ErrorCode)
 			if s, ok := q.Source.(*records); ok {
 				s.from.Count(traffic, int64(s.Len()))
+				s.from.CountReassigned(replica.ReassignmentBytesOut, c.reader.Follower, int64(s.Len()))
 			}
 		}
 	}

@@ -66,6 +66,8 @@ func (m *monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
 	each("FailedFetchRequestsPerSec", replica.FailedFetches, followersServe)
 	b.Counter("ReplicationBytesInPerSec").Int(s.Total[replica.ReplicationBytesIn])
 	b.Counter("ReplicationBytesOutPerSec").Int(s.Total[replica.ReplicationBytesOut])
+	b.Counter("ReassignmentBytesInPerSec").Int(s.Total[replica.ReassignmentBytesIn])
+	b.Counter("ReassignmentBytesOutPerSec").Int(s.Total[replica.ReassignmentBytesOut])
 }
 
 func (m *monitor) writePartitions(w *ops.Writer, all []replica.PartitionStats) {

@@ -306,9 +306,14 @@ func TestMetrics(t *testing.T) {
 		}
 		reaches(t, nodes[:1], `topic="t"`, "")
 		reaches(t, nodes[1:], `_bytesin_total{topic="t"}`, "0")
+		if _, err := adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"t": {0: {2, 3}}}); err != nil {
+			t.Fatal(err)
+		}
+		reaches(t, nodes, "_reassignmentbytesin_total ", "0 0 "+size)
+		reaches(t, nodes, "_reassignmentbytesout_total ", "0 "+size+" 0")
 		remove(t, "t")
 		reaches(t, nodes, "_bytesin_total ", size+" 0 0")
-		reaches(t, nodes, "_replicationbytesin_total ", "0 "+size+" 0")
+		reaches(t, nodes, "_replicationbytesin_total ", "0 "+size+" "+size)
 	})
 
 	t.Run("consumer lag", func(t *testing.T) {

@@ -136,6 +136,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 				return r.logErrorLocked(err)
 			}
 			r.Count(ReplicationBytesIn, int64(v.InputBytes))
+			r.CountReassigned(ReassignmentBytesIn, r.set.opts.ID, int64(v.InputBytes))
 		}
 		r.lag, r.fetchedIn = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
 		s.consumers = r.followHighWatermarkLocked(log, f.HighWatermark)

@@ -18,6 +18,8 @@ type Replica struct {
 	partition kafka.TopicPartition
 	topicID   kafka.TopicID
 	counters  *counters // of the topic; nil unless Options.Count is set
+	// adding contains the replicas that a reassignment is adding, or is nil. It is for metrics.
+	adding atomic.Pointer[[]kafka.BrokerID]
 
 	// These fields are read without the lock.
 	log           atomic.Pointer[storage.Log] // changes when the replica moves to another directory

@@ -341,6 +341,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 		} else if l := r.Log(); l.Dir().Err() == nil && r.movesTo() == nil {
 			s.assign(r, s.dirOf(l), &p)
 		}
+		r.setAdding(p.Adding)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,
 			LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Recovering: p.Recovery == metadata.Recovering,

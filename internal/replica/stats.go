@@ -22,6 +22,8 @@ const (
 	FailedFetches
 	ReplicationBytesIn
 	ReplicationBytesOut
+	ReassignmentBytesIn // the part of ReplicationBytesIn that goes to new replicas
+	ReassignmentBytesOut
 	ISRShrinks
 	ISRExpands
 	FailedISRUpdates
@@ -45,6 +47,22 @@ func (c *counters) addTo(sum *Counts) {
 func (r *Replica) Count(c Counter, n int64) {
 	if r.counters != nil {
 		r.counters[c].Add(n)
+	}
+}
+
+// CountReassigned is like Count, but only if a reassignment is adding the replica of a broker.
+func (r *Replica) CountReassigned(c Counter, to kafka.BrokerID, n int64) {
+	if adding := r.adding.Load(); adding != nil && slices.Contains(*adding, to) {
+		r.Count(c, n)
+	}
+}
+
+// setAdding notes the replicas that a reassignment is adding.
+func (r *Replica) setAdding(ids []kafka.BrokerID) {
+	if len(ids) == 0 {
+		r.adding.Store(nil)
+	} else {
+		r.adding.Store(new(ids))
 	}
 }
 
