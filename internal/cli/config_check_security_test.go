@@ -69,3 +69,29 @@ func TestConfigCheckSecurity(t *testing.T) {
 		t.Errorf("--strict fails for another machine's file:\n%s", out)
 	}
 }
+
+// TestConfigCheckQuorum checks files with which three controllers never elect a leader.
+func TestConfigCheckQuorum(t *testing.T) {
+	t.Setenv("KAFKA_OPTS", "")
+	dir, ca := t.TempDir(), tlstest.Authority(t, "ca")
+	f := func(protocol, want string, lines ...string) {
+		t.Helper()
+		file := writeIn(t, dir, "server.properties", "process.roles=controller\nnode.id=1\ncontroller.listener.names=C\nlisteners=C://a:1\nlog.dirs="+dir+
+			"\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1\nlistener.security.protocol.map=C:"+protocol+"\n"+strings.Join(lines, "\n"))
+		if status, out, _ := call(t, runConfig, "check", file); (status == 0) != (want == "No mistakes") || !strings.Contains(out, want) {
+			t.Errorf("status %d, want %q:\n%s", status, want, out)
+		}
+	}
+	const acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+	plain := "sasl.mechanism.controller.protocol=PLAIN\nsasl.enabled.mechanisms=PLAIN\nlistener.name.c.plain.sasl.jaas.config=" + plainModule + `username="ctl" password="pw" `
+	f("SASL_PLAINTEXT", "No mistakes", plain+`user_ctl="pw";`, acls, "super.users=User:ctl")
+	f("SASL_PLAINTEXT", "Add User:ctl to super.users", plain+`user_ctl="pw";`, acls, "super.users=User:admin", "allow.everyone.if.no.acl.found=true")
+	f("SASL_PLAINTEXT", "option user_ctl", plain+`user_ctl="other";`)
+	f("SASL_PLAINTEXT", "can't use SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+		`listener.name.c.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="ctl" password="pw";`)
+	f("PLAINTEXT", "add User:ANONYMOUS", acls)
+	f("PLAINTEXT", "No mistakes", acls, "super.users=User:ANONYMOUS")
+	tls := "ssl.client.auth=required\nssl.keystore.location=" + ca.Issue(t, "node").File + "\nssl.truststore.location=" + ca.File
+	f("SSL", "Add User:CN=node", tls, acls, "super.users=User:node")
+	f("SSL", "No mistakes", tls, acls, "super.users=User:node", "ssl.principal.mapping.rules=RULE:^CN=([a-z]*).*$/$1/")
+}

@@ -33,6 +33,10 @@ func (c *credentials) find(mechanism, name string, token bool) (sasl.Credential,
 		m = metadata.ScramSHA512
 	}
 	u := c.n.Image().Scram(m, name)
+	if u == nil && c.n.Image().MetadataVersion() == 0 {
+		return sasl.Credential{}, sasl.Identity{}, fmt.Errorf("user %.100q can't log in, because this node has no metadata yet. "+
+			"Controllers can't use SCRAM with each other: set sasl.mechanism.controller.protocol to another mechanism, such as PLAIN", name)
+	}
 	if u == nil {
 		return sasl.Credential{}, sasl.Identity{}, fmt.Errorf("user %.100q has no credential for this mechanism; add one with kafka-configs.sh --entity-type users", name)
 	}

@@ -48,6 +48,7 @@ func CheckSecurity(c *config.Broker, disk vfs.FS) []config.Finding {
 			k.checkLogins(name, toControllers)
 		}
 	}
+	k.checkQuorum()
 	if h, _ := c.HTTP(); h != nil && h.TLS { // package config reports the error
 		settings, err := tlsconf.Load(h.Security)
 		if err == nil {
