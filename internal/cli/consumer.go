@@ -112,7 +112,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 			opts = append(opts, kgo.ConsumeTopics(s.topics...))
 		}
 		if s.verdict == 0 {
-			opts = append(opts, kgo.ConsumeStartOffset(conf.Reset()), kgo.ConsumeResetOffset(conf.Reset()))
+			opts = append(opts, kgo.ConsumeStartOffset(conf.Start()), kgo.ConsumeResetOffset(conf.Reset()))
 		}
 	}
 	var missing []string
@@ -372,6 +372,14 @@ func (c *consumer) poll(ctx context.Context, timeout time.Duration) error {
 		}
 		c.client.AllowRebalance()
 		fetches := c.client.PollRecords(ctx, c.most)
+		if c.failed = noOffset(fetches); c.failed != nil {
+			return c.failed
+		}
+		for _, f := range fetches.Errors() {
+			if c.failed == nil && ctx.Err() == nil {
+				c.failed = pollError(f) // returned after the records of other partitions
+			}
+		}
 		c.ready = fetches.Records()
 		if slices.ContainsFunc(c.ready, func(r *kgo.Record) bool { return !r.Attrs.IsControl() }) {
 			return nil
@@ -386,12 +394,23 @@ func (c *consumer) poll(ctx context.Context, timeout time.Duration) error {
 			}
 			return err
 		}
-		for _, f := range fetches.Errors() {
-			if err := pollError(f); err != nil {
-				return err
-			}
-		}
 	}
+}
+
+// noOffset returns the exception for partitions without a committed offset, if auto.offset.reset is
+// none. franz-go's error has no type.
+func noOffset(fetches kgo.Fetches) error {
+	var keys []partitionKey
+	fetches.EachError(func(topic string, partition int32, err error) {
+		if strings.Contains(err.Error(), "no prior committed offset") {
+			keys = append(keys, partitionKey{topic, partition})
+		}
+	})
+	if len(keys) == 0 {
+		return nil
+	}
+	return &JavaError{Class: "org.apache.kafka.clients.consumer.NoOffsetForPartitionException",
+		Text: "Undefined offset with no reset policy for partitions: [" + joinStrings(javaPartitions(keys), ", ") + "]"}
 }
 
 // damaged matches the text of franz-go's errors for corrupt batches, since they have no type.

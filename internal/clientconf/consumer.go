@@ -36,7 +36,15 @@ func (c *Config) ConsumerOptions() ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// Reset returns the offset at which a consumer starts according to auto.offset.reset.
+// Start returns the offset at which a group starts in a partition without a committed offset.
+func (c *Config) Start() kgo.Offset {
+	if strings.EqualFold(c.Get("auto.offset.reset"), "none") && c.Get("group.id") != "" {
+		return kgo.NewOffset().AtCommitted() // NoResetOffset would start at the end
+	}
+	return c.Reset()
+}
+
+// Reset returns the offset at which a consumer continues according to auto.offset.reset.
 func (c *Config) Reset() kgo.Offset {
 	switch s := strings.ToLower(c.Get("auto.offset.reset")); {
 	case s == "earliest":
