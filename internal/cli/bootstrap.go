@@ -28,6 +28,9 @@ var readers = map[string][]string{
 	"cluster":             {"cluster-id", "list-endpoints", "api-versions"},
 }
 
+// onlyReaders are the tools that never make changes.
+var onlyReaders = []string{"isr-changes"}
+
 // writers are the options with which the same tools make changes.
 var writers = []string{"--create", "--alter", "--delete", "--delete-offsets", "--reset-offsets", "--execute", "--cancel", "--verify", "--add", "--remove"}
 
@@ -35,14 +38,14 @@ var writers = []string{"--create", "--alter", "--delete", "--delete-offsets", "-
 // read-only and a broker listens on addr. Otherwise it returns args unchanged, and the tool rejects
 // them as Kafka's does.
 func addBootstrap(e *Env, tool string, args []string, addr string) []string {
-	reads := false
+	reads := slices.Contains(onlyReaders, tool)
 	for _, a := range args {
 		if len(a) > 2 && a[0] == '-' && a[1] != '-' && tool != "cluster" {
 			a = "-" + a // Kafka's tools also accept long options with a single dash
 		}
 		option, _, _ := strings.Cut(a, "=")
 		switch {
-		case strings.HasPrefix(option, "--bootstrap"), option == "--help", option == "--version", option == "-h", slices.Contains(writers, option),
+		case strings.HasPrefix(option, "--bootstrap"), strings.HasPrefix(option, "--broker-list") && tool != "log-dirs", option == "--zookeeper", option == "--help", option == "--version", option == "-h", slices.Contains(writers, option),
 			tool == "cluster" && (strings.HasPrefix(a, "-b") || strings.HasPrefix(a, "-C")):
 			return args
 		}

@@ -72,6 +72,10 @@ func TestAddBootstrap(t *testing.T) {
 	f("metadata-quorum describe --status", "--bootstrap-server ADDR describe --status")
 	f("metadata-quorum remove-controller -i 1", "remove-controller -i 1")
 	f("console-producer --topic list", "--topic list")
+	f("isr-changes", "--bootstrap-server ADDR")
+	f("isr-changes --topic t", "--bootstrap-server ADDR --topic t")
+	f("isr-changes --broker-list h:1", "--broker-list h:1")
+	f("log-dirs --describe --broker-list 1", "--bootstrap-server ADDR --describe --broker-list 1")
 	l.Close()
 	f("topics --list", "--list")
 }

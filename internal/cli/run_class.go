@@ -113,6 +113,6 @@ options:
 		return startDaemon(e, name+".out", append([]string{tool}, args...))
 	}
 	inner := *e
-	inner.Name, inner.Args = "kafka-"+tool, args
+	inner.Name, inner.Args = "kafka-"+tool, addBootstrap(e, tool, args, nearby)
 	return t.Run(&inner)
 }

@@ -170,7 +170,7 @@ func (f *storageFormatter) format(records []schema.Record, kraft int16) error {
 			if m.NodeID != kafka.BrokerID(f.nodeID) {
 				return &JavaError{Class: "java.lang.RuntimeException",
 					Text: fmt.Sprintf("Stored node id %d doesn't match previous node id %d in %s. If you moved your data, make sure your configured node id matches. "+
-						"If you intend to create a new node, you should remove all data in your data directories.", f.nodeID, m.NodeID, name)}
+						"If you intend to create a new node, you should remove all data in your data directories.", m.NodeID, f.nodeID, name)}
 			}
 		}
 	}

@@ -308,3 +308,12 @@ func TestStorageFormatsLikeKafka(t *testing.T) {
 		t.Errorf("%d ways", n)
 	}
 }
+
+func TestFormatOtherNodesDirectory(t *testing.T) {
+	dir := t.TempDir()
+	writeIn(t, dir, "meta.properties", "version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=1\n")
+	file := writeIn(t, t.TempDir(), "server.properties", "process.roles=broker\nnode.id=2\ncontroller.listener.names=C\ncontroller.quorum.voters=1@h:1\nlog.dirs="+dir)
+	if _, out, errs := call(t, runStorage, "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", file); !strings.Contains(out+errs, "Stored node id 1 doesn't match previous node id 2") {
+		t.Error(out, errs)
+	}
+}
