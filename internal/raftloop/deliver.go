@@ -113,7 +113,7 @@ func (r *Replica) deliverBatch(b record.Batch) error {
 		return nil
 	}
 	r.bytesSince += int64(p.Size)
-	if r.firstSince.IsZero() {
+	if r.firstSince.IsZero() || p.Timestamp.Before(r.firstSince) { // the leader's clock may step back
 		r.firstSince = p.Timestamp
 	}
 	if r.cb.SnapshotDue == nil {

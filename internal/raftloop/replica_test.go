@@ -349,3 +349,21 @@ func TestAnswerBeforeFlush(t *testing.T) {
 		t.Errorf("%d answers, %d syncs after the first; want 1 and 1", answered, syncs)
 	}
 }
+
+// TestSnapshotAfterClockStep lets the leader's clock step back by a year. A snapshot must still be
+// due after metadata.log.max.snapshot.interval.ms.
+func TestSnapshotAfterClockStep(t *testing.T) {
+	l := openReplica(t, func(o *Options) { o.MetadataLogMaxSnapshotInterval = time.Hour })
+	due := 0
+	l.r.Register(Callbacks{SnapshotDue: func(kafka.OffsetAndEpoch, time.Time, string) { due++ }})
+	l.begin(2, 1)
+	for i, after := range []time.Duration{365 * 24 * time.Hour, 0, time.Hour} {
+		at := kafka.Offset(i)
+		b, err := build(nil, &raft.Append{BaseOffset: at, LastOffset: at, Epoch: 1, Timestamp: l.now.Add(after), Records: make([][]byte, 1)})
+		must(t, err)
+		l.answer(at, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = b, at+1 })
+	}
+	if l.deliver(); due != 1 {
+		t.Errorf("%d snapshots were due, want 1", due)
+	}
+}
