@@ -60,6 +60,18 @@ func TestLeaderDiesBeforeReplacedReplicaIsReported(t *testing.T) {
 		k.now = k.now.Add(2 * k.c.opt.SessionTimeout)
 		k.restartWith(2, 2, dir(2, 1))
 	})
+	f("the directory failed before", "leader=-1 epoch=3 replicas=[1 2] isr=[] elr=[1] last=[1]", func(k *cluster) {
+		k.register(2, 1, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(2, 1)) })
+		k.heartbeat(2, func(q *kmsg.BrokerHeartbeatRequest) { q.OfflineLogDirs = [][16]byte{dir(2, 0)} })
+		k.gone(2)
+		k.gone(1)
+		// The leader returns before the first heartbeat of broker 2's new process.
+		k.register(2, 2, func(q *kmsg.BrokerRegistrationRequest) {
+			q.LogDirs, q.PreviousBrokerEpoch = [][16]byte{dir(2, 1)}, k.epoch(2)
+		})
+		k.restartWith(1, 2, dir(1, 0))
+		k.heartbeat(2)
+	})
 	f("the leader returns later", "leader=-1 epoch=3 replicas=[1 2] isr=[] elr=[1] last=[1]", func(k *cluster) {
 		k.gone(2)
 		k.gone(1)
