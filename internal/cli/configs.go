@@ -281,7 +281,7 @@ func (t *configsTool) toAdd() ([]Property, error) {
 		if err != nil {
 			return nil, err
 		}
-		if props, err = t.e.properties(path); err != nil {
+		if props, err = t.e.changesIn(path); err != nil {
 			return nil, err
 		}
 	}

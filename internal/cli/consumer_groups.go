@@ -18,6 +18,8 @@ type consumerGroups struct {
 	admin *admin
 	// current returns a group's offsets. An offset is negative if the group has none yet.
 	current func(group string) (map[partitionKey]committedOffset, error)
+	// inFile contains the offsets in --from-file by group, once the file has been read.
+	inFile map[string]map[partitionKey]int64
 
 	bootstrap, group, topic, commandConfig, timeout     *Option
 	allTopics, allGroups                                *Option

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -446,82 +445,61 @@ func (g *consumerGroups) fromCurrent(id string, keys []partitionKey) (map[partit
 	return out, nil
 }
 
-// csvFields splits a line into fields and removes the quotes and blanks around them.
-func csvFields(line string) []string {
-	var out []string
-	for {
-		line = strings.TrimSpace(line)
-		field, quoted := "", strings.HasPrefix(line, `"`)
-		for first := true; strings.HasPrefix(line, `"`); first = false {
-			if !first {
-				field += `"` // two quotes are an escaped quote
-			}
-			var part string
-			part, line, _ = strings.Cut(line[1:], `"`)
-			field += part
-		}
-		last, rest, more := strings.Cut(line, ",")
-		if !quoted {
-			field = strings.TrimSpace(last)
-		}
-		out = append(out, field)
-		if !more {
-			return out
-		}
-		line = rest
-	}
-}
-
 // offsetsInFile implements --from-file.
 func (g *consumerGroups) offsetsInFile(id string) (map[partitionKey]int64, error) {
-	path := g.p.All(g.fromFile)[0]
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, runtimeError(&JavaError{Class: "java.nio.file.NoSuchFileException", Text: path})
-	}
-	if err != nil {
-		return nil, err
-	}
-	all := g.p.All(g.group)
-	out := map[partitionKey]int64{}
-	found := false
-	for i, line := range strings.Split(string(config.DecodeText(text)), "\n") {
-		if strings.TrimSpace(line) == "" {
-			continue
-		}
-		f := csvFields(line)
-		group := ""
-		if len(f) == 4 {
-			group, f = f[0], f[1:]
-		} else if len(all) == 1 {
-			group = all[0]
-		}
-		if len(f) == 1 && kafka.CheckTopicName(f[0]) != "" {
-			// Kafka interprets the line as a topic name and requests its metadata.
-			return nil, runtimeError(executionError(exception("InvalidTopicException",
-				fmt.Sprintf("Failed to fetch metadata for partition %s-0 due to invalid topic `%s`", f[0], f[0]))))
-		}
-		if len(f) != 3 || group == "" {
-			return nil, illegalArgument(fmt.Sprintf("%s, line %d: expected topic,partition,offset, or group,topic,partition,offset for several groups", path, i+1))
-		}
-		partition, err := strconv.ParseInt(f[1], 10, 32)
-		if err != nil {
-			return nil, illegalArgument(fmt.Sprintf("%s, line %d: the partition %q is not a number", path, i+1, f[1]))
-		}
-		offset, err := strconv.ParseInt(f[2], 10, 64)
-		if err != nil {
-			return nil, illegalArgument(fmt.Sprintf("%s, line %d: the offset %q is not a number", path, i+1, f[2]))
-		}
-		if group == id {
-			found = true
-			out[partitionKey{f[0], int32(partition)}] = offset
+	if g.inFile == nil {
+		if err := g.readOffsetsFile(); err != nil {
+			return nil, err
 		}
 	}
-	if !found {
+	if g.inFile[id] == nil {
 		g.fail("No reset plan for group " + id + " found.")
 		return nil, nil
 	}
-	return g.withinLog(out)
+	return g.withinLog(g.inFile[id])
+}
+
+// readOffsetsFile sets inFile. It checks the lines of all groups before the first one is changed.
+func (g *consumerGroups) readOffsetsFile() error {
+	path, groups := g.p.All(g.fromFile)[0], g.p.All(g.group)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return runtimeError(&JavaError{Class: "java.nio.file.NoSuchFileException", Text: path})
+	}
+	if err != nil {
+		return err
+	}
+	rows, err := parseOffsetRows(path, string(config.DecodeText(text)), groups)
+	if err != nil {
+		return err
+	}
+	g.inFile = map[string]map[partitionKey]int64{}
+	var keys []partitionKey
+	lines, others := map[partitionKey]int{}, map[string]bool{}
+	for _, r := range rows {
+		if len(groups) > 0 && !slices.Contains(groups, r.group) {
+			if !others[r.group] {
+				(&toolLog{w: g.e.Stderr}).Line("WARN", "highwater", fmt.Sprintf("%s, line %d: ignoring the offsets of group %q, which no --group names.", path, r.line, r.group))
+			}
+			others[r.group] = true
+			continue
+		}
+		if g.inFile[r.group] == nil {
+			g.inFile[r.group] = map[partitionKey]int64{}
+		}
+		g.inFile[r.group][r.partitionKey] = r.offset
+		if lines[r.partitionKey] == 0 {
+			keys, lines[r.partitionKey] = append(keys, r.partitionKey), r.line
+		}
+	}
+	unknown, err := g.admin.unknownPartitions("describeTopics", keys)
+	if err != nil {
+		return runtimeError(executionError(err))
+	}
+	if len(unknown) > 0 {
+		return exception("UnknownTopicOrPartitionException", fmt.Sprintf("%s, line %d: the partitions \"%s\" do not exist", path, lines[unknown[0]], joinKeys(unknown)))
+	}
+	return nil
 }
 
 var offsetOfZone = regexp.MustCompile(`([+-]\d\d)(:?\d\d)?$`)

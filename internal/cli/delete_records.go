@@ -1,19 +1,15 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // runDeleteRecords implements kafka-delete-records.
@@ -25,10 +21,6 @@ func runDeleteRecords(e *Env) int {
 }
 
 const aboutDeleteRecords = "This tool helps to delete records of the given partitions down to the specified offset."
-
-// maxOffsetFile is the maximum size of --offset-json-file in bytes, which is enough for a million
-// partitions.
-const maxOffsetFile = 256 << 20
 
 func deleteRecords(e *Env) error {
 	a := newToolArgs(e)
@@ -70,33 +62,30 @@ func deleteRecords(e *Env) error {
 	if err != nil {
 		return err
 	}
+	// Deleted records don't come back, so delete none if the file names a wrong partition.
+	unknown, unreachable := ad.unknownPartitions("deleteRecords(api=METADATA)", keys)
+	if len(unknown) > 0 {
+		return exception("UnknownTopicOrPartitionException", fmt.Sprintf("%s: the partitions \"%s\" do not exist. No records were deleted.", path, joinKeys(unknown)))
+	}
 	e.Println("Executing records delete operation")
 	e.Println("Records delete operation completed:")
 	e.Flush()
-	deleteBefore(ad, keys, offsets, func(k partitionKey, r deletedBefore) {
+	report := func(k partitionKey, r deletedBefore) {
 		if r.err != nil {
 			e.Printf("partition: %s\terror: %s\n", k, r.err.Line())
 		} else {
 			e.Printf("partition: %s\tlow_watermark: %d\n", k, r.low)
 		}
-		e.Flush() // the next partition may take a minute if no broker knows it
-	})
+		e.Flush() // the next partition may take a minute if it has no leader
+	}
+	if unreachable == nil {
+		deleteBefore(ad, keys, offsets, report)
+		return nil
+	}
+	for _, k := range keys {
+		report(k, deletedBefore{err: kafkaException(unreachable)})
+	}
 	return nil
-}
-
-// readJSONFile returns the contents of a JSON file.
-func readJSONFile(path string) ([]byte, error) {
-	unreadable := &JavaError{Class: "java.io.IOException", Text: "Unable to read file " + path}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, unreadable
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxOffsetFile+1))
-	if err != nil || len(b) > maxOffsetFile {
-		return nil, unreadable
-	}
-	return config.DecodeText(b), nil
 }
 
 // parseOffsetFile returns the partitions, in the order of a Java hash map, and their offsets.
@@ -170,79 +159,6 @@ func parseOffsetFile(text []byte) ([]partitionKey, map[partitionKey]int64, error
 	return keys, offsets, nil
 }
 
-// jsonValue is an unparsed JSON value. Its methods return the same errors as the JSON reader of
-// Kafka's tools.
-type jsonValue []byte
-
-type jsonObject map[string]jsonValue
-
-func mapping(format string, raw []byte) *JavaError {
-	var b bytes.Buffer
-	if json.Compact(&b, raw) != nil {
-		b.Write(raw)
-	}
-	return &JavaError{Class: "com.fasterxml.jackson.databind.JsonMappingException", Text: fmt.Sprintf(format, b.String())}
-}
-
-// parseJSON returns the first value in text and ignores the rest, as Jackson does.
-func parseJSON(text []byte) (jsonValue, bool) {
-	var raw json.RawMessage
-	if json.NewDecoder(bytes.NewReader(text)).Decode(&raw) != nil {
-		return nil, false
-	}
-	return jsonValue(raw), true
-}
-
-func (v jsonValue) object() (jsonObject, error) {
-	var m map[string]json.RawMessage
-	if err := json.Unmarshal(v, &m); err != nil || m == nil {
-		return nil, mapping("Expected JSON object, received %s", v)
-	}
-	o := make(jsonObject, len(m))
-	for k, raw := range m {
-		o[k] = jsonValue(raw)
-	}
-	return o, nil
-}
-
-// number returns v as an integer of at most the given number of bits. class is the corresponding
-// Java type.
-func (v jsonValue) number(class string, bits int) (int64, error) {
-	n, err := strconv.ParseInt(string(bytes.TrimSpace(v)), 10, bits)
-	if err != nil {
-		return 0, mapping("Expected `"+class+"` value, received %s", v)
-	}
-	return n, nil
-}
-
-func (o jsonObject) get(name string) (jsonValue, error) {
-	v, ok := o[name]
-	if !ok {
-		return nil, &JavaError{Class: "com.fasterxml.jackson.databind.JsonMappingException", Text: "No such field exists: `" + name + "`"}
-	}
-	return v, nil
-}
-
-func (o jsonObject) number(name, class string, bits int) (int64, error) {
-	v, err := o.get(name)
-	if err != nil {
-		return 0, err
-	}
-	return v.number(class, bits)
-}
-
-func (o jsonObject) text(name string) (string, error) {
-	v, err := o.get(name)
-	if err != nil {
-		return "", err
-	}
-	var s *string
-	if json.Unmarshal(v, &s) != nil || s == nil {
-		return "", mapping("Expected `String` value, received %s", v)
-	}
-	return *s, nil
-}
-
 type deletedBefore struct {
 	low int64
 	err *JavaError
@@ -287,15 +203,18 @@ func deleteBefore(a *admin, keys []partitionKey, offsets map[partitionKey]int64,
 	}
 }
 
+func kafkaException(err error) *JavaError {
+	if j, ok := errors.AsType[*JavaError](err); ok {
+		return j
+	}
+	return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: err.Error()}
+}
+
 // deleteOnce adds results to out and returns the partitions to retry.
 func deleteOnce(a *admin, keys []partitionKey, offsets map[partitionKey]int64, out map[partitionKey]deletedBefore) (again []partitionKey) {
 	fail := func(list []partitionKey, err error) {
-		var j *JavaError
-		if !errors.As(err, &j) {
-			j = &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: err.Error()}
-		}
 		for _, k := range list {
-			out[k] = deletedBefore{err: j}
+			out[k] = deletedBefore{err: kafkaException(err)}
 		}
 	}
 	leaders, missing, err := leadersOf(a, "deleteRecords(api=METADATA)", keys)
@@ -347,11 +266,10 @@ func deleteOnce(a *admin, keys []partitionKey, offsets map[partitionKey]int64, o
 // has moved or isn't ready.
 var retriableLeader = map[int16]bool{3: true, 5: true, 6: true, 7: true, 9: true, 13: true, 56: true, 74: true, 75: true, 76: true, 78: true, 100: true, 103: true}
 
-// leadersOf groups the partitions by leader. missing contains partitions that are unknown or have
-// no leader. Both conditions may be temporary, so the caller should retry.
-func leadersOf(a *admin, call string, keys []partitionKey) (leaders map[int32][]partitionKey, missing []partitionKey, err error) {
+// topicsOf returns the metadata of the partitions' topics.
+func (a *admin) topicsOf(call string, keys []partitionKey) ([]kmsg.MetadataResponseTopic, error) {
 	meta := kmsg.NewPtrMetadataRequest()
-	meta.AllowAutoTopicCreation = false
+	meta.AllowAutoTopicCreation, meta.Topics = false, []kmsg.MetadataRequestTopic{}
 	asked := make(map[string]bool)
 	for _, k := range keys {
 		if !asked[k.topic] {
@@ -363,10 +281,37 @@ func leadersOf(a *admin, call string, keys []partitionKey) (leaders map[int32][]
 	}
 	r, err := a.any(call, meta)
 	if err != nil {
+		return nil, err
+	}
+	return r.(*kmsg.MetadataResponse).Topics, nil
+}
+
+// unknownPartitions returns the partitions that don't exist. It skips topics with other errors.
+func (a *admin) unknownPartitions(call string, keys []partitionKey) (unknown []partitionKey, err error) {
+	topics, err := a.topicsOf(call, keys)
+	count := map[string]int{}
+	for _, t := range topics {
+		if t.Topic != nil && (t.ErrorCode == 0 || t.ErrorCode == kerr.UnknownTopicOrPartition.Code) {
+			count[*t.Topic] = len(t.Partitions)
+		}
+	}
+	for _, k := range keys {
+		if n, ok := count[k.topic]; ok && int(k.partition) >= n {
+			unknown = append(unknown, k)
+		}
+	}
+	return unknown, err
+}
+
+// leadersOf groups the partitions by leader. missing contains partitions that are unknown or have
+// no leader. Both conditions may be temporary, so the caller should retry.
+func leadersOf(a *admin, call string, keys []partitionKey) (leaders map[int32][]partitionKey, missing []partitionKey, err error) {
+	topics, err := a.topicsOf(call, keys)
+	if err != nil {
 		return nil, nil, err
 	}
 	of := make(map[partitionKey]int32)
-	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+	for _, t := range topics {
 		if t.Topic == nil {
 			continue
 		}

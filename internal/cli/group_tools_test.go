@@ -29,7 +29,7 @@ func (v *testNode) expect(want string, run func(*Env) int, args ...string) strin
 func TestCSVFields(t *testing.T) {
 	f := func(line string, want ...string) {
 		t.Helper()
-		if got := csvFields(line); !slices.Equal(got, want) {
+		if got, err := csvFields(line, ","); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -40,9 +40,13 @@ type uncleanElection struct {
 // nil for all partitions.
 func surveyReplicas(e *Env, links *brokerLinks, of []partitionKey) *uncleanElection {
 	u := &uncleanElection{e: e, links: links, leaderless: map[kafka.TopicPartition]unclean.Partition{}}
+	chosen := make(map[partitionKey]bool, len(of))
+	for _, k := range of {
+		chosen[k] = true
+	}
 	for _, t := range u.refresh() {
 		for _, p := range t.Partitions {
-			if p.Leader >= 0 || of != nil && !slices.Contains(of, partitionKey{*t.Topic, p.Partition}) {
+			if p.Leader >= 0 || of != nil && !chosen[partitionKey{*t.Topic, p.Partition}] {
 				continue
 			}
 			var live []unclean.Candidate

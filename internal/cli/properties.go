@@ -20,17 +20,25 @@ func ReadProperties(path string) ([]Property, error) {
 	if err != nil {
 		return nil, err
 	}
-	var out []Property
+	return inFileOrder(p), nil
+}
+
+func inFileOrder(p *config.Properties) (out []Property) {
 	for _, k := range p.FileOrder() {
 		v, _ := p.Get(k)
 		out = append(out, Property{k, v})
 	}
-	return out, nil
+	return out
 }
 
 // properties is like ReadProperties, but adds a hint to errors whose text is only the file's name.
 func (e *Env) properties(path string) ([]Property, error) {
 	props, err := ReadProperties(path)
+	e.hintAt(path, err)
+	return props, err
+}
+
+func (e *Env) hintAt(path string, err error) {
 	var j *JavaError
 	if errors.As(err, &j) {
 		switch j.Class {
@@ -40,7 +48,24 @@ func (e *Env) properties(path string) ([]Property, error) {
 			e.hint = "This user may not read the file " + path + "."
 		}
 	}
-	return props, err
+}
+
+// changesIn is like properties, for a file whose entries become configs of the cluster. It refuses
+// doubtful lines, and removes the blanks around values as --add-config does.
+func (e *Env) changesIn(path string) ([]Property, error) {
+	p, err := readProperties(path)
+	if err != nil {
+		e.hintAt(path, err)
+		return nil, err
+	}
+	if doubts := p.Doubts(); len(doubts) > 0 {
+		return nil, lineError(path, doubts[0].Line, errors.New(doubts[0].Text))
+	}
+	props := inFileOrder(p)
+	for i := range props {
+		props[i].Value = strings.TrimSpace(props[i].Value)
+	}
+	return props, nil
 }
 
 func readProperties(path string) (*config.Properties, error) {

@@ -574,13 +574,7 @@ func (t *reassignTool) clearThrottles(nodes []clusterNode, p *plan) error {
 	if err := t.alterBrokers(nodes, ids, "its throttles were not removed", nil, []string{leaderRate, followerRate, moveRate}); err != nil {
 		return err
 	}
-	var topics []string
-	for _, k := range p.partitions {
-		if !slices.Contains(topics, k.topic) {
-			topics = append(topics, k.topic)
-		}
-	}
-	topics = javaHashed(topics, javaHash)
+	topics := javaHashed(p.topics(), javaHash)
 	t.e.Printf("Clearing topic-level throttles on topic%s %s\n", plural(len(topics)), strings.Join(topics, ","))
 	var changes []configChange
 	for _, topic := range topics {

@@ -130,13 +130,7 @@ func (a *admin) replicasOf(topics []string) (map[partitionKey][]int32, error) {
 
 // currentReplicas returns the replicas of the plan's partitions.
 func (t *reassignTool) currentReplicas(p *plan) (map[partitionKey][]int32, error) {
-	var topics []string
-	for _, k := range p.partitions {
-		if !slices.Contains(topics, k.topic) {
-			topics = append(topics, k.topic)
-		}
-	}
-	all, err := t.admin.replicasOf(topics)
+	all, err := t.admin.replicasOf(p.topics())
 	if err != nil {
 		return nil, err
 	}

@@ -63,6 +63,17 @@ func (p *plan) target() map[partitionKey][]int32 {
 	return out
 }
 
+// topics returns the plan's topics, in the order of the file.
+func (p *plan) topics() (names []string) {
+	seen := map[string]bool{}
+	for _, k := range p.partitions {
+		if !seen[k.topic] {
+			seen[k.topic], names = true, append(names, k.topic)
+		}
+	}
+	return names
+}
+
 func adminFailed(format string, args ...any) error {
 	return &JavaError{Class: "org.apache.kafka.tools.AdminCommandFailedException", Text: fmt.Sprintf(format, args...)}
 }

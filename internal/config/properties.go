@@ -23,6 +23,13 @@ type Properties struct {
 	// misread contains the values that Kafka reads, for keys where they differ from ours. "" means
 	// that Kafka doesn't find the key.
 	misread map[string]string
+	doubts  []Doubt
+}
+
+// Doubt is a line that Java accepts, but that may not mean what its author intended.
+type Doubt struct {
+	Line int
+	Text string
 }
 
 // NewProperties creates Properties from a map.
@@ -64,13 +71,14 @@ func ParseProperties(data []byte) (*Properties, error) {
 }
 
 // DecodeText converts the contents of a file to UTF-8 without a byte order mark. The file may be
-// UTF-8, UTF-16 with a byte order mark, as PowerShell writes it, or ISO 8859-1.
+// UTF-8, UTF-16, as PowerShell writes it, or ISO 8859-1. UTF-16 without a byte order mark must
+// begin with an ASCII character.
 func DecodeText(data []byte) []byte {
 	var order binary.ByteOrder
 	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
+	case bytes.HasPrefix(data, []byte("\xff\xfe")), len(data) >= 2 && data[0] != 0 && data[1] == 0:
 		order = binary.LittleEndian
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
+	case bytes.HasPrefix(data, []byte("\xfe\xff")), len(data) >= 2 && data[0] == 0 && data[1] != 0:
 		order = binary.BigEndian
 	case utf8.Valid(data):
 		return bytes.TrimPrefix(data, []byte("\ufeff"))
@@ -78,10 +86,10 @@ func DecodeText(data []byte) []byte {
 		return latin1(data)
 	}
 	var units []uint16
-	for b := data[2:]; len(b) >= 2; b = b[2:] {
+	for b := data; len(b) >= 2; b = b[2:] {
 		units = append(units, order.Uint16(b))
 	}
-	return []byte(string(utf16.Decode(units)))
+	return bytes.TrimPrefix([]byte(string(utf16.Decode(units))), []byte("\ufeff"))
 }
 
 // latin1 converts ISO 8859-1 to UTF-8.
@@ -128,6 +136,13 @@ func parseProperties(data []byte) (*Properties, error) {
 			if err2 == nil {
 				if was, again := p.lines[k]; again {
 					p.earlier[k] = append(p.earlier[k], was)
+					if trim(p.values[k]) != trim(value) {
+						p.doubts = append(p.doubts, Doubt{first, fmt.Sprintf("%s has another value in line %d; remove one of them", k, was)})
+					}
+				}
+				// "key value" is valid, but a heading or a key by itself looks just the same.
+				if rest := trimBlanks(logical[len(key):]); len(rest) == 0 || rest[0] != '=' && rest[0] != ':' && !strings.ContainsAny(k, "._-") {
+					p.doubts = append(p.doubts, Doubt{first, "expected key=value, or # before a comment"})
 				}
 				p.values[k], p.lines[k] = value, first
 				continue
@@ -273,6 +288,9 @@ func (p *Properties) Line(key string) int { return p.lines[key] }
 
 // Earlier returns the lines before Line that also set the key. Their values are ignored.
 func (p *Properties) Earlier(key string) []int { return p.earlier[key] }
+
+// Doubts returns the doubtful lines, in order.
+func (p *Properties) Doubts() []Doubt { return p.doubts }
 
 // Keys returns all keys, sorted.
 func (p *Properties) Keys() []string { return slices.Sorted(maps.Keys(p.values)) }

@@ -99,6 +99,10 @@ func differs(name string) bool {
 	switch name {
 	case "remove-asks", "remove-answers-yes", "create-bad-lifetime":
 		return true // Kafka's tools fail with a NullPointerException, ours with an explanation
+	case "reset-from-file-bad":
+		return true // our tools accept semicolons
+	case "delete-unknown-topic":
+		return true // Kafka's tool waits for the topic, ours refuses the file
 	}
 	// Without --bootstrap-server, a tool may contact a broker on this machine that is not the
 	// test's. These cases are in internal/cli. Kafka's metadata-shell fails if a default has a
