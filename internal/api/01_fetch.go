@@ -178,6 +178,11 @@ func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 			minOne = false
 			left = max(0, left-read)
 			c.size += read
+			// Records hold their file until they are sent. Without this, one response for many
+			// partitions could take all descriptors of the process.
+			if full := c.broker.OutOfFiles; left > 0 && full != nil && full() {
+				left, c.urgent = 0, true
+			}
 		}
 	})
 	c.tellAbsent(kerr.UnknownTopicID.Code)

@@ -742,3 +742,22 @@ func TestFetchFullAnswer(t *testing.T) {
 	req.MaxBytes, req.MinBytes = 1<<30, 1<<20
 	f("limit of the partition", 1<<30, req, true, len(batch), len(batch))
 }
+
+// A response holds the files of its records. When none are left, it ends like a full one, and
+// doesn't wait for more.
+func TestFetchWithoutFiles(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 2, 1)
+	w.fill(to{1, "a", 0, nil}, "1")
+	w.fill(to{1, "a", 1, nil}, "2")
+	w.OutOfFiles = func() bool { return true }
+	req := fetchReq(11, from{1, "a", 0, 0, 0}, from{1, "a", 1, 0, 0})
+	req.MinBytes, req.MaxWaitMillis = 1<<20, 60_000
+	r, p := w.begin(w.Fetch, req)
+	if p != nil {
+		t.Fatal("the fetch waits")
+	}
+	if got, want := summary(t, answer(t, r, kmsg.NewPtrFetchResponse())), "a-0[1]1 a-1[]1"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -45,6 +45,10 @@ type Broker struct {
 	// Authorize is called before each operation. nil allows everything.
 	Authorize Authorize
 
+	// OutOfFiles reports whether more log files are in use than the logs may keep open. It may be
+	// nil.
+	OutOfFiles func() bool
+
 	// Random returns a random number from 0 to n-1. It may be called from any goroutine.
 	Random func(n int) int
 

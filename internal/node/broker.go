@@ -273,6 +273,7 @@ func (b *brokerSide) brokerAPI() *api.Broker {
 		Authorize:            b.n.authorizer.forHandlers(),
 		Loggers:              b.n.opts.Loggers,
 		Quotas:               b.n.quotas,
+		OutOfFiles:           b.n.outOfFiles,
 		Random:               mathrand.IntN,
 		Sessions:             api.NewSessions(int(c.Int("max.incremental.fetch.session.cache.slots")), newRand()),
 		Limits: api.Limits{

@@ -66,6 +66,8 @@ type Node struct {
 	control    *controllerSide // nil without the controller role
 	broker     *brokerSide     // nil without the broker role
 
+	outOfFiles func() bool // see api.Broker.OutOfFiles
+
 	applyMu       sync.Mutex      // held while an image is applied
 	loggedNotices map[string]bool // guarded by applyMu
 	failed        chan error
@@ -239,6 +241,7 @@ func (n *Node) openDirs(context.Context) error {
 		}
 		n.dirs = append(n.dirs, &replica.Dir{Dir: d, ID: n.identity.dirs[path], Name: absolute(path)})
 	}
+	n.outOfFiles = func() bool { return files.Open() > open } // idle files are closed at the limit
 	if n.static.IsBroker && len(n.brokerDirs()) == 0 {
 		return errors.Join(noDirError(n.identity.lost), n.abandonDirs())
 	}

@@ -64,6 +64,14 @@ func outcome(s *Session, now time.Time, request string) string {
 	return strings.Join(words, " ")
 }
 
+// A step of the wall clock must not end or extend a session whose length the client was told.
+func TestSessionEndIsMonotonic(t *testing.T) {
+	now, s := time.Now(), &Session{mechanism: new(Mechanism)}
+	if err := s.logIn(now, &Identity{Expires: now.Add(time.Hour).Round(0)}); err != nil || s.ends != now.Add(time.Hour) {
+		t.Errorf("the session ends at %v; %v", s.ends, err)
+	}
+}
+
 func TestOrderOfRequests(t *testing.T) {
 	converse(t, "versions: admitted", "handshake ENDLESS: 0", "login /ann/a: 0", "1000h", "versions: admitted", "produce: admitted")
 	converse(t, "handshake0 PLAIN: 0", "login ann/ann/a: bare true", "produce: admitted")
