@@ -22,6 +22,7 @@ func decodeBody(r *rpc.Request, req kmsg.Request, body []byte) bool {
 		r.Response.Fail = err
 		return false
 	}
+	dropRepeats(req)
 	return true
 }
 

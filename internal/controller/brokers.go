@@ -99,6 +99,9 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	return append(records, c.version(r)), r.BrokerEpoch, nil
 }
 
+// maxLogDirs keeps the searches in a broker's directories short. No machine has so many disks.
+const maxLogDirs = 2000
+
 var errNegativeID = kerr.InvalidRegistration.With("A node's id cannot be negative.")
 
 // checkListener refuses a listener whose record Kafka could not load.
@@ -225,6 +228,9 @@ func (c *Controller) endSession(b *metadata.Broker) []Record {
 func (c *Controller) checkLogDirs(id kafka.BrokerID, given [][16]byte) ([]kafka.DirectoryID, error) {
 	if len(given) == 0 {
 		return nil, kerr.InvalidRegistration.With("No directories specified in request")
+	}
+	if len(given) > maxLogDirs {
+		return nil, kerr.InvalidRegistration.With("A broker can have at most %d log directories", maxLogDirs)
 	}
 	dirs := make([]kafka.DirectoryID, len(given))
 	for i, d := range given {

@@ -66,13 +66,14 @@ func (c *Controller) updateFeatures(req *kmsg.UpdateFeaturesRequest) ([]Record, 
 	for name, level := range img.Features() {
 		proposed[name] = level
 	}
-	for _, u := range req.FeatureUpdates {
-		proposed[u.Feature] = u.MaxVersionLevel
+	last := map[string]int{}
+	for i, u := range req.FeatureUpdates {
+		proposed[u.Feature], last[u.Feature] = u.MaxVersionLevel, i
 	}
 	var records []Record
 	elr := false
 	for i, u := range req.FeatureUpdates {
-		if slices.ContainsFunc(req.FeatureUpdates[i+1:], func(later kmsg.UpdateFeaturesRequestFeatureUpdate) bool { return later.Feature == u.Feature }) {
+		if i != last[u.Feature] {
 			continue
 		}
 		kind := u.UpgradeType

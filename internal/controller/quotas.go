@@ -94,25 +94,17 @@ func repeatsKey(ops []kmsg.AlterClientQuotasRequestEntryOp) bool {
 // quotaEntityName returns an entity in the format of Kafka's messages. The order of its components
 // is irrelevant.
 func quotaEntityName(entity []kmsg.AlterClientQuotasRequestEntryEntity) string {
+	names := make(map[string]string)
+	for _, e := range entity { // the last one of each type counts
+		if names[e.Type] = "null"; e.Name != nil {
+			names[e.Type] = *e.Name
+		}
+	}
 	var parts []string
-	done := make(map[string]bool)
 	add := func(kind string) {
-		if done[kind] {
-			return
-		}
-		done[kind] = true
-		name := ""
-		found := false
-		for _, e := range entity { // the last one of each type counts
-			if e.Type == kind {
-				found, name = true, "null"
-				if e.Name != nil {
-					name = *e.Name
-				}
-			}
-		}
-		if found {
+		if name, ok := names[kind]; ok {
 			parts = append(parts, kind+"="+name)
+			delete(names, kind)
 		}
 	}
 	add(quotaIP)

@@ -132,8 +132,12 @@ func (c *Controller) ListPartitionReassignments(x Context, req *kmsg.ListPartiti
 		return Result{Response: resp}
 	}
 	for _, q := range req.Topics {
-		if t := c.Image().Topic(q.Topic); t != nil {
-			list(t, func(id int32) bool { return slices.Contains(q.Partitions, id) })
+		if t := c.Image().Topic(q.Topic); t != nil && len(q.Partitions) > 0 {
+			asked := slices.Sorted(slices.Values(q.Partitions))
+			list(t, func(id int32) bool {
+				_, ok := slices.BinarySearch(asked, id)
+				return ok
+			})
 		}
 	}
 	return Result{Response: resp}

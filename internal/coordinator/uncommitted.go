@@ -50,7 +50,7 @@ func (u *Uncommitted[K, V]) Replace(key K, old V) {
 			u.byKey = map[K]chain{}
 		}
 		c.oldest = number
-	case c.length == u.Limit:
+	case c.length == u.Limit || c.newest-u.dropped >= u.open: // an operation needs only one
 		return
 	default:
 		u.changes[c.newest-u.dropped].next = number

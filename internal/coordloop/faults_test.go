@@ -1,6 +1,8 @@
 package coordloop
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -155,4 +157,15 @@ func TestUnknownValueVersion(t *testing.T) {
 	}
 	f(schema.LogTransaction, schema.NewTransactionLogKey(), true)
 	f(schema.LogGroup, schema.NewOffsetCommitKey(), false)
+}
+
+// A request of a few megabytes can name a partition of a group with a long name a million times.
+func TestHugeOperation(t *testing.T) {
+	w := newWorld(t)
+	r := w.runner(w.create())
+	records := slices.Repeat([]coordinator.Record{note(strings.Repeat("x", 30_000), 1)}, 5000)
+	want(t, "the write", ask(t, r, set(records...)), "UNKNOWN_SERVER_ERROR")
+	if n := cap(r.encoded.buf); n > maxEncoded {
+		t.Errorf("%d MiB were encoded", n>>20)
+	}
 }

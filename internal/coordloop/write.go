@@ -18,6 +18,10 @@ import (
 // and value.
 const recordOverhead = 32
 
+// maxEncoded limits the records of one batch before compression. Each record repeats the group's
+// name, so they can be thousands of times larger than their request. The value is a guess.
+const maxEncoded = 64 << 20
+
 // write applies records to the shard and adds them to the current batch.
 func (r *Runner[S]) write(now time.Time, res *coordinator.Result, records []coordinator.Record) error {
 	size, err := r.encode(records)
@@ -191,6 +195,9 @@ func (r *Runner[S]) encode(records []coordinator.Record) (size int, err error) {
 				return 0, err
 			}
 			valueEnd = len(buf)
+		}
+		if len(buf) > maxEncoded && len(buf) > int(r.at.Log().Config().MaxMessageBytes) {
+			return 0, kerr.RecordListTooLarge
 		}
 		r.encoded.ends = append(r.encoded.ends, [2]int{keyEnd, valueEnd})
 	}

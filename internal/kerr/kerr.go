@@ -30,14 +30,14 @@ func define(code int16, name string, retriable bool) *Error {
 }
 
 // maxText limits a message, which may quote names that a client chose. A response can't contain a
-// string of 32 KiB, and some handlers add to the message.
-const maxText = 30_000
+// string of 32 KiB, and it may repeat the message for each partition. The value is a guess.
+const maxText = 4000
 
 // With returns a copy of e with a specific message.
 func (e *Error) With(format string, args ...any) *Error {
 	c := *e
 	if c.Text = fmt.Sprintf(format, args...); len(c.Text) > maxText {
-		c.Text = strings.ToValidUTF8(c.Text[:maxText], "") + "..."
+		c.Text = strings.ToValidUTF8(c.Text[:maxText/2]+"..."+c.Text[len(c.Text)-maxText/2:], "")
 	}
 	return &c
 }

@@ -3,7 +3,9 @@ package kerr
 // TestTexts verifies that every code has Kafka's name and message.
 
 import (
+	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/fixture"
 )
@@ -28,5 +30,12 @@ func TestTexts(t *testing.T) {
 	}
 	if len(v.Errors) < 100 {
 		t.Errorf("only %d codes", len(v.Errors))
+	}
+}
+
+func TestLongMessage(t *testing.T) {
+	got := InvalidRequest.With("The name %s is too long.", strings.Repeat("é", 20_000)).Message()
+	if len(got) > maxText+3 || !utf8.ValidString(got) || !strings.HasSuffix(got, "é is too long.") {
+		t.Errorf("%d bytes: %s", len(got), got)
 	}
 }

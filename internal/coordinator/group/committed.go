@@ -1,7 +1,6 @@
 package group
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/highwater/highwater/internal/coordinator"
@@ -9,12 +8,13 @@ import (
 )
 
 // committed lets reads answer without waiting for the high watermark. They see the groups and the
-// offsets that committed records have left. The members of a group are always the current ones.
+// offsets that committed records have left. See also committed_groups.go.
 //
 // What the shard has loaded counts as committed, because the previous coordinator may have
 // acknowledged it. Only a request for stable offsets waits until that is certain.
 type committed struct {
-	groups  coordinator.Uncommitted[string, group] // nil if the group didn't exist
+	groups  coordinator.Uncommitted[string, earlierGroup]
+	members coordinator.Uncommitted[memberKey, any]
 	offsets coordinator.Uncommitted[groupPartition, offset]
 	// loadedEnd is the end of the log when the shard was loaded, once known is set.
 	loadedEnd, highWatermark kafka.Offset
@@ -28,6 +28,7 @@ func (s *Shard) Appended(end kafka.Offset) {
 		c.loadedEnd, c.known = end, true
 	}
 	c.groups.Appended(end)
+	c.members.Appended(end)
 	c.offsets.Appended(end)
 }
 
@@ -36,19 +37,8 @@ func (s *Shard) Committed(highWatermark kafka.Offset) {
 	c := &s.committed
 	c.highWatermark = highWatermark
 	c.groups.Committed(highWatermark)
+	c.members.Committed(highWatermark)
 	c.offsets.Committed(highWatermark)
-}
-
-// setGroup adds or replaces a group, or removes it if g is nil.
-func (s *Shard) setGroup(id string, g group) {
-	if s.image != nil {
-		s.committed.groups.Replace(id, s.groups[id])
-	}
-	if g == nil {
-		delete(s.groups, id)
-	} else {
-		s.groups[id] = g
-	}
 }
 
 // replaceOffset must be called before a partition's committed offset changes.
@@ -56,29 +46,6 @@ func (s *Shard) replaceOffset(k groupPartition, p *partitionOffsets) {
 	if s.image != nil {
 		s.committed.offsets.Replace(k, p.committed)
 	}
-}
-
-// committedGroup returns the group that a read sees, or nil.
-func (s *Shard) committedGroup(id string) group {
-	if g, changed := s.committed.groups.Get(id); changed {
-		return g
-	}
-	return s.groups[id]
-}
-
-// committedGroups returns the groups that a read sees, in order.
-func (s *Shard) committedGroups() (all []group) {
-	names := slices.Collect(maps.Keys(s.groups)) // in any order because they are sorted below
-	for name := range s.committed.groups.All() {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		if g := s.committedGroup(name); g != nil {
-			all = append(all, g)
-		}
-	}
-	return all
 }
 
 // committedOffsets returns the offsets of a group that a read sees. changed is false if these are

@@ -1,6 +1,9 @@
 package group
 
 import (
+	"encoding/json"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -82,5 +85,72 @@ func TestReadsOfLoadedState(t *testing.T) {
 		return s.OffsetFetch(call, &kmsg.OffsetFetchRequestGroup{Group: "g"}, true)
 	}); c.Done {
 		t.Errorf("a request for stable offsets didn't wait: %+v", c.Response)
+	}
+}
+
+// The members of consumer, share and streams groups should only appear, change and disappear once
+// their records are committed.
+func TestDescribeCommittedMembers(t *testing.T) {
+	w := newClassicWorld(t, "group.streams.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0")
+	w.withTopicT()
+	beat := func(member string, epoch int32) {
+		topics := []string{"t"}
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			return s.ConsumerGroupHeartbeat(now, call, Client{}, nil, &kmsg.ConsumerGroupHeartbeatRequest{
+				Group: "consumer", MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics, Topics: []reportedTopic{}})
+		})
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			out, _ := s.ShareGroupHeartbeat(now, call, Client{}, &kmsg.ShareGroupHeartbeatRequest{
+				GroupID: "share", MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics})
+			return out
+		})
+		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
+			req := &kmsg.StreamsGroupHeartbeatRequest{Group: "streams", MemberID: member, MemberEpoch: epoch, ProcessID: &member,
+				Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SourceTopics: topics}}}}
+			req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+			if epoch != 0 {
+				req.Topology = nil
+			}
+			h, err := CheckStreamsGroupHeartbeat(Client{}, req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			out, _ := s.StreamsGroupHeartbeat(now, call, h)
+			return out
+		})
+	}
+	describe := func() (all []string) {
+		for _, read := range []func(coordinator.Call) coordinator.Result{
+			func(c coordinator.Call) coordinator.Result {
+				return w.Shard.ConsumerGroupDescribe(c, []string{"consumer"})
+			},
+			func(c coordinator.Call) coordinator.Result { return w.Shard.ShareGroupDescribe(c, []string{"share"}) },
+			func(c coordinator.Call) coordinator.Result {
+				return w.Shard.StreamsGroupDescribe(c, []string{"streams"})
+			},
+			func(c coordinator.Call) coordinator.Result { return w.Shard.ListGroups(c, new(kmsg.ListGroupsRequest)) },
+		} {
+			text, err := json.Marshal(w.Do(func(_ *Shard, _ time.Time, c coordinator.Call) coordinator.Result { return read(c) }).Response)
+			if err != nil {
+				t.Fatal(err)
+			}
+			all = append(all, string(text))
+		}
+		return all
+	}
+	beat("a", 0)
+	before := describe()
+	w.Held = true
+	for _, change := range []func(){func() { beat("b", 0) }, func() { beat("a", -1) }, func() { beat("b", -1) }} {
+		change()
+		if got := describe(); !slices.Equal(got, before) {
+			t.Errorf("before the commit:\n%s\nwant:\n%s", got, before)
+		}
+	}
+	w.Commit()
+	for i, got := range describe() {
+		if got == before[i] || !strings.Contains(got, `"Empty"`) {
+			t.Errorf("after the commit: %s", got)
+		}
 	}
 }

@@ -13,11 +13,12 @@ import (
 func (s *Shard) ConsumerGroupDescribe(call coordinator.Call, groups []string) coordinator.Result {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	resp.Groups = make([]kmsg.ConsumerGroupDescribeResponseGroup, len(groups))
+	read := reader{s: s}
 	for i, name := range groups {
 		d := &resp.Groups[i]
 		*d = kmsg.NewConsumerGroupDescribeResponseGroup()
 		d.Group, d.Members = name, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
-		found := s.committedGroup(name)
+		found := read.group(name)
 		g, _ := found.(*consumerGroup)
 		if g == nil {
 			err := notFound(name)

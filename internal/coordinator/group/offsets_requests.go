@@ -187,14 +187,13 @@ func (s *Shard) OffsetFetch(call coordinator.Call, req *kmsg.OffsetFetchRequestG
 	}
 	topics, changed := s.committedOffsets(req.Group)
 	waits := stable && (changed || s.committed.loadedEnd > s.committed.highWatermark)
+	exists := s.groupExists(req.Group)
 	if waits {
-		topics = s.offsets.groups[req.Group]
-	} else {
-		g = s.committedGroup(req.Group)
+		topics, exists = s.offsets.groups[req.Group], g != nil
 	}
 	// A log can contain offsets older than the deletion of their group. Ignore them.
 	switch {
-	case req.Topics == nil && g == nil:
+	case req.Topics == nil && !exists:
 		out.Topics = []kmsg.OffsetFetchResponseGroupTopic{}
 	case req.Topics == nil:
 		out.Topics = topics.fetchAll(stable)
@@ -211,7 +210,7 @@ func (s *Shard) OffsetFetch(call coordinator.Call, req *kmsg.OffsetFetchRequestG
 				}
 				id := kafka.TopicID(t.TopicID)
 				deleted := p.committed.topic != id && !p.committed.topic.IsZero() && !id.IsZero() // the offset belongs to a deleted topic with the same name
-				if deleted || g == nil {
+				if deleted || !exists {
 					p.committed = noOffset
 				}
 				rt.Partitions[j] = p.answer(n, stable)

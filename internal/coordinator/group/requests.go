@@ -24,7 +24,8 @@ func (s *Shard) ListGroups(call coordinator.Call, req *kmsg.ListGroupsRequest) c
 		types[strings.ToLower(x)] = true
 	}
 	resp := kmsg.NewPtrListGroupsResponse()
-	for _, g := range s.committedGroups() {
+	read := reader{s: s}
+	for _, g := range read.groups() {
 		if len(states) > 0 && !states[strings.ToLower(g.state())] || len(types) > 0 && !types[g.kind()] {
 			continue
 		}
@@ -37,11 +38,12 @@ func (s *Shard) ListGroups(call coordinator.Call, req *kmsg.ListGroupsRequest) c
 func (s *Shard) DescribeGroups(call coordinator.Call, groups []string, version int16) coordinator.Result {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	resp.Groups = make([]kmsg.DescribeGroupsResponseGroup, len(groups))
+	read := reader{s: s}
 	for i, name := range groups {
 		d := &resp.Groups[i]
 		*d = kmsg.NewDescribeGroupsResponseGroup()
 		d.Group = name
-		found := s.committedGroup(name)
+		found := read.group(name)
 		g, _ := found.(*classicGroup)
 		if g == nil {
 			d.State = "Dead"

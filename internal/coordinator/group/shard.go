@@ -73,7 +73,8 @@ func New(o Options) *Shard {
 		o.Note = func(string, ...any) {}
 	}
 	s := &Shard{opts: o, groups: map[string]group{}}
-	s.committed.groups.Limit, s.committed.offsets.Limit = coordinator.UsualLimit, coordinator.UsualLimit
+	c := &s.committed
+	c.groups.Limit, c.members.Limit, c.offsets.Limit = coordinator.UsualLimit, coordinator.UsualLimit, coordinator.UsualLimit
 	return s
 }
 
@@ -92,6 +93,7 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 		v, _ := r.Value.(*schema.GroupMetadataValue)
 		s.replayClassic(k, v)
 	default:
+		s.beforeReplay(r)
 		if !s.replayShare(r) && !s.replayStreams(r) {
 			s.replayConsumer(r)
 		}

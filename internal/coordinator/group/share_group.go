@@ -180,9 +180,10 @@ func (g *shareGroup) loaded(s *Shard, now time.Time, _ *coordinator.Result) {
 // ShareGroupDescribe responds with the state and the members of share groups.
 func (s *Shard) ShareGroupDescribe(call coordinator.Call, groups []string) coordinator.Result {
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
+	read := reader{s: s}
 	for _, name := range groups {
 		d := kmsg.NewShareGroupDescribeResponseGroup()
-		g, err := asShareGroup(name, s.committedGroup(name))
+		g, err := asShareGroup(name, read.group(name))
 		d.GroupID, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), kerr.Message(err)
 		if err == nil {
 			d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.Assignor = g.state(), g.epoch, g.targetEpoch, "simple"

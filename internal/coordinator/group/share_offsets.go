@@ -17,7 +17,8 @@ import (
 
 // SharedPartitions returns the initialized partitions of a share group.
 func (s *Shard) SharedPartitions(group string) (out []kmsg.DescribeShareGroupOffsetsRequestGroupTopic) {
-	g, err := s.shareGroup(group)
+	read := reader{s: s}
+	g, err := asShareGroup(group, read.group(group))
 	if err != nil {
 		return nil
 	}

@@ -99,9 +99,10 @@ func describeTasks(ts streams.Tasks) kmsg.StreamsAssignment {
 // StreamsGroupDescribe responds with the state, the topology and the members of streams groups.
 func (s *Shard) StreamsGroupDescribe(call coordinator.Call, groups []string) coordinator.Result {
 	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
+	read := reader{s: s}
 	for _, name := range groups {
 		d := kmsg.NewStreamsGroupDescribeResponseGroup()
-		g, err := asStreamsGroup(name, s.committedGroup(name))
+		g, err := asStreamsGroup(name, read.group(name))
 		d.Group, d.ErrorCode, d.ErrorMessage = name, kerr.Code(err), kerr.Message(err)
 		if err == nil {
 			d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.state(), g.Epoch, g.targetEpoch, kmsg.StringPtr(streams.AssignorName)

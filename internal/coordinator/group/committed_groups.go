@@ -1,0 +1,197 @@
+package group
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// logged is a group whose members are all in the log. That is every kind but classic groups, whose
+// members a read sees as they are now, as in Kafka.
+type logged interface {
+	group
+	// head returns a copy of the group that shares its maps.
+	head() logged
+	// saveMember returns a copy of a member and its target. The member need not exist.
+	saveMember(id string) any
+	// restore changes a head, so that it has its own maps with the saved members.
+	restore(saved map[string]any)
+}
+
+// earlierGroup is a group before a change.
+type earlierGroup struct {
+	current group  // nil if the group didn't exist
+	head    logged // nil for a classic group
+}
+
+type memberKey struct {
+	group group
+	id    string
+}
+
+// changeGroup must be called before a group is changed by a record, replaced or removed.
+func (s *Shard) changeGroup(id string) {
+	if s.image == nil {
+		return
+	}
+	old := earlierGroup{current: s.groups[id]}
+	if g, ok := old.current.(logged); ok {
+		old.head = g.head()
+	}
+	s.committed.groups.Replace(id, old)
+}
+
+// setGroup adds or replaces a group, or removes it if g is nil.
+func (s *Shard) setGroup(id string, g group) {
+	s.changeGroup(id)
+	if g == nil {
+		delete(s.groups, id)
+	} else {
+		s.groups[id] = g
+	}
+}
+
+// beforeReplay saves the part of a consumer, share or streams group that a record changes, if reads
+// show that part.
+func (s *Shard) beforeReplay(r *coordinator.Record) {
+	member := func(group, id string) {
+		s.changeGroup(group)
+		if g, ok := s.groups[group].(logged); ok && s.image != nil {
+			s.committed.members.Replace(memberKey{g, id}, g.saveMember(id))
+		}
+	}
+	switch k := r.Key.(type) {
+	case *schema.ConsumerGroupMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.ConsumerGroupTargetAssignmentMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.ConsumerGroupMemberMetadataKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.ConsumerGroupCurrentMemberAssignmentKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.ConsumerGroupTargetAssignmentMemberKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.ShareGroupMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.ShareGroupTargetAssignmentMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.ShareGroupStatePartitionMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.ShareGroupMemberMetadataKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.ShareGroupCurrentMemberAssignmentKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.ShareGroupTargetAssignmentMemberKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.StreamsGroupMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.StreamsGroupTopologyKey:
+		s.changeGroup(k.GroupID)
+	case *schema.StreamsGroupTargetAssignmentMetadataKey:
+		s.changeGroup(k.GroupID)
+	case *schema.StreamsGroupMemberMetadataKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.StreamsGroupCurrentMemberAssignmentKey:
+		member(k.GroupID, k.MemberID)
+	case *schema.StreamsGroupTargetAssignmentMemberKey:
+		member(k.GroupID, k.MemberID)
+	}
+}
+
+// groupExists reports whether a read sees a group.
+func (s *Shard) groupExists(id string) bool {
+	if old, changed := s.committed.groups.Get(id); changed {
+		return old.current != nil
+	}
+	return s.groups[id] != nil
+}
+
+// reader shows one request the committed groups. It must not change them.
+type reader struct {
+	s     *Shard
+	saved map[group]map[string]any // filled when it is first needed
+}
+
+// group returns a group, or nil.
+func (r *reader) group(id string) group {
+	old, changed := r.s.committed.groups.Get(id)
+	switch {
+	case !changed:
+		return r.s.groups[id]
+	case old.head == nil:
+		return old.current
+	}
+	if r.saved == nil {
+		r.saved = map[group]map[string]any{}
+		for k, m := range r.s.committed.members.All() {
+			if r.saved[k.group] == nil {
+				r.saved[k.group] = map[string]any{}
+			}
+			r.saved[k.group][k.id] = m
+		}
+	}
+	g := old.head.head()
+	g.restore(r.saved[old.current])
+	return g
+}
+
+// groups returns all groups, in order.
+func (r *reader) groups() (all []group) {
+	names := slices.Collect(maps.Keys(r.s.groups)) // in any order because they are sorted below
+	for name := range r.s.committed.groups.All() {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if g := r.group(name); g != nil {
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+// savedMember is a member, or nil, and its target.
+type savedMember[M, T any] struct {
+	member *M
+	target T
+}
+
+func saveMember[M, T any](m *M, target T) any {
+	if m != nil {
+		m = new(*m)
+	}
+	return savedMember[M, T]{m, target}
+}
+
+func restoreMembers[M, T any](members map[string]*M, targets map[string]T, saved map[string]any) (map[string]*M, map[string]T) {
+	members, targets = maps.Clone(members), maps.Clone(targets)
+	for id, x := range saved { // in any order because each member has its own entries
+		x := x.(savedMember[M, T])
+		if members[id], targets[id] = x.member, x.target; x.member == nil {
+			delete(members, id)
+		}
+	}
+	return members, targets
+}
+
+func (g *consumerGroup) head() logged { return new(*g) }
+func (g *shareGroup) head() logged    { return new(*g) }
+func (g *streamsGroup) head() logged  { return new(*g) }
+
+func (g *consumerGroup) saveMember(id string) any { return saveMember(g.members[id], g.target[id]) }
+func (g *shareGroup) saveMember(id string) any    { return saveMember(g.members[id], g.target[id]) }
+func (g *streamsGroup) saveMember(id string) any  { return saveMember(g.members[id], g.target[id]) }
+
+func (g *consumerGroup) restore(saved map[string]any) {
+	g.members, g.target = restoreMembers(g.members, g.target, saved)
+}
+
+func (g *shareGroup) restore(saved map[string]any) {
+	g.members, g.target = restoreMembers(g.members, g.target, saved)
+}
+
+func (g *streamsGroup) restore(saved map[string]any) {
+	g.members, g.target = restoreMembers(g.members, g.target, saved)
+}
