@@ -23,8 +23,8 @@ type copyOf struct {
 
 // resolveDuplicates finds partitions with more than one log. If one log contains all records of the
 // others, it is kept. The others are deleted if the metadata places the replica in that log's
-// directory. Otherwise, or if they have saved records, they are set aside as stray. If no log
-// contains all records, all of them are kept and the partition is offline.
+// directory. Otherwise, or if they have saved or older records, they are set aside as stray. If no
+// log contains all records intact, all of them are kept and the partition is offline.
 func (s *Set) resolveDuplicates(image *metadata.Image) {
 	if len(s.opts.Dirs) < 2 {
 		return
@@ -58,6 +58,9 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 			}
 		}
 		keep, err := complete(copies, directory)
+		if err == nil {
+			err = keep.log.Flush(keep.log.EndOffset()) // after a kill, it may not be on the disk yet
+		}
 		if err != nil {
 			s.withhold(tp, copies, err)
 			continue
@@ -68,8 +71,11 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 			}
 			why := fmt.Errorf("%s has all records of %s", keep.log.Path(), c.log.Path())
 			switch {
-			case c.log.MayHaveSavedTail():
-				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s files", why, storage.DivergedSuffix))
+			case c.log.MayHaveSavedRecords():
+				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, storage.AsideSuffix))
+			case c.log.StartOffset() < min(keep.log.StartOffset(), c.log.EndOffset()):
+				// They were deleted on purpose, or the log that stays has lost its first segments.
+				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.StartOffset()))
 			case keep.dir.ID == directory && !directory.IsReserved():
 				s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", tp, why)
 				s.deleteDir(c.dir, c.log)
@@ -104,7 +110,7 @@ func complete(copies []copyOf, directory kafka.DirectoryID) (copyOf, error) {
 		}
 	}
 	if len(found) == 0 {
-		return copyOf{}, errors.New("each has records that the other lacks")
+		return copyOf{}, errors.New("each has records that the other lacks, or that are damaged there (highwater fsck finds the damage)")
 	}
 	return found[0], nil
 }

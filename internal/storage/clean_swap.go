@@ -14,7 +14,7 @@ import (
 )
 
 // A segment written by a cleaner enters the log in the same steps as in Kafka. Recovery can
-// complete or undo each of them, both in Kafka and here (recover.go):
+// complete or undo each of them, both in Kafka and here (leftovers.go):
 //
 //  1. The new files are written with the suffix .cleaned, and the files and their names are synced.
 //     After a crash they are removed.
@@ -82,10 +82,10 @@ func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error
 }
 
 // writeFailed marks the log as failed after an error while writing a cleaned segment, unless the
-// disk is full or the process has run out of file descriptors. In those cases the existing data is
-// still intact, and a clean may even free up space.
+// disk is full, the process has run out of file descriptors, or the new segment is damaged. In those
+// cases the existing data is still intact, and a clean may even free up space.
 func (l *Log) writeFailed(err error) error {
-	if errors.Is(err, vfs.ErrNoSpace) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
+	if unlessCorrupt(err) == nil || errors.Is(err, vfs.ErrNoSpace) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
 		return err
 	}
 	return l.fail(err)
@@ -132,8 +132,8 @@ func (w *cleanedSegment) write(p []byte) error {
 	return nil
 }
 
-// finish writes and syncs the files and their names. It also copies the modification time of the
-// old files because it is the only timestamp of records that have none.
+// finish writes and syncs the files, and reads the .log again to check it. It also copies the
+// modification time of the old files because it is the only timestamp of records that have none.
 func (w *cleanedSegment) finish() error {
 	l, s, x := w.l, w.seg, w.idx
 	err := x.endTimes(s.base)
@@ -153,6 +153,9 @@ func (w *cleanedSegment) finish() error {
 		if err == nil {
 			err = l.syncFile(f)
 		}
+	}
+	if err == nil {
+		_, err = l.checkFile(s.log.path(), s.base)
 	}
 	if err == nil {
 		err = l.fs.SetModTime(s.log.path(), time.UnixMilli(w.modified))

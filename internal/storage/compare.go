@@ -3,96 +3,198 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Holds reports whether l contains every batch of other, which means that other can be deleted
 // without losing any records. Records of other below l's start offset are ignored because a move
 // doesn't copy deleted records. However, the two logs must share at least one batch unless other is
-// empty. Holds reads all batch headers of both logs and compares them; they include the checksums.
+// empty. Holds reads all of l. See compare for when two batches count as the same.
 func (l *Log) Holds(other *Log) (bool, error) {
 	start := l.StartOffset()
-	mine, theirs := l.headersFrom(start), other.headersFrom(start)
+	c, err := l.compare(other, start, math.MaxInt64, math.MaxInt64)
+	return err == nil && c.lacks == nil && (c.next > start || other.Size() == 0), err
+}
+
+// comparison is the result of compare.
+type comparison struct {
+	next kafka.Offset // the other log's batches below this offset are in both logs
+	// lacks says why the batch at next is not in both logs. It is nil if none was found missing.
+	lacks error
+	done  bool // no batch is left to compare
+}
+
+// compare checks that l has each batch of other in [from, end), and stops after about limit bytes.
+// The two batches must have the same header, which includes the checksum. The bytes in l must match
+// that checksum, or else be the same as in other. So an intact log holds one with a damaged record,
+// but not the other way round.
+func (l *Log) compare(other *Log, from, end kafka.Offset, limit int64) (comparison, error) {
+	mine, theirs := l.batchesFrom(from), other.batchesFrom(from)
 	defer mine.close()
 	defer theirs.close()
-	any := false
-	for {
+	c := comparison{next: from}
+	for limit > 0 {
 		want, err := theirs.next()
 		if err != nil {
-			return false, err
+			return c, other.readFailed(err)
 		}
-		if want == nil {
-			return any || other.Size() == 0, nil
+		if c.done = want == nil || want.BaseOffset() >= end; c.done {
+			break
 		}
-		any = true
-		want = bytes.Clone(want)
-		for {
-			have, err := mine.next()
-			if err != nil {
-				return false, err
-			}
-			if have == nil || have.BaseOffset() > want.BaseOffset() {
-				return false, nil
-			}
-			if have.BaseOffset() == want.BaseOffset() {
-				if !bytes.Equal(have, want) {
-					return false, nil
-				}
-				break
-			}
+		c.lacks, err = mine.find(want, theirs)
+		if err != nil || c.lacks != nil {
+			return c, err
 		}
+		c.next, limit = want.NextOffset(), limit-int64(theirs.size)
 	}
+	return c, nil
 }
 
-// logHeaders reads the headers of all batches of a log that end after an offset.
-type logHeaders struct {
+// logBatches reads the batches of a log that end at or after an offset. It reads their headers, and
+// the rest only on request.
+type logBatches struct {
+	log      *Log
 	segments []*segment
-	after    kafka.Offset
-	file     *file // in use by scan
-	scan     headerScan
+	from     kafka.Offset
+
+	seg  *segment // of the current batch; its file is in use by scan
+	scan headerScan
+	head record.Batch // the current batch, as far as the scan has read it
+	pos  int64
+	size int
+	buf  []byte
 }
 
-func (l *Log) headersFrom(offset kafka.Offset) *logHeaders {
-	v := l.view.Load()
-	return &logHeaders{segments: v.segments[v.floor(offset):], after: offset}
+func (l *Log) batchesFrom(offset kafka.Offset) *logBatches {
+	return l.batchesIn(l.view.Load(), offset)
 }
 
-// next returns the next header, or nil at the end. The header is valid until the next call.
-func (h *logHeaders) next() (record.Batch, error) {
+func (l *Log) batchesIn(v *view, offset kafka.Offset) *logBatches {
+	return &logBatches{log: l, segments: v.segments[v.floor(offset):], from: offset}
+}
+
+// next returns at least the header of the next batch, or nil at the end. It is valid until the next
+// call.
+func (r *logBatches) next() (record.Batch, error) {
 	for {
-		if h.file == nil {
-			if len(h.segments) == 0 {
+		if r.seg == nil {
+			if len(r.segments) == 0 {
 				return nil, nil
 			}
-			s := h.segments[0]
-			h.segments = h.segments[1:]
-			f, err := s.log.use()
-			if err != nil {
+			if err := r.open(r.segments[0]); err != nil {
 				return nil, err
 			}
-			h.file, h.scan = s.log, scanHeaders(f, 0, s.size())
+			r.segments = r.segments[1:]
 		}
-		b, _, size, ok, err := h.scan.next()
-		if err != nil {
+		var ok bool
+		var err error
+		if r.head, r.pos, r.size, ok, err = r.scan.next(); err != nil {
 			return nil, err
 		}
 		if !ok {
-			h.close()
-			continue
-		}
-		if b.LastOffset() >= h.after {
-			return b[:min(size, record.HeaderSize)], nil
+			r.close()
+		} else if r.head.LastOffset() >= r.from {
+			return r.head, nil
 		}
 	}
 }
 
-func (h *logHeaders) close() {
-	if h.file != nil {
-		h.scan.close()
-		h.file.release()
-		h.file = nil
+func (r *logBatches) open(s *segment) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	size, pos := s.size(), int64(0)
+	if r.from > s.base {
+		first, ok, err := r.log.locate(s, f, r.from, size)
+		if err != nil {
+			s.log.release()
+			return err
+		}
+		if pos = size; ok {
+			pos = first.pos
+		}
+	}
+	r.seg, r.scan = s, scanHeaders(f, pos, size)
+	return nil
+}
+
+// whole returns all bytes of the current batch. They are valid until the next call of a method.
+func (r *logBatches) whole() (record.Batch, error) {
+	if len(r.head) == r.size {
+		return r.head, nil
+	}
+	r.buf = slices.Grow(r.buf[:0], r.size)[:r.size]
+	return r.buf, r.log.readFailed(readFull(r.scan.f, r.buf, r.pos))
+}
+
+// find advances to the batch want, which is the current one of theirs. lacks says why it is missing
+// or damaged here.
+func (r *logBatches) find(want record.Batch, theirs *logBatches) (lacks, err error) {
+	have, err := r.next()
+	for err == nil && have != nil && have.BaseOffset() < want.BaseOffset() {
+		have, err = r.next()
+	}
+	if err != nil {
+		return err, r.log.readFailed(unlessCorrupt(err))
+	}
+	n := min(theirs.size, record.HeaderSize)
+	if have == nil || r.size != theirs.size || !bytes.Equal(have[:n], want[:n]) {
+		return fmt.Errorf("the batch at byte %d of %s is missing or different", theirs.pos, theirs.scan.name), nil
+	}
+	if have, err = r.whole(); err != nil {
+		return nil, err
+	}
+	damage := have.Check()
+	if damage == nil {
+		return nil, nil
+	}
+	if want, err = theirs.whole(); err != nil || bytes.Equal(have, want) {
+		return nil, err
+	}
+	return corrupt(r.scan.name, r.pos, "%v", damage), nil
+}
+
+func (r *logBatches) close() {
+	if r.seg != nil {
+		r.scan.close()
+		r.seg.log.release()
+		r.seg = nil
+	}
+}
+
+// checkFile verifies the checksums of all batches in a file of the log's directory. It returns the
+// offset after the last batch, or base if there is none.
+func (l *Log) checkFile(name string, base kafka.Offset) (next kafka.Offset, err error) {
+	f, err := l.fs.Open(name, vfs.ReadOnly)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close() //nolint:errcheck // only read
+	size, err := f.Size()
+	if err != nil {
+		return 0, err
+	}
+	scan := scanBatches(f, 0, size)
+	defer scan.close()
+	for next = base; ; {
+		b, pos, ok, err := scan.next()
+		if err != nil || !ok {
+			return next, err
+		}
+		if err := b.Check(); err != nil {
+			return next, corrupt(name, pos, "%v", err)
+		}
+		if b.LastOffset() < next || b.LastOffset()-base > math.MaxInt32 {
+			return next, corrupt(name, pos, "offset %d after %d in a segment that begins at %d", b.LastOffset(), next-1, base)
+		}
+		next = b.NextOffset()
 	}
 }
 

@@ -482,6 +482,18 @@ func startRows() map[string]deletion {
 					must(t, fsys.Rename(name+swapSuffix, name+cleanedSuffix))
 				})
 				deletion{prepare: half, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
+				name := "d/f-0/" + segmentName(0, logSuffix) + swapSuffix
+				flipped := both(swap, func(t *testing.T, fsys *vfs.Mem) { must(t, fsys.FlipBit(name, 100*8)) })
+				deletion{prepare: flipped, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
+				emptied := both(swap, func(t *testing.T, fsys *vfs.Mem) {
+					edit(t, fsys, name, func([]byte) []byte { return nil })
+					edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix)+swapSuffix, func([]byte) []byte { return timeEntry{1005, 5}.append(nil) })
+				})
+				deletion{prepare: emptied, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
+				unchanged(t, "damaged, and an original is renamed", compacted, flipped, func(fsys *vfs.Mem) error {
+					first := "d/f-0/" + segmentName(0, logSuffix)
+					return fsys.Rename(first, first+deletedSuffix)
+				}, true)
 			},
 		},
 		"Indexes are rebuilt or removed.": {

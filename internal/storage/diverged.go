@@ -3,8 +3,10 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
+	"math"
 	"slices"
 	"strings"
 
@@ -15,7 +17,7 @@ import (
 // SaveTail copies the batches from offset on to a synced file in the log's directory, and returns
 // its path. The caller is about to truncate them. The file has the format of a segment. Its name
 // contains the first and the last offset and the last leader epoch. These determine the content, so
-// a repetition after a crash replaces the file with an equal one.
+// a repetition after a crash keeps the file if it is intact.
 //
 // A failed write leaves no file behind, and the log remains usable.
 func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
@@ -41,19 +43,32 @@ func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
 // DivergedSuffix ends the names of SaveTail's files. Neither Kafka nor Highwater loads them.
 const DivergedSuffix = ".diverged"
 
-// MayHaveSavedTail reports whether the log's directory has a file of SaveTail, or can't be listed.
-func (l *Log) MayHaveSavedTail() bool {
+// MayHaveSavedRecords reports whether the log's directory has records outside the log, in a file of
+// SaveTail or a segment that was set aside. It returns true if the directory can't be listed.
+func (l *Log) MayHaveSavedRecords() bool {
 	entries, err := l.fs.List(l.Path())
-	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), DivergedSuffix) })
+	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return strings.HasSuffix(e.Name(), DivergedSuffix) || strings.Contains(e.Name(), logSuffix+asideSuffix)
+	})
 }
 
 func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
+	if next, err := l.checkFile(name, from); err == nil && next == l.EndOffset() {
+		return l.fs.SyncDir(dir) // the log may have been damaged since
+	}
 	f, err := l.fs.Create(name + ".tmp")
 	if err != nil {
 		return err
 	}
-	if err = l.copyTail(io.NewOffsetWriter(f, 0), dir, from); err == nil {
+	written, read := crc32.New(castagnoli), crc32.New(castagnoli)
+	if err = l.copyTail(io.MultiWriter(io.NewOffsetWriter(f, 0), written), dir, from); err == nil {
 		err = f.Sync()
+	}
+	if err == nil {
+		_, err = io.Copy(read, io.NewSectionReader(f, 0, math.MaxInt64))
+	}
+	if err == nil && read.Sum32() != written.Sum32() {
+		err = errors.New("the disk returns other bytes than were written")
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err

@@ -59,6 +59,7 @@ type Log struct {
 	nextRemoval atomic.Int64
 
 	epochs EpochHistory
+	copied copyCheck // of a future log
 
 	// mu is the writer's lock. It guards all fields below, and changes to the fields above. An
 	// append holds it during its buffered write, but it is never held during a sync, except when a

@@ -28,7 +28,8 @@ import (
 //     the other contains. The caller that opens both compares them with Holds.
 //   - After the renames, there is only the new log.
 //
-// Kafka performs the same steps in the same order.
+// Kafka performs the same steps in the same order. Unlike Kafka's, a future log here has only caught
+// up when all of it was read again and compared with the current log (checkCopy).
 
 // CreateFuture creates an empty log for a replica that will move into this directory. unique
 // becomes part of the directory name.
@@ -154,7 +155,7 @@ func (l *Log) Moving() bool { return l.moving.Load() }
 // batches of at most limit bytes in total, but at least one batch. If the histories differ because
 // from was truncated, it first truncates l to the common prefix. buf is used for the batches.
 // CopyFrom returns it for the next call, possibly replaced by a larger one. n is the number of
-// bytes appended. caughtUp is set if l had reached the end of from at the start of the call. If
+// bytes appended. caughtUp is set if l ends where from ends, and its bytes have been checked. If
 // l.Err is nil after an error, the error was caused by reading from.
 func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, caughtUp bool, _ []byte, err error) {
 	from.mu.Lock() // waits for a running truncation
@@ -163,7 +164,8 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 	if err := l.align(from, now); err != nil {
 		return 0, false, buf, err
 	}
-	if next, end := l.EndOffset(), from.EndOffset(); next < end {
+	end := from.EndOffset()
+	if next := l.EndOffset(); next < end {
 		var s Slice
 		s, buf, err = from.readInto(buf, next, limit, end)
 		defer s.Release()
@@ -188,7 +190,72 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 			return n, false, buf, err
 		}
 	}
-	return n, l.EndOffset() == from.EndOffset() && from.cuts.Load() == cuts, buf, nil
+	if l.EndOffset() < end {
+		return n, false, buf, nil
+	}
+	caughtUp = l.EndOffset() == from.EndOffset()
+	checked, err := l.checkCopy(from, cuts, now)
+	return n, caughtUp && checked && from.cuts.Load() == cuts, buf, err
+}
+
+// copyCheck is the progress of checkCopy. Only the caller of CopyFrom uses it.
+type copyCheck struct {
+	next     kafka.Offset // everything below it was found equal
+	cuts     uint64       // of the future log, when next was set
+	restarts int
+}
+
+const (
+	// checkBytes is how much one call of checkCopy compares. Appends wait for the last call of a
+	// move, and this takes a few milliseconds.
+	checkBytes = 4 << 20
+	// maxCopyRestarts is how often a damaged copy begins again before the disk is taken to be bad.
+	maxCopyRestarts = 2
+)
+
+// checkCopy compares the next part of the future log l with from, and reports whether it has reached
+// the end of l. If l is damaged, it is emptied, so that the copy begins again. cuts is the value of
+// from.cuts for which l is a prefix of from.
+func (l *Log) checkCopy(from *Log, cuts uint64, now time.Time) (done bool, err error) {
+	k := &l.copied
+	if own := l.cuts.Load(); own != k.cuts {
+		k.next, k.cuts = 0, own
+	}
+	start := max(k.next, from.StartOffset())
+	c, err := l.compare(from, start, l.EndOffset(), checkBytes)
+	if err == nil && c.lacks != nil {
+		err = from.checkBatchAt(c.next) // a damaged original must not replace its intact copy
+	}
+	switch {
+	case from.cuts.Load() != cuts, from.StartOffset() > start:
+		return false, nil // the comparison ran during a truncation or a deletion
+	case err != nil:
+		return false, err
+	case c.lacks == nil:
+		k.next = c.next
+		return c.done, nil
+	case k.restarts == maxCopyRestarts:
+		return false, l.fail(corrupt(l.Path(), -1, "each copy of %s differs from it: %v", from.Path(), c.lacks))
+	}
+	k.restarts++
+	return false, l.startAt(from, from.StartOffset(), now)
+}
+
+// checkBatchAt verifies the checksum of the first batch that ends at or after offset.
+func (l *Log) checkBatchAt(offset kafka.Offset) error {
+	r := l.batchesFrom(offset)
+	defer r.close()
+	b, err := r.next()
+	if b != nil {
+		b, err = r.whole()
+	}
+	if err != nil || b == nil {
+		return err
+	}
+	if err := b.Check(); err != nil {
+		return corrupt(r.scan.name, r.pos, "%v", err)
+	}
+	return nil
 }
 
 // align makes l a prefix of from. If they have nothing in common, l restarts at the start offset of

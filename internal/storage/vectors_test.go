@@ -42,6 +42,9 @@ func contents(t testing.TB, fsys vfs.FS, dir string) map[string][]byte {
 	}
 	out := map[string][]byte{}
 	for _, e := range entries {
+		if e.IsDir() {
+			continue
+		}
 		if out[e.Name()], err = fsys.ReadFile(dir+"/"+e.Name(), 1<<30); err != nil {
 			t.Fatal(err)
 		}

@@ -1,0 +1,110 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+const firstSegment = "/00000000000000000000.log"
+
+// Positions in a batch: in its base offset, length, leader epoch, checksum, and record.
+const inOffset, inLength, inEpoch, inChecksum, inRecord = 7, 11, 15, 18, 70
+
+// One of two logs of a partition is damaged. The good one must stay, whichever it is.
+func TestDamagedDuplicate(t *testing.T) {
+	f := func(damage func(m *mover), want ...string) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(20)))
+		m.closeAll()
+		m.copyLog("/a/t-0", "/b/t-0")
+		damage(m)
+		m.must(m.open())
+		if !slices.Equal(m.names(), want) {
+			t.Fatalf("directories %q, want %q; notes %q", m.names(), want, m.notes)
+		}
+	}
+	flip := func(at int64, dirs ...string) func(m *mover) {
+		return func(m *mover) {
+			for _, dir := range dirs {
+				m.must(m.fsys.FlipBit(dir+"/t-0"+firstSegment, at*8))
+			}
+		}
+	}
+	f(flip(inRecord, "/a"), "/a/t-0-stray", "/b/t-0")
+	f(flip(inRecord, "/b"), "/a/t-0", "/b/t-0-delete")
+	f(flip(inRecord, "/a", "/b"), "/a/t-0", "/b/t-0-delete") // the same bytes
+	f(func(m *mover) { flip(inRecord, "/a")(m); flip(inRecord+1, "/b")(m) }, "/a/t-0", "/b/t-0")
+	for _, at := range []int64{inOffset, inLength, inEpoch, inChecksum} {
+		f(flip(at, "/a"), "/a/t-0", "/b/t-0")
+	}
+	// A lost first segment looks like the work of retention.
+	f(func(m *mover) { m.must(m.fsys.Remove("/a/t-0" + firstSegment)) }, "/a/t-0", "/b/t-0-stray")
+	f(func(m *mover) {
+		w, err := m.fsys.Create("/b/t-0/00000000000000000099.log.aside")
+		m.must(errors.Join(err, w.Close()))
+	}, "/a/t-0", "/b/t-0-stray")
+}
+
+// The log that stays may exist only in the page cache, because its process was killed.
+func TestDuplicateIsSyncedBeforeTheOtherIsDeleted(t *testing.T) {
+	m := newMover(t)
+	m.must(errors.Join(m.open(), m.writes(3)))
+	for _, d := range m.dirs {
+		m.must(d.Abandon())
+	}
+	m.copyLog("/a/t-0", "/b/t-0")
+	synced := false
+	m.fsys.SetFault(func(op vfs.Op) error {
+		synced = synced || op.Kind == vfs.OpSync && op.Name == "/a/t-0"+firstSegment
+		if op.Kind == vfs.OpRename && op.Name == "/b/t-0" && !synced {
+			t.Error("the copy is deleted before the other log is synced")
+		}
+		return nil
+	})
+	m.must(m.open())
+}
+
+// The copy of a move is damaged, while the node runs or while it is stopped. The original must
+// only be deleted for a copy with the same bytes.
+func TestDamagedCopyOfMove(t *testing.T) {
+	f := func(restart bool, damage func(m *mover, segment string)) {
+		t.Helper()
+		m := newMover(t)
+		m.must(errors.Join(m.open(), m.writes(40), m.set.AlterDir(t0, kafka.TopicPartition{Topic: "t"}, "/b")))
+		want := m.segments("/a/t-0", "t-0")
+		for range 20 {
+			m.step()
+		}
+		if restart {
+			m.closeAll()
+		}
+		entries, err := m.fsys.List("/b")
+		m.must(err)
+		for _, e := range entries {
+			if strings.HasSuffix(e.Name(), "-future") {
+				damage(m, "/b/"+e.Name()+firstSegment)
+			}
+		}
+		if restart {
+			m.must(m.open())
+		}
+		m.finish()
+		if got := m.segments("/b/t-0", "t-0"); !bytes.Equal([]byte(got), []byte(want)) {
+			t.Errorf("the moved log differs from the original; directories %q, notes %q", m.names(), m.notes)
+		}
+		m.must(m.check(true))
+	}
+	for _, restart := range []bool{false, true} {
+		for _, at := range []int64{inOffset, inLength, inEpoch, inChecksum, inRecord} {
+			f(restart, func(m *mover, segment string) { m.must(m.fsys.FlipBit(segment, at*8)) })
+		}
+	}
+	f(true, func(m *mover, segment string) { m.must(m.fsys.Remove(segment)) })
+}

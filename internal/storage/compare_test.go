@@ -1,0 +1,85 @@
+package storage
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// badDisk is a file system that changes a byte in each write to the files that match.
+type badDisk struct {
+	vfs.FS
+	match string
+}
+
+type badFile struct{ vfs.File }
+
+func (d *badDisk) Create(name string) (vfs.File, error) {
+	f, err := d.FS.Create(name)
+	if err == nil && strings.HasSuffix(name, d.match) {
+		f = badFile{f}
+	}
+	return f, err
+}
+
+func (f badFile) WriteAt(p []byte, off int64) (int, error) {
+	p = slices.Clone(p)
+	p[len(p)-1] ^= 1
+	return f.File.WriteAt(p, off)
+}
+
+func onBadDisk(t *testing.T, match string) *Log {
+	l, err := newDir(t, &badDisk{vfs.NewMem(), match}).Create(faultPartition, kafka.TopicID{1}, compactedConfig(), time.UnixMilli(0))
+	must(t, err)
+	numbered(t, l, 20)
+	return l
+}
+
+func TestDamagedResultOfCompaction(t *testing.T) {
+	l := onBadDisk(t, logSuffix+cleanedSuffix)
+	if _, err := clean(t, l, time.UnixMilli(2000), nil); unlessCorrupt(err) != nil || err == nil || l.Err() != nil {
+		t.Errorf("clean: %v; the log: %v", err, l.Err())
+	}
+	if got := offsetsOf(t, l); !slices.Equal(got[len(got)-5:], span(15, 20)) {
+		t.Errorf("offsets %v", got)
+	}
+}
+
+func TestDamagedSavedTail(t *testing.T) {
+	if name, err := onBadDisk(t, DivergedSuffix+".tmp").SaveTail(10); err == nil {
+		t.Errorf("%s counts as saved", name)
+	}
+}
+
+func TestMoveToBadDisk(t *testing.T) {
+	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
+	numbered(t, from, 5)
+	l := newFuture(t, &badDisk{vfs.NewMem(), logSuffix})
+	for range 10 {
+		if _, done, _, _ := l.CopyFrom(from, 1<<20, nil, time.UnixMilli(0)); done {
+			t.Fatal("the damaged copy has caught up")
+		}
+	}
+	if !errors.Is(l.Err(), ErrFailed) || from.Err() != nil {
+		t.Errorf("the copy: %v; the original: %v", l.Err(), from.Err())
+	}
+}
+
+// The original of a move is damaged after it was copied.
+func TestDamagedOriginalOfMove(t *testing.T) {
+	fsys := vfs.NewMem()
+	_, from := faultLog(t, fsys, DefaultConfig())
+	numbered(t, from, 5)
+	l := newFuture(t, vfs.NewMem())
+	_, _, _, err := l.CopyFrom(from, 1, nil, time.UnixMilli(0))
+	must(t, err, damageAt(fsys, 0))
+	copyAll(t, l, from)
+	if got := offsetsOf(t, l); !slices.Equal(got, span(0, 5)) {
+		t.Errorf("offsets %v", got)
+	}
+}

@@ -1,0 +1,199 @@
+package storage
+
+// An interrupted process leaves files with the suffixes .deleted, .cleaned, .swap and .tmp. They are
+// handled as in Kafka. .cleaned files are incomplete and are removed. .swap files are complete, and
+// replace the segments in their offset range. Unlike Kafka, Highwater checks their bytes first.
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// cleanUp removes temporary files left behind by a crashed process and returns the names of the
+// remaining files.
+func (l *opening) cleanUp() ([]string, error) {
+	entries := l.entries
+	if entries == nil {
+		var err error
+		if entries, err = l.fs.List(l.path); err != nil {
+			return nil, fmt.Errorf("list %s: %w", l.path, err)
+		}
+	}
+	names := make([]string, 0, len(entries))
+	var useless, cleaned, swaps []string
+	minCleaned := kafka.Offset(math.MaxInt64)
+	for _, e := range entries {
+		name := e.Name()
+		if e.Type()&fs.ModeSymlink != 0 {
+			l.dir.linked.Store(true)
+		}
+		base, suffix, ok := parseSegmentName(name)
+		if ok && (suffix == logSuffix+deletedSuffix || suffix == logSuffix+swapSuffix) {
+			l.found.leftovers = append(l.found.leftovers, base)
+		}
+		switch {
+		case e.IsDir():
+		case strings.HasSuffix(name, deletedSuffix), strings.HasSuffix(name, ".tmp"):
+			useless = append(useless, name)
+		case strings.HasSuffix(name, cleanedSuffix):
+			cleaned = append(cleaned, name)
+			if ok {
+				minCleaned = min(minCleaned, base)
+			}
+		case strings.HasSuffix(name, swapSuffix):
+			swaps = append(swaps, name)
+		default:
+			names = append(names, name)
+		}
+	}
+	// A split writes several .swap files. If one of them is still named .cleaned, the .swap files
+	// at or above it are incomplete as well.
+	var complete, incomplete []string
+	for _, name := range swaps {
+		if base, _, ok := parseSegmentName(name); !ok || base >= minCleaned {
+			incomplete = append(incomplete, name)
+		} else {
+			complete = append(complete, name)
+		}
+	}
+	low, high, err := l.checkSwaps(complete)
+	if bad, ok := errors.AsType[*CorruptError](err); ok {
+		if !originalsRemain(low, names, useless) {
+			return nil, fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
+				"Restore the file. Or move %s elsewhere, so that the replica is copied from its leader", bad, deletedSuffix, l.path)
+		}
+		l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", bad)
+		// With this name, the file marks the others as incomplete, also after another crash.
+		first := segmentName(low, logSuffix)
+		if err := l.fs.Rename(l.path+"/"+first+swapSuffix, l.path+"/"+first+cleanedSuffix); err != nil {
+			return nil, fmt.Errorf("undo the cleaner's swap: %w", err)
+		}
+		if err := l.fs.SyncDir(l.path); err != nil {
+			return nil, err
+		}
+		cleaned, incomplete, complete = append(cleaned, first+cleanedSuffix), swaps, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if err := l.removeLeftovers(useless, incomplete, cleaned); err != nil {
+		return nil, err
+	}
+	if len(cleaned)+len(swaps) == 0 {
+		return names, nil
+	}
+	if len(complete) == 0 {
+		return names, l.fs.SyncDir(l.path)
+	}
+	return l.finishSwaps(names, complete, low, high)
+}
+
+// removeLeftovers removes the files of cleanUp. The .cleaned files go after the .swap files, because
+// they are the evidence that those are incomplete.
+func (l *opening) removeLeftovers(useless, swaps, cleaned []string) error {
+	for _, group := range [][]string{swaps, cleaned, useless} {
+		for _, name := range group {
+			if err := l.removeLeftover(name); err != nil {
+				return err
+			}
+		}
+		if len(swaps) > 0 {
+			if err := l.fs.SyncDir(l.path); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (l *opening) removeLeftover(name string) error {
+	if err := l.fs.Remove(l.path + "/" + name); err != nil && !isNotExist(err) {
+		return fmt.Errorf("remove leftover: %w", err)
+	}
+	l.namesDirty.Store(true)
+	if !strings.HasSuffix(name, deletedSuffix) && !strings.HasSuffix(name, ".tmp") {
+		l.found.note("removed file left by an unfinished compaction", "file", l.path+"/"+name)
+	}
+	return nil
+}
+
+// checkSwaps verifies the segments among the .swap files. It returns the range [low, high) of the
+// base offsets of the segments that they replace. low is also valid after a *CorruptError.
+func (l *opening) checkSwaps(swaps []string) (low, high kafka.Offset, err error) {
+	low, high = math.MaxInt64, -1
+	for _, name := range swaps { // ascending
+		base, suffix, _ := parseSegmentName(name)
+		if suffix != logSuffix+swapSuffix {
+			continue
+		}
+		low = min(low, base)
+		next, err := l.checkFile(l.path+"/"+name, base)
+		if err == nil {
+			err = l.checkSwapEnd(base, next)
+		}
+		if err != nil {
+			return low, high, err
+		}
+		// This also holds for a new segment without batches: the old files it replaces must be
+		// removed, including the transaction index.
+		high = max(high, next, base+1)
+	}
+	return low, high, nil
+}
+
+// checkSwapEnd detects a .swap segment that was cut between two batches, as far as its time index
+// shows it. next is the offset after its last batch.
+func (l *opening) checkSwapEnd(base, next kafka.Offset) error {
+	stem := l.path + "/" + segmentName(base, "")
+	b, err := l.fs.ReadFile(stem+timeIndexSuffix+swapSuffix, math.MaxInt32)
+	if err != nil && !isNotExist(err) {
+		return err
+	}
+	if len(b) == 0 || len(b)%timeEntrySize != 0 {
+		return nil
+	}
+	e := decodeTimeEntry(b[len(b)-timeEntrySize:])
+	if last := base + int64(e.relative); e.timestamp > 0 && last >= next {
+		return corrupt(stem+logSuffix+swapSuffix, -1, "it ends before offset %d, which is in its time index", last)
+	}
+	return nil
+}
+
+// originalsRemain reports whether all segments that a compaction from base on replaces still have
+// their names. They are renamed in order, and removed only when all are renamed.
+func originalsRemain(base kafka.Offset, names, deleted []string) bool {
+	return slices.Contains(names, segmentName(base, logSuffix)) && !slices.ContainsFunc(deleted, func(name string) bool {
+		o, suffix, ok := parseSegmentName(name)
+		return ok && o > base && suffix == logSuffix+deletedSuffix
+	})
+}
+
+// finishSwaps replaces the segments with base offsets in [low, high) with the cleaned ones.
+func (l *opening) finishSwaps(names, swaps []string, low, high kafka.Offset) ([]string, error) {
+	var out []string
+	for _, name := range names {
+		base, suffix, ok := parseSegmentName(name)
+		if ok && base >= low && base < high && (suffix == logSuffix || suffix == indexSuffix || suffix == timeIndexSuffix || suffix == txnIndexSuffix) {
+			if err := l.removeLeftover(name); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		out = append(out, name)
+	}
+	for _, name := range swaps {
+		to := strings.TrimSuffix(name, swapSuffix)
+		if err := l.fs.Rename(l.path+"/"+name, l.path+"/"+to); err != nil {
+			return nil, fmt.Errorf("complete the cleaner's swap: %w", err)
+		}
+		l.found.note("finished replacing file with its compacted version", "file", l.path+"/"+to)
+		out = append(out, to)
+	}
+	slices.Sort(out)
+	return out, l.fs.SyncDir(l.path)
+}
