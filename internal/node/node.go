@@ -236,7 +236,7 @@ func (n *Node) openDirs(context.Context) error {
 		if err != nil {
 			return errors.Join(dirError(path, err), n.abandonDirs())
 		}
-		for _, note := range d.Notes() {
+		for _, note := range d.TakeNotes() {
 			n.log.Warn(note.Text, append([]any{"dir", path}, note.Args...)...)
 		}
 		n.dirs = append(n.dirs, &replica.Dir{Dir: d, ID: n.identity.dirs[path], Name: absolute(path)})

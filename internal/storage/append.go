@@ -259,9 +259,8 @@ func (l *Log) addAborted(s *segment, e abortedEntry) error {
 	return l.addAbortedLocked(s, e)
 }
 
-func (l *Log) addAbortedLocked(s *segment, e abortedEntry) error {
+func (l *Log) addAbortedLocked(s *segment, entries ...abortedEntry) error {
 	x := s.idx
-	var buf [abortedEntrySize]byte
 	if x.txns == nil {
 		txns, _, err := l.files.create(s.path(txnIndexSuffix))
 		if err != nil {
@@ -276,10 +275,10 @@ func (l *Log) addAbortedLocked(s *segment, e abortedEntry) error {
 		return err
 	}
 	defer x.txns.release()
-	if _, err := f.WriteAt(e.append(buf[:0]), int64(len(x.aborted))*abortedEntrySize); err != nil {
+	if _, err := f.WriteAt(encodeAborted(entries), int64(len(x.aborted))*abortedEntrySize); err != nil {
 		return err
 	}
-	x.aborted = append(x.aborted[:len(x.aborted):len(x.aborted)], e)
+	x.aborted = append(x.aborted, entries...) // readers use only the length that they saw
 	x.txnsUnsynced = true
 	return nil
 }
@@ -386,6 +385,12 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	}
 	if err := l.syncNamesLocked(); err != nil {
 		return false, l.fail(err)
+	}
+	if !l.listed && l.config.Load().Compact { // see neverCleaned
+		if err := l.dir.CheckpointRecoveryPoints(); err != nil {
+			return false, l.fail(err)
+		}
+		l.listed = true
 	}
 	// Write the old segment's buffered index entries because the process may be killed before the
 	// Flush that a roll requests.

@@ -30,9 +30,6 @@ func (d *Dir) CheckpointRecoveryPoints() error {
 func (d *Dir) CheckpointStartOffsets() error {
 	return d.checkpoint(startOffsetsName, func(l *Log) (kafka.Offset, bool) {
 		start := l.start.Load()
-		if next := l.nextStart.Load(); next != nil {
-			start = min(start, *next)
-		}
 		return start, start > l.view.Load().segments[0].base
 	})
 }

@@ -63,8 +63,8 @@ type Cleaner struct {
 type cleaning struct {
 	log         *Log
 	cuts        uint64 // l.cuts at the start of the clean
-	now         int64
-	start       kafka.Offset // the log's start offset
+	began       time.Time
+	now         int64        // began, as a timestamp
 	uncleanable kafka.Offset // the end of what may be cleaned
 	stats       CleanStats
 	txns        *cleanedTxns
@@ -114,14 +114,14 @@ func (c *Cleaner) Release() {
 //   - After ErrCleaningAborted or vfs.ErrNoSpace the caller may retry later.
 func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error) {
 	stats := CleanStats{EndOffset: r.FirstDirty}
-	// Read cuts before calling Moving, to ensure that a move that starts in between aborts this
-	// clean. Otherwise the copy would contain records that should be gone according to the log's
-	// cleaned offset.
-	cuts, first := l.cuts.Load(), l.view.Load().segments[0].base
-	if l.Moving() {
+	// CleanRange has read cuts before this call of Moving, so a move that starts in between aborts
+	// this clean. Otherwise the copy would contain records that should be gone according to the
+	// log's cleaned offset.
+	cuts, first := r.cuts, l.view.Load().segments[0].base
+	if l.Moving() || l.cuts.Load() != cuts {
 		return stats, ErrCleaningAborted
 	}
-	c.cleaning = cleaning{log: l, cuts: cuts, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
+	c.cleaning = cleaning{log: l, cuts: cuts, began: now, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
 	c.paced = 0
 	end, err := c.clean(r.FirstDirty)
 	stats, c.cleaning = c.stats, cleaning{}
@@ -161,7 +161,6 @@ func (l *Log) isClosed() bool {
 func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	l := c.log
 	v := l.view.Load()
-	c.start = l.start.Load()
 	if c.uncleanable > v.active().base {
 		return 0, fmt.Errorf("%w: the range to clean reaches into the active segment", ErrCleaningAborted)
 	}
@@ -199,13 +198,12 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	if err := l.dir.CheckpointRecoveryPoints(); err != nil {
 		return 0, err
 	}
-	// Batches below the log start offset are cleaned less carefully: their keys aren't in the map,
-	// and their transactions are treated as committed. Therefore the log must not start there again
-	// after a crash.
+	// Batches below the log start offset are cleaned less carefully: their keys aren't in the map.
+	// Therefore the log must not start there again after a crash.
 	if err := l.dir.CheckpointStartOffsets(); err != nil {
 		return 0, err
 	}
-	aborted, err := l.collectAborted(v, c.start, segments[0].base, v.segments[len(segments)].base)
+	aborted, err := l.collectAborted(v, segments[0].base, v.segments[len(segments)].base)
 	if err != nil {
 		return 0, err
 	}
@@ -263,7 +261,7 @@ func (c *Cleaner) paceNow() error {
 func (c *Cleaner) fillMap(v *view, from, to kafka.Offset) error {
 	l := c.log
 	dirty := v.between(from, to)
-	aborted, err := l.collectAborted(v, c.start, from, to)
+	aborted, err := l.collectAborted(v, from, to)
 	if err != nil {
 		return err
 	}
@@ -526,7 +524,7 @@ func (c *Cleaner) cleanGroup(group []*segment) error {
 		return err
 	}
 	c.stats.Segments++
-	return l.replaceSegments(group, w, c.cuts, time.UnixMilli(c.now))
+	return l.replaceSegments(group, w, c.cuts, c.began)
 }
 
 // cleanBatch writes the retained part of a batch.

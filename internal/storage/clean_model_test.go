@@ -825,7 +825,7 @@ func (w *cleanWorld) compareProducers() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ps := newProducers(0)
-	if err := l.replayProducersLocked(ps, l.view.Load().segments, l.EndOffset()); err != nil {
+	if _, err := l.replayProducersLocked(ps, l.view.Load().segments, l.EndOffset()); err != nil {
 		return err
 	}
 	ps.replicated(l.EndOffset())

@@ -22,6 +22,8 @@ type CleanRange struct {
 	Overdue time.Duration
 	// Notes explain why the cleaner starts from the beginning: its checkpoint didn't match the log.
 	Notes []Note
+
+	cuts uint64 // of the log, before the other fields were computed
 }
 
 // Ratio returns the dirty fraction of the log's cleanable part, from 0 to 1.
@@ -74,9 +76,10 @@ func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 }
 
 func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
+	cuts := l.cuts.Load()
 	v, c := l.view.Load(), l.config.Load()
 	start, end := l.start.Load(), v.active().next()
-	r := CleanRange{FirstDirty: l.cleaned.Load()}
+	r := CleanRange{FirstDirty: l.cleaned.Load(), cuts: cuts}
 	switch {
 	case r.FirstDirty < 0:
 		r.FirstDirty = start

@@ -174,16 +174,12 @@ func (w *cleanedSegment) writeAborted() error {
 		return nil
 	}
 	s, x := w.seg, w.idx
-	var b []byte
-	for _, e := range w.aborted {
-		b = e.append(b)
-	}
 	txns, f, err := w.l.files.create(s.path(txnIndexSuffix) + cleanedSuffix)
 	if err != nil {
 		return err
 	}
 	defer txns.release()
-	if _, err := f.WriteAt(b, 0); err != nil {
+	if _, err := f.WriteAt(encodeAborted(w.aborted), 0); err != nil {
 		return err
 	}
 	x.txns, x.aborted, s.hasTxnIndex = txns, w.aborted, true
@@ -243,10 +239,7 @@ func (l *Log) replaceSegments(old []*segment, w *cleanedSegment, cuts uint64, no
 	l.showSwapped(at, len(old), w)
 	removals, err := l.renameReplaced(old, now)
 	l.mu.Lock()
-	l.setRemovalsLocked(append(l.removals, removals...))
-	l.snapshots = slices.DeleteFunc(slices.Clone(l.snapshots), func(o kafka.Offset) bool {
-		return slices.ContainsFunc(old[1:], func(s *segment) bool { return s.base == o })
-	})
+	l.forgetSegmentsLocked(old[1:], removals)
 	l.mu.Unlock()
 	if err == nil {
 		err = files[0].rename(stem + logSuffix)

@@ -29,22 +29,20 @@ type openAborted struct {
 }
 
 // collectAborted returns the aborted transactions overlapping [from, to). v contains the log's
-// segments, and start is the log start offset.
-func (l *Log) collectAborted(v *view, start, from, to kafka.Offset) ([]abortedEntry, error) {
+// segments. Unlike Kafka, it includes those below the log start offset, because their records
+// return if the checkpoint of that offset is lost.
+func (l *Log) collectAborted(v *view, from, to kafka.Offset) ([]abortedEntry, error) {
+	if err := l.checkAborted(v, from, to); err != nil {
+		return nil, l.readFailed(err)
+	}
 	var out []abortedEntry
 	for _, s := range v.segments[v.floor(from):] {
-		s.mu.Lock()
-		err := l.openIndexesLocked(s)
-		var aborted []abortedEntry
-		if err == nil {
-			aborted = s.idx.aborted
-		}
-		s.mu.Unlock()
+		aborted, err := l.abortedFrom(s, 0)
 		if err != nil {
 			return nil, l.readFailed(err)
 		}
 		for _, e := range aborted {
-			if e.lastOffset >= start && e.firstOffset < to {
+			if e.firstOffset < to {
 				out = append(out, e)
 			}
 			if e.lastStableOffset >= to {

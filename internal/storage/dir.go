@@ -39,7 +39,6 @@ type Dir struct {
 	syncer vfs.Syncer
 	clean  bool
 	epoch  kafka.BrokerEpoch
-	notes  []Note
 
 	recovered atomic.Int64 // bytes that recovery has read; see RecoveredBytes
 	linked    atomic.Bool  // some file is a symbolic link and may be on another disk
@@ -61,6 +60,7 @@ type Dir struct {
 	refused  map[kafka.TopicPartition]error                   // errors of logs that couldn't be opened
 	missing  map[kafka.TopicPartition]kafka.Offset            // see TakeMissing
 	doubt    error                                            // see Doubt
+	notes    []Note                                           // see TakeNotes
 	err      error
 	onFail   func() // see NotifyFailure
 	closed   bool
@@ -78,7 +78,8 @@ type Dir struct {
 	naming sync.Mutex // guards dirty; taken last
 	dirty  bool       // a partition directory was created since the last sync of the names
 
-	formatted bool // meta.properties existed when the directory was opened
+	formatted   bool // meta.properties existed when the directory was opened
+	startsKnown bool // see KnowsStartOffsets
 }
 
 // OpenDir locks a log directory and reads its small files. It fails with vfs.ErrLocked if another
@@ -133,8 +134,14 @@ func (d *Dir) readSmallFiles() error {
 			// Continue without the unreadable values, as Kafka does. Without recovery points, every
 			// log is recovered in full; without start offsets, each log starts at its first
 			// segment; and without high watermarks, replication determines them again.
-			d.notes = append(d.notes, Note{"a checkpoint file is damaged and is ignored", []any{"error", corrupt(d.path+"/"+name, -1, "%v", err)}})
+			d.note("a checkpoint file is damaged and is ignored", "error", corrupt(d.path+"/"+name, -1, "%v", err))
 			offsets = map[kafka.TopicPartition]kafka.Offset{}
+		}
+		if endsInsideLine(b) && (name == recoveryPointsName || name == cleanerOffsetsName) {
+			dropLastLine(b, offsets) // too low a value would make the gaps of compaction look like losses
+		}
+		if name == startOffsetsName {
+			d.startsKnown = err == nil && len(b) > 0 && !endsInsideLine(b)
 		}
 		d.loaded[name] = offsets
 	}
@@ -147,8 +154,30 @@ func (d *Dir) readSmallFiles() error {
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// Notes returns messages from OpenDir for the server log.
-func (d *Dir) Notes() []Note { return d.notes }
+// TakeNotes returns the messages for the server log that have come up since the last call, in OpenDir
+// or while a log was read.
+func (d *Dir) TakeNotes() []Note {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	notes := d.notes
+	d.notes = nil
+	return notes
+}
+
+// maxNotes limits the notes that wait for TakeNotes. Further ones are dropped.
+const maxNotes = 200
+
+func (d *Dir) note(text string, args ...any) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.notes) < maxNotes {
+		d.notes = append(d.notes, Note{text, args})
+	}
+}
+
+// KnowsStartOffsets reports whether OpenDir found a complete log-start-offset-checkpoint. Without
+// it, each log starts at its first segment. No other file can tell which records were deleted.
+func (d *Dir) KnowsStartOffsets() bool { return d.startsKnown }
 
 // Meta reads meta.properties.
 func (d *Dir) Meta() (Meta, error) { return ReadMeta(d.o.FS, d.path) }
@@ -259,7 +288,7 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 	l.future = p.Kind == Future
 	o := openOptions{clean: d.clean, now: now, entries: p.entries}
 	d.mu.Lock()
-	o.recoveryPoint = d.loaded[recoveryPointsName][p.Partition]
+	o.recoveryPoint, l.listed = d.loaded[recoveryPointsName][p.Partition]
 	o.startOffset = d.loaded[startOffsetsName][p.Partition]
 	o.highWatermark = d.loaded[highWatermarksName][p.Partition]
 	if cleaned, ok := d.loaded[cleanerOffsetsName][p.Partition]; ok {
@@ -280,6 +309,12 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 		}
 		return nil, r, err
 	}
+	if !l.listed && l.Segments() > 1 && (c.Compact || l.cleaned.Load() >= 0) {
+		// With the recovery point 0, the next recovery would take the gaps of compaction for losses.
+		if err := l.Flush(l.EndOffset()); err != nil {
+			return nil, r, err
+		}
+	}
 	if err := d.register(l); err != nil {
 		return nil, r, err
 	}
@@ -290,7 +325,15 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 			return nil, r, err
 		}
 	}
-	if end := l.EndOffset(); l.cleaned.Load() > end && l.Size() == 0 {
+	if r.mark != nil {
+		if err := errors.Join(d.CheckpointStartOffsets(), d.CheckpointHighWatermarks()); err != nil {
+			return nil, r, err
+		}
+		if err := l.unmarkTruncation(r.mark); err != nil {
+			return nil, r, err
+		}
+	}
+	if end := l.EndOffset(); l.cleaned.Load() > end && (l.Size() == 0 || r.mark != nil) {
 		// The process ended while it emptied the log. The next records must not count as compacted.
 		l.cleaned.Store(end)
 		if err := d.CheckpointCleanedOffsets(); err != nil {
@@ -445,7 +488,7 @@ func (d *Dir) shared(c *Config) *Config {
 func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lastFlush.Store(o.now.UnixMilli())
+	l.lastFlush.Store(new(o.now))
 	opening := opening{Log: l, openOptions: o}
 	err := opening.open()
 	r := opening.found
@@ -594,7 +637,7 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 		return nil, err
 	}
 	l.mu.Lock()
-	l.lastFlush.Store(now.UnixMilli())
+	l.lastFlush.Store(new(now))
 	s, err := l.newSegmentLocked(0, now)
 	if err == nil {
 		l.view.Store(&view{[]*segment{s}})
@@ -663,7 +706,7 @@ func (d *Dir) FlushDue(now time.Time) []*Log {
 
 // RemovalDue returns the logs with deleted files that are past their removal delay.
 func (d *Dir) RemovalDue(now time.Time) []*Log {
-	return d.which(func(l *Log) bool { due := l.nextRemoval.Load(); return due != 0 && due <= now.UnixMilli() })
+	return d.which(func(l *Log) bool { due := l.nextRemoval.Load(); return due != nil && !due.After(now) })
 }
 
 // CompactedLogs returns the logs with cleanup.policy compact.

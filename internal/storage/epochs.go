@@ -2,6 +2,7 @@ package storage
 
 import (
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -44,7 +45,9 @@ func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
 	for n > 0 && (h.entries[n-1].Epoch > epoch || h.entries[n-1].Start >= start) {
 		n--
 	}
-	h.entries, h.dirty = slices.Clip(h.entries[:n]), true
+	if h.dirty = true; n < len(h.entries) {
+		h.entries = slices.Clip(h.entries[:n]) // stored may share the array
+	}
 	if n == 0 || h.entries[n-1].Epoch < epoch {
 		h.entries = append(h.entries, EpochStart{epoch, start})
 	}
@@ -88,10 +91,8 @@ func (h *EpochHistory) endOffset(asked kafka.LeaderEpoch, end kafka.Offset) (kaf
 func (h *EpochHistory) at(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	for i := len(h.entries) - 1; i >= 0; i-- {
-		if h.entries[i].Start <= offset {
-			return h.entries[i].Epoch, true
-		}
+	if n := sort.Search(len(h.entries), func(i int) bool { return h.entries[i].Start > offset }); n > 0 {
+		return h.entries[n-1].Epoch, true
 	}
 	return kafka.NoLeaderEpoch, false
 }

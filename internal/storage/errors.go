@@ -48,3 +48,11 @@ func corrupt(file string, pos int64, format string, args ...any) error {
 }
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+
+// unlessNotExist returns nil for the error about a missing file, and any other error unchanged.
+func unlessNotExist(err error) error {
+	if isNotExist(err) {
+		return nil
+	}
+	return err
+}

@@ -65,7 +65,7 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 
 // FlushAt is like Flush, but for background work. It also records the time, for flush.ms.
 func (l *Log) FlushAt(now time.Time) error {
-	l.lastFlush.Store(now.UnixMilli())
+	l.lastFlush.Store(&now)
 	return l.Flush(l.EndOffset())
 }
 
@@ -93,7 +93,11 @@ func (l *Log) FlushDue(now time.Time) bool {
 		return true
 	}
 	interval := l.config.Load().FlushInterval
-	return interval != Never && l.EndOffset() > l.recovery.Load() && now.UnixMilli()-l.lastFlush.Load() >= interval.Milliseconds()
+	if interval == Never || l.EndOffset() <= l.recovery.Load() {
+		return false
+	}
+	since := now.Sub(*l.lastFlush.Load())
+	return since >= interval || since < 0 // a time without a monotonic reading can go back
 }
 
 // sealedUnsynced reports whether a segment has rolled since the last Flush.
@@ -291,6 +295,9 @@ func (l *Log) writeSnapshot(name string, content []byte) error {
 
 // dropSnapshotsLocked removes the producer snapshots for which drop returns true.
 func (l *Log) dropSnapshotsLocked(drop func(o kafka.Offset) bool) error {
+	if !slices.ContainsFunc(l.snapshots, drop) {
+		return nil
+	}
 	kept := l.snapshots[:0:0]
 	for _, o := range l.snapshots {
 		if !drop(o) {

@@ -156,3 +156,15 @@ func decodeEpochs(b []byte) ([]EpochStart, error) {
 	})
 	return out, err
 }
+
+// endsInsideLine reports whether a checkpoint lacks its last line break. Its last number may then
+// have lost digits.
+func endsInsideLine(b []byte) bool { return len(b) > 0 && b[len(b)-1] != '\n' }
+
+// dropLastLine removes the entry of an offset checkpoint's last line from its decoded offsets.
+func dropLastLine(b []byte, offsets map[kafka.TopicPartition]kafka.Offset) {
+	last, _ := decodeOffsets(append([]byte("0\n1\n"), b[bytes.LastIndexByte(b, '\n')+1:]...))
+	for p := range last {
+		delete(offsets, p)
+	}
+}

@@ -37,6 +37,14 @@ func (e abortedEntry) append(dst []byte) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(e.lastStableOffset))
 }
 
+func encodeAborted(entries []abortedEntry) []byte {
+	b := make([]byte, 0, len(entries)*abortedEntrySize)
+	for _, e := range entries {
+		b = e.append(b)
+	}
+	return b
+}
+
 // decodeAborted decodes the complete transaction index of a segment that starts at base.
 func decodeAborted(b []byte, base kafka.Offset) ([]abortedEntry, error) {
 	if len(b)%abortedEntrySize != 0 {

@@ -149,7 +149,7 @@ func openAll(t *testing.T, fsys vfs.FS, dir string, config func(topic string) Co
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range d.Notes() {
+	for _, n := range d.TakeNotes() {
 		t.Log(n)
 	}
 	if err := d.Begin(); err != nil {

@@ -40,7 +40,11 @@ func (l *opening) cleanUp() ([]string, error) {
 		switch {
 		case e.IsDir():
 		case strings.HasSuffix(name, deletedSuffix), strings.HasSuffix(name, ".tmp"):
-			useless = append(useless, name)
+			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {
+				l.found.mark = &m
+			} else {
+				useless = append(useless, name)
+			}
 		case strings.HasSuffix(name, cleanedSuffix):
 			cleaned = append(cleaned, name)
 			if ok {

@@ -41,13 +41,13 @@ func factsOf(b record.Batch, pos int64) (record.Facts, error) {
 }
 
 // loadProducersLocked restores the producer state at offset last from the newest valid snapshot and
-// the batches after it, and then writes a snapshot there. If a log was closed cleanly but has no
-// snapshot at all, it predates snapshots and has no producers.
+// the batches after it, and then writes a snapshot there. Without any snapshot it reads the whole
+// log, because the files may have been removed.
 func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, r *Recovery) error {
 	if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o > last }); err != nil {
 		return err
 	}
-	ps, err := l.producersAtLocked(l.view.Load().segments, last, now, clean, r)
+	ps, err := l.producersAtLocked(l.view.Load().segments, last, now, !clean, r)
 	if err != nil {
 		return err
 	}
@@ -58,8 +58,8 @@ func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, 
 }
 
 // producersAtLocked returns the producer state at offset last, based on the segments and snapshots
-// up to that offset.
-func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time.Time, clean bool, r *Recovery) (*producers, error) {
+// up to that offset. If recall is set, it includes the batches that recallBatches finds.
+func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time.Time, recall bool, r *Recovery) (*producers, error) {
 	// Kafka drops producers that are not above the log start offset. Here the state depends on all
 	// records that still exist, so each recovery has the same result. An older snapshot is useless
 	// because the records between it and the first record are gone.
@@ -72,10 +72,6 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 	}
 	ps := newProducers(low)
 	ps.snapshot = max(low, min(l.start.Load(), last))
-	if clean && len(l.snapshots) == 0 {
-		ps.end = max(last, low)
-		return ps, nil
-	}
 	for {
 		n, found := slices.BinarySearch(l.snapshots, last)
 		if found {
@@ -85,10 +81,11 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 			break
 		}
 		newest := l.snapshots[n-1]
-		entries, err := l.readSnapshot(newest, clean)
+		entries, err := l.readSnapshot(newest)
 		if err == nil {
-			ps = producersFrom(entries, newest, now, l.dir.producerExpiration())
-			if !clean {
+			ps = producersFrom(entries, newest)
+			ps.expire(now, l.dir.producerExpiration())
+			if recall {
 				if err := l.recallBatches(ps, segments); err != nil {
 					return nil, err
 				}
@@ -104,10 +101,16 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 			return nil, err
 		}
 	}
-	if ps.end < last {
-		if err := l.replayProducersLocked(ps, segments, last); err != nil {
-			return nil, err
-		}
+	from := ps.end
+	records, err := l.replayProducersLocked(ps, segments, last)
+	if err == nil && records < last-from && len(ps.ongoing) > 0 && ps.ongoing[0].firstOffset < from {
+		// The records after the snapshot were compacted. That may have removed the marker of a
+		// transaction that is open in the snapshot. The log alone has no such transaction.
+		ps = newProducers(low)
+		_, err = l.replayProducersLocked(ps, segments, last)
+	}
+	if err != nil {
+		return nil, err
 	}
 	ps.end = max(last, ps.end)
 	return ps, nil
@@ -189,15 +192,9 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 	return nil
 }
 
-// readSnapshot reads a producer snapshot. After a clean shutdown it relies on the file size to skip
-// files that consist only of a header, because most logs have no producers.
-func (l *Log) readSnapshot(offset kafka.Offset, clean bool) ([]snapshotEntry, error) {
+// readSnapshot reads a producer snapshot.
+func (l *Log) readSnapshot(offset kafka.Offset) ([]snapshotEntry, error) {
 	name := l.path + "/" + segmentName(offset, snapshotSuffix)
-	if clean {
-		if st, err := l.fs.Stat(name); err != nil || st.Size() == snapshotHeader {
-			return nil, err
-		}
-	}
 	b, err := l.fs.ReadFile(name, maxSnapshotSize)
 	if err != nil {
 		return nil, err
@@ -209,10 +206,11 @@ func (l *Log) readSnapshot(offset kafka.Offset, clean bool) ([]snapshotEntry, er
 	return entries, nil
 }
 
-// replayProducersLocked applies the batches from ps.end to last.
-func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kafka.Offset) error {
-	if len(segments) == 0 {
-		return nil
+// replayProducersLocked applies the batches from ps.end to last, and returns the number of their
+// records.
+func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kafka.Offset) (records int64, err error) {
+	if len(segments) == 0 || ps.end >= last {
+		return 0, nil
 	}
 	v := &view{segments}
 	for _, s := range segments[v.floor(ps.end):] {
@@ -229,22 +227,30 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 		}
 		s.mu.Unlock()
 		if err != nil {
-			return err
+			return 0, err
 		}
-		if err := l.replaySegment(ps, s, pos, last); err != nil {
-			return err
+		r, err := l.replaySegment(ps, s, pos, last)
+		if err != nil {
+			return 0, err
 		}
+		records += r.records
 		ps.end = max(ps.end, min(s.next(), last))
 	}
-	return nil
+	return records, nil
+}
+
+// replayed is what replaySegment has seen.
+type replayed struct {
+	records int64
+	aborted []abortedEntry
 }
 
 // replaySegment applies the batches of a segment between pos and the offset last. It reads only
 // their headers, except for transaction markers.
-func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Offset) error {
+func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Offset) (r replayed, err error) {
 	file, err := s.log.use()
 	if err != nil {
-		return err
+		return r, err
 	}
 	defer s.log.release()
 	from := ps.end
@@ -253,28 +259,34 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 	for {
 		h, at, size, ok, err := scan.next()
 		if err != nil || !ok || h.BaseOffset() >= last {
-			return err
+			return r, err
 		}
-		if h.LastOffset() < from || !h.HasProducerID() {
+		if h.LastOffset() < from {
+			continue
+		}
+		if r.records += int64(h.Count()); !h.HasProducerID() {
 			continue
 		}
 		if h.Control() {
 			marker := make([]byte, size)
 			if err := readFull(file, marker, at); err != nil {
-				return err
+				return r, err
 			}
 			if h = record.Batch(marker); s.unverified.Load() {
 				err = h.Check()
 			}
 			if err != nil {
-				return corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
+				return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
 			}
 		}
 		f, err := factsOf(h, at)
 		if err != nil {
-			return corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
+			return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
 		}
 		if ended, ok := ps.apply(&f); ok {
+			if ended.aborted {
+				r.aborted = append(r.aborted, abortedEntry{ended.producerID, ended.firstOffset, ended.lastOffset, ps.lastStableAt(ended)})
+			}
 			ps.complete(ended)
 		}
 	}
@@ -312,7 +324,8 @@ type Recovery struct {
 	DroppedSegments int
 	Notes           []Note
 
-	leftovers []kafka.Offset // base offsets of segments that were recently deleted or replaced
+	leftovers []kafka.Offset  // base offsets of segments that were recently deleted or replaced
+	mark      *truncationMark // of a truncation that was interrupted, or nil
 }
 
 func (r *Recovery) note(text string, args ...any) {

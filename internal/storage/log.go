@@ -45,21 +45,20 @@ type Log struct {
 	failure atomic.Pointer[error]
 	// moving is set if this log is being copied to another directory.
 	moving    atomic.Bool
-	lastFlush atomic.Int64 // ms
+	lastFlush atomic.Pointer[time.Time]
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
-	// nextStart is the offset of a running truncation, if that is below the log start.
-	nextStart atomic.Pointer[kafka.Offset]
 	// cuts counts truncations and calls to SetMoving. If the value changes, a cleaner must discard
 	// what it has read.
 	cuts atomic.Uint64
-	// nextRemoval is the time when the first entry of removals is due, in ms, or 0 if there is
-	// none.
-	nextRemoval atomic.Int64
+	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.
+	nextRemoval atomic.Pointer[time.Time]
 
 	epochs EpochHistory
 	copied copyCheck // of a future log
+	// checkedTxns are the offsets for which the transaction indexes were checked; see aborted.go.
+	checkedTxns checkedRanges
 
 	// mu is the writer's lock. It guards all fields below, and changes to the fields above. An
 	// append holds it during its buffered write, but it is never held during a sync, except when a
@@ -79,6 +78,7 @@ type Log struct {
 	removals  []removal
 	closed    error
 	unsettled *unsettled // see CloseUnsynced
+	listed    bool       // the log is known to have a line in the checkpoint of the recovery points
 	future    bool       // the replica is moving into this directory
 
 	// flushing serializes calls to Flush, so a call that had to wait often finds its work already

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -327,8 +328,8 @@ func (l *Log) producersBelow(offset kafka.Offset) *producers {
 // epoch. Without a common epoch the logs have nothing in common, and commonEnd returns -1.
 func commonEnd(a []EpochStart, aEnd kafka.Offset, b []EpochStart, bEnd kafka.Offset) kafka.Offset {
 	for i := len(a) - 1; i >= 0; i-- {
-		j := slices.IndexFunc(b, func(e EpochStart) bool { return e.Epoch == a[i].Epoch })
-		if j < 0 {
+		j, found := slices.BinarySearchFunc(b, a[i], func(x, y EpochStart) int { return cmp.Compare(x.Epoch, y.Epoch) })
+		if !found {
 			continue
 		}
 		if i+1 < len(a) {

@@ -21,7 +21,8 @@ type producers struct {
 	byID map[kafka.ProducerID]*producer
 
 	// ongoing contains the open transactions. unreplicated contains those that have ended but whose
-	// marker is at or above the high watermark. Both are sorted by first offset.
+	// marker is at or above the high watermark. Both are sorted by first offset. unreplicated omits
+	// a transaction if another one began before it and ended after it, so it is sorted by marker too.
 	ongoing      []txn
 	unreplicated []txn
 
@@ -246,14 +247,28 @@ func (ps *producers) lastStableAt(t txn) kafka.Offset {
 
 // complete moves an ended transaction from ongoing to unreplicated.
 func (ps *producers) complete(t txn) {
-	ps.ongoing = slices.DeleteFunc(ps.ongoing, func(o txn) bool { return o.firstOffset == t.firstOffset })
-	i, _ := slices.BinarySearchFunc(ps.unreplicated, t.firstOffset, func(u txn, first kafka.Offset) int { return cmp.Compare(u.firstOffset, first) })
-	ps.unreplicated = slices.Insert(ps.unreplicated, i, t)
+	byFirst := func(u txn, first kafka.Offset) int { return cmp.Compare(u.firstOffset, first) }
+	if i, found := slices.BinarySearchFunc(ps.ongoing, t.firstOffset, byFirst); found && i < len(ps.ongoing)/2 {
+		copy(ps.ongoing[1:], ps.ongoing[:i]) // the oldest ones usually end first
+		ps.ongoing = ps.ongoing[1:]
+	} else if found {
+		ps.ongoing = slices.Delete(ps.ongoing, i, i+1)
+	}
+	i, _ := slices.BinarySearchFunc(ps.unreplicated, t.firstOffset, byFirst)
+	ps.unreplicated = append(ps.unreplicated[:i], t)
 }
 
 // replicated drops ended transactions with a marker below the high watermark.
 func (ps *producers) replicated(hw kafka.Offset) {
-	ps.unreplicated = slices.DeleteFunc(ps.unreplicated, func(t txn) bool { return t.lastOffset < hw })
+	n := 0
+	for n < len(ps.unreplicated) && ps.unreplicated[n].lastOffset < hw {
+		n++
+	}
+	if n == len(ps.unreplicated) && n <= 8 {
+		ps.unreplicated = ps.unreplicated[:0] // keeps a small array for the next marker
+	} else if ps.unreplicated = ps.unreplicated[n:]; len(ps.unreplicated) == 0 {
+		ps.unreplicated = nil
+	}
 }
 
 // firstUnstable returns the first offset of the earliest transaction that is open or not
@@ -271,7 +286,7 @@ func (ps *producers) firstUnstable() kafka.Offset {
 
 // startMoved drops transactions that ended below the new log start offset.
 func (ps *producers) startMoved(start kafka.Offset) {
-	ps.unreplicated = slices.DeleteFunc(ps.unreplicated, func(t txn) bool { return t.lastOffset < start })
+	ps.replicated(start)
 	ps.end = max(ps.end, start)
 }
 
@@ -315,8 +330,8 @@ func (ps *producers) entries() []snapshotEntry {
 	return out
 }
 
-// producersFrom returns the state of a snapshot at offset, without expired producers.
-func producersFrom(entries []snapshotEntry, offset kafka.Offset, now time.Time, expiration time.Duration) *producers {
+// producersFrom returns the state of a snapshot at offset.
+func producersFrom(entries []snapshotEntry, offset kafka.Offset) *producers {
 	ps := newProducers(offset)
 	for i := range entries {
 		e := &entries[i]
@@ -326,9 +341,6 @@ func producersFrom(entries []snapshotEntry, offset kafka.Offset, now time.Time, 
 		}
 		if e.lastOffset >= 0 {
 			p.addBatch(batchMeta{e.lastSequence, e.offsetDelta, e.lastOffset, e.timestamp})
-		}
-		if p.expired(now, expiration) {
-			continue
 		}
 		ps.add(p)
 		if p.txnFirstOffset >= 0 {

@@ -271,20 +271,17 @@ func (l *Log) abortedTxns(dst []AbortedTxn, s *Slice, v *view) ([]AbortedTxn, er
 	if err != nil {
 		return dst, err
 	}
+	if err := l.checkAborted(v, s.offset, upper); err != nil {
+		return dst, err
+	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.
 	for seg, i := s.seg, v.floor(s.seg.base); ; i++ {
-		seg.mu.Lock()
-		err := l.openIndexesLocked(seg)
-		var aborted []abortedEntry
-		if err == nil {
-			aborted = seg.idx.aborted // safe without the lock because appends allocate a new array
-		}
-		seg.mu.Unlock()
+		aborted, err := l.abortedFrom(seg, s.offset)
 		if err != nil {
 			return dst, err
 		}
 		for _, e := range aborted {
-			if e.lastOffset >= s.offset && e.firstOffset < upper {
+			if e.firstOffset < upper {
 				dst = append(dst, AbortedTxn{e.producerID, e.firstOffset})
 			}
 			if e.lastStableOffset >= upper {

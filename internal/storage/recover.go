@@ -16,9 +16,9 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// After a clean shutdown, opening a log reads only file names, sizes and the two small text files.
-// If the log has producers, it also reads the snapshot at the end. The name of that snapshot is the
-// log end offset.
+// After a clean shutdown, opening a log reads only file names, sizes, the two small text files and
+// the producer snapshot at the end. The name of that snapshot is the log end offset. Whatever is
+// missing of these files, or of the indexes, is rebuilt from the log.
 //
 // After an unclean shutdown, everything above the recovery point is read (resume.go). The log is
 // truncated before the first batch that is incomplete, has a wrong checksum, or doesn't continue
@@ -64,7 +64,9 @@ func (l *opening) open() error {
 	switch {
 	case len(l.segments) == 0:
 	case l.clean:
-		end, err = l.cleanEnd(l.segments)
+		if err = l.restoreIndexes(l.segments); err == nil {
+			end, err = l.cleanEnd(l.segments)
+		}
 		var c *CorruptError
 		if errors.As(err, &c) {
 			l.found.note("recovering log, because it is damaged although the shutdown was clean", "error", err)
@@ -77,11 +79,17 @@ func (l *opening) open() error {
 	if err != nil {
 		return err
 	}
-	if end < l.recoveryPoint {
+	to, truncating := l.interruptedTruncation(end)
+	if truncating {
+		l.found.note("finishing a truncation below the log start offset", "end", to, "dir", l.path)
+		l.startOffset = to
+	} else if end < l.recoveryPoint {
 		l.found.note("log ends before records that were synced; a file may be missing", "end", end, "syncedTo", l.recoveryPoint, "dir", l.path)
 	}
 	if len(l.segments) > 0 && end < l.startOffset {
 		l.found.note("deleting all segments, because the log ends before its start offset; files may be missing", "end", end, "start", l.startOffset, "dir", l.path)
+	}
+	if truncating || len(l.segments) > 0 && end < l.startOffset {
 		if err := l.removeSegmentsLocked(l.segments, l.now); err != nil {
 			return err
 		}
@@ -101,6 +109,7 @@ func (l *opening) open() error {
 	}
 	active := l.segments[len(l.segments)-1]
 	active.setEnd(end, active.size())
+	l.checkedTxns.inherited = end
 	l.created, l.jitter = l.now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	l.view.Store(&view{l.segments})
 	l.epochs.truncateEnd(end)
@@ -178,6 +187,9 @@ func (l *opening) findSegments(names []string) error {
 		if found && suffix == txnIndexSuffix {
 			segments[i].hasTxnIndex = true
 		}
+		if found && suffix == indexSuffix {
+			segments[i].hadIndex = true
+		}
 		if !found {
 			l.found.note("removed index without a segment", "file", l.path+"/"+name)
 			if err := l.fs.Remove(l.path + "/" + name); err != nil && !isNotExist(err) {
@@ -225,12 +237,18 @@ func (l *opening) loadSmallFiles(names []string) error {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
 	entries, err := decodeEpochs(b)
+	if err == nil && endsInsideLine(b) {
+		err = errors.New("its last line is incomplete")
+	}
 	if err != nil {
 		l.found.note("leader epochs are damaged; rebuilding them from the log", "error", corrupt(name, -1, "%v", err))
 		return l.rebuildEpochs(math.MaxInt64)
 	}
+	if len(entries) == 0 {
+		return l.rebuildEpochs(math.MaxInt64) // the file may have been emptied
+	}
 	l.epochs.entries, l.epochs.stored = entries, entries
-	if l.clean || len(entries) == 0 || len(l.segments) == 0 || entries[0].Start <= max(l.startOffset, l.segments[0].base) {
+	if l.clean || len(l.segments) == 0 || entries[0].Start <= max(l.startOffset, l.segments[0].base) {
 		return nil
 	}
 	// The history was written after DeleteRecords, but the new log start wasn't. The records are
@@ -291,8 +309,9 @@ func (l *Log) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
 }
 
 // cleanEnd returns the end offset of a log closed cleanly. It takes it from the name of the
-// snapshot written on close or, without a snapshot, from the last batches.
-func (l *Log) cleanEnd(segments []*segment) (kafka.Offset, error) {
+// snapshot written on close, if the recovery point confirms that. Otherwise that snapshot may be
+// gone, and the newest one may be older, so cleanEnd reads the last batches.
+func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 	for _, s := range segments {
 		if err := l.checkTxnIndex(s); err != nil {
 			return 0, err
@@ -303,9 +322,13 @@ func (l *Log) cleanEnd(segments []*segment) (kafka.Offset, error) {
 		s.setEnd(s.base, 0)
 		return s.base, nil
 	}
+	named := s.base
 	if n := len(l.snapshots); n > 0 && l.snapshots[n-1] > s.base && s.fits(l.snapshots[n-1]-1) {
-		s.setEnd(l.snapshots[n-1], s.size())
-		return l.snapshots[n-1], nil
+		named = l.snapshots[n-1]
+	}
+	if named > s.base && named == l.recoveryPoint {
+		s.setEnd(named, s.size())
+		return named, nil
 	}
 	s.setEnd(s.base+math.MaxInt32+1, s.size())
 	s.mu.Lock()
@@ -318,8 +341,9 @@ func (l *Log) cleanEnd(segments []*segment) (kafka.Offset, error) {
 		s.idx = nil
 		return 0, err
 	}
+	s.checked.Store(end >= named) // otherwise records are missing, and checkEnd reports that
+	end = max(end, named)
 	s.setEnd(end, s.size())
-	s.checked.Store(true)
 	return end, nil
 }
 
@@ -331,9 +355,14 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	// the recovery point was written. In that case its indexes may not be synced, so recover it as
 	// well.
 	first := (&view{segments}).floor(l.recoveryPoint - 1)
-	for i, s := range segments[:first] {
+	for _, s := range segments[:first] {
 		s.checkedFrom.Store(math.MaxInt64)
 		s.unverified.Store(true)
+	}
+	if err := l.restoreIndexes(segments[:first]); err != nil {
+		return 0, err
+	}
+	for i, s := range segments[:first] {
 		if err := l.checkTxnIndex(s); err != nil {
 			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
 			if _, _, err := l.recoverSegment(i, true); err != nil {
@@ -421,12 +450,15 @@ func (l *Log) recoverEmpty(s *segment) error {
 // neverCleaned reports whether the segment s, which ends before next, was never changed by a
 // cleaner. Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
 // interrupted before that, the old segments still exist as .deleted.
+//
+// A compacted log gets a line in the checkpoint of the recovery points before it first rolls. If it
+// has none, checkpoints were lost, and any of its segments may have been cleaned.
 func (l *opening) neverCleaned(s *segment, next kafka.Offset) bool {
 	cleaned := l.cleaned.Load()
 	if cleaned < 0 && !l.config.Load().Compact {
 		return true
 	}
-	return s.base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.base && o < next })
+	return l.listed && s.base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.base && o < next })
 }
 
 // contiguous reports whether the segment's batches have no gaps, starting from its base offset.
@@ -656,11 +688,7 @@ func (l *Log) checkBatch(s *segment, b record.Batch, pos int64, next kafka.Offse
 // writeAborted replaces a segment's transaction index. There is no file if there are no entries.
 func (l *Log) writeAborted(s *segment, aborted []abortedEntry, atomically bool) error {
 	if atomically && len(aborted) > 0 {
-		var b []byte
-		for _, e := range aborted {
-			b = e.append(b)
-		}
-		if err := vfs.WriteFileAtomic(l.fs, l.path, segmentName(s.base, txnIndexSuffix), b); err != nil {
+		if err := vfs.WriteFileAtomic(l.fs, l.path, segmentName(s.base, txnIndexSuffix), encodeAborted(aborted)); err != nil {
 			return err
 		}
 		s.hasTxnIndex = true
@@ -677,10 +705,8 @@ func (l *Log) writeAborted(s *segment, aborted []abortedEntry, atomically bool) 
 		s.hasTxnIndex = false
 		l.namesDirty.Store(true)
 	}
-	for _, e := range aborted {
-		if err := l.addAbortedLocked(s, e); err != nil {
-			return err
-		}
+	if len(aborted) == 0 {
+		return nil
 	}
-	return nil
+	return l.addAbortedLocked(s, aborted...)
 }

@@ -82,7 +82,7 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 		if offset > l.recoveryPoint {
 			continue
 		}
-		_, err := l.readSnapshot(offset, false)
+		_, err := l.readSnapshot(offset)
 		switch {
 		case offset == s.base && err != nil:
 			return from, false, nil

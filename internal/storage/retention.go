@@ -204,7 +204,7 @@ func (l *Log) renameFiles(s *segment, suffixes []string, due time.Time) ([]remov
 func (l *Log) forgetSegmentsLocked(segments []*segment, removals []removal) {
 	l.setRemovalsLocked(append(l.removals, removals...))
 	l.snapshots = slices.DeleteFunc(slices.Clone(l.snapshots), func(o kafka.Offset) bool {
-		return slices.ContainsFunc(segments, func(s *segment) bool { return s.base == o })
+		return len(segments) > 0 && segments[(&view{segments}).floor(o)].base == o
 	})
 }
 
@@ -224,13 +224,11 @@ func (l *Log) removeSegmentsLocked(segments []*segment, now time.Time) error {
 
 func (l *Log) setRemovalsLocked(all []removal) {
 	l.removals = all
-	first := int64(0)
-	for _, r := range all {
-		if due := r.due.UnixMilli(); first == 0 || due < first {
-			first = due
-		}
+	if len(all) == 0 {
+		l.nextRemoval.Store(nil)
+		return
 	}
-	l.nextRemoval.Store(first)
+	l.nextRemoval.Store(new(slices.MinFunc(all, func(a, b removal) int { return a.due.Compare(b.due) }).due))
 }
 
 // RemoveDeleted removes the .deleted files that are past their delay and returns their number.

@@ -130,7 +130,7 @@ func (l *Log) rewindLocked(writers map[kafka.ProducerID]tailWriter, end kafka.Of
 			return false, err
 		}
 		recent := newProducers(s.base)
-		if err := l.replaySegment(recent, s, pos, end); err != nil {
+		if _, err := l.replaySegment(recent, s, pos, end); err != nil {
 			return false, unlessCorrupt(err)
 		}
 		left = slices.DeleteFunc(left, func(p *producer) bool {

@@ -37,9 +37,10 @@ type segment struct {
 	// recovery rebuilds its indexes.
 	indexUnsynced atomic.Bool
 
-	// hasTxnIndex reports whether the directory contained a transaction index when the log was
-	// opened. Once idx is loaded, use that instead.
+	// hasTxnIndex reports whether the segment has a transaction index. It is guarded by mu.
 	hasTxnIndex bool
+	// hadIndex reports whether the directory contained an offset index when the log was opened.
+	hadIndex bool
 	// preallocated is set if the file is longer than size and padded with zeros up to
 	// segment.bytes.
 	preallocated bool
@@ -182,17 +183,8 @@ func (l *Log) loadIndexesLocked(s *segment, idx *indexes) error {
 		idx.maxTimestamp, idx.maxTimestampOffset = e.timestamp, s.base+int64(e.relative)
 	}
 	if size > 0 {
-		if idx.times.count == 0 && idx.offsets.count > 0 {
-			// It is possible that no batch has a timestamp. In that case, the batches after the
-			// last entry of the offset index have none either, and checking them only requires
-			// reading one page.
-			if err := l.scanTimesLocked(s, idx, int64(idx.lastOffsetEntry.position)); err != nil {
-				return err
-			}
-		} else if idx.times.count == 0 {
-			if err := l.scanTimesLocked(s, idx, 0); err != nil {
-				return err
-			}
+		if err := l.checkIndexEndsLocked(s, idx); err != nil {
+			return err
 		}
 		if err := l.firstTimestampLocked(s, idx); err != nil {
 			return err
@@ -201,23 +193,39 @@ func (l *Log) loadIndexesLocked(s *segment, idx *indexes) error {
 	return l.loadTxnIndexLocked(s, idx)
 }
 
-// scanTimesLocked updates maxTimestamp from the batches at or after pos.
-func (l *Log) scanTimesLocked(s *segment, idx *indexes, pos int64) error {
+// maxUnindexed is how many bytes beyond index.interval.bytes a segment may have without any entry in
+// its offset index. Older versions of Kafka wrote one entry for a whole fetch. The value is a guess.
+const maxUnindexed = 4 << 20
+
+// checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. Retention
+// would otherwise take the segment for older than it is. It reads the batch headers from the last
+// entry of the time index on, which is usually near the end. Damaged batches prove nothing.
+func (l *Log) checkIndexEndsLocked(s *segment, idx *indexes) error {
+	from, err := idx.offsetFloor(s.base, idx.maxTimestampOffset)
+	if err != nil {
+		return err
+	}
 	f, err := s.log.use()
 	if err != nil {
 		return err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, pos, s.size())
+	scan := scanHeaders(f, int64(from.position), s.size())
 	defer scan.close()
+	indexed := int64(l.config.Load().IndexIntervalBytes) + maxUnindexed
 	for {
-		h, _, _, ok, err := scan.next()
+		h, pos, size, ok, err := scan.next()
 		if err != nil || !ok {
+			return unlessCorrupt(err)
+		}
+		if h.MaxTimestamp() <= idx.maxTimestamp && (pos <= indexed || idx.offsets.count > 0) {
+			continue
+		}
+		b := make(record.Batch, size)
+		if err := readFull(f, b, pos); err != nil || b.Check() != nil {
 			return err
 		}
-		if t := h.MaxTimestamp(); t > idx.maxTimestamp {
-			idx.maxTimestamp, idx.maxTimestampOffset = t, h.LastOffset()
-		}
+		return corrupt(s.log.path(), pos, "the indexes end before this batch")
 	}
 }
 

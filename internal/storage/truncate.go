@@ -28,33 +28,40 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 //
 // No checkpoint may remain above the new end. After a crash, the records appended there later would
 // count as synced, deleted, committed or compacted. So the checkpoints are lowered before any
-// record is removed. They are lowered again if the log then ends before offset.
+// record is removed. They are lowered again if the log then ends before offset. The log start
+// offset is the exception; see truncate_start.go.
 func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	err := l.checkpointLowered(func() error {
 		if offset < l.EndOffset() {
+			l.cuts.Add(1) // a clean that ends now must not raise the cleaned offset again
 			l.limitOffsetsLocked(offset)
 		}
 		return nil
 	})
-	if err == nil && offset < l.StartOffset() && l.hasCheckpoints() {
-		// Only the file gets the lower start for now, so that nobody reads deleted records. A crash
-		// before the cut brings them back, but the other order would hide records that come later.
-		l.nextStart.Store(&offset)
-		defer l.nextStart.Store(nil)
-		err = l.dir.CheckpointStartOffsets()
-	}
 	if err != nil {
 		return err
 	}
-	return l.checkpointLowered(func() error {
+	mark, err := l.markTruncation(offset)
+	if err != nil {
+		return err
+	}
+	err = l.checkpointLowered(func() error {
+		cuts := l.cuts.Load()
 		if err := cutLocked(); err != nil {
 			return l.fail(err)
 		}
 		l.limitOffsetsLocked(l.EndOffset())
+		if l.cuts.Load() != cuts {
+			l.cuts.Add(1) // CleanRange takes no lock, so it may have seen the log half cut
+		}
 		return nil
 	})
+	if err != nil || mark == nil {
+		return err
+	}
+	return l.unmarkTruncation(mark)
 }
 
 // limitOffsetsLocked lowers the recovery point, the cleaned offset and the high watermark to end.

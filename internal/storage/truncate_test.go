@@ -167,8 +167,8 @@ func TestKillDuringTruncationBelowStart(t *testing.T) {
 	})
 }
 
-// A truncation below the log start writes the lower start to the checkpoint before it removes any
-// record. Meanwhile the deleted records are still in the segment, and nobody may read them.
+// While a truncation below the log start writes checkpoints, the deleted records are still in the
+// segment. Nobody may read them.
 func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 	f := func(truncate func(*Log, time.Time) error) {
 		t.Helper()
@@ -182,10 +182,9 @@ func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 		must(t, err, d.CheckpointStartOffsets())
 
 		// Each checkpoint is written to a temporary file, which is then renamed.
-		lowered := false
 		var check func()
 		check = func() {
-			if l.EndOffset() != 50 || lowered {
+			if l.EndOffset() != 50 {
 				return
 			}
 			fsys.call = check
@@ -198,14 +197,9 @@ func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 					t.Errorf("a read of the deleted offset %d returned the error %v, want OFFSET_OUT_OF_RANGE", offset, err)
 				}
 			}
-			next, err := fsys.ReadFile(d.path+"/"+startOffsetsName+".tmp", 1<<20)
-			lowered = err == nil && bytes.Equal(next, encodeOffsets([]checkpointEntry{{faultPartition, 20}}))
 		}
 		fsys.call = check
 		must(t, truncate(l, time.UnixMilli(1000)))
-		if !lowered {
-			t.Error("the lower start was not checkpointed before the records were removed")
-		}
 
 		// The lower start must not limit later checkpoints.
 		copySingles(t, l, 2, 30)
@@ -317,4 +311,70 @@ func TestCleanedOffsetAboveEndDuringFlush(t *testing.T) {
 	if must(t, err); l.CleanedTo() != 0 {
 		t.Errorf("cleaned to %d, want 0", l.CleanedTo())
 	}
+}
+
+// A truncation ends below the log start, because its offset is below the start or in the same
+// batch. After a kill, the log must have what it had, or be empty at its new end. Deleted records
+// must never return.
+func TestKillLeavesNoDeletedRecords(t *testing.T) {
+	f := func(start, offset, wantEnd kafka.Offset) {
+		t.Helper()
+		for n, done := int64(0), false; !done; n++ {
+			fsys := vfs.NewMem()
+			d, l := faultLog(t, fsys, DefaultConfig())
+			for range 5 {
+				copyEpoch(t, l, 1, 10)
+				_, err := l.rollLocked(l.EndOffset(), time.UnixMilli(1000))
+				must(t, err)
+			}
+			l.SetHighWatermark(50)
+			_, err := l.AdvanceStartOffset(start)
+			must(t, err, l.Flush(50), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks())
+			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(offset, time.UnixMilli(1000)) })
+			first, end := l.StartOffset(), l.EndOffset()
+			if first < end && first != start || first == end && (end > offset || end < wantEnd) || done && end != wantEnd {
+				t.Fatalf("start %d, truncated to %d, killed after %d operations: offsets %d to %d", start, offset, n, first, end)
+			}
+			must(t, l.dir.Abandon())
+			if l = openAgain(t, fsys); l.StartOffset() != first || l.EndOffset() != end {
+				t.Fatalf("offsets %d to %d, and after another kill %d to %d", first, end, l.StartOffset(), l.EndOffset())
+			}
+		}
+	}
+	f(35, 20, 20)
+	f(30, 20, 20)
+	f(35, 37, 30)
+	f(35, 33, 30)
+}
+
+// The log is truncated and grows again after the cleaner has chosen its range.
+func TestTruncationBeforeClean(t *testing.T) {
+	_, l := faultLog(t, vfs.NewMem(), compactedConfig())
+	numbered(t, l, 20)
+	_, err := clean(t, l, time.UnixMilli(2000), nil)
+	must(t, err)
+	numbered(t, l, 10)
+	r, err := l.CleanRange(time.UnixMilli(2000))
+	must(t, err, l.TruncateTo(0, time.UnixMilli(2000)))
+	numbered(t, l, 30)
+	c, err := NewCleaner(CleanerOptions{DedupeBytes: 1 << 16, LoadFactor: 0.9})
+	must(t, err)
+	if _, err := c.Clean(l, r, time.UnixMilli(2000)); !errors.Is(err, ErrCleaningAborted) || l.CleanedTo() > 0 {
+		t.Errorf("%v; cleaned to %d, although the records from 0 on are new", err, l.CleanedTo())
+	}
+}
+
+// A clean ends while a truncation writes its lower checkpoints.
+func TestCleanEndsDuringTruncation(t *testing.T) {
+	fsys := &beforeRename{FS: vfs.NewMem()}
+	l, err := newDir(t, fsys).Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
+	must(t, err)
+	numbered(t, l, 20)
+	cuts := l.cuts.Load()
+	fsys.call = func() {
+		if err := l.setCleaned(15, cuts); !errors.Is(err, ErrCleaningAborted) {
+			t.Errorf("%v; a checkpoint could now say that the log is cleaned to %d", err, l.CleanedTo())
+		}
+	}
+	must(t, l.TruncateTo(10, time.UnixMilli(0)))
 }

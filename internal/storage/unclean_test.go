@@ -259,7 +259,7 @@ func TestRecoveryAfterCleanStop(t *testing.T) {
 	}
 	want := contents(t, fsys, "d/f-0")
 	edit(t, fsys, "d/f-0/"+segmentName(0, txnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
-	if err := fsys.Remove("d/f-0/" + segmentName(0, indexSuffix)); err != nil {
+	if err := fsys.Remove("d/f-0/" + segmentName(0, timeIndexSuffix)); err != nil {
 		t.Fatal(err)
 	}
 	syncAll(t, fsys)

@@ -317,6 +317,9 @@ func (d *dirLoop) keep() {
 			}
 		}
 		d.removeDue(now)
+		for _, n := range d.dir.TakeNotes() {
+			d.o.Log.Warn(n.Text, n.Args...)
+		}
 	}
 }
 

@@ -1,0 +1,297 @@
+package storage
+
+// A segment without aborted transactions has no transaction index. So an index that was removed, or
+// cut between two entries, looks like a segment in which nothing happened. Consumers with
+// read_committed would get aborted records, and compaction would keep them in place of committed
+// ones. Only the log can tell, and reading all logs would make the start far too slow.
+//
+// Therefore the indexes that a process finds at its start are checked when they are used. Before a
+// range of offsets is first served with read_committed or compacted, checkAborted reads the headers
+// of its batches, and goes on to the markers of their transactions. If an index contradicts a
+// marker, it is rebuilt. Batches that this process appended need no check.
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// checkedRanges remembers for which offsets the transaction indexes are known to be complete.
+type checkedRanges struct {
+	// inherited is the log end offset when the log was opened. It never changes afterwards.
+	inherited kafka.Offset
+
+	mu     sync.Mutex
+	ranges []offsetRange // below inherited; ascending, with gaps between them
+}
+
+type offsetRange struct{ first, end kafka.Offset }
+
+// maxCheckedRanges bounds the memory for readers that jump around. The value is a guess.
+const maxCheckedRanges = 32
+
+// skip returns the first offset from offset on that isn't checked.
+func (c *checkedRanges) skip(offset kafka.Offset) kafka.Offset {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.ranges {
+		if r.first <= offset && offset < r.end {
+			return r.end
+		}
+	}
+	return offset
+}
+
+func (c *checkedRanges) add(n offsetRange) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ranges = slices.DeleteFunc(c.ranges, func(r offsetRange) bool {
+		touches := r.first <= n.end && n.first <= r.end
+		if touches {
+			n = offsetRange{min(r.first, n.first), max(r.end, n.end)}
+		}
+		return touches
+	})
+	if len(c.ranges) == maxCheckedRanges {
+		shortest := slices.MinFunc(c.ranges, func(a, b offsetRange) int { return cmp.Compare(a.end-a.first, b.end-b.first) })
+		c.ranges = slices.DeleteFunc(c.ranges, func(r offsetRange) bool { return r == shortest })
+	}
+	i, _ := slices.BinarySearchFunc(c.ranges, n, func(a, b offsetRange) int { return cmp.Compare(a.first, b.first) })
+	c.ranges = slices.Insert(c.ranges, i, n)
+}
+
+// checkAborted makes sure that the transaction indexes list every aborted transaction with a batch
+// in [from, to). The caller must not hold the log's locks.
+func (l *Log) checkAborted(v *view, from, to kafka.Offset) error {
+	if to = min(to, l.checkedTxns.inherited); from >= to {
+		return nil
+	}
+	if from = l.checkedTxns.skip(from); from >= to {
+		return nil
+	}
+	end, wrong, err := l.compareMarkers(v, from, to)
+	if err != nil {
+		if unlessCorrupt(err) != nil {
+			return err
+		}
+		// Behind a damaged batch only the index is left. The batches before it must stay readable.
+		end = to
+	}
+	if len(wrong) > 0 {
+		if err := l.repairAborted(wrong); err != nil {
+			return err
+		}
+	}
+	l.checkedTxns.add(offsetRange{from, end})
+	return nil
+}
+
+// compareMarkers compares the transaction indexes with the markers of the transactions that have a
+// batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
+// differs.
+func (l *Log) compareMarkers(v *view, from, to kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
+	r := l.batchesIn(v, from)
+	defer r.close()
+	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
+	var begun []txn                             // in order; those that have ended leave from the front
+	wrong = map[*segment]bool{}
+	for {
+		b, err := r.next()
+		if err != nil || b == nil || b.BaseOffset() >= l.checkedTxns.inherited {
+			return l.checkedTxns.inherited, wrong, err // this process writes all later markers
+		}
+		for len(begun) > 0 {
+			if first, ok := open[begun[0].producerID]; ok && first == begun[0].firstOffset {
+				break
+			}
+			begun = begun[1:]
+		}
+		if end = b.BaseOffset(); len(begun) > 0 {
+			end = begun[0].firstOffset
+		}
+		// The next call reads everything from end on again. With long transactions, stopping at to
+		// would read them once for each fetch.
+		if end >= to && end-from >= b.BaseOffset()-end {
+			return end, wrong, nil
+		}
+		if !b.Transactional() {
+			continue
+		}
+		id := b.ProducerID()
+		first, known := open[id]
+		switch {
+		case !b.Control() && !known:
+			open[id] = b.BaseOffset()
+			begun = append(begun, txn{producerID: id, firstOffset: b.BaseOffset()})
+		case b.Control() && known:
+			ends, right, err := l.compareMarker(r, first)
+			if err != nil {
+				return end, wrong, err
+			}
+			if ends {
+				delete(open, id)
+			}
+			if !right {
+				wrong[r.seg] = true
+			}
+		}
+	}
+}
+
+// compareMarker compares the current batch of r, a control batch, with its segment's transaction
+// index. Its producer has a transaction with a batch at the offset first.
+func (l *Log) compareMarker(r *logBatches, first kafka.Offset) (ends, right bool, err error) {
+	b, err := r.whole()
+	if err != nil {
+		return false, false, err
+	}
+	f, err := record.Facts{}, b.Check()
+	if err == nil {
+		f, err = factsOf(b, r.pos)
+	}
+	if err != nil {
+		return false, false, corrupt(r.scan.name, r.pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+	}
+	if f.Marker == record.UnknownControl {
+		return false, true, nil
+	}
+	entries, err := l.abortedFrom(r.seg, f.LastOffset)
+	listed := len(entries) > 0 && entries[0].lastOffset == f.LastOffset
+	if f.Marker == record.Abort {
+		return true, listed && entries[0].producerID == f.ProducerID && entries[0].firstOffset <= first, err
+	}
+	return true, !listed, err
+}
+
+// abortedFrom returns the entries of a segment's transaction index with markers at or above offset.
+// The caller needs no lock to read them, because an entry never changes.
+func (l *Log) abortedFrom(s *segment, offset kafka.Offset) ([]abortedEntry, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.hasTxnIndex {
+		return nil, nil
+	}
+	if err := l.openIndexesLocked(s); err != nil {
+		return nil, err
+	}
+	i, _ := slices.BinarySearchFunc(s.idx.aborted, offset, func(e abortedEntry, o kafka.Offset) int { return cmp.Compare(e.lastOffset, o) })
+	return s.idx.aborted[i:], nil
+}
+
+// repairAborted rebuilds the transaction indexes of those segments that are still in the log.
+// Appends wait only if the active segment is among them.
+func (l *Log) repairAborted(wrong map[*segment]bool) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	if l.isClosed() {
+		return ErrClosed
+	}
+	if wrong[l.view.Load().active()] {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+	}
+	changed, err := l.rebuildAborted(l.view.Load().segments, func(s *segment) bool { return wrong[s] })
+	for _, name := range changed {
+		l.dir.note("rebuilt transaction index, because it did not match the log", "partition", l.partition, "file", name)
+	}
+	return err
+}
+
+// rebuildAborted rebuilds the transaction index of each wanted segment, and returns the files that
+// have changed. The producer state comes from the nearest snapshot before the segment, or else from
+// the start of the log.
+func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (changed []string, err error) {
+	ps, next := newProducers(segments[0].base), 0 // ps is the state before segments[next]
+	for i, s := range segments {
+		if !want(s) {
+			continue
+		}
+		for j := i; j >= next; j-- {
+			entries, err := l.readSnapshot(segments[j].base)
+			if err == nil {
+				ps, next = producersFrom(entries, segments[j].base), j
+				break
+			}
+			if unlessCorrupt(err) != nil && !isNotExist(err) {
+				return changed, err
+			}
+		}
+		var r replayed
+		for ; next <= i; next++ {
+			if r, err = l.replaySegment(ps, segments[next], 0, math.MaxInt64); err != nil {
+				return changed, err
+			}
+		}
+		differs, err := l.replaceAborted(s, r.aborted)
+		if err != nil {
+			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.path(), err)
+		}
+		if differs {
+			changed = append(changed, s.path(txnIndexSuffix))
+		}
+	}
+	return changed, nil
+}
+
+// replaceAborted replaces a segment's transaction index atomically and durably, if it differs. There
+// is no file if there are no entries.
+func (l *Log) replaceAborted(s *segment, aborted []abortedEntry) (differs bool, err error) {
+	name, content := s.path(txnIndexSuffix), encodeAborted(aborted)
+	old, err := l.fs.ReadFile(name, math.MaxInt32)
+	if err != nil && !isNotExist(err) || bytes.Equal(old, content) {
+		return false, unlessNotExist(err)
+	}
+	if len(content) > 0 {
+		err = vfs.WriteFileAtomic(l.fs, l.path, segmentName(s.base, txnIndexSuffix), content)
+	} else if err = l.fs.Remove(name); err == nil {
+		err = l.fs.SyncDir(l.path)
+	}
+	if err != nil {
+		return false, l.fail(err) // the open file may no longer be the one with the name
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasTxnIndex = len(content) > 0
+	if x := s.idx; x != nil {
+		if x.txns != nil {
+			_ = x.txns.forget(ErrClosed) // nobody needs the content
+		}
+		x.txns, x.aborted, x.txnsUnsynced = nil, aborted, false
+		if s.hasTxnIndex {
+			x.txns = l.files.file(name)
+		}
+	}
+	return true, nil
+}
+
+// restoreIndexes rebuilds all indexes of the segments that have no offset index, as Kafka does. The
+// transaction indexes come first, because Kafka trusts them once the offset index is there.
+func (l *opening) restoreIndexes(segments []*segment) error {
+	lacks := func(s *segment) bool { return !s.hadIndex && s.size() > 0 }
+	if !slices.ContainsFunc(segments, lacks) {
+		return nil
+	}
+	_, err := l.rebuildAborted(segments, lacks)
+	n := 0
+	for _, s := range segments {
+		if err == nil && lacks(s) {
+			n++
+			s.mu.Lock()
+			err = l.openIndexesLocked(s)
+			s.mu.Unlock()
+		}
+	}
+	if err != nil {
+		l.found.note("could not rebuild missing indexes", "error", err)
+		return unlessCorrupt(err) // the other segments remain readable
+	}
+	l.found.note("rebuilt missing indexes", "segments", n, "dir", l.path)
+	return nil
+}

@@ -1,0 +1,256 @@
+package storage
+
+// Indexes, producer snapshots, the leader epochs and the checkpoints are derived from the log. The
+// tests here lose them in many ways, and compare the log with the model of clean_model_test.go.
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// derivedFile is a kind of derived file. entry is the size of its entries, and header the number of
+// bytes before them.
+type derivedFile struct {
+	suffix        string
+	header, entry int
+}
+
+var derivedFiles = []derivedFile{
+	{indexSuffix, 0, offsetEntrySize},
+	{timeIndexSuffix, 0, timeEntrySize},
+	{txnIndexSuffix, 0, abortedEntrySize},
+	{snapshotSuffix, snapshotHeader, snapshotEntrySize},
+	{epochsName, 0, 1},
+	{recoveryPointsName, 0, 1},
+	{highWatermarksName, 0, 1},
+	{cleanerOffsetsName, 0, 1},
+}
+
+// losses return what is left of a file's content, or nil if the file is gone.
+var losses = []struct {
+	name string
+	left func(k derivedFile, b []byte) []byte
+}{
+	{"removed", func(derivedFile, []byte) []byte { return nil }},
+	{"emptied", func(derivedFile, []byte) []byte { return []byte{} }},
+	{"cut after an entry", func(k derivedFile, b []byte) []byte {
+		return b[:min(len(b), k.header+(len(b)-k.header)/k.entry/2*k.entry)]
+	}},
+	{"without its last bytes", func(_ derivedFile, b []byte) []byte { return b[:max(len(b)-2, 0)] }},
+}
+
+// stoppedWorld returns a stopped node with transactions that span segments. Unless compacted is
+// set, its log has only the policy of a compacted one.
+func stoppedWorld(t *testing.T, seed uint64, compacted, clean bool) *cleanWorld {
+	w := newCleanWorld(t, 20*seed+1)
+	w.config.SegmentBytes = 900
+	must(t, w.open())
+	for i := range 70 {
+		must(t, w.append())
+		switch {
+		case i%17 == 16:
+			w.epoch++
+			must(t, w.log.AssignEpoch(w.epoch, w.log.EndOffset()))
+		case i%25 == 24 && compacted:
+			must(t, w.clean(), w.dir.CheckpointCleanedOffsets())
+		case i == 60:
+			must(t, w.flush(), w.dir.CheckpointRecoveryPoints(), w.dir.CheckpointHighWatermarks())
+		case i == 68: // leaves a snapshot inside the last segment
+			must(t, w.dir.Close(1), w.open())
+		}
+	}
+	w.release()
+	if clean {
+		must(t, w.dir.Close(1))
+	} else {
+		must(t, w.dir.Abandon())
+	}
+	return w
+}
+
+// after returns a copy of a stopped world. left decides what remains of each file.
+func (w *cleanWorld) after(t *testing.T, left func(name string, b []byte) []byte) *cleanWorld {
+	c := *w
+	c.fsys, c.rng, c.records = vfs.NewMem(), rand.New(rand.NewPCG(1, 1)), slices.Clone(w.records)
+	must(t, c.fsys.MkdirAll(w.log.Path()))
+	for _, dir := range []string{"data/d", w.log.Path()} {
+		files := contents(t, w.fsys, dir)
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			if b := left(name, append([]byte{}, files[name]...)); b != nil && !strings.HasSuffix(name, deletedSuffix) {
+				put(t, c.fsys, dir+"/"+name, b)
+			}
+		}
+	}
+	return &c
+}
+
+// survives starts the node and compares the log with the model. If cleanFirst is set, the cleaner
+// runs before any reader.
+func (w *cleanWorld) survives(cleanFirst bool) error {
+	epochs := w.log.Epochs()
+	if err := w.open(); err != nil {
+		return err
+	}
+	if got := w.log.Epochs(); w.bound == 0 && !slices.Equal(got, epochs) {
+		return fmt.Errorf("leader epochs %v, want %v", got, epochs)
+	}
+	if !cleanFirst {
+		if err := w.verify(false); err != nil {
+			return err
+		}
+	}
+	return w.clean()
+}
+
+// TestDerivedFilesAreLost loses every combination of the kinds of files, in all segments.
+func TestDerivedFilesAreLost(t *testing.T) {
+	t.Parallel()
+	for world := range uint64(4) {
+		w := stoppedWorld(t, world, world&1 != 0, world&2 != 0)
+		for kinds := 1; kinds < 1<<len(derivedFiles); kinds++ {
+			for i, loss := range losses {
+				// Each combination is tried in each world, and with each loss in one of them.
+				if single := kinds&(kinds-1) == 0; !single && ((kinds+int(world))%len(losses) != i || kinds%few(1, 5) != 0) {
+					continue
+				}
+				var lost []string
+				err := w.after(t, func(name string, b []byte) []byte {
+					for bit, k := range derivedFiles {
+						if kinds&(1<<bit) != 0 && strings.HasSuffix(name, k.suffix) {
+							lost = append(lost, strings.TrimLeft(name, "0"))
+							return loss.left(k, b)
+						}
+					}
+					return b
+				}).survives((kinds+i)%3 == 0)
+				if err != nil {
+					t.Fatalf("world %d, %s %v: %v", world, loss.name, lost, err)
+				}
+			}
+		}
+	}
+}
+
+// TestSomeDerivedFilesAreLost loses each file alone, and then random sets of files in random ways.
+func TestSomeDerivedFilesAreLost(t *testing.T) {
+	t.Parallel()
+	for world := range uint64(few(12, 4)) {
+		w := stoppedWorld(t, 4+world, world&1 != 0, world&2 != 0)
+		count := len(contents(t, w.fsys, "data/d")) + len(contents(t, w.fsys, w.log.Path()))
+		for round := 0; round < 2*count; round += few(1, 3) {
+			var lost []string
+			n := 0
+			err := w.after(t, func(name string, b []byte) []byte {
+				n++
+				i := slices.IndexFunc(derivedFiles, func(k derivedFile) bool { return strings.HasSuffix(name, k.suffix) })
+				if i < 0 || round < count && n != round+1 || round >= count && w.rng.IntN(2) == 0 {
+					return b
+				}
+				loss := losses[w.rng.IntN(len(losses))]
+				lost = append(lost, strings.TrimLeft(name, "0")+" "+loss.name)
+				return loss.left(derivedFiles[i], b)
+			}).survives(round%3 == 0)
+			if err != nil {
+				t.Fatalf("world %d, %q: %v", world, lost, err)
+			}
+		}
+	}
+}
+
+// Kafka trusts the transaction index of a segment that has an offset index. So the start must
+// restore both, and write the transaction index first.
+func TestStartRestoresRemovedIndexes(t *testing.T) {
+	w := stoppedWorld(t, 0, false, true)
+	want := contents(t, w.fsys, w.log.Path())
+	for cut, done := 0, false; !done; cut += few(1, 7) {
+		c := w.after(t, func(name string, b []byte) []byte {
+			if strings.HasSuffix(name, "index") {
+				return nil
+			}
+			return b
+		})
+		c.fsys.CutAfter(cut)
+		done = c.open() == nil
+		c.fsys.SetFault(nil)
+		got := contents(t, c.fsys, w.log.Path())
+		for name, b := range want {
+			stem, ok := strings.CutSuffix(name, txnIndexSuffix)
+			if _, trusted := got[stem+indexSuffix]; ok && (done || trusted) && string(got[name]) != string(b) {
+				t.Fatalf("after %d calls, %s is %x, want %x", cut, name, got[name], b)
+			}
+		}
+	}
+}
+
+// Without log-start-offset-checkpoint, deleted records return. Compaction must not have made
+// aborted ones among them look committed.
+func TestAbortedRecordsBelowLogStart(t *testing.T) {
+	for seed := range uint64(few(12, 4)) {
+		w := stoppedWorld(t, seed, false, true)
+		must(t, w.open())
+		_, err := w.log.AdvanceStartOffset(w.end / 2)
+		must(t, err)
+		w.start, w.trimmed = w.end/2, true
+		must(t, w.clean(), w.dir.Close(1), w.fsys.Remove("data/d/"+startOffsetsName), w.open())
+		got, err := w.consume(w.log.LastStableOffset(w.end))
+		must(t, err)
+		for _, r := range w.records {
+			if r.fate == aborted && slices.Contains(got, r.offset) {
+				t.Fatalf("seed %d: the aborted record %d is visible", seed, r.offset)
+			}
+		}
+	}
+}
+
+// The check of the transaction indexes reads a range of the log once, and nothing at the start.
+func TestTransactionIndexIsCheckedOnce(t *testing.T) {
+	w := stoppedWorld(t, 0, false, true)
+	reads := func(f func()) (n int) {
+		w.fsys.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, logSuffix) {
+				n++
+			}
+			return nil
+		})
+		f()
+		return n
+	}
+	if n := reads(func() { must(t, w.open()) }); n > 0 {
+		t.Errorf("the start reads the segments %d times", n)
+	}
+	check := func() { must(t, w.log.checkAborted(w.log.view.Load(), 0, w.end)) }
+	if first, second := reads(check), reads(check); first == 0 || second > 0 {
+		t.Errorf("%d reads, and then %d", first, second)
+	}
+	if notes := w.dir.TakeNotes(); len(notes) > 0 {
+		t.Errorf("intact indexes: %v", notes)
+	}
+}
+
+// A time index has lost the entry with the largest timestamp. Retention must not use an older one.
+func TestRetentionWithShortTimeIndex(t *testing.T) {
+	for _, entries := range []int{0, 1} {
+		fsys, c := vfs.NewMem(), deletionConfig()
+		c.SegmentBytes, c.RetentionTime = 1<<20, time.Minute
+		d, l := faultLog(t, fsys, c)
+		for _, ms := range []int64{1000, 2000, 3000, 900_000, 4000, 5000, 6000} {
+			appendBatch(t, l, recordtest.Batch(t, recordtest.Plain(), ms, strings.Repeat("v", 200)), record.Client, ms)
+		}
+		l.SetHighWatermark(7)
+		must(t, d.Close(1))
+		edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix), func(b []byte) []byte { return b[:entries*timeEntrySize] })
+		_, l, _ = reopen(t, fsys, c)
+		if deleted, err := l.DeleteOldSegments(time.UnixMilli(900_000)); err != nil || len(deleted) > 0 {
+			t.Errorf("%d entries: deleted %v, %v", entries, deleted, err)
+		}
+	}
+}
