@@ -15,10 +15,7 @@ func (e *segmentWalk) reportIndexes() {
 	recovered := p.recovers(e.i)
 	const stopped = " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
 	if e.s.offsetIndex == "" {
-		f := p.findings.add(Warning, e.s.log, "index-missing", "recovers the segment at startup, which rebuilds its indexes.", "%s is missing", storage.SegmentFileName(e.s.base, storage.IndexSuffix))
-		if !p.unflushed(e.i) {
-			f.Highwater = "rebuilds the indexes when the segment is first read."
-		}
+		p.findings.add(Warning, e.s.log, "index-missing", "recovers the segment at startup, which rebuilds its indexes.", "%s is missing", storage.SegmentFileName(e.s.base, storage.IndexSuffix))
 	}
 	if e.s.timeIndex == "" && p.scan.size > 0 {
 		f := p.findings.add(Warning, e.s.log, "index-missing", "rebuilds it when it recovers the segment.", "%s is missing", storage.SegmentFileName(e.s.base, storage.TimeIndexSuffix))
@@ -85,6 +82,9 @@ func (e *segmentWalk) lastTime() {
 	}
 	if p.times.lastTimestamp != e.most {
 		f := p.findings.add(Warning, p.times.name, "index", "does not detect this. Retention treats the segment as older than it is, and may remove it too early.", "the last entry has timestamp %d, but the segment's largest is %d", p.times.lastTimestamp, e.most)
+		if p.times.lastTimestamp < e.most {
+			f.Highwater = "rebuilds the indexes when the segment is first used."
+		}
 		f.WayOut = "remove the segment's " + storage.IndexSuffix + " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
 	}
 }
@@ -115,12 +115,16 @@ func (e *segmentWalk) compareAborted() {
 		if recovered {
 			severity, kafka = Warning, "rebuilds the index when it recovers the segment."
 		}
+		var f *Finding
 		if ok {
-			p.findings.add(severity, name, "txn-index", kafka, "the entry of the transaction that producer %d aborted at offset %d has first offset %d and last stable offset %d, but the log has %d and %d", a.ProducerID, a.LastOffset, have.FirstOffset, have.LastStableOffset, a.FirstOffset, a.LastStableOffset).at(-1, a.LastOffset)
-			continue
+			f = p.findings.add(severity, name, "txn-index", kafka, "the entry of the transaction that producer %d aborted at offset %d has first offset %d and last stable offset %d, but the log has %d and %d", a.ProducerID, a.LastOffset, have.FirstOffset, have.LastStableOffset, a.FirstOffset, a.LastStableOffset).at(-1, a.LastOffset)
+		} else {
+			f = p.findings.add(severity, name, "txn-index", kafka, "producer %d aborted a transaction with offsets %d to %d, but the transaction index does not contain it", a.ProducerID, a.FirstOffset, a.LastOffset).at(-1, a.LastOffset)
 		}
-		f := p.findings.add(severity, name, "txn-index", kafka, "producer %d aborted a transaction with offsets %d to %d, but the transaction index does not contain it", a.ProducerID, a.FirstOffset, a.LastOffset).at(-1, a.LastOffset)
 		if !recovered {
+			if !ok {
+				f.Highwater = "rebuilds the index before it serves these records with read_committed, or compacts them."
+			}
 			f.WayOut = "remove the segment's " + storage.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
 		}
 	}
@@ -299,8 +303,9 @@ func (p *partition) finish() {
 		if w.producers.Open() > 0 {
 			severity, kafka = Error, fmt.Sprintf("loses the log's producer state, so it doesn't know that %s open. Consumers with read_committed read past it.", plural(w.producers.Open(), "transaction is"))
 		}
-		p.findings.add(severity, p.path, "producer-snapshot", kafka, "no producer snapshot, and %s in the log", plural(w.producers.Len(), "producer")).
-			WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start restores the state from the log."
+		f := p.findings.add(severity, p.path, "producer-snapshot", kafka, "no producer snapshot, and %s in the log", plural(w.producers.Len(), "producer"))
+		f.Highwater = "restores the state from the log at startup."
+		f.WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start restores the state from the log."
 	}
 }
 
@@ -354,7 +359,7 @@ func (p *partition) finishCheckpoints(end kafka.Offset) {
 	}
 	if p.logStart > end {
 		add(Error, storage.StartOffsetsFile, fmt.Sprintf("removes all segments and starts an empty log at offset %d.", p.logStart), "the log start offset %d lies beyond the log's end %d", p.logStart, end).at(-1, p.logStart).
-			WayOut = "restore the missing segments, or remove the line while the broker is stopped."
+			WayOut = "restore the missing segments, or remove the line while the broker is stopped, and lower the count in the file's second line by one."
 	}
 	if p.recoveryPoint > end && len(p.segments) > 0 {
 		severity := Warning
