@@ -74,6 +74,9 @@ func (b *brokerSide) follow(cb *raftloop.Callbacks) {
 
 // recoverLogs opens every log, applies the current image, and starts the background work.
 func (b *brokerSide) recoverLogs(ctx context.Context) error {
+	if err := b.n.refuseTiered(b.n.Image()); err != nil {
+		return err
+	}
 	c := b.n.Config()
 	b.alters = newAlters(b.uplink)
 	b.fetchers = b.newFetchers()

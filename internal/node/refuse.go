@@ -2,8 +2,14 @@ package node
 
 import (
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/raftloop"
+	"github.com/highwater/highwater/internal/storage"
 )
 
 // refuse returns an error if a valid configuration requires something that Highwater does not
@@ -15,4 +21,59 @@ func refuse(c *config.Broker) error {
 		return &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: err}
 	}
 	return err
+}
+
+// refuseTiered returns an error if this broker has a replica of a topic with remote storage. Opening
+// its log would cut the leader epochs to the local segments, and Kafka could then no longer read the
+// remote records.
+func (n *Node) refuseTiered(image *metadata.Image) error {
+	var names []string
+	for t := range image.Topics() {
+		value, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}, "remote.storage.enable")
+		if !strings.EqualFold(strings.TrimSpace(value), "true") {
+			continue
+		}
+		for _, p := range t.Partitions() {
+			if p.HasReplica(n.id) {
+				names = append(names, t.Name)
+				break
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return &StartError{
+		Class: config.ConfigException,
+		Text:  fmt.Sprintf("This version does not support tiered storage, but this broker has replicas of topics with remote.storage.enable=true: %s", strings.Join(names, ", ")),
+		Hint: "Their logs were not changed. Run this broker with Kafka and remote.log.storage.system.enable=true. While it runs, move these topics to other brokers, " +
+			"or delete their remote records with remote.storage.enable=false,remote.log.delete.on.disable=true.",
+	}
+}
+
+// refuseStoredTiered calls refuseTiered with the metadata on the disk, before any file is changed.
+// That reads the metadata a second time, so it is done only if Kafka has left signs of tiered
+// storage. The check of the current metadata follows in any case, before the logs are opened.
+func (n *Node) refuseStoredTiered() error {
+	hasSigns := func(dir string) bool {
+		return slices.ContainsFunc([]string{storage.RemoteIndexCacheDir, "__remote_log_metadata-0"}, func(name string) bool {
+			_, err := n.opts.FS.Stat(dir + "/" + name)
+			return err == nil
+		})
+	}
+	if !n.static.IsBroker || !slices.ContainsFunc(n.static.LogDirs, hasSigns) {
+		return nil
+	}
+	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
+	var bad error
+	err := raftloop.SurveyStored(n.opts.FS, n.static.MetadataLogDir, func(value []byte) {
+		if at.Offset++; bad == nil {
+			bad = delta.ReplayBytes(at, value)
+		}
+	})
+	if err != nil || bad != nil {
+		return nil // opening the metadata log reports it
+	}
+	image, _ := delta.Apply()
+	return n.refuseTiered(image)
 }
