@@ -246,6 +246,7 @@ func tuneRuntime(log *slog.Logger) (openFiles int) {
 	if err != nil || limit < 1024 {
 		log.Warn("open file limit is low; raise it (ulimit -n), since connections and logs share it", "limit", limit, "error", err)
 	}
+	osfs.Reserve()
 	return node.FilesOf(limit)
 }
 

@@ -216,11 +216,16 @@ func (n *Node) openDirs(context.Context) error {
 	if n.identity, err = checkDirs(n.opts.FS, n.static); err != nil {
 		return err
 	}
+	if err := n.refuseStoredTiered(); err != nil {
+		return err
+	}
 	open := n.opts.OpenFiles
 	if open <= 0 {
 		open = 1024
 	}
 	files := storage.NewFiles(n.opts.FS, open)
+	files.SetWait((&descriptorWait{n: n}).wait)
+	n.opts.FS = files.FS() // for the quorum's state and snapshots too
 	for _, path := range allDirs(n.static) {
 		if n.identity.lost[path] != nil {
 			continue

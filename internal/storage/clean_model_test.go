@@ -30,7 +30,8 @@ type cleanWorld struct {
 	dir    *Dir
 	log    *Log
 
-	syncAllFrom int // see Options.SyncAllFrom
+	syncAllFrom int              // see Options.SyncAllFrom
+	wait        func(error) bool // see Files.SetWait
 
 	records []cleanRecord // in the order of their offsets
 	end     kafka.Offset
@@ -113,7 +114,9 @@ func newCleanWorld(t testing.TB, seed uint64) *cleanWorld {
 }
 
 func (w *cleanWorld) open() error {
-	d, err := OpenDir("data/d", Options{FS: w.fsys, Files: NewFiles(w.fsys, 4), ProducerExpiration: 2400 * time.Hour, SyncAllFrom: w.syncAllFrom})
+	files := NewFiles(w.fsys, 4)
+	files.SetWait(w.wait)
+	d, err := OpenDir("data/d", Options{FS: w.fsys, Files: files, ProducerExpiration: 2400 * time.Hour, SyncAllFrom: w.syncAllFrom})
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 type Files struct {
 	fs    vfs.FS
 	limit int
+	wait  func(err error) bool // see SetWait
 
 	mu   sync.Mutex
 	open int
@@ -89,13 +90,10 @@ func (h *handle) Close() error {
 	return nil
 }
 
-// scarce closes half of the idle files if err means that the process has run out of file
-// descriptors. That happens when something else, such as a large number of connections, uses more
-// descriptors than planned. It reports whether a retry may help.
-func (c *Files) scarce(err error) bool {
-	if !errors.Is(err, vfs.ErrNoDescriptors) {
-		return false
-	}
+// shed closes half of the open files, as far as they are idle, because the process has run out of
+// file descriptors. That happens when something else, such as a large number of connections, uses
+// more descriptors than planned. It reports whether it has closed any.
+func (c *Files) shed() bool {
 	c.mu.Lock()
 	limit := c.limit
 	c.limit = c.open / 2
@@ -107,15 +105,17 @@ func (c *Files) scarce(err error) bool {
 }
 
 // sparing is a file system that closes idle files of the cache when the process runs out of file
-// descriptors, and then retries. Without it, a node with more connections than planned would
-// conclude that its disks have failed.
+// descriptors, and then retries. If no file is idle, it waits. Without it, a node with more
+// connections than planned would conclude that its disks have failed. An error would not do: a roll
+// or a truncation opens files halfway, and can't be undone there.
 type sparing struct {
 	vfs.FS
 	files *Files
 }
 
 func (s sparing) again(f func() error) {
-	for err := f(); err != nil && s.files.scarce(err); err = f() {
+	c := s.files
+	for err := f(); errors.Is(err, vfs.ErrNoDescriptors) && (c.shed() || c.wait != nil && c.wait(err)); err = f() {
 	}
 }
 
@@ -161,6 +161,13 @@ func NewFiles(fs vfs.FS, limit int) *Files {
 	c.idle.prev, c.idle.next = &c.idle, &c.idle
 	return c
 }
+
+// SetWait sets the function that is called when no descriptor is left and no file is idle. It should
+// block briefly, and report whether to try again. Call SetWait before the cache is used.
+func (c *Files) SetWait(wait func(err error) bool) { c.wait = wait }
+
+// FS returns the cache's file system, with the cache's way to get a descriptor when there is none.
+func (c *Files) FS() vfs.FS { return c.fs }
 
 // Open returns the number of open files.
 func (c *Files) Open() int {

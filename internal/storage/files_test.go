@@ -78,3 +78,29 @@ func TestNoDescriptors(t *testing.T) {
 		t.Error("no clean-shutdown mark")
 	}
 }
+
+// No file can be opened until the log has waited, not even after it has closed all idle files.
+func TestWaitForDescriptors(t *testing.T) {
+	for seed := range uint64(few(8, 3)) {
+		w := newCleanWorld(t, seed)
+		free, waits := false, 0
+		w.wait = func(error) bool { free, waits = true, waits+1; return true }
+		w.fsys.SetFault(func(op vfs.Op) error {
+			if op.Kind != vfs.OpOpen && op.Kind != vfs.OpCreate && op.Kind != vfs.OpSyncDir && op.Kind != vfs.OpList {
+				return nil
+			}
+			if !free {
+				return vfs.ErrNoDescriptors
+			}
+			free = false
+			return nil
+		})
+		must(t, w.open())
+		for range 200 {
+			must(t, w.step(), w.dir.Err())
+		}
+		if must(t, w.dir.Close(1)); waits == 0 {
+			t.Error("the log never waited")
+		}
+	}
+}

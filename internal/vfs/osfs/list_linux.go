@@ -35,11 +35,11 @@ var listings = sync.Pool{New: func() any { b := make([]byte, 32<<10); return &b 
 // listed, and there may be 100,000 of them. list makes four system calls and a handful of
 // allocations, regardless of the number of names.
 func list(path string) ([]fs.DirEntry, error) {
-	fd, err := retry(func() (int, error) { return unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_DIRECTORY, 0) })
+	fd, err := openFd(path, unix.O_RDONLY|unix.O_DIRECTORY)
 	if err != nil {
-		return nil, opening(&fs.PathError{Op: "open", Path: path, Err: err})
+		return nil, err
 	}
-	defer unix.Close(fd) //nolint:errcheck // nothing was written
+	defer closeFd(fd)
 	pooled := listings.Get().(*[]byte)
 	defer listings.Put(pooled)
 	var entries []entry

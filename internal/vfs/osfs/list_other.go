@@ -7,4 +7,7 @@ import (
 	"os"
 )
 
-func list(path string) ([]fs.DirEntry, error) { return os.ReadDir(path) }
+func list(path string) ([]fs.DirEntry, error) {
+	defer reserve.refill()
+	return withReserve(func() ([]fs.DirEntry, error) { return os.ReadDir(path) })
+}

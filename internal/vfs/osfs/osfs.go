@@ -47,19 +47,31 @@ func (f *FS) Create(name string) (vfs.File, error) {
 }
 
 func open(path string, flag int) (vfs.File, error) {
-	o, err := os.OpenFile(path, flag, 0o644)
+	o, err := openFile(path, flag)
 	if err != nil {
-		return nil, opening(err)
+		return nil, err
 	}
 	return &file{o}, nil
 }
 
-// opening wraps the error of an open(2) that failed for lack of descriptors.
-func opening(err error) error {
-	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) {
-		return fmt.Errorf("%w: %w", err, vfs.ErrNoDescriptors)
-	}
-	return err
+func openFile(path string, flag int) (*os.File, error) {
+	return withReserve(func() (*os.File, error) { return os.OpenFile(path, flag, 0o644) })
+}
+
+// openFd opens a file without the costs of an os.File. Close it with closeFd.
+func openFd(path string, flag int) (int, error) {
+	return withReserve(func() (int, error) {
+		fd, err := retry(func() (int, error) { return unix.Open(path, flag|unix.O_CLOEXEC, 0) })
+		if err != nil {
+			return 0, &fs.PathError{Op: "open", Path: path, Err: err}
+		}
+		return fd, nil
+	})
+}
+
+func closeFd(fd int) {
+	_ = unix.Close(fd) // nothing was written
+	reserve.refill()
 }
 
 // Descriptors raises this process's limit of open files to the maximum that the system allows and
@@ -85,11 +97,11 @@ var small = sync.Pool{New: func() any { return new([4096]byte) }}
 // small files read at startup: three system calls and one allocation.
 func (f *FS) ReadFile(name string, max int64) ([]byte, error) {
 	path := f.path(name)
-	fd, err := retry(func() (int, error) { return unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0) })
+	fd, err := openFd(path, unix.O_RDONLY)
 	if err != nil {
-		return nil, opening(&fs.PathError{Op: "open", Path: path, Err: err})
+		return nil, err
 	}
-	defer unix.Close(fd) //nolint:errcheck // nothing was written
+	defer closeFd(fd)
 	page := small.Get().(*[4096]byte)
 	defer small.Put(page)
 	n, err := retry(func() (int, error) { return unix.Read(fd, page[:]) })
@@ -168,14 +180,19 @@ func (f *FS) Rename(oldName, newName string) error {
 func (f *FS) Remove(name string) error { return os.Remove(f.path(name)) }
 
 // RemoveAll removes a directory tree.
-func (f *FS) RemoveAll(name string) error { return opening(os.RemoveAll(f.path(name))) }
+func (f *FS) RemoveAll(name string) error {
+	defer reserve.refill()
+	_, err := withReserve(func() (bool, error) { return true, os.RemoveAll(f.path(name)) })
+	return err
+}
 
 // SyncDir makes the names in dir durable.
 func (f *FS) SyncDir(dir string) error {
-	d, err := os.Open(f.path(dir))
+	d, err := openFile(f.path(dir), os.O_RDONLY)
 	if err != nil {
-		return opening(err)
+		return err
 	}
+	defer reserve.refill()
 	err = d.Sync()
 	return errors.Join(err, d.Close())
 }
@@ -248,7 +265,7 @@ func (f *FS) Space(dir string) (total, free int64, err error) {
 	if err := unix.Statfs(path, &st); err != nil {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: path, Err: err}
 	}
-	block := int64(st.Bsize)
+	block := blockSize(&st)
 	return int64(st.Blocks) * block, int64(st.Bavail) * block, nil
 }
 
@@ -261,7 +278,11 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	return f.f.WriteAt(p, off)
 }
 func (f *file) Truncate(size int64) error { return f.f.Truncate(size) }
-func (f *file) Close() error              { return f.f.Close() }
+
+func (f *file) Close() error {
+	defer reserve.refill()
+	return f.f.Close()
+}
 
 func (f *file) Sync() error {
 	if err := fdatasync(f.f); err != nil {

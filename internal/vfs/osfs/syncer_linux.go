@@ -45,9 +45,9 @@ func (f *FS) OpenSyncer(dir string) (vfs.Syncer, error) {
 	if kind := int64(st.Type); !syncingDisks[kind] { //nolint:unconvert // the type differs between systems
 		return nil, fmt.Errorf("syncfs of a file system of type %#x: %w", kind, errors.ErrUnsupported)
 	}
-	d, err := os.Open(path)
+	d, err := openFile(path, os.O_RDONLY)
 	if err != nil {
-		return nil, opening(err)
+		return nil, err
 	}
 	return &syncer{d, path}, nil
 }

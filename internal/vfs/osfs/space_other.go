@@ -1,0 +1,8 @@
+//go:build !linux
+
+package osfs
+
+import "golang.org/x/sys/unix"
+
+// blockSize returns the unit of the block counts. Here Bsize is the fragment size.
+func blockSize(st *unix.Statfs_t) int64 { return int64(st.Bsize) }
