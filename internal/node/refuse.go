@@ -23,9 +23,9 @@ func refuse(c *config.Broker) error {
 	return err
 }
 
-// refuseTiered returns an error if this broker has a replica of a topic with remote storage. Opening
-// its log would cut the leader epochs to the local segments, and Kafka could then no longer read the
-// remote records.
+// refuseTiered returns an error if this broker has a replica of a topic with remote storage.
+// Opening its log would cut the leader epochs to the local segments, and Kafka could then no longer
+// read the remote records.
 func (n *Node) refuseTiered(image *metadata.Image) error {
 	var names []string
 	for t := range image.Topics() {

@@ -240,8 +240,8 @@ func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (cha
 	return changed, nil
 }
 
-// replaceAborted replaces a segment's transaction index atomically and durably, if it differs. There
-// is no file if there are no entries.
+// replaceAborted replaces a segment's transaction index atomically and durably, if it differs.
+// There is no file if there are no entries.
 func (l *Log) replaceAborted(s *segment, aborted []abortedEntry) (differs bool, err error) {
 	name, content := s.path(txnIndexSuffix), encodeAborted(aborted)
 	old, err := l.fs.ReadFile(name, math.MaxInt32)

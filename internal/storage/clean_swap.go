@@ -82,8 +82,8 @@ func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error
 }
 
 // writeFailed marks the log as failed after an error while writing a cleaned segment, unless the
-// disk is full, the process has run out of file descriptors, or the new segment is damaged. In those
-// cases the existing data is still intact, and a clean may even free up space.
+// disk is full, the process has run out of file descriptors, or the new segment is damaged. In
+// those cases the existing data is still intact, and a clean may even free up space.
 func (l *Log) writeFailed(err error) error {
 	if unlessCorrupt(err) == nil || errors.Is(err, vfs.ErrNoSpace) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
 		return err

@@ -154,8 +154,8 @@ func (d *Dir) readSmallFiles() error {
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// TakeNotes returns the messages for the server log that have come up since the last call, in OpenDir
-// or while a log was read.
+// TakeNotes returns the messages for the server log that have come up since the last call, in
+// OpenDir or while a log was read.
 func (d *Dir) TakeNotes() []Note {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -310,7 +310,8 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 		return nil, r, err
 	}
 	if !l.listed && l.Segments() > 1 && (c.Compact || l.cleaned.Load() >= 0) {
-		// With the recovery point 0, the next recovery would take the gaps of compaction for losses.
+		// With the recovery point 0, the next recovery would take the gaps of compaction for
+		// losses.
 		if err := l.Flush(l.EndOffset()); err != nil {
 			return nil, r, err
 		}

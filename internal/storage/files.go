@@ -162,8 +162,8 @@ func NewFiles(fs vfs.FS, limit int) *Files {
 	return c
 }
 
-// SetWait sets the function that is called when no descriptor is left and no file is idle. It should
-// block briefly, and report whether to try again. Call SetWait before the cache is used.
+// SetWait sets the function that is called when no descriptor is left and no file is idle. It
+// should block briefly, and report whether to try again. Call SetWait before the cache is used.
 func (c *Files) SetWait(wait func(err error) bool) { c.wait = wait }
 
 // FS returns the cache's file system, with the cache's way to get a descriptor when there is none.

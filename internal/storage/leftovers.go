@@ -1,8 +1,8 @@
 package storage
 
-// An interrupted process leaves files with the suffixes .deleted, .cleaned, .swap and .tmp. They are
-// handled as in Kafka. .cleaned files are incomplete and are removed. .swap files are complete, and
-// replace the segments in their offset range. Unlike Kafka, Highwater checks their bytes first.
+// An interrupted process leaves files with the suffixes .deleted, .cleaned, .swap and .tmp. They
+// are handled as in Kafka. .cleaned files are incomplete and are removed. .swap files are complete,
+// and replace the segments in their offset range. Unlike Kafka, Highwater checks their bytes first.
 
 import (
 	"errors"
@@ -97,8 +97,8 @@ func (l *opening) cleanUp() ([]string, error) {
 	return l.finishSwaps(names, complete, low, high)
 }
 
-// removeLeftovers removes the files of cleanUp. The .cleaned files go after the .swap files, because
-// they are the evidence that those are incomplete.
+// removeLeftovers removes the files of cleanUp. The .cleaned files go after the .swap files,
+// because they are the evidence that those are incomplete.
 func (l *opening) removeLeftovers(useless, swaps, cleaned []string) error {
 	for _, group := range [][]string{swaps, cleaned, useless} {
 		for _, name := range group {

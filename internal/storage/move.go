@@ -29,8 +29,8 @@ import (
 //     the other contains. The caller that opens both compares them with Holds.
 //   - After the renames, there is only the new log.
 //
-// Kafka performs the same steps in the same order. Unlike Kafka's, a future log here has only caught
-// up when all of it was read again and compared with the current log (checkCopy).
+// Kafka performs the same steps in the same order. Unlike Kafka's, a future log here has only
+// caught up when all of it was read again and compared with the current log (checkCopy).
 
 // CreateFuture creates an empty log for a replica that will move into this directory. unique
 // becomes part of the directory name.
@@ -214,9 +214,9 @@ const (
 	maxCopyRestarts = 2
 )
 
-// checkCopy compares the next part of the future log l with from, and reports whether it has reached
-// the end of l. If l is damaged, it is emptied, so that the copy begins again. cuts is the value of
-// from.cuts for which l is a prefix of from.
+// checkCopy compares the next part of the future log l with from, and reports whether it has
+// reached the end of l. If l is damaged, it is emptied, so that the copy begins again. cuts is the
+// value of from.cuts for which l is a prefix of from.
 func (l *Log) checkCopy(from *Log, cuts uint64, now time.Time) (done bool, err error) {
 	k := &l.copied
 	if own := l.cuts.Load(); own != k.cuts {

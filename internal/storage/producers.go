@@ -22,7 +22,8 @@ type producers struct {
 
 	// ongoing contains the open transactions. unreplicated contains those that have ended but whose
 	// marker is at or above the high watermark. Both are sorted by first offset. unreplicated omits
-	// a transaction if another one began before it and ended after it, so it is sorted by marker too.
+	// a transaction if another one began before it and ended after it, so it is sorted by marker
+	// too.
 	ongoing      []txn
 	unreplicated []txn
 

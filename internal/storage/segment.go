@@ -193,8 +193,9 @@ func (l *Log) loadIndexesLocked(s *segment, idx *indexes) error {
 	return l.loadTxnIndexLocked(s, idx)
 }
 
-// maxUnindexed is how many bytes beyond index.interval.bytes a segment may have without any entry in
-// its offset index. Older versions of Kafka wrote one entry for a whole fetch. The value is a guess.
+// maxUnindexed is how many bytes beyond index.interval.bytes a segment may have without any entry
+// in its offset index. Older versions of Kafka wrote one entry for a whole fetch. The value is a
+// guess.
 const maxUnindexed = 4 << 20
 
 // checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. Retention
