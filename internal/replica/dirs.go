@@ -166,7 +166,7 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	case to == d:
 		return nil
 	case to != nil:
-		s.endMove(r, false)
+		s.cancelMove(r)
 	}
 	if r.Log().Dir() == d.Dir {
 		return nil

@@ -108,3 +108,16 @@ func TestDamagedCopyOfMove(t *testing.T) {
 	}
 	f(true, func(m *mover, segment string) { m.must(m.fsys.Remove(segment)) })
 }
+
+// The original is damaged after it was copied. Then the move is cancelled.
+func TestCancelledMoveOfDamagedLog(t *testing.T) {
+	m, tp := newMover(t), kafka.TopicPartition{Topic: "t"}
+	m.must(errors.Join(m.open(), m.writes(40), m.set.AlterDir(t0, tp, "/b")))
+	for range 5 {
+		m.step()
+	}
+	m.must(errors.Join(m.fsys.FlipBit("/a/t-0"+firstSegment, inRecord*8), m.set.AlterDir(t0, tp, "/a")))
+	if !slices.Equal(m.names(), []string{"/a/t-0", "/b/t-0-stray"}) {
+		t.Errorf("directories %q", m.names())
+	}
+}

@@ -96,6 +96,24 @@ func (s *Set) endMove(r *Replica, failed bool) {
 	}
 }
 
+// cancelCheckBytes is how much of the original a cancelled move checks. Changes of the metadata
+// wait meanwhile. The value is a guess.
+const cancelCheckBytes = 256 << 20
+
+// cancelMove ends a move at an operator's request. The copy is deleted, unless the original has
+// been damaged since it was copied.
+func (s *Set) cancelMove(r *Replica) {
+	m := s.forgetMove(r)
+	if m == nil {
+		return
+	}
+	if damage := r.Log().DamageAgainst(m.log, cancelCheckBytes); damage != nil && m.dir.online() {
+		s.strand("future replica", m.dir, m.log, fmt.Errorf("the move was cancelled, but its copy may have records that the original has lost: %w", damage))
+		return
+	}
+	s.deleteDir(m.dir, m.log)
+}
+
 // abandonMove cancels a move because the log being copied is lost. The copy is kept on disk for the
 // next start.
 func (s *Set) abandonMove(r *Replica) { s.forgetMove(r) }

@@ -76,6 +76,7 @@ func (l *Log) checkAborted(v *view, from, to kafka.Offset) error {
 	if from = l.checkedTxns.skip(from); from >= to {
 		return nil
 	}
+	cuts := l.cuts.Load()
 	end, wrong, err := l.compareMarkers(v, from, to)
 	if err != nil {
 		if unlessCorrupt(err) != nil {
@@ -89,7 +90,9 @@ func (l *Log) checkAborted(v *view, from, to kafka.Offset) error {
 			return err
 		}
 	}
-	l.checkedTxns.add(offsetRange{from, end})
+	if l.cuts.Load() == cuts { // a truncation can look like damage
+		l.checkedTxns.add(offsetRange{from, end})
+	}
 	return nil
 }
 

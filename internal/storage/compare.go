@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -20,6 +21,17 @@ func (l *Log) Holds(other *Log) (bool, error) {
 	start := l.StartOffset()
 	c, err := l.compare(other, start, math.MaxInt64, math.MaxInt64)
 	return err == nil && c.lacks == nil && (c.next > start || other.Size() == 0), err
+}
+
+// DamageAgainst returns the first damage in l at a batch of which other has different bytes, or
+// nil. It compares about limit bytes from the start, and stops where the logs have different
+// batches.
+func (l *Log) DamageAgainst(other *Log, limit int64) error {
+	c, _ := l.compare(other, l.StartOffset(), l.EndOffset(), limit) // a disk error fails its log
+	if unlessCorrupt(c.lacks) == nil {
+		return cmp.Or(c.lacks, l.Err())
+	}
+	return nil
 }
 
 // comparison is the result of compare.

@@ -114,3 +114,38 @@ func TestForecast(t *testing.T) {
 	f(10*time.Second, 0, 1, 5_000, 15_000, 30)   // halfway through the only log
 	f(10*time.Second, 100, 100, 1_000_000, 0, 0) // done
 }
+
+// Nothing can replace log-start-offset-checkpoint, so its loss must be reported.
+func TestLostStartOffsets(t *testing.T) {
+	fsys := vfs.NewMem()
+	const name = "d/" + storage.StartOffsetsFile
+	// f starts and kills a node with one log.
+	f := func(what string, wantWarning bool) {
+		t.Helper()
+		var out bytes.Buffer
+		dir := openDir(t, fsys, "d")
+		loop := New(Options{Dirs: []*storage.Dir{dir}, Log: slog.New(slog.NewTextHandler(&out, nil))})
+		if err := loop.Load(t.Context(), func(kafka.TopicPartition) storage.Config { return storage.DefaultConfig() }); err != nil {
+			t.Fatal(err)
+		}
+		if dir.Count() == 0 {
+			created(t, dir, "t", 3)
+		}
+		if err := dir.Abandon(); err != nil || strings.Contains(out.String(), name) != wantWarning {
+			t.Errorf("%s: %v\n%s", what, err, out.String())
+		}
+	}
+	f("a new directory", false)
+	f("killed before the first timer", false)
+	if err := fsys.Remove(name); err != nil {
+		t.Fatal(err)
+	}
+	f("removed", true)
+	for _, content := range []string{"", "0\n1\n", "0\n1\nt 0 1"} {
+		if err := vfs.WriteFileAtomic(fsys, "d", storage.StartOffsetsFile, []byte(content)); err != nil {
+			t.Fatal(err)
+		}
+		f(content, true)
+	}
+	f("written again", false)
+}
