@@ -469,9 +469,14 @@ func (g *consumerGroups) readOffsetsFile() error {
 	if err != nil {
 		return err
 	}
+	// The tools would print their usage below other errors, or end with status 0.
+	refuse := func(err error) error {
+		g.e.Errorf("Error: %v. No offsets were changed.", err)
+		return stop{1}
+	}
 	rows, err := parseOffsetRows(path, string(config.DecodeText(text)), groups)
 	if err != nil {
-		return err
+		return refuse(err)
 	}
 	g.inFile = map[string]map[partitionKey]int64{}
 	var keys []partitionKey
@@ -497,7 +502,7 @@ func (g *consumerGroups) readOffsetsFile() error {
 		return runtimeError(executionError(err))
 	}
 	if len(unknown) > 0 {
-		return exception("UnknownTopicOrPartitionException", fmt.Sprintf("%s, line %d: the partitions \"%s\" do not exist", path, lines[unknown[0]], joinKeys(unknown)))
+		return refuse(lineError(path, lines[unknown[0]], fmt.Errorf("the partitions %q do not exist", joinKeys(unknown))))
 	}
 	return nil
 }

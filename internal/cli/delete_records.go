@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,11 +63,6 @@ func deleteRecords(e *Env) error {
 	if err != nil {
 		return err
 	}
-	// Deleted records don't come back, so delete none if the file names a wrong partition.
-	unknown, unreachable := ad.unknownPartitions("deleteRecords(api=METADATA)", keys)
-	if len(unknown) > 0 {
-		return exception("UnknownTopicOrPartitionException", fmt.Sprintf("%s: the partitions \"%s\" do not exist. No records were deleted.", path, joinKeys(unknown)))
-	}
 	e.Println("Executing records delete operation")
 	e.Println("Records delete operation completed:")
 	e.Flush()
@@ -78,12 +74,23 @@ func deleteRecords(e *Env) error {
 		}
 		e.Flush() // the next partition may take a minute if it has no leader
 	}
-	if unreachable == nil {
-		deleteBefore(ad, keys, offsets, report)
+	// Kafka's tool waits a minute for a partition that doesn't exist, and then ends with status 0.
+	unknown, err := ad.unknownPartitions("deleteRecords(api=METADATA)", keys)
+	if err != nil {
+		for _, k := range keys {
+			report(k, deletedBefore{err: kafkaException(err)})
+		}
 		return nil
 	}
-	for _, k := range keys {
-		report(k, deletedBefore{err: kafkaException(unreachable)})
+	for _, k := range unknown {
+		delete(offsets, k)
+	}
+	deleteBefore(ad, slices.DeleteFunc(keys, func(k partitionKey) bool { _, ok := offsets[k]; return !ok }), offsets, report)
+	for _, k := range unknown {
+		report(k, deletedBefore{err: exception("UnknownTopicOrPartitionException", "The partition does not exist.")})
+	}
+	if len(unknown) > 0 {
+		return stop{1}
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -41,10 +42,10 @@ func readJSONFile(path string) ([]byte, error) {
 	return text, nil
 }
 
-// checkJSON returns the first doubtful place in a file, and its position. It leaves files that
-// don't begin with an object to the tools, which refuse them in Kafka's words.
+// checkJSON returns the first doubtful place in a file, and its position. It leaves files
+// without any object to the tools, which refuse them in Kafka's words.
 func checkJSON(text []byte) (at int64, err error) {
-	if !bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
+	if !bytes.Contains(text, []byte("{")) {
 		return 0, nil
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
@@ -185,7 +186,11 @@ func (v jsonValue) number(class string, bits int) (int64, error) {
 func (o jsonObject) get(name string) (jsonValue, error) {
 	v, ok := o[name]
 	if !ok {
-		return nil, &JavaError{Class: "com.fasterxml.jackson.databind.JsonMappingException", Text: "No such field exists: `" + name + "`"}
+		var fields []string
+		for _, k := range sortedKeys(o) {
+			fields = append(fields, fmt.Sprintf("%q: %s", k, o[k]))
+		}
+		return nil, mapping("No such field exists: `"+name+"` in %s", []byte("{"+strings.Join(fields, ",")+"}"))
 	}
 	return v, nil
 }

@@ -76,7 +76,7 @@ func TestDoubtfulFiles(t *testing.T) {
 	v.expect("", runVerifiableProducer, "--topic", "a", "--max-messages", "10")
 	refused := func(want string, run func(*Env) int, text string, args ...string) {
 		t.Helper()
-		if _, out := v.tool(t.Context(), run, strings.NewReader(""), append(args, writeIn(t, dir, "f", text))...); !strings.Contains(out, want) {
+		if status, out := v.tool(t.Context(), run, strings.NewReader(""), append(args, writeIn(t, dir, "f", text))...); status != 1 || !strings.Contains(out, want) {
 			t.Errorf("%q printed\n%s\nwant %s", args, out, want)
 		}
 	}
@@ -87,7 +87,10 @@ func TestDoubtfulFiles(t *testing.T) {
 	refused(`line 2: the partitions "b-0,a-1" do not exist`, runConsumerGroups, "g,a,0,1\nh,b,0,1\nh,a,1,1", "--reset-offsets", "--group", "g", "--group", "h", "--execute", "--from-file")
 	v.expect("a,0,9", runConsumerGroups, "--reset-offsets", "--group", "g", "--topic", "a", "--to-current", "--dry-run", "--export")
 
-	refused(`"b-0" do not exist`, runDeleteRecords, `{"partitions":[{"topic":"a","partition":0,"offset":5},{"topic":"b","partition":0,"offset":5}]}`, "--offset-json-file")
+	refused("b-0\terror: org.apache.kafka.common.errors.UnknownTopic", runDeleteRecords, `{"partitions":[{"topic":"b","partition":0,"offset":5}]}`, "--offset-json-file")
+	refused("negative value -5", runDeleteRecords, `{"partitions":[{"topic":"a","partition":0,"offset":5},{"topic":"b","partition":0,"offset":-5}]}`, "--offset-json-file")
+	refused("`offset` in {\"partition\":0,\"topic\":\"a\"}", runDeleteRecords, `{"partitions":[{"topic":"a","partition":0}]}`, "--offset-json-file")
+	refused("line 1: the file is not valid JSON", runDeleteRecords, "// old\n{}", "--offset-json-file")
 	v.expect("a:0:0", runGetOffsets, "--topic", "a", "--time", "earliest")
 
 	alter := []string{"--alter", "--topic", "a", "--add-config-file"}

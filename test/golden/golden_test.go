@@ -102,7 +102,7 @@ func differs(name string) bool {
 	case "reset-from-file-bad":
 		return true // our tools accept semicolons
 	case "delete-unknown-topic":
-		return true // Kafka's tool waits for the topic, ours refuses the file
+		return true // Kafka's tool waits for the topic, ours names it at once
 	}
 	// Without --bootstrap-server, a tool may contact a broker on this machine that is not the
 	// test's. These cases are in internal/cli. Kafka's metadata-shell fails if a default has a
