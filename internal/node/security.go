@@ -12,8 +12,6 @@ import (
 	"sync"
 	"time"
 
-	franz "github.com/twmb/franz-go/pkg/sasl"
-
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/peer"
 	"github.com/highwater/highwater/internal/sasl"
@@ -29,8 +27,7 @@ type security struct {
 	credentials credentials
 	// toControllers and toBrokers secure connections to other nodes.
 	toControllers, toBrokers peer.Security
-	logins                   []franz.Mechanism // to be closed
-	noBrokers                bool              // toBrokers is unusable
+	noBrokers                bool // toBrokers is unusable
 
 	mu     sync.Mutex
 	stores map[string]stores // by listener name; guarded by mu
@@ -68,14 +65,8 @@ func (s *security) start(context.Context) (err error) {
 	return err
 }
 
-func (s *security) stop(context.Context) error {
-	for _, m := range s.logins {
-		if c, ok := m.(franz.ClosingMechanism); ok {
-			c.Close()
-		}
-	}
-	return nil
-}
+// stop has nothing to end. Requests to an identity provider end with the node's context.
+func (*security) stop(context.Context) error { return nil }
 
 // outgoing returns the security of connections to other nodes' listeners with the given name.
 func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error) {
@@ -97,7 +88,6 @@ func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error
 		if err != nil {
 			return out, listenerError(listener, fmt.Errorf("%s=%s: %w", mechanismKey, c.Text(mechanismKey), err))
 		}
-		s.logins = append(s.logins, out.SASL)
 	}
 	return out, nil
 }

@@ -17,8 +17,7 @@ import (
 // ErrNoLogin indicates that a JAAS entry is valid for a listener, but not for logging in.
 var ErrNoLogin = errors.New("no credentials")
 
-// Client returns the mechanism with which a tool or a node logs in. If it implements
-// ClosingMechanism, the caller must close it.
+// Client returns the mechanism with which a tool or a node logs in.
 func (p Properties) Client() (franz.Mechanism, error) {
 	options, err := p.options()
 	if err := cmp.Or(err, p.checkClasses("sasl.client.callback.handler.class", "sasl.login.callback.handler.class", "sasl.login.class")); err != nil {
