@@ -1,7 +1,7 @@
 # make help says what there is.
 SHELL := bash
 
-.PHONY: help build test check sim seeds compat chaos history faults mixed guides security bench record docs fuzz package image
+.PHONY: help build test check sim seeds compat chaos history faults mixed guides extremes security bench record docs fuzz package image
 
 help: ## this text
 	@sed -n 's/^\([a-z]*\):.*## /  \1	/p' $(MAKEFILE_LIST)
@@ -47,8 +47,11 @@ faults: ## the same checker with 22 faults of each of the 14 kinds, and one of e
 mixed: ## clusters of Highwater and the real Kafka, in every combination
 	go test -count=1 -timeout 2h ./test/chaos -run Mixed -mixtures -v
 
-guides: ## failures and growth as guides describe them, next to the real Kafka; OLDER=binary adds upgrades
+guides: ## failures and growth as guides describe them, next to the real Kafka; OLDER=binary upgrades from another version
 	go test -count=1 -timeout 1h -v ./test/guides -kafka -older='$(abspath $(OLDER))'
+
+extremes: ## a million requests with extreme values, and lists of 500,000 elements; about half an hour
+	go test -count=1 -timeout 2h -v ./test/extremes -requests 1000000 -list-length 500000
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	go test -count=1 -timeout 30m -v ./test/security -run 'Guards|Unfinished' -guards -strangers 10000

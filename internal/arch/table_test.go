@@ -123,7 +123,7 @@ var packages = []row{
 	{"test/chaos", tool, "test/peer internal/fixture internal/history"},
 	{"internal/history", pure, ""},
 	{"test/takeover", tool, "test/peer internal/fixture"},
-	{"test/upgrade", tool, "test/peer internal/fixture"},
+	{"test/upgrade", tool, "test/peer internal/fixture internal/freeport"},
 	{"test/packages", tool, ""},
 	{"test/perf", tool, "test/peer"},
 	{"test/perf/null", tool, ""},

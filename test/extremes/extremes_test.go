@@ -27,7 +27,7 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", 1, "of the clients' choices")
-	requests = flag.Int("requests", 30_000, "how many requests to send")
+	requests = flag.Int("requests", 15_000, "how many requests to send")
 	home     = flag.String("home", "", "an empty directory in which to keep the node's files")
 )
 

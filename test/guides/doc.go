@@ -4,7 +4,7 @@
 //
 //	go test ./test/guides                              Highwater
 //	go test ./test/guides -kafka -timeout=1h           also Apache Kafka, and compare the results
-//	go test ./test/guides -run Upgrade -older=BINARY   from an older Highwater to this one, and back
+//	go test ./test/guides -run Upgrade -older=BINARY   upgrade from BINARY, not from the last release
 //
 // The expectations are what Kafka 4.4 does, even where a guide says otherwise. Run with -kafka
 // after you change one. Each cluster is operated with the tools of its own software.

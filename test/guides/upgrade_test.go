@@ -1,7 +1,6 @@
 package guides
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"os/exec"
@@ -14,13 +13,18 @@ import (
 var older = flag.String("older", "", "the absolute path of an older highwater binary, for TestUpgrade")
 
 // TestUpgrade changes three combined nodes from an older binary to this one, node by node and under
-// load, and back again. Without -older, both are this binary, so only the restarts are tested.
+// load, and back again. Without -older, the older one is built from the last release.
 func TestUpgrade(t *testing.T) {
 	newer, err := peer.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	previous := cmp.Or(*older, newer)
+	previous := *older
+	if previous == "" {
+		if previous, err = peer.Released(peer.LastRelease); err != nil {
+			t.Fatal(err)
+		}
+	}
 	eachELR(t, func(t *testing.T, elr bool) {
 		c := newCluster(t, peer.Highwater, elr)
 		ids := []int{1, 2, 3}

@@ -1,0 +1,45 @@
+package peer
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
+const LastRelease = "e2cecd2b"
+
+// Released returns the path of a binary of Highwater that is built from an earlier commit of this
+// repository. It keeps the binary in Home.
+func Released(commit string) (string, error) {
+	home, err := Home()
+	if err != nil {
+		return "", err
+	}
+	bin := filepath.Join(home, "highwater-"+commit)
+	if _, err := os.Stat(bin); err == nil {
+		return bin, nil
+	}
+	if err := os.MkdirAll(home, 0o755); err != nil {
+		return "", err
+	}
+	tree, err := os.MkdirTemp(home, "source-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(tree)
+	archive := filepath.Join(tree, "source.tar")
+	for _, args := range [][]string{
+		{"git", "-C", filepath.Join(here(), "..", ".."), "archive", "-o", archive, commit, "go.mod", "go.sum", "cmd", "internal"},
+		{"tar", "-xf", archive},
+		{"go", "build", "-trimpath", "-buildvcs=false", "-o", "highwater", "./cmd/highwater"},
+	} {
+		c := exec.Command(args[0], args[1:]...)
+		c.Dir, c.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
+		if out, err := c.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("build release %s (a shallow clone needs git fetch --unshallow): %s: %w\n%s", commit, args[0], err, out)
+		}
+	}
+	return bin, os.Rename(filepath.Join(tree, "highwater"), bin)
+}

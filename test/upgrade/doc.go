@@ -1,0 +1,8 @@
+// Package upgrade tests that this version keeps what earlier releases offered. It opens the data
+// directories that each release has written, and looks for each of its tools, options, config keys,
+// routes and metrics. The files are testdata/data/highwater-*.
+//
+// TestUpgrade in package guides upgrades a running cluster node by node.
+//
+// Start reading at TestReleases. Goroutines end with the test.
+package upgrade
