@@ -68,16 +68,20 @@ func (c *checkedRanges) add(n offsetRange) {
 }
 
 // checkAborted makes sure that the transaction indexes list every aborted transaction with a batch
-// in [from, to). The caller must not hold the log's locks.
-func (l *Log) checkAborted(v *view, from, to kafka.Offset) error {
+// in [from, to). It reads the current segments. Those that compaction has replaced were checked
+// before that. The caller must not hold the log's locks.
+func (l *Log) checkAborted(from, to kafka.Offset) error {
 	if to = min(to, l.checkedTxns.inherited); from >= to {
 		return nil
 	}
 	if from = l.checkedTxns.skip(from); from >= to {
 		return nil
 	}
-	cuts := l.cuts.Load()
+	cuts, v := l.cuts.Load(), l.view.Load()
 	end, wrong, err := l.compareMarkers(v, from, to)
+	if isNotExist(err) && l.view.Load() != v {
+		return l.checkAborted(from, to) // a segment was removed in the meantime
+	}
 	if err != nil {
 		if unlessCorrupt(err) != nil {
 			return err

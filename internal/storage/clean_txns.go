@@ -32,7 +32,7 @@ type openAborted struct {
 // segments. Unlike Kafka, it includes those below the log start offset, because their records
 // return if the checkpoint of that offset is lost.
 func (l *Log) collectAborted(v *view, from, to kafka.Offset) ([]abortedEntry, error) {
-	if err := l.checkAborted(v, from, to); err != nil {
+	if err := l.checkAborted(from, to); err != nil {
 		return nil, l.readFailed(err)
 	}
 	var out []abortedEntry

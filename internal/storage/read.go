@@ -271,7 +271,7 @@ func (l *Log) abortedTxns(dst []AbortedTxn, s *Slice, v *view) ([]AbortedTxn, er
 	if err != nil {
 		return dst, err
 	}
-	if err := l.checkAborted(v, s.offset, upper); err != nil {
+	if err := l.checkAborted(s.offset, upper); err != nil {
 		return dst, err
 	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.
