@@ -63,6 +63,7 @@ func (t *Transactions) WriteTxnMarkers(r *rpc.Request) *rpc.Pending {
 			continue
 		}
 		w.ack = acks.Add()
+		w.ack.FailFast = true // the markers of other transactions wait for this response
 		if err := b.endTransaction(r.Received, w); err != nil {
 			acks.Drop(w.ack)
 			w.ack = nil

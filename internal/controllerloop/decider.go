@@ -25,6 +25,7 @@ type Decider struct {
 	parked    []*parked // in ascending offset order
 	deadlines deadlines
 	tasks     []*task
+	deciding  bool // the Controller is handling a request, or has panicked while it did
 }
 
 // NewDecider returns a Decider for a node that is not the leader yet.
@@ -172,7 +173,7 @@ func (d *Decider) activate(to *Leadership, now time.Time) error {
 // drop ends the epoch. Requests still waiting get NOT_CONTROLLER because their decisions may never
 // be committed.
 func (d *Decider) drop() {
-	d.active = nil
+	d.active, d.deciding = nil, false
 	for _, p := range d.parked {
 		d.tellParked(p, nil, kerr.NotController)
 	}
@@ -221,7 +222,9 @@ func (d *Decider) decide(r request, now time.Time) error {
 		return nil
 	}
 	r.context.Now = now
+	d.deciding = true
 	res, ok := d.active.Handle(r.context, r.req)
+	d.deciding = false
 	if !ok {
 		r.done(nil, kerr.UnsupportedVersion)
 		return nil
@@ -305,8 +308,12 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 
 // giveUp ends the epoch of a controller that can't write.
 func (d *Decider) giveUp(err error) {
+	d.log.Info("could not write to metadata log", "epoch", d.active.Epoch(), "error", err)
+	d.resign()
+}
+
+func (d *Decider) resign() {
 	epoch := d.active.Epoch()
-	d.log.Info("could not write to metadata log", "epoch", epoch, "error", err)
 	d.drop()
 	// This node may still be the leader of the quorum, but a leader without a controller is
 	// useless.

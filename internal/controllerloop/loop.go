@@ -3,6 +3,7 @@ package controllerloop
 import (
 	"log/slog"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -292,6 +293,21 @@ func (l *Loop) turn(r request, got bool) (err error) {
 	if !got {
 		return nil
 	}
+	return l.decide(r)
+}
+
+// decide passes on a request. If deciding it panics, nothing has been written. So the request
+// fails, and the next epoch begins with the state of the log.
+func (l *Loop) decide(r request) error {
+	defer func() {
+		if !l.decider.deciding {
+			return
+		}
+		l.log.Error("request caused a panic in the controller; resigning", "api", kmsg.NameForKey(r.req.Key()),
+			"panic", recover(), "stack", string(debug.Stack()))
+		r.done(nil, kerr.UnknownServerError)
+		l.decider.resign()
+	}()
 	return l.decider.decide(r, time.Now())
 }
 

@@ -508,3 +508,30 @@ func TestEncodeCuts(t *testing.T) {
 		t.Fatal(n)
 	}
 }
+
+// TestPanic verifies that a bug in a decision fails that request, and not the process.
+func TestPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &metadataLog{epoch: 1}
+		l := start(t, log)
+		defer l.Close()
+		l.Lead(Leadership{Epoch: 1, Local: true, Image: metadata.Empty()})
+		var got []error
+		l.Decide(&kmsg.CreatePartitionsRequest{Topics: make([]kmsg.CreatePartitionsRequestTopic, 1)},
+			controller.Context{Authorized: func(string) bool { panic("bug") }}, time.Time{},
+			func(_ kmsg.Response, err error) { got = append(got, err) })
+		synctest.Wait()
+		if len(got) != 1 || !errors.Is(got[0], kerr.UnknownServerError) || len(log.resigns) != 1 {
+			t.Fatalf("answers %v, resignations %v", got, log.resigns)
+		}
+		log.set(2)
+		l.Lead(Leadership{Epoch: 2, Local: true, Image: log.image(t), NextOffset: log.last() + 1})
+		a := ask(l, setConfig("1000"), time.Minute)
+		synctest.Wait()
+		l.Committed(log.last())
+		synctest.Wait()
+		if a.responses != 1 || a.err != nil {
+			t.Errorf("in the next epoch: %+v", a)
+		}
+	})
+}

@@ -69,6 +69,9 @@ func (r *Replica) applyLocked(a *after, e replication.Effects) {
 		r.followers.moved()
 		a.consumers = true
 	}
+	if r.acks.impatient && r.leader.UnderMinISR() {
+		r.acks.failImpatient(kerr.NotEnoughReplicasAfterAppend)
+	}
 	r.countISRLocked()
 	r.settleDeletionsLocked()
 	a.alter = e.Alter

@@ -17,6 +17,10 @@ type Acks struct {
 
 // Ack is the part of an Acks for one partition.
 type Ack struct {
+	// FailFast ends the wait as soon as fewer than min.insync.replicas replicas are in sync. The
+	// Acks must not be reused then, because the partition still refers to it.
+	FailFast bool
+
 	// end is the offset that the high watermark must reach, which is one past the last record of
 	// the append. For a deletion it is the offset that the low watermark must reach.
 	end     kafka.Offset
@@ -89,9 +93,22 @@ type ackQueue struct {
 	ring []*Ack // power of two
 	head int
 	n    int
+	// impatient is set if an Ack with FailFast may be in the queue.
+	impatient bool
+}
+
+// failImpatient settles the Acks with FailFast.
+func (q *ackQueue) failImpatient(err error) {
+	for i := range q.n {
+		if a := q.ring[(q.head+i)&(len(q.ring)-1)]; a.FailFast {
+			a.settle(err)
+		}
+	}
+	q.impatient = false
 }
 
 func (q *ackQueue) push(a *Ack) {
+	q.impatient = q.impatient || a.FailFast
 	if q.n == len(q.ring) {
 		bigger := make([]*Ack, max(8, 2*len(q.ring)))
 		for i := range q.n {

@@ -2,6 +2,7 @@ package replay
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
+
+var repeats = flag.Int("repeats", 4, "how often a differing scenario is replayed again; on a quiet machine, 0 finds rare differences")
 
 // recording describes a directory with requests sent to Kafka and how to replay them.
 type recording struct {
@@ -156,8 +159,8 @@ func (r recording) replay(t *testing.T) {
 // replays the whole part, because a JVM that has just started is too slow for some scenarios.
 func (r recording) repeat(t *testing.T, ask func(only string) (string, error), part, out string) (string, error) {
 	left := r.differing(out)
-	for attempt := 0; attempt < 4 && len(left) > 0; attempt++ {
-		t.Logf("again after differences in %q", left)
+	for attempt := 0; attempt < *repeats && len(left) > 0; attempt++ {
+		t.Logf("again after differences in %q:\n%s", left, out)
 		only := "^(" + strings.Join(left, "|") + ")$"
 		if attempt == 2 {
 			only = part
