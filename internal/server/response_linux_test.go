@@ -12,10 +12,10 @@ import (
 // unsendable is a file range whose descriptor makes sendfile fail with EINVAL.
 type unsendable struct {
 	*bytes.Reader
-	dir *os.File
+	fd uintptr
 }
 
-func (u unsendable) Fd() (uintptr, int64, bool) { return u.dir.Fd(), 0, true }
+func (u unsendable) Fd() (uintptr, int64, bool) { return u.fd, 0, true }
 
 func (unsendable) Release() {}
 
@@ -25,9 +25,9 @@ func TestSendfileUnsupported(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	records := strings.Repeat("records", chunk/4)
+	fd, records := dir.Fd(), strings.Repeat("records", chunk/4)
 	w := start(t, Config{}, map[int16]rpc.Handler{fileKey: func(r *rpc.Request) *rpc.Pending {
-		r.Response.AppendSource(unsendable{bytes.NewReader([]byte(records)), dir})
+		r.Response.AppendSource(unsendable{bytes.NewReader([]byte(records)), fd})
 		return nil
 	}})
 	c := w.dial()
