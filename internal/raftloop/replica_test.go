@@ -299,7 +299,9 @@ func TestShorterRecoveredLog(t *testing.T) {
 	l.answer(3, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches = l.batch(3, 1, first+1) })
 	l = l.restart()
 	l.begin(3, first+2)
-	l.answer(4, func(p *kmsg.FetchResponseTopicPartition) { p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = first, 3 })
+	l.answer(4, func(p *kmsg.FetchResponseTopicPartition) {
+		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = first, 3
+	})
 	l.answer(3, func(*kmsg.FetchResponseTopicPartition) {})
 }
 
