@@ -177,7 +177,7 @@ var brokerEffects = []effectGroup{
 		internal.metadata.delete.delay.millis internal.metadata.log.segment.bytes
 		internal.metadata.max.batch.size.in.bytes log.initial.task.delay.ms server.max.startup.time.ms`},
 	{InForce, "", `
-		highwater.compression.validation highwater.controlled.shutdown.linger.ms
+		highwater.compression.validation highwater.controlled.shutdown.linger.ms highwater.quorum.await.all.voters.ms
 		highwater.failure.detection.enable highwater.server.log.file
 		highwater.server.log.file.max.bytes highwater.server.log.files highwater.http.listener highwater.http.users`},
 	{InForce, "", `

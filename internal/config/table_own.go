@@ -20,6 +20,9 @@ var ownBrokerKeys = []*Key{
 			"Without both TLS and users, it only binds to the loopback address."},
 	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
 		Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
+	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,
+		Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
+			"A voter that starts later may have the cluster's metadata. With 0, a majority is enough at once, as in Kafka."},
 	{Name: "highwater.server.log.file", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
 		Doc: "File for the server's own log, in addition to standard output. Empty means no file."},
 	{Name: "highwater.server.log.file.max.bytes", Type: Long, Default: "104857600", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,

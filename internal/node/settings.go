@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -112,6 +113,7 @@ func quorumOptions(c *config.Broker, id identity) raftloop.Options {
 
 		QuorumAutoJoinEnable:        c.Bool("controller.quorum.auto.join.enable"),
 		QuorumElectionTimeout:       c.Millis("controller.quorum.election.timeout.ms"),
+		QuorumAwaitAll:              cmp.Or(c.Millis("highwater.quorum.await.all.voters.ms"), -1),
 		QuorumElectionBackoffMax:    c.Millis("controller.quorum.election.backoff.max.ms"),
 		QuorumFetchTimeout:          c.Millis("controller.quorum.fetch.timeout.ms"),
 		QuorumRequestTimeout:        c.Millis("controller.quorum.request.timeout.ms"),

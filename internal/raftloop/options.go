@@ -47,6 +47,7 @@ type Options struct {
 	QuorumAutoJoinEnable   bool
 
 	QuorumElectionTimeout       time.Duration
+	QuorumAwaitAll              time.Duration // highwater.quorum.await.all.voters.ms; negative: no wait
 	QuorumElectionBackoffMax    time.Duration
 	QuorumFetchTimeout          time.Duration
 	QuorumRequestTimeout        time.Duration
@@ -88,6 +89,7 @@ func (o *Options) Defaults() {
 		o.Background = func(work func() error, done func(error) error) error { return done(work()) }
 	}
 	set(&o.QuorumElectionTimeout, time.Second)
+	set(&o.QuorumAwaitAll, 5*time.Second) // a guess at how far apart nodes start that start together
 	set(&o.QuorumElectionBackoffMax, time.Second)
 	set(&o.QuorumFetchTimeout, 2*time.Second)
 	set(&o.QuorumRequestTimeout, 2*time.Second)

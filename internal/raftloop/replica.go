@@ -92,10 +92,6 @@ type snapshotFile struct {
 // 200 ms to start listening.
 const firstElection = 5
 
-// awaitAll is how many election timeouts a new cluster waits for a voter that doesn't answer. It is
-// a guess at how far apart nodes start that are started together.
-const awaitAll = 5
-
 // saveCommitted is how often the high watermark is saved. Kafka does that as often for partitions.
 const saveCommitted = 5 * time.Second
 
@@ -150,7 +146,7 @@ func OpenReplica(opt Options, now time.Time, send func(raft.Send)) (*Replica, er
 		ID: opt.NodeID, Directory: opt.DirectoryID, ClusterID: opt.ClusterID, CanVote: opt.Controller,
 		Listener: opt.ControllerListener, Endpoints: opt.Endpoints, StaticVoters: opt.QuorumVoters,
 		Bootstrap: opt.QuorumBootstrapServers, AutoJoin: opt.QuorumAutoJoinEnable,
-		AwaitAll: awaitAll * opt.QuorumElectionTimeout, SaveCommitted: saveCommitted,
+		AwaitAll: max(opt.QuorumAwaitAll, 0), SaveCommitted: saveCommitted,
 		FirstElection:   opt.QuorumElectionTimeout / firstElection,
 		ElectionTimeout: opt.QuorumElectionTimeout, ElectionBackoffMax: opt.QuorumElectionBackoffMax,
 		FetchTimeout: opt.QuorumFetchTimeout, RequestTimeout: opt.QuorumRequestTimeout,
