@@ -186,6 +186,9 @@ func (c *shareFetch) acquire() (found bool) {
 		if c.want.MaxRecords <= 0 || c.want.MaxBytes <= 0 {
 			break
 		}
+		if full := c.Broker.OutOfFiles; found && full != nil && full() {
+			break // records hold their file until they are sent
+		}
 		acquired, slice, err := p.from.Acquire(&c.want)
 		if err == nil && len(acquired) == 0 {
 			continue

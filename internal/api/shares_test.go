@@ -258,6 +258,29 @@ func TestShareFetchBytes(t *testing.T) {
 	}
 }
 
+// A response holds the files of its records. When none are left, it takes no further partition.
+func TestShareFetchWithoutFiles(t *testing.T) {
+	b := newBank(t)
+	b.topic(9, "two", 2, 1)
+	c := newCrew(b)
+	req := c.fetchOf("a", 9)
+	req.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: topicID(9), Partitions: []kmsg.ShareFetchRequestTopicPartition{{}, {Partition: 1}}}}
+	for p := range int32(2) {
+		c.state(kmsg.InitializeShareGroupState, share.Item{Key: share.Key{Group: "g", Topic: topicID(9), Partition: p}})
+		c.produced(produceOf(9, 1, to{9, "two", p, batchOf(t, "x")}), nil)
+	}
+	c.world.OutOfFiles = func() bool { return true }
+	r, p := c.begin(c.shares.ShareFetch, req)
+	finish(r, p)
+	n := 0
+	for _, p := range answer(t, r, kmsg.NewPtrShareFetchResponse()).Topics[0].Partitions {
+		n += len(p.AcquiredRecords)
+	}
+	if n != 1 {
+		t.Errorf("records of %d partitions", n)
+	}
+}
+
 // TestShareFetchAboveQuota tests that members can't add up their bursts, and that a new connection
 // doesn't help.
 func TestShareFetchAboveQuota(t *testing.T) {
