@@ -1,6 +1,7 @@
 package server
 
 import (
+	"container/list"
 	"math/bits"
 	"sync"
 	"sync/atomic"
@@ -73,42 +74,89 @@ func (b *buffer) put() {
 //
 // Frames above maxPooled are only granted while they hold less than half of the budget. Otherwise a
 // few slow senders of such frames would keep all other producers waiting.
+//
+// Waiting connections are served in order. A release takes their bytes for them before it wakes
+// them, so nobody is woken in vain, and nobody depends on another one to pass its turn on.
 type budget struct {
 	limited   bool
 	half      int64
 	available atomic.Int64
 
-	mu      sync.Mutex // guards huge and waiting
-	huge    int64      // bytes left for frames above maxPooled
-	waiting map[*conn]struct{}
+	mu   sync.Mutex // guards the fields below, and the place of each claim
+	huge int64      // bytes left for frames above maxPooled
+	// waiting and waitingHuge contain the claims up to and above maxPooled, oldest first.
+	waiting, waitingHuge list.List
+	claims               int64 // how many there have been
+}
+
+// claim is the wish of a waiting connection.
+type claim struct {
+	c      *conn
+	bytes  int
+	number int64         // orders the claims of both queues
+	place  *list.Element // in its queue; nil once the bytes are taken for it
 }
 
 func newBudget(bytes int64) *budget {
-	b := &budget{limited: bytes > 0, half: bytes / 2, huge: bytes - bytes/2, waiting: map[*conn]struct{}{}}
+	b := &budget{limited: bytes > 0, half: bytes / 2, huge: bytes - bytes/2}
 	b.available.Store(bytes)
 	return b
 }
 
-// try takes n bytes. If nothing is left, it returns false and wakes c when that changes. c must
-// then call try again.
+// try takes n bytes. If nothing is left, it returns false and wakes c when it is its turn. c must
+// then call try again, or forget.
 func (b *budget) try(c *conn, n int) bool {
-	if !b.limited {
-		return true
+	if c.claim != nil && c.claim.bytes != n {
+		b.forget(c)
 	}
-	if n <= maxPooled && b.take(n) {
+	if !b.limited || c.claim == nil && n <= maxPooled && b.take(n) {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if n > maxPooled && b.huge <= 0 || !b.take(n) {
-		b.waiting[c] = struct{}{}
+	if c.claim == nil {
+		b.claims++
+		c.claim = &claim{c: c, bytes: n, number: b.claims}
+		c.claim.place = b.queueOf(n).PushBack(c.claim)
+		b.grantLocked(c)
+	}
+	if c.claim.place != nil {
 		return false
 	}
-	if n > maxPooled {
-		b.huge -= int64(n)
-	}
-	delete(b.waiting, c)
+	c.claim = nil
 	return true
+}
+
+func (b *budget) queueOf(n int) *list.List {
+	if n > maxPooled {
+		return &b.waitingHuge
+	}
+	return &b.waiting
+}
+
+// grantLocked takes the bytes of the oldest claims while any are left. It wakes their connections,
+// except for the caller's.
+func (b *budget) grantLocked(caller *conn) {
+	for {
+		next := b.waiting.Front()
+		if h := b.waitingHuge.Front(); h != nil && b.huge > 0 && (next == nil || h.Value.(*claim).number < next.Value.(*claim).number) {
+			next = h
+		}
+		if next == nil {
+			return
+		}
+		w := next.Value.(*claim)
+		if !b.take(w.bytes) {
+			return
+		}
+		if w.bytes > maxPooled {
+			b.huge -= int64(w.bytes)
+		}
+		b.queueOf(w.bytes).Remove(next)
+		if w.place = nil; w.c != caller {
+			w.c.wake()
+		}
+	}
 }
 
 // tryPart takes n bytes for the beginning of a frame, if that leaves more than half of the budget.
@@ -145,17 +193,24 @@ func (b *budget) release(n int) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for c := range b.waiting {
-		delete(b.waiting, c)
-		c.wake()
+	b.grantLocked(nil)
+}
+
+// forget ends the wait of a connection, if there is one. If its turn has come, it passes to others.
+func (b *budget) forget(c *conn) {
+	if w := c.claim; w != nil {
+		if c.claim = nil; !b.withdraw(w) {
+			b.release(w.bytes)
+		}
 	}
 }
 
-// forget removes a connection no longer waiting.
-func (b *budget) forget(c *conn) {
-	if b.limited {
-		b.mu.Lock()
-		delete(b.waiting, c)
-		b.mu.Unlock()
+// withdraw removes a claim from its queue. It returns false if the claim has been granted.
+func (b *budget) withdraw(w *claim) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if w.place != nil {
+		b.queueOf(w.bytes).Remove(w.place)
 	}
+	return w.place != nil
 }

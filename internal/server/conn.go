@@ -43,6 +43,7 @@ type conn struct {
 	cork   *cork         // nil unless the connection is wrapped
 	login  *sasl.Session // nil without SASL, and after a login that never expires
 	budget *budget       // limits the memory for large frames
+	claim  *claim        // nil unless the connection waits for the budget
 	silent bool          // the listener has TLS or SASL, and the client has sent nothing yet
 	remote netip.Addr
 
@@ -229,6 +230,7 @@ func (c *conn) run() (err error) {
 			}
 		}
 		if c.blocked() {
+			c.budget.forget(c) // it could not use its turn
 			c.narrowIfMuted()
 			c.park()
 		} else if c.stopped {

@@ -772,7 +772,7 @@ func TestBudget(t *testing.T) {
 	eventually(t, "the second waits", func() bool {
 		w.budget.mu.Lock()
 		defer w.budget.mu.Unlock()
-		return len(w.budget.waiting) == 1
+		return w.budget.waiting.Len() == 1
 	})
 	a.Close()
 	if id, body := b.answer(); id != 1 || len(body) != 200_000 {

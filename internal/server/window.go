@@ -81,7 +81,7 @@ func (c *conn) charge(part, whole int) bool {
 	if !c.partial {
 		c.releaseShare()
 	}
-	share, partial := part, part < whole && c.budget.tryPart(part)
+	share, partial := part, c.claim == nil && part < whole && c.budget.tryPart(part)
 	if !partial {
 		if share = whole; !c.budget.try(c, whole) {
 			return false
