@@ -77,7 +77,13 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		s.trustStore, err = "ssl.truststore.location="+path, st.read(path, pass)
 	case isFile(JavaOption(javaTrustStore)): // like Java, ignore a file that doesn't exist
 		path, pass = JavaOption(javaTrustStore), secrets{storeKey: "-D" + javaTrustStore + "Password", store: JavaOption(javaTrustStore + "Password")}
-		s.trustStore, err = "-D"+javaTrustStore+"="+path, st.read(path, pass)
+		s.trustStore = "-D" + javaTrustStore + "=" + path
+		// The option also reaches listeners that check no certificates, and they must start. So an
+		// unreadable store only fails the handshakes that need it.
+		if err := st.read(path, pass); err != nil || len(st.certs) == 0 {
+			s.trusted, s.unreadable = newPool(nil), cmp.Or(err, st.orSkipped("no certificate found"))
+			return nil
+		}
 	default:
 		s.trustStore = "a trust store (ssl.truststore.location is not set)"
 		return nil

@@ -19,6 +19,7 @@ type Settings struct {
 	keyStore string              // where keys came from, for messages
 	// trustStore is where trusted came from, for messages.
 	trustStore string
+	unreadable error // why trusted is empty, or nil
 
 	minVersion, maxVersion uint16
 	ciphers                []uint16 // nil means Go's defaults

@@ -5,6 +5,7 @@ package tlsconf
 // These tests use stores and certificates that are rare, but that Java accepts.
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/pem"
 	"os"
@@ -111,6 +112,15 @@ func TestJavaTrustStore(t *testing.T) {
 	contains(t, connect(t, server, []string{"truststore.location=testdata/ca.pem"}, "broker"), "unknown authority")
 }
 
+// Java's option may be meant for something else. A listener that checks no certificates must start
+// although the store can't be read. Whoever does check them must trust nobody, and say why.
+func TestUnreadableJavaTrustStore(t *testing.T) {
+	t.Setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore="+unusual+"trust.p12")
+	server := both(unusual+"key-plain.p12", "", "client.auth=none")
+	contains(t, connect(t, server, []string{"truststore.location=" + unusual + "ca.pem"}, "broker"), connected)
+	contains(t, connect(t, server, nil, "broker"), "correct -Djavax.net.ssl.trustStorePassword")
+}
+
 // A certificate that Go can't parse only matters if it is needed.
 func TestUnreadableAuthority(t *testing.T) {
 	good, bad := tlstest.Authority(t, "good"), tlstest.Authority(t, "bad")
@@ -145,4 +155,28 @@ func TestDamagedPKCS12(t *testing.T) {
 	if string(der) != "\x30\x04\x04\x02ab" {
 		t.Errorf("got %x, %v", der, err)
 	}
+}
+
+// FuzzStore checks that no store or encrypted key causes a panic. Without a password, a trust store
+// is parsed even if its MAC is wrong.
+func FuzzStore(f *testing.F) {
+	names, _ := filepath.Glob(unusual + "key-*")
+	for _, name := range append(names, unusual+"trust.p12", unusual+"empty-password.p12") {
+		data, err := os.ReadFile(name)
+		if err != nil {
+			f.Fatal(err)
+		}
+		if block, _ := pem.Decode(data[max(bytes.Index(data, []byte("-----BEGIN "+encryptedKey)), 0):]); block != nil {
+			data = block.Bytes
+		}
+		f.Add(data)
+	}
+	f.Fuzz(func(_ *testing.T, data []byte) {
+		var st store
+		if st.parsePKCS12(data, secrets{store: "store-secret", key: "key-secret", wantKeys: true}) == nil {
+			_, _ = st.pairs()
+		}
+		_ = new(store).parsePKCS12(data, secrets{})
+		_ = new(store).addKey(encryptedKey, data, newPassword("key-secret"))
+	})
 }

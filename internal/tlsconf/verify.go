@@ -26,6 +26,9 @@ func (s *Settings) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) error
 }
 
 func (s *Settings) verifyAt(chain []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) error {
+	if s.unreadable != nil {
+		return fmt.Errorf("%s: %w", s.trustStore, s.unreadable)
+	}
 	roots := s.trusted
 	adjusted, anchors := vouchForPSS(chain, s.anchors)
 	if len(anchors) > 0 {
