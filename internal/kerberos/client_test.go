@@ -143,6 +143,48 @@ func TestKeytabs(t *testing.T) {
 	f("KDC_ERR_S_PRINCIPAL_UNKNOWN", "localhost", ann, broker)
 }
 
+// The KDC's key need not have the highest version in the keytab. A replica of the KDC may lag
+// behind ktadd, and a principal that was created again begins at version 1.
+func TestKeyWithLowerVersion(t *testing.T) {
+	f := func(unversioned bool, entries ...testKey) {
+		t.Helper()
+		kdc, dir := startKDC(t), t.TempDir()
+		kdc.mu.Lock()
+		kdc.unversioned = unversioned
+		kdc.mu.Unlock()
+		kdc.set(time.Hour, ann, broker)
+		keys := newKeytab(entries...)
+		keys.Entries[len(entries)-1].Timestamp = time.Unix(2e9, 0)
+		data, err := keys.Marshal()
+		check(t, err)
+		m, s, err := newParties(t, write(t, dir+"/conf", kdc.config()), write(t, dir+"/client", string(data)), writeKeytab(t, dir+"/service", broker))
+		check(t, err)
+		if got := logIn(t, m, s, "localhost"); got != "User:ann" {
+			t.Errorf("%v: %s", entries, got)
+		}
+	}
+	higher := testKey{"ann", 7, 5, aes256}
+	f(false, ann, higher)
+	f(false, higher, ann)
+	f(true, higher, ann)
+}
+
+// A KDC only refers to another realm if the request allows it. The login must not allow it, because
+// gokrb5 refuses a reply with another name of the client.
+func TestCanonicalize(t *testing.T) {
+	kdc, dir := startKDC(t), t.TempDir()
+	kdc.set(time.Hour, ann, broker)
+	keys := writeKeytab(t, dir+"/keytab", ann, broker)
+	m, s, err := newParties(t, write(t, dir+"/conf", kdc.config()+"[libdefaults]\ncanonicalize = true"), keys, keys)
+	check(t, err)
+	user := logIn(t, m, s, "localhost")
+	kdc.mu.Lock()
+	defer kdc.mu.Unlock()
+	if got := fmt.Sprint(user, kdc.referrals); got != "User:ann[false true]" {
+		t.Error(got)
+	}
+}
+
 // hosts maps names to an address, and addresses to a name.
 type hosts map[string][]string
 

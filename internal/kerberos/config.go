@@ -124,9 +124,9 @@ func (p *profile) libDefault(key string) string {
 }
 
 func (p *profile) config() *krb5.Config {
-	// gokrb5 parses the numbers and durations. A value that it refuses keeps its default.
+	// gokrb5 parses these values itself. A value that it refuses keeps its default.
 	text := "[libdefaults]\n"
-	for _, key := range []string{"clockskew", "ticket_lifetime", "udp_preference_limit"} {
+	for _, key := range []string{"canonicalize", "clockskew", "ticket_lifetime", "udp_preference_limit"} {
 		line := key + " = " + p.libDefault(key) + "\n"
 		if _, err := krb5.NewFromString(text + line); err == nil {
 			text += line

@@ -58,3 +58,17 @@ func TestConfig(t *testing.T) {
 		}
 	}
 }
+
+func FuzzConfig(f *testing.F) {
+	f.Add("[libdefaults]\nclockskew = 10\nticket_lifetime = 1d 2h\nudp_preference_limit = 1\ncanonicalize = yes\npermitted_enctypes = DEFAULT -rc4,17")
+	f.Add("[realms]\nA =\n{\nkdc = a b:1,[::1] tcp/c*\nx = {\n}\n}\n[domain_realm]\n.a = A\nb = A")
+	path := f.TempDir() + "/krb5.conf"
+	f.Fuzz(func(t *testing.T, text string) {
+		if strings.Contains(strings.ReplaceAll(text, "\x00", ""), "include") { // also in UTF-16
+			t.Skip("it could name any file")
+		}
+		if c, err := (Login{Config: write(t, path, text)}).config(); err != nil || c == nil {
+			t.Fatal(err)
+		}
+	})
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/iana"
 	"github.com/jcmturner/gokrb5/v8/iana/errorcode"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/flags"
 	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
 	"github.com/jcmturner/gokrb5/v8/iana/msgtype"
 	"github.com/jcmturner/gokrb5/v8/keytab"
@@ -75,6 +76,10 @@ type testKDC struct {
 	keys     *keytab.Keytab
 	life     time.Duration
 	requests int
+	// unversioned leaves the version of the client's key out of replies.
+	unversioned bool
+	// referrals lists for each request whether it has allowed a referral.
+	referrals []bool
 }
 
 func startKDC(t *testing.T) *testKDC {
@@ -146,6 +151,10 @@ func (k *testKDC) answer(request []byte) ([]byte, error) {
 		}
 		body, key = tgs.ReqBody, proof.Ticket.DecryptedEncPart.Key
 		kind, usage = msgtype.KRB_TGS_REP, keyusage.TGS_REP_ENCPART_SESSION_KEY
+	}
+	k.referrals = append(k.referrals, types.IsFlagSet(&body.KDCOptions, flags.Canonicalize))
+	if k.unversioned {
+		version = 0
 	}
 	_, serverVersion, err := k.keys.GetEncryptionKey(body.SName, "HOME", 0, aes256)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/types"
@@ -27,6 +28,7 @@ type Login struct {
 type key struct {
 	types.EncryptionKey
 	version uint32
+	written time.Time
 }
 
 // keys reads the keytab, and returns the principal's keys in a realm, newest first. An empty realm
@@ -48,7 +50,7 @@ func (l Login) keys(realm string) ([]key, error) {
 	var keys []key
 	for _, e := range slices.Backward(file.Entries) {
 		if slices.EqualFunc(e.Principal.Components, name.NameString, strings.EqualFold) && (realm == "" || strings.EqualFold(realm, e.Principal.Realm)) {
-			keys = append(keys, key{e.Key, e.KVNO})
+			keys = append(keys, key{e.Key, e.KVNO, e.Timestamp})
 		}
 	}
 	if len(keys) == 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/client"
 	krb5 "github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/iana/flags"
 	"github.com/jcmturner/gokrb5/v8/iana/nametype"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
@@ -136,16 +137,12 @@ func (l Login) fromKeytab(conf *krb5.Config) (*client.Client, requester, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	logIn := func(version int) (*client.Client, messages.ASRep, error) {
-		// Active Directory doesn't support FAST negotiation, and Java doesn't use it.
-		cl := client.NewWithKeytab(name.PrincipalNameString(), realm, keytabOf(name, realm, version, keys...), conf, client.DisablePAFXFAST(true))
-		reply, err := cl.ASExchange(realm, req, 0)
-		return cl, reply, err
-	}
-	cl, reply, err := logIn(int(keys[0].version))
-	if m := otherVersion.FindStringSubmatch(fmt.Sprint(err)); m != nil {
-		version, _ := strconv.Atoi(m[1])
-		cl, reply, err = logIn(version)
+	// canonicalize is only for the service. gokrb5 refuses a reply with another name of the client.
+	types.UnsetFlag(&req.ReqBody.KDCOptions, flags.Canonicalize)
+	cl, reply, err := exchangeKeys(conf, req, keys)
+	// The versions of a principal that was created again begin at 1.
+	if last := slices.MaxFunc(keys, func(a, b key) int { return a.written.Compare(b.written) }); err != nil && last.version != keys[0].version {
+		cl, reply, err = exchangeKeys(conf, req, preferring(last.version, keys))
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("log in at the KDC: %w; check the KDC's address, the clocks, and that %s has the current key of %s", err, l.Keytab, l.Principal)
@@ -160,6 +157,37 @@ func (l Login) fromKeytab(conf *krb5.Config) (*client.Client, requester, error) 
 		}
 		return t, err
 	}, nil
+}
+
+// exchangeKeys logs in with the first key of the type that the KDC chooses. If the KDC names a
+// version that the keys have, it uses that one.
+func exchangeKeys(conf *krb5.Config, req messages.ASReq, keys []key) (*client.Client, messages.ASRep, error) {
+	name, realm := req.ReqBody.CName, req.ReqBody.Realm
+	logIn := func(version uint32) (*client.Client, messages.ASRep, error) {
+		// Active Directory doesn't support FAST negotiation, and Java doesn't use it.
+		cl := client.NewWithKeytab(name.PrincipalNameString(), realm, keytabOf(name, realm, int(version), preferring(version, keys)...), conf, client.DisablePAFXFAST(true))
+		reply, err := cl.ASExchange(realm, req, 0)
+		return cl, reply, err
+	}
+	cl, reply, err := logIn(keys[0].version)
+	if m := otherVersion.FindStringSubmatch(fmt.Sprint(err)); m != nil {
+		version, _ := strconv.ParseUint(m[1], 10, 32)
+		return logIn(uint32(version))
+	}
+	return cl, reply, err
+}
+
+// preferring returns the keys with those of one version at the front.
+func preferring(version uint32, keys []key) []key {
+	var front, back []key
+	for _, k := range keys {
+		if k.version == version {
+			front = append(front, k)
+		} else {
+			back = append(back, k)
+		}
+	}
+	return append(front, back...)
 }
 
 // serviceTicket exchanges the result of a login for the ticket of a service in a realm.
