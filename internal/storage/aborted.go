@@ -68,17 +68,18 @@ func (c *checkedRanges) add(n offsetRange) {
 }
 
 // checkAborted makes sure that the transaction indexes list every aborted transaction with a batch
-// in [from, to). It reads the current segments. Those that compaction has replaced were checked
-// before that. The caller must not hold the log's locks.
+// in [from, to), below the last stable offset. It reads the current segments. Those that compaction
+// has replaced were checked before that. The caller must not hold the log's locks.
 func (l *Log) checkAborted(from, to kafka.Offset) error {
-	if to = min(to, l.checkedTxns.inherited); from >= to {
+	stable := l.LastStableOffset(l.checkedTxns.inherited)
+	if to = min(to, stable); from >= to {
 		return nil
 	}
 	if from = l.checkedTxns.skip(from); from >= to {
 		return nil
 	}
 	cuts, v := l.cuts.Load(), l.view.Load()
-	end, wrong, err := l.compareMarkers(v, from, to)
+	end, wrong, err := l.compareMarkers(v, from, to, stable)
 	if isNotExist(err) && l.view.Load() != v {
 		return l.checkAborted(from, to) // a segment was removed in the meantime
 	}
@@ -102,8 +103,8 @@ func (l *Log) checkAborted(from, to kafka.Offset) error {
 
 // compareMarkers compares the transaction indexes with the markers of the transactions that have a
 // batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
-// differs.
-func (l *Log) compareMarkers(v *view, from, to kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
+// differs. The transaction that begins at stable may have no marker.
+func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
 	r := l.batchesIn(v, from)
 	defer r.close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
@@ -125,7 +126,7 @@ func (l *Log) compareMarkers(v *view, from, to kafka.Offset) (end kafka.Offset, 
 		}
 		// The next call reads everything from end on again. With long transactions, stopping at to
 		// would read them once for each fetch.
-		if end >= to && end-from >= b.BaseOffset()-end {
+		if end >= stable || end >= to && end-from >= b.BaseOffset()-end {
 			return end, wrong, nil
 		}
 		if !b.Transactional() {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -214,16 +215,7 @@ func TestAbortedRecordsBelowLogStart(t *testing.T) {
 // The check of the transaction indexes reads a range of the log once, and nothing at the start.
 func TestTransactionIndexIsCheckedOnce(t *testing.T) {
 	w := stoppedWorld(t, 0, false, true)
-	reads := func(f func()) (n int) {
-		w.fsys.SetFault(func(op vfs.Op) error {
-			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, logSuffix) {
-				n++
-			}
-			return nil
-		})
-		f()
-		return n
-	}
+	reads := func(f func()) int { return segmentReads(w.fsys, f) }
 	if n := reads(func() { must(t, w.open()) }); n > 0 {
 		t.Errorf("the start reads the segments %d times", n)
 	}
@@ -252,5 +244,168 @@ func TestRetentionWithShortTimeIndex(t *testing.T) {
 		if deleted, err := l.DeleteOldSegments(time.UnixMilli(900_000)); err != nil || len(deleted) > 0 {
 			t.Errorf("%d entries: deleted %v, %v", entries, deleted, err)
 		}
+	}
+}
+
+// TestWorkAfterDerivedFilesAreLost goes on after each loss without reading the log first. So
+// appends, truncations, retention and compaction meet indexes that nobody has checked.
+func TestWorkAfterDerivedFilesAreLost(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(few(60, 8)) {
+		w := newCleanWorld(t, seed+2_000_000)
+		must(t, w.open())
+		var lost []string
+		for i := range 300 {
+			w.release() // a rebuilt index omits the transactions that compaction has removed
+			err := w.step()
+			if err == nil && i%40 == 39 {
+				lost, err = w.restartWithLosses(t)
+			}
+			if err == nil && i == 299 {
+				err = w.verify(false)
+			}
+			if err != nil {
+				t.Fatalf("seed %d, step %d, after %q: %v", seed, i, lost, err)
+			}
+		}
+	}
+}
+
+// restartWithLosses stops the node, loses files of some kinds, and starts it again.
+func (w *cleanWorld) restartWithLosses(t *testing.T) (lost []string, err error) {
+	w.release()
+	if w.rng.IntN(2) == 0 {
+		err = w.dir.Abandon()
+	} else {
+		err = w.dir.Close(1)
+	}
+	if err != nil {
+		return nil, err
+	}
+	kinds := w.rng.IntN(1 << len(derivedFiles))
+	for _, dir := range []string{"data/d", w.log.Path()} {
+		files := contents(t, w.fsys, dir)
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			i := slices.IndexFunc(derivedFiles, func(k derivedFile) bool { return strings.HasSuffix(name, k.suffix) })
+			if i < 0 || kinds&(1<<i) == 0 || w.rng.IntN(4) == 0 {
+				continue
+			}
+			loss := losses[w.rng.IntN(len(losses))]
+			lost = append(lost, strings.TrimLeft(name, "0")+" "+loss.name)
+			must(t, w.fsys.Remove(dir+"/"+name))
+			if b := loss.left(derivedFiles[i], files[name]); b != nil {
+				put(t, w.fsys, dir+"/"+name, b)
+			}
+		}
+	}
+	if err := w.open(); err != nil {
+		return lost, err
+	}
+	w.start = min(w.start, w.log.StartOffset())
+	w.learn()
+	return lost, nil
+}
+
+// segmentReads returns how often f reads from segments.
+func segmentReads(fsys *vfs.Mem, f func()) (n int) {
+	fsys.SetFault(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, logSuffix) {
+			n++
+		}
+		return nil
+	})
+	defer fsys.SetFault(nil)
+	f()
+	return n
+}
+
+// appendPages appends n batches with the timestamp ms. Each header needs a read of its own.
+func appendPages(t *testing.T, l *Log, n int, ms int64) {
+	for range n {
+		appendBatch(t, l, recordtest.Batch(t, recordtest.Plain(), ms, strings.Repeat("v", 5000)), record.Client, ms)
+	}
+}
+
+// A transaction that is still open has no marker. A fetch must not search the whole log for one.
+func TestCheckStopsAtOpenTransaction(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	appendPages(t, l, 1, 1000)
+	for _, id := range []kafka.ProducerID{8, 9} {
+		o := recordtest.Sequenced(id, 0)
+		o.ProducerEpoch, o.Transactional = 0, true
+		appendBatch(t, l, recordtest.Batch(t, o, 1000, "v"), record.Client, 1000)
+	}
+	for ms := range int64(300) {
+		if appendPages(t, l, 1, 1000+ms); ms == 5 {
+			appendBatch(t, l, record.MarkerBatch(0, 0, 1000, 8, 0, record.Marker{Type: record.Abort}), record.Coordinator, 1000)
+		}
+	}
+	must(t, d.Close(1))
+	_, l, _ = reopen(t, fsys, DefaultConfig())
+	n := segmentReads(fsys, func() {
+		s, err := l.Read(0, 1<<20, true, l.LastStableOffset(l.EndOffset()))
+		must(t, err)
+		defer s.Release()
+		if got, err := l.AbortedTxns(nil, &s); err != nil || !slices.Equal(got, []AbortedTxn{{8, 1}}) {
+			t.Error(got, err)
+		}
+	})
+	if n > 50 {
+		t.Errorf("%d reads", n)
+	}
+}
+
+// If timestamps don't rise, the last entry of the time index is far from the segment's end. Fetches
+// and appends must not wait until all of that is read, but retention must know what is there.
+func TestTimeIndexThatEndsEarly(t *testing.T) {
+	for _, cut := range []bool{false, true} {
+		fsys, c := vfs.NewMem(), DefaultConfig()
+		c.RetentionTime = time.Minute
+		d, l := faultLog(t, fsys, c)
+		appendPages(t, l, 150, 1000)
+		if cut {
+			appendPages(t, l, 1, 900_000)
+		}
+		appendPages(t, l, 150, 1000)
+		must(t, d.Close(1))
+		edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix), func(b []byte) []byte { return b[:timeEntrySize] })
+		_, l, _ = reopen(t, fsys, c)
+		if n := segmentReads(fsys, func() { appendPages(t, l, 1, 1000) }); n > 50 {
+			t.Errorf("the first append takes %d reads", n)
+		}
+		l.SetHighWatermark(l.EndOffset())
+		locked := 0
+		fsys.SetFault(func(op vfs.Op) error {
+			if l.mu.TryLock() {
+				l.mu.Unlock()
+			} else if op.Kind == vfs.OpRead {
+				locked++
+			}
+			return nil
+		})
+		if deleted, err := l.DeleteOldSegments(time.UnixMilli(900_000)); err != nil || len(deleted) == 0 != cut || locked > 50 {
+			t.Errorf("cut %v: deleted %v, %v; appends wait for %d reads", cut, deleted, err, locked)
+		}
+	}
+}
+
+// An offset index has lost most of its entries. Otherwise each fetch would read all headers since.
+func TestShortOffsetIndexIsRebuilt(t *testing.T) {
+	fsys, name := vfs.NewMem(), "d/f-0/"+segmentName(0, indexSuffix)
+	d, l := faultLog(t, fsys, DefaultConfig())
+	for ms := range int64(1000) {
+		appendPages(t, l, 1, 1000+ms)
+	}
+	must(t, d.Close(1))
+	edit(t, fsys, name, func(b []byte) []byte { return b[:offsetEntrySize] })
+	_, l, _ = reopen(t, fsys, DefaultConfig())
+	read := func() {
+		s, err := l.Read(990, 1, true, 1000)
+		must(t, err)
+		s.Release()
+	}
+	if read(); segmentReads(fsys, read) > 10 {
+		t.Error("a fetch reads the headers of many batches")
 	}
 }

@@ -26,6 +26,7 @@ type DeletedSegment struct {
 // oldest segment first. Each rename is made durable before the next one; otherwise a power failure
 // could leave a gap in the log.
 func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
+	l.learnAges(now)
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	old, deleted, err := l.detachOldSegments(now)
@@ -40,6 +41,23 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 		return deleted, l.fail(rerr)
 	}
 	return deleted, err
+}
+
+// learnAges reads the timestamps that retention.ms needs, before appends are blocked. After a start
+// that can take long. detachOldSegments meets the same errors, and handles them.
+func (l *Log) learnAges(now time.Time) {
+	c := l.config.Load()
+	if !c.Delete || c.RetentionTime < 0 || l.Err() != nil || l.isClosed() {
+		return
+	}
+	for _, s := range l.view.Load().segments {
+		if s.size() == 0 || s.next() > l.hw.Load() {
+			return
+		}
+		if t, err := l.largestTimestamp(s); err != nil || Millis(now.UnixMilli()-t) <= c.RetentionTime {
+			return
+		}
+	}
 }
 
 // detachOldSegments removes the segments to be deleted from the list.

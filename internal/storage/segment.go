@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -81,6 +82,9 @@ type indexes struct {
 
 	lastOffsetEntry offsetEntry
 	lastTimeEntry   timeEntry
+	// timesUnchecked is the position from which batches may have a timestamp above maxTimestamp, if
+	// the time index has lost entries. It is 0 if there is no such doubt.
+	timesUnchecked int64
 
 	repaired bool // rebuilt because of a bad entry; another one means that the log is corrupt
 }
@@ -193,41 +197,87 @@ func (l *Log) loadIndexesLocked(s *segment, idx *indexes) error {
 	return l.loadTxnIndexLocked(s, idx)
 }
 
-// maxUnindexed is how many bytes beyond index.interval.bytes a segment may have without any entry
-// in its offset index. Older versions of Kafka wrote one entry for a whole fetch. The value is a
-// guess.
-const maxUnindexed = 4 << 20
+const (
+	// maxUnindexed is how many bytes beyond index.interval.bytes may follow the last entry of an
+	// offset index. Older versions of Kafka wrote one entry for a whole fetch. It is a guess.
+	maxUnindexed = 4 << 20
+	// timesWindow is how many bytes beyond index.interval.bytes are checked after the last entry of
+	// a time index when it is loaded. The value is a guess.
+	timesWindow = 64 << 10
+)
 
-// checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. Retention
-// would otherwise take the segment for older than it is. It reads the batch headers from the last
-// entry of the time index on, which is usually near the end. Damaged batches prove nothing.
+// checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. It reads the
+// batch headers from the last entry of the time index on, which is usually near the end. If it
+// isn't, the rest is left to checkTimes, because fetches and appends are waiting.
 func (l *Log) checkIndexEndsLocked(s *segment, idx *indexes) error {
 	from, err := idx.offsetFloor(s.base, idx.maxTimestampOffset)
 	if err != nil {
 		return err
 	}
+	interval, tail := int64(l.config.Load().IndexIntervalBytes), int64(idx.lastOffsetEntry.position)
+	var short error
+	err = eachHeader(s, int64(from.position), func(h record.Batch, pos int64, intact func() bool) bool {
+		if (h.MaxTimestamp() > idx.maxTimestamp || pos > tail+interval+maxUnindexed) && intact() {
+			short = corrupt(s.log.path(), pos, "the indexes end before this batch")
+		} else if pos < tail && pos > int64(from.position)+interval+timesWindow {
+			idx.timesUnchecked = pos
+		}
+		return short == nil && idx.timesUnchecked == 0
+	})
+	return cmp.Or(err, short)
+}
+
+// checkTimes reads the batch headers that checkIndexEndsLocked has left, and corrects the segment's
+// largest timestamp. Retention could otherwise take the segment for older than it is.
+func (l *Log) checkTimes(s *segment) error {
+	s.mu.Lock()
+	err := l.openIndexesLocked(s)
+	x, cuts := s.idx, l.cuts.Load()
+	if err != nil || x.timesUnchecked == 0 {
+		s.mu.Unlock()
+		return err
+	}
+	from, largest, at := x.timesUnchecked, x.maxTimestamp, x.maxTimestampOffset
+	s.mu.Unlock()
+	err = eachHeader(s, from, func(h record.Batch, _ int64, intact func() bool) bool {
+		if h.MaxTimestamp() > largest && intact() {
+			largest, at = h.MaxTimestamp(), h.LastOffset()
+		}
+		return true
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil || l.cuts.Load() != cuts {
+		return err
+	}
+	if x.timesUnchecked = 0; largest > x.maxTimestamp {
+		x.maxTimestamp, x.maxTimestampOffset = largest, at
+	}
+	return nil
+}
+
+// eachHeader calls visit with the batch headers of a segment from pos on, until it returns false or
+// a header is damaged. intact reads the whole batch, and reports whether its checksum is right.
+func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, intact func() bool) bool) error {
 	f, err := s.log.use()
 	if err != nil {
 		return err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, int64(from.position), s.size())
+	scan := scanHeaders(f, pos, s.size())
 	defer scan.close()
-	indexed := int64(l.config.Load().IndexIntervalBytes) + maxUnindexed
-	for {
-		h, pos, size, ok, err := scan.next()
-		if err != nil || !ok {
-			return unlessCorrupt(err)
-		}
-		if h.MaxTimestamp() <= idx.maxTimestamp && (pos <= indexed || idx.offsets.count > 0) {
-			continue
-		}
+	var size int
+	intact := func() bool {
 		b := make(record.Batch, size)
-		if err := readFull(f, b, pos); err != nil || b.Check() != nil {
-			return err
-		}
-		return corrupt(s.log.path(), pos, "the indexes end before this batch")
+		err = readFull(f, b, pos)
+		return err == nil && b.Check() == nil
 	}
+	for more := true; more && err == nil; {
+		var h record.Batch
+		h, pos, size, more, err = scan.next()
+		more = more && visit(h, pos, intact)
+	}
+	return unlessCorrupt(err)
 }
 
 func (l *Log) firstTimestampLocked(s *segment, idx *indexes) error {
@@ -545,6 +595,9 @@ func (l *Log) largestTimestamp(s *segment) (int64, error) {
 		if err := l.checkEnd(s); err != nil {
 			return 0, err
 		}
+	}
+	if err := l.checkTimes(s); err != nil {
+		return 0, err
 	}
 	s.mu.Lock()
 	err := l.openIndexesLocked(s)
