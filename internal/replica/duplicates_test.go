@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -111,13 +113,48 @@ func TestDamagedCopyOfMove(t *testing.T) {
 
 // The original is damaged after it was copied. Then the move is cancelled.
 func TestCancelledMoveOfDamagedLog(t *testing.T) {
-	m, tp := newMover(t), kafka.TopicPartition{Topic: "t"}
-	m.must(errors.Join(m.open(), m.writes(40), m.set.AlterDir(t0, tp, "/b")))
-	for range 5 {
-		m.step()
+	tp := kafka.TopicPartition{Topic: "t"}
+	// f damages the first record that follows so many large ones, unless at is negative.
+	f := func(large int, at int64, meanwhile func(m *mover), want ...string) {
+		t.Helper()
+		m := newMover(t)
+		m.config.Log.SegmentBytes = 1 << 30
+		m.must(m.open())
+		for range large {
+			m.must(appendTo(t, m.replica(0), 1, recordtest.Batch(t, recordtest.Plain(), t0.UnixMilli(), strings.Repeat("v", 900_000))).err)
+		}
+		pos := m.replica(0).Log().Size()
+		m.must(errors.Join(m.writes(20), m.set.AlterDir(t0, tp, "/b")))
+		for range large + 5 {
+			m.step()
+		}
+		if at >= 0 {
+			m.must(m.fsys.FlipBit("/a/t-0"+firstSegment, (pos+at)*8))
+		}
+		m.must(m.set.AlterDir(t0, tp, "/a"))
+		if meanwhile != nil {
+			meanwhile(m)
+		}
+		if m.finish(); !slices.Equal(m.names(), want) {
+			t.Errorf("%d large records, damage at %d: directories %q, want %q", large, at, m.names(), want)
+		}
+		if r, err := m.set.Lookup("t", 0); err == nil && r.Log().Moving() {
+			t.Error("compaction is still paused")
+		}
 	}
-	m.must(errors.Join(m.fsys.FlipBit("/a/t-0"+firstSegment, inRecord*8), m.set.AlterDir(t0, tp, "/a")))
-	if !slices.Equal(m.names(), []string{"/a/t-0", "/b/t-0-stray"}) {
-		t.Errorf("directories %q", m.names())
+	for _, at := range []int64{inOffset, inLength, inEpoch, inChecksum, inRecord} {
+		f(0, at, nil, "/a/t-0", "/b/t-0-stray")
 	}
+	f(0, -1, nil, "/a/t-0", "/b/t-0-delete")
+	f(6, inRecord, nil, "/a/t-0", "/b/t-0-stray")
+	f(6, -1, nil, "/a/t-0", "/b/t-0-delete")
+	f(6, -1, func(m *mover) { m.closeAll(); m.must(m.open()) }, "/a/t-0", "/b/t-0-stray")
+	f(6, -1, func(m *mover) { m.must(m.set.AlterDir(t0, tp, "/b")) }, "/a/t-0-delete", "/b/t-0", "/b/t-0-delete")
+	f(6, -1, func(m *mover) { remove, _ := recreation(); m.commit(remove) }, "/a/t-0-delete", "/b/t-0-delete")
+	f(6, -1, func(m *mover) { // the histories part
+		m.must(m.replica(0).Log().TruncateTo(6, t0))
+		m.values = nil
+		m.commit(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = self }))
+		m.must(m.writes(20))
+	}, "/a/t-0", "/b/t-0-delete")
 }

@@ -71,7 +71,7 @@ func (s *Set) forgetMove(r *Replica) *move {
 	r.mu.Lock()
 	m := r.move
 	r.move = nil
-	r.Log().SetMoving(false)
+	r.Log().SetMoving(len(r.cancelled) > 0)
 	r.settleDeletionsLocked()
 	r.mu.Unlock()
 	if m == nil {
@@ -94,24 +94,6 @@ func (s *Set) endMove(r *Replica, failed bool) {
 	default:
 		s.deleteDir(m.dir, m.log)
 	}
-}
-
-// cancelCheckBytes is how much of the original a cancelled move checks. Changes of the metadata
-// wait meanwhile. The value is a guess.
-const cancelCheckBytes = 256 << 20
-
-// cancelMove ends a move at an operator's request. The copy is deleted, unless the original has
-// been damaged since it was copied.
-func (s *Set) cancelMove(r *Replica) {
-	m := s.forgetMove(r)
-	if m == nil {
-		return
-	}
-	if damage := r.Log().DamageAgainst(m.log, cancelCheckBytes); damage != nil && m.dir.online() {
-		s.strand("future replica", m.dir, m.log, fmt.Errorf("the move was cancelled, but its copy may have records that the original has lost: %w", damage))
-		return
-	}
-	s.deleteDir(m.dir, m.log)
 }
 
 // abandonMove cancels a move because the log being copied is lost. The copy is kept on disk for the
@@ -139,6 +121,13 @@ func (s *Set) deleteDir(d *Dir, l *storage.Log) {
 // must not overlap, and the caller must not hold any lock.
 func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n int, _ []byte) {
 	r.mu.Lock()
+	if len(r.cancelled) > 0 {
+		r.mu.Unlock()
+		r.set.changing.Lock()
+		defer r.set.changing.Unlock()
+		r.set.checkCancelled(r)
+		return MoveMore, 0, buf
+	}
 	m, log := r.move, r.Log()
 	if m == nil || m.failed || r.role.Load().offline != nil {
 		r.mu.Unlock()

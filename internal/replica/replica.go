@@ -39,6 +39,8 @@ type Replica struct {
 	deletions ackQueue
 	// move is set while the replica is being moved to another log directory.
 	move *move
+	// cancelled are earlier moves whose copies still exist. Changing it also needs Set.changing.
+	cancelled []*cancelledMove
 	// consumers watch the high watermark, followers the log end offset.
 	consumers watchList
 	followers watchList

@@ -488,6 +488,7 @@ func (s *Set) removeReplica(r *Replica) {
 func (s *Set) deleteLog(r *Replica, why error) {
 	r.stop(why)
 	s.endMove(r, false)
+	s.deleteCancelled(r)
 	s.deleteDir(s.dirOf(r.Log()), r.Log())
 }
 

@@ -23,15 +23,23 @@ func (l *Log) Holds(other *Log) (bool, error) {
 	return err == nil && c.lacks == nil && (c.next > start || other.Size() == 0), err
 }
 
-// DamageAgainst returns the first damage in l at a batch of which other has different bytes, or
-// nil. It compares about limit bytes from the start, and stops where the logs have different
-// batches.
-func (l *Log) DamageAgainst(other *Log, limit int64) error {
-	c, _ := l.compare(other, l.StartOffset(), l.EndOffset(), limit) // a disk error fails its log
-	if unlessCorrupt(c.lacks) == nil {
-		return cmp.Or(c.lacks, l.Err())
+// CheckAgainstCopy checks that l still has the batches of a copy that CopyFrom has made, as far as
+// the two have the same history. It compares a few megabytes from the offset from on, and returns
+// where the next call goes on. An error says why the copy may have records that l has lost. l must
+// not be compacted between the calls.
+func (l *Log) CheckAgainstCopy(copied *Log, from kafka.Offset) (next kafka.Offset, done bool, err error) {
+	l.mu.Lock() // waits for a running truncation
+	cuts, end := l.cuts.Load()+copied.cuts.Load(), min(l.EndOffset(), copied.EndOffset())
+	if epochs := copied.Epochs(); len(epochs) > 0 {
+		end = min(end, commonEnd(epochs, end, l.Epochs(), end))
 	}
-	return nil
+	l.mu.Unlock()
+	from = max(from, l.StartOffset())
+	c, err := l.compare(copied, from, end, checkBytes)
+	if l.cuts.Load()+copied.cuts.Load() != cuts || l.StartOffset() > from {
+		return from, false, nil // the comparison ran during a truncation or a deletion
+	}
+	return c.next, c.done, cmp.Or(err, c.lacks, l.Err())
 }
 
 // comparison is the result of compare.

@@ -753,7 +753,7 @@ func comparePartitions(a, b kafka.TopicPartition) int {
 // returning the new name for RemovePartition. unique becomes part of the name, as 32 hexadecimal
 // digits.
 func (d *Dir) Delete(l *Log, unique [16]byte) (name string, err error) {
-	return d.retire(l, renamedDir(l.partition, unique, deleteDirSuffix))
+	return d.retire(l, renamedDir(l.partition, unique, deleteDirSuffix), true)
 }
 
 // Strand syncs and closes a log that isn't in the metadata, and renames its directory to …-stray.
@@ -761,11 +761,17 @@ func (d *Dir) Strand(l *Log, unique [16]byte) (name string, err error) {
 	if err := l.Close(); err != nil {
 		return "", err
 	}
-	return d.retire(l, renamedDir(l.partition, unique, strayDirSuffix))
+	return d.retire(l, renamedDir(l.partition, unique, strayDirSuffix), true)
 }
 
-// retire removes a log from the directory's list and renames its directory.
-func (d *Dir) retire(l *Log, name string) (string, error) {
+// StrandOpen is like Strand, but the log stays open. The caller must close or delete it.
+func (d *Dir) StrandOpen(l *Log, unique [16]byte) (name string, err error) {
+	return d.retire(l, renamedDir(l.partition, unique, strayDirSuffix), false)
+}
+
+// retire removes a log from the directory's list and renames its directory. It closes the log if
+// shut is set.
+func (d *Dir) retire(l *Log, name string, shut bool) (_ string, err error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
@@ -784,8 +790,12 @@ func (d *Dir) retire(l *Log, name string) (string, error) {
 	}
 	d.markStaleLocked(l)
 	d.mu.Unlock()
-	l.path = to
-	err := l.shutLocked(ErrClosed)
+	if shut {
+		l.path = to
+		err = l.shutLocked(ErrClosed)
+	} else {
+		l.renamedLocked(to)
+	}
 	if serr := d.o.FS.SyncDir(d.path); serr != nil {
 		err = errors.Join(err, serr)
 	}
