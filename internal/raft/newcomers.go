@@ -15,30 +15,58 @@ import (
 // formatted again: two empty voters of three would elect each other and begin another history.
 //
 // An empty voter can't tell that case from a new cluster. So a candidate with an empty log, or with
-// other static voters than before its start, wants the pre-votes of all voters. A new cluster gets
-// them at once. If some voters don't answer, a majority is enough after Config.AwaitAll. An empty
-// candidate starts that wait again after each refusal, because the voter that refused has a log and
-// can win the election itself.
+// other static voters than its last leader, wants the pre-votes of all voters. A new cluster gets
+// them at once. If some voters don't answer, a majority is enough after Config.AwaitAll. Each
+// refusal starts that wait again, because the voter that refused has a longer log and can win the
+// election itself.
 //
 // This only makes the right outcome likely. If another history begins after all, package raftloop
 // stops the nodes of the old one before they lose anything.
 
-// noteOldVoters compares the static voters with those in quorum-state.
-func (r *Raft) noteOldVoters(e Election) {
-	if r.KRaftVersion() > 0 || len(e.Voters) == 0 {
+// refusedWaits is for how many times Config.AwaitAll a candidate with a log yields to refusals. A
+// voter that is catching up refuses it forever, and can't win itself. The value is a guess.
+const refusedWaits = 4
+
+// noteOldVoters compares the static voters with those of the log's last leader, and with those in
+// quorum-state.
+func (r *Raft) noteOldVoters(control []ControlAt, e Election) {
+	if r.KRaftVersion() > 0 {
 		return
 	}
-	r.otherVoters = count(r.Voters(), e.Voters) != r.Voters().Len() || len(e.Voters) != r.Voters().Len()
-	if r.otherVoters && slices.Equal(e.Voters, []kafka.BrokerID{r.cfg.ID}) {
+	for _, c := range control {
+		if l, ok := c.Record.(LeaderChange); ok {
+			r.otherVoters = !r.isVoterSet(l.voterIDs())
+		}
+	}
+	if len(e.Voters) == 0 || r.isVoterSet(e.Voters) {
+		return
+	}
+	r.otherVoters = true
+	if slices.Equal(e.Voters, []kafka.BrokerID{r.cfg.ID}) {
 		r.floor = r.log.end // the only voter commits whatever it has on disk
 	}
 }
 
+// isVoterSet reports whether ids are exactly the voters.
+func (r *Raft) isVoterSet(ids []kafka.BrokerID) bool {
+	return len(ids) == r.Voters().Len() && count(r.Voters(), ids) == len(ids)
+}
+
+func (l LeaderChange) voterIDs() (ids []kafka.BrokerID) {
+	for _, v := range l.Voters {
+		ids = append(ids, v.ID)
+	}
+	return ids
+}
+
 // awaitsAll reports whether a replica with the pre-votes of a majority must wait for the others.
 func (r *Raft) awaitsAll(now time.Time) bool {
-	doubtful := r.log.end == 0 || r.otherVoters && r.leaderCommitted == 0
+	doubtful := r.log.end == 0 || r.otherVoters && r.KRaftVersion() == 0
 	if !doubtful || r.cfg.AwaitAll == 0 || count(r.Voters(), r.granted) == r.Voters().Len() {
 		return false
+	}
+	if r.awaitAllSince.IsZero() {
+		r.awaitAllSince = now
 	}
 	if r.awaitAllUntil.IsZero() {
 		r.awaitAllUntil = now.Add(r.cfg.AwaitAll)
@@ -51,9 +79,10 @@ func (r *Raft) awaitsAll(now time.Time) bool {
 	return true
 }
 
-// noteRefusal makes an empty candidate wait again after a voter has refused it.
-func (r *Raft) noteRefusal(p *kmsg.VoteResponseTopicPartition) {
-	if r.log.end == 0 && !p.VoteGranted && (p.ErrorCode == 0 || p.ErrorCode == kerr.FencedLeaderEpoch.Code) {
+// noteRefusal makes a candidate wait again after a voter has refused it.
+func (r *Raft) noteRefusal(now time.Time, p *kmsg.VoteResponseTopicPartition) {
+	yields := r.log.end == 0 || now.Before(r.awaitAllSince.Add(refusedWaits*r.cfg.AwaitAll))
+	if yields && !p.VoteGranted && (p.ErrorCode == 0 || p.ErrorCode == kerr.FencedLeaderEpoch.Code) {
 		r.awaitAllUntil = time.Time{}
 	}
 }

@@ -147,10 +147,11 @@ type Raft struct {
 	saveCommitted bool
 	saveAt        time.Time
 
-	// otherVoters is set if the static voters were different before the start. awaitAllUntil ends
-	// the wait for all pre-votes, and is zero before it begins.
-	otherVoters   bool
-	awaitAllUntil time.Time
+	// otherVoters is set if the last leader had other static voters than this replica. The first
+	// wait for all pre-votes since then began at awaitAllSince, and the present one ends at
+	// awaitAllUntil. Both are zero before their wait begins.
+	otherVoters                  bool
+	awaitAllSince, awaitAllUntil time.Time
 
 	// catchUp is set while this replica may not vote, because it has lost a part of its state.
 	catchUp *catchUp
@@ -217,7 +218,7 @@ func New(now time.Time, cfg Config, log LogState, election Election) *Raft {
 	}
 	r.persisted, r.floor, r.joined = election, election.Committed, election.Joined
 	r.saveAt = now.Add(cfg.SaveCommitted)
-	r.noteOldVoters(election)
+	r.noteOldVoters(log.Control, election)
 	switch {
 	case !cfg.CanVote:
 	case r.onlyVoter() && (r.KRaftVersion() == 0 || !election.CatchingUp):

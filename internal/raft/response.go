@@ -157,7 +157,7 @@ func (r *Raft) voteAnswered(now time.Time, n Node, q *kmsg.VoteRequest, m *kmsg.
 		return false
 	}
 	p := &m.Topics[0].Partitions[0]
-	r.noteRefusal(p)
+	r.noteRefusal(now, p)
 	var endpoints []Endpoint
 	for _, e := range m.NodeEndpoints {
 		if e.NodeID == p.LeaderID {
@@ -337,6 +337,7 @@ func (r *Raft) fetchAnswered(now time.Time, n Node, q *kmsg.FetchRequest, m *kms
 		}
 		r.catchUpFetched(now, p.HighWatermark, len(p.RecordBatches) == 0)
 	}
+	r.awaitAllSince, r.awaitAllUntil = time.Time{}, time.Time{}
 	// The request may have reached the leader through a bootstrap server.
 	r.fetched, r.unreachable, r.retries = true, false, 0
 	r.fetchAt = now.Add(r.cfg.FetchTimeout)
@@ -359,7 +360,7 @@ func (r *Raft) compareVoters(l LeaderChange) {
 	}
 	slices.Sort(own)
 	slices.Sort(leaders)
-	if !slices.Equal(own, leaders) {
+	if r.otherVoters = !slices.Equal(own, leaders); r.otherVoters {
 		r.note(true, "controller.quorum.voters differs from the leader's; write the same line on all nodes, or two leaders may be elected",
 			"voters", own, "leader", l.Leader, "leadersVoters", leaders)
 	}

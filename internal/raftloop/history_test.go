@@ -23,6 +23,7 @@ type site struct {
 	now    time.Time
 	rand   *rand.Rand
 	voters int
+	lost   int // a node that starts as if it had lost records
 	nodes  [10]siteNode
 	queue  []func()
 }
@@ -70,6 +71,7 @@ func (s *site) start(ids ...int) {
 		r, err := OpenReplica(Options{
 			NodeID: kafka.BrokerID(id), FS: n.disk, MetadataLogDir: "data", Controller: id <= s.voters, ControllerListener: "C", Rand: s.rand, ProposesWhenActive: true,
 			Endpoints: []raft.Endpoint{{Listener: "C", Host: "h", Port: uint16(id)}}, QuorumVoters: staticVoters(s.voters), MetadataMaxRetentionBytes: 1,
+			Lost:    func() bool { return id == s.lost },
 			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return OpenFileLog(n.disk, dir) },
 		}, s.now, func(m raft.Send) { s.queue = append(s.queue, func() { s.pass(n, r, m) }) })
 		must(s.t, err)
@@ -249,6 +251,61 @@ func TestEmptyVotersJoin(t *testing.T) {
 	f(3, 1, 3)
 }
 
+// TestMoreVotersOneDead lengthens the list of voters while one old voter is behind and another stays
+// away. The one that is behind has a majority with the empty ones, and must not use it.
+func TestMoreVotersOneDead(t *testing.T) {
+	f := func(after int, late time.Duration, restarts bool) {
+		t.Run(fmt.Sprint(after, late, restarts), func(t *testing.T) {
+			s := newSite(t, 3, 1)
+			s.start(1, 2, 3)
+			s.create(3)
+			s.kill(1)
+			want := s.create(3)
+			s.kill(2, 3)
+			s.voters = after
+			s.start(append(span(4, after), 1)...)
+			if s.run(late); restarts { // its quorum-state has the new voters by now
+				s.kill(1)
+				s.start(1)
+				s.run(time.Second)
+			}
+			s.start(2)
+			s.create(1)
+			s.run(2 * time.Second)
+			s.have(want, append(span(4, after), 1, 2)...)
+		})
+	}
+	f(5, 0, false)
+	f(5, 4*time.Second, false)
+	f(7, 2*time.Second, false)
+	f(5, 3*time.Second, true)
+}
+
+// TestMoreVotersOneByOne adds two voters to a running one, and then restarts that with the new
+// list. It has committed its last record alone.
+func TestMoreVotersOneByOne(t *testing.T) {
+	s := newSite(t, 1, 1)
+	s.start(1)
+	s.create(3)
+	s.voters = 3
+	s.start(2, 3)
+	s.run(10 * time.Second)
+	old := &s.nodes[1]
+	s.have(old.seen, 2, 3)
+	s.do(old, old.r, func() error {
+		_, err := old.r.Propose(s.now, old.r.Status().Epoch, [][]byte{{1}})
+		return errors.Join(err, old.r.Step(s.now.Add(time.Second), raft.Tick{}))
+	})
+	want := old.seen
+	s.queue = nil
+	s.kill(1)
+	s.run(4 * time.Second)
+	s.start(1)
+	s.create(1)
+	s.run(2 * time.Second)
+	s.have(want, 1, 2, 3)
+}
+
 // TestNewQuorumStarts checks how long a new quorum of three waits for its first leader.
 func TestNewQuorumStarts(t *testing.T) {
 	f := func(running int, limit time.Duration) {
@@ -351,4 +408,18 @@ func TestSameHistory(t *testing.T) {
 	if s.nodes[9].r.log.StartOffset() == 0 {
 		t.Error("the broker has fetched no snapshot")
 	}
+}
+
+// TestMoreVotersOneCatchingUp has a voter that refuses every candidate. The others must not wait for
+// it forever.
+func TestMoreVotersOneCatchingUp(t *testing.T) {
+	s := newSite(t, 3, 1)
+	s.start(1, 2, 3)
+	want := s.create(3)
+	s.kill(1, 2, 3)
+	s.voters, s.lost = 5, 3
+	s.start(span(1, 5)...)
+	s.run(20 * time.Second)
+	s.create(1)
+	s.have(want, span(1, 5)...)
 }
