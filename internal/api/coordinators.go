@@ -19,7 +19,7 @@ type Shards[S coordinator.Shard] interface {
 	// or a transactional ID.
 	Partition(name string) int32
 	// Led returns the partitions whose shards are on this broker, in ascending order, including
-	// those still loading.
+	// those still loading, but not those whose log could not be read.
 	Led() []int32
 	// Do runs op on a partition's shard. It calls done exactly once, with the response or an error:
 	// NOT_COORDINATOR if the shard isn't on this broker, COORDINATOR_LOAD_IN_PROGRESS, or the error

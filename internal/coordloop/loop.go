@@ -68,13 +68,16 @@ func (l *Loop[S]) partitions(t *metadata.Topic) int32 {
 }
 
 // Led returns the partitions whose shard is on this broker, in ascending order. This includes
-// shards that are still being loaded.
+// shards that are still being loaded, but not those whose log could not be read: they would make
+// each list of groups or transactions fail until somebody repairs them.
 func (l *Loop[S]) Led() []int32 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	ids := make([]int32, 0, len(l.byID))
-	for id := range l.byID {
-		ids = append(ids, id)
+	for id, s := range l.byID {
+		if !s.unreadable.Load() {
+			ids = append(ids, id)
+		}
 	}
 	slices.Sort(ids)
 	return ids
@@ -162,6 +165,8 @@ type shardLoop[S coordinator.Shard] struct {
 	wake   chan struct{} // capacity 1: there are events, the high watermark has advanced, or the shard has ended
 	began  time.Time     // start of the last load
 	unread int           // number of loads begun since the log was last read to its end
+	// unreadable is set from a load that has failed until one succeeds.
+	unreadable atomic.Bool
 
 	mu     sync.Mutex
 	ended  bool
@@ -320,6 +325,7 @@ func (s *shardLoop[S]) load() error {
 		}
 	}
 	s.unread = 0
+	s.unreadable.Store(false)
 	if !s.waitForImage() {
 		return ErrEnded
 	}
@@ -363,6 +369,7 @@ func (s *shardLoop[S]) reload(events []event[S], cause error) error {
 	s.runner.End(kerr.NotCoordinator)
 	s.runner.Reset()
 	if !errors.Is(cause, ErrReload) {
+		s.unreadable.Store(true)
 		pause := min(reloadPause<<min(max(s.unread-1, 0), 10), maxReloadPause)
 		s.runner.log.Error("could not load coordinator; its clients have to wait", "error", cause, "retryIn", pause)
 		s.pause(pause)

@@ -155,6 +155,9 @@ func TestUnreadableLog(t *testing.T) {
 			<-time.After(time.Minute) // uses the bubble's clock
 			synctest.Wait()
 			want(t, "damaged", ask(get("a")), "COORDINATOR_LOAD_IN_PROGRESS")
+			if len(l.Led()) > 0 {
+				t.Error("the damaged shard would fail the lists of all shards")
+			}
 		}
 		if err := w.fsys.FlipBit(file, 8*61+3); err != nil {
 			t.Fatal(err)
@@ -162,5 +165,8 @@ func TestUnreadableLog(t *testing.T) {
 		<-time.After(maxReloadPause)
 		synctest.Wait()
 		want(t, "whole again", ask(get("a")), "1")
+		if len(l.Led()) != 1 {
+			t.Error("the repaired shard is missing from lists")
+		}
 	})
 }
