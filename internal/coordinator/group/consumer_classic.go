@@ -60,8 +60,8 @@ func (g *consumerGroup) joinClassic(s *Shard, now time.Time, call coordinator.Ca
 	}
 	m.SubscribedTopicNames = distinct(subscription.Topics)
 	m.ClassicMemberMetadata = &schema.ConsumerGroupMemberMetadataValueClassicMemberMetadata{SessionTimeoutMs: req.SessionTimeoutMillis}
-	for _, p := range req.Protocols {
-		m.ClassicMemberMetadata.SupportedProtocols = append(m.ClassicMemberMetadata.SupportedProtocols, classicSupport{Name: p.Name, Metadata: p.Metadata})
+	for _, p := range (&joiner{req: req}).protocols() {
+		m.ClassicMemberMetadata.SupportedProtocols = append(m.ClassicMemberMetadata.SupportedProtocols, classicSupport{Name: p.name, Metadata: p.metadata})
 	}
 	c.m = &m
 	names := c.setSubscription()

@@ -145,3 +145,19 @@ func TestOnlyClassicMembersLeft(t *testing.T) {
 	w.SetImage(delta.Apply())
 	gets(3)
 }
+
+// A classic member that names a protocol twice must not keep others out, or prevent the downgrade.
+func TestRepeatedProtocolInConsumerGroup(t *testing.T) {
+	w := newClassicWorld(t)
+	w.withTopicT()
+	a, b := w.member("g", "a"), w.member("g", "b")
+	if err := w.consumerBeats(0); err != nil || a.joined(a.send(subscriptionToT, subscriptionToT)) != 0 {
+		t.Fatal(err)
+	}
+	if code := b.joined(b.send(subscriptionToT)); code != 0 {
+		t.Errorf("the second member got error %d", code)
+	}
+	if err := w.consumerBeats(-1); err != nil || w.Shard.consumerGroup("g") != nil {
+		t.Errorf("the group wasn't downgraded: %v", err)
+	}
+}
