@@ -251,8 +251,8 @@ func TestEmptyVotersJoin(t *testing.T) {
 	f(3, 1, 3)
 }
 
-// TestMoreVotersOneDead lengthens the list of voters while one old voter is behind and another stays
-// away. The one that is behind has a majority with the empty ones, and must not use it.
+// TestMoreVotersOneDead lengthens the list of voters while one old voter is behind and another
+// stays away. The one that is behind has a majority with the empty ones, and must not use it.
 func TestMoreVotersOneDead(t *testing.T) {
 	f := func(after int, late time.Duration, restarts bool) {
 		t.Run(fmt.Sprint(after, late, restarts), func(t *testing.T) {
@@ -410,8 +410,8 @@ func TestSameHistory(t *testing.T) {
 	}
 }
 
-// TestMoreVotersOneCatchingUp has a voter that refuses every candidate. The others must not wait for
-// it forever.
+// TestMoreVotersOneCatchingUp has a voter that refuses every candidate. The others must not wait
+// for it forever.
 func TestMoreVotersOneCatchingUp(t *testing.T) {
 	s := newSite(t, 3, 1)
 	s.start(1, 2, 3)
