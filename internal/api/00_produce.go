@@ -297,6 +297,11 @@ func (b *Broker) append(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p 
 		return c.refused(rep, p, err)
 	}
 	defer v.Release()
+	if r.ClientID == adminClientID {
+		if err := checkInternal(rep.Partition().Topic, p.Records); err != nil {
+			return explained{err}
+		}
+	}
 	for i := range v.Batches {
 		if v.Batches[i].Transactional && b.AskTransaction == nil {
 			return explained{kerr.InvalidTxnState.With("The transaction coordinator knows no transaction of this producer")}

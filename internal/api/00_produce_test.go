@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/rpc"
 )
 
@@ -146,16 +147,30 @@ func TestProduceErrors(t *testing.T) {
 		t.Errorf("records without keys: %+v", p)
 	}
 
-	// Only the admin client may write to internal topics.
-	r := w.request(produceOf(9, 1, to{3, "__consumer_offsets", 0, one}))
-	r.ClientID = "__admin_client"
-	w.Broker.Produce(r)
-	if p := answer(t, r, kmsg.NewPtrProduceResponse()).Topics[0].Partitions[0]; p.ErrorCode != 0 {
-		t.Errorf("the admin: %+v", p)
+	// Only the admin client may write to internal topics, and only what their coordinator can load.
+	admin := func(key, value []byte, want int16) {
+		t.Helper()
+		b := record.NewBuilder(record.DefaultBatchOptions(0))
+		b.Append(start.UnixMilli(), key, value)
+		batch, err := b.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := w.request(produceOf(9, 1, to{3, "__consumer_offsets", 0, batch}))
+		r.ClientID = "__admin_client"
+		w.Broker.Produce(r)
+		if p := answer(t, r, kmsg.NewPtrProduceResponse()).Topics[0].Partitions[0]; p.ErrorCode != want {
+			t.Errorf("the admin writes %q and %q: %+v", key, value, p)
+		}
 	}
+	const groupKey = "\x00\x02\x00\x01g"
+	admin([]byte(groupKey), nil, 0)
+	admin([]byte("unknown"), []byte("x"), 0)
+	admin([]byte(groupKey), []byte("x"), kerr.InvalidRecord.Code)
+	admin(nil, []byte("x"), kerr.InvalidRecord.Code)
 
 	// A malformed body closes the connection.
-	r = w.request(produceOf(9, 1, ok))
+	r := w.request(produceOf(9, 1, ok))
 	r.Body = r.Body[:len(r.Body)-3]
 	if p := w.Broker.Produce(r); p != nil || r.Response.Fail == nil {
 		t.Error("a truncated body was answered")

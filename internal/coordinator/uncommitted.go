@@ -25,6 +25,10 @@ type Uncommitted[K comparable, V any] struct {
 	// on belong to the running operation, so their end isn't known yet.
 	first, open int
 	byKey       map[K]chain
+	// inexact is set while a change beyond Limit isn't committed. inexactEnd is the end of the last
+	// one, or -1 while its operation is running.
+	inexact    bool
+	inexactEnd kafka.Offset
 }
 
 // UsualLimit is a Limit that a healthy partition hardly ever reaches. The value is a guess.
@@ -50,7 +54,10 @@ func (u *Uncommitted[K, V]) Replace(key K, old V) {
 			u.byKey = map[K]chain{}
 		}
 		c.oldest = number
-	case c.length == u.Limit || c.newest-u.dropped >= u.open: // an operation needs only one
+	case c.newest-u.dropped >= u.open: // an operation needs only one
+		return
+	case c.length == u.Limit:
+		u.inexact, u.inexactEnd = true, -1
 		return
 	default:
 		u.changes[c.newest-u.dropped].next = number
@@ -64,10 +71,14 @@ func (u *Uncommitted[K, V]) Appended(end kafka.Offset) {
 	for ; u.open < len(u.changes); u.open++ {
 		u.changes[u.open].end = end
 	}
+	if u.inexactEnd < 0 {
+		u.inexactEnd = end
+	}
 }
 
 // Committed forgets the values that committed records have replaced.
 func (u *Uncommitted[K, V]) Committed(highWatermark kafka.Offset) {
+	u.inexact = u.inexact && (u.inexactEnd < 0 || highWatermark < u.inexactEnd)
 	for ; u.first < u.open && u.changes[u.first].end <= highWatermark; u.first++ {
 		x := &u.changes[u.first]
 		if c := u.byKey[x.key]; c.length == 1 {
@@ -80,7 +91,7 @@ func (u *Uncommitted[K, V]) Committed(highWatermark kafka.Offset) {
 		return
 	}
 	if u.first == len(u.changes) && u.first > keptChanges {
-		*u = Uncommitted[K, V]{Limit: u.Limit}
+		u.changes, u.byKey, u.first, u.open = nil, nil, 0, 0
 		return
 	}
 	n := copy(u.changes, u.changes[u.first:])
@@ -100,6 +111,9 @@ func (u *Uncommitted[K, V]) Get(key K) (committed V, changed bool) {
 	}
 	return committed, changed
 }
+
+// Exact reports whether Get is certain to return only committed values; see Limit.
+func (u *Uncommitted[K, V]) Exact() bool { return !u.inexact }
 
 // All iterates over the changed keys and their committed values, in the order of the log.
 func (u *Uncommitted[K, V]) All() iter.Seq2[K, V] {

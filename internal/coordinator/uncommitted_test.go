@@ -38,9 +38,12 @@ func TestUncommitted(t *testing.T) {
 				if !changed {
 					got = now[key]
 				}
-				if want := history[committed][key]; got < want || got > want && (u.Limit == 0 || committed == 0) {
+				if want := history[committed][key]; got < want || got > want && (u.Exact() || committed == 0) {
 					t.Fatalf("seed %d: key %d has the value %d, want %d", seed, key, got, want)
 				}
+			}
+			if !u.Exact() && (u.Limit == 0 || committed == op) {
+				t.Fatalf("seed %d: not exact after operation %d", seed, op)
 			}
 			if kept := len(u.changes) - u.first; u.Limit > 0 && kept > 6*u.Limit {
 				t.Fatalf("seed %d: %d old values are kept", seed, kept)

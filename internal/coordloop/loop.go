@@ -420,9 +420,9 @@ func (s *shardLoop[S]) finish(events []event[S]) {
 // answer responds to all requests in events with err and clears events.
 func answer[S coordinator.Shard](events []event[S], err error) {
 	for i := range events {
-		if done := events[i].done; done != nil {
+		done := events[i].done
+		if events[i] = (event[S]{}); done != nil { // first, so that a panic in done can't repeat
 			done(nil, err)
 		}
 	}
-	clear(events)
 }

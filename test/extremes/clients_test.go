@@ -76,7 +76,7 @@ func (c *client) begin() {
 	}
 	c.group, c.member, c.epoch, c.session = fmt.Sprint(kind, c.r.IntN(groupsOfAKind)), "", 0, 0
 	if c.role.name != "classic" {
-		c.member = fmt.Sprint("m", c.r.IntN(1000))
+		c.member = fmt.Sprint("m", c.r.IntN(20)) // so that some clients have the same id
 	}
 	c.started = false
 	c.instance = pick[any](c.r, none{}, none{}, fmt.Sprint("i", c.r.IntN(3)))

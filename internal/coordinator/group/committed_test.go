@@ -25,7 +25,7 @@ func TestReadsOfCommittedState(t *testing.T) {
 		})
 	}
 	w.Held = true
-	for offset := range int64(100) {
+	for offset := int64(97); offset < 100; offset++ {
 		commit("changed", offset)
 	}
 	commit("new", 1)

@@ -186,7 +186,7 @@ func (s *Shard) OffsetFetch(call coordinator.Call, req *kmsg.OffsetFetchRequestG
 		}
 	}
 	topics, changed := s.committedOffsets(req.Group)
-	waits := stable && (changed || s.committed.loadedEnd > s.committed.highWatermark)
+	waits := stable && (changed || !s.committed.offsets.Exact() || s.committed.loadedEnd > s.committed.highWatermark)
 	exists := s.groupExists(req.Group)
 	if waits {
 		topics, exists = s.offsets.groups[req.Group], g != nil
