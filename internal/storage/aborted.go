@@ -27,6 +27,8 @@ import (
 type checkedRanges struct {
 	// inherited is the log end offset when the log was opened. It never changes afterwards.
 	inherited kafka.Offset
+	// replayed is the last result of openBefore, or nil. Log.flushing guards it.
+	replayed *openTxns
 
 	mu     sync.Mutex
 	ranges []offsetRange // below inherited; ascending, with gaps between them
@@ -103,7 +105,7 @@ func (l *Log) checkAborted(from, to kafka.Offset) error {
 
 // compareMarkers compares the transaction indexes with the markers of the transactions that have a
 // batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
-// differs. The transaction that begins at stable may have no marker.
+// may differ. The transaction that begins at stable may have no marker.
 func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
 	r := l.batchesIn(v, from)
 	defer r.close()
@@ -147,7 +149,13 @@ func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.
 				delete(open, id)
 			}
 			if !right {
-				wrong[r.seg] = true
+				// Entries since first may have too high a last stable offset, which ends a search.
+				for _, s := range v.segments[max(v.floor(first), 0):] {
+					if s.base > r.seg.base {
+						break
+					}
+					wrong[s] = true
+				}
 			}
 		}
 	}
@@ -201,41 +209,83 @@ func (l *Log) repairAborted(wrong map[*segment]bool) error {
 	if l.isClosed() {
 		return ErrClosed
 	}
-	if wrong[l.view.Load().active()] {
-		l.mu.Lock()
-		defer l.mu.Unlock()
+	v := l.view.Load()
+	changed, err := l.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment) bool { return wrong[s] })
+	if err == nil && wrong[v.active()] {
+		_, err = l.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
+		if err == nil {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			var more []string
+			more, err = l.rebuildAborted(l.view.Load().segments, func(s *segment) bool { return s == v.active() })
+			changed = append(changed, more...)
+		}
 	}
-	changed, err := l.rebuildAborted(l.view.Load().segments, func(s *segment) bool { return wrong[s] })
 	for _, name := range changed {
 		l.dir.note("rebuilt transaction index, because it did not match the log", "partition", l.partition, "file", name)
 	}
 	return err
 }
 
+// openTxns is a producer snapshot with only the open transactions, made from the log itself.
+type openTxns struct {
+	cuts    uint64 // Log.cuts at that time
+	base    kafka.Offset
+	entries []snapshotEntry
+}
+
+// openBefore returns the transactions that are open before segments[i]. It reads the headers of all
+// earlier batches, because a snapshot with a valid checksum can still be wrong: Kafka writes empty
+// ones after a clean shutdown if it finds none. Snapshots only stand in for records that are
+// deleted or damaged. The next call continues from the result. The caller must hold l.flushing.
+func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
+	fromSnapshot := func(s *segment) (*producers, error) {
+		entries, err := l.readSnapshot(s.base)
+		return producersFrom(entries, s.base), err
+	}
+	ps, err := fromSnapshot(segments[0])
+	if unlessCorrupt(err) != nil && !isNotExist(err) {
+		return nil, err
+	}
+	next, cuts := 0, l.cuts.Load()
+	if known := l.checkedTxns.replayed; known != nil && known.cuts == cuts {
+		if j := (&view{segments}).floor(known.base); j <= i && segments[j].base == known.base {
+			ps, next = producersFrom(known.entries, known.base), j
+		}
+	}
+	var damage error // of a segment that no snapshot has made up for yet
+	for ; next < i; next++ {
+		if _, err := l.replaySegment(ps, segments[next], 0, math.MaxInt64); unlessCorrupt(err) != nil {
+			return nil, err
+		} else if damage = cmp.Or(damage, err); damage == nil {
+			continue
+		}
+		if after, err := fromSnapshot(segments[next+1]); err == nil {
+			ps, damage = after, nil
+		}
+	}
+	if damage != nil {
+		return nil, damage
+	}
+	open := slices.DeleteFunc(ps.entries(), func(e snapshotEntry) bool { return e.txnFirstOffset < 0 })
+	l.checkedTxns.replayed = &openTxns{cuts, segments[i].base, slices.Clone(open)}
+	return ps, nil
+}
+
 // rebuildAborted rebuilds the transaction index of each wanted segment, and returns the files that
-// have changed. The producer state comes from the nearest snapshot before the segment, or else from
-// the start of the log.
+// have changed.
 func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (changed []string, err error) {
-	ps, next := newProducers(segments[0].base), 0 // ps is the state before segments[next]
 	for i, s := range segments {
 		if !want(s) {
 			continue
 		}
-		for j := i; j >= next; j-- {
-			entries, err := l.readSnapshot(segments[j].base)
-			if err == nil {
-				ps, next = producersFrom(entries, segments[j].base), j
-				break
-			}
-			if unlessCorrupt(err) != nil && !isNotExist(err) {
-				return changed, err
-			}
+		ps, err := l.openBefore(segments, i)
+		if err != nil {
+			return changed, err
 		}
-		var r replayed
-		for ; next <= i; next++ {
-			if r, err = l.replaySegment(ps, segments[next], 0, math.MaxInt64); err != nil {
-				return changed, err
-			}
+		r, err := l.replaySegment(ps, s, 0, math.MaxInt64)
+		if err != nil {
+			return changed, err
 		}
 		differs, err := l.replaceAborted(s, r.aborted)
 		if err != nil {
@@ -287,6 +337,7 @@ func (l *opening) restoreIndexes(segments []*segment) error {
 		return nil
 	}
 	_, err := l.rebuildAborted(segments, lacks)
+	l.checkedTxns.replayed = nil // recovery may still remove segments
 	n := 0
 	for _, s := range segments {
 		if err == nil && lacks(s) {

@@ -386,11 +386,10 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	if err := l.syncNamesLocked(); err != nil {
 		return false, l.fail(err)
 	}
-	if !l.listed && l.config.Load().Compact { // see neverCleaned
+	if !l.listed.Load() { // see neverCleaned
 		if err := l.dir.CheckpointRecoveryPoints(); err != nil {
 			return false, l.fail(err)
 		}
-		l.listed = true
 	}
 	// Write the old segment's buffered index entries because the process may be killed before the
 	// Flush that a roll requests.

@@ -79,6 +79,11 @@ func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) 
 		}
 		d.sums[name] = sum
 	}
+	if name == recoveryPointsName {
+		for _, l := range logs {
+			l.listed.Store(true)
+		}
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, e := range stale {

@@ -288,7 +288,9 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 	l.future = p.Kind == Future
 	o := openOptions{clean: d.clean, now: now, entries: p.entries}
 	d.mu.Lock()
-	o.recoveryPoint, l.listed = d.loaded[recoveryPointsName][p.Partition]
+	point, listed := d.loaded[recoveryPointsName][p.Partition]
+	o.recoveryPoint = point
+	l.listed.Store(listed)
 	o.startOffset = d.loaded[startOffsetsName][p.Partition]
 	o.highWatermark = d.loaded[highWatermarksName][p.Partition]
 	if cleaned, ok := d.loaded[cleanerOffsetsName][p.Partition]; ok {
@@ -309,7 +311,7 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 		}
 		return nil, r, err
 	}
-	if !l.listed && l.Segments() > 1 && (c.Compact || l.cleaned.Load() >= 0) {
+	if !listed && l.Segments() > 1 {
 		// With the recovery point 0, the next recovery would take the gaps of compaction for
 		// losses.
 		if err := l.Flush(l.EndOffset()); err != nil {
@@ -556,6 +558,7 @@ func (d *Dir) register(l *Log) error {
 func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recoveryPoint, logStart kafka.Offset, now time.Time) (*Log, Recovery, error) {
 	path := d.path + "/" + p.String()
 	l := d.newLog(p, path, c)
+	l.listed.Store(true) // it is never compacted, so it needs no line; see neverCleaned
 	if _, err := d.o.FS.Stat(path); isNotExist(err) {
 		if err := d.makeDir(l, id); err != nil {
 			return nil, Recovery{}, err

@@ -56,12 +56,17 @@ func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
 	if next, err := l.checkFile(name, from); err == nil && next == l.EndOffset() {
 		return l.fs.SyncDir(dir) // the log may have been damaged since
 	}
+	return l.saveFile(dir, name, func(w io.Writer) error { return l.copyTail(w, dir, from) })
+}
+
+// saveFile creates a file atomically and durably. It reads the file again before it names it.
+func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 	f, err := l.fs.Create(name + ".tmp")
 	if err != nil {
 		return err
 	}
 	written, read := crc32.New(castagnoli), crc32.New(castagnoli)
-	if err = l.copyTail(io.MultiWriter(io.NewOffsetWriter(f, 0), written), dir, from); err == nil {
+	if err = write(io.MultiWriter(io.NewOffsetWriter(f, 0), written)); err == nil {
 		err = f.Sync()
 	}
 	if err == nil {

@@ -18,7 +18,7 @@ import (
 // continue after that gap, or it would never fetch the missing records. Therefore the log ends
 // before the gap, and the segments after it are set aside (setAsideLocked). They are not deleted
 // because the gap may also be due to a missing file, in which case they may contain the only copy
-// of their records.
+// of their records. Without a recovery point nothing shows that a gap is new, so the log continues.
 
 // Gap is a range of offsets missing between two segments.
 type Gap struct {
@@ -117,7 +117,7 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 	var names []string
 	for i := len(segments) - 1; i >= 0; i-- {
 		s := segments[i]
-		name, err := l.asideName(s)
+		name, err := l.asideName(s.base)
 		if err == nil {
 			err = s.log.rename(name)
 		}
@@ -143,9 +143,9 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 }
 
 // asideName returns an unused file name.
-func (l *Log) asideName(s *segment) (string, error) {
+func (l *Log) asideName(base kafka.Offset) (string, error) {
 	for n := 1; ; n++ {
-		name := s.path(logSuffix) + asideSuffix
+		name := l.path + "/" + segmentName(base, logSuffix) + asideSuffix
 		if n > 1 {
 			name += fmt.Sprintf(".%d", n)
 		}

@@ -140,9 +140,6 @@ func TestGapAbove(t *testing.T) {
 		if err := d.Abandon(); err != nil {
 			t.Fatal(err)
 		}
-		if err := fsys.RemoveAll("d/" + recoveryPointsName); err != nil {
-			t.Fatal(err)
-		}
 		removeSegment(t, fsys, bases[2])
 		before := contents(t, fsys, "d/f-0")
 		var l *Log

@@ -78,8 +78,10 @@ type Log struct {
 	removals  []removal
 	closed    error
 	unsettled *unsettled // see CloseUnsynced
-	listed    bool       // the log is known to have a line in the checkpoint of the recovery points
 	future    bool       // the replica is moving into this directory
+
+	// listed is set if the log is known to have a line in the checkpoint of the recovery points.
+	listed atomic.Bool
 
 	// flushing serializes calls to Flush, so a call that had to wait often finds its work already
 	// done. Truncations hold it as well. Lock it before mu.

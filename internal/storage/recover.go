@@ -394,11 +394,20 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		if zeros && i+1 < len(segments) && s.next() == segments[i+1].base {
 			// The file was preallocated. It was truncated when the segment rolled, but a power
 			// failure undid that.
+			if err := s.cutTail(); err != nil {
+				return 0, err
+			}
 			continue
+		}
+		gone := segments[i+1:]
+		followed := slices.ContainsFunc(gone, func(s *segment) bool { return s.size() > 0 })
+		if cut > 0 && !zeros {
+			if err := l.keepTail(s, followed); err != nil {
+				return 0, err
+			}
 		}
 		l.found.TruncatedTo = s.next()
 		l.found.TruncatedBytes += cut
-		gone := segments[i+1:]
 		l.found.DroppedSegments = len(gone)
 		if hole {
 			missing := Gap{s.next(), gone[0].base - 1, s.log.path(), gone[0].log.path()}
@@ -409,7 +418,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 			l.found.note("log has a gap; ending it there and setting aside the segments after it",
 				"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.next(),
 				"segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
-		} else if slices.ContainsFunc(gone, func(s *segment) bool { return s.size() > 0 }) {
+		} else if followed {
 			// A power failure can damage a batch and preserve later ones, but so can a single bad
 			// sector. In that case the later segments are the only copy.
 			names, err := l.setAsideLocked(gone)
@@ -420,6 +429,12 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 				"end", s.next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
 		} else if len(gone) > 0 {
 			if err := l.removeSegmentsLocked(gone, l.now); err != nil {
+				return 0, err
+			}
+		}
+		// Cut last. Until then, the bad batch shows the next recovery where the log ends.
+		if cut > 0 {
+			if err := s.cutTail(); err != nil {
 				return 0, err
 			}
 		}
@@ -451,14 +466,17 @@ func (l *Log) recoverEmpty(s *segment) error {
 // cleaner. Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
 // interrupted before that, the old segments still exist as .deleted.
 //
-// A compacted log gets a line in the checkpoint of the recovery points before it first rolls. If it
-// has none, checkpoints were lost, and any of its segments may have been cleaned.
+// A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
+// checkpoints were lost, and any of its segments may have been cleaned, whatever its policy is now.
 func (l *opening) neverCleaned(s *segment, next kafka.Offset) bool {
+	if !l.listed.Load() {
+		return false
+	}
 	cleaned := l.cleaned.Load()
 	if cleaned < 0 && !l.config.Load().Compact {
 		return true
 	}
-	return l.listed && s.base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.base && o < next })
+	return s.base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.base && o < next })
 }
 
 // contiguous reports whether the segment's batches have no gaps, starting from its base offset.
@@ -500,9 +518,9 @@ func (l *Log) checkTxnIndex(s *segment) error {
 	return nil
 }
 
-// recoverSegment reads segment i, truncates it before its first bad batch, and rebuilds its
-// indexes. If possible (resume), it starts at the recovery point. It returns the number of
-// truncated bytes and whether they were all zeros from a preallocated file.
+// recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. If
+// possible (resume), it starts at the recovery point. It returns the number of bytes that the
+// caller must cut from the file, and whether they are all zeros from a preallocated file.
 //
 // A bad batch below the recovery point is an error because the data there was synced and truncating
 // it would also lose everything after it. below is set if the entire segment is below the recovery
@@ -615,17 +633,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		}
 	}
 	s.setEnd(next, good)
-	if cut = size - good; cut > 0 {
-		err := f.Truncate(good)
-		if err == nil {
-			// Without this sync, newly appended bytes could complete the bad batch after another
-			// power failure.
-			err = f.Sync()
-		}
-		if err != nil {
-			return 0, false, fmt.Errorf("truncate %s: %w", s.log.path(), err)
-		}
-	}
+	cut = size - good
 	if err := s.idx.endTimes(s.base); err != nil {
 		return 0, false, err
 	}

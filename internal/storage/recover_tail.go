@@ -1,0 +1,105 @@
+package storage
+
+// Recovery ends a segment before its first bad batch. The rest of the file is its tail. Usually the
+// tail is one write that a crash has torn. But a bad sector can damage any batch, and if the
+// recovery point is lost, the tail may be the only copy of old records.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// keepTail copies the tail of s to an .aside file, unless it is only the torn end of the log.
+// followed is set if later segments have data.
+func (l *opening) keepTail(s *segment, followed bool) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	st, err := l.fs.Stat(s.log.path())
+	if err != nil {
+		return err
+	}
+	next, from := s.end()
+	if !followed {
+		if found, err := s.batchInTail(f, st.Size()); err != nil || !found {
+			return err
+		}
+	}
+	// A full disk would take all partitions of the directory offline.
+	n := st.Size() - from
+	if _, free, err := l.fs.Space(l.path); err == nil && n > free/2 {
+		return corrupt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart", next, n, 2*n-free)
+	}
+	name, err := l.asideName(next)
+	if err != nil {
+		return err
+	}
+	err = l.saveFile(l.path, name, func(w io.Writer) error {
+		_, err := io.CopyN(w, io.NewSectionReader(f, from, n), n)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	l.found.note("kept the damaged batch and the rest of its segment", "file", name, "bytes", n)
+	return nil
+}
+
+// maxFalseHeaders limits the checksums that batchInTail computes, because records can contain
+// anything. The value is a guess.
+const maxFalseHeaders = 16
+
+// batchInTail reports whether an intact batch may follow the bad one. The bad one's length can't be
+// trusted, so it tries each position.
+func (s *segment) batchInTail(f vfs.File, size int64) (bool, error) {
+	pooled := chunks.Get().(*[]byte)
+	defer chunks.Put(pooled)
+	next, pos := s.end()
+	tried := 0
+	for pos++; pos+record.PeekHeader <= size; {
+		b := (*pooled)[:min(chunkSize, size-pos)]
+		if err := readFull(f, b, pos); err != nil {
+			return false, err
+		}
+		for ; len(b) >= record.PeekHeader; b, pos = b[1:], pos+1 {
+			if offset := int64(binary.BigEndian.Uint64(b)); offset <= next || !s.fits(offset) {
+				continue
+			}
+			if n, _, err := record.PeekSize(b); err != nil || pos+int64(n) > size {
+				continue
+			}
+			scan := scanBatches(f, pos, size)
+			batch, _, ok, err := scan.next()
+			intact := ok && batch.Check() == nil
+			scan.close()
+			if tried++; unlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
+				return true, unlessCorrupt(err)
+			}
+		}
+	}
+	return false, nil
+}
+
+// cutTail removes the tail of s from its file.
+func (s *segment) cutTail() error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	if err = f.Truncate(s.size()); err == nil {
+		// Without this sync, newly appended bytes could complete the bad batch after another power
+		// failure.
+		err = f.Sync()
+	}
+	if err != nil {
+		return fmt.Errorf("truncate %s: %w", s.log.path(), err)
+	}
+	return nil
+}
