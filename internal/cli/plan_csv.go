@@ -38,6 +38,12 @@ func lineError(path string, line int, err error) error {
 // ignoredLine matches Excel's note about the separator, and what --export prints between its rows.
 var ignoredLine = regexp.MustCompile(`^"?sep=.?"?$|^Warn: Partition \d+ from topic `)
 
+// spreadsheetError matches what a spreadsheet saves for a formula that failed, such as #REF!.
+var spreadsheetError = regexp.MustCompile(`^#([A-Z/0]+[!?]|N/?[ADV])$`)
+
+// splitThousands matches the last fields of topic,partition,offset if the offset has a comma.
+var splitThousands = regexp.MustCompile(`^\d+,\d{1,3},\d{3}$`)
+
 // parseOffsetRows parses a reset plan. groups are the values of --group.
 func parseOffsetRows(path, text string, groups []string) (rows []planRow, err error) {
 	type place struct {
@@ -50,13 +56,17 @@ func parseOffsetRows(path, text string, groups []string) (rows []planRow, err er
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), "\n") {
 		line = strings.TrimFunc(line, func(r rune) bool { return r != '\t' && invisible(r) })
 		fields, separated, err := splitRow(line)
-		comment := strings.HasPrefix(strings.TrimSpace(line), "#") && (len(fields) < 4 || !slices.Contains(groups, fields[0]))
+		comment := strings.HasPrefix(strings.TrimSpace(line), "#") && (len(fields) < 4 || !slices.Contains(groups, fields[0])) &&
+			(len(fields) < 3 || !spreadsheetError.MatchString(fields[0]))
 		if comment || err == nil && len(fields) == 0 || ignoredLine.MatchString(line) {
 			continue
 		}
 		if header, ok := parseHeader(fields, i+1); ok {
 			columns, title = header, nil
 			continue
+		}
+		if separated && slices.ContainsFunc(fields, func(f string) bool { return plainName(f) == "partition" }) && !strings.ContainsAny(line, "0123456789") {
+			return nil, lineError(path, i+1, errors.New("the header must name topic, partition and offset once each, and may name the group"))
 		}
 		var row planRow
 		if err == nil {
@@ -186,6 +196,8 @@ func plainName(s string) string {
 func (c *offsetColumns) parse(fields []string, line int, groups []string) (row planRow, err error) {
 	at, n := *c, len(fields)
 	switch {
+	case at.count == 0 && n == 4 && !slices.Contains(groups, fields[0]) && len(groups) > 0 && splitThousands.MatchString(strings.Join(fields[1:], ",")):
+		return row, errors.New("the offset seems to have a comma; write only its digits")
 	case at.count == 0 && (n == 3 || n == 4):
 		at = offsetColumns{group: n - 4, topic: n - 3, partition: n - 2, offset: n - 1, count: n, line: line}
 	case at.count == 0:
@@ -198,6 +210,9 @@ func (c *offsetColumns) parse(fields []string, line int, groups []string) (row p
 	case at.group >= 0:
 		if row.group = fields[at.group]; row.group == "" {
 			return row, errors.New("the group is empty")
+		}
+		if spreadsheetError.MatchString(row.group) && !slices.Contains(groups, row.group) {
+			return row, fmt.Errorf("%q is not the name of a group", row.group)
 		}
 	case len(groups) == 1:
 		row.group = groups[0]

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -51,6 +53,9 @@ func checkJSON(text []byte) (at int64, err error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(new(json.RawMessage)); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			if r, _ := utf8.DecodeRune(text[max(0, syntax.Offset-1):]); r != '"' && unicode.Is(unicode.Quotation_Mark, r) {
+				err = fmt.Errorf(`it has the quotation mark %c; write "`, r)
+			}
 			return syntax.Offset - 1, fmt.Errorf("the file is not valid JSON: %w", err)
 		}
 		return int64(len(bytes.TrimRight(text, " \t\r\n"))), errors.New("the file ends before its JSON is complete")
@@ -61,7 +66,7 @@ func checkJSON(text []byte) (at int64, err error) {
 	}
 	d = json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
-	err = checkValue(d, "", 0)
+	err = checkValue(d, "", 0, false)
 	return d.InputOffset(), err
 }
 
@@ -69,12 +74,16 @@ func checkJSON(text []byte) (at int64, err error) {
 var planFields = []string{"version", "partitions", "topics", "topic", "partition", "offset", "replicas", "log_dirs"}
 
 // checkValue checks the next value, which belongs to a field. depth counts the objects around it.
-func checkValue(d *json.Decoder, field string, depth int) error {
+func checkValue(d *json.Decoder, field string, depth int, inList bool) error {
 	token, err := d.Token()
 	if err != nil {
 		return err
 	}
 	if _, nested := token.(json.Delim); !nested {
+		if depth == 2 && !inList && token != nil && (field == "replicas" || field == "log_dirs") {
+			shown, _ := json.Marshal(token) // it was JSON before
+			return fmt.Errorf("%q has the value %s; write a list in square brackets", field, shown)
+		}
 		return checkScalar(field, token, depth)
 	}
 	var names map[string]bool
@@ -99,7 +108,7 @@ func checkValue(d *json.Decoder, field string, depth int) error {
 		if names != nil && !slices.Contains(planFields, field) {
 			err = d.Decode(new(json.RawMessage)) // a comment, for example
 		} else {
-			err = checkValue(d, field, depth)
+			err = checkValue(d, field, depth, names == nil)
 		}
 		if err != nil {
 			return err

@@ -39,8 +39,12 @@ func TestOffsetRows(t *testing.T) {
 	f("a b,0,5", `f, line 1: "a b" is not the name of a topic`)
 	f(`a,0,"5"6`, `f, line 1: "6" follows a closing quote`)
 	f(`a,0,"5`, "f, line 1: a quote is not closed")
-	f("topic,partition,offset,offset\na,0,5,6", "f, line 1")
-	f("team,topic,partition,offset\nx,a,0,5", "f, line 1")
+	for _, header := range []string{"topic,partition,offset,new offset", "team,topic,partition,offset", "topic,partition,lag"} {
+		f(header+"\na,0,5,6", "f, line 1: the header must name")
+	}
+	f("a,1,5\n#REF!,0,7", `f, line 2: "#REF!" is not the name of a topic`)
+	f("#N/A;a;0;7", `f, line 1: "#N/A" is not the name of a group`)
+	f("a,0,1,500", "f, line 1: the offset seems to have a comma")
 	f("a,0,99999999999999999999", "f, line 1: the offset 99999999999999999999 is too large")
 	for _, number := range []string{"1.000", "1,000", "1.5", "1 000", "1.2E+11", "0x10", "latest"} {
 		f("a;0;"+number, fmt.Sprintf("f, line 1: the offset %q is not a number", number))
@@ -64,9 +68,18 @@ func TestDoubtfulJSON(t *testing.T) {
 	f(`"offset": 1.5`, "", `line 2: "offset" has the value 1.5`)
 	f(`"partition": -1`, "", `line 2: "partition" has the negative value -1`)
 	f(`"replicas": [1, "2"]`, "", `line 2: "replicas" has the value "2"`)
+	f(`"replicas": "1"`, "", `line 2: "replicas" has the value "1"; write a list`)
+	f(`“offset”: 1`, "", "line 2: the file is not valid JSON: it has the quotation mark “")
 	f(`"topic": "t "`, "", `line 2: "t " is not the name of a topic`)
 	f(`"logDirs": ["/d"]`, "", `line 2: "logDirs" would be ignored; write "log_dirs"`)
 	f(`"log_dirs": [null]`, "", "line 2: the log directory null is neither")
+}
+
+func TestLogDirWithSlash(t *testing.T) {
+	plan, err := parsePlan([]byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1],"log_dirs":["/d//"]}]}`))
+	if err != nil || plan.dirs[replicaKey{partitionKey{"t", 0}, 1}] != "/d" {
+		t.Errorf("%+v, %v", plan, err)
+	}
 }
 
 // TestDoubtfulFiles checks that one doubtful line keeps a tool from changing anything.

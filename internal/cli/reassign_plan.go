@@ -196,7 +196,7 @@ func parsePlan(text []byte) (*plan, error) {
 		}
 		for i, dir := range dirs {
 			if dir != anyLogDir {
-				out.dirs[replicaKey{k, replicas[i]}] = dir
+				out.dirs[replicaKey{k, replicas[i]}] = cmp.Or(strings.TrimRight(dir, "/"), dir) // as brokers name it
 			}
 		}
 	}

@@ -191,11 +191,7 @@ func (r *Reader) stringOf(n int) string {
 		r.fail(fmt.Errorf("string of %d bytes is too long", n))
 		return ""
 	}
-	s := string(r.take(n))
-	if text := Text(s); len(text) <= maxString { // a longer one couldn't be written again
-		return text
-	}
-	return s
+	return Shorten(Text(string(r.take(n))), maxString) // a longer one couldn't be written again
 }
 
 // NullString reads a string and returns nil for null, which is an error unless nullable is set.

@@ -29,6 +29,10 @@ func TestNamesThatAreNotUTF8(t *testing.T) {
 	if got, err := ReadKey(LogGroup, key); err != nil || got.(*GroupMetadataKey).Group != want {
 		t.Errorf("record: %+v, %v", got, err)
 	}
+	key, _ = AppendKey(nil, &GroupMetadataKey{Group: strings.Repeat("\xff", MaxString)})
+	if got, err := ReadKey(LogGroup, key); err != nil || got.(*GroupMetadataKey).Group != strings.Repeat("\ufffd", MaxString/3) {
+		t.Errorf("a record with the longest name can't be written again: %v", err)
+	}
 }
 
 func TestShorten(t *testing.T) {
