@@ -112,6 +112,7 @@ func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
 	var begun []txn                             // in order; those that have ended leave from the front
 	wrong = map[*segment]bool{}
+	entries := newEntryCheck(r, wrong)
 	for {
 		b, err := r.next()
 		if err != nil || b == nil || b.BaseOffset() >= l.checkedTxns.inherited {
@@ -130,6 +131,9 @@ func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.
 		// would read them once for each fetch.
 		if end >= stable || end >= to && end-from >= b.BaseOffset()-end {
 			return end, wrong, nil
+		}
+		if err := entries.compare(); err != nil {
+			return end, wrong, err
 		}
 		if !b.Transactional() {
 			continue

@@ -64,6 +64,9 @@ func decodeAborted(b []byte, base kafka.Offset) ([]abortedEntry, error) {
 		if e.lastOffset < base {
 			return nil, fmt.Errorf("last offset %d of entry %d is less than the segment's first offset %d", e.lastOffset, len(out), base)
 		}
+		if e.producerID < 0 || e.firstOffset < 0 || e.lastOffset <= e.firstOffset {
+			return nil, fmt.Errorf("entry %d is impossible: a transaction of producer %d that begins at offset %d and has its marker at %d", len(out), e.producerID, e.firstOffset, e.lastOffset)
+		}
 		if n := len(out); n > 0 && out[n-1].lastOffset >= e.lastOffset {
 			return nil, fmt.Errorf("last offset %d of entry %d is not larger than that of the previous entry", e.lastOffset, n)
 		}
