@@ -110,7 +110,7 @@ func complete(copies []copyOf, directory kafka.DirectoryID) (copyOf, error) {
 		}
 	}
 	if len(found) == 0 {
-		return copyOf{}, errors.New("each has records that the other lacks, or that are damaged there (highwater fsck finds the damage)")
+		return copyOf{}, errors.New("neither has an intact copy of all records of the other")
 	}
 	return found[0], nil
 }
@@ -118,7 +118,7 @@ func complete(copies []copyOf, directory kafka.DirectoryID) (copyOf, error) {
 // withhold takes a partition offline and leaves all of its logs unchanged.
 func (s *Set) withhold(tp kafka.TopicPartition, copies []copyOf, why error) {
 	a, b := copies[0].log.Path(), copies[1].log.Path()
-	err := fmt.Errorf("%s and %s are both logs of this partition, and %w. Both were kept. Stop the node and move one of them out of its log directory", a, b, why)
+	err := fmt.Errorf("%s and %s are both logs of this partition, and %w. Both were kept. %s", a, b, why, adviseOn(copies))
 	s.opts.Note("partition is offline, because two log directories have a log of it", tp, err)
 	for _, c := range copies {
 		if err := c.dir.Withhold(c.log); err != nil {
@@ -126,4 +126,25 @@ func (s *Set) withhold(tp kafka.TopicPartition, copies []copyOf, why error) {
 		}
 	}
 	s.Broken(tp, err)
+}
+
+// adviseOn says which logs are damaged, and which one the operator should move.
+func adviseOn(copies []copyOf) string {
+	var text string
+	var damaged, intact []*storage.Log
+	for _, c := range copies {
+		var damage *storage.CorruptError
+		if err := c.log.CheckBatches(); err == nil {
+			intact = append(intact, c.log)
+		} else if errors.As(err, &damage) {
+			damaged = append(damaged, c.log)
+			text += fmt.Sprintf("%s is damaged: %v. ", c.log.Path(), damage)
+		}
+	}
+	if len(damaged) == 0 || len(intact) == 0 {
+		return text + "Stop the node and move one of them out of its log directory"
+	}
+	bad, good := damaged[0], intact[0]
+	return text + fmt.Sprintf("No damage was found in %s. Stop the node and move %s out of its log directory. Keep it, because it may have records that the other lacks: it ends at offset %d, and the other at %d",
+		good.Path(), bad.Path(), bad.EndOffset(), good.EndOffset())
 }
