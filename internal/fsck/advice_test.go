@@ -183,6 +183,7 @@ func repairs() []repair {
 		{"belong to different nodes", addDir(secondID, "node.id=2"), dropDir},
 		{"or set metadata.log.dir", copyOf(quorum), remove(adviceSecond + "/" + metadataDir)},
 		{"move one of the two elsewhere", copyOf(txn), remove(adviceSecond + "/txn-0")},
+		{"move the damaged copy", func(p *patient) { copyOf(txn)(p); p.must(p.fs.FlipBit(segment+".log", 70*8)) }, remove(txn)},
 		{"restore the directory before the next start", remove(quorum), restore(quorum)},
 		{"remove it if nobody needs", func(p *patient) { p.restore(txn, txn+"."+strings.Repeat("0", 32)+"-stray") }, remove(txn + "." + strings.Repeat("0", 32) + "-stray")},
 		{"Give it its old name again", func(p *patient) { p.must(p.fs.Rename(txn, adviceDir+"/x-0")) }, func(p *patient) { p.must(p.fs.Rename(adviceDir+"/x-0", txn)) }},

@@ -51,6 +51,7 @@ func (p *partition) segment(i int) {
 		return
 	}
 	end := segmentWalk{p: p, i: i, s: s, limit: math.MaxInt64, most: record.NoTimestamp}
+	end.previous, end.markers = map[kafka.Offset]kafka.Offset{}, map[kafka.Offset]kafka.ProducerID{}
 	if i+1 < len(p.segments) {
 		end.limit = p.segments[i+1].base
 	}
@@ -138,9 +139,12 @@ type segmentWalk struct {
 	most  int64        // largest timestamp
 
 	aborted []storage.AbortedIndexEntry // the transactions aborted by markers in the segment
-	// markers maps the offsets of the segment's markers to the producers whose transactions they
-	// end.
+	// previous maps the last offsets of aborted to the producer's marker before, if there is one.
+	previous map[kafka.Offset]kafka.Offset
+	// markers maps the last offsets of the transaction index's entries to the producer of the
+	// marker there, or to NoProducerID for data. Offsets without a batch are missing.
 	markers map[kafka.Offset]kafka.ProducerID
+	entry   int // the first entry of the transaction index whose last offset isn't reached yet
 	// broken is set if the segment contains a bad batch, so the information about it is incomplete.
 	broken bool
 }
@@ -197,6 +201,7 @@ func (e *segmentWalk) walk() error {
 func (e *segmentWalk) defect(check string, pos int64, cuts bool, b record.Batch, format string, args ...any) *Finding {
 	p, w := e.p, &e.p.walk
 	e.broken = true
+	p.damaged = p.damaged || !cuts || p.clean || w.next < p.synced()
 	place := fmt.Sprintf("at byte %d, after offset %d: ", pos, w.next-1)
 	f := p.findings.add(Error, e.s.log, check, "", place+format, args...).at(pos, w.next)
 	f.WayOut = "look for these records in other replicas of the partition or in a backup."
@@ -405,12 +410,10 @@ func (e *segmentWalk) batch(b record.Batch, pos int64, frame frameKind) error {
 		return nil
 	}
 	if epoch := b.PartitionLeaderEpoch(); b.Magic() >= 2 && epoch >= 0 {
-		if epoch < w.epoch {
-			e.defect("batch-epoch", pos, false, b, "the batch of offsets %d to %d has leader epoch %d after %d", first, last, epoch, w.epoch)
+		if !e.epochFits(b, pos) {
 			w.next = last + 1
 			return nil
 		}
-		w.epoch = epoch
 	}
 	e.gap(first, false)
 	if frame == frameWhole && p.deep {
@@ -449,6 +452,30 @@ func (e *segmentWalk) batch(b record.Batch, pos int64, frame frameKind) error {
 	return p.times.timeBatch(e.s.base, first, last, b.MaxTimestamp())
 }
 
+// epochFits checks that leader epochs don't decrease, and reports whether b can be used. No
+// checksum covers the epoch. So if a single batch is higher than its neighbors, and
+// leader-epoch-checkpoint doesn't confirm it, that batch is the damaged one.
+func (e *segmentWalk) epochFits(b record.Batch, pos int64) bool {
+	w := &e.p.walk
+	epoch, raise := b.PartitionLeaderEpoch(), w.raise
+	w.raise = nil
+	switch {
+	case epoch > w.epoch:
+		w.raise = &epochRaise{e.s.log, pos, b.BaseOffset(), b.LastOffset(), w.epoch}
+	case epoch < w.epoch:
+		broken := e.broken
+		f := e.defect("batch-epoch", pos, false, b, "the batch of offsets %d to %d has leader epoch %d after %d", b.BaseOffset(), b.LastOffset(), epoch, w.epoch)
+		if raise == nil || epoch < raise.before || e.p.listedEpoch(raise.first) == w.epoch {
+			return false
+		}
+		e.broken = broken
+		f.at(raise.pos, raise.first).File = raise.file
+		f.Text = fmt.Sprintf("at byte %d: the batch of offsets %d to %d has leader epoch %d, but the next one has %d", raise.pos, raise.first, raise.last, w.epoch, epoch)
+	}
+	w.epoch = epoch
+	return true
+}
+
 // records adds a finding about a batch with a correct checksum but unreadable records. Such a batch
 // was already invalid when it was written.
 func (e *segmentWalk) records(b record.Batch, pos int64, err error) {
@@ -473,12 +500,20 @@ func (e *segmentWalk) producers(b record.Batch, pos int64) {
 	}
 	if ok {
 		e.aborted = append(e.aborted, aborted)
-	}
-	if b.Control() && b.HasProducerID() && e.s.txnIndex != "" {
-		if e.markers == nil {
-			e.markers = map[kafka.Offset]kafka.ProducerID{}
+		if offset, found := w.lastMarker[aborted.ProducerID]; found {
+			e.previous[aborted.LastOffset] = offset
 		}
-		e.markers[b.LastOffset()] = b.ProducerID()
+	}
+	marker := kafka.NoProducerID
+	if b.Control() && b.HasProducerID() {
+		if marker = b.ProducerID(); b.Count() > 0 {
+			w.lastMarker[marker] = b.LastOffset()
+		}
+	}
+	for ; e.entry < len(e.s.aborted) && e.s.aborted[e.entry].LastOffset <= b.LastOffset(); e.entry++ {
+		if offset := e.s.aborted[e.entry].LastOffset; offset >= b.BaseOffset() {
+			e.markers[offset] = marker
+		}
 	}
 	if w.producers.Len() > maxProducers {
 		w.noProducers = true

@@ -298,9 +298,7 @@ func (c *Check) cross() {
 			stray := kraft && c.image != nil && c.stray(p)
 			p.forecast.Stray = stray
 			if o := in[p.dir.Partition]; o != nil && !stray && !o.forecast.Stray {
-				f := p.findings.add(Error, p.path, "duplicate", "does not start.", "the partition is also in %s, with offsets %d to %d there and %d to %d here", o.path, o.forecast.StartOffset, o.forecast.EndOffset, p.forecast.StartOffset, p.forecast.EndOffset)
-				f.Highwater = "keeps the log that has all records of the other one. If each has records that the other lacks, both are kept, and the partition is offline."
-				f.WayOut = "move one of the two elsewhere: the one in the directory that failed most recently."
+				duplicate(p, o)
 			}
 			in[p.dir.Partition] = p
 			if c.image != nil && kraft && !stray && p.dir.Kind == storage.Current {
@@ -316,6 +314,24 @@ func (c *Check) cross() {
 	}
 	if c.image != nil && whole && kraft && c.NodeID != kafka.NoBroker {
 		c.absent(current, byID)
+	}
+}
+
+// duplicate adds a finding about two logs of one partition. If only one is damaged, the finding is
+// about that one.
+func duplicate(p, other *partition) {
+	if other.damaged && !p.damaged {
+		p, other = other, p
+	}
+	f := p.findings.add(Error, p.path, "duplicate", "does not start.", "the partition is also in %s, with offsets %d to %d there and %d to %d here", other.path, other.forecast.StartOffset, other.forecast.EndOffset, p.forecast.StartOffset, p.forecast.EndOffset)
+	f.Highwater = "keeps the log that has all records of the other one. If each has records that the other lacks, or the header of a batch is damaged, both are kept, and the partition is offline."
+	f.WayOut = "move one of the two elsewhere: the one in the directory that failed most recently."
+	switch {
+	case other.damaged:
+		f.Text += ". Both copies are damaged"
+	case p.damaged:
+		f.Text += ". Only this copy is damaged"
+		f.WayOut = "move the damaged copy, " + p.path + ", elsewhere. Keep it, because it may have records that the other lacks."
 	}
 }
 

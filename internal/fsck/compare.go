@@ -2,6 +2,7 @@ package fsck
 
 import (
 	"fmt"
+	"sort"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
@@ -93,7 +94,7 @@ func (e *segmentWalk) lastTime() {
 // markers. The index may still contain transactions that compaction has removed from the log.
 func (e *segmentWalk) compareAborted() {
 	p, w, s := e.p, &e.p.walk, e.s
-	if p.meta || w.noProducers || s.badTxnIndex {
+	if p.meta || w.noProducers || s.partialAborted {
 		return
 	}
 	recovered := p.recovers(e.i)
@@ -107,11 +108,18 @@ func (e *segmentWalk) compareAborted() {
 	}
 	for _, a := range e.aborted {
 		have, ok := file[a.LastOffset]
-		same := have.ProducerID == a.ProducerID && have.FirstOffset == a.FirstOffset && (have.LastStableOffset == a.LastStableOffset || !w.contiguous || !w.complete)
-		if ok && same {
+		// Compaction and deletion remove the start of transactions, so an entry may begin earlier
+		// than its records. That is harmless unless it reaches the previous marker of the producer.
+		previous, follows := e.previous[a.LastOffset]
+		hides := ok && follows && have.FirstOffset <= previous
+		covers := have.ProducerID == a.ProducerID && have.FirstOffset <= a.FirstOffset && (have.LastStableOffset <= a.LastStableOffset || !w.contiguous || !w.complete)
+		if ok && covers && !hides {
 			continue
 		}
 		severity, kafka := Error, "does not detect this. Consumers with read_committed see the records of the aborted transaction."
+		if hides {
+			kafka = "does not detect this. Consumers with read_committed may miss records of that producer."
+		}
 		if recovered {
 			severity, kafka = Warning, "rebuilds the index when it recovers the segment."
 		}
@@ -259,7 +267,16 @@ func (p *partition) compareEpoch(b record.Batch, e *segmentWalk) {
 		f.Severity = Note
 		f.Kafka = "adds the epoch when it recovers the segment."
 	}
+	p.damaged = p.damaged || !p.recovers(e.i)
 	f.Highwater = "trusts the batches of the segments that it recovers."
+}
+
+// listedEpoch returns the leader epoch of an offset according to leader-epoch-checkpoint.
+func (p *partition) listedEpoch(offset kafka.Offset) kafka.LeaderEpoch {
+	if n := sort.Search(len(p.epochs), func(i int) bool { return p.epochs[i].Start > offset }); n > 0 {
+		return p.epochs[n-1].Epoch
+	}
+	return kafka.NoLeaderEpoch
 }
 
 // finish performs the checks that need the whole log.

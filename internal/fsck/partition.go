@@ -53,6 +53,8 @@ type partition struct {
 	forecast Forecast
 	topicID  kafka.TopicID // zero if it isn't known
 	segments []*segment
+	// damaged is set if a batch is bad, other than by a write that a crash has interrupted.
+	damaged bool
 
 	// kafkasEnd is the log end offset that Kafka finds in a damaged last segment that it doesn't
 	// recover, or -1.
@@ -76,6 +78,8 @@ type segment struct {
 	aborted                               []storage.AbortedIndexEntry
 	// badTxnIndex is set if the transaction index is bad, so Kafka recovers the segment.
 	badTxnIndex bool
+	// partialAborted is set if aborted ends before a bad entry.
+	partialAborted bool
 }
 
 // walkState is the state carried from batch to batch, across all segments.
@@ -91,9 +95,22 @@ type walkState struct {
 	epochAt     int  // the current entry of the epoch history
 	epochFault  bool
 
+	// raise is the last batch, if it has raised the leader epoch.
+	raise *epochRaise
+	// lastMarker contains the offset of each producer's latest marker.
+	lastMarker map[kafka.ProducerID]kafka.Offset
+
 	// cut is the finding at which Kafka truncates the log. Everything after it is only counted.
 	cut        *Finding
 	lost, gone int64 // records, bytes
+}
+
+// epochRaise is a batch with a higher leader epoch than the batch before it.
+type epochRaise struct {
+	file        string
+	pos         int64
+	first, last kafka.Offset
+	before      kafka.LeaderEpoch
 }
 
 // maxProducers limits the number of producers tracked per partition. Each takes about 200 bytes.
@@ -114,7 +131,7 @@ func (p *partition) run() {
 		p.findings.add(Note, p.path, "delete-dir", "removes it in the background after startup.", "a deleted partition that was not removed yet")
 		return
 	}
-	p.walk = walkState{next: -1, epoch: kafka.NoLeaderEpoch, contiguous: true}
+	p.walk = walkState{next: -1, epoch: kafka.NoLeaderEpoch, contiguous: true, lastMarker: map[kafka.ProducerID]kafka.Offset{}}
 	p.readTxnIndexes()
 	p.beginProducers()
 	for i := range p.segments {
@@ -355,23 +372,22 @@ func (p *partition) readEpochs() {
 // as one without entries.
 func versionOnly(b []byte) bool { return string(bytes.TrimRight(b, "\r\n")) == "0" }
 
-// unknownTxnVersion reports whether Kafka finds an entry of an unknown version in a transaction
-// index before it finds an entry that ends below the segment, which would make it recover the
-// segment.
-func unknownTxnVersion(b []byte, base kafka.Offset) bool {
+// kafkaOnTxnIndex returns what Kafka does about a transaction index at startup, or "" if it accepts
+// it. It checks only the version and that no entry ends before the segment.
+func kafkaOnTxnIndex(b []byte, base kafka.Offset) string {
 	for ; len(b) >= storage.TxnIndexEntrySize; b = b[storage.TxnIndexEntrySize:] {
 		if int16(binary.BigEndian.Uint16(b)) > 0 {
-			return true
+			return "does not start."
 		}
 		if kafka.Offset(binary.BigEndian.Uint64(b[18:])) < base {
-			return false
+			return "recovers the segment at startup and writes a new index if an entry ends before the segment."
 		}
 	}
-	return false
+	return ""
 }
 
 func (p *partition) readTxnIndexes() {
-	for _, s := range p.segments {
+	for i, s := range p.segments {
 		if s.txnIndex == "" {
 			continue
 		}
@@ -383,15 +399,15 @@ func (p *partition) readTxnIndexes() {
 		p.counts.Bytes += int64(len(b))
 		whole := b[:len(b)-len(b)%storage.TxnIndexEntrySize]
 		if s.aborted, err = storage.ParseAborted(whole, s.base); err != nil {
-			// Kafka checks only the version and that no entry ends before the segment.
-			s.badTxnIndex = true
-			does := "recovers the segment at startup and writes a new index if an entry ends before the segment."
-			if unknownTxnVersion(whole, s.base) {
-				does = "does not start."
+			does := kafkaOnTxnIndex(whole, s.base)
+			s.badTxnIndex, s.partialAborted = does != "", true
+			f := p.findings.add(Warning, s.txnIndex, "txn-index", cmp.Or(does, "rebuilds the index when it recovers the segment."), "%v", err).
+				at(int64(len(s.aborted)*storage.TxnIndexEntrySize), -1)
+			f.Highwater = "recovers the segment at startup, and writes a new index."
+			if !p.recovers(i) {
+				f.Severity, f.Kafka = Error, "does not detect this. Consumers with read_committed may miss committed records, or see aborted ones."
+				f.WayOut = "remove the segment's " + storage.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
 			}
-			p.findings.add(Warning, s.txnIndex, "txn-index", does, "%v", err).
-				at(int64(len(s.aborted)*storage.TxnIndexEntrySize), -1).
-				Highwater = "recovers the segment at startup, and writes a new index."
 		}
 		if len(whole) < len(b) {
 			f := p.findings.add(Warning, s.txnIndex, "txn-index", "does not detect this. Consumers with read_committed see the transactions in the missing part, unless the segment is recovered.", "its size of %d bytes is not a multiple of %d", len(b), storage.TxnIndexEntrySize).
