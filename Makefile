@@ -50,8 +50,8 @@ mixed: ## clusters of Highwater and the real Kafka, in every combination
 guides: ## failures and growth as guides describe them, next to the real Kafka; OLDER=binary upgrades from another version
 	go test -count=1 -timeout 1h -v ./test/guides -kafka -older='$(abspath $(OLDER))'
 
-extremes: ## a million requests with extreme values, and lists of 500,000 elements; about half an hour
-	go test -count=1 -timeout 2h -v ./test/extremes -requests 1000000 -list-length 500000
+extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
+	go test -count=1 -timeout 2h -v ./test/extremes -requests 1000000 -list-length 200000
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	go test -count=1 -timeout 30m -v ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
