@@ -543,7 +543,7 @@ func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 	if p.policy != policyNotCompacted {
 		f.Text = fmt.Sprintf("the offsets %d to %d are missing before it; if the topic was never compacted, records are lost", w.next, first-1)
 	}
-	if p.unflushed(e.i) {
+	if p.unflushed(e.i) && p.recoveryPoint >= 0 {
 		f.Highwater = "attributes a gap after the recovery point to a power failure if the topic is not compacted. The log then ends before the gap, and the segments after it are kept as " + storage.AsideSuffix + " files."
 	}
 }
