@@ -171,12 +171,38 @@ func differs(own record.Batch, p *kmsg.FetchResponseTopicPartition) bool {
 }
 
 // otherHistory returns the error that stops this node. The arguments describe the leader's log.
+// Old nodes and new ones both get here, so the text must not say which side is right.
 func (r *Replica) otherHistory(format string, args ...any) error {
-	s := r.Status()
 	return fmt.Errorf("%w: compared with the leader of epoch %d, %s. This node stops, and keeps its metadata and partitions. "+
 		"Probably controllers with empty disks have elected each other, or one was formatted with --standalone. "+
-		"To keep this node's metadata, stop all nodes, empty and format the directories of those controllers, and start the old controllers first. "+
-		"If no old controller has all of it, see highwater help quorum-recover. "+
-		"To give it up instead, move away %s: partitions that the quorum doesn't know are then renamed to -stray",
-		ErrOtherHistory, s.Epoch, fmt.Sprintf(format, args...), r.dir)
+		"Either side may be the one with your data, so compare them before you change anything. %s"+
+		"Stop all nodes, and run highwater quorum-recover DIR on each, with its own metadata log directory (here %s) and no option: "+
+		"that counts its topics and changes nothing. The history to keep usually has more topics and began earlier. "+
+		"On the controllers of the history that you give up, move the log directories aside and format new ones. "+
+		"Don't empty them: a controller that is also a broker has its partitions there. "+
+		"On nodes of that history that are only brokers, move away __cluster_metadata-0: partitions that the quorum doesn't know are then renamed to -stray. "+
+		"Then start the controllers of the history that you keep, and the others after them. "+
+		"If no controller has all of that history, see highwater help quorum-recover",
+		ErrOtherHistory, r.Status().Epoch, fmt.Sprintf(format, args...), r.describeHistory(), r.opt.MetadataLogDir)
+}
+
+// describeHistory returns sentences by which an operator can recognise this node's history. It
+// leaves out facts that it can't read.
+func (r *Replica) describeHistory() (text string) {
+	if own, err := r.ownOrigin(); err == nil {
+		text = fmt.Sprintf("Topics on this node: %d. ", len(own.topics))
+	}
+	start := r.log.StartOffset()
+	if start == r.log.EndOffset() {
+		return text
+	}
+	buf, err := r.log.Read(start, 1)
+	if err != nil {
+		return text
+	}
+	if b, _, err := record.Next(buf); err == nil && b != nil {
+		text += fmt.Sprintf("Its oldest record: offset %d, written %s (CreateTime %d in kafka-dump-log.sh). ",
+			b.BaseOffset(), time.UnixMilli(b.BaseTimestamp()).UTC().Format(time.RFC3339), b.BaseTimestamp())
+	}
+	return text
 }

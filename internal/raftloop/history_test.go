@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -422,4 +423,33 @@ func TestMoreVotersOneCatchingUp(t *testing.T) {
 	s.run(20 * time.Second)
 	s.create(1)
 	s.have(want, span(1, 5)...)
+}
+
+// TestOtherHistoryTakesNoSide stops an old node and a new one. Each gives the facts of its own side.
+func TestOtherHistoryTakesNoSide(t *testing.T) {
+	f := func(err error, want string) {
+		t.Helper()
+		if !errors.Is(err, ErrOtherHistory) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "Either side may be") {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	s := newSite(t, 1, 1)
+	s.start(1, 8)
+	s.create(5)
+	s.snapshot(&s.nodes[8])
+	s.kill(1, 8)
+	old := s.nodes[1].disk
+	s.wipe(1)
+	s.now = s.now.Add(time.Hour)
+	s.start(1, 9)
+	s.create(0)
+	s.start(8)
+	s.run(20 * time.Second)
+	f(s.nodes[8].err, "Topics on this node: 5. Its oldest record: offset 0, written 1970-01-01T00:16:4")
+
+	s.kill(1)
+	s.nodes[1].disk = old
+	s.start(1)
+	s.run(20 * time.Second)
+	f(s.nodes[9].err, "Topics on this node: 0. Its oldest record: offset 0, written 1970-01-01T01:16:4")
 }

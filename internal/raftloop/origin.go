@@ -67,18 +67,25 @@ func (r *Replica) checkOrigin(d *download) error {
 	if r.Status().Superseded {
 		return nil
 	}
-	own, from := newOrigin(), r.log.StartOffset()
-	if id, ok := r.LatestSnapshot(); ok {
-		if _, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(id), id, own.note); err != nil {
-			return fmt.Errorf("%w; move %s away, and the node fetches the metadata again", err, r.dir)
-		}
-		from = max(from, id.Offset)
-	}
-	if _, err := r.scan(from, own.note); err != nil {
+	own, err := r.ownOrigin()
+	if err != nil {
 		return err
 	}
 	if !own.leadsTo(d.origin) {
 		return r.otherHistory("its snapshot %v has none of the topics and registrations that this node knows", d.id)
 	}
 	return nil
+}
+
+// ownOrigin reads this node's newest snapshot and the log after it.
+func (r *Replica) ownOrigin() (*origin, error) {
+	own, from := newOrigin(), r.log.StartOffset()
+	if id, ok := r.LatestSnapshot(); ok {
+		if _, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(id), id, own.note); err != nil {
+			return nil, fmt.Errorf("%w; move %s away, and the node fetches the metadata again", err, r.dir)
+		}
+		from = max(from, id.Offset)
+	}
+	_, err := r.scan(from, own.note)
+	return own, err
 }
