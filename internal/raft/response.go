@@ -346,8 +346,8 @@ func (r *Raft) fetchAnswered(now time.Time, n Node, q *kmsg.FetchRequest, m *kms
 
 // compareVoters warns if the leader has other ids in controller.quorum.voters than this node. Such
 // nodes compute different majorities and could elect two leaders. A quorum with a Voters record
-// does not use that property.
-func (r *Raft) compareVoters(l LeaderChange) {
+// does not use that property. A record from an earlier epoch says nothing about the present leader.
+func (r *Raft) compareVoters(l LeaderChange, epoch kafka.LeaderEpoch) {
 	if r.KRaftVersion() > 0 || r.cfg.StaticVoters.Len() == 0 {
 		return
 	}
@@ -360,7 +360,7 @@ func (r *Raft) compareVoters(l LeaderChange) {
 	}
 	slices.Sort(own)
 	slices.Sort(leaders)
-	if r.otherVoters = !slices.Equal(own, leaders); r.otherVoters {
+	if r.otherVoters = !slices.Equal(own, leaders); r.otherVoters && epoch == r.epoch {
 		r.note(true, "controller.quorum.voters differs from the leader's; write the same line on all nodes, or two leaders may be elected",
 			"voters", own, "leader", l.Leader, "leadersVoters", leaders)
 	}
@@ -379,7 +379,7 @@ func (r *Raft) appendFetched(raw []byte, batches []BatchInfo) bool {
 		r.log.append(b.BaseOffset, b.LastOffset, b.Epoch, b.Control)
 		for _, c := range b.Control {
 			if l, ok := c.Record.(LeaderChange); ok {
-				r.compareVoters(l)
+				r.compareVoters(l, b.Epoch)
 			}
 		}
 		size += b.Size
