@@ -50,7 +50,7 @@ func TestUnlistedDirectory(t *testing.T) {
 		t.Errorf("directories %q, before %q", got, before)
 	}
 	want := "log.dirs contains no directory with ID " + dirID("/a").String() + ", which held t-0, t-1 and t-3. Is it missing from log.dirs, or not mounted? " +
-		"If its disk is permanently lost, each partition is copied here once another broker leads it. If one stays without a leader, stop the brokers with empty disks"
+		"If its disk is permanently lost, each partition is copied here once another broker leads it. If one stays without a leader, start all brokers that have its records, keep the controllers running"
 	if len(m.notes) != 1 || !strings.Contains(m.notes[0], want) {
 		t.Errorf("notes %q, want %q", m.notes, want)
 	}
