@@ -76,6 +76,7 @@ func runConfig(e *Env) int {
 	}
 	if len(files) > 1 {
 		all.Together = append(all.Together, config.CheckTogether(all.Files)...)
+		all.Together = append(all.Together, node.CheckSecurityTogether(all.Files)...)
 	}
 	all.count()
 	if asJSON {

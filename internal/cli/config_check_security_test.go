@@ -2,6 +2,7 @@ package cli
 
 import (
 	"crypto/x509"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -94,4 +95,40 @@ func TestConfigCheckQuorum(t *testing.T) {
 	tls := "ssl.client.auth=required\nssl.keystore.location=" + ca.Issue(t, "node").File + "\nssl.truststore.location=" + ca.File
 	f("SSL", "Add User:CN=node", tls, acls, "super.users=User:node")
 	f("SSL", "No mistakes", tls, acls, "super.users=User:node", "ssl.principal.mapping.rules=RULE:^CN=([a-z]*).*$/$1/")
+}
+
+// TestConfigCheckQuorumTogether checks files that are right one by one. # stands for the node's id.
+func TestConfigCheckQuorumTogether(t *testing.T) {
+	t.Setenv("KAFKA_OPTS", "")
+	dir := t.TempDir()
+	f := func(wantStatus int, want, first, second string) {
+		t.Helper()
+		args := []string{"check"}
+		for i, text := range []string{first, second} {
+			text = "process.roles=controller\nnode.id=#\ncontroller.listener.names=C\nlog.dirs=" + dir + "\n" + text
+			args = append(args, writeIn(t, dir, fmt.Sprint(i+1, ".properties"), strings.ReplaceAll(text, "#", fmt.Sprint(i+1))))
+		}
+		if status, out, _ := call(t, runConfig, args...); status != wantStatus || !strings.Contains(out, want) || strings.Contains(out, "s3cret") {
+			t.Errorf("status %d, want %d, %q and no password:\n%s", status, wantStatus, want, out)
+		}
+	}
+	both := func(status int, want, text string) { t.Helper(); f(status, want, text, text) }
+	const (
+		remote = "controller.quorum.voters=1@h1:1,2@h2:2\nlisteners=C://h#:#\n"
+		open   = "listener.security.protocol.map=C:PLAINTEXT\n"
+		plain  = remote + "listener.security.protocol.map=C:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\nsasl.enabled.mechanisms=PLAIN\n" +
+			"listener.name.c.plain.sasl.jaas.config=" + plainModule
+		shared = plain + `username="a" password="s3cret" user_a="s3cret";`
+	)
+	both(0, "No mistakes", shared)
+	both(0, "No mistakes", plain+`username="n#" password="s3cret#" user_n1="s3cret1" user_n2="s3cret2";`)
+	both(1, "has another password in the option user_a", plain+`username="a" password="s3cret#" user_a="s3cret#";`)
+	both(1, "has no option user_n2", plain+`username="n#" password="s3cret" user_n#="s3cret";`)
+	f(1, "uses SASL_PLAINTEXT, not PLAINTEXT", shared, remote+open)
+	f(0, "No mistakes", shared, plain+`username="a" password="${unresolved}" user_a="${unresolved}";`)
+
+	const local = open + "listeners=C://127.0.0.1:#\ncontroller.quorum.voters="
+	both(0, "No mistakes", local+"1@localhost:1,2@127.0.0.1:2")
+	both(1, "listens only on 127.0.0.1", local+"1@192.0.2.1:1,2@192.0.2.2:2")
+	both(0, "could not be verified", local+"1@h1:1,2@h2:2") // the names may stand for 127.0.0.1
 }

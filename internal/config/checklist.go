@@ -47,7 +47,24 @@ func (r *Report) checkListeners() {
 			r.mistake("controller.quorum.voters", fmt.Sprintf("controller.quorum.voters lists this node with port %d, but listener %s uses port %d.", v.Port, e.Listener, e.Port),
 				"Use the same port in both.")
 		}
+		if !alone {
+			r.checkVoterHost(v, bound[b.ControllerListenerNames[0]])
+		}
 	}
+}
+
+// checkVoterHost finds a voter that listens on a loopback address, but is listed with another host.
+func (r *Report) checkVoterHost(v Voter, at Endpoint) {
+	addr, err := netip.ParseAddr(strings.Trim(v.Host, "[]"))
+	if !loopback(at.Host) || loopback(v.Host) || v.Host == "" || addr.IsUnspecified() {
+		return
+	}
+	level, fix := LevelMistake, "Listen on an address that the other voters can reach."
+	if err != nil || len(r.node.broker.ControllerListenerNames) > 1 { // the name or another listener may lead here
+		level, fix = LevelUnknown, "Unless they reach this node under that host, listen on an address that they can reach."
+	}
+	r.add(Finding{level, "listeners", r.node.line("listeners"),
+		fmt.Sprintf("Listener %s listens only on %s, but the other voters connect to %s.", at.Listener, at.Host, v.Host), fix})
 }
 
 func hostOrAll(host string) string {

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -86,4 +88,59 @@ func certificateUser(c *config.Broker, listener string) string {
 		return ""
 	}
 	return name
+}
+
+// CheckSecurityTogether finds controllers that refuse the connections of other nodes of their
+// cluster.
+func CheckSecurityTogether(reports []*config.Report) (found []config.Finding) {
+	for _, to := range reports {
+		if to.Broker() == nil || !to.Broker().IsController {
+			continue
+		}
+		refused := map[string][]string{} // files by reason
+		for _, from := range reports {
+			if from.Broker() == nil || from.NodeID == to.NodeID {
+				continue
+			}
+			if why := controllerRefuses(to.Broker(), from.Broker()); why != "" {
+				refused[why] = append(refused[why], from.File)
+			}
+		}
+		for _, why := range slices.Sorted(maps.Keys(refused)) {
+			found = append(found, config.Finding{Level: config.LevelMistake,
+				Text: fmt.Sprintf("The controller of %s refuses %s: %s.", to.File, strings.Join(refused[why], " and "), why),
+				Fix:  "Use one protocol and mechanism for the controllers' listener on all nodes. With PLAIN, every controller must list each node's user and password."})
+		}
+	}
+	return found
+}
+
+// controllerRefuses returns why no listener of a controller accepts a node, or "" if one may.
+func controllerRefuses(controller, from *config.Broker) (why string) {
+	if len(from.ControllerListenerNames) == 0 {
+		return ""
+	}
+	own, mechanism := from.ControllerListenerNames[0], from.Text("sasl.mechanism.controller.protocol")
+	protocol := from.Protocols[own]
+	login := saslconf.Properties{Listener: own, Mechanism: mechanism, Get: from.Security(own, mechanism)}
+	for _, name := range controller.ControllerListenerNames {
+		enabled, err := controller.ForListener(name, "sasl.enabled.mechanisms")
+		reason := saslconf.Properties{Listener: name, Mechanism: mechanism, Get: controller.Security(name, mechanism)}.Refuses(login)
+		switch theirs := controller.Protocols[name]; {
+		case protocol == "" || theirs == "" || err != nil:
+			return ""
+		case theirs != protocol:
+			reason = fmt.Sprintf("its listener %s uses %s, not %s", name, theirs, protocol)
+		case !config.UsesSASL(protocol):
+			return ""
+		case !slices.Contains(enabled.List, mechanism):
+			reason = fmt.Sprintf("its listener %s doesn't have %s in sasl.enabled.mechanisms", name, mechanism)
+		case reason == "":
+			return ""
+		default:
+			reason = fmt.Sprintf("the JAAS entry of its listener %s %s", name, reason)
+		}
+		why = cmp.Or(why, reason)
+	}
+	return why
 }
