@@ -425,7 +425,7 @@ func TestMoreVotersOneCatchingUp(t *testing.T) {
 	s.have(want, span(1, 5)...)
 }
 
-// TestOtherHistoryTakesNoSide stops an old node and a new one. Each gives the facts of its own side.
+// TestOtherHistoryTakesNoSide stops an old node and a new one. Each gives its own facts.
 func TestOtherHistoryTakesNoSide(t *testing.T) {
 	f := func(err error, want string) {
 		t.Helper()

@@ -15,7 +15,7 @@ func (p Properties) User() (name string, listed bool) {
 }
 
 // Refuses reports why a PLAIN listener with these properties refuses the login of client. It
-// returns "" if the listener accepts it, or if the entries don't show that. The text has no password.
+// returns "" if the listener accepts it, or if that is unknown. The text has no password.
 func (p Properties) Refuses(client Properties) string {
 	for _, side := range []Properties{p, client} {
 		// The JAAS file and the variables of another node are unknown here.
