@@ -20,10 +20,13 @@ func TestGap(t *testing.T) {
 	const dir = "1/data/steps-0"
 	files := fixture.Archive(t, "single-4.4")
 	for _, c := range []struct {
-		clean     bool
-		highwater string
-	}{{true, ""}, {false, "kept as .aside files"}} {
+		clean, recoveryPoint bool
+		highwater            string
+	}{{true, false, ""}, {false, true, "kept as .aside files"}, {false, false, ""}} {
 		m := unpack(t, "single-4.4", dir)
+		if c.recoveryPoint {
+			putFile(t, m, "1/data/"+storage.RecoveryPointsFile, []byte("0\n1\nsteps 0 0\n"))
+		}
 		putFile(t, m, "1/data/meta.properties", files["1/data/meta.properties"])
 		if c.clean {
 			putFile(t, m, "1/data/"+storage.CleanShutdownFile, files["1/data/"+storage.CleanShutdownFile])
