@@ -210,6 +210,7 @@ func (q *connectionQuota) admit(l *listener) bool {
 		}
 		select {
 		case <-changed:
+		case <-l.closeSilent():
 		case <-l.stop:
 			return false
 		}

@@ -107,3 +107,15 @@ func TestAcceptErrorsAreLoggedRarely(t *testing.T) {
 		t.Errorf("logged %d lines in 90 seconds, want 2", n)
 	}
 }
+
+// Connections that never send a request must not keep clients out of their own listener.
+func TestSilentConnectionsMakeRoom(t *testing.T) {
+	w := start(t, Config{BrokerDescriptors: 3, silence: time.Second,
+		Listeners: []Listener{{Name: "CLIENTS", Host: "127.0.0.1"}, {Name: "BROKERS", Host: "127.0.0.1", Protected: true}}}, nil)
+	first := w.dialTo("CLIENTS").ping()
+	for range 3 {
+		w.dialTo("CLIENTS")
+	}
+	w.dialTo("CLIENTS").ping()
+	first.ping()
+}

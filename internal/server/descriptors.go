@@ -11,6 +11,7 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"time"
 )
 
@@ -19,6 +20,9 @@ const (
 	// its limit. Without it, a flood would close each connection before its second request. It
 	// is longer than Kafka's default heartbeat interval.
 	defaultTurnover = 3 * time.Second
+	// defaultSilence is how long a connection may be idle before its first request, while
+	// descriptors are short. The value is a guess.
+	defaultSilence = 3 * time.Second
 	// overdraft is the number of connections above the limit, while those that make room for them
 	// are still closing.
 	overdraft = 4
@@ -70,6 +74,42 @@ func (l *listener) makeRoom(newcomer *conn) {
 	if overDescriptors {
 		pause(l.stop, cmp.Or(s.cfg.turnover, defaultTurnover)/time.Duration(q.descriptors))
 	}
+}
+
+// closeSilent makes room on a listener for clients that is out of descriptors. It closes a
+// connection that has never been served and has been idle for a while, because such connections
+// could otherwise keep all clients out. The result signals when to look again, and may be nil.
+func (l *listener) closeSilent() <-chan time.Time {
+	l.quota.mu.Lock()
+	out := l.quota.outOfDescriptorsLocked(l)
+	l.quota.mu.Unlock()
+	if !out || l.servesNodes() {
+		return nil
+	}
+	patience := cmp.Or(l.s.cfg.silence, defaultSilence)
+	if c := l.silentSince(stamp(time.Now().Add(-patience))); c != nil {
+		c.kill(errSilent)
+	}
+	return time.After(patience / 4)
+}
+
+var errSilent = errors.New("closed to make room, because it was idle before its first request")
+
+// silentSince returns a connection that has never been served and was last active before a stamp,
+// or nil.
+func (l *listener) silentSince(before int64) *conn {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	left := sample
+	for c := range l.conns { // starts at a random place
+		if c.dead.Load() == nil && !c.served.Load() && c.active.Load() < before {
+			return c
+		}
+		if left--; left == 0 {
+			break
+		}
+	}
+	return nil
 }
 
 // leastNeeded returns a long idle connection under the same limit, or nil. It prefers those that

@@ -37,6 +37,8 @@ type Config struct {
 	// the controller's listeners, whatever Limits allows. 0 means no limit. See descriptors.go.
 	BrokerDescriptors, ControllerDescriptors int
 	turnover                                 time.Duration // tests set it; 0 means defaultTurnover
+	// silence replaces defaultSilence in tests.
+	silence time.Duration
 	// MaxInFlight is the maximum number of outstanding requests per connection. 0 means 64.
 	MaxInFlight int
 	// HandshakeTime limits the time from a client's first byte to the end of its TLS handshake and
