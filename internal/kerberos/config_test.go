@@ -65,7 +65,7 @@ func FuzzConfig(f *testing.F) {
 	path := f.TempDir() + "/krb5.conf"
 	f.Fuzz(func(t *testing.T, text string) {
 		if strings.Contains(strings.ReplaceAll(text, "\x00", ""), "include") { // also in UTF-16
-			t.Skip("it could name any file")
+			return // an include could name any file of this machine
 		}
 		if c, err := (Login{Config: write(t, path, text)}).config(); err != nil || c == nil {
 			t.Fatal(err)

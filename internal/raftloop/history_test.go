@@ -351,25 +351,25 @@ func TestOtherHistory(t *testing.T) {
 			}
 		})
 	}
-	// anew empties all controllers, and lets them create topics.
-	anew := func(s *site, topics int) int {
+	// startOver empties all controllers, and lets them create topics.
+	startOver := func(s *site, topics int) int {
 		s.kill(broker)
 		s.wipe(span(1, s.voters)...)
 		s.start(span(1, s.voters)...)
 		s.create(topics)
 		return broker
 	}
-	f("shorter", 1, func(s *site) int { return anew(s, 1) })
-	f("same epoch and offset", 1, func(s *site) int { return anew(s, 5) })
-	f("longer", 1, func(s *site) int { return anew(s, 20) })
+	f("shorter", 1, func(s *site) int { return startOver(s, 1) })
+	f("same epoch and offset", 1, func(s *site) int { return startOver(s, 5) })
+	f("longer", 1, func(s *site) int { return startOver(s, 20) })
 	f("snapshot", 1, func(s *site) int {
-		anew(s, 0)
+		startOver(s, 0)
 		s.outrun()
 		return broker
 	})
 	f("shorter than the own snapshot", 1, func(s *site) int {
 		s.snapshot(&s.nodes[broker])
-		return anew(s, 1)
+		return startOver(s, 1)
 	})
 	f("late only voter", 1, func(s *site) int {
 		s.kill(1, broker)

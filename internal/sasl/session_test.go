@@ -64,7 +64,7 @@ func outcome(s *Session, now time.Time, request string) string {
 	return strings.Join(words, " ")
 }
 
-// A step of the wall clock must not end or extend a session whose length the client was told.
+// A step of the wall clock must not change the session lifetime that the client has received.
 func TestSessionEndIsMonotonic(t *testing.T) {
 	now, s := time.Now(), &Session{mechanism: new(Mechanism)}
 	if err := s.logIn(now, &Identity{Expires: now.Add(time.Hour).Round(0)}); err != nil || s.ends != now.Add(time.Hour) {

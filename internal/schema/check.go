@@ -181,7 +181,7 @@ func (c *checker) scalar(k kind, flexible, nullable bool) {
 		n := c.size(flexible, true)
 		switch {
 		case c.r.err != nil:
-		case n > maxString:
+		case n > MaxString:
 			c.r.fail(fmt.Errorf("string of %d bytes is too long", n))
 		case n >= 0:
 			c.text(c.r.take(n))
@@ -208,7 +208,7 @@ func (c *checker) text(b []byte) {
 		return
 	}
 	n := len(Text(string(b)))
-	if c.notUTF8, c.cost = true, c.cost+n; n > maxString {
+	if c.notUTF8, c.cost = true, c.cost+n; n > MaxString {
 		c.r.fail(fmt.Errorf("string of %d bytes is not UTF-8, and too long to replace its invalid bytes", len(b)))
 	}
 }

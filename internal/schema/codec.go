@@ -17,7 +17,7 @@ import (
 const (
 	maxElements = 1_000_000 // of an array
 	maxTags     = 10_000    // of a struct
-	maxString   = 32_767    // bytes
+	MaxString   = 32_767    // bytes
 )
 
 // Reader reads primitive values from its input. It keeps the first error and returns zero for every
@@ -187,11 +187,11 @@ func (r *Reader) stringOver(old string, flexible bool) string {
 }
 
 func (r *Reader) stringOf(n int) string {
-	if n > maxString {
+	if n > MaxString {
 		r.fail(fmt.Errorf("string of %d bytes is too long", n))
 		return ""
 	}
-	return Shorten(Text(string(r.take(n))), maxString) // a longer one couldn't be written again
+	return Shorten(Text(string(r.take(n))), MaxString) // a longer one couldn't be written again
 }
 
 // NullString reads a string and returns nil for null, which is an error unless nullable is set.
@@ -372,7 +372,7 @@ func (w *writer) length(n int, flexible, short bool) {
 }
 
 func (w *writer) string(v string, flexible bool) {
-	if len(v) > maxString {
+	if len(v) > MaxString {
 		w.fail(fmt.Errorf("string of %d bytes is too long", len(v)))
 		return
 	}

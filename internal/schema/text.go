@@ -5,9 +5,6 @@ import (
 	"unicode/utf8"
 )
 
-// MaxString is the size of the longest string that a request, a response or a record can contain.
-const MaxString = maxString
-
 // Text returns s as Kafka reads it: bytes that aren't UTF-8 become replacement characters. Without
 // this, two names could differ here and be the same in Kafka, which then can't load their records.
 func Text(s string) string {

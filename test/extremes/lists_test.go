@@ -19,8 +19,8 @@ import (
 var listLength = flag.Int("list-length", 2000, "how many elements TestLongLists puts into a list")
 
 // TestLongLists makes each list of each request very long in turn, once with equal elements and
-// once with different ones. With -list-length=200000, work that grows with the square of the length
-// is a hang. -v prints the slowest requests.
+// once with different ones. It fails only if a request hangs or causes a bug. To find work that
+// grows with the square, run it with -list-length=200000 and -v, which prints the slow requests.
 func TestLongLists(t *testing.T) {
 	n := peer.Started(t, peer.Options{Software: peer.Highwater, ID: nodeID, Properties: append(properties, "group.consumer.session.timeout.ms=60000")})
 	w := newWorld(t, n.Controller(), n.Addr())
