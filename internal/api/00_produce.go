@@ -17,11 +17,11 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quota"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 var errProduce = errors.New("cannot decode Produce")

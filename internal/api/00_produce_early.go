@@ -7,7 +7,7 @@ package api
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // leadershipWait is the longest delay of a request that reaches a follower. It is half the default

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // to is the data for one partition in a Produce request.

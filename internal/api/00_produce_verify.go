@@ -17,10 +17,10 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // AskTransaction asks a transaction's coordinator whether partitions are part of the transaction or

@@ -5,7 +5,7 @@ package api
 
 import (
 	"github.com/highwater/highwater/internal/quota"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // findQuota looks up a consumer's quota, and limits the response to a size that the quota can ever

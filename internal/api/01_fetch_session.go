@@ -27,7 +27,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/partition/wire"
 )
 
 // Sessions is the cache of incremental fetch sessions. It holds at most slots sessions. When it is

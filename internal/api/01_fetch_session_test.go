@@ -16,7 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/partition/wire"
 )
 
 var epoch0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)

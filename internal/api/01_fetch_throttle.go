@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/wire"
 )
 
 // throttledReads sums up the throttled partitions in one pass over a follower's fetch.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // specialSince maps each special timestamp to the first version supporting it.

@@ -12,8 +12,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // OffsetCommit handles API 8.

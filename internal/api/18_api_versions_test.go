@@ -12,10 +12,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 const testCluster = "2vSRgbjhTBCTxU0bTAPzLg"

@@ -9,13 +9,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // fencedInit is the first version of InitProducerId supporting the error PRODUCER_FENCED.

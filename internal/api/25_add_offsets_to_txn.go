@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // AddOffsetsToTxn handles API 25.

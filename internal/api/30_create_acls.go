@@ -4,7 +4,7 @@ package api
 
 import (
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // alterACLs handles APIs 30 and 31 on a controller listener.

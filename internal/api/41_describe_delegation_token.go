@@ -11,8 +11,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/rpc"
-	"github.com/highwater/highwater/internal/sasl"
+	"github.com/highwater/highwater/internal/security/sasl"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // DescribeDelegationToken handles API 41 on a broker listener.

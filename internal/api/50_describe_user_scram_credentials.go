@@ -11,7 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // DescribeUserScramCredentials handles API 50 on a broker listener.

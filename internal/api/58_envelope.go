@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Ask sends a request to the active controller, whichever node that currently is. It calls done

@@ -8,7 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // DescribeProducers handles API 61.

@@ -14,12 +14,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/delivery"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/quota"
-	"github.com/highwater/highwater/internal/rpc"
-	"github.com/highwater/highwater/internal/sharing"
+	"github.com/highwater/highwater/internal/share/delivery"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // shareFetch is a ShareFetch request in progress.

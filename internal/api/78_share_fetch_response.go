@@ -3,9 +3,9 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // respond sends the response. A client gets the records that take it above its quota, and pauses

@@ -6,9 +6,9 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/delivery"
-	"github.com/highwater/highwater/internal/rpc"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/share/delivery"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // ShareAcknowledge handles API 79.

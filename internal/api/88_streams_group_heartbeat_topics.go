@@ -11,8 +11,8 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator/streams"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // creations remembers the recent attempts to create internal topics of streams groups. Otherwise

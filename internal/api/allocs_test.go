@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/meter"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // TestHandlerAllocations limits a handler's allocations for a request with a hundred records, after

@@ -10,12 +10,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // populate gives every list in a request one element, and sets every name to "a".

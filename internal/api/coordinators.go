@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/coordinator/txn"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Shards runs operations on this broker's shards of one coordinator.

@@ -7,8 +7,8 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Broker contains the dependencies of the handlers on broker listeners. Its functions don't block.

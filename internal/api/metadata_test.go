@@ -10,11 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // TestDescribeTopicPartitionsPages requests pages of partitions with random topics, limits and

@@ -12,8 +12,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/quota"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Quotas enforces the quotas of users and client ids on all listeners of a node. A client above its

@@ -8,12 +8,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
-	"github.com/highwater/highwater/internal/controller"
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quota"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // limit gives each client id these quotas, and forgets the usage so far.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // decode reads the body of r into req, after checks that bound the memory that kmsg allocates. If

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/coordinator/share"
-	"github.com/highwater/highwater/internal/rpc"
-	"github.com/highwater/highwater/internal/sharing"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Shares handles the requests for the records of share groups, and for their durable state.

@@ -4,13 +4,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/coordinator/share"
-	"github.com/highwater/highwater/internal/delivery"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/sharing"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/share/delivery"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // shareCall contains what ShareFetch and ShareAcknowledge requests have in common.

@@ -9,18 +9,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
 	"github.com/highwater/highwater/internal/coordinator/share"
-	"github.com/highwater/highwater/internal/delivery"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/sharing"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/share/delivery"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // crew is a bank with the share group g, which reads partition 0 of topic a from the beginning.

@@ -3,8 +3,8 @@ package api
 import (
 	"fmt"
 
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Listener is a kind of listener. Each kind serves its own set of APIs.

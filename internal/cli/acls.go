@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/term"
 
-	"github.com/highwater/highwater/internal/auth"
+	"github.com/highwater/highwater/internal/security/auth"
 )
 
 // aclsTool implements kafka-acls.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
+	"github.com/highwater/highwater/internal/security/auth"
 )
 
 // aclOptions is the command line of kafka-acls.

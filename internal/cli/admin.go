@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/tlsconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 // admin sends requests to brokers or to the controllers in bootstrap.controllers, as Kafka's

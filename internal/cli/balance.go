@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/highwater/highwater/internal/balance"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/balance"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 const aboutBalance = `Spreads each partition over the racks, and evens out the brokers' replicas, bytes and leaders.

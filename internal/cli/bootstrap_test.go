@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestNoBootstrap verifies that without --bootstrap-server, a tool rejects the command line as

@@ -17,9 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // call runs a tool in this process.

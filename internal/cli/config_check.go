@@ -10,7 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/saslconf"
+	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
 const plainModule = "org.apache.kafka.common.security.plain.PlainLoginModule required "
@@ -39,7 +39,7 @@ func TestConfigCheckSecurity(t *testing.T) {
 			t.Errorf("status %d, want %d with %q and without the password:\n%s", got, status, want, out)
 		}
 	}
-	missing, wrongPassword := keys+dir+"/missing.p12", keys+"../tlsconf/testdata/key.p12\nssl.keystore.password=hunter2"
+	missing, wrongPassword := keys+dir+"/missing.p12", keys+"../security/tlsconf/testdata/key.p12\nssl.keystore.password=hunter2"
 	expired := ca.Issue(t, "node", tlstest.Expired).File
 	f("", 0, "No mistakes,")
 	f(wrongPassword, 1, "the password is wrong")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/client/clientconf"
 )
 
 // runConsoleProducer implements kafka-console-producer.

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/client/clientconf"
 )
 
 // subscription selects the topics or partitions that a consumer reads.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 const aboutDoctor = `Explains under-replicated partitions: which broker lags, and the evidence for why. Changes nothing.

@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 const aboutDrain = `Moves all leaders and replicas away from brokers, and cordons them so that they get no new ones.

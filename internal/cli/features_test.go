@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestFeaturesWithoutServer verifies that commands which only concern this program work without a

@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/highwater/highwater/internal/fsck"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raftloop"
-	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/ops/fsck"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

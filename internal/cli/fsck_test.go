@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/fixture"
-	"github.com/highwater/highwater/internal/fsck"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/raftloop"
+	"github.com/highwater/highwater/internal/ops/fsck"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

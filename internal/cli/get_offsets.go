@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/client/clientconf"
 )
 
 // terseError is an error of which a tool prints only the message.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 // maintenance is what safe, drain, balance, roll and doctor share. They use only Kafka's APIs and

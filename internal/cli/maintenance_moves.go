@@ -15,7 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 // mover carries out the plans of drain and balance.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 // TestMaintenanceArguments verifies that mistakes are reported before any connection is made.

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestMetadataShell compares the output of commands with that of Kafka's shell. The cases that fail

@@ -10,7 +10,7 @@ import (
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/highwater/highwater/internal/clientconf"
+	"github.com/highwater/highwater/internal/client/clientconf"
 )
 
 // perfClient wraps franz-go's own producer for the performance test. It uses less CPU time than

@@ -19,8 +19,8 @@ import (
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/storage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -17,9 +17,9 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/salvage"
-	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestRunClass verifies that a Java class name runs the corresponding tool, including names from

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 const safeSteps = `  highwater safe stop NODE…

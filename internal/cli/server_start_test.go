@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // notFormatted is the output of a node with an unformatted directory.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 type storageCase struct {

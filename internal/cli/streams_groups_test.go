@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 var streamsTool = flag.String("streams-tool", "", "command of Kafka's kafka-streams-groups; records testdata/streams-groups with it")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestTablesAreKafkas compares the tables with Kafka's own. Both should contain the same keys, with

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 func base(t *testing.T, more ...string) *Broker {

@@ -30,7 +30,7 @@ func literals(t *testing.T) map[string][]string {
 		name, _ := filepath.Rel(root, path)
 		name = filepath.ToSlash(name)
 		if d.IsDir() {
-			if name == "cli" || name == "clientconf" || name == "schema" || name == "arch" || name == "sim" || name == "fixture" || d.Name() == "testdata" {
+			if name == "cli" || name == "client" || name == "schema" || name == "arch" || name == "sim" || name == "testkit" || d.Name() == "testdata" {
 				return filepath.SkipDir
 			}
 			return nil

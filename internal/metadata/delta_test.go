@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 func id(n int) kafka.UUID { return kafka.UUID{0: byte(n >> 8), 1: byte(n), 15: 200} }

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestFeatureTables compares the Go tables with the fixtures and checks the functions based on them

@@ -15,10 +15,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // metadataLogs returns the files of every __cluster_metadata-0 in an archive of real Kafka

@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/replication"
-	"github.com/highwater/highwater/internal/uplink"
+	"github.com/highwater/highwater/internal/cluster/uplink"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replication"
 )
 
 // alters sends ISR changes to the controller.

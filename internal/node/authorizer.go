@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
-	"github.com/highwater/highwater/internal/audit"
-	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/security/audit"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // authorizer applies the ACLs in the node's newest metadata to the requests on all its listeners.

@@ -19,8 +19,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/record/recordtest"
-	"github.com/highwater/highwater/internal/rpc"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

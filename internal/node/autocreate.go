@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // autoCreation tracks the topics that this node is creating because a client has named them.

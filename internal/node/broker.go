@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/fetchloop"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/raftloop"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/storage"
-	"github.com/highwater/highwater/internal/storageloop"
-	"github.com/highwater/highwater/internal/uplink"
+	"github.com/highwater/highwater/internal/partition/fetchloop"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
 
 // brokerSide is the part of a node that exists only with the broker role.

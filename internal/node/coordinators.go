@@ -6,18 +6,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/coordinator/txn"
-	"github.com/highwater/highwater/internal/coordloop"
+	"github.com/highwater/highwater/internal/coordinator/txnloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/peer"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/shareloop"
-	"github.com/highwater/highwater/internal/sharing"
-	"github.com/highwater/highwater/internal/txnloop"
+	"github.com/highwater/highwater/internal/share/shareloop"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // coordinators holds this broker's shards of the group, transaction and share coordinators.

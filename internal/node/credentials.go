@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/sasl"
+	"github.com/highwater/highwater/internal/security/sasl"
 )
 
 // credentials finds SCRAM users and delegation tokens in the node's newest metadata.

@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/server"
+	"github.com/highwater/highwater/internal/transport/server"
 )
 
 // bind creates the handler tables and binds every listener's port to detect port conflicts right at

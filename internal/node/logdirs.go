@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/storage"
-	"github.com/highwater/highwater/internal/storageloop"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestLoggersAreKafkas verifies that the names of all loggers of a Kafka node are also valid here.

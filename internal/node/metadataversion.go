@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/raftloop"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )

@@ -11,14 +11,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/meter"
 	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/server"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/transport/server"
 )
 
 func (m *monitor) scrape(ctx context.Context, w *ops.Writer) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
 )
 
 func (m *monitor) writeReplicas(w *ops.Writer, s *replica.Stats) {

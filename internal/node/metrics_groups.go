@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/peer"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // scrapeWait limits each wait of a scrape for shards or other brokers. It is well below Prometheus'

@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/highwater/highwater/internal/delivery"
 	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/share/delivery"
 )
 
 // writeShares writes the share sessions of this broker, and their acknowledgements.

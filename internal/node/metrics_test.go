@@ -20,7 +20,7 @@ import (
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs/osfs"

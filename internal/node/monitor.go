@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/meter"
 	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // monitor answers the requests of the HTTP listener. The listener is up while the node starts and

@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // TestNoController verifies that the warning names the config key and the unreachable controllers.

@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/raftloop"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/server"
-	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/transport/server"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

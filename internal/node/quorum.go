@@ -8,10 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/raftloop"
-	"github.com/highwater/highwater/internal/uplink"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
 
 func newRand() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())) }

@@ -8,10 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/auth"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/security/auth"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 func TestLingerAfterAnnouncement(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

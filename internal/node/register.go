@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/storage"
-	"github.com/highwater/highwater/internal/uplink"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/freeport"
-	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

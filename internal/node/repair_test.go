@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/fsck"
-	"github.com/highwater/highwater/internal/storage"
+	"github.com/highwater/highwater/internal/ops/fsck"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
 )
 
 // safeWait limits the time for finding out the cluster's state. It exceeds safety.VoterLag.

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/peer"
-	"github.com/highwater/highwater/internal/sasl"
-	"github.com/highwater/highwater/internal/saslconf"
-	"github.com/highwater/highwater/internal/server"
-	"github.com/highwater/highwater/internal/tlsconf"
+	"github.com/highwater/highwater/internal/security/sasl"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/transport/server"
 )
 
 // security holds the certificates and logins of the node's listeners and of its connections to

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/saslconf"
-	"github.com/highwater/highwater/internal/storage"
-	"github.com/highwater/highwater/internal/tlsconf"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/principal"
-	"github.com/highwater/highwater/internal/saslconf"
+	"github.com/highwater/highwater/internal/security/principal"
+	"github.com/highwater/highwater/internal/security/saslconf"
 )
 
 // checkQuorum finds settings with which controllers can't elect their first leader. They have no

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
 // TestReloadedStores changes the settings of the only listener with TLS. After a refusal, the old

@@ -9,12 +9,12 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/raftloop"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/storage"
-	"github.com/highwater/highwater/internal/storageloop"
 )
 
 // topicConfig returns a topic's effective configuration in the form that its logs and leaders use.

@@ -7,14 +7,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/share"
-	"github.com/highwater/highwater/internal/coordloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/shareloop"
-	"github.com/highwater/highwater/internal/sharing"
+	"github.com/highwater/highwater/internal/share/shareloop"
+	"github.com/highwater/highwater/internal/share/sharing"
 )
 
 // addShares creates the parts that share groups need. None of them starts a goroutine or a timer

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
 )
 
 // setThrottles passes the replication rates to the replicas. The caller holds Node.applyMu.

@@ -6,12 +6,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/peer"
-	"github.com/highwater/highwater/internal/unclean"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // askBroker sends a controller's request before or after an unclean election.

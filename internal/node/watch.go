@@ -8,8 +8,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/peer"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // detectionKey is the property that enables the detection of exited processes. If it is off, only

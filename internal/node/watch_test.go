@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/replica/replicatest"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/schema"
 )
 

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
 func options() Options {

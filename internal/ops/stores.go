@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/highwater/highwater/internal/tlsconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 // reloadTime is the age at which the next handshake reads the stores again.

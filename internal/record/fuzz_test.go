@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/codec"
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 func seeds(f *testing.F, add func(b []byte)) {

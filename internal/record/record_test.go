@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/codec"
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // TestVarint decodes and encodes the values generated with Kafka's ByteUtils.

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/codec"
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // plainBatch returns a batch with the keys k0, k1 … and timestamps from timestamp onward.

@@ -18,9 +18,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/highwater/highwater/internal/codec"
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 type batchVector struct {

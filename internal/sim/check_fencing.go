@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/partition/wire"
 )
 
 // checkISRChange adds a check to done, which receives the response to a request that has just

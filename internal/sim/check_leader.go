@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/replication"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replication"
 )
 
 // followed is a partition and one of its followers.

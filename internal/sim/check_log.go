@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // peerCheck treats each node as if it were running Kafka, and fails for every message that would

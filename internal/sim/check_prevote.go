@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // preVoteCheck checks pre-votes (K9):

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // progressCheck checks that a healed cluster elects a stable leader, commits records and can change

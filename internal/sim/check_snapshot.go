@@ -4,8 +4,8 @@ import (
 	"io/fs"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/raftloop"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
 
 // snapshotCheck checks snapshots (K7). A snapshot contains the state after all committed records

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/highwater/highwater/internal/clocktest"
+	"github.com/highwater/highwater/internal/testkit/clocktest"
 )
 
 // clock returns what time.Now would return on the node. Steps move only the wall clock.

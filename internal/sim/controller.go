@@ -6,10 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/controller"
-	"github.com/highwater/highwater/internal/controllerloop"
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/controllerloop"
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/lifecycle"
 	"github.com/highwater/highwater/internal/schema"
 )
 

@@ -9,16 +9,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/coordinator/txn"
-	"github.com/highwater/highwater/internal/coordloop"
+	"github.com/highwater/highwater/internal/coordinator/txnloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/peer"
-	"github.com/highwater/highwater/internal/replica"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/txnloop"
+	"github.com/highwater/highwater/internal/transport/peer"
 )
 
 // coordinatorPartitions is the number of partitions of each coordinator's topic.

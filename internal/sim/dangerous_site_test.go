@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/safety"
 )
 
 // site is the cluster of TestDangerousSteps. Its damage lasts: a follower that has fallen behind

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 var losses = flag.Int("losses", 200, "how often TestEpochPerFailover loses the leader")

@@ -6,12 +6,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/fetchloop"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/fetchloop"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/wire"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // fetcher copies partitions from one leader. Package fetchloop makes the decisions.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/history"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/history"
 )
 
 // recorder records the operations of producers and readers. At the end of a run, package history

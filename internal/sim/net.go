@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // NetConfig sets the faults of the network. The fractions are probabilities from 0 to 1.

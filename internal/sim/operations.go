@@ -11,10 +11,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/controller"
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quota"
-	"github.com/highwater/highwater/internal/replica"
 )
 
 // OperationsConfig selects the administrator's operations. Each duration is the average time

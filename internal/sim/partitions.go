@@ -11,9 +11,9 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/storage"
 )
 
 // DataConfig is the configuration that a seed draws for a cluster with partitions, in addition to

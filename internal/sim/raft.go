@@ -14,11 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/raft"
-	"github.com/highwater/highwater/internal/raftloop"
-	"github.com/highwater/highwater/internal/rpc"
+	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/vfs"
-	"github.com/highwater/highwater/internal/wire"
 )
 
 // RaftCluster is a metadata quorum and its observers.

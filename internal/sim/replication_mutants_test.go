@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/highwater/highwater/internal/mutant"
+	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 
 // replicationMutants break rules of partition leaders, followers and their elections.
@@ -15,7 +15,7 @@ var replicationMutants = []struct {
 }{
 	// The ISR (KIP-903, KIP-966).
 	{"AnyIncarnation", "a new process doesn't inherit the registration of the previous one", []mutant.Edit{
-		{"controller/brokers.go", `old != nil && old.Incarnation == kafka.UUID(req.IncarnationID)`, `old != nil`},
+		{"cluster/controller/brokers.go", `old != nil && old.Incarnation == kafka.UUID(req.IncarnationID)`, `old != nil`},
 	}, wiping},
 	{"OldRegistrationResponse", "a process doesn't take the response to its predecessor's registration", []mutant.Edit{
 		// The response is lost with the old process's connection, so the mutant has to deliver it.
@@ -23,147 +23,147 @@ var replicationMutants = []struct {
 			if old := n.c.data.newest.Broker(n.id); old != nil { b.lifecycle.Answered(now, lifecycle.Answer{BrokerEpoch: old.Epoch}) }`},
 	}, func(c *RaftConfig, d *DataConfig) { wiping(c, d); d.Detect = false }},
 	{"JoinWithOldProgress", "in a new epoch, a leader doesn't trust what it knew about followers outside of the ISR", []mutant.Edit{
-		{"replication/leader.go", `f.endAtFetch, f.fetchedAt, f.CaughtUp = logEnd, time.Time{}, time.Time{}`,
+		{"partition/replication/leader.go", `f.endAtFetch, f.fetchedAt, f.CaughtUp = logEnd, time.Time{}, time.Time{}`,
 			`if !slices.Contains(p.ISR, f.ID) && l.mayJoin(f) { e := l.advance(now); e.Alter = l.propose(append(slices.Clone(p.ISR), f.ID)); return e }`},
 	}, stalling},
 	{"JoinWithoutFetch", "a follower whose offset is unknown doesn't join the ISR", []mutant.Edit{
-		{"replication/leader.go", `if len(keep) == len(l.partition.ISR) {`, `for _, f := range l.followers {
+		{"partition/replication/leader.go", `if len(keep) == len(l.partition.ISR) {`, `for _, f := range l.followers {
 			if f.EndOffset < 0 && !slices.Contains(l.partition.ISR, f.ID) && l.eligible(&f) { keep = append(keep, f.ID) }
 		}; if len(keep) == len(l.partition.ISR) {`},
 	}, stalling},
 	{"ShrinkKeepsHighWatermark", "the high watermark advances when the controller confirms a smaller ISR", []mutant.Edit{
-		{"replication/leader.go", `return l.Update(p, now)`, `l.setPartition(p, now); return Effects{}`},
+		{"partition/replication/leader.go", `return l.Update(p, now)`, `l.setPartition(p, now); return Effects{}`},
 	}, stalling},
 	{"KeepFollowersOverSkippedEpoch", "a leader forgets its followers' offsets if another broker may have led in between", []mutant.Edit{
-		{"replica/replica.go", `leads && p.LeaderEpoch > epoch+1 {`, `leads && p.LeaderEpoch > epoch+1 && false {`},
+		{"partition/replica/replica.go", `leads && p.LeaderEpoch > epoch+1 {`, `leads && p.LeaderEpoch > epoch+1 && false {`},
 	}, stalling},
 	{"JoinBelowHighWatermark", "a follower joins the ISR only if it has reached the high watermark", []mutant.Edit{
-		{"replication/leader.go", `f.EndOffset >= l.highWatermark &&`, ``},
+		{"partition/replication/leader.go", `f.EndOffset >= l.highWatermark &&`, ``},
 	}, churning},
 	{"JoinBelowEpochStart", "a follower joins the ISR only if it has reached the start of the leader's epoch", []mutant.Edit{
-		{"replication/leader.go", `f.EndOffset >= l.epochStart &&`, ``},
+		{"partition/replication/leader.go", `f.EndOffset >= l.epochStart &&`, ``},
 	}, churning},
 	{"CountFetchOfOtherEpoch", "a follower joins the ISR only if it has fetched in the leader's epoch", []mutant.Edit{
-		{"replica/replica.go", `case asked == kafka.NoLeaderEpoch || asked == ro.epoch:`, `case true:`},
+		{"partition/replica/replica.go", `case asked == kafka.NoLeaderEpoch || asked == ro.epoch:`, `case true:`},
 	}, stalling},
 	{"AlterWithOldBrokerEpoch", "the controller compares the broker epoch of each proposed member", []mutant.Edit{
-		{"controller/isr.go", `|| m.BrokerEpoch != -1 && int64(b.Epoch) != m.BrokerEpoch {`, `{`},
+		{"cluster/controller/isr.go", `|| m.BrokerEpoch != -1 && int64(b.Epoch) != m.BrokerEpoch {`, `{`},
 	}, rejoining},
 	{"AlterWithOldPartitionEpoch", "the controller refuses an ISR change that is based on an older state", []mutant.Edit{
-		{"controller/isr.go", `case partitionEpoch < p.PartitionEpoch:`, `case false:`},
+		{"cluster/controller/isr.go", `case partitionEpoch < p.PartitionEpoch:`, `case false:`},
 	}, stalling},
 	{"AlterWithFencedBroker", "a fenced broker doesn't join the ISR", []mutant.Edit{
-		{"controller/isr.go", `if b == nil || !b.Active() ||`, `if b == nil ||`},
+		{"cluster/controller/isr.go", `if b == nil || !b.Active() ||`, `if b == nil ||`},
 	}, rejoining},
 	{"IgnoreProposedMember", "the high watermark waits for a follower that may have joined the ISR", []mutant.Edit{
-		{"replication/leader.go", `(l.inMaximalISR(f.ID) || l.aboutToJoin(f, now))`, `slices.Contains(l.partition.ISR, f.ID)`},
+		{"partition/replication/leader.go", `(l.inMaximalISR(f.ID) || l.aboutToJoin(f, now))`, `slices.Contains(l.partition.ISR, f.ID)`},
 	}, churning},
 	{"TrustCrashedReplica", "a broker that crashed leaves the ELR", []mutant.Edit{
-		{"controller/brokers.go", `req.PreviousBrokerEpoch == stored &&`, `stored == stored &&`},
+		{"cluster/controller/brokers.go", `req.PreviousBrokerEpoch == stored &&`, `stored == stored &&`},
 	}, wiping},
 	{"ElectFencedLastLeader", "the last known leader is elected only when it is back", []mutant.Edit{
-		{"controller/change.go", `&& b.acceptable(last[0]) {`, `{`},
+		{"cluster/controller/change.go", `&& b.acceptable(last[0]) {`, `{`},
 	}, blackouts},
 
 	// Followers (KIP-101, KIP-279, KIP-320).
 	{"KeepOldLeaderEpoch", "a follower takes over each new leader epoch, even of the same leader", []mutant.Edit{
-		{"replica/set.go", `ro.leads || ro.epoch != p.LeaderEpoch ||`, `ro.leads ||`},
+		{"partition/replica/set.go", `ro.leads || ro.epoch != p.LeaderEpoch ||`, `ro.leads ||`},
 	}, churning},
 	{"FetcherKeepsEpoch", "a fetcher starts over with a partition whose leader has a new epoch", []mutant.Edit{
-		{"fetchloop/copier.go", `follows := ok &&`, `if p.request > 0 { at.LeaderEpoch = p.asked.LeaderEpoch }; follows := ok &&`},
+		{"partition/fetchloop/copier.go", `follows := ok &&`, `if p.request > 0 { at.LeaderEpoch = p.asked.LeaderEpoch }; follows := ok &&`},
 	}, churning},
 	{"ResponseOfOtherOffset", "a follower drops a response for another offset than its log end", []mutant.Edit{
-		{"fetchloop/copier.go", `|| p.request > request {`, `{`},
-		{"replica/follow.go", `if log.EndOffset() != p.Offset {
+		{"partition/fetchloop/copier.go", `|| p.request > request {`, `{`},
+		{"partition/replica/follow.go", `if log.EndOffset() != p.Offset {
 			return ErrSuperseded
 		}
 		if r.unverifiableLocked`, `if r.unverifiableLocked`},
-		{"storage/append.go", `if overlaps ||`, `if overlaps && a.Origin != record.Replica ||`},
+		{"partition/storage/append.go", `if overlaps ||`, `if overlaps && a.Origin != record.Replica ||`},
 	}, churning},
 	{"ResponseOfOtherEpoch", "a follower drops a response from another leader epoch", []mutant.Edit{
-		{"replica/follow.go", `if ro.leads || ro.epoch != epoch || ro.leader == kafka.NoBroker {`, `if false {`},
+		{"partition/replica/follow.go", `if ro.leads || ro.epoch != epoch || ro.leader == kafka.NoBroker {`, `if false {`},
 	}, stalling},
 	{"NoDivergence", "a leader compares the epoch of a follower's last record with its own log", []mutant.Edit{
-		{"replica/read.go", `if epoch < q.LastFetchedEpoch || epochEnd < q.Offset {`, `if false {`},
+		{"partition/replica/read.go", `if epoch < q.LastFetchedEpoch || epochEnd < q.Offset {`, `if false {`},
 	}, churning},
 	{"IgnoreUnknownEpoch", "a follower's records from an epoch that the leader lacks diverge", []mutant.Edit{
-		{"replica/read.go", `epoch < q.LastFetchedEpoch ||`, ``},
+		{"partition/replica/read.go", `epoch < q.LastFetchedEpoch ||`, ``},
 	}, stalling},
 	{"KeepEmptyEpoch", "a truncation that removes no record still removes epochs", []mutant.Edit{
-		{"storage/truncate.go", `l.truncateEpochs(end) // this broker`, `nil // this broker`},
+		{"partition/storage/truncate.go", `l.truncateEpochs(end) // this broker`, `nil // this broker`},
 	}, churning},
 	{"HighWatermarkBeforeTruncation", "a follower takes the high watermark only when its log no longer diverges", []mutant.Edit{
-		{"fetchloop/copier.go", `c.truncateDiverging(now,`, `if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
+		{"partition/fetchloop/copier.go", `c.truncateDiverging(now,`, `if p.replica.HighWatermark() < min(q.HighWatermark, p.asked.Offset) {
 				err = p.replica.AppendFetched(now, p.asked, replica.Fetched{HighWatermark: q.HighWatermark}); c.queue(p); break
 			}
 			c.truncateDiverging(now,`},
 	}, churning},
 	{"CountDivergingFetch", "a diverging follower confirms no records", []mutant.Edit{
-		{"replica/read.go", `out.Diverging, out.DivergingEpoch,`, `_ = r.followerFetched(now, ro.epoch, reader, q, end); out.Diverging, out.DivergingEpoch,`},
+		{"partition/replica/read.go", `out.Diverging, out.DivergingEpoch,`, `_ = r.followerFetched(now, ro.epoch, reader, q, end); out.Diverging, out.DivergingEpoch,`},
 	}, churning},
 	{"KeepTruncatedProducers", "a truncation rebuilds the state of the producers", []mutant.Edit{
-		{"storage/truncate.go", `if err := l.restoreProducersLocked(writers, end, now); err != nil {`, `if _ = writers; false {`},
+		{"partition/storage/truncate.go", `if err := l.restoreProducersLocked(writers, end, now); err != nil {`, `if _ = writers; false {`},
 	}, func(c *RaftConfig, d *DataConfig) { churning(c, d); d.Idempotent = 2 }},
 
 	// Reassignments.
 	{"KeepRemovedInISR", "a removed replica leaves the ISR", []mutant.Edit{
-		{"controller/change.go", `b.isr, b.replicas, b.removing, b.adding = isr,`, `b.isr, b.replicas, b.removing, b.adding = b.isr,`},
+		{"cluster/controller/change.go", `b.isr, b.replicas, b.removing, b.adding = isr,`, `b.isr, b.replicas, b.removing, b.adding = b.isr,`},
 	}, churning},
 	{"CompleteEarly", "old replicas are removed when all new ones are in sync", []mutant.Edit{
-		{"controller/change.go", `|| !containsAll(isr, b.adding) {`, `{`},
+		{"cluster/controller/change.go", `|| !containsAll(isr, b.adding) {`, `{`},
 	}, churning},
 	{"KeepMovedLog", "a broker deletes the log of a replica that has moved away", []mutant.Edit{
-		{"replica/set.go", `s.removeReplica(r)`, ``},
+		{"partition/replica/set.go", `s.removeReplica(r)`, ``},
 	}, churning},
 
 	// The start of the log, and its readers.
 	{"DeleteUncommitted", "DeleteRecords stops at the high watermark", []mutant.Edit{
-		{"storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
+		{"partition/storage/truncate.go", `hw := l.hw.Load(); offset > hw {`, `hw := l.EndOffset(); offset > hw {`},
 	}, deleting},
 	{"RetentionPastHighWatermark", "retention deletes only committed records", []mutant.Edit{
-		{"storage/retention.go", `|| hw < next {`, `|| hw < 0 {`},
+		{"partition/storage/retention.go", `|| hw < next {`, `|| hw < 0 {`},
 	}, deleting},
 	{"RestartKeepsHighWatermark", "a follower that empties its log adjusts its high watermark", []mutant.Edit{
-		{"replica/follow.go", `a.consumers = r.followHighWatermarkLocked(log, r.highWatermark.Load())`, ``},
+		{"partition/replica/follow.go", `a.consumers = r.followHighWatermarkLocked(log, r.highWatermark.Load())`, ``},
 	}, deleting},
 	{"StartInsideBatch", "an empty follower accepts the batch that contains the leader's log start", []mutant.Edit{
-		{"replica/follow.go", `|| log.Size() > 0 ||`, `|| true ||`},
+		{"partition/replica/follow.go", `|| log.Size() > 0 ||`, `|| true ||`},
 	}, func(c *RaftConfig, d *DataConfig) { deleting(c, d); d.Operations.Retention = false }},
 	{"CleanUncommitted", "the cleaner stops at the high watermark", []mutant.Edit{
-		{"storage/clean_range.go", `l.LastStableOffset(l.hw.Load())`, `l.LastStableOffset(end)`},
+		{"partition/storage/clean_range.go", `l.LastStableOffset(l.hw.Load())`, `l.LastStableOffset(end)`},
 	}, deleting},
 	{"ReadUncommitted", "consumers read only below the high watermark", []mutant.Edit{
-		{"replica/read.go", `case follower:`, `case true:`},
+		{"partition/replica/read.go", `case follower:`, `case true:`},
 	}, churning},
 	{"ReadHighWatermarkTwice", "a fetch derives the last stable offset from one reading of the high watermark", []mutant.Edit{
-		{"storage/log.go", `return u
+		{"partition/storage/log.go", `return u
 	}
 	return hw`, `return u }; return l.hw.Load()`},
 	}, func(_ *RaftConfig, d *DataConfig) { d.Operations = OperationsConfig{}; txns(d, 2) }},
 
 	// Disks.
 	{"AppendAfterError", "a log accepts no records after an I/O error", []mutant.Edit{
-		{"storage/log.go", `l.failure.CompareAndSwap(nil, &wrapped)`, ``},
-		{"replica/append.go", `r.failLocked(err)
+		{"partition/storage/log.go", `l.failure.CompareAndSwap(nil, &wrapped)`, ``},
+		{"partition/replica/append.go", `r.failLocked(err)
 	return r.offlineErr(r.role.Load().offline)`, `return r.offlineErr(err)`},
 	}, failing},
 	{"CleanMarkAfterError", "a directory with an I/O error gets no clean-shutdown mark", []mutant.Edit{
-		{"storage/dir.go", `if errors.Join(errs...) == nil && d.Doubt() == nil {`, `if true {`},
+		{"partition/storage/dir.go", `if errors.Join(errs...) == nil && d.Doubt() == nil {`, `if true {`},
 	}, failing},
 	{"CleanMarkBeforeRecovery", "a broker that stops before its recovery writes no clean-shutdown mark", []mutant.Edit{
-		{"storage/dir.go", `untouched := d.clean &&`, `untouched :=`},
+		{"partition/storage/dir.go", `untouched := d.clean &&`, `untouched :=`},
 	}, func(c *RaftConfig, d *DataConfig) {
 		stalling(c, d)
 		c.CrashEvery, c.StopEvery = 2*time.Second, time.Second
 	}},
 	{"DeleteStray", "a log that the metadata doesn't name is set aside, not deleted", []mutant.Edit{
-		{"replica/set.go", `s.strand("partition", d, l, why)`, `s.deleteDir(d, l)`},
+		{"partition/replica/set.go", `s.strand("partition", d, l, why)`, `s.deleteDir(d, l)`},
 	}, wiping},
 	{"StartWithOldMetadata", "a broker compares its logs with the metadata only when that is current", []mutant.Edit{
-		{"lifecycle/broker.go", `return b.state >= Recovery && b.registered && b.metadataEnd >= kafka.Offset(b.epoch)`, `return true`},
+		{"cluster/lifecycle/broker.go", `return b.state >= Recovery && b.registered && b.metadataEnd >= kafka.Offset(b.epoch)`, `return true`},
 	}, blackouts},
 	{"KeepCleanMark", "a starting broker removes the clean-shutdown mark", []mutant.Edit{
-		{"storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + cleanShutdownName)`, `var err error`},
+		{"partition/storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + cleanShutdownName)`, `var err error`},
 	}, func(c *RaftConfig, d *DataConfig) {
 		wiping(c, d)
 		d.Operations.WipeEvery, c.StopEvery = 0, 2*time.Second
@@ -172,7 +172,7 @@ var replicationMutants = []struct {
 		{"vfs/vfs.go", `writeTmp(fsys, name, data, true)`, `writeTmp(fsys, name, data, false)`},
 	}, blackouts},
 	{"FollowerUnsynced", "with flush.messages=1, a follower syncs records before it confirms them", []mutant.Edit{
-		{"replica/follow.go", `if a.MustFlush {`, `if false {`},
+		{"partition/replica/follow.go", `if a.MustFlush {`, `if false {`},
 	}, blackouts},
 }
 

@@ -10,12 +10,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/controller"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/replication"
-	"github.com/highwater/highwater/internal/safety"
+	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/partition/replication"
 )
 
 var dangerousSteps = flag.Uint64("dangerous-steps", 10_000, "the number of steps in TestSafety")

@@ -12,12 +12,12 @@ import (
 
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/txn"
-	"github.com/highwater/highwater/internal/history"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/history"
 )
 
 // txnCheck tracks the outcome of each transaction and checks the logs at the end of a run:

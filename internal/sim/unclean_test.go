@@ -12,14 +12,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/controller"
-	"github.com/highwater/highwater/internal/controllerloop"
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/controllerloop"
+	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/replica"
-	"github.com/highwater/highwater/internal/storage"
-	"github.com/highwater/highwater/internal/unclean"
 )
 
 // TestUncleanElections runs random schedules that end in an unclean election, and checks:

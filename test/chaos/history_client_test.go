@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
-	"github.com/highwater/highwater/internal/history"
+	"github.com/highwater/highwater/internal/testkit/history"
 )
 
 // job describes the work of a client process. The test passes it in the environment variable

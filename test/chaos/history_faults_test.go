@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/highwater/highwater/internal/history"
+	"github.com/highwater/highwater/internal/testkit/history"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -26,7 +26,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/history"
+	"github.com/highwater/highwater/internal/testkit/history"
 	"github.com/highwater/highwater/test/peer"
 )
 

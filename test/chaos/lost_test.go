@@ -17,7 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/salvage"
+	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 	"github.com/highwater/highwater/test/peer"
 )

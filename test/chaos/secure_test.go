@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
-	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
 // TestSecureRunningCluster moves the traffic between nodes from PLAINTEXT to SASL_SSL under load,

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/test/peer"
 )
 

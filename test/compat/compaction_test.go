@@ -21,8 +21,8 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
 	rec "github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/storage"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/test/peer"
 )

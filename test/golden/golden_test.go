@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 var (

@@ -4,7 +4,7 @@ import (
 	"path"
 	"testing"
 
-	"github.com/highwater/highwater/internal/mutant"
+	"github.com/highwater/highwater/internal/testkit/mutant"
 )
 
 // TestGuards lists the vulnerabilities that Kafka and its clients have had. Each entry names the
@@ -24,34 +24,34 @@ func TestGuards(t *testing.T) {
 	f("2026-111073", "decompression stops at a limit", "TestBomb",
 		"codec/codec.go", `len(dst)-start > limit`, `start < 0`)
 	f("2026-110985", "OAUTHBEARER doesn't start without an audience", "TestRefusedSettings",
-		"saslconf/server.go", `len(v.Audiences) == 0 &&`, `false &&`)
+		"security/saslconf/server.go", `len(v.Audiences) == 0 &&`, `false &&`)
 	f("2026-33557", "a token's signature is verified", "TestSignedTokens",
-		"sasl/jwt.go", `v.verify(token)`, `ParseClaims(token)`)
+		"security/sasl/jwt.go", `v.verify(token)`, `ParseClaims(token)`)
 	f("2026-41115", "ConsumerGroupDescribe needs DESCRIBE on the group", "TestEveryAPIAsks",
 		"api/groups.go", `g.checkGroup(r, kmsg.ACLOperationDescribe,`, `g.checkGroup(r, kmsg.ACLOperationRead,`)
 	f("2026-35554", "a buffer returns to its pool after its last use", "TestEcho",
-		"server/response.go", `c.l.metrics.Flushes.Add(1)`, `c.out.put()`)
+		"transport/server/response.go", `c.l.metrics.Flushes.Add(1)`, `c.out.put()`)
 	f("2023-25194", "only known login modules are accepted", "TestRefusedSettings",
-		"saslconf/properties.go", "if i < 0 {\n\t\treturn nil, fmt.Errorf(\"%s: the login", "if i = max(i, 0); false {\nreturn nil, fmt.Errorf(\"%s: the login")
+		"security/saslconf/properties.go", "if i < 0 {\n\t\treturn nil, fmt.Errorf(\"%s: the login", "if i = max(i, 0); false {\nreturn nil, fmt.Errorf(\"%s: the login")
 	f("2025-27817", "a dynamic config can't name any file or URL", "TestRefusedSettings",
-		"saslconf/provider.go", `p.Trusted != nil &&`, `false &&`)
+		"security/saslconf/provider.go", `p.Trusted != nil &&`, `false &&`)
 	f("2024-56128", "SCRAM's final message must have the right nonce", "TestScram",
-		"sasl/scram.go", `err != nil || !e.conversation.Valid()`, `err != nil && false`)
+		"security/sasl/scram.go", `err != nil || !e.conversation.Valid()`, `err != nil && false`)
 	f("2017-12610", "a user can't act as another one", "TestScram",
-		"sasl/scram.go", `actAs != "" &&`, `false &&`)
+		"security/sasl/scram.go", `actAs != "" &&`, `false &&`)
 	f("2024-27309", "removing an ACL keeps the others of its resource", "TestACLs",
-		"controller/acls.go", `!filter.Matches(a)`, `!filter.Matches(a) && false`)
+		"cluster/controller/acls.go", `!filter.Matches(a)`, `!filter.Matches(a) && false`)
 	f("2023-34455", "snappy doesn't allocate what a header claims", "TestClaims",
 		"codec/snappy.go", `n > snappyRatio*len(block)`, `false`)
 	f("2022-34917", "frames are small before the login", "TestLogin",
-		"server/login.go", `c.maxFrame = min(c.maxFrame, c.l.MaxLoginBytes)`, ``)
+		"transport/server/login.go", `c.maxFrame = min(c.maxFrame, c.l.MaxLoginBytes)`, ``)
 	f("2018-1288", "only brokers may fetch as replicas", "TestConsumerAsFollower",
 		"api/01_fetch.go", `c.broker.Authorize.cluster(r, kmsg.ACLOperationClusterAction) != nil`, `false`)
 	f("2018-17196", "a transactional batch needs WRITE on its ID", "TestEveryAPIAsks",
 		"api/00_produce.go", `!c.HasTransactionalID || !b.may(`, `false && !b.may(`)
 	f("2026-10142", "a response has a limited size", "TestBadAnswers",
-		"peer/connection.go", `size > c.l.c.cfg.MaxResponseBytes`, `false`)
+		"transport/peer/connection.go", `size > c.l.c.cfg.MaxResponseBytes`, `false`)
 	f("2026-82435", "no request is handled before the login", "TestLogin",
-		"server/login.go", `if c.login.Admits(c.now, r.Key) {`, `if r.Key == 0 || c.login.Admits(c.now, r.Key) {`)
+		"transport/server/login.go", `if c.login.Admits(c.now, r.Key) {`, `if r.Key == 0 || c.login.Admits(c.now, r.Key) {`)
 	mutant.TestGuards(t, guards)
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
-	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/freeport"
-	"github.com/highwater/highwater/internal/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/test/peer"
 )
 

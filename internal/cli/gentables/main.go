@@ -24,7 +24,7 @@ func main() {
 		}
 		b.WriteString("`\n\n")
 	}
-	write("../clientconf", &b)
+	write("../client/clientconf", &b)
 	b.WriteString("// code, exception of each error code.\nconst errorClasses = `")
 	for _, r := range rows(dir, "errors.tsv") {
 		fmt.Fprintf(&b, "%s\t%s\n", r[0], r[2])

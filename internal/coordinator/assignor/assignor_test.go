@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // vector is a group and the assignment that Kafka's assignors computed for it.

@@ -18,12 +18,12 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/coordinatortest"
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what happens into testdata/consumer; read the diff before you commit it")

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/coordinator"
-	"github.com/highwater/highwater/internal/fixture"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 // kafkaLog calls each with every record of __consumer_offsets in an archive, one partition after

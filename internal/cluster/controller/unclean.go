@@ -1,0 +1,158 @@
+package controller
+
+// Kafka gives an unclean election to the first live replica. With Options.CompareCopies, an
+// election with several candidates takes two decisions instead. The first leaves the partition
+// without a leader and returns a survey of the candidates. The second elects the best copy.
+//
+// An automatic election also waits for replicas whose brokers are starting, for about one
+// session timeout each. Otherwise the registration of a broker with the complete log could set off
+// an election that it can't take part in.
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/unclean"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// ballot is the state of one decision with unclean elections.
+type ballot struct {
+	done *unclean.Survey // the survey that this decision has waited for, or nil
+	next unclean.Survey  // the survey to run if an election waits
+	// together means that no election takes place if one waits. Then next must cover all of them.
+	together bool
+	waits    bool
+	compared []Comparison
+}
+
+// Comparison contains the copies that an unclean election has chosen from.
+type Comparison struct {
+	Partition kafka.TopicPartition
+	Copies    []unclean.Copy
+}
+
+// overdue is a deadline that has always passed.
+var overdue = time.Unix(0, 0)
+
+// postpone is a change.choose that leaves the election to the next Tick.
+func (c *Controller) postpone([]kafka.BrokerID) (best kafka.BrokerID, wait bool) {
+	c.electSoon()
+	return kafka.NoBroker, true
+}
+
+// electSoon makes the next Tick look for leaderless partitions that can get a leader.
+func (c *Controller) electSoon() {
+	if c.opt.CompareCopies {
+		c.periodic.unclean = overdue
+	}
+}
+
+// elect returns the record of an election, or nil. Without a ballot, it compares no copies.
+func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, kind election, b *ballot) *schema.PartitionChangeRecord {
+	ch := c.change(t, id, p)
+	ch.election = kind
+	if !c.opt.CompareCopies || b == nil {
+		return ch.build()
+	}
+	if b.together {
+		ch.starting = nil // the operator has chosen the moment
+	}
+	key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
+	ch.choose = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
+		copies, ok := c.copies(b, key, live)
+		if ok {
+			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+		}
+		return unclean.Best(copies), !ok
+	}
+	ch.succeed = func(live []kafka.BrokerID) (kafka.BrokerID, bool) {
+		copies, ok := c.copies(b, key, live)
+		b.next.AskSupersets(key, p.LastKnownELR[0])
+		if copies = unclean.Supersets(copies, p.LastKnownELR[0], p.LeaderEpoch-1); ok && len(copies) > 0 {
+			b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
+		}
+		return unclean.Best(copies), !ok
+	}
+	return ch.build()
+}
+
+// copies returns what the last survey found. If ok is false, the next survey will ask the brokers.
+func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID) (copies []unclean.Copy, ok bool) {
+	var candidates []unclean.Candidate
+	for _, id := range live {
+		candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+	}
+	if copies, ok = b.done.Copies(key, candidates); !ok || b.together {
+		b.next.Add(key, candidates)
+	}
+	b.waits = b.waits || !ok
+	return copies, ok
+}
+
+// electByConfig elects leaders for the leaderless partitions whose topics permit losing records,
+// or whose last known leader is back.
+//
+// Only one survey runs at a time. The decision after it looks at all partitions again.
+func (c *Controller) electByConfig(done *unclean.Survey, limit int) (res Result, more bool) {
+	b := &ballot{done: done}
+	res.Records, more = c.elections(limit, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+		switch {
+		case p.Leader != kafka.NoBroker:
+		case c.uncleanElection(t.Name):
+			return c.elect(t, id, p, electUnclean, b)
+		case c.opt.CompareCopies && len(p.LastKnownELR) > 0:
+			return c.elect(t, id, p, electOnline, b)
+		}
+		return nil
+	})
+	res.Compared = b.compared
+	if b.waits && !c.surveying {
+		c.surveying = true
+		res.Survey, res.Then = &b.next, func() Result {
+			c.surveying = false
+			res, _ := c.electByConfig(&b.next, math.MaxInt)
+			return res
+		}
+	}
+	return res, more
+}
+
+// UncleanElections returns the partitions in which the records elect a replica that wasn't in sync.
+// It must be called before Apply. The return of the last known leader doesn't count, because that
+// follows every crash of a partition's only replica.
+func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPartition) {
+	for _, r := range records {
+		x, ok := r.Message.(*schema.PartitionChangeRecord)
+		if !ok || x.Leader < 0 || len(x.ISR) != 1 {
+			continue
+		}
+		if t := c.Image().TopicByID(x.TopicID); t != nil {
+			p, _ := t.Partition(x.PartitionID)
+			if after, err := p.Changed(x); err == nil && after.CleanSince > p.CleanSince && !slices.Contains(p.LastKnownELR, after.Leader) {
+				elected = append(elected, kafka.TopicPartition{Topic: t.Name, Partition: x.PartitionID})
+			}
+		}
+	}
+	return elected
+}
+
+// Unrepaired returns the partitions in which an earlier controller may have held an unclean
+// election by config, without finishing the repair of their transactions. No record says so, but
+// the old leader is usually still away. After an election by command, the tool also repairs them.
+func (c *Controller) Unrepaired() (found []kafka.TopicPartition) {
+	for t := range c.Image().Topics() {
+		if !c.uncleanElection(t.Name) {
+			continue
+		}
+		for id, p := range t.Partitions() {
+			if p.CleanSince > 0 && p.Leader != kafka.NoBroker && len(p.ISR) < len(p.Replicas) {
+				found = append(found, kafka.TopicPartition{Topic: t.Name, Partition: id})
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,224 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/unclean"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// TestSurveyGoesWrong covers missing answers, and changes during a survey. The simulator covers
+// surveys that succeed.
+func TestSurveyGoesWrong(t *testing.T) {
+	type ends = map[kafka.BrokerID]int64
+	// Brokers without an end never answer. The others refuse to reveal their epochs.
+	f := func(answers ends, meanwhile func(*cluster), want kafka.BrokerID) {
+		t.Helper()
+		for _, byConfig := range []bool{true, false} {
+			k := newCluster(t, bootstrap(33))
+			k.c.opt.CompareCopies = true
+			k.run(1, 2, 3, 4, 5)
+			k.create("t", -1, -1, []int32{1, 2, 3, 4, 5})
+			k.alterISR(1, "t", 0, 1)
+			k.gone(5)
+			var res Result
+			if byConfig {
+				setTopicConfig(k, "t", "unclean.leader.election.enable", "true")
+				k.gone(1)
+				k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+				res = k.c.Tick(k.now)
+			} else {
+				k.gone(1)
+				res = k.c.ElectLeaders(Context{Now: k.now}, &kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1})
+			}
+			k.now = k.now.Add(lateHeartbeat)
+			meanwhile(k)
+			for ; res.Survey != nil; res = k.apply(res.Then()) {
+				answerEnds(k.now, res.Survey, answers)
+			}
+			if got := k.partition("t", 0).Leader; got != want {
+				t.Errorf("by config %v: leader %d, want %d", byConfig, got, want)
+			}
+			k.checkInvariants(t)
+		}
+	}
+	all, nothing := ends{2: 5, 3: 7, 4: 9, 5: 11}, func(*cluster) {}
+	f(all, nothing, 4)
+	f(ends{2: 5, 3: 7, 4: 7}, nothing, 3)
+	f(ends{2: 5, 3: 7}, nothing, 3)
+	f(nil, nothing, 2)
+	f(all, func(k *cluster) { k.gone(4) }, 3)
+	f(all, func(k *cluster) { k.heartbeat(5) }, 5)
+	f(all, func(k *cluster) { k.heartbeat(1) }, 1)
+}
+
+func answerEnds(now time.Time, s *unclean.Survey, ends map[kafka.BrokerID]int64) {
+	for s.Start(now, unclean.Timeout); !s.Done(); now = now.Add(10 * time.Millisecond) {
+		for _, q := range s.Step(now) {
+			switch end, ok := ends[q.To]; {
+			case !ok:
+			case q.Request.Key() == int16(kmsg.Fetch):
+				q.Answer(now, nil, kerr.TopicAuthorizationFailed)
+			default:
+				q.Answer(now, &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{
+					{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: end}}},
+				}}, nil)
+			}
+		}
+	}
+}
+
+// After a power cut of all brokers, the controller fences them one by one. So the last known leader
+// has led in an epoch without records.
+func TestLastLeaderLostWholeEpoch(t *testing.T) {
+	type epochs = []int32 // of each record in a log
+	f := func(other, leader epochs, want kafka.BrokerID) {
+		t.Helper()
+		k := newCluster(t, bootstrap(33))
+		k.c.opt.CompareCopies = true
+		k.run(1, 2)
+		k.create("t", -1, -1, []int32{1, 2})
+		for _, id := range []int32{1, 2, 1} { // leader epochs 1 to 3
+			k.gone(id)
+			k.now = k.now.Add(lateHeartbeat)
+			k.heartbeat(id)
+			k.alterISR(3-id, "t", 0, 1, 2)
+		}
+		k.gone(2)
+		k.gone(1)
+		for _, id := range []int32{2, 1} {
+			k.register(id, 2)
+			k.heartbeat(id)
+		}
+		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+		for res := k.c.Tick(k.now); res.Survey != nil; res = k.apply(res.Then()) {
+			answerLogs(k.now, res.Survey, map[kafka.BrokerID]epochs{1: leader, 2: other})
+		}
+		if p := k.partition("t", 0); p.Leader != want {
+			t.Errorf("logs %v and %v: want leader %d: %+v", other, leader, want, p)
+		}
+	}
+	f(epochs{1, 1, 3}, epochs{1, 1}, 2)
+	f(epochs{1, 1, 2, 3}, epochs{1}, 2)
+	f(epochs{1, 3, 3}, epochs{1, 1}, 1)
+	f(epochs{0, 0, 3}, epochs{0, 1}, 1)
+	f(epochs{1, 1}, epochs{1, 1}, 1)
+}
+
+// answerLogs answers for brokers whose logs have records with the given leader epochs. Every
+// other request to a broker fails.
+func answerLogs(now time.Time, s *unclean.Survey, logs map[kafka.BrokerID][]int32) {
+	fails := map[kafka.BrokerID]bool{}
+	for s.Start(now, time.Minute); !s.Done(); now = now.Add(10 * time.Millisecond) {
+		for _, q := range s.Step(now) {
+			if fails[q.To] = !fails[q.To]; fails[q.To] {
+				q.Answer(now, nil, kerr.NetworkException)
+				continue
+			}
+			log := logs[q.To]
+			req, ok := q.Request.(*kmsg.FetchRequest)
+			if !ok {
+				q.Answer(now, &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{
+					{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: int64(len(log))}}},
+				}}, nil)
+				continue
+			}
+			p, asked := kmsg.NewFetchResponseTopicPartition(), req.Topics[0].Partitions[0].LastFetchedEpoch
+			switch end, _ := slices.BinarySearch(log, asked+1); {
+			case asked > log[len(log)-1]:
+				p.ErrorCode = kerr.OffsetOutOfRange.Code
+			case end == 0:
+				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = asked, 0
+			case end < len(log):
+				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = log[end-1], int64(end)
+			}
+			q.Answer(now, &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{TopicID: req.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{p}}}}, nil)
+		}
+	}
+}
+
+func TestSingleCandidateDoesNotWait(t *testing.T) {
+	k := newCluster(t, bootstrap(33), "unclean.leader.election.enable", "true")
+	k.c.opt.CompareCopies = true
+	k.run(1, 2)
+	k.create("t", -1, -1, []int32{1, 2})
+	k.alterISR(1, "t", 0, 1)
+	k.gone(1)
+	if p := k.partition("t", 0); p.Leader != 2 || p.CleanSince != p.LeaderEpoch {
+		t.Errorf("%+v", p)
+	}
+}
+
+// A replica must not be elected while its directory is lost, and should be once it is back.
+func TestElectionAndLostDirectory(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.register(1, 1, func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = [][16]byte{dir(1, 1), dir(1, 2)} })
+	k.heartbeat(1)
+	id := k.create("t", -1, -1, []int32{1}).TopicID
+	expect := func(want kafka.BrokerID) {
+		t.Helper()
+		if p := k.partition("t", 0); p.Leader != want {
+			t.Fatalf("want leader %d: %+v", want, p)
+		}
+	}
+	assign := func(to [16]byte) {
+		k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 1, BrokerEpoch: k.epoch(1), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+			ID: to, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1)}},
+		}}})
+	}
+	assign(kafka.DirLost)
+	expect(kafka.NoBroker)
+	assign(dir(1, 2))
+	expect(1)
+
+	k.heartbeat(1, func(q *kmsg.BrokerHeartbeatRequest) { q.WantFence = true })
+	for range 2 {
+		k.heartbeat(1, func(q *kmsg.BrokerHeartbeatRequest) { q.OfflineLogDirs = [][16]byte{dir(1, 2)} })
+		expect(kafka.NoBroker)
+	}
+	if k.c.registration(1).Fenced {
+		t.Error("the broker is still fenced")
+	}
+}
+
+// Broker 2 is eligible, and returns without the directory of its replica. It copies the partition
+// to its other directory, and must not lead before it has caught up.
+func TestReplacedReplicaIsNotEligible(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2)
+	id := k.create("t", -1, -1, []int32{1, 2}).TopicID
+	setTopicConfig(k, "t", "min.insync.replicas", "2")
+	k.gone(2)
+	k.register(2, 2, func(q *kmsg.BrokerRegistrationRequest) {
+		q.LogDirs, q.PreviousBrokerEpoch = [][16]byte{dir(2, 1)}, k.epoch(2)
+	})
+	k.heartbeat(2)
+	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 2, BrokerEpoch: k.epoch(2), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+		ID: dir(2, 1), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id, Partitions: make([]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition, 1)}},
+	}}})
+	k.gone(1)
+	if p := k.partition("t", 0); p.Leader != kafka.NoBroker {
+		t.Errorf("an empty replica leads: %+v", p)
+	}
+	k.checkInvariants(t)
+}
+
+func TestUncleanElectionByDynamicDefault(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2)
+	for _, name := range []string{"t", "strict"} {
+		k.create(name, -1, -1, []int32{1, 2})
+		k.alterISR(1, name, 0, 1)
+	}
+	setTopicConfig(k, "strict", "unclean.leader.election.enable", "false")
+	alterOne(k, kmsg.ConfigResourceTypeBroker, "", "unclean.leader.election.enable", kmsg.IncrementalAlterConfigOpSet, new("true"))
+	k.gone(1)
+	if a, b := k.partition("t", 0).Leader, k.partition("strict", 0).Leader; a != 2 || b != kafka.NoBroker {
+		t.Errorf("the leaders are %d and %d", a, b)
+	}
+}

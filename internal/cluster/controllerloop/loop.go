@@ -1,0 +1,372 @@
+package controllerloop
+
+import (
+	"log/slog"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/invariant"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// Log is the part of the metadata log that a controller needs for writing. It is implemented by
+// *raftloop.Loop.
+type Log interface {
+	// Propose appends records as one atomic batch and returns the offset of the last one. It fails
+	// if this node is no longer the leader in epoch. It never waits for the disk.
+	Propose(epoch kafka.LeaderEpoch, records [][]byte) (kafka.Offset, error)
+	// UpgradeKRaftVersion raises kraft.version under the same conditions and returns the offset of
+	// the last record written for this, or -1 if there was nothing to do.
+	UpgradeKRaftVersion(epoch kafka.LeaderEpoch, level int16) (kafka.Offset, error)
+	// Resign gives up leadership in epoch.
+	Resign(epoch kafka.LeaderEpoch)
+}
+
+// Options configures a Loop or a Decider.
+type Options struct {
+	Controller controller.Options
+	Log        Log
+	Logger     *slog.Logger
+	// Ask sends a request to a broker without blocking, and calls done once. A Loop accepts that
+	// call from any goroutine. If Ask is nil, unclean elections work as in Kafka.
+	Ask func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(now time.Time, resp kmsg.Response, err error))
+	// Fatal is called at most once, on the Loop's goroutine, with an error after which this process
+	// must exit.
+	Fatal func(error)
+}
+
+// Leadership describes a change of the quorum's leader.
+type Leadership struct {
+	Epoch kafka.LeaderEpoch
+	// Local indicates that this node is the leader. The fields below are only set in that case.
+	Local bool
+	// Image is the metadata up to the last committed record. InTransaction means that a metadata
+	// transaction is open, in which case Image is the state before that transaction.
+	Image         *metadata.Image
+	InTransaction bool
+	// Bootstrap contains the metadata records of the first checkpoint. It is empty if there is no
+	// such checkpoint.
+	Bootstrap []controller.Record
+	// NextOffset is the expected offset of the next record. The actual offset may be higher because
+	// control records may be written first.
+	NextOffset kafka.Offset
+}
+
+// inboxSize limits the number of requests waiting for the goroutine. When the inbox is full,
+// callers block, slowing down the connections that send more requests. The value is a guess.
+const inboxSize = 1024
+
+// Loop owns the controller's goroutine. Call New, then Start, and finally Close.
+type Loop struct {
+	opt Options
+	log *slog.Logger
+
+	inbox chan request
+	wake  chan struct{} // capacity 1; signals news, signs or answers
+	stop  chan struct{}
+	done  chan struct{}
+	once  sync.Once
+
+	mu   sync.Mutex
+	news []news // from the metadata log, in its order
+	// signs contains what has been observed about broker processes since the last turn. Each entry
+	// refers to the broker's newest process.
+	signs map[kafka.BrokerID]sign
+	// answers contains the results of Options.Ask. Each task limits its open questions.
+	answers []func()
+
+	decider *Decider // used only by the goroutine
+}
+
+// request is a request for the Controller.
+type request struct {
+	req      kmsg.Request
+	context  controller.Context
+	deadline time.Time
+	done     func(kmsg.Response, error)
+}
+
+// news is either a leadership change or, if lead is nil, a new committed offset.
+type news struct {
+	lead      *Leadership
+	committed kafka.Offset
+}
+
+// sign combines the observations about a broker process.
+type sign struct {
+	epoch kafka.BrokerEpoch
+	heard time.Time // when its latest heartbeat arrived; zero if none did
+	gone  bool      // the process appears to have exited
+	// refuses is set if this node has never been connected to the process and its addresses refuse
+	// connections.
+	refuses bool
+	// disconnected is when its connections were closed. It is zero if they were not.
+	disconnected time.Time
+}
+
+// New returns a Loop that has not been started.
+func New(o Options) *Loop {
+	l := &Loop{opt: o, log: o.Logger, inbox: make(chan request, inboxSize), wake: make(chan struct{}, 1),
+		stop: make(chan struct{}), done: make(chan struct{}), signs: make(map[kafka.BrokerID]sign)}
+	if l.log == nil {
+		l.log = slog.New(slog.DiscardHandler)
+	}
+	if o.Ask != nil {
+		o.Ask = l.ask
+	}
+	l.decider = NewDecider(o)
+	return l
+}
+
+// ask calls Options.Ask, and passes the answer to the Loop's goroutine.
+func (l *Loop) ask(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(time.Time, kmsg.Response, error)) {
+	l.opt.Ask(to, req, timeout, func(now time.Time, resp kmsg.Response, err error) {
+		l.mu.Lock()
+		l.answers = append(l.answers, func() { done(now, resp, err) })
+		l.mu.Unlock()
+		l.signal()
+	})
+}
+
+// Start starts the goroutine.
+func (l *Loop) Start() { go l.run() }
+
+// Close stops the goroutine. Requests still waiting get NOT_CONTROLLER.
+func (l *Loop) Close() {
+	l.once.Do(func() { close(l.stop) })
+	<-l.done
+}
+
+// Decide passes a request to the active controller and calls done with the response once the
+// decision is committed. The error is NOT_CONTROLLER if this node is not the leader or loses
+// leadership. It is REQUEST_TIMED_OUT if the deadline passes first, in which case the decision may
+// still take effect later.
+//
+// x describes the sender, and the loop sets its field Now. req must not refer to memory that the
+// caller reuses.
+func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
+	r := request{req, x, deadline, done}
+	select {
+	case <-l.done:
+		done(nil, kerr.NotController)
+		return
+	default:
+	}
+	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
+		// Record the heartbeat now so that the session doesn't expire while the heartbeat is
+		// waiting for a busy controller.
+		l.see(kafka.BrokerID(q.BrokerID), sign{epoch: kafka.BrokerEpoch(q.BrokerEpoch), heard: time.Now()})
+	}
+	select {
+	case l.inbox <- r:
+	case <-l.done:
+		done(nil, kerr.NotController)
+	}
+}
+
+// BrokerGone reports that a broker process has exited: its connection was closed, and a new one was
+// refused. If this node is the leader, it fences the broker immediately, and a new process with the
+// same ID may register. epoch is the broker epoch in the heartbeats on the closed connection. If
+// the broker has registered again since then, the call has no effect.
+func (l *Loop) BrokerGone(id kafka.BrokerID, epoch kafka.BrokerEpoch) {
+	l.see(id, sign{epoch: epoch, gone: true})
+	l.signal()
+}
+
+// BrokerRefuses reports that a broker's addresses refuse connections and that this node has never
+// been connected to it. If this controller has received no heartbeat from the broker either, the
+// broker's session ends.
+func (l *Loop) BrokerRefuses(id kafka.BrokerID, epoch kafka.BrokerEpoch) {
+	l.see(id, sign{epoch: epoch, refuses: true})
+	l.signal()
+}
+
+// BrokerDisconnected reports that the connections to a broker process were closed at the given
+// time, although its port accepts new ones. If another process has replaced it, that process may
+// register without waiting for the old session to end.
+func (l *Loop) BrokerDisconnected(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
+	l.see(id, sign{epoch: epoch, disconnected: at})
+	l.signal()
+}
+
+// see merges a sign with earlier ones for the same process. It ignores a sign for an older process,
+// and a sign for a newer process replaces those for the older one.
+func (l *Loop) see(id kafka.BrokerID, s sign) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if old, ok := l.signs[id]; ok && old.epoch >= s.epoch {
+		if old.epoch > s.epoch {
+			return
+		}
+		s.gone, s.refuses = s.gone || old.gone, s.refuses || old.refuses
+		if s.disconnected.IsZero() {
+			s.disconnected = old.disconnected
+		}
+		if s.heard.IsZero() {
+			s.heard = old.heard
+		}
+	}
+	l.signs[id] = s
+}
+
+// Lead notifies the Loop of a change of the quorum's leader.
+func (l *Loop) Lead(to Leadership) { l.tell(news{lead: &to}) }
+
+// Committed notifies the Loop that everything up to and including last is committed.
+func (l *Loop) Committed(last kafka.Offset) { l.tell(news{committed: last}) }
+
+func (l *Loop) tell(n news) {
+	l.mu.Lock()
+	if k := len(l.news); n.lead == nil && k > 0 && l.news[k-1].lead == nil {
+		l.news[k-1] = n
+	} else {
+		l.news = append(l.news, n)
+	}
+	l.mu.Unlock()
+	l.signal()
+}
+
+func (l *Loop) signal() {
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (l *Loop) run() {
+	defer close(l.done)
+	defer l.drain()
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		timer.Reset(l.decider.Wait(time.Now()))
+		var r request
+		got := false
+		select {
+		case <-l.stop:
+			return
+		case <-l.wake:
+		case <-timer.C:
+		case r = <-l.inbox:
+			got = true
+		}
+		if err := l.turn(r, got); err != nil {
+			l.log.Error("controller failed", "error", err)
+			l.decider.drop()
+			if l.opt.Fatal != nil {
+				l.opt.Fatal(err)
+			}
+			return
+		}
+	}
+}
+
+// turn handles the news and signs, then the periodic work, and then at most one request. It returns
+// a broken invariant as an error.
+func (l *Loop) turn(r request, got bool) (err error) {
+	if got {
+		defer func() {
+			if err != nil {
+				r.done(nil, kerr.UnknownServerError)
+			}
+		}()
+	}
+	defer invariant.Recover(&err)
+	if err := l.takeNews(time.Now()); err != nil {
+		return err
+	}
+	now := time.Now()
+	if err := l.takeSigns(now); err != nil {
+		return err
+	}
+	if err := l.decider.Tick(now); err != nil {
+		return err
+	}
+	if !got {
+		return nil
+	}
+	return l.decide(r)
+}
+
+// decide passes on a request. If deciding it panics, nothing has been written. So the request
+// fails, and the next epoch begins with the state of the log.
+func (l *Loop) decide(r request) error {
+	defer func() {
+		if !l.decider.deciding {
+			return
+		}
+		l.log.Error("request caused a panic in the controller; resigning", "api", kmsg.NameForKey(r.req.Key()),
+			"panic", recover(), "stack", string(debug.Stack()))
+		r.done(nil, kerr.UnknownServerError)
+		l.decider.resign()
+	}()
+	return l.decider.decide(r, time.Now())
+}
+
+func (l *Loop) takeNews(now time.Time) error {
+	l.mu.Lock()
+	list, answers := l.news, l.answers
+	l.news, l.answers = nil, nil
+	l.mu.Unlock()
+	for _, deliver := range answers {
+		deliver()
+	}
+	for _, n := range list {
+		if n.lead == nil {
+			l.decider.Committed(n.committed)
+			continue
+		}
+		if err := l.decider.Lead(now, n.lead); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeSigns notifies the controller which brokers are alive, and which have exited.
+func (l *Loop) takeSigns(now time.Time) error {
+	l.mu.Lock()
+	signs := maps.Clone(l.signs)
+	clear(l.signs)
+	l.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(signs)) {
+		s := signs[id]
+		if !s.heard.IsZero() {
+			l.decider.BrokerHeard(id, s.epoch, s.heard)
+		}
+		if !s.disconnected.IsZero() {
+			l.decider.BrokerDisconnected(id, s.epoch, s.disconnected)
+		}
+		var err error
+		switch {
+		case s.gone:
+			err = l.decider.BrokerGone(now, id, s.epoch)
+		case s.refuses:
+			err = l.decider.BrokerRefuses(now, id, s.epoch)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Loop) drain() {
+	l.decider.drop()
+	for {
+		select {
+		case r := <-l.inbox:
+			r.done(nil, kerr.NotController)
+		default:
+			return
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package controllerloop
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/unclean"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// task is a survey or a repair in progress. It ends with the controller's epoch.
+type task struct {
+	*unclean.Task
+	then     func(now time.Time) error
+	waiting  *request // the request that waits for the task, or nil
+	answered bool     // an answer has arrived since the last Step
+}
+
+// repairTime is how long the controller tries to abort transactions after an unclean election. It
+// may have to wait for their coordinator and for min.insync.replicas. The value is a guess.
+const repairTime = 15 * time.Minute
+
+// stepTasks sends the questions that are due, and continues after the tasks that are done.
+func (d *Decider) stepTasks(now time.Time) error {
+	for i := 0; i < len(d.tasks); {
+		t := d.tasks[i]
+		t.answered = false
+		for _, q := range t.Step(now) {
+			d.opt.Ask(q.To, q.Request, unclean.Timeout, func(now time.Time, resp kmsg.Response, err error) {
+				if t.answered = true; slices.Contains(d.tasks, t) {
+					q.Answer(now, resp, err)
+				}
+			})
+		}
+		if !t.Done() {
+			i++
+			continue
+		}
+		d.tasks = slices.Delete(d.tasks, i, i+1)
+		if err := t.then(now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// survey runs the survey of a Result, and then the decision that waits for it. r may be nil.
+func (d *Decider) survey(now time.Time, res controller.Result, r *request) {
+	limit := unclean.Timeout
+	if r != nil && !r.deadline.IsZero() {
+		limit = min(limit, r.deadline.Sub(now)/2) // leaves time for the commit
+	}
+	res.Survey.Start(now, limit)
+	d.tasks = append(d.tasks, &task{Task: &res.Survey.Task, waiting: r, then: func(now time.Time) error {
+		if r == nil {
+			_, err := d.write(res.Then(), now)
+			return err
+		}
+		err := d.respond(*r, res.Then(), now)
+		if err != nil {
+			r.done(nil, kerr.UnknownServerError)
+		}
+		return err
+	}})
+}
+
+func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.TopicPartition) {
+	for _, c := range compared {
+		log := d.log.With("partition", c.Partition.String(), "copies", fmt.Sprintf("%q", c.Copies))
+		if best := unclean.Best(c.Copies); best != kafka.NoBroker {
+			log.Info("chose the best copy for an unclean election", "broker", best)
+		} else {
+			log.Warn("no replica reported its log end; the unclean election follows the order of the replicas")
+		}
+	}
+	for _, p := range elected {
+		d.log.Warn("elected a leader that was not in sync; records may be lost", "partition", p.String(), "leader", d.leaderOf(p))
+	}
+}
+
+// repair starts to abort the transactions that lost their end marker in unclean elections.
+func (d *Decider) repair(now time.Time, elected []kafka.TopicPartition) {
+	if len(elected) == 0 || d.opt.Ask == nil || d.active.Image().Topic(kafka.TransactionStateTopic) == nil {
+		return
+	}
+	about := func(t unclean.Transaction) *slog.Logger {
+		return d.log.With("partition", t.Partition.String(), "transactionalId", t.TransactionalID, "producerId", t.Producer, "firstOffset", t.FirstOffset)
+	}
+	r := &unclean.Repair{Leader: d.leaderOf, Brokers: d.unfenced, Aborted: func(t unclean.Transaction) {
+		about(t).Warn("aborted transaction that lost its end marker")
+	}}
+	for _, p := range elected {
+		r.Add(p)
+	}
+	r.Start(now, repairTime)
+	d.tasks = append(d.tasks, &task{Task: &r.Task, then: func(time.Time) error {
+		for _, t := range r.Unsettled() {
+			about(t).Warn("a transaction may have lost its end marker; run kafka-leader-election --election-type unclean for the partition", "error", t.Err)
+		}
+		return nil
+	}})
+}
+
+func (d *Decider) leaderOf(tp kafka.TopicPartition) kafka.BrokerID {
+	if t := d.active.Image().Topic(tp.Topic); t != nil {
+		if p, ok := t.Partition(tp.Partition); ok {
+			return p.Leader
+		}
+	}
+	return kafka.NoBroker
+}
+
+func (d *Decider) unfenced() (ids []kafka.BrokerID) {
+	for b := range d.active.Image().Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,106 @@
+package fsck
+
+import (
+	"encoding/binary"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+const (
+	txnDir     = adviceDir + "/txn-0"
+	txnFirst   = txnDir + "/00000000000000000000"
+	txnSegment = txnDir + "/00000000000000000005"
+)
+
+func newPatient(t *testing.T) *patient {
+	return &patient{t: t, fs: unpack(t, adviceArchive, adviceDir), dirs: []string{adviceDir}, id: kafka.NoBroker}
+}
+
+// blames verifies that exactly these files have errors.
+func (p *patient) blames(want ...string) *Report {
+	p.t.Helper()
+	r := p.check()
+	var got []string
+	for _, f := range r.Findings {
+		if f.Severity == Error {
+			got = append(got, f.File)
+		}
+	}
+	if slices.Sort(got); !slices.Equal(slices.Compact(got), want) {
+		p.t.Errorf("want errors in %q:\n%s", want, textOf(r, Warning))
+	}
+	return r
+}
+
+// dropBatch removes the batch with an offset from a segment, as compaction does.
+func (p *patient) dropBatch(segment string, offset kafka.Offset) {
+	p.edit(segment+".log", func(b []byte) []byte {
+		pos := 0
+		for record.Batch(b[pos:]).LastOffset() < offset {
+			pos += record.Batch(b[pos:]).Size()
+		}
+		return slices.Delete(b, pos, pos+record.Batch(b[pos:]).Size())
+	})
+	p.put(segment+".index", "")
+	p.put(segment+".timeindex", "")
+}
+
+func TestEntriesOfTransactionIndex(t *testing.T) {
+	const index = txnSegment + ".txnindex"
+	p := newPatient(t)
+	entries, err := storage.ParseAborted(getFile(t, p.fs, index), 5)
+	p.must(err)
+	p.dropBatch(txnSegment, entries[0].FirstOffset)
+	p.blames()
+
+	// The second entry begins before the marker of the first.
+	p.edit(index, func(b []byte) []byte {
+		binary.BigEndian.PutUint64(b[storage.TxnIndexEntrySize+10:], uint64(entries[0].FirstOffset))
+		return b
+	})
+	p.blames(index)
+
+	p = newPatient(t)
+	p.put(txnFirst+".txnindex", string(make([]byte, storage.TxnIndexEntrySize)))
+	p.blames(txnFirst + ".txnindex")
+	p.restart()
+	p.blames()
+
+	// An entry ends at a data batch, in a log with a gap.
+	p = newPatient(t)
+	p.dropBatch(txnSegment, entries[0].FirstOffset)
+	p.edit(index, func(b []byte) []byte {
+		b = slices.Insert(b, storage.TxnIndexEntrySize, b[:storage.TxnIndexEntrySize]...)
+		binary.BigEndian.PutUint64(b[storage.TxnIndexEntrySize+18:], uint64(entries[1].FirstOffset))
+		return b
+	})
+	if r := p.check(); !r.has(index, "txn-index", Warning) {
+		t.Errorf("the entry is not reported:\n%s", textOf(r, Warning))
+	}
+}
+
+func TestDamagedLeaderEpochInDuplicate(t *testing.T) {
+	for _, dir := range []string{txnDir, adviceSecond + "/txn-0"} {
+		p := newPatient(t)
+		p.addDir("directory.id=AQIDBAUGBwgJCgsMDQ4PEA")
+		p.restore(txnDir, adviceSecond+"/txn-0")
+		log := dir + "/" + path.Base(txnFirst) + ".log"
+		p.edit(log, func(b []byte) []byte {
+			last := record.Batch(b)
+			for last.Size() < len(last) {
+				last = last[last.Size():]
+			}
+			last.SetPartitionLeaderEpoch(1 << 20)
+			return b
+		})
+		if text := textOf(p.blames(dir, log), Error); !strings.Contains(text, "move the damaged copy, "+dir+",") {
+			t.Errorf("no advice to move %s:\n%s", dir, text)
+		}
+	}
+}

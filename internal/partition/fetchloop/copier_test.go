@@ -1,0 +1,77 @@
+package fetchloop
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/wire"
+)
+
+// A leader without room for a session reads the partitions in the order of the request. Each
+// partition should get its turn, even if the first one always fills the response.
+func TestTurnsWithoutSession(t *testing.T) {
+	l, topic := newLeader(t), metadatatest.TopicID(1)
+	l.logs[key{topic, 0}], l.logs[key{topic, 1}] = new(log), new(log)
+	f := newFollower(t, l, nil)
+	now := time.Now()
+	c := NewCopier(&f.loop.opts, 1, nil, nil)
+	c.Update(now, f.follow(0), true)
+	c.Update(now, f.follow(1), true)
+	f.loop.Stop() // only c fetches
+	var served []int32
+	for range 4 {
+		resp := new(wire.FetchResponse)
+		for i, p := range c.Request(now).Topics[0].Partitions {
+			q := resp.Add("", topic, p.Partition)
+			*q = wire.FetchPartitionResponse{Partition: p.Partition, DivergingEpoch: -1, DivergingEndOffset: -1}
+			if i == 0 {
+				q.Records, served = batch(t, p.FetchOffset, 0, "a"), append(served, p.Partition)
+			}
+		}
+		if err := c.Answered(now, resp, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(served, []int32{0, 1, 0, 1}) {
+		t.Errorf("served partitions %v", served)
+	}
+}
+
+// A follower asks ahead of its log only below the high watermark. After a failed write, it asks for
+// the same records again.
+func TestFetchAhead(t *testing.T) {
+	l, topic := newLeader(t), metadatatest.TopicID(1)
+	l.logs[key{topic, 0}] = new(log)
+	f := newFollower(t, l, nil)
+	now, r := time.Now(), f.follow(0)
+	f.loop.Stop()        // only c fetches
+	var asked [][2]int64 // fetch offset and log end
+	send := func(req *wire.FetchRequest) error {
+		asked = append(asked, [2]int64{req.Topics[0].Partitions[0].FetchOffset, r.Log().EndOffset()})
+		return nil
+	}
+	c := NewCopier(&f.loop.opts, 1, send, nil)
+	c.Update(now, r, true)
+	const highWatermark, damaged = 4, 1
+	for i := range 7 {
+		now = now.Add(time.Minute)
+		if c.unanswered == 0 {
+			c.RetryDelayed(now)
+			_ = send(c.Request(now))
+		}
+		records := batch(t, asked[len(asked)-1][0], 0, "a")
+		if i == damaged {
+			records[len(records)-1] ^= 1
+		}
+		resp := &wire.FetchResponse{SessionID: 1}
+		*resp.Add("", topic, 0) = wire.FetchPartitionResponse{Records: records, HighWatermark: highWatermark, DivergingEpoch: -1, DivergingEndOffset: -1}
+		if err := c.Answered(now, resp, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := [][2]int64{{0, 0}, {1, 0}, {2, 1}, {1, 1}, {2, 1}, {3, 2}, {4, 4}}; !slices.Equal(asked, want) {
+		t.Errorf("fetch offsets and log ends: got %v, want %v", asked, want)
+	}
+}

@@ -1,0 +1,136 @@
+package fetchloop
+
+import (
+	"context"
+	"hash/maphash"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/transport/peer"
+)
+
+// Options configures a Loop.
+type Options struct {
+	ID     kafka.BrokerID
+	Client *peer.Client
+	// Endpoint returns the address of a broker's inter-broker listener in the latest metadata, or
+	// false if there is none.
+	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
+	// BrokerEpoch returns the epoch of this broker's registration, or -1 before the registration.
+	BrokerEpoch func() kafka.BrokerEpoch
+	// Version returns the highest version of Fetch that the cluster's metadata.version allows.
+	Version func() int16
+	Log     *slog.Logger
+
+	Fetchers       int           // num.replica.fetchers
+	MaxWait        time.Duration // replica.fetch.wait.max.ms
+	MinBytes       int32         // replica.fetch.min.bytes
+	MaxBytes       int32         // replica.fetch.response.max.bytes
+	PartitionBytes int32         // replica.fetch.max.bytes
+	Backoff        time.Duration // replica.fetch.backoff.ms
+	Timeout        time.Duration // replica.socket.timeout.ms
+}
+
+// Loop copies all partitions that this broker follows. Its methods are safe for concurrent use.
+type Loop struct {
+	opts Options
+	ctx  context.Context // cancelled by Stop
+	stop context.CancelFunc
+	wait sync.WaitGroup
+	seed maphash.Seed
+	// truncations contains a token for each truncation that is running.
+	truncations chan struct{}
+
+	mu       sync.Mutex // guards the fields below
+	count    int        // fetchers per leader
+	fetchers map[fetcherID]*fetcher
+	of       map[*replica.Replica]*fetcher
+}
+
+// maxTruncations limits the logs that are truncated at the same time. Their syncs can share a
+// commit of the file system's journal, but each needs a thread and open files.
+const maxTruncations = 8
+
+type fetcherID struct {
+	leader kafka.BrokerID
+	index  int
+}
+
+// New returns a Loop without any replicas.
+func New(o Options) *Loop {
+	l := &Loop{opts: o, seed: maphash.MakeSeed(), count: max(o.Fetchers, 1), fetchers: make(map[fetcherID]*fetcher), of: make(map[*replica.Replica]*fetcher)}
+	l.truncations = make(chan struct{}, maxTruncations)
+	l.ctx, l.stop = context.WithCancel(context.Background())
+	return l
+}
+
+// Update must be called after a replica's role has changed. Without blocking, it assigns the
+// replica to the right fetcher or removes it from its current one.
+func (l *Loop) Update(r *replica.Replica) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.updateLocked(r)
+}
+
+func (l *Loop) updateLocked(r *replica.Replica) {
+	before := l.of[r]
+	p, ok := r.Position()
+	if !ok || l.ctx.Err() != nil {
+		if before != nil {
+			delete(l.of, r)
+			before.update(r)
+		}
+		return
+	}
+	id := fetcherID{p.Leader, int(maphash.Comparable(l.seed, r.Partition()) % uint64(l.count))}
+	f := l.fetchers[id]
+	if f == nil {
+		f = newFetcher(l, id)
+		l.fetchers[id] = f
+		l.wait.Go(f.run)
+	}
+	if before != nil && before != f {
+		before.update(r)
+	}
+	l.of[r] = f
+	f.update(r)
+}
+
+// SetFetchers changes num.replica.fetchers.
+func (l *Loop) SetFetchers(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n = max(n, 1); n == l.count {
+		return
+	}
+	l.count = n
+	for r := range l.of {
+		l.updateLocked(r)
+	}
+}
+
+// fetches reports whether a replica is assigned to f.
+func (l *Loop) fetches(f *fetcher, r *replica.Replica) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.of[r] == f
+}
+
+// Stop stops all fetchers and waits for them.
+func (l *Loop) Stop() {
+	l.Cancel()
+	l.wait.Wait()
+}
+
+// Cancel stops all fetchers for good, without waiting for them.
+func (l *Loop) Cancel() {
+	l.stop()
+	l.mu.Lock()
+	for _, f := range l.fetchers {
+		f.interrupt()
+	}
+	l.mu.Unlock()
+}

@@ -1,0 +1,242 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// This file handles differences between the metadata and the log directories found at startup. Each
+// of them is reported in a single line, which also contains advice for the operator.
+
+// strand sets a log aside by renaming it to …-stray and reports its new location.
+func (s *Set) strand(what string, d *Dir, l *storage.Log, why error) {
+	name, err := d.Strand(l, s.opts.Unique())
+	if err != nil {
+		s.opts.Note(what+" could not be set aside", l.Partition(), fmt.Errorf("%w: %w", why, err))
+		return
+	}
+	s.opts.Note(what+" set aside as stray", l.Partition(), fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
+}
+
+// brokenPartitions returns the partitions whose files failed their check, in order.
+func (s *Set) brokenPartitions() []kafka.TopicPartition {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.SortedFunc(maps.Keys(s.broken), comparePartitions)
+}
+
+// strandBroken sets aside the files of a partition that no longer belongs to this broker, if they
+// failed their check. Otherwise they would keep a later replica with the same name offline.
+func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
+	s.mu.Lock()
+	_, broken := s.broken[tp]
+	delete(s.broken, tp)
+	s.mu.Unlock()
+	if !broken {
+		return
+	}
+	for _, d := range s.opts.Dirs {
+		if !d.online() {
+			continue
+		}
+		if l := d.Log(tp); l != nil { // a sound duplicate of the damaged log
+			s.strand("partition", d, l, why)
+			continue
+		}
+		name, err := d.StrandOffline(tp, s.opts.Unique())
+		switch {
+		case err != nil:
+			s.opts.Note("partition could not be set aside", tp, err)
+		case name != "":
+			s.opts.Note("partition set aside as stray", tp, fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
+		}
+	}
+}
+
+// ofOtherTopic reports whether every directory of a damaged partition names a topic other than id.
+// A directory without a readable ID may hold the only copy of the current topic.
+func (s *Set) ofOtherTopic(tp kafka.TopicPartition, id kafka.TopicID) bool {
+	found := false
+	for _, d := range s.opts.Dirs {
+		if !d.online() {
+			continue
+		}
+		has, exists := d.OfflineTopicID(tp)
+		if exists && (has.IsZero() || has == id) {
+			return false
+		}
+		found = found || exists
+	}
+	return found
+}
+
+// Reasons for setting a log aside.
+var (
+	errNoTopic    = errors.New("the metadata has no such topic")
+	errNoReplica  = errors.New("the metadata has no such replica on this broker")
+	errOtherTopic = errors.New("the topic has another id in the metadata")
+	errDeleted    = errors.New("its topic was deleted while it was offline")
+)
+
+// noteOffline reports the partitions that may be in offline log directories.
+func (s *Set) noteOffline() {
+	var partitions []kafka.TopicPartition
+	var why *offlineDirError
+	s.mu.RLock()
+	for tp, err := range s.absent {
+		if errors.As(err, &why) {
+			partitions = append(partitions, tp)
+		}
+	}
+	s.mu.RUnlock()
+	if len(partitions) > 0 {
+		s.opts.Note("partition is offline", firstOf(slices.Values(partitions)), fmt.Errorf("%w%s", why, andMore(len(partitions))))
+	}
+}
+
+// maxNamed is the maximum number of partitions named in one report.
+const maxNamed = 10
+
+// noteMissingDirs reports partitions waiting for a log directory missing from log.dirs, in one line
+// per directory.
+func (s *Set) noteMissingDirs() {
+	waiting := make(map[kafka.DirectoryID][]kafka.TopicPartition)
+	s.mu.RLock()
+	for tp, err := range s.absent {
+		var missing *missingDirError
+		if errors.As(err, &missing) {
+			waiting[missing.id] = append(waiting[missing.id], tp)
+		}
+	}
+	s.mu.RUnlock()
+	for _, id := range slices.SortedFunc(maps.Keys(waiting), kafka.DirectoryID.Compare) {
+		partitions := waiting[id]
+		slices.SortFunc(partitions, comparePartitions)
+		s.opts.Note("partitions are offline because a log directory is missing", partitions[0], fmt.Errorf("log.dirs contains no directory with ID %v, which held %s. "+
+			"Is it missing from log.dirs, or not mounted? If its disk is permanently lost, each partition is copied here once another broker leads it. "+
+			"If one stays without a leader, start all brokers that have its records, keep the controllers running, and run kafka-leader-election.sh --election-type unclean. "+
+			"That does not elect this broker, so it can stay up. Partitions without another replica are lost", id, list(partitions)))
+	}
+}
+
+// noteReplaced reports the logs that were created because their log directory is missing.
+func (s *Set) noteReplaced() {
+	if len(s.replaced) == 0 {
+		return
+	}
+	slices.SortFunc(s.replaced, comparePartitions)
+	s.opts.Note("copying partitions from their leaders again, because their log directory is missing", s.replaced[0],
+		fmt.Errorf("no directory in log.dirs is the one that held %s. If you didn't remove or replace it, check log.dirs and the mounts", list(s.replaced)))
+	s.replaced = nil
+}
+
+// list joins the names of partitions for use in a sentence: "a-0, a-1 and b-0".
+func list(partitions []kafka.TopicPartition) string {
+	var names []string
+	for _, tp := range partitions[:min(len(partitions), maxNamed)] {
+		names = append(names, tp.String())
+	}
+	if more := len(partitions) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("%d more", more))
+	}
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
+// noteMissing reports the partitions that were recreated empty because their directory is missing.
+func (s *Set) noteMissing() {
+	for _, d := range s.opts.Dirs {
+		missing := d.TakeMissing()
+		if !d.online() {
+			continue
+		}
+		for tp := range missing {
+			if r, err := s.Lookup(tp.Topic, tp.Partition); err != nil || r.Log().EndOffset() > 0 {
+				delete(missing, tp) // deleted in the meantime, or the log was moved manually
+			}
+		}
+		if len(missing) == 0 {
+			continue
+		}
+		first := firstOf(maps.Keys(missing))
+		s.opts.Note("partition's directory is missing, and the partition starts empty", first, fmt.Errorf("everything below offset %d of %s/%v was synced there%s: "+
+			"if there is no other replica, stop this node and restore the directory", missing[first], d.Path(), first, andMore(len(missing))))
+	}
+}
+
+// noteRenamed reports partitions without a leader because the metadata places them in a directory
+// that this node doesn't have, while their logs are here. Either their log directory got a new id,
+// or the logs were moved to another one manually. Only in the first case can the old id be
+// restored: if other partitions are assigned to a directory's current id, the directory must keep
+// it.
+func (s *Set) noteRenamed(image *metadata.Image) {
+	if len(s.offlineDirs()) > 0 {
+		return // the metadata may refer to one of the offline directories
+	}
+	type change struct {
+		in  *Dir
+		was kafka.DirectoryID
+	}
+	changed := map[change][]kafka.TopicPartition{}
+	former := map[*Dir]int{} // number of ids by which the metadata refers to a directory
+	for _, r := range s.All() {
+		t := image.Topic(r.partition.Topic)
+		if t == nil {
+			continue
+		}
+		p, ok := t.Partition(r.partition.Partition)
+		d, was := s.dirOf(r.Log()), p.Directory(s.opts.ID)
+		switch {
+		case !ok, was == kafka.DirLost: // the replica had failed, and is being reported again
+		case was == d.ID:
+			former[d]++
+		case s.lacks(was) && p.Leader == kafka.NoBroker:
+			c := change{d, was}
+			if changed[c] == nil {
+				former[d]++
+			}
+			changed[c] = append(changed[c], r.partition)
+		}
+	}
+	for _, c := range slices.SortedFunc(maps.Keys(changed), func(a, b change) int {
+		return cmp.Or(cmp.Compare(a.in.Path(), b.in.Path()), cmp.Compare(a.was.String(), b.was.String()))
+	}) {
+		partitions := changed[c]
+		slices.SortFunc(partitions, comparePartitions)
+		advice := "Restart the node once the controller knows where they are"
+		if former[c.in] == 1 {
+			advice = fmt.Sprintf("Stop the node and restore directory.id=%v there, or restart it once the controller knows the new id", c.was)
+		}
+		s.opts.Note("partitions have no leader: their log directory has another id", partitions[0], fmt.Errorf("the metadata places %s in directory %v, but the id in %s/meta.properties is %v. %s",
+			list(partitions), c.was, c.in.Path(), c.in.ID, advice))
+	}
+}
+
+// andMore returns the suffix for a report that names only the first of n partitions.
+func andMore(n int) string {
+	if n < 2 {
+		return ""
+	}
+	return fmt.Sprintf(" (and %d more)", n-1)
+}
+
+// firstOf returns the smallest partition in sort order.
+func firstOf(partitions iter.Seq[kafka.TopicPartition]) kafka.TopicPartition {
+	return slices.MinFunc(slices.Collect(partitions), comparePartitions)
+}
+
+func comparePartitions(a, b kafka.TopicPartition) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+}

@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// AppendOptions contains the parameters of an append by the leader.
+type AppendOptions struct {
+	Acks               int16         // 0, 1 or -1
+	Origin             record.Origin // as given to record.Validate
+	TransactionVersion int16         // of a transaction marker
+	// Since is the epoch that LeadsSince returned to a coordinator when it read the log, or -1. If
+	// this broker has lost the leadership since then, the append fails with NOT_LEADER_OR_FOLLOWER,
+	// even if the broker has become leader again.
+	Since kafka.LeaderEpoch
+}
+
+// Append appends the batches returned by record.Validate. ack may be nil. Otherwise it is settled
+// when the high watermark passes the append, or immediately if it already has. A duplicate waits in
+// the same way as the original append.
+//
+// After an error the caller must drop ack. In that case nothing was appended, unless the sync for
+// flush.messages failed or the leadership changed during it.
+func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ack *Ack) (a storage.Appended, err error) {
+	// A follower may hold the lock for a long truncation, and the producer's connection would wait.
+	if _, err := r.serving(kafka.NoLeaderEpoch, true); err != nil {
+		return a, err
+	}
+	var leader *replication.Leader
+	rolled := false
+	err = r.step(func(s *after) error {
+		if rolled, err = r.abortOrphanLocked(s, now, v, o); err != nil {
+			return err
+		}
+		if a, err = r.appendLocked(now, v, o); err != nil {
+			return err
+		}
+		if leader = r.leader; !a.MustFlush {
+			r.appendedLocked(s, now, a, ack)
+		}
+		return nil
+	})
+	if err == nil && a.MustFlush {
+		err = r.flushAppended(now, leader, a, ack)
+	}
+	if rolled || err == nil && a.Rolled {
+		r.set.opts.Rolled(r.Log())
+	}
+	return a, err
+}
+
+// appendedLocked notifies the leader of an append and makes ack wait for the high watermark.
+func (r *Replica) appendedLocked(s *after, now time.Time, a storage.Appended, ack *Ack) {
+	end := a.LastOffset + 1
+	e := r.leader.Appended(max(end, r.leader.LogEnd()), now)
+	if ack != nil {
+		ack.end = end
+		if !e.Advanced && r.highWatermark.Load() >= end {
+			ack.settle(r.leader.CheckAck())
+		} else {
+			r.acks.push(ack)
+		}
+	}
+	r.applyLocked(s, e)
+	s.followers = s.followers || !a.Duplicate
+}
+
+func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptions) (storage.Appended, error) {
+	ro, err := r.serving(kafka.NoLeaderEpoch, true)
+	if err != nil {
+		return storage.Appended{}, err
+	}
+	if o.Since != kafka.NoLeaderEpoch && o.Since != ro.since {
+		return storage.Appended{}, kerr.NotLeaderOrFollower
+	}
+	if err := r.leader.CheckAppend(o.Acks); err != nil {
+		return storage.Appended{}, err
+	}
+	if o.Acks == -1 {
+		if err := r.set.checkLost(r.leader); err != nil {
+			return storage.Appended{}, err
+		}
+	}
+	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{
+		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion,
+	})
+	if err != nil {
+		return a, r.logErrorLocked(err)
+	}
+	if !a.Duplicate && a.FirstOffset >= 0 {
+		r.Count(BytesIn, int64(v.InputBytes))
+		r.Count(MessagesIn, a.LastOffset-a.FirstOffset+1)
+	}
+	return a, nil
+}
+
+// logErrorLocked converts an error of the log into one for the client. If the disk failed, it also
+// takes the replica offline.
+func (r *Replica) logErrorLocked(err error) error {
+	var k *kerr.Error
+	if errors.As(err, &k) {
+		return err
+	}
+	r.failLocked(err)
+	return r.offlineErr(r.role.Load().offline)
+}
+
+// flushAppended completes an append that must be synced first because of flush.messages. The lock
+// isn't held during the sync, so that other appends can share it. leader made the append. If it is
+// no longer the current leader, flushAppended returns NOT_LEADER_OR_FOLLOWER.
+func (r *Replica) flushAppended(now time.Time, leader *replication.Leader, a storage.Appended, ack *Ack) error {
+	for {
+		log := r.Log()
+		err := log.Flush(a.LastOffset + 1)
+		moved := false
+		err = r.step(func(s *after) error {
+			switch {
+			case err != nil && r.Log() == log:
+				return r.logErrorLocked(err)
+			case r.leader != leader:
+				return kerr.NotLeaderOrFollower
+			case err != nil:
+				// The replica has since moved to another directory. The new log contains all
+				// records of the old one but may not have synced them.
+				moved = true
+			default:
+				r.appendedLocked(s, now, a, ack)
+			}
+			return nil
+		})
+		if !moved {
+			return err
+		}
+	}
+}

@@ -1,0 +1,48 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// saveTail saves the records from offset on, which a follower at p is about to truncate, if any of
+// them may have been committed. The tail may be large, so the replica's lock is not held.
+//
+// If the file can't be written, the truncation takes place all the same, as in Kafka. The partition
+// may need this replica to accept writes again.
+func (r *Replica) saveTail(p Position, offset kafka.Offset) {
+	log := r.Log()
+	offset = max(offset, log.StartOffset())
+	if !r.isAt(p) || offset >= p.Offset || !r.mayBeCommitted(log, offset) {
+		return
+	}
+	lost := fmt.Sprintf("leader %d lacks offsets %d to %d", p.Leader, offset, p.Offset-1)
+	if hw := r.highWatermark.Load(); hw > offset {
+		lost += fmt.Sprintf(", committed at least up to %d", hw-1)
+	}
+	if name, err := log.SaveTail(offset); err != nil {
+		r.set.opts.Note("could not save records before truncating them; they may have been committed", r.partition, fmt.Errorf("%s: %w", lost, err))
+	} else {
+		r.set.opts.Note("saved records before truncating them; they may have been committed", r.partition, fmt.Errorf("%s: they are in %s", lost, name))
+	}
+}
+
+// mayBeCommitted reports whether a record that the leader lacks may have been committed. The high
+// watermark can't rule that out, because after a crash it is seconds old. But clean elections lose
+// no committed records.
+func (r *Replica) mayBeCommitted(log *storage.Log, offset kafka.Offset) bool {
+	return offset < r.highWatermark.Load() || r.uncleanAfter(log, offset)
+}
+
+// uncleanAfter reports whether an unclean election may have followed the record at offset.
+func (r *Replica) uncleanAfter(log *storage.Log, offset kafka.Offset) bool {
+	t := r.set.image.Load().TopicByID(r.topicID)
+	if t == nil {
+		return false
+	}
+	p, _ := t.Partition(r.partition.Partition)
+	epoch, _ := log.EpochAt(offset)
+	return epoch < p.CleanSince
+}

@@ -1,0 +1,341 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// move is the state of a replica's move to another log directory. It is guarded by Replica.mu. The
+// steps are the same as in Kafka (KIP-113, KIP-858):
+//
+//  1. Copy until the future log has caught up.
+//  2. Report the new directory to the controller, and wait until it has committed the change.
+//  3. Copy the records that have arrived since.
+//  4. Replace the current log with the future log.
+//
+// If this broker crashes in between, the next start finds the future log and resumes the move.
+type move struct {
+	log *storage.Log
+	dir *Dir
+	// asked is true once the new directory has been reported to the controller, and accepted once
+	// the controller has committed it. If the move is cancelled after that, the current directory
+	// must be reported again.
+	asked, accepted bool
+	// failed is set if the current log can't be read. The move is not retried before the next
+	// start.
+	failed bool
+}
+
+// MoveState describes the next step of a replica's move.
+type MoveState int8
+
+const (
+	MoveDone  MoveState = iota // nothing: the move is complete, cancelled or failed
+	MoveMore                   // call Move again: there is more to copy
+	MoveAsked                  // wait for the controller, then for Options.Moving
+)
+
+// finishBytes is the number of bytes that may be copied while appends are blocked for the exchange
+// of the logs. The value is a guess; copying that much takes a few milliseconds.
+const finishBytes = 1 << 20
+
+// movesTo returns the target directory of the replica's move or nil.
+func (r *Replica) movesTo() *Dir {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.move == nil {
+		return nil
+	}
+	return r.move.dir
+}
+
+// beginMove starts or resumes a move with an existing future log. The caller must hold
+// Set.changing.
+func (r *Replica) beginMove(future *storage.Log, to *Dir) {
+	r.mu.Lock()
+	r.move = &move{log: future, dir: to}
+	r.Log().SetMoving(true)
+	r.mu.Unlock()
+	r.set.opts.Moving(r)
+}
+
+// forgetMove removes the move from the replica. If the new directory was already reported to the
+// controller, forgetMove reports the current one again.
+func (s *Set) forgetMove(r *Replica) *move {
+	r.mu.Lock()
+	m := r.move
+	r.move = nil
+	r.Log().SetMoving(len(r.cancelled) > 0)
+	r.settleDeletionsLocked()
+	r.mu.Unlock()
+	if m == nil {
+		return nil
+	}
+	if d := s.dirOf(r.Log()); m.asked && !d.ID.IsZero() && d.online() {
+		s.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, d.ID, nil)
+	}
+	return m
+}
+
+// endMove cancels a move and deletes the copy. If the copy's directory has failed, the copy is only
+// removed from memory.
+func (s *Set) endMove(r *Replica, failed bool) {
+	m := s.forgetMove(r)
+	switch {
+	case m == nil:
+	case failed:
+		m.dir.Drop(m.log)
+	default:
+		s.deleteDir(m.dir, m.log)
+	}
+}
+
+// abandonMove cancels a move because the log being copied is lost. The copy is kept on disk for the
+// next start.
+func (s *Set) abandonMove(r *Replica) { s.forgetMove(r) }
+
+// deleteDir renames a log's directory for deletion. The caller must hold Set.changing.
+func (s *Set) deleteDir(d *Dir, l *storage.Log) {
+	if !d.online() {
+		d.Drop(l) // it can't be renamed, so the next start will set it aside as stray
+		return
+	}
+	delay := l.Config().FileDeleteDelay
+	name, err := d.Delete(l, s.opts.Unique())
+	if err != nil {
+		s.opts.Note("directory could not be renamed for deletion", l.Partition(), err)
+		return
+	}
+	s.opts.Removed(d.Dir, name, delay)
+}
+
+// Move performs the next step of the replica's move. It copies up to limit bytes, or one batch if
+// that is larger. When everything has been copied, it exchanges the logs. buf is used for copying,
+// and is returned for the next call. n is the number of bytes copied. Calls for the same replica
+// must not overlap, and the caller must not hold any lock.
+func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n int, _ []byte) {
+	r.mu.Lock()
+	if len(r.cancelled) > 0 {
+		r.mu.Unlock()
+		r.set.changing.Lock()
+		defer r.set.changing.Unlock()
+		r.set.checkCancelled(r)
+		return MoveMore, 0, buf
+	}
+	m, log := r.move, r.Log()
+	if m == nil || m.failed || r.role.Load().offline != nil {
+		r.mu.Unlock()
+		return MoveDone, 0, buf
+	}
+	asked, accepted := m.asked, m.accepted
+	r.mu.Unlock()
+	n, caughtUp, buf, err := m.log.CopyFrom(log, limit, buf, now)
+	if err == nil && caughtUp && !asked {
+		err = m.log.PrepareTakeOver()
+	}
+	if err != nil {
+		return r.moveFailed(m, log, err), n, buf
+	}
+	r.mu.Lock()
+	r.settleDeletionsLocked() // the copy's log start counts towards the low watermark
+	r.mu.Unlock()
+	switch {
+	case !caughtUp:
+		return MoveMore, n, buf
+	case accepted || m.dir.ID.IsZero() || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported:
+		return r.finishMove(now, m, buf), n, buf
+	case !asked:
+		r.askMove(m)
+	}
+	return MoveAsked, n, buf
+}
+
+// askMove reports the replica's future directory to the controller.
+func (r *Replica) askMove(m *move) {
+	r.mu.Lock()
+	if r.move != m {
+		r.mu.Unlock()
+		return
+	}
+	m.asked = true
+	r.mu.Unlock()
+	r.set.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, m.dir.ID, func() {
+		r.mu.Lock()
+		m.accepted = true
+		r.mu.Unlock()
+		r.set.opts.Moving(r)
+	})
+}
+
+// finishMove replaces the current log with the copy. While it runs, appends are blocked and nothing
+// else can change the partition.
+func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
+	s := r.set
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	r.mu.Lock()
+	old := r.Log()
+	if r.move != m || r.role.Load().offline != nil {
+		r.mu.Unlock()
+		return MoveDone
+	}
+	_, caughtUp, _, err := m.log.CopyFrom(old, finishBytes, buf, now)
+	if err == nil && !caughtUp {
+		r.mu.Unlock()
+		return MoveMore
+	}
+	if err == nil {
+		err = m.log.TakeOver(old)
+	}
+	if err != nil {
+		r.mu.Unlock()
+		return r.moveFailedChanging(m, old, err)
+	}
+	r.log.Store(m.log)
+	r.move = nil
+	old.SetMoving(false)
+	r.settleDeletionsLocked()
+	r.mu.Unlock()
+	from := s.dirOf(old)
+	s.deleteDir(from, old)
+	for _, d := range []*Dir{from, m.dir} {
+		err := errors.Join(d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+		if err != nil && d.online() {
+			s.opts.Note("checkpoints could not be written after a move between log directories", r.partition, err)
+		}
+	}
+	if s.opts.Moved != nil {
+		s.opts.Moved(r.partition, from.Name, m.dir.Name)
+	}
+	return MoveDone
+}
+
+func (r *Replica) moveFailed(m *move, from *storage.Log, err error) MoveState {
+	r.set.changing.Lock()
+	defer r.set.changing.Unlock()
+	return r.moveFailedChanging(m, from, err)
+}
+
+// moveFailedChanging handles an error during a move. The caller must hold Set.changing.
+//
+//   - If the disk with the copy failed, the replica remains where it is.
+//   - If the current log has a corrupt batch, the replica continues to serve the rest but can't
+//     move.
+//   - If the current log can't be read, the replica goes offline, as after any other failed read.
+func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) MoveState {
+	s := r.set
+	r.mu.Lock()
+	current := r.move == m && r.Log() == from
+	r.mu.Unlock()
+	var bad *storage.CorruptError
+	switch {
+	case !current || errors.Is(err, storage.ErrClosed):
+		return MoveDone // the move was cancelled, or the log was closed
+	case m.log.Err() != nil || m.dir.Err() != nil:
+		s.opts.Note("move to another log directory was cancelled, because the directory failed", r.partition, err)
+		s.endMove(r, true)
+	case errors.As(err, &bad):
+		s.opts.Note("replica can't move to another log directory, because its log is corrupt", r.partition, err)
+		r.mu.Lock()
+		m.failed = true
+		r.mu.Unlock()
+	default:
+		s.opts.Note("move to another log directory failed", r.partition, err)
+		s.abandonMove(r)
+		_ = r.readFailed(err) // clients get the error with their next request
+	}
+	return MoveDone
+}
+
+// resumeMoves resumes the moves that the previous process left unfinished. If the current log
+// exists, copying continues. If it is gone, and the metadata places the replica in the future log's
+// directory, the future log becomes the current one.
+func (s *Set) resumeMoves(image *metadata.Image) {
+	found := make(map[kafka.TopicPartition]bool)
+	for _, d := range s.opts.Dirs {
+		for _, l := range d.Futures() {
+			tp := l.Partition()
+			why := s.strayBecause(image, l)
+			switch {
+			case why != nil:
+			case found[tp]:
+				why = errors.New("another directory also has a future replica")
+			case d.Log(tp) != nil:
+				why = errors.New("the current replica is in the same directory")
+			default:
+				found[tp] = true
+				s.mu.RLock()
+				broken := s.broken[tp]
+				s.mu.RUnlock()
+				if broken != nil || s.currentLog(tp) != nil {
+					continue
+				}
+				p, _ := image.Topic(tp.Topic).Partition(tp.Partition)
+				if !d.ID.IsZero() && p.Directory(s.opts.ID) == d.ID {
+					s.opts.Note("future replica replaces the current one, which is missing", tp, nil)
+					if err := l.TakeOver(nil); err != nil {
+						s.opts.Note("future replica could not be renamed", tp, err)
+					}
+					continue
+				}
+				if len(s.offlineDirs()) > 0 || s.lacks(p.Directory(s.opts.ID)) {
+					continue // the log that it was copied from may come back
+				}
+				why = errors.New("there is no current replica, and the metadata doesn't place it in this directory")
+			}
+			s.strand("future replica", d, l, why)
+		}
+	}
+}
+
+// resumeMove resumes a move of the previous process for a replica just added to the set.
+// A copy can outlive its topic if the original was offline when the topic was deleted. Such a copy
+// is set aside.
+func (s *Set) resumeMove(r *Replica) {
+	for _, d := range s.opts.Dirs {
+		l := d.Future(r.partition)
+		if l == nil || !d.online() {
+			continue
+		}
+		if why := s.strayBecause(s.Image(), l); why != nil {
+			s.strand("future replica", d, l, why)
+		} else if d.Dir != r.Log().Dir() && r.movesTo() == nil {
+			l.SetConfig(*r.Log().Config())
+			r.beginMove(l, d)
+		}
+	}
+}
+
+// currentLog returns the open log of a partition from any online directory, or nil.
+func (s *Set) currentLog(p kafka.TopicPartition) *storage.Log {
+	for _, d := range s.opts.Dirs {
+		if l := d.Log(p); l != nil && d.online() {
+			return l
+		}
+	}
+	return nil
+}
+
+// strayBecause returns the reason why a log on disk doesn't belong to a replica of this broker, or
+// nil if it does.
+func (s *Set) strayBecause(image *metadata.Image, l *storage.Log) error {
+	tp := l.Partition()
+	t := image.Topic(tp.Topic)
+	switch {
+	case t == nil:
+		return errNoTopic
+	case !l.TopicID().IsZero() && l.TopicID() != t.ID:
+		return fmt.Errorf("the topic id is %v in the metadata, but %v in the directory", t.ID, l.TopicID())
+	}
+	p, ok := t.Partition(tp.Partition)
+	if !ok || !slices.Contains(p.Replicas, s.opts.ID) {
+		return errNoReplica
+	}
+	return nil
+}

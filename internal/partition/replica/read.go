@@ -1,0 +1,306 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// Reader identifies a reader and determines which records are visible to it.
+type Reader struct {
+	// Follower is the broker id of a fetching replica, or -1 for a consumer.
+	Follower      kafka.BrokerID
+	FollowerEpoch kafka.BrokerEpoch // -1 if unknown
+	Committed     bool              // isolation.level=read_committed
+	AnyReplica    bool              // may read from a follower (KIP-392; fetch version 11+)
+	// Noted indicates that this fetch has already read the partition and has been waiting since. A
+	// follower's progress is recorded only once, when its request arrives, because its broker may
+	// have restarted before a later read.
+	Noted bool
+}
+
+// ReadRequest contains the parameters of a fetch for one partition.
+type ReadRequest struct {
+	Offset           kafka.Offset
+	MaxBytes         int
+	MinOneBatch      bool
+	LeaderEpoch      kafka.LeaderEpoch // expected by the reader, or -1
+	LastFetchedEpoch kafka.LeaderEpoch // epoch of a follower's last record, or -1
+	LogStart         kafka.Offset      // log start offset of a follower
+}
+
+// Read is a partition's response to a fetch. The caller must release Records.
+type Read struct {
+	Records          storage.Slice
+	HighWatermark    kafka.Offset
+	LastStableOffset kafka.Offset
+	LogStart         kafka.Offset
+	// Diverging indicates that the follower's log has diverged from ours. The follower must
+	// truncate its log to DivergingEnd or below.
+	Diverging      bool
+	DivergingEpoch kafka.LeaderEpoch
+	DivergingEnd   kafka.Offset
+	// Log is the log from which Records were read.
+	Log *storage.Log
+}
+
+// ReadReplica returns the follower that a consumer at offset should read from instead of this
+// leader; see replication.Leader.ReadReplica. In that case it also sets the offsets in out. It
+// returns -1 if the consumer should read here.
+func (r *Replica) ReadReplica(offset kafka.Offset, epoch kafka.LeaderEpoch, near func(kafka.BrokerID) bool, out *Read) (kafka.BrokerID, error) {
+	id := kafka.NoBroker
+	r.mu.Lock()
+	if r.leader != nil {
+		id = r.leader.ReadReplica(offset, near)
+	}
+	r.mu.Unlock()
+	if id == kafka.NoBroker {
+		return id, nil
+	}
+	if _, err := r.serving(epoch, false); err != nil {
+		return kafka.NoBroker, err
+	}
+	out.describe(r.Log(), r.highWatermark.Load())
+	return id, nil
+}
+
+// describe sets the offsets of a log.
+func (out *Read) describe(log *storage.Log, hw kafka.Offset) {
+	out.Log, out.HighWatermark, out.LogStart = log, hw, log.StartOffset()
+	out.LastStableOffset = log.LastStableOffset(hw)
+}
+
+// Read reads a partition for a fetch and stores the result in out. It acquires the partition's lock
+// only for followers.
+func (r *Replica) Read(now time.Time, reader Reader, q ReadRequest, out *Read) error {
+	for {
+		log := r.Log()
+		err := r.refuseDamaged(r.read(now, log, reader, q, out))
+		if err == nil || forClient(err) {
+			return err
+		}
+		if r.Log() == log {
+			return r.readFailed(err)
+		}
+		// The replica has moved to another directory since, which closed the old log.
+	}
+}
+
+// refuseDamaged converts the error for a corrupt batch into CORRUPT_MESSAGE and reports the first
+// one. Readers of other batches aren't affected, so the replica remains online.
+func (r *Replica) refuseDamaged(err error) error {
+	if err == nil {
+		return nil
+	}
+	var damaged *storage.CorruptError
+	if errors.As(err, &damaged) {
+		if !r.damageNoted.Swap(true) {
+			r.set.opts.Note("records are damaged, and their readers get CORRUPT_MESSAGE; copy them from another replica or a backup", r.partition, err)
+		}
+		return kerr.CorruptMessage.With("%v", err)
+	}
+	return err
+}
+
+// forClient reports whether an error can be returned to clients unchanged.
+func forClient(err error) bool {
+	var k *kerr.Error
+	return errors.As(err, &k)
+}
+
+// read implements Read for one log. An error that is not a *kerr.Error means that the disk failed
+// or that the log was closed.
+func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadRequest, out *Read) error {
+	follower := reader.Follower >= 0
+	ro, err := r.serving(q.LeaderEpoch, follower || !reader.AnyReplica)
+	if err != nil {
+		return err
+	}
+	if follower && !r.hasFollower(reader.Follower) {
+		if q.LeaderEpoch != kafka.NoLeaderEpoch {
+			// The follower has newer metadata than this leader. It backs off and retries.
+			return kerr.UnknownLeaderEpoch.With("broker %d is not a replica of %v in leader epoch %d", reader.Follower, r.partition, ro.epoch)
+		}
+		return kerr.NotLeaderOrFollower.With("broker %d is not a replica of %v", reader.Follower, r.partition)
+	}
+	end := log.EndOffset()
+	hw := r.highWatermark.Load()
+	out.describe(log, hw)
+
+	if q.LastFetchedEpoch != kafka.NoLeaderEpoch {
+		epoch, epochEnd := log.EndOffsetForEpoch(q.LastFetchedEpoch)
+		if epochEnd == kafka.NoOffset {
+			return kerr.OffsetOutOfRange.With("Could not determine the end offset of the last fetched epoch %d from the request", q.LastFetchedEpoch)
+		}
+		if q.Offset < out.LogStart { // in this case it doesn't matter whether the logs diverge
+			return kerr.OffsetOutOfRange.With("Received request for offset %d for partition %v, but we only have log segments in the range %d to %d.",
+				q.Offset, r.partition, out.LogStart, end)
+		}
+		if epoch < q.LastFetchedEpoch || epochEnd < q.Offset {
+			out.Diverging, out.DivergingEpoch, out.DivergingEnd = true, epoch, epochEnd
+			return nil
+		}
+	}
+	limit := hw
+	switch {
+	case follower:
+		limit = end
+	case reader.Committed:
+		limit = out.LastStableOffset
+	}
+	if out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit); err != nil {
+		return err
+	}
+	if follower && !reader.Noted {
+		// As in Kafka, the response contains the high watermark from before this fetch. The
+		// follower receives the new one with its next fetch.
+		q.Offset = out.Records.BatchStart(q.Offset) // keeps the high watermark on a batch boundary
+		if err := r.followerFetched(now, ro.epoch, reader, q, end); err != nil {
+			out.Records.Release()
+			return err
+		}
+	}
+	return nil
+}
+
+// hasFollower reports whether a broker is one of the partition's replicas. It returns false for
+// every broker if this one has just lost the leadership.
+func (r *Replica) hasFollower(id kafka.BrokerID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.leader != nil && r.leader.HasFollower(id)
+}
+
+// readFailed takes the replica offline because of a disk error during a read.
+func (r *Replica) readFailed(err error) error {
+	r.Fail(err)
+	return r.offlineErr(r.role.Load().offline)
+}
+
+// followerFetched records a follower's progress, ignoring a fetch from an earlier leader epoch
+// because in the new epoch the follower may have to truncate its log first.
+func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader Reader, q ReadRequest, end kafka.Offset) error {
+	return r.step(func(a *after) error {
+		if r.leader == nil || r.leader.Epoch() != epoch {
+			return nil
+		}
+		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)
+		r.applyLocked(a, e)
+		return err
+	})
+}
+
+// Available returns the number of bytes that a reader at offset could get at the moment, up to
+// limit. Long polls use it to wait for their minimum.
+//
+// enough is set if the poll must end even if the minimum hasn't been reached, either because there
+// is an error to report or because offset is in an older segment than the latest record. A fetch
+// reads only one segment, so waiting wouldn't return more data.
+func (r *Replica) Available(reader Reader, offset kafka.Offset, epoch kafka.LeaderEpoch, limit int) (n int, enough bool) {
+	if _, err := r.serving(epoch, reader.Follower >= 0 || !reader.AnyReplica); err != nil {
+		return 0, true
+	}
+	log := r.Log()
+	end := log.EndOffset()
+	if reader.Follower < 0 {
+		end = r.highWatermark.Load()
+		if reader.Committed {
+			end = log.LastStableOffset(end)
+		}
+	}
+	if offset >= end {
+		return 0, false
+	}
+	if log.OlderSegment(offset, end) {
+		return 0, true
+	}
+	s, err := log.Read(offset, limit, true, end)
+	if err != nil {
+		return 0, true
+	}
+	defer s.Release()
+	return min(s.Len(), limit), false
+}
+
+// Special timestamps of ListOffsets.
+const (
+	LatestTimestamp        = -1
+	EarliestTimestamp      = -2
+	MaxTimestamp           = -3
+	EarliestLocalTimestamp = -4
+	LatestTieredTimestamp  = -5
+	EarliestPendingUpload  = -6
+)
+
+// Offset implements ListOffsets for a consumer, or for the follower reader.Follower. found is false
+// if Kafka responds with offset and timestamp -1 and no error.
+func (r *Replica) Offset(reader Reader, asked kafka.LeaderEpoch, timestamp int64) (t storage.Timestamped, found bool, err error) {
+	for {
+		log := r.Log()
+		t, found, err = r.offset(log, reader, asked, timestamp)
+		err = r.refuseDamaged(err)
+		if err == nil || forClient(err) {
+			return t, found, err
+		}
+		if r.Log() == log {
+			return t, false, r.readFailed(err)
+		}
+	}
+}
+
+func (r *Replica) offset(log *storage.Log, reader Reader, asked kafka.LeaderEpoch, timestamp int64) (t storage.Timestamped, found bool, err error) {
+	ro, err := r.serving(asked, !reader.AnyReplica)
+	if err != nil {
+		return t, false, err
+	}
+	hw := r.highWatermark.Load()
+	limit := hw
+	switch {
+	case reader.Follower >= 0:
+		limit = log.EndOffset()
+	case reader.Committed:
+		limit = log.LastStableOffset(hw)
+	}
+	// A new leader doesn't know yet which offsets its predecessor has returned to consumers
+	// (KIP-207).
+	settling := reader.Follower < 0 && ro.epochStart > hw
+	switch timestamp {
+	case LatestTimestamp:
+		if settling {
+			return t, false, kerr.OffsetNotAvailable
+		}
+		t = log.Latest(limit)
+		t.Epoch = ro.epoch // as in Kafka, even if the latest record has an earlier epoch
+		return t, true, nil
+	case EarliestTimestamp, EarliestLocalTimestamp:
+		return log.Earliest(), true, nil
+	case MaxTimestamp:
+		t, found, err = log.OffsetOfMaxTimestamp()
+	case LatestTieredTimestamp, EarliestPendingUpload:
+		return storage.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
+	default:
+		t, found, err = log.OffsetForTimestamp(timestamp, limit)
+	}
+	if err != nil {
+		return t, false, err
+	}
+	if !found || t.Offset >= limit {
+		if settling {
+			return t, false, kerr.OffsetNotAvailable
+		}
+		return storage.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
+	}
+	return t, true, nil
+}
+
+// EndOffsetForEpoch implements OffsetForLeaderEpoch.
+func (r *Replica) EndOffsetForEpoch(current, asked kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset, error) {
+	if _, err := r.serving(current, true); err != nil {
+		return kafka.NoLeaderEpoch, kafka.NoOffset, err
+	}
+	epoch, end := r.Log().EndOffsetForEpoch(asked)
+	return epoch, end, nil
+}

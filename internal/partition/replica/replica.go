@@ -1,0 +1,361 @@
+package replica
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// Replica is this broker's replica of one partition.
+type Replica struct {
+	set       *Set
+	partition kafka.TopicPartition
+	topicID   kafka.TopicID
+	counters  *counters // of the topic; nil unless Options.Count is set
+	// adding contains the replicas that a reassignment is adding, or is nil. It is for metrics.
+	adding atomic.Pointer[[]kafka.BrokerID]
+
+	// These fields are read without the lock.
+	log           atomic.Pointer[storage.Log] // changes when the replica moves to another directory
+	role          atomic.Pointer[role]
+	highWatermark atomic.Int64
+	damageNoted   atomic.Bool // a corrupt batch has been reported
+
+	leaderThrottled, followerThrottled atomic.Bool
+
+	mu sync.Mutex
+	// leader is nil unless this broker leads the partition. It is guarded by mu, like all fields
+	// below.
+	leader *replication.Leader
+	acks   ackQueue
+	// deletions contains the DeleteRecords requests waiting until every live replica has deleted
+	// the records.
+	deletions ackQueue
+	// move is set while the replica is being moved to another log directory.
+	move *move
+	// cancelled are earlier moves whose copies still exist. Changing it also needs Set.changing.
+	cancelled []*cancelledMove
+	// consumers watch the high watermark, followers the log end offset.
+	consumers watchList
+	followers watchList
+	minISR    int
+	after     after // state of the step that holds the lock; a field to avoid an allocation
+
+	fetchedIn *role // the role during the last fetch that a leader has accepted
+
+	// These fields are only for metrics.
+	countedISR int   // size of the ISR at the last call of countISRLocked
+	lag        int64 // see PartitionStats.Lag
+}
+
+// role records whether this broker leads the partition in a given leader epoch, and which broker
+// does otherwise. A role is immutable; changes replace it.
+type role struct {
+	leads      bool
+	leader     kafka.BrokerID // -1 if there is none
+	epoch      kafka.LeaderEpoch
+	epochStart kafka.Offset // log end offset when this broker became leader
+	// since is the epoch in which this broker became leader, if it has led continuously since. It
+	// is smaller than epoch if the controller has confirmed the leader in newer epochs.
+	since   kafka.LeaderEpoch
+	offline error // if not nil, the log failed or is gone, and nothing is served
+}
+
+// Partition returns the topic name and partition number.
+func (r *Replica) Partition() kafka.TopicPartition { return r.partition }
+
+// TopicID returns the topic's id.
+func (r *Replica) TopicID() kafka.TopicID { return r.topicID }
+
+// Log returns the partition's log, for reading. Only the Replica may append to it or truncate it.
+// After a move to another log directory, Log returns a different log with the same content.
+func (r *Replica) Log() *storage.Log { return r.log.Load() }
+
+// Producers returns the state of the partition's idempotent and transactional producers. It is also
+// available on followers.
+func (r *Replica) Producers() ([]storage.ProducerState, error) {
+	if _, err := r.serving(kafka.NoLeaderEpoch, false); err != nil {
+		return nil, err
+	}
+	return r.Log().Producers(), nil
+}
+
+// HighWatermark returns the exclusive end of the committed records, as known to this broker.
+func (r *Replica) HighWatermark() kafka.Offset { return r.highWatermark.Load() }
+
+// Leads reports whether this broker leads the partition, along with the current leader epoch.
+func (r *Replica) Leads() (bool, kafka.LeaderEpoch) {
+	ro := r.role.Load()
+	return ro.leads, ro.epoch
+}
+
+// LeadsSince reports whether this broker leads the partition. It also returns the leader epoch in
+// which it became leader, which doesn't change when the controller confirms the leader in a newer
+// epoch.
+func (r *Replica) LeadsSince() (bool, kafka.LeaderEpoch) {
+	ro := r.role.Load()
+	return ro.leads, ro.since
+}
+
+// LeaderAndEpoch returns the partition's leader, as known to this broker. Clients that sent a
+// request to the wrong broker receive it with the error.
+func (r *Replica) LeaderAndEpoch() (kafka.BrokerID, kafka.LeaderEpoch) {
+	ro := r.role.Load()
+	return ro.leader, ro.epoch
+}
+
+// checkEpoch compares the leader epoch in a request with the current one (KIP-320). -1 means that
+// the client or follower didn't send an epoch.
+func (ro *role) checkEpoch(asked kafka.LeaderEpoch) error {
+	switch {
+	case asked == kafka.NoLeaderEpoch || asked == ro.epoch:
+		return nil
+	case asked < ro.epoch:
+		return kerr.FencedLeaderEpoch
+	}
+	return kerr.UnknownLeaderEpoch
+}
+
+// serving returns the current role, or an error if the replica can't serve a request. asked is the
+// leader epoch expected by the request, or -1. With leaderOnly, only a leader can serve it.
+func (r *Replica) serving(asked kafka.LeaderEpoch, leaderOnly bool) (*role, error) {
+	ro := r.role.Load()
+	if ro.offline != nil {
+		return ro, r.offlineErr(ro.offline)
+	}
+	if err := ro.checkEpoch(asked); err != nil {
+		return ro, err
+	}
+	if leaderOnly && !ro.leads {
+		return ro, kerr.NotLeaderOrFollower
+	}
+	return ro, nil
+}
+
+// offlineErr returns the error for clients while the replica is offline because of why. If the
+// partition was removed from this broker, the error makes clients refresh their metadata to find
+// the leader.
+func (r *Replica) offlineErr(why error) error {
+	if why == errStopped {
+		return kerr.NotLeaderOrFollower
+	}
+	return kerr.KafkaStorageError.With("Partition %v is offline: %v", r.partition, why)
+}
+
+// Lead makes this broker the leader in epoch p.LeaderEpoch. If it is already the leader in that
+// epoch, Lead applies the new state.
+func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
+	if leads, epoch := r.Leads(); leads && p.LeaderEpoch > epoch+1 {
+		// Another broker may have been the leader in an epoch that this one hasn't seen, because an
+		// image can contain multiple changes. In that case the followers may have truncated records
+		// copied from this broker, and another coordinator may have written transaction markers.
+		// Start over like a newly elected leader.
+		r.Follow(replication.Partition{Leader: kafka.NoBroker, LeaderEpoch: p.LeaderEpoch - 1})
+	}
+	began := false
+	err := r.step(func(a *after) error {
+		ro := r.role.Load()
+		switch {
+		case ro.offline != nil:
+		case r.leader != nil && r.leader.Epoch() == p.LeaderEpoch:
+			r.applyLocked(a, r.leader.Update(p, now))
+		case ro.epoch > p.LeaderEpoch: // this image is older than the replica's state
+		default:
+			began = !ro.leads
+			return r.leadLocked(a, now, p, minISR)
+		}
+		return nil
+	})
+	if err == nil && began {
+		r.following()
+	}
+}
+
+// leadLocked starts a new leader epoch.
+func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, minISR int) error {
+	end := r.Log().EndOffset()
+	if err := r.Log().AssignEpoch(p.LeaderEpoch, end); err != nil {
+		r.failLocked(err)
+		return err
+	}
+	since := p.LeaderEpoch
+	if r.leader != nil {
+		since = r.role.Load().since
+	}
+	r.role.Store(&role{leads: true, leader: p.Leader, epoch: p.LeaderEpoch, epochStart: end, since: since})
+	if r.leader != nil {
+		r.applyLocked(a, r.leader.NextEpoch(p, end, now)) // pending appends continue to wait
+		r.consumers.moved()                               // long polls must see the new epoch
+		r.followers.moved()
+		return nil
+	}
+	r.minISR = minISR
+	r.countedISR = len(p.ISR)
+	hw := min(r.highWatermark.Load(), end)
+	r.highWatermark.Store(hw)
+	r.leader = replication.NewLeader(replication.LeaderOptions{
+		ID: r.set.opts.ID, MinISR: minISR, LagMax: r.set.opts.LagMax, Cluster: r.set.broker,
+	}, p, end, hw, now)
+	r.applyLocked(a, r.leader.Appended(end, now)) // a sole ISR member has committed its whole log
+	return nil
+}
+
+// Follow makes this broker a follower of p.Leader, which is -1 if there is no leader.
+func (r *Replica) Follow(p replication.Partition) {
+	_ = r.step(func(a *after) error {
+		if ro := r.role.Load(); ro.offline == nil {
+			r.leader = nil
+			r.role.Store(&role{leader: p.Leader, epoch: p.LeaderEpoch})
+			r.acks.fail(kerr.NotLeaderOrFollower)
+			r.deletions.fail(kerr.NotLeaderOrFollower)
+		}
+		a.consumers, a.followers = true, true
+		return nil
+	})
+	r.following()
+}
+
+// following reports a change of the replica's role to Options.Following.
+func (r *Replica) following() {
+	if f := r.set.opts.Following; f != nil {
+		f(r)
+	}
+}
+
+// configure changes the configuration of the log and, during a move, of the copy that will replace
+// it.
+func (r *Replica) configure(c storage.Config) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Log().SetConfig(c)
+	if r.move != nil {
+		r.move.log.SetConfig(c)
+	}
+}
+
+// SetMinISR changes min.insync.replicas.
+func (r *Replica) SetMinISR(now time.Time, n int) {
+	_ = r.step(func(a *after) error {
+		if r.leader != nil && r.minISR != n {
+			r.minISR = n
+			r.applyLocked(a, r.leader.SetMinISR(n, now))
+		}
+		return nil
+	})
+}
+
+// Tick makes the leader propose the removal of lagging followers from the ISR. Call it every
+// LagMax/2.
+func (r *Replica) Tick(now time.Time) {
+	_ = r.step(func(a *after) error {
+		if r.leader != nil {
+			r.applyLocked(a, r.leader.Tick(now))
+		}
+		return nil
+	})
+}
+
+// ISRResponse is the controller's response to an ISR change: the committed state, or Err.
+type ISRResponse struct {
+	ISR            []kafka.BrokerID
+	PartitionEpoch kafka.PartitionEpoch
+	Recovering     bool
+	Err            error
+}
+
+// Altered applies the controller's response to c, a change passed to Options.Alter. It reports
+// whether c must be sent again.
+func (r *Replica) Altered(now time.Time, c *replication.ISRChange, response ISRResponse) (again bool) {
+	_ = r.step(func(a *after) error {
+		switch {
+		case r.leader == nil:
+		case response.Err != nil:
+			r.Count(FailedISRUpdates, 1)
+			again = r.leader.AlterFailed(c, response.Err)
+		default:
+			r.applyLocked(a, r.leader.Altered(c, response.ISR, response.PartitionEpoch, response.Recovering, now))
+		}
+		return nil
+	})
+	return again
+}
+
+// Fail takes the replica offline because its log is gone or can't be trusted. Pending requests fail
+// with KAFKA_STORAGE_ERROR. A follower stops fetching, since its leader would otherwise consider it
+// in sync and make producers wait for it.
+func (r *Replica) Fail(err error) {
+	_ = r.step(func(*after) error { r.failLocked(err); return nil })
+	r.following()
+}
+
+func (r *Replica) failLocked(err error) {
+	ro := *r.role.Load()
+	if ro.offline != nil {
+		return
+	}
+	ro.offline, ro.leads = err, false
+	r.role.Store(&ro)
+	r.leader = nil
+	answer := kerr.KafkaStorageError.With("Partition %v is offline: %v", r.partition, err)
+	r.acks.fail(answer)
+	r.deletions.fail(answer)
+	if r.set.opts.Failed != nil {
+		r.set.opts.Failed(r, err)
+	}
+}
+
+// stop stops the replica because it was removed from this broker in the metadata. Pending appends
+// fail with the error why.
+func (r *Replica) stop(why error) {
+	_ = r.step(func(a *after) error {
+		ro := *r.role.Load()
+		ro.leads, ro.offline = false, errStopped
+		r.role.Store(&ro)
+		r.leader = nil
+		r.acks.fail(why)
+		r.deletions.fail(kerr.UnknownTopicOrPartition)
+		a.consumers, a.followers = true, true
+		return nil
+	})
+	r.following()
+}
+
+// Stopped reports whether the partition was removed from this broker. Another Replica may have
+// replaced it since.
+func (r *Replica) Stopped() bool { return r.role.Load().offline == errStopped }
+
+var errStopped = errors.New("the partition was removed from this broker")
+
+// Watch registers w for changes. The caller must check the partition again afterwards because w
+// isn't notified of a change between the caller's last check and this call.
+func (r *Replica) Watch(w *Watch) {
+	r.mu.Lock()
+	w.replica = r
+	if w.Log {
+		r.followers.add(w)
+	} else {
+		r.consumers.add(w)
+	}
+	r.mu.Unlock()
+}
+
+// Unwatch ends the watch. Notify may still be running when it returns.
+func (w *Watch) Unwatch() {
+	r := w.replica
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	if w.Log {
+		r.followers.remove(w)
+	} else {
+		r.consumers.remove(w)
+	}
+	r.mu.Unlock()
+}

@@ -1,0 +1,527 @@
+package replica
+
+import (
+	"errors"
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// TopicConfig is the part of a topic's effective configuration that a replica needs.
+type TopicConfig struct {
+	Log    storage.Config
+	MinISR int // min.insync.replicas
+
+	LeaderThrottled   Throttled // leader.replication.throttled.replicas
+	FollowerThrottled Throttled // follower.replication.throttled.replicas
+}
+
+// Options configures a Set. Its functions may be called while Set.mu is held, so they must return
+// quickly and must not call the Set.
+type Options struct {
+	ID kafka.BrokerID
+	// Dirs contains the log directories that could be opened. A new replica is placed in the one
+	// with the fewest logs, or in the first of several such directories.
+	Dirs   []*Dir
+	Lost   []string      // absolute paths of the log directories that could not be opened
+	LagMax time.Duration // replica.lag.time.max.ms
+
+	// Config returns the effective configuration of a topic in an image.
+	Config func(image *metadata.Image, topic string) TopicConfig
+	// Alter sends an ISR change to the controller, and must pass the response to Replica.Altered.
+	// It is called without holding any lock.
+	Alter func(*Replica, *replication.ISRChange)
+	// Following is called when a replica's leader or leader epoch has changed, or when it has
+	// stopped following. Replica.Position returns the new state. The replica's lock isn't held
+	// during the call. Nil means that nothing is fetched.
+	Following func(*Replica)
+	// Failed is called when a replica goes offline because of its log. The replica's lock is held
+	// during the call.
+	Failed func(*Replica, error)
+	// Assigned is called when a replica is, or will be, in a different directory than the one in
+	// the metadata. This must be reported to the controller. accepted, if not nil, must be called
+	// without a lock once the controller has committed the directory.
+	Assigned func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func())
+	// Moving is called when there is work for Replica.Move. It must not block.
+	Moving func(*Replica)
+	// Moved, if not nil, is called after a replica has moved between two log directories.
+	Moved func(p kafka.TopicPartition, from, to string)
+	// Cordoned reports whether the log directory at path accepts no new replicas
+	// (cordoned.log.dirs). Nil means that no directory is cordoned.
+	Cordoned func(path string) bool
+	// Rolled is called without a lock when a log has started a new segment. The previous segment
+	// should then be synced.
+	Rolled func(*storage.Log)
+	// Removed is called after a partition directory was renamed to …-delete. The directory must be
+	// removed after delay.
+	Removed func(d *storage.Dir, name string, delay time.Duration)
+	// Note reports a message for the operator, such as a partition that was set aside or a log that
+	// couldn't be created.
+	Note func(msg string, partition kafka.TopicPartition, err error)
+	// Unique returns 16 random bytes for the new names of renamed directories.
+	Unique func() [16]byte
+	// Count turns on the counters in Stats.
+	Count bool
+}
+
+// Set contains all replicas of this broker. A lookup holds a read lock for a few nanoseconds.
+type Set struct {
+	opts  Options
+	image atomic.Pointer[metadata.Image]
+	lost  atomic.Pointer[[]kafka.BrokerID] // see SetLost; nil if none
+
+	leaderThrottle, followerThrottle Throttle
+
+	// changing is held during every change to the existing replicas or their directories, whether
+	// caused by metadata, by a move between directories, or by a failed directory. Files and
+	// directories may be created while it is held. It is acquired before mu. It guards preferred,
+	// replaced and starting.
+	changing  sync.Mutex
+	preferred map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
+	replaced  []kafka.TopicPartition        // for noteReplaced
+	starting  bool                          // true while Start runs
+
+	mu     sync.RWMutex // guards the fields below, and the topics in the maps
+	byName map[string]*topic
+	byID   map[kafka.TopicID]*topic
+	// broken contains the partitions whose files exist but failed their check. They are neither
+	// served nor recreated.
+	broken map[kafka.TopicPartition]error
+	// absent contains the partitions that should be here but couldn't be created or that may be in
+	// an offline directory. The value is the reason.
+	absent map[kafka.TopicPartition]error
+	// removedCounts is the sum of the counters of the topics that are no longer here.
+	removedCounts Counts
+}
+
+type topic struct {
+	name       string
+	id         kafka.TopicID
+	partitions []*Replica // by number; nil if this broker has no replica
+	counters   counters
+}
+
+// NewSet returns an empty set.
+func NewSet(o Options) *Set {
+	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
+		preferred: make(map[kafka.TopicPartition]*Dir)}
+	s.image.Store(metadata.Empty())
+	return s
+}
+
+// Image returns the metadata image last passed to Start or Apply.
+func (s *Set) Image() *metadata.Image { return s.image.Load() }
+
+// broker implements replication.Cluster with the latest image.
+func (s *Set) broker(id kafka.BrokerID) (replication.Broker, bool) {
+	b := s.image.Load().Broker(id)
+	if b == nil {
+		return replication.Broker{}, false
+	}
+	return replication.Broker{Epoch: b.Epoch, Fenced: b.Fenced, ControlledShutdown: b.ShuttingDown}, true
+}
+
+// Broken records that a partition's files failed their check.
+func (s *Set) Broken(p kafka.TopicPartition, err error) {
+	s.mu.Lock()
+	s.broken[p] = err
+	s.mu.Unlock()
+}
+
+func (s *Set) brokenErr(p kafka.TopicPartition) error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	err := s.broken[p]
+	if err == nil {
+		err = s.absent[p]
+	}
+	if err != nil {
+		return kerr.KafkaStorageError.With("Partition %v is offline: %v", p, err)
+	}
+	return nil
+}
+
+// Lookup returns a replica by topic name. The error is UNKNOWN_TOPIC_OR_PARTITION if the partition
+// doesn't exist, NOT_LEADER_OR_FOLLOWER if it has no replica on this broker, and
+// KAFKA_STORAGE_ERROR if the replica should be here but is offline.
+func (s *Set) Lookup(name string, partition int32) (*Replica, error) {
+	s.mu.RLock()
+	r := s.byName[name].get(partition)
+	s.mu.RUnlock()
+	if r != nil {
+		return r, nil
+	}
+	if t := s.Image().Topic(name); t != nil && t.Has(partition) {
+		if err := s.brokenErr(kafka.TopicPartition{Topic: name, Partition: partition}); err != nil {
+			return nil, err
+		}
+		return nil, kerr.NotLeaderOrFollower
+	}
+	return nil, kerr.UnknownTopicOrPartition
+}
+
+// LookupID returns a replica by topic id. Its errors are those of Lookup and UNKNOWN_TOPIC_ID.
+func (s *Set) LookupID(id kafka.TopicID, partition int32) (*Replica, error) {
+	s.mu.RLock()
+	r := s.byID[id].get(partition)
+	s.mu.RUnlock()
+	if r != nil {
+		return r, nil
+	}
+	t := s.Image().TopicByID(id)
+	switch {
+	case t == nil:
+		return nil, kerr.UnknownTopicID
+	case t.Has(partition):
+		if err := s.brokenErr(kafka.TopicPartition{Topic: t.Name, Partition: partition}); err != nil {
+			return nil, err
+		}
+		return nil, kerr.NotLeaderOrFollower
+	}
+	return nil, kerr.UnknownTopicOrPartition
+}
+
+// Intern converts a topic name to a string. It doesn't allocate if the topic has a replica on this
+// broker.
+func (s *Set) Intern(name []byte) string {
+	s.mu.RLock()
+	t := s.byName[string(name)]
+	s.mu.RUnlock()
+	if t != nil {
+		return t.name
+	}
+	return string(name)
+}
+
+func (t *topic) get(partition int32) *Replica {
+	if t == nil || partition < 0 || int(partition) >= len(t.partitions) {
+		return nil
+	}
+	return t.partitions[partition]
+}
+
+// All returns the replicas in no particular order.
+func (s *Set) All() []*Replica {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	var all []*Replica
+	for _, t := range s.byName {
+		for _, r := range t.partitions {
+			if r != nil {
+				all = append(all, r)
+			}
+		}
+	}
+	return all
+}
+
+// Apply applies a new image. changes contains the differences from the previous one. Apply creates
+// replicas, makes them lead or follow, stops them and deletes them. A log is deleted only if a
+// committed record removed its topic or replica, or if it is a redundant copy of another log.
+func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Changes) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	defer s.noteReplaced()
+	s.image.Store(image)
+	for c := range changes.Topics() {
+		if c.Deleted {
+			s.mu.RLock()
+			t := s.byID[c.ID]
+			s.mu.RUnlock()
+			if t != nil {
+				s.removeTopic(t)
+			}
+			for _, tp := range s.brokenPartitions() {
+				if tp.Topic == c.Name {
+					s.strandBroken(tp, errDeleted)
+				}
+			}
+			continue
+		}
+		t := image.TopicByID(c.ID)
+		if t == nil {
+			continue
+		}
+		if c.Created {
+			s.applyTopic(now, image, t, t.Partitions())
+			continue
+		}
+		s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) {
+			for id := range c.Partitions() {
+				if p, ok := t.Partition(id); ok && !yield(id, p) {
+					return
+				}
+			}
+		})
+	}
+}
+
+// Start applies all topics of the first image containing this broker's registration. Logs on disk
+// that are missing in the image, or have a different topic id there, are renamed to …-stray. Start
+// deletes no log except a redundant copy left behind by a move between directories.
+func (s *Set) Start(now time.Time, image *metadata.Image) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	s.image.Store(image)
+	for _, d := range s.opts.Dirs {
+		for _, l := range d.Logs() {
+			if why := s.strayBecause(image, l); why != nil {
+				s.strand("partition", d, l, why)
+			}
+		}
+	}
+	for _, tp := range s.brokenPartitions() {
+		if t := image.Topic(tp.Topic); t == nil {
+			s.strandBroken(tp, errNoTopic)
+		} else if !t.Has(tp.Partition) {
+			s.strandBroken(tp, errNoReplica)
+		} else if s.ofOtherTopic(tp, t.ID) {
+			s.strandBroken(tp, errOtherTopic)
+		}
+	}
+	s.resolveDuplicates(image)
+	s.resumeMoves(image)
+	s.starting = true
+	for t := range image.Topics() {
+		s.applyTopic(now, image, t, t.Partitions())
+	}
+	s.starting = false
+	s.noteOffline()
+	s.noteMissingDirs()
+	s.noteReplaced()
+	s.noteMissing()
+	s.noteRenamed(image)
+}
+
+func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic, partitions iter.Seq2[int32, metadata.Partition]) {
+	s.mu.RLock()
+	have := s.byName[t.Name]
+	s.mu.RUnlock()
+	if have != nil && have.id != t.ID {
+		s.removeTopic(have) // the topic was deleted and recreated between two images
+		have = nil
+	}
+	var config *TopicConfig
+	for id, p := range partitions {
+		r := have.get(id)
+		if !p.HasReplica(s.opts.ID) {
+			if r != nil {
+				s.removeReplica(r)
+			}
+			tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
+			s.setAbsent(tp, nil)
+			s.strandBroken(tp, errNoReplica)
+			continue
+		}
+		if r == nil {
+			if config == nil {
+				c := s.opts.Config(image, t.Name)
+				config = &c
+			}
+			r = s.addReplica(now, t, id, &p, config)
+			if r == nil {
+				s.handOverAbsent(t, id, &p)
+				continue
+			}
+			if have == nil {
+				s.mu.RLock()
+				have = s.byName[t.Name]
+				s.mu.RUnlock()
+			}
+		} else if r.role.Load().offline != nil {
+			r.HandOver()
+		} else if l := r.Log(); l.Dir().Err() == nil && r.movesTo() == nil {
+			s.assign(r, s.dirOf(l), &p)
+		}
+		r.setAdding(p.Adding)
+		state := replication.Partition{
+			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,
+			LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Recovering: p.Recovery == metadata.Recovering,
+		}
+		if p.Leader == s.opts.ID {
+			if config == nil {
+				c := s.opts.Config(image, t.Name)
+				config = &c
+			}
+			r.Lead(now, state, config.MinISR)
+		} else if ro := r.role.Load(); ro.leads || ro.epoch != p.LeaderEpoch || ro.leader != p.Leader {
+			r.Follow(state)
+		}
+	}
+}
+
+// addReplica opens or creates a partition's log and adds the replica to the set. It returns nil if
+// there is no usable log.
+func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata.Partition, c *TopicConfig) *Replica {
+	tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
+	s.mu.RLock()
+	broken := s.broken[tp]
+	s.mu.RUnlock()
+	if broken != nil {
+		return nil // the files may be the only copy; they were already reported
+	}
+	log := s.currentLog(tp)
+	if log == nil {
+		var err error
+		log, err = s.createLog(now, tp, t.ID, p, c)
+		known := s.setAbsent(tp, err)
+		var offline *offlineDirError
+		var missing *missingDirError
+		switch {
+		case err == nil:
+		case s.starting && (errors.As(err, &offline) || errors.As(err, &missing)):
+			return nil // all of these are reported together by noteOffline and noteMissingDirs
+		default:
+			if !known {
+				s.opts.Note("log could not be created", tp, err)
+			}
+			return nil
+		}
+	} else {
+		if log.TopicID().IsZero() {
+			if err := log.SetTopicID(t.ID); err != nil {
+				s.opts.Note("partition.metadata could not be written", tp, err)
+			}
+		}
+		log.SetConfig(c.Log)
+	}
+	r := &Replica{set: s, partition: tp, topicID: t.ID}
+	r.log.Store(log)
+	r.setThrottled(c)
+	r.highWatermark.Store(log.HighWatermark())
+	r.role.Store(&role{leader: kafka.NoBroker, epoch: kafka.NoLeaderEpoch})
+	s.enter(t, r)
+	s.resumeMove(r)
+	if r.movesTo() == nil {
+		s.assign(r, s.dirOf(log), p)
+	}
+	return r
+}
+
+// createLog creates a log in the directory it belongs to. If there are multiple candidates, it
+// tries the next one after a failure.
+func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID, p *metadata.Partition, c *TopicConfig) (*storage.Log, error) {
+	dirs, err := s.places(tp, p)
+	for _, d := range dirs {
+		var log *storage.Log
+		if log, err = d.Create(tp, id, c.Log, now); err == nil {
+			delete(s.preferred, tp)
+			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost {
+				s.replaced = append(s.replaced, tp)
+			}
+			return log, nil
+		}
+	}
+	return nil, err
+}
+
+// setAbsent records the reason why a partition has no log. A nil err removes the record. It reports
+// whether the same reason was already recorded.
+func (s *Set) setAbsent(p kafka.TopicPartition, err error) (known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if before := s.absent[p]; before != nil && err != nil {
+		known = before.Error() == err.Error()
+	}
+	if err == nil {
+		delete(s.absent, p)
+	} else {
+		s.absent[p] = err
+	}
+	return known
+}
+
+func (s *Set) enter(t *metadata.Topic, r *Replica) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.byName[t.Name]
+	if e == nil {
+		e = &topic{name: t.Name, id: t.ID}
+		s.byName[t.Name], s.byID[t.ID] = e, e
+	}
+	if s.opts.Count {
+		r.counters = &e.counters
+	}
+	id := int(r.partition.Partition)
+	if id >= len(e.partitions) {
+		e.partitions = append(e.partitions, make([]*Replica, id+1-len(e.partitions))...)
+	}
+	e.partitions[id] = r
+}
+
+func (s *Set) removeTopic(t *topic) {
+	s.mu.Lock()
+	t.counters.addTo(&s.removedCounts)
+	delete(s.byName, t.name)
+	delete(s.byID, t.id)
+	s.mu.Unlock()
+	for _, r := range t.partitions {
+		if r != nil {
+			s.deleteLog(r, kerr.UnknownTopicOrPartition)
+		}
+	}
+}
+
+func (s *Set) removeReplica(r *Replica) {
+	s.mu.Lock()
+	if t := s.byName[r.partition.Topic]; t.get(r.partition.Partition) == r {
+		t.partitions[r.partition.Partition] = nil
+		if !slices.ContainsFunc(t.partitions, func(r *Replica) bool { return r != nil }) {
+			t.counters.addTo(&s.removedCounts)
+			delete(s.byName, t.name)
+			delete(s.byID, t.id)
+		}
+	}
+	s.mu.Unlock()
+	s.deleteLog(r, kerr.NotLeaderOrFollower)
+}
+
+// deleteLog stops a replica and deletes its log. Pending appends fail with the error why.
+func (s *Set) deleteLog(r *Replica, why error) {
+	r.stop(why)
+	s.endMove(r, false)
+	s.deleteCancelled(r)
+	s.deleteDir(s.dirOf(r.Log()), r.Log())
+}
+
+// Configure applies a change to a topic's configuration.
+func (s *Set) Configure(now time.Time, image *metadata.Image, name string) {
+	s.mu.RLock()
+	t := s.byName[name]
+	var replicas []*Replica
+	if t != nil {
+		replicas = slices.Clone(t.partitions)
+	}
+	s.mu.RUnlock()
+	if t == nil {
+		return
+	}
+	c := s.opts.Config(image, name)
+	for _, r := range replicas {
+		if r != nil {
+			r.configure(c.Log)
+			r.setThrottled(&c)
+			r.SetMinISR(now, c.MinISR)
+		}
+	}
+}
+
+// Names returns the sorted names of the topics with a replica on this broker.
+func (s *Set) Names() []string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	names := make([]string, 0, len(s.byName))
+	for name := range s.byName {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names
+}

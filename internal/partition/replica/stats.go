@@ -1,0 +1,197 @@
+package replica
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/replication"
+)
+
+// Counter identifies something that is counted for each topic.
+type Counter int
+
+const (
+	BytesIn Counter = iota
+	MessagesIn
+	Produces // one for each partition of a request, like the other counts of requests
+	FailedProduces
+	BytesOut
+	Fetches
+	FailedFetches
+	ReplicationBytesIn
+	ReplicationBytesOut
+	ReassignmentBytesIn // the part of ReplicationBytesIn that goes to new replicas
+	ReassignmentBytesOut
+	ISRShrinks
+	ISRExpands
+	FailedISRUpdates
+	numCounters
+)
+
+// Counts contains the value of each Counter.
+type Counts [numCounters]int64
+
+// counters belongs to a topic. The broker's totals are only summed up when they are read, so an
+// event costs one atomic addition.
+type counters [numCounters]atomic.Int64
+
+func (c *counters) addTo(sum *Counts) {
+	for i := range c {
+		sum[i] += c[i].Load()
+	}
+}
+
+// Count adds n to a counter of the replica's topic, if Options.Count is set.
+func (r *Replica) Count(c Counter, n int64) {
+	if r.counters != nil {
+		r.counters[c].Add(n)
+	}
+}
+
+// CountReassigned is like Count, but only if a reassignment is adding the replica of a broker.
+func (r *Replica) CountReassigned(c Counter, to kafka.BrokerID, n int64) {
+	if adding := r.adding.Load(); adding != nil && slices.Contains(*adding, to) {
+		r.Count(c, n)
+	}
+}
+
+// setAdding notes the replicas that a reassignment is adding.
+func (r *Replica) setAdding(ids []kafka.BrokerID) {
+	if len(ids) == 0 {
+		r.adding.Store(nil)
+	} else {
+		r.adding.Store(new(ids))
+	}
+}
+
+// countISRLocked counts a change in the size of the committed ISR, no matter whether this leader or
+// the controller has caused it.
+func (r *Replica) countISRLocked() {
+	size := len(r.leader.ISR())
+	if size < r.countedISR {
+		r.Count(ISRShrinks, 1)
+	} else if size > r.countedISR {
+		r.Count(ISRExpands, 1)
+	}
+	r.countedISR = size
+}
+
+// Stats is the state of a broker's replicas, for metrics. Its lists have no particular order.
+type Stats struct {
+	Total      Counts // includes the topics that are gone
+	Topics     []TopicStats
+	Partitions []PartitionStats // without the offline ones
+	Offline    int
+	// FollowerLag contains, for each other broker, the most offsets by which it is behind in a
+	// partition that this broker leads. A follower that hasn't fetched in this leader epoch lacks
+	// at least the records of this epoch.
+	FollowerLag map[kafka.BrokerID]int64
+}
+
+// TopicStats describes a topic with a replica on this broker.
+type TopicStats struct {
+	Name   string
+	Leads  bool // this broker leads at least one partition
+	Counts Counts
+}
+
+// PartitionStats describes a replica.
+type PartitionStats struct {
+	kafka.TopicPartition
+	LogStart, LogEnd    kafka.Offset
+	Size, Segments      int64
+	LastStableOffsetLag int64
+	// Lag is how far a follower was behind the leader's high watermark after its last fetch. It is
+	// -1 if it hasn't fetched from the current leader.
+	Lag int64
+
+	// As in Kafka, the other fields are zero on a follower.
+	Replicas, InSync                                           int64
+	Leads, UnderReplicated, UnderMinISR, AtMinISR, Reassigning bool
+}
+
+// Stats returns the current state. It holds only one lock at a time.
+func (s *Set) Stats() *Stats {
+	stats := &Stats{FollowerLag: map[kafka.BrokerID]int64{}}
+	var replicas [][]*Replica // of each of stats.Topics
+	n := 0
+	s.mu.RLock()
+	stats.Total = s.removedCounts
+	failed := slices.AppendSeq(slices.Collect(maps.Keys(s.broken)), maps.Keys(s.absent))
+	for _, t := range s.byName {
+		topic := TopicStats{Name: t.name}
+		t.counters.addTo(&topic.Counts)
+		t.counters.addTo(&stats.Total)
+		stats.Topics, replicas = append(stats.Topics, topic), append(replicas, slices.Clone(t.partitions))
+		n += len(t.partitions)
+	}
+	s.mu.RUnlock()
+
+	offline := map[kafka.TopicPartition]bool{}
+	for _, tp := range failed {
+		if t := s.Image().Topic(tp.Topic); t != nil {
+			if p, ok := t.Partition(tp.Partition); ok && p.HasReplica(s.opts.ID) {
+				offline[tp] = true
+			}
+		}
+	}
+	stats.Partitions = make([]PartitionStats, 0, n)
+	for i := range replicas {
+		for _, r := range replicas[i] {
+			if r == nil {
+				continue
+			}
+			if err := r.role.Load().offline; err == nil {
+				p := r.stats(stats.FollowerLag)
+				stats.Partitions = append(stats.Partitions, p)
+				stats.Topics[i].Leads = stats.Topics[i].Leads || p.Leads
+			} else if err != errStopped {
+				offline[r.partition] = true
+			}
+		}
+	}
+	stats.Offline = len(offline)
+	return stats
+}
+
+// stats returns the replica's state, and raises the values in followerLag.
+func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
+	log, committed := r.Log(), r.HighWatermark()
+	p := PartitionStats{
+		TopicPartition: r.partition, LogStart: log.StartOffset(), LogEnd: log.EndOffset(), Size: log.Size(), Segments: int64(log.Segments()),
+		LastStableOffsetLag: committed - log.LastStableOffset(committed), Lag: -1,
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.leader == nil {
+		if ro := r.role.Load(); r.fetchedIn != nil && r.fetchedIn.epoch == ro.epoch {
+			p.Lag = r.lag
+		}
+		return p
+	}
+	state := r.leader.Partition()
+	p.Leads, p.Replicas, p.InSync = true, int64(len(state.Replicas)), int64(len(state.ISR))
+	// Replicas that a reassignment is still adding are not missing.
+	p.UnderReplicated = len(state.ISR) < len(state.Replicas)-len(state.AddingReplicas)
+	p.UnderMinISR, p.AtMinISR = r.leader.UnderMinISR(), len(state.ISR) == min(r.minISR, len(state.Replicas))
+	p.Reassigning = len(state.AddingReplicas)+len(state.RemovingReplicas) > 0
+	for _, f := range r.leader.Followers() {
+		end := f.EndOffset
+		if end < 0 {
+			end = r.role.Load().epochStart
+		}
+		followerLag[f.ID] = max(followerLag[f.ID], r.leader.LogEnd()-end)
+	}
+	return p
+}
+
+// InspectLeader calls f under the replica's lock if this broker leads. f must not change anything.
+func (r *Replica) InspectLeader(f func(*replication.Leader)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.leader != nil {
+		f(r.leader)
+	}
+}

@@ -1,0 +1,397 @@
+package storageloop
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// CleanerOptions configures compaction. Each cleaner thread repeatedly selects the dirtiest log of
+// all directories and compacts it. If no log needs compaction, it sleeps for Backoff.
+type CleanerOptions struct {
+	Disabled bool // log.cleaner.enable is false
+	Threads  int  // log.cleaner.threads
+	// DedupeBytes is log.cleaner.dedupe.buffer.size, the total for all threads. The memory is used
+	// only while a log is compacted.
+	DedupeBytes int64
+	LoadFactor  float64       // log.cleaner.io.buffer.load.factor
+	Backoff     time.Duration // log.cleaner.backoff.ms
+	// MaxBytesPerSecond is log.cleaner.io.max.bytes.per.second, the limit on the total read and
+	// write rate of all threads.
+	MaxBytesPerSecond float64
+}
+
+func (o *CleanerOptions) setDefaults() {
+	if o.Threads <= 0 {
+		o.Threads = 1
+	}
+	if o.DedupeBytes <= 0 {
+		o.DedupeBytes = 128 << 20
+	}
+	if o.LoadFactor <= 0 {
+		o.LoadFactor = 0.9
+	}
+	if o.Backoff <= 0 {
+		o.Backoff = 15 * time.Second
+	}
+}
+
+// Uncleanable is a log no longer compacted because its content caused an error. Compaction is
+// retried after a restart, or when SetCleaner changes the configuration.
+type Uncleanable struct {
+	Partition kafka.TopicPartition
+	Dir       *storage.Dir
+	Reason    error
+	Bytes     int64 // size of the part to clean
+}
+
+// CleanerState describes the state of compaction, for Kafka's LogCleaner and LogCleanerManager
+// metrics.
+type CleanerState struct {
+	MaxDirtyRatio float64   // of the dirtiest log in the last round
+	LastRun       time.Time // time of the last round
+	// MaxCompactionDelay is the longest time by which a log exceeded max.compaction.lag.ms in the
+	// last round.
+	MaxCompactionDelay time.Duration
+	// The next three fields cover the last clean of each thread. The first two are maximums.
+	// Recopied is the total number of bytes written divided by the total number of bytes read.
+	MaxBufferUtilization float64
+	MaxCleanTime         time.Duration
+	Recopied             float64
+	Cleans               int64 // number of cleans since startup
+	DeadThreads          int
+	Uncleanable          []Uncleanable
+}
+
+// cleaners contains the cleaner threads and their shared state.
+type cleaners struct {
+	changing sync.Mutex // serializes SetCleaner, start and stop
+
+	picking sync.Mutex // serializes the selection of logs; taken before mu
+	// key is used to hash record keys. It is random because anybody who knew it could make a record
+	// disappear.
+	key [2]uint64
+
+	mu      sync.Mutex // guards the fields below
+	options CleanerOptions
+	stop    chan struct{} // nil while no threads run
+	threads sync.WaitGroup
+	busy    map[*storage.Log]bool
+	aside   map[*storage.Log]error
+	// resting contains the logs that couldn't be cleaned because their disk was full, and when to
+	// retry them.
+	resting map[*storage.Log]time.Time
+	last    map[int]lastClean // by thread id
+	state   CleanerState
+}
+
+type lastClean struct {
+	stats storage.CleanStats
+	took  time.Duration
+}
+
+// noRoomRest is the delay before a log is retried after its disk was full. The value is a guess.
+const noRoomRest = time.Minute
+
+// SetCleaner changes the configuration of compaction and waits until the old threads have exited.
+// As in Kafka, it aborts cleans in progress. Logs that were set aside are retried.
+func (l *Loop) SetCleaner(o CleanerOptions) {
+	o.setDefaults()
+	c := &l.clean
+	c.changing.Lock()
+	defer c.changing.Unlock()
+	c.mu.Lock()
+	same := c.options == o
+	c.mu.Unlock()
+	if same {
+		return
+	}
+	l.stopCleaners()
+	c.mu.Lock()
+	c.options = o
+	clear(c.aside)
+	clear(c.resting)
+	c.mu.Unlock()
+	l.mu.Lock()
+	run := l.started && !l.stopped
+	l.mu.Unlock()
+	if run {
+		l.startCleaners()
+	}
+}
+
+// startCleaners starts the threads. The caller must hold changing.
+func (l *Loop) startCleaners() {
+	c := &l.clean
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	o := c.options
+	if o.Disabled || c.stop != nil {
+		return
+	}
+	if c.key == [2]uint64{} {
+		var b [16]byte
+		_, _ = rand.Read(b[:]) // never fails
+		c.key = [2]uint64{binary.LittleEndian.Uint64(b[:]), binary.LittleEndian.Uint64(b[8:])}
+	}
+	stop := make(chan struct{})
+	c.stop, c.state.DeadThreads = stop, 0
+	pace := &pace{rate: o.MaxBytesPerSecond}
+	clear(c.last)
+	for id := range o.Threads {
+		c.threads.Go(func() { l.cleanerThread(id, o, pace, stop) })
+	}
+}
+
+// stopCleaners stops the threads and waits until they have exited. The caller must hold changing.
+func (l *Loop) stopCleaners() {
+	c := &l.clean
+	c.mu.Lock()
+	if c.stop != nil {
+		close(c.stop)
+		c.stop = nil
+	}
+	c.mu.Unlock()
+	c.threads.Wait()
+}
+
+var errStopping = errors.New("the cleaner is stopping")
+
+// cleanerThread is the goroutine of one cleaner thread.
+func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, stop <-chan struct{}) {
+	cleaner, err := storage.NewCleaner(storage.CleanerOptions{
+		DedupeBytes: o.DedupeBytes / int64(o.Threads), LoadFactor: o.LoadFactor, HashKey: l.clean.key,
+		Pace: func(bytes int) error {
+			select {
+			case <-stop:
+				return errStopping
+			default:
+			}
+			if d := p.took(float64(bytes), time.Now()); d > 0 {
+				t := time.NewTimer(d)
+				defer t.Stop()
+				select {
+				case <-stop:
+					return errStopping
+				case <-t.C:
+				}
+			}
+			runtime.Gosched() // let goroutines that serve clients run first
+			return nil
+		},
+	})
+	if err != nil {
+		l.o.Log.Error("compaction thread exited", "thread", id, "error", err)
+		l.clean.mu.Lock()
+		l.clean.state.DeadThreads++
+		l.clean.mu.Unlock()
+		return
+	}
+	for {
+		if !l.cleanFilthiest(id, cleaner, o.Backoff) {
+			cleaner.Release()
+			t := time.NewTimer(o.Backoff)
+			select {
+			case <-stop:
+				t.Stop()
+				return
+			case <-t.C:
+			}
+		}
+		select {
+		case <-stop:
+			return
+		default:
+		}
+	}
+}
+
+// cleanFilthiest compacts the log that needs it most and returns false if there was none or the
+// clean failed.
+func (l *Loop) cleanFilthiest(id int, cleaner *storage.Cleaner, backoff time.Duration) bool {
+	log, r := l.pickFilthiest(time.Now())
+	if log == nil {
+		return false
+	}
+	began := time.Now()
+	stats, err := cleaner.Clean(log, r, began)
+	if err == nil {
+		err = log.Dir().CheckpointCleanedOffsets()
+	}
+	took := time.Since(began)
+	c := &l.clean
+	c.mu.Lock()
+	delete(c.busy, log)
+	if err == nil {
+		c.last[id] = lastClean{stats, took}
+		c.state.Cleans++
+	}
+	c.mu.Unlock()
+	switch {
+	case err == nil:
+		l.o.Log.Info("compacted log", "partition", log.Partition(), "thread", id, "from", r.FirstDirty, "to", stats.EndOffset, "took", took,
+			"bytesRead", stats.Read, "bytesMapped", stats.MapRead, "bytesWritten", stats.Written, "recordsRead", stats.RecordsRead, "recordsKept", stats.RecordsKept,
+			"segments", stats.SegmentsRead, "segmentsLeft", stats.Segments, "bufferUtilization", stats.Utilization)
+		if stats.Invalid > 0 {
+			l.o.Log.Warn("compaction dropped records without a key", "partition", log.Partition(), "records", stats.Invalid)
+		}
+		return true
+	case errors.Is(err, storage.ErrCleaningAborted), errors.Is(err, storage.ErrFailed), errors.Is(err, storage.ErrClosed):
+		l.o.Log.Debug("aborted compaction", "partition", log.Partition(), "error", err)
+	case errors.Is(err, vfs.ErrNoSpace):
+		l.o.Log.Warn("not enough disk space to compact log", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)
+		c.mu.Lock()
+		c.resting[log] = time.Now().Add(max(backoff, noRoomRest))
+		c.mu.Unlock()
+	default:
+		l.setAside(log, err)
+	}
+	return false
+}
+
+// setAside excludes a log from compaction, to avoid retrying it over and over.
+func (l *Loop) setAside(log *storage.Log, reason error) {
+	l.o.Log.Warn("could not compact log; leaving it unchanged", "partition", log.Partition(), "dir", log.Dir().Path(), "error", reason)
+	l.clean.mu.Lock()
+	defer l.clean.mu.Unlock()
+	l.clean.aside[log] = reason
+}
+
+// pickFilthiest selects a log to compact and marks it as busy. Among the logs that are dirty enough
+// or overdue, it selects the one with the largest dirty ratio. It returns nil if there is none.
+func (l *Loop) pickFilthiest(now time.Time) (*storage.Log, storage.CleanRange) {
+	c := &l.clean
+	c.picking.Lock()
+	defer c.picking.Unlock()
+	var (
+		best    *storage.Log
+		found   storage.CleanRange
+		maxDirt float64
+		late    time.Duration
+	)
+	open := make(map[*storage.Log]bool)
+	for _, d := range l.dirs {
+		if d.dir.Err() != nil {
+			continue
+		}
+		for _, log := range d.dir.CompactedLogs() {
+			open[log] = true
+			if c.leave(log, now) {
+				continue
+			}
+			r, err := log.CleanRange(now)
+			if err != nil {
+				if !errors.Is(err, storage.ErrClosed) && !errors.Is(err, storage.ErrFailed) && !errors.Is(err, vfs.ErrNoDescriptors) && d.dir.Log(log.Partition()) == log {
+					l.setAside(log, fmt.Errorf("determine the range to clean: %w", err))
+				}
+				continue
+			}
+			for _, n := range r.Notes {
+				l.o.Log.Warn(n.Text, append([]any{"partition", log.Partition()}, n.Args...)...)
+			}
+			late = max(late, r.Overdue)
+			ratio := r.Ratio()
+			maxDirt = max(maxDirt, ratio)
+			due := r.Overdue > 0 && r.CleanableBytes > 0 || ratio > log.Config().MinCleanableDirtyRatio
+			if due && (best == nil || ratio > found.Ratio()) {
+				best, found = log, r
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for log := range c.aside {
+		if !open[log] {
+			delete(c.aside, log)
+		}
+	}
+	for log, until := range c.resting {
+		if !open[log] || !now.Before(until) {
+			delete(c.resting, log)
+		}
+	}
+	c.state.LastRun, c.state.MaxDirtyRatio, c.state.MaxCompactionDelay = now, maxDirt, late
+	if best != nil {
+		c.busy[best] = true
+	}
+	return best, found
+}
+
+// leave reports whether a log must not be cleaned at the moment.
+func (c *cleaners) leave(log *storage.Log, now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.busy[log] || c.aside[log] != nil || now.Before(c.resting[log])
+}
+
+// CleanerState returns the current state of compaction.
+func (l *Loop) CleanerState(now time.Time) CleanerState {
+	c := &l.clean
+	c.mu.Lock()
+	s := c.state
+	var read, written int64
+	for _, last := range c.last {
+		s.MaxBufferUtilization = max(s.MaxBufferUtilization, last.stats.Utilization)
+		s.MaxCleanTime = max(s.MaxCleanTime, last.took)
+		read, written = read+last.stats.Read, written+last.stats.Written
+	}
+	s.Recopied = float64(written) / float64(max(read, 1))
+	for log, reason := range c.aside {
+		s.Uncleanable = append(s.Uncleanable, Uncleanable{Partition: log.Partition(), Dir: log.Dir(), Reason: reason})
+	}
+	c.mu.Unlock()
+	for i := range s.Uncleanable {
+		u := &s.Uncleanable[i]
+		if log := u.Dir.Log(u.Partition); log != nil {
+			if r, err := log.CleanRange(now); err == nil {
+				u.Bytes = r.CleanableBytes
+			}
+		}
+	}
+	return s
+}
+
+// pace limits the total read and write rate of all cleaners.
+type pace struct {
+	rate float64 // bytes per second; 0 or +Inf means no limit
+
+	mu    sync.Mutex
+	since time.Time // guarded by mu, like bytes
+	bytes float64
+}
+
+// paceInterval is the interval over which the rate is measured, as in Kafka's throttler.
+const paceInterval = 300 * time.Millisecond
+
+// took records the number of bytes read or written, and returns the delay before the next
+// operation.
+func (p *pace) took(bytes float64, now time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.rate <= 0 {
+		return 0
+	}
+	if p.since.IsZero() {
+		p.since = now
+	}
+	p.bytes += bytes
+	elapsed := now.Sub(p.since)
+	needed := p.bytes / p.rate // seconds
+	if needed-elapsed.Seconds() < paceInterval.Seconds() {
+		if elapsed >= paceInterval && needed <= elapsed.Seconds() {
+			p.since, p.bytes = now, 0 // unused capacity doesn't accumulate
+		}
+		return 0
+	}
+	wait := time.Duration(min(needed-elapsed.Seconds(), 3600) * float64(time.Second))
+	p.since, p.bytes = now.Add(wait), 0
+	return wait
+}

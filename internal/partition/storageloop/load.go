@@ -1,0 +1,255 @@
+package storageloop
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// progressInterval is how often progress is logged during a long startup.
+const progressInterval = 10 * time.Second
+
+// maxNotes limits the number of log lines about individual partitions during recovery, per
+// directory.
+const maxNotes = 200
+
+// cleanThreads is the minimum number of logs that are opened concurrently in a directory after a
+// clean shutdown. num.recovery.threads.per.data.dir limits recovery, but in this case there is
+// nothing to recover. Opening a log only waits for a few small reads, and a disk can serve many of
+// them concurrently. The value is a guess.
+const cleanThreads = 16
+
+// Load opens the logs of all directories, several at a time, and recovers those that weren't closed
+// cleanly. If a partition has corrupt files that recovery can't repair, Load skips the partition
+// and reports it to PartitionFailed. A disk error takes only its own directory offline (DirFailed).
+// Load returns an error if a log directory contains a directory that doesn't belong to a partition,
+// or if ctx is done.
+func (l *Loop) Load(ctx context.Context, config func(p kafka.TopicPartition) storage.Config) error {
+	errs := make([]error, len(l.dirs))
+	var wg sync.WaitGroup
+	for i, d := range l.dirs {
+		wg.Go(func() { errs[i] = d.load(ctx, config) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// opening is a partition with a log that must be opened.
+type opening struct {
+	storage.PartitionDir
+	config storage.Config
+	bytes  int64 // upper bound for the bytes that recovery has to read
+}
+
+func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) storage.Config) error {
+	began := time.Now()
+	all, err := d.dir.Partitions()
+	if err != nil {
+		return err
+	}
+	work := d.openings(all, config)
+	clean, _ := d.dir.Clean()
+	if clean {
+		d.o.Log.Info(fmt.Sprintf("Skipping recovery of %d logs from %s since clean shutdown file was found", len(work), d.dir.Path()))
+	} else {
+		d.o.Log.Info(fmt.Sprintf("Attempting recovery for all logs in %s since no clean shutdown file was found", d.dir.Path()))
+	}
+	if err := d.dir.Begin(); err != nil {
+		return err
+	}
+	p := &progress{dir: d.dir, log: d.o.Log, began: began, logs: len(work)}
+	if !clean {
+		if err := d.survey(ctx, work); err != nil {
+			return err
+		}
+		for i := range work {
+			p.bytes += work[i].bytes
+		}
+		p.left.Store(p.bytes)
+	}
+	stop := p.start()
+	defer stop()
+	threads := int(d.threads.Load())
+	if clean {
+		threads = max(threads, cleanThreads)
+	}
+	err = d.each(ctx, threads, work, func(o *opening) {
+		r, ok := d.open(o, p)
+		p.done.Add(1)
+		p.left.Add(-o.bytes)
+		if ok {
+			p.opened.Add(1)
+		}
+		p.segments.Add(int64(r.Recovered))
+		*o = opening{} // free the memory of the survey
+	})
+	if err != nil {
+		return err
+	}
+	d.dir.Loaded()
+	if !d.dir.KnowsStartOffsets() {
+		if len(work) > 0 {
+			d.o.Log.Warn("log start offsets are missing or damaged, so deleted records may be readable again. Followers take the start from their leader. "+
+				"Where this node leads, repeat the deletions with kafka-delete-records", "file", d.dir.Path()+"/"+storage.StartOffsetsFile)
+		}
+		// A new directory gets the file now, so that its absence always means a loss.
+		_ = d.dir.CheckpointStartOffsets() // an error takes the directory offline
+	}
+	if left := p.notes.Load() - maxNotes; left > 0 {
+		d.o.Log.Warn("log recovery reported more partitions than listed here", "dir", d.dir.Path(), "omitted", left)
+	}
+	d.reportFailure()
+	took := time.Since(began)
+	d.o.Log.Info(fmt.Sprintf("Loaded %d logs in %dms", p.opened.Load(), took.Milliseconds()), "dir", d.dir.Path(), "clean", clean,
+		"recoveredSegments", p.segments.Load(), "recoveredMB", d.dir.RecoveredBytes()/1e6)
+	return nil
+}
+
+// openings returns the logs to open. Partitions of the same topic are adjacent, so the
+// configuration of each topic is looked up only once.
+func (d *dirLoop) openings(all []storage.PartitionDir, config func(p kafka.TopicPartition) storage.Config) []opening {
+	work := make([]opening, 0, len(all))
+	for _, p := range all {
+		if p.Kind == storage.Deleted {
+			d.remove(p.Name, d.o.DeletedPartitionDelay)
+		}
+		if p.Kind != storage.Current && p.Kind != storage.Future {
+			continue
+		}
+		o := opening{PartitionDir: p}
+		if n := len(work); n > 0 && work[n-1].Partition.Topic == p.Partition.Topic {
+			o.config = work[n-1].config
+		} else {
+			o.config = config(p.Partition)
+		}
+		work = append(work, o)
+	}
+	return work
+}
+
+// survey determines how much there is to recover for each log, sorting the largest logs first to
+// make all threads finish at about the same time.
+func (d *dirLoop) survey(ctx context.Context, work []opening) error {
+	err := d.each(ctx, int(d.threads.Load()), work, func(o *opening) { o.bytes = d.dir.Survey(&o.PartitionDir) })
+	slices.SortStableFunc(work, func(a, b opening) int { return cmp.Compare(b.bytes, a.bytes) })
+	return err
+}
+
+// each calls f for every partition, using the given number of goroutines. It stops early if ctx is
+// done or the directory fails.
+func (d *dirLoop) each(ctx context.Context, threads int, work []opening, f func(o *opening)) error {
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range threads {
+		wg.Go(func() {
+			for ctx.Err() == nil && d.dir.Err() == nil {
+				i := int(next.Add(1)) - 1
+				if i >= len(work) {
+					return
+				}
+				f(&work[i])
+			}
+		})
+	}
+	wg.Wait()
+	return ctx.Err()
+}
+
+// open opens the log of one partition. It logs the notes from recovery and reports a log that
+// couldn't be opened.
+func (d *dirLoop) open(o *opening, p *progress) (storage.Recovery, bool) {
+	_, r, err := d.dir.Open(o.PartitionDir, o.config, time.Now())
+	for _, n := range r.Notes {
+		if p.notes.Add(1) <= maxNotes {
+			d.o.Log.Warn(n.Text, append([]any{"partition", o.Partition}, n.Args...)...)
+		}
+	}
+	if err == nil {
+		return r, true
+	}
+	d.o.Log.Error("could not open log; it is offline", "partition", o.Partition, "dir", d.dir.Path(), "name", o.Name, "error", err)
+	if o.Kind == storage.Future {
+		// The current replica, from which this one was copied, may be intact.
+		if d.dir.Err() == nil {
+			if err := d.dir.SetAside(o.PartitionDir); err != nil {
+				d.o.Log.Error("could not set aside future replica", "partition", o.Partition, "error", err)
+			}
+		}
+		return r, false
+	}
+	d.o.PartitionFailed(d.dir, o.Partition, err)
+	return r, false
+}
+
+// progress logs the progress of opening a directory. After a crash, this may take several minutes,
+// and operators want to know how long.
+type progress struct {
+	dir   *storage.Dir
+	log   *slog.Logger
+	began time.Time
+	logs  int
+	bytes int64 // upper bound for the bytes that recovery has to read, according to survey
+
+	done, opened, segments, notes atomic.Int64
+	// left is the part of bytes belonging to logs that haven't been opened yet.
+	left atomic.Int64
+}
+
+// start starts the goroutine that logs the progress. Call stop to stop it.
+func (p *progress) start() (stop func()) {
+	end := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		t := time.NewTicker(progressInterval)
+		defer t.Stop()
+		for {
+			select {
+			case <-end:
+				return
+			case now := <-t.C:
+				p.tell(now)
+			}
+		}
+	})
+	return func() {
+		close(end)
+		wg.Wait()
+	}
+}
+
+func (p *progress) tell(now time.Time) {
+	done, read := int(p.done.Load()), p.dir.RecoveredBytes()
+	took := now.Sub(p.began)
+	p.log.Info("loading logs", "dir", p.dir.Path(), "done", done, "remaining", p.logs-done, "recoveredSegments", p.segments.Load(),
+		"readMB", read/1e6, "remainingMB", max(p.bytes-read, 0)/1e6, "MBps", int64(float64(read)/1e6/took.Seconds()),
+		"secondsLeft", forecast(took, done, p.logs, read, min(p.left.Load(), p.bytes-read)))
+}
+
+// forecast estimates the remaining time in seconds. It extrapolates from the number of bytes and
+// from the number of logs and returns the larger result, because the cost of a small log is mostly
+// that of opening its files. It returns -1 if nothing has been done yet.
+func forecast(took time.Duration, done, logs int, read, left int64) int64 {
+	if done == 0 && read == 0 {
+		return -1
+	}
+	var byLogs, byBytes float64
+	if done > 0 {
+		byLogs = took.Seconds() / float64(done) * float64(logs-done)
+	}
+	if read > 0 && left > 0 {
+		byBytes = took.Seconds() / float64(read) * float64(left)
+		if done < logs/10 {
+			byLogs = 0 // the largest logs come first and aren't representative of the small ones
+		}
+	}
+	return int64(max(byLogs, byBytes) + 0.5)
+}

@@ -1,0 +1,58 @@
+package saslconf
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	franz "github.com/twmb/franz-go/pkg/sasl"
+	franzplain "github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/highwater/highwater/internal/security/sasl"
+)
+
+// ErrNoLogin indicates that a JAAS entry is valid for a listener, but not for logging in.
+var ErrNoLogin = errors.New("no credentials")
+
+// Client returns the mechanism with which a tool or a node logs in.
+func (p Properties) Client() (franz.Mechanism, error) {
+	options, err := p.options()
+	if err := cmp.Or(err, p.checkClasses("sasl.client.callback.handler.class", "sasl.login.callback.handler.class", "sasl.login.class")); err != nil {
+		return nil, err
+	}
+	auth := scram.Auth{User: options["username"], Pass: options["password"], IsToken: strings.EqualFold(options["tokenauth"], "true")}
+	switch {
+	case p.Mechanism == oauth:
+		return p.oauthClient(options)
+	case p.Mechanism == gssapi:
+		service := cmp.Or(options["serviceName"], p.Get("sasl.kerberos.service.name"))
+		if service == "" {
+			return nil, errors.New("GSSAPI needs the first component of the brokers' principals; set sasl.kerberos.service.name")
+		}
+		return kerberosLogin(options).Client(service)
+	case auth.User == "" || auth.Pass == "":
+		return nil, fmt.Errorf("%w for %s; add the options username and password to %s or to the JAAS file", ErrNoLogin, p.Mechanism, p.jaasKey())
+	case p.Mechanism == sasl.ScramSHA256:
+		return auth.AsSha256Mechanism(), nil
+	case p.Mechanism == sasl.ScramSHA512:
+		return auth.AsSha512Mechanism(), nil
+	}
+	return franzplain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism(), nil
+}
+
+// Failing returns a mechanism whose logins fail with err.
+func Failing(name string, err error) franz.Mechanism { return failing{name, err} }
+
+type failing struct {
+	name string
+	err  error
+}
+
+func (f failing) Name() string { return f.name }
+
+func (f failing) Authenticate(context.Context, string) (franz.Session, []byte, error) {
+	return nil, nil, f.err
+}

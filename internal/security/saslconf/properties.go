@@ -1,0 +1,173 @@
+package saslconf
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/security/kerberos"
+	"github.com/highwater/highwater/internal/security/sasl"
+	"github.com/highwater/highwater/internal/security/tlsconf"
+)
+
+// Properties contains the settings of one mechanism.
+type Properties struct {
+	Mechanism string
+	Listener  string // "" for a tool
+	// Get returns the value of a property, or "" if it is not set and has no default.
+	Get func(key string) string
+	// Trusted reports whether a URL may be read although it isn't in Kafka's list of allowed URLs.
+	// nil trusts all of them.
+	Trusted func(url string) bool
+}
+
+const (
+	plain  = "PLAIN"
+	oauth  = "OAUTHBEARER"
+	gssapi = "GSSAPI"
+
+	kafkaPackage = "org.apache.kafka.common.security."
+	oauthPackage = kafkaPackage + "oauthbearer."
+)
+
+// loginModules contains the login module of each mechanism.
+var loginModules = map[string]string{
+	plain:            kafkaPackage + "plain.PlainLoginModule",
+	sasl.ScramSHA256: kafkaPackage + "scram.ScramLoginModule",
+	sasl.ScramSHA512: kafkaPackage + "scram.ScramLoginModule",
+	oauth:            oauthPackage + "OAuthBearerLoginModule",
+	gssapi:           "com.sun.security.auth.module.Krb5LoginModule",
+}
+
+// builtIn lists the classes that each key may name, without their packages.
+var builtIn = map[string]string{
+	"sasl.server.callback.handler.class":   "PlainServerCallbackHandler ScramServerCallbackHandler SaslServerCallbackHandler OAuthBearerValidatorCallbackHandler OAuthBearerUnsecuredValidatorCallbackHandler",
+	"sasl.client.callback.handler.class":   "SaslClientCallbackHandler KerberosClientCallbackHandler OAuthBearerSaslClientCallbackHandler",
+	"sasl.login.callback.handler.class":    "OAuthBearerLoginCallbackHandler OAuthBearerUnsecuredLoginCallbackHandler",
+	"sasl.login.class":                     "DefaultLogin KerberosLogin OAuthBearerRefreshingLogin",
+	"sasl.oauthbearer.jwt.retriever.class": "DefaultJwtRetriever ClientCredentialsJwtRetriever FileJwtRetriever",
+	"sasl.oauthbearer.jwt.validator.class": "DefaultJwtValidator BrokerJwtValidator",
+}
+
+// class returns the class that a key names, without its package.
+func (p Properties) class(key string) string {
+	name := p.Get(key)
+	return name[strings.LastIndexByte(name, '.')+1:]
+}
+
+// checkClasses returns an error if one of the keys names a class that isn't built in.
+func (p Properties) checkClasses(keys ...string) error {
+	for _, key := range keys {
+		name := p.Get(key)
+		if name != "" && (!strings.HasPrefix(name, kafkaPackage) || !slices.Contains(strings.Fields(builtIn[key]), p.class(key))) {
+			return fmt.Errorf("%s: the class %s is not supported, because Java plug-ins cannot be loaded; remove the key", key, name)
+		}
+	}
+	return nil
+}
+
+func (p Properties) list(key string) (out []string) {
+	for s := range strings.SplitSeq(p.Get(key), ",") {
+		if s = strings.TrimSpace(s); s != "" {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+func (p Properties) duration(key string, unit time.Duration) (time.Duration, error) {
+	return parseDuration(key, p.Get(key), unit)
+}
+
+// parseDuration parses a number of units. An empty text means 0.
+func parseDuration(key, text string, unit time.Duration) (time.Duration, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil && text != "" {
+		return 0, fmt.Errorf("%s: %q is not a whole number", key, text)
+	}
+	const century = 100 * 365 * 24 * time.Hour
+	return min(max(time.Duration(n), 0), century/unit) * unit, nil
+}
+
+// jaasKey returns the full name of the property with the mechanism's JAAS entry.
+func (p Properties) jaasKey() string {
+	if p.Listener == "" {
+		return "sasl.jaas.config"
+	}
+	return strings.ToLower("listener.name." + p.Listener + "." + p.Mechanism + ".sasl.jaas.config")
+}
+
+// options returns the options of the mechanism's login module.
+func (p Properties) options() (map[string]string, error) {
+	wanted, ok := loginModules[p.Mechanism]
+	if !ok {
+		return nil, fmt.Errorf("the SASL mechanism %s is not supported; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", p.Mechanism)
+	}
+	modules, source, err := p.modules()
+	if err != nil {
+		return nil, err
+	}
+	// Java lets PLAIN and SCRAM use each other's module, and many configurations rely on it.
+	passwords := []string{loginModules[plain], loginModules[sasl.ScramSHA256]}
+	i := slices.IndexFunc(modules, func(m module) bool { return m.class == wanted })
+	if i < 0 && slices.Contains(passwords, wanted) {
+		i = slices.IndexFunc(modules, func(m module) bool { return slices.Contains(passwords, m.class) })
+	}
+	if i < 0 {
+		return nil, fmt.Errorf("%s: the login module %s is not supported for the mechanism %s; use %s, or another mechanism", source, modules[0].class, p.Mechanism, wanted)
+	}
+	return modules[i].options, nil
+}
+
+// modules returns at least one login module, from sasl.jaas.config or else from the JAAS file.
+func (p Properties) modules() (modules []module, source string, err error) {
+	if text := p.Get("sasl.jaas.config"); text != "" {
+		m, err := parseEntry(text)
+		if err != nil {
+			return nil, "", fmt.Errorf("%s: %w", p.jaasKey(), err)
+		}
+		return []module{m}, p.jaasKey(), nil
+	}
+	const property = "java.security.auth.login.config"
+	path := strings.TrimPrefix(strings.TrimPrefix(tlsconf.JavaOption(property), "="), "file:")
+	var sections map[string][]module
+	if path == "" {
+		path = "not set"
+	} else if data, err := os.ReadFile(path); err != nil {
+		return nil, "", fmt.Errorf("read the JAAS file in %s: %w", property, err)
+	} else if sections, err = parseFile(string(config.DecodeText(data))); err != nil {
+		return nil, "", fmt.Errorf("%s: %w", path, err)
+	}
+	names, fix := []string{"KafkaClient"}, ""
+	if p.Listener != "" {
+		names, fix = []string{"KafkaServer", strings.ToLower(p.Listener) + ".KafkaServer"}, ". Set "+p.jaasKey()+", or choose other mechanisms"
+	}
+	for _, name := range slices.Backward(names) {
+		if len(sections[name]) > 0 {
+			return sections[name], name + " in " + path, nil
+		}
+	}
+	return nil, "", &config.Error{Class: config.IllegalArgumentException, Key: p.jaasKey(), Text: fmt.Sprintf(
+		"Could not find a '%s' entry in the JAAS configuration. System property '%s' is %s%s", strings.Join(names, "' or '"), property, path, fix)}
+}
+
+func kerberosLogin(options map[string]string) kerberos.Login {
+	return kerberos.Login{
+		Config: tlsconf.JavaOption("java.security.krb5.conf"), Principal: options["principal"],
+		Realm: tlsconf.JavaOption("java.security.krb5.realm"), KDC: tlsconf.JavaOption("java.security.krb5.kdc"),
+		Keytab: strings.TrimPrefix(strings.TrimPrefix(options["keyTab"], "file:"), "FILE:"), Cache: options["ticketCache"],
+	}
+}
+
+// CheckModule returns an error if the mechanism has no usable login module. It contacts nobody.
+func (p Properties) CheckModule() error {
+	_, err := p.options()
+	return err
+}
+
+// UsesPassword reports whether the mechanism is PLAIN or SCRAM.
+func (p Properties) UsesPassword() bool { return p.Mechanism != oauth && p.Mechanism != gssapi }

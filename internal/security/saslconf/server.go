@@ -1,0 +1,85 @@
+package saslconf
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/security/kerberos"
+	"github.com/highwater/highwater/internal/security/sasl"
+)
+
+// Server returns the mechanism for a listener. Requests to an identity provider end with ctx, also
+// those of later logins.
+func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, log *slog.Logger) (sasl.Mechanism, error) {
+	options, err := p.options()
+	session, sessionErr := p.duration("connections.max.reauth.ms", time.Millisecond)
+	if err := cmp.Or(err, sessionErr, p.checkClasses("sasl.server.callback.handler.class")); err != nil {
+		return sasl.Mechanism{}, err
+	}
+	m := sasl.Mechanism{Name: p.Mechanism, MaxSession: session}
+	switch p.Mechanism {
+	case plain:
+		users := sasl.Plain(withPrefix(options, "user_"))
+		m.Begin = func() sasl.Exchange { return users }
+	case oauth:
+		var v sasl.Validator
+		v, err = p.validator(ctx, options, log)
+		m.Begin = func() sasl.Exchange { return sasl.OAuth(v) }
+	case gssapi:
+		var s *kerberos.Service
+		s, err = kerberos.NewService(kerberosLogin(options), p.list("sasl.kerberos.principal.to.local.rules"))
+		m.Begin = s.Begin
+	default:
+		m.Begin = func() sasl.Exchange { return sasl.Scram(p.Mechanism, credentials, rand.Text()) }
+	}
+	return m, err
+}
+
+// validator returns the check of OAUTHBEARER tokens. It requires signatures if any setting suggests
+// that the operator expects them.
+func (p Properties) validator(ctx context.Context, options map[string]string, log *slog.Logger) (sasl.Validator, error) {
+	if err := p.checkClasses("sasl.oauthbearer.jwt.validator.class"); err != nil {
+		return nil, err
+	}
+	handler := p.class("sasl.server.callback.handler.class")
+	signed := handler == "OAuthBearerValidatorCallbackHandler" || p.Get(keysKey) != "" || p.class("sasl.oauthbearer.jwt.validator.class") == "BrokerJwtValidator"
+	if signed && handler != "OAuthBearerUnsecuredValidatorCallbackHandler" {
+		return p.signedTokens(ctx, log)
+	}
+	log.Warn("OAUTHBEARER accepts unsigned tokens, so anyone can log in as any user; set "+keysKey+" in production", "listener", p.Listener)
+	const skewOption = "unsecuredValidatorAllowableClockSkewMs"
+	skew, err := parseDuration(skewOption, options[skewOption], time.Millisecond)
+	return &sasl.UnsignedTokens{
+		Subject: cmp.Or(options["unsecuredValidatorPrincipalClaimName"], "sub"), Scope: cmp.Or(options["unsecuredValidatorScopeClaimName"], "scope"),
+		Required: strings.Fields(options["unsecuredValidatorRequiredScope"]), Skew: skew,
+	}, err
+}
+
+func (p Properties) signedTokens(ctx context.Context, log *slog.Logger) (sasl.Validator, error) {
+	skew, err := p.duration("sasl.oauthbearer.clock.skew.seconds", time.Second)
+	v := &sasl.SignedTokens{
+		Issuer: p.Get("sasl.oauthbearer.expected.issuer"), Audiences: p.list("sasl.oauthbearer.expected.audience"),
+		Subject: p.Get("sasl.oauthbearer.sub.claim.name"), Skew: skew,
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case p.Get(keysKey) == "":
+		return nil, errors.New("tokens cannot be verified without keys; set " + keysKey)
+	case len(v.Audiences) == 0 && !strings.EqualFold(p.Get("sasl.oauthbearer.allow.unverified.audience"), "true"):
+		return nil, errors.New("tokens for other services would be accepted; set sasl.oauthbearer.expected.audience, or sasl.oauthbearer.allow.unverified.audience=true")
+	case v.Issuer == "" && !strings.EqualFold(p.Get("sasl.oauthbearer.allow.unverified.issuer"), "true"):
+		return nil, errors.New("tokens from any issuer would be accepted; set sasl.oauthbearer.expected.issuer, or sasl.oauthbearer.allow.unverified.issuer=true")
+	}
+	keys, err := p.keySet(ctx, log)
+	if err != nil {
+		return nil, err
+	}
+	v.Keys = func(id string) []jsonKey { return keys.find(ctx, time.Now(), id) }
+	return v, nil
+}

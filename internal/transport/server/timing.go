@@ -1,0 +1,65 @@
+package server
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/transport/meter"
+)
+
+const fetchKey = 1
+
+// timing describes an answered request. Pipelined requests from one read usually have the same
+// timing. A connection counts them together, and reads the clock only once for all of them.
+type timing struct {
+	api      *meter.API
+	fetcher  *meter.API // FetchConsumer or FetchFollower for a Fetch
+	version  int16
+	received time.Time
+	remote   time.Duration
+	throttle time.Duration
+}
+
+// beginWait notes that the handler has returned, and the request now waits in the queue.
+func (s *slot) beginWait() {
+	if s.req.Meter != nil {
+		s.queuedAfter = max(time.Since(s.req.Received), 1)
+	}
+}
+
+// answered notes a request whose response is about to be written.
+func (c *conn) answered(s *slot) {
+	r := &s.req
+	if r.Meter == nil {
+		return
+	}
+	t := timing{api: r.Meter, version: r.Version, received: r.Received, throttle: r.Response.Throttle}
+	if s.queuedAfter > 0 {
+		t.remote = max(c.now.Sub(r.Received)-s.queuedAfter, 0)
+	}
+	switch {
+	case r.Key != fetchKey:
+	case r.Follower || c.l.Controller:
+		t.fetcher = c.s.cfg.Requests.API(meter.FetchFollower, "FetchFollower")
+	default:
+		t.fetcher = c.s.cfg.Requests.API(meter.FetchConsumer, "FetchConsumer")
+	}
+	if t != c.timing {
+		c.countTimes()
+		c.timing = t
+	}
+	c.timed++
+}
+
+// countTimes counts the requests that answered has noted.
+func (c *conn) countTimes() {
+	if c.timed == 0 {
+		return
+	}
+	t := &c.timing
+	total := time.Since(t.received)
+	t.api.Answered(t.version, c.timed, total, t.remote, t.throttle)
+	if t.fetcher != nil {
+		t.fetcher.Answered(t.version, c.timed, total, t.remote, t.throttle)
+	}
+	c.timed = 0
+}
