@@ -99,8 +99,9 @@ var packages = []row{
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/mirrorloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
 
 	{"internal/testkit/clocktest", tool, ""},
-	{"internal/testkit/fixture", tool, ""},
-	{"internal/testkit/mutant", tool, ""},
+	{"internal/testkit/tree", tool, ""},
+	{"internal/testkit/fixture", tool, "internal/testkit/tree"},
+	{"internal/testkit/mutant", tool, "internal/testkit/tree"},
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, ""},
 	{"internal/record/recordtest", tool, "internal/record"},
@@ -113,7 +114,7 @@ var packages = []row{
 	{"internal/metadata/gen", tool, ""},
 	{"packaging", tool, ""},
 	// Black-box tests only access the node from outside.
-	{"test/peer", tool, "internal/freeport"},
+	{"test/peer", tool, "internal/freeport internal/testkit/tree"},
 	{"test/golden", tool, "test/peer internal/testkit/fixture"},
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/tree"
 )
 
 var (
@@ -26,12 +26,6 @@ var (
 	onlyFlag        = flag.String("only", "", "regular expression on tool/case")
 	toolsFlag       = flag.String("tools", "delete-records,configs,cluster,features,metadata-quorum,metadata-shell,verifiable-producer,console-producer,console-consumer,get-offsets,broker-api-versions,producer-perf-test,consumer-perf-test,log-dirs,consumer-groups,share-groups,console-share-consumer,streams-groups,groups,transactions,verifiable-consumer,transactional-message-copier,e2e-latency,reassign-partitions,leader-election,topics", "the tools whose cases run. Keep leader-election and topics last, because their cases stop a node. internal/cli replays the cases of storage, dump-log and server-start, which need no cluster")
 )
-
-// module returns the root directory of the source tree.
-func module() string {
-	_, self, _, _ := runtime.Caller(0)
-	return filepath.Join(filepath.Dir(self), "..", "..")
-}
 
 // command returns a function that returns a tool's command line. It uses -prefix,
 // $HIGHWATER_BINARY, or else a binary built from this tree.
@@ -44,7 +38,7 @@ func command(t *testing.T) func(string) []string {
 	if prefix == "" {
 		binary := filepath.Join(t.TempDir(), "highwater")
 		build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./cmd/highwater")
-		build.Dir = module()
+		build.Dir = tree.Path(".")
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("build: %v\n%s", err, out)
 		}
@@ -61,7 +55,7 @@ type outcome struct {
 }
 
 func replayAll(ctx context.Context, t *testing.T, r *Runner, tool string) []outcome {
-	cases, err := Load(filepath.Join(module(), "testdata", "golden", "tools", tool+".json"))
+	cases, err := Load(filepath.Join(tree.Path("."), "testdata", "golden", "tools", tool+".json"))
 	if err != nil {
 		return []outcome{{name: "load", err: err}}
 	}
@@ -156,7 +150,7 @@ func TestTools(t *testing.T) {
 			}
 			t.Skip("no java in PATH: install a JDK 17 and Maven to run the tools against the real Kafka")
 		}
-		c, err := NewCluster(t.Context(), dir, filepath.Join(module(), "testdata", "golden", "cluster"), filepath.Join(module(), "test", "peer", "kafka"))
+		c, err := NewCluster(t.Context(), dir, filepath.Join(tree.Path("."), "testdata", "golden", "cluster"), filepath.Join(tree.Path("."), "test", "peer", "kafka"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -237,7 +231,7 @@ func split(s string) []string {
 // TestCases tests that our normalisation preserves Kafka's output. Each recorded case should equal
 // itself, and every regular expression in it should compile.
 func TestCases(t *testing.T) {
-	files, err := filepath.Glob(filepath.Join(module(), "testdata", "golden", "tools", "*.json"))
+	files, err := filepath.Glob(filepath.Join(tree.Path("."), "testdata", "golden", "tools", "*.json"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/tree"
 )
 
 // Node is a combined node (broker and controller) that runs as a separate process.
@@ -426,10 +427,7 @@ func Answers(addr string) bool {
 }
 
 // here returns the directory of this package's sources.
-func here() string {
-	_, self, _, _ := runtime.Caller(0)
-	return filepath.Dir(self)
-}
+func here() string { return tree.Path("test/peer") }
 
 // Binary returns the path of the Highwater binary. It is built from this tree once per process,
 // unless $HIGHWATER_BINARY points to an existing one.

@@ -7,10 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -21,10 +21,9 @@ func startNullWith(dir string, args ...string) (*rival, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	_, self, _, _ := runtime.Caller(0)
 	bin := filepath.Join(dir, "..", "null-broker")
 	build := exec.Command("go", "build", "-o", bin, "./null")
-	build.Dir = filepath.Dir(self)
+	build.Dir = tree.Path("test/perf")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the null broker: %w\n%s", err, out)

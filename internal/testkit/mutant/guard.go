@@ -5,8 +5,9 @@ import (
 	"flag"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/tree"
 )
 
 // Guard is a mutant that one ordinary test must detect.
@@ -32,7 +33,7 @@ func TestGuards(t *testing.T, guards []Guard) {
 	}
 	binaries := map[string]string{}
 	for _, g := range guards {
-		dir := filepath.Join(internalDir(), g.Package)
+		dir := tree.Path("internal/" + g.Package)
 		if binaries[dir] == "" {
 			binaries[dir] = build(t, dir, mutants)
 		}

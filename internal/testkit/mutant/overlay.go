@@ -8,14 +8,10 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
-)
 
-func internalDir() string {
-	_, self, _, _ := runtime.Caller(0)
-	return filepath.Dir(filepath.Dir(filepath.Dir(self)))
-}
+	"github.com/highwater/highwater/internal/testkit/tree"
+)
 
 // overlay returns the text of each file that the mutants require, by its path in the source tree.
 func overlay(mutants []Mutant) (map[string]string, error) {
@@ -23,7 +19,7 @@ func overlay(mutants []Mutant) (map[string]string, error) {
 	var errs []error
 	for _, m := range mutants {
 		for _, e := range m.Edits {
-			path := filepath.Join(internalDir(), filepath.FromSlash(e[0]))
+			path := tree.Path("internal/" + e[0])
 			if _, done := files[path]; done {
 				continue
 			}
