@@ -18,7 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/ops/safety"
 )
 
@@ -251,7 +250,7 @@ func (r *roller) announce(v *clusterView, id kafka.BrokerID) {
 	ctx, cancel := context.WithTimeout(r.e.Context, time.Second)
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = node.RollSoftware, KafkaVersion
+	req.ClientSoftwareName, req.ClientSoftwareVersion = safety.RollSoftware, KafkaVersion
 	_, _ = v.reports[id].link.Request(ctx, req)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -15,11 +16,6 @@ const (
 	redirectQuiet = 100 * time.Millisecond
 	redirectLimit = 300 * time.Millisecond
 )
-
-// RollSoftware is the client software name with which `highwater roll` announces a restart, in an
-// ApiVersions request. Unlike a dynamic config, an announcement expires by itself if the roll is
-// interrupted. Kafka's brokers ignore it.
-const RollSoftware = "highwater-roll"
 
 const (
 	rollLinger = 1200 * time.Millisecond // more than Java's default retry.backoff.max.ms
@@ -30,7 +26,7 @@ const (
 func (b *brokerSide) noticeRoll(versions rpc.Handler) rpc.Handler {
 	return func(r *rpc.Request) *rpc.Pending {
 		p := versions(r)
-		if r.Conn.Software == RollSoftware && b.mayRoll(r.Conn) {
+		if r.Conn.Software == safety.RollSoftware && b.mayRoll(r.Conn) {
 			b.rollAnnounced.Store(new(time.Now()))
 		}
 		return p

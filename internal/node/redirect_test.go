@@ -10,12 +10,13 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 func TestLingerAfterAnnouncement(t *testing.T) {
-	roll := rpc.Conn{Protocol: "PLAINTEXT", Principal: rpc.Anonymous, Software: RollSoftware}
+	roll := rpc.Conn{Protocol: "PLAINTEXT", Principal: rpc.Anonymous, Software: safety.RollSoftware}
 	for _, c := range []struct {
 		name, key   string
 		conn        rpc.Conn
@@ -26,8 +27,8 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 		{"a roll long ago", "0", roll, rollNotice, 0},
 		{"a shorter linger in the config", "100", roll, 0, rollLinger},
 		{"a longer linger in the config", "5000", roll, 0, 5 * time.Second},
-		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: RollSoftware}, 0, 0},
-		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: RollSoftware}, 0, rollLinger},
+		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: safety.RollSoftware}, 0, 0},
+		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: safety.RollSoftware}, 0, rollLinger},
 	} {
 		b := &brokerSide{n: &Node{static: lingerConfig(t, c.key), authorizer: new(authorizer)}}
 		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &c.conn})
@@ -49,7 +50,7 @@ func TestAnnouncementNeedsPermission(t *testing.T) {
 	n.authorizer.acls.Store(auth.NewIndex(slices.Values([]*metadata.ACL{acl("User:ops", kmsg.ACLOperationAlter), acl("User:guest", kmsg.ACLOperationDescribe)})))
 	for user, want := range map[string]time.Duration{"User:ops": rollLinger, "User:guest": 0, rpc.Anonymous: 0} {
 		b := &brokerSide{n: n}
-		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &rpc.Conn{Protocol: "SSL", Principal: user, Software: RollSoftware}})
+		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &rpc.Conn{Protocol: "SSL", Principal: user, Software: safety.RollSoftware}})
 		if got := b.linger(time.Now()); got != want {
 			t.Errorf("%s: the broker lingers for %v, want %v", user, got, want)
 		}
