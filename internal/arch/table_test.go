@@ -86,9 +86,10 @@ var packages = []row{
 	{"internal/security/audit", live, "internal/security/auth"},
 	{"internal/ops", live, "internal/security/tlsconf"},
 	{"internal/ops/console", live, ""},
+	{"internal/ops/logging", live, ""},
 
 	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/uplink " +
-		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/safety internal/vfs/osfs internal/security/saslconf"},
+		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/logging internal/ops/safety internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/cli", live, "internal/node internal/ops/fsck internal/quorum/salvage internal/client/clientconf internal/freeport internal/ops/safety"},
@@ -132,7 +133,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/ops", "internal/ops/console", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/cli", "cmd/highwater"}
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/cli", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.

@@ -59,7 +59,7 @@ func startTestNode(t *testing.T, settings ...string) *testNode {
 			t.Fatal(err)
 		}
 	}
-	n, err := node.Start(t.Context(), node.Options{Config: c, FS: osfs.New(""), Log: slog.New(slog.DiscardHandler), Loggers: node.NewLoggers(slog.LevelError)})
+	n, err := node.Start(t.Context(), node.Options{Config: c, FS: osfs.New(""), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

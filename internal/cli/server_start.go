@@ -15,12 +15,12 @@ import (
 	"runtime/metrics"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -172,11 +172,11 @@ func runNode(e *Env, c *config.Broker, logs logOptions, started func(*node.Node)
 		return fatalStart(e, err, "")
 	}
 	defer closeLog()
-	loggers := node.NewLoggers(slog.LevelInfo)
+	loggers := logging.NewLoggers(slog.LevelInfo)
 	for _, l := range logs.levels {
 		loggers.SetLevel(l.Key, strings.ToUpper(l.Value))
 	}
-	log := slog.New(&serverLog{w: e.Stdout, flush: e.Flush, loggers: loggers, mu: new(sync.Mutex)})
+	log := logging.New(e.Stdout, e.Flush, loggers)
 	notify := func(state string) {
 		if err := notifySystemd(state); err != nil {
 			log.Warn("could not notify systemd", "state", state, "error", err)
@@ -358,55 +358,37 @@ func startDaemon(e *Env, output string, args []string) int {
 	return 0
 }
 
-// serverLog writes a node's log in the format of Kafka's default log4j configuration.
-type serverLog struct {
-	mu      *sync.Mutex // guards w; shared with all handlers derived from this one
-	w       io.Writer
-	flush   func()
-	loggers *node.Loggers
-	attrs   string
+// logOptions contains logging options that are not part of the node's configuration.
+type logOptions struct {
+	levels []Property // by logger
+	stdout string     // the file to which standard output is redirected, if -daemon started the node
 }
 
-func (l *serverLog) Enabled(_ context.Context, level slog.Level) bool {
-	return l.loggers.Enabled(level)
-}
-
-func (l *serverLog) Handle(_ context.Context, r slog.Record) error {
-	pkg := packageOf(r.PC)
-	if !l.loggers.Says(pkg, r.Level) {
-		return nil
+// open returns an Env whose standard output and standard error go to the node's log, and a function
+// that closes the log.
+//
+// The log goes to standard output and to highwater.server.log.file. With -daemon, standard output
+// is also a file, and nothing else limits its size. In this case, the log only goes to one of the
+// two files.
+func (o logOptions) open(e *Env, c *config.Broker) (*Env, func(), error) {
+	path := c.Text("highwater.server.log.file")
+	daemon := o.stdout != ""
+	if path == "" && daemon {
+		path = o.stdout
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "[%s] %s %s", r.Time.Format("2006-01-02 15:04:05,000"), r.Level, r.Message)
-	b.WriteString(l.attrs)
-	r.Attrs(func(a slog.Attr) bool {
-		fmt.Fprintf(&b, " %s=%v", a.Key, a.Value)
-		return true
-	})
-	b.WriteString(" (highwater." + pkg + ")\n")
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, err := io.WriteString(l.w, b.String())
-	l.flush()
-	return err
-}
-
-// packageOf returns the name of the package that wrote the log entry.
-func packageOf(pc uintptr) string {
-	f, _ := runtime.CallersFrames([]uintptr{pc}).Next()
-	name := f.Function[strings.LastIndexByte(f.Function, '/')+1:]
-	if i := strings.IndexByte(name, '.'); i > 0 {
-		name = name[:i]
+	if path == "" {
+		return e, func() {}, nil
 	}
-	return name
-}
-
-func (l *serverLog) WithAttrs(attrs []slog.Attr) slog.Handler {
-	c := *l
-	for _, a := range attrs {
-		c.attrs += fmt.Sprintf(" %s=%v", a.Key, a.Value)
+	f, err := logging.OpenFile(path, c.Int("highwater.server.log.file.max.bytes"), int(c.Int("highwater.server.log.files")))
+	if err != nil {
+		return nil, nil, &node.StartError{Text: "Cannot write the server's log: " + err.Error(),
+			Hint: "Make the file writable for this user, or choose another one in highwater.server.log.file.", Err: err}
 	}
-	return &c
+	logged := *e
+	if daemon {
+		logged.Stdout, logged.Stderr = f, f
+	} else {
+		logged.Stdout, logged.Stderr = f.Tee(e.Stdout), f.Tee(e.Stderr)
+	}
+	return &logged, func() { _ = f.Close() }, nil // the log file is not buffered
 }
-
-func (l *serverLog) WithGroup(string) slog.Handler { return l }

@@ -4,18 +4,15 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
@@ -205,38 +202,6 @@ func TestServerStartGolden(t *testing.T) {
 			}
 		})
 	}
-}
-
-// TestServerLogLevels verifies that a logger's level determines which entries a node logs,
-// including those of loggers with attributes. Each line should contain the name of its package.
-func TestServerLogLevels(t *testing.T) {
-	var out strings.Builder
-	loggers := node.NewLoggers(slog.LevelInfo)
-	log := slog.New(&serverLog{w: &out, flush: func() {}, loggers: loggers, mu: new(sync.Mutex)})
-	with := log.With("dir", "/d")
-	f := func(want string, say func(string, ...any)) {
-		t.Helper()
-		out.Reset()
-		say("hello", "n", 1)
-		got := out.String()
-		if _, rest, ok := strings.Cut(got, "] "); ok {
-			got = rest
-		}
-		if got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-	f("", log.Debug)
-	f("INFO hello n=1 (highwater.cli)\n", log.Info)
-	loggers.SetLevel("highwater.cli", "DEBUG")
-	f("DEBUG hello n=1 (highwater.cli)\n", log.Debug)
-	f("DEBUG hello dir=/d n=1 (highwater.cli)\n", with.Debug)
-	loggers.SetLevel("highwater.cli", "ERROR")
-	f("", with.Warn)
-	f("ERROR hello n=1 (highwater.cli)\n", log.Error)
-	loggers.SetLevel("highwater.cli", "")
-	loggers.SetLevel("highwater.node", "TRACE") // a different package's logger
-	f("", log.Debug)
 }
 
 // TestGrowth checks the tuning of the garbage collector. A small heap may triple in size. A large

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -29,7 +30,7 @@ type Options struct {
 	Log    *slog.Logger
 	// Loggers holds the log levels that Log obeys and that tools can change. If it is nil, tools
 	// can still read and set levels, but this has no effect.
-	Loggers *Loggers
+	Loggers *logging.Loggers
 	// OpenFiles limits how many file descriptors the logs keep open. 0 means 1024. See FilesOf.
 	OpenFiles int
 }
@@ -116,7 +117,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		return nil, err
 	}
 	if o.Loggers == nil {
-		o.Loggers = NewLoggers(slog.LevelInfo)
+		o.Loggers = logging.NewLoggers(slog.LevelInfo)
 	}
 	n := &Node{opts: o, log: o.Log, static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
 	n.watch.n, n.security.n = n, n

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -40,7 +41,7 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 
 // With an authorizer, only a client that may alter the cluster can announce a roll.
 func TestAnnouncementNeedsPermission(t *testing.T) {
-	n := &Node{static: lingerConfig(t, "0"), opts: Options{Loggers: NewLoggers(slog.LevelError)}}
+	n := &Node{static: lingerConfig(t, "0"), opts: Options{Loggers: logging.NewLoggers(slog.LevelError)}}
 	n.authorizer = &authorizer{n: n, enabled: true}
 	n.authorizer.caughtUp.Store(true)
 	acl := func(user string, op kmsg.ACLOperation) *metadata.ACL {

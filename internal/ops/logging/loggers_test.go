@@ -1,4 +1,4 @@
-package node
+package logging
 
 import (
 	"log/slog"

@@ -1,4 +1,4 @@
-package node
+package logging
 
 // kafkaLoggerNames lists the loggers of a Kafka 4.4 node after some time in service, and those in
 // its default configuration.

@@ -1,4 +1,4 @@
-package cli
+package logging
 
 import (
 	"os"
@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func TestLogFile(t *testing.T) {
+func TestFile(t *testing.T) {
 	f := func(files int, want map[string]string) {
 		t.Helper()
 		dir := filepath.Join(t.TempDir(), "log")
 		for _, entries := range [][]string{{"one\n", "two\n", "three\n"}, {"four\n", "a long entry\n", "six\n"}} {
-			l, err := openLogFile(filepath.Join(dir, "server.log"), 10, files)
+			l, err := OpenFile(filepath.Join(dir, "server.log"), 10, files)
 			if err != nil {
 				t.Fatal(err)
 			}
