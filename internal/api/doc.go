@@ -1,5 +1,5 @@
 // Package api handles requests. Each API key has its own file (00_produce.go is API 0). The tables
-// in broker.go and controller.go list the APIs that broker and controller listeners serve.
+// in handlers.go and controller.go list the APIs that broker and controller listeners serve.
 //
 // An API without a file here is handled by the controller or the quorum. Look for a method of
 // controller.Controller with the API's name, as listed in controller/handle.go, or in

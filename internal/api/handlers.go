@@ -1,130 +1,50 @@
 package api
 
 import (
-	"math"
-	"time"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-// Broker contains the dependencies of the handlers on broker listeners. Its functions don't block.
-type Broker struct {
-	ID        kafka.BrokerID
-	ClusterID string
-	Replicas  func() *replica.Set
-	Image     func() *metadata.Image
-	Config    func() *config.Broker
-	// CheckSecurity returns an error if the node could not use the certificates or logins of a new
-	// configuration. It reads files, and may be nil.
-	CheckSecurity func(*config.Broker) error
-
-	// Ask sends a request to the active controller.
-	Ask Ask
-	// AutoCreate asks the controller to create the topics named in a Metadata request. The request
-	// doesn't wait for them to be created. The controller checks the permissions and quota of
-	// client, or those of this broker if client is nil.
-	AutoCreate func(client *rpc.Request, names []string)
-	// ProducerID calls done with an unused producer ID, either immediately or after the controller
-	// has sent a new block of IDs.
-	ProducerID func(done func(kafka.ProducerID, error))
-	Loggers    Loggers
-	// AfterMetadata calls done once this broker has applied all metadata that it has received. It
-	// may be nil.
-	AfterMetadata func(done func())
-	// AskTransaction is called before the first batch of a transaction is appended. Without it,
-	// transactional batches are refused.
-	AskTransaction AskTransaction
-	// CoordinatorPartition returns the partition of an internal topic that holds a key's state.
-	CoordinatorPartition func(t *metadata.Topic, key string) int32
-	// ShareStates reaches the share coordinators.
-	ShareStates ShareStates
-	// Authorize is called before each operation. nil allows everything.
-	Authorize Authorize
-
-	// OutOfFiles reports whether more log files are in use than the logs may keep open. It may be
-	// nil.
-	OutOfFiles func() bool
-
-	// Random returns a random number from 0 to n-1. It may be called from any goroutine.
-	Random func(n int) int
-
-	Sessions *Sessions // incremental fetch sessions
-	Limits   Limits
-	Quotas   *Quotas
+// Routes returns the routes for broker listeners. versions is the ApiVersions handler.
+func (b *Broker) Routes(versions rpc.Handler) []Route {
+	routes := []Route{
+		{kmsg.Produce.Int16(), b.Produce},
+		{kmsg.Fetch.Int16(), b.Fetch},
+		{kmsg.ListOffsets.Int16(), b.ListOffsets},
+		{kmsg.Metadata.Int16(), b.Metadata},
+		{kmsg.FindCoordinator.Int16(), b.FindCoordinator},
+		{kmsg.ApiVersions.Int16(), versions},
+		{kmsg.SASLHandshake.Int16(), SaslHandshake},
+		{kmsg.SASLAuthenticate.Int16(), SaslAuthenticate},
+		{kmsg.DeleteRecords.Int16(), b.DeleteRecords},
+		{kmsg.OffsetForLeaderEpoch.Int16(), b.OffsetForLeaderEpoch},
+		{kmsg.AlterReplicaLogDirs.Int16(), b.AlterReplicaLogDirs},
+		{kmsg.DescribeLogDirs.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribe, b.DescribeLogDirs)},
+		{kmsg.DescribeConfigs.Int16(), b.DescribeConfigs},
+		{kmsg.AlterConfigs.Int16(), b.AlterConfigs},
+		{kmsg.IncrementalAlterConfigs.Int16(), b.IncrementalAlterConfigs},
+		{kmsg.DescribeClientQuotas.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribeConfigs, b.DescribeClientQuotas)},
+		{kmsg.DescribeUserSCRAMCredentials.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribe, b.DescribeUserScramCredentials)},
+		{kmsg.ListConfigResources.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribeConfigs, b.ListConfigResources)},
+		{kmsg.DescribeCluster.Int16(), b.DescribeCluster},
+		{kmsg.DescribeTopicPartitions.Int16(), b.DescribeTopicPartitions},
+		{kmsg.DescribeACLs.Int16(), b.Authorize.guard(kmsg.ACLOperationDescribe, b.DescribeACLs)},
+		{kmsg.DescribeDelegationToken.Int16(), b.DescribeDelegationToken},
+	}
+	forward := Forward(b.Ask, b.Limits.RequestTimeout)
+	for _, k := range Forwarded {
+		routes = append(routes, Route{k.Int16(), forward})
+	}
+	for _, k := range tokenChanges {
+		routes = append(routes, Route{k.Int16(), b.Authorize.guardTokens(forward)})
+	}
+	return routes
 }
 
-// Limits contains limits on requests, named as in server.properties.
-type Limits struct {
-	FetchMaxBytes           int // fetch.max.bytes
-	MaxRequestPartitionSize int // max.request.partition.size.limit
-	AutoCreateTopicsEnable  bool
-	RequestTimeout          time.Duration // request.timeout.ms: how long to search for a controller
-	RackAware               bool          // consumers may read from a replica in their rack
-}
-
-// noOperations is sent in place of the authorized operations if the client didn't request them.
-const noOperations = math.MinInt32
-
-// Operations that exist for each resource type. The bits are numbered like Kafka's AclOperation.
-// Without an authorizer, all of them are allowed.
-const (
-	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
-	groupOperations   = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
-	clusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
-)
-
-// alive calls each for every broker that a listener's clients can reach.
-func alive(image *metadata.Image, listener string, each func(*metadata.Broker, metadata.Endpoint)) {
-	for b := range image.Brokers() {
-		if b.Fenced {
-			continue
-		}
-		if e, ok := b.Endpoint(listener); ok {
-			each(b, e)
-		}
-	}
-}
-
-// anyBroker returns the node reported to clients as the controller. As in Kafka, it is a random
-// live broker, which forwards requests to the real controller (KIP-590). It is -1 if no broker is
-// alive.
-func (b *Broker) anyBroker(image *metadata.Image) int32 {
-	var ids []kafka.BrokerID
-	for n := range image.Brokers() {
-		if !n.Fenced {
-			ids = append(ids, n.ID)
-		}
-	}
-	if len(ids) == 0 {
-		return -1
-	}
-	return int32(ids[b.Random(len(ids))])
-}
-
-func int32s(ids []kafka.BrokerID) []int32 {
-	out := make([]int32, len(ids))
-	for i, id := range ids {
-		out[i] = int32(id)
-	}
-	return out
-}
-
-// offline returns the replicas that can't serve a listener's clients, because their broker is
-// fenced, unknown or lacks that listener, or because their directory has failed.
-func offline(image *metadata.Image, listener string, p *metadata.Partition) []int32 {
-	out := []int32{}
-	for _, id := range p.Replicas {
-		b := image.Broker(id)
-		if b != nil && !b.Fenced && b.HasDirectory(p.Directory(id)) {
-			if _, ok := b.Endpoint(listener); ok {
-				continue
-			}
-		}
-		out = append(out, int32(id))
-	}
-	return out
+// Forwarded lists the APIs that a broker forwards to the active controller.
+var Forwarded = []kmsg.Key{
+	kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterClientQuotas, kmsg.AlterUserSCRAMCredentials,
+	kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments, kmsg.DescribeQuorum, kmsg.ElectLeaders, kmsg.UpdateFeatures, kmsg.UnregisterBroker, kmsg.UnregisterController,
+	kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.CreateACLs, kmsg.DeleteACLs,
 }
