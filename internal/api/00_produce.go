@@ -35,15 +35,28 @@ const adminClientID = "__admin_client"
 type produceCall struct {
 	*wire.Produce
 	broker  *Broker
+	parts   []producePart // the partitions of all topics, in the order of the request
 	acks    replica.Acks
-	acked   []*replica.Ack // one entry per partition in order; nil if there is nothing to wait for
-	denied  []error        // why each partition's transaction isn't verified, in order; or empty
-	pause   time.Duration  // demanded by producer_byte_rate
-	kept    bool           // the records no longer point into the connection's buffer
+	pause   time.Duration // demanded by producer_byte_rate
+	kept    bool          // the records no longer point into the connection's buffer
 	pending *rpc.Pending
 	wake    func()                             // completes pending
-	finish  func(r *rpc.Request, expired bool) // stage two; like wake, allocated only once
+	finish  func(r *rpc.Request, expired bool) // respond; like wake, allocated only once
 	check   record.Options                     // kept here because it escapes through Validate
+}
+
+// producePart is one partition of a Produce request.
+type producePart struct {
+	*wire.ProducePartition
+	topic *wire.ProduceTopic
+	// replica is nil if this broker has none, or if the client may not write to the topic.
+	replica *replica.Replica
+	// err is the error of the first step that failed. It is set if replica is nil.
+	err error
+	// unverified is set if the batch's transaction couldn't be verified. It is separate from err
+	// because it outlasts the wait for the coordinator.
+	unverified error
+	ack        *replica.Ack // nil if there is nothing to wait for
 }
 
 var produceCalls = sync.Pool{New: func() any { return new(produceCall) }}
@@ -52,53 +65,18 @@ func getProduceCall(b *Broker) *produceCall {
 	c := produceCalls.Get().(*produceCall)
 	c.Produce, c.broker = wire.GetProduce(), b
 	if c.wake == nil {
-		c.wake = func() { c.pending.Complete() }
-		c.finish = func(r *rpc.Request, expired bool) {
-			c.settle(r)
-			c.count(r)
-			r.Response.Throttle = c.pause
-			c.ThrottleTimeMs = throttleTime(r)
-			r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
-			if !expired {
-				c.put()
-			}
-		}
+		c.wake, c.finish = func() { c.pending.Complete() }, c.respond
 	}
 	return c
 }
 
 func (c *produceCall) put() {
 	c.Produce.Put()
-	c.Produce, c.broker, c.pending = nil, nil, nil
-	clear(c.acked)
-	c.acked, c.denied, c.kept = c.acked[:0], nil, false
-	produceCalls.Put(c)
-}
-
-// keepBody copies the request before a wait, because r.Body is only valid until the handler
-// returns. If it reports false, the request has failed.
-func (c *produceCall) keepBody(r *rpc.Request) bool {
-	if !c.kept && !c.Decode(slices.Clone(r.Body), r.Version, c.broker.Replicas().Intern) {
-		r.Response.Fail = errProduce
-		return false
+	clear(c.parts)
+	c.Produce, c.broker, c.parts, c.pending, c.kept = nil, nil, c.parts[:0], nil, false
+	if cap(c.parts) <= wire.KeptPartitions {
+		produceCalls.Put(c)
 	}
-	c.kept = true
-	return true
-}
-
-func (c *produceCall) partitions() (n int) {
-	for i := range c.Topics {
-		n += len(c.Topics[i].Partitions)
-	}
-	return n
-}
-
-// deny makes the append to the nth partition fail.
-func (c *produceCall) deny(n int, err error) {
-	if c.denied == nil {
-		c.denied = make([]error, c.partitions())
-	}
-	c.denied[n] = err
 }
 
 // Produce handles API 0.
@@ -109,183 +87,138 @@ func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
 		r.Response.Fail = errProduce
 		return nil
 	}
-	if p := b.awaitLeadership(r, c); p != nil || r.Response.Fail != nil {
-		return p
-	}
-	return b.admit(r, c)
-}
-
-// admit checks the request's transaction, if it has one, and then appends.
-func (b *Broker) admit(r *rpc.Request, c *produceCall) *rpc.Pending {
-	refused := b.refuse(r, c)
-	if c.HasTransactionalID && !refused {
-		if p := b.verify(r, c); p != nil || r.Response.Fail != nil {
-			return p
-		}
-	}
-	return b.produce(r, c, refused)
-}
-
-// produce appends the batches and responds, unless the request was refused as a whole.
-func (b *Broker) produce(r *rpc.Request, c *produceCall, refused bool) *rpc.Pending {
-	c.pause = b.Quotas.add(b.Quotas.account(quota.Produce, r), float64(r.Size))
-	r.Response.Throttle = c.pause
-	failed := refused
-	if c.Acks == -1 {
-		c.acks.Reset(c.partitions(), c.wake)
-	}
-	n := -1
 	for i := range c.Topics {
-		if refused {
-			break
-		}
 		t := &c.Topics[i]
 		for j := range t.Partitions {
-			n++
-			p := &t.Partitions[j]
-			var denied error
-			if len(c.denied) > 0 {
-				denied = c.denied[n]
-			}
-			if err := b.append(r, c, t, p, denied); err != nil {
-				failed = true
-				b.produceError(r, c, t, p, err)
-			}
+			c.parts = append(c.parts, producePart{ProducePartition: &t.Partitions[j], topic: t})
 		}
 	}
-	if c.Acks == 0 {
-		// There is no response to carry an error. Close the connection to make the producer refresh
-		// its metadata.
-		r.Response.None, r.Response.Close = true, failed
-		c.count(r)
-		c.put()
-		return nil
+	c.findReplicas(r)
+	if p := c.awaitLeadership(r); p != nil {
+		return p
 	}
-	if c.Acks == -1 {
-		if c.acks.Outstanding() > 0 {
-			c.pending = &rpc.Pending{Deadline: r.Received.Add(time.Duration(max(c.TimeoutMs, 0)) * time.Millisecond), Finish: c.finish}
-			p := c.pending // once Seal returns false, another request may use c
-			if !c.acks.Seal() {
-				throttleTime(r) // mutes a client above request_percentage while it waits
-				return p
-			}
+	return c.admit(r)
+}
+
+// findReplicas looks up each partition. It is repeated after a wait, during which replicas may have
+// been created or removed.
+func (c *produceCall) findReplicas(r *rpc.Request) {
+	set := c.broker.Replicas()
+	for i := range c.parts {
+		if p := &c.parts[i]; r.Version >= 13 {
+			p.replica, p.err = set.LookupID(p.topic.ID, p.Index)
+		} else {
+			p.replica, p.err = set.Lookup(p.topic.Name, p.Index)
 		}
-		c.settle(r)
 	}
-	c.count(r)
-	c.ThrottleTimeMs = throttleTime(r)
-	r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
-	c.put()
+}
+
+// keepRecords copies the records before a wait, because r.Body is only valid until the handler
+// returns.
+func (c *produceCall) keepRecords(r *rpc.Request) {
+	if c.kept {
+		return
+	}
+	c.kept = true
+	buf := make([]byte, 0, len(r.Body))
+	for i := range c.parts {
+		if p := &c.parts[i]; p.Records != nil {
+			buf = append(buf, p.Records...)
+			p.Records, buf = slices.Clip(buf), buf[len(buf):]
+		}
+	}
+}
+
+// admit checks the client's permissions and the request's transaction, and then appends.
+func (c *produceCall) admit(r *rpc.Request) *rpc.Pending {
+	if err := c.checkRequest(r); err != nil {
+		if k, ok := errors.AsType[*kerr.Error](err); ok && k.Text != "" {
+			err = explained{err}
+		}
+		for i := range c.parts {
+			c.parts[i].replica, c.parts[i].err = nil, err
+		}
+		return c.produce(r)
+	}
+	c.authorize(r)
+	if p := c.verify(r); p != nil {
+		return p
+	}
+	return c.produce(r)
+}
+
+// checkRequest refuses a request as a whole, under the same conditions as Kafka: if a partition's
+// first batch cannot be read, if that batch is transactional but the client did not provide a
+// transactional ID it is allowed to use, or if the batches come from multiple transactional
+// producers.
+func (c *produceCall) checkRequest(r *rpc.Request) error {
+	b, producer := c.broker, kafka.NoProducerID
+	for i := range c.parts {
+		transactional, err := record.Transactional(c.parts[i].Records)
+		if err != nil {
+			return err
+		}
+		if !transactional {
+			continue
+		}
+		if !c.HasTransactionalID || !b.may(r, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, c.TransactionalID) {
+			return kerr.TransactionalIDAuthorizationFailed
+		}
+		batch, _, _ := record.Next(c.parts[i].Records) // Transactional has read it
+		if producer != kafka.NoProducerID && batch.ProducerID() != producer {
+			return kerr.InvalidProducerIDMapping.With("Transactional records contained more than one producer ID")
+		}
+		producer = batch.ProducerID()
+	}
 	return nil
 }
 
-// settle adds the results of the acks to the response, treating any ack that hasn't settled as
-// timed out. As in Kafka, the response retains the offsets of the append.
-func (c *produceCall) settle(r *rpc.Request) {
-	k := 0
-	for i := range c.Topics {
-		t := &c.Topics[i]
-		for j := range t.Partitions {
-			ack := c.acked[k]
-			k++
-			if ack == nil {
-				continue
-			}
-			settled, err := ack.Result()
-			if !settled {
-				err = kerr.RequestTimedOut
-			}
-			if err != nil {
-				c.broker.produceError(r, c, t, &t.Partitions[j], err)
-			}
+// authorize fails the partitions that the client may not append to. This error replaces that of
+// findReplicas, so that the client doesn't learn which topics exist.
+func (c *produceCall) authorize(r *rpc.Request) {
+	for i := range c.parts {
+		p := &c.parts[i]
+		if err := c.broker.authorizeRecords(r, kmsg.ACLOperationWrite, p.replica, p.topic.Name, p.topic.ID); err != nil {
+			p.replica, p.err = nil, err
+		} else if p.err == nil && kafka.IsInternalTopic(p.replica.Partition().Topic) && r.ClientID != adminClientID {
+			p.err = kerr.InvalidTopicException.With("Cannot append to internal topic %s", p.replica.Partition().Topic)
 		}
 	}
 }
 
-// refuse refuses a request as a whole, under the same conditions as Kafka: if a partition's first
-// batch cannot be read, if that batch is transactional but the client did not provide a
-// transactional ID it is allowed to use, or if the batches come from multiple transactional
-// producers. It reports whether it refused the request.
-func (b *Broker) refuse(r *rpc.Request, c *produceCall) bool {
-	var err error
-	producer := kafka.NoProducerID
-	for i := range c.Topics {
-		for j := range c.Topics[i].Partitions {
-			transactional, e := record.Transactional(c.Topics[i].Partitions[j].Records)
-			if e != nil {
-				err = e
-			} else if transactional && (!c.HasTransactionalID || !b.may(r, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, c.TransactionalID)) {
-				err = kerr.TransactionalIDAuthorizationFailed
-			} else if transactional {
-				if batch, _, _ := record.Next(c.Topics[i].Partitions[j].Records); batch != nil && producer != kafka.NoProducerID && batch.ProducerID() != producer {
-					err = kerr.InvalidProducerIDMapping.With("Transactional records contained more than one producer ID")
-				} else if batch != nil {
-					producer = batch.ProducerID()
-				}
-			}
-			if err != nil {
-				break
-			}
-		}
-		if err != nil {
-			break
-		}
-	}
-	if err == nil {
-		return false
-	}
-	var k *kerr.Error
-	for i := range c.Topics {
-		for j := range c.Topics[i].Partitions {
-			p := &c.Topics[i].Partitions[j]
-			p.ErrorCode = kerr.Code(err)
-			if errors.As(err, &k) && k.Text != "" {
-				p.ErrorMessage = &k.Text
-			}
-			if c.Acks == -1 {
-				c.acked = append(c.acked, nil)
-			}
-		}
-	}
-	return true
-}
-
-func (b *Broker) findReplica(r *rpc.Request, t *wire.ProduceTopic, p *wire.ProducePartition) (*replica.Replica, error) {
-	if r.Version >= 13 {
-		return b.Replicas().LookupID(t.ID, p.Index)
-	}
-	return b.Replicas().Lookup(t.Name, p.Index)
-}
-
-// lookupProduce returns the replica to append to. If the client may not append to this topic, it
-// returns both the replica and an error.
-func (b *Broker) lookupProduce(r *rpc.Request, t *wire.ProduceTopic, p *wire.ProducePartition) (rep *replica.Replica, err error) {
-	rep, err = b.findReplica(r, t, p)
-	if err := b.authorizeRecords(r, kmsg.ACLOperationWrite, rep, t.Name, t.ID); err != nil {
-		return nil, err
-	}
-	if err == nil && kafka.IsInternalTopic(rep.Partition().Topic) && r.ClientID != adminClientID {
-		err = kerr.InvalidTopicException.With("Cannot append to internal topic %s", rep.Partition().Topic)
-	}
-	return rep, err
-}
-
-// append appends a partition's batches. denied is non-nil if their transaction isn't verified.
-func (b *Broker) append(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p *wire.ProducePartition, denied error) error {
-	var ack *replica.Ack
+// produce appends the batches. It responds unless it has to wait for the high watermark.
+func (c *produceCall) produce(r *rpc.Request) *rpc.Pending {
+	quotas := c.broker.Quotas
+	c.pause = quotas.add(quotas.account(quota.Produce, r), float64(r.Size))
+	r.Response.Throttle = c.pause
 	if c.Acks == -1 {
-		c.acked = append(c.acked, nil)
+		c.acks.Reset(len(c.parts), c.wake)
 	}
-	rep, err := b.lookupProduce(r, t, p)
+	for i := range c.parts {
+		c.parts[i].err = c.append(r, &c.parts[i])
+	}
+	if c.Acks == -1 && c.acks.Outstanding() > 0 {
+		c.pending = &rpc.Pending{Deadline: r.Received.Add(time.Duration(max(c.TimeoutMs, 0)) * time.Millisecond), Finish: c.finish}
+		p := c.pending // once Seal returns false, another request may use c
+		if !c.acks.Seal() {
+			throttleTime(r) // mutes a client above request_percentage while it waits
+			return p
+		}
+	}
+	c.respond(r, false)
+	return nil
+}
+
+// append appends a partition's batches, or returns the first error in Kafka's order.
+func (c *produceCall) append(r *rpc.Request, p *producePart) error {
+	rep := p.replica
 	switch {
-	case rep == nil:
-		return err
-	case c.Acks < -1 || c.Acks > 1:
+	case rep != nil && (c.Acks < -1 || c.Acks > 1):
 		return kerr.InvalidRequiredAcks
-	case err != nil:
-		return err
-	case denied != nil:
-		return denied
+	case p.err != nil:
+		return p.err
+	case p.unverified != nil:
+		return p.unverified
 	}
 	if err := record.CheckProduce(r.Version, p.Records); err != nil {
 		return err
@@ -294,7 +227,7 @@ func (b *Broker) append(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p 
 	c.check = rep.Log().Config().Validation(rep.Partition(), record.Client, r.Received)
 	v, err := record.Validate(p.Records, &c.check)
 	if err != nil {
-		return c.refused(rep, p, err)
+		return p.refused(err)
 	}
 	defer v.Release()
 	if r.ClientID == adminClientID {
@@ -302,35 +235,29 @@ func (b *Broker) append(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p 
 			return explained{err}
 		}
 	}
-	for i := range v.Batches {
-		if v.Batches[i].Transactional && b.AskTransaction == nil {
-			return explained{kerr.InvalidTxnState.With("The transaction coordinator knows no transaction of this producer")}
-		}
-	}
+	var ack *replica.Ack
 	if c.Acks == -1 {
 		ack = c.acks.Add()
-		c.acked[len(c.acked)-1] = ack
 	}
 	a, err := rep.Append(r.Received, v, replica.AppendOptions{Acks: c.Acks, Origin: record.Client, Since: kafka.NoLeaderEpoch}, ack)
 	if err != nil {
 		if ack != nil {
 			c.acks.Drop(ack)
-			c.acked[len(c.acked)-1] = nil
 		}
-		return c.refused(rep, p, err)
+		return p.refused(err)
 	}
-	p.BaseOffset, p.LogAppendTime, p.LogStartOffset = a.FirstOffset, a.LogAppendTime, a.LogStartOffset
+	p.ack, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = ack, a.FirstOffset, a.LogAppendTime, a.LogStartOffset
 	return nil
 }
 
 // refused adds the log start offset to the response and returns err. Kafka includes the log start
 // offset with every append error except those listed here.
-func (c *produceCall) refused(rep *replica.Replica, p *wire.ProducePartition, err error) error {
+func (p *producePart) refused(err error) error {
 	switch kerr.Code(err) {
 	case kerr.CorruptMessage.Code, kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderOrFollower.Code, kerr.MessageTooLarge.Code, kerr.RecordListTooLarge.Code, kerr.KafkaStorageError.Code:
 	default:
-		p.LogStartOffset = rep.Log().StartOffset()
-		rep.Count(replica.FailedProduces, 1) // Kafka makes the same exceptions here
+		p.LogStartOffset = p.replica.Log().StartOffset()
+		p.replica.Count(replica.FailedProduces, 1) // Kafka makes the same exceptions here
 	}
 	return err
 }
@@ -341,9 +268,42 @@ type explained struct{ error }
 
 func (e explained) Unwrap() error { return e.error }
 
-// produceError adds a partition's error to the response, including the refused records and, in
-// version 10 and later, the broker to use instead.
-func (b *Broker) produceError(r *rpc.Request, c *produceCall, t *wire.ProduceTopic, p *wire.ProducePartition, err error) {
+// respond ends the call. An ack that hasn't settled has timed out. As in Kafka, its partition keeps
+// the offsets of the append in the response.
+func (c *produceCall) respond(r *rpc.Request, expired bool) {
+	failed := false
+	for i := range c.parts {
+		p := &c.parts[i]
+		if p.ack != nil {
+			var settled bool
+			if settled, p.err = p.ack.Result(); !settled {
+				p.err = kerr.RequestTimedOut
+			}
+		}
+		if p.err != nil {
+			failed = true
+			c.addError(r, p)
+		}
+	}
+	c.count(r)
+	r.Response.Throttle = c.pause
+	if c.Acks == 0 {
+		// There is no response to carry an error. Close the connection to make the producer refresh
+		// its metadata.
+		r.Response.None, r.Response.Close = true, failed
+	} else {
+		c.ThrottleTimeMs = throttleTime(r)
+		r.Response.Buf = c.AppendResponse(r.Response.Buf, r.Version)
+	}
+	if !expired {
+		c.put()
+	}
+}
+
+// addError adds a partition's error to the response, including the refused records and, in version
+// 10 and later, the broker to use instead.
+func (c *produceCall) addError(r *rpc.Request, p *producePart) {
+	b, t, err := c.broker, p.topic, p.err
 	p.ErrorCode = kerr.Code(err)
 	var records *record.RecordErrors
 	var withText explained

@@ -16,33 +16,32 @@ const leadershipWait = 50 * time.Millisecond
 
 // awaitLeadership delays a request for a partition that this broker follows, until the metadata is
 // up to date. It returns nil if there is no reason to wait.
-func (b *Broker) awaitLeadership(r *rpc.Request, c *produceCall) *rpc.Pending {
-	if b.AfterMetadata == nil || !b.followsAny(r, c) {
+func (c *produceCall) awaitLeadership(r *rpc.Request) *rpc.Pending {
+	if c.broker.AfterMetadata == nil || !c.followsAny() {
 		return nil
 	}
 	p := &rpc.Pending{
 		Deadline: r.Now.Add(leadershipWait),
-		Resume:   func(r *rpc.Request, _ bool) *rpc.Pending { return b.admit(r, c) },
+		Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
+			c.findReplicas(r)
+			return c.admit(r)
+		},
 	}
-	b.AfterMetadata(p.Complete)
+	c.broker.AfterMetadata(p.Complete)
 	if done, _ := p.Done(); done {
+		c.findReplicas(r) // metadata may have been applied since the first lookup
 		return nil
 	}
-	if !c.keepBody(r) {
-		return nil
-	}
+	c.keepRecords(r)
 	return p
 }
 
 // followsAny reports whether the request names a replica of this broker that doesn't lead.
-func (b *Broker) followsAny(r *rpc.Request, c *produceCall) bool {
-	for i := range c.Topics {
-		t := &c.Topics[i]
-		for j := range t.Partitions {
-			if rep, err := b.findReplica(r, t, &t.Partitions[j]); err == nil {
-				if leads, _ := rep.Leads(); !leads {
-					return true
-				}
+func (c *produceCall) followsAny() bool {
+	for i := range c.parts {
+		if rep := c.parts[i].replica; rep != nil {
+			if leads, _ := rep.Leads(); !leads {
+				return true
 			}
 		}
 	}

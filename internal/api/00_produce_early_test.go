@@ -68,3 +68,20 @@ func TestEarlyProduceBeginsTransaction(t *testing.T) {
 		t.Errorf("error code %d after %d questions to the coordinator", code, b.asked)
 	}
 }
+
+// The partitions of a request that has waited are looked up again, and each keeps its own records.
+func TestTopicsChangeWhileProduceWaits(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 2, 1)
+	w.AfterMetadata = func(func()) {}
+	r, p := w.begin(w.Broker.Produce, produceOf(9, 1,
+		to{1, "a", 0, batchOf(t, "x")}, to{2, "b", 0, batchOf(t, "y", "z")}, to{3, "c", 0, batchOf(t, "x")}))
+	w.remove(1)
+	w.topic(2, "b", 1, 1)
+	w.topic(3, "c", 1, 1)
+	finish(r, p)
+	got := answer(t, r, kmsg.NewPtrProduceResponse()).Topics[0].Partitions[0].ErrorCode
+	if got != kerr.UnknownTopicOrPartition.Code || w.end("b") != 2 || w.end("c") != 1 {
+		t.Errorf("error code %d for the deleted topic; the new ones end at %d and %d", got, w.end("b"), w.end("c"))
+	}
+}

@@ -177,12 +177,12 @@ func TestProduceErrors(t *testing.T) {
 	}
 }
 
-// TestProduceTransactional tests that transactional batches are refused, with and without a
-// transactional ID.
+// TestProduceTransactional tests that transactional batches outside of a transaction are refused,
+// with and without a transactional ID.
 func TestProduceTransactional(t *testing.T) {
-	w := newWorld(t)
-	w.topic(1, "a", 1, 1)
-	part := to{1, "a", 0, producerBatch(t, 5, 0, true, "x")}
+	b := newBank(t)
+	w := b.world
+	part := to{1, "a", 0, producerBatch(t, b.init("id").ProducerID, 0, true, "x")}
 	if p := w.produce(produceOf(9, -1, part)).Topics[0].Partitions[0]; p.ErrorCode != kerr.TransactionalIDAuthorizationFailed.Code {
 		t.Errorf("without a transactional id: %+v", p)
 	}

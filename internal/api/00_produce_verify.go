@@ -50,82 +50,72 @@ type verification struct {
 // verifiedPart is a partition that must be verified.
 type verifiedPart struct {
 	partition kafka.TopicPartition
-	index     int // among all partitions in the request
+	index     int // in produceCall.parts
 	log       *storage.Log
 	guard     storage.Guard
 }
 
 // verify contacts the coordinator if a request starts a transaction in any partition, or returns
 // nil if no verification is necessary.
-func (b *Broker) verify(r *rpc.Request, c *produceCall) *rpc.Pending {
-	adds := r.Version >= addingProduce
-	if b.AskTransaction == nil || !adds && !b.Config().Bool("transaction.partition.verification.enable") {
+func (c *produceCall) verify(r *rpc.Request) *rpc.Pending {
+	if !c.HasTransactionalID || !c.broker.verifies(r.Version >= addingProduce) {
 		return nil
 	}
 	v := &verification{began: r.Now}
-	b.beginVerification(r, c, v)
-	if len(v.parts) == 0 {
+	if c.beginVerification(r, v); len(v.parts) == 0 {
 		return nil
 	}
-	if !c.keepBody(r) {
-		return nil
-	}
-	return b.ask(r, c, v)
+	c.keepRecords(r)
+	return c.ask(v)
+}
+
+// verifies reports whether a write in a transaction needs the coordinator. It always does if the
+// write also adds its partition to the transaction.
+func (b *Broker) verifies(adds bool) bool {
+	return adds || b.Config().Bool("transaction.partition.verification.enable")
 }
 
 // beginVerification finds the partitions that need to be verified. It denies appends to partitions
 // this broker doesn't lead. Otherwise, if the broker became the leader before the append, the
 // append would fail with INVALID_TXN_STATE, which producers don't retry.
-func (b *Broker) beginVerification(r *rpc.Request, c *produceCall, v *verification) {
+func (c *produceCall) beginVerification(r *rpc.Request, v *verification) {
 	q := &v.question
 	q.Default()
 	q.TransactionalID, q.VerifyOnly = schema.Text(c.TransactionalID), r.Version < addingProduce
-	v.parts, c.denied = v.parts[:0], nil
-	n := -1
-	for i := range c.Topics {
-		t := &c.Topics[i]
-		for j := range t.Partitions {
-			n++
-			p := &t.Partitions[j]
-			batch, _, err := record.Next(p.Records)
-			if err != nil || batch == nil || !batch.Transactional() || !batch.HasProducerID() {
-				continue
-			}
-			rep, err := b.lookupProduce(r, t, p)
-			if err == nil {
-				if leads, _ := rep.Leads(); !leads {
-					err = kerr.NotLeaderOrFollower
-				}
-			}
-			if err != nil {
-				c.deny(n, err)
-				continue
-			}
-			log := rep.Log()
-			guard, err := log.BeginVerification(r.Now, batch.ProducerID(), batch.ProducerEpoch(), batch.BaseSequence(), !q.VerifyOnly)
-			if err != nil {
-				c.deny(n, err)
-				continue
-			}
-			if guard == 0 {
-				continue
-			}
-			tp := rep.Partition()
-			q.ProducerID, q.ProducerEpoch = batch.ProducerID(), batch.ProducerEpoch()
-			v.parts = append(v.parts, verifiedPart{tp, n, log, guard})
-			at := slices.IndexFunc(q.Topics, func(t kmsg.AddPartitionsToTxnRequestTransactionTopic) bool { return t.Topic == tp.Topic })
-			if at < 0 {
-				at = len(q.Topics)
-				q.Topics = append(q.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: tp.Topic})
-			}
-			q.Topics[at].Partitions = append(q.Topics[at].Partitions, tp.Partition)
+	v.parts = v.parts[:0]
+	for i := range c.parts {
+		p := &c.parts[i]
+		batch, _, err := record.Next(p.Records)
+		if err != nil || batch == nil || !batch.Transactional() || !batch.HasProducerID() {
+			continue
 		}
+		if p.unverified = p.err; p.err != nil {
+			continue
+		}
+		if leads, _ := p.replica.Leads(); !leads {
+			p.unverified = kerr.NotLeaderOrFollower
+			continue
+		}
+		log := p.replica.Log()
+		guard, err := log.BeginVerification(r.Now, batch.ProducerID(), batch.ProducerEpoch(), batch.BaseSequence(), !q.VerifyOnly)
+		if p.unverified = err; err != nil || guard == 0 {
+			continue
+		}
+		tp := p.replica.Partition()
+		q.ProducerID, q.ProducerEpoch = batch.ProducerID(), batch.ProducerEpoch()
+		v.parts = append(v.parts, verifiedPart{tp, i, log, guard})
+		at := slices.IndexFunc(q.Topics, func(t kmsg.AddPartitionsToTxnRequestTransactionTopic) bool { return t.Topic == tp.Topic })
+		if at < 0 {
+			at = len(q.Topics)
+			q.Topics = append(q.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: tp.Topic})
+		}
+		q.Topics[at].Partitions = append(q.Topics[at].Partitions, tp.Partition)
 	}
 }
 
-func (b *Broker) ask(r *rpc.Request, c *produceCall, v *verification) *rpc.Pending {
-	p := &rpc.Pending{Resume: func(r *rpc.Request, _ bool) *rpc.Pending { return b.verified(r, c, v) }}
-	b.AskTransaction(v.question, func(answer kmsg.AddPartitionsToTxnResponseTransaction, err error) {
+func (c *produceCall) ask(v *verification) *rpc.Pending {
+	p := &rpc.Pending{Resume: func(r *rpc.Request, _ bool) *rpc.Pending { return c.verified(r, v) }}
+	c.broker.AskTransaction(v.question, func(answer kmsg.AddPartitionsToTxnResponseTransaction, err error) {
 		v.answer, v.err = answer, err
 		p.Complete()
 	})
@@ -135,29 +125,31 @@ func (b *Broker) ask(r *rpc.Request, c *produceCall, v *verification) *rpc.Pendi
 // verified resumes the request after the coordinator has responded. If the coordinator is still
 // completing the producer's previous transaction, verified retries a few times because resending
 // all records would cost the producer more.
-func (b *Broker) verified(r *rpc.Request, c *produceCall, v *verification) *rpc.Pending {
+func (c *produceCall) verified(r *rpc.Request, v *verification) *rpc.Pending {
 	errs := v.results(r.Version)
-	conf := b.Config()
+	conf := c.broker.Config()
 	if r.Version >= addingProduce && slices.Contains(errs, error(kerr.ConcurrentTransactions)) &&
-		r.Now.Sub(v.began) < min(conf.Millis("add.partitions.to.txn.retry.backoff.max.ms"), b.Limits.RequestTimeout) {
+		r.Now.Sub(v.began) < min(conf.Millis("add.partitions.to.txn.retry.backoff.max.ms"), c.broker.Limits.RequestTimeout) {
 		return &rpc.Pending{
 			Deadline: r.Now.Add(conf.Millis("add.partitions.to.txn.retry.backoff.ms")),
 			Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
-				if b.beginVerification(r, c, v); len(v.parts) == 0 {
-					return b.produce(r, c, false)
+				c.findReplicas(r)
+				c.authorize(r)
+				if c.beginVerification(r, v); len(v.parts) == 0 {
+					return c.produce(r)
 				}
-				return b.ask(r, c, v)
+				return c.ask(v)
 			},
 		}
 	}
 	for i, part := range v.parts {
-		if errs[i] != nil {
-			c.deny(part.index, errs[i])
-		} else {
+		if c.parts[part.index].unverified = errs[i]; errs[i] == nil {
 			part.log.Verified(v.question.ProducerID, v.question.ProducerEpoch, part.guard)
 		}
 	}
-	return b.produce(r, c, false)
+	c.findReplicas(r)
+	c.authorize(r)
+	return c.produce(r)
 }
 
 // results returns an error for each of v.parts, or nil.
@@ -222,7 +214,7 @@ func forProducer(err error, verifyOnly bool) error {
 // the request, with an error if the transaction isn't verified.
 func (b *Broker) verifyOffsets(r *rpc.Request, req *kmsg.TxnOffsetCommitRequest, partition int32, next func(error) *rpc.Pending) *rpc.Pending {
 	adds := r.Version >= addingOffsets
-	if b.AskTransaction == nil || !adds && !b.Config().Bool("transaction.partition.verification.enable") {
+	if !b.verifies(adds) {
 		return next(nil)
 	}
 	rep, err := b.Replicas().Lookup(kafka.ConsumerOffsetsTopic, partition)

@@ -35,8 +35,7 @@ type Broker struct {
 	// AfterMetadata calls done once this broker has applied all metadata that it has received. It
 	// may be nil.
 	AfterMetadata func(done func())
-	// AskTransaction is called before the first batch of a transaction is appended. Without it,
-	// transactional batches are refused.
+	// AskTransaction is called before the first batch of a transaction is appended.
 	AskTransaction AskTransaction
 	// CoordinatorPartition returns the partition of an internal topic that holds a key's state.
 	CoordinatorPartition func(t *metadata.Topic, key string) int32

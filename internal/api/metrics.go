@@ -22,10 +22,8 @@ func (c *produceCall) count(r *rpc.Request) {
 		return
 	}
 	codes := meter.Codes{API: r.Meter}
-	for i := range c.Topics {
-		for j := range c.Topics[i].Partitions {
-			codes.Add(c.Topics[i].Partitions[j].ErrorCode)
-		}
+	for i := range c.parts {
+		codes.Add(c.parts[i].ErrorCode)
 	}
 	codes.Flush()
 }
