@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/security/audit"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -23,7 +25,7 @@ type authorizer struct {
 
 func newAuthorizer(n *Node) *authorizer {
 	a := &authorizer{
-		n: n, enabled: n.static.Text("authorizer.class.name") != "", audit: audit.Log{Logger: n.log},
+		n: n, enabled: n.static.Text("authorizer.class.name") != "", audit: audit.Log{Logger: logging.Named(n.log, logging.Audit)},
 		policy: auth.Policy{SuperUsers: n.static.SuperUsers(), AllowEveryone: n.static.AllowEveryone()},
 	}
 	a.acls.Store(new(auth.Index))
@@ -45,7 +47,7 @@ func (a *authorizer) authorize(conn *rpc.Conn, action auth.Action) bool {
 	}
 	client := auth.Client{Principal: conn.Principal, Host: conn.Remote.Addr()}
 	d := a.policy.Decide(acls, client, action)
-	if l, level := a.n.opts.Loggers, audit.Level(d.Allowed, action.Quiet); l.Enabled(level) && l.Says("audit", level) {
+	if a.audit.Logger.Enabled(context.Background(), audit.Level(d.Allowed, action.Quiet)) {
 		a.audit.Write(time.Now(), client, action, d)
 	}
 	return d.Allowed

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -115,7 +116,7 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 		dirs = append(dirs, d.Dir)
 	}
 	b.disks = storageloop.New(storageloop.Options{
-		Dirs: dirs, Log: b.n.log,
+		Dirs: dirs, Log: logging.Named(b.n.log, logging.Storage),
 		RecoveryThreads:         int(c.Int("num.recovery.threads.per.data.dir")),
 		RetentionCheck:          c.Millis("log.retention.check.interval.ms"),
 		RecoveryPointCheckpoint: c.Millis("log.flush.offset.checkpoint.interval.ms"),
@@ -158,7 +159,7 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 func (b *brokerSide) newFetchers() *fetchloop.Loop {
 	c := b.n.Config()
 	return fetchloop.New(fetchloop.Options{
-		ID: b.n.id, Client: b.n.peers.clients[forData], Log: b.n.log,
+		ID: b.n.id, Client: b.n.peers.clients[forData], Log: logging.Named(b.n.log, logging.Fetchers),
 		Endpoint: b.n.brokerEndpoint,
 		BrokerEpoch: func() kafka.BrokerEpoch {
 			_, epoch := b.uplink.State()

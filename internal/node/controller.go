@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -58,7 +59,9 @@ func (n *Node) startController(context.Context) error {
 	for _, v := range n.static.Voters {
 		o.QuorumNodes = append(o.QuorumNodes, kafka.BrokerID(v.ID))
 	}
-	c.loop = controllerloop.New(controllerloop.Options{Controller: o, Log: n.quorum, Logger: n.log, Ask: n.askBroker, Fatal: n.fail})
+	c.loop = controllerloop.New(controllerloop.Options{
+		Controller: o, Log: n.quorum, Logger: logging.Named(n.log, logging.Controller), Ask: n.askBroker, Fatal: n.fail,
+	})
 	c.loop.Start()
 	n.control = c
 	return n.server.Serve(n.static.ControllerListenerNames...)

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/txnloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/share/shareloop"
@@ -44,18 +45,19 @@ func newCoordinators(n *Node) *coordinators {
 		groups: coordloop.New(coordloop.Options[*group.Shard]{
 			New: func(int32, kafka.LeaderEpoch) *group.Shard {
 				return group.New(group.Options{
-					Config: n.Config, NewID: func() kafka.UUID { return kafka.UUID(randomBytes()) }, Note: n.log.Info,
+					Config: n.Config, NewID: func() kafka.UUID { return kafka.UUID(randomBytes()) },
+					Note: logging.Named(n.log, logging.Groups).Info,
 				})
 			},
 			Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup,
 			Codec:        codec.Type(c.Int("offsets.topic.compression.codec")),
 			WriteTimeout: c.Millis("offsets.commit.timeout.ms"),
 			LoadBytes:    int(c.Int("offsets.load.buffer.size")),
-			Logger:       n.log,
+			Logger:       logging.Named(n.log, logging.GroupShards),
 		}, int32(c.Int("offsets.topic.num.partitions")), threads),
 		txns: coordloop.New(coordloop.Options[*txn.Shard]{
 			New: func(_ int32, epoch kafka.LeaderEpoch) *txn.Shard {
-				return txn.New(txn.Options{Config: n.Config, Epoch: epoch, Note: n.log.Info})
+				return txn.New(txn.Options{Config: n.Config, Epoch: epoch, Note: logging.Named(n.log, logging.Transactions).Info})
 			},
 			Turned: func(partition int32, s *txn.Shard) { all.markers.Turn(partition, s) },
 			Topic:  kafka.TransactionStateTopic, Records: schema.LogTransaction,
@@ -64,7 +66,7 @@ func newCoordinators(n *Node) *coordinators {
 			BaseSequence: kafka.NoSequence,
 			WriteTimeout: c.Millis("request.timeout.ms"),
 			LoadBytes:    int(c.Int("transaction.state.log.load.buffer.size")),
-			Logger:       n.log,
+			Logger:       logging.Named(n.log, logging.TransactionShards),
 		}, int32(c.Int("transaction.state.log.num.partitions")), threads),
 	}
 	options := func(why purpose) txnloop.Options {

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/transport/server"
 )
 
@@ -48,7 +49,7 @@ func (n *Node) bind(ctx context.Context) error {
 			}
 		}
 	}
-	s, err := server.New(cfg, n.log)
+	s, err := server.New(cfg, logging.Named(n.log, logging.Server))
 	if err != nil {
 		return err
 	}

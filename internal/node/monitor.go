@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -44,7 +45,7 @@ func (m *monitor) start(context.Context) (err error) {
 		return nil
 	}
 	m.server, err = ops.Listen(ops.Options{
-		HTTP: *m.settings, Log: m.n.log, MaxConnections: m.n.descriptors().http,
+		HTTP: *m.settings, Log: logging.Named(m.n.log, logging.HTTP), MaxConnections: m.n.descriptors().http,
 		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
 		Questions: m.questions(),
 		Metrics:   m.scrape,

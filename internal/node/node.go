@@ -119,7 +119,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if o.Loggers == nil {
 		o.Loggers = logging.NewLoggers(slog.LevelInfo)
 	}
-	n := &Node{opts: o, log: o.Log, static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
+	n := &Node{opts: o, log: logging.Named(o.Log, logging.Node), static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
 	n.watch.n, n.security.n = n, n
 	if err := n.monitor.init(n); err != nil {
 		return nil, err

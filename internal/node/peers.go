@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
@@ -67,7 +68,7 @@ func newPeers(n *Node) *peers {
 		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters:
 			c.Security = n.security.toBrokers
 		}
-		p.clients[i] = peer.New(c, n.log)
+		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))
 	}
 	return p
 }

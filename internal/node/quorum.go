@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
@@ -47,7 +48,7 @@ func (n *Node) openQuorum(context.Context) error {
 	n.peers = newPeers(n)
 	found := level{from: "the metadata log in " + n.static.MetadataLogDir}
 	o.Survey, o.Admit = found.note, found.check
-	o.FS, o.Rand, o.Log, o.Peer = n.opts.FS, newRand(), n.log, n.peers
+	o.FS, o.Rand, o.Log, o.Peer = n.opts.FS, newRand(), logging.Named(n.log, logging.Quorum), n.peers
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 		for _, d := range n.dirs {
 			if d.Path() == n.static.MetadataLogDir {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/security/audit"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -41,8 +41,8 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 
 // With an authorizer, only a client that may alter the cluster can announce a roll.
 func TestAnnouncementNeedsPermission(t *testing.T) {
-	n := &Node{static: lingerConfig(t, "0"), opts: Options{Loggers: logging.NewLoggers(slog.LevelError)}}
-	n.authorizer = &authorizer{n: n, enabled: true}
+	n := &Node{static: lingerConfig(t, "0")}
+	n.authorizer = &authorizer{n: n, enabled: true, audit: audit.Log{Logger: slog.New(slog.DiscardHandler)}}
 	n.authorizer.caughtUp.Store(true)
 	acl := func(user string, op kmsg.ACLOperation) *metadata.ACL {
 		return &metadata.ACL{ResourceType: int8(kmsg.ACLResourceTypeCluster), ResourceName: auth.ClusterName, PatternType: int8(kmsg.ACLResourcePatternTypeLiteral),

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // register sends this broker's registration until the controller accepts it and then waits until
@@ -71,7 +73,7 @@ func (b *brokerSide) register(ctx context.Context) error {
 		RequestTimeout: c.Millis("controller.socket.timeout.ms"),
 		Controller:     b.n.askController,
 		Cordoned:       b.cordoned,
-		Log:            b.n.log,
+		Log:            logging.Named(b.n.log, logging.Uplink),
 	})
 	u.Start()
 	b.n.applyMu.Lock() // images are already arriving

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
@@ -125,7 +126,7 @@ func (s *security) mechanisms(c *config.Broker, listener string) (out []sasl.Mec
 		return nil, cmp.Or(err, errors.New("sasl.enabled.mechanisms is empty"))
 	}
 	for _, name := range names.List {
-		m, err := s.properties(c, listener, name).Server(s.n.life, s.credentials.find, s.n.log)
+		m, err := s.properties(c, listener, name).Server(s.n.life, s.credentials.find, logging.Named(s.n.log, logging.SASL))
 		if err != nil {
 			return nil, fmt.Errorf("%s in sasl.enabled.mechanisms: %w", name, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator/share"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/share/shareloop"
@@ -35,14 +36,14 @@ func (c *coordinators) addShares(n *Node) {
 		FailFast:     true,
 		WriteTimeout: conf.Millis("share.coordinator.write.timeout.ms"),
 		LoadBytes:    int(conf.Int("share.coordinator.load.buffer.size")),
-		Logger:       n.log,
+		Logger:       logging.Named(n.log, logging.ShareShards),
 	}, int32(conf.Int("share.coordinator.state.topic.num.partitions")), int(conf.Int("share.coordinator.threads")))
 	c.shareStates = shareloop.NewStates(shareloop.Options{
 		ID: n.id, Shards: c.shares, Image: n.Image, Send: n.brokerSender(forShares),
 		CreateTopic: func() { n.autoCreate(nil, []string{kafka.ShareGroupStateTopic}) },
 	})
 	c.deadLetters = shareloop.NewDeadLetters(shareloop.DeadLetterOptions{
-		Image: n.Image, Config: n.Config, Send: n.brokerSender(forDeadLetters), Log: n.log,
+		Image: n.Image, Config: n.Config, Send: n.brokerSender(forDeadLetters), Log: logging.Named(n.log, logging.DeadLetters),
 		Ask: func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
 			n.broker.ask(req, deadline, done)
 		},

@@ -5,35 +5,43 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"runtime"
 	"strings"
 	"sync"
 )
 
-// New returns a logger that writes to w and obeys the levels in loggers. It calls flush after each
-// entry.
+// New returns the logger of CLI, which writes to w and obeys the levels in loggers. It calls flush
+// after each entry.
 func New(w io.Writer, flush func(), loggers *Loggers) *slog.Logger {
-	return slog.New(&handler{w: w, flush: flush, loggers: loggers, mu: new(sync.Mutex)})
+	return slog.New(&handler{w: w, flush: flush, loggers: loggers, component: CLI, mu: new(sync.Mutex)})
+}
+
+// Named returns the logger of a component, with the output and the attributes of log. If log does
+// not come from New, it has no names, and Named returns it as it is.
+func Named(log *slog.Logger, c Component) *slog.Logger {
+	h, ok := log.Handler().(*handler)
+	if !ok {
+		return log
+	}
+	named := *h
+	named.component = c
+	return slog.New(&named)
 }
 
 // handler writes a node's log in the format of Kafka's default log4j configuration.
 type handler struct {
-	mu      *sync.Mutex // guards w; shared with all handlers derived from this one
-	w       io.Writer
-	flush   func()
-	loggers *Loggers
-	attrs   string
+	mu        *sync.Mutex // guards w; shared with all handlers derived from this one
+	w         io.Writer
+	flush     func()
+	loggers   *Loggers
+	component Component
+	attrs     string
 }
 
 func (l *handler) Enabled(_ context.Context, level slog.Level) bool {
-	return l.loggers.Enabled(level)
+	return level >= l.loggers.effective[l.component].Level()
 }
 
 func (l *handler) Handle(_ context.Context, r slog.Record) error {
-	pkg := packageOf(r.PC)
-	if !l.loggers.Says(pkg, r.Level) {
-		return nil
-	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "[%s] %s %s", r.Time.Format("2006-01-02 15:04:05,000"), r.Level, r.Message)
 	b.WriteString(l.attrs)
@@ -41,22 +49,12 @@ func (l *handler) Handle(_ context.Context, r slog.Record) error {
 		fmt.Fprintf(&b, " %s=%v", a.Key, a.Value)
 		return true
 	})
-	b.WriteString(" (highwater." + pkg + ")\n")
+	b.WriteString(" (" + components[l.component].name + ")\n")
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, err := io.WriteString(l.w, b.String())
 	l.flush()
 	return err
-}
-
-// packageOf returns the name of the package that wrote the log entry.
-func packageOf(pc uintptr) string {
-	f, _ := runtime.CallersFrames([]uintptr{pc}).Next()
-	name := f.Function[strings.LastIndexByte(f.Function, '/')+1:]
-	if i := strings.IndexByte(name, '.'); i > 0 {
-		name = name[:i]
-	}
-	return name
 }
 
 func (l *handler) WithAttrs(attrs []slog.Attr) slog.Handler {

@@ -7,7 +7,7 @@ import (
 )
 
 // TestHandlerLevels verifies that a logger's level determines which entries a node logs,
-// including those of loggers with attributes. Each line should contain the name of its package.
+// including those of loggers with attributes. Each line should contain the name of its component.
 func TestHandlerLevels(t *testing.T) {
 	var out strings.Builder
 	loggers := NewLoggers(slog.LevelInfo)
@@ -26,14 +26,15 @@ func TestHandlerLevels(t *testing.T) {
 		}
 	}
 	f("", log.Debug)
-	f("INFO hello n=1 (highwater.logging)\n", log.Info)
-	loggers.SetLevel("root", "DEBUG")
-	f("DEBUG hello n=1 (highwater.logging)\n", log.Debug)
-	f("DEBUG hello dir=/d n=1 (highwater.logging)\n", with.Debug)
-	loggers.SetLevel("root", "ERROR")
+	f("INFO hello n=1 (highwater.cli)\n", log.Info)
+	loggers.SetLevel("highwater.cli", "DEBUG")
+	f("DEBUG hello n=1 (highwater.cli)\n", log.Debug)
+	f("DEBUG hello dir=/d n=1 (highwater.cli)\n", with.Debug)
+	loggers.SetLevel("highwater.cli", "ERROR")
 	f("", with.Warn)
-	f("ERROR hello n=1 (highwater.logging)\n", log.Error)
-	loggers.SetLevel("root", "INFO")
-	loggers.SetLevel("highwater.node", "TRACE") // a different package's logger
+	f("ERROR hello n=1 (highwater.cli)\n", log.Error)
+	loggers.SetLevel("highwater.cli", "")
+	loggers.SetLevel("highwater.node", "TRACE") // a different component's logger
 	f("", log.Debug)
+	f("DEBUG hello dir=/d n=1 (highwater.node)\n", Named(with, Node).Debug)
 }

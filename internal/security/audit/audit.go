@@ -1,5 +1,4 @@
-// Package audit logs the authorizer's decisions. It is a separate package because log levels are
-// set per package, and kafka.authorizer.logger must control nothing else. It has no goroutines.
+// Package audit logs the authorizer's decisions. It has no goroutines.
 package audit
 
 import (

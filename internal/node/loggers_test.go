@@ -1,0 +1,79 @@
+package node_test
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/vfs/osfs"
+)
+
+// startWithLogger starts a node that only logs errors, except for one logger at DEBUG.
+func startWithLogger(t *testing.T, c *config.Broker, logger string) (*node.Node, *logLines) {
+	t.Helper()
+	out, loggers := &logLines{t: t}, logging.NewLoggers(slog.LevelError)
+	loggers.SetLevel(logger, "DEBUG")
+	n, err := node.Start(t.Context(), node.Options{Config: c, FS: osfs.New(""), Log: logging.New(out, func() {}, loggers), Loggers: loggers})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n, out
+}
+
+func TestFetchersLogger(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	d := newDynamicCluster(t, 1, 2, "controlled.shutdown.enable=false", "highwater.failure.detection.enable=false", "broker.session.timeout.ms=600000")
+	defer stop(t, start(t, d.configs[0]))
+	leader := start(t, d.configs[1])
+	defer stop(t, leader)
+	follower, out := startWithLogger(t, d.configs[2], "kafka.server.ReplicaFetcherManager")
+	defer stop(t, follower)
+	createOn(t, client(t, follower), 2, 3)
+	stop(t, leader)
+	until(t, ctx, "a line of the fetchers", func() bool { return out.count("DEBUG could not", "(highwater.fetchloop)") > 0 })
+	if n := out.count("DEBUG", "(highwater.node)"); n > 0 {
+		t.Errorf("the fetchers' logger turned on %d lines of highwater.node", n)
+	}
+}
+
+// The shards log when they have loaded records, so this test writes some and restarts the node.
+func TestCoordinatorsLoggers(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	c := format(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1",
+		"transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
+	const groups = "org.apache.kafka.coordinator.group.GroupCoordinatorService"
+	n, out := startWithLogger(t, c, groups)
+	cl := client(t, n)
+	createOn(t, cl, 1)
+	var offsets kadm.Offsets
+	offsets.AddOffset("t", 0, 0, -1)
+	until(t, ctx, "a commit", func() bool { return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets) == nil })
+	until(t, ctx, "a producer ID", func() bool {
+		req := &kmsg.InitProducerIDRequest{TransactionalID: new("x"), TransactionTimeoutMillis: 60000, ProducerID: -1, ProducerEpoch: -1}
+		resp, err := req.RequestWith(ctx, cl)
+		return err == nil && resp.ErrorCode == 0
+	})
+	ask[*kmsg.JoinGroupResponse](t, cl, &kmsg.JoinGroupRequest{Group: "g", InstanceID: new("i"), SessionTimeoutMillis: 60000, ProtocolType: "p",
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p"}}})
+	stop(t, n)
+	if out.count("group is rebalancing", "(highwater.group)") == 0 {
+		t.Errorf("%s does not reach the groups", groups)
+	}
+	f := func(logger, topic string) {
+		t.Helper()
+		n, out := startWithLogger(t, c, logger)
+		defer stop(t, n)
+		until(t, ctx, logger, func() bool { return out.count("loaded coordinator", topic, "(highwater.coordloop)") > 0 })
+	}
+	f(groups, "__consumer_offsets")
+	f("kafka.coordinator.transaction.TransactionCoordinator", "__transaction_state")
+}

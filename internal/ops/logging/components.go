@@ -1,0 +1,90 @@
+package logging
+
+import (
+	"slices"
+	"strings"
+)
+
+// Component is a part of a node that logs. See Named.
+type Component int
+
+// The components. A new one needs a row in the table below, and nothing else.
+const (
+	CLI Component = iota
+	Node
+	Audit
+	Server
+	Peer
+	SASL
+	HTTP
+	Quorum
+	Controller
+	Uplink
+	Storage
+	Fetchers
+	Groups
+	GroupShards
+	Transactions
+	TransactionShards
+	ShareShards
+	DeadLetters
+	replicas // Node logs for them, but tools may name their logger
+
+	numComponents
+)
+
+const (
+	groupLoggers       = "org.apache.kafka.coordinator.group"
+	transactionLoggers = "kafka.coordinator.transaction org.apache.kafka.coordinator.transaction org.apache.kafka.server.transaction"
+	shardLoggers       = " org.apache.kafka.coordinator.common"
+	replicaLoggers     = "kafka.cluster kafka.server.ReplicaManager state.change"
+)
+
+// components is the only source of our loggers' names, both in log lines and in DescribeConfigs.
+var components = [numComponents]struct {
+	name string
+	// kafka holds the prefixes of the Kafka loggers that do the same work, separated by spaces. Node
+	// also obeys those that match no prefix.
+	kafka string
+}{
+	CLI:        {"highwater.cli", ""},
+	Node:       {"highwater.node", replicaLoggers},
+	Audit:      {"highwater.audit", "kafka.authorizer"},
+	Server:     {"highwater.server", "kafka.network kafka.request org.apache.kafka.network org.apache.kafka.common.network"},
+	Peer:       {"highwater.peer", "org.apache.kafka.clients"},
+	SASL:       {"highwater.saslconf", "org.apache.kafka.common.security"},
+	HTTP:       {"highwater.ops", "com.yammer.metrics org.apache.kafka.common.metrics"},
+	Quorum:     {"highwater.raftloop", "org.apache.kafka.raft org.apache.kafka.snapshot"},
+	Controller: {"highwater.controllerloop", "kafka.controller org.apache.kafka.controller"},
+	Uplink: {"highwater.uplink", "org.apache.kafka.server.BrokerLifecycleManager org.apache.kafka.server.NodeToController " +
+		"org.apache.kafka.server.ForwardingManager org.apache.kafka.server.partition"},
+	Storage:           {"highwater.storageloop", "kafka.log org.apache.kafka.storage"},
+	Fetchers:          {"highwater.fetchloop", "kafka.server.ReplicaFetcher"},
+	Groups:            {"highwater.group", groupLoggers},
+	GroupShards:       {"highwater.coordloop", groupLoggers + shardLoggers},
+	Transactions:      {"highwater.txn", transactionLoggers},
+	TransactionShards: {"highwater.coordloop", transactionLoggers + shardLoggers},
+	ShareShards:       {"highwater.coordloop", "org.apache.kafka.coordinator.share" + shardLoggers},
+	DeadLetters:       {"highwater.shareloop", "kafka.server.share org.apache.kafka.server.share"},
+	replicas:          {"highwater.replica", replicaLoggers},
+}
+
+// controls maps the name of each logger but root to the components that obey it. Loggers that only
+// group others map to none.
+var controls = func() map[string][]Component {
+	out := map[string][]Component{"kafka": nil, "org.apache.kafka": nil, "highwater": nil}
+	for c, row := range components {
+		out[row.name] = append(out[row.name], Component(c))
+	}
+	for name := range strings.FieldsSeq(kafkaLoggerNames) {
+		for c, row := range components {
+			if slices.ContainsFunc(strings.Fields(row.kafka), func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+				out[name] = append(out[name], Component(c))
+			}
+		}
+		if out[name] == nil {
+			out[name] = []Component{Node}
+		}
+	}
+	return out
+}()
