@@ -30,12 +30,16 @@ func startWithLogger(t *testing.T, c *config.Broker, logger string) (*node.Node,
 func TestFetchersLogger(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	d := newDynamicCluster(t, 1, 2, "controlled.shutdown.enable=false", "highwater.failure.detection.enable=false", "broker.session.timeout.ms=600000")
-	defer stop(t, start(t, d.configs[0]))
-	leader := start(t, d.configs[1])
-	defer stop(t, leader)
-	follower, out := startWithLogger(t, d.configs[2], "kafka.server.ReplicaFetcherManager")
-	defer stop(t, follower)
+	configs := formatCluster(t, 3, "controlled.shutdown.enable=false", "highwater.failure.detection.enable=false", "broker.session.timeout.ms=600000")
+	others := startAll(t, configs[:2])
+	leader := others[1]
+	follower, out := startWithLogger(t, configs[2], "kafka.server.ReplicaFetcherManager")
+	defer func() {
+		cancel() // without a majority, there is nothing to wait for
+		for _, n := range append(others, follower) {
+			_ = n.Stop(ctx)
+		}
+	}()
 	createOn(t, client(t, follower), 2, 3)
 	stop(t, leader)
 	until(t, ctx, "a line of the fetchers", func() bool { return out.count("DEBUG could not", "(highwater.fetchloop)") > 0 })
