@@ -129,6 +129,7 @@ var packages = []row{
 	{"test/packages", tool, ""},
 	{"test/perf", tool, "test/peer"},
 	{"test/perf/null", tool, ""},
+	{"test/peer/vectors/kmsgcheck", tool, ""},
 }
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages

@@ -1,8 +1,10 @@
 """Writes to a topic with librdkafka's default settings, and reads it at the same time, until a line arrives on stdin.
 external_test.go describes its output."""
+
 import sys
 import threading
 import time
+
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 servers, topic, session, partitions = sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])
@@ -29,11 +31,14 @@ def done(partition, n):
         else:
             acked += 1
             say(f"a {partition} {n} {m.offset()}")
+
     return f
 
 
 def read():
-    c = Consumer({"bootstrap.servers": servers, "group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error", "log_level": 0})
+    c = Consumer(
+        {"bootstrap.servers": servers, "group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error", "log_level": 0}
+    )
     c.assign([TopicPartition(topic, p, 0) for p in range(partitions)])
     got, end = 0, None
     while not finished.is_set() or got < acked:

@@ -1,14 +1,26 @@
 """kafka-python."""
+
 import time
+
+import lines
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.errors import KafkaError, KafkaTimeoutError, OffsetOutOfRangeError
-import lines
 
 
 def produce(q, records):
     codec = None if q["codec"] == "none" else q["codec"]
-    p = KafkaProducer(bootstrap_servers=q["addr"], compression_type=codec, enable_idempotence=q["idempotent"], acks="all", linger_ms=5,
-                      max_request_size=q["max"], max_block_ms=2500, request_timeout_ms=10000, delivery_timeout_ms=20000, allow_auto_create_topics=False)
+    p = KafkaProducer(
+        bootstrap_servers=q["addr"],
+        compression_type=codec,
+        enable_idempotence=q["idempotent"],
+        acks="all",
+        linger_ms=5,
+        max_request_size=q["max"],
+        max_block_ms=2500,
+        request_timeout_ms=10000,
+        delivery_timeout_ms=20000,
+        allow_auto_create_topics=False,
+    )
     try:
         sent = [p.send(q["topic"], value=v, key=k, headers=h, partition=q["partition"], timestamp_ms=t) for k, v, h, t in records]
         p.flush(30)
@@ -18,8 +30,14 @@ def produce(q, records):
 
 
 def consume(q):
-    c = KafkaConsumer(bootstrap_servers=q["addr"], group_id=None, enable_auto_commit=False, auto_offset_reset="none", fetch_max_wait_ms=100,
-                      max_partition_fetch_bytes=2 << 20)
+    c = KafkaConsumer(
+        bootstrap_servers=q["addr"],
+        group_id=None,
+        enable_auto_commit=False,
+        auto_offset_reset="none",
+        fetch_max_wait_ms=100,
+        max_partition_fetch_bytes=2 << 20,
+    )
     try:
         tp = TopicPartition(q["topic"], q["partition"])
         c.assign([tp])

@@ -1,15 +1,25 @@
 """librdkafka, through confluent-kafka."""
+
 import time
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
 import lines
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 COMMON = {"log_level": 0, "allow.auto.create.topics": False}
 
 
 def produce(q, records):
-    conf = {**COMMON, "bootstrap.servers": q["addr"], "compression.type": q["codec"], "enable.idempotence": q["idempotent"],
-            "linger.ms": 5, "message.max.bytes": q["max"], "message.timeout.ms": 20000, "topic.metadata.propagation.max.ms": 1000,
-             "queue.buffering.max.kbytes": 1 << 20}
+    conf = {
+        **COMMON,
+        "bootstrap.servers": q["addr"],
+        "compression.type": q["codec"],
+        "enable.idempotence": q["idempotent"],
+        "linger.ms": 5,
+        "message.max.bytes": q["max"],
+        "message.timeout.ms": 20000,
+        "topic.metadata.propagation.max.ms": 1000,
+        "queue.buffering.max.kbytes": 1 << 20,
+    }
     p = Producer(conf)
     offsets, failed = {}, []
 
@@ -19,6 +29,7 @@ def produce(q, records):
                 failed.append(err)
             else:
                 offsets[i] = m.offset()
+
         return f
 
     for i, (k, v, h, t) in enumerate(records):
@@ -31,8 +42,17 @@ def produce(q, records):
 
 
 def consume(q):
-    c = Consumer({**COMMON, "bootstrap.servers": q["addr"], "group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error",
-                  "fetch.wait.max.ms": 100, "fetch.error.backoff.ms": 10})
+    c = Consumer(
+        {
+            **COMMON,
+            "bootstrap.servers": q["addr"],
+            "group.id": "unused",
+            "enable.auto.commit": False,
+            "auto.offset.reset": "error",
+            "fetch.wait.max.ms": 100,
+            "fetch.error.backoff.ms": 10,
+        }
+    )
     try:
         tp = TopicPartition(q["topic"], q["partition"], q["offset"])
         if q["timestamp"] is not None:
