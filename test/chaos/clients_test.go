@@ -2,22 +2,11 @@ package chaos
 
 import (
 	"flag"
-	"math/rand/v2"
 	"testing"
 	"time"
 )
 
 var clientRounds = flag.Int("client-rounds", 0, "how often a node is killed under the load of three clients; 0: 8 times")
-
-// random returns the source of a test's random choices and logs the seed for repeating them.
-func random(t *testing.T) *rand.Rand {
-	s := *seed
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	t.Logf("seed %d", s)
-	return rand.New(rand.NewPCG(s, 0))
-}
 
 // TestClients kills nodes while the Java client, librdkafka and franz-go write and read
 // concurrently with their usual settings.

@@ -2,12 +2,12 @@ package chaos
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -16,8 +16,6 @@ import (
 
 	"github.com/highwater/highwater/test/peer"
 )
-
-var clusterRounds = flag.Int("cluster-rounds", 0, "how often a node of three is killed; 0: 12 times")
 
 // cluster is three nodes, each of which is both a broker and a controller.
 type cluster struct {
@@ -292,81 +290,6 @@ func (b *book) failover(since time.Time, led []int32) (time.Duration, bool) {
 	return 0, false
 }
 
-// TestClusterKill repeatedly kills one of three nodes under load. The victim always leads
-// partitions, and in a third of the rounds it is also the active controller. At the end, every
-// acknowledged record should be present exactly once and in order, and all replicas should be
-// identical.
-func TestClusterKill(t *testing.T) {
-	n := 12
-	if *clusterRounds > 0 {
-		n = *clusterRounds
-	}
-	s := *seed
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	t.Logf("seed %d, %d rounds", s, n)
-	rng := rand.New(rand.NewPCG(s, 0))
-	c := newCluster(t, "min.insync.replicas=2")
-	createReplicated(t, c.nodes[0].Addr(), topic, partitions, 3, "segment.bytes=1048576")
-	c.await(3, 20*time.Second)
-
-	b := newBook(topic)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var wg sync.WaitGroup
-	for i := range int32(steady) {
-		wg.Go(func() {
-			if err := b.producer(ctx, c.addrs(), i, impatient()...); err != nil {
-				b.fail(err)
-			}
-		})
-	}
-	var took, caughtUp []time.Duration
-	for round := range n {
-		for before, end := b.acked.Load(), time.Now().Add(30*time.Second); b.acked.Load() < before+int64(100+rng.IntN(1000)); pause(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("round %d: %d records acknowledged in 30 s", round, b.acked.Load()-before)
-			}
-		}
-		node, led := c.leader(rng)
-		if err := node.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		killed := time.Now()
-		for end := killed.Add(30 * time.Second); ; pause(5 * time.Millisecond) {
-			if d, ok := b.failover(killed, led); ok {
-				took = append(took, d)
-				break
-			}
-			if time.Now().After(end) {
-				t.Fatalf("round %d: nothing was acknowledged for 30 s after node %d was killed", round, node.ID())
-			}
-		}
-		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
-		if _, err := node.Start(); err != nil {
-			t.Fatalf("round %d: %v", round, err)
-		}
-		caughtUp = append(caughtUp, c.await(3, 30*time.Second))
-	}
-	cancel()
-	done := make(chan struct{})
-	go func() { wg.Wait(); close(done) }()
-	select {
-	case <-done:
-	case <-time.After(2 * time.Minute):
-		t.Fatal("the producers do not come to an end")
-	}
-	b.report(t)
-	slices.Sort(took)
-	slices.Sort(caughtUp)
-	t.Logf("%d records acknowledged; the next write after a kill: median %v, worst %v; back in sync: median %v, worst %v", len(b.acks),
-		took[len(took)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond), caughtUp[len(caughtUp)/2].Round(time.Millisecond), caughtUp[len(caughtUp)-1].Round(time.Millisecond))
-	b.verify(t, c.addrs()...)
-	c.each(peer.Node.Stop)
-	c.compare()
-}
-
 // compare checks that all replicas of every partition are byte for byte identical.
 func (c *cluster) compare() {
 	c.t.Helper()
@@ -394,4 +317,38 @@ func (c *cluster) compare() {
 			}
 		}
 	}
+}
+
+// random returns the source of a test's random choices and logs the seed for repeating them.
+func random(t *testing.T) *rand.Rand {
+	s := *seed
+	if s == 0 {
+		s = rand.Uint64()
+	}
+	t.Logf("seed %d", s)
+	return rand.New(rand.NewPCG(s, 0))
+}
+
+// shortSessions lets a cluster detect a failure within a second or two. With Kafka's defaults, this
+// takes ten to thirty seconds.
+var shortSessions = []string{
+	"broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300", "replica.lag.time.max.ms=1500",
+	"controller.quorum.fetch.timeout.ms=800", "controller.quorum.election.timeout.ms=500", "controller.quorum.request.timeout.ms=800",
+}
+
+// fencings returns how many times the controller fenced a broker, according to a node's metadata
+// log. Call it before the nodes are stopped because stopping a node also fences it.
+func fencings(t *testing.T, n peer.Node) int {
+	t.Helper()
+	out, err := peer.Tool(peer.Highwater, "dump-log", "--cluster-metadata-decoder", "--files", n.Data()+"/__cluster_metadata-0/00000000000000000000.log").CombinedOutput()
+	if err != nil {
+		t.Fatalf("dump-log: %v\n%s", err, last(string(out), 1000))
+	}
+	count := 0
+	for line := range strings.Lines(string(out)) {
+		if strings.Contains(line, `"BROKER_REGISTRATION_CHANGE_RECORD"`) && strings.Contains(line, `"fenced":1`) || strings.Contains(line, `"FENCE_BROKER_RECORD"`) {
+			count++
+		}
+	}
+	return count
 }

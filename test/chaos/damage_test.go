@@ -2,10 +2,8 @@ package chaos
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,9 +12,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	batches "github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/test/peer"
@@ -365,130 +360,4 @@ func kept(t *testing.T, dir string) string {
 		}
 		return filepath.Base(name) != "quorum-state"
 	}), "\n")
-}
-
-// fill writes to the topics t and probe, with t-0 in the first directory and with multiple
-// segments. It copies the node's directories twice: to copies[false] after a clean stop, and to
-// copies[true] after writing a little more and killing the node. It returns the number of records
-// in each partition of t for both copies.
-func fill(t *testing.T, n peer.Node, one string, copies map[bool]string) map[bool][]int64 {
-	t.Helper()
-	create(t, n.Addr(), "t", 2, "segment.bytes=1048576")
-	create(t, n.Addr(), "probe", 1)
-	if _, err := os.Stat(one + "/t-0"); err != nil {
-		t.Fatalf("t-0 is not in the first directory: %v", err)
-	}
-	total := make([]int64, 2)
-	produce := func(records int) {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(n.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MetadataMinAge(20*time.Millisecond))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer cl.Close()
-		for i := range records {
-			for p := range int32(2) {
-				if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Value: fmt.Appendf(nil, "%d %s", i, strings.Repeat("x", 20000))}).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
-				total[p]++
-			}
-		}
-	}
-	save := func(to string) {
-		if err := os.MkdirAll(to, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		for _, dir := range []string{one, filepath.Dir(one) + "/two"} {
-			if out, err := exec.Command("cp", "-a", dir, to).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-		}
-	}
-	stop := func() {
-		if err := n.Stop(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	start := func() {
-		if _, err := n.Start(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	totals := map[bool][]int64{}
-	produce(130)
-	stop() // a clean stop syncs everything
-	save(copies[false])
-	totals[false] = slices.Clone(total)
-	start()
-	produce(3)
-	if err := n.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	save(copies[true])
-	totals[true] = total
-	return totals
-}
-
-// count returns the number of records served from each partition of topic t, or -1 for an
-// unreadable partition. Unless mayLack is set, it waits until every partition has a leader.
-func count(t *testing.T, addr string, mayLack bool) []int64 {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.MetadataMinAge(20*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
-	out := []int64{-1, -1}
-	var ends kadm.ListedOffsets
-	for begin := time.Now(); ; pause(10 * time.Millisecond) {
-		if ends, err = kadm.NewClient(cl).ListEndOffsets(ctx, "t"); err == nil {
-			err = ends.Error()
-		}
-		if err == nil || mayLack && time.Since(begin) > time.Second {
-			break
-		}
-		if ctx.Err() != nil {
-			t.Fatal(err)
-		}
-	}
-	from := map[int32]kgo.Offset{}
-	left := map[int32]bool{} // partitions that have not been read to the end
-	ends.Each(func(o kadm.ListedOffset) {
-		if o.Err == nil {
-			out[o.Partition], left[o.Partition] = 0, o.Offset > 0
-			from[o.Partition] = kgo.NewOffset().At(0)
-		}
-	})
-	reader, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": from}), kgo.FetchMaxWait(100*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer reader.Close()
-	total := slices.Clone(out)
-	ends.Each(func(o kadm.ListedOffset) { total[o.Partition] = max(o.Offset, 0) })
-	if mayLack {
-		ctx, cancel = context.WithTimeout(ctx, 3*time.Second)
-		defer cancel()
-	}
-	for slices.Contains(slices.Collect(maps.Values(left)), true) {
-		fetches := reader.PollFetches(ctx)
-		if err := fetches.Err(); err != nil && mayLack {
-			for p := range out {
-				if out[p] < total[p] {
-					out[p] = -1
-				}
-			}
-			return out
-		} else if err != nil {
-			t.Errorf("%d of %d records read: %v", out, total, err)
-			return out
-		}
-		fetches.EachRecord(func(r *kgo.Record) {
-			out[r.Partition]++
-			left[r.Partition] = r.Offset+1 < total[r.Partition]
-		})
-	}
-	return out
 }

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/highwater/highwater/test/peer"
 )
+
+var cutRounds = flag.Int("network-cuts", 0, "how many long and how many short network cuts there are; 0: 6 long ones with short sessions, and 12 short ones")
 
 // inside is the environment variable set for a test running in its own network. Its value is the
 // name prefix of the namespaces.

@@ -2,42 +2,12 @@ package chaos
 
 import (
 	"flag"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/highwater/highwater/test/peer"
 )
 
-var (
-	pauseRounds = flag.Int("pauses", 0, "how often a node stands still for 5 to 20 s; 0: 10 times for 0.5 to 3 s, with short sessions")
-	cutRounds   = flag.Int("network-cuts", 0, "how many long and how many short network cuts there are; 0: 6 long ones with short sessions, and 12 short ones")
-)
-
-// shortSessions lets a cluster detect a failure within a second or two. With Kafka's defaults, this
-// takes ten to thirty seconds.
-var shortSessions = []string{
-	"broker.session.timeout.ms=1500", "broker.heartbeat.interval.ms=300", "replica.lag.time.max.ms=1500",
-	"controller.quorum.fetch.timeout.ms=800", "controller.quorum.election.timeout.ms=500", "controller.quorum.request.timeout.ms=800",
-}
-
-// fencings returns how many times the controller fenced a broker, according to a node's metadata
-// log. Call it before the nodes are stopped because stopping a node also fences it.
-func fencings(t *testing.T, n peer.Node) int {
-	t.Helper()
-	out, err := peer.Tool(peer.Highwater, "dump-log", "--cluster-metadata-decoder", "--files", n.Data()+"/__cluster_metadata-0/00000000000000000000.log").CombinedOutput()
-	if err != nil {
-		t.Fatalf("dump-log: %v\n%s", err, last(string(out), 1000))
-	}
-	count := 0
-	for line := range strings.Lines(string(out)) {
-		if strings.Contains(line, `"BROKER_REGISTRATION_CHANGE_RECORD"`) && strings.Contains(line, `"fenced":1`) || strings.Contains(line, `"FENCE_BROKER_RECORD"`) {
-			count++
-		}
-	}
-	return count
-}
+var pauseRounds = flag.Int("pauses", 0, "how often a node stands still for 5 to 20 s; 0: 10 times for 0.5 to 3 s, with short sessions")
 
 // TestPauses pauses a node and resumes it once others have taken over. In half of the rounds, it is
 // the active controller. With min.insync.replicas=1, only the leader epoch prevents the paused node

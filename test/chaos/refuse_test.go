@@ -1,11 +1,6 @@
 package chaos
 
 import (
-	"context"
-	"crypto/sha256"
-	"fmt"
-	"hash/crc32"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -17,19 +12,6 @@ import (
 
 	"github.com/highwater/highwater/test/peer"
 )
-
-func crc(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
-
-// refused is an invalid way of starting a node. {HOME} stands for the node's directory, {DATA} for
-// its log directory.
-type refused struct {
-	name   string
-	config []string // lines added to the node's configuration; "!key" removes a key
-	setup  func(t *testing.T, home string)
-	says   string // a pattern that the output of both Kafka and Highwater must match
-	ours   string // another pattern for Highwater only, usually the solution
-	exit   int    // the exit status; 0 stands for 1, Kafka's status when it can't start
-}
 
 var refusals = []refused{
 	{name: "a number that is none", config: []string{"log.segment.bytes=many"}, says: `log\.segment\.bytes`, ours: `many`},
@@ -52,16 +34,6 @@ var refusals = []refused{
 	{name: "meta.properties of an unknown version", config: []string{"log.dirs={HOME}/future"}, setup: func(t *testing.T, home string) {
 		write(t, filepath.Join(home, "future", "meta.properties"), "version=9\ncluster.id="+peer.DefaultClusterID+"\nnode.id=1\n")
 	}, says: `version|meta\.properties`, ours: `future`},
-}
-
-func write(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // TestRefuse starts a node in many invalid ways. Each attempt should end with Kafka's exit status
@@ -162,93 +134,3 @@ func afterPort(t *testing.T, software peer.Software, n peer.Node, before string)
 }
 
 func port(addr string) string { _, p, _ := net.SplitHostPort(addr); return p }
-
-// attempt runs a node with a configuration it must refuse.
-func attempt(t *testing.T, software peer.Software, home, config string) (out string, status int) {
-	t.Helper()
-	file := filepath.Join(home, "attempt.properties")
-	write(t, file, config)
-	return run(t, peer.Tool(software, "server-start", file).Args)
-}
-
-func run(t *testing.T, argv []string) (string, int) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
-	defer cancel()
-	c := command(ctx, argv)
-	out, err := c.CombinedOutput()
-	if c.ProcessState == nil {
-		t.Fatal(err)
-	}
-	if ctx.Err() != nil {
-		t.Errorf("the node runs on")
-	}
-	return string(out), c.ProcessState.ExitCode()
-}
-
-func check(t *testing.T, software peer.Software, out string, status int, r refused) {
-	t.Helper()
-	want := r.exit
-	if want == 0 {
-		want = 1
-	}
-	if status != want {
-		t.Errorf("exit status %d, want %d", status, want)
-	}
-	patterns := []string{r.says}
-	if software == peer.Highwater {
-		patterns = append(patterns, r.ours)
-		if lines := strings.Count(out, "\n"); lines > 20 {
-			t.Errorf("%d lines where one error is enough", lines)
-		}
-	}
-	for _, p := range patterns {
-		if !regexp.MustCompile(p).MatchString(out) {
-			t.Errorf("the output does not match %q", p)
-		}
-	}
-	if strings.Contains(out, "goroutine ") || strings.Contains(out, "panic:") {
-		t.Error("a panic")
-	}
-	if t.Failed() {
-		t.Logf("printed:\n%.3000s", out)
-	}
-}
-
-// fingerprint describes the contents of every file below a directory.
-func fingerprint(t *testing.T, dir string) string {
-	t.Helper()
-	var b strings.Builder
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || d.Name() == ".lock" {
-			return err
-		}
-		body, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		rel, _ := filepath.Rel(dir, path)
-		fmt.Fprintf(&b, "%s %d %x\n", rel, len(body), sha256.Sum256(body))
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b.String()
-}
-
-func diff(before, after string) string {
-	var out []string
-	old, new := strings.Split(before, "\n"), strings.Split(after, "\n")
-	for _, l := range old {
-		if !slices.Contains(new, l) {
-			out = append(out, "- "+l)
-		}
-	}
-	for _, l := range new {
-		if !slices.Contains(old, l) {
-			out = append(out, "+ "+l)
-		}
-	}
-	return strings.Join(out, "\n")
-}

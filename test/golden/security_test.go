@@ -13,8 +13,8 @@ import (
 // TestSecurityTools replays the cases of acls and delegation-tokens against one Highwater node.
 // These cases read their own changes immediately, which Kafka's brokers don't guarantee.
 func TestSecurityTools(t *testing.T) {
-	if testing.Short() || *prefixFlag != "" {
-		t.Skip("builds the binary and starts a node")
+	if *prefixFlag != "" {
+		t.Skip("-prefix names other tools")
 	}
 	ports, err := freeport.Find(3)
 	if err != nil {
