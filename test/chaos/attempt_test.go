@@ -1,3 +1,5 @@
+//go:build integration || system
+
 package chaos
 
 import (

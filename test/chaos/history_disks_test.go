@@ -1,3 +1,5 @@
+//go:build system
+
 package chaos
 
 // Each node of TestHistory has a disk of its own: ext4 in a sparse image file. The faults in this

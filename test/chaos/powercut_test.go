@@ -1,3 +1,5 @@
+//go:build system
+
 package chaos
 
 // This test checks the state that a power cut leaves on a real file system. The node runs on ext4,

@@ -1,3 +1,5 @@
+//go:build integration
+
 package replay
 
 // meant is an intentional difference from Kafka. pattern matches lines like "SCENARIO: STEP FIELD:
