@@ -120,6 +120,7 @@ var packages = []row{
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},
 	{"test/guides", tool, "test/peer"},
+	{"test/lesson", tool, "test/peer"},
 	{"test/extremes", tool, "test/peer internal/schema"},
 	{"test/replay", tool, "test/peer"},
 	{"test/chaos", tool, "test/peer internal/testkit/fixture internal/testkit/history"},

@@ -1,0 +1,132 @@
+//go:build integration
+
+package lesson
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// patience limits how long the cluster may take to reach the state that the page shows.
+const patience = time.Minute
+
+var (
+	console = regexp.MustCompile("(?s)```console\n(.*?)```")
+	// changes matches the commands that must run only once.
+	changes = regexp.MustCompile(`console-producer|--create|^kill`)
+	logLine = regexp.MustCompile(`(?m)^\[\d{4}-.*\n`)
+)
+
+// TestLesson follows the page. A reader is slower than the cluster, so a command that only reads is
+// repeated until it prints what the page says.
+func TestLesson(t *testing.T) {
+	page, err := os.ReadFile(tree.Path("docs/replication.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := start(t, regexp.MustCompile(`(?m)^bin/highwater dev .*`).FindString(string(page)))
+	steps := 0
+	for _, block := range console.FindAllStringSubmatch(string(page), -1) {
+		for _, step := range strings.Split("\n"+block[1], "\n$ ")[1:] {
+			steps++
+			command, want, _ := strings.Cut(step, "\n")
+			if strings.HasPrefix(command, "# Press Enter") {
+				fmt.Fprintln(c.keyboard)
+				continue
+			}
+			for end := time.Now().Add(patience); ; <-time.After(100 * time.Millisecond) {
+				got := c.run(t, command)
+				if matches(got, want) {
+					break
+				}
+				if changes.MatchString(command) || time.Now().After(end) {
+					t.Fatalf("$ %s\n%s\nThe page says:\n%s", command, got, want)
+				}
+			}
+		}
+	}
+	if steps == 0 {
+		t.Error("the page has no commands")
+	}
+}
+
+// matches ignores the width of blanks. In want, … stands for any text.
+func matches(got, want string) bool {
+	words := func(s string) string { return strings.Join(strings.Fields(s), " ") }
+	pattern := regexp.MustCompile(` ?… ?`).ReplaceAllString(regexp.QuoteMeta(words(want)), ".*")
+	return regexp.MustCompile("^" + pattern + "$").MatchString(words(got))
+}
+
+// cluster is the first terminal of the page.
+type cluster struct {
+	dir      string
+	keyboard io.Writer
+	actual   *strings.Replacer // replaces the page's port and process id
+}
+
+func start(t *testing.T, command string) *cluster {
+	t.Helper()
+	binary, err := peer.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ports, err := freeport.Find(6)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{dir: t.TempDir()}
+	if err := os.Mkdir(filepath.Join(c.dir, "bin"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink(binary, filepath.Join(c.dir, "bin", "highwater")); err != nil {
+		t.Fatal(err)
+	}
+	dev := exec.Command("sh", "-c", fmt.Sprint("exec ", command, " --port ", ports[0]))
+	dev.Dir, dev.Stderr = c.dir, t.Output()
+	if c.keyboard, err = dev.StdinPipe(); err != nil {
+		t.Fatal(err)
+	}
+	screen, err := dev.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := dev.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		dev.Process.Signal(syscall.SIGINT)
+		rest, _ := io.ReadAll(screen)
+		if err := dev.Wait(); err != nil {
+			t.Errorf("dev: %v\n%s", err, rest)
+		}
+	})
+	for lines := bufio.NewScanner(screen); lines.Scan(); {
+		if f := strings.Fields(lines.Text()); len(f) == 4 && f[0] == "1" {
+			c.actual = strings.NewReplacer("NODE_1", f[1], "localhost:9094", fmt.Sprint("localhost:", ports[2]))
+			return c
+		}
+	}
+	t.Fatal("dev printed no process id for node 1")
+	return nil
+}
+
+// run returns the output of a command in the second terminal, without log lines.
+func (c *cluster) run(t *testing.T, command string) string {
+	sh := exec.CommandContext(t.Context(), "sh", "-c", c.actual.Replace(command))
+	sh.Dir = c.dir
+	out, _ := sh.CombinedOutput() // some commands are meant to fail
+	return logLine.ReplaceAllString(string(out), "")
+}
