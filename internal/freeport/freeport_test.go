@@ -3,6 +3,10 @@ package freeport
 import (
 	"fmt"
 	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -41,5 +45,36 @@ func TestCheck(t *testing.T) {
 	defer l.Close()
 	if err := Check(ports[0]); err == nil {
 		t.Error("a port in use counts as free")
+	}
+}
+
+// TestOtherProcess tests that two processes get different ports, although nobody listens on them.
+func TestOtherProcess(t *testing.T) {
+	const variable = "FREEPORT_CHILD"
+	var mine []string
+	for range 100 {
+		ports, err := Find(20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range ports {
+			mine = append(mine, fmt.Sprint(p))
+		}
+	}
+	if os.Getenv(variable) != "" {
+		fmt.Println(strings.Join(mine, " "))
+		return
+	}
+	child := exec.Command(os.Args[0], "-test.run=^TestOtherProcess$")
+	child.Env = append(os.Environ(), variable+"=1")
+	out, err := child.CombinedOutput()
+	theirs := strings.Fields(string(out))
+	if err != nil || len(theirs) < len(mine) {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, p := range theirs {
+		if slices.Contains(mine, p) {
+			t.Fatalf("both processes got port %s", p)
+		}
 	}
 }
