@@ -1,10 +1,11 @@
-# make help says what there is.
+# make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-.PHONY: help build test check sim seeds compat chaos history faults mixed guides extremes security bench record docs fuzz package image
+campaigns := seeds chaos history faults mixed guides extremes security fuzz vulnerabilities
+.PHONY: help build package image setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
-	@sed -n 's/^\([a-z]*\):.*## /  \1	/p' $(MAKEFILE_LIST)
+	@sed -n 's/^\([a-z]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
 
 build: ## bin/highwater, static
 	CGO_ENABLED=0 go build -trimpath -o bin/highwater ./cmd/highwater
@@ -15,56 +16,69 @@ package: ## archives for Linux and macOS, Debian packages and SHA256SUMS, in dis
 image: ## a container image for amd64 and arm64, in dist/
 	go run ./packaging image
 
-test: ## everything that must hold before a change lands; installs what it needs
-	.ci/run
-
-check: ## the quick part of test: no other process, no Java
-	.ci/run format vet staticcheck arch unit models
-
-sim: ## the simulator
-	.ci/run sim
-
-seeds: ## 20,000 seeds of the simulator; about two hours of CPU
-	go test -count=1 -timeout 3h -v ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
-	go test -count=1 -timeout 1h -v ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
-
-compat: ## real clients, the real Kafka's tools, raw requests
-	.ci/run peer golden compat security
-
-chaos: ## the long runs of kills, pauses, network cuts and lost quorums; about an hour
-	go test -count=1 -timeout 3h -v ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
-		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
-	go test -count=1 -timeout 3h -v ./test/takeover -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
-
-history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
-	for run in 1 2 3 4; do go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 171 || exit; done
-	go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -faults 21 -broker kafka
-
-faults: ## the same checker with 22 faults of each of the 14 kinds, and one of each for Kafka; half an hour
-	for run in 1 2; do go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
-	go test -count=1 -timeout 1h -v ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
-
-mixed: ## clusters of Highwater and the real Kafka, in every combination
-	go test -count=1 -timeout 2h ./test/chaos -run Mixed -mixtures -v
-
-guides: ## failures and growth as guides describe them, next to the real Kafka; OLDER=binary upgrades from another version
-	go test -count=1 -timeout 1h -v ./test/guides -kafka -older='$(abspath $(OLDER))'
-
-extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
-	go test -count=1 -timeout 2h -v ./test/extremes -requests 1000000 -list-length 200000
-
-security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
-	go test -count=1 -timeout 30m -v ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
-
-bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side; some minutes
+bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -nodes 3
 
-record: ## asks the real Kafka anew what test/compat compares with
-	go test -count=1 -timeout 30m ./test/compat -broker=kafka -record
+record: ## asks the real Kafka again for the answers that test/compat expects
+	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
 
 docs: ## docs/config.md, from the tables in internal/config
 	go test -count=1 -run '^TestDocs$$' ./internal/config -rewrite
 
+## Tiers of tests:
+setup: ## installs what the tiers need; the only target that calls apt-get
+	.ci/run setup
+
+test: ## go test ./...; needs only Go
+	go test ./...
+
+check: ## test, the linters and the race detector
+	APT=no .ci/run check
+
+integration: ## real processes, next to Kafka and with other clients
+	APT=no .ci/run integration
+
+system: ## power cuts, network cuts and packages; needs root
+	APT=no .ci/run system
+
+nightly: ## all campaigns below; takes hours, and needs root
+	$(MAKE) -k -j1 $(campaigns)
+
+## Campaigns:
+long := go test -tags integration,system -count=1 -timeout 3h -v
+
+seeds: ## 20,000 seeds of the simulator; about two hours of CPU
+	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
+	$(long) ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
+
+chaos: ## kills, pauses, network cuts and lost quorums; about an hour
+	$(long) ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
+		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
+	$(long) ./test/takeover -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
+
+history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
+	for run in 1 2 3 4; do $(long) ./test/chaos -run 'TestHistory$$' -faults 171 || exit; done
+	$(long) ./test/chaos -run 'TestHistory$$' -faults 21 -broker kafka
+
+faults: ## the same with 22 faults of each of the 14 kinds, and one of each for Kafka; half an hour
+	for run in 1 2; do $(long) ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
+	$(long) ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
+
+mixed: ## clusters of Highwater and the real Kafka, in every combination
+	$(long) ./test/chaos -run Mixed -mixtures
+
+guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
+	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'
+
+extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
+	$(long) ./test/extremes -requests 1000000 -list-length 200000
+
+security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
+	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
+
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)
 	test/fuzz
+
+vulnerabilities: ## known vulnerabilities in Go and the linked modules; needs the internet
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/highwater

@@ -2,15 +2,12 @@
 // under load, damage their files, and start them with configurations they must refuse. Afterwards,
 // every acknowledged record must still be present exactly once and in order.
 //
-//	go test ./test/chaos -rounds=200      the long run
-//	go test ./test/chaos -run Clients -client-rounds=300 -timeout=1h
-//	go test ./test/chaos -run Pauses -pauses=50 -timeout=1h
-//	go test ./test/chaos -run Cuts -network-cuts=50 -timeout=1h
-//	go test ./test/chaos -run AdminKill -admin-kills=100 -timeout=1h
-//	go test ./test/chaos -run LostQuorum -lost-quorums=50 -timeout=1h
-//	go test ./test/chaos -run Rolling -restarts=10
-//	go test ./test/chaos -run History -faults=100 -keep-history=DIR -timeout=1h
-//	go test ./test/chaos -broker=kafka    the same tests against the real Kafka, to check the tests
+//	go test -tags integration ./test/chaos -run Kill -rounds=200 -timeout=1h
+//	go test -tags integration ./test/chaos -broker=kafka
+//	go test -tags system ./test/chaos -run History -faults=100 -keep-history=DIR -timeout=1h
+//
+// The tests that mount disks or cut networks need root, and have the tag system. -broker=kafka runs
+// a test against the real Kafka, to check the test. The Makefile has the flags for long runs.
 //
 // Start reading at TestKill, for clusters at TestClusterKill, and for groups and transactions at
 // TestHistory. The producers' goroutines finish before the log is read back.

@@ -5,7 +5,7 @@
 // doesn't pass is no measure for Highwater. This command records Kafka's responses and output in
 // testdata:
 //
-//	go test ./test/compat -broker=kafka -record
+//	go test -tags integration ./test/compat -broker=kafka -record
 //
 // A run against Highwater therefore needs no Kafka broker, only Kafka's tools and clients.
 // deviations_test.go lists the intentional differences, with the reasons.

@@ -7,7 +7,7 @@
 // Then some fields of its requests get extreme values. A seed determines the choices of each
 // client, but not how the clients interleave.
 //
-//	go test ./test/extremes -requests=1000000 -seed=7 -timeout=1h
+//	go test -tags integration ./test/extremes -requests=1000000 -seed=7 -timeout=1h
 //
 // Start reading at TestExtremeRequests. Goroutines end with the test.
 package extremes

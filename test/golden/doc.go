@@ -12,7 +12,7 @@
 // The test in this package replays the cases of all tools that are clients against that cluster.
 // -bootstrap selects another cluster, and -prefix selects other tools:
 //
-//	go test ./test/golden -args -bootstrap 127.0.0.1:9092 -only topics/create
+//	go test -tags integration ./test/golden -args -bootstrap 127.0.0.1:9092 -only topics/create
 //
 // Tools that only access their own disk need no cluster: storage, dump-log and server-start. Unit
 // tests in internal/cli replay their cases within the process. For a tool that doesn't exist yet,

@@ -2,9 +2,12 @@
 // fail, and clusters grow, shrink and are upgraded. Each runs with real processes and the Java
 // client, with eligible leader replicas (ELR) on and off.
 //
-//	go test ./test/guides                              Highwater
-//	go test ./test/guides -kafka -timeout=1h           also Apache Kafka, and compare the results
-//	go test ./test/guides -run Upgrade -older=BINARY   upgrade from BINARY, not from the last release
+//	go test -tags integration ./test/guides
+//	go test -tags integration ./test/guides -kafka -timeout=1h
+//	go test -tags integration ./test/guides -run Upgrade -older=BINARY
+//
+// -kafka also runs Apache Kafka, and compares the results. -older upgrades from BINARY instead of
+// the last release.
 //
 // The expectations are what Kafka 4.4 does, even where a guide says otherwise. Run with -kafka
 // after you change one. Each cluster is operated with the tools of its own software.

@@ -120,12 +120,12 @@ func TestDebianPackage(t *testing.T) {
 	}
 	as := append([]string{"--reuid=" + user, "--regid=" + user, "--clear-groups"}, strings.Fields(command)...)
 	stop := m.start("setpriv", as...)
-	for line := range strings.Lines(readme(t)) {
+	for line := range strings.Lines(installCommands(t)) {
 		if strings.HasPrefix(line, "sudo apt install ") {
 			continue // done above
 		}
 		if got := m.run("", "sh", "-c", line); strings.Contains(line, "consumer") && got != "Hello\n" {
-			t.Errorf("README: %sprints %q", line, got)
+			t.Errorf("install.md: %sprints %q", line, got)
 		}
 	}
 	stop()
@@ -244,16 +244,16 @@ func TestImage(t *testing.T) {
 	})
 }
 
-// readme returns the first commands in README.md.
-func readme(t *testing.T) string {
+// installCommands returns the first commands in docs/install.md.
+func installCommands(t *testing.T) string {
 	t.Helper()
-	b, err := os.ReadFile("../../README.md")
+	b, err := os.ReadFile("../../docs/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	parts := strings.SplitN(string(b), "```\n", 3)
 	if len(parts) < 3 || strings.Count(parts[1], "\n") != 3 {
-		t.Fatal("README.md does not begin with three commands")
+		t.Fatal("install.md does not begin with three commands")
 	}
 	return parts[1]
 }

@@ -8,8 +8,8 @@
 // by Kafka during the test, under a random load. A failure prints the seed, which -seed repeats.
 // The Java program Answers sends the same queries to either broker, using Kafka's own client.
 //
-//	go test ./test/takeover -run TestTakeOver/single-4.4
-//	go test ./test/takeover -run TestRandom -seed=7 -rounds=20
+//	go test -tags integration ./test/takeover -run TestTakeOver/single-4.4
+//	go test -tags integration ./test/takeover -run TestRandom -seed=7 -rounds=20
 //
 // Start reading at TestTakeOver. Goroutines end with the test that starts them.
 package takeover

@@ -1,0 +1,30 @@
+# Runs the campaigns of make nightly side by side, because together they exceed a job's time limit.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  campaign:
+    name: ${{ matrix.campaign }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        campaign: [seeds, chaos, history, faults, mixed, guides, extremes, security, fuzz, vulnerabilities]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade test builds the last release
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: make setup
+      - run: sudo --preserve-env=HOME env "PATH=$PATH" make ${{ matrix.campaign }}
