@@ -30,7 +30,8 @@ func startWithLogger(t *testing.T, c *config.Broker, logger string) (*node.Node,
 func TestFetchersLogger(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	configs := formatCluster(t, 3, "controlled.shutdown.enable=false", "highwater.failure.detection.enable=false", "broker.session.timeout.ms=600000")
+	configs := formatCluster(t, 3, "highwater.quorum.await.all.voters.ms=0", "controlled.shutdown.enable=false",
+		"highwater.failure.detection.enable=false", "broker.session.timeout.ms=600000")
 	others := startAll(t, configs[:2])
 	leader := others[1]
 	follower, out := startWithLogger(t, configs[2], "kafka.server.ReplicaFetcherManager")
