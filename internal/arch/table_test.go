@@ -87,9 +87,11 @@ var packages = []row{
 	{"internal/ops", live, "internal/security/tlsconf"},
 	{"internal/ops/console", live, ""},
 	{"internal/ops/logging", live, ""},
+	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/safety internal/transport/server internal/transport/peer " +
+		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raft internal/cluster/lifecycle"},
 
 	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/uplink " +
-		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/logging internal/ops/safety internal/vfs/osfs internal/security/saslconf"},
+		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/cli", live, "internal/node internal/ops/fsck internal/quorum/salvage internal/client/clientconf internal/freeport internal/ops/safety"},

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -108,7 +109,7 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 			b.n.log.Warn(msg, "partition", tp.String(), "error", err)
 		},
 		Unique: randomBytes,
-		Count:  b.n.monitor.settings != nil,
+		Count:  b.n.monitor.Enabled(),
 	})
 	b.mover = b.n.newMover()
 	var dirs []*storage.Dir
@@ -147,7 +148,10 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 	b.n.applyMu.Unlock()
 	b.disks.Start()
 	b.mover.Start()
-	b.n.monitor.hasLogs.Store(true)
+	b.n.monitor.SetBroker(monitor.Broker{
+		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
+		Client: b.n.peers.clients[forLag], Endpoint: b.n.brokerEndpoint,
+	})
 	b.ticks.start(b.n.Config().Millis("replica.lag.time.max.ms")/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
 			r.Tick(now)

@@ -27,7 +27,7 @@ func (n *Node) bind(ctx context.Context) error {
 		Backlog:         int(c.Int("socket.listen.backlog.size")),
 		IdleTime:        c.Millis("connections.max.idle.ms"),
 		Limits:          connectionLimits(c),
-		Requests:        n.monitor.requests,
+		Requests:        n.monitor.Requests(),
 		QuotaWindow:     clientWindow(c),
 
 		FailedLoginDelay: c.Millis("connection.failed.authentication.delay.ms"),
@@ -112,7 +112,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	}
 	v := versions(true)
 	b := n.broker.brokerAPI()
-	n.monitor.sessions.Store(e.Listener, b.Sessions)
+	n.monitor.SetSessions(e.Listener, b.Sessions)
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}

@@ -40,5 +40,5 @@ func (n *Node) descriptors() descriptorShares {
 	if err != nil {
 		return descriptorShares{}
 	}
-	return shareDescriptors(limit-FilesOf(limit), n.static.IsBroker, n.static.IsController, n.monitor.settings != nil)
+	return shareDescriptors(limit-FilesOf(limit), n.static.IsBroker, n.static.IsController, n.monitor.Enabled())
 }

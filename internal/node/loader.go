@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/invariant"
@@ -208,4 +209,22 @@ func (l *loader) writeSnapshot(id kafka.OffsetAndEpoch, last time.Time, image *m
 		return errors.Join(err, w.Abort())
 	}
 	return w.Freeze()
+}
+
+// elections counts the elections since the node started. If it included the older ones in the
+// metadata log, every restart would raise their alerts again.
+type elections struct {
+	since            time.Time
+	unclean, fromELR atomic.Int64
+}
+
+func (e *elections) add(at time.Time, more metadata.Elections) {
+	if at.After(e.since) {
+		e.unclean.Add(more.Unclean)
+		e.fromELR.Add(more.FromELR)
+	}
+}
+
+func (e *elections) total() metadata.Elections {
+	return metadata.Elections{Unclean: e.unclean.Load(), FromELR: e.fromELR.Load()}
 }

@@ -41,7 +41,7 @@ func (w *descriptorWait) next(now time.Time) (first, again bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	first, w.last = now.Sub(w.last) > descriptorQuiet, now
-	if m := &w.n.monitor; m.started.Load() && !m.stopping.Load() {
+	if w.n.phase.is(running) {
 		w.deadline = time.Time{}
 		return first, true
 	}

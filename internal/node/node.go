@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -62,13 +63,14 @@ type Node struct {
 	quotas     *api.Quotas
 	loader     *loader
 	watch      controllerWatch
-	monitor    monitor
+	monitor    *monitor.Monitor
 	server     *server.Server
 	control    *controllerSide // nil without the controller role
 	broker     *brokerSide     // nil without the broker role
 
 	outOfFiles func() bool // see api.Broker.OutOfFiles
 
+	phase         phaseValue
 	applyMu       sync.Mutex      // held while an image is applied
 	loggedNotices map[string]bool // guarded by applyMu
 	failed        chan error
@@ -78,6 +80,21 @@ type Node struct {
 	stopOnce      sync.Once
 	stopErr       error
 }
+
+// phase is the part of its life that a node is in. It only moves forward.
+type phase int32
+
+const (
+	starting phase = iota
+	running
+	stopping
+)
+
+// phaseValue holds a phase that any goroutine may read.
+type phaseValue struct{ v atomic.Int32 }
+
+func (p *phaseValue) is(want phase) bool { return phase(p.v.Load()) == want }
+func (p *phaseValue) set(to phase)       { p.v.Store(int32(to)) }
 
 // step is one entry of the list that Start runs forwards, and Stop backwards.
 type step struct {
@@ -95,7 +112,7 @@ func (n *Node) steps() []step {
 	add("load credentials", n.security.start, n.security.stop)
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
-	add("serve health and metrics", n.monitor.start, n.monitor.stop)
+	add("serve health and metrics", n.startMonitor, n.stopMonitor)
 	add("open metadata log", n.openQuorum, n.closeQuorum)
 	if n.static.IsController {
 		add("start controller", n.startController, n.stopController)
@@ -121,7 +138,8 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n := &Node{opts: o, log: logging.Named(o.Log, logging.Node), static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
 	n.watch.n, n.security.n = n, n
-	if err := n.monitor.init(n); err != nil {
+	var err error
+	if n.monitor, err = monitor.New(o.Config); err != nil {
 		return nil, err
 	}
 	if o.Config.IsBroker {
@@ -152,7 +170,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		n.running = append(n.running, s)
 		n.log.Debug("started", "step", s.name, "took", time.Since(begin))
 	}
-	n.monitor.started.Store(true)
+	n.phase.set(running)
 	return n, nil
 }
 
@@ -160,7 +178,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 // all steps. A second call does nothing and returns the same result.
 func (n *Node) Stop(ctx context.Context) error {
 	n.stopOnce.Do(func() {
-		n.monitor.stopping.Store(true)
+		n.phase.set(stopping)
 		var errs []error
 		for i := len(n.running) - 1; i >= 0; i-- {
 			s := n.running[i]
@@ -195,10 +213,10 @@ func (n *Node) Config() *config.Broker { return n.config.Load() }
 
 // State returns the broker's state, or NotRunning on a node without the broker role.
 func (n *Node) State() lifecycle.State {
-	if n.broker == nil || n.broker.uplink == nil {
+	if n.broker == nil || n.broker.talks.Load() == nil {
 		return lifecycle.NotRunning
 	}
-	s, _ := n.broker.uplink.State()
+	s, _ := n.broker.talks.Load().State()
 	return s
 }
 

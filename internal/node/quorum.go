@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
@@ -102,7 +103,10 @@ func (n *Node) startMetadata(context.Context) error {
 	}
 	n.quorum.Start(cb)
 	n.watch.start()
-	n.monitor.hasQuorum.Store(true)
+	n.monitor.SetQuorum(monitor.Quorum{
+		Directory: n.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
+		AskController: n.askController, Elections: n.loader.elections.total, BrokerState: n.State,
+	})
 	go func() {
 		select {
 		case err := <-n.quorum.Failed():

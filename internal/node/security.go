@@ -150,6 +150,17 @@ func (s *security) setStores(listener string, st stores) {
 	s.stores[listener] = st
 }
 
+// expiries yields the expiry of each certificate in use, sorted by listener.
+func (s *security) expiries(yield func(listener string, at time.Time) bool) {
+	c := s.n.Config()
+	for _, name := range slices.Sorted(maps.Keys(c.Protocols)) {
+		inUse := config.UsesTLS(c.Protocols[name]) && (listens(c, name) || betweenNodes(c, name))
+		if st := s.storesOf(name); inUse && st.Settings != nil && !st.Expiry().IsZero() && !yield(name, st.Expiry()) {
+			return
+		}
+	}
+}
+
 // openStores reads the stores of a listener name, unless a listener already uses them.
 func (s *security) openStores(c *config.Broker, listener string) error {
 	if c == s.n.static && s.storesOf(listener).Settings != nil {

@@ -1,5 +1,5 @@
 // Package ops is a node's HTTP listener for health checks and Prometheus metrics. It knows HTTP and
-// the names and format of metrics. Package node supplies the answers and the values.
+// the names and format of metrics. Package monitor supplies the answers and the values.
 //
 // No request changes the node. The number of connections, the number of expensive requests and the
 // time for each are limited. There is no registry of metrics: each scrape reads the node's current

@@ -43,8 +43,8 @@ const (
 // components is the only source of our loggers' names, both in log lines and in DescribeConfigs.
 var components = [numComponents]struct {
 	name string
-	// kafka holds the prefixes of the Kafka loggers that do the same work, separated by spaces. Node
-	// also obeys those that match no prefix.
+	// kafka holds the prefixes of the Kafka loggers that do the same work, separated by spaces.
+	// Node also obeys those that match no prefix.
 	kafka string
 }{
 	CLI:        {"highwater.cli", ""},

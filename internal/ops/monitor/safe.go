@@ -1,4 +1,4 @@
-package node
+package monitor
 
 // This file answers the questions of highwater safe over HTTP.
 
@@ -15,7 +15,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -30,7 +29,7 @@ const safeWait = 5 * time.Second
 type judge = func(*safety.Cluster) safety.Verdict
 
 // questions returns the paths that need a password, except for the metrics.
-func (m *monitor) questions() map[string]ops.Question {
+func (m *Monitor) questions() map[string]ops.Question {
 	return map[string]ops.Question{
 		"/health": m.health,
 		"/safe/stop": m.safe(func(p *parameters) judge {
@@ -57,7 +56,7 @@ func (m *monitor) questions() map[string]ops.Question {
 	}
 }
 
-func (m *monitor) safe(parse func(*parameters) judge) ops.Question {
+func (m *Monitor) safe(parse func(*parameters) judge) ops.Question {
 	return func(ctx context.Context, query url.Values) (any, bool, error) {
 		p := parameters{left: query}
 		judge := parse(&p)
@@ -83,7 +82,7 @@ func (m *monitor) safe(parse func(*parameters) judge) ops.Question {
 //
 // Likewise, a frozen broker stays in every ISR until its session ends. Brokers fetch the metadata
 // log too, so each one that is in service must give the same proof, or there is no answer.
-func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
+func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	if problem := m.staleness(); problem != "" {
 		return nil, errors.New(problem)
 	}
@@ -103,8 +102,8 @@ func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	}
 	q := first
 	for range 2 { // the first fetch may be an old one that was still waiting at the leader
-		for since := q.now; !q.confirmedSince(since) || q.checkBrokers(m.n.Image(), since) != nil; {
-			if err := q.checkBrokers(m.n.Image(), since); err != nil && q.now-since > safety.VoterLag.Milliseconds() {
+		for since := q.now; !q.confirmedSince(since) || q.checkBrokers(m.node.Image(), since) != nil; {
+			if err := q.checkBrokers(m.node.Image(), since); err != nil && q.now-since > safety.VoterLag.Milliseconds() {
 				return nil, err
 			}
 			if err := pause(); err != nil {
@@ -118,20 +117,20 @@ func (m *monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 	if q.LeaderEpoch != first.LeaderEpoch || q.HighWatermark < 0 {
 		return nil, errors.New("the active controller has just changed")
 	}
-	for m.n.Image().Provenance().Offset+1 < q.HighWatermark {
+	for m.node.Image().Provenance().Offset+1 < q.HighWatermark {
 		if err := pause(); err != nil {
 			return nil, err
 		}
 	}
-	image := m.n.Image() // it may have more brokers by now
+	image := m.node.Image() // it may have more brokers by now
 	if err := q.checkBrokers(image, first.now); err != nil {
 		return nil, err
 	}
 	return m.describeCluster(image, q)
 }
 
-func (m *monitor) describeCluster(image *metadata.Image, q quorumState) (*safety.Cluster, error) {
-	c := &safety.Cluster{StaticVoters: m.n.quorum.Status().KRaftVersion == 0}
+func (m *Monitor) describeCluster(image *metadata.Image, q quorumState) (*safety.Cluster, error) {
+	c := &safety.Cluster{StaticVoters: m.quorum.Load().Status().KRaftVersion == 0}
 	for _, v := range q.CurrentVoters {
 		b := image.Broker(kafka.BrokerID(v.ReplicaID))
 		stopping := b != nil && b.ShuttingDown && !b.Fenced
@@ -144,7 +143,7 @@ func (m *monitor) describeCluster(image *metadata.Image, q quorumState) (*safety
 		})
 	}
 	for t := range image.Topics() {
-		minISR, highest, err := clusterMinISR(m.n.Config(), image, t.Name)
+		minISR, highest, err := m.clusterMinISR(image, t.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -160,15 +159,15 @@ func (m *monitor) describeCluster(image *metadata.Image, q quorumState) (*safety
 
 // clusterMinISR returns the min.insync.replicas that each broker uses for a topic. Without ELR, the
 // value can come from each broker's own config. We assume that their files agree.
-func clusterMinISR(c *config.Broker, image *metadata.Image, topic string) (byBroker map[kafka.BrokerID]int, highest int, err error) {
+func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (byBroker map[kafka.BrokerID]int, highest int, err error) {
 	const key = "min.insync.replicas"
 	ofTopic, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
 	if ok {
-		ofTopic = strconv.Itoa(topicConfig(c, image, topic).MinISR) // an invalid value has no effect
+		ofTopic = strconv.Itoa(m.node.MinISR(image, topic)) // an invalid value has no effect
 	}
 	ofCluster, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
-	ofFile, _ := c.Static(key)
-	if cmp.Or(ofTopic, ofCluster, ofFile) == "" && !c.IsBroker {
+	ofFile, _ := m.static.Static(key)
+	if cmp.Or(ofTopic, ofCluster, ofFile) == "" && !m.static.IsBroker {
 		return nil, 0, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
 	}
 	byBroker = map[kafka.BrokerID]int{}
@@ -217,13 +216,13 @@ func (q quorumState) checkBrokers(image *metadata.Image, ms int64) error {
 	return nil
 }
 
-func (m *monitor) describeQuorum(ctx context.Context) (q quorumState, err error) {
+func (m *Monitor) describeQuorum(ctx context.Context) (q quorumState, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
 	var resp *kmsg.DescribeQuorumResponse
 	done := make(chan error, 1)
 	// A shorter timeout could fail the clients' requests, which share the connection.
-	m.n.askController(req, m.n.static.Millis("request.timeout.ms"), func(r kmsg.Response, err error) {
+	m.quorum.Load().AskController(req, m.static.Millis("request.timeout.ms"), func(r kmsg.Response, err error) {
 		resp, _ = r.(*kmsg.DescribeQuorumResponse)
 		done <- err
 	})

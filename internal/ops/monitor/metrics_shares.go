@@ -1,13 +1,14 @@
-package node
+package monitor
 
 import (
 	"github.com/highwater/highwater/internal/ops"
 	"github.com/highwater/highwater/internal/share/delivery"
+	"github.com/highwater/highwater/internal/share/sharing"
 )
 
 // writeShares writes the share sessions of this broker, and their acknowledgements.
-func (m *monitor) writeShares(w *ops.Writer) {
-	stats := m.n.broker.coordinators.sharing.Stats()
+func writeShares(w *ops.Writer, shares *sharing.Set) {
+	stats := shares.Stats()
 	b := w.Beans("kafka.server", "ShareSessionCache")
 	b.Gauge("ShareSessionsCount").Int(int64(stats.Sessions))
 	b.Gauge("SharePartitionsCount").Int(int64(stats.SessionPartitions))

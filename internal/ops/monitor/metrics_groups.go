@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -22,15 +23,15 @@ import (
 const scrapeWait = 2 * time.Second
 
 // writeGroups writes the groups that this broker coordinates.
-func (m *monitor) writeGroups(ctx context.Context, w *ops.Writer) {
-	groups, complete := m.groups(ctx)
+func (m *Monitor) writeGroups(ctx context.Context, w *ops.Writer, b *Broker) {
+	groups, complete := b.groups(ctx)
 	if complete {
 		writeGroupCounts(w, groups)
 	}
 	// Two names that aren't UTF-8 could get the same label.
 	groups = slices.DeleteFunc(groups, func(g group.Stats) bool { return !utf8.ValidString(g.Name) })
 	// Read the ends after the commits. Otherwise a fast consumer would seem to be past the end.
-	ends := m.highWatermarks(ctx, groups)
+	ends := b.highWatermarks(ctx, m.id, m.node.Image(), groups)
 
 	// Kafka has no metrics for single groups. These names are kafka_exporter's.
 	f := w.Gauge("kafka_consumergroup_members", "Members of the group.")
@@ -87,14 +88,13 @@ func writeGroupCounts(w *ops.Writer, groups []group.Stats) {
 }
 
 // groups returns the groups of the loaded shards. complete is false if a shard took too long.
-func (m *monitor) groups(ctx context.Context) (_ []group.Stats, complete bool) {
-	shards := m.n.broker.coordinators.groups
-	led := shards.Led()
+func (b *Broker) groups(ctx context.Context) (_ []group.Stats, complete bool) {
+	led := b.Groups.Led()
 	results := make(chan []group.Stats, len(led))
 	for _, partition := range led {
 		// Don't wait for the reply: it is held back while the shard's records can't be committed.
 		var once sync.Once
-		shards.Do(partition, func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
+		b.Groups.Do(partition, func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
 			once.Do(func() { results <- s.Stats() })
 			return coordinator.Answer(call, nil)
 		}, func(kmsg.Response, error) { once.Do(func() { results <- nil }) })
@@ -119,14 +119,13 @@ func gather[T any](ctx context.Context, results chan []T) (all []T, complete boo
 
 // highWatermarks returns the high watermark of each partition with a commit, or -1 if its leader
 // doesn't report it. It sends at most one request to each other broker.
-func (m *monitor) highWatermarks(ctx context.Context, groups []group.Stats) map[kafka.TopicPartition]kafka.Offset {
+func (b *Broker) highWatermarks(ctx context.Context, self kafka.BrokerID, image *metadata.Image, groups []group.Stats) map[kafka.TopicPartition]kafka.Offset {
 	ends := map[kafka.TopicPartition]kafka.Offset{}
 	for _, g := range groups {
 		for _, c := range g.Commits {
 			ends[c.TopicPartition] = kafka.NoOffset
 		}
 	}
-	image := m.n.Image()
 	remote := map[kafka.BrokerID]map[string][]int32{}
 	for tp := range ends {
 		t := image.Topic(tp.Topic)
@@ -135,20 +134,20 @@ func (m *monitor) highWatermarks(ctx context.Context, groups []group.Stats) map[
 		}
 		switch p, ok := t.Partition(tp.Partition); {
 		case !ok:
-		case p.Leader != m.n.id:
+		case p.Leader != self:
 			if remote[p.Leader] == nil {
 				remote[p.Leader] = map[string][]int32{}
 			}
 			remote[p.Leader][tp.Topic] = append(remote[p.Leader][tp.Topic], tp.Partition)
 		default:
-			if r, err := m.n.broker.replicas.Lookup(tp.Topic, tp.Partition); err == nil {
+			if r, err := b.Replicas.Lookup(tp.Topic, tp.Partition); err == nil {
 				ends[tp] = r.HighWatermark()
 			}
 		}
 	}
 	results := make(chan []kmsg.ListOffsetsResponseTopic, len(remote))
 	for leader, topics := range remote {
-		m.listOffsets(leader, topics, results)
+		b.listOffsets(leader, topics, results)
 	}
 	topics, _ := gather(ctx, results)
 	for _, t := range topics {
@@ -162,8 +161,8 @@ func (m *monitor) highWatermarks(ctx context.Context, groups []group.Stats) map[
 }
 
 // listOffsets asks a leader for high watermarks. It sends one result, which is nil after an error.
-func (m *monitor) listOffsets(leader kafka.BrokerID, topics map[string][]int32, results chan<- []kmsg.ListOffsetsResponseTopic) {
-	to, ok := m.n.brokerEndpoint(leader)
+func (b *Broker) listOffsets(leader kafka.BrokerID, topics map[string][]int32, results chan<- []kmsg.ListOffsetsResponseTopic) {
+	to, ok := b.Endpoint(leader)
 	if !ok {
 		results <- nil
 		return
@@ -176,7 +175,7 @@ func (m *monitor) listOffsets(leader kafka.BrokerID, topics map[string][]int32, 
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	m.n.peers.clients[forLag].SendVersion(to, req, peer.Range{Min: 1, Max: req.MaxVersion()}, scrapeWait, func(resp kmsg.Response, err error) {
+	b.Client.SendVersion(to, req, peer.Range{Min: 1, Max: req.MaxVersion()}, scrapeWait, func(resp kmsg.Response, err error) {
 		if r, ok := resp.(*kmsg.ListOffsetsResponse); ok && err == nil {
 			results <- r.Topics
 		} else {

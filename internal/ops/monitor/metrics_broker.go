@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"maps"
@@ -9,9 +9,10 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/ops"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 
-func (m *monitor) writeReplicas(w *ops.Writer, s *replica.Stats) {
+func writeReplicas(w *ops.Writer, s *replica.Stats) {
 	var leaders, underReplicated, underMinISR, atMinISR, reassigning, lag int64
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
@@ -41,7 +42,7 @@ func (m *monitor) writeReplicas(w *ops.Writer, s *replica.Stats) {
 }
 
 // writeTopics writes the broker's traffic without a label, and that of each topic that it serves.
-func (m *monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
+func (m *Monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
 	labels := make([]ops.Labels, len(s.Topics))
 	for i := range s.Topics {
 		labels[i] = w.Label("topic", s.Topics[i].Name)
@@ -56,7 +57,7 @@ func (m *monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
 			}
 		}
 	}
-	followersServe := m.n.static.Text("replica.selector.class") != ""
+	followersServe := m.static.Text("replica.selector.class") != ""
 	each("BytesInPerSec", replica.BytesIn, false)
 	each("MessagesInPerSec", replica.MessagesIn, false)
 	each("TotalProduceRequestsPerSec", replica.Produces, false)
@@ -70,7 +71,7 @@ func (m *monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
 	b.Counter("ReassignmentBytesOutPerSec").Int(s.Total[replica.ReassignmentBytesOut])
 }
 
-func (m *monitor) writePartitions(w *ops.Writer, all []replica.PartitionStats) {
+func writePartitions(w *ops.Writer, all []replica.PartitionStats) {
 	type stats = *replica.PartitionStats
 	labels := make([]ops.Labels, len(all))
 	for i := range all {
@@ -101,27 +102,27 @@ func (m *monitor) writePartitions(w *ops.Writer, all []replica.PartitionStats) {
 	}
 }
 
-func (m *monitor) offlineDirs() int64 {
-	n := int64(len(m.n.lostDirs()))
-	for _, d := range m.n.brokerDirs() {
+func (m *Monitor) offlineDirs() int64 {
+	n := int64(len(m.node.LostDirs))
+	for _, d := range m.node.Dirs {
 		n += oneIf(d.Err() != nil)
 	}
 	return n
 }
 
-func (m *monitor) writeDisks(w *ops.Writer) {
-	dirs := m.n.brokerDirs()
+func (m *Monitor) writeDisks(w *ops.Writer, disks *storageloop.Loop) {
+	dirs := m.node.Dirs
 	b := w.Beans("kafka.log", "LogManager")
 	b.Gauge("OfflineLogDirectoryCount").Int(m.offlineDirs())
 	f := b.Gauge("LogDirectoryOffline")
 	for _, d := range dirs {
 		f.Int(oneIf(d.Err() != nil), w.Label("logDirectory", d.Name))
 	}
-	for _, name := range m.n.lostDirs() {
+	for _, name := range m.node.LostDirs {
 		f.Int(1, w.Label("logDirectory", name))
 	}
 
-	s := m.n.broker.disks.CleanerState(time.Now())
+	s := disks.CleanerState(time.Now())
 	b = w.Beans("kafka.log", "LogCleaner")
 	b.Gauge("DeadThreadCount").Int(int64(s.DeadThreads))
 	b.Gauge("max-buffer-utilization-percent").Float(100 * s.MaxBufferUtilization)
@@ -142,9 +143,9 @@ func (m *monitor) writeDisks(w *ops.Writer) {
 	}
 }
 
-func (m *monitor) writeSessions(w *ops.Writer) {
+func (m *Monitor) writeSessions(w *ops.Writer) {
 	var sum api.SessionStats
-	for _, e := range m.n.Config().Listeners {
+	for _, e := range m.node.Config().Listeners {
 		if cache, ok := m.sessions.Load(e.Listener); ok {
 			s := cache.(*api.Sessions).Stats()
 			sum.Sessions += s.Sessions

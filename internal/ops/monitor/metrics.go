@@ -1,18 +1,15 @@
-package node
+package monitor
 
 // The files metrics*.go list the metrics. A value that is unknown has no sample.
 
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
-	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
@@ -21,51 +18,51 @@ import (
 	"github.com/highwater/highwater/internal/transport/server"
 )
 
-func (m *monitor) scrape(ctx context.Context, w *ops.Writer) {
+func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeProcess(w)
 	m.writeListeners(w)
 	m.writeCertificates(w)
 	m.writeRequests(w)
 	m.writeQuotas(w)
 	w.Idle(&m.idle)
-	if m.hasQuorum.Load() {
-		image, status := m.n.Image(), m.n.quorum.Status()
-		m.writeQuorum(w, image, status)
-		if m.n.static.IsController {
-			m.writeController(w, image, status)
+	if q := m.quorum.Load(); q != nil {
+		image, status := m.node.Image(), q.Status()
+		m.writeQuorum(w, image, status, q.Directory)
+		if m.static.IsController {
+			m.writeController(w, image, status, q.Elections())
 		}
 	}
-	if m.hasLogs.Load() {
-		stats := m.n.broker.replicas.Stats()
-		m.writeReplicas(w, stats)
+	if b := m.broker.Load(); b != nil {
+		stats := b.Replicas.Stats()
+		writeReplicas(w, stats)
 		m.writeTopics(w, stats)
-		m.writePartitions(w, stats.Partitions)
-		m.writeDisks(w)
+		writePartitions(w, stats.Partitions)
+		m.writeDisks(w, b.Disks)
 		m.writeSessions(w)
-		m.writeShares(w)
-		m.writeGroups(ctx, w)
+		writeShares(w, b.Shares)
+		m.writeGroups(ctx, w, b)
 	}
 }
 
-func (m *monitor) writeProcess(w *ops.Writer) {
+func (m *Monitor) writeProcess(w *ops.Writer) {
 	w.Gauge("highwater_ready", "1 if /readyz succeeds.").Int(oneIf(m.readiness() == ""))
-	if m.n.broker == nil {
+	if !m.static.IsBroker {
 		w.Process(w.Beans("kafka.server", "ControllerServer"))
 		return
 	}
 	state := lifecycle.NotRunning
-	if u := m.n.broker.talks.Load(); u != nil {
-		state, _ = u.State()
+	if q := m.quorum.Load(); q != nil {
+		state = q.BrokerState()
 	}
 	b := w.Beans("kafka.server", "KafkaServer")
 	b.Gauge("BrokerState").Int(int64(state))
 	w.Process(b)
 }
 
-func (m *monitor) writeListeners(w *ops.Writer) {
+func (m *Monitor) writeListeners(w *ops.Writer) {
 	each := func(f *ops.Family, value func(*server.Metrics) int64) {
-		for _, e := range m.n.Config().Listeners {
-			if l := m.n.server.Metrics(e.Listener); l != nil {
+		for _, e := range m.node.Config().Listeners {
+			if l := m.node.Server.Metrics(e.Listener); l != nil {
 				f.Int(value(l), w.Label("listener", e.Listener))
 			}
 		}
@@ -79,18 +76,14 @@ func (m *monitor) writeListeners(w *ops.Writer) {
 	each(b.Counter("outgoing-byte-total"), func(l *server.Metrics) int64 { return l.BytesOut.Load() })
 }
 
-func (m *monitor) writeCertificates(w *ops.Writer) {
-	c := m.n.Config()
+func (m *Monitor) writeCertificates(w *ops.Writer) {
 	f := w.Gauge("highwater_certificate_expiry_timestamp_seconds", "When the certificate in use expires.")
-	for _, name := range slices.Sorted(maps.Keys(c.Protocols)) {
-		inUse := config.UsesTLS(c.Protocols[name]) && (listens(c, name) || betweenNodes(c, name))
-		if st := m.n.security.storesOf(name); inUse && st.Settings != nil && !st.Expiry().IsZero() {
-			f.Int(st.Expiry().Unix(), w.Label("listener", name))
-		}
+	for listener, expiry := range m.node.Certificates {
+		f.Int(expiry.Unix(), w.Label("listener", listener))
 	}
 }
 
-func (m *monitor) writeRequests(w *ops.Writer) {
+func (m *Monitor) writeRequests(w *ops.Writer) {
 	apis, now := m.requests.Used(), time.Now()
 	b := w.Beans("kafka.network", "RequestMetrics")
 	f := b.Counter("RequestsPerSec")
@@ -129,9 +122,9 @@ func errorName(code int16) string {
 	return strconv.Itoa(int(code))
 }
 
-func (m *monitor) writeQuorum(w *ops.Writer, image *metadata.Image, s raft.Status) {
+func (m *Monitor) writeQuorum(w *ops.Writer, image *metadata.Image, s raft.Status, dir kafka.DirectoryID) {
 	state := s.Role.String()
-	if s.Role == raft.Follower && !s.Voters.Contains(raft.ReplicaKey{ID: m.n.id, Directory: m.n.identity.dirs[m.n.static.MetadataLogDir]}) {
+	if s.Role == raft.Follower && !s.Voters.Contains(raft.ReplicaKey{ID: m.id, Directory: dir}) {
 		state = "observer"
 	}
 	b := w.Beans("kafka.server", "raft-metrics")
@@ -152,7 +145,7 @@ func (m *monitor) writeQuorum(w *ops.Writer, image *metadata.Image, s raft.Statu
 	b = w.Beans("kafka.server", "MetadataLoader")
 	b.Gauge("CurrentControllerId").Int(int64(s.Leader))
 	b.Gauge("CurrentMetadataVersion").Int(int64(image.MetadataVersion()))
-	if at := image.Provenance(); m.n.static.IsBroker {
+	if at := image.Provenance(); m.static.IsBroker {
 		b = w.Beans("kafka.server", "broker-metadata-metrics")
 		b.Gauge("last-applied-record-offset").Int(at.Offset)
 		b.Gauge("last-applied-record-timestamp").Int(at.Timestamp)
@@ -161,10 +154,10 @@ func (m *monitor) writeQuorum(w *ops.Writer, image *metadata.Image, s raft.Statu
 }
 
 // writeController writes the state of the cluster. As in Kafka, standby controllers report it too.
-func (m *monitor) writeController(w *ops.Writer, image *metadata.Image, s raft.Status) {
+func (m *Monitor) writeController(w *ops.Writer, image *metadata.Image, s raft.Status, elections metadata.Elections) {
 	b := w.Beans("kafka.controller", "ControllerStats")
-	b.Counter("UncleanLeaderElectionsPerSec").Int(m.n.loader.elections.unclean.Load())
-	b.Counter("ElectionFromEligibleLeaderReplicasPerSec").Int(m.n.loader.elections.fromELR.Load())
+	b.Counter("UncleanLeaderElectionsPerSec").Int(elections.Unclean)
+	b.Counter("ElectionFromEligibleLeaderReplicasPerSec").Int(elections.FromELR)
 
 	b = w.Beans("kafka.controller", "KafkaController")
 	b.Gauge("ActiveControllerCount").Int(oneIf(s.Role == raft.Leader && s.HighWatermark > s.EpochStart))
@@ -172,7 +165,7 @@ func (m *monitor) writeController(w *ops.Writer, image *metadata.Image, s raft.S
 	if s.Current == 0 || at.Offset+1 < s.Current {
 		return // the image shows the past, and old failures must not raise alerts
 	}
-	c := countCluster(m.n.Config(), image)
+	c := m.countCluster(image)
 	b.Gauge("OfflinePartitionsCount").Int(c.offline)
 	b.Gauge("PreferredReplicaImbalanceCount").Int(c.notPreferred)
 	b.Gauge("GlobalTopicCount").Int(int64(image.NumTopics()))
@@ -184,18 +177,4 @@ func (m *monitor) writeController(w *ops.Writer, image *metadata.Image, s raft.S
 	b.Gauge("LastAppliedRecordOffset").Int(at.Offset)
 	b.Gauge("LastAppliedRecordTimestamp").Int(at.Timestamp)
 	b.Gauge("LastAppliedRecordLagMs").Int(time.Now().UnixMilli() - at.Timestamp)
-}
-
-// elections counts the elections since the node started. If it included the older ones in the
-// metadata log, every restart would raise their alerts again.
-type elections struct {
-	since            time.Time
-	unclean, fromELR atomic.Int64
-}
-
-func (e *elections) add(at time.Time, more metadata.Elections) {
-	if at.After(e.since) {
-		e.unclean.Add(more.Unclean)
-		e.fromELR.Add(more.FromELR)
-	}
 }

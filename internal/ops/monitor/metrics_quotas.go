@@ -1,4 +1,4 @@
-package node
+package monitor
 
 import (
 	"unicode/utf8"
@@ -8,8 +8,8 @@ import (
 	"github.com/highwater/highwater/internal/quota"
 )
 
-func (m *monitor) writeQuotas(w *ops.Writer) {
-	usage := m.n.quotas.Usage()
+func (m *Monitor) writeQuotas(w *ops.Writer) {
+	usage := m.node.Quotas.Usage()
 	for kind, names := range [...][2]string{quota.Produce: {"Produce", "byte-rate"}, quota.Fetch: {"Fetch", "byte-rate"}, quota.Request: {"Request", "request-time"}} {
 		each := func(name string, value func(api.QuotaUsage) float64) {
 			f := w.Beans("kafka.server", names[0]).Gauge(name)

@@ -1,0 +1,146 @@
+package monitor
+
+import (
+	"iter"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/coordinator/coordloop"
+	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/transport/server"
+)
+
+// Monitor is a node's HTTP listener. If none is configured, it serves nothing.
+type Monitor struct {
+	id       kafka.BrokerID
+	static   *config.Broker
+	settings *config.HTTP // nil without an HTTP listener, like the next two
+	requests *meter.Requests
+	server   *ops.Server
+	idle     ops.Idle
+
+	node     Sources
+	quorum   atomic.Pointer[Quorum] // nil until the node follows the metadata log
+	broker   atomic.Pointer[Broker] // nil until the logs are recovered
+	sessions sync.Map               // the *api.Sessions of each broker listener, by name
+}
+
+// Sources holds the parts of a node that exist before it opens its metadata log. All sources are
+// used concurrently until Close returns, which may be after they have stopped.
+type Sources struct {
+	Starting, Stopping, Failed func() bool
+
+	Config func() *config.Broker
+	Image  func() *metadata.Image
+	MinISR func(image *metadata.Image, topic string) int
+
+	Server *server.Server
+	Quotas *api.Quotas
+	// Certificates yields the expiry of each certificate in use, sorted by listener.
+	Certificates iter.Seq2[string, time.Time]
+
+	Dirs     []*replica.Dir // the open directories in log.dirs
+	LostDirs []string       // those that could not be opened
+}
+
+// Quorum holds the sources of a node that follows the metadata log.
+type Quorum struct {
+	Directory kafka.DirectoryID // of the metadata log
+	Status    func() raft.Status
+	// Leads reports whether the quorum has a leader that this node can reach.
+	Leads         func(raft.Status) bool
+	AskController func(req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
+	// Elections returns the numbers of partitions' elections since the node started.
+	Elections   func() metadata.Elections
+	BrokerState func() lifecycle.State
+}
+
+// Broker holds the sources of a broker that has recovered its logs.
+type Broker struct {
+	Replicas *replica.Set
+	Disks    *storageloop.Loop
+	Groups   *coordloop.Loop[*group.Shard]
+	Shares   *sharing.Set
+	// Client and Endpoint reach the other brokers, whose high watermarks the consumer lag needs.
+	Client   *peer.Client
+	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
+}
+
+// New checks the settings of the HTTP listener in a node's configuration file.
+func New(c *config.Broker) (*Monitor, error) {
+	settings, err := c.HTTP()
+	if err != nil {
+		return nil, err
+	}
+	m := &Monitor{id: kafka.BrokerID(c.NodeID), static: c, settings: settings}
+	if m.Enabled() {
+		m.requests = new(meter.Requests)
+	}
+	return m, nil
+}
+
+// Enabled reports whether an HTTP listener is configured. Without one, nothing needs to be counted.
+func (m *Monitor) Enabled() bool { return m.settings != nil }
+
+// Requests returns the meter for the node's server to update, or nil without an HTTP listener.
+func (m *Monitor) Requests() *meter.Requests { return m.requests }
+
+// Listen starts to serve. descriptors limits the number of connections.
+func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err error) {
+	if !m.Enabled() {
+		return nil
+	}
+	m.node = s
+	m.server, err = ops.Listen(ops.Options{
+		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
+		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
+		Questions: m.questions(),
+		Metrics:   m.scrape,
+	})
+	if err == nil {
+		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users))
+	}
+	return err
+}
+
+// SetQuorum makes more sources visible to requests.
+func (m *Monitor) SetQuorum(q Quorum) { m.quorum.Store(&q) }
+
+// SetBroker makes more sources visible to requests.
+func (m *Monitor) SetBroker(b Broker) { m.broker.Store(&b) }
+
+// SetSessions makes the fetch sessions of a broker listener visible to requests.
+func (m *Monitor) SetSessions(listener string, s *api.Sessions) { m.sessions.Store(listener, s) }
+
+// Addr returns the address of the HTTP listener, or "" if there is none.
+func (m *Monitor) Addr() string {
+	if m.server == nil {
+		return ""
+	}
+	return m.server.Addr()
+}
+
+// Close closes the listener and waits for its requests.
+func (m *Monitor) Close() error {
+	if m.server == nil {
+		return nil
+	}
+	return m.server.Close()
+}
