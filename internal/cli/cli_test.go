@@ -308,44 +308,6 @@ func TestFormatter(t *testing.T) {
 	}
 }
 
-// TestJava verifies that number formatting, hash order and date formatting match Java's.
-func TestJava(t *testing.T) {
-	for f, want := range map[float64]string{2048: "2048.0", 25.5: "25.5", 1e7: "1.0E7", 1.25e-4: "1.25E-4", 0: "0.0", 123456789: "1.23456789E8", -0.001: "-0.001"} {
-		if got := javaDouble(f); got != want {
-			t.Errorf("%v: %s, want %s", f, got, want)
-		}
-	}
-	if h := javaHash("request_percentage"); int32(h) != 0 && h != javaHash("request_percentage") || javaHash("a") != 97 || javaHash("ab") != 97*31+98 {
-		t.Error("hash")
-	}
-	var names, some []string
-	for _, r := range fixture.Table(t, "tables/configs-topic.tsv") {
-		names = append(names, r["name"])
-	}
-	for _, n := range javaOrder(names, 0) {
-		switch n {
-		case "min.insync.replicas", "cleanup.policy", "retention.ms", "segment.index.bytes":
-			some = append(some, n)
-		}
-	}
-	// kafka-topics --describe prints a topic's configurations in this order.
-	if got := strings.Join(some, " "); got != "min.insync.replicas cleanup.policy retention.ms segment.index.bytes" {
-		t.Error(got)
-	}
-	if c, err := newClientConfig(clientconf.Consumer, nil); err != nil || c.Get("client.rack") != "" || c.ClientID() != "consumer-null-1" {
-		t.Errorf("empty defaults: %q %q %v", c.Get("client.rack"), c.ClientID(), err)
-	}
-	at := time.Date(2026, 3, 4, 15, 6, 7, 8e6, time.UTC)
-	for pattern, want := range map[string]string{"yyyy-MM-dd HH:mm:ss:SSS": "2026-03-04 15:06:07:008", "EEE, d MMM yy 'at' h a": "Wed, 4 Mar 26 at 3 PM", "MMMM''": "March'"} {
-		if got := javaDate(pattern, at); got != want {
-			t.Errorf("%s: %s, want %s", pattern, got, want)
-		}
-	}
-	if err := checkDateFormat("QQ"); err == nil || err.Error() != "Illegal pattern character 'Q'" {
-		t.Error(err)
-	}
-}
-
 // TestSplitOutside verifies how the value of --add-config is split.
 func TestSplitOutside(t *testing.T) {
 	if got := splitOutside("a=1,b=[x,y],c=[z]", ','); strings.Join(got, "|") != "a=1|b=[x,y]|c=[z]" {
@@ -480,4 +442,22 @@ func TestAdminTimeouts(t *testing.T) {
 	f(5*time.Second, "", Property{"default.api.timeout.ms", "5000"}, Property{"request.timeout.ms", "5000"})
 	f(2*time.Minute, "", Property{"request.timeout.ms", "120000"})
 	f(0, "The specified value of default.api.timeout.ms must be no smaller than the value of request.timeout.ms.", Property{"default.api.timeout.ms", "5000"})
+}
+
+func TestEmptyDefaults(t *testing.T) {
+	if c, err := newClientConfig(clientconf.Consumer, nil); err != nil || c.Get("client.rack") != "" || c.ClientID() != "consumer-null-1" {
+		t.Errorf("empty defaults: %q %q %v", c.Get("client.rack"), c.ClientID(), err)
+	}
+}
+
+func TestJavaDate(t *testing.T) {
+	at := time.Date(2026, 3, 4, 15, 6, 7, 8e6, time.UTC)
+	for pattern, want := range map[string]string{"yyyy-MM-dd HH:mm:ss:SSS": "2026-03-04 15:06:07:008", "EEE, d MMM yy 'at' h a": "Wed, 4 Mar 26 at 3 PM", "MMMM''": "March'"} {
+		if got := javaDate(pattern, at); got != want {
+			t.Errorf("%s: %s, want %s", pattern, got, want)
+		}
+	}
+	if err := checkDateFormat("QQ"); err == nil || err.Error() != "Illegal pattern character 'Q'" {
+		t.Error(err)
+	}
 }

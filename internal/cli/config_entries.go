@@ -69,7 +69,7 @@ func configNames(r resourceConfigs) []string {
 	for n := range r {
 		out = append(out, n)
 	}
-	// The caller passes the names to javaOrder, which depends on the insertion order. The broker
+	// The caller passes the names to StringOrder, which depends on the insertion order. The broker
 	// sends them in alphabetical order.
 	sort.Strings(out)
 	return out

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 func (t *configsTool) describeConfig() error {
@@ -277,8 +279,8 @@ func (t *configsTool) describeQuotas() error {
 			values[v.Key] = v.Value
 			keys = append(keys, v.Key)
 		}
-		for _, k := range javaOrder(keys, len(keys)) {
-			list = append(list, k+"="+javaDouble(values[k]))
+		for _, k := range java.StringOrder(keys, len(keys)) {
+			list = append(list, k+"="+java.FormatDouble(values[k]))
 		}
 		t.e.Printf("Quota configs for %s are %s\n", strings.Join(who, ", "), strings.Join(list, ", "))
 	}

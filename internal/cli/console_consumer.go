@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 const rebalanceHint = "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. See https://kafka.apache.org/documentation/#consumer_rebalance_protocol"
@@ -170,7 +172,7 @@ func (c *consoleConsumer) groups(file, extra []Property) ([]string, error) {
 	}
 	if len(ids) > 1 {
 		var quoted []string
-		for _, s := range javaOrder(ids, 0) {
+		for _, s := range java.StringOrder(ids, 0) {
 			quoted = append(quoted, "'"+s+"'")
 		}
 		return nil, c.usage("The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--" + c.consumerConfig.Names[0] + "') do not match. Detected group ids: " + strings.Join(quoted, ", "))

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 // dumpLog implements kafka-dump-log. It never modifies the files it reads. It can dump a file that
@@ -73,7 +75,7 @@ func (d *dumpLog) run() error {
 	if err != nil {
 		return err
 	}
-	for _, path := range splitJava(list) {
+	for _, path := range java.SplitCommas(list) {
 		if err := d.file(cleanJavaPath(path)); err != nil {
 			return err
 		}
@@ -161,24 +163,12 @@ func (f *faults) unique(path string, descending bool) {
 }
 
 func (f *faults) print(e *Env, head, format string) {
-	for _, path := range javaOrder(f.files, 0) {
+	for _, path := range java.StringOrder(f.files, 0) {
 		e.Errorf("%s%s", head, path)
 		for _, p := range f.pairs[path] {
 			e.Errorf(format, p[0], p[1])
 		}
 	}
-}
-
-// splitJava works like String.split(","): it drops empty strings at the end.
-func splitJava(s string) []string {
-	if s == "" {
-		return []string{""}
-	}
-	list := strings.Split(s, ",")
-	for len(list) > 0 && list[len(list)-1] == "" {
-		list = list[:len(list)-1]
-	}
-	return list
 }
 
 // cleanJavaPath normalizes a path like java.io.File: it removes duplicate and trailing slashes.

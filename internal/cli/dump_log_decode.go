@@ -9,6 +9,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -69,7 +70,7 @@ func (d *dumpLog) class(o *Option) (func(dst, b []byte) ([]byte, error), error) 
 	underflow := &JavaError{Class: "java.nio.BufferUnderflowException"}
 	switch name {
 	case "org.apache.kafka.tools.api.StringDecoder":
-		return func(dst, b []byte) ([]byte, error) { return appendJavaString(dst, b), nil }, nil
+		return func(dst, b []byte) ([]byte, error) { return java.AppendString(dst, b), nil }, nil
 	case "org.apache.kafka.tools.api.IntegerDecoder":
 		return func(dst, b []byte) ([]byte, error) {
 			if len(b) < 4 {

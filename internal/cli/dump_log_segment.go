@@ -10,6 +10,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
@@ -214,7 +215,7 @@ func (d *dumpLog) printRecord(r *record.Record, message record.Batch, magic int8
 					l = append(l, ',')
 				}
 				first = false
-				l = appendJavaString(l, key)
+				l = java.AppendString(l, key)
 			}
 			l = append(l, ']')
 		} else {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -227,11 +228,11 @@ func newDeserializer(class, encoding string) (deserializer, error) {
 		return sized(short, 8, func(dst, v []byte) []byte { return strconv.AppendInt(dst, int64(binary.BigEndian.Uint64(v)), 10) }), nil
 	case "FloatDeserializer":
 		return sized(short, 4, func(dst, v []byte) []byte {
-			return append(dst, javaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(v))), 32)...)
+			return append(dst, java.FormatFloat(math.Float32frombits(binary.BigEndian.Uint32(v)))...)
 		}), nil
 	case "DoubleDeserializer":
 		return sized(short, 8, func(dst, v []byte) []byte {
-			return append(dst, javaDouble(math.Float64frombits(binary.BigEndian.Uint64(v)))...)
+			return append(dst, java.FormatDouble(math.Float64frombits(binary.BigEndian.Uint64(v)))...)
 		}), nil
 	case "BooleanDeserializer":
 		return func(dst, v []byte) ([]byte, error) {

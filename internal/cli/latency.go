@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 // latencyTest implements kafka-e2e-latency: it sends one record at a time and measures the time
@@ -251,7 +253,7 @@ func (t *latencyTest) measure(pr *producer, k *consumer, topic string, s latency
 			return err
 		}
 		if i%1000 == 0 {
-			t.e.Printf("%d\t%s\n", i, javaDouble(float64(took.Nanoseconds())/1e6))
+			t.e.Printf("%d\t%s\n", i, java.FormatDouble(float64(took.Nanoseconds())/1e6))
 			t.e.Flush()
 		}
 		total += took

@@ -3,12 +3,13 @@ package cli
 import (
 	"encoding/json"
 	"errors"
-	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 // runLogDirs implements kafka-log-dirs.
@@ -148,7 +149,7 @@ func describeLogDirs(ad *admin, id int32, topics []string) (brokerDirsJSON, erro
 		names = append(names, resp.Dirs[i].Dir)
 		byName[resp.Dirs[i].Dir] = &resp.Dirs[i]
 	}
-	for _, name := range javaOrder(names, len(names)) {
+	for _, name := range java.StringOrder(names, len(names)) {
 		d := byName[name]
 		rd := logDirJSON{Partitions: []logJSON{}, LogDir: name}
 		if err := codeError(d.ErrorCode, nil); err != nil {
@@ -179,16 +180,6 @@ func splitList(s string) []string {
 	return slices.DeleteFunc(strings.Split(s, ","), func(x string) bool { return x == "" })
 }
 
-// javaHashed returns keys in the iteration order of a java.util.HashMap that has grown to hold
-// them. keys must be distinct and in insertion order.
-func javaHashed[T any](keys []T, hash func(T) uint32) []T {
-	n := 16
-	if len(keys) > 12 {
-		n = 1 << bits.Len(uint(len(keys)*4/3))
-	}
-	return byBucket(keys, n, hash)
-}
-
 // javaInts returns ids without duplicates, in the order of a HashMap with Integer keys.
 func javaInts(ids []int32) []int32 {
 	var once []int32
@@ -197,10 +188,10 @@ func javaInts(ids []int32) []int32 {
 			once = append(once, id)
 		}
 	}
-	return javaHashed(once, func(id int32) uint32 { return uint32(id) })
+	return java.HashOrder(once, 0, func(id int32) int32 { return id })
 }
 
 // javaPartitions returns keys in the order of a HashMap with TopicPartition keys.
 func javaPartitions(keys []partitionKey) []partitionKey {
-	return javaHashed(keys, func(k partitionKey) uint32 { return 31*(31+uint32(k.partition)) + javaHash(k.topic) })
+	return java.HashOrder(keys, 0, func(k partitionKey) int32 { return 31*(31+k.partition) + java.Hash(k.topic) })
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 )
@@ -295,7 +296,7 @@ func quotaDirectory(entity []metadata.QuotaEntity) string {
 func quotaNode(q *metadata.ClientQuota) *metaNode {
 	entries := make(map[string]*metaNode, len(q.Values))
 	for _, v := range q.Values {
-		entries[v.Key] = metaFile(javaDouble(v.Value))
+		entries[v.Key] = metaFile(java.FormatDouble(v.Value))
 	}
 	return metaDir(entries)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -574,7 +575,7 @@ func (t *reassignTool) clearThrottles(nodes []clusterNode, p *plan) error {
 	if err := t.alterBrokers(nodes, ids, "its throttles were not removed", nil, []string{leaderRate, followerRate, moveRate}); err != nil {
 		return err
 	}
-	topics := javaHashed(p.topics(), javaHash)
+	topics := java.StringOrder(p.topics(), 0)
 	t.e.Printf("Clearing topic-level throttles on topic%s %s\n", plural(len(topics)), strings.Join(topics, ","))
 	var changes []configChange
 	for _, topic := range topics {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -212,10 +213,10 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 	underMin, atMin := t.p.Has(t.underMinISR), t.p.Has(t.atMinISR)
 	filtered := under || unavailable || underMin || atMin
 	// Kafka collects the responses in two successive hash maps.
-	for _, name := range javaOrder(javaOrder(names, 0), len(names)) {
+	for _, name := range java.StringOrder(java.StringOrder(names, 0), len(names)) {
 		d := byName[name]
 		var entries, own []configEntry
-		for _, n := range javaOrder(configNames(configs[name]), 0) {
+		for _, n := range java.StringOrder(configNames(configs[name]), 0) {
 			e := configs[name][n]
 			entries = append(entries, e)
 			if e.source != sourceDefault {

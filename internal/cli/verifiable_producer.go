@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 // runVerifiableProducer implements kafka-verifiable-producer, which system tests use. It sends
@@ -135,7 +137,7 @@ func verifiableProduce(e *Env, p *ArgParser, n *Namespace) error {
 	if ms := time.Since(v.began).Milliseconds(); ms > 0 {
 		rate = 1000 * float64(v.acked) / float64(ms)
 	}
-	printEvent(e, toolData{event("tool_data"), v.sent, v.acked, v.throughput, json.RawMessage(javaDouble(rate))})
+	printEvent(e, toolData{event("tool_data"), v.sent, v.acked, v.throughput, json.RawMessage(java.FormatDouble(rate))})
 	return nil
 }
 

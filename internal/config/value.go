@@ -2,10 +2,10 @@ package config
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
-	"unicode"
+
+	"github.com/highwater/highwater/internal/java"
 )
 
 // Hidden replaces passwords wherever a configuration is shown.
@@ -35,7 +35,7 @@ func (v Value) Text() string {
 	case Int, Short, Long:
 		return strconv.FormatInt(v.Int, 10)
 	case Double:
-		return JavaDouble(v.Num)
+		return java.FormatDouble(v.Num)
 	case List:
 		return strings.Join(v.List, ",")
 	}
@@ -177,13 +177,13 @@ func (t Type) parse(name, text string) (Value, error) {
 		} else if t == Short {
 			bits = 16
 		}
-		n, err := strconv.ParseInt(javaDigits(s), 10, bits)
+		n, err := java.ParseInt(s, bits)
 		if err != nil {
 			return v, invalid(name, text, "Not a number of type "+t.String())
 		}
 		v.Int = n
 	case Double:
-		n, ok := parseJavaDouble(s)
+		n, ok := java.ParseDouble(s)
 		if !ok {
 			return v, invalid(name, text, "Not a number of type DOUBLE")
 		}
@@ -215,99 +215,4 @@ func splitList(s string) []string {
 		parts[i] = p
 	}
 	return parts
-}
-
-// javaDigits converts decimal digits of other scripts to ASCII because Java's Integer.parseInt
-// accepts them. It returns "" if there is an underscore, which Go accepts but Java doesn't.
-func javaDigits(s string) string {
-	for i := 0; i < len(s); i++ {
-		if s[i] == '_' {
-			return ""
-		}
-		if s[i] >= 0x80 {
-			return strings.Map(func(r rune) rune {
-				if r >= 0x80 && unicode.Is(unicode.Nd, r) {
-					// The ten digits of a script have consecutive code points. The digits of
-					// multiple scripts can be adjacent.
-					first := r
-					for unicode.Is(unicode.Nd, first-1) {
-						first--
-					}
-					return '0' + (r-first)%10
-				}
-				return r
-			}, s)
-		}
-	}
-	return s
-}
-
-// parseJavaDouble accepts the same texts as Double.parseDouble. Unlike Go, Java doesn't allow
-// underscores or "inf", and NaN is case-sensitive. The suffixes d and f are allowed, and
-// hexadecimal numbers need an exponent.
-func parseJavaDouble(s string) (float64, bool) {
-	body := strings.TrimLeft(s, "+-")
-	if len(s)-len(body) > 1 {
-		return 0, false
-	}
-	switch body {
-	case "NaN":
-		return math.NaN(), true
-	case "Infinity":
-		if s[0] == '-' {
-			return math.Inf(-1), true
-		}
-		return math.Inf(1), true
-	}
-	if body == "" || !(body[0] >= '0' && body[0] <= '9' || body[0] == '.') || strings.Contains(body, "_") {
-		return 0, false
-	}
-	hex := strings.HasPrefix(body, "0x") || strings.HasPrefix(body, "0X")
-	if hex && !strings.ContainsAny(body, "pP") {
-		return 0, false
-	}
-	if n := len(s); strings.ContainsRune("dDfF", rune(s[n-1])) {
-		s = s[:n-1]
-	}
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil {
-		if ne, ok := err.(*strconv.NumError); !ok || ne.Err != strconv.ErrRange {
-			return 0, false
-		}
-	}
-	return f, true
-}
-
-// JavaDouble formats f like java.lang.Double.toString.
-func JavaDouble(f float64) string {
-	switch {
-	case math.IsNaN(f):
-		return "NaN"
-	case math.IsInf(f, 1):
-		return "Infinity"
-	case math.IsInf(f, -1):
-		return "-Infinity"
-	case f == 0:
-		if math.Signbit(f) {
-			return "-0.0"
-		}
-		return "0.0"
-	}
-	if a := math.Abs(f); a >= 1e-3 && a < 1e7 {
-		s := strconv.FormatFloat(f, 'f', -1, 64)
-		if !strings.Contains(s, ".") {
-			s += ".0"
-		}
-		return s
-	}
-	s := strconv.FormatFloat(f, 'e', -1, 64)
-	mant, exp, _ := strings.Cut(s, "e")
-	if !strings.Contains(mant, ".") {
-		mant += ".0"
-	}
-	n, err := strconv.Atoi(exp)
-	if err != nil {
-		panic(err)
-	}
-	return mant + "E" + strconv.Itoa(n)
 }

@@ -1,6 +1,10 @@
 package kafka
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/java"
+)
 
 func TestCoordinatorPartition(t *testing.T) {
 	// Recorded from Kafka: String.hashCode, and the partition of __consumer_offsets out of 50.
@@ -16,8 +20,8 @@ func TestCoordinatorPartition(t *testing.T) {
 		{"größe", 98762257, 7},
 		{"日本語\U0001fab5", -857043442, 42},
 	} {
-		if got := JavaHash(c.name); got != c.hash {
-			t.Errorf("JavaHash(%q) is %d, want %d", c.name, got, c.hash)
+		if got := java.Hash(c.name); got != c.hash {
+			t.Errorf("java.Hash(%q) is %d, want %d", c.name, got, c.hash)
 		}
 		if got := CoordinatorPartition(c.name, 50); got != c.partition {
 			t.Errorf("partition of %q is %d, want %d", c.name, got, c.partition)

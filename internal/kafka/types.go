@@ -128,19 +128,3 @@ func CheckTopicName(name string) string {
 // CollisionName returns the same name for two topics whose metrics would collide. Kafka refuses to
 // create the second one.
 func CollisionName(name string) string { return strings.ReplaceAll(name, ".", "_") }
-
-// JavaStringHash returns the value of java.lang.String.hashCode for s, which Java computes over
-// UTF-16 code units.
-func JavaStringHash(s string) int32 {
-	var h int32
-	for _, r := range s {
-		if r >= 0x10000 {
-			r -= 0x10000
-			h = 31*h + 0xd800 + (r >> 10)
-			h = 31*h + 0xdc00 + (r & 0x3ff)
-			continue
-		}
-		h = 31*h + r
-	}
-	return h
-}

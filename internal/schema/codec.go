@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -477,41 +477,11 @@ func appendJSONBytes(dst []byte, v []byte) []byte {
 }
 
 func appendJSONFloat(dst []byte, v float64) []byte {
-	s := JavaDouble(v)
+	s := java.FormatDouble(v)
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return append(append(append(dst, '"'), s...), '"')
 	}
 	return append(dst, s...)
-}
-
-// JavaDouble formats v like java.lang.Double.toString.
-func JavaDouble(v float64) string {
-	switch {
-	case math.IsNaN(v):
-		return "NaN"
-	case math.IsInf(v, 1):
-		return "Infinity"
-	case math.IsInf(v, -1):
-		return "-Infinity"
-	}
-	a := math.Abs(v)
-	if a == 0 || a >= 1e-3 && a < 1e7 {
-		s := strconv.FormatFloat(v, 'f', -1, 64)
-		if !strings.Contains(s, ".") {
-			s += ".0"
-		}
-		return s
-	}
-	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(v, 'e', -1, 64), "e")
-	if !strings.Contains(mantissa, ".") {
-		// Java uses the two digits nearest to v: 4.9E-324, not 5.0E-324.
-		mantissa, exponent, _ = strings.Cut(strconv.FormatFloat(v, 'e', 1, 64), "e")
-	}
-	sign := ""
-	if exponent[0] == '-' {
-		sign = "-"
-	}
-	return mantissa + "E" + sign + strings.TrimLeft(exponent[1:], "0")
 }
 
 const upperHex = "0123456789ABCDEF"

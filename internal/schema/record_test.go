@@ -302,23 +302,3 @@ func TestTypeName(t *testing.T) {
 		}
 	}
 }
-
-func TestJavaDouble(t *testing.T) {
-	f := func(v float64, want string) {
-		t.Helper()
-		if got := JavaDouble(v); got != want {
-			t.Errorf("%v: %s, want %s", v, got, want)
-		}
-	}
-	f(0, "0.0")
-	f(1, "1.0")
-	f(100.5, "100.5")
-	f(9999999, "9999999.0")
-	f(1e7, "1.0E7")
-	f(1.048576e6, "1048576.0")
-	f(12345678.9, "1.23456789E7")
-	f(0.001, "0.001")
-	f(0.0001, "1.0E-4")
-	f(-1e-10, "-1.0E-10")
-	f(1.7976931348623157e308, "1.7976931348623157E308")
-}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -141,7 +142,7 @@ func (c *Controller) combine(res metadata.Resource, op kmsg.IncrementalAlterConf
 			parts = append(parts, s)
 		}
 	}
-	for _, s := range javaSplit(*op.Value) {
+	for _, s := range java.SplitCommas(*op.Value) {
 		i := slices.Index(parts, s)
 		switch {
 		case op.Op == kmsg.IncrementalAlterConfigOpAppend && i < 0:
@@ -151,19 +152,6 @@ func (c *Controller) combine(res metadata.Resource, op kmsg.IncrementalAlterConf
 		}
 	}
 	return strings.Join(parts, ","), nil
-}
-
-// javaSplit splits a string at commas like Java's String.split: it drops trailing empty elements,
-// but returns one element for an empty string.
-func javaSplit(s string) []string {
-	if s == "" {
-		return []string{""}
-	}
-	parts := strings.Split(s, ",")
-	for len(parts) > 0 && parts[len(parts)-1] == "" {
-		parts = parts[:len(parts)-1]
-	}
-	return parts
 }
 
 // AlterConfigs handles API 33, versions 0 to 2, deleting the configs that are not in the request.

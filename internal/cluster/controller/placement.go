@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -88,10 +89,7 @@ func newPlacer(random Rand, brokers []usable) *placer {
 		p.total++
 	}
 	p.racks = slices.Clone(p.hashed)
-	buckets := uint32(16)
-	for uint32(len(p.hashed))*4 > buckets*3 {
-		buckets *= 2
-	}
+	buckets := java.Buckets(len(p.hashed), 0)
 	slices.SortStableFunc(p.hashed, func(a, b *rack) int { return cmp.Compare(a.bucket(buckets), b.bucket(buckets)) })
 	for _, r := range p.hashed {
 		r.fenced.begin(random)
@@ -115,12 +113,11 @@ func newPlacer(random Rand, brokers []usable) *placer {
 func sameText(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 
 // bucket returns the index of the bucket where java.util.HashMap stores the name.
-func (r *rack) bucket(buckets uint32) uint32 {
+func (r *rack) bucket(buckets int) int {
 	if r.name == nil {
 		return 0
 	}
-	h := uint32(kafka.JavaStringHash(*r.name))
-	return (h ^ h>>16) & (buckets - 1)
+	return java.Bucket(java.Hash(*r.name), buckets)
 }
 
 // check returns an error if a replication factor is impossible.

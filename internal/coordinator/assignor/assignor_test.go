@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
@@ -78,7 +79,7 @@ func (v *vector) group(t *testing.T) *Group {
 		buckets *= 2
 	}
 	bucket := func(m Member) uint32 {
-		h := uint32(kafka.JavaStringHash(m.ID))
+		h := uint32(java.Hash(m.ID))
 		return (h ^ h>>16) & (buckets - 1)
 	}
 	slices.SortStableFunc(g.Members, func(a, b Member) int { return cmp.Compare(bucket(a), bucket(b)) })

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/coordinator"
-	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -203,19 +203,13 @@ func (g *classicGroup) choose() string {
 	if len(names) == 0 {
 		return ""
 	}
-	buckets := uint32(16)
-	for uint32(len(names)) > buckets/4*3 {
-		buckets *= 2
-	}
-	bucket := func(name string) uint32 {
-		h := uint32(kafka.JavaStringHash(name))
-		return (h ^ h>>16) & (buckets - 1)
-	}
+	buckets := java.Buckets(len(names), 0)
+	bucket := func(name string) int { return java.Bucket(java.Hash(name), buckets) }
 	return slices.MaxFunc(names, func(a, b string) int {
 		if votes[a] != votes[b] {
 			return votes[a] - votes[b]
 		}
-		return int(bucket(b)) - int(bucket(a))
+		return bucket(b) - bucket(a)
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/java"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -77,7 +77,7 @@ func (t *Topology) Plan(existing func(topic string) int32) (*Plan, error) {
 	}
 	// Partition counts can depend on the order. With another order than Kafka's, we could reject
 	// the topics that Kafka has created for the same application.
-	sortLikeJava(p.subtopologies, func(s *subtopology) string { return s.SubtopologyID })
+	p.subtopologies = java.HashOrder(p.subtopologies, 0, func(s *subtopology) int32 { return java.Hash(s.SubtopologyID) })
 
 	if p.Problem = p.findSources(); p.Problem != nil {
 		return p.Plan, nil
@@ -93,19 +93,6 @@ func (t *Topology) Plan(existing func(topic string) int32) (*Plan, error) {
 	}
 	p.Problem = p.findInternalTopics()
 	return p.Plan, nil
-}
-
-// sortLikeJava brings a list into the order of a Java HashMap to which it was added.
-func sortLikeJava[T any](list []T, key func(T) string) {
-	buckets := 16
-	for len(list) > buckets/4*3 {
-		buckets *= 2
-	}
-	bucket := func(x T) uint32 {
-		h := uint32(kafka.JavaHash(key(x)))
-		return (h ^ h>>16) % uint32(buckets)
-	}
-	slices.SortStableFunc(list, func(a, b T) int { return cmp.Compare(bucket(a), bucket(b)) })
 }
 
 // size returns the number of partitions that a topic has or will have.
@@ -289,7 +276,7 @@ func (p *planner) findInternalTopics() *Status {
 	if names == nil {
 		return nil
 	}
-	sortLikeJava(names, func(name string) string { return name })
+	names = java.StringOrder(names, 0)
 	for _, name := range names {
 		t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: p.partitions[name], ReplicationFactor: cmp.Or(missing[name].ReplicationFactor, -1)}
 		for _, c := range missing[name].TopicConfigs {

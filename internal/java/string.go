@@ -1,11 +1,14 @@
-package cli
+package java
 
-import "unicode/utf8"
+import (
+	"strings"
+	"unicode/utf8"
+)
 
-// appendJavaString appends b in the way that Java decodes UTF-8. Java replaces each malformed
-// sequence with one U+FFFD, but it delimits these sequences differently from Go and the Unicode
-// standard. For example, a surrogate is a single sequence of three bytes.
-func appendJavaString(dst, b []byte) []byte {
+// AppendString appends b in the way that Java decodes UTF-8. Java replaces each malformed sequence
+// with one U+FFFD, but it delimits these sequences differently from Go and the Unicode standard.
+// For example, a surrogate is a single sequence of three bytes.
+func AppendString(dst, b []byte) []byte {
 	for len(b) > 0 {
 		n := 0
 		for n < len(b) && b[n] < utf8.RuneSelf {
@@ -53,4 +56,14 @@ func malformed(b []byte) int {
 		return 3
 	}
 	return 1
+}
+
+// SplitCommas works like String.split(","): it drops empty strings at the end, but returns one
+// element for an empty string.
+func SplitCommas(s string) []string {
+	parts := strings.Split(s, ",")
+	for s != "" && len(parts) > 0 && parts[len(parts)-1] == "" {
+		parts = parts[:len(parts)-1]
+	}
+	return parts
 }
