@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"strconv"
 	"strings"
@@ -312,12 +313,7 @@ func (a *admin) try(call string, timeout time.Duration, send func(context.Contex
 			return nil, exception("TimeoutException", fmt.Sprintf("Call(callName=%s, deadlineMs=%d, tries=%d, nextAllowedTryMs=%d) timed out at %d after %d attempt(s)",
 				call, deadline.UnixMilli(), tries, now+backoff.Milliseconds(), now, tries))
 		}
-		t := time.NewTimer(min(backoff, left))
-		select {
-		case <-t.C:
-		case <-a.ctx.Done():
-			t.Stop()
-		}
+		_ = sleep(a.ctx, min(backoff, left))
 		backoff = min(2*backoff, max(a.conf.Duration("retry.backoff.max.ms"), backoff))
 	}
 }
@@ -367,4 +363,9 @@ func saslText(err error, k *fkerr.Error) string {
 		return s
 	}
 	return k.Description
+}
+
+// requestTimeoutMillis returns request.timeout.ms, for a request's own timeout field.
+func (a *admin) requestTimeoutMillis() int32 {
+	return int32(min(a.conf.Int("request.timeout.ms"), math.MaxInt32))
 }

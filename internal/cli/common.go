@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"sort"
 	"strings"
 	"unicode/utf8"
 )
@@ -179,15 +178,6 @@ func wholeRegexp(s, shown string) (*regexp.Regexp, error) {
 	return regexp.MustCompile("^(?:" + s + ")$"), nil
 }
 
-// internalTopic reports whether a topic is one of Kafka's internal topics.
-func internalTopic(name string) bool {
-	switch name {
-	case "__consumer_offsets", "__transaction_state", "__share_group_state":
-		return true
-	}
-	return false
-}
-
 func joinInts[T ~int32](list []T, sep string) string {
 	var b strings.Builder
 	for i, n := range list {
@@ -197,15 +187,6 @@ func joinInts[T ~int32](list []T, sep string) string {
 		fmt.Fprint(&b, n)
 	}
 	return b.String()
-}
-
-func sortedKeys[V any](m map[string]V) []string {
-	out := make([]string, 0, len(m))
-	for k := range m {
-		out = append(out, k)
-	}
-	sort.Strings(out)
-	return out
 }
 
 // columns returns the width of a text in a table. Kafka's tools use Java's String.length.

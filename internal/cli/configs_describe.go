@@ -3,6 +3,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -61,7 +63,7 @@ func (t *configsTool) describeResource(kind string) error {
 		if err != nil {
 			return err
 		}
-		for _, n := range sortedKeys(entries) {
+		for _, n := range slices.Sorted(maps.Keys(entries)) {
 			t.e.Println(entries[n].line())
 		}
 	}
@@ -141,7 +143,7 @@ func (t *configsTool) entitiesOf(kind string) ([]string, error) {
 		for _, n := range append(names, groups...) {
 			seen[n] = true
 		}
-		return sortedKeys(seen), nil
+		return slices.Sorted(maps.Keys(seen)), nil
 	}
 }
 

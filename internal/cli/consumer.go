@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // subscription selects the topics or partitions that a consumer reads.
@@ -400,10 +401,10 @@ func (c *consumer) poll(ctx context.Context, timeout time.Duration) error {
 // noOffset returns the exception for partitions without a committed offset, if auto.offset.reset is
 // none. franz-go's error has no type.
 func noOffset(fetches kgo.Fetches) error {
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	fetches.EachError(func(topic string, partition int32, err error) {
 		if strings.Contains(err.Error(), "no prior committed offset") {
-			keys = append(keys, partitionKey{topic, partition})
+			keys = append(keys, kafka.TopicPartition{Topic: topic, Partition: partition})
 		}
 	})
 	if len(keys) == 0 {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // consumerGroups implements kafka-consumer-groups.
@@ -17,9 +19,9 @@ type consumerGroups struct {
 	*toolArgs
 	admin *admin
 	// current returns a group's offsets. An offset is negative if the group has none yet.
-	current func(group string) (map[partitionKey]committedOffset, error)
+	current func(group string) (map[kafka.TopicPartition]committedOffset, error)
 	// inFile contains the offsets in --from-file by group, once the file has been read.
-	inFile map[string]map[partitionKey]int64
+	inFile map[string]map[kafka.TopicPartition]int64
 
 	bootstrap, group, topic, commandConfig, timeout     *Option
 	allTopics, allGroups                                *Option
@@ -33,7 +35,7 @@ type consumerGroups struct {
 
 func runConsumerGroups(e *Env) int {
 	g := &consumerGroups{toolArgs: newToolArgs(e)}
-	g.current = func(group string) (map[partitionKey]committedOffset, error) {
+	g.current = func(group string) (map[kafka.TopicPartition]committedOffset, error) {
 		return g.admin.groupOffsets(group, false)
 	}
 	return runTool(g.run, func(err error) { e.Errorf("Exception in thread \"main\" %s", javaLine(err)) })
@@ -268,7 +270,7 @@ func (g *consumerGroups) connected(action func() error) error {
 		return err
 	}
 	if g.p.Has(g.timeout) || !hasProperty(props, "default.api.timeout.ms") {
-		g.admin.setTimeout(time.Duration(ms) * time.Millisecond)
+		g.admin.timeout = time.Duration(ms) * time.Millisecond
 	}
 	return action()
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -59,7 +60,7 @@ func (g *consumerGroups) describable(d *groupDescription, rows int) bool {
 
 // offsetRow is one line in the description of a group's offsets.
 type offsetRow struct {
-	partitionKey
+	kafka.TopicPartition
 	committed            *committedOffset
 	end                  *int64
 	consumer, host, name string
@@ -70,7 +71,7 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 	if err != nil {
 		return runtimeError(executionError(err))
 	}
-	assigned := map[partitionKey]bool{}
+	assigned := map[kafka.TopicPartition]bool{}
 	var rows []offsetRow
 	members := slices.Clone(d.members)
 	slices.SortStableFunc(members, func(a, b groupMember) int { return len(b.assigned) - len(a.assigned) })
@@ -80,10 +81,10 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 		}
 		sortKeys(m.assigned)
 		for _, k := range m.assigned {
-			rows = append(rows, offsetRow{partitionKey: k, consumer: m.id, host: m.host, name: m.client})
+			rows = append(rows, offsetRow{TopicPartition: k, consumer: m.id, host: m.host, name: m.client})
 		}
 	}
-	var rest []partitionKey
+	var rest []kafka.TopicPartition
 	for k := range committed {
 		if !assigned[k] {
 			rest = append(rest, k)
@@ -91,7 +92,7 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 	}
 	sortKeys(rest)
 	for _, k := range rest {
-		rows = append(rows, offsetRow{partitionKey: k, consumer: missing, host: missing, name: missing})
+		rows = append(rows, offsetRow{TopicPartition: k, consumer: missing, host: missing, name: missing})
 	}
 	if err := g.addEnds(rows, committed); err != nil {
 		return err
@@ -101,7 +102,7 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 	}
 	group, topic, consumer, host := max(15, columns(d.id)), 15, 15, 15
 	for _, r := range rows {
-		topic, consumer, host = max(topic, columns(r.topic)), max(consumer, columns(r.consumer)), max(host, columns(r.host))
+		topic, consumer, host = max(topic, columns(r.Topic)), max(consumer, columns(r.consumer)), max(host, columns(r.host))
 	}
 	line := func(groupID, topicName, partition, epoch, offset, end, lag, consumerID, hostName, client string) {
 		g.e.Printf("\n%-*s %-*s %-10s ", group, groupID, topic, topicName, partition)
@@ -125,7 +126,7 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 				lag = strconv.FormatInt(*r.end-c.offset, 10)
 			}
 		}
-		line(d.id, r.topic, strconv.Itoa(int(r.partition)), epoch, offset, end, lag, r.consumer, r.host, r.name)
+		line(d.id, r.Topic, strconv.Itoa(int(r.Partition)), epoch, offset, end, lag, r.consumer, r.host, r.name)
 	}
 	g.e.Println("")
 	return nil
@@ -134,35 +135,35 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 // addEnds fills in the committed offsets and log end offsets. A partition has no log end offset if
 // it has no leader or its topic was deleted. For a group with a deleted topic, Kafka's tool prints
 // nothing at all.
-func (g *consumerGroups) addEnds(rows []offsetRow, committed map[partitionKey]committedOffset) error {
-	led := map[partitionKey]bool{}
+func (g *consumerGroups) addEnds(rows []offsetRow, committed map[kafka.TopicPartition]committedOffset) error {
+	led := map[kafka.TopicPartition]bool{}
 	asked := map[string]bool{}
 	for _, r := range rows {
-		if asked[r.topic] {
+		if asked[r.Topic] {
 			continue
 		}
-		asked[r.topic] = true
-		partitions, err := g.admin.describeTopic(r.topic)
+		asked[r.Topic] = true
+		partitions, err := g.admin.describeTopic(r.Topic)
 		if err != nil && javaCode(err) != kerr.UnknownTopicOrPartition.Code {
 			return runtimeError(executionError(err))
 		}
 		for _, p := range partitions {
-			led[partitionKey{r.topic, p.Partition}] = p.Leader >= 0
+			led[kafka.TopicPartition{Topic: r.Topic, Partition: p.Partition}] = p.Leader >= 0
 		}
 	}
-	var ask []partitionKey
+	var ask []kafka.TopicPartition
 	for _, r := range rows {
-		if led[r.partitionKey] {
-			ask = append(ask, r.partitionKey)
+		if led[r.TopicPartition] {
+			ask = append(ask, r.TopicPartition)
 		}
 	}
 	ends := listOffsets(g.admin, ask, -1)
 	for i := range rows {
 		r := &rows[i]
-		if c, ok := committed[r.partitionKey]; ok {
+		if c, ok := committed[r.TopicPartition]; ok {
 			r.committed = &c
 		}
-		if x, ok := ends[r.partitionKey]; ok {
+		if x, ok := ends[r.TopicPartition]; ok {
 			if x.err != nil {
 				return runtimeError(executionError(x.err))
 			}
@@ -222,7 +223,7 @@ func number(n *int32) string {
 }
 
 // assignmentText returns partitions as topic:0,1;other:2.
-func assignmentText(keys []partitionKey) string {
+func assignmentText(keys []kafka.TopicPartition) string {
 	if len(keys) == 0 {
 		return missing
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/big"
 	"os"
 	"regexp"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -22,8 +24,8 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 	if err != nil {
 		return err
 	}
-	results := map[partitionKey]error{}
-	var keys []partitionKey
+	results := map[kafka.TopicPartition]error{}
+	var keys []kafka.TopicPartition
 	for _, arg := range g.p.All(g.topic) {
 		if strings.Contains(arg, ":") {
 			some, err := topicArg(arg)
@@ -35,11 +37,11 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 		}
 		partitions, err := g.admin.describeTopic(arg)
 		if err != nil {
-			results[partitionKey{arg, -1}] = executionError(err)
+			results[kafka.TopicPartition{Topic: arg, Partition: -1}] = executionError(err)
 			continue
 		}
 		for _, p := range partitions {
-			keys = append(keys, partitionKey{arg, p.Partition})
+			keys = append(keys, kafka.TopicPartition{Topic: arg, Partition: p.Partition})
 		}
 	}
 	g.deletePartitionOffsets(id, keys, results)
@@ -47,7 +49,7 @@ func (g *consumerGroups) deleteGroupOffsets() error {
 }
 
 // deletePartitionOffsets deletes offsets, and prints their results together with the given ones.
-func (g *consumerGroups) deletePartitionOffsets(id string, keys []partitionKey, results map[partitionKey]error) {
+func (g *consumerGroups) deletePartitionOffsets(id string, keys []kafka.TopicPartition, results map[kafka.TopicPartition]error) {
 	failed, err := g.admin.deleteGroupOffsets(id, keys)
 	top := err
 	for _, k := range keys {
@@ -71,20 +73,20 @@ func (g *consumerGroups) deletePartitionOffsets(id string, keys []partitionKey, 
 	width := 15
 	keys = keys[:0]
 	for k := range results {
-		width = max(width, columns(k.topic))
+		width = max(width, columns(k.Topic))
 		keys = append(keys, k)
 	}
 	sortKeys(keys)
 	g.e.Printf("\n%-*s %-10s %-15s", width, "TOPIC", "PARTITION", "STATUS")
 	for _, k := range keys {
 		partition, status := missing, "Successful"
-		if k.partition >= 0 {
-			partition = strconv.Itoa(int(k.partition))
+		if k.Partition >= 0 {
+			partition = strconv.Itoa(int(k.Partition))
 		}
 		if err := results[k]; err != nil {
 			status = "Error: " + err.Error()
 		}
-		g.e.Printf("\n%-*s %-10s %-15s", width, k.topic, partition, status)
+		g.e.Printf("\n%-*s %-10s %-15s", width, k.Topic, partition, status)
 	}
 	g.e.Println("")
 }
@@ -111,18 +113,18 @@ func codeName(code int16) string {
 }
 
 // topicArg parses topic:0,1,2.
-func topicArg(arg string) ([]partitionKey, error) {
+func topicArg(arg string) ([]kafka.TopicPartition, error) {
 	parts := strings.Split(strings.TrimRight(arg, ":"), ":")
 	if len(parts) != 2 {
 		return nil, illegalArgument(fmt.Sprintf("Invalid topic arg '%s', expected topic name and partitions", arg))
 	}
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for _, s := range strings.Split(parts[1], ",") {
 		n, err := strconv.ParseInt(s, 10, 32)
 		if err != nil {
 			return nil, illegalArgument(fmt.Sprintf("Invalid partition '%s' specified in topic arg '%s''", s, arg))
 		}
-		keys = append(keys, partitionKey{parts[0], int32(n)})
+		keys = append(keys, kafka.TopicPartition{Topic: parts[0], Partition: int32(n)})
 	}
 	return keys, nil
 }
@@ -130,11 +132,11 @@ func topicArg(arg string) ([]partitionKey, error) {
 // resetPlan contains the new offsets of one group.
 type resetPlan struct {
 	group   string
-	offsets map[partitionKey]int64
+	offsets map[kafka.TopicPartition]int64
 }
 
-func (p *resetPlan) keys() []partitionKey {
-	keys := make([]partitionKey, 0, len(p.offsets))
+func (p *resetPlan) keys() []kafka.TopicPartition {
+	keys := make([]kafka.TopicPartition, 0, len(p.offsets))
 	for k := range p.offsets {
 		keys = append(keys, k)
 	}
@@ -180,7 +182,7 @@ func (g *consumerGroups) printPlans(plans []resetPlan) {
 				if len(plans) != 1 {
 					g.e.Printf("%s,", csvField(p.group))
 				}
-				g.e.Printf("%s,%d,%d\n", csvField(k.topic), k.partition, p.offsets[k])
+				g.e.Printf("%s,%d,%d\n", csvField(k.Topic), k.Partition, p.offsets[k])
 			}
 		}
 		g.e.Println("")
@@ -190,13 +192,13 @@ func (g *consumerGroups) printPlans(plans []resetPlan) {
 	for _, p := range plans {
 		group = max(group, columns(p.group))
 		for k := range p.offsets {
-			topic = max(topic, columns(k.topic))
+			topic = max(topic, columns(k.Topic))
 		}
 	}
 	g.e.Printf("\n%-*s %-*s %-10s %s", group, "GROUP", topic, "TOPIC", "PARTITION", "NEW-OFFSET")
 	for _, p := range plans {
 		for _, k := range p.keys() {
-			g.e.Printf("\n%-*s %-*s %-10d %d", group, p.group, topic, k.topic, k.partition, p.offsets[k])
+			g.e.Printf("\n%-*s %-*s %-10d %d", group, p.group, topic, k.Topic, k.Partition, p.offsets[k])
 		}
 	}
 	g.e.Println("")
@@ -212,8 +214,8 @@ func csvField(s string) string {
 }
 
 // partitionsToReset returns the partitions that --topic and --all-topics select.
-func (g *consumerGroups) partitionsToReset(id string) ([]partitionKey, error) {
-	var keys []partitionKey
+func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, error) {
+	var keys []kafka.TopicPartition
 	switch {
 	case g.p.Has(g.allTopics):
 		committed, err := g.current(id)
@@ -238,7 +240,7 @@ func (g *consumerGroups) partitionsToReset(id string) ([]partitionKey, error) {
 				return nil, err
 			}
 			for _, p := range partitions {
-				keys = append(keys, partitionKey{arg, p.Partition})
+				keys = append(keys, kafka.TopicPartition{Topic: arg, Partition: p.Partition})
 			}
 		}
 	case !g.p.Has(g.fromFile):
@@ -249,19 +251,19 @@ func (g *consumerGroups) partitionsToReset(id string) ([]partitionKey, error) {
 }
 
 // checkPartitions checks that all partitions exist and have a leader.
-func (g *consumerGroups) checkPartitions(keys []partitionKey) error {
+func (g *consumerGroups) checkPartitions(keys []kafka.TopicPartition) error {
 	topics := map[string]bool{}
 	for _, k := range keys {
-		topics[k.topic] = true
+		topics[k.Topic] = true
 	}
-	described, err := g.admin.topicPartitions(sortedKeys(topics))
+	described, err := g.admin.topicPartitions(slices.Sorted(maps.Keys(topics)))
 	if err != nil {
 		return runtimeError(executionError(err))
 	}
-	leaders := map[partitionKey]int32{}
+	leaders := map[kafka.TopicPartition]int32{}
 	for name, partitions := range described {
 		for _, p := range partitions {
-			leaders[partitionKey{name, p.Partition}] = p.Leader
+			leaders[kafka.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
 		}
 	}
 	var unknown, leaderless []string
@@ -282,7 +284,7 @@ func (g *consumerGroups) checkPartitions(keys []partitionKey) error {
 }
 
 // newOffsets returns the offsets to which a group will be reset.
-func (g *consumerGroups) newOffsets(id string) (map[partitionKey]int64, error) {
+func (g *consumerGroups) newOffsets(id string) (map[kafka.TopicPartition]int64, error) {
 	keys, err := g.partitionsToReset(id)
 	if err != nil {
 		return nil, err
@@ -294,9 +296,9 @@ func (g *consumerGroups) newOffsets(id string) (map[partitionKey]int64, error) {
 }
 
 // scenarioOffsets returns the offsets that the options choose for some partitions.
-func (g *consumerGroups) scenarioOffsets(id string, keys []partitionKey) (map[partitionKey]int64, error) {
-	same := func(offset int64) map[partitionKey]int64 {
-		out := map[partitionKey]int64{}
+func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
+	same := func(offset int64) map[kafka.TopicPartition]int64 {
+		out := map[kafka.TopicPartition]int64{}
 		for _, k := range keys {
 			out[k] = offset
 		}
@@ -346,8 +348,8 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []partitionKey) (map[pa
 }
 
 // offsetsAt returns the partitions' offsets at one of the protocol's special timestamps.
-func (g *consumerGroups) offsetsAt(keys []partitionKey, timestamp int64) (map[partitionKey]int64, error) {
-	out := map[partitionKey]int64{}
+func (g *consumerGroups) offsetsAt(keys []kafka.TopicPartition, timestamp int64) (map[kafka.TopicPartition]int64, error) {
+	out := map[kafka.TopicPartition]int64{}
 	for k, r := range listOffsets(g.admin, keys, timestamp) {
 		if r.err != nil {
 			return nil, runtimeError(executionError(r.err))
@@ -359,15 +361,15 @@ func (g *consumerGroups) offsetsAt(keys []partitionKey, timestamp int64) (map[pa
 
 // offsetsFrom returns each partition's first offset at or after a time. Partitions without such a
 // record get their log end offset.
-func (g *consumerGroups) offsetsFrom(keys []partitionKey, at time.Time) (map[partitionKey]int64, error) {
+func (g *consumerGroups) offsetsFrom(keys []kafka.TopicPartition, at time.Time) (map[kafka.TopicPartition]int64, error) {
 	out, err := g.offsetsAt(keys, at.UnixMilli())
 	if err != nil {
 		return nil, err
 	}
-	var none []partitionKey
+	var none []kafka.TopicPartition
 	for _, k := range keys {
 		if out[k] < 0 {
-			g.e.Printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", k.partition, k.topic)
+			g.e.Printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", k.Partition, k.Topic)
 			none = append(none, k)
 		}
 	}
@@ -382,7 +384,7 @@ func (g *consumerGroups) offsetsFrom(keys []partitionKey, at time.Time) (map[par
 }
 
 // withinLog clamps offsets to the range of their logs.
-func (g *consumerGroups) withinLog(wanted map[partitionKey]int64) (map[partitionKey]int64, error) {
+func (g *consumerGroups) withinLog(wanted map[kafka.TopicPartition]int64) (map[kafka.TopicPartition]int64, error) {
 	keys := (&resetPlan{offsets: wanted}).keys()
 	starts, err := g.offsetsAt(keys, -2)
 	if err != nil {
@@ -408,7 +410,7 @@ func (g *consumerGroups) withinLog(wanted map[partitionKey]int64) (map[partition
 }
 
 // fromCurrent implements --shift-by and --to-current.
-func (g *consumerGroups) fromCurrent(id string, keys []partitionKey) (map[partitionKey]int64, error) {
+func (g *consumerGroups) fromCurrent(id string, keys []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
 	committed, err := g.current(id)
 	if err != nil {
 		return nil, runtimeError(executionError(err))
@@ -419,8 +421,8 @@ func (g *consumerGroups) fromCurrent(id string, keys []partitionKey) (map[partit
 			return nil, err
 		}
 	}
-	out := map[partitionKey]int64{}
-	var none []partitionKey
+	out := map[kafka.TopicPartition]int64{}
+	var none []kafka.TopicPartition
 	for _, k := range keys {
 		c, ok := committed[k]
 		switch {
@@ -446,7 +448,7 @@ func (g *consumerGroups) fromCurrent(id string, keys []partitionKey) (map[partit
 }
 
 // offsetsInFile implements --from-file.
-func (g *consumerGroups) offsetsInFile(id string) (map[partitionKey]int64, error) {
+func (g *consumerGroups) offsetsInFile(id string) (map[kafka.TopicPartition]int64, error) {
 	if g.inFile == nil {
 		if err := g.readOffsetsFile(); err != nil {
 			return nil, err
@@ -478,9 +480,9 @@ func (g *consumerGroups) readOffsetsFile() error {
 	if err != nil {
 		return refuse(err)
 	}
-	g.inFile = map[string]map[partitionKey]int64{}
-	var keys []partitionKey
-	lines, others := map[partitionKey]int{}, map[string]bool{}
+	g.inFile = map[string]map[kafka.TopicPartition]int64{}
+	var keys []kafka.TopicPartition
+	lines, others := map[kafka.TopicPartition]int{}, map[string]bool{}
 	for _, r := range rows {
 		if len(groups) > 0 && !slices.Contains(groups, r.group) {
 			if !others[r.group] {
@@ -490,11 +492,11 @@ func (g *consumerGroups) readOffsetsFile() error {
 			continue
 		}
 		if g.inFile[r.group] == nil {
-			g.inFile[r.group] = map[partitionKey]int64{}
+			g.inFile[r.group] = map[kafka.TopicPartition]int64{}
 		}
-		g.inFile[r.group][r.partitionKey] = r.offset
-		if lines[r.partitionKey] == 0 {
-			keys, lines[r.partitionKey] = append(keys, r.partitionKey), r.line
+		g.inFile[r.group][r.TopicPartition] = r.offset
+		if lines[r.TopicPartition] == 0 {
+			keys, lines[r.TopicPartition] = append(keys, r.TopicPartition), r.line
 		}
 	}
 	unknown, err := g.admin.unknownPartitions("describeTopics", keys)
@@ -502,7 +504,7 @@ func (g *consumerGroups) readOffsetsFile() error {
 		return runtimeError(executionError(err))
 	}
 	if len(unknown) > 0 {
-		return refuse(lineError(path, lines[unknown[0]], fmt.Errorf("the partitions %q do not exist", joinKeys(unknown))))
+		return refuse(lineError(path, lines[unknown[0]], fmt.Errorf("the partitions %q do not exist", joinStrings(unknown, ","))))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -117,7 +118,7 @@ var notProperties = strings.Fields(`KAFKA_VERSION KAFKA_HEAP_OPTS KAFKA_LOG4J_OP
 // properties returns the lines for server.properties that come from environment variables.
 func (c *container) properties() []string {
 	var lines []string
-	for _, name := range sortedKeys(c.env) {
+	for _, name := range slices.Sorted(maps.Keys(c.env)) {
 		if key, ok := propertyOf(name); ok {
 			lines = append(lines, key+"="+c.env[name])
 		}

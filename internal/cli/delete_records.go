@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -66,7 +67,7 @@ func deleteRecords(e *Env) error {
 	e.Println("Executing records delete operation")
 	e.Println("Records delete operation completed:")
 	e.Flush()
-	report := func(k partitionKey, r deletedBefore) {
+	report := func(k kafka.TopicPartition, r deletedBefore) {
 		if r.err != nil {
 			e.Printf("partition: %s\terror: %s\n", k, r.err.Line())
 		} else {
@@ -85,7 +86,7 @@ func deleteRecords(e *Env) error {
 	for _, k := range unknown {
 		delete(offsets, k)
 	}
-	deleteBefore(ad, slices.DeleteFunc(keys, func(k partitionKey) bool { _, ok := offsets[k]; return !ok }), offsets, report)
+	deleteBefore(ad, slices.DeleteFunc(keys, func(k kafka.TopicPartition) bool { _, ok := offsets[k]; return !ok }), offsets, report)
 	for _, k := range unknown {
 		report(k, deletedBefore{err: exception("UnknownTopicOrPartitionException", "The partition does not exist.")})
 	}
@@ -96,7 +97,7 @@ func deleteRecords(e *Env) error {
 }
 
 // parseOffsetFile returns the partitions, in the order of a Java hash map, and their offsets.
-func parseOffsetFile(text []byte) ([]partitionKey, map[partitionKey]int64, error) {
+func parseOffsetFile(text []byte) ([]kafka.TopicPartition, map[kafka.TopicPartition]int64, error) {
 	operation := func(text string) error {
 		return &JavaError{Class: "org.apache.kafka.tools.AdminOperationException", Text: text}
 	}
@@ -125,23 +126,23 @@ func parseOffsetFile(text []byte) ([]partitionKey, map[partitionKey]int64, error
 	if err := json.Unmarshal(list, &elements); err != nil || elements == nil {
 		return nil, nil, mapping("Expected JSON array, received %s", list)
 	}
-	var keys []partitionKey
-	offsets := make(map[partitionKey]int64)
-	twice := make(map[partitionKey]bool)
+	var keys []kafka.TopicPartition
+	offsets := make(map[kafka.TopicPartition]int64)
+	twice := make(map[kafka.TopicPartition]bool)
 	for _, raw := range elements {
 		o, err := jsonValue(raw).object()
 		if err != nil {
 			return nil, nil, err
 		}
-		var k partitionKey
-		if k.topic, err = o.text("topic"); err != nil {
+		var k kafka.TopicPartition
+		if k.Topic, err = o.text("topic"); err != nil {
 			return nil, nil, err
 		}
 		partition, err := o.number("partition", "Integer", 32)
 		if err != nil {
 			return nil, nil, err
 		}
-		k.partition = int32(partition)
+		k.Partition = int32(partition)
 		offset, err := o.number("offset", "Long", 64)
 		if err != nil {
 			return nil, nil, err
@@ -174,8 +175,8 @@ type deletedBefore struct {
 // deleteBefore asks the partitions' leaders to delete the records before the given offsets. If a
 // leader has moved, it retries for as long as the AdminClient does. It passes each result to report
 // as soon as it is available.
-func deleteBefore(a *admin, keys []partitionKey, offsets map[partitionKey]int64, report func(partitionKey, deletedBefore)) {
-	out := make(map[partitionKey]deletedBefore)
+func deleteBefore(a *admin, keys []kafka.TopicPartition, offsets map[kafka.TopicPartition]int64, report func(kafka.TopicPartition, deletedBefore)) {
+	out := make(map[kafka.TopicPartition]deletedBefore)
 	start := time.Now()
 	deadline := start.Add(a.timeout)
 	backoff := max(a.conf.Duration("retry.backoff.ms"), 10*time.Millisecond)
@@ -200,12 +201,7 @@ func deleteBefore(a *admin, keys []partitionKey, offsets map[partitionKey]int64,
 			}
 			return
 		}
-		t := time.NewTimer(min(backoff, left))
-		select {
-		case <-t.C:
-		case <-a.ctx.Done():
-			t.Stop()
-		}
+		_ = sleep(a.ctx, min(backoff, left))
 		backoff = min(2*backoff, max(a.conf.Duration("retry.backoff.max.ms"), backoff))
 	}
 }
@@ -218,8 +214,8 @@ func kafkaException(err error) *JavaError {
 }
 
 // deleteOnce adds results to out and returns the partitions to retry.
-func deleteOnce(a *admin, keys []partitionKey, offsets map[partitionKey]int64, out map[partitionKey]deletedBefore) (again []partitionKey) {
-	fail := func(list []partitionKey, err error) {
+func deleteOnce(a *admin, keys []kafka.TopicPartition, offsets map[kafka.TopicPartition]int64, out map[kafka.TopicPartition]deletedBefore) (again []kafka.TopicPartition) {
+	fail := func(list []kafka.TopicPartition, err error) {
 		for _, k := range list {
 			out[k] = deletedBefore{err: kafkaException(err)}
 		}
@@ -232,19 +228,19 @@ func deleteOnce(a *admin, keys []partitionKey, offsets map[partitionKey]int64, o
 	again = missing
 	for leader, list := range leaders {
 		req := kmsg.NewPtrDeleteRecordsRequest()
-		req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
+		req.TimeoutMillis = a.requestTimeoutMillis()
 		at := make(map[string]int)
 		for _, k := range list {
-			n, ok := at[k.topic]
+			n, ok := at[k.Topic]
 			if !ok {
 				n = len(req.Topics)
-				at[k.topic] = n
+				at[k.Topic] = n
 				t := kmsg.NewDeleteRecordsRequestTopic()
-				t.Topic = k.topic
+				t.Topic = k.Topic
 				req.Topics = append(req.Topics, t)
 			}
 			p := kmsg.NewDeleteRecordsRequestTopicPartition()
-			p.Partition, p.Offset = k.partition, offsets[k]
+			p.Partition, p.Offset = k.Partition, offsets[k]
 			req.Topics[n].Partitions = append(req.Topics[n].Partitions, p)
 		}
 		r, err := a.broker("deleteRecords(api=DELETE_RECORDS)", leader, a.timeout, req)
@@ -254,7 +250,7 @@ func deleteOnce(a *admin, keys []partitionKey, offsets map[partitionKey]int64, o
 		}
 		for _, t := range r.(*kmsg.DeleteRecordsResponse).Topics {
 			for _, p := range t.Partitions {
-				k := partitionKey{t.Topic, p.Partition}
+				k := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				switch err := codeError(p.ErrorCode, nil); {
 				case err == nil:
 					out[k] = deletedBefore{low: p.LowWatermark}
@@ -274,15 +270,15 @@ func deleteOnce(a *admin, keys []partitionKey, offsets map[partitionKey]int64, o
 var retriableLeader = map[int16]bool{3: true, 5: true, 6: true, 7: true, 9: true, 13: true, 56: true, 74: true, 75: true, 76: true, 78: true, 100: true, 103: true}
 
 // topicsOf returns the metadata of the partitions' topics.
-func (a *admin) topicsOf(call string, keys []partitionKey) ([]kmsg.MetadataResponseTopic, error) {
+func (a *admin) topicsOf(call string, keys []kafka.TopicPartition) ([]kmsg.MetadataResponseTopic, error) {
 	meta := kmsg.NewPtrMetadataRequest()
 	meta.AllowAutoTopicCreation, meta.Topics = false, []kmsg.MetadataRequestTopic{}
 	asked := make(map[string]bool)
 	for _, k := range keys {
-		if !asked[k.topic] {
-			asked[k.topic] = true
+		if !asked[k.Topic] {
+			asked[k.Topic] = true
 			t := kmsg.NewMetadataRequestTopic()
-			t.Topic = kmsg.StringPtr(k.topic)
+			t.Topic = kmsg.StringPtr(k.Topic)
 			meta.Topics = append(meta.Topics, t)
 		}
 	}
@@ -294,7 +290,7 @@ func (a *admin) topicsOf(call string, keys []partitionKey) ([]kmsg.MetadataRespo
 }
 
 // unknownPartitions returns the partitions that don't exist. It skips topics with other errors.
-func (a *admin) unknownPartitions(call string, keys []partitionKey) (unknown []partitionKey, err error) {
+func (a *admin) unknownPartitions(call string, keys []kafka.TopicPartition) (unknown []kafka.TopicPartition, err error) {
 	topics, err := a.topicsOf(call, keys)
 	count := map[string]int{}
 	for _, t := range topics {
@@ -303,7 +299,7 @@ func (a *admin) unknownPartitions(call string, keys []partitionKey) (unknown []p
 		}
 	}
 	for _, k := range keys {
-		if n, ok := count[k.topic]; ok && int(k.partition) >= n {
+		if n, ok := count[k.Topic]; ok && int(k.Partition) >= n {
 			unknown = append(unknown, k)
 		}
 	}
@@ -312,23 +308,23 @@ func (a *admin) unknownPartitions(call string, keys []partitionKey) (unknown []p
 
 // leadersOf groups the partitions by leader. missing contains partitions that are unknown or have
 // no leader. Both conditions may be temporary, so the caller should retry.
-func leadersOf(a *admin, call string, keys []partitionKey) (leaders map[int32][]partitionKey, missing []partitionKey, err error) {
+func leadersOf(a *admin, call string, keys []kafka.TopicPartition) (leaders map[int32][]kafka.TopicPartition, missing []kafka.TopicPartition, err error) {
 	topics, err := a.topicsOf(call, keys)
 	if err != nil {
 		return nil, nil, err
 	}
-	of := make(map[partitionKey]int32)
+	of := make(map[kafka.TopicPartition]int32)
 	for _, t := range topics {
 		if t.Topic == nil {
 			continue
 		}
 		for _, p := range t.Partitions {
 			if p.Leader >= 0 {
-				of[partitionKey{*t.Topic, p.Partition}] = p.Leader
+				of[kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] = p.Leader
 			}
 		}
 	}
-	leaders = make(map[int32][]partitionKey)
+	leaders = make(map[int32][]kafka.TopicPartition)
 	for _, k := range keys {
 		if leader, ok := of[k]; ok {
 			leaders[leader] = append(leaders[leader], k)

@@ -46,9 +46,9 @@ type examination struct {
 // brokerProbe is the evidence about one broker.
 type brokerProbe struct {
 	dial, answer error
-	slowest      time.Duration             // of its answers to requests that need no work
-	ends         [2]map[partitionKey]int64 // two samples of its log end offsets
-	rates        map[string]int64          // its replication throttles
+	slowest      time.Duration                     // of its answers to requests that need no work
+	ends         [2]map[kafka.TopicPartition]int64 // two samples of its log end offsets
+	rates        map[string]int64                  // its replication throttles
 }
 
 func runDoctor(e *Env) int { return runMaintenance(e, doctorCommand) }
@@ -109,7 +109,7 @@ func (m *maintenance) probeBroker(x *examination, id kafka.BrokerID, p *brokerPr
 		}
 		return
 	}
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for _, q := range x.Partitions {
 		lagging := slices.DeleteFunc(x.outOfSync(q), func(id kafka.BrokerID) bool { b, _ := x.Broker(id); return !b.Live })
 		if slices.Contains(lagging, id) || len(lagging) > 0 && q.Leader == id {
@@ -129,8 +129,8 @@ func (m *maintenance) probeBroker(x *examination, id kafka.BrokerID, p *brokerPr
 }
 
 // logEnds returns the log end offsets that a broker reports. An error only means less evidence.
-func (m *maintenance) logEnds(r *brokerReport, keys []partitionKey) map[partitionKey]int64 {
-	req, ends := kmsg.NewPtrListOffsetsRequest(), map[partitionKey]int64{}
+func (m *maintenance) logEnds(r *brokerReport, keys []kafka.TopicPartition) map[kafka.TopicPartition]int64 {
+	req, ends := kmsg.NewPtrListOffsetsRequest(), map[kafka.TopicPartition]int64{}
 	req.ReplicaID = debuggingReplica
 	byTopic(keys, func(topic string, partitions []int32) {
 		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
@@ -143,7 +143,7 @@ func (m *maintenance) logEnds(r *brokerReport, keys []partitionKey) map[partitio
 		for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				if p.ErrorCode == 0 {
-					ends[partitionKey{t.Topic, p.Partition}] = p.Offset
+					ends[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Offset
 				}
 			}
 		}
@@ -190,7 +190,7 @@ func (m *maintenance) printDiagnosis(x *examination) (found bool) {
 		}
 	}
 	m.e.Printf("Examined %s and %s.\n", many(len(x.Brokers), "broker"), many(len(x.Partitions), "partition"))
-	for _, state := range sortedKeys(states) {
+	for _, state := range slices.Sorted(maps.Keys(states)) {
 		m.e.Printf("%s: %s\n", state, m.someOf(states[state]))
 	}
 	if len(states["Offline"]) > 0 {
@@ -263,7 +263,7 @@ func (x *examination) explain(id kafka.BrokerID, lagging []safety.Partition, lis
 	if moving > 0 {
 		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", many(moving, "partition")))
 	}
-	lines = append(lines, sortedKeys(throttles)...)
+	lines = append(lines, slices.Sorted(maps.Keys(throttles))...)
 	for _, leader := range leaders {
 		lines = append(lines, x.strain(leader, fmt.Sprint("Its leader, broker ", leader, ","))...)
 	}
@@ -335,7 +335,7 @@ func (x *examination) trend(id kafka.BrokerID, lagging []safety.Partition) strin
 	var copied int64
 	for _, p := range lagging {
 		k, own, leader := keyOf(p.ID), x.probes[id], x.probes[p.Leader]
-		if leader == nil || slices.ContainsFunc(append(own.ends[:], leader.ends[:]...), func(ends map[partitionKey]int64) bool { _, ok := ends[k]; return !ok }) {
+		if leader == nil || slices.ContainsFunc(append(own.ends[:], leader.ends[:]...), func(ends map[kafka.TopicPartition]int64) bool { _, ok := ends[k]; return !ok }) {
 			continue
 		}
 		for i := range lag {

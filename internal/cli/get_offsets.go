@@ -3,7 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -12,18 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/kafka"
 )
-
-// terseError is an error of which a tool prints only the message.
-type terseError struct{ text string }
-
-func (e terseError) Error() string { return e.text }
 
 // runGetOffsets implements kafka-get-offsets.
 func runGetOffsets(e *Env) int {
 	return runTool(func() error { return getOffsets(e) }, func(err error) {
 		e.Errorf("Error occurred: %s", err.Error())
-		var t terseError
+		var t terse
 		var o *OptionError
 		if !errors.As(err, &t) && !errors.As(err, &o) {
 			printTrace(e, err)
@@ -60,7 +58,7 @@ func getOffsets(e *Env) error {
 		return a.usage("Please provide valid host:port like host1:9091,host2:9092\n")
 	}
 	if a.p.Has(rules) && (a.p.Has(topic) || a.p.Has(partitions)) {
-		return terseError{"--topic-partitions cannot be used with --topic or --partitions"}
+		return terse("--topic-partitions cannot be used with --topic or --partitions")
 	}
 	when, err := a.text(at)
 	if err != nil {
@@ -87,19 +85,19 @@ func getOffsets(e *Env) error {
 	if err != nil {
 		return executionError(err)
 	}
-	var want []partitionKey
+	var want []kafka.TopicPartition
 	for _, t := range resp.Topics {
-		if t.Topic == nil || t.ErrorCode != 0 || a.p.Has(exclude) && (t.IsInternal || internalTopic(*t.Topic)) {
+		if t.Topic == nil || t.ErrorCode != 0 || a.p.Has(exclude) && (t.IsInternal || kafka.IsInternalTopic(*t.Topic)) {
 			continue
 		}
 		for _, p := range t.Partitions {
 			if accept(*t.Topic, p.Partition) {
-				want = append(want, partitionKey{*t.Topic, p.Partition})
+				want = append(want, kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition})
 			}
 		}
 	}
 	if len(want) == 0 {
-		return terseError{"Could not match any topic-partitions with the specified filters"}
+		return terse("Could not match any topic-partitions with the specified filters")
 	}
 	results := listOffsets(ad, want, timestamp)
 	// Kafka sorts these by their text form, "topic-partition".
@@ -109,14 +107,11 @@ func getOffsets(e *Env) error {
 		case r.err != nil:
 			e.Errorf("Skip getting offsets for topic-partition %s due to error: %s", k, executionError(r.err).Text)
 		case r.offset >= 0:
-			e.Printf("%s:%d:%d\n", k.topic, k.partition, r.offset)
+			e.Printf("%s:%d:%d\n", k.Topic, k.Partition, r.offset)
 		}
 	}
 	return nil
 }
-
-// String returns the partition in Kafka's notation, such as topic-0.
-func (k partitionKey) String() string { return k.topic + "-" + strconv.Itoa(int(k.partition)) }
 
 func offsetSpec(s string) (int64, error) {
 	words := map[string]int64{"latest": -1, "earliest": -2, "max-timestamp": -3, "earliest-local": -4, "latest-tiered": -5, "earliest-pending-upload": -6}
@@ -125,7 +120,7 @@ func offsetSpec(s string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		return 0, terseError{"Malformed time argument " + s + ". Please use -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp"}
+		return 0, terse("Malformed time argument " + s + ". Please use -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
 	}
 	return n, nil
 }
@@ -195,7 +190,7 @@ func partitionFilter(a *toolArgs, rules, topic, partitions *Option) (func(string
 			for _, s := range strings.Split(ids, ",") {
 				n, err := strconv.ParseInt(s, 10, 32)
 				if err != nil {
-					return nil, terseError{"--partitions expects a comma separated list of numeric partition ids, but received: " + ids}
+					return nil, terse("--partitions expects a comma separated list of numeric partition ids, but received: " + ids)
 				}
 				r.set[n] = true
 			}
@@ -221,8 +216,8 @@ type offsetResult struct {
 
 // listOffsets requests offsets from the partitions' leaders. If a leader has moved, it retries for
 // as long as the AdminClient does.
-func listOffsets(a *admin, of []partitionKey, timestamp int64) map[partitionKey]offsetResult {
-	out := make(map[partitionKey]offsetResult)
+func listOffsets(a *admin, of []kafka.TopicPartition, timestamp int64) map[kafka.TopicPartition]offsetResult {
+	out := make(map[kafka.TopicPartition]offsetResult)
 	deadline := time.Now().Add(a.timeout)
 	pending := of
 	for {
@@ -237,34 +232,29 @@ func listOffsets(a *admin, of []partitionKey, timestamp int64) map[partitionKey]
 			return out
 		}
 		pending = again
-		t := time.NewTimer(max(a.conf.Duration("retry.backoff.ms"), 50*time.Millisecond))
-		select {
-		case <-t.C:
-		case <-a.ctx.Done():
-			t.Stop()
-		}
+		_ = sleep(a.ctx, max(a.conf.Duration("retry.backoff.ms"), 50*time.Millisecond))
 	}
 }
 
 // listOffsetsOnce adds results to out and returns the partitions to retry.
-func listOffsetsOnce(a *admin, of []partitionKey, timestamp int64, out map[partitionKey]offsetResult) (again []partitionKey) {
-	fail := func(k partitionKey, err *JavaError) {
+func listOffsetsOnce(a *admin, of []kafka.TopicPartition, timestamp int64, out map[kafka.TopicPartition]offsetResult) (again []kafka.TopicPartition) {
+	fail := func(k kafka.TopicPartition, err *JavaError) {
 		out[k] = offsetResult{err: err}
 		switch err.Code {
 		case 3, 5, 6, 7, 9, 13, 74, 75, 76, 78: // the leader has moved, or the broker isn't ready
 			again = append(again, k)
 		}
 	}
-	wanted := make(map[partitionKey]bool)
+	wanted := make(map[kafka.TopicPartition]bool)
 	meta := kmsg.NewPtrMetadataRequest()
 	meta.AllowAutoTopicCreation = false
 	for _, k := range of {
-		if !wanted[partitionKey{k.topic, -1}] {
+		if !wanted[kafka.TopicPartition{Topic: k.Topic, Partition: -1}] {
 			rt := kmsg.NewMetadataRequestTopic()
-			rt.Topic = kmsg.StringPtr(k.topic)
+			rt.Topic = kmsg.StringPtr(k.Topic)
 			meta.Topics = append(meta.Topics, rt)
 		}
-		wanted[partitionKey{k.topic, -1}] = true
+		wanted[kafka.TopicPartition{Topic: k.Topic, Partition: -1}] = true
 		wanted[k] = true
 	}
 	r, err := a.any("listOffsets(api=METADATA)", meta)
@@ -275,13 +265,13 @@ func listOffsetsOnce(a *admin, of []partitionKey, timestamp int64, out map[parti
 		return nil
 	}
 	byLeader := make(map[int32]map[string][]int32)
-	found := make(map[partitionKey]bool)
+	found := make(map[kafka.TopicPartition]bool)
 	for _, t := range r.(*kmsg.MetadataResponse).Topics {
 		if t.Topic == nil {
 			continue
 		}
 		for _, p := range t.Partitions {
-			k := partitionKey{*t.Topic, p.Partition}
+			k := kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}
 			if !wanted[k] {
 				continue
 			}
@@ -293,7 +283,7 @@ func listOffsetsOnce(a *admin, of []partitionKey, timestamp int64, out map[parti
 			if byLeader[p.Leader] == nil {
 				byLeader[p.Leader] = make(map[string][]int32)
 			}
-			byLeader[p.Leader][k.topic] = append(byLeader[p.Leader][k.topic], p.Partition)
+			byLeader[p.Leader][k.Topic] = append(byLeader[p.Leader][k.Topic], p.Partition)
 		}
 	}
 	for _, k := range of {
@@ -307,8 +297,8 @@ func listOffsetsOnce(a *admin, of []partitionKey, timestamp int64, out map[parti
 		if a.readCommitted {
 			req.IsolationLevel = 1
 		}
-		req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
-		for _, name := range sortedKeys(topics) {
+		req.TimeoutMillis = a.requestTimeoutMillis()
+		for _, name := range slices.Sorted(maps.Keys(topics)) {
 			rt := kmsg.NewListOffsetsRequestTopic()
 			rt.Topic = name
 			for _, p := range topics[name] {
@@ -322,14 +312,14 @@ func listOffsetsOnce(a *admin, of []partitionKey, timestamp int64, out map[parti
 		if err != nil {
 			for name, ids := range topics {
 				for _, p := range ids {
-					out[partitionKey{name, p}] = offsetResult{err: err}
+					out[kafka.TopicPartition{Topic: name, Partition: p}] = offsetResult{err: err}
 				}
 			}
 			continue
 		}
 		for _, t := range r.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
-				k := partitionKey{t.Topic, p.Partition}
+				k := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				if err := codeError(p.ErrorCode, nil); err != nil {
 					fail(k, err)
 					continue

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -38,7 +38,7 @@ type groupMember struct {
 	id, instance, client, host string
 	epoch                      *int32 // nil for a classic group
 	upgraded                   *bool  // whether a consumer group's member uses the new protocol
-	assigned, target           []partitionKey
+	assigned, target           []kafka.TopicPartition
 }
 
 // committedOffset is a group's committed offset for one partition.
@@ -210,12 +210,12 @@ func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node groupNode) *gr
 		}
 		for _, t := range m.Assignment.TopicPartitions {
 			for _, p := range t.Partitions {
-				x.assigned = append(x.assigned, partitionKey{t.Topic, p})
+				x.assigned = append(x.assigned, kafka.TopicPartition{Topic: t.Topic, Partition: p})
 			}
 		}
 		for _, t := range m.TargetAssignment.TopicPartitions {
 			for _, p := range t.Partitions {
-				x.target = append(x.target, partitionKey{t.Topic, p})
+				x.target = append(x.target, kafka.TopicPartition{Topic: t.Topic, Partition: p})
 			}
 		}
 		d.members = append(d.members, x)
@@ -261,7 +261,7 @@ func (a *admin) describeClassicGroup(id string) (*groupDescription, error) {
 		}
 		for _, t := range got.Topics {
 			for _, p := range t.Partitions {
-				x.assigned = append(x.assigned, partitionKey{t.Topic, p})
+				x.assigned = append(x.assigned, kafka.TopicPartition{Topic: t.Topic, Partition: p})
 			}
 		}
 		d.members = append(d.members, x)
@@ -271,7 +271,7 @@ func (a *admin) describeClassicGroup(id string) (*groupDescription, error) {
 
 // groupOffsets returns all committed offsets of a group. If stable is set, it waits until no
 // pending transaction can change them.
-func (a *admin) groupOffsets(id string, stable bool) (map[partitionKey]committedOffset, error) {
+func (a *admin) groupOffsets(id string, stable bool) (map[kafka.TopicPartition]committedOffset, error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group, req.Topics, req.RequireStable = id, nil, stable
 	g := kmsg.NewOffsetFetchRequestGroup()
@@ -295,10 +295,10 @@ func (a *admin) groupOffsets(id string, stable bool) (map[partitionKey]committed
 		return nil, err
 	}
 	resp := r.(*kmsg.OffsetFetchResponse)
-	out := map[partitionKey]committedOffset{}
+	out := map[kafka.TopicPartition]committedOffset{}
 	add := func(topic string, partition int32, offset int64, epoch int32, code int16) {
 		if code == 0 && offset >= 0 {
-			out[partitionKey{topic, partition}] = committedOffset{offset, epoch}
+			out[kafka.TopicPartition{Topic: topic, Partition: partition}] = committedOffset{offset, epoch}
 		}
 	}
 	if len(resp.Groups) > 0 {
@@ -325,34 +325,34 @@ func (a *admin) groupOffsets(id string, stable bool) (map[partitionKey]committed
 
 // byTopic calls each with the partitions of each topic. Topics and partitions are in ascending
 // order.
-func byTopic(keys []partitionKey, each func(topic string, partitions []int32)) {
+func byTopic(keys []kafka.TopicPartition, each func(topic string, partitions []int32)) {
 	keys = slices.Clone(keys)
 	sortKeys(keys)
 	for len(keys) > 0 {
 		n := 1
-		for n < len(keys) && keys[n].topic == keys[0].topic {
+		for n < len(keys) && keys[n].Topic == keys[0].Topic {
 			n++
 		}
 		ids := make([]int32, n)
 		for i := range ids {
-			ids[i] = keys[i].partition
+			ids[i] = keys[i].Partition
 		}
-		each(keys[0].topic, ids)
+		each(keys[0].Topic, ids)
 		keys = keys[n:]
 	}
 }
 
-func sortKeys(keys []partitionKey) {
-	slices.SortFunc(keys, func(a, b partitionKey) int {
-		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
+func sortKeys(keys []kafka.TopicPartition) {
+	slices.SortFunc(keys, func(a, b kafka.TopicPartition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 }
 
 // alterGroupOffsets commits offsets for a group without members.
-func (a *admin) alterGroupOffsets(id string, offsets map[partitionKey]int64) error {
+func (a *admin) alterGroupOffsets(id string, offsets map[kafka.TopicPartition]int64) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = id, -1
-	keys := make([]partitionKey, 0, len(offsets))
+	keys := make([]kafka.TopicPartition, 0, len(offsets))
 	for k := range offsets {
 		keys = append(keys, k)
 	}
@@ -361,7 +361,7 @@ func (a *admin) alterGroupOffsets(id string, offsets map[partitionKey]int64) err
 		t.Topic = topic
 		for _, id := range partitions {
 			p := kmsg.NewOffsetCommitRequestTopicPartition()
-			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = id, offsets[partitionKey{topic, id}], -1, kmsg.StringPtr("")
+			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = id, offsets[kafka.TopicPartition{Topic: topic, Partition: id}], -1, kmsg.StringPtr("")
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)
@@ -398,7 +398,7 @@ func (r atMost) MaxVersion() int16 { return r.version }
 
 // deleteGroupOffsets deletes a group's committed offsets and returns an error for the whole
 // request, and one for each partition that failed.
-func (a *admin) deleteGroupOffsets(id string, keys []partitionKey) (map[partitionKey]*JavaError, error) {
+func (a *admin) deleteGroupOffsets(id string, keys []kafka.TopicPartition) (map[kafka.TopicPartition]*JavaError, error) {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = id
 	byTopic(keys, func(topic string, partitions []int32) {
@@ -419,11 +419,11 @@ func (a *admin) deleteGroupOffsets(id string, keys []partitionKey) (map[partitio
 	if err := codeError(resp.ErrorCode, nil); err != nil {
 		return nil, err
 	}
-	failed := map[partitionKey]*JavaError{}
+	failed := map[kafka.TopicPartition]*JavaError{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if err := codeError(p.ErrorCode, nil); err != nil {
-				failed[partitionKey{t.Topic, p.Partition}] = err
+				failed[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = err
 			}
 		}
 	}
@@ -483,6 +483,3 @@ func (a *admin) describeTopic(name string) ([]kmsg.MetadataResponseTopicPartitio
 	}
 	return topics[0].Partitions, nil
 }
-
-// setTimeout limits each call to d, for tools with a --timeout option.
-func (a *admin) setTimeout(d time.Duration) { a.timeout = d }

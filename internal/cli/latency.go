@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/java"
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // latencyTest implements kafka-e2e-latency: it sends one record at a time and measures the time
@@ -27,9 +28,9 @@ type latencyTest struct {
 func runLatency(e *Env) int {
 	t := &latencyTest{toolArgs: newToolArgs(e)}
 	return runTool(t.run, func(err error) {
-		var terse terseError
+		var t terse
 		e.Errorf("%s", err.Error())
-		if !errors.As(err, &terse) {
+		if !errors.As(err, &t) {
 			printTrace(e, err)
 		}
 	})
@@ -56,7 +57,7 @@ func (t *latencyTest) legacyArgs() error {
 		return nil
 	}
 	if len(args) != 5 && len(args) != 6 {
-		return terseError{fmt.Sprintf("Invalid number of arguments. Expected 5 or 6 positional arguments, but got %d. Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config", len(args))}
+		return tersef("Invalid number of arguments. Expected 5 or 6 positional arguments, but got %d. Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config", len(args))
 	}
 	t.e.Println("WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments instead: --bootstrap-server, --topic, --num-records, --producer-acks, --record-size, --command-config")
 	t.e.Args = nil
@@ -161,9 +162,9 @@ func (t *latencyTest) run() error {
 	if t.e.Context.Err() != nil {
 		return t.e.stopped()
 	}
-	committed := map[partitionKey]int64{}
+	committed := map[kafka.TopicPartition]int64{}
 	for partition, end := range ends {
-		committed[partitionKey{topic, partition}] = end
+		committed[kafka.TopicPartition{Topic: topic, Partition: partition}] = end
 	}
 	return errors.Join(err, a.alterGroupOffsets(group, committed))
 }
@@ -193,14 +194,14 @@ func (t *latencyTest) ends(a *admin, topic string) (map[int32]int64, error) {
 			return nil, runtimeError(executionError(err))
 		}
 	}
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for len(keys) == 0 { // a broker may not know about a new topic yet
 		partitions, err := a.describeTopic(topic)
 		if err != nil && javaCode(err) != 3 {
 			return nil, err
 		}
 		for _, p := range partitions {
-			keys = append(keys, partitionKey{topic, p.Partition})
+			keys = append(keys, kafka.TopicPartition{Topic: topic, Partition: p.Partition})
 		}
 		if len(keys) == 0 && sleep(a.ctx, 50*time.Millisecond) != nil {
 			return nil, t.e.stopped()
@@ -211,7 +212,7 @@ func (t *latencyTest) ends(a *admin, topic string) (map[int32]int64, error) {
 		if r.err != nil {
 			return nil, r.err
 		}
-		out[k.partition] = r.offset
+		out[k.Partition] = r.offset
 	}
 	return out, nil
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 const aboutLeaderElection = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred replicas and unclean replicas."
@@ -76,7 +78,7 @@ func leaderElection(e *Env) error {
 		return adminFailed("Option partition is only allowed if topic is used")
 	}
 
-	var of []partitionKey // nil means all
+	var of []kafka.TopicPartition // nil means all
 	switch {
 	case a.p.Has(topic):
 		t, err := a.text(topic)
@@ -87,7 +89,7 @@ func leaderElection(e *Env) error {
 		if err != nil {
 			return err
 		}
-		of = []partitionKey{{t, int32(n)}}
+		of = []kafka.TopicPartition{{Topic: t, Partition: int32(n)}}
 	case a.p.Has(file):
 		path, err := a.text(file)
 		if err != nil {
@@ -132,7 +134,7 @@ func leaderElection(e *Env) error {
 }
 
 // parseElectionFile returns the partitions listed in --path-to-json-file.
-func parseElectionFile(text []byte) ([]partitionKey, error) {
+func parseElectionFile(text []byte) ([]kafka.TopicPartition, error) {
 	root, ok := parseJSON(text)
 	if !ok {
 		return nil, adminOperation("Replica election data is empty")
@@ -148,7 +150,7 @@ func parseElectionFile(text []byte) ([]partitionKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := []partitionKey{}
+	out := []kafka.TopicPartition{}
 	for _, v := range elements {
 		o, err := v.object()
 		if err != nil {
@@ -162,19 +164,19 @@ func parseElectionFile(text []byte) ([]partitionKey, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, partitionKey{topic, int32(n)})
+		out = append(out, kafka.TopicPartition{Topic: topic, Partition: int32(n)})
 	}
 	if twice := duplicates(out); len(twice) > 0 {
-		return nil, adminOperation("Replica election data contains duplicate partitions: [" + joinKeys(twice) + "]")
+		return nil, adminOperation("Replica election data contains duplicate partitions: [" + joinStrings(twice, ",") + "]")
 	}
 	return out, nil
 }
 
 // electLeaders requests leader elections and prints the results. If of is nil, the request covers
 // every partition that needs a new leader. unclean is nil for a preferred election.
-func (a *admin) electLeaders(e *Env, kind string, unclean *uncleanElection, of []partitionKey) error {
+func (a *admin) electLeaders(e *Env, kind string, unclean *uncleanElection, of []kafka.TopicPartition) error {
 	req := kmsg.NewPtrElectLeadersRequest()
-	req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = a.requestTimeoutMillis()
 	if unclean != nil {
 		req.ElectionType = 1
 	}
@@ -202,7 +204,7 @@ func (a *admin) electLeaders(e *Env, kind string, unclean *uncleanElection, of [
 	var elected, kept, failed []string
 	for _, t := range r.(*kmsg.ElectLeadersResponse).Topics {
 		for _, p := range t.Partitions {
-			k := partitionKey{t.Topic, p.Partition}.String()
+			k := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}.String()
 			switch p.ErrorCode {
 			case 0:
 				elected = append(elected, k)

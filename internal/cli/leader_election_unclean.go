@@ -38,15 +38,15 @@ type uncleanElection struct {
 
 // surveyReplicas looks at the replicas before the election, while their logs can't change. of is
 // nil for all partitions.
-func surveyReplicas(e *Env, links *brokerLinks, of []partitionKey) *uncleanElection {
+func surveyReplicas(e *Env, links *brokerLinks, of []kafka.TopicPartition) *uncleanElection {
 	u := &uncleanElection{e: e, links: links, leaderless: map[kafka.TopicPartition]unclean.Partition{}}
-	chosen := make(map[partitionKey]bool, len(of))
+	chosen := make(map[kafka.TopicPartition]bool, len(of))
 	for _, k := range of {
 		chosen[k] = true
 	}
 	for _, t := range u.refresh() {
 		for _, p := range t.Partitions {
-			if p.Leader >= 0 || of != nil && !chosen[partitionKey{*t.Topic, p.Partition}] {
+			if p.Leader >= 0 || of != nil && !chosen[kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] {
 				continue
 			}
 			var live []unclean.Candidate

@@ -10,13 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/java"
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // runLogDirs implements kafka-log-dirs.
 func runLogDirs(e *Env) int {
 	return runTool(func() error { return logDirs(e) }, func(err error) {
 		e.Errorf("%s", err.Error())
-		var t terseError
+		var t terse
 		if !errors.As(err, &t) {
 			printTrace(e, err)
 		}
@@ -82,8 +83,8 @@ func logDirs(e *Env) error {
 		}
 	}
 	if len(missing) > 0 {
-		return terseError{"ERROR: The given brokers do not exist from --broker-list: " + joinInts(javaInts(missing), ",") +
-			". Current existent brokers: " + joinInts(cluster, ",")}
+		return terse("ERROR: The given brokers do not exist from --broker-list: " + joinInts(javaInts(missing), ",") +
+			". Current existent brokers: " + joinInts(cluster, ","))
 	}
 	if len(asked) == 0 {
 		asked = cluster
@@ -155,14 +156,14 @@ func describeLogDirs(ad *admin, id int32, topics []string) (brokerDirsJSON, erro
 		if err := codeError(d.ErrorCode, nil); err != nil {
 			rd.Error = &err.Class
 		}
-		var keys []partitionKey
-		logs := make(map[partitionKey]logJSON)
+		var keys []kafka.TopicPartition
+		logs := make(map[kafka.TopicPartition]logJSON)
 		for _, t := range d.Topics {
 			if len(topics) > 0 && !slices.Contains(topics, t.Topic) {
 				continue
 			}
 			for _, p := range t.Partitions {
-				k := partitionKey{t.Topic, p.Partition}
+				k := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				keys = append(keys, k)
 				logs[k] = logJSON{k.String(), p.Size, p.OffsetLag, p.IsFuture}
 			}
@@ -192,6 +193,6 @@ func javaInts(ids []int32) []int32 {
 }
 
 // javaPartitions returns keys in the order of a HashMap with TopicPartition keys.
-func javaPartitions(keys []partitionKey) []partitionKey {
-	return java.HashOrder(keys, 0, func(k partitionKey) int32 { return 31*(31+k.partition) + java.Hash(k.topic) })
+func javaPartitions(keys []kafka.TopicPartition) []kafka.TopicPartition {
+	return java.HashOrder(keys, 0, func(k kafka.TopicPartition) int32 { return 31*(31+k.Partition) + java.Hash(k.Topic) })
 }

@@ -261,4 +261,6 @@ func convertIDs[To, From ~int32](ids []From) []To {
 	return out
 }
 
-func keyOf(p kafka.TopicPartition) partitionKey { return partitionKey{p.Topic, p.Partition} }
+func keyOf(p kafka.TopicPartition) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+}

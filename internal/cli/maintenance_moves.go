@@ -208,7 +208,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 			return err
 		}
 	}
-	target, current := map[partitionKey][]int32{}, map[partitionKey][]int32{}
+	target, current := map[kafka.TopicPartition][]int32{}, map[kafka.TopicPartition][]int32{}
 	for _, move := range moves {
 		if p, _ := v.partition(move.Partition); !slices.Equal(p.Target(), move.Replicas) {
 			target[keyOf(p.ID)], current[keyOf(p.ID)] = convertIDs[int32](move.Replicas), convertIDs[int32](p.Replicas)
@@ -217,7 +217,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 	if m.rate > 0 {
 		all := movesOf(v.ongoing, target, current)
 		for k := range all {
-			m.throttled[k.topic] = true
+			m.throttled[k.Topic] = true
 		}
 		tool, live := m.reassignTool(v)
 		if m.resume != resumeMoves {
@@ -232,7 +232,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 	byTopic(sortedPartitions(target), func(topic string, partitions []int32) {
 		t := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 		for _, n := range partitions {
-			t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: n, Replicas: target[partitionKey{topic, n}]})
+			t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: n, Replicas: target[kafka.TopicPartition{Topic: topic, Partition: n}]})
 		}
 		req.Topics = append(req.Topics, t)
 	})
@@ -272,7 +272,7 @@ func (m *mover) reassignTool(v *clusterView) (_ *reassignTool, live []clusterNod
 // throttledTopics returns the topics that this run or an earlier one has throttled. A list of
 // replicas belongs to a move, whereas "*" is an operator's lasting choice.
 func (m *mover) throttledTopics(v *clusterView) []string {
-	return slices.DeleteFunc(sortedKeys(v.configs), func(topic string) bool {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.configs)), func(topic string) bool {
 		return !m.throttled[topic] && !strings.Contains(v.configs[topic][leaderReplicas]+v.configs[topic][followerReplicas], ":")
 	})
 }
@@ -306,7 +306,7 @@ func (m *mover) removeThrottle(v *clusterView) error {
 }
 
 // awaitingElection returns the wanted partitions whose preferred leader could lead, but doesn't.
-func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []partitionKey) {
+func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []kafka.TopicPartition) {
 	for _, p := range v.Partitions {
 		if len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(v.InSync(p), p.Replicas[0]) && wanted(p) {
 			keys = append(keys, keyOf(p.ID))
@@ -363,8 +363,8 @@ func electionGap(spread time.Duration, leaders int) time.Duration {
 }
 
 // byLeader groups partitions by their current leader.
-func (v *clusterView) byLeader(keys []partitionKey) (groups [][]partitionKey) {
-	led := map[kafka.BrokerID][]partitionKey{}
+func (v *clusterView) byLeader(keys []kafka.TopicPartition) (groups [][]kafka.TopicPartition) {
+	led := map[kafka.BrokerID][]kafka.TopicPartition{}
 	for _, key := range keys {
 		p := v.Partitions[v.index[key]]
 		led[p.Leader] = append(led[p.Leader], key)
@@ -376,7 +376,7 @@ func (v *clusterView) byLeader(keys []partitionKey) (groups [][]partitionKey) {
 }
 
 // elect asks for the preferred leaders. The caller finds out whether they were elected.
-func (m *maintenance) elect(keys []partitionKey) error {
+func (m *maintenance) elect(keys []kafka.TopicPartition) error {
 	for some := range slices.Chunk(keys, perRequest) {
 		req := kmsg.NewPtrElectLeadersRequest()
 		byTopic(some, func(topic string, partitions []int32) {

@@ -88,7 +88,9 @@ func TestViewMerge(t *testing.T) {
 	f(3, func(_ *brokerReport, p *partition) { p.Replicas = []int32{2} }, "disagree about the replicas of a-1")
 	f(3, func(r *brokerReport, _ *partition) { r.metadata.Brokers = nil }, "which brokers are alive")
 	f(3, func(r *brokerReport, _ *partition) { r.err = context.DeadlineExceeded }, "doesn't answer")
-	f(3, func(r *brokerReport, _ *partition) { r.sizes = map[partitionKey]int64{{"hidden", 0}: 1} }, "needs Describe")
+	f(3, func(r *brokerReport, _ *partition) {
+		r.sizes = map[kafka.TopicPartition]int64{{Topic: "hidden", Partition: 0}: 1}
+	}, "needs Describe")
 }
 
 // TestDoctor verifies that each piece of evidence leads to its finding and to no other.
@@ -115,12 +117,12 @@ func TestDoctor(t *testing.T) {
 	f(func(x *examination) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
 	f(func(x *examination) { x.reports[3].dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
 	f(func(x *examination) { x.reports[3].dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
-	offline := func(sizes map[partitionKey]int64) func(*examination) {
+	offline := func(sizes map[kafka.TopicPartition]int64) func(*examination) {
 		return func(x *examination) { x.Partitions[0].Leader, x.reports[3].sizes = kafka.NoBroker, sizes }
 	}
-	f(offline(map[partitionKey]int64{{"a", 0}: 0}), "no leader")
-	f(func(x *examination) { x.reports[3].sizes = map[partitionKey]int64{} }, "no usable copy of a-0.")
-	f(offline(map[partitionKey]int64{}), "no leader", "no usable copy of a-0. A log may be damaged")
+	f(offline(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 0}: 0}), "no leader")
+	f(func(x *examination) { x.reports[3].sizes = map[kafka.TopicPartition]int64{} }, "no usable copy of a-0.")
+	f(offline(map[kafka.TopicPartition]int64{}), "no leader", "no usable copy of a-0. A log may be damaged")
 	throttle := func(replicas string) func(*examination) {
 		return func(x *examination) {
 			x.configs, x.probes[3].rates = map[string]map[string]string{"a": {followerReplicas: replicas}}, map[string]int64{followerRate: 1000}
@@ -130,8 +132,8 @@ func TestDoctor(t *testing.T) {
 	f(throttle("1:3"), link)
 	copied := func(n int64) func(*examination) {
 		return func(x *examination) {
-			k := partitionKey{"a", 0}
-			x.probes[1].ends, x.probes[3].ends = [2]map[partitionKey]int64{{k: 100}, {k: 110}}, [2]map[partitionKey]int64{{k: 0}, {k: n}}
+			k := kafka.TopicPartition{Topic: "a", Partition: 0}
+			x.probes[1].ends, x.probes[3].ends = [2]map[kafka.TopicPartition]int64{{k: 100}, {k: 110}}, [2]map[kafka.TopicPartition]int64{{k: 0}, {k: n}}
 		}
 	}
 	f(copied(0), link, "110 offsets behind and has copied nothing")
@@ -144,7 +146,7 @@ func TestDoctorRecognizesMoves(t *testing.T) {
 	f := func(isr, adding []int32, minISR int, want string) {
 		t.Helper()
 		x := &examination{laggingView(), time.Second, map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
-		x.ongoing = map[partitionKey]reassignment{{"a", 0}: {adding: adding}}
+		x.ongoing = map[kafka.TopicPartition]reassignment{{Topic: "a", Partition: 0}: {adding: adding}}
 		for _, r := range x.reports {
 			r.metadata.Topics[0].Partitions[0].ISR = isr
 		}

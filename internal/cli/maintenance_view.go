@@ -26,10 +26,10 @@ import (
 // brokers are asked, and a view is used only if each one answers or is fenced.
 type clusterView struct {
 	safety.Cluster
-	index   map[partitionKey]int // into Partitions
+	index   map[kafka.TopicPartition]int // into Partitions
 	reports map[kafka.BrokerID]*brokerReport
 	quorum  *quorumState
-	ongoing map[partitionKey]reassignment
+	ongoing map[kafka.TopicPartition]reassignment
 	configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
 	// doubt is the reason why no decision may be based on this view, or nil.
 	doubt error
@@ -47,7 +47,7 @@ type brokerReport struct {
 	err      error
 	metadata *kmsg.MetadataResponse // nil if the broker is fenced or didn't answer
 	dirs     []kmsg.DescribeLogDirsResponseDir
-	sizes    map[partitionKey]int64
+	sizes    map[kafka.TopicPartition]int64
 }
 
 func (v *clusterView) partition(id kafka.TopicPartition) (safety.Partition, bool) {
@@ -208,7 +208,7 @@ func (m *maintenance) checkHidden(v *clusterView) error {
 	return nil
 }
 
-func (m *maintenance) readMoves(v *clusterView) (map[partitionKey]reassignment, error) {
+func (m *maintenance) readMoves(v *clusterView) (map[kafka.TopicPartition]reassignment, error) {
 	if v.quorum == nil {
 		return nil, nil
 	}
@@ -228,7 +228,7 @@ func (m *maintenance) readBroker(b *safety.Broker, r *brokerReport) error {
 	if err := codeError(dirs.ErrorCode, nil); err != nil {
 		return needs("Describe", err)
 	}
-	r.dirs, r.sizes = dirs.Dirs, map[partitionKey]int64{}
+	r.dirs, r.sizes = dirs.Dirs, map[kafka.TopicPartition]int64{}
 	var open, free int64
 	for _, d := range r.dirs {
 		if d.ErrorCode == 0 && !d.IsCordoned {
@@ -240,7 +240,7 @@ func (m *maintenance) readBroker(b *safety.Broker, r *brokerReport) error {
 		for _, t := range d.Topics {
 			for _, p := range t.Partitions {
 				if !p.IsFuture {
-					r.sizes[partitionKey{t.Topic, p.Partition}] = p.Size
+					r.sizes[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Size
 				}
 			}
 		}
@@ -260,7 +260,7 @@ func (v *clusterView) merge() {
 			live = append(live, int32(b.ID))
 		}
 	}
-	newest, mentions := map[partitionKey]*kmsg.MetadataResponseTopicPartition{}, 0
+	newest, mentions := map[kafka.TopicPartition]*kmsg.MetadataResponseTopicPartition{}, 0
 	for _, id := range live {
 		r := v.reports[kafka.BrokerID(id)]
 		if r.err != nil {
@@ -273,7 +273,7 @@ func (v *clusterView) merge() {
 		for _, t := range r.metadata.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
-				k := partitionKey{orNull(t.Topic), p.Partition}
+				k := kafka.TopicPartition{Topic: orNull(t.Topic), Partition: p.Partition}
 				other := cmp.Or(newest[k], p)
 				if move, ok := v.ongoing[k]; !slices.Equal(p.Replicas, other.Replicas) || ok && !slices.Equal(p.Replicas, move.replicas) {
 					v.doubt = fmt.Errorf("the nodes disagree about the replicas of %s", k)
@@ -287,11 +287,11 @@ func (v *clusterView) merge() {
 		}
 	}
 	v.changing = v.changing || mentions != len(newest)*len(live)
-	v.index = make(map[partitionKey]int, len(newest))
+	v.index = make(map[kafka.TopicPartition]int, len(newest))
 	ids := convertIDs[kafka.BrokerID, int32]
 	for i, k := range sortedPartitions(newest) {
 		n := newest[k]
-		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.topic, Partition: k.partition}, Leader: kafka.BrokerID(n.Leader),
+		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Leader: kafka.BrokerID(n.Leader),
 			Replicas: ids(n.Replicas), ISR: ids(n.ISR), Adding: ids(v.ongoing[k].adding), Removing: ids(v.ongoing[k].removing)}
 		p.Size = v.size(p.ID, p.Leader)
 		v.Partitions, v.index[k] = append(v.Partitions, p), i
@@ -299,8 +299,8 @@ func (v *clusterView) merge() {
 	// Metadata leaves out the topics that the user may not describe. DescribeLogDirs doesn't.
 	for id, r := range v.reports {
 		for k := range r.sizes {
-			if newest[k] == nil && r.err == nil && k.topic != kafka.ClusterMetadataTopic {
-				v.hidden = k.topic
+			if newest[k] == nil && r.err == nil && k.Topic != kafka.ClusterMetadataTopic {
+				v.hidden = k.Topic
 				v.doubt = fmt.Errorf("broker %d stores %s, but doesn't describe it; this command needs Describe and DescribeConfigs on all topics", id, k)
 			}
 		}

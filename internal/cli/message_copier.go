@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -73,8 +74,8 @@ type messageCopier struct {
 	producer               *perfClient
 
 	mu        sync.Mutex
-	admin     *admin                 // guarded by mu, as all fields below
-	positions map[partitionKey]int64 // the next offset to copy, by partition
+	admin     *admin                         // guarded by mu, as all fields below
+	positions map[kafka.TopicPartition]int64 // the next offset to copy, by partition
 	remaining int64
 	copied    int64
 	since     int64 // number of records copied since the last rebalance
@@ -84,7 +85,7 @@ func copyMessages(e *Env, n *Namespace) error {
 	m := &messageCopier{
 		e: e, id: n.Get("transactional-id"), group: n.Get("consumer-group"), input: n.Get("input-topic"), output: n.Get("output-topic"),
 		randomAborts: n.Has("enable-random-aborts"), asMember: n.Has("use-group-metadata"),
-		positions: map[partitionKey]int64{}, remaining: n.Int64("max-messages"),
+		positions: map[kafka.TopicPartition]int64{}, remaining: n.Int64("max-messages"),
 	}
 	if m.remaining == -1 {
 		m.remaining = 1<<63 - 1
@@ -104,13 +105,13 @@ func copyMessages(e *Env, n *Namespace) error {
 	e.Stoppable()
 	sub := subscription{topics: []string{m.input}, serial: true}
 	if !n.Has("group-mode") {
-		k := partitionKey{m.input, int32(n.Int64("input-partition"))}
-		left, err := m.assign([]partitionKey{k})
+		k := kafka.TopicPartition{Topic: m.input, Partition: int32(n.Int64("input-partition"))}
+		left, err := m.assign([]kafka.TopicPartition{k})
 		if err != nil {
 			return err
 		}
 		m.remaining = min(left, m.remaining)
-		sub.assigned = map[int32]int64{k.partition: m.positions[k]}
+		sub.assigned = map[int32]int64{k.Partition: m.positions[k]}
 	}
 	consumerProps := []Property{servers, {"group.id", m.group}, {"isolation.level", "read_committed"}, {"enable.auto.commit", "false"}, {"session.timeout.ms", "10000"},
 		{"max.poll.interval.ms", "180000"}, {"heartbeat.interval.ms", "3000"}, {"auto.offset.reset", "earliest"}, {"max.poll.records", n.Get("transaction-size")}}
@@ -152,7 +153,7 @@ func (m *messageCopier) reportLocked(stage string) {
 
 // assign sets the positions of partitions to the committed offsets or to the log start offsets if
 // there are none. It returns the number of records that remain to be copied.
-func (m *messageCopier) assign(keys []partitionKey) (int64, error) {
+func (m *messageCopier) assign(keys []kafka.TopicPartition) (int64, error) {
 	if len(keys) == 0 {
 		return 0, nil
 	}
@@ -171,12 +172,12 @@ func (m *messageCopier) assign(keys []partitionKey) (int64, error) {
 	return left, nil
 }
 
-func (m *messageCopier) resetLocked(keys []partitionKey) error {
+func (m *messageCopier) resetLocked(keys []kafka.TopicPartition) error {
 	committed, err := m.admin.groupOffsets(m.group, true)
 	if err != nil {
 		return err
 	}
-	var none []partitionKey
+	var none []kafka.TopicPartition
 	for _, k := range keys {
 		if c, ok := committed[k]; ok {
 			m.positions[k] = c.offset
@@ -198,9 +199,9 @@ func (m *messageCopier) resetLocked(keys []partitionKey) error {
 
 // assigned is called after a rebalance, before the consumer reads the new partitions.
 func (m *messageCopier) assigned(partitions map[string][]int32) {
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for _, f := range partitionFields(partitions) {
-		keys = append(keys, partitionKey{f.Topic, f.Partition})
+		keys = append(keys, kafka.TopicPartition{Topic: f.Topic, Partition: f.Partition})
 	}
 	left, err := m.assign(keys)
 	m.mu.Lock()
@@ -216,7 +217,7 @@ func (m *messageCopier) revoked(partitions map[string][]int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, f := range partitionFields(partitions) {
-		delete(m.positions, partitionKey{f.Topic, f.Partition})
+		delete(m.positions, kafka.TopicPartition{Topic: f.Topic, Partition: f.Partition})
 	}
 }
 
@@ -254,9 +255,9 @@ func (m *messageCopier) transact(records []*kgo.Record) error {
 	if err := client.BeginTransaction(); err != nil {
 		return m.fatal(err)
 	}
-	next := map[partitionKey]int64{}
+	next := map[kafka.TopicPartition]int64{}
 	for _, r := range records {
-		next[partitionKey{r.Topic, r.Partition}] = r.Offset + 1
+		next[kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r.Offset + 1
 	}
 	err := m.send(ctx, records)
 	if err == nil {
@@ -309,7 +310,7 @@ func (m *messageCopier) send(ctx context.Context, records []*kgo.Record) error {
 }
 
 // sendOffsets adds the positions of all partitions to the transaction.
-func (m *messageCopier) sendOffsets(ctx context.Context, next map[partitionKey]int64) error {
+func (m *messageCopier) sendOffsets(ctx context.Context, next map[kafka.TopicPartition]int64) error {
 	producer, epoch, err := m.producer.client.ProducerID(ctx)
 	if err != nil {
 		return err
@@ -330,7 +331,7 @@ func (m *messageCopier) sendOffsets(ctx context.Context, next map[partitionKey]i
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group, req.MemberID, req.Generation = m.id, producer, epoch, m.group, member, generation
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for k := range m.positions {
 		keys = append(keys, k)
 	}
@@ -339,7 +340,7 @@ func (m *messageCopier) sendOffsets(ctx context.Context, next map[partitionKey]i
 		t.Topic = topic
 		for _, id := range partitions {
 			p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-			p.Partition, p.Offset, p.Metadata = id, m.positions[partitionKey{topic, id}], kmsg.StringPtr("")
+			p.Partition, p.Offset, p.Metadata = id, m.positions[kafka.TopicPartition{Topic: topic, Partition: id}], kmsg.StringPtr("")
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)
@@ -362,7 +363,7 @@ func (m *messageCopier) sendOffsets(ctx context.Context, next map[partitionKey]i
 func (m *messageCopier) rewind() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for k := range m.positions {
 		keys = append(keys, k)
 	}
@@ -371,10 +372,10 @@ func (m *messageCopier) rewind() error {
 	}
 	to := map[string]map[int32]kgo.EpochOffset{}
 	for k, offset := range m.positions {
-		if to[k.topic] == nil {
-			to[k.topic] = map[int32]kgo.EpochOffset{}
+		if to[k.Topic] == nil {
+			to[k.Topic] = map[int32]kgo.EpochOffset{}
 		}
-		to[k.topic][k.partition] = kgo.EpochOffset{Epoch: -1, Offset: offset}
+		to[k.Topic][k.Partition] = kgo.EpochOffset{Epoch: -1, Offset: offset}
 	}
 	m.consumer.client.SetOffsets(to)
 	return nil

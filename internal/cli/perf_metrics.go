@@ -2,8 +2,10 @@ package cli
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -254,7 +256,7 @@ func (g metricGroup) print(e *Env) {
 		width = max(width, len(name))
 	}
 	e.Printf("\n%-*s   %s\n", width, "Metric Name", "Value")
-	for _, name := range sortedKeys(g.table) {
+	for _, name := range slices.Sorted(maps.Keys(g.table)) {
 		e.Printf("%-*s : %.3f\n", width, name, g.table[name])
 	}
 }

@@ -402,12 +402,7 @@ func (t *producerPerf) throttle(start time.Time, n int64) {
 	if ahead < 2*time.Millisecond {
 		return
 	}
-	timer := time.NewTimer(ahead)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-t.e.Context.Done():
-	}
+	_ = sleep(t.e.Context, ahead)
 }
 
 // perfStats collects latencies. If there are many records, it samples every n-th latency so that

@@ -19,7 +19,7 @@ import (
 type planRow struct {
 	line  int
 	group string
-	partitionKey
+	kafka.TopicPartition
 	offset int64
 }
 
@@ -48,7 +48,7 @@ var splitThousands = regexp.MustCompile(`^\d+,\d{1,3},\d{3}$`)
 func parseOffsetRows(path, text string, groups []string) (rows []planRow, err error) {
 	type place struct {
 		group string
-		partitionKey
+		kafka.TopicPartition
 	}
 	var columns offsetColumns
 	var title error // about a line that is only allowed above a header
@@ -72,7 +72,7 @@ func parseOffsetRows(path, text string, groups []string) (rows []planRow, err er
 		if err == nil {
 			row, err = columns.parse(fields, i+1, groups)
 		}
-		switch old, twice := seen[place{row.group, row.partitionKey}]; {
+		switch old, twice := seen[place{row.group, row.TopicPartition}]; {
 		case err != nil && !separated && columns.count == 0:
 			if title == nil {
 				title = lineError(path, i+1, err)
@@ -82,9 +82,9 @@ func parseOffsetRows(path, text string, groups []string) (rows []planRow, err er
 		case err != nil:
 			return nil, lineError(path, i+1, err)
 		case twice && old.offset != row.offset:
-			return nil, lineError(path, i+1, fmt.Errorf("%v gets offset %d here, but %d in line %d; remove one of them", row.partitionKey, row.offset, old.offset, old.line))
+			return nil, lineError(path, i+1, fmt.Errorf("%v gets offset %d here, but %d in line %d; remove one of them", row.TopicPartition, row.offset, old.offset, old.line))
 		case !twice:
-			seen[place{row.group, row.partitionKey}], rows = row, append(rows, row)
+			seen[place{row.group, row.TopicPartition}], rows = row, append(rows, row)
 		}
 	}
 	return rows, title
@@ -205,7 +205,7 @@ func (c *offsetColumns) parse(fields []string, line int, groups []string) (row p
 	case n > at.count || n <= max(at.group, at.topic, at.partition, at.offset):
 		return row, fmt.Errorf("expected %d fields as in line %d, but found %q", at.count, at.line, fields)
 	}
-	row.line, row.topic = line, strings.TrimFunc(fields[at.topic], invisible)
+	row.line, row.Topic = line, strings.TrimFunc(fields[at.topic], invisible)
 	switch {
 	case at.group >= 0:
 		if row.group = fields[at.group]; row.group == "" {
@@ -219,14 +219,14 @@ func (c *offsetColumns) parse(fields []string, line int, groups []string) (row p
 	default:
 		return row, errors.New("the line names no group; write group,topic,partition,offset, or give exactly one --group")
 	}
-	if kafka.CheckTopicName(row.topic) != "" {
-		return row, fmt.Errorf("%q is not the name of a topic", row.topic)
+	if kafka.CheckTopicName(row.Topic) != "" {
+		return row, fmt.Errorf("%q is not the name of a topic", row.Topic)
 	}
 	partition, err := wholeNumber("partition", fields[at.partition], 32)
 	if err != nil {
 		return row, err
 	}
-	row.partition = int32(partition)
+	row.Partition = int32(partition)
 	if row.offset, err = wholeNumber("offset", fields[at.offset], 64); err == nil {
 		*c = at
 	}

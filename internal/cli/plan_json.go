@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -196,7 +197,7 @@ func (o jsonObject) get(name string) (jsonValue, error) {
 	v, ok := o[name]
 	if !ok {
 		var fields []string
-		for _, k := range sortedKeys(o) {
+		for _, k := range slices.Sorted(maps.Keys(o)) {
 			fields = append(fields, fmt.Sprintf("%q: %s", k, o[k]))
 		}
 		return nil, mapping("No such field exists: `"+name+"` in %s", []byte("{"+strings.Join(fields, ",")+"}"))

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 func TestOffsetRows(t *testing.T) {
@@ -12,7 +14,7 @@ func TestOffsetRows(t *testing.T) {
 		rows, err := parseOffsetRows("f", text, []string{"g"})
 		var got string
 		for _, r := range rows {
-			got += fmt.Sprintf("%s %v=%d;", r.group, r.partitionKey, r.offset)
+			got += fmt.Sprintf("%s %v=%d;", r.group, r.TopicPartition, r.offset)
 		}
 		if err != nil {
 			got = err.Error()
@@ -77,7 +79,7 @@ func TestDoubtfulJSON(t *testing.T) {
 
 func TestLogDirWithSlash(t *testing.T) {
 	plan, err := parsePlan([]byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1],"log_dirs":["/d//"]}]}`))
-	if err != nil || plan.dirs[replicaKey{partitionKey{"t", 0}, 1}] != "/d" {
+	if err != nil || plan.dirs[replicaKey{kafka.TopicPartition{Topic: "t", Partition: 0}, 1}] != "/d" {
 		t.Errorf("%+v, %v", plan, err)
 	}
 }

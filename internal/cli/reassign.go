@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -57,12 +58,12 @@ func runReassignPartitions(e *Env) int {
 		parsed = true
 		return t.run()
 	}, func(err error) {
-		var short terseError
+		var short terse
 		switch {
 		case !parsed:
 			e.Errorf("Exception in thread \"main\" %s", javaLine(err))
 		case errors.As(err, &short):
-			e.Println(short.text)
+			e.Println(short)
 		default:
 			e.Printf("Error: %s\n%s\n\n", err, javaLine(err))
 		}
@@ -260,19 +261,19 @@ func (t *reassignTool) propose() error {
 	}
 	partitions, factors := map[string]int{}, map[string]int{}
 	for k, replicas := range current {
-		partitions[k.topic]++
-		if k.partition == 0 {
-			factors[k.topic] = len(replicas)
+		partitions[k.Topic]++
+		if k.Partition == 0 {
+			factors[k.Topic] = len(replicas)
 		}
 	}
-	proposed := map[partitionKey][]int32{}
-	for _, topic := range sortedKeys(partitions) {
+	proposed := map[kafka.TopicPartition][]int32{}
+	for _, topic := range slices.Sorted(maps.Keys(partitions)) {
 		placed, err := controller.Place(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), sites, partitions[topic], factors[topic])
 		if err != nil {
 			return codeError(kerr.Code(err), kerr.Message(err))
 		}
 		for i, replicas := range placed {
-			k := partitionKey{topic, int32(i)}
+			k := kafka.TopicPartition{Topic: topic, Partition: int32(i)}
 			for _, id := range replicas {
 				proposed[k] = append(proposed[k], int32(id))
 			}
@@ -316,7 +317,7 @@ func (t *reassignTool) start(text []byte) error {
 		return err
 	}
 	if len(ongoing) > 0 && !t.p.Has(t.additional) {
-		return terseError{existingReassignment}
+		return terse(existingReassignment)
 	}
 	nodes, err := t.admin.clusterNodes()
 	if err != nil {
@@ -368,17 +369,17 @@ func (t *reassignTool) start(text []byte) error {
 	if len(target) == 1 {
 		plural = ""
 	}
-	t.e.Printf("Successfully started partition reassignment%s for %s\n", plural, joinKeys(sortedPartitions(target)))
+	t.e.Printf("Successfully started partition reassignment%s for %s\n", plural, joinStrings(sortedPartitions(target), ","))
 	t.e.Flush()
 	return t.moveDirs(p.dirs, time.Duration(wait)*time.Millisecond)
 }
 
 // throttleMoves limits the rate of all moves. It lists the moving replicas in their topics' configs
 // and sets the rate on each broker that is involved.
-func (t *reassignTool) throttleMoves(nodes []clusterNode, moves map[partitionKey]partitionMove, rate int64) error {
+func (t *reassignTool) throttleMoves(nodes []clusterNode, moves map[kafka.TopicPartition]partitionMove, rate int64) error {
 	leaders, followers := throttledReplicas(moves)
 	var changes []configChange
-	for _, topic := range sortedKeys(leaders) {
+	for _, topic := range slices.Sorted(maps.Keys(leaders)) {
 		changes = append(changes, configChange{kmsg.ConfigResourceTypeTopic, topic, []Property{{leaderReplicas, leaders[topic]}, {followerReplicas, followers[topic]}}, nil})
 	}
 	if err := t.admin.alterConfigs(changes); err != nil {
@@ -424,19 +425,19 @@ func (t *reassignTool) alterBrokers(nodes []clusterNode, ids []int32, otherwise 
 
 // alterReplicas starts moves to new replicas. Where the new replicas are nil, it cancels the
 // partition's move.
-func (t *reassignTool) alterReplicas(failed string, target map[partitionKey][]int32) error {
+func (t *reassignTool) alterReplicas(failed string, target map[kafka.TopicPartition][]int32) error {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.TimeoutMillis = int32(min(t.admin.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = t.admin.requestTimeoutMillis()
 	req.AllowReplicationFactorChange = !t.p.Has(t.disallowFactorChange)
 	for _, k := range sortedPartitions(target) {
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != k.topic {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != k.Topic {
 			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
-			rt.Topic = k.topic
+			rt.Topic = k.Topic
 			req.Topics = append(req.Topics, rt)
 		}
 		rt := &req.Topics[len(req.Topics)-1]
 		rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-		rp.Partition, rp.Replicas = k.partition, target[k]
+		rp.Partition, rp.Replicas = k.Partition, target[k]
 		rt.Partitions = append(rt.Partitions, rp)
 	}
 	r, err := t.admin.controller("alterPartitionReassignments", req)
@@ -454,7 +455,7 @@ func (t *reassignTool) alterReplicas(failed string, target map[partitionKey][]in
 			}
 			if err != nil {
 				faults++
-				text += fmt.Sprintf("\n%s: %s", partitionKey{topic.Topic, p.Partition}, err.Text)
+				text += fmt.Sprintf("\n%s: %s", kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, err.Text)
 			}
 		}
 	}
@@ -464,7 +465,7 @@ func (t *reassignTool) alterReplicas(failed string, target map[partitionKey][]in
 		}
 		return nil
 	}
-	return terseError{text}
+	return terse(text)
 }
 
 // verifyMoves implements --verify.
@@ -480,7 +481,7 @@ func (t *reassignTool) verifyMoves(p *plan) error {
 			t.e.Printf("Reassignment of partition %s is still in progress.\n", k)
 			continue
 		}
-		current, err := t.admin.replicasOf([]string{k.topic})
+		current, err := t.admin.replicasOf([]string{k.Topic})
 		if err != nil && javaCode(cause(err)) != kerr.UnknownTopicOrPartition.Code {
 			return err
 		}
@@ -511,7 +512,7 @@ func (t *reassignTool) cancelMoves(p *plan) error {
 	if err != nil {
 		return err
 	}
-	cancel := map[partitionKey][]int32{}
+	cancel := map[kafka.TopicPartition][]int32{}
 	for k, m := range ongoing {
 		if len(m.adding)+len(m.removing) > 0 {
 			cancel[k] = nil
@@ -527,7 +528,7 @@ func (t *reassignTool) cancelMoves(p *plan) error {
 		if err := t.alterReplicas(fmt.Sprintf("Error cancelling partition reassignment%s for:", plural), cancel); err != nil {
 			return err
 		}
-		t.e.Printf("Successfully cancelled partition reassignment%s for: %s\n", plural, joinKeys(sortedPartitions(cancel)))
+		t.e.Printf("Successfully cancelled partition reassignment%s for: %s\n", plural, joinStrings(sortedPartitions(cancel), ","))
 	}
 	nodes, err := t.admin.clusterNodes()
 	if err != nil {

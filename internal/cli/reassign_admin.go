@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -70,9 +71,9 @@ func (a *admin) ifAlive(nodes []clusterNode, id int32, call string, req kmsg.Req
 
 // reassignments returns the ongoing moves of a plan's partitions, or all ongoing moves if of is
 // nil. If the plan is empty, so is the result.
-func (a *admin) reassignments(of *plan) (map[partitionKey]reassignment, error) {
+func (a *admin) reassignments(of *plan) (map[kafka.TopicPartition]reassignment, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
-	req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = a.requestTimeoutMillis()
 	if of != nil {
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
 		byTopic(of.partitions, func(topic string, partitions []int32) {
@@ -87,17 +88,17 @@ func (a *admin) reassignments(of *plan) (map[partitionKey]reassignment, error) {
 	if err := codeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, executionError(err)
 	}
-	out := map[partitionKey]reassignment{}
+	out := map[kafka.TopicPartition]reassignment{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			out[partitionKey{t.Topic, p.Partition}] = reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
+			out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
 		}
 	}
 	return out, nil
 }
 
 // replicasOf returns the replicas of all partitions of the given topics.
-func (a *admin) replicasOf(topics []string) (map[partitionKey][]int32, error) {
+func (a *admin) replicasOf(topics []string) (map[kafka.TopicPartition][]int32, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation, req.Topics = false, []kmsg.MetadataRequestTopic{}
 	for _, name := range topics {
@@ -109,7 +110,7 @@ func (a *admin) replicasOf(topics []string) (map[partitionKey][]int32, error) {
 	if err != nil {
 		return nil, executionError(err)
 	}
-	out := map[partitionKey][]int32{}
+	out := map[kafka.TopicPartition][]int32{}
 	for _, t := range r.(*kmsg.MetadataResponse).Topics {
 		if t.Topic == nil {
 			continue
@@ -122,27 +123,27 @@ func (a *admin) replicasOf(topics []string) (map[partitionKey][]int32, error) {
 			return nil, executionError(err)
 		}
 		for _, p := range t.Partitions {
-			out[partitionKey{*t.Topic, p.Partition}] = p.Replicas
+			out[kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] = p.Replicas
 		}
 	}
 	return out, nil
 }
 
 // currentReplicas returns the replicas of the plan's partitions.
-func (t *reassignTool) currentReplicas(p *plan) (map[partitionKey][]int32, error) {
+func (t *reassignTool) currentReplicas(p *plan) (map[kafka.TopicPartition][]int32, error) {
 	all, err := t.admin.replicasOf(p.topics())
 	if err != nil {
 		return nil, err
 	}
-	out := map[partitionKey][]int32{}
-	var missing []partitionKey
+	out := map[kafka.TopicPartition][]int32{}
+	var missing []kafka.TopicPartition
 	for _, k := range p.partitions {
 		if out[k] = all[k]; all[k] == nil {
 			missing = append(missing, k)
 		}
 	}
 	if len(missing) > 0 {
-		return nil, executionError(codeError(kerr.UnknownTopicOrPartition.Code, new("Unable to find partition: "+joinKeys(missing))))
+		return nil, executionError(codeError(kerr.UnknownTopicOrPartition.Code, new("Unable to find partition: "+joinStrings(missing, ","))))
 	}
 	return out, nil
 }
@@ -200,13 +201,13 @@ type replicaDir struct{ current, future string }
 // replicaDirs returns the log directories of replicas. The result only contains replicas on live
 // brokers.
 func (a *admin) replicaDirs(nodes []clusterNode, of []replicaKey) (map[replicaKey]replicaDir, error) {
-	byBroker := map[int32][]partitionKey{}
+	byBroker := map[int32][]kafka.TopicPartition{}
 	var brokers []int32
 	for _, k := range of {
 		if byBroker[k.broker] == nil {
 			brokers = append(brokers, k.broker)
 		}
-		byBroker[k.broker] = append(byBroker[k.broker], k.partitionKey)
+		byBroker[k.broker] = append(byBroker[k.broker], k.TopicPartition)
 	}
 	out := map[replicaKey]replicaDir{}
 	for _, id := range brokers {
@@ -230,7 +231,7 @@ func (a *admin) replicaDirs(nodes []clusterNode, of []replicaKey) (map[replicaKe
 			}
 			for _, topic := range d.Topics {
 				for _, p := range topic.Partitions {
-					k := replicaKey{partitionKey{topic.Topic, p.Partition}, id}
+					k := replicaKey{kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, id}
 					at := out[k]
 					if p.IsFuture {
 						at.future = d.Dir
@@ -246,7 +247,7 @@ func (a *admin) replicaDirs(nodes []clusterNode, of []replicaKey) (map[replicaKe
 }
 
 // currentDirs returns the log directories of all replicas on live brokers.
-func (t *reassignTool) currentDirs(nodes []clusterNode, replicas map[partitionKey][]int32) (map[replicaKey]string, error) {
+func (t *reassignTool) currentDirs(nodes []clusterNode, replicas map[kafka.TopicPartition][]int32) (map[replicaKey]string, error) {
 	var keys []replicaKey
 	for _, k := range sortedPartitions(replicas) {
 		for _, id := range replicas[k] {
@@ -281,20 +282,20 @@ func (t *reassignTool) verifyDirs(nodes []clusterNode, target map[replicaKey]str
 		switch to := target[k]; {
 		case !alive:
 			moving = true
-			t.e.Printf("Partition %s cannot be found in any live log directory on broker %d.\n", k.partitionKey, k.broker)
+			t.e.Printf("Partition %s cannot be found in any live log directory on broker %d.\n", k.TopicPartition, k.broker)
 		case d.current == "":
 			moving = true
-			t.e.Printf("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.\n", k.partitionKey, k.broker)
+			t.e.Printf("Partition %s is not found in any live log dir on broker %d. There is likely an offline log directory on the broker.\n", k.TopicPartition, k.broker)
 		case d.future == to:
 			moving = true
 			t.e.Printf("Reassignment of replica %s is still in progress.\n", k)
 		case d.future != "":
 			moving = true
-			t.e.Printf("Partition %s on broker %d is being moved to log dir %s instead of %s.\n", k.partitionKey, k.broker, d.future, to)
+			t.e.Printf("Partition %s on broker %d is being moved to log dir %s instead of %s.\n", k.TopicPartition, k.broker, d.future, to)
 		case d.current == to:
 			t.e.Printf("Reassignment of replica %s completed successfully.\n", k)
 		default:
-			t.e.Printf("Partition %s on broker %d is not being moved from log dir %s to %s.\n", k.partitionKey, k.broker, d.current, to)
+			t.e.Printf("Partition %s on broker %d is not being moved from log dir %s to %s.\n", k.TopicPartition, k.broker, d.current, to)
 		}
 	}
 	return moving, nil
@@ -312,7 +313,7 @@ func (t *reassignTool) moveDirs(target map[replicaKey]string, wait time.Duration
 		var again []replicaKey
 		for _, k := range pending {
 			req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-			req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: target[k], Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: k.topic, Partitions: []int32{k.partition}}}}}
+			req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{Dir: target[k], Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: k.Topic, Partitions: []int32{k.Partition}}}}}
 			r, err := t.admin.broker("alterReplicaLogDirs", k.broker, min(t.admin.timeout, max(wait, answerTimeout)), req)
 			if err == nil {
 				for _, topic := range r.(*kmsg.AlterReplicaLogDirsResponse).Topics {
@@ -330,7 +331,7 @@ func (t *reassignTool) moveDirs(target map[replicaKey]string, wait time.Duration
 			if err != nil {
 				return &JavaError{Class: "org.apache.kafka.tools.AdminCommandFailedException", Text: "Failed to alter dir for " + k.String(), Inner: executionError(err)}
 			}
-			t.e.Printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", target[k], k.topic, k.partition, k.broker)
+			t.e.Printf("Successfully started moving log directory to %s for replica %s-%d with broker %d \n", target[k], k.Topic, k.Partition, k.broker)
 		}
 		if pending = again; len(pending) == 0 {
 			return nil
@@ -340,7 +341,7 @@ func (t *reassignTool) moveDirs(target map[replicaKey]string, wait time.Duration
 			if len(pending) == 1 {
 				plural = ""
 			}
-			return terseError{fmt.Sprintf("Timed out before log directory move%s could be started for: %s", plural, joinKeys(pending))}
+			return tersef("Timed out before log directory move%s could be started for: %s", plural, joinStrings(pending, ","))
 		}
 		pause := time.NewTimer(dirsBackoff)
 		select {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // anyLogDir in a plan lets the broker choose the log directory.
@@ -17,27 +19,25 @@ const anyLogDir = "any"
 
 // replicaKey identifies one replica of a partition.
 type replicaKey struct {
-	partitionKey
+	kafka.TopicPartition
 	broker int32
 }
 
-func (k replicaKey) String() string { return fmt.Sprintf("%s-%d", k.partitionKey, k.broker) }
+func (k replicaKey) String() string { return fmt.Sprintf("%s-%d", k.TopicPartition, k.broker) }
 
 // sortedReplicas returns the keys of m, sorted by broker, topic and partition.
 func sortedReplicas[T any](m map[replicaKey]T) []replicaKey {
 	return slices.SortedFunc(maps.Keys(m), func(a, b replicaKey) int {
-		return cmp.Or(cmp.Compare(a.broker, b.broker), cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
+		return cmp.Or(cmp.Compare(a.broker, b.broker), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 }
 
 // sortedPartitions returns the keys of m, sorted by topic and partition.
-func sortedPartitions[T any](m map[partitionKey]T) []partitionKey {
+func sortedPartitions[T any](m map[kafka.TopicPartition]T) []kafka.TopicPartition {
 	keys := slices.Collect(maps.Keys(m))
 	sortKeys(keys)
 	return keys
 }
-
-func joinKeys[T fmt.Stringer](keys []T) string { return joinStrings(keys, ",") }
 
 func joinStrings[T fmt.Stringer](list []T, sep string) string {
 	var out []string
@@ -49,14 +49,14 @@ func joinStrings[T fmt.Stringer](list []T, sep string) string {
 
 // plan is the parsed --reassignment-json-file.
 type plan struct {
-	partitions []partitionKey // in the order of the file, which may contain duplicates
-	replicas   [][]int32      // parallel to partitions
+	partitions []kafka.TopicPartition // in the order of the file, which may contain duplicates
+	replicas   [][]int32              // parallel to partitions
 	dirs       map[replicaKey]string
 }
 
 // target returns the target replicas of each partition.
-func (p *plan) target() map[partitionKey][]int32 {
-	out := make(map[partitionKey][]int32, len(p.partitions))
+func (p *plan) target() map[kafka.TopicPartition][]int32 {
+	out := make(map[kafka.TopicPartition][]int32, len(p.partitions))
 	for i, k := range p.partitions {
 		out[k] = p.replicas[i]
 	}
@@ -67,8 +67,8 @@ func (p *plan) target() map[partitionKey][]int32 {
 func (p *plan) topics() (names []string) {
 	seen := map[string]bool{}
 	for _, k := range p.partitions {
-		if !seen[k.topic] {
-			seen[k.topic], names = true, append(names, k.topic)
+		if !seen[k.Topic] {
+			seen[k.Topic], names = true, append(names, k.Topic)
 		}
 	}
 	return names
@@ -158,15 +158,15 @@ func parsePlan(text []byte) (*plan, error) {
 		if err != nil {
 			return nil, err
 		}
-		var k partitionKey
-		if k.topic, err = o.text("topic"); err != nil {
+		var k kafka.TopicPartition
+		if k.Topic, err = o.text("topic"); err != nil {
 			return nil, err
 		}
 		n, err := o.number("partition", "Integer", 32)
 		if err != nil {
 			return nil, err
 		}
-		k.partition = int32(n)
+		k.Partition = int32(n)
 		v, err := o.get("replicas")
 		if err != nil {
 			return nil, err
@@ -214,7 +214,7 @@ func (p *plan) check() error {
 		}
 	}
 	if twice := duplicates(p.partitions); len(twice) > 0 {
-		return adminFailed("Partition reassignment contains duplicate topic partitions: %s", joinKeys(twice))
+		return adminFailed("Partition reassignment contains duplicate topic partitions: %s", joinStrings(twice, ","))
 	}
 	var faults []string
 	for i, k := range p.partitions {
@@ -303,10 +303,10 @@ type planPartitionJSON struct {
 }
 
 // planText formats replicas and their log directories as JSON that parsePlan can read.
-func planText(replicas map[partitionKey][]int32, dirs map[replicaKey]string) (string, error) {
+func planText(replicas map[kafka.TopicPartition][]int32, dirs map[replicaKey]string) (string, error) {
 	out := planJSON{Version: 1, Partitions: []planPartitionJSON{}}
 	for _, k := range sortedPartitions(replicas) {
-		p := planPartitionJSON{k.topic, k.partition, replicas[k], []string{}}
+		p := planPartitionJSON{k.Topic, k.Partition, replicas[k], []string{}}
 		for _, id := range replicas[k] {
 			p.LogDirs = append(p.LogDirs, cmp.Or(dirs[replicaKey{k, id}], anyLogDir))
 		}
@@ -326,11 +326,11 @@ type partitionMove struct{ sources, destinations []int32 }
 
 // movesOf returns all moves that will be in progress: the ongoing ones and those of target. current
 // contains the current replicas of target's partitions.
-func movesOf(ongoing map[partitionKey]reassignment, target, current map[partitionKey][]int32) map[partitionKey]partitionMove {
+func movesOf(ongoing map[kafka.TopicPartition]reassignment, target, current map[kafka.TopicPartition][]int32) map[kafka.TopicPartition]partitionMove {
 	without := func(list, remove []int32) []int32 {
 		return slices.DeleteFunc(slices.Clone(list), func(id int32) bool { return slices.Contains(remove, id) })
 	}
-	out := map[partitionKey]partitionMove{}
+	out := map[kafka.TopicPartition]partitionMove{}
 	for k, r := range ongoing {
 		out[k] = partitionMove{without(r.replicas, r.adding), r.adding}
 	}
@@ -346,18 +346,18 @@ func movesOf(ongoing map[partitionKey]reassignment, target, current map[partitio
 
 // throttledReplicas returns the values of leader.replication.throttled.replicas and
 // follower.replication.throttled.replicas for each topic with a moving partition.
-func throttledReplicas(moves map[partitionKey]partitionMove) (leaders, followers map[string]string) {
+func throttledReplicas(moves map[kafka.TopicPartition]partitionMove) (leaders, followers map[string]string) {
 	leaders, followers = map[string]string{}, map[string]string{}
 	parts := map[string]*[2][]string{}
 	for k, m := range moves {
-		p := parts[k.topic]
+		p := parts[k.Topic]
 		if p == nil {
 			p = new([2][]string)
-			parts[k.topic] = p
+			parts[k.Topic] = p
 		}
 		for i, ids := range [][]int32{m.sources, m.destinations} {
 			for _, id := range ids {
-				p[i] = append(p[i], fmt.Sprintf("%d:%d", k.partition, id))
+				p[i] = append(p[i], fmt.Sprintf("%d:%d", k.Partition, id))
 			}
 		}
 	}

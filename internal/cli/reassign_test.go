@@ -135,10 +135,10 @@ func writePlan(t *testing.T, plan string) string {
 // TestThrottledReplicas verifies which replicas are throttled for a new move, for an ongoing one,
 // and for one whose target changes.
 func TestThrottledReplicas(t *testing.T) {
-	a, b, c := partitionKey{"t", 0}, partitionKey{"t", 10}, partitionKey{"u", 1}
-	ongoing := map[partitionKey]reassignment{b: {replicas: []int32{1, 2, 3}, adding: []int32{3}, removing: []int32{1}}, c: {replicas: []int32{2, 4}, adding: []int32{4}}}
-	target := map[partitionKey][]int32{a: {2, 3}, b: {2, 5}}
-	leaders, followers := throttledReplicas(movesOf(ongoing, target, map[partitionKey][]int32{a: {1, 2}, b: {1, 2, 3}}))
+	a, b, c := kafka.TopicPartition{Topic: "t", Partition: 0}, kafka.TopicPartition{Topic: "t", Partition: 10}, kafka.TopicPartition{Topic: "u", Partition: 1}
+	ongoing := map[kafka.TopicPartition]reassignment{b: {replicas: []int32{1, 2, 3}, adding: []int32{3}, removing: []int32{1}}, c: {replicas: []int32{2, 4}, adding: []int32{4}}}
+	target := map[kafka.TopicPartition][]int32{a: {2, 3}, b: {2, 5}}
+	leaders, followers := throttledReplicas(movesOf(ongoing, target, map[kafka.TopicPartition][]int32{a: {1, 2}, b: {1, 2, 3}}))
 	if leaders["t"] != "0:1,0:2,10:1,10:2" || followers["t"] != "0:3,10:5" || leaders["u"] != "1:2" || followers["u"] != "1:4" {
 		t.Errorf("leaders %v, followers %v", leaders, followers)
 	}
@@ -146,8 +146,8 @@ func TestThrottledReplicas(t *testing.T) {
 
 // TestPlanText verifies that a printed plan can be parsed again.
 func TestPlanText(t *testing.T) {
-	a, b := partitionKey{"t", 2}, partitionKey{"t", 10}
-	text, err := planText(map[partitionKey][]int32{b: {3}, a: {1, 2}}, map[replicaKey]string{{a, 2}: "/d<1>"})
+	a, b := kafka.TopicPartition{Topic: "t", Partition: 2}, kafka.TopicPartition{Topic: "t", Partition: 10}
+	text, err := planText(map[kafka.TopicPartition][]int32{b: {3}, a: {1, 2}}, map[replicaKey]string{{a, 2}: "/d<1>"})
 	if err != nil {
 		t.Fatal(err)
 	}

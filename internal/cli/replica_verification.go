@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -33,7 +34,7 @@ type replicaVerifier struct {
 }
 
 type verifiedPartition struct {
-	partitionKey
+	kafka.TopicPartition
 	topicID  [16]byte
 	replicas []int32                            // ascending
 	fetched  []kmsg.FetchResponseTopicPartition // in this round, parallel to replicas
@@ -113,7 +114,7 @@ func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
 			continue
 		}
 		for _, p := range t.Partitions {
-			k := partitionKey{*t.Topic, p.Partition}
+			k := kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}
 			for _, id := range p.Replicas {
 				if v.brokers[id] == nil {
 					return tersef("Broker %d has a replica of %s, but is down. Start it, or leave the topic out with --topics-include.", id, k)
@@ -122,7 +123,7 @@ func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
 			if p.Leader < 0 {
 				return tersef("%s has no leader; highwater doctor says why. Bring it back, or leave the topic out with --topics-include.", k)
 			}
-			v.partitions = append(v.partitions, &verifiedPartition{partitionKey: k, topicID: t.TopicID, replicas: slices.Sorted(slices.Values(p.Replicas))})
+			v.partitions = append(v.partitions, &verifiedPartition{TopicPartition: k, topicID: t.TopicID, replicas: slices.Sorted(slices.Values(p.Replicas))})
 		}
 	}
 	if len(v.partitions) == 0 {
@@ -137,14 +138,14 @@ func (v *replicaVerifier) seek(partitions []*verifiedPartition, timestamp int64)
 	if len(partitions) == 0 {
 		return nil
 	}
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for _, p := range partitions {
-		keys = append(keys, p.partitionKey)
+		keys = append(keys, p.TopicPartition)
 	}
 	var older []*verifiedPartition
 	offsets := listOffsets(v.admin, keys, timestamp)
 	for _, p := range partitions {
-		r := offsets[p.partitionKey]
+		r := offsets[p.TopicPartition]
 		if r.err != nil {
 			return r.err
 		}
@@ -182,9 +183,9 @@ func (v *replicaVerifier) run(interval time.Duration) error {
 				pause = 0
 			}
 			for i, f := range p.fetched {
-				k := replicaKey{p.partitionKey, p.replicas[i]}
+				k := replicaKey{p.TopicPartition, p.replicas[i]}
 				if f.ErrorCode != 0 && f.ErrorCode != warned[k] && f.ErrorCode != kerr.OffsetNotAvailable.Code {
-					v.admin.log.Line("WARN", verifierLogger, fmt.Sprintf("Replica %d of %s can't be read at offset %d: %v", k.broker, p.partitionKey, p.next, codeError(f.ErrorCode, nil)))
+					v.admin.log.Line("WARN", verifierLogger, fmt.Sprintf("Replica %d of %s can't be read at offset %d: %v", k.broker, p.TopicPartition, p.next, codeError(f.ErrorCode, nil)))
 				}
 				warned[k], p.end = f.ErrorCode, max(p.end, p.next, f.HighWatermark)
 			}
@@ -194,7 +195,7 @@ func (v *replicaVerifier) run(interval time.Duration) error {
 		}
 		if time.Since(reported) > interval {
 			p := slices.MaxFunc(v.partitions, func(p, q *verifiedPartition) int { return cmp.Compare(p.end-p.next, q.end-q.next) })
-			v.print("max lag is %d for partition %s at offset %d among %d partitions", p.end-p.next, p.partitionKey, p.next, len(v.partitions))
+			v.print("max lag is %d for partition %s at offset %d among %d partitions", p.end-p.next, p.TopicPartition, p.next, len(v.partitions))
 			if n := countUnreadable(warned); n > 0 {
 				v.admin.log.Line("WARN", verifierLogger, fmt.Sprintf("This report leaves out %s that can't be read.", many(n, "replica")))
 			}
@@ -233,12 +234,12 @@ func (v *replicaVerifier) fetch(id int32) {
 		if i < 0 {
 			continue
 		}
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.topicID})
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.Topic, TopicID: p.topicID})
 		}
 		t, q := &req.Topics[len(req.Topics)-1], kmsg.NewFetchRequestTopicPartition()
-		q.Partition, q.FetchOffset, q.PartitionMaxBytes = p.partition, p.next, int32(v.size)
-		t.Partitions, results[key{p.topicID, p.partition}] = append(t.Partitions, q), &p.fetched[i]
+		q.Partition, q.FetchOffset, q.PartitionMaxBytes = p.Partition, p.next, int32(v.size)
+		t.Partitions, results[key{p.topicID, p.Partition}] = append(t.Partitions, q), &p.fetched[i]
 	}
 	if len(results) == 0 {
 		return
@@ -266,7 +267,7 @@ func (v *replicaVerifier) compare(p *verifiedPartition) error {
 			f := &p.fetched[i]
 			var err error
 			if batches[i], f.RecordBatches, err = record.Next(f.RecordBatches); err != nil {
-				return tersef("Replica %d of %s is damaged at offset %d: %v", p.replicas[i], p.partitionKey, p.next, err)
+				return tersef("Replica %d of %s is damaged at offset %d: %v", p.replicas[i], p.TopicPartition, p.next, err)
 			}
 			if batches[i] == nil || batches[i].NextOffset() > f.HighWatermark {
 				return nil
@@ -275,11 +276,11 @@ func (v *replicaVerifier) compare(p *verifiedPartition) error {
 		first, offset, checksum := p.replicas[0], batches[0].LastOffset(), batches[0].ComputeCRC()
 		for i, b := range batches[1:] {
 			if b.LastOffset() != offset {
-				v.print("partition %s: replica %d's offset %d doesn't match replica %d's offset %d", p.partitionKey, first, offset, p.replicas[i+1], b.LastOffset())
+				v.print("partition %s: replica %d's offset %d doesn't match replica %d's offset %d", p.TopicPartition, first, offset, p.replicas[i+1], b.LastOffset())
 				return stop{1}
 			}
 			if other := b.ComputeCRC(); other != checksum {
-				v.print("partition %s has unmatched checksum at offset %d; replica %d's checksum %d; replica %d's checksum %d", p.partitionKey, offset, first, checksum, p.replicas[i+1], other)
+				v.print("partition %s has unmatched checksum at offset %d; replica %d's checksum %d; replica %d's checksum %d", p.TopicPartition, offset, first, checksum, p.replicas[i+1], other)
 			}
 		}
 	}

@@ -98,7 +98,7 @@ func readMoveFile(path string) (moves []safety.Move, err error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for i, k := range p.partitions {
-		moves = append(moves, safety.Move{Partition: kafka.TopicPartition{Topic: k.topic, Partition: k.partition}, Replicas: convertIDs[kafka.BrokerID](p.replicas[i])})
+		moves = append(moves, safety.Move{Partition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Replicas: convertIDs[kafka.BrokerID](p.replicas[i])})
 	}
 	return moves, nil
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -141,7 +142,7 @@ func (g *shareGroups) listGroups() error {
 		return err
 	}
 	var rows [][]any
-	for _, id := range sortedKeys(states) {
+	for _, id := range slices.Sorted(maps.Keys(states)) {
 		if rows = append(rows, []any{id, states[id]}); !g.p.Has(g.state) {
 			g.e.Println(id)
 		}
@@ -158,7 +159,7 @@ func (g *shareGroups) chosen() ([]string, error) {
 		return slices.Compact(slices.Sorted(slices.Values(g.p.All(g.group)))), nil
 	}
 	states, err := g.states()
-	return sortedKeys(states), err
+	return slices.Sorted(maps.Keys(states)), err
 }
 
 func (g *shareGroups) deleteGroups() error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -74,10 +75,10 @@ func (g *shareGroups) printMembers(d *kmsg.ShareGroupDescribeResponseGroup) {
 	slices.SortFunc(d.Members, func(a, b kmsg.ShareGroupDescribeResponseGroupMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
 	var rows [][]any
 	for _, m := range d.Members {
-		var keys []partitionKey
+		var keys []kafka.TopicPartition
 		for _, t := range m.Assignment.TopicPartitions {
 			for _, p := range t.Partitions {
-				keys = append(keys, partitionKey{t.Topic, p})
+				keys = append(keys, kafka.TopicPartition{Topic: t.Topic, Partition: p})
 			}
 		}
 		assignment := strings.TrimSuffix(assignmentText(keys), missing)
@@ -110,7 +111,7 @@ func (g *shareGroups) printOffsets(id string) error {
 			}
 			return n
 		}
-		rows = append(rows, []any{id, k.topic, k.partition, known(int64(p.LeaderEpoch)), known(p.StartOffset), known(p.Lag)})
+		rows = append(rows, []any{id, k.Topic, k.Partition, known(int64(p.LeaderEpoch)), known(p.StartOffset), known(p.Lag)})
 	}
 	g.e.Printf("\n%s", g.table([]shareColumn{{"GROUP", 15}, {"TOPIC", 15}, {"PARTITION", 10}, {"LEADER-EPOCH", 13}, {"START-OFFSET", 13}, {"LAG", 0}}, rows))
 	return nil

@@ -1,17 +1,19 @@
 package cli
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
 type sharePosition = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 
 // positions returns a group's partitions. Like the AdminClient, it omits those with an error.
-func (g *shareGroups) positions(id string) (map[partitionKey]sharePosition, error) {
+func (g *shareGroups) positions(id string) (map[kafka.TopicPartition]sharePosition, error) {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}}
 	resp, _, err := askGroup(g.admin, "listShareGroupOffsets", id, req, func(r *kmsg.DescribeShareGroupOffsetsResponse) (int16, *string) {
 		if len(r.Groups) == 0 {
@@ -22,20 +24,20 @@ func (g *shareGroups) positions(id string) (map[partitionKey]sharePosition, erro
 	if err != nil {
 		return nil, err
 	}
-	out := map[partitionKey]sharePosition{}
+	out := map[kafka.TopicPartition]sharePosition{}
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode == 0 {
-				out[partitionKey{t.Topic, p.Partition}] = p
+				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p
 			}
 		}
 	}
 	return out, nil
 }
 
-func (g *shareGroups) startOffsets(id string) (map[partitionKey]committedOffset, error) {
+func (g *shareGroups) startOffsets(id string) (map[kafka.TopicPartition]committedOffset, error) {
 	positions, err := g.positions(id)
-	out := map[partitionKey]committedOffset{}
+	out := map[kafka.TopicPartition]committedOffset{}
 	for k, p := range positions {
 		out[k] = committedOffset{p.StartOffset, p.LeaderEpoch}
 	}
@@ -74,7 +76,7 @@ func (g *shareGroups) alter(plan resetPlan) error {
 	byTopic(plan.keys(), func(topic string, partitions []int32) {
 		t := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: topic}
 		for _, p := range partitions {
-			t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p, StartOffset: plan.offsets[partitionKey{topic, p}]})
+			t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p, StartOffset: plan.offsets[kafka.TopicPartition{Topic: topic, Partition: p}]})
 		}
 		req.Topics = append(req.Topics, t)
 	})
@@ -119,7 +121,7 @@ func (g *shareGroups) deleteGroupOffsets() error {
 		}
 	}
 	var rows [][]any
-	for _, topic := range sortedKeys(status) {
+	for _, topic := range slices.Sorted(maps.Keys(status)) {
 		rows = append(rows, []any{topic, status[topic]})
 	}
 	g.e.Printf("\n%s", g.table([]shareColumn{{"TOPIC", 15}, {"STATUS", 0}}, rows))

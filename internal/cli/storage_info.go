@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -69,7 +71,7 @@ func storageInfo(e *Env, n *Namespace) (problems bool, err error) {
 	}
 	if first != nil {
 		var parts []string
-		for _, k := range sortedKeys(first) {
+		for _, k := range slices.Sorted(maps.Keys(first)) {
 			parts = append(parts, k+"="+first[k])
 		}
 		e.Println("Found metadata: {" + strings.Join(parts, ", ") + "}")

@@ -9,6 +9,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"hash"
+	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -107,7 +108,7 @@ func parseScram(arg string) (*metadata.ScramCredential, error) {
 		}
 	}
 	if len(given) > 0 {
-		return nil, tersef("Unknown SCRAM configurations: %s", strings.Join(sortedKeys(given), ", "))
+		return nil, tersef("Unknown SCRAM configurations: %s", strings.Join(slices.Sorted(maps.Keys(given)), ", "))
 	}
 	switch {
 	case c.Iterations < scramMinIterations:

@@ -3,8 +3,11 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // streamsGroups implements kafka-streams-groups. It changes offsets like kafka-consumer-groups.
@@ -15,7 +18,7 @@ type streamsGroups struct {
 
 func runStreamsGroups(e *Env) int {
 	g := &streamsGroups{consumerGroups: consumerGroups{toolArgs: newToolArgs(e)}}
-	g.current = func(group string) (map[partitionKey]committedOffset, error) {
+	g.current = func(group string) (map[kafka.TopicPartition]committedOffset, error) {
 		return g.admin.groupOffsets(group, false)
 	}
 	return runTool(g.run, func(err error) { e.Errorf("%s", err) })
@@ -64,7 +67,7 @@ func (g *streamsGroups) act() error {
 		if err != nil {
 			return err
 		}
-		ids = sortedKeys(states)
+		ids = slices.Sorted(maps.Keys(states))
 	}
 	switch {
 	case g.p.Has(g.describe):
@@ -169,7 +172,7 @@ func (g *streamsGroups) listGroups() error {
 	if err != nil {
 		return err
 	}
-	ids := slices.DeleteFunc(sortedKeys(states), func(id string) bool { return only != nil && !slices.Contains(only, states[id]) })
+	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(states)), func(id string) bool { return only != nil && !slices.Contains(only, states[id]) })
 	width := widest(ids, func(id string) string { return id })
 	if g.p.Has(g.state) {
 		g.e.Printf("%-*s STATE\n", width, "GROUP")

@@ -6,11 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
 // inputPartitions returns the partitions of source topics for which a group has offsets.
-func (g *streamsGroups) inputPartitions(id string) (keys []partitionKey, err error) {
+func (g *streamsGroups) inputPartitions(id string) (keys []kafka.TopicPartition, err error) {
 	d, err := g.describeGroup(id)
 	if err != nil {
 		return nil, runtimeError(executionError(err))
@@ -20,7 +21,7 @@ func (g *streamsGroups) inputPartitions(id string) (keys []partitionKey, err err
 		return nil, runtimeError(executionError(err))
 	}
 	for k := range committed {
-		if d.isSource(k.topic) {
+		if d.isSource(k.Topic) {
 			keys = append(keys, k)
 		}
 	}
@@ -35,7 +36,7 @@ func (g *streamsGroups) deleteInputOffsets() error {
 	id := g.p.All(g.group)[0]
 	keys, err := g.inputPartitions(id)
 	if err == nil {
-		g.deletePartitionOffsets(id, keys, map[partitionKey]error{})
+		g.deletePartitionOffsets(id, keys, map[kafka.TopicPartition]error{})
 	}
 	return err
 }
@@ -59,7 +60,7 @@ func (g *streamsGroups) resetOffsets(ids []string) error {
 	}
 	for _, p := range plans {
 		for _, k := range p.keys() {
-			g.e.Printf(row, p.group, k.topic, k.partition, p.offsets[k])
+			g.e.Printf(row, p.group, k.Topic, k.Partition, p.offsets[k])
 		}
 	}
 	g.e.Println("")
@@ -68,7 +69,7 @@ func (g *streamsGroups) resetOffsets(ids []string) error {
 
 // resetGroup returns a group's new offsets. With --execute it sets them and deletes the chosen
 // internal topics. Unlike Kafka's tool, it keeps these topics if it has refused the reset.
-func (g *streamsGroups) resetGroup(id string) (map[partitionKey]int64, error) {
+func (g *streamsGroups) resetGroup(id string) (map[kafka.TopicPartition]int64, error) {
 	d, err := g.describeGroup(id)
 	if err != nil && javaCode(err) != kerr.GroupIDNotFound.Code {
 		return nil, runtimeError(executionError(err))
@@ -102,7 +103,7 @@ func (g *streamsGroups) resetGroup(id string) (map[partitionKey]int64, error) {
 }
 
 // newInputOffsets returns nil after it has printed why there are no new offsets.
-func (g *streamsGroups) newInputOffsets(id string) (map[partitionKey]int64, error) {
+func (g *streamsGroups) newInputOffsets(id string) (map[kafka.TopicPartition]int64, error) {
 	choose := g.partitionsToReset
 	if g.p.Has(g.allTopics) {
 		choose = g.inputPartitions

@@ -3,11 +3,13 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -129,7 +131,7 @@ func tasksText(prefix string, a kmsg.StreamsAssignment) string {
 
 // activePartitions returns the partitions that the active tasks read. A topic can have fewer
 // partitions than there are tasks.
-func (g *streamsGroups) activePartitions(d *streamsDescription) (keys []partitionKey, err error) {
+func (g *streamsGroups) activePartitions(d *streamsDescription) (keys []kafka.TopicPartition, err error) {
 	active := map[string][]int32{}
 	for _, m := range d.Members {
 		for _, t := range m.Assignment.ActiveTasks {
@@ -144,13 +146,13 @@ func (g *streamsGroups) activePartitions(d *streamsDescription) (keys []partitio
 		}
 		for _, name := range names {
 			for _, p := range active[s.SubtopologyID] {
-				keys, topics[name] = append(keys, partitionKey{name, p}), true
+				keys, topics[name] = append(keys, kafka.TopicPartition{Topic: name, Partition: p}), true
 			}
 		}
 	}
-	existing, err := g.admin.topicPartitions(sortedKeys(topics))
+	existing, err := g.admin.topicPartitions(slices.Sorted(maps.Keys(topics)))
 	sortKeys(keys)
-	return slices.DeleteFunc(keys, func(k partitionKey) bool { return int(k.partition) >= len(existing[k.topic]) }), err
+	return slices.DeleteFunc(keys, func(k kafka.TopicPartition) bool { return int(k.Partition) >= len(existing[k.Topic]) }), err
 }
 
 func (g *streamsGroups) printOffsets(d *streamsDescription) error {
@@ -170,7 +172,7 @@ func (g *streamsGroups) printOffsets(d *streamsDescription) error {
 	if err != nil {
 		return err
 	}
-	topics := widest(keys, func(k partitionKey) string { return k.topic })
+	topics := widest(keys, func(k kafka.TopicPartition) string { return k.Topic })
 	line := func(group, topic, partition, offset, epoch, end, lag any) {
 		g.e.Printf("%-*v %-*v %-10v ", max(15, columns(d.Group)), group, topics, topic, partition)
 		if g.p.Has(g.verbose) {
@@ -188,7 +190,7 @@ func (g *streamsGroups) printOffsets(d *streamsDescription) error {
 				epoch = c.epoch
 			}
 		}
-		line(d.Group, k.topic, k.partition, offset, epoch, ends[k], ends[k]-from)
+		line(d.Group, k.Topic, k.Partition, offset, epoch, ends[k], ends[k]-from)
 	}
 	return nil
 }

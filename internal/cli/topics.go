@@ -279,7 +279,7 @@ func (t *topicsTool) createTopic() error {
 		return exception("InvalidTopicException", "The given topic name '' cannot be represented in a request.")
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = int32(min(t.admin.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = t.admin.requestTimeoutMillis()
 	rt := kmsg.NewCreateTopicsRequestTopic()
 	rt.Topic, rt.NumPartitions, rt.ReplicationFactor, rt.Configs = name, -1, -1, configs
 	if hasPartitions {
@@ -356,7 +356,7 @@ func (t *topicsTool) chosen(excludeInternal bool) ([]string, error) {
 	}
 	var out []string
 	for _, n := range names {
-		if (re == nil || re.MatchString(n)) && !(excludeInternal && internalTopic(n)) {
+		if (re == nil || re.MatchString(n)) && !(excludeInternal && kafka.IsInternalTopic(n)) {
 			out = append(out, n)
 		}
 	}
@@ -408,7 +408,7 @@ func (t *topicsTool) alterTopic() error {
 		return err
 	}
 	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.TimeoutMillis = int32(min(t.admin.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = t.admin.requestTimeoutMillis()
 	for _, d := range described {
 		rt := kmsg.NewCreatePartitionsRequestTopic()
 		rt.Topic, rt.Count = d.name, int32(partitions)
@@ -452,7 +452,7 @@ func (a *admin) deleteTopics(names []string) error {
 		return nil
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = a.requestTimeoutMillis()
 	req.TopicNames = names // for versions up to 5
 	for _, n := range names {
 		rt := kmsg.NewDeleteTopicsRequestTopic()

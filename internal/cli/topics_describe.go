@@ -139,15 +139,10 @@ func describeTopicPartitions(a *admin, names []string, limit int32) ([]topicDesc
 // reassignment describes a partition that is being moved to other replicas.
 type reassignment struct{ replicas, adding, removing []int32 }
 
-type partitionKey struct {
-	topic     string
-	partition int32
-}
-
 // reassignments returns the partitions that are being moved, or nil if the request fails.
-func reassignments(a *admin, of []topicDescription) map[partitionKey]reassignment {
+func reassignments(a *admin, of []topicDescription) map[kafka.TopicPartition]reassignment {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
-	req.TimeoutMillis = int32(min(a.conf.Int("request.timeout.ms"), 1<<31-1))
+	req.TimeoutMillis = a.requestTimeoutMillis()
 	for _, d := range of {
 		rt := kmsg.NewListPartitionReassignmentsRequestTopic()
 		rt.Topic = d.name
@@ -161,10 +156,10 @@ func reassignments(a *admin, of []topicDescription) map[partitionKey]reassignmen
 		return nil
 	}
 	resp := r.(*kmsg.ListPartitionReassignmentsResponse)
-	out := make(map[partitionKey]reassignment)
+	out := make(map[kafka.TopicPartition]reassignment)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			out[partitionKey{t.Topic, p.Partition}] = reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
+			out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
 		}
 	}
 	return out
@@ -259,8 +254,8 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 	return nil
 }
 
-func moveOf(moves map[partitionKey]reassignment, topic string, partition int32) *reassignment {
-	if m, ok := moves[partitionKey{topic, partition}]; ok {
+func moveOf(moves map[kafka.TopicPartition]reassignment, topic string, partition int32) *reassignment {
+	if m, ok := moves[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
 		return &m
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -90,7 +91,7 @@ func transactionsCommand(e *Env, n *Namespace) error {
 	}
 	id := n.Get("transactionalId")
 	if err := a.fenceProducer(id); err != nil {
-		return terse(fmt.Sprintf("Failed to force terminate transactionalId `%s`: %s%s", id, err.Error(), debugHint))
+		return tersef("Failed to force terminate transactionalId `%s`: %s%s", id, err.Error(), debugHint)
 	}
 	return nil
 }
@@ -207,7 +208,7 @@ func (a *admin) describeTransactionalID(id string) (*kmsg.DescribeTransactionsRe
 func describeTransaction(e *Env, a *admin, id string) error {
 	t, node, err := a.describeTransactionalID(id)
 	if err != nil {
-		return terse(fmt.Sprintf("Failed to describe transaction state of transactional-id `%s`: %s%s", id, err.Error(), debugHint))
+		return tersef("Failed to describe transaction state of transactional-id `%s`: %s%s", id, err.Error(), debugHint)
 	}
 	start, took := "None", "None"
 	if t.StartTimestamp >= 0 {
@@ -216,7 +217,7 @@ func describeTransaction(e *Env, a *admin, id string) error {
 	var partitions []string
 	for _, x := range t.Topics {
 		for _, p := range x.Partitions {
-			partitions = append(partitions, partitionKey{x.Topic, p}.String())
+			partitions = append(partitions, kafka.TopicPartition{Topic: x.Topic, Partition: p}.String())
 		}
 	}
 	printTable(e, []string{"CoordinatorId", "TransactionalId", "ProducerId", "ProducerEpoch", "TransactionState", "TransactionTimeoutMs", "CurrentTransactionStartTimeMs", "TransactionDurationMs", "TopicPartitions"},
@@ -229,8 +230,8 @@ type producerState = kmsg.DescribeProducersResponseTopicPartitionActiveProducer
 
 // partitionProducers requests the active producers of partitions from a broker or from the
 // partitions' leaders if broker is negative.
-func (a *admin) partitionProducers(broker int32, keys []partitionKey) (map[partitionKey][]producerState, error) {
-	byBroker := map[int32][]partitionKey{}
+func (a *admin) partitionProducers(broker int32, keys []kafka.TopicPartition) (map[kafka.TopicPartition][]producerState, error) {
+	byBroker := map[int32][]kafka.TopicPartition{}
 	if broker >= 0 {
 		byBroker[broker] = keys
 	} else {
@@ -242,7 +243,7 @@ func (a *admin) partitionProducers(broker int32, keys []partitionKey) (map[parti
 			byBroker[leader] = append(byBroker[leader], k)
 		}
 	}
-	out := map[partitionKey][]producerState{}
+	out := map[kafka.TopicPartition][]producerState{}
 	for id, keys := range byBroker { // in any order because the results go into a map
 		req := kmsg.NewPtrDescribeProducersRequest()
 		byTopic(keys, func(topic string, partitions []int32) {
@@ -254,7 +255,7 @@ func (a *admin) partitionProducers(broker int32, keys []partitionKey) (map[parti
 		}
 		for _, t := range r.(*kmsg.DescribeProducersResponse).Topics {
 			for _, p := range t.Partitions {
-				k := partitionKey{t.Topic, p.Partition}
+				k := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				if broker >= 0 && p.ErrorCode == kerr.NotLeaderOrFollower.Code {
 					return nil, exception("NotLeaderOrFollowerException", fmt.Sprintf("Failed to describe active producers for partition %s on brokerId %d", k, broker))
 				}
@@ -269,16 +270,16 @@ func (a *admin) partitionProducers(broker int32, keys []partitionKey) (map[parti
 }
 
 // leaderOf returns a partition's leader, retrying until there is one or the timeout expires.
-func (a *admin) leaderOf(call string, k partitionKey) (int32, error) {
+func (a *admin) leaderOf(call string, k kafka.TopicPartition) (int32, error) {
 	deadline, tries := time.Now().Add(a.timeout), 0
 	for {
 		tries++
-		partitions, err := a.describeTopic(k.topic)
+		partitions, err := a.describeTopic(k.Topic)
 		if err != nil && javaCode(err) != kerr.UnknownTopicOrPartition.Code {
 			return -1, err
 		}
 		for _, p := range partitions {
-			if p.Partition == k.partition && p.Leader >= 0 {
+			if p.Partition == k.Partition && p.Leader >= 0 {
 				return p.Leader, nil
 			}
 		}
@@ -295,15 +296,15 @@ func (a *admin) leaderOf(call string, k partitionKey) (int32, error) {
 }
 
 func describeProducers(e *Env, a *admin, n *Namespace) error {
-	k := partitionKey{n.Get("topic"), int32(n.Int64("partition"))}
+	k := kafka.TopicPartition{Topic: n.Get("topic"), Partition: int32(n.Int64("partition"))}
 	broker, on := int32(-1), "leader"
 	if n.Has("broker-id") {
 		broker = int32(n.Int64("broker-id"))
 		on = fmt.Sprintf("broker %d", broker)
 	}
-	got, err := a.partitionProducers(broker, []partitionKey{k})
+	got, err := a.partitionProducers(broker, []kafka.TopicPartition{k})
 	if err != nil {
-		return terse(fmt.Sprintf("Failed to describe producers for partition %s on %s: %s%s", k, on, err.Error(), debugHint))
+		return tersef("Failed to describe producers for partition %s on %s: %s%s", k, on, err.Error(), debugHint)
 	}
 	var rows [][]string
 	for _, p := range got[k] {
@@ -319,18 +320,18 @@ func describeProducers(e *Env, a *admin, n *Namespace) error {
 }
 
 func abortTransaction(a *admin, n *Namespace) error {
-	k := partitionKey{n.Get("topic"), int32(n.Int64("partition"))}
+	k := kafka.TopicPartition{Topic: n.Get("topic"), Partition: int32(n.Int64("partition"))}
 	var p producerState
 	switch {
 	case n.Has("start-offset"):
 		start := n.Int64("start-offset")
-		got, err := a.partitionProducers(-1, []partitionKey{k})
+		got, err := a.partitionProducers(-1, []kafka.TopicPartition{k})
 		if err != nil {
-			return terse(fmt.Sprintf("Failed to validate producer state for partition %s: %s%s", k, err.Error(), debugHint))
+			return tersef("Failed to validate producer state for partition %s: %s%s", k, err.Error(), debugHint)
 		}
 		i := slices.IndexFunc(got[k], func(p producerState) bool { return p.CurrentTxnStartOffset >= 0 && p.CurrentTxnStartOffset == start })
 		if i < 0 {
-			return terse(fmt.Sprintf("Could not find any open transactions starting at offset %d on partition %s", start, k))
+			return tersef("Could not find any open transactions starting at offset %d on partition %s", start, k)
 		}
 		p = got[k][i]
 	case !n.Has("producer-id"):
@@ -352,7 +353,7 @@ func abortTransaction(a *admin, n *Namespace) error {
 }
 
 // abortHanging writes the marker that aborts a producer's transaction in one partition.
-func (a *admin) abortHanging(k partitionKey, producer int64, epoch int16, coordinatorEpoch int32) error {
+func (a *admin) abortHanging(k kafka.TopicPartition, producer int64, epoch int16, coordinatorEpoch int32) error {
 	leader, err := a.leaderOf("abortTransaction(api=METADATA)", k)
 	if err != nil {
 		return err
@@ -360,7 +361,7 @@ func (a *admin) abortHanging(k partitionKey, producer int64, epoch int16, coordi
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	m := kmsg.NewWriteTxnMarkersRequestMarker()
 	m.ProducerID, m.ProducerEpoch, m.CoordinatorEpoch, m.Committed = producer, epoch, coordinatorEpoch, false
-	m.Topics = []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: k.topic, Partitions: []int32{k.partition}}}
+	m.Topics = []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: k.Topic, Partitions: []int32{k.Partition}}}
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{m}
 	r, err := a.broker("abortTransaction", leader, a.timeout, req)
 	if err != nil {
@@ -402,7 +403,7 @@ func (a *admin) fenceProducer(id string) error {
 
 // openTransaction is a transaction that is still open in a partition.
 type openTransaction struct {
-	partitionKey
+	kafka.TopicPartition
 	producerState
 }
 
@@ -428,7 +429,7 @@ func findHanging(e *Env, a *admin, n *Namespace) error {
 			if broker >= 0 {
 				on = fmt.Sprintf("Optional[%d]", broker)
 			}
-			return terse(fmt.Sprintf("Failed to describe producers for %d partitions on broker %s: %s%s", len(batch), on, err.Error(), debugHint))
+			return tersef("Failed to describe producers for %d partitions on broker %s: %s%s", len(batch), on, err.Error(), debugHint)
 		}
 		for _, k := range batch {
 			for _, p := range got[k] {
@@ -443,7 +444,7 @@ func findHanging(e *Env, a *admin, n *Namespace) error {
 	}
 	var rows [][]string
 	for _, t := range open {
-		rows = append(rows, []string{t.topic, strconv.Itoa(int(t.partition)), strconv.FormatInt(t.ProducerID, 10), strconv.Itoa(int(t.ProducerEpoch)),
+		rows = append(rows, []string{t.Topic, strconv.Itoa(int(t.Partition)), strconv.FormatInt(t.ProducerID, 10), strconv.Itoa(int(t.ProducerEpoch)),
 			strconv.Itoa(int(t.CoordinatorEpoch)), strconv.FormatInt(t.CurrentTxnStartOffset, 10), strconv.FormatInt(t.LastTimestamp, 10),
 			strconv.FormatInt(int64(now.Sub(time.UnixMilli(t.LastTimestamp))/time.Minute), 10)})
 	}
@@ -452,11 +453,11 @@ func findHanging(e *Env, a *admin, n *Namespace) error {
 }
 
 // searched returns the partitions that find-hanging examines.
-func (a *admin) searched(n *Namespace, broker int32) ([]partitionKey, error) {
+func (a *admin) searched(n *Namespace, broker int32) ([]kafka.TopicPartition, error) {
 	var topics []string
 	if n.Has("topic") {
 		if n.Has("partition") {
-			return []partitionKey{{n.Get("topic"), int32(n.Int64("partition"))}}, nil
+			return []kafka.TopicPartition{{Topic: n.Get("topic"), Partition: int32(n.Int64("partition"))}}, nil
 		}
 		topics = []string{n.Get("topic")}
 	} else {
@@ -475,13 +476,13 @@ func (a *admin) searched(n *Namespace, broker int32) ([]partitionKey, error) {
 	}
 	described, err := a.topicPartitions(topics)
 	if err != nil {
-		return nil, terse(fmt.Sprintf("Failed to describe %d topics: %s%s", len(topics), err.Error(), debugHint))
+		return nil, tersef("Failed to describe %d topics: %s%s", len(topics), err.Error(), debugHint)
 	}
-	var keys []partitionKey
+	var keys []kafka.TopicPartition
 	for name, partitions := range described {
 		for _, p := range partitions {
 			if broker < 0 || slices.Contains(p.Replicas, broker) {
-				keys = append(keys, partitionKey{name, p.Partition})
+				keys = append(keys, kafka.TopicPartition{Topic: name, Partition: p.Partition})
 			}
 		}
 	}
@@ -504,22 +505,22 @@ func (a *admin) hanging(open []openTransaction) ([]openTransaction, error) {
 	req.ProducerIDFilters = slices.Compact(req.ProducerIDFilters)
 	listed, err := a.listTransactions(req)
 	if err != nil {
-		return nil, terse(fmt.Sprintf("Failed to list transactions for %d producers: %s%s", len(req.ProducerIDFilters), err.Error(), debugHint))
+		return nil, tersef("Failed to list transactions for %d producers: %s%s", len(req.ProducerIDFilters), err.Error(), debugHint)
 	}
-	known := map[int64][]partitionKey{}
+	known := map[int64][]kafka.TopicPartition{}
 	for _, l := range listed {
 		t, _, err := a.describeTransactionalID(l.TransactionalID)
 		if javaCode(err) == kerr.TransactionalIDNotFound.Code {
 			continue
 		}
 		if err != nil {
-			return nil, terse(fmt.Sprintf("Failed to describe %d transactions: %s%s", len(listed), err.Error(), debugHint))
+			return nil, tersef("Failed to describe %d transactions: %s%s", len(listed), err.Error(), debugHint)
 		}
 		for _, x := range t.Topics {
 			for _, p := range x.Partitions {
-				known[l.ProducerID] = append(known[l.ProducerID], partitionKey{x.Topic, p})
+				known[l.ProducerID] = append(known[l.ProducerID], kafka.TopicPartition{Topic: x.Topic, Partition: p})
 			}
 		}
 	}
-	return slices.DeleteFunc(open, func(t openTransaction) bool { return slices.Contains(known[t.ProducerID], t.partitionKey) }), nil
+	return slices.DeleteFunc(open, func(t openTransaction) bool { return slices.Contains(known[t.ProducerID], t.TopicPartition) }), nil
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -192,7 +193,7 @@ func verifiableConsume(e *Env, p *ArgParser, n *Namespace) error {
 
 func partitionFields(m map[string][]int32) []partitionField {
 	out := []partitionField{}
-	for _, topic := range sortedKeys(m) {
+	for _, topic := range slices.Sorted(maps.Keys(m)) {
 		for _, p := range slices.Sorted(slices.Values(m[topic])) {
 			out = append(out, partitionField{topic, p})
 		}

@@ -211,10 +211,5 @@ func (v *verifiableProducer) throttle(i int64) {
 	if wait <= 0 {
 		return
 	}
-	t := time.NewTimer(wait)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-v.e.Context.Done():
-	}
+	_ = sleep(v.e.Context, wait)
 }
