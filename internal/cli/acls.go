@@ -77,10 +77,10 @@ func (t *aclsTool) run() error {
 		return err
 	}
 	option, key := t.server, "bootstrap.servers"
-	if t.p.Has(t.controller) {
+	if t.Has(t.controller) {
 		option, key = t.controller, "bootstrap.controllers"
 	}
-	servers, err := t.text(option)
+	servers, err := t.Get(option)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (t *aclsTool) run() error {
 	if err != nil {
 		return err
 	}
-	if t.admin, err = newAdmin(t.e, props); err != nil {
+	if t.admin, err = t.e.newAdmin(props); err != nil {
 		return err
 	}
 	defer t.admin.Close()
@@ -96,9 +96,9 @@ func (t *aclsTool) run() error {
 	switch {
 	case err != nil:
 		return err
-	case t.p.Has(t.list):
+	case t.Has(t.list):
 		return t.listACLs(resources)
-	case t.p.Has(t.add):
+	case t.Has(t.add):
 		return t.change(resources, t.addACLs)
 	}
 	return t.change(resources, t.removeACLs)
@@ -198,7 +198,7 @@ func (t *aclsTool) removeACLs(r aclResource, entries []aclEntry) error {
 
 // confirm asks the user. Like Kafka's tool, it only accepts an answer from a terminal.
 func (t *aclsTool) confirm(question string) (bool, error) {
-	if t.p.Has(t.force) {
+	if t.Has(t.force) {
 		return true, nil
 	}
 	t.e.Println(question)

@@ -54,7 +54,7 @@ func (o *aclOptions) check() error {
 	if err := o.helpOrVersion("This tool helps to manage acls on kafka."); err != nil {
 		return err
 	}
-	has := o.p.Has
+	has := o.Has
 	switch {
 	case has(o.server) && has(o.controller):
 		return o.usage("Only one of --bootstrap-server or --bootstrap-controller must be specified")
@@ -86,7 +86,7 @@ func (o *aclOptions) check() error {
 
 // resources returns the resource patterns on the command line.
 func (o *aclOptions) resources() (out []aclResource, err error) {
-	text, err := o.text(o.patternType)
+	text, err := o.Get(o.patternType)
 	if err != nil {
 		return nil, err
 	}
@@ -95,11 +95,11 @@ func (o *aclOptions) resources() (out []aclResource, err error) {
 		return nil, &OptionError{"OptionArgumentConversionException", fmt.Sprintf("Cannot parse argument '%s' of option resource-pattern-type", text)}
 	}
 	literal := pattern == kmsg.ACLResourcePatternTypeLiteral
-	if o.p.Has(o.add) && !literal && pattern != kmsg.ACLResourcePatternTypePrefixed {
+	if o.Has(o.add) && !literal && pattern != kmsg.ACLResourcePatternTypePrefixed {
 		return nil, o.usage(fmt.Sprintf("A '--resource-pattern-type' value of '%v' is not valid when adding acls.", pattern))
 	}
 	collect := func(option *Option, kind kmsg.ACLResourceType) {
-		for _, name := range o.p.All(option) {
+		for _, name := range o.All(option) {
 			if option != o.transactionalID { // as in Kafka
 				name = strings.TrimSpace(name)
 			}
@@ -111,7 +111,7 @@ func (o *aclOptions) resources() (out []aclResource, err error) {
 	collect(o.transactionalID, kmsg.ACLResourceTypeTransactionalId)
 	collect(o.token, kmsg.ACLResourceTypeDelegationToken)
 	collect(o.user, kmsg.ACLResourceTypeUser)
-	if o.p.Has(o.cluster) && literal || o.p.Has(o.idempotent) {
+	if o.Has(o.cluster) && literal || o.Has(o.idempotent) {
 		out = append(out, aclResource{kmsg.ACLResourceTypeCluster, auth.ClusterName, kmsg.ACLResourcePatternTypeLiteral})
 	}
 	return out, nil
@@ -131,12 +131,12 @@ var operationsOf = map[kmsg.ACLResourceType]struct{ valid, producer, consumer st
 // operations returns the names of the operations that the command line gives for a resource type.
 func (o *aclOptions) operations(kind kmsg.ACLResourceType) (names []string) {
 	if o.countGiven(o.producer, o.consumer) == 0 {
-		return o.p.All(o.operation)
+		return o.All(o.operation)
 	}
-	if o.p.Has(o.producer) && (kind != kmsg.ACLResourceTypeCluster || o.p.Has(o.idempotent)) {
+	if o.Has(o.producer) && (kind != kmsg.ACLResourceTypeCluster || o.Has(o.idempotent)) {
 		names = strings.Fields(operationsOf[kind].producer)
 	}
-	if o.p.Has(o.consumer) {
+	if o.Has(o.consumer) {
 		names = append(names, strings.Fields(operationsOf[kind].consumer)...)
 	}
 	return names
@@ -153,7 +153,7 @@ func (o *aclOptions) entries(kind kmsg.ACLResourceType) (out []aclEntry, err err
 			return nil, err
 		}
 		for _, principal := range principals {
-			for _, host := range o.p.All(side.hosts) {
+			for _, host := range o.All(side.hosts) {
 				for _, name := range o.operations(kind) {
 					out = appendNew(out, aclEntry{principal, strings.TrimSpace(host), parseOperation(name), side.permission})
 				}
@@ -182,7 +182,7 @@ func parseOperation(name string) kmsg.ACLOperation {
 
 // principals returns the values of an option, which must have the form type:name.
 func (a *toolArgs) principals(o *Option) (out []string, err error) {
-	for _, p := range a.p.All(o) {
+	for _, p := range a.All(o) {
 		if p = strings.TrimSpace(p); !strings.Contains(p, ":") {
 			return nil, illegalArgument("expected a string in format principalType:principalName but got " + p)
 		}
@@ -194,7 +194,7 @@ func (a *toolArgs) principals(o *Option) (out []string, err error) {
 // countGiven returns how many of the options are on the command line.
 func (a *toolArgs) countGiven(options ...*Option) (n int) {
 	for _, o := range options {
-		if a.p.Has(o) {
+		if a.Has(o) {
 			n++
 		}
 	}

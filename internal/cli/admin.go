@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,11 +27,11 @@ import (
 // AdminClient does. Each call has a name, is retried until default.api.timeout.ms has passed, and
 // fails with the AdminClient's exceptions.
 type admin struct {
-	ctx         context.Context
+	ctx         context.Context // its end cancels all calls
 	conf        *clientconf.Config
 	log         *toolLog
-	controllers bool // send requests to controllers, not to brokers
-	timeout     time.Duration
+	controllers bool          // send requests to controllers, not to brokers
+	timeout     time.Duration // default.api.timeout.ms
 	seeds       []*kgo.Broker
 	next        int
 	client      *kgo.Client
@@ -47,9 +49,10 @@ type admin struct {
 var errNoNode = errors.New("unknown node")
 
 // newAdmin creates an admin client from properties containing bootstrap.servers or
-// bootstrap.controllers. Its error is a KafkaException around a ConfigException.
-func newAdmin(e *Env, props []Property) (*admin, error) {
-	a := &admin{ctx: e.Context, log: &toolLog{w: e.Stderr}, nodes: make(map[int32]*kgo.Client), addrs: make(map[int32]string), active: -1}
+// bootstrap.controllers. Its calls end with ctx, and it writes warnings to log. The error is a
+// KafkaException around a ConfigException.
+func newAdmin(ctx context.Context, log io.Writer, props []Property) (*admin, error) {
+	a := &admin{ctx: ctx, log: newLog(log), nodes: make(map[int32]*kgo.Client), addrs: make(map[int32]string), active: -1}
 	fail := func(err error) error {
 		var j *JavaError
 		if !errors.As(err, &j) {
@@ -108,7 +111,7 @@ func (a *admin) connect(addrs []string) (*kgo.Client, *connectionHook, error) {
 		versions.SetMaxKeyVersion(kmsg.Metadata.Int16(), -1)
 		opts = append(opts, kgo.MaxVersions(versions))
 	}
-	cl, err := kgo.NewClient(append(append(opts, toolOptions(hook)...), kgo.RequestRetries(0))...)
+	cl, err := kgo.NewClient(append(append(opts, sharedOptions(hook)...), kgo.RequestRetries(0))...)
 	return cl, hook, err
 }
 
@@ -122,10 +125,32 @@ func (a *admin) Close() {
 
 // any sends a request to one of the bootstrap nodes, and switches to the next one after an error.
 func (a *admin) any(call string, req kmsg.Request) (kmsg.Response, error) {
-	return a.try(call, a.timeout, func(ctx context.Context) (kmsg.Response, error) {
+	return a.anyWithin(call, a.timeout, req)
+}
+
+// anyWithin is like Any, with another timeout.
+func (a *admin) anyWithin(call string, timeout time.Duration, req kmsg.Request) (kmsg.Response, error) {
+	return a.try(call, timeout, func(ctx context.Context) (kmsg.Response, error) {
 		return a.seed(ctx, req)
 	})
 }
+
+// bootstrapNodes returns the connections that Any uses.
+func (a *admin) bootstrapNodes() []*kgo.Broker { return a.seeds }
+
+// startAt makes Any begin with the bootstrap node of this index.
+func (a *admin) startAt(i int) { a.next = i }
+
+// prefer makes Any use these nodes, and after them the first configured bootstrap server.
+func (a *admin) prefer(nodes []*kgo.Broker) {
+	a.seeds, a.next = append(slices.Clone(nodes), a.client.SeedBrokers()[0]), 0
+}
+
+// forgetController makes the next call look up the active controller again.
+func (a *admin) forgetController() { a.active = -1 }
+
+// refusal returns why a node rejects this client's login or certificate, or nil.
+func (a *admin) refusal() error { return a.hook.refusal() }
 
 // seed sends a request to one of the bootstrap nodes. If there are several, each gets only part of
 // the timeout, because a node may accept connections and never respond.
@@ -260,13 +285,6 @@ func (a *admin) discover(ctx context.Context) error {
 type notReady struct{ code int16 }
 
 func (e notReady) Error() string { return codeError(e.code, nil).Text }
-
-// requester adapts a kgo.Broker to the interface that kmsg's RequestWith needs.
-type requester struct{ b *kgo.Broker }
-
-func (r requester) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return r.b.Request(ctx, req)
-}
 
 // seedRequester sends a request to one of the bootstrap nodes.
 type seedRequester struct{ a *admin }

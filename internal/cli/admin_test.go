@@ -15,8 +15,7 @@ func TestSilentServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	e := &Env{Context: t.Context(), Stdout: io.Discard, Stderr: io.Discard}
-	a, err := newAdmin(e, []Property{{"bootstrap.servers", silent.Addr().String() + "," + v.addr}, {"default.api.timeout.ms", "3000"}, {"request.timeout.ms", "3000"}})
+	a, err := newAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", silent.Addr().String() + "," + v.addr}, {"default.api.timeout.ms", "3000"}, {"request.timeout.ms", "3000"}})
 	if err != nil {
 		t.Fatal(err)
 	}

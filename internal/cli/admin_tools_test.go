@@ -61,3 +61,10 @@ func TestResetWithinLog(t *testing.T) {
 	reset("New offset (99) is higher than latest offset for topic partition a-0. Value will be set to 10.", "--to-offset", "99", "--execute")
 	at("10")
 }
+
+func TestScramSecretStaysHidden(t *testing.T) {
+	err := new(configsTool).alterScram("a", []Property{{"SCRAM-SHA-512", "pasword=hunter2"}}, nil)
+	if err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("got %v", err)
+	}
+}

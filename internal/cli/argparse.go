@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // ArgParser parses command lines like argparse4j, for the Kafka tools using it (storage, features,
@@ -36,7 +38,7 @@ type Arg struct {
 	Choices  []string // allowed values
 	Type     string   // "", "Integer", "Long", "Double": checked by Parse
 	Default  string
-	Version  bool // prints KafkaVersion and ends parsing with ErrVersion
+	Version  bool // prints kafka.Release and ends parsing with ErrVersion
 	group    *ArgGroup
 }
 
@@ -183,7 +185,7 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 			return fail("unrecognized arguments: '%s'", word)
 		}
 		if a.Version {
-			fmt.Fprintln(stdout, KafkaVersion)
+			fmt.Fprintln(stdout, kafka.Release)
 			return ErrVersion
 		}
 		seen[a] = true

@@ -25,8 +25,8 @@ func balanceCommand(base *maintenance) error {
 	if err != nil {
 		return err
 	}
-	if len(m.p.Rest) > 0 {
-		return fmt.Errorf("unexpected argument %q; the command balances the whole cluster", m.p.Rest[0])
+	if len(m.Rest) > 0 {
+		return fmt.Errorf("unexpected argument %q; the command balances the whole cluster", m.Rest[0])
 	}
 	if err := m.connect(); err != nil {
 		return err
@@ -35,7 +35,7 @@ func balanceCommand(base *maintenance) error {
 	if err != nil {
 		return err
 	}
-	moves, err := balancePlan(&v.Cluster, m.p.Has(leadersOnly), m.p.Has(ignoreRacks))
+	moves, err := balancePlan(&v.Cluster, m.Has(leadersOnly), m.Has(ignoreRacks))
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // runBrokerAPIVersions implements kafka-broker-api-versions.
@@ -54,7 +56,7 @@ func brokerAPIVersions(e *Env) error {
 	if err := a.require(bootstrap); err != nil {
 		return err
 	}
-	servers, err := a.text(bootstrap)
+	servers, err := a.Get(bootstrap)
 	if err != nil {
 		return err
 	}
@@ -62,7 +64,7 @@ func brokerAPIVersions(e *Env) error {
 	if err != nil {
 		return err
 	}
-	ad, err := newAdmin(e, props)
+	ad, err := e.newAdmin(props)
 	if err != nil {
 		return cause(err)
 	}
@@ -98,7 +100,7 @@ func brokerAPIVersions(e *Env) error {
 // printNodeAPIs requests a node's API versions and prints them, or the error if the request fails.
 func printNodeAPIs(e *Env, a *admin, known []clientAPI, node string, id int32) {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", KafkaVersion
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", kafka.Release
 	r, err := a.broker("API_VERSIONS", id, a.timeout, req)
 	if err == nil {
 		err = errorOf(codeError(r.(*kmsg.ApiVersionsResponse).ErrorCode, nil))

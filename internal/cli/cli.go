@@ -15,10 +15,6 @@ import (
 	"syscall"
 )
 
-// KafkaVersion is the Kafka release whose tools this package reproduces. --version prints it, as
-// Kafka's tools do.
-const KafkaVersion = "4.4.0"
-
 // Env is a tool's environment: its name, arguments, streams and context.
 type Env struct {
 	Name   string   // the tool's own name, "kafka-topics"
@@ -33,7 +29,7 @@ type Env struct {
 	// signal terminates the process immediately, with the exit status that a shell would report.
 	Stoppable func()
 
-	// hint explains why the tool has failed if Kafka's message doesn't. See run.
+	// hint explains why the tool has failed if Kafka's message doesn't. See Run.
 	hint string
 }
 
@@ -49,7 +45,7 @@ type Tool struct {
 func (e *Env) run(tool func(*Env) int) int {
 	status := tool(e)
 	if e.hint != "" {
-		(&toolLog{w: e.Stderr}).Line("WARN", "highwater", e.hint)
+		e.log().Line("WARN", "highwater", e.hint)
 	}
 	return status
 }
@@ -62,6 +58,12 @@ func (e *Env) Println(args ...any) { fmt.Fprintln(e.Stdout, args...) }
 
 // Errorf writes a line to standard error.
 func (e *Env) Errorf(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }
+
+// log returns a log that writes to standard error.
+func (e *Env) log() *toolLog { return newLog(e.Stderr) }
+
+// newAdmin creates an admin client that ends with the tool's context and logs to standard error.
+func (e *Env) newAdmin(props []Property) (*admin, error) { return newAdmin(e.Context, e.Stderr, props) }
 
 // Flush writes out the buffered standard output.
 func (e *Env) Flush() {
@@ -82,9 +84,9 @@ func (s signalled) Error() string { return "got signal " + s.String() }
 func (e *Env) stopped() stop {
 	var s signalled
 	if errors.As(context.Cause(e.Context), &s) && s.Signal == syscall.SIGTERM {
-		return stop{143}
+		return stop(143)
 	}
-	return stop{130}
+	return stop(130)
 }
 
 // lockedOut is the standard output used by tools. It is buffered and safe for concurrent use.

@@ -278,7 +278,7 @@ func TestFormatter(t *testing.T) {
 	rec := &kgo.Record{Topic: "t", Partition: 3, Offset: 5, Key: []byte("k"), Value: []byte("v"), Timestamp: time.UnixMilli(77), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}, {Key: "i"}}}
 	f := func(r *kgo.Record, want string, props ...string) {
 		t.Helper()
-		form, err := newFormatter("org.apache.kafka.tools.consumer.DefaultMessageFormatter", parseKeyValueArgs(props), &toolLog{w: io.Discard})
+		form, err := newFormatter("org.apache.kafka.tools.consumer.DefaultMessageFormatter", parseKeyValueArgs(props), newLog(io.Discard))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -400,13 +400,12 @@ func fakeBroker(t *testing.T, keys ...int16) string {
 func TestUnreachable(t *testing.T) {
 	f := func(addr, want string) {
 		t.Helper()
-		e := &Env{Stderr: io.Discard, Context: t.Context()}
-		a, err := newAdmin(e, []Property{{"bootstrap.servers", addr}, {"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}})
+		a, err := newAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", addr}, {"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer a.Close()
-		_, err = topicNames(a)
+		_, err = a.topicNames()
 		var j *JavaError
 		if !errors.As(err, &j) || !strings.HasPrefix(j.Line(), want) {
 			t.Errorf("%v, want %s", err, want)
@@ -415,7 +414,7 @@ func TestUnreachable(t *testing.T) {
 	f("127.0.0.1:1", "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call: listTopics")
 	f(fakeBroker(t, 3), "org.apache.kafka.common.errors.TimeoutException: Call(callName=listTopics, deadlineMs=")
 	f(fakeBroker(t), "org.apache.kafka.common.errors.UnsupportedVersionException: ")
-	if _, err := newAdmin(&Env{Stderr: io.Discard, Context: t.Context()}, []Property{{"bootstrap.servers", "nonsense"}}); err == nil || err.Error() != "Failed to create new KafkaAdminClient" || cause(err).Error() != "Invalid url in bootstrap.servers: nonsense" {
+	if _, err := newAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", "nonsense"}}); err == nil || err.Error() != "Failed to create new KafkaAdminClient" || cause(err).Error() != "Invalid url in bootstrap.servers: nonsense" {
 		t.Errorf("%v", err)
 	}
 }
@@ -425,7 +424,7 @@ func TestUnreachable(t *testing.T) {
 func TestAdminTimeouts(t *testing.T) {
 	f := func(want time.Duration, text string, props ...Property) {
 		t.Helper()
-		a, err := newAdmin(&Env{Context: t.Context(), Stderr: io.Discard}, append(props, Property{"bootstrap.servers", "127.0.0.1:1"}))
+		a, err := newAdmin(t.Context(), io.Discard, append(props, Property{"bootstrap.servers", "127.0.0.1:1"}))
 		if err != nil {
 			var j *JavaError
 			if !errors.As(err, &j) || j.Inner == nil || j.Inner.Text != text {

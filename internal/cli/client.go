@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strconv"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // newClientConfig validates props, in which the last entry wins if a key appears more than once.
@@ -25,9 +27,15 @@ func newClientConfig(kind clientconf.Kind, props []Property) (*clientconf.Config
 	return conf, configException(err)
 }
 
-// toolOptions returns the franz-go options that all tools share.
-func toolOptions(hook *connectionHook) []kgo.Opt {
-	return []kgo.Opt{kgo.SoftwareNameAndVersion("highwater", KafkaVersion), kgo.WithHooks(hook)}
+// sharedOptions returns the franz-go options that all clients share.
+func sharedOptions(hook *connectionHook) []kgo.Opt {
+	return []kgo.Opt{kgo.SoftwareNameAndVersion("highwater", kafka.Release), kgo.WithHooks(hook)}
+}
+
+// plainOptions returns the options for a franz-go client that the caller creates itself. The client
+// names itself like those of this package, and writes the same warnings to log.
+func plainOptions(conf *clientconf.Config, log io.Writer) []kgo.Opt {
+	return sharedOptions(newHook(conf, newLog(log)))
 }
 
 func newHook(conf *clientconf.Config, log *toolLog) *connectionHook {

@@ -163,7 +163,7 @@ func argparseAdmin(e *Env, config, servers, controllers string) (*admin, error) 
 	case servers != "":
 		props = setProperty(props, "bootstrap.servers", servers)
 	}
-	return newAdmin(e, props)
+	return e.newAdmin(props)
 }
 
 // describeCluster returns the cluster's id and its brokers, or its controllers in controller mode.

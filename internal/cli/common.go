@@ -6,21 +6,23 @@ import (
 	"regexp"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // stop is an error that ends a tool with an exit status, after all messages have been printed. Any
 // function of a tool may return it; runTool turns it into the exit status.
-type stop struct{ status int }
+type stop int
 
-func (s stop) Error() string { return fmt.Sprintf("exit status %d", s.status) }
+func (s stop) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
 
 // toolArgs contains a tool's options and implements the checks of Kafka's CommandLineUtils.
 type toolArgs struct {
 	Options
+	*Parsed // nil before Parse
 	e       *Env
 	help    *Option
 	version *Option
-	p       *Parsed
 }
 
 // newToolArgs creates a parser with the options --help and --version.
@@ -34,7 +36,7 @@ func newToolArgs(e *Env) *toolArgs {
 // parse parses the command line. Its error is an *OptionError.
 func (a *toolArgs) parse() error {
 	var err error
-	a.p, err = a.Parse(a.e.Args)
+	a.Parsed, err = a.Options.Parse(a.e.Args)
 	return err
 }
 
@@ -43,24 +45,24 @@ func (a *toolArgs) parse() error {
 func (a *toolArgs) usage(message string) error {
 	a.e.Errorf("%s", message)
 	a.PrintHelp(a.e.Stderr)
-	return stop{1}
+	return stop(1)
 }
 
 // helpOrVersion ends the tool if --help or --version is given, or if there are no arguments at all.
 func (a *toolArgs) helpOrVersion(about string) error {
-	if len(a.e.Args) == 0 || a.p.Has(a.help) {
+	if len(a.e.Args) == 0 || a.Has(a.help) {
 		return a.usage(about)
 	}
-	if a.p.Has(a.version) {
-		a.e.Println(KafkaVersion)
-		return stop{0}
+	if a.Has(a.version) {
+		a.e.Println(kafka.Release)
+		return stop(0)
 	}
 	return nil
 }
 
 func (a *toolArgs) require(opts ...*Option) error {
 	for _, o := range opts {
-		if !a.p.Has(o) {
+		if !a.Has(o) {
 			return a.usage(fmt.Sprintf("Missing required argument \"%s\"", o))
 		}
 	}
@@ -69,11 +71,11 @@ func (a *toolArgs) require(opts ...*Option) error {
 
 // exclude ends the tool with an error if used is combined with any of the others.
 func (a *toolArgs) exclude(used *Option, others ...*Option) error {
-	if !a.p.Has(used) {
+	if !a.Has(used) {
 		return nil
 	}
 	for _, o := range others {
-		if a.p.Has(o) {
+		if a.Has(o) {
 			return a.usage(fmt.Sprintf("Option \"%s\" can't be used with option \"%s\"", used, o))
 		}
 	}
@@ -84,7 +86,7 @@ func (a *toolArgs) exactlyOne(opts ...*Option) error {
 	n := 0
 	var names []string
 	for _, o := range opts {
-		if a.p.Has(o) {
+		if a.Has(o) {
 			n++
 		}
 		names = append(names, o.String())
@@ -95,14 +97,11 @@ func (a *toolArgs) exactlyOne(opts ...*Option) error {
 	return nil
 }
 
-// text returns the option's value. It fails if the option was given more than once.
-func (a *toolArgs) text(o *Option) (string, error) { return a.p.Get(o) }
-
 // bootstrapProps reads the properties file given by the option config and sets key to servers.
 func (a *toolArgs) bootstrapProps(config *Option, key, servers string) ([]Property, error) {
 	var props []Property
-	if a.p.Has(config) {
-		path, err := a.text(config)
+	if a.Has(config) {
+		path, err := a.Get(config)
 		if err != nil {
 			return nil, err
 		}
@@ -152,7 +151,7 @@ func runTool(main func() error, report func(error)) int {
 	case err == nil:
 		return 0
 	case errors.As(err, &s):
-		return s.status
+		return int(s)
 	}
 	report(err)
 	return 1

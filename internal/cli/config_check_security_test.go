@@ -11,8 +11,10 @@ import (
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
+// plainModule is the start of a JAAS entry for SASL/PLAIN.
 const plainModule = "org.apache.kafka.common.security.plain.PlainLoginModule required "
 
+// writeIn writes a file in dir and returns its path.
 func writeIn(t *testing.T, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)

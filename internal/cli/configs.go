@@ -97,9 +97,9 @@ func (t *configsTool) options() {
 
 // entities sets types and names from the options.
 func (t *configsTool) entities() error {
-	t.types = append(t.types, t.p.All(t.entityType)...)
-	names := t.p.All(t.entityName)
-	for _, o := range t.p.order {
+	t.types = append(t.types, t.All(t.entityType)...)
+	names := t.All(t.entityName)
+	for _, o := range t.order {
 		switch o {
 		case t.entityName:
 			t.names = append(t.names, names[0])
@@ -109,8 +109,8 @@ func (t *configsTool) entities() error {
 		}
 	}
 	for _, o := range t.named {
-		if t.p.Has(o.Option) {
-			name, err := t.text(o.Option)
+		if t.Has(o.Option) {
+			name, err := t.Get(o.Option)
 			if err != nil {
 				return err
 			}
@@ -119,7 +119,7 @@ func (t *configsTool) entities() error {
 		}
 	}
 	for _, o := range t.defaults {
-		if t.p.Has(o.Option) {
+		if t.Has(o.Option) {
 			t.types = append(t.types, o.entity)
 			t.names = append(t.names, "")
 		}
@@ -139,7 +139,7 @@ func (t *configsTool) hasType(types ...string) bool {
 }
 
 func (t *configsTool) check() error {
-	if t.p.Has(t.alter) == t.p.Has(t.describe) {
+	if t.Has(t.alter) == t.Has(t.describe) {
 		return t.usage("Command must include exactly one action: --describe, --alter")
 	}
 	if err := t.exclude(t.describe, t.alter, t.add, t.del); err != nil {
@@ -159,7 +159,7 @@ func (t *configsTool) check() error {
 	if len(twice) > 0 {
 		return illegalArgument("Duplicate entity type(s) specified: " + strings.Join(twice, ","))
 	}
-	if !t.p.Has(t.server) && !t.p.Has(t.controller) {
+	if !t.Has(t.server) && !t.Has(t.controller) {
 		return illegalArgument("Either --bootstrap-server or --bootstrap-controller must be specified.")
 	}
 	allowed := []string{entityBrokerLoggers, entityTopics, entityClients, entityUsers, entityBrokers, entityIPs, entityClientMetrics, entityGroups}
@@ -178,9 +178,9 @@ func (t *configsTool) check() error {
 	if len(t.types) > 1 && !(len(t.types) == 2 && seen[entityUsers] && seen[entityClients]) {
 		return illegalArgument("Only 'users' and 'clients' entity types may be specified together")
 	}
-	if t.p.Has(t.entityName) || t.p.Has(t.entityType) || t.p.Has(t.entityDefault) {
+	if t.Has(t.entityName) || t.Has(t.entityType) || t.Has(t.entityDefault) {
 		for _, o := range append(append([]entityOption(nil), t.named...), t.defaults...) {
-			if t.p.Has(o.Option) {
+			if t.Has(o.Option) {
 				return illegalArgument("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
 			}
 		}
@@ -190,7 +190,7 @@ func (t *configsTool) check() error {
 		hasName = hasName || n != ""
 		hasDefault = hasDefault || n == ""
 	}
-	if t.p.Has(t.server) && t.p.Has(t.controller) {
+	if t.Has(t.server) && t.Has(t.controller) {
 		return illegalArgument("Only one of --bootstrap-server or --bootstrap-controller can be specified")
 	}
 	if hasName && t.hasType(entityBrokers, entityBrokerLoggers) {
@@ -210,8 +210,8 @@ func (t *configsTool) check() error {
 		}
 	}
 	list := strings.Join(t.types, ",")
-	if t.p.Has(t.describe) {
-		if !t.hasType(entityUsers, entityClients, entityBrokers, entityIPs) && t.p.Has(t.entityDefault) {
+	if t.Has(t.describe) {
+		if !t.hasType(entityUsers, entityClients, entityBrokers, entityIPs) && t.Has(t.entityDefault) {
 			return illegalArgument("--entity-default must not be specified with --describe of " + list)
 		}
 		if t.hasType(entityBrokerLoggers) && !hasName {
@@ -227,9 +227,9 @@ func (t *configsTool) check() error {
 		return illegalArgument("An entity name must be specified with --alter of " + list)
 	}
 	switch {
-	case t.p.Has(t.add) && t.p.Has(t.addFile):
+	case t.Has(t.add) && t.Has(t.addFile):
 		return illegalArgument("Only one of --add-config or --add-config-file must be specified")
-	case !t.p.Has(t.add) && !t.p.Has(t.addFile) && !t.p.Has(t.del):
+	case !t.Has(t.add) && !t.Has(t.addFile) && !t.Has(t.del):
 		return illegalArgument("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
 	}
 	return nil
@@ -247,10 +247,10 @@ func (t *configsTool) run() error {
 		return err
 	}
 	key, option := "bootstrap.servers", t.server
-	if t.p.Has(t.controller) {
+	if t.Has(t.controller) {
 		key, option = "bootstrap.controllers", t.controller
 	}
-	servers, err := t.text(option)
+	servers, err := t.Get(option)
 	if err != nil {
 		return err
 	}
@@ -258,14 +258,14 @@ func (t *configsTool) run() error {
 	if err != nil {
 		return err
 	}
-	if t.p.Has(t.alter) && len(t.types) != len(t.names) {
+	if t.Has(t.alter) && len(t.types) != len(t.names) {
 		return illegalArgument("An entity name must be specified for every entity type")
 	}
-	if t.admin, err = newAdmin(t.e, props); err != nil {
+	if t.admin, err = t.e.newAdmin(props); err != nil {
 		return err
 	}
 	defer t.admin.Close()
-	if t.p.Has(t.alter) {
+	if t.Has(t.alter) {
 		return t.alterConfig()
 	}
 	return t.describeConfig()
@@ -276,8 +276,8 @@ var configKeyPattern = regexp.MustCompile(`^[$a-zA-Z0-9._-]*$`)
 // toAdd returns the properties given by --add-config or --add-config-file.
 func (t *configsTool) toAdd() ([]Property, error) {
 	var props []Property
-	if t.p.Has(t.addFile) {
-		path, err := t.text(t.addFile)
+	if t.Has(t.addFile) {
+		path, err := t.Get(t.addFile)
 		if err != nil {
 			return nil, err
 		}
@@ -285,8 +285,8 @@ func (t *configsTool) toAdd() ([]Property, error) {
 			return nil, err
 		}
 	}
-	if t.p.Has(t.add) {
-		text, err := t.text(t.add)
+	if t.Has(t.add) {
+		text, err := t.Get(t.add)
 		if err != nil {
 			return nil, err
 		}

@@ -38,7 +38,7 @@ func (t *configsTool) alterConfig() error {
 		return err
 	}
 	var del []string
-	for _, s := range t.p.All(t.del) {
+	for _, s := range t.All(t.del) {
 		del = append(del, strings.TrimSpace(s))
 	}
 	switch kind {

@@ -28,7 +28,7 @@ func (t *configsTool) describeConfig() error {
 }
 
 func (t *configsTool) describeResource(kind string) error {
-	all := t.p.Has(t.all)
+	all := t.Has(t.all)
 	var entities []string
 	if len(t.names) > 0 {
 		name := t.names[0]
@@ -81,7 +81,7 @@ func (t *configsTool) resource(kind, name string) (resourceConfigs, error) {
 	if kind == entityBrokers && name == "" {
 		only = 3
 	}
-	if t.p.Has(t.all) || only == 0 {
+	if t.Has(t.all) || only == 0 {
 		return got[name], nil
 	}
 	out := make(resourceConfigs)
@@ -114,7 +114,7 @@ func (t *configsTool) exists(kind, name string) (bool, error) {
 func (t *configsTool) entitiesOf(kind string) ([]string, error) {
 	switch kind {
 	case entityTopics:
-		names, err := topicNames(t.admin)
+		names, err := t.admin.topicNames()
 		if err != nil {
 			return nil, executionError(err)
 		}

@@ -31,7 +31,7 @@ type consoleConsumer struct {
 }
 
 func runConsoleConsumer(e *Env) int {
-	c := &consoleConsumer{toolArgs: newToolArgs(e), log: &toolLog{w: e.Stderr}}
+	c := &consoleConsumer{toolArgs: newToolArgs(e), log: e.log()}
 	return runTool(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", javaLine(err)) })
 }
 
@@ -85,11 +85,11 @@ func (c *consoleConsumer) check() (*consoleOptions, error) {
 		return nil, err
 	}
 	switch {
-	case c.p.Has(c.partition) && !c.p.Has(c.topic):
+	case c.Has(c.partition) && !c.Has(c.topic):
 		return nil, c.usage("The topic is required when partition is specified.")
-	case c.p.Has(c.partition) && c.p.Has(c.fromBeginning) && c.p.Has(c.offset):
+	case c.Has(c.partition) && c.Has(c.fromBeginning) && c.Has(c.offset):
 		return nil, c.usage("Options from-beginning and offset cannot be specified together.")
-	case !c.p.Has(c.partition) && c.p.Has(c.offset):
+	case !c.Has(c.partition) && c.Has(c.offset):
 		return nil, c.usage("The partition is required when offset is specified.")
 	}
 	if err := c.require(c.bootstrap); err != nil {
@@ -107,18 +107,18 @@ func (c *consoleConsumer) check() (*consoleOptions, error) {
 func (c *consoleConsumer) readOptions(subscribe func(out *consoleOptions, file, extra []Property, groups []string) error) (*consoleOptions, error) {
 	for _, pair := range [][2]*Option{{c.consumerProperty, c.commandProperty}, {c.consumerConfig, c.commandConfig}} {
 		old, now := pair[0], pair[1]
-		if c.p.Has(old) && c.p.Has(now) {
+		if c.Has(old) && c.Has(now) {
 			return nil, c.usage(fmt.Sprintf("Options --%s and --%s cannot be specified together.", old.Names[0], now.Names[0]))
 		}
-		if c.p.Has(old) {
+		if c.Has(old) {
 			c.e.Printf("Option --%s is deprecated and will be removed in a future version. Use --%s instead.\n", old.Names[0], now.Names[0])
 		}
 	}
 	out := &consoleOptions{}
 	var file []Property
 	for _, o := range []*Option{c.consumerConfig, c.commandConfig} {
-		if c.p.Has(o) {
-			path, err := c.text(o)
+		if c.Has(o) {
+			path, err := c.Get(o)
 			if err != nil {
 				return nil, err
 			}
@@ -127,7 +127,7 @@ func (c *consoleConsumer) readOptions(subscribe func(out *consoleOptions, file, 
 			}
 		}
 	}
-	extra := parseKeyValueArgs(append(c.p.All(c.consumerProperty), c.p.All(c.commandProperty)...))
+	extra := parseKeyValueArgs(append(c.All(c.consumerProperty), c.All(c.commandProperty)...))
 	groups, err := c.groups(file, extra)
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (c *consoleConsumer) readOptions(subscribe func(out *consoleOptions, file, 
 	if err := subscribe(out, file, extra, groups); err != nil {
 		return nil, err
 	}
-	if n, ok, err := c.p.Long(c.timeout); err != nil {
+	if n, ok, err := c.Long(c.timeout); err != nil {
 		return nil, err
 	} else if ok && n >= 0 {
 		out.timeout = max(time.Duration(n)*time.Millisecond, 1)
@@ -156,8 +156,8 @@ func (c *consoleConsumer) groups(file, extra []Property) ([]string, error) {
 		}
 		ids = append(ids, s)
 	}
-	if c.p.Has(c.group) {
-		s, err := c.text(c.group)
+	if c.Has(c.group) {
+		s, err := c.Get(c.group)
 		if err != nil {
 			return nil, err
 		}
@@ -177,7 +177,7 @@ func (c *consoleConsumer) groups(file, extra []Property) ([]string, error) {
 		}
 		return nil, c.usage("The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--" + c.consumerConfig.Names[0] + "') do not match. Detected group ids: " + strings.Join(quoted, ", "))
 	}
-	if len(ids) > 0 && c.p.Has(c.partition) {
+	if len(ids) > 0 && c.Has(c.partition) {
 		return nil, c.usage("Options group and partition cannot be specified together.")
 	}
 	return ids, nil
@@ -189,20 +189,20 @@ func (c *consoleConsumer) consumerProps(file, extra []Property, groups []string)
 		props = setProperty(props, p.Key, p.Value)
 	}
 	reset := "latest"
-	if c.p.Has(c.fromBeginning) {
+	if c.Has(c.fromBeginning) {
 		reset = "earliest"
 	}
 	if hasProperty(props, "auto.offset.reset") {
 		for _, p := range props {
-			if p.Key == "auto.offset.reset" && c.p.Has(c.fromBeginning) && p.Value != "earliest" {
+			if p.Key == "auto.offset.reset" && c.Has(c.fromBeginning) && p.Value != "earliest" {
 				c.e.Errorf("Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option", p.Value)
-				return nil, stop{1}
+				return nil, stop(1)
 			}
 		}
 	} else {
 		props = setProperty(props, "auto.offset.reset", reset)
 	}
-	servers, err := c.text(c.bootstrap)
+	servers, err := c.Get(c.bootstrap)
 	if err != nil {
 		return nil, err
 	}
@@ -210,8 +210,8 @@ func (c *consoleConsumer) consumerProps(file, extra []Property, groups []string)
 	if !hasProperty(props, "client.id") {
 		props = append(props, Property{"client.id", "console-consumer"})
 	}
-	if c.p.Has(c.isolation) || !hasProperty(props, "isolation.level") {
-		level, err := c.text(c.isolation)
+	if c.Has(c.isolation) || !hasProperty(props, "isolation.level") {
+		level, err := c.Get(c.isolation)
 		if err != nil {
 			return nil, err
 		}
@@ -230,27 +230,27 @@ func (c *consoleConsumer) consumerProps(file, extra []Property, groups []string)
 // position sets what to read and where to start, from --topic, --include, --partition, --offset and
 // --from-beginning.
 func (c *consoleConsumer) position(s *subscription) error {
-	partition, one, err := c.p.Int(c.partition)
+	partition, one, err := c.Int(c.partition)
 	if err != nil {
 		return err
 	}
-	if c.p.Has(c.topic) {
-		name, err := c.text(c.topic)
+	if c.Has(c.topic) {
+		name, err := c.Get(c.topic)
 		if err != nil {
 			return err
 		}
 		s.topics = []string{name}
 	} else {
-		if s.include, err = c.text(c.include); err != nil {
+		if s.include, err = c.Get(c.include); err != nil {
 			return err
 		}
 	}
 	offset := int64(-1)
-	if c.p.Has(c.fromBeginning) {
+	if c.Has(c.fromBeginning) {
 		offset = -2
 	}
-	if c.p.Has(c.offset) {
-		text, err := c.text(c.offset)
+	if c.Has(c.offset) {
+		text, err := c.Get(c.offset)
 		if err != nil {
 			return err
 		}
@@ -274,19 +274,19 @@ func (c *consoleConsumer) position(s *subscription) error {
 }
 
 func (c *consoleConsumer) messageFormatter() (formatter, error) {
-	if c.p.Has(c.property) && c.p.Has(c.formatterProperty) {
+	if c.Has(c.property) && c.Has(c.formatterProperty) {
 		return nil, c.usage("Options --property and --formatter-property cannot be specified together.")
 	}
-	class, err := c.text(c.formatter)
+	class, err := c.Get(c.formatter)
 	if err != nil {
 		return nil, err
 	}
-	if c.p.Has(c.property) {
+	if c.Has(c.property) {
 		c.e.Println("Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.")
 	}
 	var props []Property
-	if c.p.Has(c.formatterConfig) {
-		path, err := c.text(c.formatterConfig)
+	if c.Has(c.formatterConfig) {
+		path, err := c.Get(c.formatterConfig)
 		if err != nil {
 			return nil, err
 		}
@@ -298,7 +298,7 @@ func (c *consoleConsumer) messageFormatter() (formatter, error) {
 		key string
 		o   *Option
 	}{{"key.deserializer", c.keyDeserializer}, {"value.deserializer", c.valueDeserializer}} {
-		s, err := c.text(d.o)
+		s, err := c.Get(d.o)
 		if err != nil {
 			return nil, err
 		}
@@ -306,7 +306,7 @@ func (c *consoleConsumer) messageFormatter() (formatter, error) {
 			props = setProperty(props, d.key, s)
 		}
 	}
-	for _, p := range parseKeyValueArgs(append(c.p.All(c.property), c.p.All(c.formatterProperty)...)) {
+	for _, p := range parseKeyValueArgs(append(c.All(c.property), c.All(c.formatterProperty)...)) {
 		props = setProperty(props, p.Key, p.Value)
 	}
 	f, err := newFormatter(class, props, c.log)
@@ -343,11 +343,11 @@ func (c *consoleConsumer) run(check func() (*consoleOptions, error)) error {
 		more = append(more, "Caused by: "+javaLine(err))
 	}
 	c.log.Line("ERROR", consoleLogger, text, more...)
-	return stop{1}
+	return stop(1)
 }
 
 func (c *consoleConsumer) consume(o *consoleOptions) error {
-	k, err := newConsumer(c.e, o.props, o.sub)
+	k, err := newConsumer(c.e.Context, c.e.Stderr, o.props, o.sub)
 	if err != nil {
 		return err
 	}
@@ -360,7 +360,7 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 	c.e.Flush()
 	k.close()
 	c.e.Errorf("Processed a total of %d messages", count)
-	if c.p.Has(c.events) {
+	if c.Has(c.events) {
 		c.e.Println("shutdown_complete")
 	}
 	if err == nil && c.e.Context.Err() != nil {
@@ -373,7 +373,7 @@ func (c *consoleConsumer) consume(o *consoleOptions) error {
 // It returns an error only if a record can't be printed.
 func (c *consoleConsumer) process(k *consumer, o *consoleOptions, count *int) error {
 	most := -1
-	if n, ok, err := c.p.Int(c.maxMessages); err != nil {
+	if n, ok, err := c.Int(c.maxMessages); err != nil {
 		return err
 	} else if ok {
 		most = n
@@ -396,7 +396,7 @@ func (c *consoleConsumer) process(k *consumer, o *consoleOptions, count *int) er
 				c.e.Errorf("Unable to write to standard out, closing consumer.")
 				return nil
 			}
-			if !c.p.Has(c.skip) {
+			if !c.Has(c.skip) {
 				return err
 			}
 			c.log.Line("ERROR", consoleLogger, "Error processing message, skipping this message: ", javaLine(err))

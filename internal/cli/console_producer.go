@@ -216,35 +216,35 @@ func consoleProducer(e *Env) error {
 		return err
 	}
 	for _, c := range [][2]*Option{{commandConfig, producerConfig}, {commandProperty, producerProperty}, {readerProperty, property}} {
-		if a.p.Has(c[0]) && a.p.Has(c[1]) {
+		if a.Has(c[0]) && a.Has(c[1]) {
 			return a.usage(fmt.Sprintf("Options --%s and --%s cannot be specified together.", c[0].Names[0], c[1].Names[0]))
 		}
 	}
 	for _, c := range [][2]*Option{{producerProperty, commandProperty}, {producerConfig, commandConfig}, {property, readerProperty}} {
-		if a.p.Has(c[0]) {
+		if a.Has(c[0]) {
 			e.Printf("Warning: --%s is deprecated and will be removed in a future version. Use --%s instead.\n", c[0].Names[0], c[1].Names[0])
 		}
 	}
-	if a.p.Has(partitionMemory) {
+	if a.Has(partitionMemory) {
 		e.Println("Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.")
 	}
-	if !a.p.Has(bootstrap) {
+	if !a.Has(bootstrap) {
 		return a.usage("Error while validating the bootstrap address\n")
 	}
-	servers, err := a.text(bootstrap)
+	servers, err := a.Get(bootstrap)
 	if err != nil {
 		return err
 	}
 	if !clientconf.ValidHostPorts(servers) {
 		return a.usage("Please provide valid host:port like host1:9091,host2:9092\n")
 	}
-	name, err := a.text(topic)
+	name, err := a.Get(topic)
 	if err != nil {
 		return err
 	}
 
 	// the reader
-	class, err := a.text(reader)
+	class, err := a.Get(reader)
 	if err != nil {
 		return err
 	}
@@ -252,8 +252,8 @@ func consoleProducer(e *Env) error {
 		return &JavaError{Class: "java.lang.ClassNotFoundException", Text: class}
 	}
 	var readerProps []Property
-	if a.p.Has(readerConfig) {
-		path, err := a.text(readerConfig)
+	if a.Has(readerConfig) {
+		path, err := a.Get(readerConfig)
 		if err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func consoleProducer(e *Env) error {
 		}
 	}
 	readerProps = setProperty(readerProps, "topic", name)
-	for _, p := range parseKeyValueArgs(append(a.p.All(property), a.p.All(readerProperty)...)) {
+	for _, p := range parseKeyValueArgs(append(a.All(property), a.All(readerProperty)...)) {
 		readerProps = setProperty(readerProps, p.Key, p.Value)
 	}
 	lr, err := newLineReader(name, readerProps)
@@ -273,8 +273,8 @@ func consoleProducer(e *Env) error {
 	// the producer
 	var props []Property
 	for _, o := range []*Option{producerConfig, commandConfig} {
-		if a.p.Has(o) {
-			path, err := a.text(o)
+		if a.Has(o) {
+			path, err := a.Get(o)
 			if err != nil {
 				return err
 			}
@@ -283,13 +283,13 @@ func consoleProducer(e *Env) error {
 			}
 		}
 	}
-	for _, p := range parseKeyValueArgs(append(a.p.All(producerProperty), a.p.All(commandProperty)...)) {
+	for _, p := range parseKeyValueArgs(append(a.All(producerProperty), a.All(commandProperty)...)) {
 		props = setProperty(props, p.Key, p.Value)
 	}
 	props = setProperty(props, "bootstrap.servers", servers)
 	compression := "none"
-	if a.p.Has(codec) {
-		if compression, err = a.text(codec); err != nil {
+	if a.Has(codec) {
+		if compression, err = a.Get(codec); err != nil {
 			return err
 		}
 		if compression == "" {
@@ -310,26 +310,26 @@ func consoleProducer(e *Env) error {
 		{"batch.size", batchSize, true}, {"batch.size", partitionMemory, true}, {"metadata.max.age.ms", metadataExpiry, true}, {"max.block.ms", maxBlock, true},
 	} {
 		if m.number {
-			if _, _, err := a.p.Long(m.option); err != nil {
+			if _, _, err := a.Long(m.option); err != nil {
 				return err
 			}
 		}
-		if a.p.Has(m.option) || !hasProperty(props, m.key) {
-			v, err := a.text(m.option)
+		if a.Has(m.option) || !hasProperty(props, m.key) {
+			v, err := a.Get(m.option)
 			if err != nil {
 				return err
 			}
 			props = setProperty(props, m.key, v)
 		}
 	}
-	if a.p.Has(sync) { // with one record at a time, there is nothing to wait for
+	if a.Has(sync) { // with one record at a time, there is nothing to wait for
 		props = setProperty(props, "linger.ms", "0")
 	}
-	p, err := newProducer(e, props)
+	p, err := newProducer(e.Stderr, props)
 	if err != nil {
 		return err
 	}
-	return produceLines(e, p, lr, a.p.Has(sync))
+	return produceLines(e, p, lr, a.Has(sync))
 }
 
 // produceLines sends the lines of standard input until the input ends or the process receives a
@@ -338,7 +338,7 @@ func consoleProducer(e *Env) error {
 func produceLines(e *Env, p *producer, lr *lineReader, sync bool) error {
 	e.Stoppable()
 	defer p.close(e.Context)
-	log := &toolLog{w: e.Stderr}
+	log := e.log()
 	prompt := func() {}
 	if f, ok := e.Stdin.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {

@@ -16,7 +16,7 @@ type consoleShareConsumer struct {
 }
 
 func runConsoleShareConsumer(e *Env) int {
-	c := &consoleShareConsumer{consoleConsumer: consoleConsumer{toolArgs: newToolArgs(e), log: &toolLog{w: e.Stderr}}}
+	c := &consoleShareConsumer{consoleConsumer: consoleConsumer{toolArgs: newToolArgs(e), log: e.log()}}
 	return runTool(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", javaLine(err)) })
 }
 
@@ -39,7 +39,7 @@ func (c *consoleShareConsumer) check() (*consoleOptions, error) {
 	if err := c.helpOrVersion("This tool helps to read data from Kafka topics using share groups and outputs it to standard output."); err != nil {
 		return nil, err
 	}
-	if !c.p.Has(c.topic) {
+	if !c.Has(c.topic) {
 		return nil, c.usage("--topic is a required argument")
 	}
 	if err := c.require(c.bootstrap); err != nil {
@@ -47,16 +47,16 @@ func (c *consoleShareConsumer) check() (*consoleOptions, error) {
 	}
 	verdict := kgo.AckAccept
 	switch {
-	case c.p.Has(c.reject) && c.p.Has(c.release):
+	case c.Has(c.reject) && c.Has(c.release):
 		return nil, c.usage("At most one of --reject and --release may be specified.")
-	case c.p.Has(c.reject):
+	case c.Has(c.reject):
 		verdict = kgo.AckReject
-	case c.p.Has(c.release):
+	case c.Has(c.release):
 		verdict = kgo.AckRelease
 	}
 	return c.readOptions(func(out *consoleOptions, file, extra []Property, groups []string) error {
-		servers, badServers := c.text(c.bootstrap)
-		topic, badTopic := c.text(c.topic)
+		servers, badServers := c.Get(c.bootstrap)
+		topic, badTopic := c.Get(c.topic)
 		out.sub = subscription{topics: []string{topic}, verdict: verdict}
 		out.props = []Property{{"client.id", shareConsumerName}, {"group.id", append(groups, shareConsumerName)[0]}}
 		for _, p := range slices.Concat(file, extra, []Property{{"bootstrap.servers", servers}}) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -55,13 +56,14 @@ type consumer struct {
 	joining atomic.Bool
 	// abort ends all requests of the client. Closing it would wait for their retries.
 	abort context.CancelCauseFunc
-	// In a share group, the records in handled are yet to be acknowledged with verdict.
+	// verdict is how a share group acknowledges the records in handled.
 	verdict kgo.AckStatus
 	handled []*kgo.Record
 }
 
-// newConsumer creates a consumer. Its error is the one that KafkaConsumer's constructor throws.
-func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*consumer, error) {
+// newConsumer creates a consumer that writes warnings to log. ctx only limits the first look at the
+// cluster. The error is the one that KafkaConsumer's constructor throws.
+func newConsumer(ctx context.Context, log io.Writer, props []Property, s subscription, more ...kgo.Opt) (*consumer, error) {
 	conf, err := newClientConfig(clientconf.Consumer, props)
 	if err != nil {
 		return nil, err
@@ -76,7 +78,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 		}
 		return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: "Failed to construct kafka consumer", Inner: j}
 	}
-	c := &consumer{conf: conf, log: &toolLog{w: e.Stderr}, begun: make(chan struct{}), verdict: s.verdict}
+	c := &consumer{conf: conf, log: newLog(log), begun: make(chan struct{}), verdict: s.verdict}
 	c.begin = sync.OnceFunc(func() { close(c.begun) })
 	c.hook = newHook(conf, c.log)
 	c.hook.lost = c.findCoordinator
@@ -84,7 +86,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 	if err != nil {
 		return nil, fail(configException(err))
 	}
-	opts = append(opts, toolOptions(c.hook)...)
+	opts = append(opts, sharedOptions(c.hook)...)
 	if conf.Bool("allow.auto.create.topics") && s.include == "" {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
@@ -117,7 +119,7 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 		}
 	}
 	var missing []string
-	if missing, c.failed = probe(e.Context, connection, s.topics); len(missing) > 0 {
+	if missing, c.failed = probe(ctx, connection, s.topics); len(missing) > 0 {
 		c.log.Line("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s] Waiting for topics that do not exist: {%s=UNKNOWN_TOPIC_OR_PARTITION}", c.hook.client, strings.Join(missing, "=UNKNOWN_TOPIC_OR_PARTITION, ")))
 	}
 	if c.group = s.assigned == nil && conf.Get("group.id") != ""; s.verdict != 0 {
@@ -129,9 +131,9 @@ func newConsumer(e *Env, props []Property, s subscription, more ...kgo.Opt) (*co
 			opts = append(opts, kgo.BlockRebalanceOnPoll())
 		}
 	}
-	var ctx context.Context
-	ctx, c.abort = context.WithCancelCause(context.Background())
-	opts = append(opts, kgo.WithContext(ctx), kgo.WithHooks(c))
+	var requests context.Context
+	requests, c.abort = context.WithCancelCause(context.Background())
+	opts = append(opts, kgo.WithContext(requests), kgo.WithHooks(c))
 	if c.client, err = kgo.NewClient(append(opts, more...)...); err != nil {
 		return nil, fail(err)
 	}
@@ -177,8 +179,8 @@ func probe(ctx context.Context, opts []kgo.Opt, topics []string) (missing []stri
 	defer cl.Close()
 	for _, b := range cl.SeedBrokers() {
 		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", KafkaVersion
-		_, err := req.RequestWith(ctx, requester{b})
+		req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", kafka.Release
+		_, err := req.RequestWith(ctx, b)
 		if err == nil {
 			return missingTopics(ctx, b, topics), nil
 		}
@@ -201,7 +203,7 @@ func missingTopics(ctx context.Context, b *kgo.Broker, topics []string) (missing
 		t.Topic = &name
 		req.Topics = append(req.Topics, t)
 	}
-	resp, err := req.RequestWith(ctx, requester{b})
+	resp, err := req.RequestWith(ctx, b)
 	if err != nil {
 		return nil // the consumer's own requests will fail with this error too
 	}
@@ -410,8 +412,12 @@ func noOffset(fetches kgo.Fetches) error {
 	if len(keys) == 0 {
 		return nil
 	}
+	var names []string
+	for _, k := range javaPartitions(keys) {
+		names = append(names, k.String())
+	}
 	return &JavaError{Class: "org.apache.kafka.clients.consumer.NoOffsetForPartitionException",
-		Text: "Undefined offset with no reset policy for partitions: [" + joinStrings(javaPartitions(keys), ", ") + "]"}
+		Text: "Undefined offset with no reset policy for partitions: [" + strings.Join(names, ", ") + "]"}
 }
 
 // damaged matches the text of franz-go's errors for corrupt batches, since they have no type.

@@ -93,7 +93,7 @@ func (g *consumerGroups) run() error {
 	if err := g.check(); err != nil {
 		return err
 	}
-	if g.p.Has(g.regex) {
+	if g.Has(g.regex) {
 		return g.validateRegex()
 	}
 	return g.report("consumer", g.connected(g.act))
@@ -121,12 +121,12 @@ func (g *consumerGroups) fail(text string) { g.e.Printf("\nError: %s\n", text) }
 // checkAvailable refuses options that need another action.
 func (g *consumerGroups) checkAvailable() error {
 	for _, o := range []*Option{g.state, g.kind} {
-		if g.p.Has(o) && !g.p.Has(g.list) && (o == g.kind || !g.p.Has(g.describe)) {
+		if g.Has(o) && !g.Has(g.list) && (o == g.kind || !g.Has(g.describe)) {
 			return unavailable(o)
 		}
 	}
 	for _, o := range g.needsDescribe {
-		if g.p.Has(o) && !g.p.Has(g.describe) {
+		if g.Has(o) && !g.Has(g.describe) {
 			return unavailable(o)
 		}
 	}
@@ -140,7 +140,7 @@ func (g *consumerGroups) check() error {
 	if err := g.helpOrVersion("This tool helps to list, describe, delete and manage the offsets of consumer groups."); err != nil {
 		return err
 	}
-	if !g.p.Has(g.regex) {
+	if !g.Has(g.regex) {
 		if err := g.require(g.bootstrap); err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func (g *consumerGroups) check() error {
 	n, names := 0, []string(nil)
 	for _, o := range actions {
 		names = append(names, "--"+o.Names[0])
-		if g.p.Has(o) {
+		if g.Has(o) {
 			n++
 		}
 	}
@@ -178,43 +178,43 @@ func unavailable(o *Option) error {
 
 // checkAction checks the options that are specific to each action.
 func (g *consumerGroups) checkAction() error {
-	someGroup := g.p.Has(g.group) || g.p.Has(g.allGroups)
+	someGroup := g.Has(g.group) || g.Has(g.allGroups)
 	needsGroup := func(action *Option) error {
 		return g.usage(fmt.Sprintf("Option %s takes one of these options: %s, %s", action, g.group, g.allGroups))
 	}
-	if g.p.Has(g.describe) {
+	if g.Has(g.describe) {
 		if !someGroup {
 			return needsGroup(g.describe)
 		}
 		n := 0
 		for _, o := range []*Option{g.members, g.offsets, g.state} {
-			if g.p.Has(o) {
+			if g.Has(o) {
 				n++
 			}
 		}
 		if n > 1 {
 			return g.usage(fmt.Sprintf("Option %s takes at most one of these options: %s, %s, %s", g.describe, g.members, g.offsets, g.state))
 		}
-		if v, _ := g.text(g.state); v != "" {
+		if v, _ := g.Get(g.state); v != "" {
 			return g.usage(fmt.Sprintf("Option %s does not take a value for %s", g.describe, g.state))
 		}
 	}
-	if g.p.Has(g.remove) {
+	if g.Has(g.remove) {
 		if !someGroup {
 			return needsGroup(g.remove)
 		}
-		if g.p.Has(g.topic) {
+		if g.Has(g.topic) {
 			return g.usage("The consumer does not support topic-specific offset deletion from a consumer group.")
 		}
 	}
-	if g.p.Has(g.deleteOffsets) && (!g.p.Has(g.group) || !g.p.Has(g.topic)) {
+	if g.Has(g.deleteOffsets) && (!g.Has(g.group) || !g.Has(g.topic)) {
 		return g.usage(fmt.Sprintf("Option %s takes the following options: %s, %s", g.deleteOffsets, g.group, g.topic))
 	}
-	if g.p.Has(g.reset) {
-		if g.p.Has(g.dryRun) && g.p.Has(g.execute) {
+	if g.Has(g.reset) {
+		if g.Has(g.dryRun) && g.Has(g.execute) {
 			return g.usage(fmt.Sprintf("Option %s only accepts one of %s and %s", g.reset, g.execute, g.dryRun))
 		}
-		if !g.p.Has(g.dryRun) && !g.p.Has(g.execute) {
+		if !g.Has(g.dryRun) && !g.Has(g.execute) {
 			g.e.Errorf("WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if you are scripting this command and want to keep the current default behavior without prompting.")
 		}
 		if !someGroup {
@@ -231,7 +231,7 @@ func (g *consumerGroups) checkAction() error {
 }
 
 func (g *consumerGroups) validateRegex() error {
-	text, err := g.text(g.regex)
+	text, err := g.Get(g.regex)
 	if err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (g *consumerGroups) validateRegex() error {
 
 // connected connects to the cluster and performs the action.
 func (g *consumerGroups) connected(action func() error) error {
-	servers, err := g.text(g.bootstrap)
+	servers, err := g.Get(g.bootstrap)
 	if err != nil {
 		return err
 	}
@@ -261,15 +261,15 @@ func (g *consumerGroups) connected(action func() error) error {
 	if err != nil {
 		return runtimeError(err)
 	}
-	if g.admin, err = newAdmin(g.e, props); err != nil {
+	if g.admin, err = g.e.newAdmin(props); err != nil {
 		return err
 	}
 	defer g.admin.Close()
-	ms, _, err := g.p.Long(g.timeout)
+	ms, _, err := g.Long(g.timeout)
 	if err != nil {
 		return err
 	}
-	if g.p.Has(g.timeout) || !hasProperty(props, "default.api.timeout.ms") {
+	if g.Has(g.timeout) || !hasProperty(props, "default.api.timeout.ms") {
 		g.admin.timeout = time.Duration(ms) * time.Millisecond
 	}
 	return action()
@@ -277,13 +277,13 @@ func (g *consumerGroups) connected(action func() error) error {
 
 func (g *consumerGroups) act() error {
 	switch {
-	case g.p.Has(g.list):
+	case g.Has(g.list):
 		return g.listGroups()
-	case g.p.Has(g.describe):
+	case g.Has(g.describe):
 		return g.describeGroups()
-	case g.p.Has(g.remove):
+	case g.Has(g.remove):
 		return g.deleteGroups()
-	case g.p.Has(g.reset):
+	case g.Has(g.reset):
 		return g.resetOffsets()
 	}
 	return g.deleteGroupOffsets()
@@ -317,11 +317,11 @@ func filter(input string, known []string, refuse func() error) ([]string, error)
 }
 
 func (g *consumerGroups) listGroups() error {
-	states, err := g.text(g.state)
+	states, err := g.Get(g.state)
 	if err != nil {
 		return err
 	}
-	kinds, err := g.text(g.kind)
+	kinds, err := g.Get(g.kind)
 	if err != nil {
 		return err
 	}
@@ -342,12 +342,12 @@ func (g *consumerGroups) listGroups() error {
 	}
 	all, err := g.consumerGroups(wantTypes, wantStates)
 	if err != nil {
-		if g.p.Has(g.kind) || g.p.Has(g.state) {
+		if g.Has(g.kind) || g.Has(g.state) {
 			return executionError(err)
 		}
 		return runtimeError(executionError(err))
 	}
-	if !g.p.Has(g.kind) && !g.p.Has(g.state) {
+	if !g.Has(g.kind) && !g.Has(g.state) {
 		for _, x := range all {
 			g.e.Println(x.Group)
 		}
@@ -359,10 +359,10 @@ func (g *consumerGroups) listGroups() error {
 	}
 	row := func(group, kind, state string) {
 		g.e.Printf("%-*s", width+10, group)
-		if g.p.Has(g.kind) {
+		if g.Has(g.kind) {
 			g.e.Printf(" %-20s", kind)
 		}
-		if g.p.Has(g.state) {
+		if g.Has(g.state) {
 			g.e.Printf(" %-20s", state)
 		}
 		g.e.Println("")
@@ -397,8 +397,8 @@ func (g *consumerGroups) consumerGroups(types, states []string) ([]kmsg.ListGrou
 
 // chosen returns the groups that the options select.
 func (g *consumerGroups) chosen() ([]string, error) {
-	if !g.p.Has(g.allGroups) {
-		return g.p.All(g.group), nil
+	if !g.Has(g.allGroups) {
+		return g.All(g.group), nil
 	}
 	all, err := g.consumerGroups([]string{"Consumer", "Classic"}, nil)
 	if err != nil {

@@ -29,9 +29,9 @@ func (g *consumerGroups) describeGroups() error {
 	for _, d := range all {
 		var err error
 		switch {
-		case g.p.Has(g.members):
+		case g.Has(g.members):
 			g.printMembers(d)
-		case g.p.Has(g.state):
+		case g.Has(g.state):
 			g.printState(d)
 		default:
 			err = g.printOffsets(d)
@@ -106,7 +106,7 @@ func (g *consumerGroups) printOffsets(d *groupDescription) error {
 	}
 	line := func(groupID, topicName, partition, epoch, offset, end, lag, consumerID, hostName, client string) {
 		g.e.Printf("\n%-*s %-*s %-10s ", group, groupID, topic, topicName, partition)
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			g.e.Printf("%-15s ", epoch)
 		}
 		g.e.Printf("%-15s %-15s %-15s %-*s %-*s %s", offset, end, lag, consumer, consumerID, host, hostName, client)
@@ -157,7 +157,7 @@ func (g *consumerGroups) addEnds(rows []offsetRow, committed map[kafka.TopicPart
 			ask = append(ask, r.TopicPartition)
 		}
 	}
-	ends := listOffsets(g.admin, ask, -1)
+	ends := g.admin.listOffsets(ask, -1)
 	for i := range rows {
 		r := &rows[i]
 		if c, ok := committed[r.TopicPartition]; ok {
@@ -194,7 +194,7 @@ func (g *consumerGroups) printMembers(d *groupDescription) {
 			g.e.Printf("%-*s ", instance, instanceID)
 		}
 		g.e.Printf("%-*s %-*s %-15s ", host, hostName, client, clientID, n)
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			g.e.Printf("%-15s %-*s %-15s %-*s", epoch, current, assigned, targetEpoch, target, targets)
 			if classic && modern {
 				g.e.Printf(" %s", upgraded)
@@ -244,7 +244,7 @@ func (g *consumerGroups) printState(d *groupDescription) {
 	}
 	line := func(group, coordinator, strategy, state, epoch, targetEpoch, members string) {
 		g.e.Printf("\n%-*s %-*s %-20s %-20s ", max(15, columns(d.id)), group, max(25, columns(node)), coordinator, strategy, state)
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			g.e.Printf("%-15s %-25s ", epoch, targetEpoch)
 		}
 		g.e.Printf("%s", members)

@@ -20,13 +20,13 @@ import (
 
 // deleteGroupOffsets implements --delete-offsets.
 func (g *consumerGroups) deleteGroupOffsets() error {
-	id, err := g.text(g.group)
+	id, err := g.Get(g.group)
 	if err != nil {
 		return err
 	}
 	results := map[kafka.TopicPartition]error{}
 	var keys []kafka.TopicPartition
-	for _, arg := range g.p.All(g.topic) {
+	for _, arg := range g.All(g.topic) {
 		if strings.Contains(arg, ":") {
 			some, err := topicArg(arg)
 			if err != nil {
@@ -163,7 +163,7 @@ func (g *consumerGroups) resetOffsets() error {
 			if plan.offsets, err = g.newOffsets(id); err != nil {
 				return err
 			}
-			if g.p.Has(g.execute) && !g.p.Has(g.dryRun) && len(plan.offsets) > 0 {
+			if g.Has(g.execute) && !g.Has(g.dryRun) && len(plan.offsets) > 0 {
 				if err := g.admin.alterGroupOffsets(id, plan.offsets); err != nil {
 					return err
 				}
@@ -176,7 +176,7 @@ func (g *consumerGroups) resetOffsets() error {
 }
 
 func (g *consumerGroups) printPlans(plans []resetPlan) {
-	if g.p.Has(g.export) {
+	if g.Has(g.export) {
 		for _, p := range plans {
 			for _, k := range p.keys() {
 				if len(plans) != 1 {
@@ -217,7 +217,7 @@ func csvField(s string) string {
 func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, error) {
 	var keys []kafka.TopicPartition
 	switch {
-	case g.p.Has(g.allTopics):
+	case g.Has(g.allTopics):
 		committed, err := g.current(id)
 		if err != nil {
 			return nil, runtimeError(executionError(err))
@@ -225,8 +225,8 @@ func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, e
 		for k := range committed {
 			keys = append(keys, k)
 		}
-	case g.p.Has(g.topic):
-		for _, arg := range g.p.All(g.topic) {
+	case g.Has(g.topic):
+		for _, arg := range g.All(g.topic) {
 			if strings.Contains(arg, ":") {
 				some, err := topicArg(arg)
 				if err != nil {
@@ -243,7 +243,7 @@ func (g *consumerGroups) partitionsToReset(id string) ([]kafka.TopicPartition, e
 				keys = append(keys, kafka.TopicPartition{Topic: arg, Partition: p.Partition})
 			}
 		}
-	case !g.p.Has(g.fromFile):
+	case !g.Has(g.fromFile):
 		return nil, g.usage("One of the reset scopes should be defined: --all-topics, --topic.")
 	}
 	sortKeys(keys)
@@ -305,20 +305,20 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition)
 		return out
 	}
 	switch {
-	case g.p.Has(g.toOffset):
-		n, _, err := g.p.Long(g.toOffset)
+	case g.Has(g.toOffset):
+		n, _, err := g.Long(g.toOffset)
 		if err != nil {
 			return nil, err
 		}
 		return g.withinLog(same(n))
-	case g.p.Has(g.toEarliest):
+	case g.Has(g.toEarliest):
 		return g.offsetsAt(keys, -2)
-	case g.p.Has(g.toLatest):
+	case g.Has(g.toLatest):
 		return g.offsetsAt(keys, -1)
-	case g.p.Has(g.shiftBy), g.p.Has(g.toCurrent):
+	case g.Has(g.shiftBy), g.Has(g.toCurrent):
 		return g.fromCurrent(id, keys)
-	case g.p.Has(g.toDatetime):
-		text, err := g.text(g.toDatetime)
+	case g.Has(g.toDatetime):
+		text, err := g.Get(g.toDatetime)
 		if err != nil {
 			return nil, err
 		}
@@ -327,8 +327,8 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition)
 			return nil, runtimeError(err)
 		}
 		return g.offsetsFrom(keys, at)
-	case g.p.Has(g.byDuration):
-		text, err := g.text(g.byDuration)
+	case g.Has(g.byDuration):
+		text, err := g.Get(g.byDuration)
 		if err != nil {
 			return nil, err
 		}
@@ -337,7 +337,7 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition)
 			return nil, err
 		}
 		return g.offsetsFrom(keys, time.Now().Add(-d))
-	case g.p.Has(g.fromFile):
+	case g.Has(g.fromFile):
 		return g.offsetsInFile(id)
 	}
 	var names []string
@@ -350,7 +350,7 @@ func (g *consumerGroups) scenarioOffsets(id string, keys []kafka.TopicPartition)
 // offsetsAt returns the partitions' offsets at one of the protocol's special timestamps.
 func (g *consumerGroups) offsetsAt(keys []kafka.TopicPartition, timestamp int64) (map[kafka.TopicPartition]int64, error) {
 	out := map[kafka.TopicPartition]int64{}
-	for k, r := range listOffsets(g.admin, keys, timestamp) {
+	for k, r := range g.admin.listOffsets(keys, timestamp) {
 		if r.err != nil {
 			return nil, runtimeError(executionError(r.err))
 		}
@@ -395,7 +395,7 @@ func (g *consumerGroups) withinLog(wanted map[kafka.TopicPartition]int64) (map[k
 		return nil, err
 	}
 	warn := func(text string) {
-		(&toolLog{w: g.e.Stderr}).Line("WARN", "org.apache.kafka.tools.consumer.group.GroupOffsetsResetter", text)
+		g.e.log().Line("WARN", "org.apache.kafka.tools.consumer.group.GroupOffsetsResetter", text)
 	}
 	for _, k := range keys {
 		if end := ends[k]; wanted[k] > end {
@@ -416,8 +416,8 @@ func (g *consumerGroups) fromCurrent(id string, keys []kafka.TopicPartition) (ma
 		return nil, runtimeError(executionError(err))
 	}
 	var shift int64
-	if g.p.Has(g.shiftBy) {
-		if shift, _, err = g.p.Long(g.shiftBy); err != nil {
+	if g.Has(g.shiftBy) {
+		if shift, _, err = g.Long(g.shiftBy); err != nil {
 			return nil, err
 		}
 	}
@@ -428,13 +428,13 @@ func (g *consumerGroups) fromCurrent(id string, keys []kafka.TopicPartition) (ma
 		switch {
 		case ok && c.offset >= 0:
 			out[k] = c.offset + shift
-		case g.p.Has(g.shiftBy):
+		case g.Has(g.shiftBy):
 			return nil, illegalArgument(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", k))
 		default:
 			none = append(none, k)
 		}
 	}
-	if g.p.Has(g.shiftBy) {
+	if g.Has(g.shiftBy) {
 		return g.withinLog(out)
 	}
 	ends, err := g.offsetsAt(none, -1)
@@ -463,7 +463,7 @@ func (g *consumerGroups) offsetsInFile(id string) (map[kafka.TopicPartition]int6
 
 // readOffsetsFile sets inFile. It checks the lines of all groups before the first one is changed.
 func (g *consumerGroups) readOffsetsFile() error {
-	path, groups := g.p.All(g.fromFile)[0], g.p.All(g.group)
+	path, groups := g.All(g.fromFile)[0], g.All(g.group)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return runtimeError(&JavaError{Class: "java.nio.file.NoSuchFileException", Text: path})
@@ -474,7 +474,7 @@ func (g *consumerGroups) readOffsetsFile() error {
 	// The tools would print their usage below other errors, or end with status 0.
 	refuse := func(err error) error {
 		g.e.Errorf("Error: %v. No offsets were changed.", err)
-		return stop{1}
+		return stop(1)
 	}
 	rows, err := parseOffsetRows(path, string(config.DecodeText(text)), groups)
 	if err != nil {
@@ -486,7 +486,7 @@ func (g *consumerGroups) readOffsetsFile() error {
 	for _, r := range rows {
 		if len(groups) > 0 && !slices.Contains(groups, r.group) {
 			if !others[r.group] {
-				(&toolLog{w: g.e.Stderr}).Line("WARN", "highwater", fmt.Sprintf("%s, line %d: ignoring the offsets of group %q, which no --group names.", path, r.line, r.group))
+				g.e.log().Line("WARN", "highwater", fmt.Sprintf("%s, line %d: ignoring the offsets of group %q, which no --group names.", path, r.line, r.group))
 			}
 			others[r.group] = true
 			continue

@@ -30,7 +30,7 @@ func TestCloseWithoutCoordinator(t *testing.T) {
 	v.create("a")
 	for _, protocol := range []string{"classic", "consumer"} {
 		props := []Property{{"bootstrap.servers", v.addr}, {"group.id", "g"}, {"group.protocol", protocol}}
-		c, err := newConsumer(&Env{Context: t.Context(), Stderr: io.Discard}, props, subscription{topics: []string{"a"}})
+		c, err := newConsumer(t.Context(), io.Discard, props, subscription{topics: []string{"a"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -48,7 +48,7 @@ func runContainer(e *Env) int {
 		return 1
 	}
 	if _, err := os.Stat(c.path("mnt/shared/config/log4j2.yaml")); err == nil {
-		(&toolLog{w: e.Stderr}).Line("WARN", "highwater", "log4j2.yaml is not read. Set levels with KAFKA_LOG4J_ROOT_LOGLEVEL and KAFKA_LOG4J_LOGGERS.")
+		e.log().Line("WARN", "highwater", "log4j2.yaml is not read. Set levels with KAFKA_LOG4J_ROOT_LOGLEVEL and KAFKA_LOG4J_LOGGERS.")
 	}
 	return startNode(e, file, nil, logOptions{levels: c.levels()})
 }

@@ -32,7 +32,7 @@ func (t *tokensTool) run() error {
 	if err != nil {
 		return err
 	}
-	servers, err := t.text(t.server)
+	servers, err := t.Get(t.server)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (t *tokensTool) run() error {
 	if err != nil {
 		return err
 	}
-	if t.admin, err = newAdmin(t.e, props); err != nil {
+	if t.admin, err = t.e.newAdmin(props); err != nil {
 		return err
 	}
 	defer t.admin.Close()
@@ -76,11 +76,11 @@ func (t *tokensTool) chooseAction() (func() error, error) {
 	switch {
 	case t.countGiven(create, renew, expire, describe) != 1:
 		return nil, t.usage("Command must include exactly one action: --create, --renew, --expire or --describe")
-	case t.p.Has(create):
+	case t.Has(create):
 		return t.create, check(create, []*Option{t.lifetime}, t.hmac, t.renewPeriod, t.expiryPeriod)
-	case t.p.Has(renew):
+	case t.Has(renew):
 		return t.renew, check(renew, []*Option{t.hmac, t.renewPeriod}, t.renewer, t.lifetime, t.expiryPeriod, t.owner)
-	case t.p.Has(expire):
+	case t.Has(expire):
 		return t.expire, check(expire, []*Option{t.hmac, t.expiryPeriod}, t.lifetime, t.renewPeriod, t.owner)
 	}
 	return t.describe, check(describe, nil, t.renewPeriod, t.lifetime, t.hmac, t.expiryPeriod)
@@ -148,7 +148,7 @@ func (t *tokensTool) expire() error {
 
 // announce prints and returns the arguments of --renew or --expire.
 func (t *tokensTool) announce(verb string, option *Option) (hmac []byte, period int64, err error) {
-	text, err := t.text(t.hmac)
+	text, err := t.Get(t.hmac)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -198,7 +198,7 @@ func (t *tokensTool) describe() error {
 }
 
 func (t *tokensTool) period(o *Option) (int64, error) {
-	ms, ok, err := t.p.Long(o)
+	ms, ok, err := t.Long(o)
 	if err == nil && !ok {
 		err = illegalArgument("Option " + o.Names[0] + " requires an argument")
 	}

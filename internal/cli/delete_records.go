@@ -39,11 +39,11 @@ func deleteRecords(e *Env) error {
 	if err := a.require(bootstrap, file); err != nil {
 		return err
 	}
-	servers, err := a.text(bootstrap)
+	servers, err := a.Get(bootstrap)
 	if err != nil {
 		return err
 	}
-	path, err := a.text(file)
+	path, err := a.Get(file)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func deleteRecords(e *Env) error {
 	if err != nil {
 		return err
 	}
-	ad, err := newAdmin(e, props)
+	ad, err := e.newAdmin(props)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func deleteRecords(e *Env) error {
 		report(k, deletedBefore{err: exception("UnknownTopicOrPartitionException", "The partition does not exist.")})
 	}
 	if len(unknown) > 0 {
-		return stop{1}
+		return stop(1)
 	}
 	return nil
 }

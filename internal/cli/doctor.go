@@ -58,11 +58,11 @@ func doctorCommand(m *maintenance) error {
 	if err := m.parseArgs(aboutDoctor); err != nil {
 		return err
 	}
-	if len(m.p.Rest) > 0 {
-		return fmt.Errorf("unexpected argument %q; the command examines the whole cluster", m.p.Rest[0])
+	if len(m.Rest) > 0 {
+		return fmt.Errorf("unexpected argument %q; the command examines the whole cluster", m.Rest[0])
 	}
 	x := &examination{clusterView: &clusterView{}, probes: map[kafka.BrokerID]*brokerProbe{}}
-	text, err := m.text(watch)
+	text, err := m.Get(watch)
 	if err == nil {
 		x.interval, err = time.ParseDuration(text)
 	}
@@ -91,7 +91,7 @@ func doctorCommand(m *maintenance) error {
 	}
 	wg.Wait()
 	if m.printDiagnosis(x) || noQuorum != nil {
-		return stop{1}
+		return stop(1)
 	}
 	m.e.Println("All replicas and controllers are in sync.")
 	return nil

@@ -35,7 +35,7 @@ func drainCommand(base *maintenance) error {
 	if err != nil {
 		return err
 	}
-	ids, err := nodeIDs(m.p.Rest)
+	ids, err := nodeIDs(m.Rest)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func drainCommand(base *maintenance) error {
 	if err != nil {
 		return err
 	}
-	if m.p.Has(undo) {
+	if m.Has(undo) {
 		return m.undoDrain(v, ids)
 	}
 	return m.drain(v, ids)
@@ -144,7 +144,7 @@ func (m *mover) undoDrain(v *clusterView, ids []kafka.BrokerID) error {
 
 func (m *mover) supportsCordons() (bool, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", KafkaVersion
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", kafka.Release
 	r, err := m.admin.any("describeFeatures", req)
 	if err != nil {
 		return false, fmt.Errorf("read metadata.version: %w", err)

@@ -71,7 +71,7 @@ func (d *dumpLog) run() error {
 	if err := d.require(d.files); err != nil {
 		return err
 	}
-	list, err := d.text(d.files)
+	list, err := d.Get(d.files)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (d *dumpLog) file(path string) error {
 	case ".log", ".checkpoint", ".diverged":
 		return d.dumpSegment(path)
 	case ".index":
-		maxMessage, _, err := d.p.Int(d.maxMessage)
+		maxMessage, _, err := d.Int(d.maxMessage)
 		if err != nil {
 			return err
 		}

@@ -21,15 +21,15 @@ type decoder func(dst []byte, prefix string, r *record.Record) ([]byte, error)
 // in this order wins.
 func (d *dumpLog) decoder() (decoder, error) {
 	switch {
-	case d.p.Has(d.offsets):
+	case d.Has(d.offsets):
 		return coordinatorDecoder(schema.LogGroup, groupValueJSON), nil
-	case d.p.Has(d.transactions):
+	case d.Has(d.transactions):
 		return coordinatorDecoder(schema.LogTransaction, transactionValueJSON), nil
-	case d.p.Has(d.clusterMetadata):
+	case d.Has(d.clusterMetadata):
 		return decodeMetadata, nil
-	case d.p.Has(d.remoteMetadata):
+	case d.Has(d.remoteMetadata):
 		return decodeRemoteMetadata, nil
-	case d.p.Has(d.shareState):
+	case d.Has(d.shareState):
 		return coordinatorDecoder(schema.LogShare, plainValueJSON), nil
 	}
 	value, err := d.class(d.valueDecoder)
@@ -63,7 +63,7 @@ func (d *dumpLog) decoder() (decoder, error) {
 
 // class returns the decoder for the Kafka class that the option names.
 func (d *dumpLog) class(o *Option) (func(dst, b []byte) ([]byte, error), error) {
-	name, err := d.text(o)
+	name, err := d.Get(o)
 	if err != nil {
 		return nil, err
 	}

@@ -149,7 +149,7 @@ func (d *dumpLog) dumpOffsetIndex(path string, maxMessage int) error {
 		d.e.Printf("%s is empty.\n", path)
 		return nil
 	}
-	if d.p.Has(d.sanityOnly) {
+	if d.Has(d.sanityOnly) {
 		last, _, err := x.offsetAt(x.entries - 1)
 		switch {
 		case err != nil:
@@ -189,7 +189,7 @@ func (d *dumpLog) dumpOffsetIndex(path string, maxMessage int) error {
 		if found != offset {
 			d.mismatches.add(path, offset, found)
 		}
-		if !d.p.Has(d.verifyOnly) {
+		if !d.Has(d.verifyOnly) {
 			d.line = appendInt(append(d.line, "offset: "...), offset)
 			d.line = append(appendInt(append(d.line, " position: "...), int64(position)), '\n')
 			if err := d.write(); err != nil {
@@ -222,7 +222,7 @@ func (d *dumpLog) dumpTimeIndex(path string) error {
 		return err
 	}
 	defer x.Close()
-	if d.p.Has(d.sanityOnly) {
+	if d.Has(d.sanityOnly) {
 		if err := sanityOfTimes(x); err != nil {
 			return err
 		}
@@ -275,7 +275,7 @@ func (d *dumpLog) dumpTimeIndex(path string) error {
 				d.timestampOrder.add(path, timestamp, before)
 			}
 		}
-		if !d.p.Has(d.verifyOnly) {
+		if !d.Has(d.verifyOnly) {
 			d.line = appendInt(append(d.line, "timestamp: "...), timestamp)
 			d.line = append(appendInt(append(d.line, " offset: "...), offset), '\n')
 			if err := d.write(); err != nil {

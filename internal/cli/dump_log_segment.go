@@ -23,7 +23,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 	if err != nil {
 		return err
 	}
-	maxBytes, _, err := d.p.Int(d.maxBytes)
+	maxBytes, _, err := d.Int(d.maxBytes)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 		return err
 	}
 	contents := d.contents()
-	deep := contents || d.p.Has(d.deep)
+	deep := contents || d.Has(d.deep)
 	pos := int64(0)
 	defer d.gaps.unique(path, false)
 	for {
@@ -100,7 +100,7 @@ func (d *dumpLog) dumpSegment(path string) error {
 // contents reports whether keys and values are printed.
 func (d *dumpLog) contents() bool {
 	for _, o := range []*Option{d.print, d.offsets, d.transactions, d.clusterMetadata, d.remoteMetadata, d.valueDecoder, d.keyDecoder, d.shareState} {
-		if d.p.Has(o) {
+		if d.Has(o) {
 			return true
 		}
 	}
@@ -199,7 +199,7 @@ func appendInt(dst []byte, n int64) []byte { return strconv.AppendInt(dst, n, 10
 // point.
 func (d *dumpLog) printRecord(r *record.Record, message record.Batch, magic int8, kind string, control, contents bool, decode decoder) error {
 	l := d.line
-	short := d.p.Has(d.short)
+	short := d.Has(d.short)
 	if !short {
 		l = appendInt(append(l, "| offset: "...), r.Offset)
 		l = append(append(l, ' '), kind...)

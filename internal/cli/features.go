@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -125,7 +126,7 @@ func featureText(feature string, level int16) string {
 
 func describeFeatures(e *Env, a *admin, n *Namespace) error {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", KafkaVersion
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "highwater", kafka.Release
 	node := int32(-1)
 	if n.Has("node-id") {
 		node = int32(n.Int64("node-id"))

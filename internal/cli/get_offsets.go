@@ -50,17 +50,17 @@ func getOffsets(e *Env) error {
 	if err := a.require(bootstrap); err != nil {
 		return err
 	}
-	servers, err := a.text(bootstrap)
+	servers, err := a.Get(bootstrap)
 	if err != nil {
 		return err
 	}
 	if !clientconf.ValidHostPorts(servers) {
 		return a.usage("Please provide valid host:port like host1:9091,host2:9092\n")
 	}
-	if a.p.Has(rules) && (a.p.Has(topic) || a.p.Has(partitions)) {
+	if a.Has(rules) && (a.Has(topic) || a.Has(partitions)) {
 		return terse("--topic-partitions cannot be used with --topic or --partitions")
 	}
-	when, err := a.text(at)
+	when, err := a.Get(at)
 	if err != nil {
 		return err
 	}
@@ -76,18 +76,18 @@ func getOffsets(e *Env) error {
 	if err != nil {
 		return err
 	}
-	ad, err := newAdmin(e, setProperty(props, "client.id", "GetOffsetShell"))
+	ad, err := e.newAdmin(setProperty(props, "client.id", "GetOffsetShell"))
 	if err != nil {
 		return err
 	}
 	defer ad.Close()
-	resp, err := allTopics(ad)
+	resp, err := ad.allTopics()
 	if err != nil {
 		return executionError(err)
 	}
 	var want []kafka.TopicPartition
 	for _, t := range resp.Topics {
-		if t.Topic == nil || t.ErrorCode != 0 || a.p.Has(exclude) && (t.IsInternal || kafka.IsInternalTopic(*t.Topic)) {
+		if t.Topic == nil || t.ErrorCode != 0 || a.Has(exclude) && (t.IsInternal || kafka.IsInternalTopic(*t.Topic)) {
 			continue
 		}
 		for _, p := range t.Partitions {
@@ -99,7 +99,7 @@ func getOffsets(e *Env) error {
 	if len(want) == 0 {
 		return terse("Could not match any topic-partitions with the specified filters")
 	}
-	results := listOffsets(ad, want, timestamp)
+	results := ad.listOffsets(want, timestamp)
 	// Kafka sorts these by their text form, "topic-partition".
 	sort.Slice(want, func(i, j int) bool { return want[i].String() < want[j].String() })
 	for _, k := range want {
@@ -135,8 +135,8 @@ func partitionFilter(a *toolArgs, rules, topic, partitions *Option) (func(string
 		set      map[int64]bool
 	}
 	var list []rule
-	if a.p.Has(rules) {
-		text, err := a.text(rules)
+	if a.Has(rules) {
+		text, err := a.Get(rules)
 		if err != nil {
 			return nil, err
 		}
@@ -171,17 +171,17 @@ func partitionFilter(a *toolArgs, rules, topic, partitions *Option) (func(string
 		}
 	} else {
 		r := rule{from: 0, to: 1 << 31}
-		name, err := a.text(topic)
+		name, err := a.Get(topic)
 		if err != nil {
 			return nil, err
 		}
-		if !a.p.Has(topic) {
+		if !a.Has(topic) {
 			name = ".*"
 		}
 		if r.topics, err = topicFilter(name); err != nil {
 			return nil, err
 		}
-		ids, err := a.text(partitions)
+		ids, err := a.Get(partitions)
 		if err != nil {
 			return nil, err
 		}
@@ -216,18 +216,18 @@ type offsetResult struct {
 
 // listOffsets requests offsets from the partitions' leaders. If a leader has moved, it retries for
 // as long as the AdminClient does.
-func listOffsets(a *admin, of []kafka.TopicPartition, timestamp int64) map[kafka.TopicPartition]offsetResult {
+func (a *admin) listOffsets(of []kafka.TopicPartition, timestamp int64) map[kafka.TopicPartition]offsetResult {
 	out := make(map[kafka.TopicPartition]offsetResult)
 	deadline := time.Now().Add(a.timeout)
 	pending := of
 	for {
-		again := listOffsetsOnce(a, pending, timestamp, out)
+		again := a.listOffsetsOnce(pending, timestamp, out)
 		if len(again) == 0 {
 			return out
 		}
 		if time.Now().After(deadline) || a.ctx.Err() != nil {
 			for _, k := range again {
-				out[k] = offsetResult{err: exception("TimeoutException", fmt.Sprintf("Call(callName=listOffsets(api=METADATA), deadlineMs=%d) timed out: %s", deadline.UnixMilli(), cause(out[k].err)))}
+				out[k] = offsetResult{err: exception("TimeoutException", fmt.Sprintf("Call(callName=api.listOffsets(=METADATA), deadlineMs=%d) timed out: %s", deadline.UnixMilli(), cause(out[k].err)))}
 			}
 			return out
 		}
@@ -237,7 +237,7 @@ func listOffsets(a *admin, of []kafka.TopicPartition, timestamp int64) map[kafka
 }
 
 // listOffsetsOnce adds results to out and returns the partitions to retry.
-func listOffsetsOnce(a *admin, of []kafka.TopicPartition, timestamp int64, out map[kafka.TopicPartition]offsetResult) (again []kafka.TopicPartition) {
+func (a *admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out map[kafka.TopicPartition]offsetResult) (again []kafka.TopicPartition) {
 	fail := func(k kafka.TopicPartition, err *JavaError) {
 		out[k] = offsetResult{err: err}
 		switch err.Code {
@@ -257,7 +257,7 @@ func listOffsetsOnce(a *admin, of []kafka.TopicPartition, timestamp int64, out m
 		wanted[kafka.TopicPartition{Topic: k.Topic, Partition: -1}] = true
 		wanted[k] = true
 	}
-	r, err := a.any("listOffsets(api=METADATA)", meta)
+	r, err := a.any("api.listOffsets(=METADATA)", meta)
 	if err != nil {
 		for _, k := range of {
 			out[k] = offsetResult{err: err}
@@ -308,7 +308,7 @@ func listOffsetsOnce(a *admin, of []kafka.TopicPartition, timestamp int64, out m
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		r, err := a.broker("listOffsets(api=LIST_OFFSETS)", leader, a.timeout, req)
+		r, err := a.broker("api.listOffsets(=LIST_OFFSETS)", leader, a.timeout, req)
 		if err != nil {
 			for name, ids := range topics {
 				for _, p := range ids {

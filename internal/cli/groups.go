@@ -40,17 +40,17 @@ func (g *groupsTool) run() error {
 	if err := g.helpOrVersion(about); err != nil {
 		return err
 	}
-	if !g.p.Has(g.bootstrap) {
+	if !g.Has(g.bootstrap) {
 		return g.usage("Missing required option(s) " + g.bootstrap.String())
 	}
-	if !g.p.Has(g.list) {
+	if !g.Has(g.list) {
 		return g.usage("Command must include exactly one action: --list.")
 	}
-	kind, err := g.text(g.kind)
+	kind, err := g.Get(g.kind)
 	if err != nil {
 		return err
 	}
-	if g.p.Has(g.kind) && !slices.Contains([]string{"classic", "consumer", "share", "streams"}, strings.ToLower(kind)) {
+	if g.Has(g.kind) && !slices.Contains([]string{"classic", "consumer", "share", "streams"}, strings.ToLower(kind)) {
 		return illegalArgument("--group-type must be a valid group type.")
 	}
 	for _, o := range []*Option{g.consumer, g.share, g.streams} {
@@ -59,7 +59,7 @@ func (g *groupsTool) run() error {
 			return err
 		}
 	}
-	servers, err := g.text(g.bootstrap)
+	servers, err := g.Get(g.bootstrap)
 	if err != nil {
 		return err
 	}
@@ -67,9 +67,9 @@ func (g *groupsTool) run() error {
 	if err != nil {
 		return err
 	}
-	if g.admin, err = newAdmin(g.e, props); err != nil {
+	if g.admin, err = g.e.newAdmin(props); err != nil {
 		g.e.Printf("Error while executing groups command : %s\n", err.Error())
-		return stop{1}
+		return stop(1)
 	}
 	defer g.admin.Close()
 	return g.print(strings.ToLower(kind))
@@ -80,7 +80,7 @@ func (g *groupsTool) print(kind string) error {
 	if err != nil {
 		return err
 	}
-	protocol, err := g.text(g.protocol)
+	protocol, err := g.Get(g.protocol)
 	if err != nil {
 		return err
 	}
@@ -88,9 +88,9 @@ func (g *groupsTool) print(kind string) error {
 	for _, x := range all {
 		t := strings.ToLower(x.GroupType)
 		switch {
-		case g.p.Has(g.kind) && t != kind, g.p.Has(g.protocol) && x.ProtocolType != protocol:
-		case g.p.Has(g.consumer) && t != "consumer" && x.ProtocolType != "consumer" && x.ProtocolType != "":
-		case g.p.Has(g.share) && t != "share", g.p.Has(g.streams) && t != "streams":
+		case g.Has(g.kind) && t != kind, g.Has(g.protocol) && x.ProtocolType != protocol:
+		case g.Has(g.consumer) && t != "consumer" && x.ProtocolType != "consumer" && x.ProtocolType != "":
+		case g.Has(g.share) && t != "share", g.Has(g.streams) && t != "streams":
 		default:
 			rows = append(rows, [3]string{x.Group, title(x.GroupType), x.ProtocolType})
 		}

@@ -41,31 +41,31 @@ func isrChanges(e *Env) error {
 	if err := t.helpOrVersion(aboutISRChanges); err != nil {
 		return err
 	}
-	if t.p.Has(zookeeper) {
+	if t.Has(zookeeper) {
 		return errors.New("there is no ZooKeeper; name a broker with --bootstrap-server")
 	}
 	if err := t.exactlyOne(brokers, controllers); err != nil {
 		return err
 	}
 	key, servers := "bootstrap.servers", brokers
-	if t.p.Has(controllers) {
+	if t.Has(controllers) {
 		key, servers = "bootstrap.controllers", controllers
 	}
-	props, err := t.bootstrapProps(config, key, strings.Join(t.p.All(servers), ","))
+	props, err := t.bootstrapProps(config, key, strings.Join(t.All(servers), ","))
 	if err != nil {
 		return err
 	}
-	topics, err := topicFilter(strings.Join(t.p.All(topic), ","))
+	topics, err := topicFilter(strings.Join(t.All(topic), ","))
 	if err != nil {
 		return err
 	}
-	a, err := newAdmin(e, props)
+	a, err := e.newAdmin(props)
 	if err != nil {
 		return err
 	}
 	defer a.Close()
 	a.plainTimeouts = true
-	return (&isrWatcher{e, topics}).watch(newLiveSource(a), t.p.Has(history))
+	return (&isrWatcher{e, topics}).watch(newLiveSource(a), t.Has(history))
 }
 
 func (w *isrWatcher) watch(source *liveSource, history bool) error {
@@ -79,7 +79,7 @@ func (w *isrWatcher) watch(source *liveSource, history bool) error {
 		source.replay.onRecord = w.record
 	}
 	if _, err := source.load(); err != nil {
-		if source.controllers != source.a && source.controllers.hook.refusal() != nil {
+		if source.controllers != source.a && source.controllers.refusal() != nil {
 			w.e.Errorf("The controllers' listener refuses these settings. Give its own in --command-config, with --bootstrap-controller.")
 		}
 		return err
@@ -96,7 +96,7 @@ func (w *isrWatcher) watch(source *liveSource, history bool) error {
 			return err
 		}
 		if err != nil && w.e.Context.Err() == nil {
-			source.controllers.active = -1
+			source.controllers.forgetController()
 			if !failing {
 				w.e.Errorf("Waiting for the active controller: %v", err)
 			}

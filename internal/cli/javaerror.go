@@ -112,13 +112,9 @@ func cause(err error) error {
 
 // javaLine returns the first line of the stack trace for any error.
 func javaLine(err error) string {
-	var j *JavaError
-	if errors.As(err, &j) {
-		return j.Line()
-	}
-	var o *OptionError
-	if errors.As(err, &o) {
-		return "joptsimple." + o.Class + ": " + o.Text
+	var e interface{ Line() string }
+	if errors.As(err, &e) {
+		return e.Line()
 	}
 	return err.Error()
 }

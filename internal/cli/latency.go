@@ -84,7 +84,7 @@ func (t *latencyTest) check() (s latencySizes, err error) {
 	if err := t.require(t.bootstrap, t.topic, t.records, t.acks, t.size); err != nil {
 		return s, err
 	}
-	if acks, err := t.text(t.acks); err != nil {
+	if acks, err := t.Get(t.acks); err != nil {
 		return s, err
 	} else if acks != "1" && acks != "all" {
 		return s, t.usage("Invalid value for --producer-acks. Latency testing requires synchronous acknowledgement. Please use '1' or 'all'.")
@@ -102,7 +102,7 @@ func (t *latencyTest) check() (s latencySizes, err error) {
 		{&s.headerValue, t.headerSize, -1, "a non-negative integer or -1 for null header value."},
 		{&s.headers, t.headers, 0, "a non-negative integer."},
 	} {
-		if *n.to, _, err = t.p.Int(n.o); err != nil {
+		if *n.to, _, err = t.Int(n.o); err != nil {
 			return s, err
 		}
 		if *n.to < n.least {
@@ -117,7 +117,7 @@ func (t *latencyTest) run() error {
 	if err != nil {
 		return err
 	}
-	servers, err := t.text(t.bootstrap)
+	servers, err := t.Get(t.bootstrap)
 	if err != nil {
 		return err
 	}
@@ -125,11 +125,11 @@ func (t *latencyTest) run() error {
 	if err != nil {
 		return err
 	}
-	topic, err := t.text(t.topic)
+	topic, err := t.Get(t.topic)
 	if err != nil {
 		return err
 	}
-	a, err := newAdmin(t.e, slices.Clone(props))
+	a, err := t.e.newAdmin(slices.Clone(props))
 	if err != nil {
 		return err
 	}
@@ -146,13 +146,13 @@ func (t *latencyTest) run() error {
 		return out
 	}
 	group := "test-group-" + strconv.FormatInt(time.Now().UnixMilli(), 10)
-	k, err := newConsumer(t.e, with(Property{"group.id", group}, Property{"enable.auto.commit", "false"},
+	k, err := newConsumer(t.e.Context, t.e.Stderr, with(Property{"group.id", group}, Property{"enable.auto.commit", "false"},
 		Property{"auto.offset.reset", "latest"}, Property{"fetch.max.wait.ms", "0"}), subscription{topics: []string{topic}, assigned: ends})
 	if err != nil {
 		return err
 	}
 	defer k.close()
-	pr, err := newProducer(t.e, with(Property{"linger.ms", "0"}, Property{"max.block.ms", strconv.Itoa(math.MaxInt64)}, Property{"acks", t.p.All(t.acks)[0]}))
+	pr, err := newProducer(t.e.Stderr, with(Property{"linger.ms", "0"}, Property{"max.block.ms", strconv.Itoa(math.MaxInt64)}, Property{"acks", t.All(t.acks)[0]}))
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (t *latencyTest) run() error {
 
 // ends returns the log end offsets of a topic's partitions, creating the topic if it doesn't exist.
 func (t *latencyTest) ends(a *admin, topic string) (map[int32]int64, error) {
-	names, err := topicNames(a)
+	names, err := a.topicNames()
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func (t *latencyTest) ends(a *admin, topic string) (map[int32]int64, error) {
 		}
 	}
 	out := map[int32]int64{}
-	for k, r := range listOffsets(a, keys, -1) {
+	for k, r := range a.listOffsets(keys, -1) {
 		if r.err != nil {
 			return nil, r.err
 		}

@@ -37,8 +37,8 @@ func leaderElection(e *Env) error {
 		return err
 	}
 	name, unclean := "PREFERRED", false
-	if a.p.Has(kind) {
-		s, err := a.text(kind)
+	if a.Has(kind) {
+		s, err := a.Get(kind)
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ func leaderElection(e *Env) error {
 	}
 	var missing []string
 	for _, o := range []*Option{bootstrap, kind} {
-		if !a.p.Has(o) {
+		if !a.Has(o) {
 			missing = append(missing, o.Names[0])
 		}
 	}
@@ -64,34 +64,34 @@ func leaderElection(e *Env) error {
 	}
 	given := 0
 	for _, o := range []*Option{topic, all, file} {
-		if a.p.Has(o) {
+		if a.Has(o) {
 			given++
 		}
 	}
 	if given != 1 {
 		return adminFailed("One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
 	}
-	if a.p.Has(topic) && !a.p.Has(partition) {
+	if a.Has(topic) && !a.Has(partition) {
 		return adminFailed("Missing required option(s): partition")
 	}
-	if !a.p.Has(topic) && a.p.Has(partition) {
+	if !a.Has(topic) && a.Has(partition) {
 		return adminFailed("Option partition is only allowed if topic is used")
 	}
 
 	var of []kafka.TopicPartition // nil means all
 	switch {
-	case a.p.Has(topic):
-		t, err := a.text(topic)
+	case a.Has(topic):
+		t, err := a.Get(topic)
 		if err != nil {
 			return err
 		}
-		n, _, err := a.p.Int(partition)
+		n, _, err := a.Int(partition)
 		if err != nil {
 			return err
 		}
 		of = []kafka.TopicPartition{{Topic: t, Partition: int32(n)}}
-	case a.p.Has(file):
-		path, err := a.text(file)
+	case a.Has(file):
+		path, err := a.Get(file)
 		if err != nil {
 			return err
 		}
@@ -103,11 +103,11 @@ func leaderElection(e *Env) error {
 			return err
 		}
 	}
-	servers, err := a.text(bootstrap)
+	servers, err := a.Get(bootstrap)
 	if err != nil {
 		return err
 	}
-	if a.p.Has(oldConfig) {
+	if a.Has(oldConfig) {
 		e.Println("Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.")
 		config = oldConfig
 	}
@@ -120,7 +120,7 @@ func leaderElection(e *Env) error {
 			props = append(props, p)
 		}
 	}
-	ad, err := newAdmin(e, props)
+	ad, err := e.newAdmin(props)
 	if err != nil {
 		return err
 	}

@@ -69,9 +69,7 @@ func surveyReplicas(e *Env, links *brokerLinks, of []kafka.TopicPartition) *uncl
 // cluster that can't be reached.
 func (u *uncleanElection) refresh() []kmsg.MetadataResponseTopic {
 	a := u.links.admin
-	r, err := a.try("metadata", min(a.timeout, uncleanPatience), func(ctx context.Context) (kmsg.Response, error) {
-		return a.seed(ctx, kmsg.NewPtrMetadataRequest())
-	})
+	r, err := a.anyWithin("metadata", min(a.timeout, uncleanPatience), kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil
 	}

@@ -7,12 +7,15 @@ import (
 	"time"
 )
 
-// toolLog writes log lines to standard error in log4j's format. Like Kafka's tools, it only logs
+// toolLog writes log lines in log4j's format. Like Kafka's tools, its users only log
 // WARN and above.
 type toolLog struct {
 	mu sync.Mutex
 	w  io.Writer // guarded by mu
 }
+
+// newLog returns a log that writes to w.
+func newLog(w io.Writer) *toolLog { return &toolLog{w: w} }
 
 // Line writes one log entry. more contains additional lines, such as an exception.
 func (l *toolLog) Line(level, logger, text string, more ...string) {
@@ -22,6 +25,6 @@ func (l *toolLog) Line(level, logger, text string, more ...string) {
 	for _, m := range more {
 		s += m + "\n"
 	}
-	// If writing to standard error fails, there is nowhere else to report it.
+	// If writing to the log fails, there is nowhere else to report it.
 	_, _ = io.WriteString(l.w, s)
 }

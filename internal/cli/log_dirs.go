@@ -45,7 +45,7 @@ func logDirs(e *Env) error {
 	var given [3]string
 	for i, o := range []*Option{bootstrap, topicList, brokerList} {
 		var err error
-		if given[i], err = a.text(o); err != nil {
+		if given[i], err = a.Get(o); err != nil {
 			return err
 		}
 	}
@@ -56,7 +56,7 @@ func logDirs(e *Env) error {
 	if !hasProperty(props, "client.id") {
 		props = setProperty(props, "client.id", "log-dirs-tool")
 	}
-	ad, err := newAdmin(e, props)
+	ad, err := e.newAdmin(props)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func runMaintenance(e *Env, run func(*maintenance) error) int {
 	if err == nil {
 		return 0
 	}
-	s := stop{2}
+	s := stop(2)
 	if e.Context.Err() != nil {
 		s = e.stopped()
 		e.Errorf("Interrupted.")
@@ -54,7 +54,7 @@ func runMaintenance(e *Env, run func(*maintenance) error) int {
 	if m.resume != "" {
 		e.Errorf("%s", m.resume)
 	}
-	return s.status
+	return int(s)
 }
 
 // addChangeOptions adds the options of commands that change the cluster.
@@ -73,7 +73,7 @@ func (m *maintenance) parseArgs(about string) error {
 
 // connect fails at once if no bootstrap server answers.
 func (m *maintenance) connect() error {
-	servers, err := m.text(m.bootstrap)
+	servers, err := m.Get(m.bootstrap)
 	if err != nil {
 		return err
 	}
@@ -88,23 +88,23 @@ func (m *maintenance) connect() error {
 		// A dead broker's session ends well within this time.
 		props = append(props, Property{"request.timeout.ms", "10000"}, Property{"default.api.timeout.ms", "30000"})
 	}
-	a, err := newAdmin(m.e, props)
+	// These commands expect nodes to be down, and say so themselves.
+	a, err := newAdmin(m.e.Context, io.Discard, props)
 	if err != nil {
 		for errors.Unwrap(err) != nil {
 			err = errors.Unwrap(err)
 		}
 		return err
 	}
-	a.log.w = io.Discard // these commands expect nodes to be down, and say so themselves
 	a.plainTimeouts = true
 	m.brokerLinks = newBrokerLinks(a)
-	for i, seed := range a.seeds {
+	for i, seed := range a.bootstrapNodes() {
 		var r kmsg.Response
 		if r, err = m.askOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
 			if r.(*kmsg.DescribeClusterResponse).ErrorCode == kerr.MismatchedEndpointType.Code {
 				return errors.New("--bootstrap-server names a controller's listener; use the address of a broker")
 			}
-			a.next = i
+			a.startAt(i)
 			return nil
 		}
 	}
@@ -130,7 +130,7 @@ func nodeIDs(args []string) (ids []kafka.BrokerID, err error) {
 // printList prints indented lines: the first twenty, or all with --verbose.
 func (m *maintenance) printList(lines []string) {
 	for i, line := range lines {
-		if i == 20 && !m.p.Has(m.verbose) {
+		if i == 20 && !m.Has(m.verbose) {
 			m.e.Printf("  and %d more (--verbose lists them)\n", len(lines)-i)
 			return
 		}
@@ -140,7 +140,7 @@ func (m *maintenance) printList(lines []string) {
 
 // someOf joins the first few names, or all with --verbose.
 func (m *maintenance) someOf(names []string) string {
-	if len(names) > 1 && m.p.Has(m.verbose) {
+	if len(names) > 1 && m.Has(m.verbose) {
 		return strings.Join(names, ", ")
 	}
 	return firstFew(names)
@@ -180,13 +180,13 @@ func (m *maintenance) permit(step string, v safety.Verdict) error {
 	if v.Has(safety.Impossible) {
 		m.e.Printf("It is not possible to %s:\n", step)
 		m.printReasons(v)
-		return stop{1}
+		return stop(1)
 	}
 	m.e.Printf("It is not safe to %s:\n", step)
 	m.printReasons(v)
-	if !m.p.Has(m.force) {
+	if !m.Has(m.force) {
 		m.e.Println("Refused. Remove the cause, or accept the consequences with --force.")
-		return stop{1}
+		return stop(1)
 	}
 	m.e.Println("Accepted because of --force.")
 	return nil
@@ -194,17 +194,17 @@ func (m *maintenance) permit(step string, v safety.Verdict) error {
 
 // confirm is the last step before a command changes the cluster.
 func (m *maintenance) confirm() error {
-	if m.p.Has(m.dryRun) {
+	if m.Has(m.dryRun) {
 		m.e.Println("Nothing was changed (--dry-run).")
-		return stop{0}
+		return stop(0)
 	}
-	if !m.p.Has(m.yes) {
+	if !m.Has(m.yes) {
 		m.e.Printf("Continue? [y/N] ")
 		m.e.Flush()
 		line, _ := bufio.NewReader(m.e.Stdin).ReadString('\n') // no answer means no
 		if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
 			m.e.Println("Nothing was changed. In a script, use --yes.")
-			return stop{1}
+			return stop(1)
 		}
 	}
 	m.e.Stoppable()

@@ -39,11 +39,11 @@ func newMover(m *maintenance, about string) (*mover, error) {
 	if err := m.parseArgs(about); err != nil {
 		return nil, err
 	}
-	rate, given, err := m.p.Long(throttle)
+	rate, given, err := m.Long(throttle)
 	if err != nil || given && rate < 1 {
 		return nil, errors.New("--throttle needs one positive number of bytes per second, such as 50000000")
 	}
-	n, _, err := m.p.Int(parallel)
+	n, _, err := m.Int(parallel)
 	if err != nil || n < 1 || n > perRequest {
 		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
 	}
@@ -203,7 +203,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 	if len(moves) == 0 {
 		return nil
 	}
-	if !m.p.Has(m.force) {
+	if !m.Has(m.force) {
 		if err := m.permit("continue", safety.Reassign(&v.Cluster, moves)); err != nil {
 			return err
 		}
@@ -219,11 +219,10 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		for k := range all {
 			m.throttled[k.Topic] = true
 		}
-		tool, live := m.reassignTool(v)
 		if m.resume != resumeMoves {
 			m.resume = strings.TrimSpace(m.resume + " A throttle may be set. It is removed when a repeated command finishes.")
 		}
-		if err := tool.throttleMoves(live, all, m.rate); err != nil {
+		if err := throttleMoves(quiet(), m.admin, liveNodes(v), all, m.rate); err != nil {
 			return fmt.Errorf("set the throttle: %w", needs("AlterConfigs", cause(err)))
 		}
 	}
@@ -259,14 +258,16 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 	return nil
 }
 
-// reassignTool returns a kafka-reassign-partitions that prints nothing, and the live brokers.
-func (m *mover) reassignTool(v *clusterView) (_ *reassignTool, live []clusterNode) {
+// quiet returns an Env for the steps of kafka-reassign-partitions, whose output is not wanted here.
+func quiet() *Env { return &Env{Stdout: io.Discard, Stderr: io.Discard} }
+
+func liveNodes(v *clusterView) (live []clusterNode) {
 	for _, b := range v.Brokers {
 		if b.Live {
 			live = append(live, clusterNode{id: int32(b.ID)})
 		}
 	}
-	return &reassignTool{toolArgs: &toolArgs{e: &Env{Stdout: io.Discard, Stderr: io.Discard}}, admin: m.admin}, live
+	return live
 }
 
 // throttledTopics returns the topics that this run or an earlier one has throttled. A list of
@@ -290,9 +291,9 @@ func (m *mover) removeThrottle(v *clusterView) error {
 		m.e.Println("The throttle remains, because other partitions are still moving. Repeat the command later to remove it.")
 		return nil
 	}
-	tool, live := m.reassignTool(v)
+	live := liveNodes(v)
 	for _, b := range live {
-		if err := tool.alterBrokers(live, []int32{b.id}, "", nil, []string{leaderRate, followerRate}); err != nil {
+		if err := alterBrokers(quiet(), m.admin, live, []int32{b.id}, "", nil, []string{leaderRate, followerRate}); err != nil {
 			return fmt.Errorf("remove the throttle of broker %d: %w", b.id, needs("AlterConfigs", cause(err)))
 		}
 	}

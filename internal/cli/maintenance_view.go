@@ -117,7 +117,7 @@ func needs(operation string, err error) error {
 func (m *maintenance) readQuorum(v *clusterView, proof bool) error {
 	last, fetches := map[int32]int64{}, map[int32]int{}
 	return m.poll(func(waited time.Duration) (bool, error) {
-		q, err := describeQuorum(m.admin)
+		q, err := m.admin.describeQuorum()
 		if err != nil {
 			return false, fmt.Errorf("ask the active controller: %w", needs("Describe", err))
 		}
@@ -174,7 +174,7 @@ func (m *maintenance) readBrokers(v *clusterView) error {
 	}
 	if len(answered) > 0 {
 		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout.
-		m.admin.seeds, m.admin.next = append(answered[:min(len(answered), 2)], m.admin.client.SeedBrokers()[0]), 0
+		m.admin.prefer(answered[:min(len(answered), 2)])
 	} else {
 		v.doubt = errors.New("no broker is in service")
 	}
@@ -196,7 +196,7 @@ func (m *maintenance) checkHidden(v *clusterView) error {
 	}
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &v.hidden}}, false
-	r, err := m.askOnce(m.admin.seeds[0], req)
+	r, err := m.askOnce(m.admin.bootstrapNodes()[0], req)
 	if err != nil {
 		return nil // the view is in doubt already
 	}

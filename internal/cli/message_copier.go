@@ -24,7 +24,7 @@ func runMessageCopier(e *Env) int {
 	return runTool(func() error {
 		n, err := messageCopierArgs().Parse(e.Args, e.Stdout)
 		if errors.Is(err, ErrHelp) {
-			return stop{1} // like Kafka's tool
+			return stop(1) // like Kafka's tool
 		}
 		if err != nil {
 			return err
@@ -36,7 +36,7 @@ func runMessageCopier(e *Env) int {
 			HandleError(e.Stderr, err)
 			return
 		}
-		log := &toolLog{w: e.Stderr}
+		log := e.log()
 		log.Line("ERROR", "org.apache.kafka.tools.TransactionalMessageCopier", "Shutting down after unexpected error in event loop", javaLine(err))
 		class := "KafkaException"
 		var j *JavaError
@@ -97,7 +97,7 @@ func copyMessages(e *Env, n *Namespace) error {
 		return err
 	}
 	defer m.producer.client.Close()
-	if m.admin, err = newAdmin(e, []Property{servers}); err != nil {
+	if m.admin, err = e.newAdmin([]Property{servers}); err != nil {
 		return err
 	}
 	defer m.admin.Close()
@@ -115,7 +115,7 @@ func copyMessages(e *Env, n *Namespace) error {
 	}
 	consumerProps := []Property{servers, {"group.id", m.group}, {"isolation.level", "read_committed"}, {"enable.auto.commit", "false"}, {"session.timeout.ms", "10000"},
 		{"max.poll.interval.ms", "180000"}, {"heartbeat.interval.ms", "3000"}, {"auto.offset.reset", "earliest"}, {"max.poll.records", n.Get("transaction-size")}}
-	if m.consumer, err = newConsumer(e, consumerProps, sub); err != nil {
+	if m.consumer, err = newConsumer(e.Context, e.Stderr, consumerProps, sub); err != nil {
 		return err
 	}
 	defer m.consumer.close()
@@ -163,7 +163,7 @@ func (m *messageCopier) assign(keys []kafka.TopicPartition) (int64, error) {
 		return 0, err
 	}
 	var left int64
-	for k, r := range listOffsets(m.admin, keys, -1) {
+	for k, r := range m.admin.listOffsets(keys, -1) {
 		if r.err != nil {
 			return 0, r.err
 		}
@@ -188,7 +188,7 @@ func (m *messageCopier) resetLocked(keys []kafka.TopicPartition) error {
 	if len(none) == 0 {
 		return nil
 	}
-	for k, r := range listOffsets(m.admin, none, -2) {
+	for k, r := range m.admin.listOffsets(none, -2) {
 		if r.err != nil {
 			return r.err
 		}

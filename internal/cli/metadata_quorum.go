@@ -95,7 +95,7 @@ type quorumState struct {
 
 type quorumReplica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 
-func describeQuorum(a *admin) (*quorumState, error) {
+func (a *admin) describeQuorum() (*quorumState, error) {
 	t := kmsg.NewDescribeQuorumRequestTopic()
 	t.Topic, t.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{}}
 	req := kmsg.NewPtrDescribeQuorumRequest()
@@ -136,7 +136,7 @@ func describeQuorumStatus(e *Env, a *admin) error {
 	if err != nil {
 		return executionError(err)
 	}
-	q, err := describeQuorum(a)
+	q, err := a.describeQuorum()
 	if err != nil {
 		return executionError(err)
 	}
@@ -181,7 +181,7 @@ func (q *quorumState) list(replicas []quorumReplica) string {
 }
 
 func describeReplication(e *Env, a *admin, human bool) error {
-	q, err := describeQuorum(a)
+	q, err := a.describeQuorum()
 	if err != nil {
 		return executionError(err)
 	}

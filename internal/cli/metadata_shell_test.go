@@ -88,7 +88,7 @@ local
 // A controller closes the connection of a client that asks for Metadata, and logs a warning.
 func TestControllersGetNoMetadataRequests(t *testing.T) {
 	v := startTestNode(t)
-	a, err := newAdmin(&Env{Stderr: io.Discard, Context: t.Context()}, []Property{{"bootstrap.servers", v.addr}})
+	a, err := newAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", v.addr}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestControllersGetNoMetadataRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer source.controllers.Close()
-	_, err = source.controllers.seeds[0].Request(t.Context(), kmsg.NewPtrMetadataRequest())
+	_, err = source.controllers.bootstrapNodes()[0].Request(t.Context(), kmsg.NewPtrMetadataRequest())
 	if err == nil || !strings.Contains(err.Error(), "request key is unknown") {
 		t.Errorf("the client did not refuse to send it: %v", err)
 	}

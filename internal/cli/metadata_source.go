@@ -181,7 +181,7 @@ func (l *liveSource) connect() error {
 		l.controllers = l.a
 		return nil
 	}
-	q, err := describeQuorum(l.a)
+	q, err := l.a.describeQuorum()
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (l *liveSource) load() (*metadata.Image, error) {
 	if err := l.connect(); err != nil {
 		return nil, err
 	}
-	q, err := describeQuorum(l.controllers)
+	q, err := l.controllers.describeQuorum()
 	if err != nil {
 		return nil, err
 	}

@@ -100,7 +100,7 @@ func metadataTree(i *metadata.Image) *metaNode {
 		return id, err == nil
 	}
 	return metaDir(map[string]*metaNode{
-		"local": metaDir(map[string]*metaNode{"version": metaFile(KafkaVersion), "commitId": metaFile(commit())}),
+		"local": metaDir(map[string]*metaNode{"version": metaFile(kafka.Release), "commitId": metaFile(commit())}),
 		"image": metaDir(map[string]*metaNode{
 			"provenance":  metaFile(fmt.Sprintf("offset %d, epoch %d, time %sZ[UTC]", at.Offset, at.Epoch, when)),
 			"features":    featuresNode(i),

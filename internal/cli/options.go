@@ -82,6 +82,9 @@ type OptionError struct {
 
 func (e *OptionError) Error() string { return e.Text }
 
+// Line returns the first line of the stack trace.
+func (e *OptionError) Line() string { return "joptsimple." + e.Class + ": " + e.Text }
+
 // Parsed is a parsed command line.
 type Parsed struct {
 	values map[*Option][]string

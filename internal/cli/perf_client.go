@@ -34,7 +34,7 @@ func newPerfClient(e *Env, props []Property, batch int, more ...kgo.Opt) (*perfC
 	if err != nil {
 		return nil, constructError(err)
 	}
-	opts = append(append(opts, toolOptions(newHook(conf, &toolLog{w: e.Stderr}))...), more...)
+	opts = append(append(opts, plainOptions(conf, e.Stderr)...), more...)
 	p := &perfClient{ctx: e.Context, conf: conf}
 	if p.client, err = kgo.NewClient(opts...); err != nil {
 		return nil, constructError(err)

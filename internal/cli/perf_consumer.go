@@ -66,16 +66,16 @@ func (t *consumerPerf) check() error {
 	if err := t.exactlyOne(t.messages, t.records); err != nil {
 		return err
 	}
-	if t.p.Has(t.messages) {
+	if t.Has(t.messages) {
 		t.e.Println("Warning: --messages is deprecated. Use --num-records instead.")
 	}
 	if err := t.require(t.bootstrap); err != nil {
 		return err
 	}
-	if t.p.Has(t.consumerConfig) && t.p.Has(t.commandConfig) {
+	if t.Has(t.consumerConfig) && t.Has(t.commandConfig) {
 		return t.usage(fmt.Sprintf("Option \"%s\" can't be used with option \"%s\"", t.commandConfig, t.consumerConfig))
 	}
-	if t.p.Has(t.consumerConfig) {
+	if t.Has(t.consumerConfig) {
 		t.e.Println("Warning: --consumer.config is deprecated. Use --command-config instead.")
 	}
 	return nil
@@ -85,8 +85,8 @@ func (t *consumerPerf) check() error {
 func (t *consumerPerf) props() ([]Property, error) {
 	var props []Property
 	for _, o := range []*Option{t.consumerConfig, t.commandConfig} {
-		if t.p.Has(o) {
-			path, err := t.text(o)
+		if t.Has(o) {
+			path, err := t.Get(o)
 			if err != nil {
 				return nil, err
 			}
@@ -95,21 +95,21 @@ func (t *consumerPerf) props() ([]Property, error) {
 			}
 		}
 	}
-	for _, p := range parseKeyValueArgs(t.p.All(t.commandProperty)) {
+	for _, p := range parseKeyValueArgs(t.All(t.commandProperty)) {
 		props = setProperty(props, p.Key, p.Value)
 	}
 	for _, m := range []struct {
 		key string
 		o   *Option
 	}{{"bootstrap.servers", t.bootstrap}, {"group.id", t.group}, {"receive.buffer.bytes", t.socket}, {"max.partition.fetch.bytes", t.fetchSize}} {
-		v, err := t.text(m.o)
+		v, err := t.Get(m.o)
 		if err != nil {
 			return nil, err
 		}
 		props = setProperty(props, m.key, v)
 	}
 	reset := "earliest"
-	if t.p.Has(t.fromLatest) {
+	if t.Has(t.fromLatest) {
 		reset = "latest"
 	}
 	props = setProperty(props, "auto.offset.reset", reset)
@@ -161,8 +161,8 @@ func (t *consumerPerf) run() error {
 	if err := t.check(); err != nil {
 		return err
 	}
-	details := t.p.Has(t.details)
-	if !t.p.Has(t.hideHeader) {
+	details := t.Has(t.details)
+	if !t.Has(t.hideHeader) {
 		first := "start.time, end.time"
 		if details {
 			first = "time, threadId"
@@ -174,41 +174,41 @@ func (t *consumerPerf) run() error {
 		return err
 	}
 	s := subscription{}
-	if t.p.Has(t.topic) {
-		name, err := t.text(t.topic)
+	if t.Has(t.topic) {
+		name, err := t.Get(t.topic)
 		if err != nil {
 			return err
 		}
 		s.topics = []string{name}
-	} else if s.include, err = t.text(t.include); err != nil {
+	} else if s.include, err = t.Get(t.include); err != nil {
 		return err
 	}
 	metrics := newPerfMetrics()
-	k, err := newConsumer(t.e, props, s, metrics.options(t.p.Has(t.printMetrics))...)
+	k, err := newConsumer(t.e.Context, t.e.Stderr, props, s, metrics.options(t.Has(t.printMetrics))...)
 	if err != nil {
 		return err
 	}
 	defer k.close()
 	number := t.records
-	if t.p.Has(t.messages) {
+	if t.Has(t.messages) {
 		number = t.messages
 	}
-	want, _, err := t.p.Long(number)
+	want, _, err := t.Long(number)
 	if err != nil {
 		return err
 	}
-	timeoutMs, _, err := t.p.Long(t.timeout)
+	timeoutMs, _, err := t.Long(t.timeout)
 	if err != nil {
 		return err
 	}
-	intervalMs, _, err := t.p.Long(t.interval)
+	intervalMs, _, err := t.Long(t.interval)
 	if err != nil {
 		return err
 	}
 	if intervalMs <= 0 {
 		return illegalArgument("Reporting interval must be greater than 0.")
 	}
-	pattern, err := t.text(t.dateFormat)
+	pattern, err := t.Get(t.dateFormat)
 	if err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (t *consumerPerf) run() error {
 		t.e.Printf("%s, %s, %.4f, %s, %d, %s, %d, %d, %s, %s\n", javaDate(pattern, start), javaDate(pattern, end), mb, javaRate(mb, elapsed), read, javaRate(float64(read), elapsed),
 			join, fetch, javaRate(mb, float64(fetch)/1000), javaRate(float64(read), float64(fetch)/1000))
 	}
-	if t.p.Has(t.printMetrics) {
+	if t.Has(t.printMetrics) {
 		metrics.printConsumer(t.e, k.conf.ClientID())
 	}
 	return nil

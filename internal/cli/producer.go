@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -40,7 +41,7 @@ type producer struct {
 	level      int
 	linger     time.Duration
 	delivery   time.Duration // delivery.timeout.ms
-	patience   time.Duration // stopPatience
+	patience   time.Duration // stopPatience, unless a test shortens it
 
 	ctx    context.Context // its end cancels all requests
 	cancel context.CancelFunc
@@ -94,7 +95,8 @@ func constructError(err error) error {
 	return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: "Failed to construct kafka producer", Inner: j}
 }
 
-func newProducer(e *Env, props []Property) (*producer, error) {
+// newProducer creates a producer that writes warnings to log.
+func newProducer(log io.Writer, props []Property) (*producer, error) {
 	conf, err := newProducerConfig(props)
 	if err != nil {
 		return nil, err
@@ -122,8 +124,8 @@ func newProducer(e *Env, props []Property) (*producer, error) {
 	if err != nil {
 		return nil, constructError(err)
 	}
-	p.hook = newHook(conf, &toolLog{w: e.Stderr})
-	if p.client, err = kgo.NewClient(append(opts, toolOptions(p.hook)...)...); err != nil {
+	p.hook = newHook(conf, newLog(log))
+	if p.client, err = kgo.NewClient(append(opts, sharedOptions(p.hook)...)...); err != nil {
 		return nil, constructError(err)
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -13,11 +12,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -32,6 +37,20 @@ type testNode struct {
 	node *node.Node
 }
 
+const nodeProperties = `process.roles=broker,controller
+node.id=1
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%[2]d
+controller.quorum.voters=1@127.0.0.1:%[2]d
+%s
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+group.initial.rebalance.delay.ms=0
+`
+
 // startTestNode starts a node. settings are like the --override arguments of kafka-server-start;
 // {DIR} in them is replaced by the node's directory.
 func startTestNode(t *testing.T, settings ...string) *testNode {
@@ -41,14 +60,19 @@ func startTestNode(t *testing.T, settings ...string) *testNode {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	file := filepath.Join(dir, "server.properties")
-	if err := prepareDev(dir, file, ports[0]); err != nil {
+	text := fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
+	if status, out, errs := call(t, runStorage, "format", "-t", "test-cluster-AAAAAAAAA", "-c", writeIn(t, dir, "server.properties", text)); status != 0 {
+		t.Fatal(out, errs)
+	}
+	p, err := config.ParseProperties([]byte(text))
+	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range settings {
-		settings[i] = strings.ReplaceAll(settings[i], "{DIR}", dir)
+	for _, s := range settings {
+		key, value, _ := strings.Cut(s, "=")
+		p.Set(key, strings.ReplaceAll(value, "{DIR}", dir))
 	}
-	c, err := serverConfig(file, append([]string{fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", ports[0], ports[1]), fmt.Sprintf("controller.quorum.voters=1@127.0.0.1:%d", ports[1])}, settings...))
+	c, err := config.NewBroker(p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,6 +92,7 @@ func startTestNode(t *testing.T, settings ...string) *testNode {
 	return v
 }
 
+// stop stops the node. The end of the test does so too.
 func (v *testNode) stop() {
 	if v.node == nil {
 		return
@@ -83,24 +108,43 @@ func (v *testNode) stop() {
 // tool runs a tool against the node and returns everything it printed.
 func (v *testNode) tool(ctx context.Context, run func(*Env) int, stdin io.Reader, args ...string) (status int, printed string) {
 	v.t.Helper()
-	var out bytes.Buffer
-	w := &lockedOut{w: bufio.NewWriter(&out)}
+	w := new(lockedBuffer)
 	e := &Env{Name: "kafka-test", Args: append([]string{"--bootstrap-server", v.addr}, args...), Stdin: stdin, Stdout: w, Stderr: w, Context: ctx, Stoppable: func() {}}
 	status = e.run(run)
-	if err := w.Flush(); err != nil {
-		v.t.Error(err)
-	}
-	return status, out.String()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return status, w.text.String()
 }
 
-func (v *testNode) create(topic string, config ...string) {
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer // guarded by mu
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+// create creates a topic with the default numbers of partitions and replicas. configs have the form
+// key=value.
+func (v *testNode) create(topic string, configs ...string) {
 	v.t.Helper()
-	args := []string{"--create", "--topic", topic}
-	for _, c := range config {
-		args = append(args, "--config", c)
+	a, err := newAdmin(v.t.Context(), io.Discard, []Property{{"bootstrap.servers", v.addr}})
+	if err != nil {
+		v.t.Fatal(err)
 	}
-	if status, out := v.tool(v.t.Context(), runTopics, nil, args...); status != 0 {
-		v.t.Fatal(out)
+	defer a.Close()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}}
+	for _, c := range configs {
+		key, value, _ := strings.Cut(c, "=")
+		req.Topics[0].Configs = append(req.Topics[0].Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}
+	resp, err := a.controller("createTopics", req)
+	if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
+		v.t.Fatalf("create %s: %v, %+v", topic, err, resp)
 	}
 }
 
@@ -199,7 +243,7 @@ func TestProducerWithoutNode(t *testing.T) {
 		defer in.Close()
 		var out bytes.Buffer
 		e := &Env{Stdin: in, Stdout: io.Discard, Stderr: &out, Context: ctx, Stoppable: func() {}}
-		p, err := newProducer(e, append(props, Property{"bootstrap.servers", v.addr}, Property{"linger.ms", "0"}))
+		p, err := newProducer(e.Stderr, append(props, Property{"bootstrap.servers", v.addr}, Property{"linger.ms", "0"}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -208,11 +252,13 @@ func TestProducerWithoutNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		acked := p.changed
+		acked := make(chan error, 1)
+		p.send(ctx, &kgo.Record{Topic: "x", Value: []byte("before")}, func(_ *kgo.Record, err error) { acked <- err })
+		if err := <-acked; err != nil {
+			t.Fatal(err)
+		}
+		v.stop()
 		go func() { // ends with the last write
-			fmt.Fprintln(w, "before")
-			<-acked
-			v.stop()
 			fmt.Fprintln(w, "after")
 			if !signal {
 				w.Close()
@@ -233,3 +279,6 @@ func TestProducerWithoutNode(t *testing.T) {
 	f("KafkaException: Producer is closed forcefully.", true, false)
 	f("exit status 130", true, true)
 }
+
+// image returns the metadata that the node has applied.
+func (v *testNode) image() *metadata.Image { return v.node.Image() }

@@ -68,8 +68,8 @@ func (t *quorumRecover) run() error {
 		return err
 	}
 	var targets []*config.Broker
-	dirs := slices.Clone(t.p.Rest)
-	for _, path := range t.p.All(t.controllers) {
+	dirs := slices.Clone(t.Rest)
+	for _, path := range t.All(t.controllers) {
 		c, err := readController(path)
 		if err != nil {
 			return err
@@ -87,7 +87,7 @@ func (t *quorumRecover) run() error {
 	if len(targets) == 0 {
 		return nil
 	}
-	if survey.Majority && !t.p.Has(t.force) {
+	if survey.Majority && !t.Has(t.force) {
 		return errors.New("these controllers can elect a leader by themselves: start them. If that fails, repeat the command with --force")
 	}
 	return t.write(copies, best, targets)
@@ -128,7 +128,7 @@ func (t *quorumRecover) copies(dirs []string) ([]*salvage.Copy, error) {
 		}
 		c, err := salvage.Read(t.fs, dir, t.now)
 		if err != nil {
-			if !errors.Is(err, salvage.ErrNone) && !t.p.Has(t.force) {
+			if !errors.Is(err, salvage.ErrNone) && !t.Has(t.force) {
 				return nil, fmt.Errorf("%s may contain the best copy, but it can't be read: %w. Fix this, or skip the directory with --force", dir, err)
 			}
 			t.e.Printf("%s contains no usable copy: %v\n", dir, err)
@@ -240,13 +240,13 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, target
 		}
 		t.e.Println()
 	}
-	if !t.p.Has(t.yes) {
+	if !t.Has(t.yes) {
 		t.e.Printf("Continue? [y/N] ")
 		t.e.Flush()
 		line, _ := bufio.NewReader(t.e.Stdin).ReadString('\n') // no answer means no
 		if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
 			t.e.Println("Nothing was changed.")
-			return stop{1}
+			return stop(1)
 		}
 	}
 	epoch := salvage.NextEpoch(copies)

@@ -102,7 +102,7 @@ func (t *reassignTool) check() error {
 	n := 0
 	var names []string
 	for _, o := range actions {
-		if t.p.Has(o) {
+		if t.Has(o) {
 			action = o
 			n++
 		}
@@ -111,7 +111,7 @@ func (t *reassignTool) check() error {
 	if n != 1 {
 		return t.usage("Command must include exactly one action: " + strings.Join(names, ", "))
 	}
-	servers, controllers := t.p.Has(t.bootstrap), t.p.Has(t.bootstrapController)
+	servers, controllers := t.Has(t.bootstrap), t.Has(t.bootstrapController)
 	if servers && controllers {
 		return t.usage("Please don't specify both --bootstrap-server and --bootstrap-controller")
 	} else if !servers && !controllers {
@@ -129,7 +129,7 @@ func (t *reassignTool) check() error {
 		t.list:     {t.bootstrap, t.bootstrapController, t.commandConfig},
 	}[action]
 	for _, o := range t.Options.list {
-		if t.p.Has(o) && o != action && !slices.Contains(required, o) && !slices.Contains(allowed, o) {
+		if t.Has(o) && o != action && !slices.Contains(required, o) && !slices.Contains(allowed, o) {
 			return t.usage(fmt.Sprintf("Option \"%s\" can't be used with action \"%s\"", o, action))
 		}
 	}
@@ -138,10 +138,10 @@ func (t *reassignTool) check() error {
 
 func (t *reassignTool) run() error {
 	key, o := "bootstrap.servers", t.bootstrap
-	if t.p.Has(t.bootstrapController) {
+	if t.Has(t.bootstrapController) {
 		key, o = "bootstrap.controllers", t.bootstrapController
 	}
-	servers, err := t.text(o)
+	servers, err := t.Get(o)
 	if err != nil {
 		return err
 	}
@@ -152,17 +152,17 @@ func (t *reassignTool) run() error {
 	if !hasProperty(props, "client.id") {
 		props = setProperty(props, "client.id", "reassign-partitions-tool")
 	}
-	if t.admin, err = newAdmin(t.e, props); err != nil {
+	if t.admin, err = t.e.newAdmin(props); err != nil {
 		return err
 	}
 	defer t.admin.Close()
-	if t.p.Has(t.list) {
+	if t.Has(t.list) {
 		return t.listMoves()
 	}
-	if t.p.Has(t.generate) {
+	if t.Has(t.generate) {
 		return t.propose()
 	}
-	path, err := t.text(t.file)
+	path, err := t.Get(t.file)
 	if err != nil {
 		return err
 	}
@@ -170,14 +170,14 @@ func (t *reassignTool) run() error {
 	if err != nil {
 		return err
 	}
-	if t.p.Has(t.execute) {
+	if t.Has(t.execute) {
 		return t.start(text)
 	}
 	p, err := parsePlan(text)
 	if err != nil {
 		return err
 	}
-	if t.p.Has(t.verify) {
+	if t.Has(t.verify) {
 		return t.verifyMoves(p)
 	}
 	return t.cancelMoves(p)
@@ -210,7 +210,7 @@ func (t *reassignTool) listMoves() error {
 
 // propose implements --generate.
 func (t *reassignTool) propose() error {
-	path, err := t.text(t.topicsFile)
+	path, err := t.Get(t.topicsFile)
 	if err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func (t *reassignTool) propose() error {
 	if err != nil {
 		return err
 	}
-	list, err := t.text(t.brokers)
+	list, err := t.Get(t.brokers)
 	if err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (t *reassignTool) propose() error {
 			continue
 		}
 		s := controller.Site{ID: kafka.BrokerID(n.id), Rack: n.rack}
-		if t.p.Has(t.disableRack) {
+		if t.Has(t.disableRack) {
 			s.Rack = nil
 		} else if n.rack == nil {
 			rackless++
@@ -293,15 +293,15 @@ func (t *reassignTool) propose() error {
 
 // start implements --execute.
 func (t *reassignTool) start(text []byte) error {
-	rate, _, err := t.p.Long(t.throttle)
+	rate, _, err := t.Long(t.throttle)
 	if err != nil {
 		return err
 	}
-	dirsRate, _, err := t.p.Long(t.dirsThrottle)
+	dirsRate, _, err := t.Long(t.dirsThrottle)
 	if err != nil {
 		return err
 	}
-	wait, _, err := t.p.Long(t.timeout)
+	wait, _, err := t.Long(t.timeout)
 	if err != nil {
 		return err
 	}
@@ -316,7 +316,7 @@ func (t *reassignTool) start(text []byte) error {
 	if err != nil {
 		return err
 	}
-	if len(ongoing) > 0 && !t.p.Has(t.additional) {
+	if len(ongoing) > 0 && !t.Has(t.additional) {
 		return terse(existingReassignment)
 	}
 	nodes, err := t.admin.clusterNodes()
@@ -348,7 +348,7 @@ func (t *reassignTool) start(text []byte) error {
 		t.e.Println(verifyPeriodically)
 	}
 	if rate >= 0 {
-		if err := t.throttleMoves(nodes, movesOf(ongoing, target, current), rate); err != nil {
+		if err := throttleMoves(t.e, t.admin, nodes, movesOf(ongoing, target, current), rate); err != nil {
 			return err
 		}
 	}
@@ -357,7 +357,7 @@ func (t *reassignTool) start(text []byte) error {
 		for k := range p.dirs {
 			ids = append(ids, k.broker)
 		}
-		if err := t.alterBrokers(nodes, ids, "its throttle was not set", []Property{{moveRate, fmt.Sprint(dirsRate)}}, nil); err != nil {
+		if err := alterBrokers(t.e, t.admin, nodes, ids, "its throttle was not set", []Property{{moveRate, fmt.Sprint(dirsRate)}}, nil); err != nil {
 			return err
 		}
 		t.e.Printf("The replica-alter-dir throttle limit was set to %d B/s\n", dirsRate)
@@ -374,61 +374,12 @@ func (t *reassignTool) start(text []byte) error {
 	return t.moveDirs(p.dirs, time.Duration(wait)*time.Millisecond)
 }
 
-// throttleMoves limits the rate of all moves. It lists the moving replicas in their topics' configs
-// and sets the rate on each broker that is involved.
-func (t *reassignTool) throttleMoves(nodes []clusterNode, moves map[kafka.TopicPartition]partitionMove, rate int64) error {
-	leaders, followers := throttledReplicas(moves)
-	var changes []configChange
-	for _, topic := range slices.Sorted(maps.Keys(leaders)) {
-		changes = append(changes, configChange{kmsg.ConfigResourceTypeTopic, topic, []Property{{leaderReplicas, leaders[topic]}, {followerReplicas, followers[topic]}}, nil})
-	}
-	if err := t.admin.alterConfigs(changes); err != nil {
-		return executionError(err)
-	}
-	var ids []int32
-	for _, m := range moves {
-		ids = append(append(ids, m.sources...), m.destinations...)
-	}
-	text := fmt.Sprint(rate)
-	if err := t.alterBrokers(nodes, ids, "its throttle was not set", []Property{{leaderRate, text}, {followerRate, text}}, nil); err != nil {
-		return err
-	}
-	t.e.Printf("The inter-broker throttle limit was set to %d B/s\n", rate)
-	return nil
-}
-
-// alterBrokers changes the configs of brokers. For each dead broker, it prints a warning instead;
-// otherwise states the consequence, such as "its throttle was not set".
-func (t *reassignTool) alterBrokers(nodes []clusterNode, ids []int32, otherwise string, set []Property, remove []string) error {
-	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
-		change := []configChange{{kmsg.ConfigResourceTypeBroker, fmt.Sprint(id), set, remove}}
-		if t.admin.controllers {
-			if err := t.admin.alterConfigs(change); err != nil {
-				return executionError(err)
-			}
-			continue
-		}
-		r, alive, err := t.admin.ifAlive(nodes, id, "incrementalAlterConfigs", configRequest(change))
-		if err == nil && alive {
-			err = configResult(r)
-		}
-		if err != nil {
-			return executionError(err)
-		}
-		if !alive {
-			t.e.Errorf("Warning: broker %d is not alive, so %s. Repeat this command when the broker has started.", id, otherwise)
-		}
-	}
-	return nil
-}
-
 // alterReplicas starts moves to new replicas. Where the new replicas are nil, it cancels the
 // partition's move.
 func (t *reassignTool) alterReplicas(failed string, target map[kafka.TopicPartition][]int32) error {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.TimeoutMillis = t.admin.requestTimeoutMillis()
-	req.AllowReplicationFactorChange = !t.p.Has(t.disallowFactorChange)
+	req.AllowReplicationFactorChange = !t.Has(t.disallowFactorChange)
 	for _, k := range sortedPartitions(target) {
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != k.Topic {
 			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
@@ -496,7 +447,7 @@ func (t *reassignTool) verifyMoves(p *plan) error {
 		return err
 	}
 	moving, err := t.verifyDirs(nodes, p.dirs)
-	if err != nil || moving || len(ongoing) > 0 || t.p.Has(t.preserveThrottles) {
+	if err != nil || moving || len(ongoing) > 0 || t.Has(t.preserveThrottles) {
 		return err
 	}
 	return t.clearThrottles(nodes, p)
@@ -504,7 +455,7 @@ func (t *reassignTool) verifyMoves(p *plan) error {
 
 // cancelMoves implements --cancel.
 func (t *reassignTool) cancelMoves(p *plan) error {
-	wait, _, err := t.p.Long(t.timeout)
+	wait, _, err := t.Long(t.timeout)
 	if err != nil {
 		return err
 	}
@@ -549,7 +500,7 @@ func (t *reassignTool) cancelMoves(p *plan) error {
 	} else if err := t.moveDirs(back, time.Duration(wait)*time.Millisecond); err != nil {
 		return err
 	}
-	if t.p.Has(t.preserveThrottles) {
+	if t.Has(t.preserveThrottles) {
 		return nil
 	}
 	return t.clearThrottles(nodes, p)
@@ -573,7 +524,7 @@ func (t *reassignTool) clearThrottles(nodes []clusterNode, p *plan) error {
 		return "s"
 	}
 	t.e.Printf("Clearing broker-level throttles on broker%s %s\n", plural(len(ids)), joinInts(ids, ","))
-	if err := t.alterBrokers(nodes, ids, "its throttles were not removed", nil, []string{leaderRate, followerRate, moveRate}); err != nil {
+	if err := alterBrokers(t.e, t.admin, nodes, ids, "its throttles were not removed", nil, []string{leaderRate, followerRate, moveRate}); err != nil {
 		return err
 	}
 	topics := java.StringOrder(p.topics(), 0)
@@ -584,6 +535,55 @@ func (t *reassignTool) clearThrottles(nodes []clusterNode, p *plan) error {
 	}
 	if err := t.admin.alterConfigs(changes); err != nil {
 		return executionError(err)
+	}
+	return nil
+}
+
+// throttleMoves limits the rate of all moves. It lists the moving replicas in their topics' configs
+// and sets the rate on each broker that is involved.
+func throttleMoves(e *Env, a *admin, nodes []clusterNode, moves map[kafka.TopicPartition]partitionMove, rate int64) error {
+	leaders, followers := throttledReplicas(moves)
+	var changes []configChange
+	for _, topic := range slices.Sorted(maps.Keys(leaders)) {
+		changes = append(changes, configChange{kmsg.ConfigResourceTypeTopic, topic, []Property{{leaderReplicas, leaders[topic]}, {followerReplicas, followers[topic]}}, nil})
+	}
+	if err := a.alterConfigs(changes); err != nil {
+		return executionError(err)
+	}
+	var ids []int32
+	for _, m := range moves {
+		ids = append(append(ids, m.sources...), m.destinations...)
+	}
+	text := fmt.Sprint(rate)
+	if err := alterBrokers(e, a, nodes, ids, "its throttle was not set", []Property{{leaderRate, text}, {followerRate, text}}, nil); err != nil {
+		return err
+	}
+	e.Printf("The inter-broker throttle limit was set to %d B/s\n", rate)
+	return nil
+}
+
+// alterBrokers changes the configs of brokers. For each dead broker, it prints a warning instead;
+// otherwise states the consequence, such as "its throttle was not set".
+func alterBrokers(e *Env, a *admin, nodes []clusterNode, ids []int32, otherwise string, set []Property, remove []string) error {
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		change := []configChange{{kmsg.ConfigResourceTypeBroker, fmt.Sprint(id), set, remove}}
+		if a.controllers {
+			if err := a.alterConfigs(change); err != nil {
+				return executionError(err)
+			}
+			continue
+		}
+		r, alive, err := a.ifAlive(nodes, id, "incrementalAlterConfigs", configRequest(change))
+		if err == nil && alive {
+			err = configResult(r)
+		}
+		if err != nil {
+			return executionError(err)
+		}
+		if !alive {
+			e.Errorf("Warning: broker %d is not alive, so %s. Repeat this command when the broker has started.", id, otherwise)
+		}
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func TestReassignWithDeadBroker(t *testing.T) {
 	v.expect("", runTopics, "--create", "--topic", "a", "--replica-assignment", "1:2")
 	v.expect("", runTopics, "--create", "--topic", "b", "--replica-assignment", "1,1")
 	replicas := func(topic string) string {
-		p, ok := v.node.Image().Topic(topic).Partition(0)
+		p, ok := v.image().Topic(topic).Partition(0)
 		if !ok {
 			t.Fatalf("no %s-0", topic)
 		}

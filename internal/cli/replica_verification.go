@@ -66,12 +66,12 @@ func verifyReplicas(e *Env) error {
 	if err := t.require(brokers); err != nil {
 		return err
 	}
-	servers, badServers := t.text(brokers)
-	pattern, badPattern := t.text(include)
-	bytes, _, badSize := t.p.Int(size)
-	millis, _, badWait := t.p.Int(wait)
-	timestamp, _, badTime := t.p.Long(from)
-	interval, _, badInterval := t.p.Long(every)
+	servers, badServers := t.Get(brokers)
+	pattern, badPattern := t.Get(include)
+	bytes, _, badSize := t.Int(size)
+	millis, _, badWait := t.Int(wait)
+	timestamp, _, badTime := t.Long(from)
+	interval, _, badInterval := t.Long(every)
 	topics, badFilter := topicFilter(pattern)
 	props, badConfig := t.bootstrapProps(config, "bootstrap.servers", servers)
 	if err := cmp.Or(badServers, badPattern, badSize, badWait, badTime, badInterval, badFilter, badConfig); err != nil {
@@ -83,7 +83,7 @@ func verifyReplicas(e *Env) error {
 	if bytes < 1 || millis < 0 || timestamp < -2 {
 		return t.usage("--fetch-size must be at least 1, --max-wait-ms at least 0, and --time at least -2.")
 	}
-	a, err := newAdmin(e, props)
+	a, err := e.newAdmin(props)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (v *replicaVerifier) findReplicas(topics *regexp.Regexp) error {
 	}
 	if len(v.partitions) == 0 {
 		v.admin.log.Line("ERROR", verifierLogger, "No topics found. [topics-include] if specified, is either filtering out all topics or there is no topic.")
-		return stop{1}
+		return stop(1)
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (v *replicaVerifier) seek(partitions []*verifiedPartition, timestamp int64)
 		keys = append(keys, p.TopicPartition)
 	}
 	var older []*verifiedPartition
-	offsets := listOffsets(v.admin, keys, timestamp)
+	offsets := v.admin.listOffsets(keys, timestamp)
 	for _, p := range partitions {
 		r := offsets[p.TopicPartition]
 		if r.err != nil {
@@ -277,7 +277,7 @@ func (v *replicaVerifier) compare(p *verifiedPartition) error {
 		for i, b := range batches[1:] {
 			if b.LastOffset() != offset {
 				v.print("partition %s: replica %d's offset %d doesn't match replica %d's offset %d", p.TopicPartition, first, offset, p.replicas[i+1], b.LastOffset())
-				return stop{1}
+				return stop(1)
 			}
 			if other := b.ComputeCRC(); other != checksum {
 				v.print("partition %s has unmatched checksum at offset %d; replica %d's checksum %d; replica %d's checksum %d", p.TopicPartition, offset, first, checksum, p.replicas[i+1], other)

@@ -56,29 +56,29 @@ func rollCommand(m *maintenance) (err error) {
 		return err
 	}
 	r := &roller{maintenance: m}
-	if r.command, err = m.text(restart); err != nil || !strings.Contains(r.command, "{id}") && !strings.Contains(r.command, "{host}") {
+	if r.command, err = m.Get(restart); err != nil || !strings.Contains(r.command, "{id}") && !strings.Contains(r.command, "{host}") {
 		return errors.New("say how a node is restarted, with {id} or {host} in the command, for example " + restartExample)
 	}
-	text, err := m.text(timeout)
+	text, err := m.Get(timeout)
 	if err == nil {
 		r.timeout, err = time.ParseDuration(text)
 	}
 	if err != nil || r.timeout <= 0 {
 		return errors.New("--timeout needs one duration with a unit, such as 90s or 30m")
 	}
-	if text, err = m.text(pause); err == nil {
+	if text, err = m.Get(pause); err == nil {
 		r.pause, err = time.ParseDuration(text)
 	}
 	if err != nil || r.pause < 0 {
 		return errors.New("--pause needs one duration with a unit, such as 0s or 1m")
 	}
-	if text, err = m.text(leadAfter); err == nil {
+	if text, err = m.Get(leadAfter); err == nil {
 		r.leadAfter, err = time.ParseDuration(text)
 	}
 	if err != nil || r.leadAfter < 0 {
 		return errors.New("--lead-after needs one duration with a unit, such as 0s or 35s")
 	}
-	ids, err := nodeIDs(m.p.Rest)
+	ids, err := nodeIDs(m.Rest)
 	if err != nil {
 		return err
 	}
@@ -208,7 +208,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 				return err
 			}
 		}
-		if !r.p.Has(r.force) {
+		if !r.Has(r.force) {
 			if err := r.permit(fmt.Sprint("stop node ", id), safety.Stop(&v.Cluster, id)); err != nil {
 				return err
 			}
@@ -250,7 +250,7 @@ func (r *roller) announce(v *clusterView, id kafka.BrokerID) {
 	ctx, cancel := context.WithTimeout(r.e.Context, time.Second)
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = safety.RollSoftware, KafkaVersion
+	req.ClientSoftwareName, req.ClientSoftwareVersion = safety.RollSoftware, kafka.Release
 	_, _ = v.reports[id].link.Request(ctx, req)
 }
 
@@ -327,7 +327,7 @@ func (r *roller) awaitSync(restarted kafka.BrokerID) (v *clusterView, err error)
 
 // missing says why the next node can't be restarted yet, or returns "".
 func (r *roller) missing(v *clusterView, restarted kafka.BrokerID) string {
-	force := r.p.Has(r.force)
+	force := r.Has(r.force)
 	for _, id := range r.first.nodes() {
 		// A broker that was down from the start matters only if it has replicas.
 		if !v.up(id) && (id == restarted || r.first.up(id) || v.Votes(id) && !force) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
@@ -18,8 +19,8 @@ func TestRunClass(t *testing.T) {
 			t.Errorf("%q: %d\n%s\n%s", args, status, out, errs)
 		}
 	}
-	f(0, KafkaVersion, "", "kafka.Kafka", "--version")
-	f(0, KafkaVersion, "", "-name", "x", "-loggc", "-Xmx1G", "-Dlog4j.configuration=file:x", "-cp", "a.jar", "kafka.admin.TopicCommand", "--version")
+	f(0, kafka.Release, "", "kafka.Kafka", "--version")
+	f(0, kafka.Release, "", "-name", "x", "-loggc", "-Xmx1G", "-Dlog4j.configuration=file:x", "-cp", "a.jar", "kafka.admin.TopicCommand", "--version")
 	f(0, "metadata.version=33 (4.4-IV2)", "", "kafka.tools.StorageTool", "version-mapping")
 	f(1, "USAGE: kafka-test.sh [-daemon] [-name servicename] [-loggc] classname [opts]", "")
 	f(1, "", "Caused by: java.lang.ClassNotFoundException: no.such.Class", "no.such.Class")

@@ -27,7 +27,7 @@ func safeCommand(m *maintenance) error {
 	if err := m.parseArgs(aboutSafe); err != nil {
 		return err
 	}
-	step, err := parseSafeStep(m.p.Rest)
+	step, err := parseSafeStep(m.Rest)
 	if err != nil {
 		return err
 	}
@@ -42,13 +42,13 @@ func safeCommand(m *maintenance) error {
 	if err := invalidStep(v); err != nil {
 		return err
 	}
-	if !m.p.Has(asJSON) {
+	if !m.Has(asJSON) {
 		m.printVerdict(step.text, v)
 	} else if err := json.NewEncoder(m.e.Stdout).Encode(v); err != nil {
 		return err
 	}
 	if !v.Safe {
-		return stop{1}
+		return stop(1)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 // securedNode has the PLAIN users admin and ops. The super users are admin and late.
 type securedNode struct{ *testNode }
 
+// startSecuredNode starts a node that requires SASL and enforces ACLs.
 func startSecuredNode(t *testing.T) securedNode {
 	return securedNode{startTestNode(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
@@ -47,7 +48,7 @@ func (v securedNode) until(user string, run func(*Env) int, args, want string) s
 
 func TestProducerLogsInAgain(t *testing.T) {
 	v := startSecuredNode(t)
-	p, err := newProducer(&Env{Stderr: io.Discard}, []Property{{"bootstrap.servers", v.addr}, {"security.protocol", "SASL_PLAINTEXT"},
+	p, err := newProducer(io.Discard, []Property{{"bootstrap.servers", v.addr}, {"security.protocol", "SASL_PLAINTEXT"},
 		{"sasl.mechanism", "SCRAM-SHA-256"}, {"sasl.jaas.config", plainModule + "username=late password=p;"}})
 	if err != nil {
 		t.Fatal(err)
@@ -90,21 +91,6 @@ func TestRefusalEnds(t *testing.T) {
 	f("a", fkerr.SaslAuthenticationFailed, true)
 	f("b", nil, true)
 	f("a", nil, false)
-}
-
-func TestScramSecretsStayHidden(t *testing.T) {
-	f := func(err error) {
-		t.Helper()
-		if err == nil || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("got %v", err)
-		}
-	}
-	f(new(configsTool).alterScram("a", []Property{{"SCRAM-SHA-512", "pasword=hunter2"}}, nil))
-	for _, arg := range []string{"[password:hunter2]", "[password:hunter2,name=a]", "=[name=a,password:hunter2]", "=[name=a,password=x,hunter2]",
-		"=[name=a,salt=hunter2]", "=[name=a,salt=AAAA,saltedpassword=hunter2]", "=[name=a,iterations=4096;password=hunter2]"} {
-		_, err := parseScram("SCRAM-SHA-512" + arg)
-		f(err)
-	}
 }
 
 // TestMaintenanceNamesMissingACLs grants one operation after another.
@@ -167,11 +153,11 @@ func TestMaintenanceTimeout(t *testing.T) {
 			if err := errors.Join(m.parseArgs(""), m.connect()); err != nil {
 				return err
 			}
-			_, err := m.admin.try("describeMetadataQuorum", time.Millisecond, func(context.Context) (kmsg.Response, error) { return nil, context.DeadlineExceeded })
+			_, err := m.admin.anyWithin("describeCluster", 0, kmsg.NewPtrDescribeClusterRequest())
 			return err
 		})
 	}, nil)
-	if !strings.HasSuffix(out, ": no answer within 1ms\n") {
+	if !strings.HasSuffix(out, ": no answer within 0s\n") {
 		t.Error(out)
 	}
 }

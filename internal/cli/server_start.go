@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/vfs"
@@ -75,7 +76,7 @@ options:
 		return usage(about)
 	}
 	if args[0] == "--version" {
-		e.Println(KafkaVersion)
+		e.Println(kafka.Release)
 		return 0
 	}
 	file := args[0]
@@ -83,7 +84,7 @@ options:
 	for rest := args[1:]; len(rest) > 0; rest = rest[1:] {
 		switch {
 		case rest[0] == "--version":
-			e.Println(KafkaVersion)
+			e.Println(kafka.Release)
 			return 0
 		case rest[0] == "--help":
 			return usage(about)
@@ -184,7 +185,7 @@ func runNode(e *Env, c *config.Broker, logs logOptions, started func(*node.Node)
 	}
 	for _, w := range c.Warnings {
 		if strings.Contains(w, "broker.heartbeat.interval.ms") { // Kafka logs this one as an error
-			(&toolLog{w: e.Stderr}).Line("ERROR", "kafka.server.KafkaConfig", w)
+			e.log().Line("ERROR", "kafka.server.KafkaConfig", w)
 			continue
 		}
 		log.Warn(w)
@@ -206,7 +207,7 @@ func runNode(e *Env, c *config.Broker, logs logOptions, started func(*node.Node)
 		}
 		return fatalStart(e, err, "")
 	}
-	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", KafkaVersion, "took", time.Since(begin).Round(time.Millisecond))
+	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond))
 	defer startTrimmer()()
 	notify("READY=1")
 	if started != nil {
@@ -294,7 +295,7 @@ func paceCollector() {
 // fatalStart logs why a node could not start, with Kafka's wording, and how to fix it. file is the
 // node's configuration file, or "" if the file isn't the cause.
 func fatalStart(e *Env, err error, file string) int {
-	log := &toolLog{w: e.Stderr}
+	log := e.log()
 	fatal, text, hint := "Exiting Kafka due to fatal exception", javaLine(err), ""
 	var start *node.StartError
 	var conf *config.Error

@@ -39,13 +39,13 @@ func (g *shareGroups) run() error {
 	}
 	return g.report("share", g.connected(func() error {
 		switch {
-		case g.p.Has(g.list):
+		case g.Has(g.list):
 			return g.listGroups()
-		case g.p.Has(g.describe):
+		case g.Has(g.describe):
 			return g.describeGroups()
-		case g.p.Has(g.remove):
+		case g.Has(g.remove):
 			return g.deleteGroups()
-		case g.p.Has(g.reset):
+		case g.Has(g.reset):
 			return g.resetOffsets()
 		}
 		return g.deleteGroupOffsets()
@@ -82,13 +82,13 @@ func (g *shareGroups) check() error {
 
 // mistake returns Kafka's message if the options don't suit the action.
 func (g *shareGroups) mistake() string {
-	has, count := g.p.Has, g.countGiven
+	has, count := g.Has, g.countGiven
 	switch {
 	case has(g.describe) && count(g.group, g.allGroups) == 0:
 		return "Option [describe] takes one of these options: [all-groups], [group]"
 	case has(g.describe) && count(g.members, g.offsets, g.state) > 1:
 		return "Option [describe] takes at most one of these options: [members], [offsets], [state]"
-	case has(g.describe) && strings.Join(g.p.All(g.state), "") != "":
+	case has(g.describe) && strings.Join(g.All(g.state), "") != "":
 		return "Option [describe] does not take a value for [state]"
 	case has(g.remove) && count(g.group, g.allGroups) == 0:
 		return "Option [delete] takes the options [group] or [all-groups]."
@@ -126,7 +126,7 @@ func (g *shareGroups) states(only ...string) (map[string]string, error) {
 }
 
 func (g *shareGroups) listGroups() error {
-	text, err := g.text(g.state)
+	text, err := g.Get(g.state)
 	if err != nil {
 		return err
 	}
@@ -143,11 +143,11 @@ func (g *shareGroups) listGroups() error {
 	}
 	var rows [][]any
 	for _, id := range slices.Sorted(maps.Keys(states)) {
-		if rows = append(rows, []any{id, states[id]}); !g.p.Has(g.state) {
+		if rows = append(rows, []any{id, states[id]}); !g.Has(g.state) {
 			g.e.Println(id)
 		}
 	}
-	if g.p.Has(g.state) {
+	if g.Has(g.state) {
 		g.e.Printf("%s", g.table([]shareColumn{{"GROUP", 15}, {"STATE", 0}}, rows))
 	}
 	return nil
@@ -155,8 +155,8 @@ func (g *shareGroups) listGroups() error {
 
 // chosen returns the groups that the options select, in order.
 func (g *shareGroups) chosen() ([]string, error) {
-	if !g.p.Has(g.allGroups) {
-		return slices.Compact(slices.Sorted(slices.Values(g.p.All(g.group)))), nil
+	if !g.Has(g.allGroups) {
+		return slices.Compact(slices.Sorted(slices.Values(g.All(g.group)))), nil
 	}
 	states, err := g.states()
 	return slices.Sorted(maps.Keys(states)), err

@@ -27,9 +27,9 @@ func (g *shareGroups) describeGroups() error {
 			g.e.Errorf("\nShare group '%s' has no active members.", id)
 		}
 		switch {
-		case g.p.Has(g.members):
+		case g.Has(g.members):
 			g.printMembers(d)
-		case g.p.Has(g.state):
+		case g.Has(g.state):
 			g.e.Printf("\n%s", g.table(
 				[]shareColumn{{"GROUP", 15}, {"COORDINATOR (ID)", 25}, {"STATE", 15}, {"GROUP-EPOCH", 12}, {"ASSIGNMENT-EPOCH", 17}, {"#MEMBERS", 0}},
 				[][]any{{id, fmt.Sprintf("%s:%d  (%d)", node.host, node.port, node.id), d.GroupState, d.GroupEpoch, d.AssignmentEpoch, len(d.Members)}}))
@@ -127,7 +127,7 @@ type shareColumn struct {
 func (g *shareGroups) table(layout []shareColumn, rows [][]any) string {
 	lines := make([]string, len(rows)+1)
 	for i, c := range layout {
-		if strings.HasSuffix(c.title, "-EPOCH") && !g.p.Has(g.verbose) {
+		if strings.HasSuffix(c.title, "-EPOCH") && !g.Has(g.verbose) {
 			continue
 		}
 		cells := []string{c.title}

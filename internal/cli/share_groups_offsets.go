@@ -46,23 +46,23 @@ func (g *shareGroups) startOffsets(id string) (map[kafka.TopicPartition]committe
 
 // resetOffsets implements --reset-offsets.
 func (g *shareGroups) resetOffsets() error {
-	id, err := g.text(g.group)
+	id, err := g.Get(g.group)
 	if err != nil {
 		return err
 	}
 	switch d, _, err := g.description(id); {
 	case err != nil && javaCode(err) != kerr.GroupIDNotFound.Code:
 		g.e.Errorf("%v", err)
-		return stop{1}
+		return stop(1)
 	case err == nil && len(d.Members) > 0:
 		g.e.Errorf("Share group '%s' is not empty.", id)
-		return stop{1}
+		return stop(1)
 	}
 	plan := resetPlan{group: id}
 	if plan.offsets, err = g.newOffsets(id); err != nil {
 		return err
 	}
-	if g.p.Has(g.execute) && len(plan.offsets) > 0 {
+	if g.Has(g.execute) && len(plan.offsets) > 0 {
 		if err := g.alter(plan); err != nil {
 			return err
 		}
@@ -95,12 +95,12 @@ func (g *shareGroups) alter(plan resetPlan) error {
 
 // deleteGroupOffsets implements --delete-offsets.
 func (g *shareGroups) deleteGroupOffsets() error {
-	id, err := g.text(g.group)
+	id, err := g.Get(g.group)
 	if err != nil {
 		return err
 	}
 	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: id}
-	for _, topic := range slices.Compact(slices.Sorted(slices.Values(g.p.All(g.topic)))) {
+	for _, topic := range slices.Compact(slices.Sorted(slices.Values(g.All(g.topic)))) {
 		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: topic})
 	}
 	resp, _, err := askGroup(g.admin, "deleteShareGroupOffsets", id, req, func(r *kmsg.DeleteShareGroupOffsetsResponse) (int16, *string) {

@@ -317,3 +317,12 @@ func TestFormatOtherNodesDirectory(t *testing.T) {
 		t.Error(out, errs)
 	}
 }
+
+func TestScramSecretsStayHidden(t *testing.T) {
+	for _, arg := range []string{"[password:hunter2]", "[password:hunter2,name=a]", "=[name=a,password:hunter2]", "=[name=a,password=x,hunter2]",
+		"=[name=a,salt=hunter2]", "=[name=a,salt=AAAA,saltedpassword=hunter2]", "=[name=a,iterations=4096;password=hunter2]"} {
+		if _, err := parseScram("SCRAM-SHA-512" + arg); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("got %v", err)
+		}
+	}
+}

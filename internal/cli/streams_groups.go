@@ -49,20 +49,20 @@ func (g *streamsGroups) run() error {
 		return err
 	}
 	if err := g.connected(g.act); err != nil {
-		return cmp.Or(g.report("streams", err), error(stop{1}))
+		return cmp.Or(g.report("streams", err), error(stop(1)))
 	}
 	return nil
 }
 
 func (g *streamsGroups) act() error {
 	switch {
-	case g.p.Has(g.list):
+	case g.Has(g.list):
 		return g.listGroups()
-	case g.p.Has(g.deleteOffsets):
+	case g.Has(g.deleteOffsets):
 		return g.deleteInputOffsets()
 	}
-	ids := g.p.All(g.group)
-	if g.p.Has(g.allGroups) {
+	ids := g.All(g.group)
+	if g.Has(g.allGroups) {
 		states, err := g.states()
 		if err != nil {
 			return err
@@ -70,9 +70,9 @@ func (g *streamsGroups) act() error {
 		ids = slices.Sorted(maps.Keys(states))
 	}
 	switch {
-	case g.p.Has(g.describe):
+	case g.Has(g.describe):
 		return g.describeGroups(ids)
-	case g.p.Has(g.remove):
+	case g.Has(g.remove):
 		return g.deleteGroups(ids)
 	}
 	return g.resetOffsets(ids)
@@ -106,7 +106,7 @@ func (g *streamsGroups) check() error {
 
 // mistake returns Kafka's message if the options don't suit the action.
 func (g *streamsGroups) mistake() string {
-	has, count := g.p.Has, g.countGiven
+	has, count := g.Has, g.countGiven
 	for _, action := range []*Option{g.describe, g.remove, g.reset} {
 		if has(action) && count(g.group, g.allGroups) == 0 {
 			return fmt.Sprintf("Option %s takes one of these options: [all-groups], [group]", action)
@@ -115,14 +115,14 @@ func (g *streamsGroups) mistake() string {
 	switch {
 	case has(g.describe) && count(g.members, g.offsets, g.state, g.topology) > 1:
 		return "Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]"
-	case has(g.describe) && strings.Join(g.p.All(g.state), "") != "":
+	case has(g.describe) && strings.Join(g.All(g.state), "") != "":
 		return "Option [describe] does not take a value for [state]"
 	case has(g.remove) && count(g.topic, g.allTopics) > 0:
 		return "Kafka Streams does not support topic-specific offset deletion from a streams group."
 	case has(g.deleteOffsets) && (!has(g.group) || count(g.topic, g.allTopics) == 0):
 		return "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]"
-	case has(g.deleteOffsets) && len(g.p.All(g.group)) > 1:
-		return "Option [delete-offsets] supports only one [group] at a time, but found: [" + strings.Join(g.p.All(g.group), ", ") + "]"
+	case has(g.deleteOffsets) && len(g.All(g.group)) > 1:
+		return "Option [delete-offsets] supports only one [group] at a time, but found: [" + strings.Join(g.All(g.group), ", ") + "]"
 	case has(g.reset) && count(g.execute, g.dryRun) == 2:
 		return "Option [reset-offsets] only accepts one of [execute] and [dry-run]"
 	case has(g.reset) && count(g.execute, g.dryRun) == 0:
@@ -157,7 +157,7 @@ func (g *streamsGroups) states() (map[string]string, error) {
 }
 
 func (g *streamsGroups) listGroups() error {
-	text, err := g.text(g.state)
+	text, err := g.Get(g.state)
 	if err != nil {
 		return err
 	}
@@ -174,11 +174,11 @@ func (g *streamsGroups) listGroups() error {
 	}
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(states)), func(id string) bool { return only != nil && !slices.Contains(only, states[id]) })
 	width := widest(ids, func(id string) string { return id })
-	if g.p.Has(g.state) {
+	if g.Has(g.state) {
 		g.e.Printf("%-*s STATE\n", width, "GROUP")
 	}
 	for _, id := range ids {
-		if g.p.Has(g.state) {
+		if g.Has(g.state) {
 			g.e.Printf("%-*s %s\n", width, id, states[id])
 		} else {
 			g.e.Println(id)

@@ -30,10 +30,10 @@ func (g *streamsGroups) inputPartitions(id string) (keys []kafka.TopicPartition,
 }
 
 func (g *streamsGroups) deleteInputOffsets() error {
-	if !g.p.Has(g.allTopics) {
+	if !g.Has(g.allTopics) {
 		return g.deleteGroupOffsets()
 	}
-	id := g.p.All(g.group)[0]
+	id := g.All(g.group)[0]
 	keys, err := g.inputPartitions(id)
 	if err == nil {
 		g.deletePartitionOffsets(id, keys, map[kafka.TopicPartition]error{})
@@ -50,7 +50,7 @@ func (g *streamsGroups) resetOffsets(ids []string) error {
 		}
 		plans = append(plans, resetPlan{group: id, offsets: offsets})
 	}
-	if g.p.Has(g.export) {
+	if g.Has(g.export) {
 		g.printPlans(plans)
 		return nil
 	}
@@ -79,7 +79,7 @@ func (g *streamsGroups) resetGroup(id string) (map[kafka.TopicPartition]int64, e
 		return nil, nil
 	}
 	offsets, err := g.newInputOffsets(id)
-	if err != nil || offsets == nil || !g.p.Has(g.execute) {
+	if err != nil || offsets == nil || !g.Has(g.execute) {
 		return offsets, err
 	}
 	if len(offsets) > 0 {
@@ -90,8 +90,8 @@ func (g *streamsGroups) resetGroup(id string) (map[kafka.TopicPartition]int64, e
 	if d == nil {
 		return offsets, nil
 	}
-	topics := g.p.All(g.internalTopic)
-	if g.p.Has(g.allInternalTopics) {
+	topics := g.All(g.internalTopic)
+	if g.Has(g.allInternalTopics) {
 		topics = g.internalTopics(d)
 	}
 	if err := g.admin.deleteTopics(topics); javaCode(err) == kerr.UnknownTopicOrPartition.Code {
@@ -105,7 +105,7 @@ func (g *streamsGroups) resetGroup(id string) (map[kafka.TopicPartition]int64, e
 // newInputOffsets returns nil after it has printed why there are no new offsets.
 func (g *streamsGroups) newInputOffsets(id string) (map[kafka.TopicPartition]int64, error) {
 	choose := g.partitionsToReset
-	if g.p.Has(g.allTopics) {
+	if g.Has(g.allTopics) {
 		choose = g.inputPartitions
 	}
 	keys, err := choose(id)
@@ -180,7 +180,7 @@ func (g *streamsGroups) deleteGroup(id, state string) (topics []string, err erro
 		return nil, illegalArgument("Group '" + id + "' does not exist or is not a streams group.")
 	case state != "Empty":
 		return nil, exception("GroupNotEmptyException", "Streams group '"+id+"' is not EMPTY.")
-	case g.p.Has(g.allInternalTopics):
+	case g.Has(g.allInternalTopics):
 		d, err := g.describeGroup(id)
 		if err != nil {
 			return nil, err

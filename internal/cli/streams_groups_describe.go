@@ -21,7 +21,7 @@ type streamsDescription struct {
 
 func (g *streamsGroups) describeGroup(id string) (*streamsDescription, error) {
 	req := kmsg.NewPtrStreamsGroupDescribeRequest()
-	req.Groups, req.IncludeTopologyDescription = []string{id}, g.p.Has(g.topology)
+	req.Groups, req.IncludeTopologyDescription = []string{id}, g.Has(g.topology)
 	first := func(r kmsg.Response) kmsg.StreamsGroupDescribeResponseGroup {
 		if groups := r.(*kmsg.StreamsGroupDescribeResponse).Groups; len(groups) > 0 {
 			return groups[0]
@@ -53,12 +53,12 @@ func (g *streamsGroups) describeGroups(ids []string) (result error) {
 		switch {
 		case err != nil:
 			return executionError(err)
-		case g.p.Has(g.topology):
+		case g.Has(g.topology):
 			result = cmp.Or(g.printTopology(d), result)
-		case g.p.Has(g.state):
+		case g.Has(g.state):
 			g.printState(d)
 		case len(d.Members) == 0:
-		case g.p.Has(g.members):
+		case g.Has(g.members):
 			g.printMembers(d)
 		default:
 			if err := g.printOffsets(d); err != nil {
@@ -76,7 +76,7 @@ func (g *streamsGroups) printState(d *streamsDescription) {
 	node, name := fmt.Sprintf("%s:%d (%d)", d.node.host, d.node.port, d.node.id), *cmp.Or(d.AssignorName, new(""))
 	line := func(group, coordinator, assignor, state, epoch, targetEpoch, members any) {
 		g.e.Printf("%-*v %-*v %-*v %-25v ", max(15, columns(d.Group)), group, max(25, columns(node)), coordinator, max(15, columns(name)), assignor, state)
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			g.e.Printf("%-15v %-25v ", epoch, targetEpoch)
 		}
 		g.e.Printf("%v\n", members)
@@ -92,7 +92,7 @@ func (g *streamsGroups) printMembers(d *streamsDescription) {
 	clients := widest(d.Members, func(m member) string { return m.ClientID })
 	line := func(group, targetEpoch, topologyEpoch, id, protocol, epoch, process, client, tasks any) {
 		g.e.Printf("%-*v ", max(15, columns(d.Group)), group)
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			g.e.Printf("%-25v %-15v%-*v %-15v %-15v ", targetEpoch, topologyEpoch, ids, id, protocol, epoch)
 		} else {
 			g.e.Printf("%-*v ", ids, id)
@@ -105,7 +105,7 @@ func (g *streamsGroups) printMembers(d *streamsDescription) {
 		if m.IsClassic {
 			protocol = "classic"
 		}
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			tasks += tasksText("TARGET-", m.TargetAssignment)
 		}
 		line(d.Group, d.AssignmentEpoch, d.Topology.Epoch, m.MemberID, protocol, m.MemberEpoch, m.ProcessID, m.ClientID, tasks)
@@ -175,7 +175,7 @@ func (g *streamsGroups) printOffsets(d *streamsDescription) error {
 	topics := widest(keys, func(k kafka.TopicPartition) string { return k.Topic })
 	line := func(group, topic, partition, offset, epoch, end, lag any) {
 		g.e.Printf("%-*v %-*v %-10v ", max(15, columns(d.Group)), group, topics, topic, partition)
-		if g.p.Has(g.verbose) {
+		if g.Has(g.verbose) {
 			g.e.Printf("%-15v %-15v %-15v %-15v\n", offset, epoch, end, lag)
 		} else {
 			g.e.Printf("%v\n", lag)
@@ -202,10 +202,10 @@ func (g *streamsGroups) printTopology(d *streamsDescription) error {
 	switch {
 	case d.TopologyDescriptionStatus == pluginFailed:
 		g.fail("The broker failed to fetch the topology description for streams group '" + d.Group + "'. See the broker logs for details.")
-		return stop{1}
+		return stop(1)
 	case t == nil:
 		g.fail("No topology description is stored for streams group '" + d.Group + "'.")
-		return stop{1}
+		return stop(1)
 	}
 	g.e.Println("Topologies:")
 	for _, s := range t.Subtopologies {

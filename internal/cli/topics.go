@@ -53,7 +53,7 @@ func (t *topicsTool) run() error {
 	if err := t.check(); err != nil {
 		return err
 	}
-	servers, err := t.text(t.bootstrap)
+	servers, err := t.Get(t.bootstrap)
 	if err != nil {
 		return err
 	}
@@ -61,20 +61,20 @@ func (t *topicsTool) run() error {
 	if err != nil {
 		return err
 	}
-	a, err := newAdmin(t.e, props)
+	a, err := t.e.newAdmin(props)
 	if err != nil {
 		return err
 	}
 	t.admin = a
 	defer a.Close()
 	switch {
-	case t.p.Has(t.create):
+	case t.Has(t.create):
 		return t.createTopic()
-	case t.p.Has(t.alter):
+	case t.Has(t.alter):
 		return t.alterTopic()
-	case t.p.Has(t.list):
+	case t.Has(t.list):
 		return t.listTopics()
-	case t.p.Has(t.describe):
+	case t.Has(t.describe):
 		return t.describeTopic()
 	default:
 		return t.deleteTopic()
@@ -117,34 +117,34 @@ func (t *topicsTool) check() error {
 	}
 	n := 0
 	for _, o := range []*Option{t.create, t.list, t.alter, t.describe, t.delete} {
-		if t.p.Has(o) {
+		if t.Has(o) {
 			n++
 		}
 	}
 	if n != 1 {
 		return t.usage("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
 	}
-	if t.p.Has(t.deleteConfig) {
+	if t.Has(t.deleteConfig) {
 		t.e.Errorf("delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases.")
 	}
-	if !t.p.Has(t.bootstrap) {
+	if !t.Has(t.bootstrap) {
 		return illegalArgument("--bootstrap-server must be specified")
 	}
-	if t.p.Has(t.describe) && t.p.Has(t.ifExists) {
-		if !t.p.Has(t.topic) && !t.p.Has(t.topicID) {
+	if t.Has(t.describe) && t.Has(t.ifExists) {
+		if !t.Has(t.topic) && !t.Has(t.topicID) {
 			return t.usage("--topic or --topic-id is required to describe a topic")
 		}
-		if t.p.Has(t.topic) && t.p.Has(t.topicID) {
+		if t.Has(t.topic) && t.Has(t.topicID) {
 			t.e.Println("Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID")
 		}
 	}
-	if !t.p.Has(t.list) && !t.p.Has(t.describe) {
+	if !t.Has(t.list) && !t.Has(t.describe) {
 		if err := t.require(t.topic); err != nil {
 			return err
 		}
 	}
-	if t.p.Has(t.alter) {
-		if t.p.Has(t.config) {
+	if t.Has(t.alter) {
+		if t.Has(t.config) {
 			return t.usage(fmt.Sprintf("Option combination \"[%s, %s]\" can't be used with option \"%s\" (To alter topic configurations, the kafka-configs tool can be used.)", t.bootstrap, t.config, t.alter))
 		}
 		if err := t.require(t.partitions); err != nil {
@@ -184,7 +184,7 @@ func (t *topicsTool) check() error {
 		{t.excludeInternal, except(all, t.list, t.describe)},
 	}
 	for _, c := range checks {
-		if c.used == t.assignment && t.p.Has(t.create) {
+		if c.used == t.assignment && t.Has(t.create) {
 			if err := t.exclude(t.assignment, t.partitions, t.factor); err != nil {
 				return err
 			}
@@ -228,7 +228,7 @@ func replicaAssignment(s string) ([][]int32, error) {
 
 // assignments returns the value of --replica-assignment, or nil if it isn't given.
 func (t *topicsTool) assignments() ([][]int32, error) {
-	s, err := t.text(t.assignment)
+	s, err := t.Get(t.assignment)
 	if err != nil || s == "" {
 		return nil, err
 	}
@@ -236,15 +236,15 @@ func (t *topicsTool) assignments() ([][]int32, error) {
 }
 
 func (t *topicsTool) createTopic() error {
-	name, err := t.text(t.topic)
+	name, err := t.Get(t.topic)
 	if err != nil {
 		return err
 	}
-	partitions, hasPartitions, err := t.p.Int(t.partitions)
+	partitions, hasPartitions, err := t.Int(t.partitions)
 	if err != nil {
 		return err
 	}
-	factor, hasFactor, err := t.p.Int(t.factor)
+	factor, hasFactor, err := t.Int(t.factor)
 	if err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (t *topicsTool) createTopic() error {
 		return err
 	}
 	var configs []kmsg.CreateTopicsRequestTopicConfig
-	for _, c := range t.p.All(t.config) {
+	for _, c := range t.All(t.config) {
 		// Java's split drops trailing empty strings: "a=" has one part, "a=b=c" has three.
 		parts := strings.Split(strings.TrimRight(c, "="), "=")
 		if len(parts) != 2 {
@@ -300,7 +300,7 @@ func (t *topicsTool) createTopic() error {
 	}
 	for _, res := range r.(*kmsg.CreateTopicsResponse).Topics {
 		if err := codeError(res.ErrorCode, res.ErrorMessage); err != nil {
-			if res.ErrorCode == 36 && t.p.Has(t.ifNotExists) { // TOPIC_ALREADY_EXISTS
+			if res.ErrorCode == 36 && t.Has(t.ifNotExists) { // TOPIC_ALREADY_EXISTS
 				return nil
 			}
 			return err
@@ -311,8 +311,8 @@ func (t *topicsTool) createTopic() error {
 }
 
 // topicNames returns the names of all topics, including internal ones.
-func topicNames(a *admin) ([]string, error) {
-	resp, err := allTopics(a)
+func (a *admin) topicNames() ([]string, error) {
+	resp, err := a.allTopics()
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +327,7 @@ func topicNames(a *admin) ([]string, error) {
 }
 
 // allTopics returns the metadata of all topics.
-func allTopics(a *admin) (*kmsg.MetadataResponse, error) {
+func (a *admin) allTopics() (*kmsg.MetadataResponse, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = nil
 	req.AllowAutoTopicCreation = false
@@ -340,16 +340,16 @@ func allTopics(a *admin) (*kmsg.MetadataResponse, error) {
 
 // chosen returns the topics matching --topic, in alphabetical order.
 func (t *topicsTool) chosen(excludeInternal bool) ([]string, error) {
-	names, err := topicNames(t.admin)
+	names, err := t.admin.topicNames()
 	if err != nil {
 		return nil, err
 	}
-	pattern, err := t.text(t.topic)
+	pattern, err := t.Get(t.topic)
 	if err != nil {
 		return nil, err
 	}
 	var re *regexp.Regexp
-	if t.p.Has(t.topic) {
+	if t.Has(t.topic) {
 		if re, err = topicFilter(pattern); err != nil {
 			return nil, err
 		}
@@ -365,18 +365,18 @@ func (t *topicsTool) chosen(excludeInternal bool) ([]string, error) {
 
 // mustExist returns an error if --topic was given but matches no topic, unless --if-exists is set.
 func (t *topicsTool) mustExist(found []string) error {
-	pattern, err := t.text(t.topic)
+	pattern, err := t.Get(t.topic)
 	if err != nil {
 		return err
 	}
-	if pattern != "" && len(found) == 0 && !t.p.Has(t.ifExists) {
+	if pattern != "" && len(found) == 0 && !t.Has(t.ifExists) {
 		return illegalArgument(fmt.Sprintf("Topic '%s' does not exist as expected", pattern))
 	}
 	return nil
 }
 
 func (t *topicsTool) listTopics() error {
-	names, err := t.chosen(t.p.Has(t.excludeInternal))
+	names, err := t.chosen(t.Has(t.excludeInternal))
 	if err != nil {
 		return err
 	}
@@ -395,7 +395,7 @@ func (t *topicsTool) alterTopic() error {
 	if len(names) == 0 {
 		return nil
 	}
-	partitions, _, err := t.p.Int(t.partitions)
+	partitions, _, err := t.Int(t.partitions)
 	if err != nil {
 		return err
 	}
@@ -472,7 +472,7 @@ func (a *admin) deleteTopics(names []string) error {
 }
 
 func (t *topicsTool) limit() int32 {
-	n, ok, err := t.p.Int(t.sizeLimit)
+	n, ok, err := t.Int(t.sizeLimit)
 	if err != nil || !ok {
 		return 2000
 	}
@@ -480,10 +480,10 @@ func (t *topicsTool) limit() int32 {
 }
 
 func (t *topicsTool) describeTopic() error {
-	if _, _, err := t.p.Int(t.sizeLimit); err != nil {
+	if _, _, err := t.Int(t.sizeLimit); err != nil {
 		return err
 	}
-	idText, err := t.text(t.topicID)
+	idText, err := t.Get(t.topicID)
 	if err != nil {
 		return err
 	}
@@ -503,13 +503,13 @@ func (t *topicsTool) describeTopic() error {
 			}
 		}
 		if len(described) == 0 {
-			if t.p.Has(t.ifExists) {
+			if t.Has(t.ifExists) {
 				return nil
 			}
 			return illegalArgument(fmt.Sprintf("TopicId '%s' does not exist as expected", idText))
 		}
 	} else {
-		names, err := t.chosen(t.p.Has(t.excludeInternal))
+		names, err := t.chosen(t.Has(t.excludeInternal))
 		if err != nil {
 			return err
 		}

@@ -204,8 +204,8 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 		return err
 	}
 	moves := reassignments(t.admin, described)
-	under, unavailable := t.p.Has(t.underReplicated), t.p.Has(t.unavailable)
-	underMin, atMin := t.p.Has(t.underMinISR), t.p.Has(t.atMinISR)
+	under, unavailable := t.Has(t.underReplicated), t.Has(t.unavailable)
+	underMin, atMin := t.Has(t.underMinISR), t.Has(t.atMinISR)
 	filtered := under || unavailable || underMin || atMin
 	// Kafka collects the responses in two successive hash maps.
 	for _, name := range java.StringOrder(java.StringOrder(names, 0), len(names)) {
@@ -224,7 +224,7 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 				fmt.Sscan(e.text(), &minISR)
 			}
 		}
-		if !filtered && (!t.p.Has(t.overrides) || len(own) > 0) {
+		if !filtered && (!t.Has(t.overrides) || len(own) > 0) {
 			factor := 0
 			if len(d.partitions) > 0 {
 				factor = d.partitions[0].factor(moveOf(moves, name, d.partitions[0].id))
@@ -239,7 +239,7 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 			}
 			t.e.Printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n", name, id, len(d.partitions), factor, strings.Join(list, ","))
 		}
-		if t.p.Has(t.overrides) {
+		if t.Has(t.overrides) {
 			continue
 		}
 		for _, p := range d.partitions {

@@ -159,7 +159,7 @@ func (a *admin) listTransactions(req *kmsg.ListTransactionsRequest) ([]listedTra
 			if err != nil {
 				return nil, err
 			}
-			resp, err := req.RequestWith(ctx, requester{b})
+			resp, err := req.RequestWith(ctx, b)
 			if err == nil && resp.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
 				err = notReady{resp.ErrorCode}
 			}
@@ -464,7 +464,7 @@ func (a *admin) searched(n *Namespace, broker int32) ([]kafka.TopicPartition, er
 		if n.Has("partition") {
 			return nil, terse("The --partition argument requires --topic to be provided")
 		}
-		all, err := allTopics(a)
+		all, err := a.allTopics()
 		if err != nil {
 			return nil, terse("Failed to list topics: " + err.Error() + debugHint)
 		}

@@ -24,7 +24,7 @@ func runVerifiableConsumer(e *Env) int {
 	return runTool(func() error {
 		n, err := p.Parse(e.Args, e.Stdout)
 		if errors.Is(err, ErrHelp) {
-			return stop{1} // like Kafka's tool
+			return stop(1) // like Kafka's tool
 		}
 		if err == nil {
 			err = verifiableConsume(e, p, n)
@@ -159,7 +159,7 @@ func verifiableConsume(e *Env, p *ArgParser, n *Namespace) error {
 	if err != nil {
 		return err
 	}
-	k, err := newConsumer(e, props, subscription{topics: []string{n.Get("topic")}, serial: true})
+	k, err := newConsumer(e.Context, e.Stderr, props, subscription{topics: []string{n.Get("topic")}, serial: true})
 	if err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func verifiableProduce(e *Env, p *ArgParser, n *Namespace) error {
 			props = setProperty(props, kv.Key, kv.Value)
 		}
 	}
-	pr, err := newProducer(e, props)
+	pr, err := newProducer(e.Stderr, props)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"runtime/debug"
 	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // runVersion prints the compatible Kafka release and the version of this build.
@@ -13,7 +15,7 @@ func runVersion(e *Env) int {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		build = buildText(info)
 	}
-	e.Printf("highwater, compatible with Apache Kafka %s%s\n", KafkaVersion, build)
+	e.Printf("highwater, compatible with Apache Kafka %s%s\n", kafka.Release, build)
 	return 0
 }
 
