@@ -461,7 +461,7 @@ func TestFileNames(t *testing.T) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if dir == "internal/cli" && strings.HasSuffix(base, "_test.go") && !bytes.Contains(body, []byte(`"testing"`)) {
+		if strings.HasPrefix(dir+"/", "internal/cli/") && strings.HasSuffix(base, "_test.go") && !bytes.Contains(body, []byte(`"testing"`)) {
 			t.Errorf("%s: Go takes it for a test, and it tests nothing", f)
 		}
 		if n := bytes.Count(body, []byte("\n")); n > 1000 && !strings.HasPrefix(base, "zz_generated_") {

@@ -47,6 +47,7 @@ var packages = []row{
 	{"internal/security/kerberos", live, "internal/security/principal internal/security/sasl"},
 	{"internal/security/saslconf", live, "internal/security/kerberos internal/security/tlsconf"},
 	{"internal/client/clientconf", live, "internal/security/saslconf"},
+	{"internal/client", live, "internal/client/clientconf internal/record"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 
 	{"internal/partition/storage", deterministic, "internal/record"},
@@ -95,7 +96,14 @@ var packages = []row{
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
-	{"internal/cli", live, "internal/node internal/ops/fsck internal/quorum/salvage internal/client/clientconf internal/freeport internal/ops/safety"},
+	{"internal/cli/tool", live, "internal/client internal/metadata"},
+	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/storage internal/vfs/osfs"},
+	{"internal/cli/groups", live, "internal/cli/tool"},
+	{"internal/cli/traffic", live, "internal/cli/tool"},
+	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/vfs/osfs"},
+	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/safety"},
+	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/quorum/salvage internal/freeport"},
+	{"internal/cli", live, "internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -115,6 +123,8 @@ var packages = []row{
 	{"internal/schema/gen", tool, ""},
 	{"internal/config/gen", tool, ""},
 	{"internal/cli/gentables", tool, ""},
+	{"internal/cli/tool/tooltest", tool, "internal/cli/tool"},
+	{"internal/cli/clitest", tool, "internal/cli/tool/tooltest internal/cli/serve"},
 	{"internal/metadata/gen", tool, ""},
 	{"packaging", tool, ""},
 	// Black-box tests only access the node from outside.
@@ -138,17 +148,18 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/cli", "cmd/highwater"}
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
 var outside = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/cli", "internal/mirrorloop"},
-	"github.com/twmb/franz-go/pkg/kadm":       {"internal/cli", "internal/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kadm":       {"internal/mirrorloop"},
 	"github.com/prometheus/client_golang":     {"internal/ops"},
 	"github.com/tidwall/btree":                {"internal/metadata", "internal/security/auth", "internal/cluster/controller", "internal/coordinator"},
-	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli", "internal/ops"},
-	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/cli", "internal/mirrorloop"},
+	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/ops"},
+	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/client", "internal/cli/traffic", "internal/cli/serve", "internal/mirrorloop"},
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
 	"github.com/jcmturner/gokrb5/v8":          {"internal/security/kerberos"},
 	"github.com/klauspost/compress":           {"internal/codec"},
@@ -157,4 +168,4 @@ var outside = map[string][]string{
 
 // platformFiles lists the packages that may contain platform-specific files, such as those ending
 // in _linux.go.
-var platformFiles = []string{"internal/vfs/osfs", "internal/transport/server", "internal/ops", "internal/cli", "test/packages", "test/peer", "test/perf", "test/perf/null"}
+var platformFiles = []string{"internal/vfs/osfs", "internal/transport/server", "internal/ops", "internal/cli/serve", "test/packages", "test/peer", "test/perf", "test/perf/null"}

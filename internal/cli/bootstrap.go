@@ -5,10 +5,9 @@ import (
 	"slices"
 	"strings"
 	"time"
-)
 
-// nearby is the broker used by read-only commands if --bootstrap-server is missing.
-const nearby = "localhost:9092"
+	"github.com/highwater/highwater/internal/cli/tool"
+)
 
 // readers lists each tool's read-only options and sub-commands.
 var readers = map[string][]string{
@@ -37,7 +36,7 @@ var writers = []string{"--create", "--alter", "--delete", "--delete-offsets", "-
 // addBootstrap adds --bootstrap-server=addr to a command line that lacks it, if the command is
 // read-only and a broker listens on addr. Otherwise it returns args unchanged, and the tool rejects
 // them as Kafka's does.
-func addBootstrap(e *Env, tool string, args []string, addr string) []string {
+func addBootstrap(e *tool.Env, tool string, args []string, addr string) []string {
 	reads := slices.Contains(onlyReaders, tool)
 	for _, a := range args {
 		if len(a) > 2 && a[0] == '-' && a[1] != '-' && tool != "cluster" {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
@@ -26,7 +28,7 @@ func TestNoBootstrap(t *testing.T) {
 				continue
 			}
 			n++
-			status, _, errs := call(t, lookup(tool).Run, c.Argv...)
+			status, _, errs := tooltest.Call(t, lookup(tool).Run, c.Argv...)
 			want := strings.Join(strings.Fields(strings.ReplaceAll(strings.Join(c.Stderr, " "), "{USAGE}", "")), " ")
 			want, _, _ = strings.Cut(want, " java.") // a stack trace
 			if got := strings.Join(strings.Fields(errs), " "); status != 1 || !strings.Contains(got, want) {
@@ -51,7 +53,7 @@ func TestAddBootstrap(t *testing.T) {
 		t.Helper()
 		var errs bytes.Buffer
 		args := strings.Fields(command)
-		got := strings.Join(addBootstrap(&Env{Stderr: &errs}, args[0], args[1:], addr), " ")
+		got := strings.Join(addBootstrap(&tool.Env{Stderr: &errs}, args[0], args[1:], addr), " ")
 		if got != strings.ReplaceAll(want, "ADDR", addr) {
 			t.Errorf("%s: got %s, want %s", command, got, want)
 		}

@@ -13,80 +13,17 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/cli/tool"
 )
-
-// Env is a tool's environment: its name, arguments, streams and context.
-type Env struct {
-	Name   string   // the tool's own name, "kafka-topics"
-	Args   []string // the arguments after the name
-	Stdin  io.Reader
-	Stdout io.Writer // buffered; flushed by Flush and when the tool returns
-	Stderr io.Writer // not buffered; each write flushes Stdout first
-	// Context ends when the process receives SIGINT or SIGTERM. Tools that run until interrupted
-	// return shortly afterwards. The signal also terminates tools that ignore Context; see Main.
-	Context context.Context
-	// A tool calls Stoppable if it shuts down by itself once Context is done. Otherwise the first
-	// signal terminates the process immediately, with the exit status that a shell would report.
-	Stoppable func()
-
-	// hint explains why the tool has failed if Kafka's message doesn't. See Run.
-	hint string
-}
 
 // Tool is one entry of the table in tools.go.
 type Tool struct {
 	Name    string // "topics": kafka-topics, kafka-topics.sh and `highwater topics`
 	Summary string
-	Run     func(*Env) int // returns the exit status
-	Own     bool           // our own tool, not Kafka's: it has no kafka- name
-}
-
-// run runs a tool. Its hint is printed as a log line, so scripts still find Kafka's exact message.
-func (e *Env) run(tool func(*Env) int) int {
-	status := tool(e)
-	if e.hint != "" {
-		e.log().Line("WARN", "highwater", e.hint)
-	}
-	return status
-}
-
-// Printf writes to standard output.
-func (e *Env) Printf(format string, args ...any) { fmt.Fprintf(e.Stdout, format, args...) }
-
-// Println writes to standard output.
-func (e *Env) Println(args ...any) { fmt.Fprintln(e.Stdout, args...) }
-
-// Errorf writes a line to standard error.
-func (e *Env) Errorf(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }
-
-// log returns a log that writes to standard error.
-func (e *Env) log() *toolLog { return newLog(e.Stderr) }
-
-// newAdmin creates an admin client that ends with the tool's context and logs to standard error.
-func (e *Env) newAdmin(props []Property) (*admin, error) { return newAdmin(e.Context, e.Stderr, props) }
-
-// Flush writes out the buffered standard output.
-func (e *Env) Flush() {
-	if f, ok := e.Stdout.(interface{ Flush() error }); ok {
-		// If the reader has gone away, SIGPIPE terminates the tool. Any other error will be
-		// reported by the next write.
-		_ = f.Flush()
-	}
-}
-
-// signalled is the cancellation cause of Env.Context: the signal that the process received.
-type signalled struct{ os.Signal }
-
-func (s signalled) Error() string { return "got signal " + s.String() }
-
-// stopped returns the error that ends a tool after a signal, with the exit status that a shell
-// would report.
-func (e *Env) stopped() stop {
-	var s signalled
-	if errors.As(context.Cause(e.Context), &s) && s.Signal == syscall.SIGTERM {
-		return stop(143)
-	}
-	return stop(130)
+	Run     func(*tool.Env) int // returns the exit status
+	Own     bool                // our own tool, not Kafka's: it has no kafka- name
 }
 
 // lockedOut is the standard output used by tools. It is buffered and safe for concurrent use.
@@ -123,8 +60,8 @@ func (f flushingErr) Write(p []byte) (int, error) {
 
 // Main runs the tool that argv names and returns the exit status.
 func Main(argv []string) int {
-	tool, args := find(argv)
-	if tool == nil {
+	t, args := find(argv)
+	if t == nil {
 		return 1
 	}
 	out := &lockedOut{w: bufio.NewWriterSize(os.Stdout, 1<<16)}
@@ -144,22 +81,22 @@ func Main(argv []string) int {
 					// would leave a window in which it kills the process. A second interrupt must
 					// come from a user at a terminal, so it terminates the process immediately.
 					signal.Reset(os.Interrupt)
-					cancel(signalled{sig})
+					cancel(tool.Signalled{Signal: sig})
 				case <-ctx.Done():
 				}
 			}()
 		})
 	}
-	name := tool.Name
-	if !tool.Own {
+	name := t.Name
+	if !t.Own {
 		name = "kafka-" + name
 	}
-	e := &Env{
+	e := &tool.Env{
 		Name: name, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, os.Stderr},
 		Context: ctx, Stoppable: stoppable,
 	}
-	e.Args = addBootstrap(e, tool.Name, args, nearby)
-	status := e.run(tool.Run)
+	e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)
+	status := e.Run(t.Run)
 	if err := out.Flush(); err != nil && status == 0 {
 		fmt.Fprintf(os.Stderr, "%s: write standard output: %v\n", name, err)
 		status = 1
@@ -177,7 +114,7 @@ func find(argv []string) (*Tool, []string) {
 	if t := lookup(strings.TrimPrefix(base, "kafka-")); t != nil && !t.Own && strings.HasPrefix(base, "kafka-") {
 		return t, argv[1:]
 	}
-	if argv[0] == containerRun {
+	if argv[0] == serve.ContainerRun {
 		return lookup("container"), argv[1:]
 	}
 	if len(argv) < 2 {
@@ -249,7 +186,7 @@ func lookup(name string) *Tool {
 	return nil
 }
 
-func runHelp(e *Env) int {
+func runHelp(e *tool.Env) int {
 	if len(e.Args) > 0 {
 		if t := lookup(strings.TrimPrefix(strings.TrimSuffix(e.Args[0], ".sh"), "kafka-")); t != nil && t.Name != "help" {
 			inner := *e
@@ -291,7 +228,7 @@ func runHelp(e *Env) int {
 // runLinks creates symbolic links to this binary under the names of Kafka's tools. This allows
 // scripts written for the bin directory of a Kafka distribution to find every tool in the expected
 // place.
-func runLinks(e *Env) int {
+func runLinks(e *tool.Env) int {
 	if len(e.Args) != 1 || strings.HasPrefix(e.Args[0], "-") {
 		e.Errorf("usage: highwater links DIR\nCreates links to this binary in DIR: highwater, and kafka-NAME and kafka-NAME.sh for every tool.")
 		return 1

@@ -3,6 +3,9 @@ package cli
 import (
 	"slices"
 	"strings"
+
+	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/cli/tool"
 )
 
 // toolClasses maps the classes that scripts pass to kafka-run-class.sh to the names of our tools.
@@ -70,7 +73,7 @@ var onlyJava = []string{
 
 // runClass implements kafka-run-class: it runs the tool that corresponds to a Kafka class. It
 // ignores JVM options that precede the class.
-func runClass(e *Env) int {
+func runClass(e *tool.Env) int {
 	args := e.Args
 	daemon, name := false, "kafka"
 options:
@@ -94,15 +97,15 @@ options:
 		return 1
 	}
 	class, args := args[0], args[1:]
-	tool, known := toolClasses[class]
-	t := lookup(tool)
+	command, known := toolClasses[class]
+	t := lookup(command)
 	switch {
 	case t != nil:
 	case slices.ContainsFunc(onlyJava, func(p string) bool { return strings.HasPrefix(class, p) }):
 		e.Errorf("%s: %s needs a Java virtual machine; run it with the kafka-run-class.sh of a Kafka distribution.", e.Name, class)
 		return 1
 	case known:
-		e.Errorf("%s: %s (kafka-%s) is not part of this version; the tool from a Kafka distribution also works with this node.", e.Name, class, tool)
+		e.Errorf("%s: %s (kafka-%s) is not part of this version; the tool from a Kafka distribution also works with this node.", e.Name, class, command)
 		return 1
 	default:
 		e.Errorf("Error: Could not find or load main class %s", class)
@@ -110,9 +113,9 @@ options:
 		return 1
 	}
 	if daemon {
-		return startDaemon(e, name+".out", append([]string{tool}, args...))
+		return serve.StartDaemon(e, name+".out", append([]string{command}, args...))
 	}
 	inner := *e
-	inner.Name, inner.Args = "kafka-"+tool, addBootstrap(e, tool, args, nearby)
+	inner.Name, inner.Args = "kafka-"+command, addBootstrap(e, command, args, tool.LocalBroker)
 	return t.Run(&inner)
 }

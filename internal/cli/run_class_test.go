@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
@@ -14,7 +15,7 @@ import (
 func TestRunClass(t *testing.T) {
 	f := func(wantStatus int, wantOut, wantErr string, args ...string) {
 		t.Helper()
-		status, out, errs := call(t, runClass, args...)
+		status, out, errs := tooltest.Call(t, runClass, args...)
 		if status != wantStatus || !strings.Contains(out, wantOut) || !strings.Contains(errs, wantErr) || (wantErr == "" && errs != "") {
 			t.Errorf("%q: %d\n%s\n%s", args, status, out, errs)
 		}

@@ -1,15 +1,21 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/groups"
+	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/cli/traffic"
 )
 
 func TestUnknownTool(t *testing.T) {
@@ -24,31 +30,31 @@ func TestUnknownTool(t *testing.T) {
 	f("reassign-partitions", "kafka-reassign-partitions is not part of this version")
 	f("kafka-mirror-maker.sh", "kafka-mirror-maker is not part of this version")
 	f("x", "unknown tool \"x\"; `highwater help` lists them")
-	if _, out, errs := call(t, runHelp, "run-class"); !strings.Contains(out+errs, "USAGE") {
+	if _, out, errs := tooltest.Call(t, runHelp, "run-class"); !strings.Contains(out+errs, "USAGE") {
 		t.Errorf("help run-class: %s%s", out, errs)
 	}
-	if _, out, _ := call(t, runStorage, "version-mapping", "--release-version", "3.9"); !strings.HasPrefix(out, "metadata.version=21 (3.9)\n") {
+	if _, out, _ := tooltest.Call(t, serve.RunStorage, "version-mapping", "--release-version", "3.9"); !strings.HasPrefix(out, "metadata.version=21 (3.9)\n") {
 		t.Errorf("version-mapping: %s", out)
 	}
 }
 
 // TestRefusals verifies that tools immediately reject requests that can't succeed.
 func TestRefusals(t *testing.T) {
-	v := startTestNode(t)
-	v.create("a")
-	f := func(want string, tool func(*Env) int, args ...string) {
+	v := clitest.Start(t)
+	v.Create("a")
+	f := func(want string, tool func(*tool.Env) int, args ...string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		began := time.Now()
-		if _, out := v.tool(ctx, tool, nil, args...); !strings.Contains(out, want) || time.Since(began) > 5*time.Second {
+		if _, out := v.Run(ctx, tool, nil, args...); !strings.Contains(out, want) || time.Since(began) > 5*time.Second {
 			t.Errorf("%.80q printed after %v: %.500s\nwant %s", args, time.Since(began), out, want)
 		}
 	}
 	long := "follower.replication.throttled.replicas=" + strings.Repeat("1:1,", 8192)
 	tooLong := "The value of follower.replication.throttled.replicas has 32768 bytes, but the maximum is 32767."
-	f(tooLong, runConfigs, "--alter", "--topic", "a", "--add-config", strings.Replace(long, "=", "=[", 1)+"]")
-	f(tooLong, runTopics, "--create", "--topic", "b", "--config", long)
+	f(tooLong, admin.RunConfigs, "--alter", "--topic", "a", "--add-config", strings.Replace(long, "=", "=[", 1)+"]")
+	f(tooLong, admin.RunTopics, "--create", "--topic", "b", "--config", long)
 
 	// An unknown partition should not prevent results for the others.
 	file := filepath.Join(t.TempDir(), "offsets.json")
@@ -57,7 +63,7 @@ func TestRefusals(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	_, out := v.tool(ctx, runDeleteRecords, nil, "--offset-json-file", file)
+	_, out := v.Run(ctx, admin.RunDeleteRecords, nil, "--offset-json-file", file)
 	if a, b := strings.Index(out, "partition: a-0\tlow_watermark: 0"), strings.Index(out, "partition: nobody-0\terror: "); a < 0 || b < a {
 		t.Errorf("delete-records printed %s", out)
 	}
@@ -66,46 +72,92 @@ func TestRefusals(t *testing.T) {
 // TestConsumerGroup reads a topic with a console-consumer in a group. consumer-groups should then
 // show the committed offsets.
 func TestConsumerGroup(t *testing.T) {
-	v := startTestNode(t)
-	v.create("a")
-	f := func(want string, tool func(*Env) int, in string, args ...string) {
+	v := clitest.Start(t)
+	v.Create("a")
+	f := func(want string, tool func(*tool.Env) int, in string, args ...string) {
 		t.Helper()
-		if status, out := v.tool(t.Context(), tool, strings.NewReader(in), args...); status != 0 || !strings.Contains(out, want) {
+		if status, out := v.Run(t.Context(), tool, strings.NewReader(in), args...); status != 0 || !strings.Contains(out, want) {
 			t.Fatalf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
 		}
 	}
-	f("", runConsoleProducer, "one\ntwo\nthree\n", "--topic", "a")
-	f("one\ntwo\n", runConsoleConsumer, "", "--topic", "a", "--group", "g", "--from-beginning", "--max-messages", "2")
-	f("g               a               0          2               3               1 ", runConsumerGroups, "", "--describe", "--group", "g")
-	f("three\n", runConsoleConsumer, "", "--topic", "a", "--group", "g", "--from-beginning", "--max-messages", "1")
-	f("('g') was successful.", runConsumerGroups, "", "--delete", "--group", "g")
+	f("", traffic.RunConsoleProducer, "one\ntwo\nthree\n", "--topic", "a")
+	f("one\ntwo\n", traffic.RunConsoleConsumer, "", "--topic", "a", "--group", "g", "--from-beginning", "--max-messages", "2")
+	f("g               a               0          2               3               1 ", groups.RunConsumerGroups, "", "--describe", "--group", "g")
+	f("three\n", traffic.RunConsoleConsumer, "", "--topic", "a", "--group", "g", "--from-beginning", "--max-messages", "1")
+	f("('g') was successful.", groups.RunConsumerGroups, "", "--delete", "--group", "g")
 }
 
-// TestDamagedBatch verifies that the consumer reports the partition with the corrupt batch and
-// exits.
-func TestDamagedBatch(t *testing.T) {
-	v := startTestNode(t)
-	v.create("a")
-	if status, out := v.tool(t.Context(), runConsoleProducer, strings.NewReader("hello\n"), "--topic", "a"); status != 0 {
-		t.Fatal(out)
+// TestDoubtfulFiles checks that one doubtful line keeps a tool from changing anything.
+func TestDoubtfulFiles(t *testing.T) {
+	v, dir := clitest.Start(t), t.TempDir()
+	v.Create("a")
+	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")
+	refused := func(want string, run func(*tool.Env) int, text string, args ...string) {
+		t.Helper()
+		if status, out := v.Run(t.Context(), run, strings.NewReader(""), append(args, tooltest.WriteIn(t, dir, "f", text))...); status != 1 || !strings.Contains(out, want) {
+			t.Errorf("%q printed\n%s\nwant %s", args, out, want)
+		}
 	}
-	name := filepath.Join(v.dir, "a-0", "00000000000000000000.log")
-	b, err := os.ReadFile(name)
-	if err != nil {
+	v.Expect("", groups.RunConsumerGroups, "--reset-offsets", "--group", "g", "--topic", "a", "--to-offset", "9", "--execute")
+	for _, run := range []func(*tool.Env) int{groups.RunConsumerGroups, groups.RunShareGroups, groups.RunStreamsGroups} {
+		refused("line 1: the offset -1 is negative", run, "a,0,-1", "--reset-offsets", "--group", "new", "--execute", "--from-file")
+	}
+	refused(`line 2: the partitions "b-0,a-1" do not exist`, groups.RunConsumerGroups, "g,a,0,1\nh,b,0,1\nh,a,1,1", "--reset-offsets", "--group", "g", "--group", "h", "--execute", "--from-file")
+	v.Expect("a,0,9", groups.RunConsumerGroups, "--reset-offsets", "--group", "g", "--topic", "a", "--to-current", "--dry-run", "--export")
+
+	refused("b-0\terror: org.apache.kafka.common.errors.UnknownTopic", admin.RunDeleteRecords, `{"partitions":[{"topic":"b","partition":0,"offset":5}]}`, "--offset-json-file")
+	refused("negative value -5", admin.RunDeleteRecords, `{"partitions":[{"topic":"a","partition":0,"offset":5},{"topic":"b","partition":0,"offset":-5}]}`, "--offset-json-file")
+	refused("`offset` in {\"partition\":0,\"topic\":\"a\"}", admin.RunDeleteRecords, `{"partitions":[{"topic":"a","partition":0}]}`, "--offset-json-file")
+	refused("line 1: the file is not valid JSON", admin.RunDeleteRecords, "// old\n{}", "--offset-json-file")
+	v.Expect("a:0:0", admin.RunGetOffsets, "--topic", "a", "--time", "earliest")
+
+	alter := []string{"--alter", "--topic", "a", "--add-config-file"}
+	refused("line 2: retention.ms has another value in line 1", admin.RunConfigs, "retention.ms=1000\nretention.ms=1", alter...)
+	refused("line 1: expected key=value", admin.RunConfigs, "cleanup.policy\n", alter...)
+	v.Expect("", admin.RunConfigs, append(alter, tooltest.WriteIn(t, dir, "f", tooltest.UTF16("retention.ms = 86400000 \r\nretention.ms 86400000")[2:]))...)
+	v.Expect("retention.ms=86400000 sensitive", admin.RunConfigs, "--describe", "--topic", "a")
+}
+
+// The copier should copy each record exactly once even though it aborts some transactions, and the
+// consumer should read the copies in order.
+func TestCopyAndVerify(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("in")
+	v.Create("out")
+	v.Expect(`"acked":100`, traffic.RunVerifiableProducer, "--topic", "in", "--max-messages", "100")
+	copier := func(e *tool.Env) int {
+		e.Args = append([]string{"--broker-list"}, e.Args[1:]...)
+		return traffic.RunMessageCopier(e)
+	}
+	args := []string{"--input-topic", "in", "--input-partition", "0", "--output-topic", "out", "--transactional-id", "t", "--consumer-group", "g", "--transaction-size", "10", "--enable-random-aborts"}
+	v.Expect(`"totalProcessed":60,"consumed":60,"remaining":0`, copier, append(args, "--max-messages", "60")...)
+	v.Expect(`"totalProcessed":40,"consumed":40,"remaining":0`, copier, args...)
+	// A transaction's offsets become visible when its marker is written, shortly after the copier
+	// exits.
+	for begin := time.Now(); ; {
+		_, out := v.Run(t.Context(), groups.RunConsumerGroups, strings.NewReader(""), "--describe", "--group", "g")
+		if strings.Contains(out, "g               in              0          100             100             0 ") {
+			break
+		}
+		if time.Since(begin) > 20*time.Second {
+			t.Fatalf("the last transaction's offsets do not count:\n%s", out)
+		}
+	}
+	properties := filepath.Join(t.TempDir(), "consumer.properties")
+	if err := os.WriteFile(properties, []byte("isolation.level=read_committed\n"), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	i := bytes.Index(b, []byte("hello"))
-	if i < record.HeaderSize {
-		t.Fatal("the record is not in the log")
+	for _, protocol := range []string{"classic", "consumer"} {
+		out := v.Expect(`"name":"shutdown_complete"`, traffic.RunVerifiableConsumer, "--topic", "out", "--group-id", protocol, "--group-protocol", protocol,
+			"--max-messages", "100", "--verbose", "--command-config", properties)
+		for i := range 100 {
+			value := `"value":"` + strconv.Itoa(i) + `"`
+			at := strings.Index(out, value)
+			if at < 0 {
+				t.Fatalf("%s is missing, or not in order", value)
+			}
+			out = out[at:]
+		}
 	}
-	b[i]++
-	if err := os.WriteFile(name, b, 0o666); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	_, out := v.tool(ctx, runConsoleConsumer, nil, "--topic", "a", "--from-beginning")
-	if ctx.Err() != nil || !strings.Contains(out, "a-0") || !strings.Contains(out, "please seek past the record") {
-		t.Errorf("printed %s", out)
-	}
+	v.Expect("99.9th = ", traffic.RunLatency, "--topic", "out", "--num-records", "5", "--producer-acks", "all", "--record-size", "10", "--num-headers", "1", "--record-header-key-size", "3", "--record-header-size", "-1")
 }

@@ -1,16 +1,16 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"runtime/debug"
 	"strings"
 
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
 // runVersion prints the compatible Kafka release and the version of this build.
-func runVersion(e *Env) int {
+func runVersion(e *tool.Env) int {
 	build := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
 		build = buildText(info)
@@ -27,29 +27,11 @@ func buildText(info *debug.BuildInfo) string {
 	if v := info.Main.Version; v != "" && v != "(devel)" {
 		fmt.Fprintf(&b, ", release %s", v)
 	}
-	if commit := buildSetting(info, "vcs.revision"); commit != "" {
+	if commit := tool.BuildSetting(info, "vcs.revision"); commit != "" {
 		fmt.Fprintf(&b, ", commit %s", commit)
-		if buildSetting(info, "vcs.modified") == "true" {
+		if tool.BuildSetting(info, "vcs.modified") == "true" {
 			b.WriteString(" with changes")
 		}
 	}
 	return b.String()
-}
-
-// buildSetting returns the build setting that the go command recorded under a key, or "".
-func buildSetting(info *debug.BuildInfo, key string) string {
-	for _, s := range info.Settings {
-		if s.Key == key {
-			return s.Value
-		}
-	}
-	return ""
-}
-
-// commit returns the commit from which this binary was built, or "unknown".
-func commit() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		return cmp.Or(buildSetting(info, "vcs.revision"), "unknown")
-	}
-	return "unknown"
 }

@@ -104,7 +104,7 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 	}
 	// server-start reads these keys because it opens the log before it starts the node.
 	for _, key := range []string{"highwater.server.log.file", "highwater.server.log.file.max.bytes", "highwater.server.log.files"} {
-		if anyFileHas(t, filepath.Join("..", "cli"), `"`+key+`"`) {
+		if anyFileHas(t, filepath.Join("..", "cli", "serve"), `"`+key+`"`) {
 			found[key] = append(found[key], "cli")
 		}
 	}

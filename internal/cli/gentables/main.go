@@ -1,6 +1,6 @@
 // Command gentables generates zz_generated_tables.go from testdata/tables. Package clientconf gets
-// the client properties, and package cli gets the exceptions for error codes and the APIs that
-// Kafka's clients support. Run it in internal/cli: go run ./gentables.
+// the client properties, package client the exceptions for error codes, and package admin the APIs
+// that Kafka's clients support. Run it in internal/cli: go run ./gentables.
 package main
 
 import (
@@ -29,7 +29,9 @@ func main() {
 	for _, r := range rows(dir, "errors.tsv") {
 		fmt.Fprintf(&b, "%s\t%s\n", r[0], r[2])
 	}
-	b.WriteString("`\n\n// key, name, lowest and highest version of each API, and who serves it to clients: a broker, or only nodes to each other.\nconst clientAPIs = `")
+	b.WriteString("`\n")
+	write("../client", &b)
+	b.WriteString("// key, name, lowest and highest version of each API, and who serves it to clients: a broker, or only nodes to each other.\nconst clientAPIs = `")
 	head := header(dir, "apis.tsv")
 	for _, r := range rows(dir, "apis.tsv") {
 		v := r[head["schema"]]
@@ -50,7 +52,7 @@ func main() {
 		fmt.Fprintf(&b, "%s\t%s\t%s\t%s\t%s\n", r[head["key"]], r[head["name"]], lo, hi, who)
 	}
 	b.WriteString("`\n")
-	write(".", &b)
+	write("admin", &b)
 }
 
 // write writes b to the generated file of the package in dir and resets b.

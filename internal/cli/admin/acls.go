@@ -1,0 +1,268 @@
+package admin
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/term"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/security/auth"
+)
+
+// aclsTool implements kafka-acls.
+type aclsTool struct {
+	aclOptions
+	admin *client.Admin
+}
+
+// aclResource is a resource pattern, or a filter for such patterns.
+type aclResource struct {
+	kind    kmsg.ACLResourceType
+	name    string
+	pattern kmsg.ACLResourcePatternType
+}
+
+func (r aclResource) String() string {
+	return fmt.Sprintf("ResourcePattern(resourceType=%v, name=%s, patternType=%v)", r.kind, r.name, r.pattern)
+}
+
+// aclEntry is an ACL without its resource.
+type aclEntry struct {
+	principal, host string
+	operation       kmsg.ACLOperation
+	permission      kmsg.ACLPermissionType
+}
+
+func (e aclEntry) String() string {
+	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%v)", e.principal, e.host, auth.OperationName(e.operation), e.permission)
+}
+
+// aclSet contains ACLs by resource.
+type aclSet map[aclResource][]aclEntry
+
+func (s aclSet) sorted() []aclResource {
+	return slices.SortedFunc(maps.Keys(s), func(a, b aclResource) int {
+		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name), cmp.Compare(a.pattern, b.pattern))
+	})
+}
+
+// aclLines returns an indented line for each distinct entry, in sorted order.
+func aclLines(entries []aclEntry) string {
+	var lines []string
+	for _, e := range entries {
+		lines = append(lines, "\t"+e.String()+"\n")
+	}
+	slices.Sort(lines)
+	return strings.Join(slices.Compact(lines), "")
+}
+
+func RunACLs(e *tool.Env) int {
+	t := &aclsTool{aclOptions: aclOptions{CommandLine: tool.NewCommandLine(e)}}
+	return tool.Run(t.run, func(err error) {
+		e.Printf("Error while executing ACL command: %s\n", err.Error())
+		tool.PrintTrace(&tool.Env{Stderr: e.Stdout}, err)
+	})
+}
+
+func (t *aclsTool) run() error {
+	t.define()
+	if err := t.check(); err != nil {
+		return err
+	}
+	option, key := t.server, "bootstrap.servers"
+	if t.Has(t.controller) {
+		option, key = t.controller, "bootstrap.controllers"
+	}
+	servers, err := t.Get(option)
+	if err != nil {
+		return err
+	}
+	props, err := t.BootstrapProps(t.commandConfig, key, servers)
+	if err != nil {
+		return err
+	}
+	if t.admin, err = t.Env.NewAdmin(props); err != nil {
+		return err
+	}
+	defer t.admin.Close()
+	resources, err := t.resources()
+	switch {
+	case err != nil:
+		return err
+	case t.Has(t.list):
+		return t.listACLs(resources)
+	case t.Has(t.add):
+		return t.change(resources, t.addACLs)
+	}
+	return t.change(resources, t.removeACLs)
+}
+
+// change checks the entries of all resources, and then calls apply for each resource.
+func (t *aclsTool) change(resources []aclResource, apply func(aclResource, []aclEntry) error) (err error) {
+	if len(resources) == 0 {
+		return t.Usage("You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")
+	}
+	set := aclSet{}
+	for _, r := range resources {
+		if len(t.operations(r.kind)) == 0 {
+			continue // for example, a group with --producer
+		}
+		if set[r], err = t.entries(r.kind); err != nil {
+			return err
+		}
+	}
+	for _, r := range set.sorted() {
+		if err := apply(r, set[r]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *aclsTool) addACLs(r aclResource, entries []aclEntry) error {
+	if len(entries) == 0 {
+		return t.Usage("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
+	}
+	existing, err := t.describe(r)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrCreateACLsRequest()
+	var added []aclEntry
+	for _, e := range entries {
+		if slices.Contains(existing[r], e) {
+			t.Env.Printf("Acl (pattern=%v, entry=%v) already exists.\n", r, e)
+			continue
+		}
+		added = append(added, e)
+		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
+			ResourceType: r.kind, ResourceName: r.name, ResourcePatternType: r.pattern,
+			Principal: e.principal, Host: e.host, Operation: e.operation, PermissionType: e.permission,
+		})
+	}
+	if len(added) == 0 {
+		return nil
+	}
+	t.Env.Printf("Adding ACLs for resource `%v`: \n %s\n", r, aclLines(added))
+	resp, err := t.admin.Controller("createAcls", req)
+	if err != nil {
+		return client.ExecutionError(err)
+	}
+	for _, x := range resp.(*kmsg.CreateACLsResponse).Results {
+		if err := client.CodeError(x.ErrorCode, x.ErrorMessage); err != nil {
+			return client.ExecutionError(err)
+		}
+	}
+	return nil
+}
+
+// removeACLs removes all ACLs of the resource if there are no entries.
+func (t *aclsTool) removeACLs(r aclResource, entries []aclEntry) error {
+	req := kmsg.NewPtrDeleteACLsRequest()
+	filter := kmsg.DeleteACLsRequestFilter{
+		ResourceType: r.kind, ResourceName: &r.name, ResourcePatternType: r.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+	}
+	action := "remove ACLs: \n " + aclLines(entries) + " from"
+	if len(entries) == 0 {
+		action, req.Filters = "delete all ACLs for", append(req.Filters, filter)
+	}
+	for _, e := range entries {
+		filter.Principal, filter.Host, filter.Operation, filter.PermissionType = &e.principal, &e.host, e.operation, e.permission
+		req.Filters = append(req.Filters, filter)
+	}
+	if yes, err := t.confirm(fmt.Sprintf("Are you sure you want to %s resource filter `%v`? (y/n)", action, r)); !yes {
+		return err
+	}
+	resp, err := t.admin.Controller("deleteAcls", req)
+	if err != nil {
+		return client.ExecutionError(err)
+	}
+	for _, x := range resp.(*kmsg.DeleteACLsResponse).Results {
+		err := client.CodeError(x.ErrorCode, x.ErrorMessage)
+		for _, a := range x.MatchingACLs {
+			err = cmp.Or(err, client.CodeError(a.ErrorCode, a.ErrorMessage))
+		}
+		if err != nil {
+			return client.ExecutionError(err)
+		}
+	}
+	return nil
+}
+
+// confirm asks the user. Like Kafka's tool, it only accepts an answer from a terminal.
+func (t *aclsTool) confirm(question string) (bool, error) {
+	if t.Has(t.force) {
+		return true, nil
+	}
+	t.Env.Println(question)
+	t.Env.Flush()
+	if in, ok := t.Env.Stdin.(*os.File); !ok || !term.IsTerminal(int(in.Fd())) {
+		return false, errors.New("standard input is not a terminal; use --force to remove ACLs without being asked")
+	}
+	answer, err := bufio.NewReader(t.Env.Stdin).ReadString('\n')
+	return strings.EqualFold(strings.TrimSpace(answer), "y"), err
+}
+
+func (t *aclsTool) listACLs(filters []aclResource) error {
+	principals, err := principalsOf(t.CommandLine, t.principal)
+	if err != nil {
+		return err
+	}
+	if len(filters) == 0 {
+		filters = []aclResource{{kind: kmsg.ACLResourceTypeAny, pattern: kmsg.ACLResourcePatternTypeAny}}
+	}
+	set, err := t.describe(filters...)
+	if err != nil {
+		return err
+	}
+	show := func(hide func(aclEntry) bool) {
+		for _, r := range set.sorted() {
+			if entries := slices.DeleteFunc(slices.Clone(set[r]), hide); len(entries) > 0 {
+				t.Env.Printf("Current ACLs for resource `%v`:\n%s\n", r, aclLines(entries))
+			}
+		}
+	}
+	if len(principals) == 0 {
+		show(func(aclEntry) bool { return false })
+	}
+	for _, p := range principals {
+		t.Env.Printf("ACLs for principal `%s`\n", p)
+		show(func(e aclEntry) bool { return e.principal != p })
+	}
+	return nil
+}
+
+// describe returns the ACLs that match any of the filters.
+func (t *aclsTool) describe(filters ...aclResource) (aclSet, error) {
+	set := aclSet{}
+	for _, f := range filters {
+		req := &kmsg.DescribeACLsRequest{ResourceType: f.kind, ResourcePatternType: f.pattern, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
+		if f.kind != kmsg.ACLResourceTypeAny {
+			req.ResourceName = &f.name
+		}
+		m, err := t.admin.Controller("describeAcls", req)
+		if err != nil {
+			return nil, client.ExecutionError(err)
+		}
+		resp := m.(*kmsg.DescribeACLsResponse)
+		if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+			return nil, client.ExecutionError(err)
+		}
+		for _, x := range resp.Resources {
+			r := aclResource{x.ResourceType, x.ResourceName, x.ResourcePatternType}
+			for _, a := range x.ACLs {
+				set[r] = append(set[r], aclEntry{a.Principal, a.Host, a.Operation, a.PermissionType})
+			}
+		}
+	}
+	return set, nil
+}

@@ -1,0 +1,115 @@
+package admin
+
+import (
+	"fmt"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+)
+
+// configSource is the origin of a configuration value. The numbers are the protocol's.
+type configSource int8
+
+const sourceDefault configSource = 5
+
+// String returns Kafka's name for the source.
+func (s configSource) String() string {
+	names := [...]string{"UNKNOWN", "DYNAMIC_TOPIC_CONFIG", "DYNAMIC_BROKER_CONFIG", "DYNAMIC_DEFAULT_BROKER_CONFIG", "STATIC_BROKER_CONFIG",
+		"DEFAULT_CONFIG", "DYNAMIC_BROKER_LOGGER_CONFIG", "DYNAMIC_CLIENT_METRICS_CONFIG", "DYNAMIC_GROUP_CONFIG"}
+	if s < 0 || int(s) >= len(names) {
+		s = 0
+	}
+	return names[s]
+}
+
+// configEntry is one configuration value of a resource.
+type configEntry struct {
+	name      string
+	value     *string
+	source    configSource
+	sensitive bool
+	synonyms  []configSynonym
+}
+
+type configSynonym struct {
+	name   string
+	value  *string
+	source configSource
+}
+
+func (e configEntry) text() string { return tool.OrNull(e.value) }
+
+// line formats the entry as kafka-configs does.
+func (e configEntry) line() string {
+	var syn []string
+	for _, s := range e.synonyms {
+		syn = append(syn, s.source.String()+":"+s.name+"="+tool.OrNull(s.value))
+	}
+	sensitive := "false"
+	if e.sensitive {
+		sensitive = "true"
+	}
+	return "  " + e.name + "=" + e.text() + " sensitive=" + sensitive + " synonyms={" + strings.Join(syn, ", ") + "}"
+}
+
+// resourceConfigs contains a resource's configuration values by name.
+type resourceConfigs map[string]configEntry
+
+func configNames(r resourceConfigs) []string {
+	out := make([]string, 0, len(r))
+	for n := range r {
+		out = append(out, n)
+	}
+	// The caller passes the names to StringOrder, which depends on the insertion order. The broker
+	// sends them in alphabetical order.
+	sort.Strings(out)
+	return out
+}
+
+// describeConfigs returns the configurations of resources of one type. node is the id of the broker
+// to query, or -1 for any.
+func describeConfigs(a *client.Admin, kind kmsg.ConfigResourceType, names []string, synonyms bool, node int32) (map[string]resourceConfigs, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.IncludeSynonyms = synonyms
+	for _, n := range names {
+		rr := kmsg.NewDescribeConfigsRequestResource()
+		rr.ResourceType, rr.ResourceName, rr.ConfigNames = kind, n, nil
+		req.Resources = append(req.Resources, rr)
+	}
+	r, err := a.Broker("describeConfigs", node, max(a.Timeout, time.Millisecond), req)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string]resourceConfigs)
+	for _, res := range r.(*kmsg.DescribeConfigsResponse).Resources {
+		if err := client.CodeError(res.ErrorCode, res.ErrorMessage); err != nil {
+			return nil, err
+		}
+		m := make(resourceConfigs, len(res.Configs))
+		for _, c := range res.Configs {
+			e := configEntry{name: c.Name, value: c.Value, source: configSource(c.Source), sensitive: c.IsSensitive}
+			for _, s := range c.ConfigSynonyms {
+				e.synonyms = append(e.synonyms, configSynonym{s.Name, s.Value, configSource(s.Source)})
+			}
+			m[c.Name] = e
+		}
+		out[res.ResourceName] = m
+	}
+	return out, nil
+}
+
+// maxConfigValue is the length in bytes of the longest string that fits in a Kafka metadata record.
+const maxConfigValue = 1<<15 - 1
+
+// checkConfigSize rejects values too long for the controller to store.
+func checkConfigSize(key, value string) error {
+	if len(value) > maxConfigValue {
+		return client.Exception("InvalidConfigurationException", fmt.Sprintf("The value of %s has %d bytes, but the maximum is %d.", key, len(value), maxConfigValue))
+	}
+	return nil
+}

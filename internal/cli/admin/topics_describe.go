@@ -1,0 +1,289 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/java"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// topicDescription is a broker's description of a topic.
+type topicDescription struct {
+	name       string
+	id         kafka.TopicID
+	partitions []partitionDescription
+}
+
+type partitionDescription struct {
+	id, leader    int32
+	replicas, isr []int32
+	elr, lastElr  []int32
+	hasElr        bool // the broker supports eligible leader replicas
+}
+
+// describeTopics returns topics by name, in the order of the names, or a single topic by id.
+func describeTopics(a *client.Admin, names []string, id *kafka.TopicID, limit int32) ([]topicDescription, error) {
+	if id == nil {
+		out, err := describeTopicPartitions(a, names, limit)
+		var j *client.JavaError
+		if err == nil || !errors.As(err, &j) || j.Class != "org.apache.kafka.common.errors.UnsupportedVersionException" {
+			return out, err
+		}
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	if id != nil {
+		rt := kmsg.NewMetadataRequestTopic()
+		rt.TopicID = *id
+		req.Topics = []kmsg.MetadataRequestTopic{rt}
+	}
+	for _, n := range names {
+		rt := kmsg.NewMetadataRequestTopic()
+		rt.Topic = kmsg.StringPtr(n)
+		req.Topics = append(req.Topics, rt)
+	}
+	r, err := a.Any("describeTopics", req)
+	if err != nil {
+		return nil, err
+	}
+	byName := make(map[string]topicDescription)
+	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+		if err := client.CodeError(t.ErrorCode, nil); err != nil {
+			return nil, err
+		}
+		d := topicDescription{id: t.TopicID}
+		if t.Topic != nil {
+			d.name = *t.Topic
+		}
+		d.partitions = make([]partitionDescription, 0, len(t.Partitions))
+		for _, p := range t.Partitions {
+			d.partitions = append(d.partitions, partitionDescription{id: p.Partition, leader: p.Leader, replicas: p.Replicas, isr: p.ISR})
+		}
+		sortPartitions(d.partitions)
+		byName[d.name] = d
+		if id != nil {
+			return []topicDescription{d}, nil
+		}
+	}
+	return inOrder(names, byName), nil
+}
+
+func inOrder(names []string, byName map[string]topicDescription) []topicDescription {
+	var out []topicDescription
+	for _, n := range names {
+		if d, ok := byName[n]; ok {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+func describeTopicPartitions(a *client.Admin, names []string, limit int32) ([]topicDescription, error) {
+	byName := make(map[string]topicDescription)
+	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+	req.ResponsePartitionLimit = limit
+	for _, n := range names {
+		rt := kmsg.NewDescribeTopicPartitionsRequestTopic()
+		rt.Topic = n
+		req.Topics = append(req.Topics, rt)
+	}
+	for {
+		r, err := a.Any("describeTopicPartitions", req)
+		if err != nil {
+			return nil, err
+		}
+		resp := r.(*kmsg.DescribeTopicPartitionsResponse)
+		for _, t := range resp.Topics {
+			if t.Topic == nil {
+				continue
+			}
+			if err := client.CodeError(t.ErrorCode, nil); err != nil {
+				return nil, err
+			}
+			d := byName[*t.Topic]
+			d.name, d.id = *t.Topic, t.TopicID
+			for _, p := range t.Partitions {
+				d.partitions = append(d.partitions, partitionDescription{
+					id: p.Partition, leader: p.LeaderID, replicas: p.Replicas, isr: p.ISR,
+					elr: p.EligibleLeaderReplicas, lastElr: p.LastKnownELR, hasElr: true,
+				})
+			}
+			byName[d.name] = d
+		}
+		next := resp.NextCursor
+		if next == nil {
+			break
+		}
+		cursor := kmsg.NewDescribeTopicPartitionsRequestCursor()
+		cursor.Topic, cursor.Partition = next.Topic, next.Partition
+		req.Cursor = &cursor
+		rest := req.Topics[:0:0]
+		for _, t := range req.Topics { // skip topics before the cursor
+			if t.Topic >= next.Topic {
+				rest = append(rest, t)
+			}
+		}
+		req.Topics = rest
+	}
+	for _, d := range byName {
+		sortPartitions(d.partitions)
+	}
+	return inOrder(names, byName), nil
+}
+
+// Reassignment describes a partition that is being moved to other replicas.
+type Reassignment struct{ Replicas, Adding, Removing []int32 }
+
+// reassignments returns the partitions that are being moved, or nil if the request fails.
+func reassignments(a *client.Admin, of []topicDescription) map[kafka.TopicPartition]Reassignment {
+	req := kmsg.NewPtrListPartitionReassignmentsRequest()
+	req.TimeoutMillis = a.RequestTimeoutMillis()
+	for _, d := range of {
+		rt := kmsg.NewListPartitionReassignmentsRequestTopic()
+		rt.Topic = d.name
+		for _, p := range d.partitions {
+			rt.Partitions = append(rt.Partitions, p.id)
+		}
+		req.Topics = append(req.Topics, rt)
+	}
+	r, err := a.Controller("listPartitionReassignments", req)
+	if err != nil {
+		return nil
+	}
+	resp := r.(*kmsg.ListPartitionReassignmentsResponse)
+	out := make(map[kafka.TopicPartition]Reassignment)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = Reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
+		}
+	}
+	return out
+}
+
+// factor returns the replication factor. Replicas that are still being added by a move don't count.
+func (p partitionDescription) factor(m *Reassignment) int {
+	if m != nil {
+		moving := make(map[int32]bool)
+		for _, r := range append(append([]int32(nil), m.Adding...), m.Removing...) {
+			moving[r] = true
+		}
+		for _, r := range p.replicas {
+			if moving[r] {
+				return len(m.Replicas) - len(m.Adding)
+			}
+		}
+	}
+	return len(p.replicas)
+}
+
+// printDescribed prints the topics and partitions that the options select.
+func (t *topicsTool) printDescribed(described []topicDescription) error {
+	live := make(map[int32]bool)
+	meta := kmsg.NewPtrMetadataRequest()
+	meta.Topics = []kmsg.MetadataRequestTopic{}
+	r, err := t.admin.Any("listNodes", meta)
+	if err != nil {
+		return err
+	}
+	for _, b := range r.(*kmsg.MetadataResponse).Brokers {
+		live[b.NodeID] = true
+	}
+	names := make([]string, 0, len(described))
+	byName := make(map[string]topicDescription, len(described))
+	for _, d := range described {
+		names = append(names, d.name)
+		byName[d.name] = d
+	}
+	configs, err := describeConfigs(t.admin, kmsg.ConfigResourceTypeTopic, names, false, -1)
+	if err != nil {
+		return err
+	}
+	moves := reassignments(t.admin, described)
+	under, unavailable := t.Has(t.underReplicated), t.Has(t.unavailable)
+	underMin, atMin := t.Has(t.underMinISR), t.Has(t.atMinISR)
+	filtered := under || unavailable || underMin || atMin
+	// Kafka collects the responses in two successive hash maps.
+	for _, name := range java.StringOrder(java.StringOrder(names, 0), len(names)) {
+		d := byName[name]
+		var entries, own []configEntry
+		for _, n := range java.StringOrder(configNames(configs[name]), 0) {
+			e := configs[name][n]
+			entries = append(entries, e)
+			if e.source != sourceDefault {
+				own = append(own, e)
+			}
+		}
+		minISR := 1
+		for _, e := range entries {
+			if e.name == "min.insync.replicas" {
+				fmt.Sscan(e.text(), &minISR)
+			}
+		}
+		if !filtered && (!t.Has(t.overrides) || len(own) > 0) {
+			factor := 0
+			if len(d.partitions) > 0 {
+				factor = d.partitions[0].factor(moveOf(moves, name, d.partitions[0].id))
+			}
+			var list []string
+			for _, e := range own {
+				list = append(list, e.name+"="+e.text())
+			}
+			id := ""
+			if d.id != kafka.ZeroUUID {
+				id = d.id.String()
+			}
+			t.Env.Printf("Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n", name, id, len(d.partitions), factor, strings.Join(list, ","))
+		}
+		if t.Has(t.overrides) {
+			continue
+		}
+		for _, p := range d.partitions {
+			move := moveOf(moves, name, p.id)
+			hasLeader := p.leader >= 0
+			if !filtered || under && p.factor(move) > len(p.isr) || unavailable && (!hasLeader || !live[p.leader]) ||
+				underMin && (!hasLeader || len(p.isr) < minISR) || atMin && len(p.isr) == minISR {
+				t.Env.Println(p.line(name, move))
+			}
+		}
+	}
+	return nil
+}
+
+func moveOf(moves map[kafka.TopicPartition]Reassignment, topic string, partition int32) *Reassignment {
+	if m, ok := moves[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
+		return &m
+	}
+	return nil
+}
+
+func (p partitionDescription) line(topic string, move *Reassignment) string {
+	var b strings.Builder
+	leader := "none"
+	if p.leader >= 0 {
+		leader = fmt.Sprint(p.leader)
+	}
+	fmt.Fprintf(&b, "\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.id, leader, tool.JoinInts(p.replicas, ","), tool.JoinInts(p.isr, ","))
+	if move != nil {
+		fmt.Fprintf(&b, "\tAdding Replicas: %s\tRemoving Replicas: %s", tool.JoinInts(move.Adding, ","), tool.JoinInts(move.Removing, ","))
+	}
+	if p.hasElr {
+		fmt.Fprintf(&b, "\tElr: %s\tLastKnownElr: %s", tool.JoinInts(p.elr, ","), tool.JoinInts(p.lastElr, ","))
+	} else {
+		b.WriteString("\tElr: N/A\tLastKnownElr: N/A")
+	}
+	return b.String()
+}
+
+func sortPartitions(list []partitionDescription) {
+	for i := 1; i < len(list); i++ { // nearly always sorted already
+		for j := i; j > 0 && list[j].id < list[j-1].id; j-- {
+			list[j], list[j-1] = list[j-1], list[j]
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// A transaction is hanging if its coordinator doesn't know that it includes the partition.
+func TestHangingTransaction(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("a")
+	v.Expect("", RunConfigs, "--alter", "--broker-defaults", "--add-config", "transaction.partition.verification.enable=false")
+	conn, err := kgo.NewClient(kgo.SeedBrokers(v.Addr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	init := kmsg.NewPtrInitProducerIDRequest()
+	init.TransactionalID, init.TransactionTimeoutMillis, init.ProducerID, init.ProducerEpoch = kmsg.StringPtr("t"), 60000, -1, -1
+	id, err := init.RequestWith(t.Context(), conn)
+	if err != nil || id.ErrorCode != 0 {
+		t.Fatal(id, err)
+	}
+	options := record.DefaultBatchOptions(0)
+	options.ProducerID, options.ProducerEpoch, options.BaseSequence, options.Transactional = kafka.ProducerID(id.ProducerID), kafka.ProducerEpoch(id.ProducerEpoch), 0, true
+	var b record.Builder
+	b.Reset(options)
+	b.Append(1, nil, []byte("x"))
+	batch, err := b.AppendTo(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req := kmsg.NewPtrProduceRequest()
+	req.TransactionID, req.Acks, req.TimeoutMillis = kmsg.StringPtr("t"), -1, 10000
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "a", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: 0, Records: batch}}}}
+	resp, err := conn.SeedBrokers()[0].Request(t.Context(), client.AtMost{Request: req, Version: 11})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if code := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
+		t.Fatalf("produce: %v", client.CodeError(code, nil))
+	}
+	id1000 := strconv.FormatInt(id.ProducerID, 10)
+	v.Expect("\na    \t0        \t"+id1000, RunTransactions, "find-hanging", "--topic", "a", "--max-transaction-timeout", "0")
+	v.Expect("", RunTransactions, "abort", "--topic", "a", "--partition", "0", "--start-offset", "0")
+	out := v.Expect("Topic\t", RunTransactions, "find-hanging", "--topic", "a", "--max-transaction-timeout", "0")
+	if strings.Contains(out, id1000) {
+		t.Errorf("still hangs:\n%s", out)
+	}
+	v.Expect("None", RunTransactions, "describe-producers", "--topic", "a", "--partition", "0")
+}
+
+// Where Kafka's message doesn't name the cause, a log line should.
+func TestHints(t *testing.T) {
+	v := clitest.Start(t)
+	f := func(want string, tool func(*tool.Env) int, args ...string) {
+		t.Helper()
+		if status, out := v.Run(t.Context(), tool, nil, args...); status != 1 || !strings.Contains(out, want) {
+			t.Errorf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
+		}
+	}
+	f("missing closing )", RunTransactions, "list", "--transactional-id-pattern", "a(")
+	f("at most 10000 partitions", RunTopics, "--create", "--topic", "a", "--partitions", "10001")
+	f("The file nosuch does not exist.", RunTopics, "--list", "--command-config", "nosuch")
+	f("The file nosuch does not exist.", RunTransactions, "--command-config", "nosuch", "list")
+}

@@ -1,0 +1,162 @@
+package clitest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs/osfs"
+)
+
+// Node is an in-process node for testing tools that need one.
+type Node struct {
+	T    *testing.T
+	Addr string
+	Dir  string
+	node *node.Node
+}
+
+const nodeProperties = `process.roles=broker,controller
+node.id=1
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%[2]d
+controller.quorum.voters=1@127.0.0.1:%[2]d
+%s
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+group.initial.rebalance.delay.ms=0
+`
+
+// Start starts a node. settings are like the --override arguments of kafka-server-start;
+// {DIR} in them is replaced by the node's directory.
+func Start(t *testing.T, settings ...string) *Node {
+	t.Helper()
+	ports, err := freeport.Find(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	text := fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
+	if status, out, errs := tooltest.Call(t, serve.RunStorage, "format", "-t", "test-cluster-AAAAAAAAA", "-c", tooltest.WriteIn(t, dir, "server.properties", text)); status != 0 {
+		t.Fatal(out, errs)
+	}
+	p, err := config.ParseProperties([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range settings {
+		key, value, _ := strings.Cut(s, "=")
+		p.Set(key, strings.ReplaceAll(value, "{DIR}", dir))
+	}
+	c, err := config.NewBroker(p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, d := range c.LogDirs[1:] {
+		meta, err := storage.ReadMeta(osfs.New(""), c.LogDirs[0])
+		meta.DirectoryID = kafka.UUID{0: 7, 15: byte(i)}
+		if err = errors.Join(err, os.Mkdir(d, 0o755), storage.WriteMeta(osfs.New(""), d, meta)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n, err := node.Start(t.Context(), node.Options{Config: c, FS: osfs.New(""), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := &Node{T: t, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0]), Dir: filepath.Join(dir, "data"), node: n}
+	t.Cleanup(v.Stop)
+	return v
+}
+
+// Stop stops the node. The end of the test does so too.
+func (v *Node) Stop() {
+	if v.node == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	if err := v.node.Stop(ctx); err != nil {
+		v.T.Error(err)
+	}
+	v.node = nil
+}
+
+// Run runs a tool against the node and returns everything it printed.
+func (v *Node) Run(ctx context.Context, run func(*tool.Env) int, stdin io.Reader, args ...string) (status int, printed string) {
+	v.T.Helper()
+	w := new(lockedBuffer)
+	e := &tool.Env{Name: "kafka-test", Args: append([]string{"--bootstrap-server", v.Addr}, args...), Stdin: stdin, Stdout: w, Stderr: w, Context: ctx, Stoppable: func() {}}
+	status = e.Run(run)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return status, w.text.String()
+}
+
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer // guarded by mu
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+// Expect runs a tool and checks that it succeeds and prints want.
+func (v *Node) Expect(want string, run func(*tool.Env) int, args ...string) string {
+	v.T.Helper()
+	status, out := v.Run(v.T.Context(), run, strings.NewReader(""), args...)
+	if status != 0 || !strings.Contains(out, want) {
+		v.T.Fatalf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
+	}
+	return out
+}
+
+// Create creates a topic with the default numbers of partitions and replicas. configs have the form
+// key=value.
+func (v *Node) Create(topic string, configs ...string) {
+	v.T.Helper()
+	a, err := client.NewAdmin(v.T.Context(), io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}})
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	defer a.Close()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}}
+	for _, c := range configs {
+		key, value, _ := strings.Cut(c, "=")
+		req.Topics[0].Configs = append(req.Topics[0].Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}
+	resp, err := a.Controller("createTopics", req)
+	if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
+		v.T.Fatalf("create %s: %v, %+v", topic, err, resp)
+	}
+}
+
+// Image returns the metadata that the node has applied.
+func (v *Node) Image() *metadata.Image { return v.node.Image() }

@@ -1,0 +1,43 @@
+package clitest
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/config"
+)
+
+// SecuredNode has the PLAIN users admin and ops. The super users are admin and late.
+type SecuredNode struct{ *Node }
+
+// StartSecured starts a node that requires SASL and enforces ACLs.
+func StartSecured(t *testing.T) SecuredNode {
+	return SecuredNode{Start(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config="+tooltest.PlainModule+`username=admin password=p user_admin=p user_ops=p;`,
+		"listener.name.plaintext.scram-sha-256.sasl.jaas.config="+tooltest.PlainModule+";",
+		"authorizer.class.name="+config.StandardAuthorizer, "super.users=User:admin;User:late;User:ANONYMOUS")}
+}
+
+// Until repeats a command until its output contains want.
+func (v SecuredNode) Until(user string, run func(*tool.Env) int, args, want string) string {
+	v.T.Helper()
+	file := tooltest.WriteIn(v.T, v.T.TempDir(), "client.properties",
+		"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="+tooltest.PlainModule+"username="+user+" password=p;")
+	ctx, cancel := context.WithTimeout(v.T.Context(), time.Minute)
+	defer cancel()
+	for {
+		_, out := v.Run(ctx, run, nil, append(strings.Fields(args), "--command-config", file)...)
+		if strings.Contains(out, want) {
+			return out
+		}
+		if client.Sleep(ctx, 50*time.Millisecond) != nil {
+			v.T.Fatalf("%s: want %q in:\n%s", args, want, out)
+		}
+	}
+}

@@ -1,0 +1,6 @@
+// Package inspect implements the tools that read logs and metadata: dump-log, fsck, metadata-shell
+// and isr-changes.
+//
+// To understand a tool, start with the Run function in the file named after it. Goroutines belong
+// to a tool or to its admin client, and end with them.
+package inspect

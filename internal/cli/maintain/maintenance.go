@@ -1,0 +1,268 @@
+package maintain
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/ops/safety"
+)
+
+// maintenance is what safe, drain, balance, roll and doctor share. They use only Kafka's APIs and
+// keep no state of their own, so they can be interrupted and repeated from any machine.
+type maintenance struct {
+	*tool.CommandLine
+	*client.Links
+
+	bootstrap, commandConfig, verbose *tool.Option
+	yes, force, dryRun                *tool.Option // nil in commands that change nothing
+
+	reported time.Time // when progress last printed a line
+	// resume tells the operator how to continue after an error or an interrupt.
+	resume string
+}
+
+// runMaintenance returns 0 for success, 1 for a no or a refusal, and 2 for an error.
+func runMaintenance(e *tool.Env, run func(*maintenance) error) int {
+	m := &maintenance{CommandLine: tool.NewCommandLine(e)}
+	m.bootstrap = m.Value("bootstrap-server", "host:port,…", "REQUIRED: Brokers of the cluster.")
+	m.commandConfig = m.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
+	m.verbose = m.Flag("verbose", "Don't shorten long lists.")
+	err := run(m)
+	if m.Links != nil {
+		m.Close()
+	}
+	if err == nil {
+		return 0
+	}
+	s := tool.Exit(2)
+	if e.Context.Err() != nil {
+		s = e.Stopped()
+		e.Errorf("Interrupted.")
+	} else if !errors.As(err, &s) {
+		e.Errorf("highwater %s: %v", e.Name, err)
+	}
+	if m.resume != "" {
+		e.Errorf("%s", m.resume)
+	}
+	return int(s)
+}
+
+// addChangeOptions adds the options of commands that change the cluster.
+func (m *maintenance) addChangeOptions() {
+	m.yes = m.Flag("yes", "Don't ask for confirmation.")
+	m.force = m.Flag("force", "Continue even if it is not safe.")
+	m.dryRun = m.Flag("dry-run", "Show the plan and change nothing.")
+}
+
+func (m *maintenance) parseArgs(about string) error {
+	if err := m.Parse(); err != nil {
+		return fmt.Errorf("%w; --help lists the options", err)
+	}
+	return m.HelpOrVersion(about)
+}
+
+// connect fails at once if no bootstrap server answers.
+func (m *maintenance) connect() error {
+	servers, err := m.Get(m.bootstrap)
+	if err != nil {
+		return err
+	}
+	if servers == "" {
+		return errors.New("name a broker, for example with --bootstrap-server " + tool.LocalBroker)
+	}
+	props, err := m.BootstrapProps(m.commandConfig, "bootstrap.servers", servers)
+	if err != nil {
+		return fmt.Errorf("read --command-config: %w", err)
+	}
+	if !client.HasProperty(props, "request.timeout.ms") && !client.HasProperty(props, "default.api.timeout.ms") {
+		// A dead broker's session ends well within this time.
+		props = append(props, client.Property{Key: "request.timeout.ms", Value: "10000"}, client.Property{Key: "default.api.timeout.ms", Value: "30000"})
+	}
+	// These commands expect nodes to be down, and say so themselves.
+	a, err := client.NewAdmin(m.Env.Context, io.Discard, props)
+	if err != nil {
+		for errors.Unwrap(err) != nil {
+			err = errors.Unwrap(err)
+		}
+		return err
+	}
+	a.PlainTimeouts = true
+	m.Links = client.NewLinks(a)
+	for i, seed := range a.BootstrapNodes() {
+		var r kmsg.Response
+		if r, err = m.AskOnce(seed, kmsg.NewPtrDescribeClusterRequest()); err == nil {
+			if r.(*kmsg.DescribeClusterResponse).ErrorCode == kerr.MismatchedEndpointType.Code {
+				return errors.New("--bootstrap-server names a controller's listener; use the address of a broker")
+			}
+			a.StartAt(i)
+			return nil
+		}
+	}
+	return fmt.Errorf("no broker answers at %s: %w; check --bootstrap-server and, for TLS or SASL, --command-config", servers, err)
+}
+
+// nodeIDs parses arguments such as "1 2" and "1,2".
+func nodeIDs(args []string) (ids []kafka.BrokerID, err error) {
+	for _, arg := range args {
+		for word := range strings.SplitSeq(arg, ",") {
+			n, err := strconv.ParseUint(word, 10, 31)
+			if err != nil {
+				return nil, fmt.Errorf("%q is not a node id; use the number in the node's node.id", word)
+			}
+			if !slices.Contains(ids, kafka.BrokerID(n)) {
+				ids = append(ids, kafka.BrokerID(n))
+			}
+		}
+	}
+	return ids, nil
+}
+
+// printList prints indented lines: the first twenty, or all with --verbose.
+func (m *maintenance) printList(lines []string) {
+	for i, line := range lines {
+		if i == 20 && !m.Has(m.verbose) {
+			m.Env.Printf("  and %d more (--verbose lists them)\n", len(lines)-i)
+			return
+		}
+		m.Env.Println("  " + line)
+	}
+}
+
+// someOf joins the first few names, or all with --verbose.
+func (m *maintenance) someOf(names []string) string {
+	if len(names) > 1 && m.Has(m.verbose) {
+		return strings.Join(names, ", ")
+	}
+	return firstFew(names)
+}
+
+// firstFew joins the first few names, and counts the others.
+func firstFew(names []string) string {
+	if len(names) > 4 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:3], ", "), len(names)-3)
+	}
+	return strings.Join(names, ", ")
+}
+
+func (m *maintenance) printReasons(v safety.Verdict) {
+	var lines []string
+	for _, r := range v.Reasons {
+		lines = append(lines, r.Text)
+	}
+	m.printList(lines)
+}
+
+// invalidStep returns an error if the step names something that doesn't exist.
+func invalidStep(v safety.Verdict) error {
+	for _, r := range v.Reasons {
+		if r.Kind == safety.Invalid {
+			return errors.New(r.Text)
+		}
+	}
+	return nil
+}
+
+// permit ends the command unless a step is safe or forced.
+func (m *maintenance) permit(step string, v safety.Verdict) error {
+	if err := invalidStep(v); err != nil || v.Safe {
+		return err
+	}
+	if v.Has(safety.Impossible) {
+		m.Env.Printf("It is not possible to %s:\n", step)
+		m.printReasons(v)
+		return tool.Exit(1)
+	}
+	m.Env.Printf("It is not safe to %s:\n", step)
+	m.printReasons(v)
+	if !m.Has(m.force) {
+		m.Env.Println("Refused. Remove the cause, or accept the consequences with --force.")
+		return tool.Exit(1)
+	}
+	m.Env.Println("Accepted because of --force.")
+	return nil
+}
+
+// confirm is the last step before a command changes the cluster.
+func (m *maintenance) confirm() error {
+	if m.Has(m.dryRun) {
+		m.Env.Println("Nothing was changed (--dry-run).")
+		return tool.Exit(0)
+	}
+	if !m.Has(m.yes) {
+		m.Env.Printf("Continue? [y/N] ")
+		m.Env.Flush()
+		line, _ := bufio.NewReader(m.Env.Stdin).ReadString('\n') // no answer means no
+		if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
+			m.Env.Println("Nothing was changed. In a script, use --yes.")
+			return tool.Exit(1)
+		}
+	}
+	m.Env.Stoppable()
+	m.Env.Flush()
+	return nil
+}
+
+// progress prints a line, unless it has just printed one.
+func (m *maintenance) progress(format string, args ...any) {
+	if time.Since(m.reported) >= 3*time.Second {
+		m.reported = time.Now()
+		m.Env.Printf("  "+format+"\n", args...)
+	}
+}
+
+// poll calls check until it is done or fails. The pauses grow from 20 ms to a second.
+func (m *maintenance) poll(check func(waited time.Duration) (done bool, err error)) error {
+	for began := time.Now(); ; {
+		if done, err := check(time.Since(began)); done || err != nil {
+			return err
+		}
+		m.Env.Flush()
+		if err := client.Sleep(m.Env.Context, min(20*time.Millisecond+time.Since(began)/10, time.Second)); err != nil {
+			return err
+		}
+	}
+}
+
+// timeLeft extrapolates from the work done so far. It returns "" if there is no basis for that.
+func timeLeft(elapsed time.Duration, done, left int64) string {
+	seconds := elapsed.Seconds() * float64(left) / float64(done)
+	if done <= 0 || left <= 0 || seconds > 1e8 {
+		return ""
+	}
+	return fmt.Sprintf(", about %v left", time.Duration(max(seconds+0.5, 1))*time.Second)
+}
+
+func sizeText(bytes int64) string {
+	if bytes < 1000 {
+		return fmt.Sprintf("%d B", bytes)
+	}
+	n, unit := float64(bytes)/1000, 0
+	for ; n >= 999.95; unit++ {
+		n /= 1000
+	}
+	return fmt.Sprintf("%.1f %cB", n, "kMGTPE"[unit])
+}
+
+func convertIDs[To, From ~int32](ids []From) []To {
+	out := make([]To, len(ids))
+	for i, id := range ids {
+		out[i] = To(id)
+	}
+	return out
+}
+
+func keyOf(p kafka.TopicPartition) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+}

@@ -1,0 +1,412 @@
+package maintain
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/ops/safety"
+)
+
+// mover carries out the plans of drain and balance.
+type mover struct {
+	*maintenance
+	rate      int64           // bytes per second; 0 means no throttle
+	parallel  int             // the number of partitions that are copied at the same time
+	throttled map[string]bool // topics
+}
+
+// perRequest limits the partitions in a request, far below the controller's limit of 10,000.
+const perRequest = 500
+
+const resumeMoves = "Moves that have begun continue, with their throttle. Repeat the command to finish the rest and to remove the throttle."
+
+// newMover adds its options to those of the command, and parses the command line.
+func newMover(m *maintenance, about string) (*mover, error) {
+	m.addChangeOptions()
+	throttle := m.Value("throttle", "bytes/s", "Limit the rate at which each broker sends and receives moving replicas.")
+	parallel := m.Value("parallel", "partitions", "How many partitions are copied at the same time.").Default("20")
+	if err := m.parseArgs(about); err != nil {
+		return nil, err
+	}
+	rate, given, err := m.Long(throttle)
+	if err != nil || given && rate < 1 {
+		return nil, errors.New("--throttle needs one positive number of bytes per second, such as 50000000")
+	}
+	n, _, err := m.Int(parallel)
+	if err != nil || n < 1 || n > perRequest {
+		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
+	}
+	return &mover{m, rate, n, map[string]bool{}}, nil
+}
+
+// steadyView returns a view to plan with. Just after a move has ended, all brokers may still list
+// both its old and its new replicas. So it waits until two views in a row have the same targets.
+func (m *mover) steadyView() (*clusterView, error) {
+	before, err := m.view(false)
+	if err != nil {
+		return nil, err
+	}
+	for began := time.Now(); time.Since(began) < m.Admin.Timeout; {
+		if err := client.Sleep(m.Env.Context, 100*time.Millisecond); err != nil {
+			return nil, err
+		}
+		v, err := m.view(false)
+		if err != nil || !slices.ContainsFunc(v.Partitions, func(p safety.Partition) bool {
+			was, existed := before.partition(p.ID)
+			return existed && !slices.Equal(was.Target(), p.Target())
+		}) {
+			return v, err
+		}
+		before = v
+	}
+	return nil, errors.New("somebody else keeps reassigning partitions; wait until that has ended")
+}
+
+// copies returns the brokers that must copy a partition for a move.
+func copies(p safety.Partition, move safety.Move) []kafka.BrokerID {
+	return slices.DeleteFunc(slices.Clone(move.Replicas), func(id kafka.BrokerID) bool {
+		return slices.Contains(p.Replicas, id) && !slices.Contains(p.Adding, id)
+	})
+}
+
+// bytesLeft returns how much remains to be copied for these moves.
+func (v *clusterView) bytesLeft(moves ...safety.Move) (n int64) {
+	for _, move := range moves {
+		p, _ := v.partition(move.Partition)
+		for _, id := range copies(p, move) {
+			n += max(p.Size-v.size(p.ID, id), 0)
+		}
+	}
+	return n
+}
+
+func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
+	var lines []string
+	target := map[kafka.TopicPartition][]kafka.BrokerID{}
+	for _, move := range moves {
+		p, _ := v.partition(move.Partition)
+		note := sizeText(v.bytesLeft(move))
+		if p.Moving() {
+			note += ", in progress"
+		} else if len(copies(p, move)) == 0 {
+			note = "only the leader"
+		}
+		lines, target[p.ID] = append(lines, fmt.Sprintf("%s: %v -> %v (%s)", p.ID, p.Replicas, move.Replicas, note)), move.Replicas
+	}
+	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(moves), "partition"), sizeText(v.bytesLeft(moves...)))
+	m.printList(lines)
+	type load struct{ replicas, leaders, bytes int64 }
+	before, after := map[kafka.BrokerID]load{}, map[kafka.BrokerID]load{}
+	for _, p := range v.Partitions {
+		add := func(to map[kafka.BrokerID]load, replicas []kafka.BrokerID) {
+			for i, id := range replicas {
+				l := to[id]
+				if i == 0 {
+					l.leaders++
+				}
+				to[id] = load{l.replicas + 1, l.leaders, l.bytes + p.Size}
+			}
+		}
+		if target[p.ID] == nil {
+			target[p.ID] = p.Target()
+		}
+		add(before, p.Replicas)
+		add(after, target[p.ID])
+	}
+	w := tabwriter.NewWriter(m.Env.Stdout, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(w, "\nBROKER\tRACK\tREPLICAS\tPREFERRED LEADERS\tSIZE")
+	for _, b := range v.Brokers {
+		x, y, state := before[b.ID], after[b.ID], ""
+		if !b.Live {
+			state = " (down)"
+		} else if b.Cordoned {
+			state = " (cordoned)"
+		}
+		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, sizeText(x.bytes), sizeText(y.bytes))
+	}
+	fmt.Fprintln(w)
+	return w.Flush()
+}
+
+// carryOut starts moves a few at a time and waits until all have ended. That may take hours, so it
+// asks package safety again before each start.
+func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
+	waiting, total := slices.Clone(moves), planned.bytesLeft(moves...)
+	if len(planned.ongoing) > 0 {
+		m.resume = resumeMoves
+	}
+	var running []safety.Move
+	missed := map[kafka.TopicPartition]time.Time{}
+	return m.poll(func(elapsed time.Duration) (bool, error) {
+		v, err := m.view(false)
+		if err != nil {
+			return false, err
+		}
+		ended := func(move safety.Move) bool {
+			p, exists := v.partition(move.Partition)
+			return !exists || !p.Moving() && slices.Equal(p.Replicas, move.Replicas)
+		}
+		waiting, running = slices.DeleteFunc(waiting, ended), slices.DeleteFunc(running, ended)
+		left := slices.Concat(running, waiting)
+		if len(left) == 0 {
+			m.Env.Printf("Reassigned %s in %v.\n", tool.Many(len(moves), "partition"), elapsed.Round(10*time.Millisecond))
+			return true, nil
+		}
+		for _, move := range running {
+			// The brokers may not know yet about a move that has ended at once.
+			if p, _ := v.partition(move.Partition); slices.Equal(p.Target(), move.Replicas) {
+				delete(missed, p.ID)
+			} else if missed[p.ID] = cmp.Or(missed[p.ID], time.Now()); time.Since(missed[p.ID]) > m.Admin.Timeout {
+				return false, fmt.Errorf("somebody else has cancelled or changed the move of %s", p.ID)
+			}
+		}
+		done, bytes := len(moves)-len(left), v.bytesLeft(left...)
+		outlook := timeLeft(elapsed, total-bytes, bytes)
+		if bytes == 0 {
+			outlook = timeLeft(elapsed, int64(done), int64(len(left)))
+		}
+		for _, r := range safety.Reassign(&v.Cluster, running).Reasons {
+			if r.Kind == safety.Stuck {
+				outlook = "; " + r.Text
+			}
+		}
+		m.progress("%d of %d partitions done, %s to copy%s", done, len(moves), sizeText(bytes), outlook)
+
+		n := 0
+		for free := m.parallel - len(running); free > 0 && n < min(len(waiting), perRequest); n++ {
+			p, _ := v.partition(waiting[n].Partition)
+			if was, _ := planned.partition(p.ID); !slices.Equal(was.Target(), p.Target()) {
+				return false, fmt.Errorf("somebody else has reassigned %s since the plan was made", p.ID)
+			}
+			if len(copies(p, waiting[n])) > 0 {
+				free--
+			}
+		}
+		next := waiting[:n]
+		running, waiting = append(running, next...), waiting[n:]
+		return false, m.start(v, next)
+	})
+}
+
+func (m *mover) start(v *clusterView, moves []safety.Move) error {
+	if len(moves) == 0 {
+		return nil
+	}
+	if !m.Has(m.force) {
+		if err := m.permit("continue", safety.Reassign(&v.Cluster, moves)); err != nil {
+			return err
+		}
+	}
+	target, current := map[kafka.TopicPartition][]int32{}, map[kafka.TopicPartition][]int32{}
+	for _, move := range moves {
+		if p, _ := v.partition(move.Partition); !slices.Equal(p.Target(), move.Replicas) {
+			target[keyOf(p.ID)], current[keyOf(p.ID)] = convertIDs[int32](move.Replicas), convertIDs[int32](p.Replicas)
+		}
+	}
+	if m.rate > 0 {
+		all := admin.MovesOf(v.ongoing, target, current)
+		for k := range all {
+			m.throttled[k.Topic] = true
+		}
+		if m.resume != resumeMoves {
+			m.resume = strings.TrimSpace(m.resume + " A throttle may be set. It is removed when a repeated command finishes.")
+		}
+		if err := admin.ThrottleMoves(quiet(), m.Admin, liveNodes(v), all, m.rate); err != nil {
+			return fmt.Errorf("set the throttle: %w", needs("AlterConfigs", client.Cause(err)))
+		}
+	}
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.AllowReplicationFactorChange = false // the controller's own check against an outdated plan
+	client.ByTopic(client.SortedPartitions(target), func(topic string, partitions []int32) {
+		t := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
+		for _, n := range partitions {
+			t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: n, Replicas: target[kafka.TopicPartition{Topic: topic, Partition: n}]})
+		}
+		req.Topics = append(req.Topics, t)
+	})
+	before := m.resume
+	m.resume = resumeMoves // even a request without a response may start moves
+	r, err := m.Admin.Controller("alterPartitionReassignments", req)
+	if err != nil {
+		return fmt.Errorf("reassign partitions: %w", err)
+	}
+	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
+	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		if client.Denied(err) {
+			m.resume = before
+		}
+		return fmt.Errorf("reassign partitions: %w", needs("Alter", err))
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := client.CodeError(p.ErrorCode, p.ErrorMessage); err != nil && p.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+				return fmt.Errorf("reassign %s-%d: %w", t.Topic, p.Partition, err)
+			}
+		}
+	}
+	return nil
+}
+
+// quiet returns an Env for the steps of kafka-reassign-partitions, whose output is not wanted here.
+func quiet() *tool.Env { return &tool.Env{Stdout: io.Discard, Stderr: io.Discard} }
+
+func liveNodes(v *clusterView) (live []admin.ClusterNode) {
+	for _, b := range v.Brokers {
+		if b.Live {
+			live = append(live, admin.ClusterNode{ID: int32(b.ID)})
+		}
+	}
+	return live
+}
+
+// throttledTopics returns the topics that this run or an earlier one has throttled. A list of
+// replicas belongs to a move, whereas "*" is an operator's lasting choice.
+func (m *mover) throttledTopics(v *clusterView) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.configs)), func(topic string) bool {
+		return !m.throttled[topic] && !strings.Contains(v.configs[topic][admin.LeaderReplicas]+v.configs[topic][admin.FollowerReplicas], ":")
+	})
+}
+
+// removeThrottle clears the topics last, because a repeated command recognizes a throttle by them.
+func (m *mover) removeThrottle(v *clusterView) error {
+	var changes []admin.ConfigChange
+	for _, topic := range m.throttledTopics(v) {
+		changes = append(changes, admin.ConfigChange{Kind: kmsg.ConfigResourceTypeTopic, Name: topic, Set: nil, Remove: []string{admin.LeaderReplicas, admin.FollowerReplicas}})
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	if len(v.ongoing) > 0 {
+		m.Env.Println("The throttle remains, because other partitions are still moving. Repeat the command later to remove it.")
+		return nil
+	}
+	live := liveNodes(v)
+	for _, b := range live {
+		if err := admin.AlterBrokers(quiet(), m.Admin, live, []int32{b.ID}, "", nil, []string{admin.LeaderRate, admin.FollowerRate}); err != nil {
+			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, needs("AlterConfigs", client.Cause(err)))
+		}
+	}
+	for some := range slices.Chunk(changes, perRequest) {
+		if err := admin.AlterConfigs(m.Admin, some); err != nil {
+			return fmt.Errorf("remove the throttle of topics: %w", needs("AlterConfigs", err))
+		}
+	}
+	m.Env.Println("Removed the throttle.")
+	return nil
+}
+
+// awaitingElection returns the wanted partitions whose preferred leader could lead, but doesn't.
+func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []kafka.TopicPartition) {
+	for _, p := range v.Partitions {
+		if len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(v.InSync(p), p.Replicas[0]) && wanted(p) {
+			keys = append(keys, keyOf(p.ID))
+		}
+	}
+	return keys
+}
+
+// electPreferred gives partitions to their preferred leaders, and returns the view that shows it.
+// It may spend the time spread on pauses between the old leaders.
+func (m *maintenance) electPreferred(spread time.Duration, wanted func(safety.Partition) bool) (v *clusterView, err error) {
+	err = m.poll(func(waited time.Duration) (bool, error) {
+		if v, err = m.view(false); err != nil {
+			return false, err
+		}
+		keys := v.awaitingElection(wanted)
+		if len(keys) > 0 && waited > m.Admin.Timeout+spread {
+			return false, fmt.Errorf("the preferred leader of %s was not elected; kafka-leader-election.sh shows why", keys[0])
+		}
+		groups := v.byLeader(keys)
+		for i, some := range groups {
+			if i > 0 {
+				if err := client.Sleep(m.Env.Context, electionGap(spread, len(groups))); err != nil {
+					return false, err
+				}
+			}
+			if err := m.elect(some); err != nil {
+				return false, fmt.Errorf("elect leaders: %w", err)
+			}
+		}
+		return len(keys) == 0, nil
+	})
+	return v, err
+}
+
+// betweenLeaders is the shortest time between taking partitions from one leader and from the next.
+//
+// The first refusal makes a producer refresh its metadata. If another leader changed at the same
+// moment, the producer sends a batch to its successor while an earlier batch is still on its way to
+// the old leader. That batch is out of order, and the producer backs off.
+const betweenLeaders = 50 * time.Millisecond
+
+// betweenRefreshes is a little more than the Java client's retry.backoff.max.ms. A Java producer
+// delays a metadata refresh that follows the previous one sooner. Near the end of that delay, it
+// occasionally sends nothing for up to 200 ms.
+const betweenRefreshes = 1100 * time.Millisecond
+
+// electionGap returns the time between the elections for two of several old leaders.
+func electionGap(spread time.Duration, leaders int) time.Duration {
+	if time.Duration(leaders-1)*betweenRefreshes <= spread {
+		return betweenRefreshes
+	}
+	return betweenLeaders
+}
+
+// byLeader groups partitions by their current leader.
+func (v *clusterView) byLeader(keys []kafka.TopicPartition) (groups [][]kafka.TopicPartition) {
+	led := map[kafka.BrokerID][]kafka.TopicPartition{}
+	for _, key := range keys {
+		p := v.Partitions[v.index[key]]
+		led[p.Leader] = append(led[p.Leader], key)
+	}
+	for _, leader := range slices.Sorted(maps.Keys(led)) {
+		groups = append(groups, led[leader])
+	}
+	return groups
+}
+
+// elect asks for the preferred leaders. The caller finds out whether they were elected.
+func (m *maintenance) elect(keys []kafka.TopicPartition) error {
+	for some := range slices.Chunk(keys, perRequest) {
+		req := kmsg.NewPtrElectLeadersRequest()
+		client.ByTopic(some, func(topic string, partitions []int32) {
+			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: partitions})
+		})
+		if err := m.sendElection(req); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayElect returns an error if the user may not elect leaders. It changes nothing.
+func (m *maintenance) mayElect() error {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.Topics = []kmsg.ElectLeadersRequestTopic{} // nil would mean all partitions
+	return m.sendElection(req)
+}
+
+func (m *maintenance) sendElection(req *kmsg.ElectLeadersRequest) error {
+	r, err := m.Admin.Controller("electLeaders", req)
+	if err != nil {
+		return err
+	}
+	if err := client.CodeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && client.Denied(err) {
+		return needs("Alter", err)
+	}
+	return nil
+}

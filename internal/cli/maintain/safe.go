@@ -1,0 +1,140 @@
+package maintain
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/ops/safety"
+)
+
+const safeSteps = `  highwater safe stop NODE…
+  highwater safe drain BROKER…
+  highwater safe reassign FILE           (the JSON file of kafka-reassign-partitions)
+  highwater safe remove-controller NODE
+  highwater safe min-isr N [TOPIC…]      (min.insync.replicas; all topics if none is named)`
+
+const aboutSafe = "Says whether a step is safe now, and whether one more failure after it would hurt. Changes nothing.\n\n" + safeSteps +
+	"\n\nThe exit status is 0 for yes, 1 for no, and 2 if there is no answer.\n"
+
+func RunSafe(e *tool.Env) int { return runMaintenance(e, safeCommand) }
+
+func safeCommand(m *maintenance) error {
+	asJSON := m.Flag("json", "Print the answer as JSON.")
+	if err := m.parseArgs(aboutSafe); err != nil {
+		return err
+	}
+	step, err := parseSafeStep(m.Rest)
+	if err != nil {
+		return err
+	}
+	if err := m.connect(); err != nil {
+		return err
+	}
+	view, err := m.view(step.aboutVoters)
+	if err != nil {
+		return err
+	}
+	v := step.judge(&view.Cluster)
+	if err := invalidStep(v); err != nil {
+		return err
+	}
+	if !m.Has(asJSON) {
+		m.printVerdict(step.text, v)
+	} else if err := json.NewEncoder(m.Env.Stdout).Encode(v); err != nil {
+		return err
+	}
+	if !v.Safe {
+		return tool.Exit(1)
+	}
+	return nil
+}
+
+type safeStep struct {
+	text        string
+	aboutVoters bool
+	judge       func(*safety.Cluster) safety.Verdict
+}
+
+func parseSafeStep(words []string) (*safeStep, error) {
+	usage := errors.New("ask one of these questions:\n" + safeSteps)
+	if len(words) < 2 {
+		return nil, usage
+	}
+	ids, badID := nodeIDs(words[1:])
+	switch name := words[0]; {
+	case name == "stop":
+		return &safeStep{"stop " + namedNodes("node", ids), true, func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }}, badID
+	case name == "drain":
+		return &safeStep{"drain " + namedNodes("broker", ids), false, func(c *safety.Cluster) safety.Verdict { return safety.Drain(c, ids...) }}, badID
+	case name == "remove-controller" && len(ids) <= 1:
+		return &safeStep{"remove controller " + words[1], true, func(c *safety.Cluster) safety.Verdict { return safety.RemoveController(c, ids[0]) }}, badID
+	case name == "reassign" && len(words) == 2:
+		moves, err := readMoveFile(words[1])
+		return &safeStep{"reassign " + tool.Many(len(moves), "partition"), false, func(c *safety.Cluster) safety.Verdict { return safety.Reassign(c, moves) }}, err
+	case name == "min-isr":
+		n, err := strconv.Atoi(words[1])
+		if err != nil || n < 1 {
+			return nil, fmt.Errorf("%q is not a number of replicas; write for example: min-isr 2 orders", words[1])
+		}
+		return &safeStep{"set min.insync.replicas=" + words[1], false, func(c *safety.Cluster) safety.Verdict { return safety.SetMinISR(c, n, words[2:]...) }}, nil
+	}
+	return nil, usage
+}
+
+func readMoveFile(path string) (moves []safety.Move, err error) {
+	text, err := admin.ReadJSONFile(path)
+	if err != nil {
+		return nil, err
+	}
+	p, err := admin.ParsePlan(text)
+	if err == nil {
+		err = p.Check()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for i, k := range p.Partitions {
+		moves = append(moves, safety.Move{Partition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Replicas: convertIDs[kafka.BrokerID](p.Replicas[i])})
+	}
+	return moves, nil
+}
+
+// namedNodes returns "broker 1" or "brokers 1, 2".
+func namedNodes(kind string, ids []kafka.BrokerID) string {
+	return tool.Plural(kind, kind+"s", len(ids)) + " " + tool.JoinInts(ids, ", ")
+}
+
+func (m *maintenance) printVerdict(step string, v safety.Verdict) {
+	if v.Safe {
+		m.Env.Printf("Yes, it is safe to %s.\n", step)
+	} else {
+		m.Env.Printf("No, it is not safe to %s:\n", step)
+		m.printReasons(v)
+	}
+	var lines []string
+	for _, r := range v.Risks {
+		var harm []string
+		if r.Quorum {
+			harm = append(harm, "the controllers would lose their majority")
+		}
+		if len(r.Offline) > 0 {
+			harm = append(harm, m.someOf(r.Offline)+" would go offline")
+		}
+		if len(r.NoWrites) > 0 {
+			harm = append(harm, m.someOf(r.NoWrites)+" would stop accepting writes")
+		}
+		lines = append(lines, fmt.Sprintf("without node %d, %s", r.Node, strings.Join(harm, "; ")))
+	}
+	if len(lines) > 0 {
+		m.Env.Println("After that, one more failure would hurt:")
+		m.printList(lines)
+	} else if v.Safe {
+		m.Env.Println("After that, one more failure would not hurt.")
+	}
+}

@@ -1,0 +1,277 @@
+package serve
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/vfs/osfs"
+)
+
+const configUsage = `usage: highwater config check [--json] [--strict] [--override KEY=VALUE]… FILE…
+Explains each FILE, a node's server.properties: the meaning and effect of every key, mistakes and how to fix them, and
+what a cluster needs to survive the loss of a machine. With the files of several nodes of one cluster, it also reports
+contradictions between them. It reads the stores and the JAAS file, but starts and changes nothing.
+A problem that may not exist on the node's own machine is marked "verify", and doesn't change the exit status.
+  --json            print one JSON object
+  --strict          treat advice and the checklist as mistakes
+  --override K=V    like kafka-server-start's option, applied to every file
+Exit status: 0 if there are no mistakes, 1 if there are any, 2 if a file cannot be read.`
+
+// checked is the result of `config check`, as --json prints it.
+type checked struct {
+	Files      []*config.Report `json:"files"`
+	Together   []config.Finding `json:"together"`
+	Errors     int              `json:"errors"`
+	Mistakes   int              `json:"mistakes"`
+	Advice     int              `json:"advice"` // includes the checklist items that don't hold
+	Unverified int              `json:"unverified,omitempty"`
+}
+
+// RunConfig implements `highwater config`, which has only one command, check.
+func RunConfig(e *tool.Env) int {
+	args := e.Args
+	if len(args) == 0 || args[0] != "check" {
+		e.Errorf("%s", configUsage)
+		return 2
+	}
+	var files, overrides []string
+	asJSON, strict := false, false
+	for rest := args[1:]; len(rest) > 0; rest = rest[1:] {
+		switch a := rest[0]; {
+		case a == "--json":
+			asJSON = true
+		case a == "--strict":
+			strict = true
+		case a == "--override" && len(rest) > 1:
+			overrides = append(overrides, rest[1])
+			rest = rest[1:]
+		case strings.HasPrefix(a, "--override="):
+			overrides = append(overrides, strings.TrimPrefix(a, "--override="))
+		case strings.HasPrefix(a, "-"):
+			e.Errorf("%s", configUsage)
+			return 2
+		default:
+			files = append(files, a)
+		}
+	}
+	if len(files) == 0 {
+		e.Errorf("%s", configUsage)
+		return 2
+	}
+	all := checked{Together: []config.Finding{}}
+	for _, name := range files {
+		r, err := explainFile(name, overrides)
+		if err != nil {
+			e.Errorf("highwater config check: %v", err)
+			return 2
+		}
+		all.Files = append(all.Files, r)
+	}
+	if len(files) > 1 {
+		all.Together = append(all.Together, config.CheckTogether(all.Files)...)
+		all.Together = append(all.Together, node.CheckSecurityTogether(all.Files)...)
+	}
+	all.count()
+	if asJSON {
+		text, err := json.MarshalIndent(all, "", "  ")
+		if err != nil {
+			e.Errorf("highwater config check: %v", err)
+			return 2
+		}
+		e.Println(string(text))
+	} else {
+		all.print(e)
+	}
+	if all.Errors+all.Mistakes > 0 || strict && all.Advice > 0 {
+		return 1
+	}
+	return 0
+}
+
+// checkJAAS returns the syntax errors in a file's JAAS entries.
+func checkJAAS(p *config.Properties) (out []config.Finding) {
+	for _, key := range p.Keys() {
+		if text, _ := p.Get(key); strings.HasSuffix(key, ".sasl.jaas.config") && text != "" {
+			if err := saslconf.CheckEntry(text); err != nil {
+				out = append(out, config.Finding{Level: config.LevelMistake, Key: key, Line: p.Line(key),
+					Text: fmt.Sprintf("The value of %s is malformed: %v", key, err), Fix: `Use the form: LoginModule required name="value" …;`})
+			}
+		}
+	}
+	return out
+}
+
+// explainFile explains one file. It only fails if the file can't be read; mistakes in the file
+// become findings in the report.
+func explainFile(name string, overrides []string) (*config.Report, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	p, err := parseServerConfig(text, overrides)
+	if err == nil {
+		r := config.Explain(name, p)
+		r.Add(checkJAAS(p)...)
+		if c := r.Broker(); c != nil {
+			r.Add(node.CheckSecurity(c, osfs.New(""))...)
+		}
+		return r, nil
+	}
+	// Either the file can't be split into keys and values, or a config provider failed. Report that
+	// as the first finding, and explain whatever was parsed.
+	var bad *config.Error
+	if !errors.As(err, &bad) {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	first := config.Finding{Level: config.LevelError, Key: bad.Key, Text: bad.Text, Fix: config.FixOf(bad)}
+	if p == nil {
+		first.Fix = "Correct the line."
+		return &config.Report{File: name, Roles: []string{}, Keys: []config.ReportKey{}, Checklist: []config.CheckItem{}, Findings: []config.Finding{first}}, nil
+	}
+	first.Line = p.Line(bad.Key)
+	r := config.Explain(name, p)
+	r.Findings = append([]config.Finding{first}, r.Findings...)
+	return r, nil
+}
+
+func (c *checked) count() {
+	count := func(findings []config.Finding) {
+		for _, f := range findings {
+			switch f.Level {
+			case config.LevelError:
+				c.Errors++
+			case config.LevelMistake:
+				c.Mistakes++
+			case config.LevelUnknown:
+				c.Unverified++
+			default:
+				c.Advice++
+			}
+		}
+	}
+	for _, r := range c.Files {
+		count(r.Findings)
+		for _, i := range r.Checklist {
+			if !i.OK {
+				c.Advice++
+			}
+		}
+	}
+	count(c.Together)
+}
+
+func (c *checked) print(e *tool.Env) {
+	for i, r := range c.Files {
+		if i > 0 {
+			e.Println()
+		}
+		printReport(e, r)
+	}
+	if len(c.Together) > 0 {
+		e.Println("\nThe files together")
+		printFindings(e, c.Together)
+	}
+	if len(c.Files) > 1 || c.Errors+c.Mistakes+c.Unverified+c.Advice > 0 {
+		e.Println()
+	}
+	switch {
+	case c.Errors > 0:
+		e.Printf("%s, %s, %s: a node will not start with this configuration.\n", tool.Many(c.Errors, "error"), tool.Many(c.Mistakes, "mistake"), adviceText(c.Advice))
+	case c.Mistakes > 0:
+		e.Printf("%s, %s.\n", tool.Many(c.Mistakes, "mistake"), adviceText(c.Advice))
+	case c.Unverified > 0:
+		e.Printf("%s could not be verified here, and may keep a node from starting; %s.\n", tool.Many(c.Unverified, "setting"), adviceText(c.Advice))
+	case c.Advice > 0:
+		e.Printf("No mistakes, %s.\n", adviceText(c.Advice))
+	default:
+		e.Println("No mistakes.")
+	}
+}
+
+func adviceText(n int) string {
+	if n == 1 {
+		return "1 piece of advice"
+	}
+	return fmt.Sprintf("%d pieces of advice", n)
+}
+
+func printReport(e *tool.Env, r *config.Report) {
+	e.Printf("%s: node %d, %s\n", r.File, r.NodeID, cmp.Or(strings.Join(r.Roles, " and "), "no role"))
+	if len(r.Keys) > 0 {
+		e.Println("\nKeys")
+	}
+	for _, k := range r.Keys {
+		e.Printf("  %s=%s\n", k.Key, k.Value)
+		var about []string
+		if k.Line > 0 {
+			about = append(about, fmt.Sprintf("line %d", k.Line))
+		} else {
+			about = append(about, "overridden")
+		}
+		switch {
+		case k.Why != "" && k.Effect != "unknown":
+			about = append(about, k.Effect+": "+k.Why)
+		default:
+			about = append(about, k.Effect)
+		}
+		if k.Type != "" {
+			switch {
+			case k.Value == config.Hidden:
+			case k.Default == k.Value:
+				about = append(about, "the default")
+			case k.Default == "":
+				about = append(about, `default ""`)
+			default:
+				about = append(about, "default "+k.Default)
+			}
+			if k.Valid != "" {
+				about = append(about, "valid "+k.Valid)
+			}
+			if k.Update != "" && k.Update != "read-only" {
+				about = append(about, "dynamic, "+k.Update)
+			}
+		}
+		e.Printf("      %s\n", strings.Join(about, " · "))
+		if k.Doc != "" {
+			e.Printf("      %s\n", k.Doc)
+		}
+	}
+	if len(r.Checklist) > 0 {
+		e.Println("\nTo survive the loss of a machine")
+	}
+	for _, i := range r.Checklist {
+		mark := "ok "
+		if !i.OK {
+			mark = "-- "
+		}
+		e.Printf("  %s %s\n", mark, i.Text)
+		if i.Fix != "" {
+			e.Printf("      %s\n", i.Fix)
+		}
+	}
+	if len(r.Findings) > 0 {
+		e.Println("\nFound")
+		printFindings(e, r.Findings)
+	}
+}
+
+func printFindings(e *tool.Env, findings []config.Finding) {
+	for _, f := range findings {
+		at := ""
+		if f.Line > 0 {
+			at = fmt.Sprintf("line %d: ", f.Line)
+		}
+		e.Printf("  %-8s%s%s\n", f.Level, at, f.Text)
+		if f.Fix != "" {
+			e.Printf("          %s\n", f.Fix)
+		}
+	}
+}

@@ -1,0 +1,28 @@
+package serve
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// The tool and its page must both put the election before the start of empty brokers.
+func TestStepsAfterQuorumRecover(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/operations/quorum-loss.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, rest := range map[string]string{"tool": afterQuorumRecover, "page": string(page)} {
+		for _, step := range []string{
+			"only the brokers that still have their data",
+			"process.roles=controller",
+			"--election-type unclean --all-topic-partitions",
+			"Only then start the brokers with empty disks",
+		} {
+			var ok bool
+			if _, rest, ok = strings.Cut(rest, step); !ok {
+				t.Fatalf("%s: %q is missing or comes too early", name, step)
+			}
+		}
+	}
+}

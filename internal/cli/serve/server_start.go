@@ -1,0 +1,397 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/vfs/osfs"
+)
+
+// stopTimeout limits the duration of a clean stop. Recovery at the next start handles whatever
+// wasn't finished by then.
+const stopTimeout = 5 * time.Minute
+
+// stopAtEOF is an option of server-start for nodes that another Highwater process starts
+// (local_node.go). The node stops cleanly when its standard input reaches EOF, which also happens
+// if the other process is killed.
+const stopAtEOF = "-stop-at-eof"
+
+// logTo is an option of server-start for nodes started by -daemon. It names the file to which
+// standard output is redirected so that the node can limit its size.
+const logTo = "-log-to="
+
+var errInputEnded = errors.New("the process that started this node has exited")
+
+// RunServerStart implements kafka-server-start: it runs a node until SIGTERM or SIGINT.
+func RunServerStart(e *tool.Env) int {
+	args := e.Args
+	daemon, untilEOF := false, false
+	var logs logOptions
+options:
+	for len(args) > 0 {
+		switch a := args[0]; {
+		case a == "-daemon":
+			daemon = true
+		case a == "-loggc": // for the Java virtual machine
+		case a == "-name": // the process's name, for Kafka's own scripts
+			args = args[min(1, len(args)-1):]
+		case a == stopAtEOF:
+			untilEOF = true
+		case strings.HasPrefix(a, logTo):
+			logs.stdout = strings.TrimPrefix(a, logTo)
+		default:
+			break options
+		}
+		args = args[1:]
+	}
+	usage := func(message string) int {
+		e.Errorf("%s", message)
+		e.Errorf("%-50s %s", "Option", "Description")
+		e.Errorf("%-50s %s", "------", "-----------")
+		e.Errorf("%-50s %s", "--override <String>", "A property that overrides the one in server.properties")
+		e.Errorf("%-50s %s", "--version", "Print the version and exit.")
+		return 1
+	}
+	about := fmt.Sprintf("USAGE: %s.sh [-daemon] server.properties [--override property=value]*", e.Name)
+	if len(args) == 0 || args[0] == "--help" {
+		return usage(about)
+	}
+	if args[0] == "--version" {
+		e.Println(kafka.Release)
+		return 0
+	}
+	file := args[0]
+	var overrides []string
+	for rest := args[1:]; len(rest) > 0; rest = rest[1:] {
+		switch {
+		case rest[0] == "--version":
+			e.Println(kafka.Release)
+			return 0
+		case rest[0] == "--help":
+			return usage(about)
+		case rest[0] == "--override" && len(rest) > 1:
+			overrides = append(overrides, rest[1])
+			rest = rest[1:]
+		case strings.HasPrefix(rest[0], "--override="):
+			overrides = append(overrides, strings.TrimPrefix(rest[0], "--override="))
+		default:
+			return usage("Found non argument parameters: " + strings.Join(rest, ","))
+		}
+	}
+	if daemon {
+		run := []string{"server-start", file}
+		for _, o := range overrides {
+			run = append(run, "--override", o)
+		}
+		return StartDaemon(e, "kafkaServer.out", run)
+	}
+	if untilEOF {
+		ctx, cancel := context.WithCancelCause(e.Context)
+		e.Context = ctx
+		go func() { // ends with the process
+			_, _ = io.Copy(io.Discard, e.Stdin)
+			cancel(errInputEnded)
+		}()
+	}
+	return startNode(e, file, overrides, logs)
+}
+
+// startNode runs the node with the given configuration file until it fails or is asked to stop.
+func startNode(e *tool.Env, file string, overrides []string, logs logOptions) int {
+	c, err := serverConfig(file, overrides)
+	if err != nil {
+		return fatalStart(e, err, file)
+	}
+	e.Stoppable()
+	return runNode(e, c, logs, nil)
+}
+
+// serverConfig reads a node's configuration file and applies the --override values.
+func serverConfig(file string, overrides []string) (*config.Broker, error) {
+	b, err := os.ReadFile(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, &node.StartError{Class: "java.nio.file.NoSuchFileException", Text: file, Hint: "There is no such file: specify the node's properties file.", Err: err}
+	case errors.Is(err, fs.ErrPermission):
+		return nil, &node.StartError{Class: "java.nio.file.AccessDeniedException", Text: file, Hint: "Make the properties file readable for this user.", Err: err}
+	case err != nil:
+		return nil, err
+	}
+	p, err := parseServerConfig(b, overrides)
+	if err != nil {
+		return nil, err
+	}
+	warnings := tool.KeepKafkaDirs(p)
+	c, err := config.NewBroker(p)
+	if err == nil {
+		c.Warnings = append(c.Warnings, warnings...)
+	}
+	var bad *config.Error
+	if _, zookeeper := p.Get("zookeeper.connect"); zookeeper && errors.As(err, &bad) && bad.Key == "process.roles" {
+		return nil, &node.StartError{Class: bad.Class, Text: bad.Text, Hint: "This is the configuration of a broker in ZooKeeper mode, which Kafka 4.0 removed. " +
+			"Migrate the cluster to KRaft with Kafka 3.9, then start this node with process.roles=broker on the same directories.", Err: err}
+	}
+	return c, err
+}
+
+// parseServerConfig parses the contents of a node's configuration file. It applies the --override
+// values before it resolves the variables of config providers.
+func parseServerConfig(text []byte, overrides []string) (*config.Properties, error) {
+	p, err := config.ParseProperties(text)
+	if err == nil {
+		p.Override(overrides)
+		err = p.Resolve(config.Providers{Env: os.LookupEnv, File: os.ReadFile})
+	}
+	return p, err
+}
+
+// runNode runs a node until it fails or is asked to stop. If started is not nil, runNode calls it
+// once the node accepts requests.
+func runNode(e *tool.Env, c *config.Broker, logs logOptions, started func(*node.Node)) int {
+	begin := time.Now()
+	e, closeLog, err := logs.open(e, c)
+	if err != nil {
+		return fatalStart(e, err, "")
+	}
+	defer closeLog()
+	loggers := logging.NewLoggers(slog.LevelInfo)
+	for _, l := range logs.levels {
+		loggers.SetLevel(l.Key, strings.ToUpper(l.Value))
+	}
+	log := logging.New(e.Stdout, e.Flush, loggers)
+	notify := func(state string) {
+		if err := notifySystemd(state); err != nil {
+			log.Warn("could not notify systemd", "state", state, "error", err)
+		}
+	}
+	for _, w := range c.Warnings {
+		if strings.Contains(w, "broker.heartbeat.interval.ms") { // Kafka logs this one as an error
+			e.Log().Line("ERROR", "kafka.server.KafkaConfig", w)
+			continue
+		}
+		log.Warn(w)
+	}
+	for _, u := range c.Unknown() {
+		hint := u.Hint
+		if hint == "" {
+			hint = "nothing reads it"
+		}
+		log.Warn("ignored unknown config key", "key", u.Key, "hint", hint)
+	}
+	for _, w := range c.WithoutEffect() {
+		log.Warn("config key has no effect", "key", w.Key, "value", w.Value, "reason", w.Text)
+	}
+	n, err := node.Start(e.Context, node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers})
+	if err != nil {
+		if e.Context.Err() != nil { // a signal arrived during startup
+			return 0
+		}
+		return fatalStart(e, err, "")
+	}
+	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond))
+	defer startTrimmer()()
+	notify("READY=1")
+	if started != nil {
+		started(n)
+		e.Flush()
+	}
+	status := 0
+	select {
+	case <-e.Context.Done():
+		if errors.Is(context.Cause(e.Context), errInputEnded) {
+			log.Warn("parent process exited; stopping")
+		} else {
+			log.Info("terminating process due to signal")
+		}
+	case err := <-n.Failed():
+		log.Error("node cannot continue", "error", err)
+		status = 1
+	}
+	notify("STOPPING=1")
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	if err := n.Stop(ctx); err != nil {
+		log.Error("node did not stop cleanly", "error", err)
+		return 1
+	}
+	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] shut down completed", c.NodeID))
+	return status
+}
+
+// tuneRuntime tunes the garbage collector and checks the limit on open file descriptors, returning
+// the number of descriptors available for logs.
+func tuneRuntime(log *slog.Logger) (openFiles int) {
+	if os.Getenv("GOGC") == "" {
+		paceCollector()
+	}
+	limit, err := osfs.Descriptors()
+	if err != nil || limit < 1024 {
+		log.Warn("open file limit is low; raise it (ulimit -n), since connections and logs share it", "limit", limit, "error", err)
+	}
+	osfs.Reserve()
+	return node.FilesOf(limit)
+}
+
+// Buffers are pooled, so there is little garbage. A small heap may therefore grow to three times
+// its live size, which costs little memory and halves the collector's CPU time. With 100,000
+// partitions, the live heap itself is large. It may then only grow by garbageBytes, but always by
+// at least leastGrowth percent.
+const (
+	mostGrowth   = 200
+	leastGrowth  = 50
+	garbageBytes = 128 << 20
+)
+
+// growth returns the percentage by which the heap may exceed its live size. live is in bytes.
+func growth(live uint64) int {
+	if live == 0 {
+		return mostGrowth
+	}
+	return int(min(max(garbageBytes*100/live, leastGrowth), mostGrowth))
+}
+
+// paceCollector adjusts the heap's growth to the live heap after each garbage collection. To detect
+// a collection, it attaches a cleanup to an unreachable object, which runs after the next
+// collection.
+func paceCollector() {
+	debug.SetGCPercent(mostGrowth)
+	set := mostGrowth
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	var arm func()
+	arm = func() {
+		sentinel := new([64]byte)
+		runtime.AddCleanup(sentinel, func(struct{}) {
+			metrics.Read(sample)
+			// A change briefly stops the world, so ignore small differences.
+			if want := growth(sample[0].Value.Uint64()); want < set*9/10 || want > set*11/10 {
+				set = want
+				debug.SetGCPercent(want)
+			}
+			arm()
+		}, struct{}{})
+	}
+	arm()
+}
+
+// fatalStart logs why a node could not start, with Kafka's wording, and how to fix it. file is the
+// node's configuration file, or "" if the file isn't the cause.
+func fatalStart(e *tool.Env, err error, file string) int {
+	log := e.Log()
+	fatal, text, hint := "Exiting Kafka due to fatal exception", client.JavaLine(err), ""
+	var start *node.StartError
+	var conf *config.Error
+	switch {
+	case errors.As(err, &start):
+		class := start.Class
+		if class == "" {
+			class = "java.lang.RuntimeException"
+		}
+		if start.Fatal != "" {
+			fatal = start.Fatal
+		}
+		text, hint = class+": "+start.Text, start.Hint
+		if e.Name == "dev" && errors.Is(err, vfs.ErrLocked) {
+			hint = "Another `highwater dev` runs in this directory: use it, stop it, or choose another directory with --dir."
+		}
+	case errors.As(err, &conf):
+		text = conf.Class + ": " + conf.Text
+		hint = config.FixOf(conf)
+		if file != "" {
+			hint += " `highwater config check " + file + "` explains every key of the file."
+		}
+	}
+	log.Line("ERROR", "kafka.Kafka$", fatal, text)
+	if hint != "" {
+		log.Line("WARN", "highwater", hint)
+	}
+	return 1
+}
+
+// StartDaemon runs this binary in the background, detached from the terminal. The output goes to a
+// file in $LOG_DIR, which defaults to the directory logs.
+func StartDaemon(e *tool.Env, output string, args []string) int {
+	dir := os.Getenv("LOG_DIR")
+	if dir == "" {
+		dir = "logs"
+	}
+	self, err := os.Executable()
+	if err == nil {
+		err = os.MkdirAll(dir, 0o755)
+	}
+	var out *os.File
+	if err == nil {
+		out, err = os.OpenFile(filepath.Join(dir, output), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	}
+	if err != nil {
+		e.Errorf("%s: %v", e.Name, err)
+		return 1
+	}
+	defer out.Close()
+	if args[0] == "server-start" {
+		args = slices.Insert(slices.Clone(args), 1, logTo+out.Name())
+	}
+	cmd := exec.Command(self, args...)
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		e.Errorf("%s: %v", e.Name, err)
+		return 1
+	}
+	return 0
+}
+
+// logOptions contains logging options that are not part of the node's configuration.
+type logOptions struct {
+	levels []client.Property // by logger
+	stdout string            // the file to which standard output is redirected, if -daemon started the node
+}
+
+// open returns an Env whose standard output and standard error go to the node's log, and a function
+// that closes the log.
+//
+// The log goes to standard output and to highwater.server.log.file. With -daemon, standard output
+// is also a file, and nothing else limits its size. In this case, the log only goes to one of the
+// two files.
+func (o logOptions) open(e *tool.Env, c *config.Broker) (*tool.Env, func(), error) {
+	path := c.Text("highwater.server.log.file")
+	daemon := o.stdout != ""
+	if path == "" && daemon {
+		path = o.stdout
+	}
+	if path == "" {
+		return e, func() {}, nil
+	}
+	f, err := logging.OpenFile(path, c.Int("highwater.server.log.file.max.bytes"), int(c.Int("highwater.server.log.files")))
+	if err != nil {
+		return nil, nil, &node.StartError{Text: "Cannot write the server's log: " + err.Error(),
+			Hint: "Make the file writable for this user, or choose another one in highwater.server.log.file.", Err: err}
+	}
+	logged := *e
+	if daemon {
+		logged.Stdout, logged.Stderr = f, f
+	} else {
+		logged.Stdout, logged.Stderr = f.Tee(e.Stdout), f.Tee(e.Stderr)
+	}
+	return &logged, func() { _ = f.Close() }, nil // the log file is not buffered
+}

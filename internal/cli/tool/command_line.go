@@ -1,0 +1,136 @@
+package tool
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// CommandLine contains a tool's options and implements the checks of Kafka's CommandLineUtils.
+type CommandLine struct {
+	Options
+	*Parsed // nil before Parse
+	Env     *Env
+	help    *Option
+	version *Option
+}
+
+// NewCommandLine creates a parser with the options --help and --version.
+func NewCommandLine(e *Env) *CommandLine {
+	a := &CommandLine{Env: e}
+	a.help = a.Flag("help", "Print usage information.")
+	a.version = a.Flag("version", "Display Kafka version.")
+	return a
+}
+
+// Parse parses the command line. Its error is an *OptionError.
+func (a *CommandLine) Parse() error {
+	var err error
+	a.Parsed, err = a.Options.Parse(a.Env.Args)
+	return err
+}
+
+// Usage prints message and the list of options to standard error, and returns the error that ends
+// the tool with status 1.
+func (a *CommandLine) Usage(message string) error {
+	a.Env.Errorf("%s", message)
+	a.PrintHelp(a.Env.Stderr)
+	return Exit(1)
+}
+
+// HelpOrVersion ends the tool if --help or --version is given, or if there are no arguments at all.
+func (a *CommandLine) HelpOrVersion(about string) error {
+	if len(a.Env.Args) == 0 || a.Has(a.help) {
+		return a.Usage(about)
+	}
+	if a.Has(a.version) {
+		a.Env.Println(kafka.Release)
+		return Exit(0)
+	}
+	return nil
+}
+
+func (a *CommandLine) Require(opts ...*Option) error {
+	for _, o := range opts {
+		if !a.Has(o) {
+			return a.Usage(fmt.Sprintf("Missing required argument \"%s\"", o))
+		}
+	}
+	return nil
+}
+
+// Exclude ends the tool with an error if used is combined with any of the others.
+func (a *CommandLine) Exclude(used *Option, others ...*Option) error {
+	if !a.Has(used) {
+		return nil
+	}
+	for _, o := range others {
+		if a.Has(o) {
+			return a.Usage(fmt.Sprintf("Option \"%s\" can't be used with option \"%s\"", used, o))
+		}
+	}
+	return nil
+}
+
+func (a *CommandLine) ExactlyOne(opts ...*Option) error {
+	n := 0
+	var names []string
+	for _, o := range opts {
+		if a.Has(o) {
+			n++
+		}
+		names = append(names, o.String())
+	}
+	if n != 1 {
+		return a.Usage("Exactly one of the following arguments is required: " + strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// BootstrapProps reads the properties file given by the option config and sets key to servers.
+func (a *CommandLine) BootstrapProps(config *Option, key, servers string) ([]client.Property, error) {
+	var props []client.Property
+	if a.Has(config) {
+		path, err := a.Get(config)
+		if err != nil {
+			return nil, err
+		}
+		if props, err = a.Env.ReadProperties(path); err != nil {
+			return nil, err
+		}
+	}
+	return client.SetProperty(props, key, servers), nil
+}
+
+// CountGiven returns how many of the options are on the command line.
+func (a *CommandLine) CountGiven(options ...*Option) (n int) {
+	for _, o := range options {
+		if a.Has(o) {
+			n++
+		}
+	}
+	return n
+}
+
+// LocalBroker is the broker used by read-only commands if --bootstrap-server is missing.
+const LocalBroker = "localhost:9092"
+
+// AdminOf creates an admin client from the options that all tools with sub-commands share.
+func AdminOf(e *Env, config, servers, controllers string) (*client.Admin, error) {
+	var props []client.Property
+	if config != "" {
+		var err error
+		if props, err = e.ReadProperties(config); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case controllers != "":
+		props = client.SetProperty(props, "bootstrap.controllers", controllers)
+	case servers != "":
+		props = client.SetProperty(props, "bootstrap.servers", servers)
+	}
+	return e.NewAdmin(props)
+}

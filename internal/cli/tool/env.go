@@ -1,0 +1,80 @@
+package tool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+
+	"github.com/highwater/highwater/internal/client"
+)
+
+// Env is a tool's environment: its name, arguments, streams and context.
+type Env struct {
+	Name   string   // the tool's own name, "kafka-topics"
+	Args   []string // the arguments after the name
+	Stdin  io.Reader
+	Stdout io.Writer // buffered; flushed by Flush and when the tool returns
+	Stderr io.Writer // not buffered; each write flushes Stdout first
+	// Context ends when the process receives SIGINT or SIGTERM. Tools that run until interrupted
+	// return shortly afterwards. The signal also terminates tools that ignore Context; see Main.
+	Context context.Context
+	// A tool calls Stoppable if it shuts down by itself once Context is done. Otherwise the first
+	// signal terminates the process immediately, with the exit status that a shell would report.
+	Stoppable func()
+
+	// Hint explains why the tool has failed if Kafka's message doesn't. See Run.
+	Hint string
+}
+
+// Run runs a tool. Its hint is printed as a log line, so scripts still find Kafka's exact message.
+func (e *Env) Run(tool func(*Env) int) int {
+	status := tool(e)
+	if e.Hint != "" {
+		e.Log().Line("WARN", "highwater", e.Hint)
+	}
+	return status
+}
+
+// Printf writes to standard output.
+func (e *Env) Printf(format string, args ...any) { fmt.Fprintf(e.Stdout, format, args...) }
+
+// Println writes to standard output.
+func (e *Env) Println(args ...any) { fmt.Fprintln(e.Stdout, args...) }
+
+// Errorf writes a line to standard error.
+func (e *Env) Errorf(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }
+
+// Log returns a log that writes to standard error.
+func (e *Env) Log() *client.Log { return client.NewLog(e.Stderr) }
+
+// NewAdmin creates an admin client that ends with the tool's context and logs to standard error.
+func (e *Env) NewAdmin(props []client.Property) (*client.Admin, error) {
+	return client.NewAdmin(e.Context, e.Stderr, props)
+}
+
+// Flush writes out the buffered standard output.
+func (e *Env) Flush() {
+	if f, ok := e.Stdout.(interface{ Flush() error }); ok {
+		// If the reader has gone away, SIGPIPE terminates the tool. Any other error will be
+		// reported by the next write.
+		_ = f.Flush()
+	}
+}
+
+// Signalled is the cancellation cause of Env.Context: the signal that the process received.
+type Signalled struct{ os.Signal }
+
+func (s Signalled) Error() string { return "got signal " + s.String() }
+
+// Stopped returns the error that ends a tool after a signal, with the exit status that a shell
+// would report.
+func (e *Env) Stopped() Exit {
+	var s Signalled
+	if errors.As(context.Cause(e.Context), &s) && s.Signal == syscall.SIGTERM {
+		return Exit(143)
+	}
+	return Exit(130)
+}

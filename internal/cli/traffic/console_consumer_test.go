@@ -1,0 +1,70 @@
+package traffic
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// A consumer should name the topics that don't exist, because it waits for them indefinitely.
+func TestMissingTopicIsNamed(t *testing.T) {
+	v := clitest.Start(t, "auto.create.topics.enable=false")
+	v.Create("there")
+	f := func(topic string, want bool) {
+		t.Helper()
+		_, out := v.Run(t.Context(), RunConsoleConsumer, nil, "--topic", topic, "--timeout-ms", "200")
+		if got := strings.Contains(out, "Waiting for topics that do not exist: {"+topic+"=UNKNOWN_TOPIC_OR_PARTITION}"); got != want {
+			t.Errorf("%s: warned %t, want %t\n%s", topic, got, want, out)
+		}
+	}
+	f("there", false)
+	f("mistyped", true)
+}
+
+// TestDamagedBatch verifies that the consumer reports the partition with the corrupt batch and
+// exits.
+func TestDamagedBatch(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("a")
+	if status, out := v.Run(t.Context(), RunConsoleProducer, strings.NewReader("hello\n"), "--topic", "a"); status != 0 {
+		t.Fatal(out)
+	}
+	name := filepath.Join(v.Dir, "a-0", "00000000000000000000.log")
+	b, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := bytes.Index(b, []byte("hello"))
+	if i < record.HeaderSize {
+		t.Fatal("the record is not in the log")
+	}
+	b[i]++
+	if err := os.WriteFile(name, b, 0o666); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	_, out := v.Run(ctx, RunConsoleConsumer, nil, "--topic", "a", "--from-beginning")
+	if ctx.Err() != nil || !strings.Contains(out, "a-0") || !strings.Contains(out, "please seek past the record") {
+		t.Errorf("printed %s", out)
+	}
+}
+
+// TestNoOffsetReset reads with auto.offset.reset=none in a group without a commit.
+func TestNoOffsetReset(t *testing.T) {
+	v := clitest.Start(t)
+	v.Create("a")
+	v.Expect("", RunVerifiableProducer, "--topic", "a", "--max-messages", "3")
+	for _, protocol := range []string{"classic", "consumer"} {
+		args := []string{"--topic", "a", "--group", protocol, "--timeout-ms", "20000", "--command-property", "group.protocol=" + protocol}
+		v.Expect("NoOffsetForPartitionException: Undefined offset with no reset policy for partitions: [a-0]", RunConsoleConsumer, append(args, "--command-property", "auto.offset.reset=none")...)
+		v.Expect("total of 3 messages", RunConsoleConsumer, append(args, "--from-beginning", "--max-messages", "3")...)
+	}
+}

@@ -1,0 +1,69 @@
+package traffic
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+)
+
+// consoleShareConsumer implements kafka-console-share-consumer. It prints records like
+// kafka-console-consumer, and then acknowledges them.
+type consoleShareConsumer struct {
+	consoleConsumer
+	reject, release *tool.Option
+}
+
+func RunConsoleShareConsumer(e *tool.Env) int {
+	c := &consoleShareConsumer{consoleConsumer: consoleConsumer{CommandLine: tool.NewCommandLine(e), log: e.Log()}}
+	return tool.Run(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })
+}
+
+const shareConsumerName = "console-share-consumer"
+
+func (c *consoleShareConsumer) options() {
+	c.commonOptions()
+	c.consumerConfig = c.Value("consumer-config", "config file", "(DEPRECATED) use --command-config.")
+	c.group = c.Value("group", "share group id", "The share group's id. The default is "+shareConsumerName+".")
+	c.reject = c.Flag("reject", "Reject the records instead of accepting them.")
+	c.release = c.Flag("release", "Release the records instead of accepting them.")
+	c.skip = c.Flag("reject-message-on-error", "Reject records that can't be printed, and continue.")
+}
+
+func (c *consoleShareConsumer) check() (*consoleOptions, error) {
+	c.options()
+	if err := c.Parse(); err != nil {
+		return nil, c.Usage(err.Error())
+	}
+	if err := c.HelpOrVersion("This tool helps to read data from Kafka topics using share groups and outputs it to standard output."); err != nil {
+		return nil, err
+	}
+	if !c.Has(c.topic) {
+		return nil, c.Usage("--topic is a required argument")
+	}
+	if err := c.Require(c.bootstrap); err != nil {
+		return nil, err
+	}
+	verdict := kgo.AckAccept
+	switch {
+	case c.Has(c.reject) && c.Has(c.release):
+		return nil, c.Usage("At most one of --reject and --release may be specified.")
+	case c.Has(c.reject):
+		verdict = kgo.AckReject
+	case c.Has(c.release):
+		verdict = kgo.AckRelease
+	}
+	return c.readOptions(func(out *consoleOptions, file, extra []client.Property, groups []string) error {
+		servers, badServers := c.Get(c.bootstrap)
+		topic, badTopic := c.Get(c.topic)
+		out.sub = client.Subscription{Topics: []string{topic}, Verdict: verdict}
+		out.props = []client.Property{{Key: "client.id", Value: shareConsumerName}, {Key: "group.id", Value: append(groups, shareConsumerName)[0]}}
+		for _, p := range slices.Concat(file, extra, []client.Property{{Key: "bootstrap.servers", Value: servers}}) {
+			out.props = client.SetProperty(out.props, p.Key, p.Value)
+		}
+		return cmp.Or(badServers, badTopic)
+	})
+}

@@ -1,0 +1,105 @@
+package client
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// fakeBroker answers ApiVersions with the given keys until the test ends.
+func fakeBroker(t *testing.T, keys ...int16) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	go func() { // ends when the listener closes
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go func() { // ends when the client closes
+				defer conn.Close()
+				for {
+					var size [4]byte
+					if _, err := io.ReadFull(conn, size[:]); err != nil {
+						return
+					}
+					body := make([]byte, min(binary.BigEndian.Uint32(size[:]), 1<<16))
+					if _, err := io.ReadFull(conn, body); err != nil || binary.BigEndian.Uint16(body) != 18 {
+						return
+					}
+					resp := kmsg.NewPtrApiVersionsResponse()
+					resp.Version = int16(binary.BigEndian.Uint16(body[2:]))
+					for _, k := range append([]int16{0, 18}, keys...) {
+						rk := kmsg.NewApiVersionsResponseApiKey()
+						rk.ApiKey, rk.MaxVersion = k, 3
+						resp.ApiKeys = append(resp.ApiKeys, rk)
+					}
+					out := append([]byte{0, 0, 0, 0}, body[4:8]...)
+					out = resp.AppendTo(out)
+					binary.BigEndian.PutUint32(out, uint32(len(out)-4))
+					if _, err := conn.Write(out); err != nil {
+						return
+					}
+				}
+			}()
+		}
+	}()
+	return l.Addr().String()
+}
+
+// TestUnreachable checks both timeouts of the AdminClient.
+func TestUnreachable(t *testing.T) {
+	f := func(addr, want string) {
+		t.Helper()
+		a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", addr}, {"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer a.Close()
+		_, err = a.TopicNames()
+		var j *JavaError
+		if !errors.As(err, &j) || !strings.HasPrefix(j.Line(), want) {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+	f("127.0.0.1:1", "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call: listTopics")
+	f(fakeBroker(t, 3), "org.apache.kafka.common.errors.TimeoutException: Call(callName=listTopics, deadlineMs=")
+	f(fakeBroker(t), "org.apache.kafka.common.errors.UnsupportedVersionException: ")
+	if _, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", "nonsense"}}); err == nil || err.Error() != "Failed to create new KafkaAdminClient" || Cause(err).Error() != "Invalid url in bootstrap.servers: nonsense" {
+		t.Errorf("%v", err)
+	}
+}
+
+// TestAdminTimeouts verifies that default.api.timeout.ms can't be shorter than request.timeout.ms.
+// If only request.timeout.ms is set, the other timeout is at least as long.
+func TestAdminTimeouts(t *testing.T) {
+	f := func(want time.Duration, text string, props ...Property) {
+		t.Helper()
+		a, err := NewAdmin(t.Context(), io.Discard, append(props, Property{"bootstrap.servers", "127.0.0.1:1"}))
+		if err != nil {
+			var j *JavaError
+			if !errors.As(err, &j) || j.Inner == nil || j.Inner.Text != text {
+				t.Errorf("%v: %v, want %q", props, err, text)
+			}
+			return
+		}
+		defer a.Close()
+		if text != "" || a.Timeout != want {
+			t.Errorf("%v: %v, want %v %q", props, a.Timeout, want, text)
+		}
+	}
+	f(time.Minute, "")
+	f(5*time.Second, "", Property{"default.api.timeout.ms", "5000"}, Property{"request.timeout.ms", "5000"})
+	f(2*time.Minute, "", Property{"request.timeout.ms", "120000"})
+	f(0, "The specified value of default.api.timeout.ms must be no smaller than the value of request.timeout.ms.", Property{"default.api.timeout.ms", "5000"})
+}

@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"net"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Links contains connections for tools that ask all brokers at the same time, which admin
+// can't do. Only AskOnce is safe for concurrent use.
+type Links struct {
+	Admin   *Admin
+	clients map[string]*kgo.Client // by address
+}
+
+func NewLinks(a *Admin) *Links { return &Links{a, map[string]*kgo.Client{}} }
+
+func (l *Links) LinkTo(addr string) (*kgo.Broker, error) {
+	if l.clients[addr] == nil {
+		c, _, err := l.Admin.connect([]string{addr})
+		if err != nil {
+			return nil, err
+		}
+		l.clients[addr] = c
+	}
+	return l.clients[addr].SeedBrokers()[0], nil
+}
+
+// AskOnce sends a request without retries, and waits for request.timeout.ms at most.
+func (l *Links) AskOnce(b *kgo.Broker, req kmsg.Request) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(l.Admin.Context, l.Admin.Config.Duration("request.timeout.ms"))
+	defer cancel()
+	return b.Request(ctx, req)
+}
+
+// Close closes the links and the admin client.
+func (l *Links) Close() {
+	for _, c := range l.clients {
+		c.Close()
+	}
+	l.Admin.Close()
+}
+
+func JoinAddress(host string, port int32) string {
+	return net.JoinHostPort(host, strconv.Itoa(int(port)))
+}
