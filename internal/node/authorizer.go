@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/security/audit"
@@ -15,7 +16,8 @@ import (
 
 // authorizer applies the ACLs in the node's newest metadata to the requests on all its listeners.
 type authorizer struct {
-	n        *Node
+	*shared
+	current  func() kafka.Offset // see raft.Status.Current
 	enabled  bool
 	policy   auth.Policy
 	audit    audit.Log
@@ -23,9 +25,10 @@ type authorizer struct {
 	caughtUp atomic.Bool                // never reset
 }
 
-func newAuthorizer(n *Node) *authorizer {
+func newAuthorizer(n *shared, current func() kafka.Offset) *authorizer {
 	a := &authorizer{
-		n: n, enabled: n.static.Text("authorizer.class.name") != "", audit: audit.Log{Logger: logging.Named(n.log, logging.Audit)},
+		shared: n, current: current,
+		enabled: n.static.Text("authorizer.class.name") != "", audit: audit.Log{Logger: logging.Named(n.log, logging.Audit)},
 		policy: auth.Policy{SuperUsers: n.static.SuperUsers(), AllowEveryone: n.static.AllowEveryone()},
 	}
 	a.acls.Store(new(auth.Index))
@@ -66,7 +69,7 @@ func (a *authorizer) checkLoaded() bool {
 	if !a.enabled || a.caughtUp.Load() {
 		return true
 	}
-	end, image := a.n.quorum.Status().Current, a.n.Image()
+	end, image := a.current(), a.Image()
 	if end == 0 || image.MetadataVersion() == 0 || image.Provenance().Offset+1 < end {
 		return false
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	mathrand "math/rand/v2"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -52,8 +51,6 @@ type brokerSide struct {
 	// Node.applyMu.
 	listening map[string]config.Endpoint
 }
-
-func (n *Node) idText() string { return strconv.Itoa(int(n.id)) }
 
 func randomBytes() (b [16]byte) {
 	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
@@ -237,15 +234,6 @@ func (b *brokerSide) shutDown(ctx context.Context) error {
 	drain, cancel := context.WithTimeout(ctx, drainTime)
 	defer cancel()
 	return errors.Join(err, b.n.server.Stop(drain))
-}
-
-func (n *Node) isControllerListener(name string) bool {
-	for _, c := range n.static.ControllerListenerNames {
-		if c == name {
-			return true
-		}
-	}
-	return false
 }
 
 // replicaFailed handles a replica that is no longer usable. The caller holds the replica's lock.

@@ -18,30 +18,20 @@ import (
 	"github.com/highwater/highwater/internal/schema"
 )
 
-// controllerSide is the part of a node that exists only with the controller role.
+// controllerSide holds the parts of a node that exist only with the controller role.
 type controllerSide struct {
-	n           *Node
-	loop        *controllerloop.Loop
-	incarnation kafka.UUID
-	bootstrap   []controller.Record
-	watch       *brokerWatch
-
-	mu      sync.Mutex // guards the registration's state
-	asking  bool
-	askedAt time.Time
-	again   *time.Timer // the next attempt to register
-	closed  bool
+	loop         *controllerloop.Loop
+	bootstrap    []controller.Record
+	watch        *brokerWatch
+	registration *registration
 }
-
-// registerAgain is the minimum interval between a controller's attempts to register.
-const registerAgain = time.Second
 
 func (n *Node) startController(context.Context) error {
 	records, source, ok, err := raftloop.ReadBootstrap(n.opts.FS, n.static.MetadataLogDir)
 	if err != nil {
 		return err
 	}
-	c := &controllerSide{n: n, incarnation: randomUUID(), watch: newBrokerWatch(n)}
+	c := &controllerSide{registration: &registration{shared: n.shared, request: n.controllerRegistration(), ask: n.askController}}
 	for _, value := range records {
 		r, version, err := schema.ReadFramed(schema.LogMetadata, value)
 		if err != nil {
@@ -53,7 +43,7 @@ func (n *Node) startController(context.Context) error {
 		n.log.Debug("read the first checkpoint", "file", source, "records", len(records))
 	}
 	o := controller.OptionsOf(n.static)
-	o.ClusterID, o.Rand, o.Incarnation = n.identity.clusterID, newRand(), c.incarnation
+	o.ClusterID, o.Rand, o.Incarnation = n.identity.clusterID, newRand(), c.registration.request.IncarnationID
 	o.KRaftVersion = func() int16 { return n.quorum.Status().KRaftVersion }
 	o.CheckKRaftVersion = n.quorum.CheckKRaftVersion
 	for _, v := range n.static.Voters {
@@ -62,40 +52,28 @@ func (n *Node) startController(context.Context) error {
 	c.loop = controllerloop.New(controllerloop.Options{
 		Controller: o, Log: n.quorum, Logger: logging.Named(n.log, logging.Controller), Ask: n.askBroker, Fatal: n.fail,
 	})
+	c.watch = newBrokerWatch(n.shared, c.loop, n.peers.clients[forWatching])
 	c.loop.Start()
 	n.control = c
 	return n.server.Serve(n.static.ControllerListenerNames...)
 }
 
 func (n *Node) stopController(context.Context) error {
-	c := n.control
-	c.mu.Lock()
-	if c.closed = true; c.again != nil {
-		c.again.Stop()
-	}
-	c.mu.Unlock()
-	c.loop.Close()
+	n.control.registration.close()
+	n.control.loop.Close()
 	return nil
 }
 
-// follow notifies the controller of committed records and leader changes. The loader receives the
-// records first.
-func (c *controllerSide) follow(cb *raftloop.Callbacks) {
-	commit := cb.Commit
-	cb.Commit = func(b raftloop.Batch) {
-		commit(b)
-		c.loop.Committed(b.LastOffset)
+// leadController notifies the controller of a change of the quorum's leader.
+func (n *Node) leadController(l raftloop.LeaderChange) {
+	c, to := n.control, controllerloop.Leadership{Epoch: l.Epoch, Local: l.Local}
+	if l.Local {
+		to.Image, to.InTransaction = n.loader.committed()
+		to.Bootstrap, to.NextOffset = c.bootstrap, n.quorum.Status().LogEnd
 	}
-	cb.Leader = func(l raftloop.LeaderChange) {
-		to := controllerloop.Leadership{Epoch: l.Epoch, Local: l.Local}
-		if l.Local {
-			to.Image, to.InTransaction = c.n.loader.committed()
-			to.Bootstrap, to.NextOffset = c.bootstrap, c.n.quorum.Status().LogEnd
-		}
-		c.loop.Lead(to)
-		if l.Local {
-			c.watch.lead()
-		}
+	c.loop.Lead(to)
+	if l.Local {
+		c.watch.lead()
 	}
 }
 
@@ -103,52 +81,7 @@ func (c *controllerSide) follow(cb *raftloop.Callbacks) {
 // necessary.
 func (c *controllerSide) applied(image *metadata.Image) {
 	c.watch.applied(image)
-	c.register(image)
-}
-
-// register registers this controller with the active one, as soon as the cluster's metadata.version
-// supports the record for it (KIP-919).
-func (c *controllerSide) register(image *metadata.Image) {
-	if image.MetadataVersion().Facts().RegisterControllerRecordVersion < 0 {
-		return
-	}
-	now := time.Now()
-	c.mu.Lock()
-	r := image.Controller(c.n.id)
-	if r != nil && r.Incarnation == c.incarnation || c.asking || now.Sub(c.askedAt) < registerAgain {
-		c.mu.Unlock()
-		return
-	}
-	c.asking, c.askedAt = true, now
-	c.mu.Unlock()
-
-	req := kmsg.NewPtrControllerRegistrationRequest()
-	req.ControllerID, req.IncarnationID = int32(c.n.id), c.incarnation
-	for _, e := range c.n.static.AdvertisedController {
-		l := kmsg.NewControllerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, c.n.advertisedHost(e), c.n.boundPort(e), protocolNumbers[e.Protocol]
-		req.Listeners = append(req.Listeners, l)
-	}
-	for _, f := range supportedFeatures(c.n.static.Bool("unstable.feature.versions.enable")) {
-		rf := kmsg.NewControllerRegistrationRequestFeature()
-		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
-		req.Features = append(req.Features, rf)
-	}
-	c.n.askController(req, c.n.static.Millis("controller.quorum.request.timeout.ms"), func(m kmsg.Response, err error) {
-		if resp, ok := m.(*kmsg.ControllerRegistrationResponse); ok && err == nil {
-			err = kerr.ForCode(resp.ErrorCode)
-		}
-		if err != nil {
-			c.n.log.Debug("controller is not registered yet", "error", err)
-		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.asking = false; !c.closed {
-			// Check again later because there may be no further image. This does nothing if the
-			// registration has arrived in the image by then.
-			c.again = time.AfterFunc(registerAgain, func() { c.register(c.n.Image()) })
-		}
-	})
+	c.registration.register(image)
 }
 
 // controllerAPI returns the dependencies of the handlers of controller listeners.
@@ -167,5 +100,80 @@ func (n *Node) controllerAPI() *api.Controller {
 		Quotas:         n.quotas,
 		Loggers:        n.opts.Loggers,
 		RequestTimeout: n.static.Millis("request.timeout.ms"),
+	}
+}
+
+// registration keeps this controller registered with the active one.
+type registration struct {
+	*shared
+	request *kmsg.ControllerRegistrationRequest
+	ask     func(kmsg.Request, time.Duration, func(kmsg.Response, error))
+
+	mu      sync.Mutex // guards the fields below
+	asking  bool
+	askedAt time.Time
+	again   *time.Timer // the next attempt
+	closed  bool
+}
+
+// registerAgain is the minimum interval between a controller's attempts to register.
+const registerAgain = time.Second
+
+// controllerRegistration returns the registration of a new incarnation of this controller.
+func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
+	req := kmsg.NewPtrControllerRegistrationRequest()
+	req.ControllerID, req.IncarnationID = int32(n.id), randomUUID()
+	for _, e := range n.static.AdvertisedController {
+		l := kmsg.NewControllerRegistrationRequestListener()
+		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
+		req.Listeners = append(req.Listeners, l)
+	}
+	for _, f := range supportedFeatures(n.static.Bool("unstable.feature.versions.enable")) {
+		rf := kmsg.NewControllerRegistrationRequestFeature()
+		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
+		req.Features = append(req.Features, rf)
+	}
+	return req
+}
+
+// register registers this controller with the active one, as soon as the cluster's metadata.version
+// supports the record for it (KIP-919).
+func (r *registration) register(image *metadata.Image) {
+	if image.MetadataVersion().Facts().RegisterControllerRecordVersion < 0 {
+		return
+	}
+	now := time.Now()
+	r.mu.Lock()
+	known := image.Controller(r.id)
+	if known != nil && known.Incarnation == r.request.IncarnationID || r.asking || now.Sub(r.askedAt) < registerAgain {
+		r.mu.Unlock()
+		return
+	}
+	r.asking, r.askedAt = true, now
+	r.mu.Unlock()
+
+	req := *r.request // the client sets its version
+	r.ask(&req, r.static.Millis("controller.quorum.request.timeout.ms"), func(m kmsg.Response, err error) {
+		if resp, ok := m.(*kmsg.ControllerRegistrationResponse); ok && err == nil {
+			err = kerr.ForCode(resp.ErrorCode)
+		}
+		if err != nil {
+			r.log.Debug("controller is not registered yet", "error", err)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.asking = false; !r.closed {
+			// Check again later because there may be no further image. This does nothing if the
+			// registration has arrived in the image by then.
+			r.again = time.AfterFunc(registerAgain, func() { r.register(r.Image()) })
+		}
+	})
+}
+
+func (r *registration) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed = true; r.again != nil {
+		r.again.Stop()
 	}
 }

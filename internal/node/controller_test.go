@@ -25,7 +25,7 @@ func TestRegistrationIsRepeated(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		n, fsys := &Node{id: 1, log: slog.New(slog.DiscardHandler)}, vfs.NewMem()
+		n, fsys := &Node{shared: &shared{id: 1, log: slog.New(slog.DiscardHandler)}}, vfs.NewMem()
 		p, err := config.ParseProperties([]byte("process.roles=controller\nnode.id=1\ncontroller.listener.names=C\nlisteners=C://localhost:9093\ncontroller.quorum.voters=1@localhost:9093"))
 		must(err)
 		n.static, err = config.NewBroker(p)
@@ -51,7 +51,7 @@ func TestRegistrationIsRepeated(t *testing.T) {
 			image, _ := delta.Apply()
 			n.image.Store(image)
 		}
-		c := &controllerSide{n: n, incarnation: kafka.UUID{1}}
+		c := &registration{shared: n.shared, request: n.controllerRegistration(), ask: n.askController}
 		asksAgain := func() bool {
 			time.Sleep(registerAgain)
 			synctest.Wait()
@@ -68,7 +68,7 @@ func TestRegistrationIsRepeated(t *testing.T) {
 			}
 		}
 		r := schema.NewRegisterControllerRecord()
-		r.ControllerID, r.IncarnationID = 1, c.incarnation
+		r.ControllerID, r.IncarnationID = 1, c.request.IncarnationID
 		if commit(r); asksAgain() {
 			t.Error("a registered controller asked again")
 		}

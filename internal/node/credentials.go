@@ -12,7 +12,7 @@ import (
 
 // credentials finds SCRAM users and delegation tokens in the node's newest metadata.
 type credentials struct {
-	n *Node
+	*shared
 
 	mu sync.Mutex
 	// derived caches the credentials of tokens, which are expensive to compute. The key is the
@@ -32,8 +32,8 @@ func (c *credentials) find(mechanism, name string, token bool) (sasl.Credential,
 	if mechanism == sasl.ScramSHA512 {
 		m = metadata.ScramSHA512
 	}
-	u := c.n.Image().Scram(m, name)
-	if u == nil && c.n.Image().MetadataVersion() == 0 {
+	u := c.Image().Scram(m, name)
+	if u == nil && c.Image().MetadataVersion() == 0 {
 		return sasl.Credential{}, sasl.Identity{}, fmt.Errorf("user %.100q can't log in, because this node has no metadata yet. "+
 			"Controllers can't use SCRAM with each other: set sasl.mechanism.controller.protocol to another mechanism, such as PLAIN", name)
 	}
@@ -44,7 +44,7 @@ func (c *credentials) find(mechanism, name string, token bool) (sasl.Credential,
 }
 
 func (c *credentials) findToken(mechanism, id string) (cred sasl.Credential, who sasl.Identity, err error) {
-	secret, t := c.n.static.Value("delegation.token.secret.key").Str, c.n.Image().DelegationToken(id)
+	secret, t := c.static.Value("delegation.token.secret.key").Str, c.Image().DelegationToken(id)
 	switch {
 	case secret == "":
 		return cred, who, errors.New("delegation tokens are disabled; set delegation.token.secret.key")

@@ -133,7 +133,7 @@ func (n *Node) serveListeners(ctx context.Context) error {
 	for _, e := range n.static.Listeners {
 		if !n.isControllerListener(e.Listener) {
 			n.broker.listening[e.Listener] = e
-			n.security.adoptLogins(n.config.Load(), e.Listener)
+			n.security.adoptLogins(n.config.Load(), e.Listener, n.server)
 		}
 	}
 	n.broker.serving = true

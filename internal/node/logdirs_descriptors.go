@@ -18,7 +18,7 @@ const (
 // descriptorWait lets disk operations wait while the process has no file descriptor. The disk is
 // fine, so the alternative, an offline log directory, would be wrong.
 type descriptorWait struct {
-	n *Node
+	*shared
 
 	mu       sync.Mutex
 	last     time.Time // of the last wait
@@ -29,7 +29,7 @@ type descriptorWait struct {
 func (w *descriptorWait) wait(err error) bool {
 	first, again := w.next(time.Now())
 	if first {
-		w.n.log.Warn("out of file descriptors; disk operations wait until some are free. Raise the limit (ulimit -n), or lower max.connections", "error", err)
+		w.log.Warn("out of file descriptors; disk operations wait until some are free. Raise the limit (ulimit -n), or lower max.connections", "error", err)
 	}
 	if again {
 		time.Sleep(descriptorPause)
@@ -41,7 +41,7 @@ func (w *descriptorWait) next(now time.Time) (first, again bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	first, w.last = now.Sub(w.last) > descriptorQuiet, now
-	if w.n.phase.is(running) {
+	if w.phase.is(running) {
 		w.deadline = time.Time{}
 		return first, true
 	}

@@ -70,11 +70,11 @@ func (n *Node) soleVoter() bool {
 
 // listsOtherControllers reports whether controller.quorum.bootstrap.servers has an address that
 // isn't this node's.
-func (n *Node) listsOtherControllers() bool {
-	c := n.static
+func (s *shared) listsOtherControllers() bool {
+	c := s.static
 	return slices.ContainsFunc(c.Bootstrap, func(b config.HostPort) bool {
 		return !slices.ContainsFunc(c.AdvertisedController, func(own config.Endpoint) bool {
-			return b.Port == own.Port && (b.Host == own.Host || b.Host == n.hostName || b.Host == "localhost" || b.Host == "127.0.0.1")
+			return b.Port == own.Port && (b.Host == own.Host || b.Host == s.hostName || b.Host == "localhost" || b.Host == "127.0.0.1")
 		})
 	})
 }

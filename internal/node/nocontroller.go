@@ -26,7 +26,7 @@ const staticQuorumAdvice = "the quorum is static (kraft.version 0), so this cont
 // controllerWatch warns while there is no active controller. Without it, a node that can't reach
 // its controllers would wait silently.
 type controllerWatch struct {
-	n      *Node
+	*shared
 	ticks  ticker
 	missed time.Time // when the controller was first missing; zero if there is one
 	warnAt time.Time
@@ -40,25 +40,30 @@ type controllerWatch struct {
 	silent map[kafka.BrokerID]bool
 }
 
-func (w *controllerWatch) start() {
-	c := w.n.static
+// start watches the quorum until ticks is stopped.
+func (w *controllerWatch) start(status func() raft.Status) {
+	w.warnIfAlone(status())
+	w.ticks.start(time.Second, func(now time.Time) { w.look(now, status()) })
+}
+
+// warnOfVoterPort warns if the other controllers look for this one at a port that it doesn't use.
+func (n *Node) warnOfVoterPort() {
+	c := n.static
 	for _, v := range c.Voters {
 		if v.ID != c.NodeID || len(c.AdvertisedController) == 0 {
 			continue
 		}
-		if e := c.AdvertisedController[0]; int(w.n.boundPort(e)) != v.Port {
-			w.n.log.Warn("this node's port in controller.quorum.voters differs from its listener's; other controllers can reach it only if the port is forwarded",
-				"voter", fmt.Sprintf("%d@%s:%d", v.ID, v.Host, v.Port), "listener", e.Listener, "port", w.n.boundPort(e))
+		if e := c.AdvertisedController[0]; int(n.boundPort(e)) != v.Port {
+			n.log.Warn("this node's port in controller.quorum.voters differs from its listener's; other controllers can reach it only if the port is forwarded",
+				"voter", fmt.Sprintf("%d@%s:%d", v.ID, v.Host, v.Port), "listener", e.Listener, "port", n.boundPort(e))
 		}
 	}
-	w.warnIfAlone(w.n.quorum.Status())
-	w.ticks.start(time.Second, w.look)
 }
 
 // warnIfAlone warns if this node is a quorum by itself although it knows of other controllers.
 func (w *controllerWatch) warnIfAlone(s raft.Status) {
-	if s.KRaftVersion > 0 && s.Voters.Only(w.n.id) && w.n.listsOtherControllers() {
-		w.n.log.Warn("this node is the only voter, although controller.quorum.bootstrap.servers lists other addresses. " +
+	if s.KRaftVersion > 0 && s.Voters.Only(w.id) && w.listsOtherControllers() {
+		w.log.Warn("this node is the only voter, although controller.quorum.bootstrap.servers lists other addresses. " +
 			"Each node that is formatted with --standalone is a cluster of its own: format the other controllers with --no-initial-controllers, " +
 			"and add them with kafka-metadata-quorum.sh add-controller")
 	}
@@ -69,13 +74,13 @@ func (w *controllerWatch) warnIfAlone(s raft.Status) {
 func (w *controllerWatch) warnIfStatic(s raft.Status) {
 	if !w.warnedStatic && s.Current > 0 && s.LogEnd >= s.Current && w.lacksVoters(s) {
 		w.warnedStatic = true
-		w.n.log.Warn(staticQuorumAdvice)
+		w.log.Warn(staticQuorumAdvice)
 	}
 }
 
 // lacksVoters reports whether this controller has the log of a static quorum, but not its voters.
 func (w *controllerWatch) lacksVoters(s raft.Status) bool {
-	return w.n.static.IsController && len(w.n.static.Voters) == 0 && s.KRaftVersion == 0 && s.LogEnd > 0
+	return w.static.IsController && len(w.static.Voters) == 0 && s.KRaftVersion == 0 && s.LogEnd > 0
 }
 
 // answered records the result of a request that the quorum sent.
@@ -103,20 +108,20 @@ func (w *controllerWatch) leads(s raft.Status) bool {
 	return s.Role == raft.Leader || s.Role == raft.Follower && s.Leader != kafka.NoBroker && !w.silent[s.Leader]
 }
 
-func (w *controllerWatch) look(now time.Time) {
-	w.warnIfStatic(w.n.quorum.Status())
+func (w *controllerWatch) look(now time.Time, s raft.Status) {
+	w.warnIfStatic(s)
 	switch {
-	case w.leads(w.n.quorum.Status()):
+	case w.leads(s):
 		if !w.warnAt.IsZero() && now.Sub(w.missed) > noControllerAfter {
-			w.n.log.Info("found active controller")
+			w.log.Info("found active controller")
 		}
 		w.missed, w.warnAt = time.Time{}, time.Time{}
 	case w.missed.IsZero():
 		w.missed, w.warnAt = now, now.Add(noControllerAfter)
 	case !now.Before(w.warnAt):
 		w.warnAt = now.Add(noControllerAgain)
-		text, unreachable := w.reason(w.n.quorum.Status())
-		w.n.log.Warn(text, "for", now.Sub(w.missed).Round(time.Second), "unreachable", unreachable)
+		text, unreachable := w.reason(s)
+		w.log.Warn(text, "for", now.Sub(w.missed).Round(time.Second), "unreachable", unreachable)
 	}
 }
 
@@ -135,7 +140,7 @@ func (w *controllerWatch) reason(s raft.Status) (text, unreachable string) {
 	}
 	slices.Sort(list)
 	key := "controller.quorum.voters"
-	if len(w.n.static.Voters) == 0 {
+	if len(w.static.Voters) == 0 {
 		key = "controller.quorum.bootstrap.servers"
 	}
 	if s.Superseded {

@@ -14,7 +14,7 @@ import (
 
 // TestNoController verifies that the warning names the config key and the unreachable controllers.
 func TestNoController(t *testing.T) {
-	w := &controllerWatch{n: &Node{static: &config.Broker{Voters: []config.Voter{{ID: 1}}}}}
+	w := &controllerWatch{shared: &shared{static: &config.Broker{Voters: []config.Voter{{ID: 1}}}}}
 	f := func(wantText, wantUnreachable string) {
 		t.Helper()
 		if text, unreachable := w.reason(raft.Status{}); !strings.Contains(text, wantText) || unreachable != wantUnreachable {
@@ -28,7 +28,7 @@ func TestNoController(t *testing.T) {
 	f("correct their addresses", "a:1 (no answer in time), b:2 (no such host)")
 	w.answered(one, nil)
 	f("correct their addresses", "b:2 (no such host)")
-	w.n.static.Voters = nil
+	w.static.Voters = nil
 	f("controller.quorum.bootstrap.servers", "b:2 (no such host)")
 	if text, _ := w.reason(raft.Status{Superseded: true}); !strings.Contains(text, "quorum-recover has replaced") {
 		t.Error(text)
@@ -63,7 +63,7 @@ func TestDeadLeader(t *testing.T) {
 func TestQuorumWarnings(t *testing.T) {
 	var out strings.Builder
 	c := &config.Broker{IsController: true, AdvertisedController: []config.Endpoint{{Host: "a", Port: 1}}, Bootstrap: []config.HostPort{{Host: "a", Port: 1}}}
-	w := &controllerWatch{n: &Node{id: 1, static: c, log: slog.New(slog.NewTextHandler(&out, nil))}}
+	w := &controllerWatch{shared: &shared{id: 1, static: c, log: slog.New(slog.NewTextHandler(&out, nil))}}
 	f := func(s raft.Status, want string) {
 		t.Helper()
 		out.Reset()

@@ -7,14 +7,12 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -42,23 +40,17 @@ type Options struct {
 // because reopening a file for an append only takes a few microseconds.
 func FilesOf(limit int) int { return min(max(limit/2, 1), 16384) }
 
-// Node is a running broker, controller or both.
+// Node is a running broker, controller or both. Each start step fills in more of its fields.
 type Node struct {
+	*shared
 	opts     Options
-	log      *slog.Logger
-	id       kafka.BrokerID
 	identity identity
-	hostName string // name of this machine, if a listener advertises it
-
-	static *config.Broker                // from the configuration file
-	config atomic.Pointer[config.Broker] // static plus the newest image's dynamic configs
-	image  atomic.Pointer[metadata.Image]
 
 	dirs       []*replica.Dir
 	quorum     *raftloop.Loop
 	ownEnd     kafka.Offset // the end of the metadata snapshot that the node had at its start
 	peers      *peers
-	security   security
+	security   *security
 	authorizer *authorizer
 	quotas     *api.Quotas
 	loader     *loader
@@ -70,31 +62,14 @@ type Node struct {
 
 	outOfFiles func() bool // see api.Broker.OutOfFiles
 
-	phase         phaseValue
 	applyMu       sync.Mutex      // held while an image is applied
 	loggedNotices map[string]bool // guarded by applyMu
 	failed        chan error
-	life          context.Context // canceled by abort when the node can't continue
-	abort         context.CancelCauseFunc
-	running       []step // the steps for Stop to undo, in the order in which they were started
+	abort         context.CancelCauseFunc // cancels life
+	running       []step                  // the steps for Stop to undo, in the order in which they were started
 	stopOnce      sync.Once
 	stopErr       error
 }
-
-// phase is the part of its life that a node is in. It only moves forward.
-type phase int32
-
-const (
-	starting phase = iota
-	running
-	stopping
-)
-
-// phaseValue holds a phase that any goroutine may read.
-type phaseValue struct{ v atomic.Int32 }
-
-func (p *phaseValue) is(want phase) bool { return phase(p.v.Load()) == want }
-func (p *phaseValue) set(to phase)       { p.v.Store(int32(to)) }
 
 // step is one entry of the list that Start runs forwards, and Stop backwards.
 type step struct {
@@ -136,8 +111,8 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if o.Loggers == nil {
 		o.Loggers = logging.NewLoggers(slog.LevelInfo)
 	}
-	n := &Node{opts: o, log: logging.Named(o.Log, logging.Node), static: o.Config, id: kafka.BrokerID(o.Config.NodeID), failed: make(chan error, 1)}
-	n.watch.n, n.security.n = n, n
+	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, failed: make(chan error, 1)}
+	n.watch.shared, n.security = n.shared, newSecurity(n.shared)
 	var err error
 	if n.monitor, err = monitor.New(o.Config); err != nil {
 		return nil, err
@@ -145,10 +120,8 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if o.Config.IsBroker {
 		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n)}
 	}
-	n.authorizer = newAuthorizer(n)
+	n.authorizer = newAuthorizer(n.shared, func() kafka.Offset { return n.quorum.Status().Current })
 	n.quotas = newQuotas(o.Config)
-	n.config.Store(o.Config)
-	n.image.Store(metadata.Empty())
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.
 	n.life, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -205,12 +178,6 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// Image returns the newest metadata that the node has applied.
-func (n *Node) Image() *metadata.Image { return n.image.Load() }
-
-// Config returns the effective configuration, including dynamic configs.
-func (n *Node) Config() *config.Broker { return n.config.Load() }
-
 // State returns the broker's state, or NotRunning on a node without the broker role.
 func (n *Node) State() lifecycle.State {
 	if n.broker == nil || n.broker.talks.Load() == nil {
@@ -243,7 +210,7 @@ func (n *Node) openDirs(context.Context) error {
 		open = 1024
 	}
 	files := storage.NewFiles(n.opts.FS, open)
-	files.SetWait((&descriptorWait{n: n}).wait)
+	files.SetWait((&descriptorWait{shared: n.shared}).wait)
 	n.opts.FS = files.FS() // for the quorum's state and snapshots too
 	for _, path := range allDirs(n.static) {
 		if n.identity.lost[path] != nil {

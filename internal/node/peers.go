@@ -56,17 +56,17 @@ type peers struct {
 	answered func(to raft.Node, err error)
 }
 
-func newPeers(n *Node) *peers {
-	p := &peers{refusals: n.static.Bool(detectionKey), answered: n.watch.answered}
+func newPeers(n *shared, s *security, answered func(raft.Node, error)) *peers {
+	p := &peers{refusals: n.static.Bool(detectionKey), answered: answered}
 	for i := range p.clients {
-		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.Millis("socket.connection.setup.timeout.ms"), Security: n.security.toControllers}
+		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.Millis("socket.connection.setup.timeout.ms"), Security: s.toControllers}
 		switch purpose(i) {
 		case forQuorum:
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
 		case forData:
-			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", n.security.toBrokers
+			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
 		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters:
-			c.Security = n.security.toBrokers
+			c.Security = s.toBrokers
 		}
 		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))
 	}

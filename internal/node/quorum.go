@@ -46,7 +46,7 @@ func (n *Node) openQuorum(context.Context) error {
 			o.Endpoints[i].Host = n.hostName
 		}
 	}
-	n.peers = newPeers(n)
+	n.peers = newPeers(n.shared, n.security, n.watch.answered)
 	found := level{from: "the metadata log in " + n.static.MetadataLogDir}
 	o.Survey, o.Admit = found.note, found.check
 	o.FS, o.Rand, o.Log, o.Peer = n.opts.FS, newRand(), logging.Named(n.log, logging.Quorum), n.peers
@@ -96,13 +96,18 @@ func (n *Node) startMetadata(context.Context) error {
 	n.loader.start()
 	cb := raftloop.Callbacks{Commit: n.loader.commit, Snapshot: n.loader.snapshot, SnapshotDue: n.loader.snapshotDue}
 	if n.control != nil {
-		n.control.follow(&cb)
+		cb.Commit = func(b raftloop.Batch) {
+			n.loader.commit(b) // the loader receives the records first
+			n.control.loop.Committed(b.LastOffset)
+		}
+		cb.Leader = n.leadController
 	}
 	if n.broker != nil {
 		n.broker.follow(&cb)
 	}
 	n.quorum.Start(cb)
-	n.watch.start()
+	n.warnOfVoterPort()
+	n.watch.start(n.quorum.Status)
 	n.monitor.SetQuorum(monitor.Quorum{
 		Directory: n.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
 		AskController: n.askController, Elections: n.loader.elections.total, BrokerState: n.State,
@@ -154,11 +159,4 @@ func (n *Node) leaveOldController() {
 	if to, ok := n.activeController(); ok {
 		n.peers.leaveOthers(to)
 	}
-}
-
-func (n *Node) controllerListener() string {
-	if len(n.static.ControllerListenerNames) == 0 {
-		return ""
-	}
-	return n.static.ControllerListenerNames[0]
 }

@@ -31,7 +31,7 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: safety.RollSoftware}, 0, 0},
 		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: safety.RollSoftware}, 0, rollLinger},
 	} {
-		b := &brokerSide{n: &Node{static: lingerConfig(t, c.key), authorizer: new(authorizer)}}
+		b := &brokerSide{n: &Node{shared: &shared{static: lingerConfig(t, c.key)}, authorizer: new(authorizer)}}
 		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &c.conn})
 		if got := b.linger(time.Now().Add(c.later)); got != c.want {
 			t.Errorf("%s: the broker lingers for %v, want %v", c.name, got, c.want)
@@ -41,8 +41,8 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 
 // With an authorizer, only a client that may alter the cluster can announce a roll.
 func TestAnnouncementNeedsPermission(t *testing.T) {
-	n := &Node{static: lingerConfig(t, "0")}
-	n.authorizer = &authorizer{n: n, enabled: true, audit: audit.Log{Logger: slog.New(slog.DiscardHandler)}}
+	n := &Node{shared: &shared{static: lingerConfig(t, "0")}}
+	n.authorizer = &authorizer{shared: n.shared, enabled: true, audit: audit.Log{Logger: slog.New(slog.DiscardHandler)}}
 	n.authorizer.caughtUp.Store(true)
 	acl := func(user string, op kmsg.ACLOperation) *metadata.ACL {
 		return &metadata.ACL{ResourceType: int8(kmsg.ACLResourceTypeCluster), ResourceName: auth.ClusterName, PatternType: int8(kmsg.ACLResourcePatternTypeLiteral),

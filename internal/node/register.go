@@ -40,7 +40,7 @@ func (b *brokerSide) register(ctx context.Context) error {
 	req.BrokerID, req.ClusterID, req.IncarnationID = int32(b.n.id), b.n.identity.clusterID, randomUUID()
 	if b.n.control != nil {
 		// The shared incarnation lets the controller recognize the broker in its own process.
-		req.IncarnationID = b.n.control.incarnation
+		req.IncarnationID = b.n.control.registration.request.IncarnationID
 	}
 	req.PreviousBrokerEpoch = int64(previous)
 	if rack := c.Value("broker.rack"); !rack.Null && rack.Str != "" {

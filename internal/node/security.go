@@ -24,7 +24,7 @@ import (
 // security holds the certificates and logins of the node's listeners and of its connections to
 // other nodes.
 type security struct {
-	n           *Node
+	*shared
 	credentials credentials
 	// toControllers and toBrokers secure connections to other nodes.
 	toControllers, toBrokers peer.Security
@@ -32,6 +32,10 @@ type security struct {
 
 	mu     sync.Mutex
 	stores map[string]stores // by listener name; guarded by mu
+}
+
+func newSecurity(n *shared) *security {
+	return &security{shared: n, credentials: credentials{shared: n}, stores: map[string]stores{}}
 }
 
 // stores contains the TLS settings of a listener name. Connections to other nodes share them.
@@ -53,14 +57,13 @@ func listenerError(listener string, err error) error {
 
 // start prepares the connections to other nodes.
 func (s *security) start(context.Context) (err error) {
-	c := s.n.static
-	s.credentials.n, s.stores = s.n, map[string]stores{}
-	if s.toControllers, err = s.outgoing(s.n.controllerListener(), "sasl.mechanism.controller.protocol"); err != nil {
+	c := s.static
+	if s.toControllers, err = s.outgoing(s.controllerListener(), "sasl.mechanism.controller.protocol"); err != nil {
 		return err
 	}
 	s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol")
 	if err != nil && !c.IsBroker { // Kafka's controllers start without these settings
-		s.n.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
+		s.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
 		s.noBrokers, err = true, nil
 	}
 	return err
@@ -71,7 +74,7 @@ func (*security) stop(context.Context) error { return nil }
 
 // outgoing returns the security of connections to other nodes' listeners with the given name.
 func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error) {
-	c := s.n.static
+	c := s.static
 	out := peer.Security{Listener: listener}
 	if config.UsesTLS(c.Protocols[listener]) {
 		if err := s.openStores(c, listener); err != nil {
@@ -82,8 +85,8 @@ func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error
 	if config.UsesSASL(c.Protocols[listener]) {
 		var err error
 		out.SASL, err = s.properties(c, listener, c.Text(mechanismKey)).Client()
-		if errors.Is(err, saslconf.ErrNoLogin) && c.IsBroker && !s.n.isControllerListener(listener) { // a single broker can do without
-			s.n.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
+		if errors.Is(err, saslconf.ErrNoLogin) && c.IsBroker && !s.isControllerListener(listener) { // a single broker can do without
+			s.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
 			out.SASL, err = saslconf.Failing(c.Text(mechanismKey), err), nil
 		}
 		if err != nil {
@@ -126,7 +129,7 @@ func (s *security) mechanisms(c *config.Broker, listener string) (out []sasl.Mec
 		return nil, cmp.Or(err, errors.New("sasl.enabled.mechanisms is empty"))
 	}
 	for _, name := range names.List {
-		m, err := s.properties(c, listener, name).Server(s.n.life, s.credentials.find, logging.Named(s.n.log, logging.SASL))
+		m, err := s.properties(c, listener, name).Server(s.life, s.credentials.find, logging.Named(s.log, logging.SASL))
 		if err != nil {
 			return nil, fmt.Errorf("%s in sasl.enabled.mechanisms: %w", name, err)
 		}
@@ -143,7 +146,7 @@ func (s *security) storesOf(listener string) stores {
 
 func (s *security) setStores(listener string, st stores) {
 	if err := st.CheckDates(time.Now()); err != nil {
-		s.n.log.Warn("certificate is not valid now; renew it, or correct the clock", "listener", listener, "error", err)
+		s.log.Warn("certificate is not valid now; renew it, or correct the clock", "listener", listener, "error", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +155,7 @@ func (s *security) setStores(listener string, st stores) {
 
 // expiries yields the expiry of each certificate in use, sorted by listener.
 func (s *security) expiries(yield func(listener string, at time.Time) bool) {
-	c := s.n.Config()
+	c := s.Config()
 	for _, name := range slices.Sorted(maps.Keys(c.Protocols)) {
 		inUse := config.UsesTLS(c.Protocols[name]) && (listens(c, name) || betweenNodes(c, name))
 		if st := s.storesOf(name); inUse && st.Settings != nil && !st.Expiry().IsZero() && !yield(name, st.Expiry()) {
@@ -163,7 +166,7 @@ func (s *security) expiries(yield func(listener string, at time.Time) bool) {
 
 // openStores reads the stores of a listener name, unless a listener already uses them.
 func (s *security) openStores(c *config.Broker, listener string) error {
-	if c == s.n.static && s.storesOf(listener).Settings != nil {
+	if c == s.static && s.storesOf(listener).Settings != nil {
 		return nil
 	}
 	st, err := readStores(c, listener)
@@ -273,11 +276,11 @@ func (s *security) newStores(c *config.Broker) (changed map[string]stores, failu
 func (s *security) reload(c *config.Broker) {
 	changed, err := s.newStores(c)
 	if err != nil {
-		s.n.log.Error("could not reload certificates; keeping the previous ones", "error", err)
+		s.log.Error("could not reload certificates; keeping the previous ones", "error", err)
 	}
 	for listener, st := range changed {
 		if !s.storesOf(listener).SameStores(st.Settings) {
-			s.n.log.Info("reloaded certificates", "listener", listener)
+			s.log.Info("reloaded certificates", "listener", listener)
 		}
 		s.setStores(listener, st)
 	}
@@ -285,16 +288,16 @@ func (s *security) reload(c *config.Broker) {
 
 // adoptLogins applies dynamic SASL settings to a broker listener before it serves. They weren't
 // known yet when the listener was bound.
-func (s *security) adoptLogins(c *config.Broker, listener string) {
-	if !config.UsesSASL(c.Protocols[listener]) || !s.n.static.LoginsDiffer(c, listener) {
+func (s *security) adoptLogins(c *config.Broker, listener string, on *server.Server) {
+	if !config.UsesSASL(c.Protocols[listener]) || !s.static.LoginsDiffer(c, listener) {
 		return
 	}
 	m, err := s.mechanisms(c, listener)
 	if err == nil {
-		err = s.n.server.SetSASL(listener, m)
+		err = on.SetSASL(listener, m)
 	}
 	if err != nil {
-		s.n.log.Error("could not use dynamic SASL settings; using those from the file", "listener", listener, "error", err)
+		s.log.Error("could not use dynamic SASL settings; using those from the file", "listener", listener, "error", err)
 	}
 }
 
@@ -305,11 +308,11 @@ func (s *security) check(c *config.Broker) error {
 	}
 	for _, e := range c.Listeners {
 		var err error
-		added := !listens(s.n.Config(), e.Listener)
+		added := !listens(s.Config(), e.Listener)
 		if added && config.UsesTLS(e.Protocol) {
 			_, err = readStores(c, e.Listener)
 		}
-		if err == nil && config.UsesSASL(e.Protocol) && (added || s.n.Config().LoginsDiffer(c, e.Listener)) {
+		if err == nil && config.UsesSASL(e.Protocol) && (added || s.Config().LoginsDiffer(c, e.Listener)) {
 			_, err = s.mechanisms(c, e.Listener)
 		}
 		if err != nil {

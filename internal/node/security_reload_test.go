@@ -44,9 +44,8 @@ func TestReloadedStores(t *testing.T) {
 			}
 			return c
 		}
-		s := &security{n: &Node{static: parse(before), log: slog.New(slog.DiscardHandler)}, stores: map[string]stores{}}
-		s.n.config.Store(s.n.static)
-		if err := s.openStores(s.n.static, listener); err != nil {
+		s := newSecurity(newShared(parse(before), slog.New(slog.DiscardHandler)))
+		if err := s.openStores(s.static, listener); err != nil {
 			t.Fatal(err)
 		}
 		old, next := s.storesOf(listener), parse(before+change)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -20,7 +21,9 @@ const detectionKey = "highwater.failure.detection.enable"
 // all registered brokers, even if it is not active. If it takes over from a node that was killed,
 // it therefore already knows which brokers have exited.
 type brokerWatch struct {
-	n *Node
+	*shared
+	loop   *controllerloop.Loop
+	client *peer.Client
 
 	reporting sync.Mutex // taken before mu
 	reported  bool       // guarded by reporting; the replicas were notified of a lost broker
@@ -45,15 +48,15 @@ type watchedBroker struct {
 	stop         context.CancelFunc
 }
 
-func newBrokerWatch(n *Node) *brokerWatch {
-	return &brokerWatch{n: n, watched: make(map[kafka.BrokerID]*watchedBroker)}
+func newBrokerWatch(n *shared, loop *controllerloop.Loop, client *peer.Client) *brokerWatch {
+	return &brokerWatch{shared: n, loop: loop, client: client, watched: make(map[kafka.BrokerID]*watchedBroker)}
 }
 
 // applied starts to watch newly registered brokers and stops watching processes that were replaced.
 // It also watches fenced brokers because a broker can't register again until the session of its
 // previous process has ended.
 func (w *brokerWatch) applied(image *metadata.Image) {
-	if !w.n.static.Bool(detectionKey) {
+	if !w.static.Bool(detectionKey) {
 		return
 	}
 	w.mu.Lock()
@@ -63,13 +66,13 @@ func (w *brokerWatch) applied(image *metadata.Image) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for b := range image.Brokers() {
-		if b.ID == w.n.id || w.watched[b.ID] != nil {
+		if b.ID == w.id || w.watched[b.ID] != nil {
 			continue
 		}
-		ctx, cancel := context.WithCancel(w.n.life)
+		ctx, cancel := context.WithCancel(w.life)
 		k := &watchedBroker{id: b.ID, epoch: b.Epoch, stop: cancel}
 		w.watched[b.ID] = k
-		w.n.peers.clients[forWatching].Watch(ctx, w.addresses(b), peer.Watcher{
+		w.client.Watch(ctx, w.addresses(b), peer.Watcher{
 			Closed:   func() { w.closed(k) },
 			Ended:    func() { w.ended(k) },
 			Refuses:  func() { w.refuses(k) },
@@ -100,19 +103,19 @@ func (w *brokerWatch) closed(k *watchedBroker) {
 	w.mu.Lock()
 	k.disconnected = now
 	w.mu.Unlock()
-	w.n.control.loop.BrokerDisconnected(k.id, k.epoch, now)
+	w.loop.BrokerDisconnected(k.id, k.epoch, now)
 }
 
 func (w *brokerWatch) ended(k *watchedBroker) {
 	w.mu.Lock()
 	k.ended = time.Now()
 	w.mu.Unlock()
-	w.n.control.loop.BrokerGone(k.id, k.epoch)
+	w.loop.BrokerGone(k.id, k.epoch)
 }
 
 // refuses is called repeatedly while connections to the broker's address are refused.
 func (w *brokerWatch) refuses(k *watchedBroker) {
-	w.n.control.loop.BrokerRefuses(k.id, k.epoch)
+	w.loop.BrokerRefuses(k.id, k.epoch)
 	w.mu.Lock()
 	lost := !k.lost && !k.ended.IsZero() && time.Since(k.ended) >= fencingPatience
 	k.lost = k.lost || lost
@@ -146,7 +149,7 @@ func (w *brokerWatch) setReplicas(s *replica.Set) {
 func (w *brokerWatch) report() {
 	w.reporting.Lock()
 	defer w.reporting.Unlock()
-	image := w.n.Image()
+	image := w.Image()
 	var lost []kafka.BrokerID
 	w.mu.Lock()
 	replicas := w.replicas
@@ -167,7 +170,7 @@ func (w *brokerWatch) addresses(b *metadata.Broker) []peer.Endpoint {
 	out := make([]peer.Endpoint, 0, len(b.Endpoints))
 	for _, e := range b.Endpoints {
 		at := peer.Endpoint{Host: e.Host, Port: e.Port}
-		if e.Name == w.n.static.InterBrokerListener {
+		if e.Name == w.static.InterBrokerListener {
 			out = slices.Insert(out, 0, at)
 		} else {
 			out = append(out, at)
@@ -183,10 +186,10 @@ func (w *brokerWatch) lead() {
 	defer w.mu.Unlock()
 	for id, b := range w.watched {
 		if !b.disconnected.IsZero() {
-			w.n.control.loop.BrokerDisconnected(id, b.epoch, b.disconnected)
+			w.loop.BrokerDisconnected(id, b.epoch, b.disconnected)
 		}
 		if !b.ended.IsZero() {
-			w.n.control.loop.BrokerGone(id, b.epoch)
+			w.loop.BrokerGone(id, b.epoch)
 		}
 	}
 }

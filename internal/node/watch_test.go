@@ -18,9 +18,9 @@ import (
 func TestLostBeforeReplicas(t *testing.T) {
 	d := metadatatest.NewDelta(t)
 	image, _ := d.Apply()
-	n := &Node{broker: &brokerSide{}}
+	n := &shared{}
 	n.image.Store(image)
-	w := newBrokerWatch(n)
+	w := newBrokerWatch(n, nil, nil)
 	w.watched[2] = &watchedBroker{id: 2, epoch: 102, lost: true}
 	w.report()
 }
@@ -43,9 +43,9 @@ func TestReportWaits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{}
+	n := &shared{}
 	n.image.Store(image)
-	w := newBrokerWatch(n)
+	w := newBrokerWatch(n, nil, nil)
 	w.replicas = set
 	w.watched[2] = &watchedBroker{id: 2, epoch: 102, lost: true}
 	var all sync.WaitGroup
@@ -79,7 +79,7 @@ func TestReportWaits(t *testing.T) {
 // and then unfenced in the same process.
 func TestUnfencedBrokerLives(t *testing.T) {
 	d := metadatatest.NewDelta(t)
-	w := newBrokerWatch(&Node{})
+	w := newBrokerWatch(&shared{}, nil, nil)
 	k := &watchedBroker{id: 2, epoch: 102, ended: time.Unix(1, 0), lost: true}
 	w.watched[2] = k
 	f := func(fenced int8, wantLost bool) {
