@@ -23,7 +23,7 @@ func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	if n.broker != nil && n.broker.started {
 		n.logTopics(old, image, changes)
 		now := time.Now()
-		if n.broker.stopping && handedOver(image, n.id) {
+		if n.phase.is(stopping) && handedOver(image, n.id) {
 			n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
 		}
 		n.broker.replicas.Apply(now, image, changes)

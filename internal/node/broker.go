@@ -39,14 +39,12 @@ type brokerSide struct {
 	ticks        ticker
 	creation     autoCreation
 	readback     readback
-	// rollAnnounced is when `highwater roll` last announced a restart, or nil.
-	rollAnnounced atomic.Pointer[time.Time]
+	redirect     redirect
 
 	started bool // the replicas have been loaded and follow the images
 	// serving, guarded by Node.applyMu, is set once the broker listeners accept clients. From then
 	// on, dynamic configs may add or remove listeners.
-	serving  bool
-	stopping bool // guarded by Node.applyMu; the shutdown has begun
+	serving bool
 	// listening holds the bound broker listeners by name. Once serving is set, it is guarded by
 	// Node.applyMu.
 	listening map[string]config.Endpoint
@@ -196,44 +194,6 @@ func (b *brokerSide) serve(ctx context.Context) error {
 	}
 	b.n.authorizer.caughtUp.Store(true) // otherwise the controller would not have unfenced this broker
 	return b.n.serveListeners(ctx)
-}
-
-// drainTime is how long connections may take to finish requests sent before the listeners closed.
-// Most of these are long polls.
-const drainTime = 2 * time.Second
-
-// shutDown hands over leadership while this node is still serving: first that of its partitions and
-// then, if it is the active controller, that of the quorum. It then closes the listeners to prevent
-// appends after the background work has stopped and the logs are being closed.
-func (b *brokerSide) shutDown(ctx context.Context) error {
-	b.n.applyMu.Lock()
-	b.serving, b.stopping = false, true
-	b.n.applyMu.Unlock()
-	var err error
-	if b.n.static.Bool("controlled.shutdown.enable") && b.n.life.Err() == nil {
-		// If the node has lost its disks or its controller, there is no one left to ask.
-		ask, cancel := context.WithCancel(ctx)
-		forget := context.AfterFunc(b.n.life, cancel)
-		var look ticker
-		look.start(50*time.Millisecond, func(time.Time) {
-			// The whole cluster is stopping, so no controller is left to move the leaders.
-			if b.n.quorum.Status().MajorityGone {
-				cancel()
-			}
-		})
-		if err = b.uplink.Stop(ask); ask.Err() != nil {
-			err = nil
-		}
-		b.redirectProducers(ask)
-		look.stop()
-		forget()
-		cancel()
-	}
-	b.coordinators.stop()    // answers the requests waiting for other group members
-	b.n.quorum.Shutdown(ctx) // needs the controller's listener, to vote for a successor
-	drain, cancel := context.WithTimeout(ctx, drainTime)
-	defer cancel()
-	return errors.Join(err, b.n.server.Stop(drain))
 }
 
 // replicaFailed handles a replica that is no longer usable. The caller holds the replica's lock.

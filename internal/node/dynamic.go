@@ -145,6 +145,14 @@ func (n *Node) serveListeners(ctx context.Context) error {
 	return n.server.Serve(names...)
 }
 
+// freezeListeners keeps dynamic configs from opening or closing listeners.
+func (n *Node) freezeListeners(context.Context) error {
+	n.applyMu.Lock()
+	defer n.applyMu.Unlock()
+	n.broker.serving = false
+	return nil
+}
+
 // reconcileListeners opens and closes broker listeners until they match c. As in Kafka, an existing
 // listener keeps its address until the next restart. If a new one can't be bound, the error is
 // logged and the node continues to serve the others.

@@ -116,7 +116,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
-	routes := slices.Concat(b.Routes(n.broker.noticeRoll(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes())
+	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes())
 	l.Table = api.NewTable(api.BrokerListener, unstable, n.quotas.Timed(routes)...)
 	v.Table = l.Table
 	return l

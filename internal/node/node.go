@@ -97,7 +97,7 @@ func (n *Node) steps() []step {
 		b := n.broker
 		add("register broker", b.register, b.unregister)
 		add("recover logs", b.recoverLogs, b.stopLogs)
-		add("serve brokers' listeners", b.serve, b.shutDown)
+		add("serve brokers' listeners", b.serve, n.shutDown)
 	}
 	return s
 }
@@ -117,10 +117,10 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if n.monitor, err = monitor.New(o.Config); err != nil {
 		return nil, err
 	}
-	if o.Config.IsBroker {
-		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n)}
-	}
 	n.authorizer = newAuthorizer(n.shared, func() kafka.Offset { return n.quorum.Status().Current })
+	if o.Config.IsBroker {
+		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
+	}
 	n.quotas = newQuotas(o.Config)
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.
 	n.life, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))

@@ -3,44 +3,57 @@ package node
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
-const (
-	redirectQuiet = 100 * time.Millisecond
-	redirectLimit = 300 * time.Millisecond
-)
+// redirect keeps a stopping broker's connections open until its clients know the new leaders.
+type redirect struct {
+	*shared
+	authorize api.Authorize // nil without an authorizer
 
-const (
-	rollLinger = 1200 * time.Millisecond // more than Java's default retry.backoff.max.ms
-	rollNotice = 10 * time.Minute        // how long an announcement is valid
-)
+	produced      atomic.Bool               // a Produce request has arrived since awaitQuiet last looked
+	rollAnnounced atomic.Pointer[time.Time] // when `highwater roll` last announced a restart, or nil
+}
 
-// noticeRoll wraps the ApiVersions handler, and records when a restart was announced.
-func (b *brokerSide) noticeRoll(versions rpc.Handler) rpc.Handler {
-	return func(r *rpc.Request) *rpc.Pending {
-		p := versions(r)
-		if r.Conn.Software == safety.RollSoftware && b.mayRoll(r.Conn) {
-			b.rollAnnounced.Store(new(time.Now()))
+// observe wraps the handlers of the requests that decide how long a stop waits.
+func (d *redirect) observe(routes []api.Route) []api.Route {
+	for i, route := range routes {
+		switch kmsg.Key(route.Key) {
+		case kmsg.Produce:
+			routes[i].Handle = func(r *rpc.Request) *rpc.Pending {
+				if !d.produced.Load() { // all CPUs share the flag, so avoid writing it
+					d.produced.Store(true)
+				}
+				return route.Handle(r)
+			}
+		case kmsg.ApiVersions:
+			routes[i].Handle = func(r *rpc.Request) *rpc.Pending {
+				p := route.Handle(r)
+				if r.Conn.Software == safety.RollSoftware && d.mayRoll(r.Conn) {
+					d.rollAnnounced.Store(new(time.Now()))
+				}
+				return p
+			}
 		}
-		return p
 	}
+	return routes
 }
 
 // mayRoll reports whether a client may alter the cluster, which a roll also needs for its
 // elections.
-func (b *brokerSide) mayRoll(client *rpc.Conn) bool {
+func (d *redirect) mayRoll(client *rpc.Conn) bool {
 	if strings.HasPrefix(client.Protocol, "SASL_") && client.Principal == rpc.Anonymous {
 		return false // ApiVersions is allowed before the login
 	}
-	a := b.n.authorizer
-	return !a.enabled || a.authorize(client, auth.Action{Operation: kmsg.ACLOperationAlter, Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName})
+	return d.authorize == nil || d.authorize(client, auth.Action{Operation: kmsg.ACLOperationAlter, Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName})
 }
 
 // linger returns how long the broker keeps its connections open after its leaders have moved.
@@ -48,55 +61,45 @@ func (b *brokerSide) mayRoll(client *rpc.Conn) bool {
 // Both a refusal and a closed connection make a Java producer refresh its metadata. If they are
 // less than a second apart, it delays the second refresh. Near the end of that delay, it
 // occasionally sends nothing for up to 200 ms. A rolling restart can afford to wait that second.
-func (b *brokerSide) linger(now time.Time) time.Duration {
-	wait := b.n.static.Millis("highwater.controlled.shutdown.linger.ms")
-	if at := b.rollAnnounced.Load(); at != nil && now.Sub(*at) < rollNotice {
+func (d *redirect) linger(now time.Time) time.Duration {
+	wait := d.static.Millis("highwater.controlled.shutdown.linger.ms")
+	if at := d.rollAnnounced.Load(); at != nil && now.Sub(*at) < rollNotice {
 		return max(wait, rollLinger)
 	}
 	return wait
 }
 
-// redirectProducers keeps the listeners open for a moment after the leaders have moved, until no
-// more Produce requests arrive. A refusal names the new leader (KIP-951). A producer that finds
-// its connection closed instead needs up to a second to look for it.
-func (b *brokerSide) redirectProducers(ctx context.Context) {
+// await keeps the listeners open for a moment after the leaders have moved, until no more Produce
+// requests arrive. A refusal names the new leader (KIP-951). A producer that finds its connection
+// closed instead needs up to a second to look for it.
+func (d *redirect) await(ctx context.Context) error {
 	others := false
-	for broker := range b.n.Image().Brokers() {
-		others = others || broker.ID != b.n.id && !broker.Fenced
+	for broker := range d.Image().Brokers() {
+		others = others || broker.ID != d.id && !broker.Fenced
 	}
 	if !others {
-		return
+		return nil
 	}
-	wait := b.linger(time.Now())
+	wait := d.linger(time.Now())
 	if wait > 0 {
-		b.n.log.Info("keeping connections open before stopping", "linger", wait)
+		d.log.Info("keeping connections open before stopping", "linger", wait)
 	}
 	linger, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	b.awaitQuietProducers(ctx)
+	d.awaitQuiet(ctx)
 	<-linger.Done()
+	return nil
 }
 
-// awaitQuietProducers waits until no more Produce requests arrive, at most for redirectLimit.
-func (b *brokerSide) awaitQuietProducers(ctx context.Context) {
+// awaitQuiet waits until no more Produce requests arrive, at most for redirectLimit.
+func (d *redirect) awaitQuiet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, redirectLimit)
 	defer cancel()
-	for seen := int64(0); b.produceRequests() != seen; {
-		seen = b.produceRequests()
+	for d.produced.Swap(false) {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(redirectQuiet):
 		}
 	}
-}
-
-// produceRequests returns the number of Produce requests since the start.
-func (b *brokerSide) produceRequests() (n int64) {
-	for _, e := range b.n.static.Listeners {
-		if m := b.n.server.Metrics(e.Listener); m != nil {
-			n += m.Requests[kmsg.Produce].Load()
-		}
-	}
-	return n
 }

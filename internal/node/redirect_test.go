@@ -4,10 +4,12 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/safety"
@@ -31,9 +33,9 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: safety.RollSoftware}, 0, 0},
 		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: safety.RollSoftware}, 0, rollLinger},
 	} {
-		b := &brokerSide{n: &Node{shared: &shared{static: lingerConfig(t, c.key)}, authorizer: new(authorizer)}}
-		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &c.conn})
-		if got := b.linger(time.Now().Add(c.later)); got != c.want {
+		d := &redirect{shared: &shared{static: lingerConfig(t, c.key)}}
+		send(d, kmsg.ApiVersions, &c.conn)
+		if got := d.linger(time.Now().Add(c.later)); got != c.want {
 			t.Errorf("%s: the broker lingers for %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -41,21 +43,48 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 
 // With an authorizer, only a client that may alter the cluster can announce a roll.
 func TestAnnouncementNeedsPermission(t *testing.T) {
-	n := &Node{shared: &shared{static: lingerConfig(t, "0")}}
-	n.authorizer = &authorizer{shared: n.shared, enabled: true, audit: audit.Log{Logger: slog.New(slog.DiscardHandler)}}
-	n.authorizer.caughtUp.Store(true)
+	a := &authorizer{shared: &shared{static: lingerConfig(t, "0")}, enabled: true, audit: audit.Log{Logger: slog.New(slog.DiscardHandler)}}
+	a.caughtUp.Store(true)
 	acl := func(user string, op kmsg.ACLOperation) *metadata.ACL {
 		return &metadata.ACL{ResourceType: int8(kmsg.ACLResourceTypeCluster), ResourceName: auth.ClusterName, PatternType: int8(kmsg.ACLResourcePatternTypeLiteral),
 			Principal: user, Host: "*", Operation: int8(op), Permission: int8(kmsg.ACLPermissionTypeAllow)}
 	}
-	n.authorizer.acls.Store(auth.NewIndex(slices.Values([]*metadata.ACL{acl("User:ops", kmsg.ACLOperationAlter), acl("User:guest", kmsg.ACLOperationDescribe)})))
+	a.acls.Store(auth.NewIndex(slices.Values([]*metadata.ACL{acl("User:ops", kmsg.ACLOperationAlter), acl("User:guest", kmsg.ACLOperationDescribe)})))
 	for user, want := range map[string]time.Duration{"User:ops": rollLinger, "User:guest": 0, rpc.Anonymous: 0} {
-		b := &brokerSide{n: n}
-		b.noticeRoll(func(*rpc.Request) *rpc.Pending { return nil })(&rpc.Request{Conn: &rpc.Conn{Protocol: "SSL", Principal: user, Software: safety.RollSoftware}})
-		if got := b.linger(time.Now()); got != want {
+		d := &redirect{shared: a.shared, authorize: a.forHandlers()}
+		send(d, kmsg.ApiVersions, &rpc.Conn{Protocol: "SSL", Principal: user, Software: safety.RollSoftware})
+		if got := d.linger(time.Now()); got != want {
 			t.Errorf("%s: the broker lingers for %v, want %v", user, got, want)
 		}
 	}
+}
+
+// The stop waits while Produce requests arrive, and for no other requests.
+func TestAwaitQuiet(t *testing.T) {
+	f := func(key kmsg.Key, want time.Duration, during ...time.Duration) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			d, begin := new(redirect), time.Now()
+			send(d, key, new(rpc.Conn))
+			for _, at := range during {
+				defer time.AfterFunc(at, func() { send(d, key, new(rpc.Conn)) }).Stop()
+			}
+			if d.awaitQuiet(t.Context()); time.Since(begin) != want {
+				t.Errorf("%s at %v: waited %v, want %v", key.Name(), during, time.Since(begin), want)
+			}
+		})
+	}
+	const ms = time.Millisecond
+	f(kmsg.Fetch, 0)
+	f(kmsg.Produce, redirectQuiet)
+	f(kmsg.Produce, 2*redirectQuiet, 50*ms)
+	f(kmsg.Produce, redirectLimit, 50*ms, 150*ms, 250*ms, 350*ms)
+}
+
+// send passes a request through the handler that d has wrapped.
+func send(d *redirect, key kmsg.Key, from *rpc.Conn) {
+	routes := d.observe([]api.Route{{Key: key.Int16(), Handle: func(*rpc.Request) *rpc.Pending { return nil }}})
+	routes[0].Handle(&rpc.Request{Conn: from})
 }
 
 func lingerConfig(t *testing.T, ms string) *config.Broker {
