@@ -3,46 +3,84 @@ package node
 import (
 	"time"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// apply applies an image. It runs on the loader's goroutine and is the only place that defines the
-// order:
-//  1. The ACLs come first, so that a new topic is never served under older ones.
-//  2. The configuration comes before the replicas because new replicas start with it.
-//  3. The replicas come before the image used to answer clients. A client that discovers a
-//     new leader therefore finds it already leading.
-//  4. The heartbeat to the controller comes last because it may unfence this broker.
+// stage is a place in the order in which an image is applied. This list is the only place that
+// defines the order. It differs from the order of the start.
+type stage int
+
+const (
+	// The ACLs come first, so that a new topic is never served under older ones.
+	stageACLs stage = iota
+	stageQuotas
+	// The configuration comes before the replicas because new replicas start with it.
+	stageConfig
+	stageWorkers
+	stageListeners
+	// The replicas come before the image used to answer clients. A client that discovers a new
+	// leader therefore finds it already leading.
+	stageReplicas
+	stageImage
+	stageCoordinators
+	stageController
+	// The heartbeat to the controller comes after all these because it may unfence this broker.
+	stageHeartbeat
+	stageReadback
+
+	numStages
+)
+
+// update is an image on its way through the stages.
+type update struct {
+	old, image *metadata.Image
+	changes    *metadata.Changes
+	// oldConfig is set by stageConfig if the dynamic configs of this node or the cluster changed.
+	oldConfig *config.Broker
+}
+
+func (u *update) reconfigured() bool { return u.oldConfig != nil }
+
+// apply applies an image, on the loader's goroutine. Each start step adds the appliers of the parts
+// that it has created.
 func (n *Node) apply(old, image *metadata.Image, changes *metadata.Changes) {
 	n.applyMu.Lock()
 	defer n.applyMu.Unlock()
-	n.authorizer.apply(image, changes)
-	n.applyQuotas(image, changes)
-	reconfigured := n.applyConfigs(image, changes)
-	if n.broker != nil && n.broker.started {
-		n.logTopics(old, image, changes)
-		now := time.Now()
-		if n.phase.is(stopping) && handedOver(image, n.id) {
-			n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
+	u := &update{old: old, image: image, changes: changes}
+	for _, apply := range n.appliers {
+		if apply != nil {
+			apply(u)
 		}
-		n.broker.replicas.Apply(now, image, changes)
-		n.configureTopics(now, image, changes, reconfigured)
 	}
-	n.image.Store(image)
+}
+
+// betweenImages runs f while no image is being applied. f can thus bring a part up to date and add
+// its applier, and the part misses no change.
+func (n *Node) betweenImages(f func()) {
+	n.applyMu.Lock()
+	defer n.applyMu.Unlock()
+	f()
+}
+
+// publish makes the image the one that answers clients.
+func (n *Node) publish(u *update) {
+	n.image.Store(u.image)
 	n.authorizer.checkLoaded()
-	if n.broker != nil && n.broker.started {
-		n.broker.coordinators.metadataChanged(image, changes)
+}
+
+func (n *Node) applyToReplicas(u *update) {
+	if u.reconfigured() {
+		n.broker.setThrottles(n.Config())
 	}
-	if n.control != nil {
-		n.control.applied(image)
+	n.logTopics(u.old, u.image, u.changes)
+	now := time.Now()
+	if n.phase.is(stopping) && handedOver(u.image, n.id) {
+		n.broker.fetchers.Cancel() // more fetches would only slow down the new leaders
 	}
-	if n.broker != nil && n.broker.uplink != nil {
-		n.reportApplied(image)
-	}
-	if n.broker != nil {
-		n.broker.readback.advance(image.Provenance().Offset + 1)
-	}
+	n.broker.replicas.Apply(now, u.image, u.changes)
+	n.configureTopics(now, u)
 }
 
 // handedOver reports whether a broker is shutting down, and no leader waits for its fetches.
@@ -81,7 +119,8 @@ func (n *Node) logTopics(old, image *metadata.Image, changes *metadata.Changes) 
 
 // reportApplied reports to the broker's lifecycle how far this node has applied the metadata and
 // whether the image shows this broker to clients.
-func (n *Node) reportApplied(image *metadata.Image) {
+func (n *Node) reportApplied(u *update) {
+	image := u.image
 	if n.ownEnd > 0 && image.Provenance().Offset < n.ownEnd {
 		// No leader has confirmed this image. A controller with another history would take its
 		// offset for proof that the broker has caught up, and newer partitions would become strays.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/security/audit"
 	"github.com/highwater/highwater/internal/security/auth"
@@ -57,9 +56,9 @@ func (a *authorizer) authorize(conn *rpc.Conn, action auth.Action) bool {
 }
 
 // apply rebuilds the index if any ACL has changed.
-func (a *authorizer) apply(image *metadata.Image, changes *metadata.Changes) {
-	if a.enabled && changes.AnyACL() {
-		a.acls.Store(auth.NewIndex(image.ACLs()))
+func (a *authorizer) apply(u *update) {
+	if a.enabled && u.changes.AnyACL() {
+		a.acls.Store(auth.NewIndex(u.image.ACLs()))
 	}
 }
 

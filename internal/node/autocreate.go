@@ -54,7 +54,7 @@ func (n *Node) autoCreate(client *rpc.Request, names []string) {
 	if client != nil {
 		send = api.Wrap(req, client.ClientID, client.Conn)
 	}
-	n.broker.ask(send, time.Now().Add(c.Millis("request.timeout.ms")), func(m kmsg.Response, err error) {
+	n.ask(send, time.Now().Add(c.Millis("request.timeout.ms")), func(m kmsg.Response, err error) {
 		if env, ok := m.(*kmsg.EnvelopeResponse); ok && err == nil {
 			m, err = api.Unwrap(req, env)
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	mathrand "math/rand/v2"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
@@ -21,33 +20,27 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
-	"github.com/highwater/highwater/internal/quorum/raftloop"
 )
 
-// brokerSide is the part of a node that exists only with the broker role.
+// brokerSide holds the parts of a node that exist only with the broker role.
 type brokerSide struct {
-	n        *Node
-	replicas *replica.Set
-	disks    *storageloop.Loop
-	mover    *storageloop.Mover
-	uplink   *uplink.Uplink                // set under Node.applyMu because images arrive before it exists
-	talks    atomic.Pointer[uplink.Uplink] // the same uplink, for the quorum's goroutine
-	alters   *alters
-	fetchers *fetchloop.Loop
-	// coordinators exist from the start because the listeners' handlers refer to them.
+	// These exist from the start because the listeners' handlers refer to them.
 	coordinators *coordinators
-	ticks        ticker
 	creation     autoCreation
 	readback     readback
 	redirect     redirect
 
-	started bool // the replicas have been loaded and follow the images
-	// serving, guarded by Node.applyMu, is set once the broker listeners accept clients. From then
-	// on, dynamic configs may add or remove listeners.
-	serving bool
-	// listening holds the bound broker listeners by name. Once serving is set, it is guarded by
-	// Node.applyMu.
-	listening map[string]config.Endpoint
+	uplink *uplink.Uplink // exists before the first image or leader arrives
+
+	// recoverLogs creates these.
+	replicas *replica.Set
+	disks    *storageloop.Loop
+	mover    *storageloop.Mover
+	alters   *alters
+	fetchers *fetchloop.Loop
+	ticks    ticker
+
+	listening map[string]config.Endpoint // the bound listeners by name; guarded by Node.applyMu
 }
 
 func randomBytes() (b [16]byte) {
@@ -55,64 +48,77 @@ func randomBytes() (b [16]byte) {
 	return b
 }
 
-// follow notifies the broker as soon as there is an active controller.
-func (b *brokerSide) follow(cb *raftloop.Callbacks) {
-	leader := cb.Leader
-	cb.Leader = func(l raftloop.LeaderChange) {
-		if leader != nil {
-			leader(l)
-		}
-		if u := b.talks.Load(); u != nil && l.Leader != kafka.NoBroker {
-			u.ControllerFound()
-			b.n.leaveOldController()
-		}
-	}
-}
-
 // recoverLogs opens every log, applies the current image, and starts the background work.
-func (b *brokerSide) recoverLogs(ctx context.Context) error {
-	if err := b.n.refuseTiered(b.n.Image()); err != nil {
+func (n *Node) recoverLogs(ctx context.Context) error {
+	b := n.broker
+	if err := n.refuseTiered(n.Image()); err != nil {
 		return err
 	}
-	c := b.n.Config()
+	n.betweenImages(n.createWorkers)
+	image := n.Image()
+	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
+		return topicConfig(n.Config(), image, tp.Topic).Log
+	}); err != nil {
+		return loadError(err)
+	}
+	n.betweenImages(n.startReplicas)
+	n.releaseDirs = n.closeLogs
+	b.disks.Start()
+	b.mover.Start()
+	n.monitor.SetBroker(monitor.Broker{
+		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
+		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint,
+	})
+	b.ticks.start(n.Config().Millis("replica.lag.time.max.ms")/2, func(now time.Time) {
+		for _, r := range b.replicas.All() {
+			r.Tick(now)
+		}
+	})
+	return nil
+}
+
+// createWorkers creates the replicas and the loops that work on them. It runs between images.
+func (n *Node) createWorkers() {
+	b := n.broker
+	c := n.Config()
 	b.alters = newAlters(b.uplink)
-	b.fetchers = b.newFetchers()
+	b.fetchers = n.newFetchers()
 	b.replicas = replica.NewSet(replica.Options{
-		ID: b.n.id, Dirs: b.n.brokerDirs(), Lost: b.n.lostDirs(), LagMax: c.Millis("replica.lag.time.max.ms"),
+		ID: n.id, Dirs: n.brokerDirs(), Lost: n.lostDirs(), LagMax: c.Millis("replica.lag.time.max.ms"),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
-			return topicConfig(b.n.Config(), image, topic)
+			return topicConfig(n.Config(), image, topic)
 		},
 		Alter: b.alters.add,
 		Following: func(r *replica.Replica) {
 			b.fetchers.Update(r)
 			b.coordinators.update(r)
 		},
-		Failed:   b.replicaFailed,
+		Failed:   n.replicaFailed,
 		Assigned: b.uplink.Assign,
 		Moving:   func(r *replica.Replica) { b.mover.Add(r) },
-		Cordoned: b.n.isCordoned,
+		Cordoned: n.isCordoned,
 		Rolled:   func(l *storage.Log) { b.disks.Rolled(l) },
 		Removed:  func(d *storage.Dir, name string, delay time.Duration) { b.disks.RemovePartition(d, name, delay) },
 		Moved: func(tp kafka.TopicPartition, from, to string) {
-			b.n.log.Info("replica moved to another log directory", "partition", tp.String(), "from", from, "to", to)
+			n.log.Info("replica moved to another log directory", "partition", tp.String(), "from", from, "to", to)
 		},
 		Note: func(msg string, tp kafka.TopicPartition, err error) {
 			if err == nil {
-				b.n.log.Info(msg, "partition", tp.String())
+				n.log.Info(msg, "partition", tp.String())
 				return
 			}
-			b.n.log.Warn(msg, "partition", tp.String(), "error", err)
+			n.log.Warn(msg, "partition", tp.String(), "error", err)
 		},
 		Unique: randomBytes,
-		Count:  b.n.monitor.Enabled(),
+		Count:  n.monitor.Enabled(),
 	})
-	b.mover = b.n.newMover()
+	b.mover = n.newMover()
 	var dirs []*storage.Dir
-	for _, d := range b.n.brokerDirs() {
+	for _, d := range n.brokerDirs() {
 		dirs = append(dirs, d.Dir)
 	}
 	b.disks = storageloop.New(storageloop.Options{
-		Dirs: dirs, Log: logging.Named(b.n.log, logging.Storage),
+		Dirs: dirs, Log: logging.Named(n.log, logging.Storage),
 		RecoveryThreads:         int(c.Int("num.recovery.threads.per.data.dir")),
 		RetentionCheck:          c.Millis("log.retention.check.interval.ms"),
 		RecoveryPointCheckpoint: c.Millis("log.flush.offset.checkpoint.interval.ms"),
@@ -121,50 +127,37 @@ func (b *brokerSide) recoverLogs(ctx context.Context) error {
 		ProducerExpirationCheck: c.Millis("producer.id.expiration.check.interval.ms"),
 		DeletedPartitionDelay:   c.Millis("log.segment.delete.delay.ms"),
 		Cleaner:                 cleanerOptions(c),
-		DirFailed:               b.n.dirFailed,
+		DirFailed:               n.dirFailed,
 		PartitionFailed: func(_ *storage.Dir, p kafka.TopicPartition, err error) {
 			b.replicas.Broken(p, err) // storageloop has logged the error already
 		},
 	})
-	image := b.n.Image()
-	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
-		return topicConfig(b.n.Config(), image, tp.Topic).Log
-	}); err != nil {
-		return loadError(err)
-	}
-	b.n.applyMu.Lock()
-	b.setThrottles(b.n.Config())
-	b.replicas.Start(time.Now(), b.n.Image())
-	b.coordinators.metadataChanged(b.n.Image(), new(metadata.Changes)) // the shards wait for this
-	b.started = true
-	if b.n.control != nil {
-		b.n.control.watch.setReplicas(b.replicas)
-	}
-	b.n.applyMu.Unlock()
-	b.disks.Start()
-	b.mover.Start()
-	b.n.monitor.SetBroker(monitor.Broker{
-		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
-		Client: b.n.peers.clients[forLag], Endpoint: b.n.brokerEndpoint,
-	})
-	b.ticks.start(b.n.Config().Millis("replica.lag.time.max.ms")/2, func(now time.Time) {
-		for _, r := range b.replicas.All() {
-			r.Tick(now)
-		}
-	})
-	return nil
+	n.appliers[stageWorkers] = n.configureWorkers
 }
 
-func (b *brokerSide) newFetchers() *fetchloop.Loop {
-	c := b.n.Config()
+// startReplicas applies the current image to the recovered logs. It runs between images.
+func (n *Node) startReplicas() {
+	b := n.broker
+	b.setThrottles(n.Config())
+	b.replicas.Start(time.Now(), n.Image())
+	b.coordinators.metadataChanged(n.Image(), new(metadata.Changes)) // the shards wait for this
+	n.appliers[stageReplicas] = n.applyToReplicas
+	n.appliers[stageCoordinators] = func(u *update) { b.coordinators.metadataChanged(u.image, u.changes) }
+	if n.static.IsController {
+		n.control.watch.setReplicas(b.replicas)
+	}
+}
+
+func (n *Node) newFetchers() *fetchloop.Loop {
+	c := n.Config()
 	return fetchloop.New(fetchloop.Options{
-		ID: b.n.id, Client: b.n.peers.clients[forData], Log: logging.Named(b.n.log, logging.Fetchers),
-		Endpoint: b.n.brokerEndpoint,
+		ID: n.id, Client: n.peers.clients[forData], Log: logging.Named(n.log, logging.Fetchers),
+		Endpoint: n.brokerEndpoint,
 		BrokerEpoch: func() kafka.BrokerEpoch {
-			_, epoch := b.uplink.State()
+			_, epoch := n.broker.uplink.State()
 			return epoch
 		},
-		Version:        func() int16 { return b.n.Image().MetadataVersion().Facts().FetchRequestVersion },
+		Version:        func() int16 { return n.Image().MetadataVersion().Facts().FetchRequestVersion },
 		Fetchers:       int(c.Int("num.replica.fetchers")),
 		MaxWait:        c.Millis("replica.fetch.wait.max.ms"),
 		MinBytes:       int32(c.Int("replica.fetch.min.bytes")),
@@ -175,7 +168,8 @@ func (b *brokerSide) newFetchers() *fetchloop.Loop {
 	})
 }
 
-func (b *brokerSide) stopLogs(context.Context) error {
+func (n *Node) stopLogs(context.Context) error {
+	b := n.broker
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()
@@ -185,19 +179,19 @@ func (b *brokerSide) stopLogs(context.Context) error {
 	return nil
 }
 
-// serve asks the controller to unfence this broker, waits until it has done so, and then starts
-// accepting clients.
-func (b *brokerSide) serve(ctx context.Context) error {
-	b.uplink.Ready()
-	if err := b.uplink.Await(ctx, lifecycle.Running); err != nil {
+// serveClients asks the controller to unfence this broker, waits until it has done so, and then
+// starts accepting clients.
+func (n *Node) serveClients(ctx context.Context) error {
+	n.broker.uplink.Ready()
+	if err := n.broker.uplink.Await(ctx, lifecycle.Running); err != nil {
 		return err
 	}
-	b.n.authorizer.caughtUp.Store(true) // otherwise the controller would not have unfenced this broker
-	return b.n.serveListeners(ctx)
+	n.authorizer.caughtUp.Store(true) // otherwise the controller would not have unfenced this broker
+	return n.serveListeners(ctx)
 }
 
 // replicaFailed handles a replica that is no longer usable. The caller holds the replica's lock.
-func (b *brokerSide) replicaFailed(r *replica.Replica, err error) {
+func (n *Node) replicaFailed(r *replica.Replica, err error) {
 	level := slog.LevelError
 	if r.Log().Dir().Err() != nil {
 		// The directory may have thousands of replicas, and its failure is logged separately.
@@ -208,28 +202,29 @@ func (b *brokerSide) replicaFailed(r *replica.Replica, err error) {
 	if errors.As(err, &corrupt) {
 		args = append(args, "fix", "stop the node and follow the advice of highwater fsck "+r.Log().Dir().Path())
 	}
-	b.n.log.Log(context.Background(), level, "replica is offline", args...)
-	b.disks.Rolled(r.Log()) // wakes the check for a failed directory
+	n.log.Log(context.Background(), level, "replica is offline", args...)
+	n.broker.disks.Rolled(r.Log()) // wakes the check for a failed directory
 	r.HandOver()
 }
 
 // brokerAPI returns the dependencies of the handlers of broker listeners.
-func (b *brokerSide) brokerAPI() *api.Broker {
-	c := b.n.static
+func (n *Node) brokerAPI() *api.Broker {
+	b := n.broker
+	c := n.static
 	return &api.Broker{
-		ID: b.n.id, ClusterID: b.n.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
-		Image: b.n.Image, Config: b.n.Config, CheckSecurity: b.n.security.check,
-		Ask:                  b.ask,
-		AfterMetadata:        b.afterMetadata,
-		AutoCreate:           b.n.autoCreate,
+		ID: n.id, ClusterID: n.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
+		Image: n.Image, Config: n.Config, CheckSecurity: n.security.check,
+		Ask:                  n.ask,
+		AfterMetadata:        n.afterMetadata,
+		AutoCreate:           n.autoCreate,
 		ProducerID:           func(done func(kafka.ProducerID, error)) { b.uplink.ProducerID(done) },
 		AskTransaction:       b.coordinators.verifier.Ask,
 		CoordinatorPartition: b.coordinators.partition,
 		ShareStates:          b.coordinators.shareStates,
-		Authorize:            b.n.authorizer.forHandlers(),
-		Loggers:              b.n.opts.Loggers,
-		Quotas:               b.n.quotas,
-		OutOfFiles:           b.n.outOfFiles,
+		Authorize:            n.authorizer.forHandlers(),
+		Loggers:              n.opts.Loggers,
+		Quotas:               n.quotas,
+		OutOfFiles:           n.outOfFiles,
 		Random:               mathrand.IntN,
 		Sessions:             api.NewSessions(int(c.Int("max.incremental.fetch.session.cache.slots")), newRand()),
 		Limits: api.Limits{

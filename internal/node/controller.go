@@ -54,7 +54,7 @@ func (n *Node) startController(context.Context) error {
 	})
 	c.watch = newBrokerWatch(n.shared, c.loop, n.peers.clients[forWatching])
 	c.loop.Start()
-	n.control = c
+	n.control, n.appliers[stageController] = c, c.applied
 	return n.server.Serve(n.static.ControllerListenerNames...)
 }
 
@@ -79,9 +79,9 @@ func (n *Node) leadController(l raftloop.LeaderChange) {
 
 // applied handles a new image: it watches the image's brokers, and registers this controller if
 // necessary.
-func (c *controllerSide) applied(image *metadata.Image) {
-	c.watch.applied(image)
-	c.registration.register(image)
+func (c *controllerSide) applied(u *update) {
+	c.watch.applied(u.image)
+	c.registration.register(u.image)
 }
 
 // controllerAPI returns the dependencies of the handlers of controller listeners.

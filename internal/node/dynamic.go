@@ -14,9 +14,10 @@ import (
 // once and otherwise ignored.
 
 // applyConfigs updates the effective configuration if the dynamic configs of this node or the
-// cluster have changed. It reports whether they have.
-func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (changed bool) {
-	for r := range changes.Configs() {
+// cluster have changed.
+func (n *Node) applyConfigs(u *update) {
+	image, changed := u.image, false
+	for r := range u.changes.Configs() {
 		switch {
 		case r.Type == metadata.ResourceBroker && (r.Name == "" || r.Name == n.idText()):
 			changed = true
@@ -27,7 +28,7 @@ func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (c
 		}
 	}
 	if !changed {
-		return false
+		return
 	}
 	old := n.config.Load()
 	c, notes := n.static.WithDynamic(
@@ -47,17 +48,22 @@ func (n *Node) applyConfigs(image *metadata.Image, changes *metadata.Changes) (c
 		n.log.Info("changed dynamic config", "key", ch.Key, "value", ch.Value, "was", ch.Was, "source", ch.Source.String())
 	}
 	for _, e := range old.Listeners {
-		switch {
-		case !config.UsesSASL(e.Protocol) || !old.LoginsDiffer(c, e.Listener):
-		case n.isControllerListener(e.Listener):
+		if n.isControllerListener(e.Listener) && loginsChanged(old, c, e) {
 			n.log.Warn("dynamic SASL settings have no effect on a controller listener; put them into the file", "listener", e.Listener)
-		case n.broker.serving:
-			n.log.Warn("changed SASL settings take effect at the next start", "listener", e.Listener)
 		}
 	}
+	u.oldConfig = old
 	n.config.Store(c)
-	n.configure(c)
-	return true
+	n.security.reload(c)
+	n.server.SetLimits(connectionLimits(c))
+	for _, d := range n.dirs {
+		d.SetProducerExpiration(c.Millis("producer.id.expiration.ms"))
+		d.SetVerification(c.Bool("transaction.partition.verification.enable"))
+	}
+}
+
+func loginsChanged(old, c *config.Broker, e config.Endpoint) bool {
+	return config.UsesSASL(e.Protocol) && old.LoginsDiffer(c, e.Listener)
 }
 
 // maxNotices limits the number of notices that are remembered. When it is exceeded, all of them are
@@ -80,46 +86,27 @@ func (n *Node) warnOnce(message string, note config.Notice, where ...any) {
 	n.log.Warn(message, append(where, "key", note.Key, "value", note.Value, "reason", note.Text)...)
 }
 
-// configure passes changed settings to the running components. It does not cover topic defaults,
-// which configureTopics handles, nor code that reads n.Config() each time.
-func (n *Node) configure(c *config.Broker) {
-	n.security.reload(c)
-	if n.server != nil {
-		n.server.SetLimits(connectionLimits(c))
-	}
-	for _, d := range n.dirs {
-		d.SetProducerExpiration(c.Millis("producer.id.expiration.ms"))
-		d.SetVerification(c.Bool("transaction.partition.verification.enable"))
-	}
-	b := n.broker
-	if b == nil {
-		return
-	}
-	if b.disks != nil {
+// configureWorkers passes changed settings to the goroutines that recover, clean and fetch logs.
+func (n *Node) configureWorkers(u *update) {
+	if b, c := n.broker, n.Config(); u.reconfigured() {
 		b.disks.SetRecoveryThreads(int(c.Int("num.recovery.threads.per.data.dir")))
 		b.disks.SetCleaner(cleanerOptions(c))
 		b.fetchers.SetFetchers(int(c.Int("num.replica.fetchers")))
-	}
-	if b.started {
-		b.setThrottles(c)
-	}
-	if b.serving {
-		n.reconcileListeners(context.Background(), c)
 	}
 }
 
 // configureTopics passes changed configs to logs and leaders. If the broker's configs have changed,
 // all topics are affected because they inherit from them.
-func (n *Node) configureTopics(now time.Time, image *metadata.Image, changes *metadata.Changes, all bool) {
-	if all {
+func (n *Node) configureTopics(now time.Time, u *update) {
+	if u.reconfigured() {
 		for _, name := range n.broker.replicas.Names() {
-			n.broker.replicas.Configure(now, image, name)
+			n.broker.replicas.Configure(now, u.image, name)
 		}
 		return
 	}
-	for r := range changes.Configs() {
+	for r := range u.changes.Configs() {
 		if r.Type == metadata.ResourceTopic {
-			n.broker.replicas.Configure(now, image, r.Name)
+			n.broker.replicas.Configure(now, u.image, r.Name)
 		}
 	}
 }
@@ -136,7 +123,7 @@ func (n *Node) serveListeners(ctx context.Context) error {
 			n.security.adoptLogins(n.config.Load(), e.Listener, n.server)
 		}
 	}
-	n.broker.serving = true
+	n.appliers[stageListeners] = n.configureListeners
 	n.reconcileListeners(ctx, n.config.Load())
 	var names []string
 	for name := range n.broker.listening {
@@ -145,11 +132,22 @@ func (n *Node) serveListeners(ctx context.Context) error {
 	return n.server.Serve(names...)
 }
 
+// configureListeners applies changed settings to the broker listeners while they serve.
+func (n *Node) configureListeners(u *update) {
+	if !u.reconfigured() {
+		return
+	}
+	for _, e := range u.oldConfig.Listeners {
+		if !n.isControllerListener(e.Listener) && loginsChanged(u.oldConfig, n.Config(), e) {
+			n.log.Warn("changed SASL settings take effect at the next start", "listener", e.Listener)
+		}
+	}
+	n.reconcileListeners(context.Background(), n.Config())
+}
+
 // freezeListeners keeps dynamic configs from opening or closing listeners.
 func (n *Node) freezeListeners(context.Context) error {
-	n.applyMu.Lock()
-	defer n.applyMu.Unlock()
-	n.broker.serving = false
+	n.betweenImages(func() { n.appliers[stageListeners] = nil })
 	return nil
 }
 

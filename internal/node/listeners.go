@@ -111,7 +111,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 		return l
 	}
 	v := versions(true)
-	b := n.broker.brokerAPI()
+	b := n.brokerAPI()
 	n.monitor.SetSessions(e.Listener, b.Sessions)
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +15,98 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/vfs"
 )
+
+// openDirs checks and locks every log directory.
+func (n *Node) openDirs(context.Context) error {
+	var err error
+	if n.identity, err = checkDirs(n.opts.FS, n.static); err != nil {
+		return err
+	}
+	if err := n.refuseStoredTiered(); err != nil {
+		return err
+	}
+	open := n.opts.OpenFiles
+	if open <= 0 {
+		open = 1024
+	}
+	files := storage.NewFiles(n.opts.FS, open)
+	files.SetWait((&descriptorWait{shared: n.shared}).wait)
+	n.opts.FS = files.FS() // for the quorum's state and snapshots too
+	for _, path := range allDirs(n.static) {
+		if n.identity.lost[path] != nil {
+			continue
+		}
+		d, err := storage.OpenDir(path, storage.Options{
+			FS: n.opts.FS, Files: files, Rand: newRand(), ProducerExpiration: n.static.Millis("producer.id.expiration.ms"),
+			Verification: n.static.Bool("transaction.partition.verification.enable"),
+		})
+		if unreadable(err) && path != n.static.MetadataLogDir {
+			n.identity.lost[path] = err
+			continue
+		}
+		if err != nil {
+			return errors.Join(dirError(path, err), n.abandonDirs())
+		}
+		for _, note := range d.TakeNotes() {
+			n.log.Warn(note.Text, append([]any{"dir", path}, note.Args...)...)
+		}
+		n.dirs = append(n.dirs, &replica.Dir{Dir: d, ID: n.identity.dirs[path], Name: absolute(path)})
+	}
+	n.releaseDirs = n.abandonDirs
+	n.outOfFiles = func() bool { return files.Open() > open } // idle files are closed at the limit
+	if n.static.IsBroker && len(n.brokerDirs()) == 0 {
+		return errors.Join(noDirError(n.identity.lost), n.abandonDirs())
+	}
+	for _, d := range n.brokerDirs() {
+		// A foreign directory among the partitions aborts the start, so look for one before
+		// anything is written.
+		if _, err := d.Partitions(); err != nil && n.static.IsBroker {
+			return errors.Join(loadError(err), n.abandonDirs())
+		}
+	}
+	for path, err := range n.identity.lost {
+		n.log.Error("could not read log directory; it remains offline", "dir", path, "error", err)
+	}
+	return nil
+}
+
+func (n *Node) closeDirs(context.Context) error { return n.releaseDirs() }
+
+// abandonDirs releases the log directories as they are, without marking a clean shutdown.
+func (n *Node) abandonDirs() error {
+	var errs []error
+	for _, d := range n.dirs {
+		errs = append(errs, d.Abandon())
+	}
+	return errors.Join(errs...)
+}
+
+// leaveDirs releases the log directories of a broker that may have registered, but has not
+// recovered its logs.
+func (n *Node) leaveDirs() error {
+	_, epoch := n.broker.uplink.State()
+	var errs []error
+	for _, d := range n.dirs {
+		errs = append(errs, d.Leave(epoch))
+	}
+	return errors.Join(errs...)
+}
+
+// closeLogs closes the recovered logs, marks a clean shutdown, and releases the log directories.
+func (n *Node) closeLogs() error {
+	_, epoch := n.broker.uplink.State()
+	if n.broker.replicas.MayHaveLostUnreported() {
+		epoch = -1 // the logs are clean, but the next registration doesn't claim a clean shutdown
+	}
+	err := n.broker.disks.Close(epoch)
+	for _, d := range n.dirs {
+		// This is the separate metadata log directory. Its log is already closed.
+		if !slices.Contains(n.brokerDirs(), d) {
+			err = errors.Join(err, d.Abandon())
+		}
+	}
+	return err
+}
 
 // brokerDirs returns the open log directories that may contain partitions. It omits a metadata log
 // directory that is not in log.dirs.

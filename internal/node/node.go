@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
-	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/transport/server"
 	"github.com/highwater/highwater/internal/vfs"
@@ -61,21 +59,27 @@ type Node struct {
 	broker     *brokerSide     // nil without the broker role
 
 	outOfFiles func() bool // see api.Broker.OutOfFiles
+	// releaseDirs unlocks the directories. It depends on how far the start has come: abandonDirs,
+	// then leaveDirs, then closeLogs.
+	releaseDirs func() error
 
-	applyMu       sync.Mutex      // held while an image is applied
+	applyMu sync.Mutex // held while an image is applied
+	// appliers holds the stages whose parts exist. Once the loader runs, it is guarded by applyMu.
+	appliers      [numStages]func(*update)
 	loggedNotices map[string]bool // guarded by applyMu
-	failed        chan error
-	abort         context.CancelCauseFunc // cancels life
-	running       []step                  // the steps for Stop to undo, in the order in which they were started
-	stopOnce      sync.Once
-	stopErr       error
+
+	failed   chan error
+	abort    context.CancelCauseFunc // cancels life
+	running  []step                  // the steps for Stop to undo, in the order in which they were started
+	stopOnce sync.Once
+	stopErr  error
 }
 
 // step is one entry of the list that Start runs forwards, and Stop backwards.
 type step struct {
 	name  string
 	start func(context.Context) error
-	stop  func(context.Context) error
+	stop  func(context.Context) error // nil if there is nothing to undo
 }
 
 // steps returns the startup steps and is the only place that defines their order. It is Kafka's
@@ -84,7 +88,7 @@ func (n *Node) steps() []step {
 	var s []step
 	add := func(name string, start, stop func(context.Context) error) { s = append(s, step{name, start, stop}) }
 	add("lock log directories", n.openDirs, n.closeDirs)
-	add("load credentials", n.security.start, n.security.stop)
+	add("load credentials", n.security.start, nil)
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
 	add("serve health and metrics", n.startMonitor, n.stopMonitor)
@@ -92,12 +96,14 @@ func (n *Node) steps() []step {
 	if n.static.IsController {
 		add("start controller", n.startController, n.stopController)
 	}
+	if n.static.IsBroker {
+		add("prepare registration", n.createUplink, nil)
+	}
 	add("follow metadata", n.startMetadata, n.stopMetadata)
 	if n.static.IsBroker {
-		b := n.broker
-		add("register broker", b.register, b.unregister)
-		add("recover logs", b.recoverLogs, b.stopLogs)
-		add("serve brokers' listeners", b.serve, n.shutDown)
+		add("register broker", n.registerBroker, n.unregisterBroker)
+		add("recover logs", n.recoverLogs, n.stopLogs)
+		add("serve brokers' listeners", n.serveClients, n.shutDown)
 	}
 	return s
 }
@@ -119,7 +125,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n.authorizer = newAuthorizer(n.shared, func() kafka.Offset { return n.quorum.Status().Current })
 	if o.Config.IsBroker {
-		n.broker = &brokerSide{n: n, coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
+		n.broker = &brokerSide{coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
 	}
 	n.quotas = newQuotas(o.Config)
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.
@@ -153,8 +159,10 @@ func (n *Node) Stop(ctx context.Context) error {
 	n.stopOnce.Do(func() {
 		n.phase.set(stopping)
 		var errs []error
-		for i := len(n.running) - 1; i >= 0; i-- {
-			s := n.running[i]
+		for _, s := range slices.Backward(n.running) {
+			if s.stop == nil {
+				continue
+			}
 			begin := time.Now()
 			if err := s.stop(ctx); err != nil {
 				errs = append(errs, fmt.Errorf("undo %q: %w", s.name, err))
@@ -178,15 +186,6 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// State returns the broker's state, or NotRunning on a node without the broker role.
-func (n *Node) State() lifecycle.State {
-	if n.broker == nil || n.broker.talks.Load() == nil {
-		return lifecycle.NotRunning
-	}
-	s, _ := n.broker.talks.Load().State()
-	return s
-}
-
 // Addr returns the address that a listener is bound to, or "" if it is not bound.
 func (n *Node) Addr(listener string) string {
 	a, ok := n.server.Addr(listener)
@@ -194,95 +193,4 @@ func (n *Node) Addr(listener string) string {
 		return ""
 	}
 	return a.String()
-}
-
-// openDirs checks and locks every log directory.
-func (n *Node) openDirs(context.Context) error {
-	var err error
-	if n.identity, err = checkDirs(n.opts.FS, n.static); err != nil {
-		return err
-	}
-	if err := n.refuseStoredTiered(); err != nil {
-		return err
-	}
-	open := n.opts.OpenFiles
-	if open <= 0 {
-		open = 1024
-	}
-	files := storage.NewFiles(n.opts.FS, open)
-	files.SetWait((&descriptorWait{shared: n.shared}).wait)
-	n.opts.FS = files.FS() // for the quorum's state and snapshots too
-	for _, path := range allDirs(n.static) {
-		if n.identity.lost[path] != nil {
-			continue
-		}
-		d, err := storage.OpenDir(path, storage.Options{
-			FS: n.opts.FS, Files: files, Rand: newRand(), ProducerExpiration: n.static.Millis("producer.id.expiration.ms"),
-			Verification: n.static.Bool("transaction.partition.verification.enable"),
-		})
-		if unreadable(err) && path != n.static.MetadataLogDir {
-			n.identity.lost[path] = err
-			continue
-		}
-		if err != nil {
-			return errors.Join(dirError(path, err), n.abandonDirs())
-		}
-		for _, note := range d.TakeNotes() {
-			n.log.Warn(note.Text, append([]any{"dir", path}, note.Args...)...)
-		}
-		n.dirs = append(n.dirs, &replica.Dir{Dir: d, ID: n.identity.dirs[path], Name: absolute(path)})
-	}
-	n.outOfFiles = func() bool { return files.Open() > open } // idle files are closed at the limit
-	if n.static.IsBroker && len(n.brokerDirs()) == 0 {
-		return errors.Join(noDirError(n.identity.lost), n.abandonDirs())
-	}
-	for _, d := range n.brokerDirs() {
-		// A foreign directory among the partitions aborts the start, so look for one before
-		// anything is written.
-		if _, err := d.Partitions(); err != nil && n.static.IsBroker {
-			return errors.Join(loadError(err), n.abandonDirs())
-		}
-	}
-	for path, err := range n.identity.lost {
-		n.log.Error("could not read log directory; it remains offline", "dir", path, "error", err)
-	}
-	return nil
-}
-
-// abandonDirs releases the log directories as they are, without marking a clean shutdown.
-func (n *Node) abandonDirs() error {
-	var errs []error
-	for _, d := range n.dirs {
-		errs = append(errs, d.Abandon())
-	}
-	n.dirs = nil
-	return errors.Join(errs...)
-}
-
-// closeDirs marks a clean shutdown, provided that the logs were opened, and releases the locks.
-func (n *Node) closeDirs(context.Context) error {
-	if n.broker == nil || n.broker.uplink == nil {
-		return n.abandonDirs()
-	}
-	_, epoch := n.broker.uplink.State()
-	if !n.broker.started {
-		var errs []error
-		for _, d := range n.dirs {
-			errs = append(errs, d.Leave(epoch))
-		}
-		n.dirs = nil
-		return errors.Join(errs...)
-	}
-	if n.broker.replicas.MayHaveLostUnreported() {
-		epoch = -1 // the logs are clean, but the next registration doesn't claim a clean shutdown
-	}
-	err := n.broker.disks.Close(epoch)
-	for _, d := range n.dirs {
-		// This is the separate metadata log directory. Its log is already closed.
-		if !slices.Contains(n.brokerDirs(), d) {
-			err = errors.Join(err, d.Abandon())
-		}
-	}
-	n.dirs = nil
-	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
@@ -93,24 +94,21 @@ func (n *Node) startMetadata(context.Context) error {
 	n.loader = newLoader(n.log)
 	n.loader.apply = n.apply
 	n.loader.snapshots = n.quorum.CreateSnapshot
+	n.appliers[stageACLs] = n.authorizer.apply
+	n.appliers[stageQuotas] = n.applyQuotas
+	n.appliers[stageConfig] = n.applyConfigs
+	n.appliers[stageImage] = n.publish
 	n.loader.start()
-	cb := raftloop.Callbacks{Commit: n.loader.commit, Snapshot: n.loader.snapshot, SnapshotDue: n.loader.snapshotDue}
-	if n.control != nil {
-		cb.Commit = func(b raftloop.Batch) {
-			n.loader.commit(b) // the loader receives the records first
-			n.control.loop.Committed(b.LastOffset)
-		}
-		cb.Leader = n.leadController
-	}
-	if n.broker != nil {
-		n.broker.follow(&cb)
-	}
-	n.quorum.Start(cb)
+	n.quorum.Start(raftloop.Callbacks{Commit: n.committed, Leader: n.leaderChanged, Snapshot: n.loader.snapshot, SnapshotDue: n.loader.snapshotDue})
 	n.warnOfVoterPort()
 	n.watch.start(n.quorum.Status)
 	n.monitor.SetQuorum(monitor.Quorum{
 		Directory: n.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
-		AskController: n.askController, Elections: n.loader.elections.total, BrokerState: n.State,
+		AskController: n.askController, Elections: n.loader.elections.total,
+		BrokerState: func() lifecycle.State {
+			state, _ := n.broker.uplink.State()
+			return state
+		},
 	})
 	go func() {
 		select {
@@ -120,6 +118,26 @@ func (n *Node) startMetadata(context.Context) error {
 		}
 	}()
 	return nil
+}
+
+// committed runs on the quorum's goroutine. The loader receives the records first.
+func (n *Node) committed(b raftloop.Batch) {
+	n.loader.commit(b)
+	if n.static.IsController {
+		n.control.loop.Committed(b.LastOffset)
+	}
+}
+
+// leaderChanged runs on the quorum's goroutine. The controller comes first, so that it is active
+// when the broker's requests arrive.
+func (n *Node) leaderChanged(l raftloop.LeaderChange) {
+	if n.static.IsController {
+		n.leadController(l)
+	}
+	if n.static.IsBroker && l.Leader != kafka.NoBroker {
+		n.broker.uplink.ControllerFound()
+		n.leaveOldController()
+	}
 }
 
 func (n *Node) stopMetadata(context.Context) error {

@@ -27,9 +27,9 @@ func quotaWindow(c *config.Broker, samplesKey, secondsKey string) quota.Window {
 }
 
 // applyQuotas passes changed quotas to the handlers and the listeners.
-func (n *Node) applyQuotas(image *metadata.Image, changes *metadata.Changes) {
+func (n *Node) applyQuotas(u *update) {
 	var clients, addresses bool
-	for entity := range changes.ClientQuotas() {
+	for entity := range u.changes.ClientQuotas() {
 		if slices.ContainsFunc(entity, func(e metadata.QuotaEntity) bool { return e.Type == "ip" }) {
 			addresses = true
 		} else {
@@ -37,9 +37,9 @@ func (n *Node) applyQuotas(image *metadata.Image, changes *metadata.Changes) {
 		}
 	}
 	if clients {
-		n.quotas.SetLimits(quota.NewLimits(image.ClientQuotas()))
+		n.quotas.SetLimits(quota.NewLimits(u.image.ClientQuotas()))
 	}
 	if addresses {
-		n.server.SetAddressRates(quota.ConnectionRates(image.ClientQuotas()))
+		n.server.SetAddressRates(quota.ConnectionRates(u.image.ClientQuotas()))
 	}
 }

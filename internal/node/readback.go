@@ -71,15 +71,17 @@ func (r *readback) advance(end kafka.Offset) {
 
 // ask sends a request to the active controller, calling done once this broker has applied the
 // controller's changes.
-func (b *brokerSide) ask(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
-	b.uplink.Ask(req, deadline, func(m kmsg.Response, err error) {
+func (n *Node) ask(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
+	n.broker.uplink.Ask(req, deadline, func(m kmsg.Response, err error) {
 		if err != nil {
 			done(m, err)
 			return
 		}
-		b.afterMetadata(func() { done(m, err) })
+		n.afterMetadata(func() { done(m, err) })
 	})
 }
 
 // afterMetadata calls done once this broker has applied all metadata that it has received so far.
-func (b *brokerSide) afterMetadata(done func()) { b.readback.after(b.n.quorum.Status().LogEnd, done) }
+func (n *Node) afterMetadata(done func()) {
+	n.broker.readback.after(n.quorum.Status().LogEnd, done)
+}

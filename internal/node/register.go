@@ -16,12 +16,11 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// register sends this broker's registration until the controller accepts it and then waits until
-// this node has read the metadata up to the registration.
-func (b *brokerSide) register(ctx context.Context) error {
-	c := b.n.static
+// createUplink prepares this broker's registration. The uplink sends nothing until registerBroker.
+func (n *Node) createUplink(context.Context) error {
+	c := n.static
 	previous := kafka.BrokerEpoch(-1)
-	for i, d := range b.n.dirs {
+	for i, d := range n.dirs {
 		clean, epoch := d.Clean()
 		if !clean || i > 0 && epoch != previous {
 			previous = -1
@@ -30,17 +29,17 @@ func (b *brokerSide) register(ctx context.Context) error {
 		previous = epoch
 	}
 	var dirs []*storage.Dir
-	for _, d := range b.n.brokerDirs() {
+	for _, d := range n.brokerDirs() {
 		dirs = append(dirs, d.Dir)
 	}
 	if previous >= 0 && storage.LacksLogs(dirs) {
 		previous = -1 // otherwise the new, empty replica would remain an eligible leader
 	}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID = int32(b.n.id), b.n.identity.clusterID, randomUUID()
-	if b.n.control != nil {
+	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.identity.clusterID, randomUUID()
+	if c.IsController {
 		// The shared incarnation lets the controller recognize the broker in its own process.
-		req.IncarnationID = b.n.control.registration.request.IncarnationID
+		req.IncarnationID = n.control.registration.request.IncarnationID
 	}
 	req.PreviousBrokerEpoch = int64(previous)
 	if rack := c.Value("broker.rack"); !rack.Null && rack.Str != "" {
@@ -48,7 +47,7 @@ func (b *brokerSide) register(ctx context.Context) error {
 	}
 	for _, e := range c.AdvertisedBroker {
 		l := kmsg.NewBrokerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, b.n.advertisedHost(e), b.n.boundPort(e), protocolNumbers[e.Protocol]
+		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
 		req.Listeners = append(req.Listeners, l)
 	}
 	for _, f := range supportedFeatures(c.Bool("unstable.feature.versions.enable")) {
@@ -57,11 +56,11 @@ func (b *brokerSide) register(ctx context.Context) error {
 		req.Features = append(req.Features, rf)
 	}
 	for _, path := range c.LogDirs {
-		if id := b.n.identity.dirs[path]; !id.IsZero() {
+		if id := n.identity.dirs[path]; !id.IsZero() {
 			req.LogDirs = append(req.LogDirs, id)
 		}
 	}
-	u := uplink.New(uplink.Options{
+	n.broker.uplink = uplink.New(uplink.Options{
 		Registration: req,
 		Lifecycle: lifecycle.Options{
 			HeartbeatInterval:   c.Millis("broker.heartbeat.interval.ms"),
@@ -71,17 +70,22 @@ func (b *brokerSide) register(ctx context.Context) error {
 			RetryBackoff:        20 * time.Millisecond,
 		},
 		RequestTimeout: c.Millis("controller.socket.timeout.ms"),
-		Controller:     b.n.askController,
-		Cordoned:       b.cordoned,
-		Log:            logging.Named(b.n.log, logging.Uplink),
+		Controller:     n.askController,
+		Cordoned:       n.cordoned,
+		Log:            logging.Named(n.log, logging.Uplink),
 	})
+	n.appliers[stageHeartbeat] = n.reportApplied
+	n.appliers[stageReadback] = func(u *update) { n.broker.readback.advance(u.image.Provenance().Offset + 1) }
+	return nil
+}
+
+// registerBroker sends this broker's registration until the controller accepts it, and then waits
+// until this node has read the metadata up to the registration.
+func (n *Node) registerBroker(ctx context.Context) error {
+	u := n.broker.uplink
 	u.Start()
-	b.n.applyMu.Lock() // images are already arriving
-	b.uplink = u
-	b.talks.Store(u)
-	b.n.reportApplied(b.n.Image())
-	b.n.applyMu.Unlock()
-	go b.watchUplink()
+	n.releaseDirs = n.leaveDirs
+	go n.watchUplink()
 	if err := u.Await(ctx, lifecycle.Recovery); err != nil {
 		u.Close() // otherwise this broker could still register while the node is stopping
 		return err
@@ -91,13 +95,13 @@ func (b *brokerSide) register(ctx context.Context) error {
 
 // cordoned returns the IDs of the directories in cordoned.log.dirs. It returns nil if the cluster's
 // metadata.version does not support cordoning.
-func (b *brokerSide) cordoned() []kafka.DirectoryID {
-	if !b.n.Image().MetadataVersion().Facts().CordonedLogDirsSupported {
+func (n *Node) cordoned() []kafka.DirectoryID {
+	if !n.Image().MetadataVersion().Facts().CordonedLogDirsSupported {
 		return nil
 	}
 	ids := []kafka.DirectoryID{}
-	for _, path := range b.n.Config().CordonedLogDirs {
-		if id := b.n.identity.dirs[path]; !id.IsZero() {
+	for _, path := range n.Config().CordonedLogDirs {
+		if id := n.identity.dirs[path]; !id.IsZero() {
 			ids = append(ids, id)
 		}
 	}
@@ -105,15 +109,16 @@ func (b *brokerSide) cordoned() []kafka.DirectoryID {
 }
 
 // watchUplink shuts the node down when the broker can't continue.
-func (b *brokerSide) watchUplink() {
+func (n *Node) watchUplink() {
+	b := n.broker
 	for {
 		changed, err := b.uplink.Err()
 		if err != nil {
-			if errors.Is(err, lifecycle.ErrRegistrationTimeout) && !b.n.watch.leads(b.n.quorum.Status()) {
-				text, unreachable := b.n.watch.reason(b.n.quorum.Status())
+			if errors.Is(err, lifecycle.ErrRegistrationTimeout) && !n.watch.leads(n.quorum.Status()) {
+				text, unreachable := n.watch.reason(n.quorum.Status())
 				err = fmt.Errorf("%w: %s (unreachable: %s)", err, text, unreachable)
 			}
-			b.n.fail(err)
+			n.fail(err)
 			return
 		}
 		if s, _ := b.uplink.State(); s == lifecycle.ShuttingDown {
@@ -129,8 +134,8 @@ func (b *brokerSide) watchUplink() {
 	}
 }
 
-func (b *brokerSide) unregister(context.Context) error {
-	b.uplink.Close()
+func (n *Node) unregisterBroker(context.Context) error {
+	n.broker.uplink.Close()
 	return nil
 }
 

@@ -69,9 +69,6 @@ func (s *security) start(context.Context) (err error) {
 	return err
 }
 
-// stop has nothing to end. Requests to an identity provider end with the node's context.
-func (*security) stop(context.Context) error { return nil }
-
 // outgoing returns the security of connections to other nodes' listeners with the given name.
 func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error) {
 	c := s.static

@@ -44,9 +44,7 @@ func (c *coordinators) addShares(n *Node) {
 	})
 	c.deadLetters = shareloop.NewDeadLetters(shareloop.DeadLetterOptions{
 		Image: n.Image, Config: n.Config, Send: n.brokerSender(forDeadLetters), Log: logging.Named(n.log, logging.DeadLetters),
-		Ask: func(req kmsg.Request, deadline time.Time, done func(kmsg.Response, error)) {
-			n.broker.ask(req, deadline, done)
-		},
+		Ask: n.ask,
 	})
 	c.sharing = sharing.NewSet(sharing.Options{
 		Image: n.Image, Config: n.Config, Coordinator: c.shareStates.Do, DeadLetters: c.deadLetters.Write, Now: time.Now,

@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 )
 
-// setThrottles passes the replication rates to the replicas. The caller holds Node.applyMu.
+// setThrottles passes the replication rates to the replicas.
 func (b *brokerSide) setThrottles(c *config.Broker) {
 	window := quotaWindow(c, "replication.quota.window.num", "replication.quota.window.size.seconds")
 	leader, follower := b.replicas.Throttles()

@@ -69,7 +69,7 @@ type Quorum struct {
 	AskController func(req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
 	// Elections returns the numbers of partitions' elections since the node started.
 	Elections   func() metadata.Elections
-	BrokerState func() lifecycle.State
+	BrokerState func() lifecycle.State // only called with the broker role
 }
 
 // Broker holds the sources of a broker that has recovered its logs.
