@@ -83,9 +83,8 @@ type conn struct {
 	clientID    string // of the last request; reused to avoid an allocation per request
 	hasClientID bool
 
-	countKey, countN int16 // requests that aren't included in the metrics yet
-	bytesIn          int64
-	bytesOut         int64
+	bytesIn  int64
+	bytesOut int64
 
 	timing timing
 	timed  int64 // answered requests with this timing that aren't counted yet
@@ -172,7 +171,7 @@ func newConn(l *listener, tcp *net.TCPConn, local, remote netip.AddrPort) *conn 
 			ID: fmt.Sprintf("%s-%s-0-%d", local, remote, id), Listener: l.Name, Controller: l.Controller,
 			Local: local, Remote: remote, Protocol: l.Protocol, Principal: rpc.Anonymous,
 		},
-		waking: make(chan struct{}, 1), countKey: -1,
+		waking: make(chan struct{}, 1),
 	}
 	c.wakeFunc = c.wake
 	c.active.Store(stamp(time.Now()))
@@ -565,7 +564,6 @@ func (c *conn) handle(frame []byte) error {
 	if err := h.parseRest(frame, api.FlexibleRequest(h.version)); err != nil {
 		return &refusal{err}
 	}
-	c.countRequest(h.key)
 	if !c.served.Load() && !c.stranger() {
 		c.served.Store(true)
 	}
@@ -743,25 +741,9 @@ func (c *conn) keep(s *slot) {
 	slotPool.Put(s)
 }
 
-func (c *conn) countRequest(key int16) {
-	if key != c.countKey || c.countN == 1<<14 {
-		c.countOut()
-		c.countKey = key
-	}
-	c.countN++
-}
-
-func (c *conn) countOut() {
-	if c.countN > 0 {
-		c.l.metrics.Requests[c.countKey].Add(int64(c.countN))
-		c.countN = 0
-	}
-}
-
 // count updates the metrics. It only runs once per wake-up, because all CPUs share the counters.
 func (c *conn) count() {
 	c.countTimes()
-	c.countOut()
 	if c.bytesIn > 0 {
 		c.l.metrics.BytesIn.Add(c.bytesIn)
 		c.bytesIn = 0

@@ -2,8 +2,6 @@ package server
 
 import (
 	"sync/atomic"
-
-	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
 // Metrics contains the counters of one listener. The code that exports them defines their metric
@@ -16,9 +14,7 @@ type Metrics struct {
 	Refused     atomic.Int64 // closed because of an invalid frame or request
 	BytesIn     atomic.Int64 // from the network, including lengths and headers
 	BytesOut    atomic.Int64
-	Requests    [rpc.MaxKey + 1]atomic.Int64 // by API key
-	// Flushes is the number of writes of collected responses. Requests/Flushes is the average
-	// number of responses per write.
+	// Flushes is the number of writes of collected responses.
 	Flushes atomic.Int64
 	// FileBytesOut is the part of BytesOut sent from files without copying.
 	FileBytesOut     atomic.Int64

@@ -214,7 +214,7 @@ func TestEcho(t *testing.T) {
 	c.expect(9, "a")
 	c.expect(10, "b")
 	c.expect(11, "c")
-	eventually(t, "counted", func() bool { return w.Metrics("PLAINTEXT").Requests[apiVersionsKey].Load() == 3 })
+	eventually(t, "counted", func() bool { return w.Metrics("PLAINTEXT").BytesIn.Load() > 0 })
 }
 
 func TestRefused(t *testing.T) {
