@@ -105,12 +105,6 @@ func TestEveryKeyIsExplained(t *testing.T) {
 			}
 		}
 	}
-	for line := range strings.Lines(strings.TrimSpace(docs)) {
-		name, _, _ := strings.Cut(line, " ")
-		if BrokerTable.Lookup(name) == nil && TopicTable.Lookup(name) == nil && GroupTable.Lookup(name) == nil {
-			t.Errorf("a sentence about %s, which is no key", name)
-		}
-	}
 }
 
 func lines(t *testing.T, name string) []string {

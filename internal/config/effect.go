@@ -24,28 +24,6 @@ const (
 
 func (e Effect) String() string { return [...]string{"unknown", "in force", "no effect", "refused"}[e] }
 
-// effectGroup contains keys with the same effect and reason. The keys are listed individually
-// rather than as patterns, to force a decision about each new key.
-type effectGroup struct {
-	effect Effect
-	why    string // why the key has no effect or is refused; a sentence fragment
-	keys   string // separated by white space
-}
-
-// effects sets the effect of each key in the table.
-func (t *Table) effects(groups []effectGroup) *Table {
-	for _, g := range groups {
-		for _, name := range strings.Fields(g.keys) {
-			k := t.byName[name]
-			if k == nil || k.Effect != 0 {
-				panic("config: effect of " + name + " in " + t.Area + ": no such key, or twice")
-			}
-			k.Effect, k.Why = g.effect, g.why
-		}
-	}
-	return t
-}
-
 // Notice is one sentence about a key, for operators.
 type Notice struct {
 	Key   string
@@ -131,19 +109,27 @@ var prefixes = []struct{ prefix, why string }{
 	{"allow.everyone.if.no.acl.found", ""},
 }
 
-// Reasons why keys have no effect.
+// Reasons why several keys have no effect.
 const (
-	noTiers         = "tiered storage is not supported yet"
-	inlineAssignors = "assignments are computed immediately, while the heartbeat that requires them is handled"
-	oneAssignor     = "there is only Kafka's built-in assignor"
-	noWarmups       = "as in Kafka 4.4, streams groups get no warm-up tasks"
-	noMetrics       = "metrics are served on highwater.http.listener, and Prometheus computes their rates"
-	noSamples       = "moves between log directories are paced evenly, without samples"
-	noReporters     = "Java plug-ins cannot be loaded"
-	noPools         = "there are no thread pools: each connection has a goroutine, and the Go runtime distributes them across the cores"
-	noPurgatory     = "waiting requests are removed from their list when they complete, so there is nothing to purge"
-	noClientPush    = "client metrics are not collected yet"
-	internalKnobs   = "only used by Kafka's own tests"
+	noTiers          = "tiered storage is not supported yet"
+	inlineAssignors  = "assignments are computed immediately, while the heartbeat that requires them is handled"
+	oneAssignor      = "there is only Kafka's built-in assignor"
+	noWarmups        = "as in Kafka 4.4, streams groups get no warm-up tasks"
+	noMetrics        = "metrics are served on highwater.http.listener, and Prometheus computes their rates"
+	noSamples        = "moves between log directories are paced evenly, without samples"
+	noReporters      = "Java plug-ins cannot be loaded"
+	noPools          = "there are no thread pools: each connection has a goroutine, and the Go runtime distributes them across the cores"
+	noPurgatory      = "waiting requests are removed from their list when they complete, so there is nothing to purge"
+	noClientPush     = "client metrics are not collected yet"
+	internalKnobs    = "only used by Kafka's own tests"
+	noLinger         = "a coordinator appends the records of all requests that have arrived, and does not wait for more"
+	oneBuffer        = "a coordinator keeps one buffer per partition"
+	goTLS            = "TLS comes from Go's standard library, and ssl.enabled.protocols selects its versions"
+	noKinit          = "Kerberos tickets are renewed without kinit, shortly before they expire"
+	tokenRenewal     = "a token is renewed by the first login after 80% of its lifetime"
+	providerTimeouts = "a request to the identity provider may take 10 seconds, and one for a token or for the first keys is repeated for that long"
+	noAssertions     = "tokens come from a file or from the client credentials grant with a secret, not from assertions"
+	builtInStores    = "share groups always use the built-in state store and dead letter queues"
 )
 
 // RackAwareReplicaSelector is the value of replica.selector.class that allows consumers to fetch

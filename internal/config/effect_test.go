@@ -116,7 +116,7 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 			switch k.Effect {
 			case InForce:
 				if len(places) == 0 && !(table == BrokerTable && asDefault[k.Name]) {
-					t.Errorf("%s: %s is said to be in force, but nothing reads it: say NoEffect and why in table_effect.go", table.Area, k.Name)
+					t.Errorf("%s: %s is said to be in force, but nothing reads it: say NoEffect and Why in its row", table.Area, k.Name)
 				}
 				if k.Why != "" {
 					t.Errorf("%s: %s is in force and needs no reason", table.Area, k.Name)
@@ -127,11 +127,11 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 				}
 				for _, p := range places {
 					if (table == BrokerTable || table == BrokerQuotaTable) && k.Effect == NoEffect && !strings.HasPrefix(p, "config/") {
-						t.Errorf("%s is said to have no effect, but %s names it: move it to InForce in table_effect.go and run `make docs`", k.Name, p)
+						t.Errorf("%s is said to have no effect, but %s names it: say InForce in its row and run `make docs`", k.Name, p)
 					}
 				}
 			default:
-				t.Errorf("%s: %s has no effect class: add it to table_effect.go", table.Area, k.Name)
+				t.Errorf("%s: %s has no effect class: add Effect to its row", table.Area, k.Name)
 			}
 		}
 		t.Logf("%s: %d in force, %d without effect, %d refused", table.Area, count[InForce], count[NoEffect], count[Refused])

@@ -73,7 +73,7 @@ func (u Update) String() string {
 	return [...]string{"-", "read-only", "per-broker", "cluster-wide"}[u]
 }
 
-// Key describes one property.
+// Key describes one property. Everything about a key is in its row of a table_*.go file.
 type Key struct {
 	Name       string
 	Type       Type
@@ -90,8 +90,9 @@ type Key struct {
 	Synonyms []Synonym
 	Doc      string // one sentence, in our own words
 	Ours     bool   // Kafka doesn't have this key
-	// Effect defines what setting the key does here. Why is the reason if the key has no effect or
-	// is refused (effect.go).
+	// Effect defines what setting the key does here. The change that makes the program read a key
+	// must set InForce; a test compares this with the sources. Why is the reason if the key has no
+	// effect or is refused, as a sentence fragment.
 	Effect Effect
 	Why    string
 }
@@ -146,6 +147,17 @@ func newTable(area string, keys ...[]*Key) *Table {
 	return t
 }
 
+// withBrokerDocs gives each key without a description that of the broker key that provides its
+// default.
+func (t *Table) withBrokerDocs() *Table {
+	for _, k := range t.Keys {
+		if k.Doc == "" && len(k.Synonyms) > 0 {
+			k.Doc = BrokerTable.Lookup(k.Synonyms[0].Name).Doc
+		}
+	}
+	return t
+}
+
 // Lookup returns the key with the given name, or nil.
 func (t *Table) Lookup(name string) *Key { return t.byName[name] }
 
@@ -154,15 +166,15 @@ func (t *Table) Sorted() []*Key { return t.sorted }
 
 // The properties of each kind of resource.
 var (
-	BrokerTable        = newTable("broker", brokerKeys, ownBrokerKeys).effects(brokerEffects).withDocs()
-	TopicTable         = newTable("topic", topicKeys).effects(topicEffects).withDocs()
-	GroupTable         = newTable("group", groupKeys).effects(groupEffects).withDocs()
-	ClientMetricsTable = newTable("client-metrics", clientMetricsKeys).effects(clientMetricsEffects).withDocs()
+	BrokerTable        = newTable("broker", brokerKeys, ownBrokerKeys)
+	TopicTable         = newTable("topic", topicKeys).withBrokerDocs()
+	GroupTable         = newTable("group", groupKeys).withBrokerDocs()
+	ClientMetricsTable = newTable("client-metrics", clientMetricsKeys)
 	// UserQuotaTable contains the quotas of users, of client ids, and of combinations of both.
 	// IPQuotaTable contains the quotas of addresses.
-	UserQuotaTable = newTable("user quota", userQuotaKeys).effects(userQuotaEffects).withDocs()
-	IPQuotaTable   = newTable("ip quota", ipQuotaKeys).effects(ipQuotaEffects).withDocs()
+	UserQuotaTable = newTable("user quota", userQuotaKeys)
+	IPQuotaTable   = newTable("ip quota", ipQuotaKeys)
 	// BrokerQuotaTable contains the replication throttles, which only exist as dynamic broker
 	// configs.
-	BrokerQuotaTable = newTable("broker quota", brokerQuotaKeys).effects(brokerQuotaEffects).withDocs()
+	BrokerQuotaTable = newTable("broker quota", brokerQuotaKeys)
 )

@@ -5,28 +5,28 @@ package config
 var ownBrokerKeys = []*Key{
 	{Name: "highwater.compression.validation", Type: String, Default: "full", Check: choice("full", "header"), Importance: Medium,
 		Update: ReadOnly, Ours: true,
-		Doc: "How thoroughly a compressed batch is validated when it is produced: full reads every record, as Kafka does; " +
+		Effect: InForce, Doc: "How thoroughly a compressed batch is validated when it is produced: full reads every record, as Kafka does; " +
 			"header only checks the batch header and the CRC and trusts the producer for the rest."},
 	{Name: "highwater.controlled.shutdown.linger.ms", Type: Long, Default: "0", Check: between(0, 60000), Importance: Low, Update: ReadOnly, Ours: true,
-		Doc: "The shortest time for which a stopping broker keeps its connections open after its leaders have moved. " +
+		Effect: InForce, Doc: "The shortest time for which a stopping broker keeps its connections open after its leaders have moved. " +
 			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long. " +
 			"During highwater roll, a broker waits at least 1200 ms without this key."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
-		Doc: "Whether a broker or controller counts as failed as soon as its process has exited, which other nodes detect " +
+		Effect: InForce, Doc: "Whether a broker or controller counts as failed as soon as its process has exited, which other nodes detect " +
 			"because its connections are closed and its port refuses new ones. With false, only the timeouts apply, as in " +
 			"Kafka."},
 	{Name: "highwater.http.listener", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
-		Doc: "Address for health checks and Prometheus metrics, such as http://:9404 or https://:9404. Empty means no listener. " +
+		Effect: InForce, Doc: "Address for health checks and Prometheus metrics, such as http://:9404 or https://:9404. Empty means no listener. " +
 			"Without both TLS and users, it only binds to the loopback address."},
 	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
-		Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
+		Effect: InForce, Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
 	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,
-		Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
+		Effect: InForce, Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
 			"A voter that starts later may have the cluster's metadata. With 0, a majority is enough at once, as in Kafka."},
 	{Name: "highwater.server.log.file", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
-		Doc: "File for the server's own log, in addition to standard output. Empty means no file."},
+		Effect: InForce, Doc: "File for the server's own log, in addition to standard output. Empty means no file."},
 	{Name: "highwater.server.log.file.max.bytes", Type: Long, Default: "104857600", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
-		Doc: "Size at which the server's log file is rotated: the old file becomes server.log.1, and the previous one server.log.2."},
+		Effect: InForce, Doc: "Size at which the server's log file is rotated: the old file becomes server.log.1, and the previous one server.log.2."},
 	{Name: "highwater.server.log.files", Type: Int, Default: "10", Check: atLeast(1), Importance: Low, Update: ReadOnly, Ours: true,
-		Doc: "Maximum number of log files of the server, including the current one. The oldest one is removed."},
+		Effect: InForce, Doc: "Maximum number of log files of the server, including the current one. The oldest one is removed."},
 }
