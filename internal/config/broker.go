@@ -445,3 +445,7 @@ func distance(a, b string, max int) int {
 	}
 	return min(row[len(b)], max)
 }
+
+func (b *Broker) value(key string) Value { return b.Value(key) }
+
+func (b *Broker) quota(key string) Value { return Value{Type: Long, Int: b.BrokerQuota(key)} }

@@ -12,8 +12,11 @@
 //   - Key and Table (key.go) describe properties. The tables themselves are in table_broker.go,
 //     table_topic.go and so on.
 //   - properties.go parses a file.
-//   - Broker (broker.go) is a node's complete configuration, with typed getters. validate.go
-//     validates it.
+//   - Broker (broker.go) is a node's complete configuration, with a typed method for each key
+//     that is in force. After a change to a table, go generate renews these methods. validate.go
+//     validates the configuration.
 //   - describe.go and topic.go look up values and their sources.
 //   - dynamic.go defines what can be changed while a node is running.
 package config
+
+//go:generate go run ./gen

@@ -22,7 +22,8 @@ func literals(t *testing.T) map[string][]string {
 	out := make(map[string][]string)
 	root := filepath.Join("..", "..", "internal")
 	skip := map[string]bool{"config/effect.go": true, "config/removed.go": true, "config/describe.go": true, "config/docs.go": true,
-		"config/dynamic.go": true, "config/validate.go": true, "config/group.go": true, "config/report.go": true, "config/checklist.go": true}
+		"config/dynamic.go": true, "config/validate.go": true, "config/group.go": true, "config/report.go": true, "config/checklist.go": true,
+		"config/zz_generated_accessors.go": true}
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -30,7 +31,7 @@ func literals(t *testing.T) map[string][]string {
 		name, _ := filepath.Rel(root, path)
 		name = filepath.ToSlash(name)
 		if d.IsDir() {
-			if name == "cli" || name == "client" || name == "schema" || name == "arch" || name == "sim" || name == "testkit" || d.Name() == "testdata" {
+			if name == "config/gen" || name == "cli" || name == "client" || name == "schema" || name == "arch" || name == "sim" || name == "testkit" || d.Name() == "testdata" {
 				return filepath.SkipDir
 			}
 			return nil
