@@ -194,7 +194,7 @@ func (s *site) rest() {
 	})
 }
 
-// describe collects the facts as package node does, from the metadata and from DescribeQuorum.
+// describe collects the facts as package monitor does, from the metadata and from DescribeQuorum.
 func (s *site) describe() *safety.Cluster {
 	if slices.ContainsFunc(s.nodes[:s.cfg.Voters], func(n *raftNode) bool { return !n.up }) {
 		s.pass(safety.VoterLag)
@@ -203,10 +203,9 @@ func (s *site) describe() *safety.Cluster {
 		{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
 	}}).(*kmsg.DescribeQuorumResponse)
 	s.must(ok && len(resp.Topics) == 1, "X1", "DescribeQuorum: %+v", resp)
-	c := &safety.Cluster{}
-	for _, v := range resp.Topics[0].Partitions[0].CurrentVoters {
-		c.Voters = append(c.Voters, safety.Voter{ID: kafka.BrokerID(v.ReplicaID), Live: s.w.Now.Sub(time.UnixMilli(v.LastCaughtUpTimestamp)) <= safety.VoterLag})
-	}
+	var proof safety.Proof
+	proof.Add(&resp.Topics[0].Partitions[0])
+	c := &safety.Cluster{Voters: proof.Voters(false)}
 	for b := range s.data.newest.Brokers() {
 		c.Brokers = append(c.Brokers, safety.Broker{ID: b.ID, Live: b.Active()})
 	}

@@ -106,32 +106,19 @@ func needs(operation string, err error) error {
 	return client.CodeError(j.Code, new(fmt.Sprintf("%s; the user needs %s on %s", text, operation, resource)))
 }
 
-// readQuorum finds out which voters are live. All timestamps are from the leader's clock.
-//
-// A voter that died a moment ago still looks recent. With proof, a voter counts only if it fetches
-// twice while we watch. Once is not enough, because its last fetch may still wait at the leader.
-func (m *maintenance) readQuorum(v *clusterView, proof bool) error {
-	last, fetches := map[int32]int64{}, map[int32]int{}
+// readQuorum finds out which voters are live. With proven, it waits for the proof.
+func (m *maintenance) readQuorum(v *clusterView, proven bool) error {
+	var proof safety.Proof
 	return m.poll(func(waited time.Duration) (bool, error) {
 		q, err := m.Admin.DescribeQuorum()
 		if err != nil {
 			return false, fmt.Errorf("ask the active controller: %w", needs("Describe", err))
 		}
-		v.quorum, v.Voters, v.StaticVoters = q, nil, q.Leader.ReplicaDirectoryID == [16]byte{}
-		decided := true
-		for _, r := range q.CurrentVoters {
-			if before, ok := last[r.ReplicaID]; ok && r.LastFetchTimestamp > before {
-				fetches[r.ReplicaID]++
-			}
-			last[r.ReplicaID] = r.LastFetchTimestamp
-			recent := q.Leader.LastCaughtUpTimestamp-r.LastCaughtUpTimestamp <= safety.VoterLag.Milliseconds()
-			live := r.ReplicaID == q.LeaderID || recent && (!proof || fetches[r.ReplicaID] >= 2)
-			v.Voters = append(v.Voters, safety.Voter{ID: kafka.BrokerID(r.ReplicaID), Live: live})
-			unseen := r.LastCaughtUpTimestamp < 0 && waited < safety.VoterLag // the leader may be new
-			decided = decided && (live || !recent && !unseen)
-		}
+		proof.Add(q.DescribeQuorumResponseTopicPartition)
+		v.quorum, v.Voters, v.StaticVoters = q, proof.Voters(proven), q.Leader.ReplicaDirectoryID == [16]byte{}
+		decided := proof.Decided() && (!proof.Unseen() || waited >= safety.VoterLag)
 		// A leader without a majority soon regains it or resigns, so that is worth waiting for.
-		return v.HasMajority() && (decided || !proof) || waited > 2*safety.VoterLag, nil
+		return v.HasMajority() && (decided || !proven) || waited > 2*safety.VoterLag, nil
 	})
 }
 
@@ -308,12 +295,11 @@ func (v *clusterView) merge() {
 func (m *maintenance) readConfigs(v *clusterView) error {
 	const minISR = "min.insync.replicas"
 	v.configs = map[string]map[string]string{}
-	own, highest := map[kafka.BrokerID]map[string]int{}, map[string]int{}
+	byTopic := map[string]map[kafka.BrokerID]int{}
 	for id, r := range v.reports {
 		if r.metadata == nil || len(r.metadata.Topics) == 0 {
 			continue
 		}
-		own[id] = map[string]int{}
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, t := range r.metadata.Topics {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: tool.OrNull(t.Topic),
@@ -337,12 +323,14 @@ func (m *maintenance) readConfigs(v *clusterView) error {
 			if err != nil {
 				return fmt.Errorf("read %s of topic %s: %w", minISR, t.ResourceName, err)
 			}
-			v.configs[t.ResourceName], highest[t.ResourceName] = values, max(n, highest[t.ResourceName])
-			own[id][t.ResourceName] = n
+			if byTopic[t.ResourceName] == nil {
+				byTopic[t.ResourceName] = map[kafka.BrokerID]int{}
+			}
+			v.configs[t.ResourceName], byTopic[t.ResourceName][id] = values, n
 		}
 	}
 	for i, p := range v.Partitions {
-		v.Partitions[i].MinISR, v.Partitions[i].NextMinISR = cmp.Or(own[p.Leader][p.ID.Topic], highest[p.ID.Topic]), highest[p.ID.Topic]
+		v.Partitions[i].SetMinISR(byTopic[p.ID.Topic])
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func (m *Monitor) safe(parse func(*parameters) judge) ops.Question {
 
 // currentCluster describes the cluster at some moment after the call began. The node's image alone
 // may be old, and a voter that has just died still looks live to the leader. So this waits until
-// each live voter has fetched again, and until the image has everything committed by then.
+// each live voter is proven, and until the image has everything committed by then.
 //
 // Likewise, a frozen broker stays in every ISR until its session ends. Brokers fetch the metadata
 // log too, so each one that is in service must give the same proof, or there is no answer.
@@ -96,23 +96,24 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 			return nil
 		}
 	}
+	var proof safety.Proof
 	first, err := m.describeQuorum(ctx)
+	q := first
+	for ; err == nil; q, err = m.describeQuorum(ctx) {
+		proof.Add(q)
+		image := m.node.Image()
+		if err := checkBrokers(image, &proof, safety.Unheard); err != nil {
+			return nil, err
+		}
+		if proof.Decided() && checkBrokers(image, &proof, safety.Proven) == nil {
+			break
+		}
+		if err := pause(); err != nil {
+			return nil, err
+		}
+	}
 	if err != nil {
 		return nil, err
-	}
-	q := first
-	for range 2 { // the first fetch may be an old one that was still waiting at the leader
-		for since := q.now; !q.confirmedSince(since) || q.checkBrokers(m.node.Image(), since) != nil; {
-			if err := q.checkBrokers(m.node.Image(), since); err != nil && q.now-since > safety.VoterLag.Milliseconds() {
-				return nil, err
-			}
-			if err := pause(); err != nil {
-				return nil, err
-			}
-			if q, err = m.describeQuorum(ctx); err != nil {
-				return nil, err
-			}
-		}
 	}
 	if q.LeaderEpoch != first.LeaderEpoch || q.HighWatermark < 0 {
 		return nil, errors.New("the active controller has just changed")
@@ -123,18 +124,18 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 		}
 	}
 	image := m.node.Image() // it may have more brokers by now
-	if err := q.checkBrokers(image, first.now); err != nil {
+	if err := checkBrokers(image, &proof, safety.Heard); err != nil {
 		return nil, err
 	}
-	return m.describeCluster(image, q)
+	return m.describeCluster(image, proof.Voters(true))
 }
 
-func (m *Monitor) describeCluster(image *metadata.Image, q quorumState) (*safety.Cluster, error) {
+func (m *Monitor) describeCluster(image *metadata.Image, voters []safety.Voter) (*safety.Cluster, error) {
 	c := &safety.Cluster{StaticVoters: m.quorum.Load().Status().KRaftVersion == 0}
-	for _, v := range q.CurrentVoters {
-		b := image.Broker(kafka.BrokerID(v.ReplicaID))
+	for _, v := range voters {
+		b := image.Broker(v.ID)
 		stopping := b != nil && b.ShuttingDown && !b.Fenced
-		c.Voters = append(c.Voters, safety.Voter{ID: kafka.BrokerID(v.ReplicaID), Live: q.live(v) && !stopping})
+		c.Voters = append(c.Voters, safety.Voter{ID: v.ID, Live: v.Live && !stopping})
 	}
 	for b := range image.Brokers() {
 		open := slices.ContainsFunc(b.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(b.CordonedDirs, d) })
@@ -143,15 +144,17 @@ func (m *Monitor) describeCluster(image *metadata.Image, q quorumState) (*safety
 		})
 	}
 	for t := range image.Topics() {
-		minISR, highest, err := m.clusterMinISR(image, t.Name)
+		minISR, err := m.clusterMinISR(image, t.Name)
 		if err != nil {
 			return nil, err
 		}
 		for id, p := range t.Partitions() {
-			c.Partitions = append(c.Partitions, safety.Partition{
+			part := safety.Partition{
 				ID: kafka.TopicPartition{Topic: t.Name, Partition: id}, Leader: p.Leader,
-				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing, MinISR: cmp.Or(minISR[p.Leader], highest), NextMinISR: highest,
-			})
+				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing,
+			}
+			part.SetMinISR(minISR)
+			c.Partitions = append(c.Partitions, part)
 		}
 	}
 	return c, nil
@@ -159,7 +162,7 @@ func (m *Monitor) describeCluster(image *metadata.Image, q quorumState) (*safety
 
 // clusterMinISR returns the min.insync.replicas that each broker uses for a topic. Without ELR, the
 // value can come from each broker's own config. We assume that their files agree.
-func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (byBroker map[kafka.BrokerID]int, highest int, err error) {
+func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (map[kafka.BrokerID]int, error) {
 	const key = "min.insync.replicas"
 	ofTopic, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
 	if ok {
@@ -168,55 +171,31 @@ func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (byBroker m
 	ofCluster, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
 	ofFile, _ := m.static.Static(key)
 	if cmp.Or(ofTopic, ofCluster, ofFile) == "" && !m.static.IsBroker {
-		return nil, 0, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
+		return nil, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
 	}
-	byBroker = map[kafka.BrokerID]int{}
+	byBroker := map[kafka.BrokerID]int{}
 	for b := range image.Brokers() {
 		own, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.ID))}, key)
 		n, err := strconv.Atoi(strings.TrimSpace(cmp.Or(ofTopic, own, ofCluster, ofFile, "1")))
 		if err != nil {
-			return nil, 0, fmt.Errorf("read %s of topic %s: %w", key, topic, err)
+			return nil, fmt.Errorf("read %s of topic %s: %w", key, topic, err)
 		}
-		byBroker[b.ID], highest = n, max(highest, n)
+		byBroker[b.ID] = n
 	}
-	return byBroker, highest, nil
+	return byBroker, nil
 }
 
-// quorumState is the leader's description of the quorum.
-type quorumState struct {
-	kmsg.DescribeQuorumResponseTopicPartition
-	now int64 // on the leader's clock, in milliseconds
-}
-
-type voterState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
-
-func (q quorumState) live(v voterState) bool {
-	return v.LastCaughtUpTimestamp >= 0 && q.now-v.LastCaughtUpTimestamp <= safety.VoterLag.Milliseconds()
-}
-
-// confirmedSince reports whether all live voters have fetched since a time on the leader's clock.
-func (q quorumState) confirmedSince(ms int64) bool {
-	return !slices.ContainsFunc(q.CurrentVoters, func(v voterState) bool {
-		return v.ReplicaID != q.LeaderID && q.live(v) && v.LastFetchTimestamp <= ms
-	})
-}
-
-// checkBrokers returns an error if a broker in service hasn't fetched since a time on the leader's
-// clock.
-func (q quorumState) checkBrokers(image *metadata.Image, ms int64) error {
-	heard := map[int32]bool{q.LeaderID: true}
-	for _, r := range slices.Concat(q.CurrentVoters, q.Observers) {
-		heard[r.ReplicaID] = heard[r.ReplicaID] || r.LastFetchTimestamp > ms
-	}
+// checkBrokers returns an error if a broker in service has given less than a certain sign.
+func checkBrokers(image *metadata.Image, proof *safety.Proof, least safety.Sign) error {
 	for b := range image.Brokers() {
-		if !b.Fenced && !b.ShuttingDown && !heard[int32(b.ID)] {
+		if !b.Fenced && !b.ShuttingDown && proof.Broker(b.ID) < least {
 			return fmt.Errorf("the cluster counts on broker %d, but the active controller doesn't hear from it", b.ID)
 		}
 	}
 	return nil
 }
 
-func (m *Monitor) describeQuorum(ctx context.Context) (q quorumState, err error) {
+func (m *Monitor) describeQuorum(ctx context.Context) (q *kmsg.DescribeQuorumResponseTopicPartition, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
 	var resp *kmsg.DescribeQuorumResponse
@@ -236,14 +215,11 @@ func (m *Monitor) describeQuorum(ctx context.Context) (q quorumState, err error)
 	case resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1:
 		err = kerr.ForCode(cmp.Or(resp.ErrorCode, kerr.UnknownServerError.Code))
 	default:
-		q.DescribeQuorumResponseTopicPartition = resp.Topics[0].Partitions[0]
+		q = &resp.Topics[0].Partitions[0]
 		err = kerr.ForCode(q.ErrorCode)
 	}
 	if err != nil {
-		return q, fmt.Errorf("describe the quorum: %w", err)
-	}
-	for _, v := range q.CurrentVoters { // the leader reports the current time for itself
-		q.now = max(q.now, v.LastFetchTimestamp)
+		return nil, fmt.Errorf("describe the quorum: %w", err)
 	}
 	return q, nil
 }

@@ -1,6 +1,7 @@
 package safety
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -48,6 +49,15 @@ type Partition struct {
 	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
 	// ELR, each broker can have a default of its own.
 	NextMinISR int
+}
+
+// SetMinISR sets MinISR and NextMinISR from the value that each broker uses for the topic.
+func (p *Partition) SetMinISR(byBroker map[kafka.BrokerID]int) {
+	p.NextMinISR = 0
+	for _, n := range byBroker {
+		p.NextMinISR = max(p.NextMinISR, n)
+	}
+	p.MinISR = cmp.Or(byBroker[p.Leader], p.NextMinISR)
 }
 
 // Move gives a partition new replicas.

@@ -1,0 +1,121 @@
+package safety
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Proof finds out which nodes are alive, from a series of the quorum leader's descriptions. Its
+// zero value is ready for the first one.
+//
+// The obvious way is to ask once. But a node that died a moment ago still looks recent. So a node
+// is proven only if it fetches the metadata log twice while we watch. Once is not enough, because
+// its last fetch may still have been waiting at the leader.
+//
+// All times are milliseconds on the leader's clock.
+type Proof struct {
+	newest     *kmsg.DescribeQuorumResponseTopicPartition
+	began, now int64 // of the first and the newest description
+	fetches    map[fetcher]fetches
+}
+
+// fetcher identifies a voter or an observer. A controller with a new disk is an observer with the
+// ID of a voter, and proves nothing about that voter.
+type fetcher struct {
+	id        int32
+	directory [16]byte
+}
+
+type fetches struct {
+	count int // seen since the first description
+	last  int64
+}
+
+// provingFetches is the number of fetches that prove a node to be alive.
+const provingFetches = 2
+
+type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+
+func fetcherOf(r replicaState) fetcher { return fetcher{r.ReplicaID, r.ReplicaDirectoryID} }
+
+// Add takes the next description.
+func (p *Proof) Add(q *kmsg.DescribeQuorumResponseTopicPartition) {
+	p.newest, p.now = q, 0
+	for _, v := range q.CurrentVoters { // the leader reports the current time for itself
+		p.now = max(p.now, v.LastFetchTimestamp)
+	}
+	if p.fetches == nil {
+		p.began, p.fetches = p.now, map[fetcher]fetches{}
+	}
+	for _, r := range slices.Concat(q.CurrentVoters, q.Observers) {
+		f, known := p.fetches[fetcherOf(r)]
+		if !known {
+			f.last = p.began
+		}
+		if r.LastFetchTimestamp > f.last {
+			f.count++
+		}
+		f.last = r.LastFetchTimestamp
+		p.fetches[fetcherOf(r)] = f
+	}
+}
+
+// Voters returns the voters. Set proven if a voter is about to be taken away. Otherwise it is
+// enough that a voter has caught up within VoterLag.
+func (p *Proof) Voters(proven bool) (voters []Voter) {
+	for _, v := range p.newest.CurrentVoters {
+		voters = append(voters, Voter{ID: kafka.BrokerID(v.ReplicaID), Live: p.recent(v) && (!proven || p.proven(v))})
+	}
+	return voters
+}
+
+// Decided reports whether each voter is either proven, or has not caught up within VoterLag.
+func (p *Proof) Decided() bool {
+	return !slices.ContainsFunc(p.newest.CurrentVoters, func(v replicaState) bool { return p.recent(v) && !p.proven(v) })
+}
+
+// Unseen reports whether a voter has never caught up with this leader, which may be new.
+func (p *Proof) Unseen() bool {
+	return slices.ContainsFunc(p.newest.CurrentVoters, func(v replicaState) bool { return v.LastCaughtUpTimestamp < 0 })
+}
+
+func (p *Proof) recent(v replicaState) bool {
+	return v.ReplicaID == p.newest.LeaderID || v.LastCaughtUpTimestamp >= 0 && p.now-v.LastCaughtUpTimestamp <= VoterLag.Milliseconds()
+}
+
+func (p *Proof) proven(v replicaState) bool {
+	return v.ReplicaID == p.newest.LeaderID || p.fetches[fetcherOf(v)].count >= provingFetches
+}
+
+// Sign is what a Proof has seen of a broker. Brokers fetch the metadata log too.
+type Sign int
+
+// The signs, from the worst to the best.
+const (
+	Silent  Sign = iota // it is not proven, and we have watched for VoterLag without a fetch
+	Unheard             // it has not fetched yet
+	Heard               // it has fetched once
+	Proven
+)
+
+// Broker returns what the proof has seen of a broker.
+func (p *Proof) Broker(id kafka.BrokerID) Sign {
+	count, last := 0, p.began
+	for who, f := range p.fetches {
+		if who.id == int32(id) {
+			count, last = max(count, f.count), max(last, f.last)
+		}
+	}
+	switch {
+	case count >= provingFetches || int32(id) == p.newest.LeaderID:
+		return Proven
+	case p.now-last > VoterLag.Milliseconds():
+		return Silent
+	case count > 0:
+		return Heard
+	}
+	return Unheard
+}
