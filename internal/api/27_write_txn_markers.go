@@ -103,12 +103,12 @@ func (b *Broker) endTransaction(now time.Time, w *markerWrite) error {
 // endInGroups asks the group coordinator to write the marker, because it needs to know when the
 // transaction's offsets take effect.
 func (t *Transactions) endInGroups(w *markerWrite, done func()) {
-	m := &coordinator.Marker{
+	m := coordinator.Marker{
 		Producer: w.marker.ProducerID, Epoch: w.marker.ProducerEpoch, Committed: w.marker.Committed,
 		CoordinatorEpoch: w.marker.CoordinatorEpoch, Version: int16(w.marker.TransactionVersion),
 	}
 	t.Groups.Do(w.partition.Partition, func(_ *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-		return coordinator.Result{Marker: m, Replies: []coordinator.Reply{{To: call}}}
+		return coordinator.Result{Write: m, Replies: []coordinator.Reply{{To: call}}}
 	}, func(_ kmsg.Response, err error) {
 		if errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NotCoordinator) {
 			err = kerr.NotLeaderOrFollower // transaction coordinators expect partition errors

@@ -68,20 +68,10 @@ type Reply struct {
 
 // Result contains the effects that a shard operation requests.
 type Result struct {
-	// Records are appended in one batch, unless Split is set. Replay is called for each of them
-	// before the next operation.
+	// Records are appended to the log. If Write is nil, they form one batch, and Replay is called
+	// for each of them before the next operation.
 	Records []Record
-	// Split allows Records to be split into multiple batches. It is meant for clean-ups that may be
-	// too large for one batch and need not be atomic.
-	Split bool
-	// Applied indicates that the shard has already applied Records to its state, so Replay must not
-	// be called.
-	Applied bool
-	// Transaction makes Records part of a producer's open transaction.
-	Transaction *Transaction
-	// Marker, if set, ends a producer's transaction in this partition. EndTransaction is called
-	// after the append. Records must be empty in this case.
-	Marker *Marker
+	Write   Write
 
 	// Replies are sent once Records, and everything that this shard wrote before, are committed. If
 	// the append fails, the calls receive an error instead.
@@ -91,26 +81,75 @@ type Result struct {
 	AtOnce bool
 	// Refused is called if the log rejects Records, for example because they are too large. err is
 	// the error that clients should receive. In this case, Replies are not sent. Without Refused,
-	// they are replaced by errors, and if Applied is set, the shard is reloaded.
+	// they are replaced by errors, and after an Applied write, the shard is reloaded.
 	Refused func(now time.Time, err error) Result
 	// Then is called when the replies are sent, unless the shard is unloaded first. It may return
 	// further effects.
 	Then func(now time.Time) Result
 }
 
-// Transaction identifies the producer to whose transaction a write belongs.
+// Write is a special kind of write: Split, Applied, Transaction or Marker.
+type Write interface{ write() }
+
+func (Split) write()       {}
+func (Applied) write()     {}
+func (Transaction) write() {}
+func (Marker) write()      {}
+
+// Split allows several batches. It is meant for clean-ups that may be too large for one batch and
+// need not be atomic.
+type Split struct{}
+
+// Applied means that the shard has already changed its state, so the records aren't replayed.
+type Applied struct{}
+
+// Transaction makes the records part of a producer's open transaction.
 type Transaction struct {
 	Producer kafka.ProducerID
 	Epoch    kafka.ProducerEpoch
 }
 
-// Marker is a transaction marker to append to a coordinator's own partition.
+// Marker ends a producer's transaction in the shard's own partition. Its Result has no Records.
 type Marker struct {
 	Producer         kafka.ProducerID
 	Epoch            kafka.ProducerEpoch
 	Committed        bool
 	CoordinatorEpoch int32
 	Version          int16 // transaction.version
+}
+
+// Apply passes a write to the shard. records are all Records of the Result, or a part of them after
+// Split. The first one has the given offset.
+func Apply(s Shard, w Write, records []Record, offset kafka.Offset) {
+	switch w := w.(type) {
+	case Applied:
+	case Marker:
+		s.EndTransaction(w.Producer, w.Epoch, w.Committed)
+	default:
+		for i := range records {
+			s.Replay(&records[i], PositionOf(w, offset+kafka.Offset(i)))
+		}
+	}
+}
+
+// PositionOf returns the position of a write's record at an offset.
+func PositionOf(w Write, offset kafka.Offset) Position {
+	if t, ok := w.(Transaction); ok {
+		return Position{offset, t.Producer, t.Epoch}
+	}
+	return Position{offset, kafka.NoProducerID, kafka.NoProducerEpoch}
+}
+
+// Reject handles a write that the log has rejected, as described at Refused. It returns the effects
+// that follow instead, or that the shard must be reloaded. reply must send at once.
+func (r *Result) Reject(now time.Time, err error, reply func(Reply)) (next Result, reload bool) {
+	if r.Refused != nil {
+		return r.Refused(now, err), false
+	}
+	for _, x := range r.Replies {
+		reply(Reply{To: x.To, Err: err})
+	}
+	return Result{}, r.Write == Applied{}
 }
 
 // Answer returns a Result that only sends a response.

@@ -33,7 +33,7 @@ func (c *coordinators) addShares(n *Node) {
 		Turned: n.pruneShareState,
 		Topic:  kafka.ShareGroupStateTopic, Records: schema.LogShare,
 		Codec:        codec.Type(conf.Int("share.coordinator.state.topic.compression.codec")),
-		FailFast:     true,
+		BelowMinISR:  coordloop.FailFast,
 		WriteTimeout: conf.Millis("share.coordinator.write.timeout.ms"),
 		LoadBytes:    int(conf.Int("share.coordinator.load.buffer.size")),
 		Logger:       logging.Named(n.log, logging.ShareShards),

@@ -67,7 +67,7 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 		New: func(_ int32, epoch kafka.LeaderEpoch) *txn.Shard {
 			return txn.New(txn.Options{Config: properties, Epoch: epoch})
 		},
-		Topic: kafka.TransactionStateTopic, Records: schema.LogTransaction, AllInSync: true, FailFast: true, BaseSequence: kafka.NoSequence,
+		Topic: kafka.TransactionStateTopic, Records: schema.LogTransaction, BelowMinISR: coordloop.RefuseWrites, BaseSequence: kafka.NoSequence,
 		WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.log(),
 		Turned: func(partition int32, s *txn.Shard) { markers.Turn(partition, s) },
 	}}

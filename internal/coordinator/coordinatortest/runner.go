@@ -1,8 +1,9 @@
 // Package coordinatortest runs a coordinator's shard in memory, for tests.
 //
 // A Runner does the work of package coordloop: it writes the records of an operation, replays them,
-// and sends the responses once the records are committed. It keeps every written record as bytes so
-// that a second shard can be built from them and compared with the first one.
+// and sends the responses once the records are committed. Both leave the meaning of a write to
+// coordinator.Apply and Result.Reject. A Runner keeps every written record as bytes so that a
+// second shard can be built from them and compared with the first one.
 package coordinatortest
 
 import (
@@ -156,34 +157,31 @@ func (r *Runner[S]) Commit() {
 // finish writes the records that an operation returned.
 func (r *Runner[S]) finish(out coordinator.Result) {
 	r.t.Helper()
-	if err := r.Refuse; err != nil && (len(out.Records) > 0 || out.Marker != nil) {
+	marker, marks := out.Write.(coordinator.Marker)
+	writes := marks || len(out.Records) > 0
+	if err := r.Refuse; err != nil && writes {
 		r.Refuse = nil
-		r.refuse(out, err)
+		if next, reload := out.Reject(r.Now, err, r.send); reload {
+			r.Restart()
+		} else {
+			r.finish(next)
+		}
 		return
 	}
-	at := coordinator.Position{Producer: kafka.NoProducerID, Epoch: -1}
-	if x := out.Transaction; x != nil {
-		at.Producer, at.Epoch = x.Producer, x.Epoch
+	first := kafka.Offset(len(r.Written))
+	for i, record := range out.Records {
+		r.write(record, coordinator.PositionOf(out.Write, first+kafka.Offset(i)))
 	}
-	for _, record := range out.Records {
-		at.Offset = kafka.Offset(len(r.Written))
-		r.write(record, at)
-		if !out.Applied {
-			r.Shard.Replay(&record, at)
-		}
+	if marks {
+		r.Written = append(r.Written, Entry{Marker: &marker, At: coordinator.PositionOf(marker, first)})
 	}
-	if m := out.Marker; m != nil {
-		if len(out.Records) > 0 {
-			r.t.Fatal("a result has both records and a marker")
-		}
-		at.Offset = kafka.Offset(len(r.Written))
-		r.Written = append(r.Written, Entry{Marker: m, At: at})
-		r.Shard.EndTransaction(m.Producer, m.Epoch, m.Committed)
-	}
+	coordinator.Apply(r.Shard, out.Write, out.Records, first)
 	w := waiting{out, kafka.Offset(len(r.Written))}
 	r.Shard.Appended(w.end)
 	switch {
-	case out.AtOnce && (len(out.Records) > 0 || out.Marker != nil):
+	case marks && len(out.Records) > 0:
+		r.t.Fatal("a result has both records and a marker")
+	case out.AtOnce && writes:
 		r.t.Fatal("a result that writes doesn't wait for the commit")
 	case out.AtOnce:
 		r.reply(out)
@@ -199,22 +197,6 @@ func (r *Runner[S]) commit(w waiting) {
 	r.committed = w.end
 	r.Shard.Committed(w.end)
 	r.reply(w.Result)
-}
-
-// refuse handles an operation after the log has rejected its records.
-func (r *Runner[S]) refuse(out coordinator.Result, err error) {
-	r.t.Helper()
-	if out.Refused != nil {
-		r.finish(out.Refused(r.Now, err))
-		return
-	}
-	for i := range out.Replies {
-		out.Replies[i].Response, out.Replies[i].Err = nil, err
-	}
-	r.reply(coordinator.Result{Replies: out.Replies})
-	if out.Applied {
-		r.Restart()
-	}
 }
 
 func (r *Runner[S]) write(record coordinator.Record, at coordinator.Position) {
@@ -235,16 +217,21 @@ func (r *Runner[S]) write(record coordinator.Record, at coordinator.Position) {
 func (r *Runner[S]) reply(out coordinator.Result) {
 	r.t.Helper()
 	for _, x := range out.Replies {
-		if x.To == coordinator.NoCall || int(x.To) > len(r.calls) {
-			r.t.Fatalf("a reply to call %d, which doesn't exist", x.To)
-		}
-		c := r.calls[x.To-1]
-		if c.Done {
-			r.t.Fatalf("call %d got a second reply: %+v", x.To, x.Response)
-		}
-		c.Response, c.Err, c.Done = x.Response, x.Err, true
+		r.send(x)
 	}
 	if out.Then != nil {
 		r.finish(out.Then(r.Now))
 	}
+}
+
+func (r *Runner[S]) send(x coordinator.Reply) {
+	r.t.Helper()
+	if x.To == coordinator.NoCall || int(x.To) > len(r.calls) {
+		r.t.Fatalf("a reply to call %d, which doesn't exist", x.To)
+	}
+	c := r.calls[x.To-1]
+	if c.Done {
+		r.t.Fatalf("call %d got a second reply: %+v", x.To, x.Response)
+	}
+	c.Response, c.Err, c.Done = x.Response, x.Err, true
 }

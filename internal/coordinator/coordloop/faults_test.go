@@ -90,7 +90,7 @@ func TestTimerCannotStarveRequests(t *testing.T) {
 // other partitions may wait for it.
 func TestTooFewReplicas(t *testing.T) {
 	w := newWorld(t)
-	w.opts.FailFast, w.config.MinISR = true, 2
+	w.opts.BelowMinISR, w.config.MinISR = FailFast, 2
 	at := w.create()
 	r := w.runner(at)
 	write := ask(t, r, set(note("a", 1)))
@@ -107,9 +107,9 @@ func TestTooFewReplicas(t *testing.T) {
 	turn(t, r, t0)
 	want(t, "the write after the follower has left", write, "COORDINATOR_NOT_AVAILABLE")
 
-	w.opts.FailFast = false
+	w.opts.BelowMinISR = Wait
 	marker := ask(t, r, func(_ *notes, _ time.Time, call coordinator.Call) coordinator.Result {
-		return coordinator.Result{Marker: &coordinator.Marker{Producer: 7}, Replies: []coordinator.Reply{{To: call}}}
+		return coordinator.Result{Write: coordinator.Marker{Producer: 7}, Replies: []coordinator.Reply{{To: call}}}
 	})
 	want(t, "a marker", marker, "COORDINATOR_NOT_AVAILABLE")
 }

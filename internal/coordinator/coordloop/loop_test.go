@@ -76,7 +76,7 @@ func TestReload(t *testing.T) {
 		waits, bad, after, later := new(reply), new(reply), new(reply), new(reply)
 		l.Do(0, set(note("a", 1)), waits.done)
 		l.Do(0, func(*notes, time.Time, coordinator.Call) coordinator.Result {
-			return coordinator.Result{Records: []coordinator.Record{note(strings.Repeat("x", 2000), 1)}, Applied: true}
+			return coordinator.Result{Records: []coordinator.Record{note(strings.Repeat("x", 2000), 1)}, Write: coordinator.Applied{}}
 		}, bad.done)
 		l.Do(0, get("a"), after.done)
 		synctest.Wait()
@@ -111,7 +111,7 @@ func TestEndDuringReload(t *testing.T) {
 			for range 20 { // more than the initial capacity of the queue
 				l.Do(0, get("a"), new(reply).done)
 			}
-			return coordinator.Result{Records: []coordinator.Record{note(strings.Repeat("x", 2000), 1)}, Applied: true}
+			return coordinator.Result{Records: []coordinator.Record{note(strings.Repeat("x", 2000), 1)}, Write: coordinator.Applied{}}
 		}
 		l.Do(0, bad, new(reply).done)
 		after := new(reply)

@@ -33,13 +33,8 @@ type Options[S coordinator.Shard] struct {
 	// BaseSequence is the base sequence of batches outside of transactions. Kafka's group
 	// coordinator writes 0, and its transaction coordinator kafka.NoSequence.
 	BaseSequence int32
-	// AllInSync makes appends fail while fewer than min.insync.replicas replicas are in sync. Each
-	// operation is then appended separately, before the shard applies it.
-	AllInSync bool
-	// FailFast makes waiting requests fail as soon as fewer than min.insync.replicas replicas are
-	// in sync, because the high watermark stands still then. It is for coordinators that serve
-	// other brokers: these send the requests for all partitions over one connection.
-	FailFast bool
+	// BelowMinISR applies while fewer than min.insync.replicas replicas are in sync.
+	BelowMinISR BelowMinISR
 	// WriteTimeout limits how long a response waits for its records to be committed.
 	WriteTimeout time.Duration
 	// LoadBytes is the read size used for loading the log.
@@ -49,6 +44,21 @@ type Options[S coordinator.Shard] struct {
 	Turned func(partition int32, shard S)
 	Logger *slog.Logger
 }
+
+// BelowMinISR is what a coordinator does while too few replicas are in sync. The high watermark
+// stands still then.
+type BelowMinISR int8
+
+const (
+	// Wait lets requests wait until WriteTimeout.
+	Wait BelowMinISR = iota
+	// FailFast fails waiting requests at once. It is for coordinators that serve other brokers:
+	// these send the requests for all partitions over one connection.
+	FailFast
+	// RefuseWrites is like FailFast, but appends fail too. Each operation is therefore appended
+	// separately, before the shard applies it.
+	RefuseWrites
+)
 
 // Done receives the response to a request, or an error for the whole request.
 type Done = func(kmsg.Response, error)
@@ -206,24 +216,7 @@ func (r *Runner[S]) End(err error) {
 
 // carryOut appends an operation's records and holds back its replies until they are committed.
 func (r *Runner[S]) carryOut(now time.Time, res coordinator.Result) error {
-	var err error
-	switch {
-	case res.Marker != nil:
-		err = r.writeMarker(now, res.Marker)
-	case len(res.Records) == 0:
-	case res.Split && r.opts.AllInSync:
-		err = r.writeParts(now, &res)
-	case res.Transaction != nil || r.opts.AllInSync:
-		err = r.writeFirst(now, &res, res.Records)
-	case res.Split:
-		for i := range res.Records {
-			if err = r.write(now, &res, res.Records[i:i+1]); err != nil {
-				break
-			}
-		}
-	default:
-		err = r.write(now, &res, res.Records)
-	}
+	err := r.write(now, res.Write, res.Records)
 	r.shard.Appended(r.next)
 	if err == nil {
 		if res.AtOnce {
@@ -235,17 +228,11 @@ func (r *Runner[S]) carryOut(now time.Time, res coordinator.Result) error {
 	if errors.Is(err, ErrEnded) || errors.Is(err, ErrReload) {
 		return err
 	}
-	// The log has rejected all of the records.
-	if res.Refused != nil {
-		return r.carryOut(now, res.Refused(now, clientError(err)))
-	}
-	for _, reply := range res.Replies {
-		r.reply(coordinator.Reply{To: reply.To, Err: clientError(err)})
-	}
-	if res.Applied {
+	next, reload := res.Reject(now, clientError(err), r.reply)
+	if reload {
 		return ErrReload
 	}
-	return nil
+	return r.carryOut(now, next)
 }
 
 // hold delays replies until everything that the shard has written so far is committed.
@@ -298,7 +285,7 @@ func (r *Runner[S]) release(now time.Time) (more bool, err error) {
 // committed later, so keep the actions that are to follow the commit.
 func (r *Runner[S]) expire(now time.Time) {
 	stuck := false
-	if r.opts.FailFast && len(r.held) > 0 {
+	if r.opts.BelowMinISR != Wait && len(r.held) > 0 {
 		r.at.InspectLeader(func(l *replication.Leader) { stuck = l.UnderMinISR() })
 	}
 	n := 0

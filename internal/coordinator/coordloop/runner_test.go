@@ -75,14 +75,14 @@ func TestLoad(t *testing.T) {
 		return func(_ *notes, _ time.Time, call coordinator.Call) coordinator.Result {
 			res := coordinator.Answer(call, kmsg.NewPtrOffsetCommitResponse())
 			res.Records = []coordinator.Record{note(name, value)}
-			res.Transaction = &coordinator.Transaction{Producer: 7, Epoch: 3}
+			res.Write = coordinator.Transaction{Producer: 7, Epoch: 3}
 			return res
 		}
 	}
 	end := func(committed bool) Operation[*notes] {
 		return func(_ *notes, _ time.Time, call coordinator.Call) coordinator.Result {
 			res := coordinator.Answer(call, kmsg.NewPtrOffsetCommitResponse())
-			res.Marker = &coordinator.Marker{Producer: 7, Epoch: 3, Committed: committed, Version: 1}
+			res.Write = coordinator.Marker{Producer: 7, Epoch: 3, Committed: committed, Version: 1}
 			return res
 		}
 	}
@@ -187,24 +187,24 @@ func TestRefused(t *testing.T) {
 		t.Errorf("the shard has %v, want %v", r.shard.values, want)
 	}
 	handled := ask(t, r, func(_ *notes, _ time.Time, call coordinator.Call) coordinator.Result {
-		return coordinator.Result{Records: []coordinator.Record{large}, Applied: true, Refused: func(_ time.Time, err error) coordinator.Result {
+		return coordinator.Result{Records: []coordinator.Record{large}, Write: coordinator.Applied{}, Refused: func(_ time.Time, err error) coordinator.Result {
 			return coordinator.Refuse(call, err)
 		}}
 	})
 	turn(t, r, t0)
 	want(t, "with Refused", handled, "UNKNOWN_SERVER_ERROR")
 	err := r.Do(t0, func(_ *notes, _ time.Time, call coordinator.Call) coordinator.Result {
-		return coordinator.Result{Records: []coordinator.Record{large}, Applied: true}
+		return coordinator.Result{Records: []coordinator.Record{large}, Write: coordinator.Applied{}}
 	}, new(reply).done)
 	if !errors.Is(err, ErrReload) {
 		t.Errorf("records that were applied and then refused: %v", err)
 	}
 }
 
-// With AllInSync, nothing may be written while too few replicas are in sync.
-func TestAllInSync(t *testing.T) {
+// With RefuseWrites, nothing may be written while too few replicas are in sync.
+func TestRefuseWrites(t *testing.T) {
 	w := newWorld(t)
-	w.opts.AllInSync = true
+	w.opts.BelowMinISR = RefuseWrites
 	w.config.MinISR = 2
 	at := w.create()
 	alone := schema.NewPartitionChangeRecord()
@@ -218,11 +218,11 @@ func TestAllInSync(t *testing.T) {
 	}
 }
 
-// A clean-up that is too large for one batch should be split into several, even with AllInSync.
+// A clean-up that is too large for one batch should be split into several, even with RefuseWrites.
 func TestSplit(t *testing.T) {
-	for _, allInSync := range []bool{false, true} {
+	for _, below := range []BelowMinISR{Wait, RefuseWrites} {
 		w := newWorld(t)
-		w.opts.AllInSync = allInSync
+		w.opts.BelowMinISR = below
 		w.config.Log.MaxMessageBytes = 1000
 		r := w.runner(w.create())
 		var records []coordinator.Record
@@ -230,11 +230,11 @@ func TestSplit(t *testing.T) {
 			records = append(records, note(strings.Repeat("x", i), 1))
 		}
 		ask(t, r, func(_ *notes, _ time.Time, call coordinator.Call) coordinator.Result {
-			return coordinator.Result{Records: records, Split: true, Replies: []coordinator.Reply{{To: call}}}
+			return coordinator.Result{Records: records, Write: coordinator.Split{}, Replies: []coordinator.Reply{{To: call}}}
 		})
 		turn(t, r, t0)
 		if n := len(r.shard.values); n != len(records) {
-			t.Errorf("AllInSync %v: %d of %d records are written", allInSync, n, len(records))
+			t.Errorf("BelowMinISR %v: %d of %d records are written", below, n, len(records))
 		}
 	}
 }

@@ -22,8 +22,29 @@ const recordOverhead = 32
 // name, so they can be thousands of times larger than their request. The value is a guess.
 const maxEncoded = 64 << 20
 
-// write applies records to the shard and adds them to the current batch.
-func (r *Runner[S]) write(now time.Time, res *coordinator.Result, records []coordinator.Record) error {
+// write carries out the write of one operation.
+func (r *Runner[S]) write(now time.Time, w coordinator.Write, records []coordinator.Record) error {
+	if m, ok := w.(coordinator.Marker); ok {
+		return r.writeMarker(now, m)
+	}
+	if len(records) == 0 {
+		return nil
+	}
+	switch w.(type) {
+	case coordinator.Transaction:
+		return r.writeFirst(now, w, records)
+	case coordinator.Split:
+		return r.writeParts(now, records)
+	}
+	return r.writeAtomic(now, w, records)
+}
+
+// writeAtomic applies records to the shard and adds them to the current batch, unless the log may
+// reject them.
+func (r *Runner[S]) writeAtomic(now time.Time, w coordinator.Write, records []coordinator.Record) error {
+	if r.opts.BelowMinISR == RefuseWrites {
+		return r.writeFirst(now, w, records)
+	}
 	size, err := r.encode(records)
 	if err != nil {
 		return err
@@ -31,7 +52,7 @@ func (r *Runner[S]) write(now time.Time, res *coordinator.Result, records []coor
 	limit := int(r.at.Log().Config().MaxMessageBytes)
 	if record.HeaderSize+size > limit {
 		// Compression may make them small enough, so append them before the shard applies them.
-		return r.writeFirst(now, res, records)
+		return r.writeFirst(now, w, records)
 	}
 	if r.batch.Size()+size > limit {
 		if err := r.flush(now); err != nil {
@@ -39,25 +60,19 @@ func (r *Runner[S]) write(now time.Time, res *coordinator.Result, records []coor
 		}
 	}
 	r.addEncoded(&r.batch, now)
-	for i := range records {
-		if !res.Applied {
-			r.shard.Replay(&records[i], coordinator.Position{Offset: r.next, Producer: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch})
-		}
-		r.next++
-	}
+	coordinator.Apply(r.shard, w, records, r.next)
+	r.next += kafka.Offset(len(records))
 	return nil
 }
 
 // writeFirst appends records as one batch. The shard only applies them if the append succeeds.
-func (r *Runner[S]) writeFirst(now time.Time, res *coordinator.Result, records []coordinator.Record) error {
+func (r *Runner[S]) writeFirst(now time.Time, w coordinator.Write, records []coordinator.Record) error {
 	if err := r.flush(now); err != nil {
 		return err
 	}
 	o := r.batchOptions()
-	from := coordinator.Position{Producer: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
-	if t := res.Transaction; t != nil {
+	if t, ok := w.(coordinator.Transaction); ok {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = t.Producer, t.Epoch, 0, true
-		from.Producer, from.Epoch = t.Producer, t.Epoch
 	}
 	if _, err := r.encode(records); err != nil {
 		return err
@@ -72,37 +87,40 @@ func (r *Runner[S]) writeFirst(now time.Time, res *coordinator.Result, records [
 	if err != nil {
 		return err
 	}
-	for i := range records {
-		if !res.Applied {
-			from.Offset = a.FirstOffset + kafka.Offset(i)
-			r.shard.Replay(&records[i], from)
-		}
-	}
+	coordinator.Apply(r.shard, w, records, a.FirstOffset)
 	return nil
 }
 
-// writeParts is like writeFirst, but splits the records into as many batches as necessary.
-func (r *Runner[S]) writeParts(now time.Time, res *coordinator.Result) error {
+// writeParts writes records in as many batches as necessary.
+func (r *Runner[S]) writeParts(now time.Time, records []coordinator.Record) error {
+	if r.opts.BelowMinISR != RefuseWrites { // the current batch collects them
+		for i := range records {
+			if err := r.writeAtomic(now, nil, records[i:i+1]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	limit := int(r.at.Log().Config().MaxMessageBytes) - record.HeaderSize
-	rest, n, size := res.Records, 0, 0
+	rest, n, size := records, 0, 0
 	for n < len(rest) {
 		one, err := r.encode(rest[n : n+1])
 		if err != nil {
 			return err
 		}
 		if n > 0 && size+one > limit {
-			if err := r.writeFirst(now, res, rest[:n]); err != nil {
+			if err := r.writeFirst(now, nil, rest[:n]); err != nil {
 				return err
 			}
 			rest, n, size = rest[n:], 0, 0
 		}
 		n, size = n+1, size+one
 	}
-	return r.writeFirst(now, res, rest)
+	return r.writeFirst(now, nil, rest)
 }
 
 // writeMarker appends a transaction marker. After that, the shard ends the transaction.
-func (r *Runner[S]) writeMarker(now time.Time, m *coordinator.Marker) error {
+func (r *Runner[S]) writeMarker(now time.Time, m coordinator.Marker) error {
 	if err := r.flush(now); err != nil {
 		return err
 	}
@@ -116,7 +134,7 @@ func (r *Runner[S]) writeMarker(now time.Time, m *coordinator.Marker) error {
 	if _, err := r.append(now, batch, replica.AppendOptions{Acks: -1, TransactionVersion: m.Version}); err != nil {
 		return err
 	}
-	r.shard.EndTransaction(m.Producer, m.Epoch, m.Committed)
+	coordinator.Apply(r.shard, m, nil, r.next)
 	return nil
 }
 
@@ -159,7 +177,7 @@ func (r *Runner[S]) append(now time.Time, batch []byte, o replica.AppendOptions)
 	}
 	defer v.Release()
 	o.Origin, o.Since, o.Acks = record.Coordinator, r.since, cmp.Or(o.Acks, 1)
-	if r.opts.AllInSync {
+	if r.opts.BelowMinISR == RefuseWrites {
 		o.Acks = -1
 	}
 	a, err := r.at.Append(now, v, o, nil)

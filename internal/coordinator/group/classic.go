@@ -66,7 +66,7 @@ func (s *Shard) JoinGroup(now time.Time, call coordinator.Call, from Client, req
 			Key: &schema.GroupMetadataKey{Group: g.id}, Version: classicVersion,
 			Value: &schema.GroupMetadataValue{CurrentStateTimestamp: g.since},
 		})
-		out.Applied = true
+		out.Write = coordinator.Applied{}
 	}
 	return out
 }
@@ -272,7 +272,7 @@ func (s *Shard) replaceStatic(now time.Time, g *classicGroup, old *classicMember
 	}
 	out.Replies = append(out.Replies, coordinator.Reply{To: j.call, Response: r})
 	out.Records = append(out.Records, g.record(func(m *classicMember) []byte { return m.assignment }))
-	out.Applied = true
+	out.Write = coordinator.Applied{}
 	// The log still contains the old member id. This is harmless: the client never learns the new
 	// one, so it joins without an id again, which writes another record.
 	out.Refused = func(_ time.Time, err error) coordinator.Result {
@@ -386,7 +386,7 @@ func (s *Shard) assign(now time.Time, g *classicGroup, req *kmsg.SyncGroupReques
 		return out
 	}
 	out.Records = append(out.Records, g.record(func(m *classicMember) []byte { return to[m.id] }))
-	out.Applied = true
+	out.Write = coordinator.Applied{}
 	out.Refused = failed
 	s.timers.Set(timer{kind: classicWrite, group: g.id}, now.Add(s.opts.Config().Millis("offsets.commit.timeout.ms")), func(now time.Time) coordinator.Result {
 		return failed(now, kerr.CoordinatorNotAvailable)

@@ -136,7 +136,7 @@ func (s *Shard) endJoin(now time.Time, g *classicGroup, out *coordinator.Result)
 		g.enter(classicEmpty, now.UnixMilli())
 		s.opts.Note("group is empty", "group", g.id, "generation", g.generation)
 		out.Records = append(out.Records, g.record(nil))
-		out.Applied = true
+		out.Write = coordinator.Applied{}
 		return
 	}
 	protocol := g.choose()

@@ -239,7 +239,7 @@ func (s *Shard) downgrade(now time.Time, g *consumerGroup, before []coordinator.
 		// its groups.
 		return coordinator.Result{}, kerr.GroupIDNotFound.With("Cannot downgrade the classic group %s: its members need %d bytes.", g.id, size)
 	}
-	out := coordinator.Result{Records: g.appendTombstonesOf(before, ids), Applied: true}
+	out := coordinator.Result{Records: g.appendTombstonesOf(before, ids), Write: coordinator.Applied{}}
 	out.Records = append(out.Records, to.record(func(m *classicMember) []byte { return m.assignment }))
 
 	g.cancelTimers(s)

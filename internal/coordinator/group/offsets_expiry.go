@@ -14,7 +14,7 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 	every := s.opts.Config().Millis("offsets.retention.check.interval.ms")
 	s.timers.Set(timer{kind: expireOffsets}, now.Add(every), func(now time.Time) coordinator.Result {
 		s.scheduleExpiry(now)
-		return coordinator.Result{Records: s.expired(now), Split: true}
+		return coordinator.Result{Records: s.expired(now), Write: coordinator.Split{}}
 	})
 }
 
@@ -99,5 +99,5 @@ func (s *Shard) deleteOffsetsOfTopics(changes *metadata.Changes) coordinator.Res
 			}
 		}
 	}
-	return coordinator.Result{Records: out, Split: true}
+	return coordinator.Result{Records: out, Write: coordinator.Split{}}
 }

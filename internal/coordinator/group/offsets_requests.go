@@ -155,9 +155,9 @@ func (s *Shard) TxnOffsetCommit(now time.Time, call coordinator.Call, req *kmsg.
 		}
 	}
 	return coordinator.Result{
-		Records:     c.records,
-		Transaction: &coordinator.Transaction{Producer: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch)},
-		Replies:     []coordinator.Reply{{To: call, Response: resp}},
+		Records: c.records,
+		Write:   coordinator.Transaction{Producer: kafka.ProducerID(req.ProducerID), Epoch: kafka.ProducerEpoch(req.ProducerEpoch)},
+		Replies: []coordinator.Reply{{To: call, Response: resp}},
 	}
 }
 

@@ -34,7 +34,7 @@ func (w *classicWorld) txnCommit(group string, producer, offset int64) int16 {
 func (w *classicWorld) end(producer int64, committed bool) {
 	w.t.Helper()
 	w.Do(func(*Shard, time.Time, coordinator.Call) coordinator.Result {
-		return coordinator.Result{Marker: &coordinator.Marker{Producer: kafka.ProducerID(producer), Committed: committed}}
+		return coordinator.Result{Write: coordinator.Marker{Producer: kafka.ProducerID(producer), Committed: committed}}
 	})
 }
 

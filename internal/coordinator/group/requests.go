@@ -97,5 +97,5 @@ func (s *Shard) DeleteGroups(call coordinator.Call, groups []string, failed map[
 	}
 	// If only some of the records are written, the group has fewer offsets, and the deletion can be
 	// repeated.
-	return coordinator.Result{Records: records, Split: true, Replies: []coordinator.Reply{{To: call, Response: resp}}}
+	return coordinator.Result{Records: records, Write: coordinator.Split{}, Replies: []coordinator.Reply{{To: call, Response: resp}}}
 }

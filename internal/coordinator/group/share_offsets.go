@@ -113,7 +113,7 @@ func (s *Shard) DeleteShareGroupOffsets(now time.Time, call coordinator.Call, gr
 // DeleteGroups is the last step.
 func (s *Shard) ClearShareGroups(now time.Time, call coordinator.Call, groups []string) (out coordinator.Result, next []*kmsg.DeleteShareGroupStateRequest) {
 	out = coordinator.Answer(call, nil)
-	out.Split = true
+	out.Write = coordinator.Split{}
 	for _, name := range groups {
 		if g, err := s.emptyShareGroup(name); err == nil {
 			if req := s.markDeleting(now, g, g.stored.topicIDs(), &out); len(req.Topics) > 0 {

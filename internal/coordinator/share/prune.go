@@ -29,7 +29,7 @@ func (s *Shard) MetadataChanged(_ time.Time, image *metadata.Image, changes *met
 }
 
 func (s *Shard) dropDeletedTopics() coordinator.Result {
-	res := coordinator.Result{Split: true}
+	res := coordinator.Result{Write: coordinator.Split{}}
 	for _, k := range s.keys() {
 		if s.image.TopicByID(k.Topic) == nil {
 			res.Records = append(res.Records, tombstone(k))
@@ -73,7 +73,7 @@ func (s *Shard) Tick(now time.Time) coordinator.Result {
 // rewriteCold rewrites old snapshots, which would otherwise prevent pruning. It writes nothing if
 // no state has changed since it was last rewritten.
 func (s *Shard) rewriteCold(now time.Time) coordinator.Result {
-	res, keys := coordinator.Result{Split: true}, s.keys()
+	res, keys := coordinator.Result{Write: coordinator.Split{}}, s.keys()
 	changed := func(k Key) bool { return s.stored[k].updates > 0 || s.stored[k].created == s.stored[k].written }
 	if !slices.ContainsFunc(keys, changed) {
 		return res

@@ -121,7 +121,7 @@ func (s *Shard) sweepLater(now time.Time) {
 
 func (s *Shard) sweep(now time.Time) coordinator.Result {
 	s.sweepLater(now)
-	r := coordinator.Result{Split: true}
+	r := coordinator.Result{Write: coordinator.Split{}}
 	oldest := now.Add(-s.opts.Config().Millis("transactional.id.expiration.ms")).UnixMilli()
 	for _, id := range s.ids() {
 		v := s.byID[id].value
