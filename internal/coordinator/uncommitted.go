@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"iter"
+	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -21,18 +22,25 @@ type Uncommitted[K comparable, V any] struct {
 	// dropped.
 	changes []change[K, V]
 	dropped int
-	// first is the index of the oldest change that isn't committed. The changes from the index open
-	// on belong to the running operation, so their end isn't known yet.
-	first, open int
-	byKey       map[K]chain
-	// inexact is set while a change beyond Limit isn't committed. inexactEnd is the end of the last
-	// one, or -1 while its operation is running.
-	inexact    bool
+	// first is the index of the oldest change that isn't committed.
+	first int
+	// byKey covers the changes from first up to the index indexed. Most changes are committed
+	// before anything reads them, so a change is only added when a read or Limit needs it.
+	byKey   map[K]chain
+	indexed int
+	// inexactEnd is the end of the last change beyond Limit, or 0 once that is committed.
 	inexactEnd kafka.Offset
 }
 
 // UsualLimit is a Limit that a healthy partition hardly ever reaches. The value is a guess.
 const UsualLimit = 8
+
+// maxUnindexed is the number of changes that may exceed Limit because they aren't indexed yet. The
+// value is a guess.
+const maxUnindexed = 4096
+
+// running is the end of the changes of the running operation, whose real end isn't known yet.
+const running = math.MaxInt64
 
 type change[K comparable, V any] struct {
 	key  K
@@ -46,42 +54,58 @@ type chain struct{ oldest, newest, length int }
 
 // Replace notes that the running operation replaces a key's value.
 func (u *Uncommitted[K, V]) Replace(key K, old V) {
-	number := u.dropped + len(u.changes)
-	c, ok := u.byKey[key]
-	switch {
-	case !ok:
-		if u.byKey == nil {
-			u.byKey = map[K]chain{}
-		}
-		c.oldest = number
-	case c.newest-u.dropped >= u.open: // an operation needs only one
-		return
-	case c.length == u.Limit:
-		u.inexact, u.inexactEnd = true, -1
-		return
-	default:
-		u.changes[c.newest-u.dropped].next = number
+	u.changes = append(u.changes, change[K, V]{key: key, old: old, end: running})
+	if len(u.changes)-u.indexed > maxUnindexed {
+		u.index()
 	}
-	u.byKey[key] = chain{c.oldest, number, c.length + 1}
-	u.changes = append(u.changes, change[K, V]{key: key, old: old})
+}
+
+// index adds the new changes to byKey. It drops those that aren't needed or are beyond Limit.
+func (u *Uncommitted[K, V]) index() {
+	for _, x := range u.changes[u.indexed:] {
+		number := u.dropped + u.indexed
+		c, ok := u.byKey[x.key]
+		switch {
+		case !ok:
+			if u.byKey == nil {
+				u.byKey = map[K]chain{}
+			}
+			c.oldest = number
+		case u.changes[c.newest-u.dropped].end == x.end: // they are committed together
+			continue
+		case c.length == u.Limit:
+			u.inexactEnd = x.end
+			continue
+		default:
+			u.changes[c.newest-u.dropped].next = number
+		}
+		u.byKey[x.key] = chain{c.oldest, number, c.length + 1}
+		u.changes[u.indexed] = x
+		u.indexed++
+	}
+	clear(u.changes[u.indexed:])
+	u.changes = u.changes[:u.indexed]
 }
 
 // Appended notes that the records of all operations so far lie below end.
 func (u *Uncommitted[K, V]) Appended(end kafka.Offset) {
-	for ; u.open < len(u.changes); u.open++ {
-		u.changes[u.open].end = end
+	for i := len(u.changes) - 1; i >= 0 && u.changes[i].end == running; i-- {
+		u.changes[i].end = end
 	}
-	if u.inexactEnd < 0 {
+	if u.inexactEnd == running {
 		u.inexactEnd = end
 	}
 }
 
 // Committed forgets the values that committed records have replaced.
 func (u *Uncommitted[K, V]) Committed(highWatermark kafka.Offset) {
-	u.inexact = u.inexact && (u.inexactEnd < 0 || highWatermark < u.inexactEnd)
-	for ; u.first < u.open && u.changes[u.first].end <= highWatermark; u.first++ {
-		x := &u.changes[u.first]
-		if c := u.byKey[x.key]; c.length == 1 {
+	if u.inexactEnd <= highWatermark {
+		u.inexactEnd = 0
+	}
+	for ; u.first < len(u.changes) && u.changes[u.first].end <= highWatermark; u.first++ {
+		if x := &u.changes[u.first]; u.first == u.indexed {
+			u.indexed++
+		} else if c := u.byKey[x.key]; c.length == 1 {
 			delete(u.byKey, x.key)
 		} else {
 			u.byKey[x.key] = chain{x.next, c.newest, c.length - 1}
@@ -91,12 +115,12 @@ func (u *Uncommitted[K, V]) Committed(highWatermark kafka.Offset) {
 		return
 	}
 	if u.first == len(u.changes) && u.first > keptChanges {
-		u.changes, u.byKey, u.first, u.open = nil, nil, 0, 0
+		u.changes, u.byKey, u.first, u.indexed = nil, nil, 0, 0
 		return
 	}
 	n := copy(u.changes, u.changes[u.first:])
 	clear(u.changes[n:])
-	u.changes, u.dropped, u.open, u.first = u.changes[:n], u.dropped+u.first, u.open-u.first, 0
+	u.changes, u.dropped, u.indexed, u.first = u.changes[:n], u.dropped+u.first, u.indexed-u.first, 0
 }
 
 // keptChanges is the number of changes above which their memory is freed instead of reused. The
@@ -105,6 +129,7 @@ const keptChanges = 1024
 
 // Get returns a key's committed value. changed is false if that is its current value.
 func (u *Uncommitted[K, V]) Get(key K) (committed V, changed bool) {
+	u.index()
 	c, changed := u.byKey[key]
 	if changed {
 		committed = u.changes[c.oldest-u.dropped].old
@@ -113,11 +138,15 @@ func (u *Uncommitted[K, V]) Get(key K) (committed V, changed bool) {
 }
 
 // Exact reports whether Get is certain to return only committed values; see Limit.
-func (u *Uncommitted[K, V]) Exact() bool { return !u.inexact }
+func (u *Uncommitted[K, V]) Exact() bool {
+	u.index()
+	return u.inexactEnd == 0
+}
 
 // All iterates over the changed keys and their committed values, in the order of the log.
 func (u *Uncommitted[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
+		u.index()
 		for i := u.first; i < len(u.changes); i++ {
 			x := &u.changes[i]
 			if u.byKey[x.key].oldest == u.dropped+i && !yield(x.key, x.old) {

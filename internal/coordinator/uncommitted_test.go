@@ -11,7 +11,7 @@ import (
 // TestUncommitted compares Uncommitted with a copy of the state after each operation. A value is
 // the number of the operation that wrote it.
 func TestUncommitted(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(80) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		u := Uncommitted[int, int]{Limit: int(seed % 4)}
 		history := []map[int]int{{}}
@@ -28,6 +28,9 @@ func TestUncommitted(t *testing.T) {
 			if stalled := seed%5 == 0 && op < 1200; !stalled && r.IntN(3) == 0 {
 				committed = min(op, committed+r.IntN(2*(op-committed)+1))
 				u.Committed(kafka.Offset(committed))
+			}
+			if seed >= 40 && r.IntN(10) > 0 {
+				continue // some changes are committed before any read
 			}
 			all := maps.Collect(u.All())
 			for key := range 6 {
@@ -49,6 +52,21 @@ func TestUncommitted(t *testing.T) {
 				t.Fatalf("seed %d: %d old values are kept", seed, kept)
 			}
 		}
+	}
+}
+
+// Limit must bound the memory even if nothing reads.
+func TestUncommittedWithoutReads(t *testing.T) {
+	u := Uncommitted[int, int]{Limit: 2}
+	for op := range 3 * maxUnindexed {
+		u.Replace(0, op)
+		u.Appended(kafka.Offset(op + 1))
+	}
+	if kept := len(u.changes); kept > u.Limit+maxUnindexed {
+		t.Errorf("%d old values are kept", kept)
+	}
+	if got, _ := u.Get(0); got != 0 || u.Exact() {
+		t.Errorf("the committed value is %d; exact: %v", got, u.Exact())
 	}
 }
 

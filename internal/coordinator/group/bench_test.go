@@ -10,6 +10,7 @@ import (
 )
 
 // BenchmarkOffsetCommit commits ten partitions at a time, as a consumer does every five seconds.
+// The high watermark is one commit behind.
 func BenchmarkOffsetCommit(b *testing.B) {
 	w := newClassicWorld(b)
 	m := w.member("g", "a")
@@ -20,13 +21,14 @@ func BenchmarkOffsetCommit(b *testing.B) {
 	for i := range int32(10) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: i, Offset: 5, LeaderEpoch: -1})
 	}
-	s := w.Shard
+	s, end := w.Shard, kafka.Offset(len(w.Written))
 	b.ReportAllocs()
 	for b.Loop() {
 		out := s.OffsetCommit(w.Now, 1, req)
-		for i := range out.Records {
-			s.Replay(&out.Records[i], coordinator.Position{Offset: 1, Producer: kafka.NoProducerID})
-		}
+		coordinator.Apply(s, out.Write, out.Records, end)
+		s.Appended(end + 10)
+		s.Committed(end)
+		end += 10
 	}
 }
 
