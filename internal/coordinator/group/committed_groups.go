@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/coordinator"
-	"github.com/highwater/highwater/internal/schema"
 )
 
 // logged is a group whose members are all in the log. That is every kind but classic groups, whose
@@ -53,51 +52,26 @@ func (s *Shard) setGroup(id string, g group) {
 	}
 }
 
-// beforeReplay saves the part of a consumer, share or streams group that a record changes, if reads
-// show that part.
-func (s *Shard) beforeReplay(r *coordinator.Record) {
-	member := func(group, id string) {
-		s.changeGroup(group)
-		if g, ok := s.groups[group].(logged); ok && s.image != nil {
-			s.committed.members.Replace(memberKey{g, id}, g.saveMember(id))
+// replayed returns the group that a record changes, after saving its head for reads. It creates the
+// group if necessary, which replaces a classic group that only exists because of committed offsets.
+// A tombstone of an unknown group gets a group outside the shard, so it has no effect.
+func replayed[G logged](s *Shard, r *coordinator.Record, id string, create func(id string) G) G {
+	s.changeGroup(id)
+	g, ok := s.groups[id].(G)
+	if !ok {
+		if g = create(id); r.Value != nil {
+			s.groups[id] = g
 		}
 	}
-	switch k := r.Key.(type) {
-	case *schema.ConsumerGroupMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.ConsumerGroupTargetAssignmentMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.ConsumerGroupMemberMetadataKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.ConsumerGroupCurrentMemberAssignmentKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.ConsumerGroupTargetAssignmentMemberKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.ShareGroupMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.ShareGroupTargetAssignmentMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.ShareGroupStatePartitionMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.ShareGroupMemberMetadataKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.ShareGroupCurrentMemberAssignmentKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.ShareGroupTargetAssignmentMemberKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.StreamsGroupMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.StreamsGroupTopologyKey:
-		s.changeGroup(k.GroupID)
-	case *schema.StreamsGroupTargetAssignmentMetadataKey:
-		s.changeGroup(k.GroupID)
-	case *schema.StreamsGroupMemberMetadataKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.StreamsGroupCurrentMemberAssignmentKey:
-		member(k.GroupID, k.MemberID)
-	case *schema.StreamsGroupTargetAssignmentMemberKey:
-		member(k.GroupID, k.MemberID)
+	return g
+}
+
+// replayedMember is like replayed, for a record that changes a member or its target.
+func replayedMember[G logged](s *Shard, r *coordinator.Record, id, member string, create func(id string) G) G {
+	if g, ok := s.groups[id].(logged); ok && s.image != nil {
+		s.committed.members.Replace(memberKey{g, member}, g.saveMember(member))
 	}
+	return replayed(s, r, id, create)
 }
 
 // groupExists reports whether a read sees a group.

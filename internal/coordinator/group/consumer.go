@@ -24,68 +24,51 @@ type consumers struct {
 func (s *Shard) replayConsumer(r *coordinator.Record) {
 	switch k := r.Key.(type) {
 	case *schema.ConsumerGroupMetadataKey:
-		v, _ := r.Value.(*schema.ConsumerGroupMetadataValue)
-		if v == nil {
-			if g := s.consumerGroup(k.GroupID); g != nil {
-				s.setGroup(k.GroupID, nil)
-			}
-			return
+		g := replayed(s, r, k.GroupID, newConsumerGroup)
+		if v, ok := r.Value.(*schema.ConsumerGroupMetadataValue); ok {
+			g.epoch, g.hash = v.Epoch, v.MetadataHash
+		} else if s.groups[g.id] == g {
+			s.setGroup(g.id, nil)
 		}
-		g := s.replayedGroup(k.GroupID)
-		g.epoch, g.hash = v.Epoch, v.MetadataHash
 	case *schema.ConsumerGroupPartitionMetadataKey:
-		if r.Value != nil {
-			s.replayedGroup(k.GroupID).oldMetadata = true
-		} else if g := s.consumerGroup(k.GroupID); g != nil {
-			g.oldMetadata = false
-		}
+		replayed(s, r, k.GroupID, newConsumerGroup).oldMetadata = r.Value != nil
 	case *schema.ConsumerGroupMemberMetadataKey:
-		if v, _ := r.Value.(*memberSubscription); v != nil {
-			s.replayedGroup(k.GroupID).subscribe(k.MemberID, v)
-		} else if g := s.consumerGroup(k.GroupID); g != nil {
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newConsumerGroup)
+		if v, ok := r.Value.(*memberSubscription); ok {
+			g.subscribe(k.MemberID, v)
+		} else {
 			g.remove(k.MemberID)
 		}
 	case *schema.ConsumerGroupCurrentMemberAssignmentKey:
-		if v, _ := r.Value.(*memberPartitions); v != nil {
-			s.replayedGroup(k.GroupID).assign(k.MemberID, v)
-		} else if g := s.consumerGroup(k.GroupID); g != nil && g.members[k.MemberID] != nil {
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newConsumerGroup)
+		if v, ok := r.Value.(*memberPartitions); ok {
+			g.assign(k.MemberID, v)
+		} else if g.members[k.MemberID] != nil {
 			g.assign(k.MemberID, &memberPartitions{MemberEpoch: epochLeaves, PreviousMemberEpoch: epochLeaves})
 		}
 	case *schema.ConsumerGroupTargetAssignmentMemberKey:
-		if v, _ := r.Value.(*schema.ConsumerGroupTargetAssignmentMemberValue); v != nil {
-			s.replayedGroup(k.GroupID).target[k.MemberID] = readAssignment(v.TopicPartitions)
-		} else if g := s.consumerGroup(k.GroupID); g != nil {
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newConsumerGroup)
+		if v, ok := r.Value.(*schema.ConsumerGroupTargetAssignmentMemberValue); ok {
+			g.target[k.MemberID] = readAssignment(v.TopicPartitions)
+		} else {
 			delete(g.target, k.MemberID)
 		}
 	case *schema.ConsumerGroupTargetAssignmentMetadataKey:
-		if v, _ := r.Value.(*schema.ConsumerGroupTargetAssignmentMetadataValue); v != nil {
-			s.replayedGroup(k.GroupID).setTarget(v.AssignmentEpoch, v.AssignmentTimestamp)
-		} else if g := s.consumerGroup(k.GroupID); g != nil {
+		g := replayed(s, r, k.GroupID, newConsumerGroup)
+		if v, ok := r.Value.(*schema.ConsumerGroupTargetAssignmentMetadataValue); ok {
+			g.setTarget(v.AssignmentEpoch, v.AssignmentTimestamp)
+		} else {
 			g.setTarget(-1, 0)
 		}
 	case *schema.ConsumerGroupRegularExpressionKey:
-		if v, _ := r.Value.(*schema.ConsumerGroupRegularExpressionValue); v != nil {
-			s.replayedGroup(k.GroupID).resolve(k.RegularExpression, v)
-		} else if g := s.consumerGroup(k.GroupID); g != nil {
-			g.resolve(k.RegularExpression, nil)
-		}
+		v, _ := r.Value.(*schema.ConsumerGroupRegularExpressionValue)
+		replayed(s, r, k.GroupID, newConsumerGroup).resolve(k.RegularExpression, v)
 	}
 }
 
 // consumerGroup returns a consumer group or nil.
 func (s *Shard) consumerGroup(id string) *consumerGroup {
 	g, _ := s.groups[id].(*consumerGroup)
-	return g
-}
-
-// replayedGroup returns the group to which a record belongs and creates it if necessary. It
-// replaces a classic group that only exists because of committed offsets.
-func (s *Shard) replayedGroup(id string) *consumerGroup {
-	g := s.consumerGroup(id)
-	if g == nil {
-		g = newConsumerGroup(id)
-		s.setGroup(id, g)
-	}
 	return g
 }
 

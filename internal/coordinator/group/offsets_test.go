@@ -402,7 +402,8 @@ func TestOffsetAfterDeletedGroup(t *testing.T) {
 func TestCommitOfConsumer(t *testing.T) {
 	w := newClassicWorld(t, "offset.metadata.max.bytes=3")
 	topic := kafka.TopicID{1}
-	g := w.Shard.replayedGroup("g")
+	g := newConsumerGroup("g")
+	w.Shard.setGroup("g", g)
 	for _, m := range []string{"consumer", "classic"} {
 		s := &memberSubscription{SubscribedTopicRegex: new(string)}
 		if m == "classic" {

@@ -93,24 +93,10 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 		v, _ := r.Value.(*schema.GroupMetadataValue)
 		s.replayClassic(k, v)
 	default:
-		s.beforeReplay(r)
 		if !s.replayShare(r) && !s.replayStreams(r) {
 			s.replayConsumer(r)
 		}
 	}
-}
-
-// replayed returns the group to which a record belongs. It creates the group if necessary, which
-// replaces a classic group that only exists because of committed offsets. A tombstone of an unknown
-// group gets a group outside the shard, so it has no effect.
-func replayed[G group](s *Shard, id string, r *coordinator.Record, create func(id string) G) G {
-	g, ok := s.groups[id].(G)
-	if !ok {
-		if g = create(id); r.Value != nil {
-			s.setGroup(id, g)
-		}
-	}
-	return g
 }
 
 // EndTransaction commits or discards the offsets of a producer's open transaction.

@@ -60,17 +60,16 @@ func asShareGroup(id string, found group) (*shareGroup, error) {
 
 // replayShare applies a record if it belongs to a share group, and reports whether it does.
 func (s *Shard) replayShare(r *coordinator.Record) bool {
-	of := func(id string) *shareGroup { return replayed(s, id, r, newShareGroup) }
 	switch k := r.Key.(type) {
 	case *schema.ShareGroupMetadataKey:
-		g := of(k.GroupID)
+		g := replayed(s, r, k.GroupID, newShareGroup)
 		if v, ok := r.Value.(*schema.ShareGroupMetadataValue); ok {
 			g.epoch, g.hash = v.Epoch, v.MetadataHash
 		} else if s.groups[g.id] == g {
 			s.setGroup(g.id, nil)
 		}
 	case *schema.ShareGroupMemberMetadataKey:
-		g := of(k.GroupID)
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newShareGroup)
 		m := g.addMember(k.MemberID)
 		countAll(g.topics, m.SubscribedTopicNames, -1)
 		if v, ok := r.Value.(*schema.ShareGroupMemberMetadataValue); ok {
@@ -81,7 +80,7 @@ func (s *Shard) replayShare(r *coordinator.Record) bool {
 			delete(g.members, k.MemberID)
 		}
 	case *schema.ShareGroupCurrentMemberAssignmentKey:
-		g := of(k.GroupID)
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newShareGroup)
 		if v, ok := r.Value.(*schema.ShareGroupCurrentMemberAssignmentValue); ok {
 			m := g.addMember(k.MemberID)
 			m.epoch, m.previousEpoch, m.assigned = v.MemberEpoch, v.PreviousMemberEpoch, readAssignment(v.AssignedPartitions)
@@ -89,20 +88,21 @@ func (s *Shard) replayShare(r *coordinator.Record) bool {
 			m.epoch, m.previousEpoch, m.assigned = epochLeaves, epochLeaves, nil
 		}
 	case *schema.ShareGroupTargetAssignmentMemberKey:
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newShareGroup)
 		if v, ok := r.Value.(*schema.ShareGroupTargetAssignmentMemberValue); ok {
-			of(k.GroupID).target[k.MemberID] = readAssignment(v.TopicPartitions)
+			g.target[k.MemberID] = readAssignment(v.TopicPartitions)
 		} else {
-			delete(of(k.GroupID).target, k.MemberID)
+			delete(g.target, k.MemberID)
 		}
 	case *schema.ShareGroupTargetAssignmentMetadataKey:
-		g := of(k.GroupID)
+		g := replayed(s, r, k.GroupID, newShareGroup)
 		g.targetEpoch, g.targetTime = 1, 0
 		if v, ok := r.Value.(*schema.ShareGroupTargetAssignmentMetadataValue); ok {
 			g.targetEpoch, g.targetTime = v.AssignmentEpoch, v.AssignmentTimestamp
 		}
 	case *schema.ShareGroupStatePartitionMetadataKey:
 		v, _ := r.Value.(*schema.ShareGroupStatePartitionMetadataValue)
-		of(k.GroupID).stored = readShareState(v)
+		replayed(s, r, k.GroupID, newShareGroup).stored = readShareState(v)
 	default:
 		return false
 	}

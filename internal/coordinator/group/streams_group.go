@@ -81,23 +81,22 @@ func asStreamsGroup(id string, found group) (*streamsGroup, error) {
 
 // replayStreams applies a record if it belongs to a streams group, and reports whether it does.
 func (s *Shard) replayStreams(r *coordinator.Record) bool {
-	of := func(id string) *streamsGroup { return replayed(s, id, r, newStreamsGroup) }
 	switch k := r.Key.(type) {
 	case *schema.StreamsGroupMetadataKey:
-		g := of(k.GroupID)
+		g := replayed(s, r, k.GroupID, newStreamsGroup)
 		if v, ok := r.Value.(*schema.StreamsGroupMetadataValue); ok {
 			g.StreamsGroupMetadataValue = *v
 		} else if s.groups[g.id] == g {
 			s.setGroup(g.id, nil)
 		}
 	case *schema.StreamsGroupTopologyKey:
-		g := of(k.GroupID)
+		g := replayed(s, r, k.GroupID, newStreamsGroup)
 		g.topology, g.plan = nil, nil
 		if v, ok := r.Value.(*schema.StreamsGroupTopologyValue); ok {
 			g.topology = streams.ReadTopology(v)
 		}
 	case *schema.StreamsGroupMemberMetadataKey:
-		g := of(k.GroupID)
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newStreamsGroup)
 		if v, ok := r.Value.(*streamsMetadata); ok {
 			m := g.member(k.MemberID)
 			m.streamsMetadata, g.members[m.id] = *v, m
@@ -106,20 +105,21 @@ func (s *Shard) replayStreams(r *coordinator.Record) bool {
 			g.remove(k.MemberID)
 		}
 	case *schema.StreamsGroupCurrentMemberAssignmentKey:
-		g := of(k.GroupID)
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newStreamsGroup)
 		m := g.member(k.MemberID)
 		m.Progress = streams.Progress{Epoch: epochLeaves, PreviousEpoch: epochLeaves, State: streams.Stable}
 		if v, ok := r.Value.(*schema.StreamsGroupCurrentMemberAssignmentValue); ok {
 			m.Progress, g.members[m.id] = streams.ReadProgress(v), m
 		}
 	case *schema.StreamsGroupTargetAssignmentMemberKey:
+		g := replayedMember(s, r, k.GroupID, k.MemberID, newStreamsGroup)
 		if v, ok := r.Value.(*schema.StreamsGroupTargetAssignmentMemberValue); ok {
-			of(k.GroupID).target[k.MemberID] = streams.ReadTarget(v)
+			g.target[k.MemberID] = streams.ReadTarget(v)
 		} else {
-			delete(of(k.GroupID).target, k.MemberID)
+			delete(g.target, k.MemberID)
 		}
 	case *schema.StreamsGroupTargetAssignmentMetadataKey:
-		g := of(k.GroupID)
+		g := replayed(s, r, k.GroupID, newStreamsGroup)
 		g.targetEpoch, g.targetTime = 1, 0
 		if v, ok := r.Value.(*schema.StreamsGroupTargetAssignmentMetadataValue); ok {
 			g.targetEpoch, g.targetTime = v.AssignmentEpoch, v.AssignmentTimestamp
