@@ -1,160 +1,242 @@
 package storage
 
-// A log directory has four checkpoint files. Each lists one offset per partition, by name.
-
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-var checkpointNames = [...]string{recoveryPointsName, startOffsetsName, highWatermarksName, cleanerOffsetsName}
+// checkpoints contains the checkpoint files of a log directory. Each lists one offset per
+// partition, by name. The metadata log has only a recovery point.
+type checkpoints struct {
+	writing sync.Mutex // lets one write run at a time; taken after a Log's locks
+	// mu guards kept and stale of each file, and lostUpTo. It is taken after writing and before the
+	// Dir's mu, and never held during I/O.
+	mu    sync.Mutex
+	files [checkpointKinds]checkpointFile
+	// lostUpTo is the recovery point on disk if the metadata log ended below it, and otherwise 0.
+	// It is the only sign of the loss, so the file keeps it until LowerRecoveryPoint is called.
+	lostUpTo kafka.Offset
 
-// staleEntry is a partition that a checkpoint file may still list although its log is gone.
-type staleEntry struct {
-	file      string
-	partition kafka.TopicPartition
+	startsKnown bool // see KnowsStartOffsets
 }
 
-// CheckpointRecoveryPoints writes recovery-point-offset-checkpoint.
-func (d *Dir) CheckpointRecoveryPoints() error {
-	return d.checkpoint(recoveryPointsName, func(l *Log) (kafka.Offset, bool) { return max(l.trusted(), l.lostUpTo.Load()), true })
+// checkpointKind identifies a file. If several files are written, this is their order.
+type checkpointKind int
+
+const (
+	recoveryPoints checkpointKind = iota
+	startOffsets
+	highWatermarks
+	cleanedOffsets
+	checkpointKinds
+)
+
+type checkpointFile struct {
+	name string
+	// offset returns a log's offset, and whether it needs a line.
+	offset func(l *Log) (kafka.Offset, bool)
+	// kept contains the lines for partitions without an open log: all lines at startup, and after
+	// prune those of logs that were refused or withheld. An open log overrides its line.
+	kept map[kafka.TopicPartition]kafka.Offset
+	// stale contains the partitions that the file may still list although their logs are gone. It
+	// loses their lines when it is next written.
+	stale map[kafka.TopicPartition]bool
+	// sum is the hash of what this process last wrote, or zero. It is guarded by writing.
+	sum [sha256.Size]byte
 }
 
-// CheckpointStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that
-// differ from the first segment's base offset.
-func (d *Dir) CheckpointStartOffsets() error {
-	return d.checkpoint(startOffsetsName, func(l *Log) (kafka.Offset, bool) {
-		start := l.start.Load()
-		return start, start > l.view.Load().segments[0].base
-	})
-}
-
-// CheckpointHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
-// mu.
-func (d *Dir) CheckpointHighWatermarks() error {
-	if err := d.checkPresent(); err != nil {
-		return err
+// read reads the files when the directory is opened. note receives messages for the server log.
+func (c *checkpoints) read(fsys vfs.FS, dir string, note func(text string, args ...any)) error {
+	c.files = [...]checkpointFile{
+		recoveryPoints: {name: recoveryPointsName, offset: func(l *Log) (kafka.Offset, bool) { return l.trusted(), true }},
+		startOffsets: {name: startOffsetsName, offset: func(l *Log) (kafka.Offset, bool) {
+			start := l.start.Load()
+			return start, start > l.view.Load().segments[0].base
+		}},
+		highWatermarks: {name: highWatermarksName, offset: func(l *Log) (kafka.Offset, bool) { return l.hw.Load(), true }},
+		cleanedOffsets: {name: cleanerOffsetsName, offset: func(l *Log) (kafka.Offset, bool) {
+			cleaned := l.cleaned.Load()
+			return cleaned, cleaned >= 0
+		}},
 	}
-	return d.checkpoint(highWatermarksName, func(l *Log) (kafka.Offset, bool) { return l.hw.Load(), true })
-}
-
-// CheckpointCleanedOffsets writes cleaner-offset-checkpoint for the logs that have been cleaned.
-func (d *Dir) CheckpointCleanedOffsets() error {
-	return d.checkpoint(cleanerOffsetsName, func(l *Log) (kafka.Offset, bool) {
-		o := l.cleaned.Load()
-		return o, o >= 0
-	})
-}
-
-func (d *Dir) checkpoint(name string, offset func(l *Log) (kafka.Offset, bool)) error {
-	d.checkpointing.Lock()
-	defer d.checkpointing.Unlock()
-	if err := d.Err(); err != nil {
-		return err
-	}
-	stale := d.staleIn(name) // before the logs are listed, so that none of these is among them
-	d.mu.Lock()              // for both lists, or a log that is being opened could be in neither
-	logs, others := d.allLocked(), d.othersLocked(name)
-	if name == recoveryPointsName && d.metadata != nil {
-		logs = append(logs[:len(logs):len(logs)], d.metadata)
-	}
-	d.mu.Unlock()
-	entries := make([]checkpointEntry, 0, len(logs))
-	for _, l := range logs {
-		if o, ok := offset(l); ok {
-			entries = append(entries, checkpointEntry{l.partition, o})
+	for kind := range checkpointKinds {
+		f := &c.files[kind]
+		b, err := fsys.ReadFile(dir+"/"+f.name, maxCheckpointSize)
+		if err != nil && !isNotExist(err) {
+			return err
 		}
-	}
-	content := encodeOffsets(append(entries, others...))
-	// On an idle broker, the content is usually unchanged.
-	if sum := sha256.Sum256(content); d.sums[name] != sum {
-		delete(d.sums, name)
-		if err := vfs.WriteFileAtomic(d.o.FS, d.path, name, content); err != nil {
-			return d.fail(fmt.Errorf("write %s/%s: %w", d.path, name, err))
+		offsets, err := decodeOffsets(b)
+		if err != nil {
+			// Continue without the unreadable values, as Kafka does. Without recovery points, every
+			// log is recovered in full; without start offsets, each log starts at its first
+			// segment; and without high watermarks, replication determines them again.
+			note("a checkpoint file is damaged and is ignored", "error", corrupt(dir+"/"+f.name, -1, "%v", err))
+			offsets = map[kafka.TopicPartition]kafka.Offset{}
 		}
-		d.sums[name] = sum
-	}
-	if name == recoveryPointsName {
-		for _, l := range logs {
-			l.listed.Store(true)
+		if endsInsideLine(b) && (kind == recoveryPoints || kind == cleanedOffsets) {
+			dropLastLine(b, offsets) // too low a value would make the gaps of compaction look like losses
 		}
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, e := range stale {
-		delete(d.stale, e)
+		if kind == startOffsets {
+			c.startsKnown = err == nil && len(b) > 0 && !endsInsideLine(b)
+		}
+		f.kept, f.stale = offsets, map[kafka.TopicPartition]bool{}
 	}
 	return nil
 }
 
-// trusted returns the recovery point to checkpoint. It never lies beyond a segment with unsynced
-// indexes.
-func (l *Log) trusted() kafka.Offset {
-	o := l.recovery.Load()
-	segments := l.view.Load().segments
-	for i := len(segments) - 2; i >= 0; i-- {
-		if segments[i].indexUnsynced.Load() {
-			o = min(o, segments[i].base)
-		} else if segments[i].base < o {
-			break
-		}
-	}
-	return o
+// get returns the offset of a partition whose log isn't open yet, or 0 if it has no line.
+func (c *checkpoints) get(kind checkpointKind, p kafka.TopicPartition) (_ kafka.Offset, listed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	o, listed := c.files[kind].kept[p]
+	return o, listed
 }
 
-// othersLocked returns a checkpoint's entries for partitions without open logs, either because they
-// haven't been opened yet or because opening them failed.
-func (d *Dir) othersLocked(name string) (out []checkpointEntry) {
-	for tp, o := range d.loaded[name] {
-		if d.logs[tp] == nil && d.futures[tp] == nil && (d.metadata == nil || tp != d.metadata.partition) {
-			out = append(out, checkpointEntry{tp, o})
+// count returns the number of logs to expect. Call it before they are opened.
+func (c *checkpoints) count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.files[recoveryPoints].kept)
+}
+
+// missing returns the recovery points of the partitions that had synced records but aren't present.
+func (c *checkpoints) missing(present func(kafka.TopicPartition) bool) (out map[kafka.TopicPartition]kafka.Offset) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p, o := range c.files[recoveryPoints].kept { // any order
+		if o > 0 && p.Topic != kafka.ClusterMetadataTopic && !present(p) {
+			if out == nil {
+				out = map[kafka.TopicPartition]kafka.Offset{}
+			}
+			out[p] = o
+		}
+	}
+	return out
+}
+
+// prune drops the lines read at startup, except those of the metadata log and of refused logs.
+func (c *checkpoints) prune(state func(kafka.TopicPartition) (open, refused bool)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for kind := range checkpointKinds {
+		f, kept := &c.files[kind], map[kafka.TopicPartition]kafka.Offset{}
+		for p, o := range f.kept { // any order
+			if open, refused := state(p); refused || p.Topic == kafka.ClusterMetadataTopic {
+				kept[p] = o
+			} else if !open {
+				f.stale[p] = true
+			}
+		}
+		f.kept = kept
+	}
+}
+
+// keep preserves the offsets of a log. Call it before the log leaves the directory's list.
+func (c *checkpoints) keep(l *Log) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for kind := range checkpointKinds {
+		f := &c.files[kind]
+		if o, ok := f.offset(l); ok || kind == startOffsets {
+			f.kept[l.partition] = o
+		}
+	}
+}
+
+// markStale notes that the files may still list a log. Call it after the log has left the
+// directory's list.
+func (c *checkpoints) markStale(l *Log) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for kind := range checkpointKinds {
+		if kind != cleanedOffsets || l.cleaned.Load() >= 0 { // no timer writes that file
+			c.files[kind].stale[l.partition] = true
+		}
+	}
+}
+
+// forget drops a partition's lines, and reports whether a file may still contain one.
+func (c *checkpoints) forget(p kafka.TopicPartition) (onDisk bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for kind := range checkpointKinds {
+		f := &c.files[kind]
+		_, kept := f.kept[p]
+		onDisk = onDisk || kept || f.stale[p]
+		delete(f.kept, p)
+	}
+	return onDisk
+}
+
+// swapLostUpTo sets lostUpTo and returns its old value.
+func (c *checkpoints) swapLostUpTo(o kafka.Offset) (old kafka.Offset) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	old, c.lostUpTo = c.lostUpTo, o
+	return old
+}
+
+// write replaces one file with the offsets of d's logs. An error takes d offline.
+func (c *checkpoints) write(kind checkpointKind, d *Dir) error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	if err := d.Err(); err != nil {
+		return err
+	}
+	f := &c.files[kind]
+	// The logs are listed under mu. Otherwise one that is being opened or withheld could be neither
+	// among them nor among the others, and one that is stale could be among them.
+	c.mu.Lock()
+	logs, metadata := d.allAndMetadata()
+	others, lostUpTo := f.others(logs, metadata), c.lostUpTo
+	stale := slices.Collect(maps.Keys(f.stale)) // any order
+	c.mu.Unlock()
+
+	entries := make([]checkpointEntry, 0, len(logs)+1)
+	for _, l := range logs {
+		if o, ok := f.offset(l); ok {
+			entries = append(entries, checkpointEntry{l.partition, o})
+		}
+	}
+	if kind == recoveryPoints && metadata != nil {
+		entries = append(entries, checkpointEntry{metadata.partition, max(metadata.trusted(), lostUpTo)})
+	}
+	content := encodeOffsets(append(entries, others...))
+	// On an idle broker, the content is usually unchanged.
+	if sum := sha256.Sum256(content); f.sum != sum {
+		if err := vfs.WriteFileAtomic(d.o.FS, d.path, f.name, content); err != nil {
+			clear(f.sum[:])
+			return d.fail(fmt.Errorf("write %s/%s: %w", d.path, f.name, err))
+		}
+		f.sum = sum
+	}
+	if kind == recoveryPoints {
+		for _, l := range logs {
+			l.listed.Store(true)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range stale {
+		delete(f.stale, p)
+	}
+	return nil
+}
+
+// others returns the kept lines that no open log overrides, in order. logs must be sorted.
+func (f *checkpointFile) others(logs []*Log, metadata *Log) (out []checkpointEntry) {
+	for p, o := range f.kept {
+		_, open := slices.BinarySearchFunc(logs, p, func(l *Log, p kafka.TopicPartition) int { return comparePartitions(l.partition, p) })
+		if !open && (metadata == nil || p != metadata.partition) {
+			out = append(out, checkpointEntry{p, o})
 		}
 	}
 	slices.SortFunc(out, func(a, b checkpointEntry) int { return comparePartitions(a.partition, b.partition) })
 	return out
-}
-
-// markStaleLocked notes that the checkpoint files may still list a log that has left the directory.
-// Each file loses the entry when it is next written.
-func (d *Dir) markStaleLocked(l *Log) {
-	for _, name := range checkpointNames {
-		if name != cleanerOffsetsName || l.cleaned.Load() >= 0 { // no timer writes that file
-			d.stale[staleEntry{name, l.partition}] = true
-		}
-	}
-}
-
-// staleIn returns the stale entries of one file.
-func (d *Dir) staleIn(name string) (out []staleEntry) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for e := range d.stale { // any order
-		if e.file == name {
-			out = append(out, e)
-		}
-	}
-	return out
-}
-
-// forget removes the checkpoint entries of an earlier log with the same name, to prevent them from
-// being applied to a new one.
-func (d *Dir) forget(p kafka.TopicPartition) error {
-	stale := false
-	d.mu.Lock()
-	for _, name := range checkpointNames {
-		_, loaded := d.loaded[name][p]
-		stale = stale || loaded || d.stale[staleEntry{name, p}]
-		delete(d.loaded[name], p)
-	}
-	delete(d.refused, p)
-	d.mu.Unlock()
-	if !stale {
-		return nil
-	}
-	return errors.Join(d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
 }

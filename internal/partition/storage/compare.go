@@ -222,15 +222,9 @@ func (l *Log) checkFile(name string, base kafka.Offset) (next kafka.Offset, err 
 // entries are preserved.
 func (d *Dir) Withhold(l *Log) error {
 	err := l.Close()
-	offsets := map[string]kafka.Offset{recoveryPointsName: l.trusted(), startOffsetsName: l.StartOffset(), highWatermarksName: l.HighWatermark()}
-	if cleaned := l.cleaned.Load(); cleaned >= 0 {
-		offsets[cleanerOffsetsName] = cleaned
-	}
+	d.checkpoints.keep(l)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for name, o := range offsets {
-		d.loaded[name][l.partition] = o
-	}
 	if d.logs[l.partition] == l {
 		delete(d.logs, l.partition)
 		d.sorted = nil

@@ -53,14 +53,12 @@ type Dir struct {
 	sorted []*Log
 	// futures contains the logs of replicas moving into this directory.
 	futures  map[kafka.TopicPartition]*Log
-	metadata *Log                                             // see OpenLog
-	listed   []PartitionDir                                   // see Partitions
-	loaded   map[string]map[kafka.TopicPartition]kafka.Offset // checkpoints read at startup
-	stale    map[staleEntry]bool                              // see markStaleLocked
-	refused  map[kafka.TopicPartition]error                   // errors of logs that couldn't be opened
-	missing  map[kafka.TopicPartition]kafka.Offset            // see TakeMissing
-	doubt    error                                            // see Doubt
-	notes    []Note                                           // see TakeNotes
+	metadata *Log                                  // see OpenLog
+	listed   []PartitionDir                        // see Partitions
+	refused  map[kafka.TopicPartition]error        // errors of logs that couldn't be opened
+	missing  map[kafka.TopicPartition]kafka.Offset // see TakeMissing
+	doubt    error                                 // see Doubt
+	notes    []Note                                // see TakeNotes
 	err      error
 	onFail   func() // see NotifyFailure
 	closed   bool
@@ -70,16 +68,12 @@ type Dir struct {
 	expiration atomic.Int64           // of producers, a time.Duration
 	verify     atomic.Bool            // see SetVerification
 
-	checkpointing sync.Mutex // one writer of checkpoint files at a time; taken before mu
-	// sums contains the hashes of the checkpoint files that this process wrote. It is guarded by
-	// checkpointing.
-	sums map[string][32]byte
+	checkpoints checkpoints
 
 	naming sync.Mutex // guards dirty; taken last
 	dirty  bool       // a partition directory was created since the last sync of the names
 
-	formatted   bool // meta.properties existed when the directory was opened
-	startsKnown bool // see KnowsStartOffsets
+	formatted bool // meta.properties existed when the directory was opened
 }
 
 // OpenDir locks a log directory and reads its small files. It fails with vfs.ErrLocked if another
@@ -92,8 +86,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 	}
 	d := &Dir{
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
-		loaded: map[string]map[kafka.TopicPartition]kafka.Offset{}, stale: map[staleEntry]bool{},
-		refused: map[kafka.TopicPartition]error{}, sums: map[string][32]byte{},
+		refused: map[kafka.TopicPartition]error{},
 	}
 	d.SetProducerExpiration(o.ProducerExpiration)
 	d.SetVerification(o.Verification)
@@ -103,8 +96,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 	if err := d.readSmallFiles(); err != nil {
 		return nil, errors.Join(err, d.release())
 	}
-	// The checkpoint shows how many logs to expect.
-	d.logs = make(map[kafka.TopicPartition]*Log, len(d.loaded[recoveryPointsName]))
+	d.logs = make(map[kafka.TopicPartition]*Log, d.checkpoints.count())
 	return d, nil
 }
 
@@ -124,26 +116,8 @@ func (d *Dir) readSmallFiles() error {
 	case !isNotExist(err):
 		return fmt.Errorf("read log directory %s: %w", d.path, err)
 	}
-	for _, name := range checkpointNames {
-		b, err := d.o.FS.ReadFile(d.path+"/"+name, maxCheckpointSize)
-		if err != nil && !isNotExist(err) {
-			return fmt.Errorf("read log directory %s: %w", d.path, err)
-		}
-		offsets, err := decodeOffsets(b)
-		if err != nil {
-			// Continue without the unreadable values, as Kafka does. Without recovery points, every
-			// log is recovered in full; without start offsets, each log starts at its first
-			// segment; and without high watermarks, replication determines them again.
-			d.note("a checkpoint file is damaged and is ignored", "error", corrupt(d.path+"/"+name, -1, "%v", err))
-			offsets = map[kafka.TopicPartition]kafka.Offset{}
-		}
-		if endsInsideLine(b) && (name == recoveryPointsName || name == cleanerOffsetsName) {
-			dropLastLine(b, offsets) // too low a value would make the gaps of compaction look like losses
-		}
-		if name == startOffsetsName {
-			d.startsKnown = err == nil && len(b) > 0 && !endsInsideLine(b)
-		}
-		d.loaded[name] = offsets
+	if err := d.checkpoints.read(d.o.FS, d.path, d.note); err != nil {
+		return fmt.Errorf("read log directory %s: %w", d.path, err)
 	}
 	_, err = d.o.FS.Stat(d.path + "/" + metaName)
 	d.formatted = err == nil
@@ -177,7 +151,7 @@ func (d *Dir) note(text string, args ...any) {
 
 // KnowsStartOffsets reports whether OpenDir found a complete log-start-offset-checkpoint. Without
 // it, each log starts at its first segment. No other file can tell which records were deleted.
-func (d *Dir) KnowsStartOffsets() bool { return d.startsKnown }
+func (d *Dir) KnowsStartOffsets() bool { return d.checkpoints.startsKnown }
 
 // Meta reads meta.properties.
 func (d *Dir) Meta() (Meta, error) { return ReadMeta(d.o.FS, d.path) }
@@ -185,9 +159,8 @@ func (d *Dir) Meta() (Meta, error) { return ReadMeta(d.o.FS, d.path) }
 // RecoveryPoint returns the checkpointed recovery point of a partition whose log isn't open yet, or
 // 0 if there is none.
 func (d *Dir) RecoveryPoint(p kafka.TopicPartition) kafka.Offset {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.loaded[recoveryPointsName][p]
+	point, _ := d.checkpoints.get(recoveryPoints, p)
+	return point
 }
 
 // Space returns the total size and the free space of the disk, in bytes.
@@ -287,16 +260,14 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
 	l.future = p.Kind == Future
 	o := openOptions{clean: d.clean, now: now, entries: p.entries}
-	d.mu.Lock()
-	point, listed := d.loaded[recoveryPointsName][p.Partition]
+	point, listed := d.checkpoints.get(recoveryPoints, p.Partition)
 	o.recoveryPoint = point
 	l.listed.Store(listed)
-	o.startOffset = d.loaded[startOffsetsName][p.Partition]
-	o.highWatermark = d.loaded[highWatermarksName][p.Partition]
-	if cleaned, ok := d.loaded[cleanerOffsetsName][p.Partition]; ok {
+	o.startOffset, _ = d.checkpoints.get(startOffsets, p.Partition)
+	o.highWatermark, _ = d.checkpoints.get(highWatermarks, p.Partition)
+	if cleaned, ok := d.checkpoints.get(cleanedOffsets, p.Partition); ok {
 		l.cleaned.Store(max(cleaned, 0))
 	}
-	d.mu.Unlock()
 	r, err := d.load(l, o)
 	var bad *CorruptError
 	if err != nil && !errors.As(err, &bad) && !l.future {
@@ -362,7 +333,7 @@ func (d *Dir) Survey(p *PartitionDir) int64 {
 	if len(entries) <= surveyed {
 		p.entries = entries
 	}
-	point := d.loaded[recoveryPointsName][p.Partition]
+	point := d.RecoveryPoint(p.Partition)
 	var total int64
 	for i := len(entries) - 1; i >= 0; i-- { // names sort by offset
 		base, suffix, ok := parseSegmentName(entries[i].Name())
@@ -387,28 +358,22 @@ func (d *Dir) RecoveredBytes() int64 { return d.recovered.Load() }
 // read at startup. It keeps the values of logs that couldn't be opened, so the next start treats
 // them the same way.
 func (d *Dir) Loaded() {
+	missing := d.checkpoints.missing(func(p kafka.TopicPartition) bool {
+		open, refused := d.stateOf(p)
+		return open || refused
+	})
+	d.checkpoints.prune(d.stateOf)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.listed = nil
-	for tp, o := range d.loaded[recoveryPointsName] {
-		if o > 0 && d.logs[tp] == nil && d.futures[tp] == nil && d.refused[tp] == nil && tp.Topic != kafka.ClusterMetadataTopic {
-			if d.missing == nil {
-				d.missing = map[kafka.TopicPartition]kafka.Offset{}
-			}
-			d.missing[tp] = o
-		}
-	}
-	for name, offsets := range d.loaded {
-		kept := make(map[kafka.TopicPartition]kafka.Offset)
-		for tp, o := range offsets {
-			if d.refused[tp] != nil || tp.Topic == kafka.ClusterMetadataTopic {
-				kept[tp] = o
-			} else if d.logs[tp] == nil && d.futures[tp] == nil {
-				d.stale[staleEntry{name, tp}] = true
-			}
-		}
-		d.loaded[name] = kept
-	}
+	d.listed, d.missing = nil, missing
+}
+
+// stateOf reports whether a partition has an open log, and whether it has one that couldn't be
+// opened.
+func (d *Dir) stateOf(p kafka.TopicPartition) (open, refused bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.logs[p] != nil || d.futures[p] != nil, d.refused[p] != nil
 }
 
 // LacksLogs reports whether a partition with synced records in one of these directories now has a
@@ -424,14 +389,7 @@ func LacksLogs(dirs []*Dir) bool {
 		}
 	}
 	return slices.ContainsFunc(dirs, func(d *Dir) bool {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		for tp, o := range d.loaded[recoveryPointsName] { // any order
-			if o > 0 && !present[tp] && tp.Topic != kafka.ClusterMetadataTopic {
-				return true
-			}
-		}
-		return false
+		return len(d.checkpoints.missing(func(p kafka.TopicPartition) bool { return present[p] })) > 0
 	})
 }
 
@@ -564,20 +522,19 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 			return nil, Recovery{}, err
 		}
 	}
-	d.mu.Lock()
-	recoveryPoint = max(recoveryPoint, d.loaded[recoveryPointsName][p])
-	d.mu.Unlock()
-	r, err := d.load(l, openOptions{recoveryPoint: recoveryPoint, startOffset: logStart, now: now, whole: true})
+	synced := d.RecoveryPoint(p)
+	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true})
 	if err == nil && l.topicID.IsZero() {
 		err = l.SetTopicID(id)
 	}
 	if err != nil {
 		return nil, r, err
 	}
-	d.mu.Lock()
-	if synced := d.loaded[recoveryPointsName][p]; l.EndOffset() < synced {
-		l.lostUpTo.Store(synced)
+	if l.EndOffset() >= synced {
+		synced = 0
 	}
+	d.checkpoints.swapLostUpTo(synced)
+	d.mu.Lock()
 	d.metadata = l
 	d.mu.Unlock()
 	return l, r, nil
@@ -684,22 +641,20 @@ func (d *Dir) logsLocked() []*Log {
 // All returns the open logs, including replicas moving into this directory. The caller must not
 // modify the slice.
 func (d *Dir) All() []*Log {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.allLocked()
+	logs, _ := d.allAndMetadata()
+	return logs
 }
 
-func (d *Dir) allLocked() []*Log {
-	logs := d.logsLocked()
-	if len(d.futures) == 0 {
-		return logs
+// allAndMetadata is like All, but also returns the metadata log or nil.
+func (d *Dir) allAndMetadata() (logs []*Log, metadata *Log) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	logs = d.logsLocked()
+	if len(d.futures) > 0 {
+		logs = slices.AppendSeq(slices.Clone(logs), maps.Values(d.futures))
+		slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
 	}
-	logs = slices.Clone(logs)
-	for _, l := range d.futures {
-		logs = append(logs, l)
-	}
-	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
-	return logs
+	return logs, d.metadata
 }
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
@@ -791,8 +746,8 @@ func (d *Dir) retire(l *Log, name string, shut bool) (_ string, err error) {
 	if d.futures[l.partition] == l {
 		delete(d.futures, l.partition)
 	}
-	d.markStaleLocked(l)
 	d.mu.Unlock()
+	d.checkpoints.markStale(l)
 	if shut {
 		l.path = to
 		err = l.shutLocked(ErrClosed)
@@ -886,12 +841,12 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 	d.closed = true
 	d.mu.Unlock()
 	errs := []error{closeLogs(d.All())}
-	for _, write := range []func() error{d.CheckpointRecoveryPoints, d.CheckpointStartOffsets, d.CheckpointHighWatermarks, d.CheckpointCleanedOffsets} {
+	for kind := range checkpointKinds {
 		if err := d.Err(); err != nil {
 			errs = append(errs, err)
 			break
 		}
-		errs = append(errs, write())
+		errs = append(errs, d.checkpoint(kind))
 	}
 	if errors.Join(errs...) == nil && d.Doubt() == nil {
 		if err := vfs.WriteFileAtomic(d.o.FS, d.path, cleanShutdownName, encodeCleanShutdown(epoch)); err != nil {

@@ -35,9 +35,6 @@ type Log struct {
 	unreplicated atomic.Bool
 	// recovery is the recovery point. Invariant: everything below it is synced.
 	recovery atomic.Int64
-	// lostUpTo is the recovery point on disk if the metadata log ended below it, and otherwise 0.
-	// It is the only sign of the loss, so checkpoints keep it until LowerRecoveryPoint is called.
-	lostUpTo atomic.Int64
 	// namesDirty is set if the names in the directory have changed since the last sync.
 	namesDirty atomic.Bool
 	// newDir is set if the directory itself and its partition.metadata aren't synced yet.

@@ -74,33 +74,6 @@ func (l *Log) limitOffsetsLocked(end kafka.Offset) {
 	}
 }
 
-// hasCheckpoints is false for the metadata log, which has only a recovery point.
-func (l *Log) hasCheckpoints() bool { return l.partition.Topic != kafka.ClusterMetadataTopic }
-
-// checkpointLowered calls changeLocked, and then writes each checkpoint whose offset went down.
-func (l *Log) checkpointLowered(changeLocked func() error) error {
-	offsets := func() [4]kafka.Offset {
-		if !l.hasCheckpoints() {
-			return [4]kafka.Offset{l.recovery.Load()}
-		}
-		return [4]kafka.Offset{l.recovery.Load(), l.start.Load(), l.hw.Load(), l.cleaned.Load()}
-	}
-	l.mu.Lock()
-	before, err := offsets(), l.writableLocked()
-	if err == nil {
-		err = changeLocked()
-	}
-	after := offsets()
-	l.mu.Unlock()
-	d := l.dir
-	for i, write := range [...]func() error{d.CheckpointRecoveryPoints, d.CheckpointStartOffsets, d.CheckpointHighWatermarks, d.CheckpointCleanedOffsets} {
-		if err == nil && after[i] < before[i] {
-			err = write()
-		}
-	}
-	return err
-}
-
 // lowerTo lowers an offset to limit, and reports whether it was higher.
 func lowerTo(offset *atomic.Int64, limit kafka.Offset) bool {
 	for {
@@ -122,7 +95,7 @@ func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
 	l.mu.Lock()
 	lowered := lowerTo(&l.recovery, offset)
 	l.mu.Unlock()
-	if lost := l.lostUpTo.Swap(0) > 0; !lost && !lowered {
+	if lost := !l.hasCheckpoints() && l.dir.checkpoints.swapLostUpTo(0) > 0; !lost && !lowered {
 		return nil
 	}
 	return l.dir.CheckpointRecoveryPoints()

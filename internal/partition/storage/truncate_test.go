@@ -288,11 +288,12 @@ func TestOpenDuringCheckpoint(t *testing.T) {
 	must(t, err)
 	_, _, err = d.Open(ps[0], DefaultConfig(), time.UnixMilli(0))
 	must(t, err)
-	must(t, d.checkpoint(cleanerOffsetsName, func(l *Log) (kafka.Offset, bool) {
+	d.checkpoints.files[cleanedOffsets].offset = func(l *Log) (kafka.Offset, bool) {
 		_, _, err := d.Open(ps[1], DefaultConfig(), time.UnixMilli(0))
 		must(t, err)
 		return l.cleaned.Load(), true
-	}))
+	}
+	must(t, d.CheckpointCleanedOffsets())
 	got, err := fsys.ReadFile(d.path+"/"+cleanerOffsetsName, 1<<20)
 	must(t, err)
 	if !strings.Contains(string(got), ps[1].Partition.Topic+" ") {
