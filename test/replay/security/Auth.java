@@ -28,7 +28,7 @@ final class Auth {
     public static void main(String[] args) throws Exception {
         ScramSaslClientProvider.initialize();
         // Loading classes would make the first answers look delayed.
-        try (Wire wire = new Wire(AT)) { new Talk(wire).scram("SCRAM-SHA-256", "alice", "alice-secret", false); }
+        try (LoginWire wire = new LoginWire(AT)) { new Talk(wire).scram("SCRAM-SHA-256", "alice", "alice-secret", false); }
         Path file = Path.of(args[1]);
         if (args[0].equals("record")) {
             cases();
@@ -59,7 +59,7 @@ final class Auth {
     }
 
     static void cases() throws Exception {
-        JsonNode groups = Wire.complete("ListGroups", 4, json("{}")), versions = Wire.complete("ApiVersions", 4, json("{clientSoftwareName:'acl',clientSoftwareVersion:'1'}"));
+        JsonNode groups = LoginWire.complete("ListGroups", 4, json("{}")), versions = LoginWire.complete("ApiVersions", 4, json("{clientSoftwareName:'acl',clientSoftwareVersion:'1'}"));
 
         talk("valid PLAIN", t -> t.plain("alice", "alice-secret"));
         talk("valid SCRAM-SHA-256", t -> t.scram("SCRAM-SHA-256", "alice", "alice-secret", false));
@@ -101,7 +101,7 @@ final class Auth {
         talk("ApiVersions before authentication", t -> { t.ask("ApiVersions", 4, versions); t.plain("alice", "alice-secret"); });
         talk("ApiVersions twice before authentication", t -> { t.ask("ApiVersions", 4, versions); t.ask("ApiVersions", 4, versions); });
         talk("ApiVersions between SaslHandshake and SaslAuthenticate", t -> { t.handshake("PLAIN", 1); t.ask("ApiVersions", 4, versions); });
-        talk("ApiVersions with a bad client name", t -> t.ask("ApiVersions", 4, Wire.complete("ApiVersions", 4, json("{clientSoftwareName:'-',clientSoftwareVersion:'1'}"))));
+        talk("ApiVersions with a bad client name", t -> t.ask("ApiVersions", 4, LoginWire.complete("ApiVersions", 4, json("{clientSoftwareName:'-',clientSoftwareVersion:'1'}"))));
         talk("ApiVersions of an unknown version, answered in version 0", t -> t.raw("ApiVersions v99", new byte[] {0, 18, 0, 99, 0, 0, 0, 1, 0, 0, 0}));
         talk("SaslHandshake of an unknown version", t -> t.raw("SaslHandshake v99", new byte[] {0, 17, 0, 99, 0, 0, 0, 1, 0, 0}));
         talk("bytes that are no request", t -> t.raw("GET / HTTP/1.1", "GET / HTTP/1.1".getBytes()));
@@ -130,8 +130,8 @@ final class Auth {
         await();
         String[] brief = token(3000);
         Thread.sleep(3500);
-        talk("delegation token, expired but not yet removed", t -> { t.scram("SCRAM-SHA-256", brief[0], brief[1], true); t.ask("ListGroups", 4, Wire.complete("ListGroups", 4, json("{}"))); });
-        try (Wire alice = new Wire(AT, "alice", "alice-secret")) {
+        talk("delegation token, expired but not yet removed", t -> { t.scram("SCRAM-SHA-256", brief[0], brief[1], true); t.ask("ListGroups", 4, LoginWire.complete("ListGroups", 4, json("{}"))); });
+        try (LoginWire alice = new LoginWire(AT, "alice", "alice-secret")) {
             alice.ask("ExpireDelegationToken", 2, json("{hmac:'" + token[1] + "',expiryTimePeriodMs:-1}"));
             Thread.sleep(500);
         }
@@ -140,14 +140,14 @@ final class Auth {
         talk("a request after the delegation token has expired", t -> {
             t.scram("SCRAM-SHA-256", soon[0], soon[1], true);
             Thread.sleep(3500);
-            t.ask("ListGroups", 4, Wire.complete("ListGroups", 4, json("{}")));
+            t.ask("ListGroups", 4, LoginWire.complete("ListGroups", 4, json("{}")));
         });
     }
 
     /** {id, HMAC} of a new token of alice, known to the broker. */
     static String[] token(long lifetime) throws Exception {
-        try (Wire alice = new Wire(AT, "alice", "alice-secret")) {
-            JsonNode t = alice.ask("CreateDelegationToken", 3, Wire.complete("CreateDelegationToken", 3, json("{maxLifetimeMs:" + lifetime + "}")));
+        try (LoginWire alice = new LoginWire(AT, "alice", "alice-secret")) {
+            JsonNode t = alice.ask("CreateDelegationToken", 3, LoginWire.complete("CreateDelegationToken", 3, json("{maxLifetimeMs:" + lifetime + "}")));
             for (int i = 0; i < 100 && !alice.ask("DescribeDelegationToken", 3, json("{owners:null}")).toString().contains(t.get("tokenId").asText()); i++) Thread.sleep(10);
             return new String[] {t.get("tokenId").asText(), t.get("hmac").asText()};
         }
@@ -169,7 +169,7 @@ final class Auth {
     }
 
     static ObjectNode converse(String name, Steps steps) throws Exception {
-        try (Wire wire = new Wire(AT)) {
+        try (LoginWire wire = new LoginWire(AT)) {
             Talk t = new Talk(wire);
             steps.on(t);
             long ms = wire.closedAfter(Math.max(1000, 2 * DELAY));
@@ -181,11 +181,11 @@ final class Auth {
     }
 
     static final class Talk {
-        final Wire wire;
+        final LoginWire wire;
         final ArrayNode steps = Wire.JSON.createArrayNode();
         long asked;
 
-        Talk(Wire wire) { this.wire = wire; }
+        Talk(LoginWire wire) { this.wire = wire; }
 
         void say(String what, JsonNode answer) {
             ObjectNode said = add(what);
