@@ -211,9 +211,6 @@ func (i *Image) Broker(id kafka.BrokerID) *Broker {
 // Brokers yields the registered brokers, ordered by ID.
 func (i *Image) Brokers() iter.Seq[*Broker] { return values(&i.brokers) }
 
-// NumBrokers returns the number of registered brokers.
-func (i *Image) NumBrokers() int { return i.brokers.Len() }
-
 // Controller returns the registration of a controller or nil.
 func (i *Image) Controller(id kafka.BrokerID) *Controller {
 	c, _ := i.controllers.Get(id)
@@ -386,9 +383,6 @@ func (i *Image) ACL(id kafka.UUID) *ACL {
 
 // ACLs yields the access control entries, ordered by ID.
 func (i *Image) ACLs() iter.Seq[*ACL] { return values(&i.acls) }
-
-// NumACLs returns the number of access control entries.
-func (i *Image) NumACLs() int { return i.acls.Len() }
 
 // ScramMechanism identifies a SCRAM mechanism in records and requests.
 type ScramMechanism int8

@@ -353,14 +353,5 @@ func (b Batch) putTimestampType(t TimestampType) {
 	binary.BigEndian.PutUint16(b[posAttributes:], uint16(a))
 }
 
-// SetProducer sets the producer id, producer epoch and base sequence of a complete batch of magic
-// 2, and updates the CRC.
-func (b Batch) SetProducer(id kafka.ProducerID, epoch kafka.ProducerEpoch, baseSequence int32) {
-	binary.BigEndian.PutUint64(b[posProducerID:], uint64(id))
-	binary.BigEndian.PutUint16(b[posProducerEpoch:], uint16(epoch))
-	binary.BigEndian.PutUint32(b[posBaseSequence:], uint32(baseSequence))
-	b.SetCRC()
-}
-
 // SetCRC computes and stores the checksum of a complete batch of magic 2.
 func (b Batch) SetCRC() { binary.BigEndian.PutUint32(b[posCRC:], b.ComputeCRC()) }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,7 +18,7 @@ func TestACLs(t *testing.T) {
 			Principal: principal, Host: host, Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
 		}
 		resp := k.do(&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{q, q}}).(*kmsg.CreateACLsResponse)
-		if got, n := resp.Results[1].ErrorCode, k.c.Image().NumACLs(); got != kerr.Code(want) || n != total {
+		if got, n := resp.Results[1].ErrorCode, len(slices.Collect(k.c.Image().ACLs())); got != kerr.Code(want) || n != total {
 			t.Errorf("%s from %s: code %d and %d ACLs, want %v and %d", principal, host, got, n, want, total)
 		}
 	}
