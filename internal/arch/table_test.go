@@ -108,7 +108,7 @@ var packages = []row{
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/mirror " +
-		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/mirrorloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
+		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/mirrorloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
 
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/tree", tool, ""},
@@ -119,6 +119,7 @@ var packages = []row{
 	{"internal/record/recordtest", tool, "internal/record"},
 	{"internal/partition/replica/replicatest", tool, "internal/partition/replica internal/metadata/metadatatest"},
 	{"internal/coordinator/coordinatortest", tool, "internal/coordinator internal/testkit/clocktest"},
+	{"internal/quorum/raftloop/raftlooptest", tool, "internal/quorum/raft internal/record"},
 	{"internal/metadata/metadatatest", tool, "internal/metadata"},
 	{"internal/schema/gen", tool, ""},
 	{"internal/config/gen", tool, ""},

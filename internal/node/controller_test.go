@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -33,7 +34,7 @@ func TestRegistrationIsRepeated(t *testing.T) {
 		must(fsys.MkdirAll("data"))
 		n.quorum, err = raftloop.Open(raftloop.Options{
 			NodeID: 1, FS: fsys, MetadataLogDir: "data", Rand: rand.New(rand.NewPCG(1, 1)),
-			OpenLog: func(dir string, _ kafka.Offset) (raftloop.Log, error) { return raftloop.OpenFileLog(fsys, dir) },
+			OpenLog: func(dir string, _ kafka.Offset) (raftloop.Log, error) { return raftlooptest.OpenFileLog(fsys, dir) },
 		}, time.Now())
 		must(err)
 		defer func() { must(n.quorum.Close()) }()

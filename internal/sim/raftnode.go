@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/vfs"
@@ -436,10 +437,10 @@ func (n *raftNode) restart() {
 	}
 }
 
-// openLog opens the metadata log, either with package storage or with raftloop.FileLog.
+// openLog opens the metadata log, either with package storage or with raftlooptest.FileLog.
 func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 	if !n.c.cfg.Storage {
-		return raftloop.OpenFileLog(n.disk, dir)
+		return raftlooptest.OpenFileLog(n.disk, dir)
 	}
 	d, err := storage.OpenDir("data", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100)})
 	if err != nil {

@@ -48,7 +48,7 @@ type RaftConfig struct {
 	ChunkBytes    int32
 
 	// Storage selects the log of package storage, with segments of SegmentBytes. Otherwise the
-	// nodes use raftloop.FileLog.
+	// nodes use raftlooptest.FileLog.
 	Storage      bool
 	SegmentBytes int64
 

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -44,7 +45,7 @@ func TestDamageIsNotServed(t *testing.T) {
 		if at/4 == 3 {
 			continue // no checksum covers the epoch
 		}
-		f(fileLogName(0), at, func() error {
+		f(raftlooptest.FileName(0), at, func() error {
 			l.r.answers[0] = func(kmsg.Response) {}
 			m := &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Partitions: make([]kmsg.FetchResponseTopicPartition, 1)}}}
 			return l.r.reply(&raft.Reply{Msg: m, Read: &raft.Read{MaxBytes: 1000}})
@@ -93,7 +94,7 @@ func syncedLog(t *testing.T) (*vfs.Mem, Log, func(*vfs.Mem) (Log, kafka.Offset))
 // With a log that seems longer than it is, the replica could win an election that it must lose.
 func TestGapRefusesStart(t *testing.T) {
 	disk, log, open := syncedLog(t)
-	if err := disk.FlipBit("data/__cluster_metadata-0/"+fileLogName(0), 8*(log.Size()/2+6)); err != nil {
+	if err := disk.FlipBit("data/__cluster_metadata-0/"+raftlooptest.FileName(0), 8*(log.Size()/2+6)); err != nil {
 		t.Fatal(err)
 	}
 	r := rand.New(rand.NewPCG(1, 2))
@@ -128,7 +129,7 @@ func TestInterruptedTruncation(t *testing.T) {
 // next start should notice the loss too. Once the log grows, the old recovery point should be gone.
 func TestShortLogStaysShort(t *testing.T) {
 	disk, log, open := syncedLog(t)
-	file, err := disk.Open("data/__cluster_metadata-0/"+fileLogName(0), vfs.ReadWrite)
+	file, err := disk.Open("data/__cluster_metadata-0/"+raftlooptest.FileName(0), vfs.ReadWrite)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +157,7 @@ func TestDamageEndsDelivery(t *testing.T) {
 		l := openReplica(t, nil)
 		l.begin(2, 1)
 		l.answer(0, func(p *kmsg.FetchResponseTopicPartition) { p.RecordBatches, p.HighWatermark = l.batch(0, 2, 1), 2 })
-		if err := l.r.opt.FS.(*vfs.Mem).FlipBit(l.r.dir+"/"+fileLogName(0), 8*at); err != nil {
+		if err := l.r.opt.FS.(*vfs.Mem).FlipBit(l.r.dir+"/"+raftlooptest.FileName(0), 8*at); err != nil {
 			t.Fatal(err)
 		}
 		l.r.Register(Callbacks{})

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -73,7 +74,7 @@ func (s *site) start(ids ...int) {
 			NodeID: kafka.BrokerID(id), FS: n.disk, MetadataLogDir: "data", Controller: id <= s.voters, ControllerListener: "C", Rand: s.rand, ProposesWhenActive: true,
 			Endpoints: []raft.Endpoint{{Listener: "C", Host: "h", Port: uint16(id)}}, QuorumVoters: staticVoters(s.voters), MetadataMaxRetentionBytes: 1,
 			Lost:    func() bool { return id == s.lost },
-			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return OpenFileLog(n.disk, dir) },
+			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(n.disk, dir) },
 		}, s.now, func(m raft.Send) { s.queue = append(s.queue, func() { s.pass(n, r, m) }) })
 		must(s.t, err)
 		*n = siteNode{disk: n.disk, r: r}

@@ -28,7 +28,7 @@ type Options struct {
 	Survey func(value []byte)
 	Admit  func() error
 	// OpenLog opens the log in dir. The log is known to be durable below recoveryPoint, which is
-	// the offset of the newest snapshot, or 0 if there is none. See OpenStorageLog and OpenFileLog.
+	// the offset of the newest snapshot, or 0 if there is none. See OpenStorageLog.
 	OpenLog func(dir string, recoveryPoint kafka.Offset) (Log, error)
 	// Lost, if set, is called after OpenLog. It reports whether the log lacks records that it once
 	// had. A voter then doesn't vote until it has caught up.

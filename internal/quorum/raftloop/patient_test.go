@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -48,7 +49,7 @@ func TestNoDescriptors(t *testing.T) {
 		fsys := &scarceFS{FS: vfs.NewMem()}
 		l, err := Open(Options{
 			NodeID: 1, FS: fsys, MetadataLogDir: "data", Controller: true, QuorumVoters: staticVoters(1), Rand: rand.New(rand.NewPCG(1, 2)),
-			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return OpenFileLog(fsys.FS, dir) },
+			OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(fsys.FS, dir) },
 		}, time.Now())
 		must(t, err)
 		defer l.Close()

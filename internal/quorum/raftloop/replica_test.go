@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -38,7 +39,7 @@ func openReplica(t *testing.T, change func(*Options)) *leader {
 	o := Options{
 		NodeID: 1, ClusterID: "cluster", FS: fsys, MetadataLogDir: "data", Controller: true, ControllerListener: "CONTROLLER",
 		QuorumVoters: voters, Rand: rand.New(rand.NewPCG(1, 2)),
-		OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return OpenFileLog(fsys, dir) },
+		OpenLog: func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(fsys, dir) },
 	}
 	if change != nil {
 		change(&o)
@@ -138,7 +139,7 @@ func TestForeignLeader(t *testing.T) {
 	})
 	l.begin(3, 2)
 	l = openReplica(t, func(o *Options) {
-		o.FS, o.OpenLog = fsys, func(dir string, _ kafka.Offset) (Log, error) { return OpenFileLog(fsys, dir) }
+		o.FS, o.OpenLog = fsys, func(dir string, _ kafka.Offset) (Log, error) { return raftlooptest.OpenFileLog(fsys, dir) }
 	})
 	l.begin(3, 3)
 	l.answer(5, func(p *kmsg.FetchResponseTopicPartition) { p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 1, 2 })

@@ -1,4 +1,4 @@
-package raftloop
+package raftlooptest
 
 import (
 	"errors"
@@ -13,8 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// FileLog is a Log in a single file, for tests and for simulations of the protocol alone. Nodes use
-// the log of package storage instead.
+// FileLog is a raftloop.Log in a single file.
 //
 // FileLog only has the properties that the protocol relies on: synced records survive a crash, and
 // opening the log truncates it at the first incomplete batch. To change the log's start, it writes
@@ -57,20 +56,21 @@ func OpenFileLog(fsys vfs.FS, dir string) (*FileLog, error) {
 	}
 	for _, e := range entries {
 		// A newer file is only renamed once it is complete, so the older ones can be removed.
-		if name := e.Name(); (strings.HasSuffix(name, ".log") && name != fileLogName(newest)) || strings.HasSuffix(name, ".new") {
+		if name := e.Name(); (strings.HasSuffix(name, ".log") && name != FileName(newest)) || strings.HasSuffix(name, ".new") {
 			if err := fsys.Remove(dir + "/" + name); err != nil {
 				return nil, fmt.Errorf("remove %s: %w", name, err)
 			}
 		}
 	}
 	l.base, l.end = newest, newest
-	if l.file, err = fsys.Open(dir+"/"+fileLogName(newest), vfs.ReadWrite); err != nil {
+	if l.file, err = fsys.Open(dir+"/"+FileName(newest), vfs.ReadWrite); err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
 	return l, l.recover()
 }
 
-func fileLogName(base kafka.Offset) string { return fmt.Sprintf("%020d.log", base) }
+// FileName returns the name of the file that starts at base.
+func FileName(base kafka.Offset) string { return fmt.Sprintf("%020d.log", base) }
 
 func (l *FileLog) recover() error {
 	size, err := l.file.Size()
@@ -108,7 +108,7 @@ func (l *FileLog) note(b record.Batch) {
 
 // startAt replaces the log's file with a new one that begins at base and has the given content.
 func (l *FileLog) startAt(base kafka.Offset, content []byte) error {
-	name := l.dir + "/" + fileLogName(base)
+	name := l.dir + "/" + FileName(base)
 	if err := l.fs.RemoveAll(name + ".new"); err != nil {
 		return fmt.Errorf("remove %s: %w", name, err)
 	}
@@ -144,7 +144,7 @@ func (l *FileLog) startAt(base kafka.Offset, content []byte) error {
 	if old == nil || oldBase == base {
 		return nil
 	}
-	if err := errors.Join(old.Close(), l.fs.Remove(l.dir+"/"+fileLogName(oldBase))); err != nil {
+	if err := errors.Join(old.Close(), l.fs.Remove(l.dir+"/"+FileName(oldBase))); err != nil {
 		return err
 	}
 	return l.fs.SyncDir(l.dir)
