@@ -84,7 +84,7 @@ func (n *Node) createWorkers() {
 	b.alters = newAlters(b.uplink)
 	b.fetchers = n.newFetchers()
 	b.replicas = replica.NewSet(replica.Options{
-		ID: n.id, Dirs: n.brokerDirs(), Lost: n.lostDirs(), LagMax: c.Millis("replica.lag.time.max.ms"),
+		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.Millis("replica.lag.time.max.ms"),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
 			return topicConfig(n.Config(), image, topic)
 		},

@@ -289,7 +289,8 @@ func (s *Survey) compare(copies []*Copy) {
 	}
 }
 
-// askExtends compares one broker's copies with those of their last leaders.
+// askExtends asks one broker whether each of its copies contains all records of the last leader's
+// copy. leaders maps each copy to that of its partition's last leader.
 func (s *Survey) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 	s.fetchAtEnds(copies, func(c *Copy) kafka.LeaderEpoch { return leaders[c].Epoch }, func(answer fetched) {
 		var failed []*Copy

@@ -49,7 +49,7 @@ const (
 // ErrNoListener is the answer to a Question that the caller has no way to send. It is not retried.
 var ErrNoListener = errors.New("no listener of the broker matches this node's inter.broker.listener.name and security protocol")
 
-var errNoAnswer = errors.New("no answer in time")
+var errNoAnswer = errors.New("the broker did not answer in time")
 
 // Start sets the time that the task may take.
 func (t *Task) Start(now time.Time, limit time.Duration) { t.began, t.end = now, now.Add(limit) }

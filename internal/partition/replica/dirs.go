@@ -30,7 +30,7 @@ func (s *Set) dirOf(l *storage.Log) *Dir {
 
 // offlineDirs returns the names of the directories that have failed, at startup or later.
 func (s *Set) offlineDirs() []string {
-	names := slices.Clone(s.opts.Lost)
+	names := slices.Clone(s.opts.LostDirs)
 	for _, d := range s.opts.Dirs {
 		if !d.online() {
 			names = append(names, d.Name)
@@ -137,7 +137,7 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	}
 	i := slices.IndexFunc(s.opts.Dirs, func(d *Dir) bool { return d.Name == path })
 	switch {
-	case i < 0 && !slices.Contains(s.opts.Lost, path):
+	case i < 0 && !slices.Contains(s.opts.LostDirs, path):
 		return kerr.LogDirNotFound.With("Log dir %s is not found in the config.", path)
 	case i < 0 || !s.opts.Dirs[i].online():
 		return kerr.KafkaStorageError.With("Log directory %s is offline", path)
@@ -205,7 +205,7 @@ type LogInfo struct {
 // LogDirs describes all log directories, with the logs for which want returns true. The directories
 // that couldn't be opened come last.
 func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
-	out := make([]LogDir, 0, len(s.opts.Dirs)+len(s.opts.Lost))
+	out := make([]LogDir, 0, len(s.opts.Dirs)+len(s.opts.LostDirs))
 	for _, d := range s.opts.Dirs {
 		e := LogDir{Name: d.Name, Offline: !d.online()}
 		if !e.Offline {
@@ -228,7 +228,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		}
 		out = append(out, e)
 	}
-	for _, name := range s.opts.Lost {
+	for _, name := range s.opts.LostDirs {
 		out = append(out, LogDir{Name: name, Offline: true})
 	}
 	return out

@@ -13,10 +13,10 @@ import (
 // then get an error immediately instead of waiting until their requests time out.
 func (s *Set) SetLost(brokers []kafka.BrokerID) {
 	if len(brokers) == 0 {
-		s.lost.Store(nil)
+		s.lostBrokers.Store(nil)
 		return
 	}
-	s.lost.Store(&brokers)
+	s.lostBrokers.Store(&brokers)
 	for _, r := range s.All() {
 		r.mu.Lock()
 		if r.leader != nil && s.checkLost(r.leader) != nil {
@@ -28,7 +28,7 @@ func (s *Set) SetLost(brokers []kafka.BrokerID) {
 
 // checkLost returns NOT_ENOUGH_REPLICAS if a member of the ISR is lost.
 func (s *Set) checkLost(l *replication.Leader) error {
-	lost := s.lost.Load()
+	lost := s.lostBrokers.Load()
 	if lost == nil {
 		return nil
 	}

@@ -30,9 +30,9 @@ type Options struct {
 	ID kafka.BrokerID
 	// Dirs contains the log directories that could be opened. A new replica is placed in the one
 	// with the fewest logs, or in the first of several such directories.
-	Dirs   []*Dir
-	Lost   []string      // absolute paths of the log directories that could not be opened
-	LagMax time.Duration // replica.lag.time.max.ms
+	Dirs     []*Dir
+	LostDirs []string      // absolute paths of the log directories that could not be opened
+	LagMax   time.Duration // replica.lag.time.max.ms
 
 	// Config returns the effective configuration of a topic in an image.
 	Config func(image *metadata.Image, topic string) TopicConfig
@@ -74,9 +74,9 @@ type Options struct {
 
 // Set contains all replicas of this broker. A lookup holds a read lock for a few nanoseconds.
 type Set struct {
-	opts  Options
-	image atomic.Pointer[metadata.Image]
-	lost  atomic.Pointer[[]kafka.BrokerID] // see SetLost; nil if none
+	opts        Options
+	image       atomic.Pointer[metadata.Image]
+	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see SetLost; nil if none
 
 	leaderThrottle, followerThrottle Throttle
 

@@ -240,7 +240,8 @@ func (x *file) useOpen() (vfs.File, error) {
 	return x.f, nil
 }
 
-// release ends a use.
+// release must follow each successful call of use. After the last one, the descriptor joins the
+// idle list, or is closed if the file is gone.
 func (x *file) release() {
 	c := x.files
 	c.mu.Lock()

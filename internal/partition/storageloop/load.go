@@ -181,7 +181,7 @@ func (d *dirLoop) open(o *opening, p *progress) (storage.Recovery, bool) {
 		// The current replica, from which this one was copied, may be intact.
 		if d.dir.Err() == nil {
 			if err := d.dir.SetAside(o.PartitionDir); err != nil {
-				d.o.Log.Error("could not set aside future replica", "partition", o.Partition, "error", err)
+				d.o.Log.Error("could not rename the unreadable copy of a moving replica to -stray", "partition", o.Partition, "error", err)
 			}
 		}
 		return r, false
