@@ -72,7 +72,7 @@ func (c *produceCall) verify(r *rpc.Request) *rpc.Pending {
 // verifies reports whether a write in a transaction needs the coordinator. It always does if the
 // write also adds its partition to the transaction.
 func (b *Broker) verifies(adds bool) bool {
-	return adds || b.Config().Bool("transaction.partition.verification.enable")
+	return adds || b.Config().TransactionPartitionVerificationEnable()
 }
 
 // beginVerification finds the partitions that need to be verified. It denies appends to partitions
@@ -129,9 +129,9 @@ func (c *produceCall) verified(r *rpc.Request, v *verification) *rpc.Pending {
 	errs := v.results(r.Version)
 	conf := c.broker.Config()
 	if r.Version >= addingProduce && slices.Contains(errs, error(kerr.ConcurrentTransactions)) &&
-		r.Now.Sub(v.began) < min(conf.Millis("add.partitions.to.txn.retry.backoff.max.ms"), c.broker.Limits.RequestTimeout) {
+		r.Now.Sub(v.began) < min(conf.AddPartitionsToTxnRetryBackoffMax(), c.broker.Limits.RequestTimeout) {
 		return &rpc.Pending{
-			Deadline: r.Now.Add(conf.Millis("add.partitions.to.txn.retry.backoff.ms")),
+			Deadline: r.Now.Add(conf.AddPartitionsToTxnRetryBackoff()),
 			Resume: func(r *rpc.Request, _ bool) *rpc.Pending {
 				c.findReplicas(r)
 				c.authorize(r)

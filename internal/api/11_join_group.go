@@ -37,7 +37,7 @@ func (g *Groups) JoinGroup(r *rpc.Request) *rpc.Pending {
 		return refuse(r, req, kerr.GroupAuthorizationFailed)
 	case req.Group == "":
 		return refuseMember(kerr.InvalidGroupID)
-	case timeout < c.Int("group.min.session.timeout.ms") || timeout > c.Int("group.max.session.timeout.ms"):
+	case timeout < c.GroupMinSessionTimeout().Milliseconds() || timeout > c.GroupMaxSessionTimeout().Milliseconds():
 		return refuseMember(kerr.InvalidSessionTimeout)
 	}
 	from := clientOf(r)

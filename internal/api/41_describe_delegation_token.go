@@ -24,7 +24,7 @@ func (b *Broker) DescribeDelegationToken(r *rpc.Request) *rpc.Pending {
 	if err := checkTokenClient(r); err != nil {
 		return refuse(r, req, err)
 	}
-	secret := b.Config().Value("delegation.token.secret.key").Str
+	secret := b.Config().DelegationTokenSecretKey()
 	if secret == "" {
 		return refuse(r, req, kerr.DelegationTokenAuthDisabled)
 	}

@@ -48,5 +48,5 @@ func (g *Groups) ConsumerGroupHeartbeat(r *rpc.Request) *rpc.Pending {
 // consumerProtocol reports whether groups can use the consumer protocol.
 func (g *Groups) consumerProtocol() bool {
 	return g.Broker.Image().FeatureLevel(metadata.GroupVersionFeature) >= 1 &&
-		slices.Contains(g.Broker.Config().List("group.coordinator.rebalance.protocols"), "consumer")
+		slices.Contains(g.Broker.Config().GroupCoordinatorRebalanceProtocols(), "consumer")
 }

@@ -64,7 +64,7 @@ func (g *Groups) StreamsGroupHeartbeat(r *rpc.Request) *rpc.Pending {
 // streamsProtocol reports whether groups can use the streams protocol.
 func (g *Groups) streamsProtocol() bool {
 	return g.Broker.Image().FeatureLevel(metadata.StreamsVersionFeature) >= 1 &&
-		slices.Contains(g.Broker.Config().List("group.coordinator.rebalance.protocols"), "streams")
+		slices.Contains(g.Broker.Config().GroupCoordinatorRebalanceProtocols(), "streams")
 }
 
 // admitStreamsMember checks whether the client may use the group and the topics of its topology.

@@ -25,7 +25,7 @@ func (b *Broker) AllowEveryone() bool {
 }
 
 func (b *Broker) authorizerRefusals() (out []*RefuseError) {
-	class := b.Text("authorizer.class.name")
+	class := b.AuthorizerClassName()
 	if class == "" {
 		return nil
 	}

@@ -139,9 +139,9 @@ func (b *Broker) explicit(key string) bool {
 	return ok
 }
 
-// Value returns the effective value of a key in BrokerTable. It panics if the key is unknown
-// because that is a programming error.
-func (b *Broker) Value(key string) Value {
+// value returns the effective value of a key in BrokerTable, and panics if the key is unknown. It
+// serves the generated methods, and the checks that work through tables of names.
+func (b *Broker) value(key string) Value {
 	v, ok := b.values[key]
 	if !ok {
 		panic("config: no key " + key)
@@ -149,24 +149,10 @@ func (b *Broker) Value(key string) Value {
 	return v
 }
 
-// Int returns a numeric value, or 0 for null.
-func (b *Broker) Int(key string) int64 { return b.Value(key).Int }
+// number returns a numeric value, or 0 for null.
+func (b *Broker) number(key string) int64 { return b.value(key).Int }
 
-// Bool returns a boolean value.
-func (b *Broker) Bool(key string) bool { return b.Value(key).Bool }
-
-// Text returns a value as text, or "" for null.
-func (b *Broker) Text(key string) string { return b.Value(key).Text() }
-
-// Float returns a floating-point value.
-func (b *Broker) Float(key string) float64 { return b.Value(key).Num }
-
-// List returns a list.
-func (b *Broker) List(key string) []string { return b.Value(key).List }
-
-// Millis converts a value in milliseconds to a duration, capped at the longest possible duration.
-func (b *Broker) Millis(key string) time.Duration { return millis(b.Int(key)) }
-
+// millis converts milliseconds to a duration, capped at the longest possible duration.
 func millis(n int64) time.Duration {
 	const max = int64(1<<63-1) / int64(time.Millisecond)
 	if n > max {
@@ -207,7 +193,7 @@ func (b *Broker) ForListener(listener, key string) (Value, error) {
 	}
 	text, ok := b.text("listener.name." + strings.ToLower(listener) + "." + key)
 	if !ok {
-		return b.Value(key), nil
+		return b.value(key), nil
 	}
 	return k.Parse(text)
 }
@@ -215,20 +201,20 @@ func (b *Broker) ForListener(listener, key string) (Value, error) {
 // LogFlushInterval returns log.flush.interval.ms, or log.flush.scheduler.interval.ms if it isn't
 // set.
 func (b *Broker) LogFlushInterval() int64 {
-	if v := b.Value("log.flush.interval.ms"); !v.Null {
+	if v := b.value("log.flush.interval.ms"); !v.Null {
 		return v.Int
 	}
-	return b.Int("log.flush.scheduler.interval.ms")
+	return b.number("log.flush.scheduler.interval.ms")
 }
 
 // LogRetentionMs returns log.retention.ms. If it isn't set, LogRetentionMs converts
 // log.retention.minutes or log.retention.hours. -1 means no limit.
 func (b *Broker) LogRetentionMs() int64 {
-	n := b.Int("log.retention.hours") * 3600000
-	if v := b.Value("log.retention.minutes"); !v.Null {
+	n := b.number("log.retention.hours") * 3600000
+	if v := b.value("log.retention.minutes"); !v.Null {
 		n = v.Int * 60000
 	}
-	if v := b.Value("log.retention.ms"); !v.Null {
+	if v := b.value("log.retention.ms"); !v.Null {
 		n = v.Int
 	}
 	if n < 0 {
@@ -239,25 +225,25 @@ func (b *Broker) LogRetentionMs() int64 {
 
 // LogRollMs returns log.roll.ms, or log.roll.hours in milliseconds if it isn't set.
 func (b *Broker) LogRollMs() int64 {
-	if v := b.Value("log.roll.ms"); !v.Null {
+	if v := b.value("log.roll.ms"); !v.Null {
 		return v.Int
 	}
-	return b.Int("log.roll.hours") * 3600000
+	return b.number("log.roll.hours") * 3600000
 }
 
 // LogRollJitterMs returns log.roll.jitter.ms, or log.roll.jitter.hours in milliseconds if it isn't
 // set.
 func (b *Broker) LogRollJitterMs() int64 {
-	if v := b.Value("log.roll.jitter.ms"); !v.Null {
+	if v := b.value("log.roll.jitter.ms"); !v.Null {
 		return v.Int
 	}
-	return b.Int("log.roll.jitter.hours") * 3600000
+	return b.number("log.roll.jitter.hours") * 3600000
 }
 
-// BrokerQuota returns the value of a key in BrokerQuotaTable. These keys can only be set by dynamic
+// quota returns the value of a key in BrokerQuotaTable. These keys can only be set by dynamic
 // configs. The broker's own value takes precedence over the cluster-wide one, which takes
 // precedence over the default.
-func (b *Broker) BrokerQuota(key string) int64 {
+func (b *Broker) quota(key string) Value {
 	k := BrokerQuotaTable.Lookup(key)
 	if k == nil {
 		panic("config: no key " + key)
@@ -265,18 +251,18 @@ func (b *Broker) BrokerQuota(key string) int64 {
 	for _, m := range []map[string]string{b.node, b.cluster} {
 		if text, ok := m[key]; ok {
 			if v, err := k.Parse(text); err == nil {
-				return v.Int
+				return v
 			}
 		}
 	}
-	return k.DefaultValue().Int
+	return k.DefaultValue()
 }
 
 // MaxConnectionsPerIPOverrides returns the limits of addresses for which a separate limit is
 // configured.
 func (b *Broker) MaxConnectionsPerIPOverrides() map[string]int32 {
 	out := make(map[string]int32)
-	_, m, _ := parsePairs("max.connections.per.ip.overrides", b.Text("max.connections.per.ip.overrides"))
+	_, m, _ := parsePairs("max.connections.per.ip.overrides", b.value("max.connections.per.ip.overrides").Text())
 	for k, v := range m { // any order because the result is a map
 		n, _ := (&Key{Name: "max.connections.per.ip.overrides", Type: Int}).Parse(v)
 		out[k] = int32(n.Int)
@@ -290,25 +276,25 @@ func (b *Broker) derive() error {
 	if err := b.checkGroups(); err != nil {
 		return err
 	}
-	b.NodeID = int32(b.Int("node.id"))
-	for _, r := range b.List("process.roles") {
+	b.NodeID = int32(b.number("node.id"))
+	for _, r := range b.value("process.roles").List {
 		b.IsBroker = b.IsBroker || r == "broker"
 		b.IsController = b.IsController || r == "controller"
 	}
-	b.LogDirs = b.List("log.dirs")
-	if b.Value("log.dirs").Null {
-		b.LogDirs = b.List("log.dir")
+	b.LogDirs = b.value("log.dirs").List
+	if b.value("log.dirs").Null {
+		b.LogDirs = b.value("log.dir").List
 	}
-	b.MetadataLogDir = b.Text("metadata.log.dir")
-	if b.Value("metadata.log.dir").Null && len(b.LogDirs) > 0 {
+	b.MetadataLogDir = b.value("metadata.log.dir").Text()
+	if b.value("metadata.log.dir").Null && len(b.LogDirs) > 0 {
 		b.MetadataLogDir = b.LogDirs[0]
 	}
-	b.ControllerListenerNames = append([]string(nil), b.List("controller.listener.names")...)
+	b.ControllerListenerNames = append([]string(nil), b.value("controller.listener.names").List...)
 	var verr *Error
-	if b.Voters, verr = parseVoters("controller.quorum.voters", b.List("controller.quorum.voters")); verr != nil {
+	if b.Voters, verr = parseVoters("controller.quorum.voters", b.value("controller.quorum.voters").List); verr != nil {
 		return verr
 	}
-	if b.Bootstrap, verr = parseBootstrap("controller.quorum.bootstrap.servers", b.List("controller.quorum.bootstrap.servers")); verr != nil {
+	if b.Bootstrap, verr = parseBootstrap("controller.quorum.bootstrap.servers", b.value("controller.quorum.bootstrap.servers").List); verr != nil {
 		return verr
 	}
 	if err := b.checkEarly(); err != nil {
@@ -445,7 +431,3 @@ func distance(a, b string, max int) int {
 	}
 	return min(row[len(b)], max)
 }
-
-func (b *Broker) value(key string) Value { return b.Value(key) }
-
-func (b *Broker) quota(key string) Value { return Value{Type: Long, Int: b.BrokerQuota(key)} }

@@ -279,7 +279,7 @@ func (b *Broker) GroupValue(key string, overrides map[string]string) Value {
 		}
 	}
 	if len(k.Synonyms) > 0 {
-		v := b.Value(k.Synonyms[0].Name)
+		v := b.value(k.Synonyms[0].Name)
 		if k.Name == "streams.assignor.name" { // the broker's key is a list; use its first element
 			if len(v.List) == 0 {
 				return Value{Type: String, Null: true}

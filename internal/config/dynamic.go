@@ -152,7 +152,7 @@ func (b *Broker) changePools(n *Broker) *Error {
 		return nil
 	}
 	for _, k := range pools {
-		if err := check(k, b.Int(k), n.Int(k)); err != nil {
+		if err := check(k, b.number(k), n.number(k)); err != nil {
 			return err
 		}
 	}
@@ -171,7 +171,7 @@ func (b *Broker) changePools(n *Broker) *Error {
 }
 
 func (b *Broker) changeCleaner(n *Broker) *Error {
-	now, then := b.Int("log.cleaner.threads"), n.Int("log.cleaner.threads")
+	now, then := b.number("log.cleaner.threads"), n.number("log.cleaner.threads")
 	switch {
 	case then < 1:
 		return configError("log.cleaner.threads", "Log cleaner threads should be at least 1")
@@ -191,9 +191,9 @@ func (b *Broker) changeTiers(n *Broker) *Error {
 		retention       int64
 	}{
 		{"log.retention.ms", "log.local.retention.ms", "log.remote.copy.lag.ms", n.LogRetentionMs()},
-		{"log.retention.bytes", "log.local.retention.bytes", "log.remote.copy.lag.bytes", n.Int("log.retention.bytes")},
+		{"log.retention.bytes", "log.local.retention.bytes", "log.remote.copy.lag.bytes", n.LogRetentionBytes()},
 	} {
-		local := n.Int(k.local)
+		local := n.number(k.local)
 		if k.retention != -1 && local != -2 {
 			if local == -1 {
 				return invalid(k.local, "-1", fmt.Sprintf("Value must not be -1 as %s value is set as %d.", k.all, k.retention))
@@ -205,7 +205,7 @@ func (b *Broker) changeTiers(n *Broker) *Error {
 		if local == -2 {
 			local = k.retention
 		}
-		if lag := n.Int(k.lag); lag > 0 && local != -1 && lag > local {
+		if lag := n.number(k.lag); lag > 0 && local != -1 && lag > local {
 			return invalid(k.lag, strconv.FormatInt(lag, 10), fmt.Sprintf("Value must not exceed %s (effective value: %d)", k.local, local))
 		}
 	}
@@ -216,8 +216,8 @@ func (b *Broker) changeTiers(n *Broker) *Error {
 // limits.
 func (b *Broker) changeLimits(n *Broker) *Error {
 	for _, k := range []string{"max.connections", "max.connection.creation.rate"} {
-		if n.dynamic(k) && n.Int(k) <= 0 {
-			return configError(k, "Invalid %s %d", k, n.Int(k))
+		if n.dynamic(k) && n.number(k) <= 0 {
+			return configError(k, "Invalid %s %d", k, n.number(k))
 		}
 		for _, e := range n.Listeners {
 			if v, err := n.ForListener(e.Listener, k); err == nil && v.Int <= 0 && n.dynamic("listener.name."+strings.ToLower(e.Listener)+"."+k) {
@@ -230,8 +230,8 @@ func (b *Broker) changeLimits(n *Broker) *Error {
 
 func (b *Broker) changeReporters(n *Broker) *Error {
 	const key = "metric.reporters"
-	if n.dynamic(key) && !slices.Equal(b.List(key), n.List(key)) {
-		for _, class := range n.List(key) {
+	if n.dynamic(key) && !slices.Equal(b.value(key).List, n.value(key).List) {
+		for _, class := range n.value(key).List {
 			if !knownClass(class) {
 				return configError(key, "Validation of dynamic config update of Set(%s) failed with class class kafka.server.DynamicMetricsReporters", key)
 			}
@@ -250,7 +250,7 @@ func (b *Broker) changeListeners(n *Broker) *Error {
 				strings.Join(listenerNames(b.AdvertisedBroker), ", "), strings.Join(names, ", "))
 		}
 	}
-	if slices.Equal(b.List("listeners"), n.List("listeners")) && maps.Equal(b.Protocols, n.Protocols) {
+	if slices.Equal(b.value("listeners").List, n.value("listeners").List) && maps.Equal(b.Protocols, n.Protocols) {
 		return nil
 	}
 	for _, e := range b.Listeners {
@@ -345,7 +345,7 @@ func clampIntervals(b *Broker, m map[string]string) {
 		if err != nil {
 			continue
 		}
-		min, max := b.Int("group."+kind+".min.assignment.interval.ms"), b.Int("group."+kind+".max.assignment.interval.ms")
+		min, max := b.number("group."+kind+".min.assignment.interval.ms"), b.number("group."+kind+".max.assignment.interval.ms")
 		if v.Int < min {
 			m[key] = strconv.FormatInt(min, 10)
 		} else if v.Int > max {
@@ -386,7 +386,7 @@ type Change struct {
 func (b *Broker) Changed(n *Broker) []Change {
 	shown := func(c *Broker, name string, k *Key) string {
 		if BrokerTable.Lookup(name) != nil {
-			if v := c.Value(name); !v.Null {
+			if v := c.value(name); !v.Null {
 				return shownText(k, v.Text())
 			}
 		} else if text, ok := c.text(name); ok {

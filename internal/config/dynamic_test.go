@@ -62,8 +62,8 @@ func TestWithDynamic(t *testing.T) {
 	b := base(t, "message.max.bytes", "100", "log.retention.hours", "1")
 	n, bad := b.WithDynamic(map[string]string{"message.max.bytes": "200", "log.segment.bytes": "1", "log.cleaner.threads": "2"},
 		map[string]string{"message.max.bytes": "300", "process.roles": "broker", "own.thing": "x"})
-	if n.Int("message.max.bytes") != 300 || n.Int("log.cleaner.threads") != 2 || n.Int("log.segment.bytes") != 1<<30 {
-		t.Errorf("values %d %d", n.Int("message.max.bytes"), n.Int("log.segment.bytes"))
+	if n.number("message.max.bytes") != 300 || n.number("log.cleaner.threads") != 2 || n.number("log.segment.bytes") != 1<<30 {
+		t.Errorf("values %d %d", n.number("message.max.bytes"), n.number("log.segment.bytes"))
 	}
 	var names []string
 	for _, r := range bad {
@@ -75,17 +75,17 @@ func TestWithDynamic(t *testing.T) {
 	if strings.Join(names, " ") != "log.segment.bytes process.roles" {
 		t.Errorf("rejected %v", bad)
 	}
-	if b.Int("message.max.bytes") != 100 {
+	if b.number("message.max.bytes") != 100 {
 		t.Error("the old configuration changed")
 	}
 	// Each value is valid on its own, but not in combination with the other.
 	n, bad = b.WithDynamic(map[string]string{"log.cleaner.threads": "100"}, map[string]string{"log.cleaner.dedupe.buffer.size": "10485760"})
-	if len(bad) != 1 || bad[0].Key != "log.cleaner.dedupe.buffer.size" || n.Int("log.cleaner.threads") != 100 {
+	if len(bad) != 1 || bad[0].Key != "log.cleaner.dedupe.buffer.size" || n.number("log.cleaner.threads") != 100 {
 		t.Errorf("rejected %v", bad)
 	}
 	// An older release allowed this value.
 	n, bad = b.WithDynamic(map[string]string{"log.segment.bytes": "20000"}, nil)
-	if len(bad) != 1 || !strings.HasPrefix(bad[0].Text, "stays in force") || n.Int("log.segment.bytes") != 20000 {
+	if len(bad) != 1 || !strings.HasPrefix(bad[0].Text, "stays in force") || n.number("log.segment.bytes") != 20000 {
 		t.Errorf("%v", bad)
 	}
 	topic := n.Topic(map[string]string{"segment.bytes": "20000", "retention.bytes": "junk", "cleanup.policy": "compact"})
@@ -271,7 +271,7 @@ func TestChanged(t *testing.T) {
 	if strings.Join(got, " ") != "num.io.threads=12 log.retention.hour=[hidden]" {
 		t.Error(got)
 	}
-	if n.BrokerQuota("leader.replication.throttled.rate") != 9 || b.BrokerQuota("leader.replication.throttled.rate") != 1<<63-1 {
+	if n.LeaderReplicationThrottledRate() != 9 || b.LeaderReplicationThrottledRate() != 1<<63-1 {
 		t.Error("the throttle's rate")
 	}
 }

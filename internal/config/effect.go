@@ -157,14 +157,14 @@ func (b *Broker) Refuse() error {
 
 func (b *Broker) refusals() (out []*RefuseError) {
 	out = append(out, b.authorizerRefusals()...)
-	if b.Bool("remote.log.storage.system.enable") {
+	if b.RemoteLogStorageSystemEnable() {
 		out = append(out, &RefuseError{
 			Key:  "remote.log.storage.system.enable",
 			Text: "Invalid value true for configuration remote.log.storage.system.enable: this version does not support tiered storage, and records that are only in remote storage could not be read",
 			Hint: "Set remote.log.storage.system.enable=false if no topic has remote.storage.enable=true.",
 		})
 	}
-	if v := b.Text("replica.selector.class"); v != "" && v != RackAwareReplicaSelector {
+	if v := b.ReplicaSelectorClass(); v != "" && v != RackAwareReplicaSelector {
 		out = append(out, &RefuseError{
 			Key:  "replica.selector.class",
 			Text: fmt.Sprintf("Invalid value %s for configuration replica.selector.class: Java plug-ins cannot be loaded", v),

@@ -4,9 +4,11 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,11 +17,12 @@ import (
 
 var allTables = []*Table{BrokerTable, TopicTable, GroupTable, ClientMetricsTable, UserQuotaTable, IPQuotaTable, BrokerQuotaTable}
 
-// literals returns, for each string literal in the program's sources, the files containing it. It
-// ignores the tools, and files in package config that only describe or validate values.
+// literals returns, for each string literal in the sources, the files containing it. A use of a
+// generated method counts as a literal with its key. literals ignores the tools, and files in
+// package config that only describe or validate values.
 func literals(t *testing.T) map[string][]string {
 	t.Helper()
-	out := make(map[string][]string)
+	out, keys := make(map[string][]string), accessors(t)
 	root := filepath.Join("..", "..", "internal")
 	skip := map[string]bool{"config/effect.go": true, "config/removed.go": true, "config/describe.go": true, "config/docs.go": true,
 		"config/dynamic.go": true, "config/validate.go": true, "config/group.go": true, "config/report.go": true, "config/checklist.go": true,
@@ -48,10 +51,24 @@ func literals(t *testing.T) map[string][]string {
 			return err
 		}
 		ast.Inspect(f, func(n ast.Node) bool {
-			if l, ok := n.(*ast.BasicLit); ok && l.Kind == token.STRING {
-				if s, err := strconv.Unquote(l.Value); err == nil {
+			var method *ast.SelectorExpr
+			switch n := n.(type) {
+			case *ast.BasicLit:
+				if s, err := strconv.Unquote(n.Value); err == nil && n.Kind == token.STRING {
 					out[s] = append(out[s], name)
 				}
+			case *ast.CallExpr:
+				if len(n.Args) == 0 {
+					method, _ = n.Fun.(*ast.SelectorExpr)
+				}
+			case *ast.SelectorExpr:
+				if types.ExprString(n.X) == "(*config.Broker)" {
+					method = n
+				}
+			}
+			if method != nil && keys[method.Sel.Name] != "" {
+				key := keys[method.Sel.Name]
+				out[key] = append(out[key], name)
 			}
 			return true
 		})
@@ -61,6 +78,20 @@ func literals(t *testing.T) map[string][]string {
 		t.Fatal(err)
 	}
 	return out
+}
+
+// accessors returns the key of each generated method.
+func accessors(t *testing.T) map[string]string {
+	t.Helper()
+	src, err := os.ReadFile("zz_generated_accessors.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := make(map[string]string)
+	for _, m := range regexp.MustCompile(`// (\w+) returns ([\w.]*\w)`).FindAllStringSubmatch(string(src), -1) {
+		keys[m[1]] = m[2]
+	}
+	return keys
 }
 
 func anyFileHas(t *testing.T, dir, text string) bool {
@@ -81,10 +112,10 @@ func anyFileHas(t *testing.T, dir, text string) bool {
 	return false
 }
 
-// TestEveryKeyHasItsEffect verifies that every key has an effect class. The name of a key that is
-// in force should occur in the sources. A broker key also counts as used if it provides the default
-// of a topic or group key that is in force. A key without effect should not be used and should have
-// a reason.
+// TestEveryKeyHasItsEffect verifies that every key has an effect class. The name or the method of a
+// key that is in force should occur in the sources. A broker key also counts as used if it provides
+// the default of a topic or group key that is in force. A key without effect should not be used and
+// should have a reason.
 func TestEveryKeyHasItsEffect(t *testing.T) {
 	found := literals(t)
 	asDefault := make(map[string]bool)
@@ -103,9 +134,13 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 		}
 		found[key] = append(found[key], "config/validate.go")
 	}
+	methods := map[string]string{}
+	for method, key := range accessors(t) {
+		methods[key] = method
+	}
 	// server-start reads these keys because it opens the log before it starts the node.
 	for _, key := range []string{"highwater.server.log.file", "highwater.server.log.file.max.bytes", "highwater.server.log.files"} {
-		if anyFileHas(t, filepath.Join("..", "cli", "serve"), `"`+key+`"`) {
+		if anyFileHas(t, filepath.Join("..", "cli", "serve"), "."+methods[key]+"()") {
 			found[key] = append(found[key], "cli")
 		}
 	}

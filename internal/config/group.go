@@ -61,23 +61,23 @@ func (b *Broker) ValidateGroup(overrides map[string]string) error {
 		}
 		switch {
 		case g.max == "":
-			if min := b.Int(g.min); v.Int < min {
+			if min := b.number(g.min); v.Int < min {
 				return refuse(g.key, "%s must be greater than or equal to %d", g.key, min)
 			}
 		case g.min == "":
-			if max := b.Int(g.max); v.Int > max {
+			if max := b.number(g.max); v.Int > max {
 				return refuse(g.key, "%s must be less than or equal to %d", g.key, max)
 			}
 		default:
-			if min, max := b.Int(g.min), b.Int(g.max); v.Int < min || v.Int > max {
+			if min, max := b.number(g.min), b.number(g.max); v.Int < min || v.Int > max {
 				return refuse(g.key, "%s must be in the range %d to %d inclusive.", g.key, min, max)
 			}
 		}
 	}
 	const assignor = "streams.assignor.name"
-	if v, ok := values[assignor]; ok && indexOf(b.List("group.streams.assignors"), v.Str) < 0 {
+	if v, ok := values[assignor]; ok && indexOf(b.value("group.streams.assignors").List, v.Str) < 0 {
 		return refuse(assignor, "streams.assignor.name '%s' is not a registered task assignor. Registered assignors are: [%s].",
-			v.Str, strings.Join(b.List("group.streams.assignors"), ", "))
+			v.Str, strings.Join(b.value("group.streams.assignors").List, ", "))
 	}
 	for _, kind := range []string{"consumer", "share", "streams"} {
 		session, heartbeat := kind+".session.timeout.ms", kind+".heartbeat.interval.ms"
@@ -87,10 +87,10 @@ func (b *Broker) ValidateGroup(overrides map[string]string) error {
 			continue
 		}
 		if !hasSession {
-			s = b.Value("group." + session)
+			s = b.value("group." + session)
 		}
 		if !hasHeartbeat {
-			h = b.Value("group." + heartbeat)
+			h = b.value("group." + heartbeat)
 		}
 		if s.Int <= h.Int {
 			return refuse(session, "%s must be greater than %s", session, heartbeat)

@@ -25,7 +25,7 @@ type HTTP struct {
 // HTTP returns the settings of the HTTP listener, or nil if there is none. The error is an *Error.
 // It never quotes a value, because both keys may contain a password.
 func (b *Broker) HTTP() (*HTTP, error) {
-	text := b.Text(httpListenerKey)
+	text := b.value(httpListenerKey).Text()
 	if text == "" {
 		return nil, nil
 	}

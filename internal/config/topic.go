@@ -28,7 +28,7 @@ func (b *Broker) topicValue(k *Key, overrides map[string]string) Value {
 		return Value{Type: Long, Int: b.LogFlushInterval()}
 	}
 	if len(k.Synonyms) > 0 {
-		return b.Value(k.Synonyms[0].Name)
+		return b.value(k.Synonyms[0].Name)
 	}
 	return k.DefaultValue()
 }

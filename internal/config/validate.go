@@ -71,25 +71,25 @@ var assignors = map[string][]string{
 // checkGroups performs the checks of Kafka's group coordinator configuration.
 func (b *Broker) checkGroups() error {
 	for _, k := range []string{"group.consumer.assignors", "group.share.assignors", "group.streams.assignors"} {
-		for _, a := range b.List(k) {
+		for _, a := range b.value(k).List {
 			if indexOf(assignors[k], a) < 0 {
 				return invalid(k, a, "Class cannot be found")
 			}
 		}
 	}
 	for _, k := range []string{"offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"} {
-		if id := b.Int(k); id < 0 || id > 4 {
+		if id := b.number(k); id < 0 || id > 4 {
 			return &Error{IllegalArgumentException, k, fmt.Sprintf("Unknown compression type id: %d", id)}
 		}
 	}
 	for _, p := range groupPairs {
 		if p.rule == "" {
-			if n := len(b.List(p.a)); n != 1 {
+			if n := len(b.value(p.a).List); n != 1 {
 				return &Error{IllegalArgumentException, p.a, fmt.Sprintf("%s must contain exactly one assignor, but found %d", p.a, n)}
 			}
 			continue
 		}
-		x, y := b.Int(p.a), b.Int(p.b)
+		x, y := b.number(p.a), b.number(p.b)
 		if p.a == "group.share.max.delivery.count.limit" {
 			if err := b.checkTags(); err != nil {
 				return err
@@ -113,14 +113,14 @@ func (b *Broker) checkTags() error {
 
 // checkEarly performs the checks of single keys that KafkaConfig performs first.
 func (b *Broker) checkEarly() error {
-	if v := b.Value("early.start.listeners"); !v.Null {
+	if v := b.value("early.start.listeners"); !v.Null {
 		var err error
-		protocols, err := protocolMap(b.Text("listener.security.protocol.map"), b.explicit("listener.security.protocol.map"),
-			b.ControllerListenerNames, b.List("listeners"))
+		protocols, err := protocolMap(b.value("listener.security.protocol.map").Text(), b.explicit("listener.security.protocol.map"),
+			b.ControllerListenerNames, b.value("listeners").List)
 		if err != nil {
 			return err
 		}
-		listeners, err := parseEndpoints(b.List("listeners"), protocols, true)
+		listeners, err := parseEndpoints(b.value("listeners").List, protocols, true)
 		if err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (b *Broker) checkEarly() error {
 			}
 		}
 	}
-	if indexOf(b.List("group.coordinator.rebalance.protocols"), "classic") < 0 {
+	if indexOf(b.GroupCoordinatorRebalanceProtocols(), "classic") < 0 {
 		return configError("group.coordinator.rebalance.protocols", "Disabling the 'classic' protocol is not supported.")
 	}
 	return nil
@@ -139,7 +139,7 @@ func (b *Broker) checkEarly() error {
 // validate performs KafkaConfig's checks that involve multiple keys. The order is the same as
 // Kafka's, so the first error is the same too.
 func (b *Broker) validate() error {
-	if b.Int("node.id") != b.Int("broker.id") {
+	if b.number("node.id") != b.number("broker.id") {
 		return configError("node.id", "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` instead.")
 	}
 	if b.LogRollMs() < 1 {
@@ -157,17 +157,17 @@ func (b *Broker) validate() error {
 	if err := b.validateCordoned(); err != nil {
 		return err
 	}
-	if t := b.Int("log.cleaner.threads"); t == 0 || b.Int("log.cleaner.dedupe.buffer.size")/t <= 1<<20 {
+	if t := b.number("log.cleaner.threads"); t == 0 || b.LogCleanerDedupeBufferSize()/t <= 1<<20 {
 		if t == 0 {
 			return &Error{"java.lang.ArithmeticException", "log.cleaner.threads", "/ by zero"}
 		}
 		return requirement("log.cleaner.dedupe.buffer.size", "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.")
 	}
-	wait := b.Int("replica.fetch.wait.max.ms")
-	if wait > b.Int("replica.socket.timeout.ms") {
+	wait := b.number("replica.fetch.wait.max.ms")
+	if wait > b.number("replica.socket.timeout.ms") {
 		return requirement("replica.fetch.wait.max.ms", "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary socket timeouts")
 	}
-	if wait > b.Int("replica.lag.time.max.ms") {
+	if wait > b.number("replica.lag.time.max.ms") {
 		return requirement("replica.fetch.wait.max.ms", "replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms to prevent frequent changes in ISR")
 	}
 	if err := b.endpoints(); err != nil {
@@ -183,7 +183,7 @@ func (b *Broker) validate() error {
 }
 
 func (b *Broker) validateCordoned() error {
-	cordoned := b.List("cordoned.log.dirs")
+	cordoned := b.value("cordoned.log.dirs").List
 	if len(cordoned) == 1 && cordoned[0] == "*" {
 		b.CordonedLogDirs = b.LogDirs
 		return nil
@@ -206,15 +206,15 @@ func (b *Broker) validateCordoned() error {
 
 // endpoints parses the listeners and computes the advertised addresses.
 func (b *Broker) endpoints() error {
-	listeners := b.List("listeners")
+	listeners := b.value("listeners").List
 	var err error
-	b.Protocols, err = protocolMap(b.Text("listener.security.protocol.map"), b.explicit("listener.security.protocol.map"),
+	b.Protocols, err = protocolMap(b.value("listener.security.protocol.map").Text(), b.explicit("listener.security.protocol.map"),
 		b.ControllerListenerNames, listeners)
 	if err != nil {
 		return err
 	}
 	advertised := []Endpoint(nil)
-	if v := b.Value("advertised.listeners"); !v.Null {
+	if v := b.value("advertised.listeners"); !v.Null {
 		if advertised, err = parseEndpoints(v.List, b.Protocols, false); err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func (b *Broker) endpoints() error {
 		return err
 	}
 	from := advertised
-	if b.Value("advertised.listeners").Null {
+	if b.value("advertised.listeners").Null {
 		from = b.Listeners
 	}
 	b.AdvertisedBroker = nil
@@ -312,7 +312,7 @@ func (b *Broker) validateRoles() error {
 					"(an explicit security mapping for each controller listener is required if listener.security.protocol.map is non-empty, or if there are security protocols other than PLAINTEXT in use)", strings.ToUpper(n))
 			}
 		}
-		if b.Bool("controller.quorum.auto.join.enable") {
+		if b.ControllerQuorumAutoJoinEnable() {
 			return requirement("controller.quorum.auto.join.enable", "controller.quorum.auto.join.enable is only supported when process.roles contains the 'controller' role.")
 		}
 		if len(names) > 1 {
@@ -324,10 +324,10 @@ func (b *Broker) validateRoles() error {
 		if len(b.AdvertisedController) != len(b.Listeners) {
 			return requirement("listeners", "The listeners config must only contain KRaft controller listeners from controller.listener.names when process.roles=controller")
 		}
-		if _, _, err := b.interBroker(); err != nil && !b.Value("inter.broker.listener.name").Null {
+		if _, _, err := b.interBroker(); err != nil && !b.value("inter.broker.listener.name").Null {
 			return err
 		}
-		if n := b.Value("inter.broker.listener.name"); !n.Null && indexOf(names, strings.ToUpper(n.Str)) >= 0 {
+		if n := b.value("inter.broker.listener.name"); !n.Null && indexOf(names, strings.ToUpper(n.Str)) >= 0 {
 			return requirement("inter.broker.listener.name", "controller.listener.names must not contain an explicitly set inter.broker.listener.name configuration value when process.roles=controller'")
 		}
 	}
@@ -386,9 +386,9 @@ func listenerNames(list []Endpoint) []string {
 
 // interBroker returns the name and the protocol of the inter-broker listener.
 func (b *Broker) interBroker() (listener, protocol string, err error) {
-	name := b.Value("inter.broker.listener.name")
+	name := b.value("inter.broker.listener.name")
 	if name.Null {
-		p := b.Text("security.inter.broker.protocol")
+		p := b.value("security.inter.broker.protocol").Text()
 		return p, p, nil
 	}
 	if b.explicit("security.inter.broker.protocol") { // both are set, which is an error
@@ -411,15 +411,15 @@ func (b *Broker) validateRest() error {
 		if err != nil {
 			return err
 		}
-		if indexOf(enabled.List, b.Text("sasl.mechanism.inter.broker.protocol")) < 0 {
+		if indexOf(enabled.List, b.SASLMechanismInterBrokerProtocol()) < 0 {
 			return requirement("sasl.mechanism.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol must be included in sasl.enabled.mechanisms when SASL is used for inter-broker communication")
 		}
 	}
-	if q := b.Int("queued.max.request.bytes"); q > 0 && q < b.Int("socket.request.max.bytes") {
+	if q := b.QueuedMaxRequestBytes(); q > 0 && q < b.number("socket.request.max.bytes") {
 		return requirement("queued.max.request.bytes", "queued.max.request.bytes must be larger or equal to socket.request.max.bytes")
 	}
 	const overrides = "max.connections.per.ip.overrides"
-	hosts, limits, err := parsePairs(overrides, b.Text(overrides))
+	hosts, limits, err := parsePairs(overrides, b.value(overrides).Text())
 	if err != nil {
 		return err
 	}
@@ -428,7 +428,7 @@ func (b *Broker) validateRest() error {
 			return &Error{"java.lang.NumberFormatException", overrides, fmt.Sprintf("For input string: \"%s\"", limits[h])}
 		}
 	}
-	if b.Int("max.connections.per.ip") == 0 && len(hosts) == 0 {
+	if b.number("max.connections.per.ip") == 0 && len(hosts) == 0 {
 		return requirement("max.connections.per.ip", "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.")
 	}
 	var bad []string
@@ -440,16 +440,16 @@ func (b *Broker) validateRest() error {
 	if bad != nil {
 		return &Error{IllegalArgumentException, overrides, "max.connections.per.ip.overrides contains invalid addresses : " + strings.Join(bad, ",")}
 	}
-	if idle := b.Int("connections.max.idle.ms"); idle >= 0 {
-		if d := b.Int("connection.failed.authentication.delay.ms"); d >= idle {
+	if idle := b.number("connections.max.idle.ms"); idle >= 0 {
+		if d := b.number("connection.failed.authentication.delay.ms"); d >= idle {
 			return requirement("connection.failed.authentication.delay.ms", "connection.failed.authentication.delay.ms=%d should always be less than connections.max.idle.ms=%d to prevent failed authentication responses from timing out", d, idle)
 		}
 	}
-	if c := b.Text("principal.builder.class"); c != "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" {
+	if c := b.PrincipalBuilderClass(); c != "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" {
 		return requirement("principal.builder.class", "principal.builder.class must implement KafkaPrincipalSerde")
 	}
-	if b.IsBroker && b.Int("broker.heartbeat.interval.ms")*2 > b.Int("broker.session.timeout.ms") {
-		h, s := b.Int("broker.heartbeat.interval.ms"), b.Int("broker.session.timeout.ms")
+	if b.IsBroker && b.number("broker.heartbeat.interval.ms")*2 > b.number("broker.session.timeout.ms") {
+		h, s := b.number("broker.heartbeat.interval.ms"), b.number("broker.session.timeout.ms")
 		b.Warnings = append(b.Warnings, fmt.Sprintf("broker.heartbeat.interval.ms (%d ms) must be less than or equal to half of the broker.session.timeout.ms (%d ms). "+
 			"The broker.session.timeout.ms is configured on controller. The broker.heartbeat.interval.ms is configured on broker. "+
 			"If a broker doesn't send heartbeat request within broker.session.timeout.ms, it loses broker lease. "+

@@ -14,6 +14,11 @@ func (b *Broker) AddPartitionsToTxnRetryBackoff() time.Duration {
 	return millis(b.value("add.partitions.to.txn.retry.backoff.ms").Int)
 }
 
+// AlterConfigPolicyClassName returns alter.config.policy.class.name.
+func (b *Broker) AlterConfigPolicyClassName() string {
+	return b.value("alter.config.policy.class.name").Str
+}
+
 // AuthorizerClassName returns authorizer.class.name.
 func (b *Broker) AuthorizerClassName() string {
 	return b.value("authorizer.class.name").Str
@@ -42,6 +47,11 @@ func (b *Broker) BrokerRack() string {
 // BrokerSessionTimeout returns broker.session.timeout.ms.
 func (b *Broker) BrokerSessionTimeout() time.Duration {
 	return millis(b.value("broker.session.timeout.ms").Int)
+}
+
+// ClientQuotaCallbackClass returns client.quota.callback.class.
+func (b *Broker) ClientQuotaCallbackClass() string {
+	return b.value("client.quota.callback.class").Str
 }
 
 // CompressionGzipLevel returns compression.gzip.level.
@@ -137,6 +147,11 @@ func (b *Broker) ControllerQuotaWindowSizeSeconds() int {
 // ControllerSocketTimeout returns controller.socket.timeout.ms.
 func (b *Broker) ControllerSocketTimeout() time.Duration {
 	return millis(b.value("controller.socket.timeout.ms").Int)
+}
+
+// CreateTopicPolicyClassName returns create.topic.policy.class.name.
+func (b *Broker) CreateTopicPolicyClassName() string {
+	return b.value("create.topic.policy.class.name").Str
 }
 
 // DefaultReplicationFactor returns default.replication.factor.
@@ -469,6 +484,11 @@ func (b *Broker) GroupStreamsTaskOffsetInterval() time.Duration {
 	return millis(b.value("group.streams.task.offset.interval.ms").Int)
 }
 
+// GroupStreamsTopologyDescriptionPluginClass returns group.streams.topology.description.plugin.class.
+func (b *Broker) GroupStreamsTopologyDescriptionPluginClass() string {
+	return b.value("group.streams.topology.description.plugin.class").Str
+}
+
 // HighwaterCompressionValidation returns highwater.compression.validation.
 func (b *Broker) HighwaterCompressionValidation() string {
 	return b.value("highwater.compression.validation").Str
@@ -780,6 +800,11 @@ func (b *Broker) OffsetsTopicSegmentBytes() int {
 	return int(b.value("offsets.topic.segment.bytes").Int)
 }
 
+// PrincipalBuilderClass returns principal.builder.class.
+func (b *Broker) PrincipalBuilderClass() string {
+	return b.value("principal.builder.class").Str
+}
+
 // ProducerIDExpirationCheckInterval returns producer.id.expiration.check.interval.ms.
 func (b *Broker) ProducerIDExpirationCheckInterval() time.Duration {
 	return millis(b.value("producer.id.expiration.check.interval.ms").Int)
@@ -803,6 +828,11 @@ func (b *Broker) QuotaWindowNum() int {
 // QuotaWindowSizeSeconds returns quota.window.size.seconds.
 func (b *Broker) QuotaWindowSizeSeconds() int {
 	return int(b.value("quota.window.size.seconds").Int)
+}
+
+// RemoteLogStorageSystemEnable returns remote.log.storage.system.enable.
+func (b *Broker) RemoteLogStorageSystemEnable() bool {
+	return b.value("remote.log.storage.system.enable").Bool
 }
 
 // ReplicaFetchBackoff returns replica.fetch.backoff.ms.

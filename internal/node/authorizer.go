@@ -27,7 +27,7 @@ type authorizer struct {
 func newAuthorizer(n *shared, current func() kafka.Offset) *authorizer {
 	a := &authorizer{
 		shared: n, current: current,
-		enabled: n.static.Text("authorizer.class.name") != "", audit: audit.Log{Logger: logging.Named(n.log, logging.Audit)},
+		enabled: n.static.AuthorizerClassName() != "", audit: audit.Log{Logger: logging.Named(n.log, logging.Audit)},
 		policy: auth.Policy{SuperUsers: n.static.SuperUsers(), AllowEveryone: n.static.AllowEveryone()},
 	}
 	a.acls.Store(new(auth.Index))

@@ -34,7 +34,7 @@ func (n *Node) autoCreate(client *rpc.Request, names []string) {
 	c := n.Config()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
-	req.TimeoutMillis = int32(c.Int("request.timeout.ms"))
+	req.TimeoutMillis = int32(c.RequestTimeout().Milliseconds())
 	a := &n.broker.creation
 	a.mu.Lock()
 	if a.asking == nil {
@@ -54,7 +54,7 @@ func (n *Node) autoCreate(client *rpc.Request, names []string) {
 	if client != nil {
 		send = api.Wrap(req, client.ClientID, client.Conn)
 	}
-	n.ask(send, time.Now().Add(c.Millis("request.timeout.ms")), func(m kmsg.Response, err error) {
+	n.ask(send, time.Now().Add(c.RequestTimeout()), func(m kmsg.Response, err error) {
 		if env, ok := m.(*kmsg.EnvelopeResponse); ok && err == nil {
 			m, err = api.Unwrap(req, env)
 		}
@@ -112,41 +112,41 @@ func creatableTopic(c *config.Broker, name string) kmsg.CreateTopicsRequestTopic
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, -1, -1
 	if _, ok := c.Static("num.partitions"); ok {
-		t.NumPartitions = int32(c.Int("num.partitions"))
+		t.NumPartitions = int32(c.NumPartitions())
 	}
 	if _, ok := c.Static("default.replication.factor"); ok {
-		t.ReplicationFactor = int16(c.Int("default.replication.factor"))
+		t.ReplicationFactor = int16(c.DefaultReplicationFactor())
 	}
 	set := func(key, value string) {
 		tc := kmsg.NewCreateTopicsRequestTopicConfig()
 		tc.Name, tc.Value = key, &value
 		t.Configs = append(t.Configs, tc)
 	}
-	number := func(key, from string) { set(key, strconv.FormatInt(c.Int(from), 10)) }
+	number := func(key string, n int) { set(key, strconv.Itoa(n)) }
 	switch name {
 	case kafka.ConsumerOffsetsTopic:
-		t.NumPartitions = int32(c.Int("offsets.topic.num.partitions"))
-		t.ReplicationFactor = int16(c.Int("offsets.topic.replication.factor"))
+		t.NumPartitions = int32(c.OffsetsTopicNumPartitions())
+		t.ReplicationFactor = c.OffsetsTopicReplicationFactor()
 		set("cleanup.policy", "compact")
 		set("compression.type", "producer")
-		number("segment.bytes", "offsets.topic.segment.bytes")
+		number("segment.bytes", c.OffsetsTopicSegmentBytes())
 	case kafka.TransactionStateTopic:
-		t.NumPartitions = int32(c.Int("transaction.state.log.num.partitions"))
-		t.ReplicationFactor = int16(c.Int("transaction.state.log.replication.factor"))
+		t.NumPartitions = int32(c.TransactionStateLogNumPartitions())
+		t.ReplicationFactor = c.TransactionStateLogReplicationFactor()
 		set("cleanup.policy", "compact")
 		set("compression.type", "uncompressed")
 		set("unclean.leader.election.enable", "false")
 		set("retention.ms", "-1")
-		number("min.insync.replicas", "transaction.state.log.min.isr")
-		number("segment.bytes", "transaction.state.log.segment.bytes")
+		number("min.insync.replicas", c.TransactionStateLogMinISR())
+		number("segment.bytes", c.TransactionStateLogSegmentBytes())
 	case kafka.ShareGroupStateTopic:
-		t.NumPartitions = int32(c.Int("share.coordinator.state.topic.num.partitions"))
-		t.ReplicationFactor = int16(c.Int("share.coordinator.state.topic.replication.factor"))
+		t.NumPartitions = int32(c.ShareCoordinatorStateTopicNumPartitions())
+		t.ReplicationFactor = c.ShareCoordinatorStateTopicReplicationFactor()
 		set("cleanup.policy", "delete")
 		set("compression.type", "producer")
 		set("retention.ms", "-1")
-		number("min.insync.replicas", "share.coordinator.state.topic.min.isr")
-		number("segment.bytes", "share.coordinator.state.topic.segment.bytes")
+		number("min.insync.replicas", int(c.ShareCoordinatorStateTopicMinISR()))
+		number("segment.bytes", c.ShareCoordinatorStateTopicSegmentBytes())
 	}
 	return t
 }

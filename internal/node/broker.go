@@ -69,7 +69,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
 		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint,
 	})
-	b.ticks.start(n.Config().Millis("replica.lag.time.max.ms")/2, func(now time.Time) {
+	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {
 		for _, r := range b.replicas.All() {
 			r.Tick(now)
 		}
@@ -84,7 +84,7 @@ func (n *Node) createWorkers() {
 	b.alters = newAlters(b.uplink)
 	b.fetchers = n.newFetchers()
 	b.replicas = replica.NewSet(replica.Options{
-		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.Millis("replica.lag.time.max.ms"),
+		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.ReplicaLagTimeMax(),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
 			return topicConfig(n.Config(), image, topic)
 		},
@@ -119,13 +119,13 @@ func (n *Node) createWorkers() {
 	}
 	b.disks = storageloop.New(storageloop.Options{
 		Dirs: dirs, Log: logging.Named(n.log, logging.Storage),
-		RecoveryThreads:         int(c.Int("num.recovery.threads.per.data.dir")),
-		RetentionCheck:          c.Millis("log.retention.check.interval.ms"),
-		RecoveryPointCheckpoint: c.Millis("log.flush.offset.checkpoint.interval.ms"),
-		StartOffsetCheckpoint:   c.Millis("log.flush.start.offset.checkpoint.interval.ms"),
-		HighWatermarkCheckpoint: c.Millis("replica.high.watermark.checkpoint.interval.ms"),
-		ProducerExpirationCheck: c.Millis("producer.id.expiration.check.interval.ms"),
-		DeletedPartitionDelay:   c.Millis("log.segment.delete.delay.ms"),
+		RecoveryThreads:         c.NumRecoveryThreadsPerDataDir(),
+		RetentionCheck:          c.LogRetentionCheckInterval(),
+		RecoveryPointCheckpoint: c.LogFlushOffsetCheckpointInterval(),
+		StartOffsetCheckpoint:   c.LogFlushStartOffsetCheckpointInterval(),
+		HighWatermarkCheckpoint: c.ReplicaHighWatermarkCheckpointInterval(),
+		ProducerExpirationCheck: c.ProducerIDExpirationCheckInterval(),
+		DeletedPartitionDelay:   c.LogSegmentDeleteDelay(),
 		Cleaner:                 cleanerOptions(c),
 		DirFailed:               n.dirFailed,
 		PartitionFailed: func(_ *storage.Dir, p kafka.TopicPartition, err error) {
@@ -158,13 +158,13 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 			return epoch
 		},
 		Version:        func() int16 { return n.Image().MetadataVersion().Facts().FetchRequestVersion },
-		Fetchers:       int(c.Int("num.replica.fetchers")),
-		MaxWait:        c.Millis("replica.fetch.wait.max.ms"),
-		MinBytes:       int32(c.Int("replica.fetch.min.bytes")),
-		MaxBytes:       int32(c.Int("replica.fetch.response.max.bytes")),
-		PartitionBytes: int32(c.Int("replica.fetch.max.bytes")),
-		Backoff:        c.Millis("replica.fetch.backoff.ms"),
-		Timeout:        c.Millis("replica.socket.timeout.ms"),
+		Fetchers:       c.NumReplicaFetchers(),
+		MaxWait:        c.ReplicaFetchWaitMax(),
+		MinBytes:       int32(c.ReplicaFetchMinBytes()),
+		MaxBytes:       int32(c.ReplicaFetchResponseMaxBytes()),
+		PartitionBytes: int32(c.ReplicaFetchMaxBytes()),
+		Backoff:        c.ReplicaFetchBackoff(),
+		Timeout:        c.ReplicaSocketTimeout(),
 	})
 }
 
@@ -226,13 +226,13 @@ func (n *Node) brokerAPI() *api.Broker {
 		Quotas:               n.quotas,
 		OutOfFiles:           n.outOfFiles,
 		Random:               mathrand.IntN,
-		Sessions:             api.NewSessions(int(c.Int("max.incremental.fetch.session.cache.slots")), newRand()),
+		Sessions:             api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), newRand()),
 		Limits: api.Limits{
-			FetchMaxBytes:           int(c.Int("fetch.max.bytes")),
-			MaxRequestPartitionSize: int(c.Int("max.request.partition.size.limit")),
-			AutoCreateTopicsEnable:  c.Bool("auto.create.topics.enable"),
-			RequestTimeout:          c.Millis("request.timeout.ms"),
-			RackAware:               c.Text("replica.selector.class") == config.RackAwareReplicaSelector,
+			FetchMaxBytes:           c.FetchMaxBytes(),
+			MaxRequestPartitionSize: c.MaxRequestPartitionSizeLimit(),
+			AutoCreateTopicsEnable:  c.AutoCreateTopicsEnable(),
+			RequestTimeout:          c.RequestTimeout(),
+			RackAware:               c.ReplicaSelectorClass() == config.RackAwareReplicaSelector,
 		},
 	}
 }

@@ -99,7 +99,7 @@ func (n *Node) controllerAPI() *api.Controller {
 		Loaded:         n.authorizer.checkLoaded,
 		Quotas:         n.quotas,
 		Loggers:        n.opts.Loggers,
-		RequestTimeout: n.static.Millis("request.timeout.ms"),
+		RequestTimeout: n.static.RequestTimeout(),
 	}
 }
 
@@ -128,7 +128,7 @@ func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range supportedFeatures(n.static.Bool("unstable.feature.versions.enable")) {
+	for _, f := range supportedFeatures(n.static.UnstableFeatureVersionsEnable()) {
 		rf := kmsg.NewControllerRegistrationRequestFeature()
 		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, rf)
@@ -153,7 +153,7 @@ func (r *registration) register(image *metadata.Image) {
 	r.mu.Unlock()
 
 	req := *r.request // the client sets its version
-	r.ask(&req, r.static.Millis("controller.quorum.request.timeout.ms"), func(m kmsg.Response, err error) {
+	r.ask(&req, r.static.ControllerQuorumRequestTimeout(), func(m kmsg.Response, err error) {
 		if resp, ok := m.(*kmsg.ControllerRegistrationResponse); ok && err == nil {
 			err = kerr.ForCode(resp.ErrorCode)
 		}

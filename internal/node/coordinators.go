@@ -39,7 +39,7 @@ type coordinators struct {
 
 func newCoordinators(n *Node) *coordinators {
 	c := n.static
-	threads := int(c.Int("group.coordinator.threads"))
+	threads := c.GroupCoordinatorThreads()
 	all := new(coordinators)
 	*all = coordinators{
 		groups: coordloop.New(coordloop.Options[*group.Shard]{
@@ -50,11 +50,11 @@ func newCoordinators(n *Node) *coordinators {
 				})
 			},
 			Topic: kafka.ConsumerOffsetsTopic, Records: schema.LogGroup,
-			Codec:        codec.Type(c.Int("offsets.topic.compression.codec")),
-			WriteTimeout: c.Millis("offsets.commit.timeout.ms"),
-			LoadBytes:    int(c.Int("offsets.load.buffer.size")),
+			Codec:        codec.Type(c.OffsetsTopicCompressionCodec()),
+			WriteTimeout: c.OffsetsCommitTimeout(),
+			LoadBytes:    c.OffsetsLoadBufferSize(),
 			Logger:       logging.Named(n.log, logging.GroupShards),
-		}, int32(c.Int("offsets.topic.num.partitions")), threads),
+		}, int32(c.OffsetsTopicNumPartitions()), threads),
 		txns: coordloop.New(coordloop.Options[*txn.Shard]{
 			New: func(_ int32, epoch kafka.LeaderEpoch) *txn.Shard {
 				return txn.New(txn.Options{Config: n.Config, Epoch: epoch, Note: logging.Named(n.log, logging.Transactions).Info})
@@ -63,14 +63,14 @@ func newCoordinators(n *Node) *coordinators {
 			Topic:  kafka.TransactionStateTopic, Records: schema.LogTransaction,
 			BelowMinISR:  coordloop.RefuseWrites,
 			BaseSequence: kafka.NoSequence,
-			WriteTimeout: c.Millis("request.timeout.ms"),
-			LoadBytes:    int(c.Int("transaction.state.log.load.buffer.size")),
+			WriteTimeout: c.RequestTimeout(),
+			LoadBytes:    c.TransactionStateLogLoadBufferSize(),
 			Logger:       logging.Named(n.log, logging.TransactionShards),
-		}, int32(c.Int("transaction.state.log.num.partitions")), threads),
+		}, int32(c.TransactionStateLogNumPartitions()), threads),
 	}
 	options := func(why purpose) txnloop.Options {
 		return txnloop.Options{
-			Shards: all.txns, Image: n.Image, Endpoint: n.brokerEndpoint, Timeout: c.Millis("request.timeout.ms"),
+			Shards: all.txns, Image: n.Image, Endpoint: n.brokerEndpoint, Timeout: c.RequestTimeout(),
 			Send: func(to peer.Endpoint, req kmsg.Request, versions peer.Range, timeout time.Duration, done func(kmsg.Response, error)) {
 				n.peers.clients[why].SendVersion(to, req, versions, timeout, done)
 			},

@@ -44,7 +44,7 @@ func (c *credentials) find(mechanism, name string, token bool) (sasl.Credential,
 }
 
 func (c *credentials) findToken(mechanism, id string) (cred sasl.Credential, who sasl.Identity, err error) {
-	secret, t := c.static.Value("delegation.token.secret.key").Str, c.Image().DelegationToken(id)
+	secret, t := c.static.DelegationTokenSecretKey(), c.Image().DelegationToken(id)
 	switch {
 	case secret == "":
 		return cred, who, errors.New("delegation tokens are disabled; set delegation.token.secret.key")

@@ -57,8 +57,8 @@ func (n *Node) applyConfigs(u *update) {
 	n.security.reload(c)
 	n.server.SetLimits(connectionLimits(c))
 	for _, d := range n.dirs {
-		d.SetProducerExpiration(c.Millis("producer.id.expiration.ms"))
-		d.SetVerification(c.Bool("transaction.partition.verification.enable"))
+		d.SetProducerExpiration(c.ProducerIDExpiration())
+		d.SetVerification(c.TransactionPartitionVerificationEnable())
 	}
 }
 
@@ -89,9 +89,9 @@ func (n *Node) warnOnce(message string, note config.Notice, where ...any) {
 // configureWorkers passes changed settings to the goroutines that recover, clean and fetch logs.
 func (n *Node) configureWorkers(u *update) {
 	if b, c := n.broker, n.Config(); u.reconfigured() {
-		b.disks.SetRecoveryThreads(int(c.Int("num.recovery.threads.per.data.dir")))
+		b.disks.SetRecoveryThreads(c.NumRecoveryThreadsPerDataDir())
 		b.disks.SetCleaner(cleanerOptions(c))
-		b.fetchers.SetFetchers(int(c.Int("num.replica.fetchers")))
+		b.fetchers.SetFetchers(c.NumReplicaFetchers())
 	}
 }
 

@@ -20,17 +20,17 @@ func (n *Node) bind(ctx context.Context) error {
 	c, shares := n.static, n.descriptors()
 	n.log.Info("limiting connections to the file descriptors that the logs don't need", "broker", shares.broker, "controller", shares.controller)
 	cfg := server.Config{
-		MaxRequestBytes: int32(c.Int("socket.request.max.bytes")),
+		MaxRequestBytes: int32(c.SocketRequestMaxBytes()),
 		QueuedBytes:     queuedBytes(c, server.MemorySize()),
-		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes"),
-		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes"),
-		Backlog:         int(c.Int("socket.listen.backlog.size")),
-		IdleTime:        c.Millis("connections.max.idle.ms"),
+		SendBuffer:      socketBuffer(c, "socket.send.buffer.bytes", c.SocketSendBufferBytes()),
+		ReceiveBuffer:   socketBuffer(c, "socket.receive.buffer.bytes", c.SocketReceiveBufferBytes()),
+		Backlog:         c.SocketListenBacklogSize(),
+		IdleTime:        c.ConnectionsMaxIdle(),
 		Limits:          connectionLimits(c),
 		Requests:        n.monitor.Requests(),
 		QuotaWindow:     clientWindow(c),
 
-		FailedLoginDelay: c.Millis("connection.failed.authentication.delay.ms"),
+		FailedLoginDelay: c.ConnectionFailedAuthenticationDelay(),
 
 		BrokerDescriptors: shares.broker, ControllerDescriptors: shares.controller,
 	}
@@ -77,7 +77,7 @@ func (n *Node) bind(ctx context.Context) error {
 // unknown.
 func queuedBytes(c *config.Broker, memory int64) int64 {
 	if _, set := c.Static("queued.max.request.bytes"); set {
-		return c.Int("queued.max.request.bytes")
+		return c.QueuedMaxRequestBytes()
 	}
 	limit := int64(256 << 20)
 	if memory > 0 {
@@ -88,9 +88,9 @@ func queuedBytes(c *config.Broker, memory int64) int64 {
 
 // socketBuffer returns the configured size of a socket buffer. Without one, the kernel adapts the
 // size to the traffic. Kafka's default of 100 KB would interrupt a large transfer many times.
-func socketBuffer(c *config.Broker, key string) int {
+func socketBuffer(c *config.Broker, key string, size int) int {
 	if _, set := c.Static(key); set {
-		return int(c.Int(key))
+		return size
 	}
 	return -1
 }
@@ -98,7 +98,7 @@ func socketBuffer(c *config.Broker, key string) int {
 // listener returns the server listener for one entry of the listeners property, including its
 // handler table.
 func (n *Node) listener(e config.Endpoint) server.Listener {
-	unstable := n.static.Bool("unstable.api.versions.enable")
+	unstable := n.static.UnstableAPIVersionsEnable()
 	versions := func(compare bool) *api.APIVersions {
 		return &api.APIVersions{ClusterID: n.identity.clusterID, NodeID: n.id, Compare: compare, Features: n.features}
 	}
@@ -150,10 +150,10 @@ func (n *Node) advertisedHost(e config.Endpoint) string {
 
 func connectionLimits(c *config.Broker) server.Limits {
 	l := server.Limits{
-		Connections:   int(c.Int("max.connections")),
-		PerIP:         int(c.Int("max.connections.per.ip")),
+		Connections:   c.MaxConnections(),
+		PerIP:         c.MaxConnectionsPerIP(),
 		PerIPOverride: make(map[string]int),
-		CreationRate:  int(c.Int("max.connection.creation.rate")),
+		CreationRate:  c.MaxConnectionCreationRate(),
 		Listeners:     make(map[string]server.ListenerLimits),
 	}
 	for _, e := range c.Listeners {
@@ -187,7 +187,7 @@ func listenerLimit(c *config.Broker, listener, key string) int {
 func (n *Node) features() api.Features {
 	image := n.Image()
 	f := api.Features{Epoch: image.Provenance().Offset}
-	for _, s := range supportedFeatures(n.static.Bool("unstable.feature.versions.enable")) {
+	for _, s := range supportedFeatures(n.static.UnstableFeatureVersionsEnable()) {
 		lo := s.Min
 		if s.Name != "metadata.version" && lo > 0 {
 			lo = 0

@@ -37,8 +37,8 @@ func (n *Node) openDirs(context.Context) error {
 			continue
 		}
 		d, err := storage.OpenDir(path, storage.Options{
-			FS: n.opts.FS, Files: files, Rand: newRand(), ProducerExpiration: n.static.Millis("producer.id.expiration.ms"),
-			Verification: n.static.Bool("transaction.partition.verification.enable"),
+			FS: n.opts.FS, Files: files, Rand: newRand(), ProducerExpiration: n.static.ProducerIDExpiration(),
+			Verification: n.static.TransactionPartitionVerificationEnable(),
 		})
 		if unreadable(err) && path != n.static.MetadataLogDir {
 			n.identity.lost[path] = err
@@ -218,11 +218,11 @@ func (n *Node) dirFailed(failed *storage.Dir, err error) {
 // newMover returns the mover, which copies replicas between log directories.
 func (n *Node) newMover() *storageloop.Mover {
 	threads := len(n.static.LogDirs)
-	if v := n.static.Value("num.replica.alter.log.dirs.threads"); !v.Null {
-		threads = int(v.Int)
+	if set, ok := n.static.NumReplicaAlterLogDirsThreads(); ok {
+		threads = set
 	}
 	return storageloop.NewMover(storageloop.MoverOptions{
 		Threads: threads,
-		Rate:    func() int64 { return n.Config().BrokerQuota("replica.alter.log.dirs.io.max.bytes.per.second") },
+		Rate:    func() int64 { return n.Config().ReplicaAlterLogDirsIOMaxBytesPerSecond() },
 	})
 }

@@ -38,11 +38,11 @@ func TestMetadataLost(t *testing.T) {
 	} {
 		c, wait := configure(t, "m", "log.dirs=m/one,m/two"), 20*time.Second
 		if test.voters != "" {
-			c = configure(t, "m", "log.dirs=m/one,m/two", "controller.quorum.voters="+c.Text("controller.quorum.voters")+test.voters)
+			c = configure(t, "m", "log.dirs=m/one,m/two", "controller.quorum.voters="+c.StaticMap()["controller.quorum.voters"]+test.voters)
 			wait = 200 * time.Millisecond // the others don't run
 		}
 		if strings.Contains(test.name, "a broker") {
-			own, _, _ := strings.Cut(c.Text("listeners"), ",")
+			own, _, _ := strings.Cut(c.StaticMap()["listeners"], ",")
 			c = configure(t, "m", "log.dirs=m/one,m/two", "process.roles=broker", "listeners="+own, "controller.quorum.voters=2@127.0.0.1:1")
 			wait = 200 * time.Millisecond // there is no quorum to wait for
 		}

@@ -57,9 +57,9 @@ type peers struct {
 }
 
 func newPeers(n *shared, s *security, answered func(raft.Node, error)) *peers {
-	p := &peers{refusals: n.static.Bool(detectionKey), answered: answered}
+	p := &peers{refusals: n.static.HighwaterFailureDetectionEnable(), answered: answered}
 	for i := range p.clients {
-		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.Millis("socket.connection.setup.timeout.ms"), Security: s.toControllers}
+		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.SocketConnectionSetupTimeout(), Security: s.toControllers}
 		switch purpose(i) {
 		case forQuorum:
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1

@@ -13,17 +13,17 @@ import (
 func newQuotas(c *config.Broker) *api.Quotas {
 	return api.NewQuotas(api.QuotaOptions{
 		Window:         clientWindow(c),
-		MutationWindow: quotaWindow(c, "controller.quota.window.num", "controller.quota.window.size.seconds"),
+		MutationWindow: quotaWindow(c.ControllerQuotaWindowNum(), c.ControllerQuotaWindowSizeSeconds()),
 		Now:            time.Now,
 	})
 }
 
 func clientWindow(c *config.Broker) quota.Window {
-	return quotaWindow(c, "quota.window.num", "quota.window.size.seconds")
+	return quotaWindow(c.QuotaWindowNum(), c.QuotaWindowSizeSeconds())
 }
 
-func quotaWindow(c *config.Broker, samplesKey, secondsKey string) quota.Window {
-	return quota.Window{Samples: int(c.Int(samplesKey)), Sample: time.Duration(c.Int(secondsKey)) * time.Second}
+func quotaWindow(samples, seconds int) quota.Window {
+	return quota.Window{Samples: samples, Sample: time.Duration(seconds) * time.Second}
 }
 
 // applyQuotas passes changed quotas to the handlers and the listeners.

@@ -62,7 +62,7 @@ func (d *redirect) mayRoll(client *rpc.Conn) bool {
 // less than a second apart, it delays the second refresh. Near the end of that delay, it
 // occasionally sends nothing for up to 200 ms. A rolling restart can afford to wait that second.
 func (d *redirect) linger(now time.Time) time.Duration {
-	wait := d.static.Millis("highwater.controlled.shutdown.linger.ms")
+	wait := d.static.HighwaterControlledShutdownLinger()
 	if at := d.rollAnnounced.Load(); at != nil && now.Sub(*at) < rollNotice {
 		return max(wait, rollLinger)
 	}

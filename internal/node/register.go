@@ -42,15 +42,15 @@ func (n *Node) createUplink(context.Context) error {
 		req.IncarnationID = n.control.registration.request.IncarnationID
 	}
 	req.PreviousBrokerEpoch = int64(previous)
-	if rack := c.Value("broker.rack"); !rack.Null && rack.Str != "" {
-		req.Rack = &rack.Str
+	if rack := c.BrokerRack(); rack != "" {
+		req.Rack = &rack
 	}
 	for _, e := range c.AdvertisedBroker {
 		l := kmsg.NewBrokerRegistrationRequestListener()
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]
 		req.Listeners = append(req.Listeners, l)
 	}
-	for _, f := range supportedFeatures(c.Bool("unstable.feature.versions.enable")) {
+	for _, f := range supportedFeatures(c.UnstableFeatureVersionsEnable()) {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
 		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, rf)
@@ -63,13 +63,13 @@ func (n *Node) createUplink(context.Context) error {
 	n.broker.uplink = uplink.New(uplink.Options{
 		Registration: req,
 		Lifecycle: lifecycle.Options{
-			HeartbeatInterval:   c.Millis("broker.heartbeat.interval.ms"),
-			SessionTimeout:      c.Millis("broker.session.timeout.ms"),
-			RegistrationTimeout: c.Millis("initial.broker.registration.timeout.ms"),
-			DirFailureTimeout:   c.Millis("log.dir.failure.timeout.ms"),
+			HeartbeatInterval:   c.BrokerHeartbeatInterval(),
+			SessionTimeout:      c.BrokerSessionTimeout(),
+			RegistrationTimeout: c.InitialBrokerRegistrationTimeout(),
+			DirFailureTimeout:   c.LogDirFailureTimeout(),
 			RetryBackoff:        20 * time.Millisecond,
 		},
-		RequestTimeout: c.Millis("controller.socket.timeout.ms"),
+		RequestTimeout: c.ControllerSocketTimeout(),
 		Controller:     n.askController,
 		Cordoned:       n.cordoned,
 		Log:            logging.Named(n.log, logging.Uplink),

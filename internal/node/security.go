@@ -58,10 +58,10 @@ func listenerError(listener string, err error) error {
 // start prepares the connections to other nodes.
 func (s *security) start(context.Context) (err error) {
 	c := s.static
-	if s.toControllers, err = s.outgoing(s.controllerListener(), "sasl.mechanism.controller.protocol"); err != nil {
+	if s.toControllers, err = s.outgoing(s.controllerListener(), "sasl.mechanism.controller.protocol", c.SASLMechanismControllerProtocol()); err != nil {
 		return err
 	}
-	s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol")
+	s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol", c.SASLMechanismInterBrokerProtocol())
 	if err != nil && !c.IsBroker { // Kafka's controllers start without these settings
 		s.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
 		s.noBrokers, err = true, nil
@@ -70,7 +70,7 @@ func (s *security) start(context.Context) (err error) {
 }
 
 // outgoing returns the security of connections to other nodes' listeners with the given name.
-func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error) {
+func (s *security) outgoing(listener, mechanismKey, mechanism string) (peer.Security, error) {
 	c := s.static
 	out := peer.Security{Listener: listener}
 	if config.UsesTLS(c.Protocols[listener]) {
@@ -81,13 +81,13 @@ func (s *security) outgoing(listener, mechanismKey string) (peer.Security, error
 	}
 	if config.UsesSASL(c.Protocols[listener]) {
 		var err error
-		out.SASL, err = s.properties(c, listener, c.Text(mechanismKey)).Client()
+		out.SASL, err = s.properties(c, listener, mechanism).Client()
 		if errors.Is(err, saslconf.ErrNoLogin) && c.IsBroker && !s.isControllerListener(listener) { // a single broker can do without
 			s.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
-			out.SASL, err = saslconf.Failing(c.Text(mechanismKey), err), nil
+			out.SASL, err = saslconf.Failing(mechanism, err), nil
 		}
 		if err != nil {
-			return out, listenerError(listener, fmt.Errorf("%s=%s: %w", mechanismKey, c.Text(mechanismKey), err))
+			return out, listenerError(listener, fmt.Errorf("%s=%s: %w", mechanismKey, mechanism, err))
 		}
 	}
 	return out, nil
@@ -222,7 +222,7 @@ func listenerPrefix(listener string) string {
 // checkNext returns an error if next would fail where st works. Open connections would hide that
 // until the next election or restart.
 func (st stores) checkNext(next stores, c *config.Broker, listener string, now time.Time) error {
-	err := cmp.Or(st.CheckRenewal(next.Settings, now), st.CheckSuccessor(next.Settings, c.Bool("ssl.allow.dn.changes"), c.Bool("ssl.allow.san.changes")))
+	err := cmp.Or(st.CheckRenewal(next.Settings, now), st.CheckSuccessor(next.Settings, c.SSLAllowDNChanges(), c.SSLAllowSANChanges()))
 	if err != nil {
 		return err
 	}

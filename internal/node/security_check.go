@@ -98,9 +98,9 @@ func (k *securityCheck) checkLogins(listener string, toControllers bool) {
 	}
 	own, withoutLogin := "", config.LevelError
 	if toControllers {
-		own = k.c.Text("sasl.mechanism.controller.protocol")
+		own = k.c.SASLMechanismControllerProtocol()
 	} else if betweenBrokers(k.c, listener) { // a single broker can do without a login
-		own, withoutLogin = k.c.Text("sasl.mechanism.inter.broker.protocol"), config.LevelAdvice
+		own, withoutLogin = k.c.SASLMechanismInterBrokerProtocol(), config.LevelAdvice
 	}
 	if own != "" {
 		mechanisms = append(mechanisms, own)

@@ -27,7 +27,7 @@ func (k *securityCheck) checkQuorum() {
 	case config.UsesTLS(protocol):
 		user = certificateUser(c, listener)
 	}
-	if c.Text("authorizer.class.name") == "" || strings.Contains(user+strings.Join(c.SuperUsers(), ";"), "${") {
+	if c.AuthorizerClassName() == "" || strings.Contains(user+strings.Join(c.SuperUsers(), ";"), "${") {
 		return
 	}
 	const why = "%s is not in super.users. ACLs apply only after the first election, so the controllers refuse each other's votes."
@@ -51,7 +51,7 @@ func (k *securityCheck) mistake(key, text, fix string) {
 // only a login would show that.
 func (k *securityCheck) checkQuorumLogin(listener string) string {
 	const key = "sasl.mechanism.controller.protocol"
-	mechanism := k.c.Text(key)
+	mechanism := k.c.SASLMechanismControllerProtocol()
 	user, listed := saslconf.Properties{Listener: listener, Mechanism: mechanism, Get: k.c.Security(listener, mechanism)}.User()
 	switch enabled, err := k.c.ForListener(listener, "sasl.enabled.mechanisms"); {
 	case strings.HasPrefix(mechanism, "SCRAM-"):
@@ -120,7 +120,7 @@ func controllerRefuses(controller, from *config.Broker) (why string) {
 	if len(from.ControllerListenerNames) == 0 {
 		return ""
 	}
-	own, mechanism := from.ControllerListenerNames[0], from.Text("sasl.mechanism.controller.protocol")
+	own, mechanism := from.ControllerListenerNames[0], from.SASLMechanismControllerProtocol()
 	protocol := from.Protocols[own]
 	login := saslconf.Properties{Listener: own, Mechanism: mechanism, Get: from.Security(own, mechanism)}
 	for _, name := range controller.ControllerListenerNames {

@@ -45,7 +45,7 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 		TimestampAfterMax:           t.TimestampAfterMaxMs,
 		MaxMessageBytes:             t.MaxMessageBytes,
 		MaxDecompressedMessageBytes: t.MaxDecompressedBytes,
-		TrustCompressed:             c.Text("highwater.compression.validation") == "header",
+		TrustCompressed:             c.HighwaterCompressionValidation() == "header",
 	}
 	if t.LogAppendTime {
 		log.TimestampType = record.LogAppendTime
@@ -71,12 +71,12 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 // cleanerOptions returns the options for log compaction.
 func cleanerOptions(c *config.Broker) storageloop.CleanerOptions {
 	return storageloop.CleanerOptions{
-		Disabled:          !c.Bool("log.cleaner.enable"),
-		Threads:           int(c.Int("log.cleaner.threads")),
-		DedupeBytes:       c.Int("log.cleaner.dedupe.buffer.size"),
-		LoadFactor:        c.Float("log.cleaner.io.buffer.load.factor"),
-		Backoff:           max(c.Millis("log.cleaner.backoff.ms"), time.Millisecond),
-		MaxBytesPerSecond: c.Float("log.cleaner.io.max.bytes.per.second"),
+		Disabled:          !c.LogCleanerEnable(),
+		Threads:           c.LogCleanerThreads(),
+		DedupeBytes:       c.LogCleanerDedupeBufferSize(),
+		LoadFactor:        c.LogCleanerIOBufferLoadFactor(),
+		Backoff:           max(c.LogCleanerBackoff(), time.Millisecond),
+		MaxBytesPerSecond: c.LogCleanerIOMaxBytesPerSecond(),
 	}
 }
 
@@ -111,23 +111,23 @@ func quorumOptions(c *config.Broker, id identity) raftloop.Options {
 		MetadataLogDir: c.MetadataLogDir,
 		Controller:     c.IsController,
 
-		QuorumAutoJoinEnable:        c.Bool("controller.quorum.auto.join.enable"),
-		QuorumElectionTimeout:       c.Millis("controller.quorum.election.timeout.ms"),
-		QuorumAwaitAll:              cmp.Or(c.Millis("highwater.quorum.await.all.voters.ms"), -1),
-		QuorumElectionBackoffMax:    c.Millis("controller.quorum.election.backoff.max.ms"),
-		QuorumFetchTimeout:          c.Millis("controller.quorum.fetch.timeout.ms"),
-		QuorumRequestTimeout:        c.Millis("controller.quorum.request.timeout.ms"),
-		QuorumRetryBackoff:          c.Millis("controller.quorum.retry.backoff.ms"),
-		QuorumAppendLinger:          c.Millis("controller.quorum.append.linger.ms"),
-		QuorumFetchMaxBytes:         int32(c.Int("controller.quorum.fetch.max.bytes")),
-		QuorumFetchSnapshotMaxBytes: int32(c.Int("controller.quorum.fetch.snapshot.max.bytes")),
+		QuorumAutoJoinEnable:        c.ControllerQuorumAutoJoinEnable(),
+		QuorumElectionTimeout:       c.ControllerQuorumElectionTimeout(),
+		QuorumAwaitAll:              cmp.Or(c.HighwaterQuorumAwaitAllVoters(), -1),
+		QuorumElectionBackoffMax:    c.ControllerQuorumElectionBackoffMax(),
+		QuorumFetchTimeout:          c.ControllerQuorumFetchTimeout(),
+		QuorumRequestTimeout:        c.ControllerQuorumRequestTimeout(),
+		QuorumRetryBackoff:          c.ControllerQuorumRetryBackoff(),
+		QuorumAppendLinger:          c.ControllerQuorumAppendLinger(),
+		QuorumFetchMaxBytes:         int32(c.ControllerQuorumFetchMaxBytes()),
+		QuorumFetchSnapshotMaxBytes: int32(c.ControllerQuorumFetchSnapshotMaxBytes()),
 
-		MetadataLogSegmentBytes:                   c.Int("metadata.log.segment.bytes"),
-		MetadataLogSegment:                        c.Millis("metadata.log.segment.ms"),
-		MetadataMaxRetentionBytes:                 c.Int("metadata.max.retention.bytes"),
-		MetadataMaxRetention:                      c.Millis("metadata.max.retention.ms"),
-		MetadataLogMaxRecordBytesBetweenSnapshots: c.Int("metadata.log.max.record.bytes.between.snapshots"),
-		MetadataLogMaxSnapshotInterval:            c.Millis("metadata.log.max.snapshot.interval.ms"),
+		MetadataLogSegmentBytes:                   int64(c.MetadataLogSegmentBytes()),
+		MetadataLogSegment:                        c.MetadataLogSegment(),
+		MetadataMaxRetentionBytes:                 c.MetadataMaxRetentionBytes(),
+		MetadataMaxRetention:                      c.MetadataMaxRetention(),
+		MetadataLogMaxRecordBytesBetweenSnapshots: c.MetadataLogMaxRecordBytesBetweenSnapshots(),
+		MetadataLogMaxSnapshotInterval:            c.MetadataLogMaxSnapshotInterval(),
 	}
 	if len(c.ControllerListenerNames) > 0 {
 		o.ControllerListener = c.ControllerListenerNames[0]

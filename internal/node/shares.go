@@ -25,19 +25,19 @@ func (c *coordinators) addShares(n *Node) {
 	c.shares = coordloop.New(coordloop.Options[*share.Shard]{
 		New: func(int32, kafka.LeaderEpoch) *share.Shard {
 			return share.New(share.Options{
-				UpdatesPerSnapshot: int(conf.Int("share.coordinator.snapshot.update.records.per.snapshot")),
-				PruneInterval:      conf.Millis("share.coordinator.state.topic.prune.interval.ms"),
-				ColdInterval:       conf.Millis("share.coordinator.cold.partition.snapshot.interval.ms"),
+				UpdatesPerSnapshot: conf.ShareCoordinatorSnapshotUpdateRecordsPerSnapshot(),
+				PruneInterval:      conf.ShareCoordinatorStateTopicPruneInterval(),
+				ColdInterval:       conf.ShareCoordinatorColdPartitionSnapshotInterval(),
 			})
 		},
 		Turned: n.pruneShareState,
 		Topic:  kafka.ShareGroupStateTopic, Records: schema.LogShare,
-		Codec:        codec.Type(conf.Int("share.coordinator.state.topic.compression.codec")),
+		Codec:        codec.Type(conf.ShareCoordinatorStateTopicCompressionCodec()),
 		BelowMinISR:  coordloop.FailFast,
-		WriteTimeout: conf.Millis("share.coordinator.write.timeout.ms"),
-		LoadBytes:    int(conf.Int("share.coordinator.load.buffer.size")),
+		WriteTimeout: conf.ShareCoordinatorWriteTimeout(),
+		LoadBytes:    conf.ShareCoordinatorLoadBufferSize(),
 		Logger:       logging.Named(n.log, logging.ShareShards),
-	}, int32(conf.Int("share.coordinator.state.topic.num.partitions")), int(conf.Int("share.coordinator.threads")))
+	}, int32(conf.ShareCoordinatorStateTopicNumPartitions()), conf.ShareCoordinatorThreads())
 	c.shareStates = shareloop.NewStates(shareloop.Options{
 		ID: n.id, Shards: c.shares, Image: n.Image, Send: n.brokerSender(forShares),
 		CreateTopic: func() { n.autoCreate(nil, []string{kafka.ShareGroupStateTopic}) },
@@ -52,7 +52,7 @@ func (c *coordinators) addShares(n *Node) {
 			return n.broker.replicas.LookupID(id, partition)
 		},
 		After:       func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
-		MaxSessions: int(conf.Int("group.share.max.share.sessions")),
+		MaxSessions: conf.GroupShareMaxShareSessions(),
 	})
 }
 
@@ -60,7 +60,7 @@ func (c *coordinators) addShares(n *Node) {
 func (n *Node) brokerSender(why purpose) shareloop.Send {
 	return func(to kafka.BrokerID, req kmsg.Request, done func(kmsg.Response, error)) {
 		if at, ok := n.brokerEndpoint(to); ok {
-			n.peers.clients[why].Send(at, req, n.static.Millis("request.timeout.ms"), done)
+			n.peers.clients[why].Send(at, req, n.static.RequestTimeout(), done)
 		} else {
 			done(nil, kerr.BrokerNotAvailable)
 		}

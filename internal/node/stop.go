@@ -58,7 +58,7 @@ func (n *Node) stopSteps() []stopStep {
 
 // shutDown runs the steps of a graceful stop. It continues after errors, and returns all of them.
 func (n *Node) shutDown(ctx context.Context) error {
-	controlled := n.static.Bool("controlled.shutdown.enable") && n.life.Err() == nil
+	controlled := n.static.ControlledShutdownEnable() && n.life.Err() == nil
 	handover, end := n.whileControllerIsLeft(ctx)
 	defer end()
 	var errs []error

@@ -10,10 +10,10 @@ import (
 
 // setThrottles passes the replication rates to the replicas.
 func (b *brokerSide) setThrottles(c *config.Broker) {
-	window := quotaWindow(c, "replication.quota.window.num", "replication.quota.window.size.seconds")
+	window := quotaWindow(c.ReplicationQuotaWindowNum(), c.ReplicationQuotaWindowSizeSeconds())
 	leader, follower := b.replicas.Throttles()
-	leader.SetRate(c.BrokerQuota("leader.replication.throttled.rate"), window)
-	follower.SetRate(c.BrokerQuota("follower.replication.throttled.rate"), window)
+	leader.SetRate(c.LeaderReplicationThrottledRate(), window)
+	follower.SetRate(c.FollowerReplicationThrottledRate(), window)
 }
 
 // throttled returns this broker's partitions in a list of throttled replicas. The list is either

@@ -56,7 +56,7 @@ func newBrokerWatch(n *shared, loop *controllerloop.Loop, client *peer.Client) *
 // It also watches fenced brokers because a broker can't register again until the session of its
 // previous process has ended.
 func (w *brokerWatch) applied(image *metadata.Image) {
-	if !w.static.Bool(detectionKey) {
+	if !w.static.HighwaterFailureDetectionEnable() {
 		return
 	}
 	w.mu.Lock()

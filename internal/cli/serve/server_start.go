@@ -374,7 +374,7 @@ type logOptions struct {
 // is also a file, and nothing else limits its size. In this case, the log only goes to one of the
 // two files.
 func (o logOptions) open(e *tool.Env, c *config.Broker) (*tool.Env, func(), error) {
-	path := c.Text("highwater.server.log.file")
+	path := c.HighwaterServerLogFile()
 	daemon := o.stdout != ""
 	if path == "" && daemon {
 		path = o.stdout
@@ -382,7 +382,7 @@ func (o logOptions) open(e *tool.Env, c *config.Broker) (*tool.Env, func(), erro
 	if path == "" {
 		return e, func() {}, nil
 	}
-	f, err := logging.OpenFile(path, c.Int("highwater.server.log.file.max.bytes"), int(c.Int("highwater.server.log.files")))
+	f, err := logging.OpenFile(path, c.HighwaterServerLogFileMaxBytes(), c.HighwaterServerLogFiles())
 	if err != nil {
 		return nil, nil, &node.StartError{Text: "Cannot write the server's log: " + err.Error(),
 			Hint: "Make the file writable for this user, or choose another one in highwater.server.log.file.", Err: err}

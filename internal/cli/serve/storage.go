@@ -120,7 +120,7 @@ func storageFormat(e *tool.Env, n *tool.Namespace) error {
 	f := storageFormatter{
 		fs: osfs.New(""), now: time.Now(), random: drawUUID, out: e.Stdout,
 		nodeID: c.NodeID, clusterID: n.Get("cluster-id"), writeSnapshot: c.IsController, ignoreFormatted: n.Has("ignore-formatted"),
-		unstable: c.Bool("unstable.feature.versions.enable"), metadataDir: c.MetadataLogDir, dirs: storageDirs(c),
+		unstable: c.UnstableFeatureVersionsEnable(), metadataDir: c.MetadataLogDir, dirs: storageDirs(c),
 		dynamicQuorum: len(c.Voters) == 0, scram: n.All("add-scram"),
 	}
 	if len(c.ControllerListenerNames) == 0 {

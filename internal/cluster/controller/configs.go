@@ -275,7 +275,7 @@ func (c *Controller) validateConfigs(res metadata.Resource, after, before map[st
 		if why := kafka.CheckTopicName(res.Name); why != "" {
 			return kerr.InvalidTopicException.With("Topic name is invalid: %s", why)
 		}
-		remote := c.opt.Config != nil && c.opt.Config.Bool("remote.log.storage.system.enable")
+		remote := c.opt.Config != nil && c.opt.Config.RemoteLogStorageSystemEnable()
 		err = config.ValidateTopic(before, after, c.layers(), remote)
 	case metadata.ResourceBroker:
 		if res.Name == "" {

@@ -65,22 +65,22 @@ type Options struct {
 func OptionsOf(b *config.Broker) Options {
 	o := Options{
 		NodeID: kafka.BrokerID(b.NodeID), Config: b,
-		SessionTimeout:                b.Millis("broker.session.timeout.ms"),
-		MaxIdleInterval:               b.Millis("metadata.max.idle.interval.ms"),
-		UncleanElectionCheckInterval:  b.Millis("unclean.leader.election.interval.ms"),
-		DefaultReplicationFactor:      int16(b.Int("default.replication.factor")),
-		NumPartitions:                 int32(b.Int("num.partitions")),
-		DeleteTopicEnable:             b.Bool("delete.topic.enable"),
-		UnstableFeatureVersionsEnable: b.Bool("unstable.feature.versions.enable"),
+		SessionTimeout:                b.BrokerSessionTimeout(),
+		MaxIdleInterval:               b.MetadataMaxIdleInterval(),
+		UncleanElectionCheckInterval:  b.UncleanLeaderElectionInterval(),
+		DefaultReplicationFactor:      int16(b.DefaultReplicationFactor()),
+		NumPartitions:                 int32(b.NumPartitions()),
+		DeleteTopicEnable:             b.DeleteTopicEnable(),
+		UnstableFeatureVersionsEnable: b.UnstableFeatureVersionsEnable(),
 	}
-	if secret := b.Value("delegation.token.secret.key").Str; secret != "" {
+	if secret := b.DelegationTokenSecretKey(); secret != "" {
 		o.Tokens = TokenOptions{
-			Secret: secret, MaxLifetime: b.Int("delegation.token.max.lifetime.ms"), RenewPeriod: b.Int("delegation.token.expiry.time.ms"),
-			CheckInterval: b.Millis("delegation.token.expiry.check.interval.ms"),
+			Secret: secret, MaxLifetime: b.DelegationTokenMaxLifetimeMs(), RenewPeriod: b.DelegationTokenExpiryTimeMs(),
+			CheckInterval: b.DelegationTokenExpiryCheckInterval(),
 		}
 	}
-	if b.Bool("auto.leader.rebalance.enable") {
-		o.LeaderImbalanceCheckInterval = time.Duration(b.Int("leader.imbalance.check.interval.seconds")) * time.Second
+	if b.AutoLeaderRebalanceEnable() {
+		o.LeaderImbalanceCheckInterval = time.Duration(b.LeaderImbalanceCheckIntervalSeconds()) * time.Second
 	}
 	return o
 }

@@ -101,7 +101,7 @@ func joinError(member string, err error) *kmsg.JoinGroupResponse {
 // that have already joined are counted. If the limit was lowered, it is therefore the last members
 // to join that are rejected.
 func (s *Shard) hasRoom(g *classicGroup, member string) bool {
-	most := int(s.opts.Config().Int("group.max.size"))
+	most := s.opts.Config().GroupMaxSize()
 	m := g.byID[member]
 	switch g.phase {
 	case classicEmpty:
@@ -388,7 +388,7 @@ func (s *Shard) assign(now time.Time, g *classicGroup, req *kmsg.SyncGroupReques
 	out.Records = append(out.Records, g.record(func(m *classicMember) []byte { return to[m.id] }))
 	out.Write = coordinator.Applied{}
 	out.Refused = failed
-	s.timers.Set(timer{kind: classicWrite, group: g.id}, now.Add(s.opts.Config().Millis("offsets.commit.timeout.ms")), func(now time.Time) coordinator.Result {
+	s.timers.Set(timer{kind: classicWrite, group: g.id}, now.Add(s.opts.Config().OffsetsCommitTimeout()), func(now time.Time) coordinator.Result {
 		return failed(now, kerr.CoordinatorNotAvailable)
 	})
 	out.Then = func(now time.Time) (out coordinator.Result) {

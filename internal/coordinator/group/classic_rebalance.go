@@ -62,7 +62,7 @@ func (s *Shard) rebalance(now time.Time, g *classicGroup, reason, member string,
 }
 
 func (s *Shard) firstDelay() time.Duration {
-	return s.opts.Config().Millis("group.initial.rebalance.delay.ms")
+	return s.opts.Config().GroupInitialRebalanceDelay()
 }
 
 // waitForMore ends the initial join phase after delay. If members have joined during that time, it
@@ -254,7 +254,7 @@ func (g *classicGroup) loaded(s *Shard, now time.Time, out *coordinator.Result) 
 	for _, m := range g.members {
 		s.keepAlive(now, g, m, millis(m.session))
 	}
-	if int64(len(g.members)) > s.opts.Config().Int("group.max.size") {
+	if len(g.members) > s.opts.Config().GroupMaxSize() {
 		s.rebalance(now, g, "the group is larger than group.max.size", "", out)
 	}
 }

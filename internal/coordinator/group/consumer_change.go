@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/assignor"
 	"github.com/highwater/highwater/internal/kafka"
@@ -262,12 +263,15 @@ func (s *Shard) assignorOf(v votes) string {
 
 // timing is a timeout or interval that can be configured per group. The broker's limits may have
 // changed since the group's value was set, so the value is clamped to them.
-type timing struct{ key, min, max string }
+type timing struct {
+	key      string
+	min, max func(*config.Broker) time.Duration
+}
 
 var (
-	sessionTimeout     = timing{"consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"}
-	heartbeatInterval  = timing{"consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"}
-	assignmentInterval = timing{"consumer.assignment.interval.ms", "group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms"}
+	sessionTimeout     = timing{"consumer.session.timeout.ms", (*config.Broker).GroupConsumerMinSessionTimeout, (*config.Broker).GroupConsumerMaxSessionTimeout}
+	heartbeatInterval  = timing{"consumer.heartbeat.interval.ms", (*config.Broker).GroupConsumerMinHeartbeatInterval, (*config.Broker).GroupConsumerMaxHeartbeatInterval}
+	assignmentInterval = timing{"consumer.assignment.interval.ms", (*config.Broker).GroupConsumerMinAssignmentInterval, (*config.Broker).GroupConsumerMaxAssignmentInterval}
 )
 
 // timing returns a group's value for a timing: its own, or the broker's default.
@@ -278,5 +282,5 @@ func (s *Shard) timing(group string, t timing) time.Duration {
 		return time.Duration(c.GroupValue(t.key, nil).Int) * time.Millisecond
 	}
 	v := c.GroupValue(t.key, map[string]string{t.key: own}).Int
-	return time.Duration(min(max(v, c.Int(t.min)), c.Int(t.max))) * time.Millisecond
+	return min(max(time.Duration(v)*time.Millisecond, t.min(c)), t.max(c))
 }

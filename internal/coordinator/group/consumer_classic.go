@@ -233,7 +233,7 @@ func (g *consumerGroup) leaveClassic(s *Shard, now time.Time, call coordinator.C
 
 // migration returns group.consumer.migration.policy in lower case.
 func (s *Shard) migration() string {
-	return strings.ToLower(s.opts.Config().Text("group.consumer.migration.policy"))
+	return strings.ToLower(s.opts.Config().GroupConsumerMigrationPolicy())
 }
 
 var _ hybrid = (*consumerGroup)(nil)

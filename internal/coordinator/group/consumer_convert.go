@@ -65,7 +65,7 @@ func (c *consumerChange) upgrade(old *classicGroup) error {
 		return refuse("online upgrade is disabled.")
 	case old.protocolOf != consumerProtocolType:
 		return refuse("the group does not use the consumer embedded protocol.")
-	case int64(len(old.members)) > s.opts.Config().Int("group.consumer.max.size"):
+	case len(old.members) > s.opts.Config().GroupConsumerMaxSize():
 		return refuse("the group size exceeds the consumer group maximum size.")
 	}
 	g := newConsumerGroup(old.id)
@@ -194,7 +194,7 @@ func (s *Shard) mayDowngrade(g *consumerGroup, leaving map[string]bool, left int
 		return false
 	}
 	p := s.migration()
-	return (p == "downgrade" || p == "bidirectional") && int64(left) <= s.opts.Config().Int("group.max.size")
+	return (p == "downgrade" || p == "bidirectional") && left <= s.opts.Config().GroupMaxSize()
 }
 
 // downgrade converts a consumer group to a classic group without the leaving members. joins is a
@@ -234,7 +234,7 @@ func (s *Shard) downgrade(now time.Time, g *consumerGroup, before []coordinator.
 		// In addition to its part of the group's record, each member needs three tombstones.
 		size += len(m.metadata(protocol)) + len(m.assignment) + len(m.client.ID) + 4*(len(g.id)+len(m.id)+100)
 	}
-	if int64(size) > s.opts.Config().Int("message.max.bytes") {
+	if size > s.opts.Config().MessageMaxBytes() {
 		// The log would reject the records, and each attempt would force the shard to reload all of
 		// its groups.
 		return coordinator.Result{}, kerr.GroupIDNotFound.With("Cannot downgrade the classic group %s: its members need %d bytes.", g.id, size)

@@ -23,7 +23,7 @@ const memberMakesID = 1
 // default. The configuration can also refer to them by Kafka's Java class names.
 func Assignors(c *config.Broker) []string {
 	var names []string
-	for _, name := range c.List("group.consumer.assignors") {
+	for _, name := range c.GroupConsumerAssignors() {
 		switch name {
 		case "org.apache.kafka.coordinator.group.assignor.UniformAssignor":
 			name = "uniform"
@@ -208,8 +208,8 @@ func notConsumerGroup(id string) error {
 // checkSize rejects a new member if the group is full. A returning static member doesn't count as
 // new.
 func (c *consumerChange) checkSize(member string, instance *string) error {
-	limit := c.s.opts.Config().Int("group.consumer.max.size")
-	if c.g.staticMember(instance) == nil && int64(len(c.g.members)) >= limit && c.g.members[member] == nil {
+	limit := c.s.opts.Config().GroupConsumerMaxSize()
+	if c.g.staticMember(instance) == nil && len(c.g.members) >= limit && c.g.members[member] == nil {
 		return kerr.GroupMaxSizeReached.With("The consumer group has reached its maximum capacity of %d members.", limit)
 	}
 	return nil

@@ -74,7 +74,7 @@ func (c *consumerChange) setRegex(mayDescribe func(topic string) bool) (regexCha
 		count(after, now, 1)
 	}
 	search = search || len(after) != len(g.resolved) || kafka.Offset(version) < c.s.consumers.newTopics ||
-		last < 0 || age > c.s.opts.Config().Millis("group.consumer.regex.refresh.interval.ms")
+		last < 0 || age > c.s.opts.Config().GroupConsumerRegexRefreshInterval()
 	if search && len(after) > 0 {
 		c.s.timers.Set(key, c.now, func(now time.Time) coordinator.Result {
 			return c.s.findTopics(now, g.id, sortedKeys(after), mayDescribe)

@@ -11,7 +11,7 @@ import (
 
 // scheduleExpiry sets the timer for the next check for expired offsets.
 func (s *Shard) scheduleExpiry(now time.Time) {
-	every := s.opts.Config().Millis("offsets.retention.check.interval.ms")
+	every := s.opts.Config().OffsetsRetentionCheckInterval()
 	s.timers.Set(timer{kind: expireOffsets}, now.Add(every), func(now time.Time) coordinator.Result {
 		s.scheduleExpiry(now)
 		return coordinator.Result{Records: s.expired(now), Write: coordinator.Split{}}
@@ -21,7 +21,7 @@ func (s *Shard) scheduleExpiry(now time.Time) {
 // expired returns tombstones for expired offsets, for offsets of deleted topics, and for groups
 // that then have neither offsets nor members. Share groups never expire.
 func (s *Shard) expired(now time.Time) (out []coordinator.Record) {
-	keep := time.Duration(s.opts.Config().Int("offsets.retention.minutes")) * time.Minute
+	keep := time.Duration(s.opts.Config().OffsetsRetentionMinutes()) * time.Minute
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[name]
 		since := g.retention()

@@ -33,7 +33,7 @@ func (s *Shard) newCommitRecords(n int, check perPartition) commitRecords {
 		records: make([]coordinator.Record, 0, n),
 		keys:    make([]schema.OffsetCommitKey, 0, n),
 		values:  make([]schema.OffsetCommitValue, 0, n),
-		longest: int(s.opts.Config().Int("offset.metadata.max.bytes")),
+		longest: s.opts.Config().OffsetMetadataMaxBytes(),
 		check:   check,
 	}
 }

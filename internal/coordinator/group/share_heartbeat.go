@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator"
 	"github.com/highwater/highwater/internal/coordinator/assignor"
 	"github.com/highwater/highwater/internal/kafka"
@@ -16,9 +17,9 @@ import (
 )
 
 var (
-	shareSessionTimeout     = timing{"share.session.timeout.ms", "group.share.min.session.timeout.ms", "group.share.max.session.timeout.ms"}
-	shareHeartbeatInterval  = timing{"share.heartbeat.interval.ms", "group.share.min.heartbeat.interval.ms", "group.share.max.heartbeat.interval.ms"}
-	shareAssignmentInterval = timing{"share.assignment.interval.ms", "group.share.min.assignment.interval.ms", "group.share.max.assignment.interval.ms"}
+	shareSessionTimeout     = timing{"share.session.timeout.ms", (*config.Broker).GroupShareMinSessionTimeout, (*config.Broker).GroupShareMaxSessionTimeout}
+	shareHeartbeatInterval  = timing{"share.heartbeat.interval.ms", (*config.Broker).GroupShareMinHeartbeatInterval, (*config.Broker).GroupShareMaxHeartbeatInterval}
+	shareAssignmentInterval = timing{"share.assignment.interval.ms", (*config.Broker).GroupShareMinAssignmentInterval, (*config.Broker).GroupShareMaxAssignmentInterval}
 )
 
 // CheckShareGroupHeartbeat rejects requests that are invalid regardless of the group's state.
@@ -108,9 +109,9 @@ func (s *Shard) findShareMember(req *kmsg.ShareGroupHeartbeatRequest) (*shareGro
 		return nil, nil, err
 	}
 	const fenced = "The share group member has a %s member epoch (%d) than the one known by the group coordinator (%d)%s. The member must abandon all its partitions and rejoin."
-	m, limit := g.members[req.MemberID], s.opts.Config().Int("group.share.max.size")
+	m, limit := g.members[req.MemberID], s.opts.Config().GroupShareMaxSize()
 	switch {
-	case m == nil && req.MemberEpoch != epochLeaves && int64(len(g.members)) >= limit:
+	case m == nil && req.MemberEpoch != epochLeaves && len(g.members) >= limit:
 		return nil, nil, kerr.GroupMaxSizeReached.With("The share group has reached its maximum capacity of %d members.", limit)
 	case m == nil && req.MemberEpoch == epochJoins:
 		m = &shareMember{previousEpoch: -1}

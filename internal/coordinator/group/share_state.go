@@ -142,7 +142,7 @@ func initializationTimer(group string, id kafka.TopicID) timer {
 
 // awaitInitialization keeps heartbeats from initializing a busy topic for a while.
 func (s *Shard) awaitInitialization(now time.Time, group string, id kafka.TopicID) {
-	s.timers.Set(initializationTimer(group, id), now.Add(s.opts.Config().Millis("group.share.initialize.retry.interval.ms")),
+	s.timers.Set(initializationTimer(group, id), now.Add(s.opts.Config().GroupShareInitializeRetryInterval()),
 		func(time.Time) coordinator.Result { return coordinator.Result{} })
 }
 

@@ -15,9 +15,9 @@ import (
 )
 
 var (
-	streamsSessionTimeout     = timing{"streams.session.timeout.ms", "group.streams.min.session.timeout.ms", "group.streams.max.session.timeout.ms"}
-	streamsHeartbeatInterval  = timing{"streams.heartbeat.interval.ms", "group.streams.min.heartbeat.interval.ms", "group.streams.max.heartbeat.interval.ms"}
-	streamsAssignmentInterval = timing{"streams.assignment.interval.ms", "group.streams.min.assignment.interval.ms", "group.streams.max.assignment.interval.ms"}
+	streamsSessionTimeout     = timing{"streams.session.timeout.ms", (*config.Broker).GroupStreamsMinSessionTimeout, (*config.Broker).GroupStreamsMaxSessionTimeout}
+	streamsHeartbeatInterval  = timing{"streams.heartbeat.interval.ms", (*config.Broker).GroupStreamsMinHeartbeatInterval, (*config.Broker).GroupStreamsMaxHeartbeatInterval}
+	streamsAssignmentInterval = timing{"streams.assignment.interval.ms", (*config.Broker).GroupStreamsMinAssignmentInterval, (*config.Broker).GroupStreamsMaxAssignmentInterval}
 )
 
 // setting returns a group's value for a key: its own, or the broker's default.
@@ -29,7 +29,7 @@ func (s *Shard) setting(group, key string) config.Value {
 }
 
 func (s *Shard) standbys(group string) int {
-	return int(max(0, min(s.setting(group, "streams.num.standby.replicas").Int, s.opts.Config().Int("group.streams.max.standby.replicas"))))
+	return max(0, min(int(s.setting(group, "streams.num.standby.replicas").Int), s.opts.Config().GroupStreamsMaxStandbyReplicas()))
 }
 
 // requiredTags returns the client tags that all members should have. As in Kafka 4.4, the assignor

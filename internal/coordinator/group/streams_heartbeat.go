@@ -99,8 +99,8 @@ func (c *streamsChange) findMember() (err error) {
 		return c.checkEpoch()
 	}
 	old := g.staticMember(req.MemberID, req.InstanceID)
-	switch limit := c.s.opts.Config().Int("group.streams.max.size"); {
-	case old == nil && g.members[req.MemberID] == nil && int64(len(g.members)) >= limit:
+	switch limit := c.s.opts.Config().GroupStreamsMaxSize(); {
+	case old == nil && g.members[req.MemberID] == nil && len(g.members) >= limit:
 		return kerr.GroupMaxSizeReached.With("The streams group has reached its maximum capacity of %d members.", limit)
 	case old == nil:
 		c.before = g.member(req.MemberID)

@@ -17,7 +17,7 @@ func (c *streamsChange) response() *kmsg.StreamsGroupHeartbeatResponse {
 	resp := c.req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = c.m.id, c.m.Epoch
 	resp.HeartbeatIntervalMillis = int32(s.timing(g.id, streamsHeartbeatInterval).Milliseconds())
-	resp.TaskOffsetIntervalMillis = int32(max(s.setting(g.id, "streams.task.offset.interval.ms").Int, s.opts.Config().Int("group.streams.min.task.offset.interval.ms")))
+	resp.TaskOffsetIntervalMillis = int32(max(s.setting(g.id, "streams.task.offset.interval.ms").Int, s.opts.Config().GroupStreamsMinTaskOffsetInterval().Milliseconds()))
 	resp.AcceptableRecoveryLag = s.setting(g.id, "streams.acceptable.recovery.lag").Int
 
 	changed := !slices.Equal(c.before.Assigned, c.m.Assigned)

@@ -115,14 +115,14 @@ func (s *Shard) List(now time.Time, call coordinator.Call, f *Filter) coordinato
 
 // sweepLater sets the timer that removes expired transactional ids.
 func (s *Shard) sweepLater(now time.Time) {
-	every := s.opts.Config().Millis("transaction.remove.expired.transaction.cleanup.interval.ms")
+	every := s.opts.Config().TransactionRemoveExpiredTransactionCleanupInterval()
 	s.timers.Set(timerKey{kind: sweepTimer}, now.Add(every), s.sweep)
 }
 
 func (s *Shard) sweep(now time.Time) coordinator.Result {
 	s.sweepLater(now)
 	r := coordinator.Result{Write: coordinator.Split{}}
-	oldest := now.Add(-s.opts.Config().Millis("transactional.id.expiration.ms")).UnixMilli()
+	oldest := now.Add(-s.opts.Config().TransactionalIDExpiration()).UnixMilli()
 	for _, id := range s.ids() {
 		v := s.byID[id].value
 		switch State(v.TransactionStatus) {

@@ -169,7 +169,7 @@ func (s *Shard) startTimer(now time.Time, t *transaction) {
 	// clock of another coordinator can differ.
 	timeout := time.Duration(t.value.TransactionTimeoutMs+1) * time.Millisecond
 	at = now.Add(max(0, min(at.Sub(now), timeout)))
-	interval := s.opts.Config().Millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")
+	interval := s.opts.Config().TransactionAbortTimedOutTransactionCleanupInterval()
 	steps := max(1, (at.Sub(s.loaded)+interval-1)/interval)
 	s.abortAt(s.loaded.Add(steps*interval), t.id)
 }
@@ -190,7 +190,7 @@ func (s *Shard) timedOut(now time.Time, id string, fresh kafka.ProducerID) coord
 		return coordinator.Result{}
 	}
 	// Replay cancels this timer, so it only fires if the append fails.
-	s.abortAt(now.Add(s.opts.Config().Millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")), id)
+	s.abortAt(now.Add(s.opts.Config().TransactionAbortTimedOutTransactionCleanupInterval()), id)
 	s.note("aborting transaction after its timeout", "transactionalId", id, "producerId", t.value.ProducerID, "producerEpoch", t.value.ProducerEpoch)
 	return r
 }

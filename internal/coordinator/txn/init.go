@@ -21,13 +21,13 @@ func (s *Shard) initProducerID(now time.Time, call coordinator.Call, req *schema
 	timeout := req.TransactionTimeoutMillis
 	c := s.opts.Config()
 	switch {
-	case req.Enable2PC && !c.Bool("transaction.two.phase.commit.enable"):
+	case req.Enable2PC && !c.TransactionTwoPhaseCommitEnable():
 		return coordinator.Refuse(call, kerr.TransactionalIDAuthorizationFailed)
 	case req.KeepPreparedTxn:
 		return coordinator.Refuse(call, kerr.UnsupportedVersion)
 	case req.Enable2PC:
 		timeout = noTimeout
-	case timeout <= 0 || int64(timeout) > c.Int("transaction.max.timeout.ms"):
+	case timeout <= 0 || int64(timeout) > c.TransactionMaxTimeout().Milliseconds():
 		return coordinator.Refuse(call, kerr.InvalidTransactionTimeout)
 	}
 	t := s.byID[*req.TransactionalID]

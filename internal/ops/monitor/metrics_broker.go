@@ -57,7 +57,7 @@ func (m *Monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
 			}
 		}
 	}
-	followersServe := m.static.Text("replica.selector.class") != ""
+	followersServe := m.static.ReplicaSelectorClass() != ""
 	each("BytesInPerSec", replica.BytesIn, false)
 	each("MessagesInPerSec", replica.MessagesIn, false)
 	each("TotalProduceRequestsPerSec", replica.Produces, false)

@@ -201,7 +201,7 @@ func (m *Monitor) describeQuorum(ctx context.Context) (q *kmsg.DescribeQuorumRes
 	var resp *kmsg.DescribeQuorumResponse
 	done := make(chan error, 1)
 	// A shorter timeout could fail the clients' requests, which share the connection.
-	m.quorum.Load().AskController(req, m.static.Millis("request.timeout.ms"), func(r kmsg.Response, err error) {
+	m.quorum.Load().AskController(req, m.static.RequestTimeout(), func(r kmsg.Response, err error) {
 		resp, _ = r.(*kmsg.DescribeQuorumResponse)
 		done <- err
 	})

@@ -131,11 +131,11 @@ const acceptsDeadLetters = "errors.deadletterqueue.group.enable"
 // queue returns the topic for a group's dead letters.
 func (d *DeadLetters) queue(c *config.Broker, image *metadata.Image, group string) (*metadata.Topic, error) {
 	name := sharing.GroupValue(c, image, group, "errors.deadletterqueue.topic.name").Str
-	prefix, t := c.Text("errors.deadletterqueue.topic.name.prefix"), image.Topic(name)
+	prefix, t := c.ErrorsDeadletterqueueTopicNamePrefix(), image.Topic(name)
 	switch {
 	case name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix):
 		return nil, fmt.Errorf("topic name %q must begin with %q, and not with two underscores", name, prefix)
-	case t == nil && c.Bool("errors.deadletterqueue.auto.create.topics.enable"):
+	case t == nil && c.ErrorsDeadletterqueueAutoCreateTopicsEnable():
 		return nil, cmp.Or[error](d.create(name), kerr.LeaderNotAvailable)
 	case t == nil:
 		return nil, fmt.Errorf("topic %s does not exist", name)

@@ -34,13 +34,11 @@ func (s *Set) Settings(name string) (out Settings) {
 	c, image := s.opts.Config(), s.opts.Image()
 	value := func(key string) config.Value { return GroupValue(c, image, name, key) }
 	// The broker's limits may have changed since the group's value was checked.
-	within := func(key, low, high string) int64 { return min(max(value(key).Int, c.Int(low)), c.Int(high)) }
-	out.LockDuration = time.Millisecond * time.Duration(
-		within("share.record.lock.duration.ms", "group.share.min.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"))
-	out.DeliveryLimit = int16(
-		within("share.delivery.count.limit", "group.share.min.delivery.count.limit", "group.share.max.delivery.count.limit"))
-	out.MaxLocks = within("share.partition.max.record.locks",
-		"group.share.min.partition.max.record.locks", "group.share.max.partition.max.record.locks")
+	lock := time.Duration(value("share.record.lock.duration.ms").Int) * time.Millisecond
+	out.LockDuration = min(max(lock, c.GroupShareMinRecordLockDuration()), c.GroupShareMaxRecordLockDuration())
+	within := func(key string, low, high int) int { return min(max(int(value(key).Int), low), high) }
+	out.DeliveryLimit = int16(within("share.delivery.count.limit", c.GroupShareMinDeliveryCountLimit(), c.GroupShareMaxDeliveryCountLimit()))
+	out.MaxLocks = int64(within("share.partition.max.record.locks", c.GroupShareMinPartitionMaxRecordLocks(), c.GroupShareMaxPartitionMaxRecordLocks()))
 	out.Renew = value("share.renew.acknowledge.enable").Bool
 	out.DeadLetters = image.FeatureLevel(feature) >= 2 && value("errors.deadletterqueue.topic.name").Str != ""
 	out.Committed = value("share.isolation.level").Str == "read_committed"
