@@ -54,7 +54,7 @@ type Partition struct {
 // SetMinISR sets MinISR and NextMinISR from the value that each broker uses for the topic.
 func (p *Partition) SetMinISR(byBroker map[kafka.BrokerID]int) {
 	p.NextMinISR = 0
-	for _, n := range byBroker {
+	for _, n := range byBroker { // any order gives the same maximum
 		p.NextMinISR = max(p.NextMinISR, n)
 	}
 	p.MinISR = cmp.Or(byBroker[p.Leader], p.NextMinISR)

@@ -104,7 +104,7 @@ const (
 // Broker returns what the proof has seen of a broker.
 func (p *Proof) Broker(id kafka.BrokerID) Sign {
 	count, last := 0, p.began
-	for who, f := range p.fetches {
+	for who, f := range p.fetches { // any order gives the same maxima
 		if who.id == int32(id) {
 			count, last = max(count, f.count), max(last, f.last)
 		}
