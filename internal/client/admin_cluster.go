@@ -49,8 +49,10 @@ type QuorumState struct {
 	Nodes  map[int32][]config.Endpoint // by node id
 }
 
+// QuorumReplica is a voter or an observer.
 type QuorumReplica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 
+// DescribeQuorum returns the state of the metadata quorum.
 func (a *Admin) DescribeQuorum() (*QuorumState, error) {
 	t := kmsg.NewDescribeQuorumRequestTopic()
 	t.Topic, t.Partitions = "__cluster_metadata", []kmsg.DescribeQuorumRequestTopicPartition{{}}

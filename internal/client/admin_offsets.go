@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
+// OffsetResult is the offset that ListOffsets found for a partition, or the error.
 type OffsetResult struct {
 	Offset    int64
 	Timestamp int64

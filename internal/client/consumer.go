@@ -24,10 +24,10 @@ import (
 type Subscription struct {
 	Topics  []string
 	Include string // a regular expression for whole topic names; used instead of topics
-	// If assigned isn't nil, the consumer reads these partitions of its only topic without joining
+	// If Assigned isn't nil, the consumer reads these partitions of its only topic without joining
 	// a group. The values are the start offsets: -1 for latest, -2 for earliest.
 	Assigned map[int32]int64
-	// Serial delays rebalances until the next call to poll. Until then, this consumer still owns
+	// Serial delays rebalances until the next call to Poll. Until then, this consumer still owns
 	// the partitions of the records returned by the previous call.
 	Serial bool
 	// Verdict, if set, makes the group a share group. It is how records are acknowledged.
@@ -42,9 +42,9 @@ type Consumer struct {
 	AutoCommit bool // whether the consumer commits the offsets of the records it has read
 	Log        *Log
 	hook       *connectionHook
-	failed     error // why the broker rejects this client; poll returns it
+	failed     error // why the broker rejects this client; Poll returns it
 	Ready      []*kgo.Record
-	MaxRecords int // poll returns at most this many records; 0 means no limit
+	MaxRecords int // Poll returns at most this many records; 0 means no limit
 	// OnAssigned and OnRevoked are called when the group assigns and revokes partitions, but not
 	// before begin has been called.
 	OnAssigned, OnRevoked func(map[string][]int32)
@@ -356,7 +356,7 @@ func (c *Consumer) Receive(ctx context.Context, timeout time.Duration) (*kgo.Rec
 	}
 }
 
-// Poll waits until ready contains records. If the consumer commits offsets, some of them may be
+// Poll waits until Ready contains records. If the consumer commits offsets, some of them may be
 // control records.
 func (c *Consumer) Poll(ctx context.Context, timeout time.Duration) error {
 	c.begin()
@@ -473,7 +473,7 @@ var errNoCoordinator = errors.New("the consumer was closed before it found a coo
 // Close commits the marked offsets and leaves the group.
 func (c *Consumer) Close() { c.CloseWithin(10 * time.Second) }
 
-// CloseWithin is like close, but stops waiting for the group coordinator after limit.
+// CloseWithin is like Close, but stops waiting for the group coordinator after limit.
 func (c *Consumer) CloseWithin(limit time.Duration) {
 	c.begin()
 	if c.InGroup && !c.joining.Load() {
@@ -505,7 +505,7 @@ func (c *Consumer) shareOpts() []kgo.Opt {
 	return opts
 }
 
-// acknowledge acknowledges the records passed to done. It runs later than done, so that their
+// acknowledge acknowledges the records passed to Done. It runs later than Done, so that their
 // output has been flushed.
 func (c *Consumer) acknowledge() {
 	for _, r := range c.handled {

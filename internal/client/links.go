@@ -9,15 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Links contains connections for tools that ask all brokers at the same time, which admin
+// Links contains connections for callers that ask all brokers at the same time, which Admin
 // can't do. Only AskOnce is safe for concurrent use.
 type Links struct {
 	Admin   *Admin
 	clients map[string]*kgo.Client // by address
 }
 
+// NewLinks creates links with the properties of a, which they then own.
 func NewLinks(a *Admin) *Links { return &Links{a, map[string]*kgo.Client{}} }
 
+// LinkTo returns the connection to an address, and creates it on first use.
 func (l *Links) LinkTo(addr string) (*kgo.Broker, error) {
 	if l.clients[addr] == nil {
 		c, _, err := l.Admin.connect([]string{addr})
@@ -44,6 +46,7 @@ func (l *Links) Close() {
 	l.Admin.Close()
 }
 
+// JoinAddress returns host:port, with brackets around an IPv6 address.
 func JoinAddress(host string, port int32) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }

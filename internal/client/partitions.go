@@ -28,6 +28,7 @@ func ByTopic(keys []kafka.TopicPartition, each func(topic string, partitions []i
 	}
 }
 
+// SortPartitions sorts by topic, and then by partition.
 func SortPartitions(keys []kafka.TopicPartition) {
 	slices.SortFunc(keys, func(a, b kafka.TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))

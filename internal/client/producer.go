@@ -52,14 +52,14 @@ type Producer struct {
 	pending  int                       // records without a result
 	buffered int64                     // memory used by these records, at most buffer.memory
 	acked    int64
-	// blocked is the number of send calls waiting for memory. While there are any, batches are sent
+	// blocked is the number of Send calls waiting for memory. While there are any, batches are sent
 	// without lingering.
 	blocked  int
 	flushing bool          // send everything without lingering
 	changed  chan struct{} // closed and replaced when records complete
 }
 
-// producerTopic contains a topic's metadata and the queues of its partitions. producer.mu guards
+// producerTopic contains a topic's metadata and the queues of its partitions. Producer.mu guards
 // all fields except asking.
 type producerTopic struct {
 	name        string
@@ -133,7 +133,7 @@ func NewProducer(log io.Writer, props []Property) (*Producer, error) {
 }
 
 // Send queues a record. It calls done with the result, either from another goroutine or, if the
-// record can't be queued, from this one. Errors are those of the Java client. send blocks while the
+// record can't be queued, from this one. Errors are those of the Java client. Send blocks while the
 // topic is unknown or the buffer is full, until max.block.ms has passed or stop is done.
 func (p *Producer) Send(stop context.Context, r *kgo.Record, done func(*kgo.Record, error)) {
 	if err := p.enqueue(stop, r, done); err != nil {

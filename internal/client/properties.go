@@ -3,6 +3,7 @@ package client
 // Property is one entry of a Java properties file.
 type Property struct{ Key, Value string }
 
+// SetProperty replaces a key's value in place, or appends the key.
 func SetProperty(props []Property, key, value string) []Property {
 	for i := range props {
 		if props[i].Key == key {
@@ -13,6 +14,7 @@ func SetProperty(props []Property, key, value string) []Property {
 	return append(props, Property{key, value})
 }
 
+// HasProperty reports whether props sets a key.
 func HasProperty(props []Property, key string) bool {
 	for _, p := range props {
 		if p.Key == key {

@@ -5,6 +5,7 @@ import (
 	"time"
 )
 
+// Sleep pauses between two attempts. If ctx ends first, it returns the cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -65,6 +65,7 @@ func aclLines(entries []aclEntry) string {
 	return strings.Join(slices.Compact(lines), "")
 }
 
+// RunACLs implements kafka-acls.
 func RunACLs(e *tool.Env) int {
 	t := &aclsTool{aclOptions: aclOptions{CommandLine: tool.NewCommandLine(e)}}
 	return tool.Run(t.run, func(err error) {

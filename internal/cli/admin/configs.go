@@ -44,6 +44,7 @@ type entityOption struct {
 	entity string
 }
 
+// RunConfigs implements kafka-configs.
 func RunConfigs(e *tool.Env) int {
 	t := &configsTool{CommandLine: tool.NewCommandLine(e)}
 	return tool.Run(t.run, func(err error) {

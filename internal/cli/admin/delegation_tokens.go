@@ -21,6 +21,7 @@ type tokensTool struct {
 	lifetime, renewPeriod, expiryPeriod         *tool.Option
 }
 
+// RunDelegationTokens implements kafka-delegation-tokens.
 func RunDelegationTokens(e *tool.Env) int {
 	t := &tokensTool{CommandLine: tool.NewCommandLine(e)}
 	return tool.Run(t.run, func(err error) {

@@ -32,6 +32,7 @@ type reassignTool struct {
 	additional, preserveThrottles, disallowFactorChange *tool.Option
 }
 
+// RunReassignPartitions implements kafka-reassign-partitions.
 func RunReassignPartitions(e *tool.Env) int {
 	t := &reassignTool{CommandLine: tool.NewCommandLine(e)}
 	parsed := false

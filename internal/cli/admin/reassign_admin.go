@@ -158,6 +158,7 @@ type ConfigChange struct {
 	Remove []string
 }
 
+// ConfigRequest returns the request that makes the changes.
 func ConfigRequest(changes []ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	for _, c := range changes {

@@ -46,6 +46,7 @@ type verifiedPartition struct {
 
 const verifierLogger = "org.apache.kafka.tools.ReplicaVerificationTool"
 
+// RunReplicaVerification implements kafka-replica-verification.
 func RunReplicaVerification(e *tool.Env) int {
 	return tool.Run(func() error { return verifyReplicas(e) }, func(err error) { exitStatus(e, err) })
 }

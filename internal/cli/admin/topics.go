@@ -29,6 +29,7 @@ type topicsTool struct {
 
 const collisionWarning = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid issues it is best to use either, but not both."
 
+// RunTopics implements kafka-topics.
 func RunTopics(e *tool.Env) int {
 	t := &topicsTool{CommandLine: tool.NewCommandLine(e)}
 	// Like Kafka, print errors with a stack trace to standard error until the AdminClient has been

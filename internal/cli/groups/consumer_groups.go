@@ -35,6 +35,7 @@ type consumerGroups struct {
 	scenarios, needsDescribe                            []*tool.Option
 }
 
+// RunConsumerGroups implements kafka-consumer-groups.
 func RunConsumerGroups(e *tool.Env) int {
 	g := &consumerGroups{CommandLine: tool.NewCommandLine(e)}
 	g.current = func(group string) (map[kafka.TopicPartition]client.CommittedOffset, error) {

@@ -15,6 +15,7 @@ type groupsTool struct {
 	bootstrap, commandConfig, list, kind, protocol, consumer, share, streams *tool.Option
 }
 
+// RunGroups implements kafka-groups.
 func RunGroups(e *tool.Env) int {
 	g := &groupsTool{CommandLine: tool.NewCommandLine(e)}
 	return tool.Run(g.run, func(err error) {

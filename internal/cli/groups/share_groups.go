@@ -14,6 +14,7 @@ import (
 // kafka-consumer-groups, and it chooses new offsets in the same way.
 type shareGroups struct{ consumerGroups }
 
+// RunShareGroups implements kafka-share-groups.
 func RunShareGroups(e *tool.Env) int {
 	g := &shareGroups{consumerGroups{CommandLine: tool.NewCommandLine(e)}}
 	g.current = g.startOffsets

@@ -18,6 +18,7 @@ type streamsGroups struct {
 	topology, internalTopic, allInternalTopics *tool.Option
 }
 
+// RunStreamsGroups implements kafka-streams-groups.
 func RunStreamsGroups(e *tool.Env) int {
 	g := &streamsGroups{consumerGroups: consumerGroups{CommandLine: tool.NewCommandLine(e)}}
 	g.current = func(group string) (map[kafka.TopicPartition]client.CommittedOffset, error) {

@@ -35,6 +35,7 @@ type dumpLog struct {
 	gaps           faults
 }
 
+// RunDumpLog implements kafka-dump-log.
 func RunDumpLog(e *tool.Env) int {
 	d := &dumpLog{CommandLine: tool.NewCommandLine(e)}
 	return tool.Run(d.run, func(err error) {

@@ -25,6 +25,7 @@ type isrWatcher struct {
 	topics *regexp.Regexp
 }
 
+// RunISRChanges implements highwater isr-changes.
 func RunISRChanges(e *tool.Env) int {
 	return tool.Run(func() error { return isrChanges(e) }, func(err error) { e.Errorf("highwater isr-changes: %v", client.Cause(err)) })
 }

@@ -17,6 +17,7 @@ const aboutBalance = `Spreads each partition over the racks, and evens out the b
 It shows its plan and asks before it changes anything. You can interrupt it and repeat it.
 `
 
+// RunBalance implements highwater balance.
 func RunBalance(e *tool.Env) int { return runMaintenance(e, balanceCommand) }
 
 func balanceCommand(base *maintenance) error {

@@ -51,6 +51,7 @@ type brokerProbe struct {
 	rates        map[string]int64                  // its replication throttles
 }
 
+// RunDoctor implements highwater doctor.
 func RunDoctor(e *tool.Env) int { return runMaintenance(e, doctorCommand) }
 
 func doctorCommand(m *maintenance) error {

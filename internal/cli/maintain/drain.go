@@ -30,6 +30,7 @@ const (
 	cordonVersion = 30 // metadata.version 4.3-IV0
 )
 
+// RunDrain implements highwater drain.
 func RunDrain(e *tool.Env) int { return runMaintenance(e, drainCommand) }
 
 func drainCommand(base *maintenance) error {

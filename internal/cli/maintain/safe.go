@@ -22,6 +22,7 @@ const safeSteps = `  highwater safe stop NODE…
 const aboutSafe = "Says whether a step is safe now, and whether one more failure after it would hurt. Changes nothing.\n\n" + safeSteps +
 	"\n\nThe exit status is 0 for yes, 1 for no, and 2 if there is no answer.\n"
 
+// RunSafe implements highwater safe.
 func RunSafe(e *tool.Env) int { return runMaintenance(e, safeCommand) }
 
 func safeCommand(m *maintenance) error {

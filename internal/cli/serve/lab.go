@@ -47,6 +47,7 @@ type lab struct {
 	killed time.Time
 }
 
+// RunLab implements highwater lab.
 func RunLab(e *tool.Env) int {
 	var o tool.Options
 	keep := o.Flag("keep", "Keep the nodes' directories, including their logs, and print their path.")

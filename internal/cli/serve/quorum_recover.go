@@ -53,6 +53,7 @@ type quorumRecover struct {
 	fs                      *osfs.FS
 }
 
+// RunQuorumRecover implements highwater quorum-recover.
 func RunQuorumRecover(e *tool.Env) int {
 	t := &quorumRecover{CommandLine: tool.NewCommandLine(e), now: time.Now(), fs: osfs.New("")}
 	return tool.Run(t.run, func(err error) { e.Errorf("highwater quorum-recover: %v", err) })

@@ -52,6 +52,7 @@ func (a *CommandLine) HelpOrVersion(about string) error {
 	return nil
 }
 
+// Require ends the tool with an error unless all of the options are given.
 func (a *CommandLine) Require(opts ...*Option) error {
 	for _, o := range opts {
 		if !a.Has(o) {
@@ -74,6 +75,7 @@ func (a *CommandLine) Exclude(used *Option, others ...*Option) error {
 	return nil
 }
 
+// ExactlyOne ends the tool with an error unless exactly one of the options is given.
 func (a *CommandLine) ExactlyOne(opts ...*Option) error {
 	n := 0
 	var names []string

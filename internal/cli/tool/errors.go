@@ -14,7 +14,7 @@ type Exit int
 
 func (s Exit) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
 
-// Run runs main and returns the exit status. It passes any error that isn't a stop to report.
+// Run runs main and returns the exit status. It passes any error that isn't an Exit to report.
 func Run(main func() error, report func(error)) int {
 	err := main()
 	var s Exit
@@ -33,6 +33,7 @@ type Terse string
 
 func (t Terse) Error() string { return string(t) }
 
+// Tersef returns a Terse error with a formatted message.
 func Tersef(format string, args ...any) error { return Terse(fmt.Sprintf(format, args...)) }
 
 // LineError returns the error for a line of a file.

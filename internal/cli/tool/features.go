@@ -39,6 +39,7 @@ func ParseVersion(name string, unstable bool) (metadata.Version, error) {
 	return 0, Tersef("Unknown metadata.version '%s'. Supported metadata.version are: %s", name, strings.Join(names, ", "))
 }
 
+// PrintVersionMapping implements version-mapping, which kafka-storage and kafka-features share.
 func PrintVersionMapping(e *Env, n *Namespace) error {
 	v := metadata.LatestProductionVersion
 	name := v.String()

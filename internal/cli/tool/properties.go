@@ -67,6 +67,7 @@ func (e *Env) ReadChanges(path string) ([]client.Property, error) {
 	return props, nil
 }
 
+// LoadProperties is like ReadProperties, but returns the parser's own result.
 func LoadProperties(path string) (*config.Properties, error) {
 	b, err := os.ReadFile(path)
 	switch {

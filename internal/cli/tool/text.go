@@ -26,6 +26,7 @@ func PrintTable(e *Env, headers []string, rows [][]string) {
 // Columns returns the width of a text in a table. Kafka's tools use Java's String.length.
 func Columns(s string) int { return utf8.RuneCountInString(s) }
 
+// JoinInts is strings.Join for numbers.
 func JoinInts[T ~int32](list []T, sep string) string {
 	var b strings.Builder
 	for i, n := range list {
@@ -37,6 +38,7 @@ func JoinInts[T ~int32](list []T, sep string) string {
 	return b.String()
 }
 
+// JoinStrings is strings.Join for values that have a String method.
 func JoinStrings[T fmt.Stringer](list []T, sep string) string {
 	var out []string
 	for _, x := range list {
@@ -45,6 +47,7 @@ func JoinStrings[T fmt.Stringer](list []T, sep string) string {
 	return strings.Join(out, sep)
 }
 
+// Plural returns one if n is 1, and otherwise many.
 func Plural(one, many string, n int) string {
 	if n == 1 {
 		return one
@@ -52,6 +55,7 @@ func Plural(one, many string, n int) string {
 	return many
 }
 
+// Many returns a number with its noun: "1 file", "2 files".
 func Many(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
@@ -59,6 +63,7 @@ func Many(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
+// OrNull returns a string as Java prints it: "null" for nil.
 func OrNull(s *string) string {
 	if s == nil {
 		return "null"

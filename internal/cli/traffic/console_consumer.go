@@ -32,6 +32,7 @@ type consoleConsumer struct {
 	events, isolation, group                                *tool.Option
 }
 
+// RunConsoleConsumer implements kafka-console-consumer.
 func RunConsoleConsumer(e *tool.Env) int {
 	c := &consoleConsumer{CommandLine: tool.NewCommandLine(e), log: e.Log()}
 	return tool.Run(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })

@@ -17,6 +17,7 @@ type consoleShareConsumer struct {
 	reject, release *tool.Option
 }
 
+// RunConsoleShareConsumer implements kafka-console-share-consumer.
 func RunConsoleShareConsumer(e *tool.Env) int {
 	c := &consoleShareConsumer{consoleConsumer: consoleConsumer{CommandLine: tool.NewCommandLine(e), log: e.Log()}}
 	return tool.Run(func() error { return c.run(c.check) }, func(err error) { e.Errorf("Exception in thread \"main\" %s", client.JavaLine(err)) })

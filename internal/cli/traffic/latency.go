@@ -27,6 +27,7 @@ type latencyTest struct {
 	keySize, headerKeySize, headerSize, headers   *tool.Option
 }
 
+// RunLatency implements kafka-e2e-latency.
 func RunLatency(e *tool.Env) int {
 	t := &latencyTest{CommandLine: tool.NewCommandLine(e)}
 	return tool.Run(t.run, func(err error) {

@@ -26,6 +26,7 @@ type consumerPerf struct {
 	dateFormat, hideHeader                               *tool.Option
 }
 
+// RunConsumerPerf implements kafka-consumer-perf-test.
 func RunConsumerPerf(e *tool.Env) int {
 	t := &consumerPerf{CommandLine: tool.NewCommandLine(e)}
 	return tool.Run(t.run, func(err error) {

@@ -61,6 +61,7 @@ log.dirs=` + dir + "/data\n"
 // PlainModule is the start of a JAAS entry for SASL/PLAIN.
 const PlainModule = "org.apache.kafka.common.security.plain.PlainLoginModule required "
 
+// WritePlan writes a JSON file in a new directory and returns its path.
 func WritePlan(t *testing.T, plan string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "plan.json")
