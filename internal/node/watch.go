@@ -13,10 +13,6 @@ import (
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
-// detectionKey is the property that enables the detection of exited processes. If it is off, only
-// sessions and fetch timeouts count, as in Kafka.
-const detectionKey = "highwater.failure.detection.enable"
-
 // brokerWatch notifies the controller as soon as a broker process exits. Every controller watches
 // all registered brokers, even if it is not active. If it takes over from a node that was killed,
 // it therefore already knows which brokers have exited.
