@@ -11,14 +11,18 @@ import (
 	"go/token"
 	"go/types"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/tree"
 )
 
 const module = "github.com/highwater/highwater"
@@ -37,14 +41,14 @@ func (l *listed) path() string {
 	return strings.TrimPrefix(strings.TrimPrefix(l.ImportPath, module), "/")
 }
 
-// tree returns every package in the module and, in exports, the compiled form of everything they
-// import.
-var tree = sync.OnceValues(func() (t struct {
+// compiled returns every package in the module and, in exports, the compiled form of everything
+// they import.
+var compiled = sync.OnceValues(func() (t struct {
 	ours    []*listed
 	exports map[string]string
 }, err error) {
-	c := exec.Command("go", "list", "-e", "-deps", "-export", "-json=ImportPath,Dir,Name,Export,Standard,GoFiles,TestGoFiles,XTestGoFiles,IgnoredGoFiles,Imports,TestImports,XTestImports,Error", "./...", "maps", "slices", "time", "sync", "math/rand/v2")
-	c.Dir = top()
+	c := exec.Command("go", "list", "-e", "-buildvcs=false", "-tags=integration,system", "-deps", "-export", "-json=ImportPath,Dir,Name,Export,Standard,GoFiles,TestGoFiles,XTestGoFiles,IgnoredGoFiles,Imports,TestImports,XTestImports,Error", "./...", "maps", "slices", "time", "sync", "math/rand/v2")
+	c.Dir = tree.Path(".")
 	var stderr bytes.Buffer
 	c.Stderr = &stderr
 	out, err := c.Output()
@@ -66,17 +70,9 @@ var tree = sync.OnceValues(func() (t struct {
 	}
 })
 
-func top() string {
-	d, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		panic(err)
-	}
-	return d
-}
-
 func ours(t *testing.T) []*listed {
 	t.Helper()
-	l, err := tree()
+	l, err := compiled()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +216,7 @@ const orderMark = "any order"
 // TestPurity checks the code of P and D packages: statements, functions and, in P packages, ranges
 // over maps.
 func TestPurity(t *testing.T) {
-	l, err := tree()
+	l, err := compiled()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +338,7 @@ func callee(info *types.Info, c *ast.CallExpr) (pkg, name string) {
 
 // TestPurityFinds tests that impurities finds everything it should.
 func TestPurityFinds(t *testing.T) {
-	l, err := tree()
+	l, err := compiled()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -407,18 +403,40 @@ func TestPackageDocs(t *testing.T) {
 	}
 }
 
-// files returns the slash-separated paths of all files in the project, relative to its root.
-func files(t *testing.T) []string {
+// files returns the slash-separated paths of all files in the project, relative to its root. It
+// leaves out what .gitignore lists, but needs neither git nor a repository.
+func files(t *testing.T) (all []string) {
 	t.Helper()
-	c := exec.Command("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-	c.Dir = top()
-	out, err := c.Output()
+	ignored := append(strings.Fields(read(t, ".gitignore")), ".git")
+	err := fs.WalkDir(os.DirFS(tree.Path(".")), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		skip := slices.ContainsFunc(ignored, func(pattern string) bool {
+			match, _ := path.Match(strings.TrimSuffix(pattern, "/"), d.Name())
+			return match || pattern == "/"+name+"/"
+		})
+		switch {
+		case skip && d.IsDir():
+			return fs.SkipDir
+		case !skip && d.Type().IsRegular():
+			all = append(all, name)
+		}
+		return nil
+	})
 	if err != nil {
-		t.Fatalf("git ls-files: %v", err)
+		t.Fatal(err)
 	}
-	all := strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
-	slices.Sort(all)
-	return slices.Compact(all)
+	return all
+}
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	b, err := os.ReadFile(tree.Path(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
 }
 
 var (
@@ -431,7 +449,7 @@ var (
 // of an API and Kafka's name for it. No file should be too long to read in one sitting.
 func TestFileNames(t *testing.T) {
 	api := map[string]string{} // "19" → "create_topics"
-	table, err := os.ReadFile(filepath.Join(top(), "testdata", "tables", "apis.tsv"))
+	table, err := os.ReadFile(tree.Path("testdata/tables/apis.tsv"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -455,10 +473,8 @@ func TestFileNames(t *testing.T) {
 		if last := words[len(words)-1]; len(words) > 1 && (slices.Contains(systems, last) || slices.Contains(architectures, last)) && !slices.Contains(platformFiles, dir) {
 			t.Errorf("%s: Go builds it only on %s; if that is meant, list its package in platformFiles", f, last)
 		}
-		body, err := os.ReadFile(filepath.Join(top(), f))
-		if errors.Is(err, os.ErrNotExist) {
-			continue // deleted, but not committed yet
-		} else if err != nil {
+		body, err := os.ReadFile(tree.Path(f))
+		if err != nil {
 			t.Fatal(err)
 		}
 		if strings.HasPrefix(dir+"/", "internal/cli/") && strings.HasSuffix(base, "_test.go") && !bytes.Contains(body, []byte(`"testing"`)) {
@@ -471,7 +487,7 @@ func TestFileNames(t *testing.T) {
 			m := numbered.FindStringSubmatch(base)
 			if m == nil || api[m[1]] == "" || m[2] != api[m[1]] && !strings.HasPrefix(m[2], api[m[1]]+"_") {
 				t.Errorf("%s: want KEY_name.go or KEY_name_part.go as Kafka names the API, e.g. 19_%s.go", f, api["19"])
-			} else if _, err := os.Stat(filepath.Join(top(), dir, m[1]+"_"+api[m[1]]+".go")); err != nil {
+			} else if _, err := os.Stat(filepath.Join(tree.Path("."), dir, m[1]+"_"+api[m[1]]+".go")); err != nil {
 				t.Errorf("%s: there is no %s_%s.go, where one looks first", f, m[1], api[m[1]])
 			}
 		}
@@ -503,10 +519,8 @@ func TestWords(t *testing.T) {
 		if slices.Contains([]string{".sum", ".gz"}, filepath.Ext(f)) {
 			continue
 		}
-		body, err := os.ReadFile(filepath.Join(top(), f))
-		if errors.Is(err, os.ErrNotExist) {
-			continue
-		} else if err != nil {
+		body, err := os.ReadFile(tree.Path(f))
+		if err != nil {
 			t.Fatal(err)
 		}
 		if bytes.IndexByte(body[:min(len(body), 8000)], 0) >= 0 {

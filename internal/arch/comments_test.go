@@ -1,7 +1,6 @@
 package arch
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -20,13 +19,11 @@ func TestCommentWidth(t *testing.T) {
 		if filepath.Ext(f) != ".go" {
 			continue
 		}
-		body, err := os.ReadFile(filepath.Join(top(), f))
-		if os.IsNotExist(err) || generatedFile.Match(body) {
+		body := read(t, f)
+		if generatedFile.MatchString(body) {
 			continue
-		} else if err != nil {
-			t.Fatal(err)
 		}
-		for i, line := range strings.Split(string(body), "\n") {
+		for i, line := range strings.Split(body, "\n") {
 			if wide(line) {
 				t.Errorf("%s:%d: a comment wider than %d columns", f, i+1, commentWidth)
 			}

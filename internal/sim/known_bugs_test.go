@@ -1,10 +1,19 @@
 package sim
 
 // knownBug is a mistake that others have found, and the mutants that put it into this code.
-// TestMutants checks that they exist. docs/development.md explains where the designs differ.
+// TestMutants checks that they exist.
 type knownBug struct{ what, mutants string }
 
 // specGuards are the conditions marked CHECK in Jack Vanlightly's TLA+ specification of KIP-966.
+// Some take another form here:
+//
+//   - 1: A registration response has no incarnation id to compare. It travels on the connection of
+//     the process that asked, so no later process can receive it. The mutant makes the simulator
+//     deliver it anyway.
+//   - 3 and 4: A leader proposes a follower for the ISR only while it handles a fetch of that
+//     follower, so it never uses an old or unknown offset. The mutants add such proposals.
+//   - 7: The fetcher, the replica and the log each refuse a response for another offset. The mutant
+//     removes all three checks.
 var specGuards = map[int]knownBug{
 	1:  {"a registration response is for this incarnation", "OldRegistrationResponse AnyIncarnation"},
 	2:  {"a higher leader epoch adds the partition to the fetcher again", "FetcherKeepsEpoch KeepOldLeaderEpoch"},
@@ -34,7 +43,10 @@ var kafkaBugs = map[int]knownBug{
 	12: {"KAFKA-15312: a rename without a sync", "RenameUnsynced"},
 	13: {"KAFKA-13194: the cleaner passes the high watermark", "CleanUncommitted"},
 	14: {"KAFKA-14190: missing metadata costs data", "DeleteStray StartWithOldMetadata"},
+	// The simulator can't interrupt a fetch. It loads the high watermark before a step and derives
+	// the last stable offset after it, as an interrupted fetch would.
 	15: {"KAFKA-9807: a fetch reads the high watermark twice", "ReadHighWatermarkTwice"},
-	// This is no check that could be removed, and a single thread has no data races.
+	// This is no check that could be removed, and a single thread has no data races. The state
+	// machines start no goroutines or timers. The race detector covers the loops around them.
 	16: {"KAFKA-15100: a timer's thread races with the owner of the state", ""},
 }

@@ -1,0 +1,138 @@
+package arch
+
+import (
+	"go/build/constraint"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/tree"
+)
+
+// subjects lists the folders of internal, each with the folders below it. A package may import from
+// its own folder, from those, and from everything below them. The table in table_test.go narrows
+// this for each package.
+var subjects = map[string]string{
+	"base":        "",
+	"security":    "base",
+	"transport":   "security",
+	"partition":   "transport",
+	"quorum":      "partition",
+	"coordinator": "partition",
+	"cluster":     "transport",
+	"share":       "coordinator",
+	"api":         "cluster share",
+	"client":      "security",
+	"mirror":      "client",
+	"ops":         "api quorum client",
+	"node":        "ops mirror",
+	"cli":         "node",
+}
+
+// base lists the folders that count as one subject, below all others.
+const base = "invariant kafka kerr codec config vfs freeport schema record metadata quota java"
+
+// subjectOf returns the subject of a package below the module's root, or "" if it has none.
+func subjectOf(pkg string) string {
+	rest, ok := strings.CutPrefix(pkg, "internal/")
+	folder, _, _ := strings.Cut(rest, "/")
+	if _, known := subjects[folder]; ok && known {
+		return folder
+	}
+	if ok && slices.Contains(strings.Fields(base), folder) {
+		return "base"
+	}
+	return ""
+}
+
+func mayUse(subject, other string) bool {
+	return subject == other || slices.ContainsFunc(strings.Fields(subjects[subject]), func(s string) bool { return mayUse(s, other) })
+}
+
+// TestSubjects tests that no row of the table lets a package import from a higher subject.
+func TestSubjects(t *testing.T) {
+	for _, r := range packages {
+		if r.class == tool || !strings.HasPrefix(r.path, "internal/") || strings.HasPrefix(r.path, "internal/testkit/") {
+			continue
+		}
+		subject := subjectOf(r.path)
+		if subject == "" {
+			t.Errorf("%s belongs to no subject: move it into a folder that subjects lists", r.path)
+			continue
+		}
+		for _, from := range strings.Fields(r.from) {
+			if other := subjectOf(from); !mayUse(subject, other) {
+				t.Errorf("%s may import %s, but %s is not below %s", r.path, from, other, subject)
+			}
+		}
+	}
+}
+
+// TestTools tests that the packages of tools stay apart, and that only those which run a node
+// import it.
+func TestTools(t *testing.T) {
+	for _, l := range ours(t) {
+		name, isTool := strings.CutPrefix(l.path(), "internal/cli/")
+		if r := find(l.path()); r == nil || r.class == tool {
+			continue
+		}
+		for _, imp := range l.Imports {
+			if imp == module+"/internal/node" && name != "serve" {
+				t.Errorf("%s imports node: only cli/serve may", l.path())
+			}
+			other, ok := strings.CutPrefix(imp, module+"/internal/cli/")
+			if isTool && ok && other != "tool" && (name != "maintain" || other != "admin") {
+				t.Errorf("cli/%s imports cli/%s: move what they share to cli/tool or client", name, other)
+			}
+		}
+	}
+}
+
+// TestSizes keeps the folders small enough to see at a glance.
+func TestSizes(t *testing.T) {
+	const maxEntries, maxFiles = 28, 40
+	entries, err := os.ReadDir(tree.Path("internal"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(entries) > maxEntries {
+		t.Errorf("internal has %d entries, more than %d: put a new package into the folder of its subject", len(entries), maxEntries)
+	}
+	for _, l := range ours(t) {
+		// api has a file for each API, and storage one for each format.
+		if l.path() == "internal/api" || l.path() == "internal/partition/storage" {
+			continue
+		}
+		sources := slices.DeleteFunc(slices.Concat(l.GoFiles, l.IgnoredGoFiles), func(f string) bool { return strings.HasSuffix(f, "_test.go") })
+		if len(sources) > maxFiles {
+			t.Errorf("%s has %d source files, more than %d: split it by job", l.path(), len(sources), maxFiles)
+		}
+	}
+}
+
+// onlyGo lists the black-box tests that need nothing but Go, and therefore have no build tag.
+var onlyGo = []string{"test/golden/golden_test.go", "test/security/guards_test.go", "test/upgrade/upgrade_test.go"}
+
+// TestTiers tests that go test ./... leaves out the other black-box tests, and that a tier runs
+// them.
+func TestTiers(t *testing.T) {
+	ci := read(t, ".ci/run")
+	for _, f := range files(t) {
+		if !strings.HasPrefix(f, "test/") || !strings.HasSuffix(f, "_test.go") || slices.Contains(onlyGo, f) {
+			continue
+		}
+		first, _, _ := strings.Cut(read(t, f), "\n")
+		tags, err := constraint.Parse(first)
+		if err != nil || tags.Eval(func(string) bool { return false }) {
+			t.Errorf("%s: begin it with //go:build integration, or with //go:build system if it needs root", f)
+			continue
+		}
+		if !slices.ContainsFunc([]string{"integration", "system"}, func(tier string) bool {
+			return tags.Eval(func(tag string) bool { return tag == tier }) && strings.Contains(ci, "suite "+tier+" "+path.Base(path.Dir(f)))
+		}) {
+			t.Errorf("%s: no section of .ci/run runs it", f)
+		}
+	}
+}
