@@ -324,7 +324,8 @@ func (p *process) Start() (time.Duration, error) {
 		return 0, fmt.Errorf("start %s node %d: %w", p.software, p.id, err)
 	}
 	p.cmd, p.exited = c, exited
-	tick := time.NewTicker(2 * time.Millisecond)
+	// Asking more often would take CPU time from a JVM, which needs seconds anyway.
+	tick := time.NewTicker(map[Software]time.Duration{Highwater: 2 * time.Millisecond, Kafka: 50 * time.Millisecond}[p.software])
 	defer tick.Stop()
 	for time.Since(begin) < startTimeout {
 		if Answers(p.ready()) {

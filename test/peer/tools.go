@@ -81,12 +81,11 @@ func startTools(shell string, programs []string) (*Tools, error) {
 	if err != nil {
 		return nil, err
 	}
-	path := classes + ":" + lib
+	path := lib + ":" + classes
 	if shell != "" {
 		path += ":" + filepath.Join(shell, "*")
 	}
-	c := exec.Command("java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-Djava.security.manager=allow",
-		"-Dlog4j2.configurationFile="+logconf, "-cp", path, "ToolHost")
+	c := quickJava(home, "-Xmx512m", "-Djava.security.manager=allow", "-Dlog4j2.configurationFile="+logconf, "-cp", path, "ToolHost")
 	c.Stderr = log
 	t := &Tools{cmd: c, log: log, classes: map[string]string{}}
 	if t.in, err = c.StdinPipe(); err != nil {
@@ -147,8 +146,14 @@ func javaMain(class string, sources, args []string, jarDirs ...string) (*exec.Cm
 	if err != nil {
 		return nil, err
 	}
-	return exec.Command("java", append([]string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dlog4j2.configurationFile=" + logconf,
-		"-cp", classes + ":" + lib, class}, args...)...), nil
+	return quickJava(home, append([]string{"-Xmx256m", "-Dlog4j2.configurationFile=" + logconf, "-cp", lib + ":" + classes, class}, args...)...), nil
+}
+
+// quickJava returns the command for a JVM that is tuned for a short life. It uses the classes that
+// the script archive has saved, if there are any and the class path begins with Kafka's jars.
+func quickJava(home string, args ...string) *exec.Cmd {
+	archive := filepath.Join(home, "kafka-4.4.0", "classes.jsa")
+	return exec.Command("java", append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:SharedArchiveFile=" + archive, "-Xlog:cds*=off"}, args...)...)
 }
 
 // compile returns a directory with the compiled classes of sources. It compiles the same contents

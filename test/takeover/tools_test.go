@@ -26,7 +26,10 @@ var gaps = regexp.MustCompile(`(?m)^(Non-consecutive offsets in .*|  -?\d+ is fo
 
 // innocent matches lines that look like complaints, but only contain such words in a record or in
 // an error name.
-var innocent = regexp.MustCompile(`(?i)isvalid: true|payload:|Found timestamp mismatch in :.*\n?$`)
+func innocent(line string) bool {
+	// Nearly all lines are innocent, and a regular expression would take seconds for them.
+	return strings.Contains(line, "payload:") || strings.Contains(line, "isvalid: true") || strings.Contains(line, "Found timestamp mismatch in :")
+}
 
 // sound runs Kafka's dump-log on every file in a directory, and fails the test if it reports any
 // problems that are not in before. The nodes must not be running.
@@ -96,7 +99,7 @@ func (d *directory) complaints(t *testing.T) map[string]bool {
 				if name, ok := strings.CutPrefix(l, "Dumping "); ok {
 					at = name
 					n++
-				} else if complaint.MatchString(l) && !innocent.MatchString(l) {
+				} else if !innocent(l) && complaint.MatchString(l) {
 					out[at+": "+l] = true
 				}
 			}
