@@ -83,7 +83,7 @@ var packages = []row{
 	{"internal/coordinator/coordloop", live, "internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/partition/replica"},
 	{"internal/coordinator/txnloop", live, "internal/coordinator/txn internal/transport/peer internal/metadata"},
 	{"internal/share/shareloop", live, "internal/share/sharing"},
-	{"internal/mirrorloop", live, "internal/mirror internal/client/clientconf"},
+	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client/clientconf"},
 	{"internal/transport/server", live, "internal/quota internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
 	{"internal/ops", live, "internal/security/tlsconf"},
@@ -93,7 +93,7 @@ var packages = []row{
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raft internal/cluster/lifecycle"},
 
 	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/uplink " +
-		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
+		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirror/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/cli/tool", live, "internal/client internal/metadata"},
@@ -108,7 +108,7 @@ var packages = []row{
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/mirror " +
-		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/mirrorloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
+		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/mirror/mirrorloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
 
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/tree", tool, ""},
@@ -155,12 +155,12 @@ var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/tra
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
 var outside = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirrorloop"},
-	"github.com/twmb/franz-go/pkg/kadm":       {"internal/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirror/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kadm":       {"internal/mirror/mirrorloop"},
 	"github.com/prometheus/client_golang":     {"internal/ops"},
 	"github.com/tidwall/btree":                {"internal/metadata", "internal/security/auth", "internal/cluster/controller", "internal/coordinator"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/ops"},
-	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/client", "internal/cli/traffic", "internal/cli/serve", "internal/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/client", "internal/cli/traffic", "internal/cli/serve", "internal/mirror/mirrorloop"},
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
 	"github.com/jcmturner/gokrb5/v8":          {"internal/security/kerberos"},
 	"github.com/klauspost/compress":           {"internal/codec"},
