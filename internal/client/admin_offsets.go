@@ -31,7 +31,7 @@ func (a *Admin) ListOffsets(of []kafka.TopicPartition, timestamp int64) map[kafk
 		}
 		if time.Now().After(deadline) || a.Context.Err() != nil {
 			for _, k := range again {
-				out[k] = OffsetResult{Err: Exception("TimeoutException", fmt.Sprintf("Call(callName=api.listOffsets(=METADATA), deadlineMs=%d) timed out: %s", deadline.UnixMilli(), Cause(out[k].Err)))}
+				out[k] = OffsetResult{Err: Exception("TimeoutException", fmt.Sprintf("Call(callName=listOffsets(api=METADATA), deadlineMs=%d) timed out: %s", deadline.UnixMilli(), Cause(out[k].Err)))}
 			}
 			return out
 		}
@@ -61,7 +61,7 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 		wanted[kafka.TopicPartition{Topic: k.Topic, Partition: -1}] = true
 		wanted[k] = true
 	}
-	r, err := a.Any("api.listOffsets(=METADATA)", meta)
+	r, err := a.Any("listOffsets(api=METADATA)", meta)
 	if err != nil {
 		for _, k := range of {
 			out[k] = OffsetResult{Err: err}
@@ -112,7 +112,7 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		r, err := a.Broker("api.listOffsets(=LIST_OFFSETS)", leader, a.Timeout, req)
+		r, err := a.Broker("listOffsets(api=LIST_OFFSETS)", leader, a.Timeout, req)
 		if err != nil {
 			for name, ids := range topics {
 				for _, p := range ids {

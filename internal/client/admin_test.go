@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // fakeBroker answers ApiVersions with the given keys until the test ends.
@@ -102,4 +104,17 @@ func TestAdminTimeouts(t *testing.T) {
 	f(5*time.Second, "", Property{"default.api.timeout.ms", "5000"}, Property{"request.timeout.ms", "5000"})
 	f(2*time.Minute, "", Property{"request.timeout.ms", "120000"})
 	f(0, "The specified value of default.api.timeout.ms must be no smaller than the value of request.timeout.ms.", Property{"default.api.timeout.ms", "5000"})
+}
+
+// TestListOffsetsTimeout tests that the error names the call as Kafka's admin client does.
+func TestListOffsetsTimeout(t *testing.T) {
+	a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", fakeBroker(t, 3)}, {"request.timeout.ms", "150"}, {"default.api.timeout.ms", "300"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	tp := kafka.TopicPartition{Topic: "t"}
+	if err := a.ListOffsets([]kafka.TopicPartition{tp}, -1)[tp].Err; err == nil || !strings.Contains(err.Error(), "listOffsets(api=METADATA)") {
+		t.Error(err)
+	}
 }
