@@ -17,6 +17,9 @@ type Uncommitted[K comparable, V any] struct {
 	// the memory while nothing can be committed. Beyond it, Get can return a value that isn't
 	// committed yet, but never one that is older than the committed one.
 	Limit int
+	// Small says that a value takes little memory. Up to maxUnindexed values may then exceed Limit,
+	// which saves the work of indexing them.
+	Small bool
 
 	// changes is in the order of the log. A change is known by its number, which is its index plus
 	// dropped.
@@ -25,7 +28,7 @@ type Uncommitted[K comparable, V any] struct {
 	// first is the index of the oldest change that isn't committed.
 	first int
 	// byKey covers the changes from first up to the index indexed. Most changes are committed
-	// before anything reads them, so a change is only added when a read or Limit needs it.
+	// before anything reads them, so a small one is only added when a read or Limit needs it.
 	byKey   map[K]chain
 	indexed int
 	// inexactEnd is the end of the last change beyond Limit, or 0 once that is committed.
@@ -35,8 +38,7 @@ type Uncommitted[K comparable, V any] struct {
 // UsualLimit is a Limit that a healthy partition hardly ever reaches. The value is a guess.
 const UsualLimit = 8
 
-// maxUnindexed is the number of changes that may exceed Limit because they aren't indexed yet. The
-// value is a guess.
+// maxUnindexed is the number of small changes that need no index yet. The value is a guess.
 const maxUnindexed = 4096
 
 // running is the end of the changes of the running operation, whose real end isn't known yet.
@@ -55,7 +57,7 @@ type chain struct{ oldest, newest, length int }
 // Replace notes that the running operation replaces a key's value.
 func (u *Uncommitted[K, V]) Replace(key K, old V) {
 	u.changes = append(u.changes, change[K, V]{key: key, old: old, end: running})
-	if len(u.changes)-u.indexed > maxUnindexed {
+	if !u.Small || len(u.changes)-u.indexed > maxUnindexed {
 		u.index()
 	}
 }

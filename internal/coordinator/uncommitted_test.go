@@ -13,7 +13,7 @@ import (
 func TestUncommitted(t *testing.T) {
 	for seed := range uint64(80) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		u := Uncommitted[int, int]{Limit: int(seed % 4)}
+		u := Uncommitted[int, int]{Limit: int(seed % 4), Small: seed%3 > 0}
 		history := []map[int]int{{}}
 		committed := 0
 		for op := 1; op < 1500; op++ {
@@ -57,17 +57,22 @@ func TestUncommitted(t *testing.T) {
 
 // Limit must bound the memory even if nothing reads.
 func TestUncommittedWithoutReads(t *testing.T) {
-	u := Uncommitted[int, int]{Limit: 2}
-	for op := range 3 * maxUnindexed {
-		u.Replace(0, op)
-		u.Appended(kafka.Offset(op + 1))
+	f := func(small bool, most int) {
+		t.Helper()
+		u := Uncommitted[int, int]{Limit: 2, Small: small}
+		for op := range 20_000 {
+			u.Replace(0, op)
+			u.Appended(kafka.Offset(op + 1))
+		}
+		if kept := len(u.changes); kept > most {
+			t.Errorf("%d old values are kept", kept)
+		}
+		if got, _ := u.Get(0); got != 0 || u.Exact() {
+			t.Errorf("the committed value is %d; exact: %v", got, u.Exact())
+		}
 	}
-	if kept := len(u.changes); kept > u.Limit+maxUnindexed {
-		t.Errorf("%d old values are kept", kept)
-	}
-	if got, _ := u.Get(0); got != 0 || u.Exact() {
-		t.Errorf("the committed value is %d; exact: %v", got, u.Exact())
-	}
+	f(false, 2)
+	f(true, 5000)
 }
 
 func TestUncommittedAllocatesNothing(t *testing.T) {

@@ -74,15 +74,7 @@ func (v *vector) group(t *testing.T) *Group {
 	}
 	// The members are in the order of a Java HashMap, as in Kafka, because the uniform assignor
 	// depends on it.
-	buckets := uint32(16)
-	for len(g.Members) > int(buckets)/4*3 {
-		buckets *= 2
-	}
-	bucket := func(m Member) uint32 {
-		h := uint32(java.Hash(m.ID))
-		return (h ^ h>>16) & (buckets - 1)
-	}
-	slices.SortStableFunc(g.Members, func(a, b Member) int { return cmp.Compare(bucket(a), bucket(b)) })
+	g.Members = java.HashOrder(g.Members, 0, func(m Member) int32 { return java.Hash(m.ID) })
 	return g
 }
 

@@ -2,6 +2,7 @@ package coordloop
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -306,4 +308,22 @@ func TestForeignWrite(t *testing.T) {
 		t.Errorf("turn: %v", err)
 	}
 	want(t, "the write", a, "waits")
+}
+
+// TestInvalidWrite tests the mistakes that the types can't rule out. Treating them as plain writes
+// would show a transaction's offsets at once, or drop records.
+func TestInvalidWrite(t *testing.T) {
+	records := []coordinator.Record{note("a", 1)}
+	for _, kind := range []coordinator.Write{&coordinator.Transaction{}, &coordinator.Marker{}, coordinator.Marker{}} {
+		t.Run(fmt.Sprintf("%T", kind), func(t *testing.T) {
+			w := newWorld(t)
+			r := w.runner(w.create())
+			defer func() {
+				if _, broken := recover().(*invariant.Broken); !broken {
+					t.Error("the write was accepted")
+				}
+			}()
+			r.write(time.Time{}, kind, records)
+		})
+	}
 }

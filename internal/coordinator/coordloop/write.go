@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -25,7 +26,13 @@ const maxEncoded = 64 << 20
 // write carries out the write of one operation.
 func (r *Runner[S]) write(now time.Time, w coordinator.Write, records []coordinator.Record) error {
 	if m, ok := w.(coordinator.Marker); ok {
+		invariant.Check(len(records) == 0, "a result has both records and a marker")
 		return r.writeMarker(now, m)
+	}
+	switch w.(type) {
+	case nil, coordinator.Applied, coordinator.Transaction, coordinator.Split:
+	default: // a pointer to one of them is a Write too
+		invariant.Check(false, "unknown kind of write %T", w)
 	}
 	if len(records) == 0 {
 		return nil

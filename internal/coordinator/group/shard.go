@@ -75,6 +75,7 @@ func New(o Options) *Shard {
 	s := &Shard{opts: o, groups: map[string]group{}}
 	c := &s.committed
 	c.groups.Limit, c.members.Limit, c.offsets.Limit = coordinator.UsualLimit, coordinator.UsualLimit, coordinator.UsualLimit
+	c.offsets.Small = true
 	return s
 }
 
