@@ -89,6 +89,7 @@ func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
 	}
 	for i := range c.Topics {
 		t := &c.Topics[i]
+		c.parts = slices.Grow(c.parts, len(t.Partitions))
 		for j := range t.Partitions {
 			c.parts = append(c.parts, producePart{ProducePartition: &t.Partitions[j], topic: t})
 		}
