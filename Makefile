@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds chaos history faults mixed guides extremes security fuzz vulnerabilities
+campaigns := seeds mutants chaos history faults mixed guides extremes security fuzz vulnerabilities
 .PHONY: help build package image setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -52,6 +52,9 @@ seeds: ## 20,000 seeds of the simulator; about two hours of CPU
 	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
 
+mutants: ## removes one rule at a time; the simulator or the log's model must notice
+	$(long) ./internal/sim ./internal/partition/storage -run Mutant -mutants 200
+
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
 	$(long) ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
@@ -65,8 +68,9 @@ faults: ## the same with 22 faults of each of the 14 kinds, and one of each for 
 	for run in 1 2; do $(long) ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
 	$(long) ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
 
-mixed: ## clusters of Highwater and the real Kafka, in every combination
+mixed: ## clusters of Highwater and the real Kafka, in every combination; compaction of all its directories
 	$(long) ./test/chaos -run Mixed -mixtures
+	$(long) ./test/takeover -run Compact -compact-all
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
 	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'

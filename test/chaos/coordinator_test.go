@@ -20,6 +20,7 @@ import (
 // consumer only fetches from other nodes, so it can only detect the failure through its heartbeats.
 // It should send them to the new coordinator because the group would otherwise remove it.
 func TestConsoleConsumerFindsCoordinator(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=9", "group.consumer.min.session.timeout.ms=3000", "group.consumer.session.timeout.ms=3000",
 		"group.consumer.min.heartbeat.interval.ms=500", "group.consumer.heartbeat.interval.ms=500")
 	// ask uses a new client each time because an old one may be waiting for the killed node.

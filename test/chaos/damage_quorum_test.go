@@ -111,6 +111,7 @@ func (c *cluster) voting(n peer.Node) {
 // TestQuorumDamage damages the metadata log of one controller of three in several ways. It must not
 // start, and must name the fix. After that exact fix it must start, catch up, and vote again.
 func TestQuorumDamage(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) == peer.Kafka {
 		t.Log("it is Highwater's messages that are followed")
 		return
@@ -158,6 +159,7 @@ func TestQuorumDamage(t *testing.T) {
 // change is down. The repaired controller has forgotten the change, and must not elect a leader
 // that doesn't have it.
 func TestQuorumDamageLosesNothing(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) == peer.Kafka {
 		t.Log("Kafka has no protection against this")
 		return

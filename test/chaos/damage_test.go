@@ -246,6 +246,7 @@ var damages = []damage{
 
 // TestDamage tests every kind of damage on a copy of a node's directories.
 func TestDamage(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) == peer.Kafka {
 		t.Log("what Kafka does with each of these is in the facts that the table was made from; it is not asked again")
 		return

@@ -18,6 +18,7 @@ import (
 // TestMajorityLost kills two of three nodes. The remaining node should quickly reject writes. When
 // one of the others returns, the cluster should work again.
 func TestMajorityLost(t *testing.T) {
+	t.Parallel()
 	const (
 		produceLimit = 5 * time.Second // a producer's request times out after 30 s
 		createLimit  = 10 * time.Second
@@ -96,6 +97,7 @@ func TestMajorityLost(t *testing.T) {
 // TestAllKilled kills all nodes at the same time. Acknowledged records survive in the page cache,
 // which outlives a process.
 func TestAllKilled(t *testing.T) {
+	t.Parallel()
 	const limit = 5 * time.Second // 1 s is usual on a quiet machine
 	c := newCluster(t, "min.insync.replicas=2")
 	l := c.load([]kind{fast}, "segment.bytes=4194304")

@@ -13,12 +13,12 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-var allMixtures = flag.Bool("mixtures", false, "run every test of mixed clusters, not only two of them")
+var mixtures = flag.Bool("mixtures", false, "run the tests of mixed clusters; each takes minutes")
 
-// onlyAll skips a test of a mixed cluster unless all of them are requested.
-func onlyAll(t *testing.T) {
+// onlyNightly skips a test of a mixed cluster without -mixtures. TestReplaceKafka always runs.
+func onlyNightly(t *testing.T) {
 	t.Helper()
-	if !*allMixtures {
+	if !*mixtures {
 		t.Skip("make mixed runs it")
 	}
 }
@@ -30,23 +30,15 @@ var gentle = []kind{usual[0]}
 // Highwater's, follows, leads, is killed and returns. A node of one kind gets a snapshot from a
 // leader of the other kind.
 func TestMixedQuorum(t *testing.T) {
+	onlyNightly(t)
 	f := func(name string, second peer.Software) {
 		t.Run(name, func(t *testing.T) {
-			if second == peer.Highwater {
-				onlyAll(t)
-			}
 			m := newMixture(t, false, member{software: peer.Kafka, roles: both}, member{software: second, roles: both}, member{software: peer.Highwater, roles: both})
 			l := m.load(gentle)
 			m.works(l, 3, "at first")
-			// Each snapshot takes a minute, so a short run has only one of them.
-			direction := random(t).IntN(2)
 			for i, leads := range []string{"Kafka leads", "Highwater leads"} {
 				leader, other := 1+2*i, 3-2*i
-				if *allMixtures || i == direction {
-					m.snapshotFrom(leader, other)
-				} else {
-					m.lead(leader)
-				}
+				m.snapshotFrom(leader, other)
 				m.works(l, 3, leads)
 			}
 			n := m.members[2]
@@ -68,6 +60,7 @@ func TestMixedQuorum(t *testing.T) {
 // TestMixedControllers runs Kafka's brokers with Highwater's controllers. Brokers and controllers
 // are killed and return. The brokers must serve their clients even while there is no controller.
 func TestMixedControllers(t *testing.T) {
+	onlyNightly(t)
 	k, c := member{software: peer.Kafka, roles: broker}, member{software: peer.Highwater, roles: controller}
 	m := newMixture(t, false, k, k, k, c, c, c)
 	l := m.load(gentle)
@@ -100,7 +93,7 @@ func TestMixedControllers(t *testing.T) {
 
 // TestMixedBrokers runs a Highwater broker among Kafka's, with Kafka's controller.
 func TestMixedBrokers(t *testing.T) {
-	onlyAll(t)
+	onlyNightly(t)
 	m := newMixture(t, false, member{software: peer.Kafka, roles: both}, member{software: peer.Kafka, roles: broker}, member{software: peer.Highwater, roles: broker})
 	l := m.load(gentle)
 	m.works(l, 3, "at first")
@@ -120,7 +113,7 @@ func TestMixedBrokers(t *testing.T) {
 // TestMixedVoters adds a controller to a quorum of the other kind's controllers, under load. The
 // new controller leads and is removed. Then it gets an empty disk and is added again.
 func TestMixedVoters(t *testing.T) {
-	onlyAll(t)
+	onlyNightly(t)
 	f := func(name string, first, joining peer.Software) {
 		t.Run(name, func(t *testing.T) {
 			x := member{software: first, roles: both}
@@ -188,7 +181,7 @@ func TestMixedVoters(t *testing.T) {
 // Then the nodes are restarted with new properties, one at a time. One of them keeps both the old
 // and the new property.
 func TestMixedUpgrade(t *testing.T) {
-	onlyAll(t)
+	onlyNightly(t)
 	m := newMixture(t, false, member{software: peer.Kafka, roles: both}, member{software: peer.Kafka, roles: both}, member{software: peer.Highwater, roles: both})
 	l := m.load(gentle)
 	m.works(l, 3, "at first")
@@ -234,7 +227,7 @@ func TestMixedUpgrade(t *testing.T) {
 // TestMixedTakeOver lets Highwater continue with the directory of one of Kafka's controllers and
 // lead the quorum. Then Kafka continues with the same directory and leads.
 func TestMixedTakeOver(t *testing.T) {
-	onlyAll(t)
+	onlyNightly(t)
 	x := member{software: peer.Kafka, roles: both}
 	m := newMixture(t, false, x, x, x)
 	l := m.load(gentle)

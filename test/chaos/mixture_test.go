@@ -330,7 +330,7 @@ func (m *mixture) complaints(n peer.Node) {
 		switch {
 		case level == nil || ordinary.MatchString(l+cause):
 		case level[1] == "WARN" && ordinaryWarning.MatchString(l):
-		case level[1] != "WARN" || *allMixtures:
+		case level[1] != "WARN" || *mixtures:
 			m.t.Errorf("%s node %d logged: %.500s\n%.500s", n.Software(), n.ID(), l, cause)
 		default:
 			m.t.Logf("node %d warned: %s", n.ID(), l)

@@ -15,6 +15,7 @@ var pauseRounds = flag.Int("pauses", 0, "how often a node stands still for 5 to 
 // the active controller. With min.insync.replicas=1, only the leader epoch prevents the paused node
 // from acknowledging records on its own.
 func TestPauses(t *testing.T) {
+	t.Parallel()
 	rounds, properties := 10, append([]string{"min.insync.replicas=1"}, shortSessions...)
 	shortest, longest := 500*time.Millisecond, 3*time.Second
 	if *pauseRounds > 0 {

@@ -17,6 +17,7 @@ import (
 // with the restarts in docs/operations/authentication.md. Sessions are short, so nodes must renew
 // them. No record should be lost, and the client should see no error.
 func TestSecureRunningCluster(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "min.insync.replicas=2")
 	l := c.load([]kind{fast})
 	ports, err := freeport.Find(6)

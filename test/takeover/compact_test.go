@@ -4,6 +4,7 @@ package takeover
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -19,12 +20,18 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// TestCompactAndHandBack makes Highwater take over each of Kafka's directories, write to the
+var compactAll = flag.Bool("compact-all", false, "in TestCompactAndHandBack, use all of Kafka's directories, not only a clean one and a killed one")
+
+// TestCompactAndHandBack makes Highwater take over Kafka's directories, write to the
 // compacted topics and compact them. The newest record of each key should remain, as should all
 // records of the other topics, and there should be no record that was never written. Kafka then
 // starts on the directory and should find exactly what Highwater served.
 func TestCompactAndHandBack(t *testing.T) {
-	for i, c := range fromKafka {
+	directories := fromKafka[:2]
+	if *compactAll {
+		directories = fromKafka
+	}
+	for i, c := range directories {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			d := unpack(t, c.name, false)

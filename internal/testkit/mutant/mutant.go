@@ -24,7 +24,7 @@ type Edit [3]string
 
 // seeds limits how long a test searches for a seed that detects a mutant. For most mutants, it is
 // one of the first five.
-var seeds = flag.Int("mutants", 200, "how many seeds each mutant gets")
+var seeds = flag.Int("mutants", 0, "how many seeds each mutant gets, such as 200; 0: only check that the edits fit the code")
 
 // variable is the environment variable that selects the active mutant. The edited functions read it
 // on each call.
@@ -34,10 +34,17 @@ const variable = "HIGHWATER_MUTANT"
 // mutant name active, and returns an error if the code made a mistake. One of the seeds must detect
 // the mutant, and must find no mistake without it.
 //
-// Test reruns the test t for each mutant in a separate process, so t should do nothing else.
+// Test reruns the test t for each mutant in a separate process, so t should do nothing else. That
+// takes minutes. Unless -mutants is set, it only checks that the edits still fit the code.
 func Test(t *testing.T, mutants []Mutant, run func(name string, seed uint64) error) {
 	if name := os.Getenv(variable); name != "" {
 		try(t, name, run)
+		return
+	}
+	if *seeds == 0 {
+		if _, err := overlay(mutants); err != nil {
+			t.Fatal(err)
+		}
 		return
 	}
 	args := []string{"-test.run=^" + t.Name() + "$", "-test.timeout=60m", fmt.Sprintf("-mutants=%d", *seeds)}
