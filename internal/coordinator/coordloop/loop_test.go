@@ -75,10 +75,13 @@ func TestReload(t *testing.T) {
 		synctest.Wait()
 		waits, bad, after, later := new(reply), new(reply), new(reply), new(reply)
 		l.Do(0, set(note("a", 1)), waits.done)
+		queued := make(chan struct{}) // keeps the shard from failing before the next request is queued
 		l.Do(0, func(*notes, time.Time, coordinator.Call) coordinator.Result {
+			<-queued
 			return coordinator.Result{Records: []coordinator.Record{note(strings.Repeat("x", 2000), 1)}, Write: coordinator.Applied{}}
 		}, bad.done)
 		l.Do(0, get("a"), after.done)
+		close(queued)
 		synctest.Wait()
 		for what, a := range map[string]*reply{"before": waits, "the cause": bad, "after": after} {
 			want(t, what, a, "NOT_COORDINATOR")
@@ -107,7 +110,9 @@ func TestEndDuringReload(t *testing.T) {
 		w.create()
 		l.MetadataChanged(metadata.Empty(), new(metadata.Changes))
 		synctest.Wait()
+		queued := make(chan struct{}) // keeps the shard from failing before the next request is queued
 		bad := func(*notes, time.Time, coordinator.Call) coordinator.Result {
+			<-queued
 			for range 20 { // more than the initial capacity of the queue
 				l.Do(0, get("a"), new(reply).done)
 			}
@@ -116,6 +121,7 @@ func TestEndDuringReload(t *testing.T) {
 		l.Do(0, bad, new(reply).done)
 		after := new(reply)
 		l.Do(0, get("a"), after.done)
+		close(queued)
 		synctest.Wait()
 		l.Stop()
 		want(t, "after the cause", after, "NOT_COORDINATOR")
