@@ -19,3 +19,5 @@
 // Main's only goroutine waits for a signal. Package-level variables must be cheap to initialize, in
 // all these packages, because each tool should start in a few milliseconds.
 package cli
+
+//go:generate go run ./gentables

@@ -88,7 +88,7 @@ func accessors(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	keys := make(map[string]string)
-	for _, m := range regexp.MustCompile(`// (\w+) returns ([\w.]*\w)`).FindAllStringSubmatch(string(src), -1) {
+	for _, m := range regexp.MustCompile(`// (\w+) returns\s(?:// )?([\w.]*\w)`).FindAllStringSubmatch(string(src), -1) {
 		keys[m[1]] = m[2]
 	}
 	return keys

@@ -184,7 +184,8 @@ func (b *Broker) DeleteTopicEnable() bool {
 	return b.value("delete.topic.enable").Bool
 }
 
-// ErrorsDeadletterqueueAutoCreateTopicsEnable returns errors.deadletterqueue.auto.create.topics.enable.
+// ErrorsDeadletterqueueAutoCreateTopicsEnable returns
+// errors.deadletterqueue.auto.create.topics.enable.
 func (b *Broker) ErrorsDeadletterqueueAutoCreateTopicsEnable() bool {
 	return b.value("errors.deadletterqueue.auto.create.topics.enable").Bool
 }
@@ -484,7 +485,8 @@ func (b *Broker) GroupStreamsTaskOffsetInterval() time.Duration {
 	return millis(b.value("group.streams.task.offset.interval.ms").Int)
 }
 
-// GroupStreamsTopologyDescriptionPluginClass returns group.streams.topology.description.plugin.class.
+// GroupStreamsTopologyDescriptionPluginClass returns
+// group.streams.topology.description.plugin.class.
 func (b *Broker) GroupStreamsTopologyDescriptionPluginClass() string {
 	return b.value("group.streams.topology.description.plugin.class").Str
 }
@@ -694,7 +696,8 @@ func (b *Broker) MessageMaxBytes() int {
 	return int(b.value("message.max.bytes").Int)
 }
 
-// MetadataLogMaxRecordBytesBetweenSnapshots returns metadata.log.max.record.bytes.between.snapshots.
+// MetadataLogMaxRecordBytesBetweenSnapshots returns
+// metadata.log.max.record.bytes.between.snapshots.
 func (b *Broker) MetadataLogMaxRecordBytesBetweenSnapshots() int64 {
 	return b.value("metadata.log.max.record.bytes.between.snapshots").Int
 }
@@ -905,7 +908,8 @@ func (b *Broker) SASLMechanismInterBrokerProtocol() string {
 	return b.value("sasl.mechanism.inter.broker.protocol").Str
 }
 
-// ShareCoordinatorColdPartitionSnapshotInterval returns share.coordinator.cold.partition.snapshot.interval.ms.
+// ShareCoordinatorColdPartitionSnapshotInterval returns
+// share.coordinator.cold.partition.snapshot.interval.ms.
 func (b *Broker) ShareCoordinatorColdPartitionSnapshotInterval() time.Duration {
 	return millis(b.value("share.coordinator.cold.partition.snapshot.interval.ms").Int)
 }
@@ -915,12 +919,14 @@ func (b *Broker) ShareCoordinatorLoadBufferSize() int {
 	return int(b.value("share.coordinator.load.buffer.size").Int)
 }
 
-// ShareCoordinatorSnapshotUpdateRecordsPerSnapshot returns share.coordinator.snapshot.update.records.per.snapshot.
+// ShareCoordinatorSnapshotUpdateRecordsPerSnapshot returns
+// share.coordinator.snapshot.update.records.per.snapshot.
 func (b *Broker) ShareCoordinatorSnapshotUpdateRecordsPerSnapshot() int {
 	return int(b.value("share.coordinator.snapshot.update.records.per.snapshot").Int)
 }
 
-// ShareCoordinatorStateTopicCompressionCodec returns share.coordinator.state.topic.compression.codec.
+// ShareCoordinatorStateTopicCompressionCodec returns
+// share.coordinator.state.topic.compression.codec.
 func (b *Broker) ShareCoordinatorStateTopicCompressionCodec() int {
 	return int(b.value("share.coordinator.state.topic.compression.codec").Int)
 }
@@ -940,7 +946,8 @@ func (b *Broker) ShareCoordinatorStateTopicPruneInterval() time.Duration {
 	return millis(b.value("share.coordinator.state.topic.prune.interval.ms").Int)
 }
 
-// ShareCoordinatorStateTopicReplicationFactor returns share.coordinator.state.topic.replication.factor.
+// ShareCoordinatorStateTopicReplicationFactor returns
+// share.coordinator.state.topic.replication.factor.
 func (b *Broker) ShareCoordinatorStateTopicReplicationFactor() int16 {
 	return int16(b.value("share.coordinator.state.topic.replication.factor").Int)
 }
@@ -995,7 +1002,8 @@ func (b *Broker) SSLAllowSANChanges() bool {
 	return b.value("ssl.allow.san.changes").Bool
 }
 
-// TransactionAbortTimedOutTransactionCleanupInterval returns transaction.abort.timed.out.transaction.cleanup.interval.ms.
+// TransactionAbortTimedOutTransactionCleanupInterval returns
+// transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func (b *Broker) TransactionAbortTimedOutTransactionCleanupInterval() time.Duration {
 	return millis(b.value("transaction.abort.timed.out.transaction.cleanup.interval.ms").Int)
 }
@@ -1010,7 +1018,8 @@ func (b *Broker) TransactionPartitionVerificationEnable() bool {
 	return b.value("transaction.partition.verification.enable").Bool
 }
 
-// TransactionRemoveExpiredTransactionCleanupInterval returns transaction.remove.expired.transaction.cleanup.interval.ms.
+// TransactionRemoveExpiredTransactionCleanupInterval returns
+// transaction.remove.expired.transaction.cleanup.interval.ms.
 func (b *Broker) TransactionRemoveExpiredTransactionCleanupInterval() time.Duration {
 	return millis(b.value("transaction.remove.expired.transaction.cleanup.interval.ms").Int)
 }

@@ -2,7 +2,8 @@
 
 package admin
 
-// key, name, lowest and highest version of each API, and who serves it to clients: a broker, or only nodes to each other.
+// key, name, lowest and highest version of each API, and who serves it to clients: a broker, or
+// only nodes to each other.
 const clientAPIs = `0	Produce	3	13	broker
 1	Fetch	4	18	broker
 2	ListOffsets	1	11	broker

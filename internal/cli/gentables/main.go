@@ -1,6 +1,6 @@
 // Command gentables generates zz_generated_tables.go from testdata/tables. Package clientconf gets
 // the client properties, package client the exceptions for error codes, and package admin the APIs
-// that Kafka's clients support. Run it in internal/cli: go run ./gentables.
+// that Kafka's clients support. go generate runs it in internal/cli.
 package main
 
 import (
@@ -31,7 +31,7 @@ func main() {
 	}
 	b.WriteString("`\n")
 	write("../client", &b)
-	b.WriteString("// key, name, lowest and highest version of each API, and who serves it to clients: a broker, or only nodes to each other.\nconst clientAPIs = `")
+	b.WriteString("// key, name, lowest and highest version of each API, and who serves it to clients: a broker, or\n// only nodes to each other.\nconst clientAPIs = `")
 	head := header(dir, "apis.tsv")
 	for _, r := range rows(dir, "apis.tsv") {
 		v := r[head["schema"]]

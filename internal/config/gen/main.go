@@ -92,7 +92,11 @@ func accessor(w *bytes.Buffer, k *config.Key, value string) {
 		body = fmt.Sprintf("v := %s\nreturn "+field+", !v.Null", value, "v")
 	}
 	name = methodName(name)
-	fmt.Fprintf(w, "\n// %s returns %s%s.\nfunc (b *Broker) %[1]s() %[4]s {\n%s\n}\n", name, k.Name, doc, result, body)
+	comment := fmt.Sprintf("// %s returns %s%s.", name, k.Name, doc)
+	if len(comment) > 100 {
+		comment = strings.Replace(comment, " returns ", " returns\n// ", 1)
+	}
+	fmt.Fprintf(w, "\n%s\nfunc (b *Broker) %s() %s {\n%s\n}\n", comment, name, result, body)
 }
 
 func methodName(key string) (name string) {
