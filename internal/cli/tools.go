@@ -13,7 +13,7 @@ import (
 func tools() []Tool {
 	return []Tool{
 		{Name: "dev", Summary: "run a single development node, or three: dev --nodes 3", Run: serve.RunDev, Own: true},
-		{Name: "lab", Summary: "kill one of three nodes under load, and see what happens", Run: serve.RunLab, Own: true},
+		{Name: "lab", Summary: "kill and freeze one of three nodes under load, and see what happens", Run: serve.RunLab, Own: true},
 		{Name: "help", Summary: "this list, or the options of one tool", Run: runHelp, Own: true},
 		{Name: "version", Summary: "the version", Run: runVersion, Own: true},
 		{Name: "config", Summary: "explain and check a properties file: config check FILE…", Run: serve.RunConfig, Own: true},

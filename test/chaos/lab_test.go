@@ -39,6 +39,9 @@ func TestLab(t *testing.T) {
 		`no write acknowledged for \d+ ms`,
 		`in sync 1 2 3\n.*Ready after \d+ ms`,
 		`1 \d+ +leader epoch 1 starts at offset \d+`,
+		`(?m)^7\. kill -STOP \d+: that freezes node \d, which leads partition 0.*\n(   .*\n)+   All partitions had a live leader after \d+ ms`,
+		`(?m)^8\. kill -CONT \d+: .*\n(.*in sync 1 2 3\n){3}   After \d+ ms`,
+		`(?m)^Writes paused for \d+ ms when a node was killed, and for \d+ ms when one was frozen\.`,
 		`\d{4,} records were acknowledged\. Each exists exactly once`,
 		`All stopped cleanly`,
 		`(?m)^No acknowledged record was lost\.`,
@@ -52,7 +55,55 @@ func TestLab(t *testing.T) {
 	}
 }
 
-// devCluster is a running `highwater dev --nodes 3`.
+// TestLabEndsEarly ends `highwater lab` while a node is frozen. No node may be left behind.
+func TestLabEndsEarly(t *testing.T) {
+	t.Parallel()
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
+		t.Run(signal.String(), func(t *testing.T) {
+			t.Parallel()
+			d := &devCluster{t: t, cmd: command(t.Context(), peer.Tool(peer.Highwater, "lab").Args)}
+			d.cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
+			d.cmd.Stdout, d.cmd.Stderr = d, d
+			d.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // as in a terminal
+			if err := d.cmd.Start(); err != nil {
+				t.Fatal(err)
+			}
+			frozen := d.await(`kill -STOP (\d+)`)
+			awaitStates := func(what string, holds func(map[string]string) bool) {
+				for end := time.Now().Add(30 * time.Second); !holds(processStates(d.cmd.Process.Pid)); pause(10 * time.Millisecond) {
+					if time.Now().After(end) {
+						t.Fatalf("waited for %s; the processes are %v\n%s", what, processStates(d.cmd.Process.Pid), d.printed())
+					}
+				}
+			}
+			awaitStates("a frozen node", func(states map[string]string) bool { return states[frozen] == "T" })
+			if err := d.cmd.Process.Signal(signal); err != nil {
+				t.Fatal(err)
+			}
+			if d.cmd.Wait() == nil {
+				t.Errorf("the exit status is 0\n%s", d.printed())
+			}
+			awaitStates("the end of all nodes", func(states map[string]string) bool { return len(states) == 0 })
+		})
+	}
+}
+
+// processStates returns the state of each live process of a session, by process ID.
+func processStates(session int) map[string]string {
+	states := map[string]string{}
+	names, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
+	for _, name := range names {
+		stat, _ := os.ReadFile(name) // empty if the process has ended
+		// After the command's name come the state, the parent, the group and the session.
+		f := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		if len(f) > 3 && f[3] == strconv.Itoa(session) && f[0] != "Z" {
+			states[filepath.Base(filepath.Dir(name))] = f[0]
+		}
+	}
+	return states
+}
+
+// devCluster is a running `highwater dev --nodes 3` or `highwater lab`.
 type devCluster struct {
 	t     *testing.T
 	cmd   *exec.Cmd
@@ -74,7 +125,7 @@ func (d *devCluster) printed() string {
 	return d.out.String()
 }
 
-// await waits for output of dev that matches the pattern and returns the first group.
+// await waits for output that matches the pattern and returns the first group.
 func (d *devCluster) await(pattern string) string {
 	d.t.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); pause(10 * time.Millisecond) {
@@ -82,7 +133,7 @@ func (d *devCluster) await(pattern string) string {
 			return m[len(m)-1]
 		}
 	}
-	d.t.Fatalf("dev did not print %q:\n%s", pattern, d.printed())
+	d.t.Fatalf("the tool did not print %q:\n%s", pattern, d.printed())
 	return ""
 }
 

@@ -22,16 +22,17 @@ import (
 const (
 	labTopic      = "test-ha"
 	labPartitions = 3
-	// labPatience is the timeout for a single step. On an idle machine, each step takes less than a
-	// second.
+	// labPatience is the timeout for a single step. On an idle machine, no step takes more than a
+	// few seconds.
 	labPatience = 30 * time.Second
 )
 
-const labAbout = `Shows what happens when one of three nodes is killed, in less than a minute.
+const labAbout = `Shows what happens when one of three nodes is killed, and when one is frozen, in less than a minute.
 
-It starts three nodes on this machine, writes to a topic with three replicas, kills a leader with kill -9, restarts it,
-and checks that every acknowledged record exists exactly once. It measures each step. It uses free ports and a temporary
-directory, and cleans up at the end. The exit status is 1 if a check failed.
+It starts three nodes on this machine, writes to a topic with three replicas, kills a leader with kill -9, and restarts it.
+Then it freezes a leader with kill -STOP, which makes it as silent as a host without power, and lets it continue.
+It measures both failovers, and checks that every acknowledged record exists exactly once. It uses free ports and a
+temporary directory, and cleans up at the end. The exit status is 1 if a check failed.
 
 To do the same by hand: highwater dev --nodes 3
 `
@@ -42,9 +43,12 @@ type lab struct {
 	nodes  []*localNode
 	client *kgo.Client // for metadata requests
 	load   *labLoad
-	victim *localNode
-	led    []int32 // the partitions that victim led before it was killed
-	killed time.Time
+
+	victim *localNode // the node that was killed or frozen last
+	led    []int32    // the partitions that victim led until then
+	failed time.Time  // when that happened
+
+	killPause, freezePause time.Duration // the longest time for which a partition took no write
 }
 
 // RunLab implements highwater lab.
@@ -76,7 +80,7 @@ func RunLab(e *tool.Env) int {
 	l := &lab{e: e}
 	err = l.run(dir)
 	for _, v := range l.nodes {
-		err = errors.Join(err, v.kill()) // stop nodes still running after a failure
+		err = errors.Join(err, v.kill()) // after a failure or Ctrl-C; it ends a frozen node too
 	}
 	if p.Has(keep) {
 		e.Printf("\nThe nodes' directories are in %s\n", dir)
@@ -94,15 +98,17 @@ func RunLab(e *tool.Env) int {
 		}
 		return 1
 	}
-	e.Printf("\nNo acknowledged record was lost. The lab took %v.\n", time.Since(begin).Round(100*time.Millisecond))
+	e.Printf("\nWrites paused for %s when a node was killed, and for %s when one was frozen.\n", ms(l.killPause), ms(l.freezePause))
+	e.Printf("No acknowledged record was lost. The lab took %v.\n", time.Since(begin).Round(100*time.Millisecond))
 	return 0
 }
 
 func (l *lab) run(dir string) error {
 	l.e.Println("Three nodes on this machine. One is killed while a producer writes. No acknowledged record may be lost.")
+	l.e.Println("Then one is frozen, and the same must hold.")
 	steps := []func(context.Context) error{
 		func(ctx context.Context) error { return l.startNodes(ctx, dir) },
-		l.createTopic, l.write, l.killLeader, l.bringBack, l.showEpochs, l.check, l.stopNodes,
+		l.createTopic, l.write, l.killLeader, l.bringBack, l.showEpochs, l.freezeLeader, l.thaw, l.check, l.stopNodes,
 	}
 	defer func() {
 		if l.load != nil {
@@ -149,7 +155,7 @@ func (l *lab) startNodes(ctx context.Context, dir string) error {
 		addrs = append(addrs, v.addr())
 	}
 	l.detail("Ready after %s.", ms(time.Since(begin)))
-	l.client, err = kgo.NewClient(labClient(addrs)...)
+	l.client, err = kgo.NewClient(labClient(addrs, &labDialer{})...)
 	return err
 }
 
@@ -169,7 +175,7 @@ func (l *lab) createTopic(ctx context.Context) error {
 	if err := fkerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 		return fmt.Errorf("create topic %s: %w", labTopic, err)
 	}
-	now, err := l.await(ctx, "three replicas in sync", func(p labPartition) bool { return p.leader > 0 && len(p.isr) == 3 })
+	now, err := l.await(ctx, "three replicas in sync", labPartition.healthy)
 	if err != nil {
 		return err
 	}
@@ -178,7 +184,7 @@ func (l *lab) createTopic(ctx context.Context) error {
 }
 
 func (l *lab) write(ctx context.Context) error {
-	l.say("Write to all partitions, with acks=all and an idempotent producer, until step 7")
+	l.say("Write to all partitions, with acks=all and an idempotent producer, until step 9")
 	var addrs []string
 	for _, v := range l.nodes {
 		addrs = append(addrs, v.addr())
@@ -199,12 +205,23 @@ func (l *lab) write(ctx context.Context) error {
 }
 
 func (l *lab) killLeader(ctx context.Context) error {
-	now, err := l.partitions(ctx)
+	who, err := l.chooseVictim(ctx)
 	if err != nil {
 		return err
 	}
+	l.say("kill -9 %d: that is %s", l.victim.pid(), who)
+	l.killPause, err = l.failOver(ctx, l.victim.kill)
+	return err
+}
+
+// chooseVictim makes the leader of partition 0 the victim, and describes it.
+func (l *lab) chooseVictim(ctx context.Context) (string, error) {
+	now, err := l.await(ctx, "three replicas in sync", labPartition.healthy)
+	if err != nil {
+		return "", err
+	}
 	id := now[0].leader
-	l.victim = l.nodes[id-1]
+	l.victim, l.led = l.nodes[id-1], nil
 	var names []string
 	for _, p := range now {
 		if p.leader == id {
@@ -212,37 +229,45 @@ func (l *lab) killLeader(ctx context.Context) error {
 			names = append(names, fmt.Sprint(p.id))
 		}
 	}
-	l.say("kill -9 %d: that is node %d, which leads partition %s", l.victim.pid(), id, strings.Join(names, " and "))
-	l.killed = time.Now()
-	if err := l.victim.kill(); err != nil {
-		return err
+	return fmt.Sprintf("node %d, which leads partition %s", id, strings.Join(names, " and ")), nil
+}
+
+// failOver makes the victim fail, and reports how the others take over. It returns the longest time
+// for which a partition took no write.
+func (l *lab) failOver(ctx context.Context, fail func() error) (time.Duration, error) {
+	id := int32(l.victim.id)
+	l.failed = time.Now()
+	if err := fail(); err != nil {
+		return 0, err
 	}
-	now, err = l.await(ctx, fmt.Sprintf("a new leader, and node %d out of the ISR", id), func(p labPartition) bool {
+	now, err := l.await(ctx, fmt.Sprintf("a new leader, and node %d out of the ISR", id), func(p labPartition) bool {
 		return p.leader > 0 && p.leader != id && !slices.Contains(p.isr, id)
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
-	elected := time.Since(l.killed)
+	elected := time.Since(l.failed)
+	l.load.dialer.avoid(l.victim.addr())
 	if err := l.load.awaitEach(ctx, time.Now(), 100); err != nil {
-		return fmt.Errorf("two of three replicas are in sync, but writes do not continue: %w", err)
+		return 0, fmt.Errorf("two of three replicas are in sync, but writes do not continue: %w", err)
 	}
 	if err := client.Sleep(ctx, time.Second); err != nil {
-		return err
+		return 0, err
 	}
-	pauses := make(map[int32]time.Duration)
+	var pauses [labPartitions]time.Duration
 	for _, p := range now {
-		pauses[p.id] = l.load.pause(p.id, l.killed)
+		pauses[p.id] = l.load.pause(p.id, l.failed)
 	}
 	l.describe(now, func(p labPartition) string { return "no write acknowledged for " + ms(pauses[p.id]) })
 	l.detail("All partitions had a live leader after %s. Writes continue with two of three replicas.", ms(elected))
-	return nil
+	return slices.Max(pauses[:]), nil
 }
 
 func (l *lab) bringBack(ctx context.Context) error {
 	v := l.victim
 	l.say("Start node %d again", v.id)
-	missed := l.load.countSince(l.killed)
+	l.load.dialer.avoid("")
+	missed := l.load.countSince(l.failed)
 	begin := time.Now()
 	if err := v.start(); err != nil {
 		return err
@@ -251,7 +276,7 @@ func (l *lab) bringBack(ctx context.Context) error {
 		return err
 	}
 	serves := time.Since(begin)
-	now, err := l.await(ctx, fmt.Sprintf("node %d in the ISR again", v.id), func(p labPartition) bool { return len(p.isr) == 3 })
+	now, err := l.await(ctx, fmt.Sprintf("node %d in the ISR again", v.id), labPartition.healthy)
 	if err != nil {
 		return err
 	}
@@ -283,6 +308,46 @@ func (l *lab) showEpochs(ctx context.Context) error {
 			return fmt.Errorf("partition %d has had two leaders, but the file does not contain two leader epochs: %w\n%s", p, err, b)
 		}
 	}
+}
+
+func (l *lab) freezeLeader(ctx context.Context) error {
+	who, err := l.chooseVictim(ctx)
+	if err != nil {
+		return err
+	}
+	active, err := l.activeController(ctx)
+	if err != nil {
+		return err
+	}
+	l.say("kill -STOP %d: that freezes %s", l.victim.pid(), who)
+	l.detail("Its connections stay open, so the others notice only its silence.")
+	if active == l.victim.id {
+		l.detail("It is the active controller too, so they must first elect another one.")
+	}
+	if l.freezePause, err = l.failOver(ctx, l.victim.freeze); err != nil {
+		return err
+	}
+	l.detail("This producer left the frozen node as soon as it was replaced. Yours will wait for its request timeout.")
+	return nil
+}
+
+func (l *lab) thaw(ctx context.Context) error {
+	v := l.victim
+	l.say("kill -CONT %d: node %d continues, and finds that it was replaced", v.pid(), v.id)
+	l.load.dialer.avoid("")
+	missed := l.load.countSince(l.failed)
+	begin := time.Now()
+	if err := v.thaw(); err != nil {
+		return err
+	}
+	now, err := l.await(ctx, fmt.Sprintf("node %d in the ISR again", v.id), labPartition.healthy)
+	if err != nil {
+		return err
+	}
+	caughtUp := time.Since(begin)
+	l.describe(now, nil)
+	l.detail("After %s it has replicated the %d records that it missed, and is in sync again.", ms(caughtUp), missed)
+	return l.load.awaitEach(ctx, time.Now(), 100)
 }
 
 func (l *lab) check(ctx context.Context) error {
@@ -332,12 +397,36 @@ type labPartition struct {
 	isr        []int32
 }
 
+func (p labPartition) healthy() bool { return p.leader > 0 && len(p.isr) == 3 }
+
+// bystander returns a broker other than the victim. A request to a frozen victim would wait for its
+// timeout, and the lab would measure that.
+func (l *lab) bystander() *kgo.Broker {
+	i := slices.IndexFunc(l.nodes, func(v *localNode) bool { return v != l.victim })
+	return l.client.Broker(l.nodes[i].id)
+}
+
+// activeController returns the ID of the metadata quorum's leader.
+func (l *lab) activeController(ctx context.Context) (int, error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	answer, err := l.bystander().RetriableRequest(ctx, req)
+	if err != nil {
+		return 0, fmt.Errorf("describe the quorum: %w", err)
+	}
+	resp := answer.(*kmsg.DescribeQuorumResponse)
+	if err := fkerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return 0, fmt.Errorf("describe the quorum: %w", err)
+	}
+	return int(resp.Topics[0].Partitions[0].LeaderID), nil
+}
+
 func (l *lab) partitions(ctx context.Context) ([]labPartition, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = kmsg.StringPtr(labTopic)
 	req.Topics = append(req.Topics, t)
-	resp, err := req.RequestWith(ctx, l.client)
+	resp, err := req.RequestWith(ctx, l.bystander())
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 // most one record per millisecond and partition.
 type labLoad struct {
 	client *kgo.Client
+	dialer *labDialer
 	stop   context.CancelFunc
 	done   chan struct{} // closed when no more records will be sent
 
@@ -32,22 +33,23 @@ type labAck struct {
 }
 
 // labClient returns options for a client that discovers new leaders quickly.
-func labClient(addrs []string) []kgo.Opt {
+func labClient(addrs []string, dialer *labDialer) []kgo.Opt {
 	retry := func(int) time.Duration { return 20 * time.Millisecond }
 	return []kgo.Opt{
-		kgo.SeedBrokers(addrs...), kgo.DialTimeout(time.Second), kgo.RetryBackoffFn(retry), kgo.MetadataMinAge(20 * time.Millisecond),
+		kgo.SeedBrokers(addrs...), kgo.Dialer(dialer.dial), kgo.RetryBackoffFn(retry), kgo.MetadataMinAge(20 * time.Millisecond),
 		kgo.AlwaysRetryEOF(), // a killed node closes its connections
 	}
 }
 
 func startLoad(addrs []string) (*labLoad, error) {
-	cl, err := kgo.NewClient(append(labClient(addrs), kgo.DefaultProduceTopic(labTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	dialer := &labDialer{}
+	cl, err := kgo.NewClient(append(labClient(addrs, dialer), kgo.DefaultProduceTopic(labTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(time.Millisecond))...)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &labLoad{client: cl, stop: cancel, done: make(chan struct{})}
+	l := &labLoad{client: cl, dialer: dialer, stop: cancel, done: make(chan struct{})}
 	go l.run(ctx)
 	return l, nil
 }
@@ -166,7 +168,7 @@ func readAll(ctx context.Context, nodes []*localNode) (out [labPartitions]map[in
 		out[p] = make(map[int64]int64)
 		from[p] = kgo.NewOffset().AtStart()
 	}
-	cl, err := kgo.NewClient(append(labClient(addrs), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{labTopic: from}))...)
+	cl, err := kgo.NewClient(append(labClient(addrs, &labDialer{}), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{labTopic: from}))...)
 	if err != nil {
 		return out, err
 	}

@@ -220,6 +220,22 @@ func (v *localNode) kill() error {
 	return nil
 }
 
+// freeze makes the process stand still until thaw or kill. If this process dies first, the node's
+// process group is orphaned, and the kernel ends the frozen node with SIGHUP and SIGCONT.
+func (v *localNode) freeze() error {
+	if err := v.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		return fmt.Errorf("freeze node %d: %w", v.id, err)
+	}
+	return nil
+}
+
+func (v *localNode) thaw() error {
+	if err := v.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+		return fmt.Errorf("let node %d continue: %w", v.id, err)
+	}
+	return nil
+}
+
 // stopAll stops nodes cleanly, all at the same time, and waits for them to exit.
 func stopAll(nodes []*localNode) error {
 	var asked []*localNode
