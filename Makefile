@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults mixed guides extremes security fuzz vulnerabilities
+campaigns := seeds mutants chaos history faults failover calm mixed guides extremes security fuzz vulnerabilities
 .PHONY: help build package image setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -62,11 +62,17 @@ chaos: ## kills, pauses, network cuts and lost quorums; about an hour
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
 	for run in 1 2 3 4; do $(long) ./test/chaos -run 'TestHistory$$' -faults 171 || exit; done
-	$(long) ./test/chaos -run 'TestHistory$$' -faults 21 -broker kafka
+	$(long) ./test/chaos -run 'TestHistory$$' -faults 24 -broker kafka
 
-faults: ## the same with 22 faults of each of the 14 kinds, and one of each for Kafka; half an hour
+faults: ## the same with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
 	for run in 1 2; do $(long) ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
 	$(long) ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
+
+failover: ## times the answer to silent and killed nodes, next to Kafka; a quarter of an hour
+	$(long) ./test/chaos -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
+
+calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
+	$(long) ./test/chaos -run 'TestCalm$$' -calm 30m $(ARGS)
 
 mixed: ## clusters of Highwater and the real Kafka, in every combination; compaction of all its directories
 	$(long) ./test/chaos -run Mixed -mixtures

@@ -239,11 +239,20 @@ func call(addr string, q kmsg.Request, version int16) (kmsg.Response, error) {
 		return nil, err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(10 * time.Second))
-	q.SetVersion(version)
-	if _, err := c.Write(kmsg.NewRequestFormatter().AppendRequest(nil, q, 1)); err != nil {
+	if err := sendRequest(c, q, version); err != nil {
 		return nil, err
 	}
+	return readResponse(c, q)
+}
+
+func sendRequest(c net.Conn, q kmsg.Request, version int16) error {
+	c.SetDeadline(time.Now().Add(10 * time.Second))
+	q.SetVersion(version)
+	_, err := c.Write(kmsg.NewRequestFormatter().AppendRequest(nil, q, 1))
+	return err
+}
+
+func readResponse(c net.Conn, q kmsg.Request) (kmsg.Response, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c, size[:]); err != nil {
 		return nil, err
@@ -281,16 +290,8 @@ func createReplicated(t *testing.T, addr, name string, n int32, replicas int16, 
 func acknowledges(addr string, deadline time.Time) error {
 	var err error
 	for time.Now().Before(deadline) {
-		var a kmsg.Response
-		q := kmsg.NewPtrProduceRequest()
-		q.Acks, q.TimeoutMillis = -1, 5000
-		q.Topics = []kmsg.ProduceRequestTopic{{Topic: "probe", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: probe}}}}
-		if a, err = call(addr, q, 7); err == nil {
-			code := a.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode
-			if code == 0 {
-				return nil
-			}
-			err = fmt.Errorf("error code %d", code)
+		if _, err = produce(addr, "probe", 0, acksAll); err == nil {
+			return nil
 		}
 		pause(2 * time.Millisecond)
 	}

@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -24,7 +26,7 @@ type cluster struct {
 	t      *testing.T
 	nodes  []peer.Node
 	topics []string
-	paused map[int]bool // IDs of the paused nodes
+	paused map[int]bool // IDs of the nodes that are frozen or count as unreachable
 }
 
 func newCluster(t *testing.T, properties ...string) *cluster {
@@ -75,6 +77,57 @@ func (c *cluster) each(do func(peer.Node) error) {
 			c.t.Fatalf("node %d: %v", c.nodes[i].ID(), err)
 		}
 	}
+}
+
+func (c *cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// until waits for a condition, which may take long on a machine with many JVMs.
+func (c *cluster) until(what string, ok func() bool) {
+	c.t.Helper()
+	for end := time.Now().Add(3 * time.Minute); !ok(); pause(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			c.t.Fatalf("waited in vain for %s", what)
+		}
+	}
+}
+
+// freeze sends SIGSTOP to nodes, and waits until all of their threads stand still.
+func (c *cluster) freeze(nodes ...peer.Node) {
+	c.t.Helper()
+	for _, n := range nodes {
+		c.signal(n, syscall.SIGSTOP)
+		c.paused[n.ID()] = true
+	}
+	for _, n := range nodes {
+		err := error(syscall.EINTR)
+		for errors.Is(err, syscall.EINTR) {
+			_, err = syscall.Wait4(n.PID(), nil, syscall.WUNTRACED, nil)
+		}
+		c.must(err)
+	}
+}
+
+// thaw lets frozen nodes go on.
+func (c *cluster) thaw(nodes ...peer.Node) {
+	c.t.Helper()
+	for _, n := range nodes {
+		c.signal(n, syscall.SIGCONT)
+		delete(c.paused, n.ID())
+	}
+}
+
+func (c *cluster) signal(n peer.Node, s syscall.Signal) {
+	c.t.Helper()
+	pid := n.PID()
+	if pid == 0 { // the signal would go to the test's own process group
+		c.t.Fatalf("node %d has exited", n.ID())
+	}
+	c.must(syscall.Kill(pid, s))
 }
 
 func (c *cluster) addrs() (out []string) {
@@ -342,15 +395,21 @@ var shortSessions = []string{
 // log. Call it before the nodes are stopped because stopping a node also fences it.
 func fencings(t *testing.T, n peer.Node) int {
 	t.Helper()
-	out, err := peer.Tool(peer.Highwater, "dump-log", "--cluster-metadata-decoder", "--files", n.Data()+"/__cluster_metadata-0/00000000000000000000.log").CombinedOutput()
-	if err != nil {
-		t.Fatalf("dump-log: %v\n%s", err, last(string(out), 1000))
-	}
 	count := 0
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(metadataLog(t, n)) {
 		if strings.Contains(line, `"BROKER_REGISTRATION_CHANGE_RECORD"`) && strings.Contains(line, `"fenced":1`) || strings.Contains(line, `"FENCE_BROKER_RECORD"`) {
 			count++
 		}
 	}
 	return count
+}
+
+// metadataLog returns the first segment of a node's metadata log, with a line for each record.
+func metadataLog(t *testing.T, n peer.Node) string {
+	t.Helper()
+	out, err := peer.Tool(peer.Highwater, "dump-log", "--cluster-metadata-decoder", "--files", n.Data()+"/__cluster_metadata-0/00000000000000000000.log").CombinedOutput()
+	if err != nil {
+		t.Fatalf("dump-log: %v\n%s", err, last(string(out), 1000))
+	}
+	return string(out)
 }

@@ -5,6 +5,7 @@
 //	go test -tags integration ./test/chaos -run Kill -rounds=200 -timeout=1h
 //	go test -tags integration ./test/chaos -broker=kafka
 //	go test -tags system ./test/chaos -run History -faults=100 -keep-history=DIR -timeout=1h
+//	go test -tags system ./test/chaos -run Failover -failovers=3 -failures=zone -v
 //
 // The tests that mount disks or cut networks need root, and have the tag system. -broker=kafka runs
 // a test against the real Kafka, to check the test. The Makefile has the flags for long runs.

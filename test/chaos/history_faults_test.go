@@ -32,10 +32,10 @@ func TestHistory(t *testing.T) {
 	if *faults > 0 {
 		groups = append(groups, "java")
 	}
-	if !inNetwork(t) {
+	if !inNetwork(t, 3) {
 		return
 	}
-	s := newScene(t, random(t), places())
+	s := newScene(t, random(t), places(3))
 	topics := []string{"in"}
 	for _, name := range groups {
 		topics = append(topics, "out-"+name)
@@ -149,11 +149,14 @@ func (s *scene) victim() (peer.Node, string) {
 	return n, fmt.Sprintf("node %d", n.ID())
 }
 
-func (s *scene) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
+// byRole returns the active controller, if there is one, and then the others in random order.
+func (s *scene) byRole() []peer.Node {
+	a, b, c := shuffled(s.rng)
+	nodes := []peer.Node{s.nodes[a-1], s.nodes[b-1], s.nodes[c-1]}
+	if n := s.activeController(); n != nil {
+		return append([]peer.Node{n}, except(nodes, n)...)
 	}
+	return nodes
 }
 
 // upTo returns a random duration below the limit.
@@ -163,12 +166,10 @@ func (s *scene) upTo(limit time.Duration) time.Duration {
 
 // pauseNode pauses a node's process and calls during before resuming it.
 func (s *scene) pauseNode(n peer.Node, d time.Duration, during func()) {
-	s.must(syscall.Kill(n.PID(), syscall.SIGSTOP))
-	s.paused[n.ID()] = true
+	s.freeze(n)
 	pause(d)
 	during()
-	s.must(syscall.Kill(n.PID(), syscall.SIGCONT))
-	delete(s.paused, n.ID())
+	s.thaw(n)
 }
 
 // restart starts a node that was killed or stopped. With Kafka, the clients are paused until then,
@@ -193,7 +194,7 @@ type faultKind struct {
 	happen func(*scene) string
 }
 
-// kinds is the deck that a long run deals its faults from. About half of them are kills.
+// kinds is the deck that a long run deals its faults from. Two fifths of them are kills.
 var kinds = append([]faultKind{
 	{"kill of a node", 4, func(s *scene) string {
 		n, who := s.victim()
@@ -222,7 +223,13 @@ var kinds = append([]faultKind{
 	}},
 	{"pause of a node", 1, func(s *scene) string {
 		n, who := s.victim()
-		s.pauseNode(n, s.upTo(4*time.Second), func() {})
+		s.pauseNode(n, s.upTo(5*time.Second), func() {})
+		return who
+	}},
+	// The node wakes up while the others are deciding about it.
+	{"pause of a node around the silence", 1, func(s *scene) string {
+		n, who := s.victim()
+		s.pauseNode(n, silence-400*time.Millisecond+s.upTo(time.Second), func() {})
 		return who
 	}},
 	// Two nodes must agree without the paused one, and one of the two has just been restarted.
@@ -244,7 +251,18 @@ var kinds = append([]faultKind{
 		return c.Name
 	}},
 	{"cut in one direction", 1, func(s *scene) string { return s.cut(oneWay(s.rng)) }},
-	{"cut in both directions", 1, func(s *scene) string { return s.cut(bothWays(s.rng)) }},
+	{"cut between two brokers", 1, func(s *scene) string {
+		nodes := s.byRole()
+		return s.cut(between(nodes[1:2], nodes[2:]))
+	}},
+	{"cut from the active controller", 1, func(s *scene) string {
+		nodes := s.byRole()
+		return s.cut(between(nodes[1:2], nodes[:1]))
+	}},
+	{"isolation of a node", 1, func(s *scene) string {
+		n, who := s.victim()
+		return who + " " + s.cut(between([]peer.Node{n}, except(s.nodes, n)))
+	}},
 	{"election of the preferred leaders", 1, func(s *scene) string {
 		ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
 		defer cancel()
@@ -296,7 +314,7 @@ func (s *scene) client() *process {
 
 func (s *scene) cut(cuts []cut) string {
 	err := apply(cuts...)
-	pause(s.upTo(4 * time.Second))
+	pause(silence/2 + s.upTo(4*time.Second))
 	s.must(errors.Join(err, apply()))
 	return fmt.Sprint(cuts)
 }

@@ -47,6 +47,10 @@ var shortGroups = []string{
 	fmt.Sprint("offsets.topic.num.partitions=", coordinatorPartitions), fmt.Sprint("transaction.state.log.num.partitions=", coordinatorPartitions),
 }
 
+// historySessions leaves time between the answer to a node's silence and the end of its session.
+// Faults end before the first, between the two, and after the second.
+var historySessions = []string{"broker.session.timeout.ms=3000", "replica.lag.time.max.ms=3000"}
+
 // coordinatorPartitions is the number of partitions of each coordinator topic.
 const coordinatorPartitions = 5
 
@@ -82,7 +86,7 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	properties, patience := slices.Concat([]string{"min.insync.replicas=2"}, shortGroups), 5*time.Minute
 	// A JVM that shares two cores with these clients misses short deadlines.
 	if peer.Software(*brokerFlag) == peer.Highwater {
-		properties, patience = append(properties, shortSessions...), time.Minute
+		properties, patience = slices.Concat(properties, shortSessions, historySessions), time.Minute
 	}
 	s := &scene{cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}, patience: patience}
 	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.addrs()...))...)

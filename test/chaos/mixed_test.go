@@ -3,7 +3,6 @@
 package chaos
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,8 +11,6 @@ import (
 
 	"github.com/highwater/highwater/test/peer"
 )
-
-var mixtures = flag.Bool("mixtures", false, "run the tests of mixed clusters; each takes minutes")
 
 // onlyNightly skips a test of a mixed cluster without -mixtures. TestReplaceKafka always runs.
 func onlyNightly(t *testing.T) {

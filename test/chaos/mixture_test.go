@@ -1,9 +1,10 @@
-//go:build integration
+//go:build integration || system
 
 package chaos
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,11 +24,15 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
+var mixtures = flag.Bool("mixtures", false, "run the tests of mixed clusters; each takes minutes")
+
 // member describes a node of a mixture.
 type member struct {
-	software peer.Software
-	roles    string // process.roles
-	joins    bool   // a controller that doesn't belong to the first quorum
+	software   peer.Software
+	roles      string   // process.roles
+	joins      bool     // a controller that doesn't belong to the first quorum
+	properties []string // its own
+	binary     string   // another version of Highwater
 }
 
 const (
@@ -50,69 +55,92 @@ var shortLog = []string{
 	"metadata.log.max.record.bytes.between.snapshots=2000", "metadata.log.segment.ms=10000", "metadata.max.retention.bytes=1000",
 }
 
-// newMixture formats the members and starts them. With dynamic voters, the first quorum is written
-// into the directories.
+// newMixture starts members that have a short metadata log.
 func newMixture(t *testing.T, dynamic bool, members ...member) *mixture {
 	t.Helper()
+	return layout{members: members, dynamic: dynamic, properties: append([]string{"min.insync.replicas=2"}, shortLog...)}.start(t)
+}
+
+// layout describes a mixture.
+type layout struct {
+	members    []member
+	dynamic    bool         // the voters are dynamic, and the first ones are written into the directories
+	properties []string     // for all members
+	places     []peer.Place // where each member runs; default: 127.0.0.1
+	// advertise returns the address that others use for a member's listener. Default: its own.
+	advertise func(id int, listener, addr string) string
+}
+
+// start formats the members and starts them.
+func (l layout) start(t *testing.T) *mixture {
+	t.Helper()
 	m := &mixture{cluster: &cluster{t: t, paused: map[int]bool{}}, controllers: map[int]bool{}}
-	ports, err := freeport.Find(2 * len(members))
+	ports, err := freeport.Find(2 * len(l.members))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var voters, initial, addrs []string
-	for i, x := range members {
-		id := i + 1
-		if !strings.Contains(x.roles, controller) {
-			continue
-		}
-		m.controllers[id] = true
-		addr := fmt.Sprintf("127.0.0.1:%d", ports[2*i+1])
-		if !x.joins {
-			voters = append(voters, fmt.Sprintf("%d@%s", id, addr))
-			initial = append(initial, fmt.Sprintf("%d@%s:%s", id, addr, kafka.UUID{0: 1, 15: byte(id)}))
-		}
-		addrs = append(addrs, addr)
-	}
-	quorum := "controller.quorum.voters=" + strings.Join(voters, ",")
-	if dynamic {
-		quorum = "controller.quorum.bootstrap.servers=" + strings.Join(addrs, ",")
-	}
 	home := t.TempDir()
-	for i, x := range members {
+	var voters, initial, addrs []string
+	own := make([][]string, len(l.members)) // the properties that differ between members
+	for i, x := range l.members {
 		id := i + 1
-		e := peer.Existing{Software: x.software, ID: id, Home: filepath.Join(home, strconv.Itoa(id))}
-		var listeners []string
+		e := peer.Existing{Software: x.software, ID: id, Home: filepath.Join(home, strconv.Itoa(id)), Place: peer.Place{Host: "127.0.0.1"}}
+		if l.places != nil {
+			e.Place = l.places[i]
+		}
+		if x.binary != "" {
+			e.Command = []string{x.binary, "server-start", filepath.Join(e.Home, "server.properties")}
+		}
+		var listeners, advertised []string
+		listen := func(name string, port int) string {
+			addr := fmt.Sprintf("%s:%d", e.Place.Host, port)
+			listeners = append(listeners, name+"://"+addr)
+			if l.advertise != nil {
+				addr = l.advertise(id, name, addr)
+				advertised = append(advertised, name+"://"+addr)
+			}
+			return addr
+		}
 		if strings.Contains(x.roles, broker) {
 			e.Broker = ports[2*i]
-			listeners = append(listeners, fmt.Sprintf("PLAINTEXT://127.0.0.1:%d", e.Broker))
+			listen("PLAINTEXT", e.Broker)
 		}
-		if m.controllers[id] {
-			e.Controller = ports[2*i+1]
-			listeners = append(listeners, fmt.Sprintf("CONTROLLER://127.0.0.1:%d", e.Controller))
-		}
-		lines := slices.Concat([]string{
-			"process.roles=" + x.roles, fmt.Sprint("node.id=", id), quorum, "listeners=" + strings.Join(listeners, ","),
-			"controller.listener.names=CONTROLLER", "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-			"log.dirs=" + filepath.Join(e.Home, "data"), "min.insync.replicas=2",
-		}, shortLog)
-		if err := os.MkdirAll(e.Home, 0o755); err != nil {
-			t.Fatal(err)
+		if strings.Contains(x.roles, controller) {
+			m.controllers[id], e.Controller = true, ports[2*i+1]
+			addr := listen("CONTROLLER", e.Controller)
+			if !x.joins {
+				voters = append(voters, fmt.Sprintf("%d@%s", id, addr))
+				initial = append(initial, fmt.Sprintf("%d@%s:%s", id, addr, kafka.UUID{0: 1, 15: byte(id)}))
+			}
+			addrs = append(addrs, addr)
 		}
 		n := peer.Open(t, e)
-		write(t, n.Config(), strings.Join(lines, "\n")+"\n")
-		args := []string{"format", "-t", peer.DefaultClusterID, "-c", n.Config()}
-		switch {
-		case dynamic && m.controllers[id] && !x.joins:
-			args = append(args, "--initial-controllers", strings.Join(initial, ","))
-		case dynamic:
-			args = append(args, "--no-initial-controllers")
-		}
-		if out, err := peer.Tool(x.software, "storage", args...).CombinedOutput(); err != nil {
-			t.Fatalf("format node %d: %v\n%s", id, err, out)
+		own[i] = []string{"process.roles=" + x.roles, fmt.Sprint("node.id=", id), "listeners=" + strings.Join(listeners, ","), "log.dirs=" + n.Data()}
+		if advertised != nil {
+			own[i] = append(own[i], "advertised.listeners="+strings.Join(advertised, ","))
 		}
 		m.members = append(m.members, n)
 		if e.Broker != 0 {
 			m.nodes = append(m.nodes, n)
+		}
+	}
+	common := []string{"controller.quorum.voters=" + strings.Join(voters, ","), "controller.listener.names=CONTROLLER",
+		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT"}
+	if l.dynamic {
+		common[0] = "controller.quorum.bootstrap.servers=" + strings.Join(addrs, ",")
+	}
+	for i, x := range l.members {
+		n := m.members[i]
+		write(t, n.Config(), strings.Join(slices.Concat(own[i], common, l.properties, x.properties), "\n")+"\n")
+		args := []string{"format", "-t", peer.DefaultClusterID, "-c", n.Config()}
+		switch {
+		case l.dynamic && m.controllers[n.ID()] && !x.joins:
+			args = append(args, "--initial-controllers", strings.Join(initial, ","))
+		case l.dynamic:
+			args = append(args, "--no-initial-controllers")
+		}
+		if out, err := peer.Tool(x.software, "storage", args...).CombinedOutput(); err != nil {
+			t.Fatalf("format node %d: %v\n%s", n.ID(), err, out)
 		}
 	}
 	t.Cleanup(func() {
@@ -143,20 +171,10 @@ func (m *mixture) start(nodes ...peer.Node) {
 	}
 }
 
-// until waits for a condition, which may take long on a machine with many JVMs.
-func (m *mixture) until(what string, ok func() bool) {
-	m.t.Helper()
-	for end := time.Now().Add(3 * time.Minute); !ok(); pause(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			m.t.Fatalf("waited in vain for %s", what)
-		}
-	}
-}
-
 // quorum returns the quorum's state according to its leader, or nil if there is none.
 func (m *mixture) quorum() *kmsg.DescribeQuorumResponseTopicPartition {
 	for _, n := range m.members {
-		if n.PID() == 0 || !m.controllers[n.ID()] {
+		if n.PID() == 0 || m.paused[n.ID()] || !m.controllers[n.ID()] {
 			continue
 		}
 		q := kmsg.NewPtrDescribeQuorumRequest()

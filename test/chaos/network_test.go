@@ -9,7 +9,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -23,29 +25,30 @@ var cutRounds = flag.Int("network-cuts", 0, "how many long and how many short ne
 // name prefix of the namespaces.
 const inside = "CHAOS_NETWORK"
 
-// inNetwork reruns the test in a network namespace with a bridge connecting three more namespaces,
-// which no packet can leave. It returns true in the process running inside.
-func inNetwork(t *testing.T) bool {
+// networks numbers the networks of this process, whose tests may run in parallel.
+var networks atomic.Int32
+
+// inNetwork reruns the test in a network namespace with a bridge connecting one more namespace for
+// each node. No packet can leave them. It returns true in the process running inside.
+func inNetwork(t *testing.T, nodes int) bool {
 	t.Helper()
 	if os.Getenv(inside) != "" {
 		return true
 	}
-	name := fmt.Sprintf("chaos%d", os.Getpid())
-	t.Cleanup(func() {
-		for _, s := range []string{"hub", "1", "2", "3"} {
-			sh(t, "ip", "netns", "delete", name+"-"+s)
-		}
-	})
-	for _, s := range []string{"hub", "1", "2", "3"} {
-		sh(t, "ip", "netns", "add", name+"-"+s)
-		sh(t, "ip", "-n", name+"-"+s, "link", "set", "lo", "up")
+	name := fmt.Sprintf("chaos%d.%d", os.Getpid(), networks.Add(1))
+	add := func(ns string) {
+		sh(t, "ip", "netns", "add", ns)
+		t.Cleanup(func() { sh(t, "ip", "netns", "delete", ns) })
+		sh(t, "ip", "-n", ns, "link", "set", "lo", "up")
 	}
 	hub := name + "-hub"
+	add(hub)
 	sh(t, "ip", "-n", hub, "link", "add", "bridge", "type", "bridge")
 	sh(t, "ip", "-n", hub, "address", "add", "10.77.0.254/24", "dev", "bridge")
 	sh(t, "ip", "-n", hub, "link", "set", "bridge", "up")
-	for id := 1; id <= 3; id++ {
+	for id := 1; id <= nodes; id++ {
 		ns, port := fmt.Sprintf("%s-%d", name, id), fmt.Sprintf("node%d", id)
+		add(ns)
 		sh(t, "ip", "-n", hub, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", ns)
 		sh(t, "ip", "-n", hub, "link", "set", port, "master", "bridge", "up")
 		sh(t, "ip", "-n", ns, "address", "add", fmt.Sprintf("10.77.0.%d/24", id), "dev", "eth0")
@@ -55,9 +58,9 @@ func inNetwork(t *testing.T) bool {
 	c := command(t.Context(), append([]string{"ip"}, append(args, "-test.run=^"+t.Name()+"$", "-test.v")...))
 	c.Env = append(os.Environ(), inside+"="+name)
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	out, err := c.CombinedOutput()
-	t.Logf("%s", out)
-	if err != nil {
+	c.Stdout = t.Output()
+	c.Stderr = c.Stdout
+	if err := c.Run(); err != nil {
 		t.Error(err)
 	}
 	return false
@@ -65,8 +68,8 @@ func inNetwork(t *testing.T) bool {
 
 // places returns the namespaces that the nodes run in. `ip netns exec` would give each node a copy
 // of all mounts, which would keep the disks of the other nodes from being unmounted.
-func places() (out []peer.Place) {
-	for id := 1; id <= 3; id++ {
+func places(nodes int) (out []peer.Place) {
+	for id := 1; id <= nodes; id++ {
 		out = append(out, peer.Place{Host: fmt.Sprintf("10.77.0.%d", id), Exec: []string{"nsenter", fmt.Sprintf("--net=/var/run/netns/%s-%d", os.Getenv(inside), id)}})
 	}
 	return out
@@ -74,6 +77,21 @@ func places() (out []peer.Place) {
 
 // cut drops all packets from one node to another.
 type cut struct{ from, to int }
+
+// between returns the cuts that disconnect some nodes from some others, in both directions.
+func between(some, others []peer.Node) (out []cut) {
+	for _, a := range some {
+		for _, b := range others {
+			out = append(out, cut{a.ID(), b.ID()}, cut{b.ID(), a.ID()})
+		}
+	}
+	return out
+}
+
+// except returns all nodes but the given ones.
+func except(all []peer.Node, nodes ...peer.Node) []peer.Node {
+	return slices.DeleteFunc(slices.Clone(all), func(n peer.Node) bool { return slices.Contains(nodes, n) })
+}
 
 // randomCuts either disconnects a pair of nodes, in one or both directions, or isolates one node by
 // dropping its incoming packets, its outgoing packets, or both.
@@ -102,8 +120,10 @@ func shuffled(rng *rand.Rand) (a, b, c int) {
 	return order[0] + 1, order[1] + 1, order[2] + 1
 }
 
-func nft(script string) error {
-	c := exec.Command("nft", "-f", "-")
+// nft runs a script in the bridge's namespace, or in the one that a command prefix enters.
+func nft(script string, prefix ...string) error {
+	argv := append(slices.Clone(prefix), "nft", "-f", "-")
+	c := exec.Command(argv[0], argv[1:]...)
 	c.Stdin = strings.NewReader(script)
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("nft: %w\n%s", err, out)
@@ -113,11 +133,16 @@ func nft(script string) error {
 
 // apply drops the packets specified by the cuts, and no others.
 func apply(cuts ...cut) error {
-	script := "add table bridge chaos\ndelete table bridge chaos\ntable bridge chaos {\nchain forward {\ntype filter hook forward priority 0;\n"
+	rules := ""
 	for _, c := range cuts {
-		script += fmt.Sprintf("iifname node%d oifname node%d drop\n", c.from, c.to)
+		rules += fmt.Sprintf("iifname node%d oifname node%d drop\n", c.from, c.to)
 	}
-	return nft(script + "}\n}\n")
+	return filter(rules)
+}
+
+// filter replaces the rules for packets between nodes. They don't apply to the test's own packets.
+func filter(rules string) error {
+	return nft("add table bridge chaos\ndelete table bridge chaos\ntable bridge chaos {\nchain forward {\ntype filter hook forward priority 0;\n" + rules + "}\n}\n")
 }
 
 // TestShortCuts disconnects nodes for periods too short for a session with the usual timeout to
@@ -127,7 +152,7 @@ func TestShortCuts(t *testing.T) {
 	if *cutRounds > 0 {
 		rounds = *cutRounds
 	}
-	if !inNetwork(t) {
+	if !inNetwork(t, 3) {
 		return
 	}
 	if n := cutNetwork(t, rounds, 100*time.Millisecond, time.Second, nil); n > 0 {
@@ -141,7 +166,7 @@ func TestLongCuts(t *testing.T) {
 	if *cutRounds > 0 {
 		rounds, longest, properties = *cutRounds, 15*time.Second, nil
 	}
-	if inNetwork(t) {
+	if inNetwork(t, 3) {
 		cutNetwork(t, rounds, time.Second, longest, properties)
 	}
 }
@@ -150,7 +175,7 @@ func TestLongCuts(t *testing.T) {
 // returns how many times a broker was fenced.
 func cutNetwork(t *testing.T, rounds int, shortest, longest time.Duration, properties []string) int {
 	rng := random(t)
-	c := newClusterAt(t, places(), append([]string{"min.insync.replicas=1"}, properties...)...)
+	c := newClusterAt(t, places(3), append([]string{"min.insync.replicas=1"}, properties...)...)
 	l := c.load([]kind{fast}, "segment.bytes=4194304")
 	var resumed, caughtUp []time.Duration
 	for range rounds {

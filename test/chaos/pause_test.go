@@ -4,7 +4,6 @@ package chaos
 
 import (
 	"flag"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -36,15 +35,9 @@ func TestPauses(t *testing.T) {
 		}
 		active := node == c.activeController()
 		length := shortest + time.Duration(rng.Int64N(int64(longest-shortest)))
-		if err := syscall.Kill(node.PID(), syscall.SIGSTOP); err != nil {
-			t.Fatal(err)
-		}
-		c.paused[node.ID()] = true
+		c.freeze(node)
 		pause(length)
-		if err := syscall.Kill(node.PID(), syscall.SIGCONT); err != nil {
-			t.Fatal(err)
-		}
-		delete(c.paused, node.ID())
+		c.thaw(node)
 		resumed = append(resumed, l.progress("after a pause", time.Minute))
 		caughtUp = append(caughtUp, c.await(3, time.Minute))
 		before := fenced

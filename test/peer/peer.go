@@ -175,6 +175,7 @@ type Existing struct {
 	Broker, Controller int
 	// Command is the program that runs the node, with its arguments. Default: server-start.
 	Command []string
+	Place   Place // where the node runs; default: 127.0.0.1
 }
 
 // Open returns a node for an existing directory, which is killed at the end of the test. Its
@@ -182,7 +183,10 @@ type Existing struct {
 // regardless of log.dirs.
 func Open(t testing.TB, e Existing) Node {
 	t.Helper()
-	p := &process{software: e.Software, version: e.Version, command: e.Command, id: e.ID, place: Place{Host: loopback}, home: e.Home, broker: e.Broker, controller: e.Controller}
+	if e.Place.Host == "" {
+		e.Place.Host = loopback
+	}
+	p := &process{software: e.Software, version: e.Version, command: e.Command, id: e.ID, place: e.Place, home: e.Home, broker: e.Broker, controller: e.Controller}
 	t.Cleanup(func() {
 		if err := p.Kill(); err != nil {
 			t.Error(err)
