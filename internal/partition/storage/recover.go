@@ -594,6 +594,8 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if err == nil {
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
 				err = corrupt(s.log.path(), pos, "%v", err)
+			} else if facts.FirstOffset > next {
+				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
 			}
 		}
 		var c *CorruptError
@@ -691,6 +693,23 @@ func (l *Log) checkBatch(s *segment, b record.Batch, pos int64, next kafka.Offse
 		return f, fmt.Errorf("leader epoch %d after %d", f.LeaderEpoch, epoch)
 	}
 	return f, nil
+}
+
+// checkGap verifies the base offset of the batch from pos to end, which is above next. Compaction
+// leaves such gaps, but so does a flipped bit, because the checksum doesn't cover the base offset.
+// The following batch would then be blamed, and might seem to be above the recovery point. So a
+// batch is damaged if the following one would fit without the gap, but doesn't with it.
+func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Facts) error {
+	scan := scanHeaders(f, end, size)
+	defer scan.close()
+	h, _, _, ok, err := scan.next()
+	if err != nil && !errors.As(err, new(*CorruptError)) {
+		return err
+	}
+	if ok && h.BaseOffset() > next+b.LastOffset-b.FirstOffset && h.BaseOffset() <= b.LastOffset {
+		return corrupt(f.Name(), pos, "its base offset is %d, but the next batch begins at %d", b.FirstOffset, h.BaseOffset())
+	}
+	return nil
 }
 
 // writeAborted replaces a segment's transaction index. There is no file if there are no entries.

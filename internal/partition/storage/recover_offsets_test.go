@@ -1,0 +1,37 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// The checksum doesn't cover the base offset, the length and the leader epoch of a batch. Damage
+// there must not make synced batches look as if they were above the recovery point.
+func TestDamagedHeaderKeepsSyncedBatches(t *testing.T) {
+	const name, batches, uncovered = "d/f-0/00000000000000000000.log", 4, 16
+	c := DefaultConfig()
+	for _, gap := range []int64{0, 3} { // compaction leaves gaps
+		for bit := range int64(batches * uncovered * 8) {
+			fsys := vfs.NewMem()
+			d, l := faultLog(t, fsys, c)
+			for range batches {
+				copyAt(t, l, l.EndOffset()+gap, 1, 2)
+			}
+			must(t, errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), d.Abandon()))
+			b, err := fsys.ReadFile(name, 1<<20)
+			must(t, err)
+			batch, at := bit/(uncovered*8), bit%(uncovered*8)
+			must(t, fsys.FlipBit(name, batch*int64(record.Batch(b).Size())*8+at))
+			before, err := fsys.ReadFile(name, 1<<20)
+			must(t, err)
+			_, _, started := startLogs(fsys, c)
+			if after, err := fsys.ReadFile(name, 1<<20); err != nil || !bytes.Equal(before, after) {
+				t.Fatalf("gap %d, bit %d of batch %d: %d of %d bytes are left (%v); the start returned %v", gap, at, batch, len(after), len(before), err, started)
+			}
+		}
+	}
+}
