@@ -14,6 +14,7 @@ type conn struct {
 	// until is the time at which the pending request times out or, if corr is 0, at which the
 	// backoff ends.
 	until time.Time
+	sent  time.Time // of the pending request
 }
 
 func (r *Raft) conn(n Node) *conn {
@@ -35,7 +36,7 @@ func (r *Raft) send(now time.Time, n Node, make func() kmsg.Request) bool {
 		return false
 	}
 	r.corr++
-	c.corr, c.msg, c.until = r.corr, make(), now.Add(r.cfg.RequestTimeout)
+	c.corr, c.msg, c.sent, c.until = r.corr, make(), now, now.Add(r.cfg.RequestTimeout)
 	r.ready.Send = append(r.ready.Send, Send{Corr: c.corr, To: n, Msg: c.msg, Timeout: r.cfg.RequestTimeout})
 	r.at(c.until)
 	return true

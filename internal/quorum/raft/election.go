@@ -421,12 +421,16 @@ func (r *Raft) pollResigned(now time.Time) {
 
 // fetchFromAnyone sends a Fetch to a bootstrap server or a voter to find the leader.
 func (r *Raft) fetchFromAnyone(now time.Time) {
-	if len(r.conns) > 0 {
-		for i := range r.conns {
-			if c := &r.conns[i]; c.corr != 0 && now.Before(c.until) {
-				r.at(c.until)
-				return // one is under way
-			}
+	// A new leader announces itself only to voters. So an observer doesn't wait long for one node,
+	// which may be the old leader on a host that has vanished.
+	patience := r.cfg.RequestTimeout
+	if !r.isVoter() {
+		patience = min(patience, searchPatience)
+	}
+	for i := range r.conns {
+		if c := &r.conns[i]; c.corr != 0 && now.Before(c.sent.Add(patience)) {
+			r.at(c.sent.Add(patience))
+			return // one is under way
 		}
 	}
 	var nodes []Node
@@ -446,17 +450,13 @@ func (r *Raft) fetchFromAnyone(now time.Time) {
 	if len(nodes) == 0 {
 		return
 	}
-	// Start at a random node and pick the first one that is not backing off.
+	// Start at a random node and pick the first one that is neither busy nor backing off.
 	first := r.cfg.Rand.IntN(len(nodes))
 	for i := range nodes {
-		n := nodes[(first+i)%len(nodes)]
-		if !r.connBackingOff(now, n) {
-			r.send(now, n, r.fetchRequest)
+		if r.send(now, nodes[(first+i)%len(nodes)], r.fetchRequest) {
+			r.at(now.Add(patience))
 			return
 		}
-	}
-	for _, n := range nodes {
-		r.connBackingOff(now, n) // sets the deadline
 	}
 }
 

@@ -59,7 +59,8 @@ type Config struct {
 const (
 	fetchMaxWait       = 500 * time.Millisecond
 	electionRetryBase  = 100 * time.Millisecond
-	refusedInterval    = 50 * time.Millisecond // guess; longer than a pre-vote and a vote take
+	refusedInterval    = 50 * time.Millisecond  // guess; longer than a pre-vote and a vote take
+	searchPatience     = 100 * time.Millisecond // guess; most round trips are shorter
 	observerSession    = 5 * time.Minute
 	maxBatchBytes      = 8 << 20
 	maxPendingBytes    = 10 * maxBatchBytes // Kafka's accumulator has ten batches

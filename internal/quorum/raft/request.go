@@ -299,8 +299,8 @@ func (r *Raft) learn(now time.Time, leader kafka.BrokerID, epoch kafka.LeaderEpo
 		r.follow(now, epoch, leader, endpoints)
 	case epoch == r.epoch && leader == r.leader && r.role == Follower && !now.Before(r.fetchAt):
 		// This observer lost its leader and asked other nodes, which report that the same node is
-		// still the leader, so try it again.
-		r.fetchAt = now.Add(r.cfg.FetchTimeout)
+		// still the leader, so try it again. They may be just about to replace it.
+		r.fetchAt = now.Add(searchPatience)
 		if len(endpoints) > 0 {
 			r.leaderEndpoints = endpoints
 		}
