@@ -5,7 +5,7 @@ package api
 //
 // Stage one runs in request order: decode, find the replica, validate, append. With acks=all, the
 // response then waits for the high watermark in stage two, while the connection continues with its
-// next request.
+// next request. So does one with acks=1, if this leader may have been replaced.
 
 import (
 	"errors"
@@ -192,13 +192,11 @@ func (c *produceCall) produce(r *rpc.Request) *rpc.Pending {
 	quotas := c.broker.Quotas
 	c.pause = quotas.add(quotas.account(quota.Produce, r), float64(r.Size))
 	r.Response.Throttle = c.pause
-	if c.Acks == -1 {
-		c.acks.Reset(len(c.parts), c.wake)
-	}
+	c.acks.Reset(len(c.parts), c.wake)
 	for i := range c.parts {
 		c.parts[i].err = c.append(r, &c.parts[i])
 	}
-	if c.Acks == -1 && c.acks.Outstanding() > 0 {
+	if c.acks.Outstanding() > 0 {
 		c.pending = &rpc.Pending{Deadline: r.Received.Add(time.Duration(max(c.TimeoutMs, 0)) * time.Millisecond), Finish: c.finish}
 		p := c.pending // once Seal returns false, another request may use c
 		if !c.acks.Seal() {
@@ -237,7 +235,7 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 		}
 	}
 	var ack *replica.Ack
-	if c.Acks == -1 {
+	if c.Acks != 0 {
 		ack = c.acks.Add()
 	}
 	a, err := rep.Append(r.Received, v, replica.AppendOptions{Acks: c.Acks, Origin: record.Client, Since: kafka.NoLeaderEpoch}, ack)

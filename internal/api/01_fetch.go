@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -117,7 +118,11 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		c.near = b.nearby(req.RackID, r.Conn.Listener)
 	}
 	// A follower's session may evict those of consumers, so claiming a replica ID is not enough.
-	c.session = b.Sessions.Begin(r.Received, r.Version, req, follower && b.Authorize.isBroker(r))
+	broker := follower && b.Authorize.isBroker(r)
+	if broker {
+		b.Observe.sign(r, liveness.Event{Kind: liveness.ReplicaFetch, Node: req.ReplicaID, Epoch: req.ReplicaEpoch})
+	}
+	c.session = b.Sessions.Begin(r.Received, r.Version, req, broker)
 	if c.session.Err() != nil {
 		c.respond(r)
 		return nil
@@ -242,6 +247,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		return 0, false
 	}
 	q.HighWatermark, q.LastStableOffset, q.LogStartOffset = out.HighWatermark, out.LastStableOffset, out.LogStart
+	p.Quiet = p.Quiet && !out.Outside
 	if out.Diverging {
 		q.DivergingEpoch, q.DivergingEndOffset = out.DivergingEpoch, out.DivergingEnd
 		c.urgent = true

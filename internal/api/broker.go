@@ -21,6 +21,7 @@ type Broker struct {
 	// CheckSecurity returns an error if the node could not use the certificates or logins of a new
 	// configuration. It reads files, and may be nil.
 	CheckSecurity func(*config.Broker) error
+	Observe       Observe
 
 	// Ask sends a request to the active controller.
 	Ask Ask

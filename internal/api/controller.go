@@ -32,6 +32,7 @@ type Controller struct {
 	Raft func(listener string, req kmsg.Request, respond func(kmsg.Response))
 
 	Leader  func() kafka.BrokerID // the quorum's leader, or -1
+	Observe Observe
 	Loggers Loggers
 	Quotas  *Quotas
 	// Authorize decides what clients and other nodes may do. Nil allows everything.
@@ -49,6 +50,7 @@ func (c *Controller) decide(r *rpc.Request) *rpc.Pending {
 	if !decodeBody(r, req, body) {
 		return nil
 	}
+	c.observe(r, req)
 	return c.decideRequest(r, req, body, nil)
 }
 
@@ -97,6 +99,7 @@ func (c *Controller) raft(r *rpc.Request) *rpc.Pending {
 	if !decodeBody(r, req, slices.Clone(r.Body)) {
 		return nil
 	}
+	c.observe(r, req)
 	var resp kmsg.Response
 	p := &rpc.Pending{Finish: func(r *rpc.Request, expired bool) {
 		if resp == nil {

@@ -55,11 +55,12 @@ var packages = []row{
 	{"internal/quorum/raft", pure, "internal/schema"},
 	{"internal/metadata", pure, "internal/schema"},
 	{"internal/cluster/lifecycle", pure, "internal/schema"},
+	{"internal/cluster/liveness", pure, "internal/metadata"},
 	{"internal/ops/balance", pure, ""},
 	{"internal/ops/safety", pure, "internal/ops/balance"},
 	{"internal/security/sasl", pure, "internal/schema"},
 	{"internal/cluster/unclean", pure, "internal/schema"},
-	{"internal/cluster/controller", pure, "internal/security/auth internal/security/sasl internal/cluster/unclean"},
+	{"internal/cluster/controller", pure, "internal/security/auth internal/security/sasl internal/cluster/unclean internal/cluster/liveness"},
 	{"internal/security/auth", pure, "internal/metadata"},
 	{"internal/quota", pure, "internal/metadata"},
 	{"internal/coordinator", pure, "internal/metadata"},
@@ -79,7 +80,8 @@ var packages = []row{
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
 	{"internal/quorum/raftloop", live, "internal/quorum/raft internal/partition/storage internal/transport/peer"},
 	{"internal/cluster/controllerloop", live, "internal/cluster/controller"},
-	{"internal/cluster/uplink", live, "internal/cluster/lifecycle internal/transport/peer"},
+	{"internal/cluster/uplink", live, "internal/cluster/lifecycle internal/cluster/liveness internal/transport/peer"},
+	{"internal/cluster/livenessloop", live, "internal/cluster/liveness internal/transport/peer"},
 	{"internal/coordinator/coordloop", live, "internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/partition/replica"},
 	{"internal/coordinator/txnloop", live, "internal/coordinator/txn internal/transport/peer internal/metadata"},
 	{"internal/share/shareloop", live, "internal/share/sharing"},
@@ -92,7 +94,7 @@ var packages = []row{
 	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raft internal/cluster/lifecycle"},
 
-	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirror/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},

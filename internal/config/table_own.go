@@ -12,9 +12,11 @@ var ownBrokerKeys = []*Key{
 			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long. " +
 			"During highwater roll, a broker waits at least 1200 ms without this key."},
 	{Name: "highwater.failure.detection.enable", Type: Boolean, Default: "true", Importance: Medium, Update: ReadOnly, Ours: true,
-		Effect: InForce, Doc: "Whether a broker or controller counts as failed as soon as its process has exited, which other nodes detect " +
-			"because its connections are closed and its port refuses new ones. With false, only the timeouts apply, as in " +
-			"Kafka."},
+		Effect: InForce, Doc: "Whether this node looks for failed nodes, and lets others replace it early. A node counts as failed if its " +
+			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},
+	{Name: "highwater.failure.detection.silence.ms", Type: Int, Default: "1250", Check: between(1000, 30000), Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "How long this broker may show no sign of life before its partitions go on without it. Other nodes read the value " +
+			"from its registration. An idle broker is heard every 500 ms, so allow that much more than its longest pause."},
 	{Name: "highwater.http.listener", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Address for health checks and Prometheus metrics, such as http://:9404 or https://:9404. Empty means no listener. " +
 			"Without both TLS and users, it only binds to the loopback address."},

@@ -506,6 +506,11 @@ func (b *Broker) HighwaterFailureDetectionEnable() bool {
 	return b.value("highwater.failure.detection.enable").Bool
 }
 
+// HighwaterFailureDetectionSilence returns highwater.failure.detection.silence.ms.
+func (b *Broker) HighwaterFailureDetectionSilence() time.Duration {
+	return millis(b.value("highwater.failure.detection.silence.ms").Int)
+}
+
 // HighwaterQuorumAwaitAllVoters returns highwater.quorum.await.all.voters.ms.
 func (b *Broker) HighwaterQuorumAwaitAllVoters() time.Duration {
 	return millis(b.value("highwater.quorum.await.all.voters.ms").Int)

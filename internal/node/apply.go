@@ -15,6 +15,8 @@ type stage int
 const (
 	// The ACLs come first, so that a new topic is never served under older ones.
 	stageACLs stage = iota
+	// This comes before the stages that can be slow, so that new leaders hear from this broker.
+	stageLiveness
 	stageQuotas
 	// The configuration comes before the replicas because new replicas start with it.
 	stageConfig

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"log/slog"
 	mathrand "math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -39,6 +41,7 @@ type brokerSide struct {
 	alters   *alters
 	fetchers *fetchloop.Loop
 	ticks    ticker
+	judged   atomic.Pointer[replica.Set] // replicas, once they have started
 
 	listening map[string]config.Endpoint // the bound listeners by name; guarded by Node.applyMu
 }
@@ -88,7 +91,7 @@ func (n *Node) createWorkers() {
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
 			return topicConfig(n.Config(), image, topic)
 		},
-		Alter: b.alters.add,
+		Alter: b.alters.add, Replaceable: n.liveness.Replaceable,
 		Following: func(r *replica.Replica) {
 			b.fetchers.Update(r)
 			b.coordinators.update(r)
@@ -143,16 +146,16 @@ func (n *Node) startReplicas() {
 	b.coordinators.metadataChanged(n.Image(), new(metadata.Changes)) // the shards wait for this
 	n.appliers[stageReplicas] = n.applyToReplicas
 	n.appliers[stageCoordinators] = func(u *update) { b.coordinators.metadataChanged(u.image, u.changes) }
-	if n.static.IsController {
-		n.control.watch.setReplicas(b.replicas)
-	}
+	b.judged.Store(b.replicas)
 }
 
 func (n *Node) newFetchers() *fetchloop.Loop {
 	c := n.Config()
+	answered := n.answered(liveness.LeaderAnswered)
 	return fetchloop.New(fetchloop.Options{
 		ID: n.id, Client: n.peers.clients[forData], Log: logging.Named(n.log, logging.Fetchers),
 		Endpoint: n.brokerEndpoint,
+		Answered: func(leader kafka.BrokerID, err error) { answered(leader, time.Time{}, err) },
 		BrokerEpoch: func() kafka.BrokerEpoch {
 			_, epoch := n.broker.uplink.State()
 			return epoch
@@ -222,6 +225,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		CoordinatorPartition: b.coordinators.partition,
 		ShareStates:          b.coordinators.shareStates,
 		Authorize:            n.authorizer.forHandlers(),
+		Observe:              n.observer(),
 		Loggers:              n.opts.Loggers,
 		Quotas:               n.quotas,
 		OutOfFiles:           n.outOfFiles,

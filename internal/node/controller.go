@@ -22,7 +22,6 @@ import (
 type controllerSide struct {
 	loop         *controllerloop.Loop
 	bootstrap    []controller.Record
-	watch        *brokerWatch
 	registration *registration
 }
 
@@ -52,9 +51,8 @@ func (n *Node) startController(context.Context) error {
 	c.loop = controllerloop.New(controllerloop.Options{
 		Controller: o, Log: n.quorum, Logger: logging.Named(n.log, logging.Controller), Ask: n.askBroker, Fatal: n.fail,
 	})
-	c.watch = newBrokerWatch(n.shared, c.loop, n.peers.clients[forWatching])
 	c.loop.Start()
-	n.control, n.appliers[stageController] = c, c.applied
+	n.control, n.appliers[stageController] = c, func(u *update) { c.registration.register(u.image) }
 	return n.server.Serve(n.static.ControllerListenerNames...)
 }
 
@@ -72,16 +70,6 @@ func (n *Node) leadController(l raftloop.LeaderChange) {
 		to.Bootstrap, to.NextOffset = c.bootstrap, n.quorum.Status().LogEnd
 	}
 	c.loop.Lead(to)
-	if l.Local {
-		c.watch.lead()
-	}
-}
-
-// applied handles a new image: it watches the image's brokers, and registers this controller if
-// necessary.
-func (c *controllerSide) applied(u *update) {
-	c.watch.applied(u.image)
-	c.registration.register(u.image)
 }
 
 // controllerAPI returns the dependencies of the handlers of controller listeners.
@@ -98,6 +86,7 @@ func (n *Node) controllerAPI() *api.Controller {
 		Authorize:      n.authorizer.forHandlers(),
 		Loaded:         n.authorizer.checkLoaded,
 		Quotas:         n.quotas,
+		Observe:        n.observer(),
 		Loggers:        n.opts.Loggers,
 		RequestTimeout: n.static.RequestTimeout(),
 	}

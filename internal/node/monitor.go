@@ -16,8 +16,8 @@ func (n *Node) startMonitor(context.Context) error {
 		Stopping: func() bool { return n.phase.is(stopping) },
 		Failed:   func() bool { return n.life.Err() != nil },
 		Config:   n.Config, Image: n.Image,
-		MinISR: func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
-		Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
+		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
+		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
 		Dirs: n.brokerDirs(), LostDirs: n.lostDirs(),
 	}, n.descriptors().http, n.log)
 	if err != nil {

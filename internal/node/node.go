@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/livenessloop"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
@@ -53,6 +54,7 @@ type Node struct {
 	quotas     *api.Quotas
 	loader     *loader
 	watch      controllerWatch
+	liveness   *livenessloop.Loop
 	monitor    *monitor.Monitor
 	server     *server.Server
 	control    *controllerSide // nil without the controller role
@@ -99,6 +101,9 @@ func (n *Node) steps() []step {
 	if n.static.IsBroker {
 		add("prepare registration", n.createUplink, nil)
 	}
+	if n.static.HighwaterFailureDetectionEnable() {
+		add("watch other nodes", n.startLiveness, n.stopLiveness)
+	}
 	add("follow metadata", n.startMetadata, n.stopMetadata)
 	if n.static.IsBroker {
 		add("register broker", n.registerBroker, n.unregisterBroker)
@@ -127,7 +132,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if o.Config.IsBroker {
 		n.broker = &brokerSide{coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
 	}
-	n.quotas = newQuotas(o.Config)
+	n.quotas, n.liveness = newQuotas(o.Config), n.newLiveness()
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.
 	n.life, n.abort = context.WithCancelCause(context.WithoutCancel(ctx))
 	ctx, cancel := context.WithCancelCause(ctx)

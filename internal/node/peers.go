@@ -25,7 +25,7 @@ const (
 	forReplicas                    // ISR changes, log directory changes, and producer ID blocks
 	forRegistration                // this controller's registration
 	forData                        // followers' fetches
-	forWatching                    // idle connections that reveal when a process exits
+	forPings                       // pings to brokers that may have failed
 	forMarkers                     // transaction markers, sent to partition leaders
 	forVerification                // transaction verification, sent to transaction coordinators
 	forLag                         // high watermarks for the metrics of consumer lag
@@ -53,16 +53,30 @@ func purposeOf(req kmsg.Request) purpose {
 type peers struct {
 	clients  [purposes]*peer.Client
 	refusals bool // a refused connection means that the process has exited
-	answered func(to raft.Node, err error)
+	answered func(to raft.Node, sent time.Time, err error)
 }
 
-func newPeers(n *shared, s *security, answered func(raft.Node, error)) *peers {
+const (
+	// reconnectLimit is the longest pause between attempts to reach a controller. After a proxy's
+	// restart, a broker must be back before its closed connections look like its end.
+	reconnectLimit = 200 * time.Millisecond
+	// pingConnectTimeout is short because TCP repeats a lost first packet at growing intervals.
+	pingConnectTimeout = 3 * time.Second
+)
+
+func newPeers(n *shared, s *security, answered func(raft.Node, time.Time, error)) *peers {
 	p := &peers{refusals: n.static.HighwaterFailureDetectionEnable(), answered: answered}
 	for i := range p.clients {
 		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.SocketConnectionSetupTimeout(), Security: s.toControllers}
 		switch purpose(i) {
 		case forQuorum:
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1
+			fallthrough
+		case forHeartbeats:
+			c.MaxBackoff = reconnectLimit
+		case forPings: // package liveness decides when to try again
+			c.Security, c.Backoff, c.MaxBackoff = s.toBrokers, time.Millisecond, time.Millisecond
+			c.ConnectTimeout = min(c.ConnectTimeout, pingConnectTimeout)
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
 		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters:
@@ -81,8 +95,9 @@ func (p *peers) close() {
 
 // Send implements raftloop.Peer.
 func (p *peers) Send(to raft.Node, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
+	sent := time.Now()
 	p.send(forQuorum, to, req, timeout, func(resp kmsg.Response, err error) {
-		p.answered(to, err)
+		p.answered(to, sent, err)
 		if p.refusals && peer.Refused(err) {
 			err = fmt.Errorf("%w: %w", raft.ErrRefused, err)
 		}

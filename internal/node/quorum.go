@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
@@ -47,7 +48,11 @@ func (n *Node) openQuorum(context.Context) error {
 			o.Endpoints[i].Host = n.hostName
 		}
 	}
-	n.peers = newPeers(n.shared, n.security, n.watch.answered)
+	answered := n.answered(liveness.QuorumAnswered)
+	n.peers = newPeers(n.shared, n.security, func(to raft.Node, sent time.Time, err error) {
+		n.watch.answered(to, err)
+		answered(to.ID, sent, err)
+	})
 	found := level{from: "the metadata log in " + n.static.MetadataLogDir}
 	o.Survey, o.Admit = found.note, found.check
 	o.FS, o.Rand, o.Log, o.Peer = n.opts.FS, newRand(), logging.Named(n.log, logging.Quorum), n.peers
@@ -128,9 +133,10 @@ func (n *Node) committed(b raftloop.Batch) {
 	}
 }
 
-// leaderChanged runs on the quorum's goroutine. The controller comes first, so that it is active
-// when the broker's requests arrive.
+// leaderChanged runs on the quorum's goroutine. The broker comes last, so that the controller is
+// active when its requests arrive.
 func (n *Node) leaderChanged(l raftloop.LeaderChange) {
+	n.liveness.SetController(l.Leader, l.Local)
 	if n.static.IsController {
 		n.leadController(l)
 	}

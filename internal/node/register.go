@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -54,6 +55,9 @@ func (n *Node) createUplink(context.Context) error {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
 		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
 		req.Features = append(req.Features, rf)
+	}
+	if c.HighwaterFailureDetectionEnable() {
+		liveness.Promise(req, c.HighwaterFailureDetectionSilence())
 	}
 	for _, path := range c.LogDirs {
 		if id := n.identity.dirs[path]; !id.IsZero() {

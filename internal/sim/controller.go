@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -68,7 +69,10 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 // gone tells the controller that a broker's process has ended.
 func (c *controlling) gone(id kafka.BrokerID, epoch kafka.BrokerEpoch) error {
 	c.beats[id] = beat{leave: true}
-	return c.turn(func() error { return c.decider.BrokerGone(c.b.n.clock(), id, epoch) })
+	return c.turn(func() error {
+		c.decider.Judge(liveness.Suspects{At: c.b.n.clock(), Brokers: []liveness.Suspect{{ID: id, Epoch: epoch, Ended: true}}})
+		return nil
+	})
 }
 
 // proposed checks that the controller fences no broker that sends heartbeats (D19).

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -310,7 +311,8 @@ func (s *stage) heartbeat(id kafka.BrokerID, shutdown bool) {
 
 func (s *stage) kill(id kafka.BrokerID) {
 	s.down[id] = true
-	s.commit(s.c.BrokerGone(id, s.c.Image().Broker(id).Epoch, s.now))
+	s.c.Judge(liveness.Suspects{At: s.now, Brokers: []liveness.Suspect{{ID: id, Epoch: s.c.Image().Broker(id).Epoch, Ended: true}}})
+	s.commit(s.c.Tick(s.now))
 }
 
 func (s *stage) ask(q kmsg.Request) {

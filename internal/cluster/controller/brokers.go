@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -131,38 +132,24 @@ func (c *Controller) hasSession(b *metadata.Broker, x *Context) bool {
 // unknown.
 func (c *Controller) supersedes(old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) bool {
 	own := c.opt.Incarnation != (kafka.UUID{}) && kafka.UUID(req.IncarnationID) == c.opt.Incarnation
-	if p := c.heart.get(old.ID); !own && (p == nil || !p.disconnected.After(p.last)) {
+	if p := c.heart.get(old.ID); !own && (p == nil || !p.suspect.Disconnected) {
 		return false
 	}
 	return own && len(old.LogDirs) == 0 || slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) })
 }
 
-// BrokerDisconnected records that the connections to a broker process were closed. Either they were
-// idle, or the process has exited and another one already uses its port.
-func (c *Controller) BrokerDisconnected(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
-	if p := c.heart.get(id); p != nil && p.epoch == epoch {
-		p.disconnected = at
-	}
-}
-
-// silence is how long a new controller waits for a broker's first heartbeat before other evidence
-// may end the broker's session. A live broker sends a heartbeat as soon as it discovers the new
+// firstHeartbeat is how long a new controller waits for a broker's heartbeat before a successor at
+// the same addresses may register. A live broker sends one as soon as it discovers the new
 // controller. The value is a guess.
-const silence = 500 * time.Millisecond
-
-// silent reports whether a broker whose session this controller took over has had enough time to
-// send a heartbeat but hasn't done so.
-func (c *Controller) silent(id kafka.BrokerID, now time.Time) bool {
-	p := c.heart.get(id)
-	return p != nil && p.presumed && !now.Before(p.last.Add(silence))
-}
+const firstHeartbeat = 500 * time.Millisecond
 
 // restarted reports whether a registration comes from the successor of a process that never
 // contacted this controller. If all nodes were killed, no running node has observed their processes
 // exit. The successor has one of the old process's directories and the same addresses. A copy of
 // the disk on another host would have different addresses.
 func (c *Controller) restarted(old *metadata.Broker, req *kmsg.BrokerRegistrationRequest, now time.Time) bool {
-	return c.silent(old.ID, now) &&
+	p := c.heart.get(old.ID)
+	return p != nil && p.presumed && !now.Before(p.last.Add(firstHeartbeat)) &&
 		slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) }) &&
 		len(req.Listeners) == len(old.Endpoints) &&
 		!slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool {
@@ -171,43 +158,19 @@ func (c *Controller) restarted(old *metadata.Broker, req *kmsg.BrokerRegistratio
 		})
 }
 
-// BrokerRefuses handles a broker whose addresses refuse connections and to which this node has
-// never been connected. This alone doesn't prove anything, because from here the addresses may lead
-// to another host. But if the broker sends no heartbeats either, its process has exited.
-func (c *Controller) BrokerRefuses(id kafka.BrokerID, epoch kafka.BrokerEpoch, now time.Time) Result {
-	if !c.silent(id, now) {
-		return Result{}
-	}
-	return c.BrokerGone(id, epoch, now)
-}
-
 // Heard records when a heartbeat from a broker process arrived. It is separate from BrokerHeartbeat
 // so that heartbeats queued for a busy controller keep their sessions alive.
 func (c *Controller) Heard(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
-	if p := c.heart.get(id); p != nil && p.epoch == epoch && at.After(p.last) && !at.Before(p.deafUntil) {
+	if p := c.heart.get(id); p != nil && p.epoch == epoch && !at.Before(p.last) {
 		if p.presumed && c.heart.starting(id) {
 			c.heart.await(p, at)
 		}
 		p.last, p.session, p.presumed = at, true, false
+		if !at.Before(p.judged) {
+			p.suspect = liveness.Suspect{}
+		}
 	}
 }
-
-// BrokerGone ends the session of a broker whose process has exited: its connection was closed, and
-// a new one was refused. epoch is the broker epoch of that process, preventing a late call from
-// affecting its successor. If the process turns out to be alive, its heartbeats unfence the broker
-// after a second.
-func (c *Controller) BrokerGone(id kafka.BrokerID, epoch kafka.BrokerEpoch, now time.Time) Result {
-	b := c.registration(id)
-	if b == nil || b.Epoch != epoch {
-		return Result{}
-	}
-	c.heart.get(id).deafUntil = now.Add(lateHeartbeat)
-	return Result{Records: c.endSession(b)}
-}
-
-// lateHeartbeat is how long a heartbeat may remain in sockets and queues after its sender has
-// exited. The value is a guess.
-const lateHeartbeat = time.Second
 
 // endSession fences the broker. If the broker is already fenced, it may still be the last member of
 // an ISR. Since its topic may have enabled unclean elections since then, endSession tries to elect
@@ -283,7 +246,8 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 	next := c.nextState(b, p, req, caughtUp)
 	// A failed directory must be recorded before the broker is unfenced and its replicas elected.
 	failing := b.Fenced && slices.ContainsFunc(req.OfflineLogDirs, func(d [16]byte) bool { return slices.Contains(b.LogDirs, d) })
-	if next == stateUnfenced && (x.Now.Before(p.deafUntil) || failing) {
+	// Without a session, the heartbeat has waited in a queue since before the session ended.
+	if next == stateUnfenced && (failing || b.Fenced && !p.session) {
 		next = stateFenced
 	}
 	p.failedDirs = slices.Clone(req.OfflineLogDirs)

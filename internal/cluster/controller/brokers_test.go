@@ -85,7 +85,7 @@ func TestRegistrationAfterCleanStop(t *testing.T) {
 	f("the old process still runs", func(*cluster) {}, kerr.DuplicateBrokerRegistration.Code)
 	f("the old process has ended", func(k *cluster) {
 		k.gone(1)
-		k.now = k.now.Add(lateHeartbeat)
+		k.now = k.now.Add(time.Second)
 	}, 0)
 	f("the controller was restarted too", func(k *cluster) {
 		k.c = New(k.c.opt, k.c.Image(), 2, k.c.NextOffset(), k.now)

@@ -36,6 +36,7 @@ const noLeaderChange = -2
 //  3. The leader is kept if it is still valid. Otherwise the first valid replica becomes the
 //     leader because the replicas are listed in order of preference. A replica is valid if it is
 //     in the ISR, or in the ELR when the ISR is empty, and if its broker and directory are online.
+//     Absent brokers come last (see absent.go).
 //     If neither the ISR nor the ELR has a member, the last known leader may lead again, which
 //     counts as an unclean election (balanced recovery). If an unclean election was requested, any
 //     live replica may lead (see unclean.go). When a partition loses its leader, that replica
@@ -63,6 +64,8 @@ type change struct {
 	succeed func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
 	// starting, if not nil, reports whether an unclean election should wait for a broker.
 	starting func(kafka.BrokerID) bool
+	// absent, if not nil, reports whether a broker should become the leader only as a last resort.
+	absent func(kafka.BrokerID) bool
 
 	election election
 	replicas []kafka.BrokerID
@@ -84,8 +87,8 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
-		starting: c.heart.starting,
-		unclean:  kafka.NoBroker, moved: kafka.NoBroker,
+		starting: c.heart.starting, absent: c.heart.absent,
+		unclean: kafka.NoBroker, moved: kafka.NoBroker,
 	}
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
@@ -189,15 +192,16 @@ func (b *change) valid(id kafka.BrokerID) bool {
 }
 
 func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
-	if b.election == electPreferred && len(b.replicas) > 0 && b.valid(b.replicas[0]) {
+	present := func(id kafka.BrokerID) bool { return b.valid(id) && (b.absent == nil || !b.absent(id)) }
+	if b.election == electPreferred && len(b.replicas) > 0 && present(b.replicas[0]) {
 		return b.replicas[0], false
 	}
 	if b.valid(b.now.Leader) {
 		return b.now.Leader, false
 	}
-	for _, id := range b.replicas {
-		if b.valid(id) {
-			return id, false
+	for _, fits := range []func(kafka.BrokerID) bool{present, b.valid} {
+		if i := slices.IndexFunc(b.replicas, fits); i >= 0 {
+			return b.replicas[i], false
 		}
 	}
 	last, choose := b.returningLeader(), b.succeed

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -127,8 +128,22 @@ func (k *cluster) register(id int32, incarnation byte, edit ...func(*kmsg.Broker
 func (k *cluster) gone(id int32) {
 	k.t.Helper()
 	if b := k.c.registration(kafka.BrokerID(id)); b != nil {
-		k.apply(k.c.BrokerGone(b.ID, b.Epoch, k.now))
+		k.judge(liveness.Suspect{ID: b.ID, Epoch: b.Epoch, Ended: true})
 	}
+}
+
+// judge replaces the evidence against brokers, and lets the controller act on it.
+func (k *cluster) judge(suspects ...liveness.Suspect) {
+	k.t.Helper()
+	k.c.Judge(liveness.Suspects{At: k.now, Brokers: suspects})
+	for at := k.c.periodic.judge; !at.IsZero() && !at.After(k.now); at = k.c.periodic.judge {
+		k.apply(k.c.Tick(k.now))
+	}
+}
+
+func (k *cluster) disconnected(id kafka.BrokerID, epoch int64) {
+	k.t.Helper()
+	k.judge(liveness.Suspect{ID: id, Epoch: kafka.BrokerEpoch(epoch), Disconnected: true})
 }
 
 func (k *cluster) epoch(id int32) int64 { return int64(k.c.registration(kafka.BrokerID(id)).Epoch) }

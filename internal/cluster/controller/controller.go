@@ -159,6 +159,8 @@ type Controller struct {
 	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
 	// first saw that.
 	lagging map[kafka.BrokerID]time.Time
+	// absences has an entry for each broker that has been absent in this epoch.
+	absences map[kafka.BrokerID]absences
 	// topicDefaults caches the configs of a topic that sets none. A broker's ConfigRecord clears
 	// it.
 	topicDefaults []config.Entry
@@ -168,7 +170,7 @@ type Controller struct {
 // provided that nothing else is written before it. The caller must first propose the Result of
 // Activate.
 func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Offset, now time.Time) *Controller {
-	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next}
+	c := &Controller{opt: o, epoch: epoch, delta: metadata.NewDelta(base), next: next, absences: map[kafka.BrokerID]absences{}}
 	c.heart.begin(base, o.SessionTimeout, now)
 	c.names.begin(base)
 	c.tokens.begin(o.Tokens.Secret, base)

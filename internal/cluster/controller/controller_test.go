@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -152,14 +153,14 @@ func TestRegistrationOfASecondProcess(t *testing.T) {
 	// The connection was closed, and there is a process with the same directories: the old one was
 	// replaced.
 	k.now = k.now.Add(time.Second)
-	k.c.BrokerDisconnected(1, kafka.BrokerEpoch(epoch-1), k.now)
+	k.disconnected(1, epoch-1)
 	f(3, kerr.DuplicateBrokerRegistration) // that was an earlier process
-	k.c.BrokerDisconnected(1, kafka.BrokerEpoch(epoch), k.now)
+	k.disconnected(1, epoch)
 	k.now = k.now.Add(time.Second)
 	k.heartbeat(1)
 	f(3, kerr.DuplicateBrokerRegistration) // it is alive: only an idle connection was closed
 	k.now = k.now.Add(time.Second)
-	k.c.BrokerDisconnected(1, kafka.BrokerEpoch(epoch), k.now)
+	k.disconnected(1, epoch)
 	f(4, none)
 	k.heartbeat(1)
 	k.now = k.now.Add(10 * time.Second)
@@ -212,32 +213,11 @@ func TestRestartOfAll(t *testing.T) {
 		}
 	}
 	duplicate := kerr.DuplicateBrokerRegistration.Code
-	f(silence, false, dir(1, 0), 0, 0)
-	f(silence-1, false, dir(1, 0), 0, duplicate)
-	f(silence, true, dir(1, 0), 0, duplicate)
-	f(silence, false, dir(1, 1), 0, duplicate)
-	f(silence, false, dir(1, 0), 1, duplicate)
-}
-
-// TestBrokerRefuses verifies that neither a refused connection nor missing heartbeats alone end a
-// session.
-func TestBrokerRefuses(t *testing.T) {
-	k := newCluster(t, bootstrap(33))
-	k.run(1, 2)
-	k.c = New(k.c.opt, k.c.Image(), 2, k.c.NextOffset(), k.now)
-	f := func(id kafka.BrokerID, fenced bool) {
-		t.Helper()
-		k.apply(k.c.BrokerRefuses(id, k.c.registration(id).Epoch, k.now))
-		if got := k.c.registration(id).Fenced; got != fenced {
-			t.Errorf("broker %d: fenced %v", id, got)
-		}
-	}
-	f(1, false)
-	k.now = k.now.Add(silence)
-	k.heartbeat(2)
-	f(1, true)
-	f(2, false)
-	k.checkReplay()
+	f(firstHeartbeat, false, dir(1, 0), 0, 0)
+	f(firstHeartbeat-1, false, dir(1, 0), 0, duplicate)
+	f(firstHeartbeat, true, dir(1, 0), 0, duplicate)
+	f(firstHeartbeat, false, dir(1, 1), 0, duplicate)
+	f(firstHeartbeat, false, dir(1, 0), 1, duplicate)
 }
 
 // TestBrokerGone verifies that a broker whose process has exited is fenced in one decision and that
@@ -249,13 +229,14 @@ func TestBrokerGone(t *testing.T) {
 	old := kafka.BrokerEpoch(k.epoch(1))
 	k.gone(1)
 	k.expect("a", 0, "leader=2 epoch=1 replicas=[1 2] isr=[2]")
-	if k.heartbeat(1); !k.c.registration(1).Fenced {
+	queued := &kmsg.BrokerHeartbeatRequest{BrokerID: 1, BrokerEpoch: int64(old), CurrentMetadataOffset: k.c.NextOffset()}
+	if k.apply(k.c.BrokerHeartbeat(Context{Now: k.now}, queued)); !k.c.registration(1).Fenced {
 		t.Error("the broker is not fenced, or a heartbeat that it sent before brought it back")
 	}
 	k.register(1, 2)
 	k.heartbeat(1)
-	if res := k.c.BrokerGone(1, old, k.now); len(res.Records) > 0 || k.c.registration(1).Fenced {
-		t.Errorf("a late call fenced the new process: %d records", len(res.Records))
+	if k.judge(liveness.Suspect{ID: 1, Epoch: old, Ended: true}); k.c.registration(1).Fenced {
+		t.Error("a late call fenced the new process")
 	}
 	if r := k.register(1, 3); r.ErrorCode != kerr.DuplicateBrokerRegistration.Code {
 		t.Errorf("a late call ended the session of the new process: %v", kerr.ForCode(r.ErrorCode))

@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
@@ -25,23 +26,20 @@ type pulse struct {
 	epoch kafka.BrokerEpoch // epoch of the process that sent the heartbeat
 	// session is set while the broker has a session, which starts with the first heartbeat rather
 	// than the registration, and expires if no heartbeat arrives within the timeout after last.
-	// Being fenced doesn't end a session, but BrokerGone does.
+	// Being fenced doesn't end a session, but the end of the process does.
 	session bool
 	// presumed is set if the session was taken over from the previous controller, and this one has
 	// not received a heartbeat from the broker yet.
 	presumed bool
-	// disconnected is when the process's connections were last observed to close. If no heartbeat
-	// has arrived since then, the process may have exited.
-	disconnected time.Time
+	// suspect is the evidence against the process at the time judged. A later heartbeat clears it.
+	suspect liveness.Suspect
+	judged  time.Time
 	// awaitedUntil is set while unclean elections wait for this broker to be unfenced.
 	awaitedUntil time.Time
 	// started is when the last full wait began. It is reset when the broker is unfenced.
-	started time.Time
-	// deafUntil is the time until which heartbeats are ignored because they were sent by a process
-	// that has since exited.
-	deafUntil time.Time
-	offset    kafka.Offset // the metadata offset that the broker last reported
-	recorded  kafka.Offset // offset of its registration record, or its epoch if that is unknown
+	started  time.Time
+	offset   kafka.Offset // the metadata offset that the broker last reported
+	recorded kafka.Offset // offset of its registration record, or its epoch if that is unknown
 	// The offset that the other brokers must reach before it may stop; -1 if it is not shutting
 	// down.
 	shutdown kafka.Offset
@@ -54,7 +52,7 @@ func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time
 	for b := range base.Brokers() {
 		h.brokers.Set(b.ID, &pulse{last: now, epoch: b.Epoch, session: !b.Fenced, presumed: true, offset: -1, recorded: kafka.Offset(b.Epoch), shutdown: -1})
 		if b.Fenced { // its first heartbeat would show that it is starting
-			h.get(b.ID).awaitedUntil = now.Add(silence)
+			h.get(b.ID).awaitedUntil = now.Add(firstHeartbeat)
 		}
 	}
 }

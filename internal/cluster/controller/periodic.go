@@ -13,7 +13,7 @@ const maxElections = 1000
 
 // periodic holds the times when the periodic decisions are due. Zero means never.
 type periodic struct {
-	noOp, fence, balance, unclean, tokens time.Time
+	judge, noOp, fence, balance, unclean, tokens time.Time
 }
 
 func (p *periodic) begin(o *Options, now time.Time) {
@@ -37,7 +37,7 @@ func after(now time.Time, d time.Duration) time.Time {
 // Deadline returns when Tick must be called next, even if nothing else happens. Zero means never.
 func (c *Controller) Deadline() time.Time {
 	var at time.Time
-	for _, t := range []time.Time{c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean, c.periodic.tokens} {
+	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean, c.periodic.tokens} {
 		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
@@ -48,7 +48,8 @@ func (c *Controller) Deadline() time.Time {
 // Tick makes one periodic decision, if one is due. Its Result has no Response. Call it repeatedly
 // until Deadline is in the future.
 //
-// There are five kinds of decisions, checked in this order:
+// There are six kinds of decisions, checked in this order:
+//   - The verdicts of package liveness take effect.
 //   - Brokers whose session has expired are fenced, one at a time, as in Kafka. If this process was
 //     suspended, their heartbeats may still be waiting in its sockets, so the check is postponed
 //     once.
@@ -61,6 +62,8 @@ func (c *Controller) Tick(now time.Time) Result {
 	p := &c.periodic
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	switch {
+	case due(p.judge):
+		return Result{Records: c.act(now)}
 	case due(p.fence):
 		interval := c.opt.SessionTimeout / 8
 		late := now.Sub(p.fence) > interval

@@ -31,6 +31,8 @@ func (c *Controller) returnLeaders(now time.Time) (records []Record, more bool) 
 		case p.Leader == to:
 			return nil
 		case p.Leader == kafka.NoBroker: // any leader is better than none
+		case c.unsteady(to, now):
+			return nil
 		case lags && now.Sub(since) < maxLaggingChecks*c.opt.LeaderImbalanceCheckInterval:
 			return nil
 		case moved[to] >= leadersPerStep:

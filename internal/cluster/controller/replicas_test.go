@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
@@ -26,7 +25,7 @@ func TestKilledLeaderRegistersAgain(t *testing.T) {
 			k.now = k.now.Add(away)
 			k.heartbeat(2)
 			k.heartbeat(3)
-			k.c.BrokerDisconnected(1, kafka.BrokerEpoch(k.epoch(1)), k.now)
+			k.disconnected(1, k.epoch(1))
 			if r := k.register(1, 2); r.ErrorCode != 0 {
 				t.Fatal(kerr.ForCode(r.ErrorCode))
 			}

@@ -36,7 +36,7 @@ func TestSurveyGoesWrong(t *testing.T) {
 				k.gone(1)
 				res = k.c.ElectLeaders(Context{Now: k.now}, &kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1})
 			}
-			k.now = k.now.Add(lateHeartbeat)
+			k.now = k.now.Add(time.Second)
 			meanwhile(k)
 			for ; res.Survey != nil; res = k.apply(res.Then()) {
 				answerEnds(k.now, res.Survey, answers)
@@ -85,7 +85,7 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 		k.create("t", -1, -1, []int32{1, 2})
 		for _, id := range []int32{1, 2, 1} { // leader epochs 1 to 3
 			k.gone(id)
-			k.now = k.now.Add(lateHeartbeat)
+			k.now = k.now.Add(time.Second)
 			k.heartbeat(id)
 			k.alterISR(3-id, "t", 0, 1, 2)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/schema"
@@ -25,7 +26,8 @@ type Decider struct {
 	parked    []*parked // in ascending offset order
 	deadlines deadlines
 	tasks     []*task
-	deciding  bool // the Controller is handling a request, or has panicked while it did
+	suspects  liveness.Suspects // may arrive before the news that this node leads
+	deciding  bool              // the Controller is handling a request, or has panicked while it did
 }
 
 // NewDecider returns a Decider for a node that is not the leader yet.
@@ -67,35 +69,11 @@ func (d *Decider) BrokerHeard(id kafka.BrokerID, epoch kafka.BrokerEpoch, at tim
 	}
 }
 
-// BrokerDisconnected records when a broker's connections were closed.
-func (d *Decider) BrokerDisconnected(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
-	if d.active != nil {
-		d.active.BrokerDisconnected(id, epoch, at)
+// Judge replaces the evidence against brokers. The next Tick acts on it.
+func (d *Decider) Judge(s liveness.Suspects) {
+	if d.suspects = s; d.active != nil {
+		d.active.Judge(s)
 	}
-}
-
-// BrokerGone fences a broker whose process has exited.
-func (d *Decider) BrokerGone(now time.Time, id kafka.BrokerID, epoch kafka.BrokerEpoch) error {
-	if d.active == nil {
-		return nil
-	}
-	d.log.Info("broker process exited", "broker", id, "brokerEpoch", epoch)
-	_, err := d.write(d.active.BrokerGone(id, epoch, now), now)
-	return err
-}
-
-// BrokerRefuses ends the session of a broker whose addresses refuse connections, provided that this
-// controller has received no heartbeat from it either.
-func (d *Decider) BrokerRefuses(now time.Time, id kafka.BrokerID, epoch kafka.BrokerEpoch) error {
-	if d.active == nil {
-		return nil
-	}
-	res := d.active.BrokerRefuses(id, epoch, now)
-	if len(res.Records) > 0 {
-		d.log.Info("broker process exited", "broker", id, "brokerEpoch", epoch)
-	}
-	_, err := d.write(res, now)
-	return err
 }
 
 // Tick responds to expired requests and makes the periodic decisions that are due.
@@ -165,6 +143,7 @@ func (d *Decider) activate(to *Leadership, now time.Time) error {
 	} else {
 		d.log.Info("became active controller", "epoch", to.Epoch, "metadataVersion", v.String(), "inTransaction", to.InTransaction)
 	}
+	d.active.Judge(d.suspects)
 	d.repair(now, d.active.Unrepaired())
 	_, err = d.write(res, now)
 	return err

@@ -4,13 +4,13 @@ import (
 	"log/slog"
 	"maps"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -70,16 +70,16 @@ type Loop struct {
 	log *slog.Logger
 
 	inbox chan request
-	wake  chan struct{} // capacity 1; signals news, signs or answers
+	wake  chan struct{} // capacity 1; signals news, suspects or answers
 	stop  chan struct{}
 	done  chan struct{}
 	once  sync.Once
 
 	mu   sync.Mutex
 	news []news // from the metadata log, in its order
-	// signs contains what has been observed about broker processes since the last turn. Each entry
-	// refers to the broker's newest process.
-	signs map[kafka.BrokerID]sign
+	// heard has each broker's newest heartbeat since the last turn, and suspects the newest list.
+	heard    map[kafka.BrokerID]arrival
+	suspects *liveness.Suspects
 	// answers contains the results of Options.Ask. Each task limits its open questions.
 	answers []func()
 
@@ -100,22 +100,16 @@ type news struct {
 	committed kafka.Offset
 }
 
-// sign combines the observations about a broker process.
-type sign struct {
+// arrival says when a heartbeat of a broker process has arrived.
+type arrival struct {
 	epoch kafka.BrokerEpoch
-	heard time.Time // when its latest heartbeat arrived; zero if none did
-	gone  bool      // the process appears to have exited
-	// refuses is set if this node has never been connected to the process and its addresses refuse
-	// connections.
-	refuses bool
-	// disconnected is when its connections were closed. It is zero if they were not.
-	disconnected time.Time
+	at    time.Time
 }
 
 // New returns a Loop that has not been started.
 func New(o Options) *Loop {
 	l := &Loop{opt: o, log: o.Logger, inbox: make(chan request, inboxSize), wake: make(chan struct{}, 1),
-		stop: make(chan struct{}), done: make(chan struct{}), signs: make(map[kafka.BrokerID]sign)}
+		stop: make(chan struct{}), done: make(chan struct{}), heard: make(map[kafka.BrokerID]arrival)}
 	if l.log == nil {
 		l.log = slog.New(slog.DiscardHandler)
 	}
@@ -163,7 +157,7 @@ func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time
 	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
 		// Record the heartbeat now so that the session doesn't expire while the heartbeat is
 		// waiting for a busy controller.
-		l.see(kafka.BrokerID(q.BrokerID), sign{epoch: kafka.BrokerEpoch(q.BrokerEpoch), heard: time.Now()})
+		l.hear(kafka.BrokerID(q.BrokerID), arrival{kafka.BrokerEpoch(q.BrokerEpoch), time.Now()})
 	}
 	select {
 	case l.inbox <- r:
@@ -172,49 +166,21 @@ func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time
 	}
 }
 
-// BrokerGone reports that a broker process has exited: its connection was closed, and a new one was
-// refused. If this node is the leader, it fences the broker immediately, and a new process with the
-// same ID may register. epoch is the broker epoch in the heartbeats on the closed connection. If
-// the broker has registered again since then, the call has no effect.
-func (l *Loop) BrokerGone(id kafka.BrokerID, epoch kafka.BrokerEpoch) {
-	l.see(id, sign{epoch: epoch, gone: true})
+// Judge replaces the evidence against brokers.
+func (l *Loop) Judge(s liveness.Suspects) {
+	l.mu.Lock()
+	l.suspects = &s
+	l.mu.Unlock()
 	l.signal()
 }
 
-// BrokerRefuses reports that a broker's addresses refuse connections and that this node has never
-// been connected to it. If this controller has received no heartbeat from the broker either, the
-// broker's session ends.
-func (l *Loop) BrokerRefuses(id kafka.BrokerID, epoch kafka.BrokerEpoch) {
-	l.see(id, sign{epoch: epoch, refuses: true})
-	l.signal()
-}
-
-// BrokerDisconnected reports that the connections to a broker process were closed at the given
-// time, although its port accepts new ones. If another process has replaced it, that process may
-// register without waiting for the old session to end.
-func (l *Loop) BrokerDisconnected(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
-	l.see(id, sign{epoch: epoch, disconnected: at})
-	l.signal()
-}
-
-// see merges a sign with earlier ones for the same process. It ignores a sign for an older process,
-// and a sign for a newer process replaces those for the older one.
-func (l *Loop) see(id kafka.BrokerID, s sign) {
+// hear records a heartbeat, unless a newer process has sent one.
+func (l *Loop) hear(id kafka.BrokerID, h arrival) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if old, ok := l.signs[id]; ok && old.epoch >= s.epoch {
-		if old.epoch > s.epoch {
-			return
-		}
-		s.gone, s.refuses = s.gone || old.gone, s.refuses || old.refuses
-		if s.disconnected.IsZero() {
-			s.disconnected = old.disconnected
-		}
-		if s.heard.IsZero() {
-			s.heard = old.heard
-		}
+	if old, ok := l.heard[id]; !ok || old.epoch <= h.epoch {
+		l.heard[id] = h
 	}
-	l.signs[id] = s
 }
 
 // Lead notifies the Loop of a change of the quorum's leader.
@@ -269,7 +235,7 @@ func (l *Loop) run() {
 	}
 }
 
-// turn handles the news and signs, then the periodic work, and then at most one request. It returns
+// turn handles the news and the evidence, then the periodic work, and then at most one request. It returns
 // a broken invariant as an error.
 func (l *Loop) turn(r request, got bool) (err error) {
 	if got {
@@ -284,9 +250,7 @@ func (l *Loop) turn(r request, got bool) (err error) {
 		return err
 	}
 	now := time.Now()
-	if err := l.takeSigns(now); err != nil {
-		return err
-	}
+	l.takeEvidence()
 	if err := l.decider.Tick(now); err != nil {
 		return err
 	}
@@ -331,32 +295,19 @@ func (l *Loop) takeNews(now time.Time) error {
 	return nil
 }
 
-// takeSigns notifies the controller which brokers are alive, and which have exited.
-func (l *Loop) takeSigns(now time.Time) error {
+// takeEvidence notifies the controller which brokers are alive, and which may not be.
+func (l *Loop) takeEvidence() {
 	l.mu.Lock()
-	signs := maps.Clone(l.signs)
-	clear(l.signs)
+	heard, suspects := maps.Clone(l.heard), l.suspects
+	clear(l.heard)
+	l.suspects = nil
 	l.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(signs)) {
-		s := signs[id]
-		if !s.heard.IsZero() {
-			l.decider.BrokerHeard(id, s.epoch, s.heard)
-		}
-		if !s.disconnected.IsZero() {
-			l.decider.BrokerDisconnected(id, s.epoch, s.disconnected)
-		}
-		var err error
-		switch {
-		case s.gone:
-			err = l.decider.BrokerGone(now, id, s.epoch)
-		case s.refuses:
-			err = l.decider.BrokerRefuses(now, id, s.epoch)
-		}
-		if err != nil {
-			return err
-		}
+	for id, h := range heard {
+		l.decider.BrokerHeard(id, h.epoch, h.at)
 	}
-	return nil
+	if suspects != nil {
+		l.decider.Judge(*suspects)
+	}
 }
 
 func (l *Loop) drain() {

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -412,12 +413,15 @@ func TestBrokerGone(t *testing.T) {
 		log := &metadataLog{epoch: 1}
 		l := start(t, log, func(o *controller.Options) { o.SessionTimeout = 9 * time.Second })
 		defer l.Close()
-		l.BrokerGone(1, 0) // there is no leader yet
+		ended := func(epoch int64) {
+			l.Judge(liveness.Suspects{At: time.Now(), Brokers: []liveness.Suspect{{ID: 1, Epoch: kafka.BrokerEpoch(epoch), Ended: true}}})
+		}
+		ended(0) // there is no leader yet
 		l.Lead(Leadership{Epoch: 1, Local: true, Image: metadata.Empty()})
 		epoch := startBroker(t, l, log)
 		f := func(epoch int64, fenced bool) {
 			t.Helper()
-			l.BrokerGone(1, kafka.BrokerEpoch(epoch))
+			ended(epoch)
 			synctest.Wait()
 			if b := log.image(t).Broker(1); b.Fenced != fenced {
 				t.Errorf("process %d has ended: fenced %v", epoch, b.Fenced)

@@ -109,6 +109,7 @@ type Broker struct {
 	ready       bool
 	fenced      bool
 	inFlight    bool
+	news        bool      // Report was called since the last heartbeat was sent
 	due         time.Time // when to send the next request
 	backoff     time.Duration
 	started     time.Time
@@ -218,11 +219,12 @@ func (b *Broker) ControllerFound(now time.Time) {
 	b.hurry(now)
 }
 
-// Report must be called when the controller is waiting for this broker's metadata offset. This
-// happens while another broker is shutting down, because it must not stop until all others know the
-// new leaders of its partitions.
+// Report must be called when the controller is waiting for something in the next heartbeat: the
+// report on this broker's neighbors, or its metadata offset. A broker that is shutting down must
+// not stop until all others know the new leaders of its partitions.
 func (b *Broker) Report(now time.Time) {
 	if b.registered {
+		b.news = true
 		b.hurry(now)
 	}
 }
@@ -287,6 +289,7 @@ func (b *Broker) Next(now time.Time) (Request, bool) {
 	if b.repeating {
 		return Request{Kind: Registration}, true
 	}
+	b.news = false
 	var offline []kafka.DirectoryID
 	for i := range b.offline {
 		b.offline[i].sent = true
@@ -304,7 +307,7 @@ func (b *Broker) Answered(now time.Time, a Answer) {
 	if b.repeating {
 		// The metadata will show whether it worked.
 		b.repeating = false
-		if b.state == Running && b.giveUp().IsZero() {
+		if b.state == Running && b.giveUp().IsZero() && !b.news {
 			b.due = now.Add(b.opts.HeartbeatInterval)
 		}
 		return
@@ -330,8 +333,8 @@ func (b *Broker) Answered(now time.Time, a Answer) {
 	}
 	b.fenced = a.Fenced
 	b.due = now.Add(b.opts.HeartbeatInterval)
-	if !b.giveUp().IsZero() {
-		b.due = now // a directory failed while the heartbeat was in flight
+	if !b.giveUp().IsZero() || b.news {
+		b.due = now // a directory failed, or there was other news, while the heartbeat was in flight
 	}
 	switch b.state {
 	case Starting:

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 )
@@ -47,6 +49,8 @@ type Uplink struct {
 	machine *lifecycle.Broker
 	state   lifecycle.State
 	changed chan struct{} // closed and replaced whenever state or err changes
+
+	report atomic.Pointer[[]byte] // see SetReport
 
 	wake chan struct{} // capacity 1
 	stop chan struct{}
@@ -129,6 +133,9 @@ func (u *Uplink) send(q lifecycle.Request) {
 	hb := kmsg.NewPtrBrokerHeartbeatRequest()
 	hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = u.opts.Registration.BrokerID, int64(q.BrokerEpoch), q.MetadataEnd
 	hb.WantFence, hb.WantShutdown = q.WantFence, q.WantShutDown
+	if report := u.report.Load(); report != nil {
+		liveness.SetReport(hb, *report)
+	}
 	for _, d := range q.OfflineDirs {
 		hb.OfflineLogDirs = append(hb.OfflineLogDirs, d)
 	}
@@ -202,6 +209,12 @@ func (u *Uplink) ControllerFound() { u.with((*lifecycle.Broker).ControllerFound)
 
 // Report immediately sends a heartbeat with the applied metadata offset.
 func (u *Uplink) Report() { u.with((*lifecycle.Broker).Report) }
+
+// SetReport adds a report on this broker's neighbors to all heartbeats, and sends one at once.
+func (u *Uplink) SetReport(report []byte) {
+	u.report.Store(&report)
+	u.Report()
+}
 
 // DirsFailed reports offline log directories to the controller.
 func (u *Uplink) DirsFailed(dirs ...kafka.DirectoryID) {

@@ -20,6 +20,7 @@ const (
 	Quorum
 	Controller
 	Uplink
+	Liveness
 	Storage
 	Fetchers
 	Groups
@@ -58,6 +59,7 @@ var components = [numComponents]struct {
 	Controller: {"highwater.controllerloop", "kafka.controller org.apache.kafka.controller"},
 	Uplink: {"highwater.uplink", "org.apache.kafka.server.BrokerLifecycleManager org.apache.kafka.server.NodeToController " +
 		"org.apache.kafka.server.ForwardingManager org.apache.kafka.server.partition"},
+	Liveness:          {"highwater.liveness", ""},
 	Storage:           {"highwater.storageloop", "kafka.log org.apache.kafka.storage"},
 	Fetchers:          {"highwater.fetchloop", "kafka.server.ReplicaFetcher"},
 	Groups:            {"highwater.group", groupLoggers},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -24,6 +25,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeCertificates(w)
 	m.writeRequests(w)
 	m.writeQuotas(w)
+	m.writeVerdicts(w)
 	w.Idle(&m.idle)
 	if q := m.quorum.Load(); q != nil {
 		image, status := m.node.Image(), q.Status()
@@ -80,6 +82,13 @@ func (m *Monitor) writeCertificates(w *ops.Writer) {
 	f := w.Gauge("highwater_certificate_expiry_timestamp_seconds", "When the certificate in use expires.")
 	for listener, expiry := range m.node.Certificates {
 		f.Int(expiry.Unix(), w.Label("listener", listener))
+	}
+}
+
+func (m *Monitor) writeVerdicts(w *ops.Writer) {
+	f := w.Counter("highwater_liveness_verdicts_total", "Verdicts of this node's failure detection. Each one is a line in its log.")
+	for k := range liveness.VerdictKinds {
+		f.Int(m.node.Verdicts(k), w.Label("verdict", k.String()))
 	}
 }
 

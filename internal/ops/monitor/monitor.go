@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
@@ -50,6 +51,9 @@ type Sources struct {
 	Config func() *config.Broker
 	Image  func() *metadata.Image
 	MinISR func(image *metadata.Image, topic string) int
+
+	// Verdicts returns how many verdicts of a kind the node has given.
+	Verdicts func(liveness.VerdictKind) int64
 
 	Server *server.Server
 	Quotas *api.Quotas

@@ -115,6 +115,9 @@ func (f *fetcher) lost(err error) {
 		level = f.l.opts.Log.Info // the second consecutive failure, so it's no brief glitch
 	}
 	level("could not fetch from leader; retrying", "leader", f.id.leader, "error", err)
+	if f.conn != nil {
+		f.answered(err)
+	}
 	f.disconnect()
 	f.pause(backoff(f.failures, f.l.opts.Backoff))
 	f.failures++
@@ -142,6 +145,7 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 	if err != nil {
 		return err
 	}
+	f.answered(nil)
 	if !f.resp.Decode(body, f.version, nil) {
 		return fmt.Errorf("the response to Fetch version %d is malformed", f.version)
 	}
@@ -149,6 +153,12 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 	return f.copier.Answered(time.Now(), &f.resp, func(req kmsg.Request) (kmsg.Response, error) {
 		return f.conn.Request(req, f.l.opts.Timeout)
 	})
+}
+
+func (f *fetcher) answered(err error) {
+	if report := f.l.opts.Answered; report != nil {
+		report(f.id.leader, err)
+	}
 }
 
 func (f *fetcher) send(req *wire.FetchRequest) error {

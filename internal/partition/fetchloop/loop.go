@@ -23,7 +23,10 @@ type Options struct {
 	BrokerEpoch func() kafka.BrokerEpoch
 	// Version returns the highest version of Fetch that the cluster's metadata.version allows.
 	Version func() int16
-	Log     *slog.Logger
+	// Answered, if not nil, is called for each response from a leader, and with the error that ends
+	// a connection to it.
+	Answered func(leader kafka.BrokerID, err error)
+	Log      *slog.Logger
 
 	Fetchers       int           // num.replica.fetchers
 	MaxWait        time.Duration // replica.fetch.wait.max.ms

@@ -60,16 +60,15 @@ func (a *Alters) Next() *AlterRequest {
 	}
 	q := &AlterRequest{alters: a, changes: a.queued}
 	a.queued, a.busy = nil, true
-	q.replicas = slices.SortedFunc(maps.Keys(q.changes), func(x, y *Replica) int {
-		if c := x.topicID.Compare(y.topicID); c != 0 {
-			return c
-		}
-		return cmp.Compare(x.partition.Partition, y.partition.Partition)
-	})
+	q.replicas = slices.SortedFunc(maps.Keys(q.changes), compareReplicas)
 	for _, r := range q.replicas {
 		q.add(r, q.changes[r])
 	}
 	return q
+}
+
+func compareReplicas(x, y *Replica) int {
+	return cmp.Or(x.topicID.Compare(y.topicID), cmp.Compare(x.partition.Partition, y.partition.Partition))
 }
 
 // Resume allows Next to return another request.

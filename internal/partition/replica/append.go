@@ -24,7 +24,8 @@ type AppendOptions struct {
 
 // Append appends the batches returned by record.Validate. ack may be nil. Otherwise it is settled
 // when the high watermark passes the append, or immediately if it already has. A duplicate waits in
-// the same way as the original append.
+// the same way as the original append. With acks=1, it waits only if this leader may have been
+// replaced: then only the followers can tell whether the records will last.
 //
 // After an error the caller must drop ack. In that case nothing was appended, unless the sync for
 // flush.messages failed or the leadership changed during it.
@@ -43,12 +44,12 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 			return err
 		}
 		if leader = r.leader; !a.MustFlush {
-			r.appendedLocked(s, now, a, ack)
+			r.appendedLocked(s, now, a, o.Acks, ack)
 		}
 		return nil
 	})
 	if err == nil && a.MustFlush {
-		err = r.flushAppended(now, leader, a, ack)
+		err = r.flushAppended(now, leader, a, o.Acks, ack)
 	}
 	if rolled || err == nil && a.Rolled {
 		r.set.opts.Rolled(r.Log())
@@ -57,14 +58,17 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 }
 
 // appendedLocked notifies the leader of an append and makes ack wait for the high watermark.
-func (r *Replica) appendedLocked(s *after, now time.Time, a storage.Appended, ack *Ack) {
+func (r *Replica) appendedLocked(s *after, now time.Time, a storage.Appended, acks int16, ack *Ack) {
 	end := a.LastOffset + 1
 	e := r.leader.Appended(max(end, r.leader.LogEnd()), now)
 	if ack != nil {
 		ack.end = end
-		if !e.Advanced && r.highWatermark.Load() >= end {
+		switch {
+		case acks == 1 && !r.replaceableLocked():
+			ack.settle(nil)
+		case !e.Advanced && r.highWatermark.Load() >= end:
 			ack.settle(r.leader.CheckAck())
-		} else {
+		default:
 			r.acks.push(ack)
 		}
 	}
@@ -83,10 +87,8 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if err := r.leader.CheckAppend(o.Acks); err != nil {
 		return storage.Appended{}, err
 	}
-	if o.Acks == -1 {
-		if err := r.set.checkLost(r.leader); err != nil {
-			return storage.Appended{}, err
-		}
+	if err := r.set.checkLost(r.leader); err != nil && (o.Acks == -1 || o.Acks == 1 && r.replaceableLocked()) {
+		return storage.Appended{}, err
 	}
 	a, err := r.Log().AppendAsLeader(v, storage.LeaderAppend{
 		Now: now, LeaderEpoch: ro.epoch, Origin: o.Origin, TransactionVersion: o.TransactionVersion,
@@ -115,7 +117,7 @@ func (r *Replica) logErrorLocked(err error) error {
 // flushAppended completes an append that must be synced first because of flush.messages. The lock
 // isn't held during the sync, so that other appends can share it. leader made the append. If it is
 // no longer the current leader, flushAppended returns NOT_LEADER_OR_FOLLOWER.
-func (r *Replica) flushAppended(now time.Time, leader *replication.Leader, a storage.Appended, ack *Ack) error {
+func (r *Replica) flushAppended(now time.Time, leader *replication.Leader, a storage.Appended, acks int16, ack *Ack) error {
 	for {
 		log := r.Log()
 		err := log.Flush(a.LastOffset + 1)
@@ -131,7 +133,7 @@ func (r *Replica) flushAppended(now time.Time, leader *replication.Leader, a sto
 				// records of the old one but may not have synced them.
 				moved = true
 			default:
-				r.appendedLocked(s, now, a, ack)
+				r.appendedLocked(s, now, a, acks, ack)
 			}
 			return nil
 		})

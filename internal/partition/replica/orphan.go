@@ -37,7 +37,7 @@ func (r *Replica) abortOrphanLocked(s *after, now time.Time, v *record.Validated
 	if err != nil {
 		return false, err
 	}
-	r.appendedLocked(s, now, a, nil)
+	r.appendedLocked(s, now, a, o.Acks, nil)
 	r.set.opts.Note("aborted transaction that lost its end marker", r.partition,
 		fmt.Errorf("producer %d began it at offset %d, and is in a later transaction now", p.ProducerID, p.CurrentTxnFirstOffset))
 	if !b.Control { // the marker has discarded the batch's verification

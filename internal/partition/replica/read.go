@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -43,6 +44,9 @@ type Read struct {
 	Diverging      bool
 	DivergingEpoch kafka.LeaderEpoch
 	DivergingEnd   kafka.Offset
+	// Outside indicates that the reader is a follower that is not in the ISR. Each of its fetches
+	// may let it join, even if the partition is idle.
+	Outside bool
 	// Log is the log from which Records were read.
 	Log *storage.Log
 }
@@ -119,7 +123,11 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	if err != nil {
 		return err
 	}
-	if follower && !r.hasFollower(reader.Follower) {
+	assigned := true
+	if follower {
+		assigned, out.Outside = r.hasFollower(reader.Follower)
+	}
+	if !assigned {
 		if q.LeaderEpoch != kafka.NoLeaderEpoch {
 			// The follower has newer metadata than this leader. It backs off and retries.
 			return kerr.UnknownLeaderEpoch.With("broker %d is not a replica of %v in leader epoch %d", reader.Follower, r.partition, ro.epoch)
@@ -166,12 +174,13 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	return nil
 }
 
-// hasFollower reports whether a broker is one of the partition's replicas. It returns false for
-// every broker if this one has just lost the leadership.
-func (r *Replica) hasFollower(id kafka.BrokerID) bool {
+// hasFollower reports whether a broker is one of the partition's replicas, and whether it is
+// outside the ISR. ok is false for every broker if this one has just lost the leadership.
+func (r *Replica) hasFollower(id kafka.BrokerID) (ok, outside bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.leader != nil && r.leader.HasFollower(id)
+	ok = r.leader != nil && r.leader.HasFollower(id)
+	return ok, ok && !slices.Contains(r.leader.ISR(), id)
 }
 
 // readFailed takes the replica offline because of a disk error during a read.

@@ -39,6 +39,9 @@ type Options struct {
 	// Alter sends an ISR change to the controller, and must pass the response to Replica.Altered.
 	// It is called without holding any lock.
 	Alter func(*Replica, *replication.ISRChange)
+	// Replaceable reports whether the controller may have elected another leader from an ISR, of
+	// which remain members must stay. The replica's lock is held during the call. Nil means never.
+	Replaceable func(isr []kafka.BrokerID, remain int) bool
 	// Following is called when a replica's leader or leader epoch has changed, or when it has
 	// stopped following. Replica.Position returns the new state. The replica's lock isn't held
 	// during the call. Nil means that nothing is fetched.
@@ -76,7 +79,7 @@ type Options struct {
 type Set struct {
 	opts        Options
 	image       atomic.Pointer[metadata.Image]
-	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see SetLost; nil if none
+	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see Judge; may be nil
 
 	leaderThrottle, followerThrottle Throttle
 

@@ -6,7 +6,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// Acks tracks what a Produce request with acks=all, or a DeleteRecords request, is waiting for,
+// Acks tracks what a Produce request or a DeleteRecords request is waiting for,
 // with one Ack per partition. Call Reset before the first use. An Acks must not be reused until
 // Seal has returned true or wake was called, because replicas refer to it until then.
 type Acks struct {

@@ -359,6 +359,28 @@ func (l *Leader) Tick(now time.Time) Effects {
 	return Effects{Alter: l.propose(keep)}
 }
 
+// SafeISR returns how many members must remain if others leave the ISR early.
+func (l *Leader) SafeISR() int { return kafka.SafeISR(l.effectiveMinISR()) }
+
+// DropSilent stops waiting for followers that have sent nothing for a while. It proposes to remove
+// them from the ISR, unless too few members would remain. If one fetches again, it joins as usual.
+func (l *Leader) DropSilent(now time.Time, silent []kafka.BrokerID) Effects {
+	for _, id := range silent {
+		if f := l.follower(id); f != nil && !l.inMaximalISR(id) {
+			f.CaughtUp, f.fetchedAt = time.Time{}, time.Time{} // it is not about to join
+		}
+	}
+	e := l.advance(now)
+	isSilent := func(id kafka.BrokerID) bool { return slices.Contains(silent, id) }
+	if l.pending != nil || !slices.ContainsFunc(l.partition.ISR, isSilent) {
+		return e
+	}
+	if keep := slices.DeleteFunc(slices.Clone(l.partition.ISR), isSilent); len(keep) >= l.SafeISR() {
+		e.Alter = l.propose(keep)
+	}
+	return e
+}
+
 func (l *Leader) propose(isr []kafka.BrokerID) *ISRChange {
 	c := &ISRChange{LeaderEpoch: l.partition.LeaderEpoch, PartitionEpoch: l.partition.PartitionEpoch, Recovered: true}
 	for _, id := range isr {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"strconv"
@@ -60,6 +61,11 @@ var (
 // Refused reports whether an error from Send, Request or Connect means that no process is listening
 // on the address. The node's process has exited, or hasn't started yet.
 func Refused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
+
+// HungUp reports whether an error means that the other side has closed the connection.
+func HungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
 
 // Client sends requests to other nodes.
 type Client struct {

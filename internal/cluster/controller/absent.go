@@ -1,0 +1,120 @@
+package controller
+
+// This file acts on the verdicts of package liveness. An absent broker may only be slow, so the
+// answer is cheap to undo: it loses its leaders and its places in the ISRs, but not its session.
+// And that happens only where it can't make things worse. Other partitions wait for the fencing.
+
+import (
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// absences counts how often a broker has been absent lately.
+type absences struct {
+	count int
+	last  time.Time
+}
+
+const (
+	// maxDoublings limits the wait of a broker that keeps coming and going, to 15 times
+	// leader.imbalance.check.interval.seconds. After forgiven such intervals without an absence,
+	// the count begins again. The values are guesses.
+	maxDoublings = 4
+	forgiven     = 32
+)
+
+// Judge replaces the evidence against brokers. The next Tick acts on it.
+func (c *Controller) Judge(s liveness.Suspects) {
+	c.heart.brokers.Scan(func(id kafka.BrokerID, p *pulse) bool {
+		was := p.suspect.Absent
+		p.suspect, p.judged = liveness.Suspect{}, s.At
+		// A heartbeat that has arrived since then overrules the list.
+		if i := slices.IndexFunc(s.Brokers, func(b liveness.Suspect) bool { return b.ID == id && b.Epoch == p.epoch }); i >= 0 && (p.presumed || !p.last.After(s.At)) {
+			p.suspect = s.Brokers[i]
+		}
+		if p.suspect.Absent && !was {
+			a := c.absences[id]
+			if s.At.Sub(a.last) > forgiven*c.opt.LeaderImbalanceCheckInterval {
+				a.count = 0
+			}
+			c.absences[id] = absences{a.count + 1, s.At}
+		}
+		return true
+	})
+	c.periodic.judge = overdue
+}
+
+// absent reports whether a broker should get no leaders now.
+func (h *heartbeats) absent(id kafka.BrokerID) bool {
+	p := h.get(id)
+	return p != nil && p.suspect.Absent
+}
+
+// unsteady reports whether a broker must still wait for its leaders. The wait is nothing after its
+// first absence, and then 1, 3, 7 and 15 intervals.
+func (c *Controller) unsteady(id kafka.BrokerID, now time.Time) bool {
+	a, ok := c.absences[id]
+	return ok && now.Sub(a.last) < time.Duration(1<<min(a.count-1, maxDoublings)-1)*c.opt.LeaderImbalanceCheckInterval
+}
+
+// judgeAgain is how often the partitions are checked while a broker is absent. New ones may have
+// been placed on it, and others may have enough replicas in sync by now.
+const judgeAgain = 500 * time.Millisecond
+
+// act ends one session if a process has ended, and otherwise goes on without the absent brokers.
+func (c *Controller) act(now time.Time) []Record {
+	c.periodic.judge = time.Time{}
+	witnesses := map[kafka.BrokerID][]kafka.BrokerID{}
+	for b := range c.Image().Brokers() {
+		switch p := c.heart.get(b.ID); {
+		case p.suspect.Ended && p.session:
+			c.periodic.judge = now
+			return c.endSession(b)
+		case p.suspect.Absent && !b.Fenced:
+			witnesses[b.ID] = p.suspect.Witnesses
+		}
+	}
+	if len(witnesses) == 0 {
+		return nil
+	}
+	records, more := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+		return c.withoutAbsent(t, id, p, witnesses)
+	})
+	if c.periodic.judge = now.Add(judgeAgain); more {
+		c.periodic.judge = now
+	}
+	return records
+}
+
+// withoutAbsent returns the record that removes the absent brokers from a partition's ISR, or nil.
+// witnesses has an entry for each absent broker.
+//
+// A replica leaves only on the word of those that it replicates with: a follower on that of its
+// leader, and a leader on that of the followers that remain. Otherwise a leader that is no witness
+// would add the follower again, and the old leader couldn't know that it may have been replaced.
+func (c *Controller) withoutAbsent(t *metadata.Topic, id int32, p *metadata.Partition, witnesses map[kafka.BrokerID][]kafka.BrokerID) *schema.PartitionChangeRecord {
+	absent := func(b kafka.BrokerID) bool {
+		_, ok := witnesses[b]
+		return ok
+	}
+	if p.Leader == kafka.NoBroker || len(p.ISR) <= kafka.SafeISR(1) || !slices.ContainsFunc(p.ISR, absent) {
+		return nil
+	}
+	isr := slices.DeleteFunc(slices.Clone(p.ISR), func(b kafka.BrokerID) bool {
+		return absent(b) && (absent(p.Leader) || slices.Contains(witnesses[b], p.Leader))
+	})
+	sure := slices.DeleteFunc(slices.Clone(isr), func(b kafka.BrokerID) bool {
+		return absent(b) || !c.mayLead(b, p) || absent(p.Leader) && !slices.Contains(witnesses[p.Leader], b)
+	})
+	if len(isr) == len(p.ISR) || len(sure) < kafka.SafeISR(c.minISR(t.Name, p)) {
+		return nil
+	}
+	ch := c.change(t, id, p)
+	ch.isr, ch.acceptable = isr, func(b kafka.BrokerID) bool { return slices.Contains(sure, b) }
+	return ch.build()
+}

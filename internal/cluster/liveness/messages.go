@@ -1,0 +1,126 @@
+package liveness
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// silenceFeature carries a broker's silence in its registration, as the highest level. All
+// controllers accept and store a feature that they don't know, if its lowest level is 0.
+const silenceFeature = "highwater.silence.ms"
+
+// Promise adds a broker's silence to its registration. The broker thereby promises to run a
+// Machine: it reports on its neighbors, and it knows when it may have been replaced.
+func Promise(req *kmsg.BrokerRegistrationRequest, silence time.Duration) {
+	f := kmsg.NewBrokerRegistrationRequestFeature()
+	f.Name, f.MaxSupportedVersion = silenceFeature, int16(silence.Milliseconds())
+	req.Features = append(req.Features, f)
+}
+
+// silenceOf returns the silence in a registration, or 0.
+func silenceOf(b *metadata.Broker) time.Duration {
+	for _, f := range b.Features {
+		if d := time.Duration(f.Max) * time.Millisecond; f.Name == silenceFeature && d > overdue {
+			return d
+		}
+	}
+	return 0
+}
+
+// PingTimeout limits the wait for the response to a ping. It is a guess.
+const PingTimeout = time.Second
+
+// NewPing returns a replica fetch without partitions, which every broker answers at once.
+func NewPing(from kafka.BrokerID, epoch kafka.BrokerEpoch) kmsg.Request {
+	req := kmsg.NewPtrFetchRequest()
+	req.ReplicaID, req.ReplicaState.ID, req.ReplicaState.Epoch = int32(from), int32(from), int64(epoch)
+	req.MaxWaitMillis, req.SessionEpoch = 0, -1
+	return req
+}
+
+// reportTag is the tagged field of BrokerHeartbeat that has a report. It is far from Kafka's tags.
+const reportTag = 0x4857
+
+// SetReport adds Ready.Report to a heartbeat.
+func SetReport(req *kmsg.BrokerHeartbeatRequest, report []byte) {
+	if report != nil {
+		req.UnknownTags.Set(reportTag, report)
+	}
+}
+
+// ReportOf returns the report in a heartbeat, or nil.
+func ReportOf(req *kmsg.BrokerHeartbeatRequest) (report []byte) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == reportTag {
+			report = value
+		}
+	})
+	return report
+}
+
+// finding is why a broker misses a neighbor.
+type finding int8
+
+const (
+	present finding = iota
+	silent          // no sign of life for its silence
+	gone            // it has no connection to this node, and a ping has failed
+	refuses         // it is gone, and its address has refused connections for a second
+)
+
+type accusation struct {
+	id      kafka.BrokerID
+	epoch   kafka.BrokerEpoch
+	finding finding
+}
+
+// report lists the neighbors that a broker misses. It is encoded as a uint32 for number, and an
+// int32, an int64 and an int8 for each neighbor.
+type report struct {
+	number uint32 // grows with each change, because a heartbeat can overtake one that has timed out
+	missed []accusation
+}
+
+const (
+	accusationSize = 13
+	maxAccusations = 4096 // no broker has so many neighbors
+)
+
+func (r report) encode() []byte {
+	b := binary.BigEndian.AppendUint32(nil, r.number)
+	for _, a := range r.missed {
+		b = binary.BigEndian.AppendUint32(b, uint32(a.id))
+		b = binary.BigEndian.AppendUint64(b, uint64(a.epoch))
+		b = append(b, byte(a.finding))
+	}
+	return b
+}
+
+// decodeReport ignores what it doesn't understand, which then accuses nobody.
+func decodeReport(b []byte) (r report) {
+	if len(b) < 4 {
+		return r
+	}
+	r.number = binary.BigEndian.Uint32(b)
+	for b = b[4:]; len(b) >= accusationSize && len(r.missed) < maxAccusations; b = b[accusationSize:] {
+		if f := finding(b[accusationSize-1]); f > present && f <= refuses {
+			r.missed = append(r.missed, accusation{kafka.BrokerID(binary.BigEndian.Uint32(b)), kafka.BrokerEpoch(binary.BigEndian.Uint64(b[4:])), f})
+		}
+	}
+	return r
+}
+
+// on returns the finding on a broker process.
+func (r report) on(b *Broker) finding {
+	for _, a := range r.missed {
+		if a.id == b.ID && a.epoch == b.Epoch {
+			return a.finding
+		}
+	}
+	return present
+}

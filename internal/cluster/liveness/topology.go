@@ -1,0 +1,92 @@
+package liveness
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// Broker is what a Machine needs to know about a registered broker.
+type Broker struct {
+	ID      kafka.BrokerID
+	Epoch   kafka.BrokerEpoch
+	Fenced  bool
+	Silence time.Duration    // 0 if it has none
+	Leaders []kafka.BrokerID // the brokers that it follows, in ascending order
+}
+
+func (b *Broker) follows(leader kafka.BrokerID) bool {
+	_, ok := slices.BinarySearch(b.Leaders, leader)
+	return ok
+}
+
+// Topology tracks which brokers follow which. An image costs it time only for the partitions that
+// have changed. The zero value belongs to the empty image.
+type Topology struct {
+	// partitions has the number of partitions by follower and leader. It contains no zeros.
+	partitions map[kafka.BrokerID]map[kafka.BrokerID]int
+}
+
+// Apply goes from one image to the next. If the brokers may have changed, it returns all of them.
+func (t *Topology) Apply(old, image *metadata.Image, changes *metadata.Changes) (brokers []Broker, changed bool) {
+	for range changes.Brokers() {
+		changed = true
+	}
+	for c := range changes.Topics() {
+		// Adding comes first, so that a pair that remains doesn't look new.
+		changed = t.count(image.TopicByID(c.ID), c, 1) || changed
+		changed = t.count(old.TopicByID(c.ID), c, -1) || changed
+	}
+	if !changed {
+		return nil, false
+	}
+	for b := range image.Brokers() {
+		brokers = append(brokers, Broker{b.ID, b.Epoch, b.Fenced, silenceOf(b), slices.Sorted(maps.Keys(t.partitions[b.ID]))})
+	}
+	return brokers, true
+}
+
+// count adds n for the changed partitions of a topic, which may be nil. It reports whether a pair
+// of brokers has appeared or disappeared.
+func (t *Topology) count(topic *metadata.Topic, c *metadata.TopicChange, n int) (changed bool) {
+	if topic == nil {
+		return false
+	}
+	if c.Created || c.Deleted {
+		for _, p := range topic.Partitions() {
+			changed = t.countPartition(&p, n) || changed
+		}
+		return changed
+	}
+	for id := range c.Partitions() {
+		if p, ok := topic.Partition(id); ok {
+			changed = t.countPartition(&p, n) || changed
+		}
+	}
+	return changed
+}
+
+func (t *Topology) countPartition(p *metadata.Partition, n int) (changed bool) {
+	if t.partitions == nil {
+		t.partitions = make(map[kafka.BrokerID]map[kafka.BrokerID]int)
+	}
+	for _, id := range p.Replicas {
+		if p.Leader == kafka.NoBroker || id == p.Leader {
+			continue
+		}
+		leaders := t.partitions[id]
+		if leaders == nil {
+			leaders = make(map[kafka.BrokerID]int)
+			t.partitions[id] = leaders
+		}
+		before := leaders[p.Leader]
+		if leaders[p.Leader] = before + n; before+n == 0 {
+			delete(leaders, p.Leader)
+		}
+		changed = changed || before == 0 || before+n == 0
+	}
+	return changed
+}

@@ -1,0 +1,92 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/cluster/livenessloop"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/transport/peer"
+)
+
+// newLiveness returns the loop that judges other nodes. If failure detection is off, it gets no
+// evidence and never runs.
+func (n *Node) newLiveness() *livenessloop.Loop {
+	return livenessloop.New(livenessloop.Options{
+		ID: n.id, Log: logging.Named(n.log, logging.Liveness), Ping: n.ping,
+		Report:   func(report []byte) { n.broker.uplink.SetReport(report) },
+		Suspects: func(s liveness.Suspects) { n.control.loop.Judge(s) },
+		Followers: func(f liveness.Followers) {
+			if set := n.broker.judged.Load(); set != nil {
+				set.Judge(time.Now(), f.Silent, f.Lost)
+			}
+		},
+	})
+}
+
+func (n *Node) startLiveness(context.Context) error {
+	n.appliers[stageLiveness] = func(u *update) {
+		n.liveness.Apply(u.old, u.image, u.changes)
+		n.liveness.SetVoters(n.voterIDs())
+	}
+	n.liveness.Start()
+	return nil
+}
+
+func (n *Node) stopLiveness(context.Context) error {
+	n.liveness.Close()
+	return nil
+}
+
+func (n *Node) voterIDs() (ids []kafka.BrokerID) {
+	for _, v := range n.quorum.Status().Voters.Voters() {
+		ids = append(ids, v.Key.ID)
+	}
+	return ids
+}
+
+// observer returns the function through which handlers report evidence, or nil.
+func (n *Node) observer() api.Observe {
+	if !n.static.HighwaterFailureDetectionEnable() {
+		return nil
+	}
+	return n.liveness.Observe
+}
+
+// answered returns a function that reports the results of one kind of request to other nodes.
+func (n *Node) answered(kind liveness.Kind) func(node kafka.BrokerID, sent time.Time, err error) {
+	if !n.static.HighwaterFailureDetectionEnable() {
+		return func(kafka.BrokerID, time.Time, error) {}
+	}
+	return func(node kafka.BrokerID, sent time.Time, err error) { n.liveness.Answered(kind, node, sent, err) }
+}
+
+var errListens = errors.New("something listens on the address")
+
+// ping sends a ping to a broker's inter-broker listener. A node that is only a controller may know
+// neither that listener nor how to log in there. So it only finds out whether all addresses of the
+// broker refuse connections.
+func (n *Node) ping(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
+	client, b := n.peers.clients[forPings], n.Image().Broker(id)
+	to, ok := n.brokerEndpoint(id)
+	switch {
+	case n.static.IsBroker && ok:
+		client.Send(to, req, timeout, done)
+	case n.static.IsBroker || b == nil:
+		done(nil, kerr.BrokerNotAvailable)
+	default:
+		var all []peer.Endpoint
+		for _, e := range b.Endpoints {
+			all = append(all, peer.Endpoint{Host: e.Host, Port: e.Port})
+		}
+		client.Knock(all, timeout, func(err error) { done(nil, cmp.Or(err, errListens)) })
+	}
+}

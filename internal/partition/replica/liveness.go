@@ -1,0 +1,62 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replication"
+)
+
+// Judge applies the verdicts of package liveness to the partitions that this broker leads.
+//
+// Silent followers leave the ISRs that can spare them. Lost ones have exited while there is no
+// controller to remove them, so their partitions can't commit anything. Until the next call,
+// producers that would wait for them get an error at once.
+func (s *Set) Judge(now time.Time, silent, lost []kafka.BrokerID) {
+	s.lostBrokers.Store(&lost)
+	if len(silent)+len(lost) == 0 {
+		return
+	}
+	for _, r := range s.sorted() {
+		_ = r.step(func(a *after) error {
+			if r.leader == nil {
+				return nil
+			}
+			if s.checkLost(r.leader) != nil {
+				r.acks.fail(kerr.NotEnoughReplicasAfterAppend)
+			}
+			r.applyLocked(a, r.leader.DropSilent(now, silent))
+			return nil
+		})
+	}
+}
+
+// sorted returns the replicas in an order that the simulator can repeat.
+func (s *Set) sorted() []*Replica {
+	all := s.All()
+	slices.SortFunc(all, compareReplicas)
+	return all
+}
+
+// checkLost returns NOT_ENOUGH_REPLICAS if a member of the ISR is lost.
+func (s *Set) checkLost(l *replication.Leader) error {
+	lost := s.lostBrokers.Load()
+	if lost == nil {
+		return nil
+	}
+	for _, id := range *lost {
+		if slices.Contains(l.ISR(), id) {
+			return kerr.NotEnoughReplicas.With("Broker %d of the ISR %v has shut down, and there is no active controller to remove it", id, l.ISR())
+		}
+	}
+	return nil
+}
+
+// replaceableLocked reports whether another broker may lead the partition by now, because this one
+// was cut off or paused.
+func (r *Replica) replaceableLocked() bool {
+	isr, remain := r.leader.ISR(), r.leader.SafeISR()
+	return len(isr) > remain && r.set.opts.Replaceable != nil && r.set.opts.Replaceable(isr, remain)
+}
