@@ -1,0 +1,128 @@
+//go:build integration
+
+package chaos
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+// TestFrozenBroker freezes broker 1. It should lose its leaders and its places in ISRs, except
+// where too few replicas would remain, and should get the places back when it wakes up.
+func TestFrozenBroker(t *testing.T) {
+	t.Parallel()
+	m := brokersAndController().startServing(t)
+	m.assign("led", 1, 1, 2, 3)
+	m.assign("followed", 2, 2, 1, 3)
+	m.assign("pair-led", 1, 1, 2)
+	m.assign("pair-followed", 1, 2, 1)
+	m.assign("strict-led", 3, 1, 2, 3)
+	m.assign("strict-followed", 3, 2, 1, 3)
+	frozen := m.nodes[0]
+	var conns []net.Conn
+	for range 10 {
+		c, err := net.Dial("tcp", frozen.Addr())
+		m.must(err)
+		defer c.Close()
+		conns = append(conns, c)
+	}
+	m.expectWrites(100*time.Millisecond, frozen, "led", acksOne)
+
+	m.freeze(frozen)
+	m.awaitWrite("followed")
+	m.awaitISR("led", 2, 3)
+	m.awaitWrite("led")
+	pause(silence)
+	m.expectFirstLeader([]int32{2, 3}, "followed")
+	m.expectFirstLeader([]int32{1, 2}, "pair-led", "pair-followed")
+	m.expectFirstLeader([]int32{1, 2, 3}, "strict-led", "strict-followed")
+
+	// The broker finds these requests when it wakes up, and still takes itself for the leader.
+	q := probeRequest("led", 0, acksOne, 500*time.Millisecond)
+	for _, c := range conns {
+		m.must(sendRequest(c, q, produceVersion))
+	}
+	m.thaw(frozen)
+	for _, c := range conns {
+		if _, err := produced(readResponse(c, q)); !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.RequestTimedOut) {
+			t.Errorf("the replaced leader answered a write with acks=1 with the error %v", err)
+		}
+	}
+	m.awaitISR("led", 1, 2, 3)
+	m.expectFirstLeader([]int32{1, 2, 3}, "followed")
+	m.expectNoFencing()
+}
+
+// TestFrozenIdleNode freezes combined nodes of a cluster without traffic: first one that isn't the
+// active controller, and then the one that is.
+func TestFrozenIdleNode(t *testing.T) {
+	t.Parallel()
+	m := layout{members: ourMembers(3, both), properties: endlessSessions}.startServing(t)
+	f := func(name string, frozen peer.Node) {
+		id := int32(frozen.ID())
+		a, b := id%3+1, (id+1)%3+1
+		m.assign(name+"-led", 2, id, a, b)
+		m.assign(name+"-followed", 2, a, id, b)
+		pause(silence / 2)
+		m.freeze(frozen)
+		m.awaitISR(name+"-led", a, b)
+		m.awaitISR(name+"-followed", a, b)
+		m.thaw(frozen)
+		m.await(3, time.Minute)
+	}
+	f("voter", m.nodes[m.active().ID()%3])
+	f("active", m.active())
+	m.expectNoFencing()
+}
+
+// TestFrozenBrokerKeepsTimeouts freezes a broker that has announced no silence. Only its session
+// timeout applies. When its process ends, it should lose its leaders without that timeout.
+func TestFrozenBrokerKeepsTimeouts(t *testing.T) {
+	t.Parallel()
+	released, err := peer.Released(peer.LastRelease)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := func(name, binary string, properties ...string) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := brokersAndController()
+			l.members[0].binary, l.members[0].properties = binary, properties
+			m := l.startServing(t)
+			m.assign("led", 2, 1, 2, 3)
+			m.assign("followed", 2, 2, 1, 3)
+			m.freeze(m.nodes[0])
+			pause(3 * silence)
+			m.expectFirstLeader([]int32{1, 2, 3}, "led", "followed")
+			m.must(m.nodes[0].Kill())
+			m.awaitISR("led", 2, 3)
+			m.awaitWrite("led")
+			m.awaitWrite("followed")
+		})
+	}
+	f("released", released)
+	f("detection off", "", "highwater.failure.detection.enable=false")
+}
+
+// TestControllerLost freezes the only controller, and later kills it. Writes should go on, and the
+// controller should not blame the brokers for its own absence.
+func TestControllerLost(t *testing.T) {
+	t.Parallel()
+	m := brokersAndController().startServing(t)
+	m.assign("led", 2, 1, 2, 3)
+	lost := m.members[3]
+	m.freeze(lost)
+	m.expectWrites(2*silence, m.nodes[0], "led", acksOne, acksAll)
+	m.thaw(lost)
+	m.expectWrites(silence/2, m.nodes[0], "led", acksOne, acksAll)
+	m.expectNoFencing()
+	m.must(lost.Kill())
+	m.expectWrites(2*silence, m.nodes[0], "led", acksOne, acksAll)
+	m.expectFirstLeader([]int32{1, 2, 3}, "led")
+}
