@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/coordinator/txn"
@@ -52,7 +53,10 @@ type broker struct {
 	*controlling // nil unless this node may be a controller
 	lifecycle    *lifecycle.Broker
 	registration *kmsg.BrokerRegistrationRequest
-	ticks        [2]time.Time // when decider and lifecycle are due next; zero if nothing is planned
+	watch        *watching
+	report       []byte // on its neighbors, for the heartbeats
+	// ticks says when decider, lifecycle and watch are due next; zero if nothing is planned.
+	ticks [3]time.Time
 
 	dir      *replica.Dir
 	replicas *replica.Set
@@ -90,9 +94,6 @@ var properties = sync.OnceValue(func() *config.Broker {
 	return b
 })
 
-// lagMax is the value of replica.lag.time.max.ms.
-const lagMax = 2 * time.Second
-
 func newBroker(n *raftNode) (*broker, error) {
 	b := &broker{
 		n: n, life: n.life, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(),
@@ -108,8 +109,12 @@ func newBroker(n *raftNode) (*broker, error) {
 	}
 	b.dir = &replica.Dir{Dir: d, ID: n.dir, Name: "/logs"}
 	now := n.clock()
+	if n.silence() > 0 {
+		b.watch = &watching{b: b, machine: liveness.New(n.id, now)}
+	}
+	t := n.c.data.cfg.Timeouts
 	b.lifecycle = lifecycle.New(lifecycle.Options{
-		HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: 3 * time.Second, RegistrationTimeout: time.Hour, DirFailureTimeout: time.Hour,
+		HeartbeatInterval: t.Heartbeat, SessionTimeout: t.Session, RegistrationTimeout: time.Hour, DirFailureTimeout: time.Hour,
 		RetryBackoff: 20 * time.Millisecond,
 	}, now)
 	b.register()
@@ -135,6 +140,9 @@ func (b *broker) register() {
 			req.Features = append(req.Features, f)
 		}
 	}
+	if b.watch != nil {
+		liveness.Promise(req, b.n.silence())
+	}
 	req.LogDirs = append(req.LogDirs, b.n.dir)
 	b.registration = req
 }
@@ -143,6 +151,7 @@ func (b *broker) control() {
 	b.in(time.Second, b.registerController)
 	o := controller.OptionsOf(properties())
 	o.NodeID, o.ClusterID, o.Incarnation, o.Rand = b.n.id, clusterID, b.incarnation, b.n.c.w.Rand(fmt.Sprintf("controller %d", b.n.id))
+	o.SessionTimeout = b.n.c.data.cfg.Timeouts.Session
 	for _, v := range b.n.c.static.Voters() {
 		o.QuorumNodes = append(o.QuorumNodes, v.Key.ID)
 	}
@@ -242,6 +251,9 @@ func (b *broker) commit(batch raftloop.Batch) {
 
 // leader handles a change of the quorum's leader.
 func (b *broker) leader(l raftloop.LeaderChange) {
+	if b.watch != nil {
+		b.watch.machine.SetController(b.n.clock(), l.Leader, l.Local)
+	}
 	if b.controlling != nil {
 		to := &controllerloop.Leadership{Epoch: l.Epoch, Local: l.Local}
 		if l.Local {
@@ -261,8 +273,21 @@ func (b *broker) leader(l raftloop.LeaderChange) {
 	if l.Leader != kafka.NoBroker {
 		b.soon(func() error {
 			b.lifecycle.ControllerFound(b.n.clock())
+			b.leaveOldController()
 			return nil
 		})
+	}
+}
+
+// leaveOldController cancels the requests to all controllers but the active one.
+func (b *broker) leaveOldController() {
+	active := b.n.replica.Status().Leader
+	for _, to := range b.n.c.nodes {
+		for _, why := range []purpose{forHeartbeats, forReplicas, forRegistration} {
+			if k := b.n.clients[target{to.id, why}]; k != nil && active != kafka.NoBroker && to.id != active {
+				k.cancel()
+			}
+		}
 	}
 }
 
@@ -275,6 +300,9 @@ func (b *broker) apply() error {
 	}
 	if b.replaced {
 		changes, b.replaced = metadata.Diff(b.image, image), false
+	}
+	if b.watch != nil {
+		b.watch.apply(b.image, image, changes)
 	}
 	b.image = image
 	now := b.n.clock()
@@ -303,6 +331,9 @@ func (b *broker) after() {
 	}
 	if at := b.lifecycle.Deadline(); !at.IsZero() {
 		b.tick(1, at.Sub(now), (*broker).live)
+	}
+	if b.watch != nil {
+		b.tick(2, b.watch.machine.Deadline().Sub(now), func(b *broker) error { return b.watch.tick() })
 	}
 	if b.replicas != nil {
 		b.n.c.data.look(b)
@@ -379,7 +410,8 @@ func (b *broker) tell(q lifecycle.Request) {
 	hb := kmsg.NewPtrBrokerHeartbeatRequest()
 	hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = int32(b.n.id), int64(q.BrokerEpoch), q.MetadataEnd
 	hb.WantFence, hb.WantShutdown = q.WantFence, q.WantShutDown
-	b.askOnce(hb, 2*time.Second, func(m kmsg.Response, err error) {
+	liveness.SetReport(hb, b.report)
+	b.askOnce(hb, b.n.c.data.cfg.Timeouts.Session/2, func(m kmsg.Response, err error) {
 		a := lifecycle.Answer{Err: err}
 		if err == nil {
 			resp := m.(*kmsg.BrokerHeartbeatResponse)
@@ -447,7 +479,7 @@ func (b *broker) recover() error {
 		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.StartOffset(), l.EndOffset(), l.HighWatermark())
 	}
 	b.dir.Loaded()
-	w := b.n.c.w
+	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag
 	b.options = fetchloop.Options{
 		ID: b.n.id, BrokerEpoch: b.lifecycle.Epoch, Log: b.log(), MaxWait: 500 * time.Millisecond, MinBytes: 1, MaxBytes: 10 << 20,
 		PartitionBytes: b.n.c.data.cfg.PartitionBytes, Backoff: time.Second, Timeout: 3 * time.Second,
@@ -456,7 +488,7 @@ func (b *broker) recover() error {
 	b.txns, b.verifier = newTxns(b)
 	b.replicas = replica.NewSet(replica.Options{
 		ID: b.n.id, Dirs: []*replica.Dir{b.dir}, LagMax: lagMax,
-		Config: b.n.c.data.topicConfig,
+		Config: b.n.c.data.topicConfig, Replaceable: b.replaceable,
 		Alter: func(r *replica.Replica, c *replication.ISRChange) {
 			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
 			b.n.c.Stats["ISR changes"]++
@@ -573,7 +605,7 @@ func (b *broker) serve() {
 		ID: b.n.id, ClusterID: clusterID, Replicas: func() *replica.Set { return b.replicas }, Image: func() *metadata.Image { return b.image }, Config: properties,
 		CoordinatorPartition: func(_ *metadata.Topic, key string) int32 { return b.groups.Partition(key) },
 		Ask:                  b.ask, AskTransaction: b.verifier.Ask, AutoCreate: func(*rpc.Request, []string) {}, ProducerID: b.producerID,
-		Random: r.IntN, Sessions: api.NewSessions(1000, r),
+		Random: r.IntN, Sessions: api.NewSessions(1000, r), Observe: b.n.observer(),
 		Limits: api.Limits{FetchMaxBytes: 50 << 20, MaxRequestPartitionSize: 2000, RequestTimeout: 10 * time.Second},
 	}
 	v := &api.APIVersions{ClusterID: clusterID, NodeID: b.n.id, Compare: true, Features: func() api.Features { return api.Features{Epoch: -1} }}

@@ -39,7 +39,7 @@ func (k *partitionCheck) checkShrink(b *broker, r *replica.Replica, p *progress)
 		}
 		due := l.LogEnd()
 		for _, f := range l.Followers() {
-			mayJoin := !slices.Contains(before, f.ID) && b.n.clock().Sub(f.CaughtUp) <= lagMax
+			mayJoin := !slices.Contains(before, f.ID) && b.n.clock().Sub(f.CaughtUp) <= k.c.data.cfg.Timeouts.Lag
 			if mayJoin || slices.Contains(p.isr, f.ID) {
 				due = min(due, f.EndOffset)
 			}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -23,6 +24,7 @@ const (
 	forReplicas
 	forRegistration
 	forData
+	forPings
 	forMarkers
 	forVerification
 )
@@ -58,6 +60,8 @@ type client struct {
 	listener string
 	inFlight int  // the largest number of unanswered requests
 	old      bool // the process knows only oldVersions
+	// These replace mostReconnect and connectTimeout unless they are 0.
+	maxBackoff, connectTimeout time.Duration
 
 	conn       *conn // nil if not connected
 	connecting bool
@@ -120,10 +124,26 @@ func (c *client) expire(k *call) {
 	c.queued = slices.DeleteFunc(c.queued, func(o *call) bool { return o == k })
 	c.sent = slices.DeleteFunc(c.sent, func(o *call) bool { return o == k })
 	k.finish(0, nil, errTimeout)
-	if waits && c.conn != nil {
-		conn := c.conn
+	if waits {
+		c.drop()
+	}
+}
+
+// drop closes the connection, if there is one.
+func (c *client) drop() {
+	if conn := c.conn; conn != nil {
 		conn.hangUp()
-		c.lost(conn, errDisconnected)
+		c.lost(conn, errDropped)
+	}
+}
+
+// cancel closes the connection, and fails all requests.
+func (c *client) cancel() {
+	queued := c.queued
+	c.queued = nil
+	c.drop()
+	for _, k := range queued {
+		k.finish(0, nil, errDropped)
 	}
 }
 
@@ -179,7 +199,7 @@ func (c *client) connect() {
 			return
 		}
 		conn.hangUp()
-		c.notBefore = c.n.w.Now.Add(min(firstReconnect<<min(c.attempts, 10), mostReconnect))
+		c.notBefore = c.n.w.Now.Add(min(firstReconnect<<min(c.attempts, 10), cmp.Or(c.maxBackoff, mostReconnect)))
 		c.attempts++
 		failed := c.queued
 		c.queued = nil
@@ -188,7 +208,7 @@ func (c *client) connect() {
 		}
 	}
 	conn.ready = result
-	c.n.w.After(connectTimeout, func() { result(errTimeout) })
+	c.n.w.After(cmp.Or(c.connectTimeout, connectTimeout), func() { result(errTimeout) })
 }
 
 // lost handles the end of a connection. The requests sent on it fail with err.
@@ -230,6 +250,7 @@ func (c *client) leave() {
 // conn is the client's side of a connection.
 type conn struct {
 	client   *client
+	number   int         // unique in the network
 	server   *serverConn // nil before it is accepted
 	up, down pipe
 	broken   bool // the client has given it up
@@ -239,7 +260,8 @@ type conn struct {
 
 func dial(c *client) *conn {
 	n := c.n
-	k := &conn{client: c}
+	n.dialed++
+	k := &conn{client: c, number: n.dialed}
 	k.up, k.down = n.pipe(c.from, c.to), n.pipe(c.to, c.from)
 	n.open = slices.DeleteFunc(n.open, func(o *conn) bool { return o.broken })
 	n.open = append(n.open, k)

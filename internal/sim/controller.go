@@ -20,6 +20,8 @@ type controlling struct {
 	decider *controllerloop.Decider
 	// busy is when the goroutine has finished a long operation. Until then, everything else waits.
 	busy time.Time
+	// suspects is the newest list of package liveness, until the next turn takes it.
+	suspects *liveness.Suspects
 	// beats has the last heartbeat of each broker, and when it arrived.
 	beats map[kafka.BrokerID]beat
 	// asked is set while the controller handles a heartbeat that asks for fencing. Like Kafka, it
@@ -30,13 +32,17 @@ type controlling struct {
 type beat struct {
 	at    time.Time
 	epoch kafka.BrokerEpoch
-	leave bool // the broker asked to be fenced or to shut down, or its process has ended
+	leave bool // the broker asked to be fenced or to shut down
 }
 
 // turn runs f in the controller's goroutine: now, or after what keeps it busy.
 func (c *controlling) turn(f func() error) error {
 	w := c.b.n.c.w
 	if !w.Now.Before(c.busy) {
+		if s := c.suspects; s != nil {
+			c.suspects = nil
+			c.decider.Judge(*s)
+		}
 		return f()
 	}
 	c.b.in(c.busy.Sub(w.Now), func() error { return c.turn(f) })
@@ -66,15 +72,6 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 	})
 }
 
-// gone tells the controller that a broker's process has ended.
-func (c *controlling) gone(id kafka.BrokerID, epoch kafka.BrokerEpoch) error {
-	c.beats[id] = beat{leave: true}
-	return c.turn(func() error {
-		c.decider.Judge(liveness.Suspects{At: c.b.n.clock(), Brokers: []liveness.Suspect{{ID: id, Epoch: epoch, Ended: true}}})
-		return nil
-	})
-}
-
 // proposed checks that the controller fences no broker that sends heartbeats (D19).
 func (c *controlling) proposed(records [][]byte) {
 	n := c.b.n
@@ -90,21 +87,18 @@ func (c *controlling) proposed(records [][]byte) {
 		last := c.beats[kafka.BrokerID(r.BrokerID)]
 		o := n.c.node(kafka.BrokerID(r.BrokerID))
 		alive := o.up && o.broker.lifecycle.Epoch() == kafka.BrokerEpoch(r.BrokerEpoch) && o.broker.lifecycle.State() == lifecycle.Running
-		if silent := n.c.w.Now.Sub(last.at); alive && !c.asked && !last.leave && last.epoch == kafka.BrokerEpoch(r.BrokerEpoch) && silent < sessionTimeout {
+		if silent := n.c.w.Now.Sub(last.at); alive && !c.asked && !last.leave && last.epoch == kafka.BrokerEpoch(r.BrokerEpoch) && silent < n.c.data.cfg.Timeouts.Session && c.b.watch == nil {
 			n.c.w.Fail("D19", "controller %d fences broker %d, whose last heartbeat arrived %v ago", n.id, r.BrokerID, silent)
 		}
 	}
 }
-
-// sessionTimeout is broker.session.timeout.ms.
-const sessionTimeout = 3 * time.Second
 
 // overload keeps the active controller busy for some seconds, again and again.
 func (d *partitions) overload(until time.Time) {
 	d.c.inject("overload", d.cfg.BusyEvery, until, func(r *rand.Rand) {
 		// Something that waits already must not be overtaken.
 		if l := d.c.leader(); l != nil && !d.c.w.Now.Before(l.broker.busy) {
-			l.broker.busy = d.c.w.Now.Add(time.Duration(r.Int64N(int64(2 * sessionTimeout))))
+			l.broker.busy = d.c.w.Now.Add(time.Duration(r.Int64N(int64(longestFault))))
 			d.c.w.Log("the controller of n%d is busy until %v", l.id, l.broker.busy.Sub(start))
 			d.c.Stats["busy controllers"]++
 		}

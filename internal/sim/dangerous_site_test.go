@@ -31,7 +31,7 @@ func newSite(w *World) *site {
 	c := NewDataCluster(w, RaftConfig{
 		Voters: voters, Observers: nodes - voters, Dynamic: true, SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
 		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
-	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: time.Second, Detect: true, WithoutELR: r.IntN(2) == 0})
+	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: 1 << 16, AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence, WithoutELR: r.IntN(2) == 0})
 	c.data.held = map[placement]bool{}
 	return &site{script: script{c, r}}
 }
@@ -76,7 +76,7 @@ func (s *site) damage() {
 			s.hold(id, topic, true)
 			s.until("a smaller ISR", func() bool {
 				s.write(topic, 1)
-				s.pass(lagMax / 2)
+				s.pass(shortTimeouts.Lag / 2)
 				return !s.partition(topic).InISR(id) || s.partition(topic).Leader == id
 			})
 		}

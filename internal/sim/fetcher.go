@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -117,6 +118,9 @@ func (f *fetcher) send(req *wire.FetchRequest) {
 		f.b.n.do(f.b.life, func() error {
 			if f.conn != conn {
 				return nil
+			}
+			if conn.attempts == 0 { // it was connected
+				f.b.answered(liveness.LeaderAnswered, f.leader, time.Time{}, err)
 			}
 			f.answered(body, version, err)
 			return nil

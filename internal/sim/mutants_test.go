@@ -324,7 +324,7 @@ var dataMutants = []struct {
 		{"cluster/controllerloop/decider.go", `res, ok := d.active.Handle(`, `if q, ok := r.req.(*kmsg.BrokerHeartbeatRequest); ok {
 			d.active.Heard(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), now)
 		}; res, ok := d.active.Handle(`},
-	}, func(d *DataConfig) { d.BusyEvery = 3 * time.Second }},
+	}, func(d *DataConfig) { d.BusyEvery, d.Timeouts = 3*time.Second, shortTimeouts }},
 	{"RegisterTwice", "a process that repeats its registration keeps its broker epoch", []mutant.Edit{
 		{"cluster/controller/brokers.go", `if same {`, `if false {`},
 	}, producersOnly},

@@ -41,12 +41,13 @@ type direction struct{ from, to kafka.BrokerID }
 // Net simulates connections between machines. It behaves like TCP: data arrives in order, complete
 // or not at all, and lost packets are retransmitted.
 type Net struct {
-	w     *World
-	cfg   NetConfig
-	stats map[string]int
-	cut   map[direction]bool // directions that carry nothing now
-	hosts map[kafka.BrokerID]host
-	open  []*conn // in the order in which they were made
+	w      *World
+	cfg    NetConfig
+	stats  map[string]int
+	cut    map[direction]bool // directions that carry nothing now
+	hosts  map[kafka.BrokerID]host
+	open   []*conn // in the order in which they were made
+	dialed int     // the number of connections so far
 	// strict contains the servers that, like Kafka's, don't read a request until they have
 	// responded to the previous one. Other servers respond in order as well, but read ahead.
 	strict map[kafka.BrokerID]bool
@@ -74,7 +75,8 @@ type host interface {
 
 // The errors with which a request can fail.
 var (
-	errDisconnected = errors.New("disconnected before the response arrived")
+	errDisconnected = errors.New("the other side closed the connection")
+	errDropped      = errors.New("this side closed the connection")
 	errTimeout      = errors.New("timed out waiting for a response")
 	errRefused      = errors.New("connection refused")
 )

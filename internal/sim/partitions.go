@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -28,9 +29,10 @@ type DataConfig struct {
 	PartitionBytes int32 // replica.fetch.max.bytes
 	SegmentBytes   int32
 	AlterTimeout   time.Duration // how long a broker waits for the response to an ISR change
-	// Detect indicates that controllers notice when a broker's process ends because its connections
-	// close.
-	Detect bool
+	Timeouts       Timeouts
+	// Silences has the silence of each node, and repeats if there are more nodes. A node without
+	// one has no failure detection, like Kafka's.
+	Silences []time.Duration
 	// Members is the number of consumers, which form one group.
 	Members int
 	// TxnProducers is the number of transactional producers.
@@ -65,6 +67,20 @@ type DataConfig struct {
 	Operations OperationsConfig
 }
 
+// Timeouts contains Kafka's ways to notice a failure.
+type Timeouts struct {
+	Session   time.Duration // broker.session.timeout.ms
+	Heartbeat time.Duration // broker.heartbeat.interval.ms
+	Lag       time.Duration // replica.lag.time.max.ms
+}
+
+var (
+	// shortTimeouts end during many faults, and compete with the verdicts of package liveness.
+	shortTimeouts = Timeouts{Session: 3 * time.Second, Heartbeat: 500 * time.Millisecond, Lag: 2 * time.Second}
+	// longTimeouts let the verdicts come first. The first two are the defaults.
+	longTimeouts = Timeouts{Session: 9 * time.Second, Heartbeat: 2 * time.Second, Lag: 8 * time.Second}
+)
+
 // DrawData draws the configuration of a cluster of brokers. The first three are also controllers.
 func DrawData(w *World) (RaftConfig, DataConfig) {
 	c := DrawRaft(w)
@@ -78,7 +94,7 @@ func DrawData(w *World) (RaftConfig, DataConfig) {
 	d := DataConfig{
 		Partitions: 1 + r.IntN(4), Replicas: 3, MinISR: []int{1, 2, 2, 2, 3}[r.IntN(5)], Producers: 1 + r.IntN(4),
 		ProduceEvery: time.Duration(5+r.IntN(200)) * time.Millisecond, RecordSize: 8 + r.IntN(400), PartitionBytes: int32(500 + r.IntN(20_000)),
-		SegmentBytes: int32(2000 + r.IntN(100_000)), Detect: r.IntN(2) == 0,
+		SegmentBytes: int32(2000 + r.IntN(100_000)),
 		AlterTimeout: []time.Duration{100 * time.Millisecond, time.Second, 30 * time.Second}[r.IntN(3)],
 		Members:      r.IntN(4),
 		TxnProducers: r.IntN(3),
@@ -97,7 +113,26 @@ func DrawData(w *World) (RaftConfig, DataConfig) {
 	if r.IntN(3) == 0 {
 		d.BusyEvery = time.Duration(2+r.IntN(8)) * time.Second
 	}
+	r = w.Rand("detection")
+	d.Timeouts = []Timeouts{shortTimeouts, longTimeouts}[r.IntN(2)]
+	d.Silences = drawSilences(r, c.Voters+2)
 	return c, d
+}
+
+// drawSilences gives failure detection to all nodes in most runs, and otherwise to some or none.
+func drawSilences(r *rand.Rand, nodes int) (silences []time.Duration) {
+	kind := r.IntN(8)
+	if kind == 0 {
+		return nil
+	}
+	for range nodes {
+		s := []time.Duration{1000, 1250, 1250, 2000}[r.IntN(4)] * time.Millisecond
+		if kind <= 2 && r.IntN(3) == 0 {
+			s = 0
+		}
+		silences = append(silences, s)
+	}
+	return silences
 }
 
 // partitions contains a cluster's producers and the checks of the records they write.
@@ -157,7 +192,7 @@ func (d *partitions) workload(until time.Time) {
 		d.c.w.After(3*time.Second, p.produce)
 	}
 	if d.cfg.BusyEvery > 0 {
-		d.overload(d.c.w.Now.Add(d.c.cfg.Chaos - 2*sessionTimeout))
+		d.overload(d.c.w.Now.Add(d.c.cfg.Chaos - longestFault))
 	}
 	if d.cfg.Reader {
 		d.startReader()
@@ -315,22 +350,6 @@ func (d *partitions) leadsNewest(n *raftNode, topic string, partition int32) boo
 		return ok && p.Leader == n.id
 	}
 	return false
-}
-
-// ended notifies the controllers that a process has exited. In a real cluster, they notice because
-// its connections close and new ones are refused.
-func (d *partitions) ended(gone *raftNode) {
-	if !d.cfg.Detect {
-		return
-	}
-	for _, n := range d.c.nodes {
-		if !n.up || n == gone || n.broker == nil || n.broker.controlling == nil || d.c.net.cut[direction{n.id, gone.id}] || d.c.net.cut[direction{gone.id, n.id}] {
-			continue
-		}
-		if b := n.broker.image.Broker(gone.id); b != nil {
-			n.broker.in(5*time.Millisecond, func() error { return n.broker.gone(gone.id, b.Epoch) })
-		}
-	}
 }
 
 // partition returns the newest committed state of a partition and whether the partition exists.

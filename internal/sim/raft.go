@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quorum/raft"
@@ -184,17 +185,20 @@ func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 	if p := c.net.cfg.Repeat; p > 0 && c.w.Rand("repeats").Float64() < p {
 		c.repeat(n, to, s)
 	}
-	sent := c.w.Now
+	sent, sentByClock := c.w.Now, n.clock()
 	n.client(to, forQuorum, controllerListener).request(s.Msg, raft.MinVersion(s.Msg), s.Timeout, func(m kmsg.Response, err error) {
 		if m != nil && c.w.Trace != nil {
 			c.w.Log("n%d<n%d %s", n.id, to, describeResponse(m))
 		}
-		if errors.Is(err, errRefused) {
+		if errors.Is(err, errRefused) && (c.data == nil || n.silence() > 0) {
 			err = fmt.Errorf("%w: %w", raft.ErrRefused, err)
 		}
 		n.do(life, func() error {
 			for _, k := range c.checks {
 				k.answered(n, to, sent, s.Msg, m)
+			}
+			if n.broker != nil {
+				n.broker.answered(liveness.QuorumAnswered, to, sentByClock, err)
 			}
 			return n.replica.Answered(n.clock(), s.Corr, m, err)
 		})

@@ -241,8 +241,13 @@ func (n *raftNode) client(to kafka.BrokerID, why purpose, listener string) *clie
 	k := n.clients[at]
 	if k == nil {
 		k = &client{n: n.c.net, from: n.id, to: to, listener: listener, inFlight: 100, old: n.old}
-		if why == forQuorum {
-			k.inFlight = 1
+		switch why { // as in package node
+		case forQuorum:
+			k.inFlight, k.maxBackoff = 1, 200*time.Millisecond
+		case forHeartbeats:
+			k.maxBackoff = 200 * time.Millisecond
+		case forPings:
+			k.maxBackoff, k.connectTimeout = time.Millisecond, 3*time.Second
 		}
 		n.clients[at] = k
 	}
@@ -285,7 +290,7 @@ var oldVersions = map[kmsg.Key]int16{
 // serve sets up the controller's listener with the handlers of package api.
 func (n *raftNode) serve() {
 	h := &api.Controller{
-		ID: n.id, ClusterID: clusterID, RequestTimeout: 30 * time.Second,
+		ID: n.id, ClusterID: clusterID, RequestTimeout: 30 * time.Second, Observe: n.observer(),
 		Leader: func() kafka.BrokerID { return n.role.Leader },
 		Decide: func(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
 			n.guard(func() error {
@@ -607,9 +612,6 @@ func (n *raftNode) crashWith(lossless, power bool) {
 	n.c.w.Log("n%d crashes, lossless %v, with power %v", n.id, lossless, power)
 	n.up, n.dark = false, !power
 	n.c.net.ended(n.id, power)
-	if n.c.data != nil && power {
-		n.c.data.ended(n)
-	}
 	n.replica, n.broker = nil, nil
 	n.role = raft.Status{}
 	if !lossless {

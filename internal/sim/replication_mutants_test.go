@@ -21,7 +21,7 @@ var replicationMutants = []struct {
 		// The response is lost with the old process's connection, so the mutant has to deliver it.
 		{"sim/broker.go", `b.register()`, `b.register()
 			if old := n.c.data.newest.Broker(n.id); old != nil { b.lifecycle.Answered(now, lifecycle.Answer{BrokerEpoch: old.Epoch}) }`},
-	}, func(c *RaftConfig, d *DataConfig) { wiping(c, d); d.Detect = false }},
+	}, func(c *RaftConfig, d *DataConfig) { wiping(c, d); d.Silences = nil }},
 	{"JoinWithOldProgress", "in a new epoch, a leader doesn't trust what it knew about followers outside of the ISR", []mutant.Edit{
 		{"partition/replication/leader.go", `f.endAtFetch, f.fetchedAt, f.CaughtUp = logEnd, time.Time{}, time.Time{}`,
 			`if !slices.Contains(p.ISR, f.ID) && l.mayJoin(f) { e := l.advance(now); e.Alter = l.propose(append(slices.Clone(p.ISR), f.ID)); return e }`},
@@ -180,13 +180,14 @@ var replicationMutants = []struct {
 func churning(c *RaftConfig, d *DataConfig) {
 	producersOnly(d)
 	d.Producers, d.BusyEvery, d.MinISR, d.PartitionBytes = 3, 0, 2, 500
+	d.Timeouts = shortTimeouts
 	d.Operations = OperationsConfig{ReassignEvery: 400 * time.Millisecond, ElectEvery: 200 * time.Millisecond}
 }
 
 // wiping lets brokers lose records often.
 func wiping(c *RaftConfig, d *DataConfig) {
 	churning(c, d)
-	c.CrashEvery, d.Operations.WipeEvery, d.Detect = 3*time.Second, time.Second, true
+	c.CrashEvery, d.Operations.WipeEvery, d.Silences = 3*time.Second, time.Second, defaultSilence
 }
 
 // blackouts lets all nodes lose power at once, again and again.
@@ -209,7 +210,7 @@ func stalling(c *RaftConfig, d *DataConfig) {
 	churning(c, d)
 	c.Net = NetConfig{MinDelay: 200 * time.Microsecond, MaxDelay: 10 * time.Millisecond}
 	c.StopEvery, c.BridgeEvery, c.PartitionEvery, c.DownFor = 0, 0, 0, 300*time.Millisecond
-	d.Operations.Stall, d.Detect = 3*time.Second, true
+	d.Operations.Stall, d.Silences = 3*time.Second, defaultSilence
 }
 
 // rejoining lets a broker lose its records again while its leader proposes it for the ISR.

@@ -306,6 +306,7 @@ func (s *stage) setMinISR(topic string, n int) {
 }
 
 func (s *stage) heartbeat(id kafka.BrokerID, shutdown bool) {
+	s.c.Heard(id, s.c.Image().Broker(id).Epoch, s.now)
 	s.ask(&kmsg.BrokerHeartbeatRequest{BrokerID: int32(id), BrokerEpoch: int64(s.c.Image().Broker(id).Epoch), CurrentMetadataOffset: s.c.NextOffset(), WantShutdown: shutdown})
 }
 

@@ -3,6 +3,7 @@ package sim
 import (
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -43,7 +44,7 @@ type slot struct {
 func accept(k *conn, h host) *serverConn {
 	c := k.client
 	return &serverConn{k: k, h: h, process: h.process(), table: h.listener(c.listener), info: rpc.Conn{
-		ID: k.String(), Listener: c.listener, Controller: c.listener == controllerListener, Principal: "User:ANONYMOUS",
+		ID: strconv.Itoa(k.number), Listener: c.listener, Controller: c.listener == controllerListener, Principal: "User:ANONYMOUS",
 		Local: address(c.to), Remote: address(c.from),
 	}}
 }
@@ -239,6 +240,9 @@ func (s *serverConn) end() {
 			if t.pending != nil && t.pending.Abandon != nil {
 				t.pending.Abandon()
 			}
+		}
+		if s.info.OnClose != nil {
+			s.info.OnClose()
 		}
 	})
 }

@@ -59,7 +59,7 @@ func runDisaster(w *World) (c *RaftCluster, err error) {
 	c = NewDataCluster(w, RaftConfig{
 		Voters: 1, Observers: 3 + r.IntN(2), SnapshotBytes: 1 << 40, Retention: 1 << 40, FetchBytes: 1 << 20,
 		Net: NetConfig{MinDelay: 100 * time.Microsecond, MaxDelay: time.Duration(1+r.IntN(5)) * time.Millisecond},
-	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: int32(300 + r.IntN(3000)), AlterTimeout: time.Second, Detect: true})
+	}, DataConfig{MinISR: 1, PartitionBytes: 1 << 16, SegmentBytes: int32(300 + r.IntN(3000)), AlterTimeout: time.Second, Timeouts: shortTimeouts, Silences: defaultSilence})
 	defer func() {
 		if w.Failed() != nil {
 			_, err = recover(), w.Failed()

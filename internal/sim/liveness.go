@@ -1,0 +1,118 @@
+package sim
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// watching is the part of a process that package livenessloop has. It is nil if failure detection
+// is off.
+type watching struct {
+	b        *broker
+	machine  *liveness.Machine
+	topology liveness.Topology
+}
+
+// defaultSilence gives all nodes the default of highwater.failure.detection.silence.ms.
+var defaultSilence = []time.Duration{1250 * time.Millisecond}
+
+// silence returns the node's silence, or 0 if its failure detection is off.
+func (n *raftNode) silence() time.Duration {
+	if n.c.data == nil || len(n.c.data.cfg.Silences) == 0 {
+		return 0
+	}
+	all := n.c.data.cfg.Silences
+	return all[int(n.id-1)%len(all)]
+}
+
+// observer returns the function through which handlers report evidence, or nil.
+func (n *raftNode) observer() api.Observe {
+	if n.silence() == 0 {
+		return nil
+	}
+	return func(e liveness.Event) { n.broker.watch.machine.Step(n.clock(), e) }
+}
+
+// answered reports the result of a request to a node. kind is the event for a response.
+func (b *broker) answered(kind liveness.Kind, node kafka.BrokerID, sent time.Time, err error) {
+	switch {
+	case b.watch == nil:
+	case err == nil:
+		b.watch.machine.Step(b.n.clock(), liveness.Event{Kind: kind, Node: node, Sent: sent})
+	case errors.Is(err, errDisconnected):
+		b.watch.machine.Step(b.n.clock(), liveness.Event{Kind: liveness.Disconnected, Node: node})
+	}
+}
+
+func (w *watching) apply(old, image *metadata.Image, changes *metadata.Changes) {
+	n := w.b.n
+	if brokers, changed := w.topology.Apply(old, image, changes); changed {
+		w.machine.SetBrokers(n.clock(), brokers)
+	}
+	var voters []kafka.BrokerID
+	for _, v := range n.replica.Status().Voters.Voters() {
+		voters = append(voters, v.Key.ID)
+	}
+	w.machine.SetVoters(n.clock(), voters)
+}
+
+// tick makes a Tick, and hands out the results.
+func (w *watching) tick() error {
+	b, now := w.b, w.b.n.clock()
+	w.machine.Step(now, liveness.Event{Kind: liveness.Tick})
+	r := w.machine.Ready()
+	for _, v := range r.Verdicts {
+		b.n.c.w.Log("n%d: %v %v", b.n.id, v.Kind, v.Evidence)
+		b.n.c.Stats[v.Kind.String()]++
+	}
+	for _, id := range r.Ping {
+		w.ping(id)
+	}
+	if r.Report != nil {
+		b.n.c.w.Log("n%d reports %x", b.n.id, r.Report)
+		b.report = r.Report
+		b.lifecycle.Report(now)
+	}
+	if f := r.Followers; f != nil && b.replicas != nil {
+		b.replicas.Judge(now, f.Silent, f.Lost)
+	}
+	if r.Suspects == nil {
+		return nil
+	}
+	b.suspects = r.Suspects
+	return b.turn(func() error { return nil })
+}
+
+func (w *watching) ping(id kafka.BrokerID) {
+	n, sent := w.b.n, w.b.n.clock()
+	n.c.Stats["pings"]++
+	n.client(id, forPings, brokerListener).request(liveness.NewPing(n.id, w.machine.Epoch()), 0, liveness.PingTimeout, func(_ kmsg.Response, err error) {
+		n.perform(w.b.life, func() {
+			w.machine.Step(n.clock(), liveness.Event{Kind: pingResult(err), Node: id, Sent: sent})
+		})
+	})
+}
+
+func pingResult(err error) liveness.Kind {
+	switch {
+	case err == nil:
+		return liveness.PingAnswered
+	case errors.Is(err, errRefused):
+		return liveness.PingRefused
+	case errors.Is(err, errDisconnected):
+		return liveness.PingHungUp
+	}
+	return liveness.PingUnclear
+}
+
+// replaceable implements replica.Options.Replaceable.
+func (b *broker) replaceable(isr []kafka.BrokerID, remain int) bool {
+	return b.watch != nil && b.watch.machine.Replaceable(b.n.clock(), isr, remain)
+}
