@@ -247,7 +247,6 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		return 0, false
 	}
 	q.HighWatermark, q.LastStableOffset, q.LogStartOffset = out.HighWatermark, out.LastStableOffset, out.LogStart
-	p.Quiet = p.Quiet && !out.Outside
 	if out.Diverging {
 		q.DivergingEpoch, q.DivergingEndOffset = out.DivergingEpoch, out.DivergingEnd
 		c.urgent = true

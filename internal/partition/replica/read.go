@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -44,9 +43,6 @@ type Read struct {
 	Diverging      bool
 	DivergingEpoch kafka.LeaderEpoch
 	DivergingEnd   kafka.Offset
-	// Outside indicates that the reader is a follower that is not in the ISR. Each of its fetches
-	// may let it join, even if the partition is idle.
-	Outside bool
 	// Log is the log from which Records were read.
 	Log *storage.Log
 }
@@ -123,11 +119,7 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	if err != nil {
 		return err
 	}
-	assigned := true
-	if follower {
-		assigned, out.Outside = r.hasFollower(reader.Follower)
-	}
-	if !assigned {
+	if follower && !r.hasFollower(reader.Follower) {
 		if q.LeaderEpoch != kafka.NoLeaderEpoch {
 			// The follower has newer metadata than this leader. It backs off and retries.
 			return kerr.UnknownLeaderEpoch.With("broker %d is not a replica of %v in leader epoch %d", reader.Follower, r.partition, ro.epoch)
@@ -174,13 +166,12 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	return nil
 }
 
-// hasFollower reports whether a broker is one of the partition's replicas, and whether it is
-// outside the ISR. ok is false for every broker if this one has just lost the leadership.
-func (r *Replica) hasFollower(id kafka.BrokerID) (ok, outside bool) {
+// hasFollower reports whether a broker is one of the partition's replicas. It returns false for
+// every broker if this one has just lost the leadership.
+func (r *Replica) hasFollower(id kafka.BrokerID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ok = r.leader != nil && r.leader.HasFollower(id)
-	return ok, ok && !slices.Contains(r.leader.ISR(), id)
+	return r.leader != nil && r.leader.HasFollower(id)
 }
 
 // readFailed takes the replica offline because of a disk error during a read.

@@ -72,7 +72,6 @@ func (r *Replica) countISRLocked() {
 	size := len(r.leader.ISR())
 	if size < r.countedISR {
 		r.Count(ISRShrinks, 1)
-		r.followers.moved() // a fetch session must read an idle partition for its follower to rejoin
 	} else if size > r.countedISR {
 		r.Count(ISRExpands, 1)
 	}
