@@ -24,16 +24,19 @@ func (b *Broker) Metadata(r *rpc.Request) *rpc.Pending {
 	resp := kmsg.NewPtrMetadataResponse()
 	resp.Version = r.Version
 	resp.ClusterID = &b.ClusterID
-	resp.ControllerID = b.anyBroker(image)
+	alive := b.alive(image)
+	resp.ControllerID = b.anyBroker(alive)
 	resp.AuthorizedOperations = noOperations
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = b.Authorize.clusterOperations(r)
 	}
-	alive(image, listener, func(n *metadata.Broker, e metadata.Endpoint) {
-		rb := kmsg.NewMetadataResponseBroker()
-		rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(n.ID), e.Host, int32(e.Port), n.Rack
-		resp.Brokers = append(resp.Brokers, rb)
-	})
+	for _, n := range alive {
+		if e, ok := n.Endpoint(listener); ok {
+			rb := kmsg.NewMetadataResponseBroker()
+			rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(n.ID), e.Host, int32(e.Port), n.Rack
+			resp.Brokers = append(resp.Brokers, rb)
+		}
+	}
 
 	visible := func(name string) bool { return b.Authorize.topic(r, kmsg.ACLOperationDescribe, name) == nil }
 	describe := func(t *metadata.Topic) kmsg.MetadataResponseTopic {

@@ -58,7 +58,7 @@ func describeCluster(r *rpc.Request, a Authorize, serves int8, clusterID string,
 func (b *Broker) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	return describeCluster(r, b.Authorize, brokerEndpoints, b.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 		image := b.Image()
-		resp.ControllerID = b.anyBroker(image)
+		resp.ControllerID = b.anyBroker(b.alive(image))
 		for n := range image.Brokers() {
 			e, ok := n.Endpoint(r.Conn.Listener)
 			if !ok || n.Fenced && !req.IncludeFencedBrokers {

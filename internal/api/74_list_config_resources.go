@@ -65,9 +65,11 @@ func (b *Broker) ListConfigResources(r *rpc.Request) *rpc.Pending {
 				add(t, topic.Name)
 			}
 		case metadata.ResourceBroker, metadata.ResourceBrokerLogger:
-			alive(image, r.Conn.Listener, func(n *metadata.Broker, _ metadata.Endpoint) {
-				add(t, strconv.Itoa(int(n.ID)))
-			})
+			for n := range image.Brokers() {
+				if _, ok := n.Endpoint(r.Conn.Listener); ok && !n.Fenced {
+					add(t, strconv.Itoa(int(n.ID)))
+				}
+			}
 		default:
 			for c := range image.Configs() {
 				if c.Resource.Type == t {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
@@ -22,6 +23,9 @@ type Broker struct {
 	// configuration. It reads files, and may be nil.
 	CheckSecurity func(*config.Broker) error
 	Observe       Observe
+	// Unlisted, if not nil, returns the brokers that Metadata leaves out because they seem to have
+	// failed.
+	Unlisted func() []kafka.BrokerID
 
 	// Ask sends a request to the active controller.
 	Ask Ask
@@ -77,32 +81,28 @@ const (
 	clusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 )
 
-// alive calls each for every broker that a listener's clients can reach.
-func alive(image *metadata.Image, listener string, each func(*metadata.Broker, metadata.Endpoint)) {
-	for b := range image.Brokers() {
-		if b.Fenced {
-			continue
-		}
-		if e, ok := b.Endpoint(listener); ok {
-			each(b, e)
+// alive returns the brokers to show to clients.
+func (b *Broker) alive(image *metadata.Image) (brokers []*metadata.Broker) {
+	var unlisted []kafka.BrokerID
+	if b.Unlisted != nil {
+		unlisted = b.Unlisted()
+	}
+	for n := range image.Brokers() {
+		if !n.Fenced && !slices.Contains(unlisted, n.ID) {
+			brokers = append(brokers, n)
 		}
 	}
+	return brokers
 }
 
 // anyBroker returns the node reported to clients as the controller. As in Kafka, it is a random
 // live broker, which forwards requests to the real controller (KIP-590). It is -1 if no broker is
 // alive.
-func (b *Broker) anyBroker(image *metadata.Image) int32 {
-	var ids []kafka.BrokerID
-	for n := range image.Brokers() {
-		if !n.Fenced {
-			ids = append(ids, n.ID)
-		}
-	}
-	if len(ids) == 0 {
+func (b *Broker) anyBroker(alive []*metadata.Broker) int32 {
+	if len(alive) == 0 {
 		return -1
 	}
-	return int32(ids[b.Random(len(ids))])
+	return int32(alive[b.Random(len(alive))].ID)
 }
 
 func int32s(ids []kafka.BrokerID) []int32 {

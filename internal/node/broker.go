@@ -226,6 +226,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		ShareStates:          b.coordinators.shareStates,
 		Authorize:            n.authorizer.forHandlers(),
 		Observe:              n.observer(),
+		Unlisted:             n.liveness.Unlisted,
 		Loggers:              n.opts.Loggers,
 		Quotas:               n.quotas,
 		OutOfFiles:           n.outOfFiles,

@@ -235,8 +235,8 @@ func (l *Loop) run() {
 	}
 }
 
-// turn handles the news and the evidence, then the periodic work, and then at most one request. It returns
-// a broken invariant as an error.
+// turn handles the news and the evidence, then the periodic work, and then at most one request. It
+// returns a broken invariant as an error.
 func (l *Loop) turn(r request, got bool) (err error) {
 	if got {
 		defer func() {

@@ -309,3 +309,22 @@ func TestOutdatedRegistration(t *testing.T) {
 	f(Heartbeat, Answer{})
 	f(Heartbeat, Answer{})
 }
+
+// News that comes while a heartbeat is in flight doesn't wait for the next interval.
+func TestReportDuringHeartbeat(t *testing.T) {
+	s := start(t)
+	s.running()
+	f := func(news bool, want time.Duration) {
+		t.Helper()
+		s.ask()
+		if news {
+			s.b.Report(s.now)
+		}
+		s.b.Answered(s.now, Answer{CaughtUp: true})
+		if got := s.b.Deadline().Sub(s.now); got != want {
+			t.Errorf("news %v: the next heartbeat is due in %v, want %v", news, got, want)
+		}
+	}
+	f(true, 0)
+	f(false, opts.HeartbeatInterval)
+}

@@ -68,6 +68,7 @@ func (m *Machine) needsPing(now time.Time, l *link, unbacked bool) bool {
 // judgeNeighbors updates this broker's report.
 func (m *Machine) judgeNeighbors(now time.Time, alone bool) {
 	var missed []accusation
+	var unlisted []kafka.BrokerID
 	for _, l := range m.links {
 		switch l.finding = present; {
 		case !l.neighbor() || alone:
@@ -82,7 +83,11 @@ func (m *Machine) judgeNeighbors(now time.Time, alone bool) {
 			continue
 		}
 		missed = append(missed, accusation{l.ID, l.Epoch, l.finding})
+		if !l.follows(l.ID) {
+			unlisted = append(unlisted, l.ID)
+		}
 	}
+	m.unlisted = unlisted
 	if !slices.Equal(missed, m.report.missed) {
 		m.report = report{m.report.number + 1, missed}
 		m.ready.Report = m.report.encode()
@@ -180,12 +185,12 @@ func (m *Machine) judgeBroker(now time.Time, l *link) []kafka.BrokerID {
 }
 
 // askNeighbors returns the neighbors that miss a broker, and their weakest and strongest finding.
-// least is present if one doesn't miss it. Only neighbors that can reach this controller have a say.
+// least is present if one doesn't miss it. Only those that reach this controller have a say.
 func (m *Machine) askNeighbors(now time.Time, l *link) (witnesses []kafka.BrokerID, least, most finding) {
 	least = refuses
 	for i := range m.brokers {
 		b := &m.brokers[i]
-		if l.Fenced || b.Fenced || b.Silence == 0 || !b.follows(l.ID) && !l.follows(b.ID) {
+		if b.ID == l.ID || l.Fenced || b.Fenced || b.Silence == 0 || !b.follows(l.ID) && !l.follows(b.ID) {
 			continue
 		}
 		f := l.finding

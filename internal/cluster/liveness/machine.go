@@ -43,6 +43,7 @@ type Machine struct {
 	awake, fresh time.Time
 
 	lease
+	unlisted []kafka.BrokerID
 	// What Ready has returned last.
 	report      report
 	suspects    []Suspect
@@ -69,6 +70,10 @@ func (m *Machine) Ready() Ready {
 	m.ready = Ready{}
 	return r
 }
+
+// Unlisted returns the neighbors that this broker misses and that lead nothing. Clients have no use
+// for them, and some keep waiting for a broker as long as it is listed. The result is immutable.
+func (m *Machine) Unlisted() []kafka.BrokerID { return m.unlisted }
 
 // SetBrokers sets the registered brokers, as returned by Topology.Apply.
 func (m *Machine) SetBrokers(now time.Time, brokers []Broker) {

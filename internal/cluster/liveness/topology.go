@@ -14,8 +14,9 @@ type Broker struct {
 	ID      kafka.BrokerID
 	Epoch   kafka.BrokerEpoch
 	Fenced  bool
-	Silence time.Duration    // 0 if it has none
-	Leaders []kafka.BrokerID // the brokers that it follows, in ascending order
+	Silence time.Duration // 0 if it has none
+	// Leaders are the leaders of its partitions in ascending order, including itself if it is one.
+	Leaders []kafka.BrokerID
 }
 
 func (b *Broker) follows(leader kafka.BrokerID) bool {
@@ -26,7 +27,7 @@ func (b *Broker) follows(leader kafka.BrokerID) bool {
 // Topology tracks which brokers follow which. An image costs it time only for the partitions that
 // have changed. The zero value belongs to the empty image.
 type Topology struct {
-	// partitions has the number of partitions by follower and leader. It contains no zeros.
+	// partitions has the number of partitions by replica and leader. It contains no zeros.
 	partitions map[kafka.BrokerID]map[kafka.BrokerID]int
 }
 
@@ -73,10 +74,10 @@ func (t *Topology) countPartition(p *metadata.Partition, n int) (changed bool) {
 	if t.partitions == nil {
 		t.partitions = make(map[kafka.BrokerID]map[kafka.BrokerID]int)
 	}
+	if p.Leader == kafka.NoBroker {
+		return false
+	}
 	for _, id := range p.Replicas {
-		if p.Leader == kafka.NoBroker || id == p.Leader {
-			continue
-		}
 		leaders := t.partitions[id]
 		if leaders == nil {
 			leaders = make(map[kafka.BrokerID]int)

@@ -195,5 +195,12 @@ func (l *Loop) Replaceable(isr []kafka.BrokerID, remain int) bool {
 	return l.machine.Replaceable(time.Now(), isr, remain)
 }
 
+// Unlisted is Machine.Unlisted.
+func (l *Loop) Unlisted() []kafka.BrokerID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.machine.Unlisted()
+}
+
 // Verdicts returns how many verdicts of a kind this node has given.
 func (l *Loop) Verdicts(k liveness.VerdictKind) int64 { return l.verdicts[k].Load() }

@@ -357,3 +357,34 @@ func TestReadReplica(t *testing.T) {
 	f(5, ids{2, 3}, 2)
 	f(5, ids{3}, -1)
 }
+
+func TestDropSilent(t *testing.T) {
+	f := func(isr ids, minISR int, silent, want ids) {
+		t.Helper()
+		l := leader(t, isr, minISR, 0, 0, alive)
+		if got := members(l.DropSilent(at(1), silent).Alter); !slices.Equal(got, want) {
+			t.Errorf("ISR %v, min.insync.replicas %d, silent %v: proposes %v, want %v", isr, minISR, silent, got, want)
+		}
+		if again := l.DropSilent(at(2), silent).Alter; again != nil {
+			t.Errorf("a second proposal: %v", members(again))
+		}
+	}
+	f(ids{1, 2, 3}, 1, ids{3}, ids{1, 2})
+	f(ids{1, 2, 3}, 2, ids{2, 4}, ids{1, 3})
+	f(ids{1, 2, 3}, 3, ids{3}, nil)
+	f(ids{1, 2, 3}, 1, ids{2, 3}, nil)
+	f(ids{1, 2}, 1, ids{2}, nil)
+	f(ids{1, 2, 3}, 1, ids{4}, nil)
+}
+
+// The high watermark also waits for a follower that is about to join, but not for a silent one.
+func TestSilentFollowerIsNotAboutToJoin(t *testing.T) {
+	l := leader(t, ids{1, 2}, 2, 10, 10, alive)
+	fetched(t, l, at(1), 3, 7, 5, 0, 5)
+	l.Appended(12, at(1))
+	fetched(t, l, at(1), 2, 7, 12, 0, 12)
+	wantHW(t, l, 10)
+	if e := l.DropSilent(at(3), ids{3}); !e.Advanced || e.HighWatermark != 12 {
+		t.Errorf("effects %+v, want an advance to 12", e)
+	}
+}

@@ -1,0 +1,254 @@
+package liveness
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+const (
+	moment = 30 * time.Millisecond
+	long   = 20 * time.Second
+)
+
+func TestIdleNodesSendNothing(t *testing.T) {
+	for _, id := range (ids{1, 2, 4, 9}) {
+		w := newWorld(t, id)
+		w.pings = 0
+		if w.expect(long, ""); w.pings > 0 || w.sent.number > 0 || w.suspects != nil {
+			t.Errorf("node %d: %d pings, report %v, suspects %v", id, w.pings, w.sent, w.suspects)
+		}
+	}
+}
+
+func TestSignOfLifeAllocatesNothing(t *testing.T) {
+	w := newWorld(t, 1)
+	e := Event{Kind: ReplicaFetch, Node: 2, Epoch: 102, Conn: connection(2, ReplicaFetch)}
+	if n := testing.AllocsPerRun(100, func() { w.Step(w.now, e) }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestWitness(t *testing.T) {
+	w := newWorld(t, 2)
+	w.set(stalled, 1)
+	w.finds(long, present)
+	w.set(healthy, 1)
+	w.run(time.Second)
+	w.set(frozen, 1)
+	w.finds(silence-moment, present)
+	w.finds(2*moment, silent)
+	w.set(healthy, 1)
+	w.finds(moment, present)
+	w.set(exited, 1)
+	w.finds(moment, gone)
+	w.finds(refusal-step, gone)
+	w.finds(2*step, refuses)
+}
+
+func TestKafkaMayBeSilent(t *testing.T) {
+	w := newWorld(t, 2, likeKafka(1))
+	w.set(frozen, 1)
+	w.finds(long, present)
+	w.set(exited, 1)
+	w.finds(moment, gone)
+
+	w = newWorld(t, 1, likeKafka(2))
+	w.set(frozen, 2)
+	w.expect(long, "")
+}
+
+func TestPausedNodeAccusesNobody(t *testing.T) {
+	w := newWorld(t, 2)
+	w.set(frozen, 1)
+	w.run(silence - 2*step)
+	w.now = w.now.Add(pause + step)
+	w.finds(silence-overdue-moment, present)
+	w.finds(2*moment, silent)
+}
+
+func TestIsolatedNodeAccusesNobody(t *testing.T) {
+	for _, b := range []behavior{frozen, exited} {
+		w := newWorld(t, 2)
+		w.set(b, 1, 9)
+		w.finds(long, present)
+		w.set(frozen, 1)
+		w.set(healthy, 9)
+		w.finds(500*time.Millisecond+silence-overdue-moment, present)
+		w.finds(2*moment, silent)
+	}
+}
+
+func TestSilentFollower(t *testing.T) {
+	w := newWorld(t, 1)
+	w.set(stalled, 2) // it is alive, but doesn't fetch
+	w.expect(silence-moment, "")
+	if w.expect(2*moment, "follower_silent"); !slices.Equal(w.followers.Silent, ids{2}) || w.sent.missed != nil {
+		t.Errorf("followers %+v, report %v", w.followers, w.sent.missed)
+	}
+	w.followers = Followers{}
+	if w.run(overdue + step); w.followers.Silent == nil {
+		t.Error("the verdict is not repeated")
+	}
+	w.set(healthy, 2)
+	if w.expect(time.Second, "follower_returned"); w.followers.Silent != nil {
+		t.Errorf("followers %+v", w.followers)
+	}
+}
+
+func TestLostFollower(t *testing.T) {
+	w := newWorld(t, 1)
+	w.set(exited, 2)
+	w.expect(long, "follower_silent") // the controller could fence it
+	w.set(exited, 9, 3)
+	if w.run(2 * refusal); !slices.Equal(w.followers.Lost, ids{2, 3}) {
+		t.Errorf("followers %+v", w.followers)
+	}
+}
+
+func TestUnlisted(t *testing.T) {
+	w := newWorld(t, 2, func(b []Broker) { b[0].Leaders, b[1].Leaders = ids{1, 2}, ids{1, 2} })
+	w.set(frozen, 1)
+	if w.finds(2*silence, silent); w.Unlisted() != nil {
+		t.Error("a broker that still leads is unlisted")
+	}
+	w.brokers[0].Leaders, w.brokers[1].Leaders = ids{2}, ids{2}
+	w.SetBrokers(w.now, w.brokers)
+	if w.run(moment); !slices.Equal(w.Unlisted(), ids{1}) {
+		t.Errorf("unlisted: %v", w.Unlisted())
+	}
+}
+
+func TestSilentBroker(t *testing.T) {
+	w := newWorld(t, 9)
+	w.witness(silent, 2, 3)
+	w.expect(long, "") // the controller hears it
+	w.witness(present, 3)
+	w.set(frozen, 1)
+	w.expect(long, "") // a neighbor hears it
+	w.witness(silent, 3)
+	if w.expect(moment, "broker_silent"); len(w.suspects) != 1 || !w.suspects[0].Absent || !slices.Equal(w.suspects[0].Witnesses, ids{2, 3}) {
+		t.Errorf("suspects %+v", w.suspects)
+	}
+	w.witness(present, 3)
+	if w.expect(moment, ""); w.suspects[0].Witnesses != nil {
+		t.Errorf("suspects %+v, although a neighbor hears the broker", w.suspects)
+	}
+	w.set(healthy, 1)
+	if w.expect(time.Second, "broker_returned"); w.suspects != nil {
+		t.Errorf("suspects %+v", w.suspects)
+	}
+}
+
+func TestDarkNeighborHasNoSay(t *testing.T) {
+	w := newWorld(t, 9)
+	w.set(frozen, 1, 2)
+	w.witness(silent, 3)
+	w.expect(silence-moment, "")
+	w.expect(2*moment, "broker_silent")
+}
+
+func TestOvertakenReportIsIgnored(t *testing.T) {
+	w := newWorld(t, 9)
+	w.witness(silent, 2, 3)
+	old := w.reports[3]
+	w.witness(present, 3)
+	w.reports[3] = old
+	w.set(frozen, 1)
+	w.expect(long, "")
+}
+
+func TestEndedBroker(t *testing.T) {
+	w := newWorld(t, 9)
+	w.set(exited, 1)
+	if w.expect(moment, ""); len(w.suspects) != 1 || !w.suspects[0].Disconnected {
+		t.Errorf("suspects %+v", w.suspects)
+	}
+	w.witness(gone, 2, 3)
+	w.expect(moment, "broker_disconnected")
+	w.expect(refusal-2*step, "")
+	w.expect(3*step, "broker_ended")
+	// Its successor fetches the metadata before it registers.
+	w.request(1, MetadataFetch)
+	if w.run(moment); len(w.suspects) != 1 || !w.suspects[0].Disconnected {
+		t.Errorf("suspects %+v", w.suspects)
+	}
+}
+
+func TestProxyRestart(t *testing.T) {
+	for _, behind := range []ids{{4}, {1, 2, 3, 4}} {
+		w := newWorld(t, 9)
+		w.set(exited, behind...)
+		w.run(400 * time.Millisecond)
+		w.set(healthy, behind...)
+		w.expect(long, "")
+	}
+	// A firewall rejects the pings, and the controller's own proxy is away for long.
+	w := newWorld(t, 9)
+	w.set(exited, 1, 2, 3, 4)
+	w.expect(long, "")
+}
+
+// A new controller has never had a connection from the broker.
+func TestNewController(t *testing.T) {
+	f := func(report finding, want string, edit ...func([]Broker)) {
+		t.Helper()
+		w := newWorld(t, 8, edit...)
+		w.others[1] = exited
+		w.SetController(w.now, 8, true)
+		w.witness(report, 2, 3)
+		w.expect(long, want)
+	}
+	f(present, "")
+	f(silent, "broker_silent")
+	f(refuses, "broker_disconnected broker_ended")
+	f(refuses, "broker_disconnected", likeKafka(1))
+}
+
+func TestLease(t *testing.T) {
+	isr := ids{1, 2, 3}
+	f := func(w *world, d time.Duration, remain int, want bool) {
+		t.Helper()
+		for end := w.now.Add(d); w.now.Before(end); w.run(10 * time.Millisecond) {
+			if w.Replaceable(w.now, isr, remain) != want {
+				t.Fatalf("after %v: replaceable is %v", w.now.Sub(w.began), !want)
+			}
+		}
+	}
+	w := newWorld(t, 1)
+	w.set(frozen, 2, 3)
+	f(w, long, 2, false) // the controller hears it
+
+	w = newWorld(t, 1)
+	w.set(frozen, 9, 3)
+	f(w, long, 2, false) // a follower hears it
+	w.said = nil
+	w.set(frozen, 2)
+	w.expect(silence+step, "isolated")
+	f(w, long, 2, true)
+	f(w, moment, 3, false)
+	w.set(healthy, 9, 2, 3)
+	f(w, silence, 2, true) // the news of a replacement may be on its way
+	w.expect(time.Second, "reconnected")
+	f(w, long, 2, false)
+
+	// What has waited in a socket during a pause proves nothing.
+	sent := w.now
+	w.now = w.now.Add(silence)
+	w.request(2, ReplicaFetch)
+	w.Step(w.now, Event{Kind: QuorumAnswered, Node: 9, Sent: sent})
+	f(w, moment, 2, true)
+
+	w = newWorld(t, 1)
+	w.set(exited, 9, 2, 3)
+	f(w, moment, 2, true) // the others don't wait for the silence either
+
+	w = newWorld(t, 1, likeKafka(3))
+	w.set(frozen, 9, 2, 3)
+	f(w, long, 2, false) // there can't be enough witnesses
+
+	w = newWorld(t, 1)
+	w.SetController(w.now, 1, true)
+	w.set(frozen, 2, 3, 4)
+	f(w, long, 2, false) // it is the only voter
+}
