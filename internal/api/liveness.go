@@ -26,7 +26,7 @@ func (o Observe) sign(r *rpc.Request, e liveness.Event) {
 	o(e)
 }
 
-// observe reports the requests to a controller that a node sends all the time.
+// observe reports the requests to a controller that name the node that sends them.
 func (c *Controller) observe(r *rpc.Request, req kmsg.Request) {
 	fetch := func(cluster *string, id int32) {
 		if cluster == nil || *cluster == c.ClusterID {
@@ -44,5 +44,13 @@ func (c *Controller) observe(r *rpc.Request, req kmsg.Request) {
 		}
 	case *kmsg.FetchSnapshotRequest:
 		fetch(q.ClusterID, q.ReplicaID)
+	case *kmsg.VoteRequest:
+		if len(q.Topics) == 1 && len(q.Topics[0].Partitions) == 1 {
+			fetch(q.ClusterID, q.Topics[0].Partitions[0].CandidateID)
+		}
+	case *kmsg.BeginQuorumEpochRequest:
+		if len(q.Topics) == 1 && len(q.Topics[0].Partitions) == 1 {
+			fetch(q.ClusterID, q.Topics[0].Partitions[0].LeaderID)
+		}
 	}
 }

@@ -15,7 +15,7 @@ const (
 	Tick Kind = iota
 
 	// Heartbeat, MetadataFetch and ReplicaFetch are requests that have arrived from Node on Conn. A
-	// ping is a ReplicaFetch.
+	// ping is a ReplicaFetch, and the requests of an election count as a MetadataFetch.
 	Heartbeat
 	MetadataFetch
 	ReplicaFetch

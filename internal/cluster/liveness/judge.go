@@ -173,7 +173,7 @@ func (m *Machine) judgeBroker(now time.Time, l *link) []kafka.BrokerID {
 	// A new controller may never have had a connection from the broker. That is as good as a closed
 	// one, except with Kafka's brokers, which may need seconds to find it.
 	closed := !l.closed.IsZero() || l.Silence > 0 && len(l.conns) == 0
-	refused := most == refuses || l.refuses(now) && !l.closed.IsZero()
+	refused := most == refuses || l.refuses(now) && !l.closed.IsZero() && (witnesses != nil || m.needsNoWitness(now, l))
 	if from := later(l.closed, m.fresh); !l.ended && closed && refused && m.passed(now, from.Add(refusal)) {
 		l.ended = true
 		m.say(BrokerEnded, "broker", l.ID, "brokerEpoch", l.Epoch, "closedFor", since(now, from), "refusedHere", l.refuses(now), "witnesses", witnesses)
@@ -184,19 +184,39 @@ func (m *Machine) judgeBroker(now time.Time, l *link) []kafka.BrokerID {
 	return witnesses
 }
 
+// needsNoWitness reports whether the controller may trust its own evidence alone. It may not if it
+// has also lost the broker's neighbors or all other brokers. They may be behind the same firewall.
+func (m *Machine) needsNoWitness(now time.Time, l *link) bool {
+	others, heard := false, false
+	for _, w := range m.links {
+		if w == l || !w.governed || w.Fenced {
+			continue
+		}
+		if l.witnessedBy(&w.Broker) {
+			return false
+		}
+		others, heard = true, heard || m.hears(now, w)
+	}
+	return heard || !others
+}
+
+func (m *Machine) hears(now time.Time, l *link) bool {
+	return l.closed.IsZero() && !m.silent(now, l, l.heard)
+}
+
 // askNeighbors returns the neighbors that miss a broker, and their weakest and strongest finding.
 // least is present if one doesn't miss it. Only those that reach this controller have a say.
 func (m *Machine) askNeighbors(now time.Time, l *link) (witnesses []kafka.BrokerID, least, most finding) {
 	least = refuses
 	for i := range m.brokers {
 		b := &m.brokers[i]
-		if b.ID == l.ID || l.Fenced || b.Fenced || b.Silence == 0 || !b.follows(l.ID) && !l.follows(b.ID) {
+		if !l.witnessedBy(b) {
 			continue
 		}
 		f := l.finding
 		if b.ID != m.self.ID {
 			w := m.link(b.ID)
-			if !w.closed.IsZero() || m.silent(now, w, w.heard) {
+			if !m.hears(now, w) {
 				continue
 			}
 			f = w.report.on(&l.Broker)

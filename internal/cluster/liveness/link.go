@@ -84,7 +84,7 @@ func (l *link) connected(now time.Time, identifying bool) bool {
 func (l *link) lose(now time.Time) {
 	l.disconnected = l.disconnected || !l.connected(now, true)
 	if !l.connected(now, false) && l.closed.IsZero() {
-		l.closed = now
+		l.closed, l.pinged = now, time.Time{}
 		l.contact, l.renewed = time.Time{}, time.Time{} // it may not wait for the silence now
 	}
 }

@@ -183,10 +183,24 @@ func TestProxyRestart(t *testing.T) {
 		w.set(healthy, behind...)
 		w.expect(long, "")
 	}
-	// A firewall rejects the pings, and the controller's own proxy is away for long.
-	w := newWorld(t, 9)
-	w.set(exited, 1, 2, 3, 4)
-	w.expect(long, "")
+}
+
+// A firewall rejects the controller's pings, and the brokers have lost their way to it. The other
+// voter has not.
+func TestControllerBehindFirewall(t *testing.T) {
+	f := func(lost ids, want string, edit ...func([]Broker)) {
+		t.Helper()
+		w := newWorld(t, 9, edit...)
+		w.SetVoters(w.now, ids{8, 9})
+		w.run(time.Second)
+		w.set(exited, lost...)
+		w.expect(long, want)
+	}
+	f(ids{1, 2, 3}, "")
+	f(ids{1, 2, 3, 4}, "")
+	f(ids{1, 2, 3, 4}, "", likeKafka(1, 2, 3, 4))
+	f(ids{4}, "broker_ended") // it has no neighbors
+	f(ids{1}, "broker_ended", likeKafka(1, 2, 3, 4))
 }
 
 // A new controller has never had a connection from the broker.

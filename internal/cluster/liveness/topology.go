@@ -24,6 +24,11 @@ func (b *Broker) follows(leader kafka.BrokerID) bool {
 	return ok
 }
 
+// witnessedBy reports whether w is a neighbor that sends reports.
+func (b *Broker) witnessedBy(w *Broker) bool {
+	return w.ID != b.ID && !b.Fenced && !w.Fenced && w.Silence > 0 && (w.follows(b.ID) || b.follows(w.ID))
+}
+
 // Topology tracks which brokers follow which. An image costs it time only for the partitions that
 // have changed. The zero value belongs to the empty image.
 type Topology struct {
