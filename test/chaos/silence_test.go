@@ -123,6 +123,11 @@ func TestControllerLost(t *testing.T) {
 	m.expectWrites(silence/2, m.nodes[0], "led", acksOne, acksAll)
 	m.expectNoFencing()
 	m.must(lost.Kill())
-	m.expectWrites(2*silence, m.nodes[0], "led", acksOne, acksAll)
+	m.expectWrites(silence, m.nodes[0], "led", acksOne, acksAll)
+
+	// One follower that hears the leader is enough, so acks=1 doesn't wait for the other.
+	m.freeze(m.nodes[2])
+	pause(3 * silence / 2)
+	m.until("a write with acks=1", func() bool { _, err := produce(m.nodes[0].Addr(), "led", 0, acksOne); return err == nil })
 	m.expectFirstLeader([]int32{1, 2, 3}, "led")
 }
