@@ -71,6 +71,8 @@ type broker struct {
 	verifier *txnloop.Verifier
 	ids      [2]kafka.ProducerID // the next producer id, and the end of the block
 
+	hearing
+	judging   bool                           // the replicas are handling verdicts on their followers
 	fetchedIn map[followed]kafka.LeaderEpoch // the highest epoch in the fetches that it received
 	failedLog string                         // the directory of the log that had an I/O error
 }
@@ -99,10 +101,12 @@ func newBroker(n *raftNode) (*broker, error) {
 		n: n, life: n.life, delta: metadata.NewDelta(metadata.Empty()), image: metadata.Empty(),
 		fetchers: make(map[kafka.BrokerID]*fetcher), of: make(map[*replica.Replica]*fetcher), fetchedIn: make(map[followed]kafka.LeaderEpoch),
 	}
+	b.contacts = make(map[kafka.BrokerID]*contact)
 	r := n.c.w.Rand("incarnations")
 	for i := range b.incarnation {
 		b.incarnation[i] = byte(r.IntN(256))
 	}
+	n.incarnation = b.incarnation
 	d, err := storage.OpenDir("logs", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100), ProducerExpiration: 24 * time.Hour, Verification: true})
 	if err != nil {
 		return nil, err
@@ -268,7 +272,7 @@ func (b *broker) leader(l raftloop.LeaderChange) {
 				to.Bootstrap = append(to.Bootstrap, controller.Record{Message: r})
 			}
 		}
-		b.soon(func() error { return b.turn(func() error { return b.decider.Lead(b.n.clock(), to) }) })
+		b.soon(func() error { return b.lead(to) })
 	}
 	if l.Leader != kafka.NoBroker {
 		b.soon(func() error {
@@ -493,6 +497,9 @@ func (b *broker) recover() error {
 			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
 			b.n.c.Stats["ISR changes"]++
 			b.n.c.data.checkJoin(b, r, c)
+			if b.judging {
+				b.checkDrop(r, c)
+			}
 			b.alters.Add(r, c)
 			b.in(b.stall(), b.alter)
 		},

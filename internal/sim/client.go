@@ -48,6 +48,7 @@ type call struct {
 	min, max int16                      // versions
 	encode   func(version int16) []byte // returns the body
 	done     func(version int16, body []byte, err error)
+	made     time.Time
 	over     bool
 }
 
@@ -111,6 +112,7 @@ func (c *client) send(k *call, timeout time.Duration) {
 		k.done(0, nil, errDisconnected)
 		return
 	}
+	k.made = c.n.w.Now
 	c.queued = append(c.queued, k)
 	c.n.w.After(timeout, func() { c.expire(k) })
 	c.pump()
@@ -251,6 +253,7 @@ func (c *client) leave() {
 type conn struct {
 	client   *client
 	number   int         // unique in the network
+	process  int         // of the client, if that is a node
 	server   *serverConn // nil before it is accepted
 	up, down pipe
 	broken   bool // the client has given it up
@@ -262,13 +265,16 @@ func dial(c *client) *conn {
 	n := c.n
 	n.dialed++
 	k := &conn{client: c, number: n.dialed}
+	if h := n.hosts[c.from]; h != nil {
+		k.process = h.process()
+	}
 	k.up, k.down = n.pipe(c.from, c.to), n.pipe(c.to, c.from)
 	n.open = slices.DeleteFunc(n.open, func(o *conn) bool { return o.broken })
 	n.open = append(n.open, k)
 	refuse := n.w.Rand("net faults").Float64() < n.cfg.Refuse
 	var arrive func()
 	arrive = func() {
-		h := n.hosts[c.to]
+		h, blocked := n.hosts[c.to], n.blocked[port{c.to, c.listener}]
 		switch {
 		case !h.power():
 			n.w.After(time.Second, func() { // TCP repeats its first packet
@@ -276,6 +282,8 @@ func dial(c *client) *conn {
 					k.up.send(arrive)
 				}
 			})
+		case n.w.Now.Before(blocked.until):
+			k.down.send(func() { c.lost(k, blocked.err) })
 		case refuse || h.listener(c.listener) == nil:
 			k.down.send(func() { c.lost(k, errRefused) })
 		default:
@@ -334,7 +342,7 @@ func (k *conn) version(q *call) (int16, error) {
 
 func (k *conn) write(q *call, version int16) {
 	n := k.client.n
-	f := frame{key: q.key, version: version, body: q.encode(version)}
+	f := frame{key: q.key, version: version, body: q.encode(version), made: q.made}
 	f.answer = func(body []byte) {
 		if k.broken || q.over {
 			return

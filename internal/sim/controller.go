@@ -8,10 +8,9 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/controllerloop"
-	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/metadata"
 )
 
 // controlling is the part of a process that package controllerloop has in a goroutine of its own.
@@ -23,10 +22,11 @@ type controlling struct {
 	// suspects is the newest list of package liveness, until the next turn takes it.
 	suspects *liveness.Suspects
 	// beats has the last heartbeat of each broker, and when it arrived.
-	beats map[kafka.BrokerID]beat
-	// asked is set while the controller handles a heartbeat that asks for fencing. Like Kafka, it
-	// obeys even if the heartbeat was delayed and a newer one is already waiting.
-	asked bool
+	beats   map[kafka.BrokerID]beat
+	request kmsg.Request // the one that the controller is handling, or nil
+	// delta and image are the metadata after the records that it has proposed, for the checks.
+	delta *metadata.Delta
+	image *metadata.Image
 }
 
 type beat struct {
@@ -49,6 +49,16 @@ func (c *controlling) turn(f func() error) error {
 	return nil
 }
 
+// lead tells the controller of a change of the quorum's leader.
+func (c *controlling) lead(to *controllerloop.Leadership) error {
+	return c.turn(func() error {
+		if to.Local {
+			c.delta, c.image = metadata.NewDelta(to.Image), to.Image
+		}
+		return c.decider.Lead(c.b.n.clock(), to)
+	})
+}
+
 // decide passes a request to the controller. Like controllerloop.Loop, it notes the arrival of a
 // heartbeat at once, and does the periodic work before the request.
 func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) error {
@@ -65,32 +75,10 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 		if err := c.decider.Tick(n.clock()); err != nil {
 			return err
 		}
-		q, isBeat := req.(*kmsg.BrokerHeartbeatRequest)
-		c.asked = isBeat && q.WantFence
-		defer func() { c.asked = false }()
+		c.request = req
+		defer func() { c.request = nil }()
 		return c.decider.Decide(n.clock(), req, x, deadline, done)
 	})
-}
-
-// proposed checks that the controller fences no broker that sends heartbeats (D19).
-func (c *controlling) proposed(records [][]byte) {
-	n := c.b.n
-	for _, value := range records {
-		if id, _, _, err := schema.ReadFrameHeader(value); err != nil || id != schema.IDBrokerRegistrationChangeRecord {
-			continue
-		}
-		m, _, err := schema.ReadFramed(schema.LogMetadata, value)
-		r, ok := m.(*schema.BrokerRegistrationChangeRecord)
-		if err != nil || !ok || r.Fenced <= 0 {
-			continue
-		}
-		last := c.beats[kafka.BrokerID(r.BrokerID)]
-		o := n.c.node(kafka.BrokerID(r.BrokerID))
-		alive := o.up && o.broker.lifecycle.Epoch() == kafka.BrokerEpoch(r.BrokerEpoch) && o.broker.lifecycle.State() == lifecycle.Running
-		if silent := n.c.w.Now.Sub(last.at); alive && !c.asked && !last.leave && last.epoch == kafka.BrokerEpoch(r.BrokerEpoch) && silent < n.c.data.cfg.Timeouts.Session && c.b.watch == nil {
-			n.c.w.Fail("D19", "controller %d fences broker %d, whose last heartbeat arrived %v ago", n.id, r.BrokerID, silent)
-		}
-	}
 }
 
 // overload keeps the active controller busy for some seconds, again and again.

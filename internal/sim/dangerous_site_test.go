@@ -247,13 +247,17 @@ func (s *site) probe() []service {
 
 // write sends a record to a broker that believes it leads, and returns the error code.
 func (s *site) write(topic string, acks int16) int16 {
+	return s.writeTo(s.data.leaderOf(topic, 0), topic, acks)
+}
+
+func (s *site) writeTo(n *raftNode, topic string, acks int16) int16 {
 	b := record.NewBuilder(record.DefaultBatchOptions(0))
 	b.Append(s.w.Now.UnixMilli(), nil, []byte("probe"))
 	batch, err := b.Build()
 	s.must(err == nil, "X1", "build batch: %v", err)
 	req := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 1500,
 		Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
-	if resp, ok := s.ask(s.data.leaderOf(topic, 0), brokerListener, atMost{req, 12}).(*kmsg.ProduceResponse); ok {
+	if resp, ok := s.ask(n, brokerListener, atMost{req, 12}).(*kmsg.ProduceResponse); ok {
 		return resp.Topics[0].Partitions[0].ErrorCode
 	}
 	return kerr.LeaderNotAvailable.Code

@@ -42,6 +42,9 @@ func (n *raftNode) observer() api.Observe {
 
 // answered reports the result of a request to a node. kind is the event for a response.
 func (b *broker) answered(kind liveness.Kind, node kafka.BrokerID, sent time.Time, err error) {
+	if n := b.n.c.node(node); err == nil {
+		b.hear(n, n.life)
+	}
 	switch {
 	case b.watch == nil:
 	case err == nil:
@@ -81,7 +84,9 @@ func (w *watching) tick() error {
 		b.lifecycle.Report(now)
 	}
 	if f := r.Followers; f != nil && b.replicas != nil {
+		b.judging = true
 		b.replicas.Judge(now, f.Silent, f.Lost)
+		b.judging = false
 	}
 	if r.Suspects == nil {
 		return nil
@@ -95,6 +100,7 @@ func (w *watching) ping(id kafka.BrokerID) {
 	n.c.Stats["pings"]++
 	n.client(id, forPings, brokerListener).request(liveness.NewPing(n.id, w.machine.Epoch()), 0, liveness.PingTimeout, func(_ kmsg.Response, err error) {
 		n.perform(w.b.life, func() {
+			w.b.hearPing(n.c.node(id), err)
 			w.machine.Step(n.clock(), liveness.Event{Kind: pingResult(err), Node: id, Sent: sent})
 		})
 	})

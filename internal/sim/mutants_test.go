@@ -27,6 +27,9 @@ func TestMutants(t *testing.T) {
 	for _, m := range replicationMutants {
 		add(m.name, m.rule, m.edits, operated(m.change))
 	}
+	for _, m := range livenessMutants {
+		add(m.name, m.rule, m.edits, m.run)
+	}
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.change))
 	}

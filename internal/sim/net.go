@@ -38,16 +38,29 @@ type NetConfig struct {
 // direction identifies the traffic from one machine to another.
 type direction struct{ from, to kafka.BrokerID }
 
+// port is a listener of a machine.
+type port struct {
+	host     kafka.BrokerID
+	listener string
+}
+
+// blockage lets new connections fail with err.
+type blockage struct {
+	until time.Time
+	err   error
+}
+
 // Net simulates connections between machines. It behaves like TCP: data arrives in order, complete
 // or not at all, and lost packets are retransmitted.
 type Net struct {
-	w      *World
-	cfg    NetConfig
-	stats  map[string]int
-	cut    map[direction]bool // directions that carry nothing now
-	hosts  map[kafka.BrokerID]host
-	open   []*conn // in the order in which they were made
-	dialed int     // the number of connections so far
+	w       *World
+	cfg     NetConfig
+	stats   map[string]int
+	cut     map[direction]bool // directions that carry nothing now
+	blocked map[port]blockage
+	hosts   map[kafka.BrokerID]host
+	open    []*conn // in the order in which they were made
+	dialed  int     // the number of connections so far
 	// strict contains the servers that, like Kafka's, don't read a request until they have
 	// responded to the previous one. Other servers respond in order as well, but read ahead.
 	strict map[kafka.BrokerID]bool
@@ -55,7 +68,7 @@ type Net struct {
 	sending func(c *conn, key int16)
 	// received is called before a request is handled. If it returns a function, that function is
 	// called with the body of the response.
-	received func(c *conn, r *rpc.Request) func(body []byte)
+	received func(s *serverConn, r *rpc.Request, made time.Time) func(body []byte)
 }
 
 // host is a machine with at most one process.
@@ -94,17 +107,32 @@ func NewNet(w *World, cfg NetConfig, stats map[string]int) *Net {
 	allow("refuse", &cfg.Refuse)
 	allow("tear", &cfg.Tear)
 	allow("repeat", &cfg.Repeat)
-	return &Net{w: w, stats: stats, cfg: cfg, cut: make(map[direction]bool), hosts: make(map[kafka.BrokerID]host), strict: make(map[kafka.BrokerID]bool)}
+	return &Net{w: w, stats: stats, cfg: cfg, cut: make(map[direction]bool), blocked: make(map[port]blockage), hosts: make(map[kafka.BrokerID]host), strict: make(map[kafka.BrokerID]bool)}
 }
 
 // Heal ends all network faults, leaving only the normal delays.
 func (n *Net) Heal() {
 	clear(n.cut)
+	clear(n.blocked)
 	n.cfg = NetConfig{MinDelay: n.cfg.MinDelay, MaxDelay: n.cfg.MaxDelay}
 }
 
 // Cut blocks the traffic in one direction if cut is true, and restores it otherwise.
 func (n *Net) Cut(from, to kafka.BrokerID, cut bool) { n.cut[direction{from, to}] = cut }
+
+// block lets new connections to a port fail with err for some time. If reset is set, it also closes
+// the open ones.
+func (n *Net) block(p port, d time.Duration, reset bool, err error) {
+	n.w.Log("%v is blocked for %v: %v; reset %v", p, d, err, reset)
+	if until := n.w.Now.Add(d); until.After(n.blocked[p].until) {
+		n.blocked[p] = blockage{until, err}
+	}
+	for _, c := range slices.Clone(n.open) {
+		if reset && p == (port{c.client.to, c.client.listener}) && c.server != nil && !c.server.closed && n.hosts[p.host].power() {
+			c.server.hangUp()
+		}
+	}
+}
 
 // ended closes the connections of a process that has exited. If the machine still has power, the
 // other side notices immediately. Otherwise the other side notices when it sends something after

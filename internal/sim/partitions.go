@@ -24,6 +24,7 @@ type DataConfig struct {
 	Replicas       int
 	MinISR         int
 	Producers      int
+	Hasty          int // so many of the producers use acks=1; the first one never does
 	ProduceEvery   time.Duration
 	RecordSize     int
 	PartitionBytes int32 // replica.fetch.max.bytes
@@ -64,6 +65,7 @@ type DataConfig struct {
 	// WithoutELR turns eligible leader replicas off.
 	WithoutELR bool
 
+	Outages    OutagesConfig
 	Operations OperationsConfig
 }
 
@@ -116,6 +118,7 @@ func DrawData(w *World) (RaftConfig, DataConfig) {
 	r = w.Rand("detection")
 	d.Timeouts = []Timeouts{shortTimeouts, longTimeouts}[r.IntN(2)]
 	d.Silences = drawSilences(r, c.Voters+2)
+	d.Hasty, d.Outages = r.IntN(3), drawOutages(r)
 	return c, d
 }
 
@@ -188,7 +191,10 @@ func (d *partitions) workload(until time.Time) {
 	d.until = until
 	d.c.w.After(2*time.Second, d.createTopic)
 	for i := range d.cfg.Producers {
-		p := &producer{d: d, id: outside + 1 + kafka.BrokerID(i), to: make(map[kafka.BrokerID]*client)}
+		p := &producer{d: d, id: outside + 1 + kafka.BrokerID(i), to: make(map[kafka.BrokerID]*client), acks: -1}
+		if i > 0 && i <= d.cfg.Hasty {
+			p.acks = 1
+		}
 		d.c.w.After(3*time.Second, p.produce)
 	}
 	if d.cfg.BusyEvery > 0 {
@@ -212,6 +218,7 @@ func (d *partitions) workload(until time.Time) {
 	if d.cfg.MoveEvery > 0 {
 		d.c.w.After(5*time.Second, d.move)
 	}
+	d.c.outages(d.cfg.Outages, d.c.w.Now.Add(d.c.cfg.Chaos))
 	d.operate(d.c.w.Now.Add(d.c.cfg.Chaos))
 }
 
@@ -242,11 +249,12 @@ func (d *partitions) createTopic() {
 	})
 }
 
-// producer writes one record at a time with acks=all.
+// producer writes one record at a time.
 type producer struct {
-	d  *partitions
-	id kafka.BrokerID
-	to map[kafka.BrokerID]*client
+	d    *partitions
+	id   kafka.BrokerID
+	to   map[kafka.BrokerID]*client
+	acks int16
 }
 
 // farBehind reports whether a follower has a long way to go. With small fetches, a lone leader may
@@ -254,6 +262,12 @@ type producer struct {
 func (d *partitions) farBehind(id int32) bool {
 	p, ok := d.partition(id)
 	return ok && len(p.ISR) < len(p.Replicas) && slices.Min(d.logEnds(id, p.Replicas)) < d.end(id)-500
+}
+
+// farAhead reports whether a leader has many uncommitted records. Nothing else keeps producers with
+// acks=1 from writing faster than the followers copy.
+func (d *partitions) farAhead(leader *raftNode, id int32) bool {
+	return d.logEnds(id, []kafka.BrokerID{leader.id})[0] > d.end(id)+100
 }
 
 func (p *producer) produce() {
@@ -265,7 +279,7 @@ func (p *producer) produce() {
 	next := func() { w.After(time.Duration(r.Int64N(int64(2*p.d.cfg.ProduceEvery)))+time.Millisecond, p.produce) }
 	partition := int32(r.IntN(p.d.cfg.Partitions))
 	n := p.d.leader(partition)
-	if n == nil || p.d.c.calm && p.d.farBehind(partition) {
+	if n == nil || p.d.c.calm && p.d.farBehind(partition) || p.acks == 1 && p.d.farAhead(n, partition) {
 		w.After(100*time.Millisecond, p.produce)
 		return
 	}
@@ -284,7 +298,7 @@ func (p *producer) produce() {
 	// executed after the next one.
 	op := p.d.recorder.send(p.d.recorder.client(), 0, partition, id)
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, 2000
+	req.Acks, req.TimeoutMillis = p.acks, 2000
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = topicName
 	t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: partition, Records: batch})
@@ -310,11 +324,14 @@ func (p *producer) produce() {
 				w.Fail("X1", "answer to Produce: %v", err)
 				return
 			}
-			if q := &resp.Topics[0].Partitions[0]; q.ErrorCode == 0 {
+			switch q := &resp.Topics[0].Partitions[0]; {
+			case q.ErrorCode != 0:
+				p.d.c.Stats[fmt.Sprintf("produce error %d", q.ErrorCode)]++
+			case p.acks == 1: // the record may still be lost, so its result stays unknown
+				p.d.c.Stats["acks=1"]++
+			default:
 				p.d.acked(partition, q.BaseOffset, id)
 				p.d.recorder.sent(op, q.BaseOffset)
-			} else {
-				p.d.c.Stats[fmt.Sprintf("produce error %d", q.ErrorCode)]++
 			}
 		},
 	}, 5*time.Second)

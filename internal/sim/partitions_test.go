@@ -20,5 +20,6 @@ func TestPartitions(t *testing.T) {
 	sweep(t, 150, cluster(nil), "acks", "partition leaders", "ISR changes", "unanswered ISR changes", "partition truncations", "lossy crashes", "clean stops",
 		"coordinators moved", "late requests", "transactional offsets", "producer ids changed", "producers that vanished", "batches sent again",
 		"partitions of consumers", "members fenced", "old commits", "busy controllers", "backups restored", "bridges", "requests torn", "responses torn",
-		"clocks set forward", "clocks set back")
+		"clocks set forward", "clocks set back", "link faults", "controllers faults", "isolate faults", "reject faults", "proxy faults", "hiccup faults", "flap faults",
+		"broker_silent", "broker_disconnected", "broker_ended", "leaders moved early", "followers removed early", "followers dropped", "acks=1", "writes to a leader in doubt")
 }

@@ -92,22 +92,7 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 			n.lastFetch(k)
 		}
 	}
-	c.net.received = func(k *conn, r *rpc.Request) func([]byte) {
-		n := c.node(k.client.to)
-		n.asker = k.client.from
-		if r.Key != int16(kmsg.Fetch) || k.client.listener != brokerListener {
-			return nil
-		}
-		var q wire.FetchRequest
-		b := n.broker.image.Broker(k.client.from)
-		if k.client.from >= outside || !q.Decode(r.Body, r.Version, nil) {
-			return nil
-		}
-		if b == nil || q.ReplicaEpoch < 0 || q.ReplicaEpoch >= b.Epoch {
-			return c.data.checkLeaderEpochs(n.broker, &q, r.Version)
-		}
-		return func(body []byte) { c.data.fetched(r, body) }
-	}
+	c.net.received = c.received
 	for i := range cfg.Voters + cfg.Observers {
 		n := &raftNode{c: c, id: kafka.BrokerID(i + 1), disk: vfs.NewMem(), old: cfg.OldNodes}
 		n.dir[0], n.dir[15] = 0xd0, byte(i+1)
@@ -134,6 +119,33 @@ func NewRaftCluster(w *World, cfg RaftConfig, logger *slog.Logger) *RaftCluster 
 	c.election = newElectionCheck(c)
 	c.checks = []raftCheck{c.election, c.logs, c.commit, newSnapshotCheck(c), c.voters, newPreVoteCheck(c), newPeerCheck(c), c.quorum, newProgressCheck(c)}
 	return c
+}
+
+// received implements Net.received.
+func (c *RaftCluster) received(s *serverConn, r *rpc.Request, made time.Time) func([]byte) {
+	n, from := c.node(s.k.client.to), s.k.client.from
+	n.asker = from
+	switch {
+	case n.broker == nil:
+		return nil
+	case r.Key == int16(kmsg.Produce):
+		return n.broker.checkCutOff(r)
+	case from >= outside:
+		return nil
+	}
+	var q wire.FetchRequest
+	// A voter that has lost its log fetches without its id.
+	fetch := r.Key == int16(kmsg.Fetch) && q.Decode(r.Body, r.Version, nil) && q.ReplicaID >= 0
+	if key := kmsg.Key(r.Key); fetch || key == kmsg.BrokerHeartbeat || key == kmsg.Vote || key == kmsg.BeginQuorumEpoch {
+		n.broker.hearRequest(s, key, made)
+	}
+	if !fetch || s.info.Controller {
+		return nil
+	}
+	if b := n.broker.image.Broker(from); b == nil || q.ReplicaEpoch < 0 || q.ReplicaEpoch >= b.Epoch {
+		return c.data.checkLeaderEpochs(n.broker, &q, r.Version)
+	}
+	return func(body []byte) { c.data.fetched(r, body) }
 }
 
 // format prepares a disk as kafka-storage does. In a dynamic quorum, the bootstrap checkpoint

@@ -41,28 +41,30 @@ type raftNode struct {
 	// old is set if the process knows only oldVersions. If upgraded is set, the next one knows all.
 	old, upgraded bool
 
-	up      bool
-	doomed  bool          // the process ends right after its next fetch of partitions
-	dark    bool          // the machine has no power
-	forgot  bool          // it has lost records and has not caught up yet
-	emptied bool          // like forgot, but only if the whole metadata log was removed
-	short   bool          // at the start, its log ended before the recovery point
-	rotten  bool          // a bit on its disk has flipped
-	regain  kafka.Offset  // the highest committed offset when it lost the log
-	offset  time.Duration // the error of its clock at the start
-	stepped time.Duration // how far its wall clock has been set since
-	drift   time.Duration // how much its clock gains in a microsecond
-	clients map[target]*client
-	table   *rpc.Table     // the APIs of the controller's listener; nil if it has none
-	asker   kafka.BrokerID // the sender of the request that is being handled
-	life    int            // number of starts; events belonging to an earlier life are dropped
-	replica *raftloop.Replica
-	broker  *broker // nil if the run has only a quorum
-	log     *watchedLog
-	logDir  *storage.Dir // nil without package storage
-	paused  time.Time    // the process does nothing until this time
-	inbox   []func()     // events that came while the process was paused
-	tickAt  time.Time
+	up          bool
+	doomed      bool          // the process ends right after its next fetch of partitions
+	dark        bool          // the machine has no power
+	forgot      bool          // it has lost records and has not caught up yet
+	emptied     bool          // like forgot, but only if the whole metadata log was removed
+	short       bool          // at the start, its log ended before the recovery point
+	rotten      bool          // a bit on its disk has flipped
+	regain      kafka.Offset  // the highest committed offset when it lost the log
+	offset      time.Duration // the error of its clock at the start
+	stepped     time.Duration // how far its wall clock has been set since
+	drift       time.Duration // how much its clock gains in a microsecond
+	clients     map[target]*client
+	table       *rpc.Table     // the APIs of the controller's listener; nil if it has none
+	asker       kafka.BrokerID // the sender of the request that is being handled
+	life        int            // number of starts; events belonging to an earlier life are dropped
+	replica     *raftloop.Replica
+	broker      *broker    // nil if the run has only a quorum
+	incarnation kafka.UUID // of the newest broker, even if that has ended
+	log         *watchedLog
+	logDir      *storage.Dir // nil without package storage
+	paused      time.Time    // the process does nothing until this time
+	pausedAt    time.Time    // when that pause began
+	inbox       []func()     // events that came while the process was paused
+	tickAt      time.Time
 
 	// durable contains the entries that must survive a power failure.
 	durable []entry
@@ -550,6 +552,9 @@ func (n *raftNode) after() {
 func (n *raftNode) pause(d time.Duration) {
 	w := n.c.w
 	w.Log("n%d pauses for %v", n.id, d)
+	if !w.Now.Before(n.paused) {
+		n.pausedAt = w.Now
+	}
 	n.paused = w.Now.Add(d)
 	life := n.life
 	w.At(n.paused, func() {

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,6 +17,7 @@ import (
 type frame struct {
 	key, version int16
 	body         []byte
+	made         time.Time         // when the client's process made the request
 	answer       func(body []byte) // runs at the client
 }
 
@@ -27,9 +29,10 @@ type serverConn struct {
 	process int
 	table   *rpc.Table
 	info    rpc.Conn
-	unread  []frame // requests that a strict server reads once it has answered the previous one
-	slots   []*slot // requests that are not answered yet
-	holding *slot   // the newest request, if its Pending has Resume; later ones wait
+	unread  []frame   // requests that a strict server reads once it has answered the previous one
+	slots   []*slot   // requests that are not answered yet
+	holding *slot     // the newest request, if its Pending has Resume; later ones wait
+	signed  time.Time // when it last brought a sign of life
 	woken   bool
 	closed  bool
 }
@@ -91,7 +94,7 @@ func (s *serverConn) handle(f frame) {
 	}}
 	n := s.k.client.n
 	if n.received != nil {
-		t.look = n.received(s.k, &t.req)
+		t.look = n.received(s, &t.req, f.made)
 	}
 	s.slots = append(s.slots, t)
 	s.await(t, a.Handle(&t.req))

@@ -1,0 +1,100 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// livenessMutants break rules of the failure detection.
+var livenessMutants = []struct {
+	name, rule string
+	edits      []mutant.Edit
+	run        simulation
+}{
+	// Signs of life.
+	{"MetadataFetchIsNoSign", "a metadata fetch is a sign of life", []mutant.Edit{
+		{"api/liveness.go", `if cluster == nil || *cluster == c.ClusterID {`, `if false {`},
+	}, cluster(outages)},
+	{"ReplicaFetchIsNoSign", "a replica fetch is a sign of life", []mutant.Edit{
+		{"api/01_fetch.go", `if broker {`, `if broker && len(req.Topics) == 0 && req.MaxWaitMs == 0 {`},
+	}, cluster(outages)},
+	{"RefusalBeatsHeartbeats", "refused connections say nothing about a broker that the controller hears", []mutant.Edit{
+		{"cluster/liveness/judge.go", `if !quiet && l.connected(now, false) {`, `if false {`},
+		{"cluster/liveness/judge.go", `least >= gone && !l.connected(now, false):`, `least >= gone:`},
+	}, tried((*trial).firewall)},
+
+	// Silence and closed connections.
+	{"SilenceWaitsForSession", "the leaders of a silent broker move early", []mutant.Edit{
+		{"cluster/liveness/judge.go", `case quiet:`, `case false:`},
+	}, tried((*trial).silentBroker)},
+	{"ClosedWaitsForSilence", "they move at once if its connections have closed", []mutant.Edit{
+		{"cluster/liveness/judge.go", `least >= gone && !l.connected(now, false):`, `false:`},
+	}, tried((*trial).endedProcess)},
+	{"FenceAtFirstRefusal", "a session ends early only after a second of refusals", []mutant.Edit{
+		{"cluster/liveness/link.go", `l.stillRefused.Sub(l.refused) >= refusal`, `!l.refused.IsZero()`},
+		{"cluster/liveness/judge.go", `from.Add(refusal)`, `from`},
+	}, cluster(outages)},
+	{"FenceWhenSilent", "silence alone ends no session early", []mutant.Edit{
+		{"cluster/controller/absent.go", `case p.suspect.Ended && p.session:`, `case (p.suspect.Ended || p.suspect.Absent) && p.session:`},
+	}, cluster(outages)},
+
+	// An early answer makes nothing worse.
+	{"MoveToOneReplica", "the controller leaves two replicas in sync", []mutant.Edit{
+		{"cluster/controller/absent.go", `len(p.ISR) <= kafka.SafeISR(1) ||`, ``},
+		{"cluster/controller/absent.go", `kafka.SafeISR(c.minISR(t.Name, p))`, `c.minISR(t.Name, p)`},
+	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 1 })},
+	{"MoveBelowMinISR", "the controller leaves min.insync.replicas in sync", []mutant.Edit{
+		{"cluster/controller/absent.go", `kafka.SafeISR(c.minISR(t.Name, p))`, `2`},
+	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 3 })},
+	{"DropToOneReplica", "a leader leaves two replicas in sync", []mutant.Edit{
+		{"partition/replication/leader.go", `len(keep) >= l.SafeISR()`, `len(keep) >= l.effectiveMinISR()`},
+	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 1 })},
+	{"DropBelowMinISR", "a leader leaves min.insync.replicas in sync", []mutant.Edit{
+		{"partition/replication/leader.go", `len(keep) >= l.SafeISR()`, `len(keep) >= 2`},
+	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 3 })},
+	{"AccuseAfterPause", "a node that was paused collects its evidence again", []mutant.Edit{
+		{"cluster/liveness/machine.go", `m.awake, m.lastSign = now, now`, `m.lastSign = now`},
+	}, cluster(outages)},
+	{"AccuseWhenAlone", "a node that hears from nobody accuses nobody", []mutant.Edit{
+		{"cluster/liveness/judge.go", `l.follower && !alone &&`, `l.follower &&`},
+	}, cluster(outages)},
+	{"ReturnLeadersAtOnce", "a broker that comes and goes gets its leaders back later each time", []mutant.Edit{
+		{"cluster/controller/preferred.go", `case c.unsteady(to, now):`, `case false:`},
+	}, tried((*trial).flapping)},
+
+	// Broken links.
+	{"KeepSilentFollower", "a leader removes a follower that only it doesn't hear", []mutant.Edit{
+		{"partition/replica/liveness.go", `r.leader.DropSilent(now, silent)`, `r.leader.DropSilent(now, nil)`},
+	}, tried((*trial).cutLink)},
+	{"MoveWithoutWitnesses", "leaders stay if only the controller misses their broker", []mutant.Edit{
+		{"cluster/liveness/judge.go", `if f == present {`, `if f = max(f, silent); false {`},
+	}, cluster(outages)},
+	{"OutvoteWitness", "leaders stay while one neighbor hears their broker", []mutant.Edit{
+		{"cluster/liveness/judge.go", `return nil, present, present`, `continue`},
+	}, tried((*trial).oneFollowerHears)},
+
+	// A leader that is cut off.
+	{"AckWhenCutOff", "a leader that may have been replaced makes acks=1 wait", []mutant.Edit{
+		{"partition/replica/append.go", `case acks == 1 && !r.replaceableLocked():`, `case acks == 1:`},
+	}, cluster(outages)},
+	{"AckBeforeNews", "it still does so while the news of a replacement may be on its way", []mutant.Edit{
+		{"cluster/liveness/lease.go", `m.doubt = now.Add(m.self.Silence)`, ``},
+	}, cluster(outages)},
+	{"AckNeedsController", "acks=1 goes on if only the controllers are lost", []mutant.Edit{
+		{"cluster/liveness/lease.go", `(now.Before(m.doubt) || !m.holds(now, l))`, `true`},
+	}, tried((*trial).controllersLost)},
+
+	{"SilenceForKafka", "a broker without a silence keeps Kafka's timeouts", []mutant.Edit{
+		{"cluster/liveness/topology.go", `silenceOf(b)`, `max(silenceOf(b), time.Second)`},
+	}, cluster(func(d *DataConfig) { outages(d); d.Silences = []time.Duration{0, time.Second, time.Second} })},
+}
+
+// outages makes healthy nodes look failed often.
+func outages(d *DataConfig) {
+	producersOnly(d)
+	d.Producers, d.Hasty, d.Partitions, d.MinISR, d.BusyEvery = 2, 1, 4, 2, 0
+	d.Timeouts, d.Silences = longTimeouts, defaultSilence
+	const every = 10 * time.Second
+	d.Outages = OutagesConfig{every, every, every, every, every, every, 0}
+}
