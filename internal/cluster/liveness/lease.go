@@ -54,13 +54,18 @@ func (m *Machine) backed(now time.Time) bool {
 	return m.sole() || slices.ContainsFunc(m.backers, func(l *link) bool { return m.holds(now, l) })
 }
 
-// unbacked reports whether the next proof from the controller is overdue.
+// unbacked reports whether the next proof from the controller is overdue, or may come too
+// late. On an idle quorum, a proof is a second old when the next one arrives, which is too old for
+// the shortest silences.
 func (m *Machine) unbacked(now time.Time) bool {
-	var renewed time.Time
-	for _, l := range m.backers {
-		renewed = later(renewed, l.renewed)
+	if m.sole() || !slices.ContainsFunc(m.links, func(l *link) bool { return l.follower }) {
+		return false
 	}
-	return !m.sole() && slices.ContainsFunc(m.links, func(l *link) bool { return l.follower }) && m.late(now, renewed)
+	var contact, renewed time.Time
+	for _, l := range m.backers {
+		contact, renewed = later(contact, l.contact), later(renewed, l.renewed)
+	}
+	return m.late(now, renewed) || m.passed(now, contact.Add(m.self.Silence-step))
 }
 
 // SafeUntil returns a time before which Replaceable is false, unless the Machine gets an event.
