@@ -14,6 +14,7 @@ func TestDetection(t *testing.T) {
 	f := func(name string, script func(*trial)) {
 		t.Run(name, func(t *testing.T) { sweep(t, 6, tried(script)) })
 	}
+	f("NoFailure", (*trial).noFailure)
 	f("SilentBroker", (*trial).silentBroker)
 	f("SilentController", (*trial).silentController)
 	f("SilentKafka", (*trial).silentKafka)
@@ -143,6 +144,12 @@ func (s *trial) hush(n *raftNode) {
 
 // beforeSessionEnd is how long a session lasts at least when its broker falls silent.
 var beforeSessionEnd = longTimeouts.Session - longTimeouts.Heartbeat - prompt
+
+func (s *trial) noFailure() {
+	s.begin()
+	s.acknowledges(4 * time.Second)
+	s.allUnchanged()
+}
 
 func (s *trial) silentBroker() {
 	s.begin()
