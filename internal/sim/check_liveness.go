@@ -84,7 +84,7 @@ func (b *broker) contact(n *raftNode) *contact {
 }
 
 // hear notes a sign of life from a process of a node. It returns nil if that is not the newest one,
-// or this process itself.
+// is this process itself, or isn't in its metadata yet.
 func (b *broker) hear(n *raftNode, life int) *contact {
 	if n == b.n {
 		return nil
@@ -93,7 +93,7 @@ func (b *broker) hear(n *raftNode, life int) *contact {
 	if b.table != nil && now.Sub(b.heard) >= b.n.silence() {
 		b.doubt = now.Add(b.n.silence())
 	}
-	if b.heard = now; life != n.life {
+	if b.heard = now; life != n.life || n.c.registered(b.image, n.id) == nil {
 		return nil
 	}
 	k := b.contact(n)
@@ -139,10 +139,10 @@ func (b *broker) hearPing(n *raftNode, err error) {
 	}
 }
 
-// registered returns a broker's node, or nil if that has started another process since the
-// registration.
+// registered returns a broker's node, or nil if the image has no registration of its newest
+// process.
 func (c *RaftCluster) registered(image *metadata.Image, id kafka.BrokerID) *raftNode {
-	if n := c.node(id); n.incarnation == image.Broker(id).Incarnation {
+	if n, r := c.node(id), image.Broker(id); r != nil && r.Incarnation == n.incarnation {
 		return n
 	}
 	return nil
