@@ -68,8 +68,9 @@ faults: ## the same with 22 faults of each of the 17 kinds, and one of each for 
 	for run in 1 2; do $(long) ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
 	$(long) ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
 
-failover: ## times the answer to silent and killed nodes, next to Kafka; a quarter of an hour
+failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 20 minutes
 	$(long) ./test/chaos -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
+	$(long) ./test/chaos -run 'TestSilentClients$$' -silent-clients 10
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -run 'TestCalm$$' -calm 30m $(ARGS)

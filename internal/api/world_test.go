@@ -53,7 +53,7 @@ func newWorld(t testing.TB) *world {
 	o.Dirs = []*replica.Dir{replicatest.Dir(t, w.fsys, "/d", metadatatest.Directory)}
 	o.Config = func(*metadata.Image, string) replica.TopicConfig { return w.config }
 	o.Alter = func(_ *replica.Replica, c *replication.ISRChange) { w.alters = append(w.alters, c) }
-	o.Replaceable = func([]kafka.BrokerID, int) bool { return w.replaceable }
+	o.Replaceable = func(*replication.Leader) bool { return w.replaceable }
 	w.set = replica.NewSet(o)
 	w.Broker = &Broker{
 		CoordinatorPartition: func(t *metadata.Topic, key string) int32 { return kafka.CoordinatorPartition(key, int32(t.Len())) },

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
@@ -91,7 +92,8 @@ func (n *Node) createWorkers() {
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
 			return topicConfig(n.Config(), image, topic)
 		},
-		Alter: b.alters.add, Replaceable: n.liveness.Replaceable,
+		Alter:       b.alters.add,
+		Replaceable: func(l *replication.Leader) bool { return n.liveness.Replaceable(l) },
 		Following: func(r *replica.Replica) {
 			b.fetchers.Update(r)
 			b.coordinators.update(r)
@@ -151,11 +153,10 @@ func (n *Node) startReplicas() {
 
 func (n *Node) newFetchers() *fetchloop.Loop {
 	c := n.Config()
-	answered := n.answered(liveness.LeaderAnswered)
 	return fetchloop.New(fetchloop.Options{
 		ID: n.id, Client: n.peers.clients[forData], Log: logging.Named(n.log, logging.Fetchers),
 		Endpoint: n.brokerEndpoint,
-		Answered: func(leader kafka.BrokerID, err error) { answered(leader, time.Time{}, err) },
+		Answered: func(leader kafka.BrokerID, err error) { n.answered(liveness.LeaderAnswered, leader, time.Time{}, err) },
 		BrokerEpoch: func() kafka.BrokerEpoch {
 			_, epoch := n.broker.uplink.State()
 			return epoch

@@ -42,7 +42,7 @@ func (n *Node) startController(context.Context) error {
 		n.log.Debug("read the first checkpoint", "file", source, "records", len(records))
 	}
 	o := controller.OptionsOf(n.static)
-	o.ClusterID, o.Rand, o.Incarnation = n.identity.clusterID, newRand(), c.registration.request.IncarnationID
+	o.ClusterID, o.Rand, o.Incarnation = n.identity.clusterID, newRand(), n.incarnation
 	o.KRaftVersion = func() int16 { return n.quorum.Status().KRaftVersion }
 	o.CheckKRaftVersion = n.quorum.CheckKRaftVersion
 	for _, v := range n.static.Voters {
@@ -111,7 +111,7 @@ const registerAgain = time.Second
 // controllerRegistration returns the registration of a new incarnation of this controller.
 func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 	req := kmsg.NewPtrControllerRegistrationRequest()
-	req.ControllerID, req.IncarnationID = int32(n.id), randomUUID()
+	req.ControllerID, req.IncarnationID = int32(n.id), n.incarnation
 	for _, e := range n.static.AdvertisedController {
 		l := kmsg.NewControllerRegistrationRequestListener()
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]

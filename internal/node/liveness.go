@@ -21,7 +21,7 @@ import (
 // evidence and never runs.
 func (n *Node) newLiveness() *livenessloop.Loop {
 	return livenessloop.New(livenessloop.Options{
-		ID: n.id, Log: logging.Named(n.log, logging.Liveness), Ping: n.ping,
+		ID: n.id, Incarnation: n.incarnation, Log: logging.Named(n.log, logging.Liveness), Ping: n.ping,
 		Report:   func(report []byte) { n.broker.uplink.SetReport(report) },
 		Suspects: func(s liveness.Suspects) { n.control.loop.Judge(s) },
 		Followers: func(f liveness.Followers) {
@@ -61,12 +61,11 @@ func (n *Node) observer() api.Observe {
 	return n.liveness.Observe
 }
 
-// answered returns a function that reports the results of one kind of request to other nodes.
-func (n *Node) answered(kind liveness.Kind) func(node kafka.BrokerID, sent time.Time, err error) {
-	if !n.static.HighwaterFailureDetectionEnable() {
-		return func(kafka.BrokerID, time.Time, error) {}
+// answered reports the result of a request to another node.
+func (n *Node) answered(kind liveness.Kind, node kafka.BrokerID, sent time.Time, err error) {
+	if n.static.HighwaterFailureDetectionEnable() {
+		n.liveness.Answered(kind, node, sent, err)
 	}
-	return func(node kafka.BrokerID, sent time.Time, err error) { n.liveness.Answered(kind, node, sent, err) }
 }
 
 var errListens = errors.New("something listens on the address")

@@ -44,6 +44,9 @@ type Node struct {
 	*shared
 	opts     Options
 	identity identity
+	// incarnation identifies this process. Both roles register with it, so that the controller
+	// recognizes the broker in its own process.
+	incarnation kafka.UUID
 
 	dirs       []*replica.Dir
 	quorum     *raftloop.Loop
@@ -122,7 +125,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if o.Loggers == nil {
 		o.Loggers = logging.NewLoggers(slog.LevelInfo)
 	}
-	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, failed: make(chan error, 1)}
+	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, incarnation: randomUUID(), failed: make(chan error, 1)}
 	n.watch.shared, n.security = n.shared, newSecurity(n.shared)
 	var err error
 	if n.monitor, err = monitor.New(o.Config); err != nil {

@@ -53,7 +53,7 @@ func purposeOf(req kmsg.Request) purpose {
 type peers struct {
 	clients  [purposes]*peer.Client
 	refusals bool // a refused connection means that the process has exited
-	answered func(to raft.Node, sent time.Time, err error)
+	answered func(to raft.Node, sent time.Time, resp kmsg.Response, err error)
 }
 
 const (
@@ -64,7 +64,7 @@ const (
 	pingConnectTimeout = 3 * time.Second
 )
 
-func newPeers(n *shared, s *security, answered func(raft.Node, time.Time, error)) *peers {
+func newPeers(n *shared, s *security, answered func(raft.Node, time.Time, kmsg.Response, error)) *peers {
 	p := &peers{refusals: n.static.HighwaterFailureDetectionEnable(), answered: answered}
 	for i := range p.clients {
 		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.SocketConnectionSetupTimeout(), Security: s.toControllers}
@@ -97,7 +97,7 @@ func (p *peers) close() {
 func (p *peers) Send(to raft.Node, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
 	sent := time.Now()
 	p.send(forQuorum, to, req, timeout, func(resp kmsg.Response, err error) {
-		p.answered(to, sent, err)
+		p.answered(to, sent, resp, err)
 		if p.refusals && peer.Refused(err) {
 			err = fmt.Errorf("%w: %w", raft.ErrRefused, err)
 		}

@@ -48,10 +48,9 @@ func (n *Node) openQuorum(context.Context) error {
 			o.Endpoints[i].Host = n.hostName
 		}
 	}
-	answered := n.answered(liveness.QuorumAnswered)
-	n.peers = newPeers(n.shared, n.security, func(to raft.Node, sent time.Time, err error) {
+	n.peers = newPeers(n.shared, n.security, func(to raft.Node, sent time.Time, resp kmsg.Response, err error) {
 		n.watch.answered(to, err)
-		answered(to.ID, sent, err)
+		n.answered(liveness.KindOf(resp), to.ID, sent, err)
 	})
 	found := level{from: "the metadata log in " + n.static.MetadataLogDir}
 	o.Survey, o.Admit = found.note, found.check

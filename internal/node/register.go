@@ -37,11 +37,7 @@ func (n *Node) createUplink(context.Context) error {
 		previous = -1 // otherwise the new, empty replica would remain an eligible leader
 	}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.identity.clusterID, randomUUID()
-	if c.IsController {
-		// The shared incarnation lets the controller recognize the broker in its own process.
-		req.IncarnationID = n.control.registration.request.IncarnationID
-	}
+	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.identity.clusterID, n.incarnation
 	req.PreviousBrokerEpoch = int64(previous)
 	if rack := c.BrokerRack(); rack != "" {
 		req.Rack = &rack
@@ -57,7 +53,7 @@ func (n *Node) createUplink(context.Context) error {
 		req.Features = append(req.Features, rf)
 	}
 	if c.HighwaterFailureDetectionEnable() {
-		liveness.Promise(req, c.HighwaterFailureDetectionSilence())
+		liveness.Promise(req, c.HighwaterFailureDetectionSilence(), c.MinInsyncReplicas())
 	}
 	for _, path := range c.LogDirs {
 		if id := n.identity.dirs[path]; !id.IsZero() {

@@ -114,7 +114,7 @@ func newBroker(n *raftNode) (*broker, error) {
 	b.dir = &replica.Dir{Dir: d, ID: n.dir, Name: "/logs"}
 	now := n.clock()
 	if n.silence() > 0 {
-		b.watch = &watching{b: b, machine: liveness.New(n.id, now)}
+		b.watch = &watching{b: b, machine: liveness.New(n.id, b.incarnation, now)}
 	}
 	t := n.c.data.cfg.Timeouts
 	b.lifecycle = lifecycle.New(lifecycle.Options{
@@ -145,7 +145,7 @@ func (b *broker) register() {
 		}
 	}
 	if b.watch != nil {
-		liveness.Promise(req, b.n.silence())
+		liveness.Promise(req, b.n.silence(), 1)
 	}
 	req.LogDirs = append(req.LogDirs, b.n.dir)
 	b.registration = req

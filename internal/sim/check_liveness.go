@@ -50,7 +50,7 @@ type contact struct {
 	turnedAway     bool          // since heard, a ping was refused or its connection was closed
 	refused        time.Time     // the first refusal since heard
 
-	// The last times at which it was silent, had no connection, had none and turned pings away, and
+	// The last times at which it was silent, had no connection, had none and answered no ping, and
 	// had none and was quiet for fullRefusal. A verdict may follow a sign of life within the same
 	// instant, and a report may be on its way.
 	silent, apart, gone, ended time.Time
@@ -74,7 +74,7 @@ func (b *broker) contact(n *raftNode) *contact {
 		return k
 	}
 	k.apart = now
-	if k.turnedAway {
+	if k.turnedAway || now.Sub(k.heard) >= 200*time.Millisecond {
 		k.gone = now
 	}
 	if now.Sub(k.heard) >= fullRefusal {

@@ -238,11 +238,10 @@ func (s *trial) controllersLost() {
 	s.acknowledges(longTimeouts.Session)
 }
 
-// acknowledges demands that a answers acks=1 promptly for some time. In the second half, its
-// followers copy nothing, so it must answer without them.
+// acknowledges demands that a answers acks=1 promptly for some time. In the second half, a
+// follower copies nothing, so it must answer without the high watermark.
 func (s *trial) acknowledges(d time.Duration) {
 	for _, held := range []bool{false, true} {
-		s.hold(s.b.id, led, held)
 		s.hold(s.c.id, led, held)
 		for end := s.w.Now.Add(d / 2); s.w.Now.Before(end); s.pass(50 * time.Millisecond) {
 			began := s.w.Now
@@ -268,7 +267,10 @@ func (s *trial) pausedLeader() {
 	s.separate(s.a.bit(), s.controllers(), false, time.Minute)
 	s.within(s.silence+prompt, "the move", s.withoutA)
 	s.pass(s.a.paused.Sub(s.w.Now) + prompt)
-	s.must(s.writeTo(s.a, led, 1) != 0, "L5", "the old leader acknowledges a write")
+	for range 2 { // each write times out, so the second one comes much later
+		s.must(s.writeTo(s.a, led, 1) != 0, "L5", "the old leader acknowledges a write")
+		s.pass(s.silence)
+	}
 }
 
 // allPaused freezes the host of all nodes. They continue within a moment of each other.

@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replication"
 )
 
 // watching is the part of a process that package livenessloop has. It is nil if failure detection
@@ -119,6 +120,6 @@ func pingResult(err error) liveness.Kind {
 }
 
 // replaceable implements replica.Options.Replaceable.
-func (b *broker) replaceable(isr []kafka.BrokerID, remain int) bool {
-	return b.watch != nil && b.watch.machine.Replaceable(b.n.clock(), isr, remain)
+func (b *broker) replaceable(l *replication.Leader) bool {
+	return b.watch != nil && b.watch.machine.Replaceable(b.n.clock(), l)
 }

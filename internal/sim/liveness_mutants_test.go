@@ -42,10 +42,10 @@ var livenessMutants = []struct {
 	// An early answer makes nothing worse.
 	{"MoveToOneReplica", "the controller leaves two replicas in sync", []mutant.Edit{
 		{"cluster/controller/absent.go", `len(p.ISR) <= kafka.SafeISR(1) ||`, ``},
-		{"cluster/controller/absent.go", `kafka.SafeISR(c.minISR(t.Name, p))`, `c.minISR(t.Name, p)`},
+		{"cluster/controller/absent.go", `kafka.SafeISR(c.leaderMinISR(t.Name, p))`, `c.minISR(t.Name, p)`},
 	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 1 })},
 	{"MoveBelowMinISR", "the controller leaves min.insync.replicas in sync", []mutant.Edit{
-		{"cluster/controller/absent.go", `kafka.SafeISR(c.minISR(t.Name, p))`, `2`},
+		{"cluster/controller/absent.go", `kafka.SafeISR(c.leaderMinISR(t.Name, p))`, `2`},
 	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 3 })},
 	{"DropToOneReplica", "a leader leaves two replicas in sync", []mutant.Edit{
 		{"partition/replication/leader.go", `len(keep) >= l.SafeISR()`, `len(keep) >= l.effectiveMinISR()`},
@@ -81,8 +81,11 @@ var livenessMutants = []struct {
 	{"AckBeforeNews", "it still does so while the news of a replacement may be on its way", []mutant.Edit{
 		{"cluster/liveness/lease.go", `m.doubt = now.Add(m.self.Silence)`, ``},
 	}, cluster(outages)},
+	{"AckWithoutFetches", "and while its followers answer pings, but follow its successor", []mutant.Edit{
+		{"cluster/liveness/lease.go", ` || now.Sub(p.FetchedAt(id)) >= m.self.Silence`, ``},
+	}, tried((*trial).pausedLeader)},
 	{"AckNeedsController", "acks=1 goes on if only the controllers are lost", []mutant.Edit{
-		{"cluster/liveness/lease.go", `(now.Before(m.doubt) || !m.holds(now, l))`, `true`},
+		{"cluster/liveness/lease.go", `now.Before(m.doubt) || !m.holds(now, l)`, `true`},
 	}, tried((*trial).controllersLost)},
 
 	{"SilenceForKafka", "a broker without a silence keeps Kafka's timeouts", []mutant.Edit{

@@ -210,7 +210,7 @@ func (c *RaftCluster) send(n *raftNode, life int, s raft.Send) {
 				k.answered(n, to, sent, s.Msg, m)
 			}
 			if n.broker != nil {
-				n.broker.answered(liveness.QuorumAnswered, to, sentByClock, err)
+				n.broker.answered(liveness.KindOf(m), to, sentByClock, err)
 			}
 			return n.replica.Answered(n.clock(), s.Corr, m, err)
 		})

@@ -6,6 +6,7 @@ package controller
 
 import (
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
@@ -17,7 +18,7 @@ import (
 // absences counts how often a broker has been absent lately.
 type absences struct {
 	count int
-	last  time.Time
+	last  time.Time // when it was last away
 }
 
 const (
@@ -38,15 +39,21 @@ func (c *Controller) Judge(s liveness.Suspects) {
 			p.suspect = s.Brokers[i]
 		}
 		if p.suspect.Absent && !was {
-			a := c.absences[id]
-			if s.At.Sub(a.last) > forgiven*c.opt.LeaderImbalanceCheckInterval {
-				a.count = 0
-			}
-			c.absences[id] = absences{a.count + 1, s.At}
+			c.awayUntil(id, s.At)
+			c.absences[id] = absences{c.absences[id].count + 1, s.At}
 		}
 		return true
 	})
 	c.periodic.judge = overdue
+}
+
+// awayUntil makes the wait of a broker that has been absent lately begin again.
+func (c *Controller) awayUntil(id kafka.BrokerID, now time.Time) {
+	if a := c.absences[id]; now.Sub(a.last) <= forgiven*c.opt.LeaderImbalanceCheckInterval {
+		c.absences[id] = absences{a.count, now}
+	} else {
+		delete(c.absences, id)
+	}
 }
 
 // absent reports whether a broker should get no leaders now.
@@ -77,6 +84,7 @@ func (c *Controller) act(now time.Time) []Record {
 			return c.endSession(b)
 		case p.suspect.Absent && !b.Fenced:
 			witnesses[b.ID] = p.suspect.Witnesses
+			c.awayUntil(b.ID, now)
 		}
 	}
 	if len(witnesses) == 0 {
@@ -111,10 +119,29 @@ func (c *Controller) withoutAbsent(t *metadata.Topic, id int32, p *metadata.Part
 	sure := slices.DeleteFunc(slices.Clone(isr), func(b kafka.BrokerID) bool {
 		return absent(b) || !c.mayLead(b, p) || absent(p.Leader) && !slices.Contains(witnesses[p.Leader], b)
 	})
-	if len(isr) == len(p.ISR) || len(sure) < kafka.SafeISR(c.minISR(t.Name, p)) {
+	if len(isr) == len(p.ISR) || len(sure) < kafka.SafeISR(c.leaderMinISR(t.Name, p)) {
 		return nil
 	}
 	ch := c.change(t, id, p)
 	ch.isr, ch.acceptable = isr, func(b kafka.BrokerID) bool { return slices.Contains(sure, b) }
 	return ch.build()
+}
+
+// leaderMinISR returns min.insync.replicas as a partition's leader sees it, or as this controller
+// does if that is more. Without ELR, their files and their dynamic configs may differ.
+func (c *Controller) leaderMinISR(topic string, p *metadata.Partition) int {
+	n := 0
+	if b := c.registration(p.Leader); b != nil {
+		n = liveness.MinISROf(b)
+	}
+	for _, r := range []metadata.Resource{
+		{Type: metadata.ResourceBroker}, {Type: metadata.ResourceBroker, Name: strconv.Itoa(int(p.Leader))}, {Type: metadata.ResourceTopic, Name: topic},
+	} {
+		if text, ok := c.Image().ConfigValue(r, minISRKey); ok {
+			if v, _, err := minISRTopicKey.ParseStored(text); err == nil {
+				n = int(v.Int)
+			}
+		}
+	}
+	return max(min(n, len(p.Replicas)), c.minISR(topic, p))
 }

@@ -5,8 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 )
 
 func (k *cluster) absent(id int32, witnesses ...kafka.BrokerID) liveness.Suspect {
@@ -60,6 +63,21 @@ func TestWithoutAbsent(t *testing.T) {
 	f(three, "1", witnesses{3: {2}}, 1, 1, 2, 3)
 }
 
+// Without ELR, the brokers' min.insync.replicas can be in their files only.
+func TestMinISROfLeader(t *testing.T) {
+	k := newCluster(t, bootstrap(33, metadata.FeatureSetting{Name: metadata.EligibleLeaderReplicasVersionFeature}))
+	for id := range int32(3) {
+		k.register(id+1, 1, func(q *kmsg.BrokerRegistrationRequest) { liveness.Promise(q, time.Second, 3) })
+		k.heartbeat(id + 1)
+	}
+	k.create("t", -1, -1, []int32{1, 2, 3})
+	k.judge(k.absent(1, 2, 3))
+	k.expect("t", 0, "leader=1 epoch=0 replicas=[1 2 3] isr=[1 2 3]")
+	setTopicConfig(k, "t", "min.insync.replicas", "2")
+	k.pass(judgeAgain)
+	k.expect("t", 0, "leader=2 epoch=1 replicas=[1 2 3] isr=[2 3]")
+}
+
 func TestAbsentBrokerGetsNoLeaders(t *testing.T) {
 	k := newCluster(t, bootstrap(33))
 	k.run(1, 2, 3)
@@ -105,6 +123,7 @@ func TestLeadersReturnLaterEachTime(t *testing.T) {
 	f := func(want int) {
 		t.Helper()
 		k.judge(k.absent(1, 2, 3))
+		k.pass(2 * check) // the time of the absence doesn't count
 		k.heartbeat(1)
 		k.alterISR(2, "t", 0, 1, 2, 3)
 		got := 0

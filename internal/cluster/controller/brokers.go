@@ -260,6 +260,7 @@ func (c *Controller) BrokerHeartbeat(x Context, req *kmsg.BrokerHeartbeatRequest
 	case stateUnfenced:
 		if b.Fenced {
 			records = c.unfenceBroker(records, b)
+			c.awayUntil(id, x.Now)
 		}
 	case stateControlledShutdown:
 		if p.shutdown < 0 {

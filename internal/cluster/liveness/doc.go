@@ -7,15 +7,15 @@
 // fetches. A node sends pings only while that traffic is overdue or a connection has closed.
 //
 // Two brokers are neighbors if one follows the other. A broker that misses a neighbor reports that
-// in its heartbeats, and is then a witness. The rules:
+// in its heartbeats, and is then a witness. The rules are:
 //
-//  1. Any sign of life cancels all evidence against a node.
-//  2. A broker is absent if the active controller misses it, and so does every neighbor that can
+//   - Any sign of life cancels all evidence against a node.
+//   - A broker is absent if the active controller misses it, and so does every neighbor that can
 //     report. It is missed after its silence, or at once if its connections have closed.
-//  3. Its process has ended if, in addition, its address has refused connections for a second.
-//  4. A leader may remove a follower that has sent it nothing for the follower's silence.
-//  5. A node that was paused, or that heard from nobody, collects its evidence again.
-//  6. A leader can be replaced only if the controller and enough followers miss it. It knows that
+//   - Its process has ended if, in addition, its address has refused connections for a second.
+//   - A leader may remove a follower that has sent it nothing for the follower's silence.
+//   - A node that was paused, or that heard from nobody, collects its evidence again.
+//   - A leader can be replaced only if the controller and enough followers miss it. It knows that
 //     they don't while one of them has answered a request that it sent less than its silence ago.
 //
 // A broker's silence is part of its registration, so that all nodes use the same value. A broker
@@ -25,5 +25,5 @@
 // package and package replication decide what a verdict means for each partition.
 //
 // The package is pure. Package livenessloop drives it. Start reading at event.go, then machine.go
-// (evidence), judge.go (verdicts) and lease.go (rule 6).
+// (evidence), judge.go (verdicts) and lease.go (the last rule).
 package liveness

@@ -22,9 +22,10 @@ const (
 	// Closed means that Conn has closed. The event has no Node.
 	Closed
 
-	// LeaderAnswered is a response to a replica fetch, and QuorumAnswered one to a request of the
-	// quorum.
+	// LeaderAnswered is a response to a replica fetch. MetadataAnswered is the quorum's leader's
+	// response to a fetch, and QuorumAnswered any other response in the quorum: see KindOf.
 	LeaderAnswered
+	MetadataAnswered
 	QuorumAnswered
 	// Disconnected means that the other side has closed a connection for such requests.
 	Disconnected
@@ -43,7 +44,7 @@ type Event struct {
 	// Epoch is the broker epoch in a Heartbeat or a ReplicaFetch, or -1 if it has none.
 	Epoch kafka.BrokerEpoch
 	Conn  string // identifies an incoming connection
-	// Sent is when this node sent the ping or the request of the quorum.
+	// Sent is when this node sent the ping or the metadata fetch.
 	Sent   time.Time
 	Report []byte // of a Heartbeat; see ReportOf
 }

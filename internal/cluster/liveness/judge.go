@@ -75,7 +75,7 @@ func (m *Machine) judgeNeighbors(now time.Time, alone bool) {
 			continue
 		case l.refuses(now):
 			l.finding = refuses
-		case l.gone(now):
+		case l.gone(now) || !l.closed.IsZero() && m.passed(now, later(l.closed, m.fresh).Add(reconnect)):
 			l.finding = gone
 		case m.silent(now, l, l.heard):
 			l.finding = silent

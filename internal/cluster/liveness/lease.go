@@ -19,7 +19,7 @@ const forever = 100 * 365 * 24 * time.Hour
 
 // lease is the part of a Machine that knows whether this broker may have been replaced.
 type lease struct {
-	began bool // there has been a contact
+	contact time.Time // the latest of all links; a closed connection doesn't clear it
 	// doubt is the end of the time after a lapse in which the news of a replacement may be on its
 	// way.
 	doubt    time.Time
@@ -32,17 +32,24 @@ func (m *Machine) holds(now time.Time, l *link) bool {
 }
 
 func (m *Machine) lapsed(now time.Time) bool {
-	return m.began && m.self.Silence > 0 && !slices.ContainsFunc(m.links, func(l *link) bool { return m.holds(now, l) })
+	return !m.contact.IsZero() && m.self.Silence > 0 && !slices.ContainsFunc(m.links, func(l *link) bool { return m.holds(now, l) })
 }
 
 // renew records that a node has heard from this one at or after t.
 func (m *Machine) renew(now time.Time, l *link, t time.Time) {
-	if !m.holds(now, l) && m.lapsed(now) {
-		m.doubt = now.Add(m.self.Silence)
+	if !now.Before(m.contact.Add(m.self.Silence)) {
+		m.beginDoubt(now)
 	}
-	l.contact, l.renewed, m.began = later(l.contact, t), now, true
+	l.contact, l.renewed, m.contact = later(l.contact, t), now, later(m.contact, t)
 	if m.isolated {
 		m.at(now)
+	}
+}
+
+// beginDoubt must be called when this node is in touch again after a time without that.
+func (m *Machine) beginDoubt(now time.Time) {
+	if m.lapsed(now) {
+		m.doubt = now.Add(m.self.Silence)
 	}
 }
 
@@ -83,18 +90,29 @@ func (m *Machine) SafeUntil(now time.Time) (until time.Time) {
 	return until
 }
 
-// Replaceable reports whether the controller may have given a partition of this broker to another
-// leader. That takes as many witnesses in its ISR as must remain there.
-func (m *Machine) Replaceable(now time.Time, isr []kafka.BrokerID, remain int) bool {
+// Partition is a partition that this broker leads. It is implemented by *replication.Leader.
+type Partition interface {
+	// MaximalISR includes the members that the controller may have added already.
+	MaximalISR() []kafka.BrokerID
+	SafeISR() int
+	// FetchedAt returns the time of a follower's last fetch of this partition.
+	FetchedAt(kafka.BrokerID) time.Time
+}
+
+// Replaceable reports whether the controller may have given a partition to another leader. That
+// takes as many witnesses in its ISR as must remain there. A follower that answers pings but no
+// longer fetches may have been one, and follow the successor now.
+func (m *Machine) Replaceable(now time.Time, p Partition) bool {
 	if now.Before(m.SafeUntil(now)) {
 		return false
 	}
-	for _, id := range isr {
-		if l := m.link(id); l != nil && l.Silence > 0 && (now.Before(m.doubt) || !m.holds(now, l)) {
-			remain--
+	witnesses := 0
+	for _, id := range p.MaximalISR() {
+		if l := m.link(id); l != nil && l.Silence > 0 && (now.Before(m.doubt) || !m.holds(now, l) || now.Sub(p.FetchedAt(id)) >= m.self.Silence) {
+			witnesses++
 		}
 	}
-	return remain <= 0
+	return witnesses >= p.SafeISR()
 }
 
 // judgeSelf tells the operator when this broker is cut off, and when that is over.

@@ -13,6 +13,9 @@ const (
 	overdue = 600 * time.Millisecond
 	// step is the interval of ticks while something is overdue, and of pings at first.
 	step = 100 * time.Millisecond
+	// reconnect is how long a node with no connection left has to answer a ping. Its address may
+	// have vanished with its container, and then nothing refuses. The value is a guess.
+	reconnect = 200 * time.Millisecond
 	// pause is how late a tick must be to show that this process didn't run. It is a guess.
 	pause = 250 * time.Millisecond
 	// refusal is how long an address must refuse connections. A proxy restarts in half of that.
@@ -53,15 +56,15 @@ type Machine struct {
 	ready Ready
 }
 
-// New returns the Machine of a node that knows no other nodes yet.
-func New(id kafka.BrokerID, now time.Time) *Machine {
-	return &Machine{self: Broker{ID: id, Epoch: -1}, controller: kafka.NoBroker, deadline: now, lastSign: now, awake: now, fresh: now}
+// New returns the Machine of a process that knows no other nodes yet.
+func New(id kafka.BrokerID, incarnation kafka.UUID, now time.Time) *Machine {
+	return &Machine{self: Broker{ID: id, Incarnation: incarnation, Epoch: -1, Fenced: true}, controller: kafka.NoBroker, deadline: now, lastSign: now, awake: now, fresh: now}
 }
 
 // Epoch returns the broker epoch of this node in the metadata, or -1.
 func (m *Machine) Epoch() kafka.BrokerEpoch { return m.self.Epoch }
 
-// Deadline returns the time of the next Tick. Any other call may bring it forward.
+// Deadline returns the time of the next Tick. Any other call may make it earlier.
 func (m *Machine) Deadline() time.Time { return m.deadline }
 
 // Ready returns the work to do. Each piece of work is returned once.
@@ -77,7 +80,8 @@ func (m *Machine) Unlisted() []kafka.BrokerID { return m.unlisted }
 
 // SetBrokers sets the registered brokers, as returned by Topology.Apply.
 func (m *Machine) SetBrokers(now time.Time, brokers []Broker) {
-	m.brokers = brokers
+	// A registration with this node's id may be that of an earlier process.
+	m.brokers = slices.DeleteFunc(slices.Clone(brokers), func(b Broker) bool { return b.ID == m.self.ID && b.Incarnation != m.self.Incarnation })
 	m.assign(now)
 }
 
@@ -103,7 +107,7 @@ func (m *Machine) SetController(now time.Time, leader kafka.BrokerID, active boo
 // assign gives each other node its link and its role.
 func (m *Machine) assign(now time.Time) {
 	m.at(now)
-	m.self = Broker{ID: m.self.ID, Epoch: -1, Fenced: true}
+	m.self = Broker{ID: m.self.ID, Incarnation: m.self.Incarnation, Epoch: -1, Fenced: true}
 	known := map[kafka.BrokerID]Broker{}
 	ids := append([]kafka.BrokerID{m.controller}, m.voters...)
 	for _, b := range m.brokers {
@@ -224,7 +228,7 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 		return
 	}
 	// A new process uses the quorum before it registers, so that traffic doesn't identify one.
-	identifies := e.Kind != MetadataFetch && e.Kind != QuorumAnswered
+	identifies := e.Kind != MetadataFetch && e.Kind != MetadataAnswered && e.Kind != QuorumAnswered
 	if l.judged() || l.disconnected && identifies {
 		m.at(now)
 	}
@@ -251,7 +255,7 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 		l.fetched = now
 	case LeaderAnswered:
 		l.answered = now
-	case QuorumAnswered:
+	case MetadataAnswered:
 		m.renew(now, l, e.Sent)
 	case PingAnswered:
 		l.pinging, l.answered = false, now
@@ -280,6 +284,7 @@ func (m *Machine) alone(now time.Time) bool {
 // wake ends a pause or an isolation of this node. The others get time to show that they are alive.
 func (m *Machine) wake(now time.Time) {
 	m.awake, m.lastSign = now, now
+	m.beginDoubt(now)
 	m.forgetFailures(now)
 }
 
@@ -291,7 +296,7 @@ func (m *Machine) forgetFailures(now time.Time) {
 	m.at(now)
 }
 
-// at brings the deadline forward to t if t is earlier.
+// at sets the deadline to t if t is earlier.
 func (m *Machine) at(t time.Time) {
 	if t.Before(m.deadline) {
 		m.deadline = t

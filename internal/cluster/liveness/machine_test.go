@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -46,6 +48,25 @@ func TestWitness(t *testing.T) {
 	w.finds(2*step, refuses)
 }
 
+// The address of a container may vanish with its process.
+func TestClosedWithoutRefusal(t *testing.T) {
+	w := newWorld(t, 2, likeKafka(1))
+	w.set(exited, 1)
+	w.set(frozen, 1)
+	w.finds(reconnect-moment, present)
+	w.finds(2*moment, gone)
+	w.finds(long, gone)
+}
+
+// A new process must not speak for its predecessor. It may not even be a broker.
+func TestRegistrationOfPredecessor(t *testing.T) {
+	w := newWorld(t, 1, func(b []Broker) { b[0].Incarnation[0] = 1 })
+	w.set(frozen, 2, 3)
+	if w.expect(long, ""); w.pings > 0 || w.sent.number > 0 || w.Epoch() != -1 {
+		t.Errorf("%d pings, report %v, epoch %d", w.pings, w.sent, w.Epoch())
+	}
+}
+
 func TestKafkaMayBeSilent(t *testing.T) {
 	w := newWorld(t, 2, likeKafka(1))
 	w.set(frozen, 1)
@@ -68,15 +89,18 @@ func TestPausedNodeAccusesNobody(t *testing.T) {
 }
 
 func TestIsolatedNodeAccusesNobody(t *testing.T) {
-	for _, b := range []behavior{frozen, exited} {
+	f := func(b behavior, wait time.Duration, want finding) {
+		t.Helper()
 		w := newWorld(t, 2)
 		w.set(b, 1, 9)
 		w.finds(long, present)
 		w.set(frozen, 1)
-		w.set(healthy, 9)
-		w.finds(500*time.Millisecond+silence-overdue-moment, present)
-		w.finds(2*moment, silent)
+		w.set(healthy, 9) // it answers after 500 ms
+		w.finds(500*time.Millisecond+wait-moment, present)
+		w.finds(2*moment, want)
 	}
+	f(frozen, silence-overdue, silent)
+	f(exited, reconnect, gone)
 }
 
 func TestSilentFollower(t *testing.T) {
@@ -220,11 +244,10 @@ func TestNewController(t *testing.T) {
 }
 
 func TestLease(t *testing.T) {
-	isr := ids{1, 2, 3}
 	f := func(w *world, d time.Duration, remain int, want bool) {
 		t.Helper()
 		for end := w.now.Add(d); w.now.Before(end); w.run(10 * time.Millisecond) {
-			if w.Replaceable(w.now, isr, remain) != want {
+			if w.Replaceable(w.now, partition{w, remain}) != want {
 				t.Fatalf("after %v: replaceable is %v", w.now.Sub(w.began), !want)
 			}
 		}
@@ -250,12 +273,27 @@ func TestLease(t *testing.T) {
 	sent := w.now
 	w.now = w.now.Add(silence)
 	w.request(2, ReplicaFetch)
-	w.Step(w.now, Event{Kind: QuorumAnswered, Node: 9, Sent: sent})
+	w.Step(w.now, Event{Kind: MetadataAnswered, Node: 9, Sent: sent})
 	f(w, moment, 2, true)
 
 	w = newWorld(t, 1)
 	w.set(exited, 9, 2, 3)
 	f(w, moment, 2, true) // the others don't wait for the silence either
+
+	w = newWorld(t, 1)
+	w.set(exited, 9)
+	w.run(moment)
+	f(w, long, 2, false) // the followers take over at once
+
+	// A controller that has resigned, and brokers that no longer follow, prove nothing.
+	w = newWorld(t, 1)
+	w.set(frozen, 9)
+	w.set(stalled, 2, 3)
+	for range 20 {
+		w.run(step)
+		w.Step(w.now, Event{Kind: KindOf(&kmsg.FetchResponse{ErrorCode: 6}), Node: 9, Sent: w.now})
+	}
+	f(w, moment, 2, true)
 
 	w = newWorld(t, 1, likeKafka(3))
 	w.set(frozen, 9, 2, 3)

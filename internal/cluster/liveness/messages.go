@@ -2,6 +2,8 @@ package liveness
 
 import (
 	"encoding/binary"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,26 +12,48 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 )
 
-// silenceFeature carries a broker's silence in its registration, as the highest level. All
-// controllers accept and store a feature that they don't know, if its lowest level is 0.
-const silenceFeature = "highwater.silence.ms"
+// silenceFeature carries a broker's silence in its registration, as the highest level.
+// Controllers accept and store a feature that they don't know, if its lowest level is 0.
+// minISRFeature does the same for min.insync.replicas in the broker's file.
+const (
+	silenceFeature = "highwater.silence.ms"
+	minISRFeature  = "highwater.min.insync.replicas"
+)
 
 // Promise adds a broker's silence to its registration. The broker thereby promises to run a
 // Machine: it reports on its neighbors, and it knows when it may have been replaced.
-func Promise(req *kmsg.BrokerRegistrationRequest, silence time.Duration) {
-	f := kmsg.NewBrokerRegistrationRequestFeature()
-	f.Name, f.MaxSupportedVersion = silenceFeature, int16(silence.Milliseconds())
-	req.Features = append(req.Features, f)
+func Promise(req *kmsg.BrokerRegistrationRequest, silence time.Duration, minISR int) {
+	req.Features = append(req.Features,
+		kmsg.BrokerRegistrationRequestFeature{Name: silenceFeature, MaxSupportedVersion: int16(silence.Milliseconds())},
+		kmsg.BrokerRegistrationRequestFeature{Name: minISRFeature, MaxSupportedVersion: int16(min(minISR, math.MaxInt16))})
 }
+
+func promised(b *metadata.Broker, feature string) int {
+	if i := slices.IndexFunc(b.Features, func(f metadata.SupportedFeature) bool { return f.Name == feature }); i >= 0 {
+		return int(b.Features[i].Max)
+	}
+	return 0
+}
+
+// MinISROf returns min.insync.replicas in a broker's file, or 0 if it is unknown. A controller's
+// own file often lacks the key.
+func MinISROf(b *metadata.Broker) int { return promised(b, minISRFeature) }
 
 // silenceOf returns the silence in a registration, or 0.
 func silenceOf(b *metadata.Broker) time.Duration {
-	for _, f := range b.Features {
-		if d := time.Duration(f.Max) * time.Millisecond; f.Name == silenceFeature && d > overdue {
-			return d
-		}
+	if d := time.Duration(promised(b, silenceFeature)) * time.Millisecond; d > overdue {
+		return d
 	}
 	return 0
+}
+
+// KindOf returns the event for a response in the quorum, which may be nil. A controller that has
+// resigned still answers, but its successor may be missing this node.
+func KindOf(resp kmsg.Response) Kind {
+	if m, ok := resp.(*kmsg.FetchResponse); ok && m.ErrorCode == 0 && len(m.Topics) == 1 && len(m.Topics[0].Partitions) == 1 && m.Topics[0].Partitions[0].ErrorCode == 0 {
+		return MetadataAnswered
+	}
+	return QuorumAnswered
 }
 
 // PingTimeout limits the wait for the response to a ping. It is a guess.
@@ -69,7 +93,7 @@ type finding int8
 const (
 	present finding = iota
 	silent          // no sign of life for its silence
-	gone            // it has no connection to this node, and a ping has failed
+	gone            // it has no connection to this node, and has not answered a ping
 	refuses         // it is gone, and its address has refused connections for a second
 )
 

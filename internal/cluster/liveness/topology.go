@@ -11,10 +11,11 @@ import (
 
 // Broker is what a Machine needs to know about a registered broker.
 type Broker struct {
-	ID      kafka.BrokerID
-	Epoch   kafka.BrokerEpoch
-	Fenced  bool
-	Silence time.Duration // 0 if it has none
+	ID          kafka.BrokerID
+	Incarnation kafka.UUID
+	Epoch       kafka.BrokerEpoch
+	Fenced      bool
+	Silence     time.Duration // 0 if it has none
 	// Leaders are the leaders of its partitions in ascending order, including itself if it is one.
 	Leaders []kafka.BrokerID
 }
@@ -50,7 +51,7 @@ func (t *Topology) Apply(old, image *metadata.Image, changes *metadata.Changes) 
 		return nil, false
 	}
 	for b := range image.Brokers() {
-		brokers = append(brokers, Broker{b.ID, b.Epoch, b.Fenced, silenceOf(b), slices.Sorted(maps.Keys(t.partitions[b.ID]))})
+		brokers = append(brokers, Broker{b.ID, b.Incarnation, b.Epoch, b.Fenced, silenceOf(b), slices.Sorted(maps.Keys(t.partitions[b.ID]))})
 	}
 	return brokers, true
 }

@@ -44,8 +44,10 @@ type world struct {
 
 func newWorld(t *testing.T, id kafka.BrokerID, edit ...func(brokers []Broker)) *world {
 	now := time.Unix(1_700_000_000, 0)
-	w := &world{t: t, Machine: New(id, now), now: now, began: now, others: map[kafka.BrokerID]behavior{}, reports: map[kafka.BrokerID]report{}}
-	w.brokers = []Broker{{1, 101, false, silence, ids{1}}, {2, 102, false, silence, ids{1}}, {3, 103, false, silence, ids{1}}, {4, 104, false, silence, nil}}
+	w := &world{t: t, Machine: New(id, kafka.UUID{}, now), now: now, began: now, others: map[kafka.BrokerID]behavior{}, reports: map[kafka.BrokerID]report{}}
+	for i, leaders := range []ids{{1}, {1}, {1}, nil} {
+		w.brokers = append(w.brokers, Broker{ID: kafka.BrokerID(i + 1), Epoch: kafka.BrokerEpoch(i + 101), Silence: silence, Leaders: leaders})
+	}
 	for _, e := range edit {
 		e(w.brokers)
 	}
@@ -87,7 +89,7 @@ func (w *world) traffic() {
 			w.Step(w.now, Event{Kind: LeaderAnswered, Node: l.ID})
 		}
 		if l.backer {
-			w.Step(w.now, Event{Kind: QuorumAnswered, Node: l.ID, Sent: w.now.Add(-500 * time.Millisecond)})
+			w.Step(w.now, Event{Kind: MetadataAnswered, Node: l.ID, Sent: w.now.Add(-500 * time.Millisecond)})
 		}
 	}
 }
@@ -149,6 +151,17 @@ func (w *world) set(b behavior, nodes ...kafka.BrokerID) {
 		}
 	}
 }
+
+// partition is the one that broker 1 leads.
+type partition struct {
+	*world
+	remain int
+}
+
+func (partition) MaximalISR() ids { return ids{1, 2, 3} }
+func (p partition) SafeISR() int  { return p.remain }
+
+func (p partition) FetchedAt(id kafka.BrokerID) time.Time { return p.link(id).fetched }
 
 // witness lets brokers report on broker 1.
 func (w *world) witness(f finding, brokers ...kafka.BrokerID) {

@@ -18,8 +18,9 @@ import (
 // Options configures a Loop. Its functions get the parts of liveness.Ready. Only Followers may
 // block.
 type Options struct {
-	ID  kafka.BrokerID
-	Log *slog.Logger
+	ID          kafka.BrokerID
+	Incarnation kafka.UUID // in this process's registration as a broker
+	Log         *slog.Logger
 	// Ping sends a request to a broker, and calls done once.
 	Ping      func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
 	Report    func([]byte)
@@ -40,7 +41,7 @@ type Loop struct {
 	safe     atomic.Int64
 	verdicts [liveness.VerdictKinds]atomic.Int64
 
-	wake      chan struct{}           // capacity 1: the deadline has moved forward
+	wake      chan struct{}           // capacity 1: there is an earlier deadline
 	followers chan liveness.Followers // capacity 1: only the newest value matters
 	stop      chan struct{}
 	running   sync.WaitGroup
@@ -50,7 +51,7 @@ type Loop struct {
 func New(o Options) *Loop {
 	now := time.Now()
 	return &Loop{
-		opts: o, began: now, machine: liveness.New(o.ID, now),
+		opts: o, began: now, machine: liveness.New(o.ID, o.Incarnation, now),
 		wake: make(chan struct{}, 1), followers: make(chan liveness.Followers, 1), stop: make(chan struct{}),
 	}
 }
@@ -93,7 +94,7 @@ func (l *Loop) run() {
 	}
 }
 
-// with calls f with the lock held, and wakes the goroutine if the deadline has moved forward.
+// with calls f with the lock held, and wakes the goroutine if its deadline is earlier now.
 func (l *Loop) with(f func(now time.Time)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,13 +187,13 @@ func (l *Loop) SetController(leader kafka.BrokerID, active bool) {
 
 // Replaceable is Machine.Replaceable. It reads the clock itself, because the process may have been
 // paused since the request arrived.
-func (l *Loop) Replaceable(isr []kafka.BrokerID, remain int) bool {
+func (l *Loop) Replaceable(p liveness.Partition) bool {
 	if int64(time.Since(l.began)) < l.safe.Load() {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.machine.Replaceable(time.Now(), isr, remain)
+	return l.machine.Replaceable(time.Now(), p)
 }
 
 // Unlisted is Machine.Unlisted.

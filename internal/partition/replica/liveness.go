@@ -57,6 +57,5 @@ func (s *Set) checkLost(l *replication.Leader) error {
 // replaceableLocked reports whether another broker may lead the partition by now, because this one
 // was cut off or paused.
 func (r *Replica) replaceableLocked() bool {
-	isr, remain := r.leader.ISR(), r.leader.SafeISR()
-	return len(isr) > remain && r.set.opts.Replaceable != nil && r.set.opts.Replaceable(isr, remain)
+	return len(r.leader.MaximalISR()) > r.leader.SafeISR() && r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader)
 }

@@ -39,9 +39,9 @@ type Options struct {
 	// Alter sends an ISR change to the controller, and must pass the response to Replica.Altered.
 	// It is called without holding any lock.
 	Alter func(*Replica, *replication.ISRChange)
-	// Replaceable reports whether the controller may have elected another leader from an ISR, of
-	// which remain members must stay. The replica's lock is held during the call. Nil means never.
-	Replaceable func(isr []kafka.BrokerID, remain int) bool
+	// Replaceable reports whether the controller may have elected another leader. The replica's
+	// lock is held during the call. Nil means never.
+	Replaceable func(*replication.Leader) bool
 	// Following is called when a replica's leader or leader epoch has changed, or when it has
 	// stopped following. Replica.Position returns the new state. The replica's lock isn't held
 	// during the call. Nil means that nothing is fetched.

@@ -362,6 +362,27 @@ func (l *Leader) Tick(now time.Time) Effects {
 // SafeISR returns how many members must remain if others leave the ISR early.
 func (l *Leader) SafeISR() int { return kafka.SafeISR(l.effectiveMinISR()) }
 
+// MaximalISR returns the committed ISR, or the pending one if that is larger. A change only adds or
+// only removes members. The caller must not modify the result.
+func (l *Leader) MaximalISR() []kafka.BrokerID {
+	if l.pending == nil || len(l.pending.ISR) <= len(l.partition.ISR) {
+		return l.partition.ISR
+	}
+	isr := make([]kafka.BrokerID, len(l.pending.ISR))
+	for i, m := range l.pending.ISR {
+		isr[i] = m.ID
+	}
+	return isr
+}
+
+// FetchedAt returns the time of a follower's last fetch, or zero.
+func (l *Leader) FetchedAt(id kafka.BrokerID) time.Time {
+	if f := l.follower(id); f != nil {
+		return f.fetchedAt
+	}
+	return time.Time{}
+}
+
 // DropSilent stops waiting for followers that have sent nothing for a while. It proposes to remove
 // them from the ISR, unless too few members would remain. If one fetches again, it joins as usual.
 func (l *Leader) DropSilent(now time.Time, silent []kafka.BrokerID) Effects {

@@ -388,3 +388,14 @@ func TestSilentFollowerIsNotAboutToJoin(t *testing.T) {
 		t.Errorf("effects %+v, want an advance to 12", e)
 	}
 }
+
+func TestMaximalISR(t *testing.T) {
+	l := leader(t, ids{1, 2}, 2, 0, 0, alive)
+	if fetched(t, l, at(1), 3, 7, 0, 0, 0); !slices.Equal(l.MaximalISR(), ids{1, 2, 3}) {
+		t.Errorf("while a follower joins: %v", l.MaximalISR())
+	}
+	l = leader(t, ids{1, 2, 3}, 2, 0, 0, alive)
+	if l.DropSilent(at(1), ids{3}); !slices.Equal(l.MaximalISR(), ids{1, 2, 3}) {
+		t.Errorf("while a follower leaves: %v", l.MaximalISR())
+	}
+}

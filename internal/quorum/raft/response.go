@@ -454,13 +454,15 @@ func (r *Raft) fetchSnapshotAnswered(now time.Time, n Node, q *kmsg.FetchSnapsho
 	}
 	id := kafka.OffsetAndEpoch{Offset: p.SnapshotID.EndOffset, Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)}
 	switch {
+	case q.Topics[0].Partitions[0].Position != r.fetchingAt:
+		return true // the search has reached the leader at two addresses, and the other was faster
 	case p.ErrorCode == kerr.SnapshotNotFound.Code || p.ErrorCode == 0 && (id.Offset < 0 || id.Epoch < 0):
 		// The leader has a newer snapshot by now, which the next Fetch response will name.
 		r.note(false, "leader no longer has snapshot", "snapshot", r.fetching)
 		r.dropFetching()
 		r.fetchAt = now.Add(r.cfg.FetchTimeout)
 		return true
-	case p.ErrorCode != 0 || id != r.fetching || p.Position != r.fetchingAt || q.Topics[0].Partitions[0].Position != p.Position ||
+	case p.ErrorCode != 0 || id != r.fetching || p.Position != r.fetchingAt ||
 		len(p.Bytes) == 0 || p.Position+int64(len(p.Bytes)) > p.Size:
 		r.note(true, "leader sent the wrong part of a snapshot", "snapshot", id, "position", p.Position, "bytes", len(p.Bytes), "size", p.Size, "error", kerr.ForCode(p.ErrorCode))
 		r.dropFetching()
