@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -185,6 +186,12 @@ func (r *Replica) readFailed(err error) error {
 func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader Reader, q ReadRequest, end kafka.Offset) error {
 	return r.step(func(a *after) error {
 		if r.leader == nil || r.leader.Epoch() != epoch {
+			return nil
+		}
+		// The follower's last records may have diverged, and this log can't compare them any more.
+		// It drops them when it gets the response, and must not be elected before that.
+		older := q.LastFetchedEpoch != kafka.NoLeaderEpoch && q.LastFetchedEpoch != epoch
+		if older && q.LogStart < q.Offset && q.Offset == r.Log().StartOffset() && !slices.Contains(r.leader.ISR(), reader.Follower) {
 			return nil
 		}
 		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)

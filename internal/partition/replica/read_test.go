@@ -398,3 +398,27 @@ func TestConcurrent(t *testing.T) {
 	}
 	t.Logf("%d of %d acknowledged, the log ends at %d", ok, len(all), r.Log().EndOffset())
 }
+
+// The leader can't compare records that it has deleted. A follower that still has some must drop
+// them before it joins the ISR, or it could be elected with records that were never committed.
+func TestFollowerAtLogStartJoinsLater(t *testing.T) {
+	w := newWorld(t)
+	r := w.led(2)
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.ISR = []int32{self} }))
+	appendTo(t, r, 1, batch(t, 3, t0.UnixMilli(), -1, 0))
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = self }))
+	if _, err := r.Log().AdvanceStartOffset(3); err != nil {
+		t.Fatal(err)
+	}
+	f := func(start kafka.Offset, proposals int) {
+		t.Helper()
+		var out Read
+		err := r.Read(t0, Reader{Follower: 2, FollowerEpoch: 102}, ReadRequest{Offset: 3, MaxBytes: 1 << 20, LeaderEpoch: 1, LastFetchedEpoch: 0, LogStart: start}, &out)
+		out.Records.Release()
+		if err != nil || out.Diverging || len(w.alters) != proposals {
+			t.Errorf("the follower's log starts at %d: %v, diverging %v, %d proposals", start, err, out.Diverging, len(w.alters))
+		}
+	}
+	f(0, 0)
+	f(3, 1)
+}
