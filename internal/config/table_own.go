@@ -16,7 +16,8 @@ var ownBrokerKeys = []*Key{
 			"connections have closed, or if it is silent. With false on all nodes, only the timeouts apply, as in Kafka."},
 	{Name: "highwater.failure.detection.silence.ms", Type: Int, Default: "1250", Check: between(1000, 30000), Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "How long this broker may show no sign of life before its partitions go on without it. Other nodes read the value " +
-			"from its registration. An idle broker is heard every 500 ms, so allow that much more than its longest pause."},
+			"from its registration. An idle broker is heard every 500 ms, so allow that much more than its longest pause. " +
+			"A shorter broker.session.timeout.ms takes its place."},
 	{Name: "highwater.http.listener", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Address for health checks and Prometheus metrics, such as http://:9404 or https://:9404. Empty means no listener. " +
 			"Without both TLS and users, it only binds to the loopback address."},

@@ -53,7 +53,9 @@ func (n *Node) createUplink(context.Context) error {
 		req.Features = append(req.Features, rf)
 	}
 	if c.HighwaterFailureDetectionEnable() {
-		liveness.Promise(req, c.HighwaterFailureDetectionSilence(), c.MinInsyncReplicas())
+		// The end of the session replaces this broker too.
+		silence := min(c.HighwaterFailureDetectionSilence(), max(c.BrokerSessionTimeout(), time.Second))
+		liveness.Promise(req, silence, c.MinInsyncReplicas())
 	}
 	for _, path := range c.LogDirs {
 		if id := n.identity.dirs[path]; !id.IsZero() {

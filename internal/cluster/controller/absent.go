@@ -32,13 +32,16 @@ const (
 // Judge replaces the evidence against brokers. The next Tick acts on it.
 func (c *Controller) Judge(s liveness.Suspects) {
 	c.heart.brokers.Scan(func(id kafka.BrokerID, p *pulse) bool {
-		was := p.suspect.Absent
+		was := p.suspect
 		p.suspect, p.judged = liveness.Suspect{}, s.At
 		// A heartbeat that has arrived since then overrules the list.
 		if i := slices.IndexFunc(s.Brokers, func(b liveness.Suspect) bool { return b.ID == id && b.Epoch == p.epoch }); i >= 0 && (p.presumed || !p.last.After(s.At)) {
 			p.suspect = s.Brokers[i]
 		}
-		if p.suspect.Absent && !was {
+		if p.suspect.Disconnected && !was.Disconnected {
+			p.disconnected = s.At
+		}
+		if p.suspect.Absent && !was.Absent {
 			c.awayUntil(id, s.At)
 			c.absences[id] = absences{c.absences[id].count + 1, s.At}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -139,4 +140,30 @@ func TestLeadersReturnLaterEachTime(t *testing.T) {
 	}
 	k.pass(forgiven * check)
 	f(1)
+}
+
+// A pod with a new disk takes over the port at once, so nothing ever refuses a connection.
+func TestSuccessorWithNewDisk(t *testing.T) {
+	f := func(wait time.Duration, heard bool, port uint16, want int16) {
+		t.Helper()
+		k := newCluster(t, bootstrap(33))
+		k.run(1)
+		k.now = k.now.Add(time.Second)
+		k.disconnected(1, k.epoch(1))
+		if k.now = k.now.Add(wait); heard {
+			k.heartbeat(1)
+		}
+		r := k.register(1, 2, func(q *kmsg.BrokerRegistrationRequest) {
+			q.LogDirs = [][16]byte{dir(1, 1)}
+			q.Listeners[0].Port += port
+		})
+		if r.ErrorCode != want {
+			t.Errorf("after %v, heard %v, port +%d: %v", wait, heard, port, kerr.ForCode(r.ErrorCode))
+		}
+	}
+	duplicate := kerr.DuplicateBrokerRegistration.Code
+	f(reconnectTime, false, 0, 0)
+	f(reconnectTime-1, false, 0, duplicate)
+	f(reconnectTime, true, 0, duplicate)
+	f(reconnectTime, false, 1, duplicate)
 }

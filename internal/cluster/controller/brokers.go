@@ -143,14 +143,19 @@ func (c *Controller) supersedes(old *metadata.Broker, req *kmsg.BrokerRegistrati
 // controller. The value is a guess.
 const firstHeartbeat = 500 * time.Millisecond
 
-// restarted reports whether a registration comes from the successor of a process that never
-// contacted this controller. If all nodes were killed, no running node has observed their processes
-// exit. The successor has one of the old process's directories and the same addresses. A copy of
-// the disk on another host would have different addresses.
+// reconnectTime is how long a broker whose connections have closed has to send a heartbeat before a
+// successor with another disk may register. A proxy restarts in half of that.
+const reconnectTime = time.Second
+
+// restarted reports whether a registration comes from a process that has taken over the addresses
+// of the old one. It must also have one of its directories if the old one never contacted this
+// controller: after all nodes were killed, no running node has observed their processes exit. With
+// a new disk, the old one's connections must have stayed closed.
 func (c *Controller) restarted(old *metadata.Broker, req *kmsg.BrokerRegistrationRequest, now time.Time) bool {
 	p := c.heart.get(old.ID)
-	return p != nil && p.presumed && !now.Before(p.last.Add(firstHeartbeat)) &&
-		slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) }) &&
+	unheard := p.presumed && !now.Before(p.last.Add(firstHeartbeat)) &&
+		slices.ContainsFunc(req.LogDirs, func(d [16]byte) bool { return slices.Contains(old.LogDirs, kafka.DirectoryID(d)) })
+	return (unheard || p.suspect.Disconnected && now.Sub(p.disconnected) >= reconnectTime) &&
 		len(req.Listeners) == len(old.Endpoints) &&
 		!slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool {
 			e, ok := old.Endpoint(l.Name)

@@ -34,6 +34,8 @@ type pulse struct {
 	// suspect is the evidence against the process at the time judged. A later heartbeat clears it.
 	suspect liveness.Suspect
 	judged  time.Time
+	// disconnected is when suspect.Disconnected was set.
+	disconnected time.Time
 	// awaitedUntil is set while unclean elections wait for this broker to be unfenced.
 	awaitedUntil time.Time
 	// started is when the last full wait began. It is reset when the broker is unfenced.

@@ -124,8 +124,8 @@ var verdicts = [VerdictKinds]struct {
 	FollowerSilent:     {"follower_silent", "follower is silent; it leaves the ISRs that have enough other members", false},
 	FollowerLost:       {"follower_lost", "follower has exited, and no controller can fence it; writes that need it fail", false},
 	FollowerReturned:   {"follower_returned", "follower is back", true},
-	Isolated:           {"isolated", "this broker hears from no other node; writes with acks=1 wait for the followers where it could be replaced", false},
-	Reconnected:        {"reconnected", "this broker hears from other nodes again", true},
+	Isolated:           {"isolated", "this broker has reached neither the controller nor its followers; writes with acks=1 wait where it could have been replaced", false},
+	Reconnected:        {"reconnected", "this broker reaches other nodes again", true},
 }
 
 // String returns the name for metrics.

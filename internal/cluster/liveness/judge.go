@@ -20,7 +20,7 @@ func (m *Machine) tick(now time.Time) {
 	m.judgeNeighbors(now, alone)
 	m.judgeFollowers(now, alone)
 	m.judgeBrokers(now, alone)
-	m.judgeSelf(now, alone)
+	m.judgeSelf(now)
 }
 
 // late reports whether traffic that was last seen at t is overdue. Ticks are frequent then, so that
@@ -100,6 +100,8 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 	var f Followers
 	for _, l := range m.links {
 		silent := l.follower && !alone && m.silent(now, l, l.fetched)
+		// Without news from the controller, this broker may not be its leader any more.
+		silent = silent && (l.silentFollower || now.Before(m.SafeUntil(now)))
 		// This one removes nobody from an ISR, so it also holds if all other nodes have ended.
 		lost := l.follower && l.refuses(now) && !m.backed(now)
 		switch {

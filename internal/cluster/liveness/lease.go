@@ -61,11 +61,11 @@ func (m *Machine) backed(now time.Time) bool {
 	return m.sole() || slices.ContainsFunc(m.backers, func(l *link) bool { return m.holds(now, l) })
 }
 
-// unbacked reports whether the next proof from the controller is overdue, or may come too
-// late. On an idle quorum, a proof is a second old when the next one arrives, which is too old for
-// the shortest silences.
+// unbacked reports whether the next proof from the controller is overdue, or may come too late. On
+// an idle quorum, a proof is a second old when the next one arrives, which is too old for the
+// shortest silences.
 func (m *Machine) unbacked(now time.Time) bool {
-	if m.sole() || !slices.ContainsFunc(m.links, func(l *link) bool { return l.follower }) {
+	if m.sole() || !m.leads() {
 		return false
 	}
 	var contact, renewed time.Time
@@ -115,14 +115,19 @@ func (m *Machine) Replaceable(now time.Time, p Partition) bool {
 	return witnesses >= p.SafeISR()
 }
 
-// judgeSelf tells the operator when this broker is cut off, and when that is over.
-func (m *Machine) judgeSelf(now time.Time, alone bool) {
-	switch lapsed := m.lapsed(now); {
-	case lapsed && alone && !m.isolated && !m.self.Fenced && !m.sole():
+// judgeSelf gives the verdict that this leader is cut off, and that this is over.
+func (m *Machine) judgeSelf(now time.Time) {
+	switch {
+	case m.isolated:
+		if m.isolated = m.lapsed(now); !m.isolated {
+			m.say(Reconnected)
+		}
+	case m.leads() && !m.sole() && m.passed(now, m.contact.Add(m.self.Silence)) && m.lapsed(now):
 		m.isolated = true
-		m.say(Isolated, "silentFor", since(now, m.lastSign))
-	case !lapsed && m.isolated:
-		m.isolated = false
-		m.say(Reconnected)
+		m.say(Isolated, "for", since(now, m.contact))
 	}
+}
+
+func (m *Machine) leads() bool {
+	return slices.ContainsFunc(m.links, func(l *link) bool { return l.follower })
 }

@@ -96,11 +96,12 @@ func (m *Machine) SetVoters(now time.Time, voters []kafka.BrokerID) {
 // SetController sets the quorum's leader, which is NoBroker during an election. active is set if
 // this node is the active controller. After it has resigned, it is still the leader of that epoch.
 func (m *Machine) SetController(now time.Time, leader kafka.BrokerID, active bool) {
-	if m.active = active; leader != kafka.NoBroker {
+	if active || leader != kafka.NoBroker && leader != m.controller {
 		// The same trouble may have cut this node off from the controller and from its neighbors.
 		m.controller = leader
 		m.forgetFailures(now)
 	}
+	m.active = active
 	m.assign(now)
 }
 
@@ -232,11 +233,11 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 	if l.judged() || l.disconnected && identifies {
 		m.at(now)
 	}
-	if l.absent || l.ended {
-		m.say(BrokerReturned, "broker", l.ID, "silentFor", since(now, l.heard))
+	if l.disconnected = l.disconnected && !identifies; !l.disconnected && (l.absent || l.ended) {
+		l.absent, l.ended = false, false
+		m.say(BrokerReturned, "broker", l.ID)
 	}
-	l.heard, l.against, l.absent, l.ended = now, against{}, false, false
-	l.disconnected = l.disconnected && !identifies
+	l.heard, l.against = now, against{}
 	switch e.Kind {
 	case Heartbeat:
 		l.use(now, e.Conn, identifies)

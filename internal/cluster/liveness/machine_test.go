@@ -120,6 +120,19 @@ func TestSilentFollower(t *testing.T) {
 	}
 }
 
+// These are the signs of a leader that has been replaced, or of a proxy's restart.
+func TestMisleadingVerdicts(t *testing.T) {
+	w := newWorld(t, 1)
+	w.set(frozen, 9)
+	w.set(stalled, 2, 3)
+	w.expect(long, "")
+	w = newWorld(t, 1)
+	w.set(exited, 9, 2, 3)
+	w.run(200 * time.Millisecond)
+	w.set(healthy, 9, 2, 3)
+	w.expect(long, "")
+}
+
 func TestLostFollower(t *testing.T) {
 	w := newWorld(t, 1)
 	w.set(exited, 2)
@@ -194,7 +207,7 @@ func TestEndedBroker(t *testing.T) {
 	w.expect(3*step, "broker_ended")
 	// Its successor fetches the metadata before it registers.
 	w.request(1, MetadataFetch)
-	if w.run(moment); len(w.suspects) != 1 || !w.suspects[0].Disconnected {
+	if w.expect(moment, ""); len(w.suspects) != 1 || !w.suspects[0].Disconnected {
 		t.Errorf("suspects %+v", w.suspects)
 	}
 }

@@ -117,7 +117,7 @@ func (l *Loop) deliver(r *liveness.Ready, epoch kafka.BrokerEpoch) {
 			level = slog.LevelWarn
 		}
 		l.verdicts[v.Kind].Add(1)
-		l.opts.Log.Log(context.Background(), level, text, v.Evidence...)
+		l.opts.Log.Log(context.Background(), level, text, append([]any{"verdict", v.Kind.String()}, v.Evidence...)...)
 	}
 	for _, id := range r.Ping {
 		sent := time.Now()
