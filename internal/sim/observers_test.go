@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Only voters are told of a new leader. The observers must find it soon, although the old one
+// A new leader announces itself only to voters. Observers must find it soon, although the old one
 // neither answers nor refuses.
 func TestObserversFindNewLeader(t *testing.T) {
 	for seed := range uint64(20) {
