@@ -121,6 +121,10 @@ func (c *consumer) step() {
 		case member == c.member && req.MemberEpoch >= 0:
 			if c.d.leadsNewest(n, kafka.ConsumerOffsetsTopic, kafka.CoordinatorPartition(consumerGroup, coordinatorPartitions)) {
 				c.heard = sent
+			} else if req.MemberEpoch == 0 {
+				// Like Kafka's, a replaced coordinator lets a member that it still knows join
+				// again, because that needs no write. Its successor may have removed the member.
+				c.heard = time.Time{}
 			}
 			c.epoch = resp.MemberEpoch
 			if resp.Assignment != nil {
