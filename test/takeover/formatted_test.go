@@ -270,7 +270,10 @@ func (d *directory) metadataRecords(t *testing.T) []string {
 			continue
 		}
 		if features, ok := rec.Data["features"].([]any); ok {
+			// Highwater's brokers add their settings for the failure detection.
+			features = slices.DeleteFunc(features, func(f any) bool { return strings.Contains(fmt.Sprint(f), "name:highwater.") })
 			slices.SortFunc(features, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+			rec.Data["features"] = features
 		}
 		if rec.Type == "REGISTER_BROKER_RECORD" {
 			// Highwater's broker and controller share an incarnation. Kafka's each have their own.
