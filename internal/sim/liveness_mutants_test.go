@@ -55,6 +55,7 @@ var livenessMutants = []struct {
 	}, cluster(func(d *DataConfig) { outages(d); d.MinISR = 3 })},
 	{"AccuseAfterPause", "a node that was paused collects its evidence again", []mutant.Edit{
 		{"cluster/liveness/machine.go", `m.awake, m.lastSign = now, now`, `m.lastSign = now`},
+		{"cluster/liveness/judge.go", `l.silentFollower || now.Before(m.SafeUntil(now))`, `true`},
 	}, cluster(outages)},
 	{"AccuseWhenAlone", "a node that hears from nobody accuses nobody", []mutant.Edit{
 		{"cluster/liveness/judge.go", `l.follower && !alone &&`, `l.follower &&`},
