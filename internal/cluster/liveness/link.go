@@ -8,8 +8,7 @@ import (
 // link is the evidence about one other node. A zero time means that nothing of that kind has
 // happened.
 type link struct {
-	Broker          // only has the ID unless registered is set
-	registered bool // the node is a broker
+	Broker // only has the ID if the node is not a broker
 	role
 
 	heard    time.Time // its last sign of life

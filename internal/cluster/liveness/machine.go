@@ -130,7 +130,7 @@ func (m *Machine) assign(now time.Time) {
 		} else if l.Epoch != b.Epoch {
 			*l = link{conns: l.conns, pinging: l.pinging, contact: l.contact, renewed: l.renewed} // another process
 		}
-		l.Broker, l.registered = b, registered
+		l.Broker = b
 		serving := registered && !b.Fenced && !m.self.Fenced
 		l.become(now, role{
 			leader: serving && m.self.follows(id), follower: serving && b.follows(m.self.ID),
