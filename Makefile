@@ -19,6 +19,7 @@ image: ## a container image for amd64 and arm64, in dist/
 bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -nodes 3
+	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -mirror
 
 record: ## asks the real Kafka again for the answers that test/compat expects
 	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record

@@ -4,6 +4,7 @@
 //
 //	go run ./test/perf             everything, takes some minutes
 //	go run ./test/perf -short      takes a minute, without Kafka
+//	go run ./test/perf -mirror     MirrorMaker instead of the broker, see mirror.go
 //
 // The load consists of frames that are encoded once and replayed over raw connections, to minimize
 // the client's own CPU usage. Rounds are interleaved, and their median is reported. On the same

@@ -241,16 +241,12 @@ func recordBatch(size, record int, codec string) ([]byte, error) {
 	var body []byte
 	n := 0
 	for n == 0 || len(body)+record < size {
-		var value []byte
-		for len(value) < record {
-			value = fmt.Appendf(value, `{"id":%d,"user":"u%06d","amount":%d.%02d,"state":"shipped"},`, rng.Uint32(), rng.IntN(1e6), rng.IntN(1e4), rng.IntN(100))
-		}
 		r := []byte{0}
 		r = binary.AppendVarint(r, int64(n%1000))
 		r = binary.AppendVarint(r, int64(n))
 		r = binary.AppendVarint(r, -1)
 		r = binary.AppendVarint(r, int64(record))
-		r = append(append(r, value[:record]...), 0)
+		r = append(append(r, jsonText(rng, record)...), 0)
 		body = append(binary.AppendVarint(body, int64(len(r))), r...)
 		n++
 	}
@@ -283,6 +279,15 @@ func recordBatch(size, record int, codec string) ([]byte, error) {
 		return nil, fmt.Errorf("unknown codec %q", codec)
 	}
 	return batchOf(body, n, attributes, time.Now().UnixMilli(), int64(min(n-1, 999))), nil
+}
+
+// jsonText returns size bytes that look like JSON.
+func jsonText(rng *rand.Rand, size int) []byte {
+	var value []byte
+	for len(value) < size {
+		value = fmt.Appendf(value, `{"id":%d,"user":"u%06d","amount":%d.%02d,"state":"shipped"},`, rng.Uint32(), rng.IntN(1e6), rng.IntN(1e4), rng.IntN(100))
+	}
+	return value[:size]
 }
 
 // batchOf prepends a batch header to n records. first is the timestamp of the first record. The

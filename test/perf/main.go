@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -28,6 +29,7 @@ type options struct {
 	starts string
 	noNode bool // omits Highwater, to test the benchmark itself
 	nodes  int
+	mirror bool
 }
 
 func main() {
@@ -37,12 +39,13 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 0, "interleaved rounds; 0: 3, short 1")
 	flag.StringVar(&o.only, "only", "", "comma-separated parts of the names of the rows to run")
 	flag.Float64Var(&o.scale, "scale", 0, "share of the usual amount of data; 0: 1, short 0.1")
-	flag.DurationVar(&o.warm, "warm", 90*time.Second, "how long Kafka is warmed up before the first round")
+	flag.DurationVar(&o.warm, "warm", 0, "how long Kafka is warmed up before the first round; 0: 90s, with -mirror 30s times -scale")
 	flag.StringVar(&o.dir, "dir", "", "where the brokers keep their data; default: a new temporary directory")
 	flag.StringVar(&o.json, "json", "", "write all figures to this file")
 	flag.StringVar(&o.starts, "starts", "", "partitions of the start rows; default 1000,10000, short 1000")
 	flag.BoolVar(&o.noNode, "no-highwater", false, "measure the null broker (and Kafka) alone")
 	flag.IntVar(&o.nodes, "nodes", 1, "3: clusters of three nodes, with acks=all")
+	flag.BoolVar(&o.mirror, "mirror", false, "measure MirrorMaker instead, next to Java's even with -short; -kafka no leaves Java's out")
 	flag.Parse()
 	if _, err := run(o, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "perf:", err)
@@ -106,6 +109,9 @@ func run(o options, out io.Writer) (*report, error) {
 		defer os.RemoveAll(d)
 		o.dir = d
 	}
+	if o.mirror {
+		return mirrors(&o, out)
+	}
 	var rivals []*rival
 	defer func() {
 		for _, r := range rivals {
@@ -121,18 +127,7 @@ func run(o options, out io.Writer) (*report, error) {
 		return nil, err
 	}
 	rivals = append(rivals, null)
-	softwares := []peer.Software{peer.Highwater}
-	if o.noNode {
-		softwares = nil
-	}
-	_, javaErr := exec.LookPath("java")
-	switch {
-	case o.kafka == "yes" || o.kafka == "auto" && !o.short && javaErr == nil:
-		softwares = append(softwares, peer.Kafka)
-	case o.kafka == "auto" && !o.short:
-		fmt.Fprintln(out, "no java here: Kafka is left out")
-	}
-	for _, s := range softwares {
+	for _, s := range o.softwares(out) {
 		r, err := start(s, filepath.Join(o.dir, string(s)))
 		if err != nil {
 			return nil, err
@@ -143,7 +138,7 @@ func run(o options, out io.Writer) (*report, error) {
 		r.idleMB = settled(r)
 	}
 	rows := slices.DeleteFunc(slices.Clone(loads), func(l load) bool { return !chosen(o.only, l.name) })
-	rep := &report{Machine: fmt.Sprintf("%d × %s, %s", runtime.NumCPU(), cpuModel(), runtime.Version()), Rounds: o.rounds, Figures: map[string]map[string]*figure{}}
+	rep := &report{Machine: machine(), Rounds: o.rounds, Figures: map[string]map[string]*figure{}}
 	for _, r := range rivals {
 		rep.Rivals = append(rep.Rivals, r.name)
 	}
@@ -152,7 +147,7 @@ func run(o options, out io.Writer) (*report, error) {
 	for _, r := range rivals {
 		warm := time.Second
 		if r.name == string(peer.Kafka) {
-			warm = o.warm
+			warm = cmp.Or(o.warm, 90*time.Second)
 		}
 		for begin, first := time.Now(), true; len(rows) > 0 && (first || time.Since(begin) < warm); first = false {
 			for _, l := range rows {
@@ -194,25 +189,49 @@ func run(o options, out io.Writer) (*report, error) {
 		rep.keep(r)
 	}
 	rep.print(out, rows)
-	if o.json != "" {
-		b, err := json.MarshalIndent(rep, "", "  ")
-		if err != nil {
-			return nil, err
-		}
-		if err := os.MkdirAll(filepath.Dir(o.json), 0o755); err != nil {
-			return nil, err
-		}
-		if err := os.WriteFile(o.json, append(b, '\n'), 0o644); err != nil {
-			return nil, err
-		}
+	return rep, rep.save(o.json)
+}
+
+// softwares returns the implementations to measure.
+func (o *options) softwares(out io.Writer) []peer.Software {
+	softwares := []peer.Software{peer.Highwater}
+	if o.noNode {
+		softwares = nil
 	}
-	return rep, nil
+	_, javaErr := exec.LookPath("java")
+	auto := o.kafka == "auto" && (!o.short || o.mirror)
+	switch {
+	case o.kafka == "yes" || auto && javaErr == nil:
+		softwares = append(softwares, peer.Kafka)
+	case auto:
+		fmt.Fprintln(out, "no java here: Kafka is left out")
+	}
+	return softwares
+}
+
+// save writes all figures to a JSON file, unless path is empty.
+func (r *report) save(path string) error {
+	if path == "" {
+		return nil
+	}
+	b, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(b, '\n'), 0o644)
 }
 
 // chosen reports whether a row should run, which requires that -only is empty or contains part of
 // the row's name.
 func chosen(only, name string) bool {
 	return only == "" || slices.ContainsFunc(strings.Split(only, ","), func(part string) bool { return strings.Contains(name, part) })
+}
+
+func machine() string {
+	return fmt.Sprintf("%d × %s, %s", runtime.NumCPU(), cpuModel(), runtime.Version())
 }
 
 func cpuModel() string {

@@ -25,8 +25,9 @@ var trials = []trial{
 }
 
 // goal limits the value of a row. own is the highest acceptable value for Highwater. share is the
-// highest acceptable ratio to Kafka's value in the same run. 0 means no limit.
-type goal struct{ own, share float64 }
+// highest acceptable ratio to Kafka's value in the same run, and times is the lowest. 0 means no
+// limit.
+type goal struct{ own, share, times float64 }
 
 // goals contains the rows with a goal.
 var goals = map[string]goal{
@@ -56,6 +57,15 @@ var goals = map[string]goal{
 	failRow(killedActive, "median"): {own: 1000},
 	failRow(killedActive, "worst"):  {own: 2000},
 	failRow(killedTopics, "median"): {own: 1000},
+
+	perCPURow + ", 100 B":              {times: 3},
+	perCPURow + ", 1 KB":               {times: 3},
+	perCPURow + ", 1 KB lz4":           {times: 3},
+	perCPURow + ", 1 KB" + exactlyOnce: {times: 3},
+	peakRow:                            {share: 0.1},
+	peakRow + exactlyOnce:              {share: 0.1},
+	delayP99Row:                        {share: 0.5},
+	delayP99Row + exactlyOnce:          {share: 0.5},
 }
 
 // units maps prefixes of row names to units. The first match counts.
@@ -64,6 +74,7 @@ var units = [][2]string{
 	{tlsFetchRow, "CPU-s/GB"}, {loginRow, "µs CPU"}, {"copy", "s"}, {"reassign", "s"},
 	{"create", "s"}, {"idle", "% of a core, MB"}, {"clean", "s"}, {compactRow, "CPU-s/GB"}, {compactWall, "s/GB"}, {"memory", "MB"}, {"descriptors", ""}, {uncleanRow, ""}, {"start", "s"}, {"reading", "s"},
 	{tailRow(1), ""}, {tailRow(10), ""}, {"p99.9", "ms"}, {"produce", "s"}, {"fetch", "s"}, {"kill -9", "ms"},
+	{peakRow, "MB"}, {"delay", "ms"}, {steadyCPURow, "% of core"},
 }
 
 func unitOf(row string) string {
@@ -123,6 +134,12 @@ func (r *report) printTrials(w io.Writer) {
 		}
 		if g.share > 0 {
 			fmt.Fprintf(w, " ≤ %g of Kafka's", g.share)
+		}
+		if g.times > 0 {
+			fmt.Fprintf(w, " ≥ %g times Kafka's", g.times)
+		}
+		if kafka > 0 && own > 0 && (own < g.times*kafka || g.share > 0 && own > g.share*kafka) {
+			fmt.Fprint(w, ": missed")
 		}
 		fmt.Fprintln(w)
 	}
