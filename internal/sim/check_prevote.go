@@ -14,7 +14,7 @@ import (
 //   - When a node grants a pre-vote, its epoch and its vote don't change.
 //   - A node raises the epoch only after a majority has granted it a pre-vote.
 //   - A follower that hears its leader grants none.
-//   - Only voters become leaders.
+//   - Only voters become leaders, and nodes that don't know that their removal is committed.
 type preVoteCheck struct {
 	noCheck
 	c *RaftCluster
@@ -115,7 +115,11 @@ func (k *preVoteCheck) observe(n *raftNode, s raft.Status) {
 	if s.Role != raft.Leader || n.role.Role == raft.Leader && n.role.Epoch == s.Epoch {
 		return
 	}
-	if v, ok := s.Voters.Get(n.id); !n.canVote || !ok || !v.Key.Matches(raft.ReplicaKey{ID: n.id, Directory: n.dir}) {
+	switch {
+	case n.canVote && s.Voters.Contains(n.key()):
+	case n.canVote && s.VotersOffset >= s.Committed && k.c.voters.removed[removal{n.key(), s.VotersOffset}]:
+		k.c.Stats["removed voters elected"]++
+	default:
 		k.c.w.Fail("K9", "node %d leads epoch %d without being one of %v", n.id, s.Epoch, s.Voters)
 	}
 }

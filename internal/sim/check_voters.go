@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
@@ -23,10 +24,18 @@ type votersCheck struct {
 	asked map[raft.ReplicaKey]bool
 	// joined has the replicas that have seen themselves in a committed voter set.
 	joined map[raft.ReplicaKey]bool
+	// removed has the removals that leaders have written, committed or not.
+	removed map[removal]bool
+}
+
+// removal is a voter, and the offset of the voter set that removes it.
+type removal struct {
+	voter  raft.ReplicaKey
+	offset kafka.Offset
 }
 
 func newVotersCheck(c *RaftCluster) *votersCheck {
-	return &votersCheck{c: c, asked: make(map[raft.ReplicaKey]bool), joined: make(map[raft.ReplicaKey]bool)}
+	return &votersCheck{c: c, asked: make(map[raft.ReplicaKey]bool), joined: make(map[raft.ReplicaKey]bool), removed: make(map[removal]bool)}
 }
 
 func (k *votersCheck) observe(n *raftNode, s raft.Status) {
@@ -77,6 +86,11 @@ func (k *votersCheck) observe(n *raftNode, s raft.Status) {
 	for _, v := range s.Voters.Voters() {
 		if !was.Voters.Contains(v.Key) {
 			k.added(n, s, v.Key)
+		}
+	}
+	for _, v := range was.Voters.Voters() {
+		if !s.Voters.Contains(v.Key) {
+			k.removed[removal{v.Key, s.VotersOffset}] = true
 		}
 	}
 }

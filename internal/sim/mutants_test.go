@@ -151,7 +151,7 @@ var raftMutants = []quorumMutant{
 			r.lose(now)`, `case r.role == Prospective: default: r.lose(now)`},
 	}, nil},
 	{"NoFetchTimeout", "a follower that doesn't hear its leader stands for election", []mutant.Edit{
-		{"quorum/raft/election.go", `if voter && !r.stopping() {`, `if false {`},
+		{"quorum/raft/election.go", `if !r.stopping() && r.mayStand() {`, `if false {`},
 		{"quorum/raft/election.go", `r.toEpoch(now, r.epoch+1)`, ``}, // the old leader would begin an election, too
 	}, nil},
 	{"FollowOldLeader", "a response of an older epoch changes nothing", []mutant.Edit{
@@ -163,11 +163,9 @@ var raftMutants = []quorumMutant{
 	{"SingleVoterResigns", "the only voter needs no fetches to remain the leader", []mutant.Edit{
 		{"quorum/raft/leader.go", `if r.onlyVoter() {`, `if false {`},
 	}, nil},
-	{"ObserverLeads", "only voters stand for election", []mutant.Edit{
-		{"quorum/raft/election.go", `if r.isVoter() && !r.stopping() {`, `if r.cfg.CanVote && !r.stopping() {`},
-		{"quorum/raft/election.go", `if !r.isVoter() {
-		// This node`, `if false {
-		// This node`},
+	{"ObserverLeads", "only voters stand for election, and nodes whose removal may be uncommitted", []mutant.Edit{
+		{"quorum/raft/election.go", `if r.mayStand() && !r.stopping() {`, `if r.cfg.CanVote && !r.stopping() {`},
+		{"quorum/raft/election.go", `if !r.mayStand() {`, `if false {`},
 	}, reconfigure},
 
 	// The high watermark.

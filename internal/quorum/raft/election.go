@@ -145,6 +145,10 @@ func (r *Raft) lose(now time.Time) {
 	if r.role == Prospective && r.leader != kafka.NoBroker && len(r.leaderEndpoints) > 0 {
 		// The others can still reach the leader of this epoch, so give it another fetch timeout.
 		r.become(now, Follower)
+		if !r.isVoter() {
+			// They may also have been replaced, and a new leader announces itself only to voters.
+			r.fetchFromAnyone(now)
+		}
 		return
 	}
 	if r.role == Prospective {
@@ -306,7 +310,7 @@ func (r *Raft) Deadline() time.Time { return r.wake }
 func (r *Raft) stopping() bool { return !r.shutdownAt.IsZero() }
 
 func (r *Raft) pollUnattached(now time.Time) {
-	if r.isVoter() && !r.stopping() {
+	if r.mayStand() && !r.stopping() {
 		if !now.Before(r.electionAt) {
 			r.campaign(now)
 			return
@@ -318,7 +322,7 @@ func (r *Raft) pollUnattached(now time.Time) {
 }
 
 func (r *Raft) pollElection(now time.Time) {
-	if !r.isVoter() {
+	if !r.mayStand() {
 		// This node has received a voter set that does not contain it.
 		r.become(now, Unattached)
 		return
@@ -356,9 +360,8 @@ func (r *Raft) pollElection(now time.Time) {
 }
 
 func (r *Raft) pollFollower(now time.Time) {
-	voter := r.isVoter()
 	if !now.Before(r.fetchAt) {
-		if voter && !r.stopping() {
+		if !r.stopping() && r.mayStand() {
 			r.campaign(now)
 			return
 		}
@@ -379,7 +382,7 @@ func (r *Raft) pollFollower(now time.Time) {
 	}
 	if r.cfg.CanVote && r.catchUp == nil && r.fetching == noSnapshot {
 		if !now.Before(r.updateVoterAt) {
-			if m := r.membershipRequest(voter); m != nil {
+			if m := r.membershipRequest(r.isVoter()); m != nil {
 				if !r.send(now, n, func() kmsg.Request { return m }) {
 					return
 				}

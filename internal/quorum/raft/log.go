@@ -275,6 +275,16 @@ func (l *logState) wasVoter(key ReplicaKey, committed kafka.Offset) bool {
 	return false
 }
 
+// removing reports whether the newest voter set removes the replica, and is not yet committed.
+func (l *logState) removing(key ReplicaKey, committed kafka.Offset) bool {
+	at := l.votersOffset()
+	if at < committed || l.voters().Contains(key) {
+		return false
+	}
+	before, _ := l.votersAt(at)
+	return before.Contains(key)
+}
+
 func (l *logState) votersOffset() kafka.Offset {
 	if n := len(l.voterLog); n > 0 {
 		return l.voterLog[n-1].offset

@@ -425,9 +425,22 @@ func (r *Raft) VotersAt(end kafka.Offset) (VoterSet, int16) { return r.log.voter
 
 // isVoter reports whether this replica takes part in elections. A voter that is catching up or
 // superseded does not.
-func (r *Raft) isVoter() bool {
-	return r.cfg.CanVote && r.catchUp == nil && r.Voters().Contains(r.self) && !r.superseded()
+func (r *Raft) isVoter() bool { return r.eligible() && r.Voters().Contains(r.self) }
+
+// mayStand reports whether this replica may stand for election. Besides the voters, that is a
+// replica whose removal is not known to be committed (Ongaro's thesis, section 4.2.2). Voters that
+// lack the record may need its vote, which it must refuse because its log is longer. So it may be
+// the only one that can win. Its own vote doesn't count, and it resigns after its first commit.
+//
+// After a restart, a replica may have forgotten that its removal is committed. That is harmless:
+// voters that have a leader refuse its pre-vote and name the leader, which sends the high
+// watermark.
+func (r *Raft) mayStand() bool {
+	return r.isVoter() || r.eligible() && r.log.removing(r.self, r.committed())
 }
+
+// eligible reports whether this replica is fit for elections, whatever the voter set says.
+func (r *Raft) eligible() bool { return r.cfg.CanVote && r.catchUp == nil && !r.superseded() }
 
 func (r *Raft) onlyVoter() bool { return r.isVoter() && r.Voters().Len() == 1 }
 

@@ -235,6 +235,15 @@ func (r *Raft) endQuorumEpochRequest() kmsg.Request {
 		c.CandidateID, c.CandidateDirectoryID = int32(k.ID), k.Directory
 		p.PreferredCandidates = append(p.PreferredCandidates, c)
 	}
+	if !r.Voters().Contains(r.self) {
+		// A voter that missed the election can't look up this leader's address, and a Kafka node
+		// would then exit (K12).
+		for _, e := range r.cfg.Endpoints {
+			l := kmsg.NewEndQuorumEpochRequestLeaderEndpoint()
+			l.Name, l.Host, l.Port = e.Listener, e.Host, e.Port
+			m.LeaderEndpoints = append(m.LeaderEndpoints, l)
+		}
+	}
 	t := kmsg.NewEndQuorumEpochRequestTopic()
 	t.Topic, t.Partitions = kafka.ClusterMetadataTopic, append(t.Partitions, p)
 	m.Topics = append(m.Topics, t)

@@ -14,9 +14,9 @@ package raft
 //	Follower     → Prospective  the leader was silent for a fetch timeout
 //	any          → Unattached, Follower  a higher epoch was seen
 //
-// A node that is not a voter only moves between Unattached and Follower. A controller still
-// responds to vote requests in this case, because it may be in a voter set that it has not fetched
-// yet.
+// A node that is not a voter only moves between Unattached and Follower, unless its removal may be
+// uncommitted (see mayStand). A controller still responds to vote requests in this case, because it
+// may be in a voter set that it has not fetched yet.
 type Role int8
 
 const (
