@@ -23,9 +23,9 @@ func TestOperations(t *testing.T) {
 
 // TestRareOperations runs the seeds of rare situations.
 func TestRareOperations(t *testing.T) {
-	checkSeed(t, operated(nil), 2350) // a crash brings back deleted records on a leader
-	checkSeed(t, operated(nil), 2510) // a follower is out of range with two fetches in flight
-	checkSeed(t, operated(nil), 4991) // a follower diverges below the leader's log start
+	checkSeed(t, operated(nil), 2507) // a crash brings back deleted records on a leader
+	checkSeed(t, operated(nil), 953)  // a follower is out of range with two fetches in flight
+	checkSeed(t, operated(nil), 902)  // a follower empties a log that its leader can no longer check
 }
 
 // TestLogErrors adds I/O errors in the partitions' logs to the faults of TestOperations.
