@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/config"
 )
 
 // Tool is one entry of the table in tools.go.
@@ -143,37 +144,14 @@ func unknownTool(word string) string {
 			return fmt.Sprintf("kafka-%s is not part of this version", name)
 		}
 	}
-	best, near := "", 3 // with more typing errors than this, a suggestion would be a guess
+	var names []string
 	for _, t := range tools() {
-		if d := typos(name, t.Name); d < near && d < len(name) {
-			best, near = t.Name, d
-		}
+		names = append(names, t.Name)
 	}
-	if best != "" {
+	if best := config.Nearest(name, names); best != "" {
 		return fmt.Sprintf("unknown tool %q; did you mean %s?", word, best)
 	}
 	return fmt.Sprintf("unknown tool %q; `highwater help` lists them", word)
-}
-
-// typos returns the edit distance between a and b: the number of letters to insert, remove or
-// replace.
-func typos(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
-	}
-	return row[len(b)]
 }
 
 func lookup(name string) *Tool {

@@ -392,13 +392,22 @@ func misplaced(key string) string {
 	return ""
 }
 
-// nearest returns the known key that is most similar to key, with an edit distance of at most two,
-// or "".
+// nearest returns the broker's key that is most similar to key, or "".
 func nearest(key string) string {
-	best, at := "", 3
+	var names []string
 	for _, k := range BrokerTable.Sorted() {
-		if d := distance(key, k.Name, at); d < at {
-			best, at = k.Name, d
+		names = append(names, k.Name)
+	}
+	return Nearest(key, names)
+}
+
+// Nearest returns the name that is most similar to a mistyped word, or "". With more than two
+// typing errors, a suggestion would be a guess.
+func Nearest(word string, names []string) string {
+	best, at := "", min(3, len(word))
+	for _, name := range names {
+		if d := distance(word, name, at); d < at {
+			best, at = name, d
 		}
 	}
 	return best

@@ -76,7 +76,7 @@ func noEffect(name, text string) (why string, k *Key) {
 	}
 	for _, p := range prefixes {
 		if p.why != "" && (name == p.prefix || strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(name, p.prefix)) {
-			if secret(name) {
+			if Secret(name) {
 				return p.why, nil
 			}
 			return p.why, &Key{Type: String}
@@ -184,8 +184,8 @@ func (b *Broker) refusals() (out []*RefuseError) {
 	return out
 }
 
-// secret reports whether the name of an unknown key suggests that its value is secret.
-func secret(key string) bool {
+// Secret reports whether the name of a key suggests that its value is secret.
+func Secret(key string) bool {
 	key = strings.ToLower(key)
 	for _, word := range []string{"password", "secret", "jaas", "token", "credential", "private"} {
 		if strings.Contains(key, word) {

@@ -24,8 +24,11 @@ type HTTP struct {
 
 // HTTP returns the settings of the HTTP listener, or nil if there is none. The error is an *Error.
 // It never quotes a value, because both keys may contain a password.
-func (b *Broker) HTTP() (*HTTP, error) {
-	text := b.value(httpListenerKey).Text()
+func (b *Broker) HTTP() (*HTTP, error) { return ParseHTTP(b.static) }
+
+// ParseHTTP is like Broker.HTTP, for the keys of any file.
+func ParseHTTP(values map[string]string) (*HTTP, error) {
+	text := trim(values[httpListenerKey])
 	if text == "" {
 		return nil, nil
 	}
@@ -33,7 +36,7 @@ func (b *Broker) HTTP() (*HTTP, error) {
 	if h == nil {
 		return nil, httpError(httpListenerKey, "write http://HOST:PORT or https://HOST:PORT, for example http://:9404")
 	}
-	if users := b.static[httpUsersKey]; trim(users) != "" {
+	if users := values[httpUsersKey]; trim(users) != "" {
 		for i, entry := range strings.Split(users, ",") {
 			name, password, _ := strings.Cut(trim(entry), ":")
 			if name == "" || password == "" || h.Users[name] != "" {
@@ -42,7 +45,7 @@ func (b *Broker) HTTP() (*HTTP, error) {
 			h.Users[name] = password
 		}
 	}
-	h.Security = (&Broker{static: b.static}).Security("http", "")
+	h.Security = (&Broker{static: values}).Security("http", "")
 	// Without a trust store, a certificate from any public authority would be accepted.
 	certificates := strings.EqualFold(h.Security("ssl.client.auth"), "required") &&
 		h.Security("ssl.truststore.location")+h.Security("ssl.truststore.certificates") != ""

@@ -50,6 +50,7 @@ type Report struct {
 	File      string      `json:"file"`
 	NodeID    int32       `json:"nodeId"`
 	Roles     []string    `json:"roles"`
+	Flows     []string    `json:"flows,omitempty"` // only in the report of a mirror's file
 	Keys      []ReportKey `json:"keys"`
 	Checklist []CheckItem `json:"checklist"`
 	Findings  []Finding   `json:"findings"`
@@ -244,11 +245,11 @@ func (r *Report) explainKeys() {
 			if why != "" {
 				e.Effect = NoEffect.String()
 			}
-			if secret(name) {
+			if Secret(name) {
 				e.Value = Hidden
 			}
 		default:
-			if e.Key, e.Why = shownKey(name, text), hint(name); e.Key != Hidden && !secret(name) && !strayOption(name, text) {
+			if e.Key, e.Why = shownKey(name, text), hint(name); e.Key != Hidden && !Secret(name) && !strayOption(name, text) {
 				e.Value = text
 			}
 		}
