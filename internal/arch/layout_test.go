@@ -27,8 +27,8 @@ var subjects = map[string]string{
 	"client":      "security",
 	"mirror":      "client",
 	"ops":         "api quorum client",
-	"node":        "ops mirror",
-	"cli":         "node",
+	"node":        "ops",
+	"cli":         "node mirror",
 }
 
 // base lists the folders that count as one subject, below all others.

@@ -69,7 +69,7 @@ var packages = []row{
 	{"internal/coordinator/group", pure, "internal/coordinator internal/coordinator/assignor internal/coordinator/streams"},
 	{"internal/coordinator/txn", pure, "internal/coordinator"},
 	{"internal/coordinator/share", pure, "internal/coordinator"},
-	{"internal/mirror", pure, "internal/metadata"},
+	{"internal/mirror", pure, ""},
 	{"internal/partition/wire", deterministic, "internal/partition/storage internal/transport/rpc"},
 	{"internal/partition/replica", deterministic, "internal/partition/storage internal/partition/replication internal/metadata internal/quota"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
@@ -85,7 +85,7 @@ var packages = []row{
 	{"internal/coordinator/coordloop", live, "internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/partition/replica"},
 	{"internal/coordinator/txnloop", live, "internal/coordinator/txn internal/transport/peer internal/metadata"},
 	{"internal/share/shareloop", live, "internal/share/sharing"},
-	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client/clientconf"},
+	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client"},
 	{"internal/transport/server", live, "internal/quota internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
 	{"internal/ops", live, "internal/security/tlsconf"},
@@ -95,7 +95,7 @@ var packages = []row{
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raft internal/cluster/lifecycle"},
 
 	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/livenessloop internal/cluster/uplink " +
-		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/mirror/mirrorloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
+		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/cli/tool", live, "internal/client internal/metadata"},
@@ -104,13 +104,14 @@ var packages = []row{
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/vfs/osfs"},
 	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/safety"},
-	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/quorum/salvage internal/freeport"},
-	{"internal/cli", live, "internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
+	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
+	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
+	{"internal/cli", live, "internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
-	{"internal/sim", tool, "internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/mirror " +
-		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/mirror/mirrorloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
+	{"internal/sim", tool, "internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
+		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
 
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/tree", tool, ""},
@@ -152,13 +153,14 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "cmd/highwater"}
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
 var outside = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirror/mirrorloop"},
-	"github.com/twmb/franz-go/pkg/kadm":       {"internal/mirror/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kadm":       {},
+	"github.com/dlclark/regexp2/v2":           {"internal/mirror"},
 	"github.com/prometheus/client_golang":     {"internal/ops"},
 	"github.com/tidwall/btree":                {"internal/metadata", "internal/security/auth", "internal/cluster/controller", "internal/coordinator"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/ops"},

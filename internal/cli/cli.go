@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,15 @@ type Tool struct {
 	Summary string
 	Run     func(*tool.Env) int // returns the exit status
 	Own     bool                // our own tool, not Kafka's: it has no kafka- name
+	Script  string              // Kafka's name for it, if that is not kafka-NAME
+}
+
+// program returns the name of the tool's script without .sh, or for our own tools their name.
+func (t *Tool) program() string {
+	if t.Own {
+		return t.Name
+	}
+	return cmp.Or(t.Script, "kafka-"+t.Name)
 }
 
 // lockedOut is the standard output used by tools. It is buffered and safe for concurrent use.
@@ -88,10 +98,7 @@ func Main(argv []string) int {
 			}()
 		})
 	}
-	name := t.Name
-	if !t.Own {
-		name = "kafka-" + name
-	}
+	name := t.program()
 	e := &tool.Env{
 		Name: name, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, os.Stderr},
 		Context: ctx, Stoppable: stoppable,
@@ -112,7 +119,7 @@ func find(argv []string) (*Tool, []string) {
 		argv = []string{"highwater"}
 	}
 	base := strings.TrimSuffix(filepath.Base(argv[0]), ".sh")
-	if t := lookup(strings.TrimPrefix(base, "kafka-")); t != nil && !t.Own && strings.HasPrefix(base, "kafka-") {
+	if t := lookup(base); t != nil && !t.Own && base == t.program() {
 		return t, argv[1:]
 	}
 	if argv[0] == serve.ContainerRun {
@@ -128,7 +135,7 @@ func find(argv []string) (*Tool, []string) {
 	case "-v", "-version", "--version":
 		word = "version"
 	}
-	if t := lookup(strings.TrimPrefix(strings.TrimSuffix(word, ".sh"), "kafka-")); t != nil {
+	if t := lookup(word); t != nil {
 		return t, argv[2:]
 	}
 	fmt.Fprintf(os.Stderr, "highwater: %s\n", unknownTool(argv[1]))
@@ -154,10 +161,12 @@ func unknownTool(word string) string {
 	return fmt.Sprintf("unknown tool %q; `highwater help` lists them", word)
 }
 
+// lookup returns the tool with a name in any of its forms, or nil.
 func lookup(name string) *Tool {
+	name = strings.TrimPrefix(strings.TrimSuffix(name, ".sh"), "kafka-")
 	list := tools()
 	for i := range list {
-		if list[i].Name == name {
+		if list[i].Name == name || list[i].program() == name {
 			return &list[i]
 		}
 	}
@@ -166,13 +175,10 @@ func lookup(name string) *Tool {
 
 func runHelp(e *tool.Env) int {
 	if len(e.Args) > 0 {
-		if t := lookup(strings.TrimPrefix(strings.TrimSuffix(e.Args[0], ".sh"), "kafka-")); t != nil && t.Name != "help" {
+		if t := lookup(e.Args[0]); t != nil && t.Name != "help" {
 			inner := *e
 			inner.Args = []string{"--help"}
-			inner.Name = t.Name
-			if !t.Own {
-				inner.Name = "kafka-" + t.Name
-			}
+			inner.Name = t.program()
 			// The user asked for help, so print it to standard output rather than standard error.
 			inner.Stderr = e.Stdout
 			t.Run(&inner)
@@ -237,7 +243,7 @@ func runLinks(e *tool.Env) int {
 		if t.Own {
 			continue
 		}
-		for _, name := range []string{"kafka-" + t.Name, "kafka-" + t.Name + ".sh"} {
+		for _, name := range []string{t.program(), t.program() + ".sh"} {
 			if err := link(self, filepath.Join(dir, name)); err != nil {
 				e.Errorf("highwater links: %v", err)
 				status = 1

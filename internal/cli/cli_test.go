@@ -21,14 +21,14 @@ func TestTools(t *testing.T) {
 		if tool.Own {
 			continue
 		}
-		for _, argv := range [][]string{{"kafka-" + tool.Name + ".sh", "x"}, {"/opt/bin/kafka-" + tool.Name, "x"}, {"highwater", tool.Name, "x"}, {"/bin/highwater", "kafka-" + tool.Name + ".sh", "x"}} {
+		for _, argv := range [][]string{{tool.program() + ".sh", "x"}, {"/opt/bin/" + tool.program(), "x"}, {"highwater", tool.Name, "x"}, {"/bin/highwater", tool.program() + ".sh", "x"}} {
 			got, args := find(argv)
 			if got == nil || got.Name != tool.Name || len(args) != 1 || args[0] != "x" {
 				t.Errorf("%q is not %s", argv, tool.Name)
 			}
 		}
 		status, out, errs := tooltest.Call(t, tool.Run, "--help")
-		if out+errs == "" || status > 1 {
+		if out+errs == "" || status > 1 && tool.Name != "mirror-maker" { // Kafka's ends with 255
 			t.Errorf("%s --help: %d, %q", tool.Name, status, out+errs)
 		}
 	}

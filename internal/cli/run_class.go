@@ -116,6 +116,6 @@ options:
 		return serve.StartDaemon(e, name+".out", append([]string{command}, args...))
 	}
 	inner := *e
-	inner.Name, inner.Args = "kafka-"+command, addBootstrap(e, command, args, tool.LocalBroker)
+	inner.Name, inner.Args = t.program(), addBootstrap(e, command, args, tool.LocalBroker)
 	return t.Run(&inner)
 }

@@ -5,7 +5,9 @@ import (
 	"github.com/highwater/highwater/internal/cli/groups"
 	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/maintain"
+	"github.com/highwater/highwater/internal/cli/mirroring"
 	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/traffic"
 )
 
@@ -26,6 +28,7 @@ func tools() []Tool {
 		{Name: "roll", Summary: "restart one node after another", Run: maintain.RunRoll, Own: true},
 		{Name: "doctor", Summary: "explain under-replicated partitions", Run: maintain.RunDoctor, Own: true},
 		{Name: "isr-changes", Summary: "print every change of a leader or an ISR", Run: inspect.RunISRChanges, Own: true},
+		{Name: "mirror", Summary: "show a mirror's progress; move consumers to the other cluster and back", Run: mirroring.RunMirror, Own: true},
 		{Name: "container", Summary: "run a node in a container, configured by KAFKA_… variables", Run: serve.RunContainer, Own: true},
 
 		{Name: "topics", Summary: "create, delete, describe, list and change topics", Run: admin.RunTopics},
@@ -59,8 +62,17 @@ func tools() []Tool {
 		{Name: "broker-api-versions", Summary: "print the APIs and versions of each broker", Run: admin.RunBrokerAPIVersions},
 		{Name: "dump-log", Summary: "print and check the files of a partition: segments, indexes, snapshots", Run: inspect.RunDumpLog},
 		{Name: "run-class", Summary: "run the tool that corresponds to a Kafka class", Run: runClass},
+		{Name: "mirror-maker", Script: "connect-mirror-maker", Summary: "copy topics and offsets between clusters (MirrorMaker 2)", Run: runMirrorMaker},
 		{Name: "storage", Summary: "format and describe log directories, generate random ids", Run: serve.RunStorage},
 		{Name: "server-start", Summary: "run a node", Run: serve.RunServerStart},
 		{Name: "server-stop", Summary: "stop the nodes running on this machine", Run: serve.RunServerStop},
 	}
+}
+
+// runMirrorMaker adds the option -daemon of Kafka's script.
+func runMirrorMaker(e *tool.Env) int {
+	if len(e.Args) > 0 && e.Args[0] == "-daemon" {
+		return serve.StartDaemon(e, "mirrorMaker.out", append([]string{"mirror-maker"}, e.Args[1:]...))
+	}
+	return mirroring.RunMaker(e)
 }

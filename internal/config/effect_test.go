@@ -34,7 +34,7 @@ func literals(t *testing.T) map[string][]string {
 		name, _ := filepath.Rel(root, path)
 		name = filepath.ToSlash(name)
 		if d.IsDir() {
-			if name == "config/gen" || name == "cli" || name == "client" || name == "schema" || name == "arch" || name == "sim" || name == "testkit" || d.Name() == "testdata" {
+			if name == "config/gen" || name == "cli" || name == "client" || name == "mirror" || name == "schema" || name == "arch" || name == "sim" || name == "testkit" || d.Name() == "testdata" {
 				return filepath.SkipDir
 			}
 			return nil

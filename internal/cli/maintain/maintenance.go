@@ -1,7 +1,6 @@
 package maintain
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -200,14 +199,9 @@ func (m *maintenance) confirm() error {
 		m.Env.Println("Nothing was changed (--dry-run).")
 		return tool.Exit(0)
 	}
-	if !m.Has(m.yes) {
-		m.Env.Printf("Continue? [y/N] ")
-		m.Env.Flush()
-		line, _ := bufio.NewReader(m.Env.Stdin).ReadString('\n') // no answer means no
-		if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
-			m.Env.Println("Nothing was changed. In a script, use --yes.")
-			return tool.Exit(1)
-		}
+	if !m.Has(m.yes) && !m.Env.Confirm() {
+		m.Env.Println("Nothing was changed. In a script, use --yes.")
+		return tool.Exit(1)
 	}
 	m.Env.Stoppable()
 	m.Env.Flush()

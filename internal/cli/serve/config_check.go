@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/mirror"
+	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -19,6 +22,7 @@ const configUsage = `usage: highwater config check [--json] [--strict] [--overri
 Explains each FILE, a node's server.properties: the meaning and effect of every key, mistakes and how to fix them, and
 what a cluster needs to survive the loss of a machine. With the files of several nodes of one cluster, it also reports
 contradictions between them. It reads the stores and the JAAS file, but starts and changes nothing.
+A FILE may also be a mirror's mm2.properties.
 A problem that may not exist on the node's own machine is marked "verify", and doesn't change the exit status.
   --json            print one JSON object
   --strict          treat advice and the checklist as mistakes
@@ -75,9 +79,9 @@ func RunConfig(e *tool.Env) int {
 		}
 		all.Files = append(all.Files, r)
 	}
-	if len(files) > 1 {
-		all.Together = append(all.Together, config.CheckTogether(all.Files)...)
-		all.Together = append(all.Together, node.CheckSecurityTogether(all.Files)...)
+	if nodes := slices.DeleteFunc(slices.Clone(all.Files), isMirror); len(nodes) > 1 {
+		all.Together = append(all.Together, config.CheckTogether(nodes)...)
+		all.Together = append(all.Together, node.CheckSecurityTogether(nodes)...)
 	}
 	all.count()
 	if asJSON {
@@ -95,6 +99,8 @@ func RunConfig(e *tool.Env) int {
 	}
 	return 0
 }
+
+func isMirror(r *config.Report) bool { return r.Flows != nil }
 
 // checkJAAS returns the syntax errors in a file's JAAS entries.
 func checkJAAS(p *config.Properties) (out []config.Finding) {
@@ -117,6 +123,10 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 		return nil, err
 	}
 	p, err := parseServerConfig(text, overrides)
+	if err == nil && mirror.Describes(p) {
+		_, r := mirror.Load(name, p, mirrorloop.Checker{})
+		return r, nil
+	}
 	if err == nil {
 		r := config.Explain(name, p)
 		r.Add(checkJAAS(p)...)
@@ -138,6 +148,9 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 	}
 	first.Line = p.Line(bad.Key)
 	r := config.Explain(name, p)
+	if mirror.Describes(p) {
+		_, r = mirror.Load(name, p, mirrorloop.Checker{})
+	}
 	r.Findings = append([]config.Finding{first}, r.Findings...)
 	return r, nil
 }
@@ -184,7 +197,11 @@ func (c *checked) print(e *tool.Env) {
 	}
 	switch {
 	case c.Errors > 0:
-		e.Printf("%s, %s, %s: a node will not start with this configuration.\n", tool.Many(c.Errors, "error"), tool.Many(c.Mistakes, "mistake"), adviceText(c.Advice))
+		program := "node"
+		if isMirror(c.Files[0]) {
+			program = "mirror"
+		}
+		e.Printf("%s, %s, %s: a %s will not start with this configuration.\n", tool.Many(c.Errors, "error"), tool.Many(c.Mistakes, "mistake"), adviceText(c.Advice), program)
 	case c.Mistakes > 0:
 		e.Printf("%s, %s.\n", tool.Many(c.Mistakes, "mistake"), adviceText(c.Advice))
 	case c.Unverified > 0:
@@ -204,7 +221,11 @@ func adviceText(n int) string {
 }
 
 func printReport(e *tool.Env, r *config.Report) {
-	e.Printf("%s: node %d, %s\n", r.File, r.NodeID, cmp.Or(strings.Join(r.Roles, " and "), "no role"))
+	title, loss := fmt.Sprintf("node %d, %s", r.NodeID, cmp.Or(strings.Join(r.Roles, " and "), "no role")), "machine"
+	if isMirror(r) {
+		title, loss = strings.Join(append([]string{"a mirror"}, r.Flows...), ", "), "cluster"
+	}
+	e.Printf("%s: %s\n", r.File, title)
 	if len(r.Keys) > 0 {
 		e.Println("\nKeys")
 	}
@@ -245,7 +266,7 @@ func printReport(e *tool.Env, r *config.Report) {
 		}
 	}
 	if len(r.Checklist) > 0 {
-		e.Println("\nTo survive the loss of a machine")
+		e.Println("\nTo survive the loss of a " + loss)
 	}
 	for _, i := range r.Checklist {
 		mark := "ok "

@@ -29,7 +29,7 @@ type ArgParser struct {
 
 // Arg is one option of an ArgParser.
 type Arg struct {
-	Names    []string // "--cluster-id", "-t"
+	Names    []string // "--cluster-id", "-t"; without a dash, a required word that stands alone
 	Meta     string   // the argument's name in help; "" for a flag
 	Help     string
 	Required bool
@@ -146,6 +146,10 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 	for i := 0; i < len(args); i++ {
 		word := args[i]
 		if len(word) < 2 || word[0] != '-' || isNegative(word) {
+			if a := p.nextPositional(seen); a != nil {
+				seen[a], n.values["--"+a.long()] = true, []string{word}
+				continue
+			}
 			if len(p.subs) == 0 {
 				return fail("unrecognized arguments: '%s'", word)
 			}
@@ -228,10 +232,22 @@ func (p *ArgParser) parse(n *Namespace, args []string, stdout io.Writer) error {
 		}
 		n.values[key] = got
 	}
-	if len(p.subs) > 0 {
+	if len(p.subs) > 0 || p.nextPositional(seen) != nil {
 		return fail("too few arguments")
 	}
 	return p.complete(seen, inGroup, n)
+}
+
+func (a *Arg) positional() bool { return !strings.HasPrefix(a.Names[0], "-") }
+
+// nextPositional returns the first argument without a dash that has no value yet, or nil.
+func (p *ArgParser) nextPositional(seen map[*Arg]bool) *Arg {
+	for _, a := range p.args {
+		if a.positional() && !seen[a] {
+			return a
+		}
+	}
+	return nil
 }
 
 // isNegative reports whether a word that starts with a dash is a negative number and therefore an
@@ -357,6 +373,8 @@ func (p *ArgParser) printUsage(w io.Writer) {
 			} else {
 				s = "[" + s + "]"
 			}
+		} else if a.positional() {
+			s = a.Meta
 		} else if !a.Required {
 			s = "[" + s + "]"
 		}
@@ -425,7 +443,9 @@ func (p *ArgParser) PrintHelp(w io.Writer) {
 	for _, a := range p.args {
 		var names []string
 		for _, n := range a.Names {
-			if a.Meta != "" {
+			if a.positional() {
+				n = a.Meta
+			} else if a.Meta != "" {
 				n += " " + a.Meta
 			}
 			names = append(names, n)

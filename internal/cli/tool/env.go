@@ -1,11 +1,13 @@
 package tool
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/highwater/highwater/internal/client"
@@ -77,4 +79,13 @@ func (e *Env) Stopped() Exit {
 		return Exit(143)
 	}
 	return Exit(130)
+}
+
+// Confirm asks whether to continue.
+func (e *Env) Confirm() bool {
+	e.Printf("Continue? [y/N] ")
+	e.Flush()
+	line, _ := bufio.NewReader(e.Stdin).ReadString('\n') // no answer means no
+	answer := strings.ToLower(strings.TrimSpace(line))
+	return answer == "y" || answer == "yes"
 }

@@ -34,6 +34,14 @@ func (k Kind) keys() []property {
 	return out
 }
 
+// Names returns the names of the properties of a kind of client.
+func (k Kind) Names() (names []string) {
+	for _, p := range k.keys() {
+		names = append(names, p.name)
+	}
+	return names
+}
+
 // Config is a validated set of properties. Unknown properties are kept but have no effect, as in
 // Kafka's clients.
 type Config struct {

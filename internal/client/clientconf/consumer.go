@@ -46,17 +46,35 @@ func (c *Config) Start() kgo.Offset {
 
 // Reset returns the offset at which a consumer continues according to auto.offset.reset.
 func (c *Config) Reset() kgo.Offset {
-	switch s := strings.ToLower(c.Get("auto.offset.reset")); {
-	case s == "earliest":
-		return kgo.NewOffset().AtStart()
-	case s == "none":
+	switch at := c.ResetTime(); {
+	case strings.EqualFold(c.Get("auto.offset.reset"), "none"):
 		return kgo.NoResetOffset()
-	case strings.HasPrefix(s, "by_duration:"):
-		if d, ok := isoDuration(s[len("by_duration:"):]); ok {
-			return kgo.NewOffset().AfterMilli(time.Now().Add(-d).UnixMilli())
-		}
+	case at == earliest:
+		return kgo.NewOffset().AtStart()
+	case at == latest:
+		return kgo.NewOffset().AtEnd()
+	default:
+		return kgo.NewOffset().AfterMilli(at)
 	}
-	return kgo.NewOffset().AtEnd()
+}
+
+// The timestamps that stand for the ends of a log in ListOffsets.
+const (
+	latest   = -1
+	earliest = -2
+)
+
+// ResetTime returns the timestamp for ListOffsets that corresponds to auto.offset.reset. It treats
+// none like earliest.
+func (c *Config) ResetTime() int64 {
+	s := strings.ToLower(c.Get("auto.offset.reset"))
+	if d, ok := isoDuration(strings.TrimPrefix(s, "by_duration:")); ok {
+		return max(time.Now().Add(-d).UnixMilli(), 0)
+	}
+	if s == "earliest" || s == "none" {
+		return earliest
+	}
+	return latest
 }
 
 // CheckGroupProtocol returns an error if a property was set that doesn't apply to the group

@@ -61,7 +61,7 @@ func (c *Config) ProducerOptions(largest int) ([]kgo.Opt, error) {
 	}
 	size := min(max(c.Int("max.request.size"), 512), 1<<30)
 	limit := min(max(int64(largest), 512), 1<<30)
-	codec, err := c.compression()
+	codec, err := c.Compression()
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,8 @@ func (c *Config) Idempotent() (bool, error) {
 	return true, nil
 }
 
-func (c *Config) compression() (kgo.CompressionCodec, error) {
+// Compression returns the codec and level of a producer.
+func (c *Config) Compression() (kgo.CompressionCodec, error) {
 	kind := c.Get("compression.type")
 	level := func(codec kgo.CompressionCodec, unset string) kgo.CompressionCodec {
 		if v := c.Get("compression." + kind + ".level"); v != unset && v != "" {

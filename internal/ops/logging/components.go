@@ -29,6 +29,7 @@ const (
 	TransactionShards
 	ShareShards
 	DeadLetters
+	Mirror
 	replicas // Node logs for them, but tools may name their logger
 
 	numComponents
@@ -68,6 +69,7 @@ var components = [numComponents]struct {
 	TransactionShards: {"highwater.coordloop", transactionLoggers + shardLoggers},
 	ShareShards:       {"highwater.coordloop", "org.apache.kafka.coordinator.share" + shardLoggers},
 	DeadLetters:       {"highwater.shareloop", "kafka.server.share org.apache.kafka.server.share"},
+	Mirror:            {"highwater.mirror", ""},
 	replicas:          {"highwater.replica", replicaLoggers},
 }
 

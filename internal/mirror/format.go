@@ -1,0 +1,193 @@
+package mirror
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// HeaderKey is the key of the record header that has our additions. docs/format/mirror.md describes
+// all formats.
+const HeaderKey = "highwater"
+
+// Record is a record of an internal topic. Extra is the value of the header HeaderKey, or nil.
+type Record struct{ Key, Value, Extra []byte }
+
+// SyncRecord encodes a sync of a source partition.
+func SyncRecord(tp kafka.TopicPartition, s Sync) Record {
+	b := make([]byte, 0, len(tp.Topic)+46)
+	b = appendPartition(b, tp)
+	key := len(b)
+	b = kbin.AppendInt64(kbin.AppendInt64(b, s.Upstream), s.Downstream)
+	value := len(b)
+	b = kbin.AppendUuid(kbin.AppendInt64(b, s.Run), s.TopicID)
+	return Record{b[:key], b[key:value], b[value:]}
+}
+
+// ParseSync decodes a sync. It returns false for anything else.
+func ParseSync(r Record) (tp kafka.TopicPartition, s Sync, ok bool) {
+	key, value, extra := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}, kbin.Reader{Src: r.Extra}
+	tp = readPartition(&key)
+	s = Sync{Upstream: value.Int64(), Downstream: value.Int64(), Run: extra.Int64(), TopicID: extra.Uuid()}
+	if !extra.Ok() || !s.plausible() {
+		s.Run, s.TopicID = 1, kafka.TopicID{}
+	}
+	return tp, s, key.Ok() && value.Ok() && s.plausible()
+}
+
+// plausible reports whether a sync's run lies within the offsets that a log can have.
+func (s Sync) plausible() bool {
+	return s.Run >= 1 && s.Run-1 <= min(s.Upstream, s.Downstream) && max(s.Upstream, s.Downstream) < 1<<62
+}
+
+// Record encodes a checkpoint.
+func (c Checkpoint) Record() Record {
+	value := kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt16(nil, 0), c.Upstream), c.Downstream)
+	return Record{Key: appendPartition(kbin.AppendString(nil, c.Group), c.TopicPartition), Value: kbin.AppendString(value, c.Metadata)}
+}
+
+// ParseCheckpoint decodes a checkpoint. It returns false for anything else.
+func ParseCheckpoint(r Record) (c Checkpoint, ok bool) {
+	key, value := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}
+	c.Group, c.TopicPartition = key.String(), readPartition(&key)
+	version := value.Int16()
+	c.Upstream, c.Downstream, c.Metadata = value.Int64(), value.Int64(), value.String()
+	return c, key.Ok() && value.Ok() && version == 0 && c.Downstream >= 0
+}
+
+// HeartbeatRecord encodes a heartbeat.
+func (f *Flow) HeartbeatRecord(now time.Time) Record {
+	return Record{Key: kbin.AppendString(kbin.AppendString(nil, f.Source), f.Target), Value: kbin.AppendInt64(kbin.AppendInt16(nil, 0), now.UnixMilli())}
+}
+
+func appendPartition(b []byte, tp kafka.TopicPartition) []byte {
+	return kbin.AppendInt32(kbin.AppendString(b, tp.Topic), tp.Partition)
+}
+
+func readPartition(r *kbin.Reader) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: r.String(), Partition: r.Int32()}
+}
+
+// sourcePartition is the second element in the key of a position. Kafka Connect compares keys byte
+// by byte, so the order of the fields matters.
+type sourcePartition struct {
+	Cluster   string `json:"cluster"`
+	Partition int32  `json:"partition"`
+	Topic     string `json:"topic"`
+}
+
+// PositionKey returns the key of the position of a source partition.
+func (f *Flow) PositionKey(tp kafka.TopicPartition) []byte {
+	return toJSON([]any{SourceConnector, sourcePartition{f.Source, tp.Partition, tp.Topic}})
+}
+
+// ParsePositionKey reverses PositionKey. It returns false for the keys of other connectors and
+// flows.
+func (f *Flow) ParsePositionKey(key []byte) (kafka.TopicPartition, bool) {
+	var connector string
+	var p sourcePartition
+	err := json.Unmarshal(key, &[]any{&connector, &p})
+	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}, err == nil && connector == SourceConnector && p.Cluster == f.Source
+}
+
+// Record encodes a position with its key.
+func (p Position) Record(key []byte) Record {
+	extra := kbin.AppendUuid(make([]byte, 0, 52), p.TopicID)
+	extra = kbin.AppendInt32(kbin.AppendInt64(extra, p.Next), p.Epoch)
+	extra = kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt64(extra, p.Downstream), p.Run), p.End)
+	return Record{key, fmt.Appendf(nil, `{"offset":%d}`, p.Last), extra}
+}
+
+// ParsePosition decodes the value of a position. An empty value removes the position.
+//
+// An operator may edit the value with a tool that keeps the header. The header is ignored if it
+// doesn't fit the value.
+func ParsePosition(r Record) (Position, error) {
+	if len(r.Value) == 0 {
+		return NoPosition, nil
+	}
+	var value struct{ Offset *int64 }
+	if err := json.Unmarshal(r.Value, &value); err != nil || value.Offset == nil {
+		return NoPosition, fmt.Errorf(`the position %.80q is not of the form {"offset":N}`, r.Value)
+	}
+	extra := kbin.Reader{Src: r.Extra}
+	p := Position{Last: *value.Offset, TopicID: extra.Uuid(), Next: extra.Int64(), Epoch: extra.Int32(), Downstream: extra.Int64(), Run: extra.Int64(), End: extra.Int64()}
+	if sync, has := p.Sync(); extra.Ok() && p.Next > p.Last && (!has || sync.plausible()) {
+		return p, nil
+	}
+	if p = NoPosition; *value.Offset >= 0 {
+		p.Last, p.Next = *value.Offset, *value.Offset+1
+	}
+	return p, nil
+}
+
+// The remaining records are Kafka Connect's bookkeeping. We never read them.
+
+// HeartbeatPosition returns the constant position of the heartbeat connector.
+func (f *Flow) HeartbeatPosition() Record {
+	return zeroPosition(HeartbeatConnector, map[string]string{"sourceClusterAlias": f.Source, "targetClusterAlias": f.Target})
+}
+
+// Position returns the constant position of the checkpoint connector.
+func (k CheckpointKey) Position() Record {
+	return zeroPosition(CheckpointConnector, struct {
+		Partition int32  `json:"partition"`
+		Topic     string `json:"topic"`
+		Group     string `json:"group"`
+	}{k.Partition, k.Topic, k.Group})
+}
+
+func zeroPosition(connector string, partition any) Record {
+	return Record{Key: toJSON([]any{connector, partition}), Value: []byte(`{"offset":0}`)}
+}
+
+// ConfigRecords returns the configs of the connectors, without tasks. Kafka's MirrorMaker starts
+// with the stored configs and tasks before it looks at its file, so they should not be outdated.
+func (f *Flow) ConfigRecords() (records []Record) {
+	for _, name := range []string{SourceConnector, HeartbeatConnector, CheckpointConnector} {
+		properties := maps.Clone(f.properties)
+		properties["name"], properties["connector.class"] = name, classPrefix+name
+		records = append(records,
+			Record{Key: []byte("connector-" + name), Value: toJSON(map[string]any{"properties": properties})},
+			Record{Key: []byte("commit-" + name), Value: []byte(`{"tasks":0}`)})
+	}
+	return records
+}
+
+// StatusRecords returns the states of a task and its connectors.
+func (f *Flow) StatusRecords(t Task, worker string, generation int32, running bool) (records []Record) {
+	state := map[bool]string{true: "RUNNING", false: "UNASSIGNED"}[running]
+	value := fmt.Appendf(nil, `{"state":%q,"trace":null,"worker_id":%s,"generation":%d,"version":%q}`, state, toJSON(worker), generation, kafka.Release)
+	for _, name := range f.Connectors() {
+		if t.Leads() {
+			records = append(records, Record{Key: []byte("status-connector-" + name), Value: value})
+		}
+		if t.Leads() || name == SourceConnector && !t.StandsBy() {
+			records = append(records, Record{Key: fmt.Appendf(nil, "status-task-%s-%d", name, t.Index), Value: value})
+		}
+	}
+	return records
+}
+
+// TopicStatus returns the record that says that a connector writes to a topic.
+func TopicStatus(connector string, t Task, topic string, now time.Time) Record {
+	return Record{
+		Key:   []byte("status-topic-" + topic + ":connector-" + connector),
+		Value: fmt.Appendf(nil, `{"topic":{"name":%s,"connector":%q,"task":%d,"discoverTimestamp":%d}}`, toJSON(topic), connector, t.Index, now.UnixMilli()),
+	}
+}
+
+// toJSON encodes strings, numbers and collections of them like Java, which doesn't escape HTML.
+func toJSON(v any) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(v) // these types can't fail
+	return bytes.TrimSpace(b.Bytes())
+}

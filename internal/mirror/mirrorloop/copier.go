@@ -1,0 +1,141 @@
+package mirrorloop
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// copier copies the partitions of a task during one turn, in one session after another.
+type copier struct {
+	*flow
+	turn *turn
+	held map[kafka.TopicPartition]hold
+	// announced has the topics for which a status record was written.
+	announced map[string]bool
+	// discovered is when a plan last included new topics.
+	discovered time.Time
+}
+
+// hold keeps a partition out of the sessions after its write has failed, so that the others go on.
+type hold struct {
+	until time.Time
+	pause time.Duration
+}
+
+func newCopier(f *flow, t *turn) *copier {
+	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), announced: make(map[string]bool)}
+}
+
+func (c *copier) run(ctx context.Context) {
+	c.retry(ctx, "copy", func() error {
+		err := c.runSession(ctx)
+		c.stats.setProblem(err)
+		return err
+	})
+	last, cancel := context.WithTimeout(c.turn.grace, time.Second)
+	defer cancel()
+	_ = c.syncWriter.Flush(last) // without the last syncs, groups read some records twice
+}
+
+func (c *copier) runSession(ctx context.Context) error {
+	p, err := c.nextPlan(ctx)
+	if err != nil {
+		return err
+	}
+	s := &session{copier: c, plan: p, doubt: make(chan struct{}, 1)}
+	defer s.close()
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	if err := s.open(ctx); err != nil {
+		return err
+	}
+	c.stats.setProblem(nil)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		c.watch(ctx, p, s.retryAt, s.doubt)
+		end()
+	})
+	defer wg.Wait()
+	defer end()
+	return s.run(ctx)
+}
+
+func (c *copier) nextPlan(ctx context.Context) (plan, error) {
+	discover := c.RefreshTopics > 0 && time.Since(c.discovered) >= c.RefreshTopics
+	began := time.Now()
+	p, err := c.makePlan(ctx, discover)
+	if err == nil && discover {
+		c.discovered = began
+	}
+	return p, err
+}
+
+// watch returns when the plan has changed, at retryAt unless that is zero, or when ctx ends. A
+// message in doubt makes it look soon.
+func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, doubt <-chan struct{}) {
+	const least, most = 20 * time.Millisecond, 5 * time.Second
+	if !retryAt.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, retryAt)
+		defer cancel()
+	}
+	unsettled := current.unsettled
+	for pause := least; client.Sleep(ctx, pause) == nil; pause = min(2*pause, most) {
+		var refresh <-chan time.Time
+		if c.RefreshTopics > 0 {
+			refresh = time.After(time.Until(c.discovered.Add(c.RefreshTopics)))
+		}
+		if !unsettled {
+			select {
+			case <-ctx.Done():
+				return
+			case <-doubt:
+			case <-refresh:
+				pause = least
+			}
+		}
+		p, err := c.nextPlan(ctx)
+		if err == nil && !maps.Equal(p.topics, current.topics) {
+			return
+		}
+		if unsettled = err != nil || p.unsettled; err != nil && ctx.Err() == nil {
+			c.complain("look for new topics", err)
+		}
+	}
+}
+
+// errHeld ends a session after a partition has been put on hold.
+var errHeld = errors.New("a partition is on hold")
+
+// hold takes a partition out for a while. The pauses grow, and differ so that partitions that have
+// failed together are tried apart.
+func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
+	pause := min(max(2*c.held[tp].pause, 500*time.Millisecond), 30*time.Second)
+	c.held[tp] = hold{time.Now().Add(pause + rand.N(pause)), pause}
+	c.stats.change(tp, func(p *partitionStats) { p.Stopped = true })
+	if c.complaints.due(tp.String() + err.Error()) {
+		c.log.Error("could not copy a partition; it waits, and the others go on", "partition", tp, "offset", offset, "error", err)
+	}
+}
+
+// reportGap logs and counts a gap, and returns false if the partition has to stop.
+func (c *copier) reportGap(tp kafka.TopicPartition, g *mirror.Gap) bool {
+	c.stats.countGap(g.Cause)
+	facts := []any{"partition", tp, "cause", g.Cause, "from", g.From, "to", g.To}
+	if !c.StopAtGap {
+		c.log.Warn("gap in the source; the copy continues", append(facts, "next", g.Resume)...)
+		return true
+	}
+	c.log.Error("gap in the source; the partition stops until the mirror runs with highwater.on.gap=continue", facts...)
+	c.stopped[tp] = true
+	c.stats.change(tp, func(p *partitionStats) { p.Stopped = true })
+	return false
+}

@@ -1,0 +1,155 @@
+package mirrorloop
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	fkerr "github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// plan lists the source topics that are ready to be copied.
+type plan struct {
+	topics map[string]topicPlan
+	// unsettled means that a topic is missing from the plan, and may be ready soon.
+	unsettled bool
+}
+
+type topicPlan struct {
+	id, targetID kafka.TopicID
+	partitions   int32 // that exist on both sides
+	batchBytes   int   // the copy's max.message.bytes
+}
+
+// defaultBatchBytes is Kafka's default for max.message.bytes.
+const defaultBatchBytes = 1048588
+
+// copiedTopics returns the source's topics that the flow copies, and their copies that exist.
+func (f *flow) copiedTopics(ctx context.Context) (source, target map[string]topicInfo, err error) {
+	if source, err = f.source.allTopics(ctx); err != nil {
+		return nil, nil, err
+	}
+	maps.DeleteFunc(source, func(name string, _ topicInfo) bool { return !f.Copies(name) })
+	var names []string
+	for name := range source {
+		names = append(names, f.Remote(name))
+	}
+	target, err = f.target.topics(ctx, names...)
+	return source, target, err
+}
+
+// makePlan looks at both clusters, and creates the topics and partitions that the target lacks.
+// With discover, it includes topics that the flow hasn't copied before.
+func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
+	ctx, cancel := context.WithTimeout(ctx, f.AdminTimeout)
+	defer cancel()
+	source, target, err := f.copiedTopics(ctx)
+	if err != nil {
+		return plan{}, err
+	}
+	f.remember(source, discover)
+	p := plan{topics: make(map[string]topicPlan), unsettled: len(source) < len(f.known)}
+	var missing, short, ready []string
+	for _, name := range slices.Sorted(maps.Keys(source)) {
+		from := source[name]
+		to, exists := target[f.Remote(name)]
+		switch err := cmp.Or(from.err, to.err); {
+		case err != nil:
+			f.complain("copy a topic", fmt.Errorf("%s to %s: %w", name, f.Remote(name), err))
+		case f.retired[from.id]: // a broker is behind
+		case !exists:
+			missing = append(missing, name)
+		case from.id == to.id && !from.id.IsZero():
+			f.complain("copy a topic", fmt.Errorf("%s would be copied into itself; check %s.bootstrap.servers and %s.bootstrap.servers", name, f.Source, f.Target))
+		default:
+			p.topics[name] = topicPlan{from.id, to.id, int32(min(len(from.leaders), len(to.leaders))), defaultBatchBytes}
+			ready = append(ready, f.Remote(name))
+			if len(to.leaders) < len(from.leaders) {
+				short = append(short, name)
+			}
+		}
+	}
+	p.unsettled = p.unsettled || len(p.topics) < len(source) || len(short) > 0
+	if err := errors.Join(f.createCopies(ctx, missing, source), f.addPartitions(ctx, short, source)); err != nil {
+		f.complain("prepare the target", err)
+	}
+	if f.EmitSyncs {
+		if err := f.ensureTopics(ctx, f.syncsAdmin(), f.Topics.Syncs); err != nil {
+			f.complain("prepare the offset syncs", err)
+			p.unsettled = true
+		}
+	}
+	// Without the permission to describe a copy, its limit is probably the default.
+	limits, err := f.target.configs(ctx, ready, "max.message.bytes")
+	if err != nil && !isAny(err, fkerr.TopicAuthorizationFailed, fkerr.UnknownTopicOrPartition) {
+		return plan{}, err
+	}
+	for name, t := range p.topics {
+		if c := limits[f.Remote(name)]; len(c) == 1 && c[0].Value != nil {
+			t.batchBytes, _ = strconv.Atoi(*c[0].Value) // with 0, each record is written alone
+			p.topics[name] = t
+		}
+	}
+	return p, nil
+}
+
+// remember updates the known topics. Without discover it removes the others from source, and keeps
+// looking for those that are gone, because they may be created again.
+func (f *flow) remember(source map[string]topicInfo, discover bool) {
+	if f.known == nil {
+		f.known, discover = make(map[string]bool), true
+	}
+	for name, present := range f.known {
+		_, exists := source[name]
+		if present && !exists {
+			f.log.Warn("a topic is gone from the source; its copy stays", "topic", name)
+		}
+		if f.known[name] = exists; !present && !exists && discover {
+			delete(f.known, name)
+		}
+	}
+	for name := range source {
+		if discover {
+			f.known[name] = true
+		} else if !f.known[name] {
+			delete(source, name)
+		}
+	}
+}
+
+func (f *flow) createCopies(ctx context.Context, names []string, source map[string]topicInfo) error {
+	// A copy without its source's retention and cleanup policy could lose records.
+	configs, err := f.source.configs(ctx, names)
+	var topics []mirror.NewTopic
+	for _, name := range names {
+		if c, ok := configs[name]; ok {
+			topics = append(topics, f.NewCopy(name, int32(len(source[name].leaders)), c))
+		}
+	}
+	return cmp.Or(f.createTopics(ctx, f.target, topics), err)
+}
+
+func (f *flow) addPartitions(ctx context.Context, names []string, source map[string]topicInfo) (first error) {
+	for _, name := range names {
+		req := kmsg.NewPtrCreatePartitionsRequest()
+		req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: f.Remote(name), Count: int32(len(source[name].leaders))}}
+		resp, err := req.RequestWith(ctx, f.target)
+		if err == nil && len(resp.Topics) == 1 {
+			err = refusal(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+		}
+		if err == nil {
+			f.log.Info("added partitions", "topic", f.Remote(name), "partitions", req.Topics[0].Count)
+		} else if !errors.Is(err, fkerr.InvalidPartitions) { // another process was faster
+			first = cmp.Or(first, fmt.Errorf("add partitions to %s on %s: %w", f.Remote(name), f.Target, err))
+		}
+	}
+	return first
+}

@@ -1,0 +1,190 @@
+package mirrorloop
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// Service runs flows.
+type Service struct{ flows []*flow }
+
+// New prepares the flows whose target is in targets, or all if that is empty. It doesn't connect.
+func New(c *mirror.Config, targets []string, log *slog.Logger) (*Service, error) {
+	s := new(Service)
+	for _, f := range c.Flows {
+		if !f.Runs() || len(targets) > 0 && !slices.Contains(targets, f.Target) {
+			continue
+		}
+		r, err := newFlow(f, log)
+		if err != nil {
+			s.Close()
+			return nil, err
+		}
+		s.flows = append(s.flows, r)
+	}
+	if len(s.flows) == 0 {
+		return nil, client.IllegalArgument("No source->target replication flows.")
+	}
+	return s, nil
+}
+
+// Run runs the flows until ctx ends. It outlasts every failure of a cluster, and returns when the
+// positions are saved, or after stopGrace. watchLag keeps the lag in Stats current while nothing is
+// fetched.
+func (s *Service) Run(ctx context.Context, watchLag bool) {
+	var wg sync.WaitGroup
+	for _, f := range s.flows {
+		wg.Go(func() { f.run(ctx) })
+		if watchLag && f.Enabled {
+			wg.Go(func() { f.repeat(ctx, 10*time.Second, "list the source's end offsets", f.watchLag) })
+		}
+	}
+	wg.Wait()
+}
+
+// Close closes all connections.
+func (s *Service) Close() {
+	for _, f := range s.flows {
+		f.close()
+	}
+}
+
+// flow is a mirror.Flow with its clients.
+type flow struct {
+	*mirror.Flow
+	log *slog.Logger
+
+	source, target *cluster // admin clients
+	worker         *cluster // for the group, and to read the internal topics on the target
+	writer         *cluster // writes the internal topics on the target
+	reader         *cluster // reads the source outside of sessions
+	syncReader     *cluster
+	syncWriter     *cluster
+
+	positions  *positions
+	stats      stats
+	complaints complaints
+
+	// The copier of the current turn owns these.
+	known   map[string]bool               // the source topics that have been copied, and whether they still exist
+	retired map[kafka.TopicID]bool        // ids of topics that have been created again
+	stopped map[kafka.TopicPartition]bool // by a gap
+}
+
+func newFlow(m *mirror.Flow, log *slog.Logger) (*flow, error) {
+	f := &flow{Flow: m, log: log.With("flow", m.String()), retired: map[kafka.TopicID]bool{}, stopped: map[kafka.TopicPartition]bool{}}
+	err := f.openClients()
+	if err != nil {
+		f.close()
+		return nil, err
+	}
+	f.positions = newPositions(f)
+	return f, nil
+}
+
+// run takes one turn after another.
+func (f *flow) run(ctx context.Context) {
+	m := member{flow: f}
+	defer m.leave(ctx)
+	f.retry(ctx, "take part in the flow", func() error {
+		if err := f.ensureTopics(ctx, f.target, f.Topics.Positions, f.Topics.Status, f.Topics.Configs); err != nil {
+			return err
+		}
+		return m.takeTurn(ctx, f.work)
+	})
+}
+
+// work does a task until its turn ends.
+func (f *flow) work(ctx context.Context, t *turn) {
+	f.log.Info("joined the flow", "task", t.Index, "tasks", t.Count, "standby", t.StandsBy(), "generation", t.generation)
+	f.stats.setTask(&t.Task)
+	defer f.stats.setTask(nil)
+	var wg sync.WaitGroup
+	if f.Enabled && !t.StandsBy() {
+		wg.Go(func() { newCopier(f, t).run(ctx) })
+	} else {
+		f.stats.track(nil)
+	}
+	if t.Leads() {
+		for _, j := range f.jobs(t) {
+			wg.Go(func() { f.repeat(ctx, j.interval, j.name, j.run) })
+		}
+	}
+	f.announce(ctx, t, true)
+	<-ctx.Done()
+	wg.Wait()
+	last, cancel := context.WithTimeout(t.grace, time.Second)
+	defer cancel()
+	f.announce(last, t, false)
+}
+
+// retry calls try until ctx ends. It pauses after errors, for longer if they come quickly.
+func (f *flow) retry(ctx context.Context, what string, try func() error) {
+	const least, most = 50 * time.Millisecond, 3 * time.Second
+	for pause := least; ctx.Err() == nil; {
+		began := time.Now()
+		err := try()
+		if time.Since(began) > most {
+			pause = least
+		}
+		if err != nil && ctx.Err() == nil {
+			f.complain(what, err)
+			_ = client.Sleep(ctx, pause) // the loop checks ctx
+			pause = min(2*pause, most)
+		}
+	}
+}
+
+// repeat runs a job at once, and then at intervals. After an error it tries again sooner.
+func (f *flow) repeat(ctx context.Context, interval time.Duration, what string, job func(context.Context) error) {
+	for pause := time.Second; interval > 0 && ctx.Err() == nil; {
+		next := time.Now().Add(interval)
+		limited, cancel := context.WithTimeout(ctx, f.AdminTimeout)
+		err := job(limited)
+		cancel()
+		wait := time.Until(next)
+		if err == nil {
+			pause = time.Second
+		} else if ctx.Err() == nil {
+			f.complain(what, err)
+			wait, pause = min(wait, pause), min(2*pause, interval)
+		}
+		_ = client.Sleep(ctx, wait) // the loop checks ctx
+	}
+}
+
+// complaints limits how often the same problem is logged.
+type complaints struct {
+	mu   sync.Mutex
+	last map[string]time.Time // guarded by mu
+}
+
+// due reports whether a problem should be logged now.
+func (c *complaints) due(problem string) bool {
+	const pause, most = 30 * time.Second, 10000
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.last[problem]) < pause {
+		return false
+	}
+	if c.last == nil || len(c.last) > most {
+		c.last = make(map[string]time.Time)
+	}
+	c.last[problem] = time.Now()
+	return true
+}
+
+// complain logs that something failed and will be tried again.
+func (f *flow) complain(what string, err error) {
+	if !errors.Is(err, context.Canceled) && f.complaints.due(what+err.Error()) {
+		f.log.Warn("could not "+what+"; trying again", "error", err)
+	}
+}

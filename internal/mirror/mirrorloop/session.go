@@ -1,0 +1,439 @@
+package mirrorloop
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	fkerr "github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/client/clientconf"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// session copies a fixed list of partitions with one consumer and one producer. It works in rounds:
+// it takes what has been fetched, writes it, and waits for the target. Meanwhile the consumer
+// fetches once more and then waits, which bounds the memory.
+type session struct {
+	*copier
+	plan  plan
+	doubt chan struct{} // asks for a new plan
+
+	consumer, producer *cluster
+	partitions         map[kafka.TopicPartition]*partition
+	retryAt            time.Time // when the first hold ends; zero without holds
+
+	// saveAt is when the positions have to be saved. It is zero while none has changed.
+	saveAt  time.Time
+	changed []*partition // since the last save
+	// syncs wait for the commit of the transaction.
+	syncs         []mirror.Record
+	inTransaction bool
+}
+
+// partition is a source partition in a session.
+type partition struct {
+	kafka.TopicPartition
+	*mirror.Cursor
+	topicPlan
+	remote  string // the topic on the target
+	key     []byte // of the position
+	changed bool   // it is in session.changed
+}
+
+// errRestart ends a session whose consumer is at the wrong place.
+var errRestart = errors.New("the session must start again")
+
+// largestBatch is just below Kafka's default for socket.request.max.bytes. The producer never fills
+// such a batch by itself; see session.write.
+const largestBatch = 99 << 20
+
+// open creates the clients, and finds the offset at which each partition continues.
+func (s *session) open(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.AdminTimeout)
+	defer cancel()
+	if err := s.openProducer(ctx); err != nil {
+		return err
+	}
+	if err := s.positions.catchUp(ctx, true); err != nil {
+		return err
+	}
+	conf, err := settings(clientconf.Consumer, s.Clients.Consumer, s.consumerID(s.turn.Task))
+	if err != nil {
+		return err
+	}
+	s.choosePartitions()
+	if err := s.applyReset(ctx, conf); err != nil {
+		return err
+	}
+	starts := make(map[string]map[int32]kgo.Offset)
+	for _, p := range s.partitions {
+		if starts[p.Topic] == nil {
+			starts[p.Topic] = make(map[int32]kgo.Offset)
+		}
+		if starts[p.Topic][p.Partition] = kgo.NewOffset().AtStart(); p.Next >= 0 {
+			starts[p.Topic][p.Partition] = kgo.NewOffset().At(p.Next).WithEpoch(p.Epoch)
+		}
+	}
+	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}))
+	if err == nil {
+		s.announceTopics(ctx)
+	}
+	return err
+}
+
+func (f *flow) consumerID(t mirror.Task) string {
+	return fmt.Sprintf("%s|%s-%d|replication-consumer", f, mirror.SourceConnector, t.Index)
+}
+
+func (f *flow) producerID(t mirror.Task) string {
+	return fmt.Sprintf("%s|connector-producer-%s-%d", f, mirror.SourceConnector, t.Index)
+}
+
+func (s *session) openProducer(ctx context.Context) error {
+	conf, err := settings(clientconf.Producer, s.Clients.Producer, s.producerID(s.turn.Task))
+	if err != nil {
+		return err
+	}
+	codec, err := conf.Compression()
+	if err != nil {
+		return err
+	}
+	opts := []kgo.Opt{
+		kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32), kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(codec),
+		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced),
+	}
+	if s.ExactlyOnce {
+		opts = append(opts, kgo.TransactionalID(s.TransactionalID(s.turn.Task)), kgo.TransactionTimeout(conf.Duration("transaction.timeout.ms")))
+	} else if !conf.Bool("enable.idempotence") {
+		opts = append(opts, kgo.DisableIdempotentWrite())
+	}
+	if s.producer, err = s.connect(s.Target, conf, opts...); err != nil || !s.ExactlyOnce {
+		return err
+	}
+	// See group.go for the order of these steps.
+	if _, _, err := s.producer.ProducerID(ctx); err != nil {
+		return fmt.Errorf("initialize the transactional id %s: %w", s.TransactionalID(s.turn.Task), err)
+	}
+	return s.turn.confirm(ctx)
+}
+
+// partitioner keeps the partition of a copied record, and places a position by its key.
+type partitioner struct{ positions string }
+
+// ForTopic implements kgo.Partitioner.
+func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {
+	if topic == p.positions {
+		return kgo.StickyKeyPartitioner(nil).ForTopic(topic)
+	}
+	return kgo.ManualPartitioner().ForTopic(topic)
+}
+
+// choosePartitions gives each of the task's partitions a cursor, unless it is stopped or on hold.
+func (s *session) choosePartitions() {
+	var owned []kafka.TopicPartition
+	for topic, t := range s.plan.topics {
+		for id := range t.partitions {
+			if tp := (kafka.TopicPartition{Topic: topic, Partition: id}); s.turn.Owns(tp) {
+				owned = append(owned, tp)
+			}
+		}
+	}
+	s.stats.track(owned)
+	s.partitions = make(map[kafka.TopicPartition]*partition)
+	for _, tp := range owned {
+		saved, _, err := s.positions.of(tp)
+		if err != nil && !time.Now().Before(s.held[tp].until) {
+			s.hold(tp, -1, err)
+		}
+		h, wasHeld := s.held[tp]
+		s.stats.change(tp, func(p *partitionStats) { p.next, p.Stopped = saved.Next, wasHeld || s.stopped[tp] })
+		if time.Now().Before(h.until) {
+			if s.retryAt.IsZero() || h.until.Before(s.retryAt) {
+				s.retryAt = h.until
+			}
+		} else if !s.stopped[tp] {
+			s.add(tp, saved)
+		}
+	}
+}
+
+func (s *session) add(tp kafka.TopicPartition, saved mirror.Position) {
+	t := s.plan.topics[tp.Topic]
+	cursor, gap := mirror.NewCursor(saved, t.id, s.OffsetLagMax)
+	p := &partition{TopicPartition: tp, Cursor: cursor, topicPlan: t, remote: s.Remote(tp.Topic), key: s.PositionKey(tp)}
+	s.partitions[tp] = p
+	if gap != nil {
+		s.retired[saved.TopicID] = true
+		s.crossGap(p, gap)
+	}
+}
+
+// crossGap moves a partition past a gap, or takes it out of the session.
+func (s *session) crossGap(p *partition, gap *mirror.Gap) {
+	if s.reportGap(p.TopicPartition, gap) {
+		p.Seek(gap.Resume)
+		s.touch(p)
+	} else {
+		delete(s.partitions, p.TopicPartition)
+	}
+}
+
+// applyReset fixes the start of new partitions if auto.offset.reset is not earliest. Otherwise each
+// session would start at another place.
+func (s *session) applyReset(ctx context.Context, conf *clientconf.Config) error {
+	var fresh []kafka.TopicPartition
+	for tp, p := range s.partitions {
+		if p.Next < 0 && conf.ResetTime() != logStart {
+			fresh = append(fresh, tp)
+		}
+	}
+	bounds, err := s.bounds(ctx, conf, fresh...)
+	for tp, b := range bounds {
+		s.partitions[tp].Seek(b.Reset)
+		s.touch(s.partitions[tp])
+	}
+	return err
+}
+
+func (s *session) bounds(ctx context.Context, conf *clientconf.Config, partitions ...kafka.TopicPartition) (map[kafka.TopicPartition]mirror.Bounds, error) {
+	spans, err := s.source.spans(ctx, partitions, false)
+	if err != nil {
+		return nil, err
+	}
+	resets, err := s.source.offsets(ctx, partitions, conf.ResetTime(), readsCommitted(conf))
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[kafka.TopicPartition]mirror.Bounds)
+	for tp, all := range spans {
+		if resets[tp] < 0 { // no record is that new
+			resets[tp] = all.end
+		}
+		out[tp] = mirror.Bounds{Start: all.start, End: all.end, Reset: resets[tp]}
+	}
+	return out, nil
+}
+
+func readsCommitted(conf *clientconf.Config) bool {
+	return conf.Get("isolation.level") == "read_committed"
+}
+
+// announceTopics writes a status record for each topic that the task writes to.
+func (s *session) announceTopics(ctx context.Context) {
+	for _, p := range s.partitions {
+		if !s.announced[p.remote] {
+			s.announced[p.remote] = true
+			status := mirror.TopicStatus(mirror.SourceConnector, s.turn.Task, p.remote, time.Now())
+			s.writer.TryProduce(context.WithoutCancel(ctx), internalRecord(s.Topics.Status.Name, status), nil)
+		}
+	}
+}
+
+func (s *session) close() {
+	if s.inTransaction {
+		// Readers of the target would wait for the transaction's timeout, or for the next session.
+		ctx, cancel := context.WithTimeout(s.turn.grace, time.Second)
+		defer cancel()
+		if s.producer.AbortBufferedRecords(ctx) == nil {
+			_ = s.producer.EndTransaction(ctx, kgo.TryAbort) // the next session aborts it otherwise
+		}
+	}
+	for _, c := range []*cluster{s.consumer, s.producer} {
+		if c != nil {
+			c.Close()
+		}
+	}
+}
+
+// run copies until ctx ends or something fails, and then saves what can be saved.
+func (s *session) run(ctx context.Context) (err error) {
+	for err == nil && ctx.Err() == nil {
+		if !s.saveAt.IsZero() && !time.Now().Before(s.saveAt) {
+			err = s.save()
+		} else {
+			err = s.round(ctx)
+		}
+	}
+	// A failed write leaves a transaction that can only be aborted.
+	if err == nil || err == errRestart || !s.ExactlyOnce {
+		if saveErr := s.save(); saveErr != nil {
+			return saveErr
+		}
+	}
+	if err == errRestart || err == errHeld {
+		return nil
+	}
+	return err
+}
+
+// round copies what the consumer has fetched.
+func (s *session) round(ctx context.Context) error {
+	poll := ctx
+	if !s.saveAt.IsZero() {
+		var cancel context.CancelFunc
+		poll, cancel = context.WithDeadline(ctx, s.saveAt)
+		defer cancel()
+	}
+	var chunks []*chunk
+	var trouble error
+	for _, fetch := range s.consumer.PollFetches(poll) {
+		for _, t := range fetch.Topics {
+			for i := range t.Partitions {
+				c, err := s.accept(ctx, &t, &t.Partitions[i])
+				if trouble = cmp.Or(trouble, err); c != nil {
+					chunks = append(chunks, c)
+				}
+			}
+		}
+	}
+	return cmp.Or(s.copy(chunks), trouble)
+}
+
+// accept returns the records of a partition in a fetch, unless they don't follow the copied ones.
+func (s *session) accept(ctx context.Context, t *kgo.FetchTopic, fetched *kgo.FetchPartition) (*chunk, error) {
+	p := s.partitions[kafka.TopicPartition{Topic: t.Topic, Partition: fetched.Partition}]
+	switch {
+	case p == nil:
+		if fetched.Err != nil && !isAny(fetched.Err, context.Canceled, context.DeadlineExceeded) {
+			s.complain("fetch", fetched.Err)
+		}
+		return nil, nil
+	case t.TopicID != p.id && t.TopicID != (kafka.TopicID{}):
+		return nil, fmt.Errorf("%s has another id than when the session began", t.Topic)
+	case len(fetched.Records) == 0:
+		return nil, s.fetchFailed(ctx, p, fetched.Err)
+	}
+	if gap := p.Fetched(fetched.Records[0].Offset, fetched.LogStartOffset); gap != nil {
+		s.crossGap(p, gap)
+		return nil, errRestart
+	}
+	p.End = fetched.HighWatermark
+	return newChunk(p, fetched.Records), nil // an error after these records comes again
+}
+
+func (s *session) fetchFailed(ctx context.Context, p *partition, err error) error {
+	var gap *mirror.Gap
+	switch loss, diverged := errors.AsType[*kgo.ErrDataLoss](err); {
+	case err == nil:
+		return nil
+	case diverged || errors.Is(err, fkerr.OffsetOutOfRange):
+		// A broker that knows no topic ids answers like this for a topic that was created again.
+		bounds, err := s.bounds(ctx, s.consumer.conf, p.TopicPartition)
+		now, lookupErr := s.source.topics(ctx, p.Topic)
+		if err = cmp.Or(err, lookupErr); err != nil || now[p.Topic].id != p.id {
+			return cmp.Or(err, errRestart)
+		}
+		if gap = p.OutOfRange(bounds[p.TopicPartition]); diverged {
+			gap = p.Diverged(loss.ResetTo)
+		}
+	case isAny(err, fkerr.UnknownTopicID, fkerr.UnknownTopicOrPartition, fkerr.InconsistentTopicID):
+		select {
+		case s.doubt <- struct{}{}:
+		default:
+		}
+		return nil
+	case fkerr.IsRetriable(err) && !errors.Is(err, fkerr.CorruptMessage):
+		return nil
+	default:
+		s.hold(p.TopicPartition, p.Next, fmt.Errorf("fetch from %s: %w", s.Source, err))
+		return errRestart
+	}
+	if gap == nil {
+		return fmt.Errorf("fetch %s at offset %d: %w", p.TopicPartition, p.Next, err)
+	}
+	s.crossGap(p, gap)
+	return errRestart
+}
+
+// touch notes that a partition's position has changed.
+func (s *session) touch(p *partition) {
+	if !p.changed {
+		p.changed, s.changed = true, append(s.changed, p)
+	}
+	if s.saveAt.IsZero() {
+		s.saveAt = time.Now().Add(min(s.SaveInterval, s.producer.conf.Duration("transaction.timeout.ms")/2))
+	}
+}
+
+func (s *session) begin() error {
+	if !s.ExactlyOnce || s.inTransaction {
+		return nil
+	}
+	s.inTransaction = true
+	return s.producer.BeginTransaction()
+}
+
+// patiently returns the context for one write. It outlives the session, so that a stop or a new
+// plan doesn't cut off a write whose records would then be copied again.
+func (s *session) patiently() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(s.turn.grace, s.producer.conf.Duration("request.timeout.ms"))
+}
+
+// save writes the positions that have changed. With exactly-once it commits the transaction.
+func (s *session) save() error {
+	if len(s.changed) == 0 {
+		return nil
+	}
+	if !s.turn.leased() {
+		return errLeaseOver
+	}
+	began := time.Now()
+	ctx, cancel := s.patiently()
+	defer cancel()
+	var records []mirror.Record
+	for _, p := range s.changed {
+		records = append(records, p.Record(p.key))
+	}
+	writer := s.writer
+	if s.ExactlyOnce {
+		writer = s.producer
+	}
+	if err := s.begin(); err != nil {
+		return err
+	}
+	if err := writer.write(ctx, s.Topics.Positions.Name, records...); err != nil {
+		return err
+	}
+	if s.ExactlyOnce {
+		s.inTransaction = false
+		if err := s.producer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+			return fmt.Errorf("commit the transaction: %w", err)
+		}
+	}
+	for _, p := range s.changed {
+		if sync, due := p.TakeDelayedSync(); due {
+			s.syncs = append(s.syncs, mirror.SyncRecord(p.TopicPartition, sync))
+		}
+		p.changed = false
+	}
+	s.publishSyncs()
+	s.changed, s.saveAt = s.changed[:0], time.Time{}
+	s.stats.saved(time.Since(began))
+	return nil
+}
+
+// publishSyncs doesn't wait. If the syncs topic is slow it drops syncs, and groups then read more
+// records twice.
+func (s *session) publishSyncs() {
+	for _, r := range s.syncs {
+		if !s.EmitSyncs {
+			break
+		}
+		s.syncWriter.TryProduce(context.Background(), internalRecord(s.Topics.Syncs.Name, r), s.syncWritten)
+	}
+	s.syncs = s.syncs[:0]
+}
+
+func (f *flow) syncWritten(_ *kgo.Record, err error) {
+	if err != nil && !isAny(err, kgo.ErrClientClosed, kgo.ErrMaxBuffered) {
+		f.complain("write offset syncs to "+strconv.Quote(f.Topics.Syncs.Name), err)
+	}
+}

@@ -1,0 +1,134 @@
+package mirrorloop
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// Status describes a flow by what its clusters say, whichever processes run it.
+type Status struct {
+	Source    string   `json:"source"`
+	Target    string   `json:"target"`
+	Processes []string `json:"processes"`
+	// Remaining is the sum of the partitions, and Delay their maximum.
+	Remaining  int64             `json:"remaining"`
+	Delay      int64             `json:"delayMs"`
+	Partitions []PartitionStatus `json:"partitions"`
+	// Error says why the figures are missing.
+	Error string `json:"error,omitempty"`
+}
+
+// PartitionStatus describes what follows the saved position of a source partition.
+type PartitionStatus struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// Remaining is the number of records. For a long way it includes markers and holes.
+	Remaining int64 `json:"remaining"`
+	// Delay is the age in milliseconds of the first remaining record.
+	Delay int64 `json:"delayMs"`
+}
+
+// inspect returns a flow that is only asked, not run. The caller closes it.
+func inspect(m *mirror.Flow) (*flow, error) { return newFlow(m, slog.New(slog.DiscardHandler)) }
+
+// StatusOf asks the clusters of a flow.
+func StatusOf(ctx context.Context, m *mirror.Flow) Status {
+	s := Status{Source: m.Source, Target: m.Target, Processes: []string{}, Partitions: []PartitionStatus{}}
+	f, err := inspect(m)
+	if err == nil {
+		defer f.close()
+		err = f.fillStatus(ctx, &s)
+	}
+	if err != nil {
+		s.Error = err.Error()
+	}
+	return s
+}
+
+// processes returns the hosts of the group's members.
+func (f *flow) processes(ctx context.Context) (hosts []string, err error) {
+	g, err := f.worker.describeGroup(ctx, f.Group)
+	for _, m := range g.Members {
+		host := strings.TrimPrefix(m.ClientHost, "/")
+		if g.Protocol != protocolName && g.Protocol != "" {
+			host += " (Java)"
+		}
+		hosts = append(hosts, host)
+	}
+	return hosts, err
+}
+
+func (f *flow) fillStatus(ctx context.Context, s *Status) error {
+	hosts, err := f.processes(ctx)
+	if err != nil {
+		return err
+	}
+	s.Processes = append(s.Processes, hosts...)
+	if err := f.positions.catchUp(ctx, false); err != nil && !errors.Is(err, errNoTopic) {
+		return err
+	}
+	topics, _, err := f.copiedTopics(ctx)
+	if err != nil {
+		return err
+	}
+	var partitions []kafka.TopicPartition
+	for name, t := range topics {
+		partitions = append(partitions, t.partitions(name)...)
+	}
+	committed := readsCommitted(f.reader.conf)
+	spans, err := f.source.spans(ctx, partitions, committed)
+	if err != nil {
+		return err
+	}
+	for tp, all := range spans {
+		position, _, err := f.positions.of(tp)
+		if err != nil {
+			return err
+		}
+		spans[tp] = all.from(position.NextIn(topics[tp.Topic].id))
+	}
+	counts, err := f.reader.count(ctx, spans, committed, 1)
+	for _, tp := range client.SortedPartitions(counts) {
+		p := PartitionStatus{Topic: tp.Topic, Partition: tp.Partition, Remaining: counts[tp].records}
+		if first := counts[tp].first; first.UnixMilli() > 0 {
+			p.Delay = max(time.Since(first).Milliseconds(), 0)
+		}
+		s.Partitions, s.Remaining, s.Delay = append(s.Partitions, p), s.Remaining+p.Remaining, max(s.Delay, p.Delay)
+	}
+	return err
+}
+
+// from returns the part of a span from an offset onward.
+func (s span) from(offset kafka.Offset) span { return span{min(max(s.start, offset), s.end), s.end} }
+
+// tally is the number of records in a span, and the timestamp of the first one.
+type tally struct {
+	records int64
+	first   time.Time
+}
+
+// count counts the records in spans. After about limit records of a span, it counts offsets.
+func (c *cluster) count(ctx context.Context, spans map[kafka.TopicPartition]span, committed bool, limit int64) (map[kafka.TopicPartition]tally, error) {
+	out := make(map[kafka.TopicPartition]tally)
+	err := c.read(ctx, spans, committed, func(tp kafka.TopicPartition, r *kgo.Record) bool {
+		t := out[tp]
+		if t.records++; t.records == 1 {
+			t.first = r.Timestamp
+		}
+		out[tp] = t
+		return t.records < limit
+	})
+	for tp, rest := range spans {
+		out[tp] = tally{out[tp].records + rest.end - rest.start, out[tp].first}
+	}
+	return out, err
+}

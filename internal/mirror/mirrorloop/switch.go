@@ -1,0 +1,344 @@
+package mirrorloop
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// Switch moves groups from one cluster to another. It keeps no state in the clusters except the
+// offsets that it commits, so it can be repeated.
+type Switch struct {
+	config *mirror.Config
+	// forward leads from the cluster that the groups leave to the other one.
+	forward, backward *flow
+	// Progress is called while Plan waits.
+	Progress func(text string)
+}
+
+// NewSwitch prepares a move between two clusters of a config. The caller closes it.
+func NewSwitch(c *mirror.Config, from, to string) (s *Switch, err error) {
+	s = &Switch{config: c, Progress: func(string) {}}
+	if s.forward, err = inspect(c.Flow(from, to)); err != nil {
+		return nil, err
+	}
+	if s.backward, err = inspect(c.Flow(to, from)); err != nil {
+		s.forward.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Close closes all connections.
+func (s *Switch) Close() {
+	s.forward.close()
+	s.backward.close()
+}
+
+// Move is the plan of a switch.
+type Move struct {
+	Groups []GroupMove `json:"groups"`
+	// Missing is set if the source is lost.
+	Missing []Missing `json:"missing,omitempty"`
+	// Risks say why the move is not safe.
+	Risks []string `json:"risks,omitempty"`
+	// Notes say what else the operator should know.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// GroupMove has the new offsets of a group.
+type GroupMove struct {
+	Group     string       `json:"group"`
+	ReadTwice int64        `json:"readTwice"`
+	Offsets   []OffsetMove `json:"offsets"`
+}
+
+// OffsetMove is a translated offset.
+type OffsetMove struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Offset    kafka.Offset `json:"offset"`
+	ToTopic   string       `json:"toTopic"`
+	ToOffset  kafka.Offset `json:"toOffset"`
+	// ReadTwice is the number of records before Offset that come again. If the source is lost, it
+	// is the number of offsets after ToOffset, any of which the group may have read.
+	ReadTwice int64 `json:"readTwice"`
+	metadata  string
+}
+
+func (o OffsetMove) destination() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: o.ToTopic, Partition: o.Partition}
+}
+
+// Order says which groups to move.
+type Order struct {
+	// Groups lists the groups, or is nil for all that the flow follows.
+	Groups []string
+	// Wait limits the time to wait for members to leave and for the copy to catch up. Afterwards
+	// Plan returns what is still in the way as risks.
+	Wait time.Duration
+}
+
+// ErrNoSource means that the cluster that the groups leave doesn't answer.
+var ErrNoSource = errors.New("the cluster doesn't answer")
+
+// Plan waits until the groups can move, and translates their offsets.
+func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
+	deadline, from := time.Now().Add(o.Wait), s.forward.source
+	if err := from.ping(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNoSource, err)
+	}
+	groups, err := s.chooseGroups(ctx, o.Groups)
+	if err != nil {
+		return nil, err
+	}
+	m := new(Move)
+	if err := s.await(ctx, m, deadline, func() ([]string, error) { return members(ctx, groups, from, s.forward.target) }); err != nil {
+		return nil, err
+	}
+	offsets, err := from.commits(ctx, groups)
+	if err != nil {
+		return nil, err
+	}
+	legs, err := s.legs(ctx, m, offsets)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range legs {
+		if err := s.await(ctx, m, deadline, func() ([]string, error) { return l.behind(ctx) }); err != nil {
+			return nil, err
+		}
+	}
+	for _, group := range groups {
+		g := GroupMove{Group: group}
+		for _, l := range legs {
+			moves, err := l.translate(ctx, offsets[group])
+			if err != nil {
+				return nil, err
+			}
+			g.Offsets = append(g.Offsets, moves...)
+		}
+		if len(g.Offsets) == 0 {
+			return nil, fmt.Errorf("the group %s has no offsets on %s in topics that %s has too", group, from.alias, s.forward.Target)
+		}
+		m.add(g)
+	}
+	return m, nil
+}
+
+func (m *Move) add(g GroupMove) {
+	for _, o := range g.Offsets {
+		g.ReadTwice += o.ReadTwice
+	}
+	m.Groups = append(m.Groups, g)
+}
+
+// ping fails quickly if a cluster doesn't answer.
+func (c *cluster) ping(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	_, err := c.topics(ctx)
+	return err
+}
+
+// chooseGroups returns the named groups, or else all that read a topic that can move.
+func (s *Switch) chooseGroups(ctx context.Context, named []string) ([]string, error) {
+	if named != nil {
+		return named, nil
+	}
+	groups, err := s.forward.source.consumerGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	groups = slices.DeleteFunc(groups, func(g string) bool { return !s.forward.Follows(g) })
+	offsets, err := s.forward.source.commits(ctx, groups)
+	groups = slices.DeleteFunc(groups, func(g string) bool {
+		return !slices.ContainsFunc(client.SortedPartitions(offsets[g]), func(tp kafka.TopicPartition) bool {
+			_, ok := s.config.Route(s.forward.Source, s.forward.Target, tp.Topic)
+			return ok
+		})
+	})
+	if err == nil && len(groups) == 0 {
+		err = fmt.Errorf("no group on %s reads a topic that %s has too", s.forward.Source, s.forward.Target)
+	}
+	return groups, err
+}
+
+// members returns a sentence for each cluster on which some of the groups have members.
+func members(ctx context.Context, groups []string, clusters ...*cluster) (obstacles []string, err error) {
+	for _, c := range clusters {
+		active, err := c.activeGroups(ctx, groups)
+		if err != nil {
+			return nil, err
+		}
+		if len(active) > 0 {
+			obstacles = append(obstacles, fmt.Sprintf("Consumers of %s run on %s. Stop them.", strings.Join(active, ", "), c.alias))
+		}
+	}
+	return obstacles, nil
+}
+
+// await waits until check finds no obstacle. At the deadline, the obstacles become risks.
+func (s *Switch) await(ctx context.Context, m *Move, deadline time.Time, check func() ([]string, error)) error {
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+		obstacles, err := check()
+		if err != nil || len(obstacles) == 0 || !time.Now().Before(deadline) {
+			m.Risks = append(m.Risks, obstacles...)
+			return err
+		}
+		s.Progress(obstacles[0])
+		if err := client.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// leg is the part of a move that depends on one flow.
+type leg struct {
+	*flow
+	side        mirror.Side // that the groups leave
+	reader      *cluster    // of the cluster that they leave
+	destination *cluster
+	committed   bool // whether the groups' side is read without aborted records
+
+	routes map[kafka.TopicPartition]mirror.Route // by the partitions that the groups leave
+	spans  map[kafka.TopicPartition]span         // of those partitions, when the groups had stopped
+
+	syncs    mirror.Syncs
+	syncTail *tail
+}
+
+// legs sorts the partitions that groups read by the flow that knows their offsets.
+func (s *Switch) legs(ctx context.Context, m *Move, offsets map[string]commits) (legs []*leg, err error) {
+	bySide := []*leg{
+		mirror.Upstream:   {flow: s.forward, side: mirror.Upstream, committed: readsCommitted(s.forward.reader.conf)},
+		mirror.Downstream: {flow: s.backward, side: mirror.Downstream, committed: true},
+	}
+	unmoved := make(map[string]bool)
+	for _, l := range bySide {
+		l.reader, l.destination, l.routes = s.forward.reader, s.forward.target, make(map[kafka.TopicPartition]mirror.Route)
+	}
+	for _, committed := range offsets {
+		for tp := range committed {
+			if r, ok := s.config.Route(s.forward.Source, s.forward.Target, tp.Topic); ok {
+				bySide[r.From].routes[tp] = r
+			} else {
+				unmoved[tp.Topic] = true
+			}
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(unmoved)) {
+		m.Notes = append(m.Notes, fmt.Sprintf("No flow copies %s to %s, so its offsets stay behind.", topic, s.forward.Target))
+	}
+	for _, l := range bySide {
+		if len(l.routes) == 0 {
+			continue
+		}
+		if l.spans, err = l.reader.spans(ctx, slices.Collect(maps.Keys(l.routes)), l.committed); err != nil {
+			return nil, err
+		}
+		l.syncTail, legs = l.followSyncs(&l.syncs), append(legs, l)
+	}
+	return legs, nil
+}
+
+// upstream returns the name of a partition in the flow's syncs and positions.
+func (l *leg) upstream(tp kafka.TopicPartition) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: l.routes[tp].Upstream, Partition: tp.Partition}
+}
+
+// behind updates the syncs, and returns a sentence for each partition with records that the other
+// cluster isn't known to have.
+func (l *leg) behind(ctx context.Context) (obstacles []string, err error) {
+	for _, t := range []*tail{&l.positions.tail, l.syncTail} {
+		if err := t.catchUp(ctx, false); err != nil && !errors.Is(err, errNoTopic) {
+			return nil, err
+		}
+	}
+	var names []string
+	for _, r := range l.routes {
+		names = append(names, r.Upstream)
+	}
+	slices.Sort(names)
+	topics, err := l.source.topics(ctx, slices.Compact(names)...)
+	if err != nil {
+		return nil, err
+	}
+	rest := make(map[kafka.TopicPartition]span)
+	for tp, all := range l.spans {
+		up := l.upstream(tp)
+		position, _, err := l.positions.of(up)
+		if err != nil {
+			return nil, err
+		}
+		l.syncs.Complete(up, position, topics[up.Topic].id)
+		copied := l.syncs.End(up, l.side)
+		if l.side == mirror.Upstream {
+			copied = max(copied, position.NextIn(topics[up.Topic].id))
+		}
+		rest[tp] = all.from(copied)
+	}
+	counts, err := l.reader.count(ctx, rest, l.committed, 1)
+	for _, tp := range client.SortedPartitions(counts) {
+		if n := counts[tp].records; n > 0 && l.side == mirror.Upstream {
+			obstacles = append(obstacles, fmt.Sprintf("%s has not yet copied %d of the records of %s.", l.Flow, n, tp))
+		} else if n > 0 {
+			obstacles = append(obstacles, fmt.Sprintf("%s has no note of %d of the records of %s. If a producer wrote them on %s, %s doesn't have them.",
+				l.Flow, n, tp, l.Target, l.Source))
+		}
+	}
+	return obstacles, err
+}
+
+// countLimit is the number of records in a partition up to which ReadTwice is exact.
+const countLimit = 100000
+
+// translate returns the new offsets of a group in the leg's partitions. An offset before all syncs
+// becomes the start of the log, and none goes beyond the end.
+func (l *leg) translate(ctx context.Context, offsets commits) (moves []OffsetMove, err error) {
+	again := make(map[kafka.TopicPartition]span)
+	var destinations []kafka.TopicPartition
+	for _, tp := range client.SortedPartitions(offsets) {
+		if r, ok := l.routes[tp]; ok {
+			c := offsets[tp]
+			to, known, _ := l.syncs.Translate(l.upstream(tp), l.side, c.Offset)
+			moves = append(moves, OffsetMove{tp.Topic, tp.Partition, c.Offset, r.Topic, to, 0, c.Metadata})
+			again[tp] = span{l.spans[tp].from(known).start, l.spans[tp].from(c.Offset).start}
+			destinations = append(destinations, moves[len(moves)-1].destination())
+		}
+	}
+	there, err := l.destination.spans(ctx, destinations, false)
+	if err != nil {
+		return nil, fmt.Errorf("%w; has the mirror created the copies?", err)
+	}
+	counts, err := l.reader.count(ctx, again, l.committed, countLimit)
+	for i, o := range moves {
+		moves[i].ToOffset = there[o.destination()].from(o.ToOffset).start
+		moves[i].ReadTwice = counts[kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}].records
+	}
+	return moves, err
+}
+
+// Commit sets the offsets of a move. It tries all groups, and returns those that it has moved.
+func (s *Switch) Commit(ctx context.Context, m *Move) (moved []string, first error) {
+	for _, g := range m.Groups {
+		offsets := make(commits)
+		for _, o := range g.Offsets {
+			offsets[o.destination()] = mirror.Commit{Offset: o.ToOffset, Metadata: o.metadata}
+		}
+		err := s.forward.target.commit(ctx, g.Group, offsets)
+		if first = cmp.Or(first, err); err == nil {
+			moved = append(moved, g.Group)
+		}
+	}
+	return moved, first
+}

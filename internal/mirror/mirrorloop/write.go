@@ -1,0 +1,213 @@
+package mirrorloop
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	fkerr "github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// chunk contains the records of one partition in one round. The fetched records are handed to the
+// producer as they are, which overwrites their offsets with those on the target.
+type chunk struct {
+	*partition
+	records []*kgo.Record // without markers
+	origins []origin      // of records
+	last    origin        // of the last record or marker
+
+	sent, noted int // numbers of records given to the producer, and to the cursor
+	// The producer's goroutine counts the records that were written, until one fails.
+	written atomic.Int64
+	failure atomic.Pointer[error]
+}
+
+// origin is the place of a record on the source.
+type origin struct {
+	offset kafka.Offset
+	epoch  int32
+}
+
+func newChunk(p *partition, fetched []*kgo.Record) *chunk {
+	c := &chunk{partition: p, records: fetched[:0], origins: make([]origin, 0, len(fetched))}
+	for _, r := range fetched {
+		if c.last = (origin{r.Offset, r.LeaderEpoch}); r.Attrs.IsControl() {
+			r.Recycle()
+			continue
+		}
+		r.Topic = p.remote
+		c.records, c.origins = append(c.records, r), append(c.origins, c.last)
+	}
+	return c
+}
+
+// done is the producer's callback.
+func (c *chunk) done(_ *kgo.Record, err error) {
+	if err != nil {
+		c.failure.CompareAndSwap(nil, new(err))
+	} else if c.failure.Load() == nil {
+		c.written.Add(1)
+	}
+}
+
+// copy writes chunks to the target. Each flush has at most one batch for each partition. So a batch
+// fits the limit of its topic, and no record can overtake one that the target refuses.
+func (s *session) copy(chunks []*chunk) error {
+	fetchedAt := time.Now()
+	for len(chunks) > 0 {
+		if err := s.write(chunks); err != nil {
+			return err
+		}
+		failed := s.settle(chunks, fetchedAt)
+		if !s.ExactlyOnce {
+			s.publishSyncs()
+		}
+		if failed != nil {
+			return failed
+		}
+		rest := chunks[:0]
+		for _, c := range chunks {
+			if c.noted < len(c.records) {
+				rest = append(rest, c)
+			}
+		}
+		chunks = rest
+	}
+	return nil
+}
+
+// write sends the next batch of each chunk, and waits for the target for a limited time.
+func (s *session) write(chunks []*chunk) error {
+	if err := s.begin(); err != nil {
+		return err
+	}
+	budget, active := int(s.producer.conf.Int("buffer.memory")), 0
+	total := 0
+	for _, c := range chunks {
+		done, size := c.done, batchOverhead
+		for first := c.sent; c.sent < len(c.records) && (total < budget || active == 0); c.sent++ {
+			n := recordSize(c.records[c.sent])
+			if size += n; size > c.batchBytes && c.sent > first {
+				break
+			}
+			total, active = total+n, active+1
+			s.producer.Produce(context.Background(), c.records[c.sent], done)
+		}
+	}
+	s.stats.setActive(active, max(budget-total, 0))
+	defer s.stats.setActive(0, budget)
+	ctx, cancel := s.patiently()
+	defer cancel()
+	_ = s.producer.Flush(ctx) // settle finds the records that are left
+	if s.turn.grace.Err() != nil || !s.turn.leased() {
+		return errLeaseOver
+	}
+	return nil
+}
+
+const batchOverhead = 61
+
+// recordSize returns an upper bound for the size of an encoded record.
+func recordSize(r *kgo.Record) int {
+	size := len(r.Key) + len(r.Value) + 32
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value) + 10
+	}
+	return size
+}
+
+// settle moves the cursors past the written records. It puts a partition on hold if its write has
+// failed for a reason of its own.
+func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
+	for _, c := range chunks {
+		s.note(c, int(c.written.Load()), fetchedAt)
+		if c.noted == c.sent {
+			continue
+		}
+		err := fmt.Errorf("no answer within request.timeout.ms: %w", fkerr.RequestTimedOut)
+		if failure := c.failure.Load(); failure != nil {
+			err = *failure
+		}
+		if errors.Is(err, fkerr.MessageTooLarge) {
+			err = fmt.Errorf("%w; raise max.message.bytes of the copy, or set %s.producer.compression.type", err, s.Target)
+		}
+		err = fmt.Errorf("write to %s on %s: %w", c.remote, s.Target, err)
+		if !isAny(err, partitionErrors...) {
+			failed = err
+			continue
+		}
+		s.hold(c.TopicPartition, c.origins[c.noted].offset, err)
+		if failed == nil {
+			failed = errHeld
+		}
+	}
+	return failed
+}
+
+// partitionErrors are the errors of a write that say nothing about other partitions.
+var partitionErrors = []error{
+	fkerr.MessageTooLarge, fkerr.RecordListTooLarge, fkerr.InvalidRecord, fkerr.InvalidTimestamp, fkerr.CorruptMessage,
+	fkerr.UnsupportedCompressionType, fkerr.UnsupportedForMessageFormat, fkerr.PolicyViolation, fkerr.TopicAuthorizationFailed,
+	fkerr.UnknownTopicOrPartition, fkerr.UnknownTopicID, fkerr.InvalidTopicException, fkerr.RequestTimedOut, fkerr.UnknownServerError,
+}
+
+// note gives the cursor the records of a chunk that have been written.
+func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
+	if written == c.noted && written < len(c.records) {
+		return
+	}
+	var sum batchSum
+	for ; c.noted < written; c.noted++ {
+		r, from := c.records[c.noted], c.origins[c.noted]
+		if sync, due := c.Copied(from.offset, r.Offset, from.epoch); due {
+			s.syncs = append(s.syncs, mirror.SyncRecord(c.TopicPartition, sync))
+		}
+		sum.add(r.Timestamp.UnixMilli(), len(r.Value))
+		r.Recycle()
+	}
+	if c.noted == len(c.records) {
+		c.Passed(c.last.offset, c.last.epoch)
+	}
+	s.touch(c.partition)
+	delete(s.held, c.TopicPartition)
+	s.stats.change(c.TopicPartition, func(p *partitionStats) {
+		p.next, p.end, p.Stopped = c.Next, max(p.end, c.End), false
+		p.count(sum, fetchedAt, time.Now())
+	})
+}
+
+// recordPool lets the consumer reuse the structs of its records.
+type recordPool struct{}
+
+var pooledRecords, pooledWireRecords sync.Pool
+
+// GetRecords implements kgo.PoolRecords.
+func (recordPool) GetRecords(n int) []kgo.Record { return fromPool[kgo.Record](&pooledRecords, n) }
+
+// PutRecords implements kgo.PoolRecords.
+func (recordPool) PutRecords(records []kgo.Record) { pooledRecords.Put(&records) }
+
+// GetKRecords implements kgo.PoolKRecords.
+func (recordPool) GetKRecords(n int) []kmsg.Record {
+	return fromPool[kmsg.Record](&pooledWireRecords, n)
+}
+
+// PutKRecords implements kgo.PoolKRecords.
+func (recordPool) PutKRecords(records []kmsg.Record) { pooledWireRecords.Put(&records) }
+
+// fromPool returns a slice of length n. It drops one that is far too large, because franz-go clears
+// the whole capacity after each use.
+func fromPool[T any](pool *sync.Pool, n int) []T {
+	if s, ok := pool.Get().(*[]T); ok && cap(*s) >= n && cap(*s) <= 4*n+16 {
+		return (*s)[:n]
+	}
+	return make([]T, n, n+n/8)
+}
