@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults failover calm mixed guides extremes security fuzz vulnerabilities
+campaigns := seeds mutants chaos history faults failover calm mixed mirror guides extremes security fuzz vulnerabilities
 .PHONY: help build package image setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -79,6 +79,12 @@ calm: ## no leader may change under CPU load, packet loss and short pauses; half
 mixed: ## clusters of Highwater and the real Kafka, in every combination; compaction of all its directories
 	$(long) ./test/chaos -run Mixed -mixtures
 	$(long) ./test/takeover -run Compact -compact-all
+
+mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 20 minutes
+	$(long) ./test/mirror -run Interchange -replacements 10
+	$(long) ./test/mirror -run Kills -kills 100
+	$(long) ./test/mirror -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
+	$(long) ./test/mirror -run Memory -parallel 1 -backlog 4096
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
 	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'

@@ -143,6 +143,7 @@ var packages = []row{
 	{"test/chaos", tool, "test/peer internal/testkit/fixture internal/testkit/history"},
 	{"internal/testkit/history", pure, ""},
 	{"test/takeover", tool, "test/peer internal/testkit/fixture"},
+	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/freeport internal/security/tlsconf/tlstest"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
 	{"test/packages", tool, ""},
 	{"test/perf", tool, "test/peer"},

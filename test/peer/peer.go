@@ -172,6 +172,7 @@ type Existing struct {
 	ID       int
 	Home     string
 	// The listener ports in server.properties. 0 means that the node doesn't have that role.
+	// Without any role, as for a mirror, Start returns as soon as the process exists.
 	Broker, Controller int
 	// Command is the program that runs the node, with its arguments. Default: server-start.
 	Command []string
@@ -328,6 +329,9 @@ func (p *process) Start() (time.Duration, error) {
 		return 0, fmt.Errorf("start %s node %d: %w", p.software, p.id, err)
 	}
 	p.cmd, p.exited = c, exited
+	if p.broker == 0 && p.controller == 0 {
+		return time.Since(begin), nil
+	}
 	// Asking more often would take CPU time from a JVM, which needs seconds anyway.
 	tick := time.NewTicker(map[Software]time.Duration{Highwater: 2 * time.Millisecond, Kafka: 50 * time.Millisecond}[p.software])
 	defer tick.Stop()

@@ -1,0 +1,80 @@
+//go:build integration
+
+package mirror
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+var backlog = flag.Int("backlog", 768, "how many MiB TestMemory writes while the target is down")
+
+// memoryBound is the most resident memory that a mirror may ever have, in MiB.
+const memoryBound = 256
+
+// TestMemory writes much more to the source than the mirror may hold, while the target is down.
+// Half of the data is compressed very well, so a small fetch becomes many records.
+func TestMemory(t *testing.T) {
+	t.Parallel()
+	inBothModes(t, func(t *testing.T, m mode) {
+		b := newBed(t, m, 1, "B.session.timeout.ms=60000")
+		b.a.createTopic(orders, partitions)
+		l := b.link(b.a, orders, b.b, "A."+orders)
+		mirror := b.startMirror()
+		b.a.produce(orders, 100, "before")
+		l.awaitCopy()
+		must(t, b.b.nodes[0].Kill())
+
+		value := make([]byte, 16<<10)
+		rand.NewChaCha8([32]byte{}).Read(value[:len(value)/10])
+		for half, codec := range []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.NoCompression()} {
+			producer, err := b.a.newClient(kgo.ProducerBatchCompression(codec))
+			must(t, err)
+			defer producer.Close()
+			for mib := range *backlog / 2 {
+				var records []*kgo.Record
+				for i := range 1 << 20 / len(value) {
+					records = append(records, &kgo.Record{Topic: orders, Key: fmt.Append(nil, half, mib, i), Value: value})
+				}
+				must(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+			}
+		}
+		await(t, "the mirror to stop reading", func() error {
+			before := procValue(t, mirror, "io", "rchar:")
+			pause(time.Second)
+			if n := procValue(t, mirror, "io", "rchar:") - before; n > 1<<20 {
+				return fmt.Errorf("it has read %d bytes in a second", n)
+			}
+			return nil
+		})
+		down := procValue(t, mirror, "status", "VmHWM:") >> 10
+
+		start(t, b.b.nodes...)
+		l.verify()
+		peak := procValue(t, mirror, "status", "VmHWM:") >> 10
+		t.Logf("with a backlog of %d MiB, the mirror had at most %d MiB while the target was down, and %d MiB afterwards", *backlog, down, peak)
+		if peak > memoryBound {
+			t.Errorf("that is more than %d MiB", memoryBound)
+		}
+	})
+}
+
+// procValue returns the number after a label in one of the kernel's files about a process.
+func procValue(t *testing.T, n peer.Node, file, label string) (value int64) {
+	t.Helper()
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", n.PID(), file))
+	must(t, err)
+	_, rest, _ := strings.Cut(string(text), label)
+	_, err = fmt.Sscan(rest, &value)
+	must(t, err)
+	return value
+}
