@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -104,17 +105,25 @@ func (t topicInfo) partitions(topic string) []kafka.TopicPartition {
 	return out
 }
 
-// ensureTopics creates those of the topics that don't exist.
+// ensureTopics creates those of the topics that don't exist, and waits until a broker knows them.
 func (f *flow) ensureTopics(ctx context.Context, c *cluster, topics ...mirror.NewTopic) error {
 	var names []string
 	for _, t := range topics {
 		names = append(names, t.Name)
 	}
-	have, err := c.topics(ctx, names...)
-	if err != nil {
-		return err
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		have, err := c.topics(ctx, names...)
+		topics = slices.DeleteFunc(topics, func(t mirror.NewTopic) bool { return len(have[t.Name].leaders) > 0 })
+		if err != nil || len(topics) == 0 {
+			return err
+		}
+		if err := f.createTopics(ctx, c, topics); err != nil {
+			return err
+		}
+		if err := client.Sleep(ctx, pause); err != nil {
+			return err
+		}
 	}
-	return f.createTopics(ctx, c, slices.DeleteFunc(topics, func(t mirror.NewTopic) bool { return len(have[t.Name].leaders) > 0 }))
 }
 
 // createTopics creates as many of the topics as it can, and returns the first error.

@@ -106,6 +106,9 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 func (f *flow) remember(source map[string]topicInfo, discover bool) {
 	if f.known == nil {
 		f.known, discover = make(map[string]bool), true
+		if f.Copies(mirror.HeartbeatsTopic) { // the flow in the other direction is about to create it
+			defer func() { f.known[mirror.HeartbeatsTopic] = len(source[mirror.HeartbeatsTopic].leaders) > 0 }()
+		}
 	}
 	for name, present := range f.known {
 		_, exists := source[name]
