@@ -123,7 +123,8 @@ func TestIdentityPolicy(t *testing.T) {
 }
 
 // TestHoles translates random offsets of topics in which markers or compaction have left offsets
-// without records. No translation may skip a record, or repeat more than offset.lag.max and a batch.
+// without records. No translation may skip a record, or repeat more than offset.lag.max and one
+// batch.
 func TestHoles(t *testing.T) {
 	t.Parallel()
 	const records, batch, groups = 3000, 3, 10
