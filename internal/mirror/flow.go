@@ -17,6 +17,8 @@ const (
 	HeartbeatConnector  = "MirrorHeartbeatConnector"
 )
 
+var connectors = []string{SourceConnector, HeartbeatConnector, CheckpointConnector}
+
 // Flow contains the settings of one direction between two clusters. An interval of 0 turns its job
 // off.
 type Flow struct {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -150,7 +151,7 @@ func zeroPosition(connector string, partition any) Record {
 // ConfigRecords returns the configs of the connectors, without tasks. Kafka's MirrorMaker starts
 // with the stored configs and tasks before it looks at its file, so they should not be outdated.
 func (f *Flow) ConfigRecords() (records []Record) {
-	for _, name := range []string{SourceConnector, HeartbeatConnector, CheckpointConnector} {
+	for _, name := range connectors {
 		properties := maps.Clone(f.properties)
 		properties["name"], properties["connector.class"] = name, classPrefix+name
 		records = append(records,
@@ -164,11 +165,11 @@ func (f *Flow) ConfigRecords() (records []Record) {
 func (f *Flow) StatusRecords(t Task, worker string, generation int32, running bool) (records []Record) {
 	state := map[bool]string{true: "RUNNING", false: "UNASSIGNED"}[running]
 	value := fmt.Appendf(nil, `{"state":%q,"trace":null,"worker_id":%s,"generation":%d,"version":%q}`, state, toJSON(worker), generation, kafka.Release)
-	for _, name := range f.Connectors() {
+	for _, name := range connectors {
 		if t.Leads() {
 			records = append(records, Record{Key: []byte("status-connector-" + name), Value: value})
 		}
-		if t.Leads() || name == SourceConnector && !t.StandsBy() {
+		if slices.Contains(f.Connectors(), name) && (t.Leads() || name == SourceConnector && !t.StandsBy()) {
 			records = append(records, Record{Key: fmt.Appendf(nil, "status-task-%s-%d", name, t.Index), Value: value})
 		}
 	}

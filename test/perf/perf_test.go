@@ -121,3 +121,20 @@ func TestNullRefuses(t *testing.T) {
 		t.Errorf("fetched up to %d, %d bytes, %v", next, size, err)
 	}
 }
+
+// TestMirror runs every row of -mirror with few records, and without Java's mirror. The benchmark
+// itself checks that each record arrives.
+func TestMirror(t *testing.T) {
+	var out bytes.Buffer
+	rep, err := run(options{mirror: true, short: true, kafka: "no", scale: 0.01, dir: t.TempDir()}, &out)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out.String())
+	}
+	for _, mode := range mirrorModes {
+		for _, row := range []string{perCPURow + ", " + largeRecords.name, delayP99Row, peakRow} {
+			if rep.Trials[row+mode.suffix]["highwater"] <= 0 {
+				t.Errorf("%s was not measured:\n%s", row+mode.suffix, out.String())
+			}
+		}
+	}
+}

@@ -26,6 +26,7 @@ type session struct {
 	doubt chan struct{} // asks for a new plan
 
 	consumer, producer *cluster
+	budget             *budget
 	partitions         map[kafka.TopicPartition]*partition
 	retryAt            time.Time // when the first hold ends; zero without holds
 
@@ -81,8 +82,10 @@ func (s *session) open(ctx context.Context) error {
 			starts[p.Topic][p.Partition] = kgo.NewOffset().At(p.Next).WithEpoch(p.Epoch)
 		}
 	}
+	s.budget = newBudget(conf, s.producer.conf)
 	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}))
+		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}),
+		kgo.WithDecompressor(s.budget))
 	if err == nil {
 		s.announceTopics(ctx)
 	}
@@ -294,6 +297,7 @@ func (s *session) round(ctx context.Context) error {
 			}
 		}
 	}
+	s.budget.nextRound(s.consumer.Client, chunks)
 	return cmp.Or(s.copy(chunks), trouble)
 }
 
@@ -322,7 +326,7 @@ func (s *session) accept(ctx context.Context, t *kgo.FetchTopic, fetched *kgo.Fe
 func (s *session) fetchFailed(ctx context.Context, p *partition, err error) error {
 	var gap *mirror.Gap
 	switch loss, diverged := errors.AsType[*kgo.ErrDataLoss](err); {
-	case err == nil:
+	case err == nil || errors.Is(err, errOverBudget):
 		return nil
 	case diverged || errors.Is(err, fkerr.OffsetOutOfRange):
 		// A broker that knows no topic ids answers like this for a topic that was created again.

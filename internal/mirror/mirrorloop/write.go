@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
@@ -23,6 +21,7 @@ type chunk struct {
 	records []*kgo.Record // without markers
 	origins []origin      // of records
 	last    origin        // of the last record or marker
+	weight  int64         // the memory that the records take
 
 	sent, noted int // numbers of records given to the producer, and to the cursor
 	// The producer's goroutine counts the records that were written, until one fails.
@@ -43,7 +42,7 @@ func newChunk(p *partition, fetched []*kgo.Record) *chunk {
 			r.Recycle()
 			continue
 		}
-		r.Topic = p.remote
+		r.Topic, c.weight = p.remote, c.weight+int64(recordSize(r)+recordOverhead)
 		c.records, c.origins = append(c.records, r), append(c.origins, c.last)
 	}
 	return c
@@ -89,11 +88,10 @@ func (s *session) write(chunks []*chunk) error {
 	if err := s.begin(); err != nil {
 		return err
 	}
-	budget, active := int(s.producer.conf.Int("buffer.memory")), 0
-	total := 0
+	limit, total, active := int(s.producer.conf.Int("buffer.memory")), 0, 0
 	for _, c := range chunks {
 		done, size := c.done, batchOverhead
-		for first := c.sent; c.sent < len(c.records) && (total < budget || active == 0); c.sent++ {
+		for first := c.sent; c.sent < len(c.records) && (total < limit || active == 0); c.sent++ {
 			n := recordSize(c.records[c.sent])
 			if size += n; size > c.batchBytes && c.sent > first {
 				break
@@ -102,8 +100,8 @@ func (s *session) write(chunks []*chunk) error {
 			s.producer.Produce(context.Background(), c.records[c.sent], done)
 		}
 	}
-	s.stats.setActive(active, max(budget-total, 0))
-	defer s.stats.setActive(0, budget)
+	s.stats.setActive(active, max(limit-total, 0))
+	defer s.stats.setActive(0, limit)
 	ctx, cancel := s.patiently()
 	defer cancel()
 	_ = s.producer.Flush(ctx) // settle finds the records that are left
@@ -182,32 +180,4 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 		p.next, p.end, p.Stopped = c.Next, max(p.end, c.End), false
 		p.count(sum, fetchedAt, time.Now())
 	})
-}
-
-// recordPool lets the consumer reuse the structs of its records.
-type recordPool struct{}
-
-var pooledRecords, pooledWireRecords sync.Pool
-
-// GetRecords implements kgo.PoolRecords.
-func (recordPool) GetRecords(n int) []kgo.Record { return fromPool[kgo.Record](&pooledRecords, n) }
-
-// PutRecords implements kgo.PoolRecords.
-func (recordPool) PutRecords(records []kgo.Record) { pooledRecords.Put(&records) }
-
-// GetKRecords implements kgo.PoolKRecords.
-func (recordPool) GetKRecords(n int) []kmsg.Record {
-	return fromPool[kmsg.Record](&pooledWireRecords, n)
-}
-
-// PutKRecords implements kgo.PoolKRecords.
-func (recordPool) PutKRecords(records []kmsg.Record) { pooledWireRecords.Put(&records) }
-
-// fromPool returns a slice of length n. It drops one that is far too large, because franz-go clears
-// the whole capacity after each use.
-func fromPool[T any](pool *sync.Pool, n int) []T {
-	if s, ok := pool.Get().(*[]T); ok && cap(*s) >= n && cap(*s) <= 4*n+16 {
-		return (*s)[:n]
-	}
-	return make([]T, n, n+n/8)
 }
