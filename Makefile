@@ -80,7 +80,7 @@ mixed: ## clusters of Highwater and the real Kafka, in every combination; compac
 	$(long) ./test/chaos -run Mixed -mixtures
 	$(long) ./test/takeover -run Compact -compact-all
 
-mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 20 minutes
+mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consumers and back; ten minutes
 	$(long) ./test/mirror -run Interchange -replacements 10
 	$(long) ./test/mirror -run Kills -kills 100
 	$(long) ./test/mirror -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60

@@ -39,7 +39,11 @@ func TestCheckpointsNeverGoBack(t *testing.T) {
 	}
 	stopLoad, stopGroup := b.a.load(), b.a.follow(10)
 	for range *restarts {
-		l.awaitCheckpoint(readers)
+		// Three rounds of checkpoints give the mirror time to save its positions. Without them, the
+		// next process would copy the backlog again, and need no old syncs.
+		for range 3 {
+			l.awaitCheckpoint(readers)
+		}
 		must(t, mirror.Kill())
 		mirror = b.startMirror()
 		l.awaitProgress()
