@@ -41,7 +41,7 @@ func (f *Flow) Checkpoint(published Checkpoints, syncs *Syncs, group string, tp 
 	}
 	key := CheckpointKey{group, kafka.TopicPartition{Topic: f.Remote(tp.Topic), Partition: tp.Partition}}
 	last, found := published[key]
-	if found && downstream <= last.Downstream && c.Offset >= last.Upstream && last.Downstream <= syncs.End(tp, Downstream) {
+	if found && downstream <= last.Downstream && c.Offset >= last.Upstream && !syncs.Skips(tp, c.Offset, last.Downstream) {
 		return last, false, true
 	}
 	return Checkpoint{CheckpointKey: key, Upstream: c.Offset, Downstream: downstream, Metadata: c.Metadata}, true, true

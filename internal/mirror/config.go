@@ -2,6 +2,8 @@ package mirror
 
 import (
 	"cmp"
+	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"strconv"
@@ -168,6 +170,8 @@ func (p pair) flow() *Flow {
 		Group:             cmp.Or(p.text("group.id"), p.source+"-mm2"),
 		MaxTasks:          int(p.number("tasks.max")),
 
+		sourceAlias:     cmp.Or(p.text("source.cluster.alias"), p.source),
+		targetAlias:     cmp.Or(p.text("target.cluster.alias"), p.target),
 		topics:          filter{p.pattern("topics"), p.pattern("topics.exclude")},
 		groups:          filter{p.pattern("groups"), p.pattern("groups.exclude")},
 		excludedConfigs: p.pattern("config.properties.exclude"),
@@ -195,6 +199,11 @@ func (p pair) flow() *Flow {
 	}
 	f.Topics, f.Clients = p.internalTopics(f), p.clients(f)
 	f.StopAtGap = p.is("highwater.on.gap", "stop") || strings.EqualFold(f.Clients.Consumer["auto.offset.reset"].Value, "none")
+	if f.Enabled {
+		decisive := []any{f.sourceAlias, f.targetAlias, f.Policy, splitList(p.text("topics")), splitList(p.text("topics.exclude")),
+			f.copyHeartbeats, f.ExactlyOnce, f.ReadsCommitted(), f.Topics.Positions.Name}
+		f.Fingerprint = fmt.Sprintf("%08x", crc32.ChecksumIEEE(toJSON(decisive)))
+	}
 	return f
 }
 
@@ -216,16 +225,16 @@ func (p pair) internalTopics(f *Flow) InternalTopics {
 		maps.Copy(t.Configs, more.Values())
 		return t
 	}
-	other := p.target
+	other := f.targetAlias
 	if f.SyncsOnTarget {
-		other = p.source
+		other = f.sourceAlias
 	}
 	t := InternalTopics{
 		Positions:   storage("offsets", "offset.storage."),
 		Status:      storage("status", "status.storage."),
 		Configs:     storage("configs", "config.storage."),
 		Heartbeats:  single(HeartbeatsTopic, "heartbeats.topic."),
-		Checkpoints: single(f.Policy.internalName(p.source, "checkpoints"), "checkpoints.topic."),
+		Checkpoints: single(f.Policy.internalName(f.sourceAlias, "checkpoints"), "checkpoints.topic."),
 		Syncs:       single(f.Policy.internalName("mm2-offset-syncs", other), "offset-syncs.topic."),
 	}
 	t.Positions.Name = cmp.Or(p.text("offsets.storage.topic"), t.Positions.Name)
@@ -273,9 +282,9 @@ func (p pair) connectorProperties() map[string]string {
 				all[side[0]+kind+"."+name] = s
 			}
 		}
-		all[side[0]+"cluster.alias"] = Setting{Value: side[1]}
+		all[side[0]+"cluster.alias"] = Setting{Value: cmp.Or(p.text(side[0]+"cluster.alias"), side[1])}
 	}
-	all["enabled"] = Setting{Value: "false"}
+	all["enabled"] = p.setting("enabled")
 	maps.Copy(all, p.under(p.prefix()))
 	maps.DeleteFunc(all, func(name string, _ Setting) bool { return secret(name) })
 	return all.Values()

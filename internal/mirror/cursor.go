@@ -24,9 +24,9 @@ type Position struct {
 // NoPosition is the position of a partition whose copy hasn't begun.
 var NoPosition = Position{Last: -1, Next: -1, Epoch: -1, Downstream: -1, End: -1}
 
-// Sync returns the offset sync of the last copied record, if the position contains it.
-func (p Position) Sync() (Sync, bool) {
-	return Sync{Upstream: p.Last, Downstream: p.Downstream, Run: p.Run, TopicID: p.TopicID}, p.Downstream >= 0
+// SavedSync returns the offset sync of the last copied record, if the position contains it.
+func (p Position) SavedSync() (Sync, bool) {
+	return Sync{Upstream: p.Last, Downstream: p.Downstream, Run: p.Run, TopicID: p.TopicID, Repeated: true}, p.Downstream >= 0
 }
 
 // NextIn returns Next, or -1 if the position belongs to an earlier topic than the one with this id.
@@ -45,10 +45,11 @@ const (
 	Deleted   Cause = "deleted"   // the source deleted records before they were copied
 	Recreated Cause = "recreated" // the topic was deleted and created again
 	Truncated Cause = "truncated" // the source lost records that were already copied
+	CopyLost  Cause = "copy-lost" // the target lost records, or the copy was created again
 )
 
 // Causes lists all causes.
-var Causes = []Cause{Deleted, Recreated, Truncated}
+var Causes = []Cause{Deleted, Recreated, Truncated, CopyLost}
 
 // Gap is a range of source offsets in which source and target differ. To is exclusive. For a
 // recreated topic it is the last known end of the old topic, which may have had more records.
@@ -153,13 +154,14 @@ func (c *Cursor) Passed(offset kafka.Offset, epoch int32) {
 // TakeDelayedSync returns the sync of the last copied record, unless it was returned before.
 // Without it, a group at the end of a quiet partition would stay behind on the target.
 func (c *Cursor) TakeDelayedSync() (Sync, bool) {
-	if c.synced == c.Downstream {
+	if c.synced < 0 || c.synced == c.Downstream {
 		return Sync{}, false
 	}
 	return c.takeSync()
 }
 
 func (c *Cursor) takeSync() (Sync, bool) {
-	c.synced = c.Downstream
-	return c.Sync()
+	s, ok := c.SavedSync()
+	c.synced, s.Repeated = c.Downstream, false
+	return s, ok
 }

@@ -173,7 +173,8 @@ func (f *file) explainClient(e *config.ReportKey, at place, value string) bool {
 	if kind != "" {
 		// The producer of the copies reads a flow's keys only with "override".
 		forSyncs := at.scope == inFlow && kind == "producer" && !strings.HasPrefix(at.name, "producer.override.")
-		placed = at.scope != global && (!forSyncs || connects(property))
+		overrides := at.scope == inFlow && strings.HasPrefix(at.name, "producer.override.")
+		placed = at.scope != global && (!forSyncs || connects(property)) && overrides == strings.Contains(at.name, ".override.")
 	}
 	switch err := f.checker.Value(owner, property, value); {
 	case property == "interceptor.classes" && value != "" && placed:
@@ -205,10 +206,10 @@ func (f *file) explainUnknown(e *config.ReportKey, at place) {
 		return
 	}
 	fix := "Remove it."
-	if right := f.suggest(at); right != "" {
-		fix = "Did you mean " + right + "?"
-	} else if _, rest, _ := strings.Cut(at.key, "."); at.scope == global && (lookup(rest) != nil || connects(rest)) {
+	if _, rest, _ := strings.Cut(at.key, "."); at.scope == global && (lookup(rest) != nil || connects(rest)) {
 		fix = "Begin it with one of the aliases " + strings.Join(f.clusters, ", ") + "."
+	} else if right := f.suggest(at); right != "" {
+		fix = "Did you mean " + right + "?"
 	} else if slices.Contains(f.clusters, at.key) {
 		fix = "Write SOURCE->TARGET.KEY without blanks."
 	}
@@ -253,6 +254,9 @@ func (f *file) checkFlows(c *Config) {
 		p.checkClient(flow.Target, "producer", flow.Clients.Producer)
 		p.checkClient(flow.Target, "admin", flow.Clients.TargetAdmin)
 		p.checkClient(flow.Target, "admin", flow.Clients.Worker)
+		if other := c.Flows[slices.IndexFunc(c.Flows, func(o *Flow) bool { return o.Runs() && o.Target == flow.Target && o.Group == flow.Group })]; other != flow {
+			f.note(config.LevelError, flow.Target+".group.id", "Remove the key.", "The flows %s and %s would share one group.", other, flow)
+		}
 		if flow.Enabled {
 			f.report.Flows = append(f.report.Flows, flow.String())
 			p.checkCopy(flow, c.Flow(flow.Target, flow.Source))
@@ -285,7 +289,7 @@ func (p pair) checkClient(cluster, kind string, c Client) {
 func (p pair) checkCopy(flow, opposite *Flow) {
 	p.checkClient(flow.Source, "consumer", flow.Clients.Consumer)
 	p.checkClient(flow.Source, "admin", flow.Clients.SourceAdmin)
-	committedOnly := flow.Clients.Consumer["isolation.level"].Value == "read_committed"
+	committedOnly := flow.ReadsCommitted()
 	isolation := "Set " + flow.Source + ".consumer.isolation.level = read_committed"
 	switch required := p.setting("exactly.once.support"); {
 	case strings.EqualFold(required.Value, "required") && !(flow.ExactlyOnce && committedOnly):
@@ -295,10 +299,7 @@ func (p pair) checkCopy(flow, opposite *Flow) {
 		p.note(config.LevelMistake, flow.Target+".exactly.once.source.support", isolation,
 			"%s copies exactly once, but also copies aborted records and commits them.", flow)
 	}
-	if separator := p.setting("replication.policy.separator"); kafka.CheckTopicName("a"+separator.Value) != "" {
-		p.note(config.LevelError, separator.Key, "Use only letters, digits, '.', '-' and '_'.", "%s can't be part of a topic's name.", separator.Key)
-	}
-	for _, alias := range []string{flow.Source, flow.Target} {
+	for _, alias := range []string{flow.sourceAlias, flow.targetAlias} {
 		if opposite.Enabled && strings.Contains(alias, flow.Policy.Separator) {
 			p.note(config.LevelError, "clusters", "Choose another alias, or another replication.policy.separator.",
 				"The alias %s contains the separator %q, so copies would be copied back without end.", alias, flow.Policy.Separator)
@@ -320,7 +321,7 @@ func (p pair) checkReadiness(flow *Flow) {
 		p.report.Checklist = append(p.report.Checklist, config.CheckItem{OK: ok, Text: flow.String() + ": " + text, Fix: unless(ok, fix)})
 	}
 	item(flow.Checkpoints > 0, "the target has checkpoints of the groups", "Turn on emit.checkpoints.enabled and emit.offset-syncs.enabled.")
-	item(flow.Clients.Consumer["isolation.level"].Value == "read_committed", "aborted records are not copied",
+	item(flow.ReadsCommitted(), "aborted records are not copied",
 		"Set "+flow.Source+".consumer.isolation.level = read_committed")
 	item(flow.ReplicationFactor != 1 && flow.Topics.Positions.ReplicationFactor != 1 && flow.Topics.Checkpoints.ReplicationFactor != 1,
 		"copies, positions and checkpoints have several replicas",

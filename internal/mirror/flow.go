@@ -1,13 +1,8 @@
 package mirror
 
 import (
-	"fmt"
-	"hash/crc32"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/highwater/highwater/internal/kafka"
 )
 
 // The connectors of a flow. Their names are part of keys and transactional ids.
@@ -22,7 +17,7 @@ var connectors = []string{SourceConnector, HeartbeatConnector, CheckpointConnect
 // Flow contains the settings of one direction between two clusters. An interval of 0 turns its job
 // off.
 type Flow struct {
-	Source, Target string // aliases
+	Source, Target string // the aliases in the key clusters
 	// Enabled means that the flow copies. Otherwise it writes only heartbeats, which the flow in
 	// the other direction copies.
 	Enabled bool
@@ -45,8 +40,15 @@ type Flow struct {
 	// MaxTasks limits the number of processes that copy. 0 means no limit.
 	MaxTasks int
 
+	// Fingerprint is the same for files that copy the same records in the same way. It is empty if
+	// the flow doesn't copy.
+	Fingerprint string
+
 	Topics  InternalTopics
 	Clients Clients
+
+	// The aliases in names and records. They are Source and Target, unless the file sets them.
+	sourceAlias, targetAlias string
 
 	topics, groups  filter
 	excludedConfigs pattern
@@ -104,13 +106,13 @@ func (f *Flow) Connectors() (names []string) {
 }
 
 // Remote returns the name of a topic's copy on the target.
-func (f *Flow) Remote(topic string) string { return f.Policy.Remote(f.Source, topic) }
+func (f *Flow) Remote(topic string) string { return f.Policy.Remote(f.sourceAlias, topic) }
 
 // Copies reports whether the flow copies a topic of the source. It never copies a topic that has
 // passed one of its two clusters, because that would be a circle.
 func (f *Flow) Copies(topic string) bool {
 	name, passed := f.Policy.Original(topic)
-	circle := slices.Contains(passed, f.Target) || !f.Policy.Identity && slices.Contains(passed, f.Source)
+	circle := slices.Contains(passed, f.targetAlias) || !f.Policy.Identity && slices.Contains(passed, f.sourceAlias)
 	wanted := f.topics.passes(topic) || f.copyHeartbeats && name == HeartbeatsTopic
 	return wanted && !circle && !f.Policy.internal(topic)
 }
@@ -118,46 +120,7 @@ func (f *Flow) Copies(topic string) bool {
 // Follows reports whether the flow writes checkpoints for a group.
 func (f *Flow) Follows(group string) bool { return f.groups.passes(group) }
 
-// Task is one process's share of a flow.
-type Task struct{ Index, Count int }
-
-// Tasks returns the shares of a number of processes.
-func (f *Flow) Tasks(processes int) []Task {
-	count := processes
-	if f.MaxTasks > 0 {
-		count = min(count, f.MaxTasks)
-	}
-	tasks := make([]Task, processes)
-	for i := range tasks {
-		tasks[i] = Task{i, count}
-	}
-	return tasks
-}
-
-// Leads reports whether the task does the jobs that only one process may do.
-func (t Task) Leads() bool { return t.Index == 0 }
-
-// StandsBy reports whether the task only waits for another one to fail.
-func (t Task) StandsBy() bool { return t.Index >= t.Count }
-
-// Owns reports whether the task copies a partition. The answer doesn't depend on other topics, so
-// processes agree even while they know different lists of topics.
-func (t Task) Owns(tp kafka.TopicPartition) bool {
-	return (uint64(crc32.ChecksumIEEE([]byte(tp.Topic)))+uint64(tp.Partition))%uint64(t.Count) == uint64(t.Index)
-}
-
-// TransactionalID returns a task's id. It is that of Kafka's task with the same number, so the same
-// ACLs apply.
-func (f *Flow) TransactionalID(t Task) string {
-	return fmt.Sprintf("%s-%s-%d", f.Group, SourceConnector, t.Index)
-}
-
-// MustFence reports whether the producer of a transactional id has to be fenced before the tasks
-// change. An open transaction of Kafka's other connectors would delay reading the positions.
-func (f *Flow) MustFence(id string, open bool) bool {
-	isTask := func(connector string) bool {
-		index, ok := strings.CutPrefix(id, f.Group+"-"+connector+"-")
-		return ok && index != "" && strings.Trim(index, "0123456789") == ""
-	}
-	return isTask(SourceConnector) || open && (isTask(CheckpointConnector) || isTask(HeartbeatConnector))
+// ReadsCommitted reports whether the flow leaves out the records of aborted transactions.
+func (f *Flow) ReadsCommitted() bool {
+	return f.Clients.Consumer["isolation.level"].Value == "read_committed"
 }

@@ -22,12 +22,12 @@ type Record struct{ Key, Value, Extra []byte }
 
 // SyncRecord encodes a sync of a source partition.
 func SyncRecord(tp kafka.TopicPartition, s Sync) Record {
-	b := make([]byte, 0, len(tp.Topic)+46)
+	b := make([]byte, 0, len(tp.Topic)+47)
 	b = appendPartition(b, tp)
 	key := len(b)
 	b = kbin.AppendInt64(kbin.AppendInt64(b, s.Upstream), s.Downstream)
 	value := len(b)
-	b = kbin.AppendUuid(kbin.AppendInt64(b, s.Run), s.TopicID)
+	b = kbin.AppendBool(kbin.AppendUuid(kbin.AppendInt64(b, s.Run), s.TopicID), s.Repeated)
 	return Record{b[:key], b[key:value], b[value:]}
 }
 
@@ -35,9 +35,9 @@ func SyncRecord(tp kafka.TopicPartition, s Sync) Record {
 func ParseSync(r Record) (tp kafka.TopicPartition, s Sync, ok bool) {
 	key, value, extra := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}, kbin.Reader{Src: r.Extra}
 	tp = readPartition(&key)
-	s = Sync{Upstream: value.Int64(), Downstream: value.Int64(), Run: extra.Int64(), TopicID: extra.Uuid()}
+	s = Sync{Upstream: value.Int64(), Downstream: value.Int64(), Run: extra.Int64(), TopicID: extra.Uuid(), Repeated: extra.Bool()}
 	if !extra.Ok() || !s.plausible() {
-		s.Run, s.TopicID = 1, kafka.TopicID{}
+		s = Sync{Upstream: s.Upstream, Downstream: s.Downstream, Run: 1}
 	}
 	return tp, s, key.Ok() && value.Ok() && s.plausible()
 }
@@ -64,7 +64,7 @@ func ParseCheckpoint(r Record) (c Checkpoint, ok bool) {
 
 // HeartbeatRecord encodes a heartbeat.
 func (f *Flow) HeartbeatRecord(now time.Time) Record {
-	return Record{Key: kbin.AppendString(kbin.AppendString(nil, f.Source), f.Target), Value: kbin.AppendInt64(kbin.AppendInt16(nil, 0), now.UnixMilli())}
+	return Record{Key: kbin.AppendString(kbin.AppendString(nil, f.sourceAlias), f.targetAlias), Value: kbin.AppendInt64(kbin.AppendInt16(nil, 0), now.UnixMilli())}
 }
 
 func appendPartition(b []byte, tp kafka.TopicPartition) []byte {
@@ -85,7 +85,7 @@ type sourcePartition struct {
 
 // PositionKey returns the key of the position of a source partition.
 func (f *Flow) PositionKey(tp kafka.TopicPartition) []byte {
-	return toJSON([]any{SourceConnector, sourcePartition{f.Source, tp.Partition, tp.Topic}})
+	return toJSON([]any{SourceConnector, sourcePartition{f.sourceAlias, tp.Partition, tp.Topic}})
 }
 
 // ParsePositionKey reverses PositionKey. It returns false for the keys of other connectors and
@@ -94,7 +94,7 @@ func (f *Flow) ParsePositionKey(key []byte) (kafka.TopicPartition, bool) {
 	var connector string
 	var p sourcePartition
 	err := json.Unmarshal(key, &[]any{&connector, &p})
-	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}, err == nil && connector == SourceConnector && p.Cluster == f.Source
+	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}, err == nil && connector == SourceConnector && p.Cluster == f.sourceAlias
 }
 
 // Record encodes a position with its key.
@@ -119,7 +119,7 @@ func ParsePosition(r Record) (Position, error) {
 	}
 	extra := kbin.Reader{Src: r.Extra}
 	p := Position{Last: *value.Offset, TopicID: extra.Uuid(), Next: extra.Int64(), Epoch: extra.Int32(), Downstream: extra.Int64(), Run: extra.Int64(), End: extra.Int64()}
-	if sync, has := p.Sync(); extra.Ok() && p.Next > p.Last && (!has || sync.plausible()) {
+	if sync, has := p.SavedSync(); extra.Ok() && p.Next > p.Last && (!has || sync.plausible()) {
 		return p, nil
 	}
 	if p = NoPosition; *value.Offset >= 0 {
@@ -132,7 +132,7 @@ func ParsePosition(r Record) (Position, error) {
 
 // HeartbeatPosition returns the constant position of the heartbeat connector.
 func (f *Flow) HeartbeatPosition() Record {
-	return zeroPosition(HeartbeatConnector, map[string]string{"sourceClusterAlias": f.Source, "targetClusterAlias": f.Target})
+	return zeroPosition(HeartbeatConnector, map[string]string{"sourceClusterAlias": f.sourceAlias, "targetClusterAlias": f.targetAlias})
 }
 
 // Position returns the constant position of the checkpoint connector.

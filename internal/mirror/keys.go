@@ -1,11 +1,14 @@
 package mirror
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // scope is a place in the file at which a key has an effect.
@@ -51,6 +54,10 @@ var (
 	patterns = kind{name: "LIST", check: func(v string) string {
 		_, err := compilePattern(splitList(v))
 		return unless(err == nil, fmt.Sprintf("it is not a list of regular expressions, in which .* stands for any text: %v", err))
+	}}
+	namePart = kind{name: "STRING", check: func(v string) string {
+		return cmp.Or(unless(v != "", "it is empty; for copies with unchanged names, set replication.policy.class to "+classPrefix+"IdentityReplicationPolicy"),
+			unless(kafka.CheckTopicName("a"+v) == "", "a topic's name can have only letters, digits, '.', '-' and '_'"))
 	}}
 	byteConverter = classes("org.apache.kafka.connect.converters.ByteArrayConverter")
 )
@@ -114,7 +121,9 @@ const (
 // keys lists the keys of the file. The scopes and defaults are those of Kafka's MirrorMaker.
 var keys = []key{
 	{"clusters", global, text, "", "The aliases of the clusters."},
-	{"enabled", inFlow, boolean, "false", "Whether the flow copies."},
+	{"enabled", connector, boolean, "false", "Whether the flow copies."},
+	{"source.cluster.alias", connector, namePart, "", "The source's alias in the names of topics."},
+	{"target.cluster.alias", connector, namePart, "", "The target's alias in the names of topics."},
 
 	{"topics", connector, patterns, ".*", "The topics to copy."},
 	{"topics.exclude", connector, patterns, `mm2.*\.internal, .*\.replica, __.*`, "The topics to leave out."},
@@ -124,7 +133,7 @@ var keys = []key{
 	{"replication.factor", connector, factor, "2", "The replication factor of new copies; -1 is the target's default."},
 	{"replication.policy.class", connector, classes(classPrefix+"DefaultReplicationPolicy", classPrefix+"IdentityReplicationPolicy"),
 		classPrefix + "DefaultReplicationPolicy", "How copies are named: with the source's alias in front, or unchanged."},
-	{"replication.policy.separator", connector, text, ".", "What stands between an alias and a topic's name."},
+	{"replication.policy.separator", connector, namePart, ".", "What stands between an alias and a topic's name."},
 	{"replication.policy.internal.topic.separator.enabled", connector, boolean, "true", "Use the separator in the names of internal topics too."},
 	{"highwater.on.gap", connector, choice("continue", "stop"), "continue", "What a partition does if the source has lost records that were not copied."},
 

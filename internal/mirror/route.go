@@ -23,5 +23,5 @@ func (c *Config) Route(from, to, topic string) (Route, bool) {
 	if f.Policy.keepsName(topic) && f.Enabled && f.Copies(topic) {
 		return Route{f, Downstream, topic, topic}, true
 	}
-	return Route{f, Downstream, upstream, upstream}, prefixed && source == to
+	return Route{f, Downstream, upstream, upstream}, prefixed && source == f.sourceAlias
 }

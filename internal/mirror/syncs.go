@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"math"
 	"slices"
 	"sort"
 
@@ -26,6 +27,8 @@ type Sync struct {
 	// sync from Kafka's MirrorMaker.
 	Run     int64
 	TopicID kafka.TopicID // of the source topic; zero if it is unknown
+	// Repeated means that the sync comes from a saved position, and may be older than others.
+	Repeated bool
 }
 
 // Side is one of the two clusters of a flow.
@@ -64,6 +67,9 @@ type Syncs struct {
 
 // Add adds the next sync of a source partition.
 func (s *Syncs) Add(tp kafka.TopicPartition, sync Sync) {
+	if sync.Repeated && sync.Downstream < s.End(tp, Downstream) {
+		return
+	}
 	h := s.partitions[tp]
 	if h == nil || differ(h.topic, sync.TopicID) {
 		if s.partitions == nil {
@@ -73,24 +79,25 @@ func (s *Syncs) Add(tp kafka.TopicPartition, sync Sync) {
 		s.partitions[tp] = h
 	}
 	h.topic = sync.TopicID
-	h.add(run{[2]kafka.Offset{sync.Upstream, sync.Downstream}, sync.Run})
+	r := run{[2]kafka.Offset{sync.Upstream, sync.Downstream}, sync.Run}
+	h.cut(r.first(Upstream), r.first(Downstream)) // the new run covers or contradicts the rest
+	h.runs = append(h.runs, r)
 	if limit := max(minRuns, maxRuns/len(s.partitions)); len(h.runs) > limit {
 		h.thin(int64(limit / 64))
 	}
 }
 
-// add cuts off what the new run covers or contradicts on either side, and appends it.
-func (h *history) add(r run) {
+// cut removes the records from an offset onward on either side.
+func (h *history) cut(upstream, downstream kafka.Offset) {
 	for len(h.runs) > 0 {
 		old := &h.runs[len(h.runs)-1]
-		overlap := max(0, old.last[Upstream]-r.first(Upstream)+1, old.last[Downstream]-r.first(Downstream)+1)
+		overlap := max(0, old.last[Upstream]-upstream+1, old.last[Downstream]-downstream+1)
 		if overlap < old.length {
 			*old = run{[2]kafka.Offset{old.last[Upstream] - overlap, old.last[Downstream] - overlap}, old.length - overlap}
 			break
 		}
 		h.runs = h.runs[:len(h.runs)-1]
 	}
-	h.runs = append(h.runs, r)
 }
 
 // thin drops runs as long as the hole that remains is at most one part in precision of its distance
@@ -126,6 +133,30 @@ func (s *Syncs) Translate(tp kafka.TopicPartition, from Side, offset kafka.Offse
 	return r.last[1-from] + known - r.last[from], known, true
 }
 
+// Skips reports whether a consumer at a target offset would miss a record from a source offset
+// onward, or is beyond all that was copied.
+func (s *Syncs) Skips(tp kafka.TopicPartition, upstream, downstream kafka.Offset) bool {
+	if downstream > s.End(tp, Downstream) {
+		return true
+	}
+	runs := s.partitions[tp].runs
+	before := sort.Search(len(runs), func(i int) bool { return runs[i].first(Downstream) >= downstream })
+	if before == 0 {
+		return false
+	}
+	r := runs[before-1]
+	return r.last[Upstream]-max(r.last[Downstream]-downstream+1, 0) >= upstream
+}
+
+// Truncate forgets the records from a source offset onward, which the source has lost.
+func (s *Syncs) Truncate(tp kafka.TopicPartition, upstream kafka.Offset) {
+	if h := s.partitions[tp]; h != nil {
+		if h.cut(upstream, math.MaxInt64); len(h.runs) == 0 {
+			delete(s.partitions, tp)
+		}
+	}
+}
+
 // End returns the offset after the newest sync on one side, or -1.
 func (s *Syncs) End(tp kafka.TopicPartition, side Side) kafka.Offset {
 	h := s.partitions[tp]
@@ -135,11 +166,13 @@ func (s *Syncs) End(tp kafka.TopicPartition, side Side) kafka.Offset {
 	return h.runs[len(h.runs)-1].last[side] + 1
 }
 
-// Complete adds what a saved position knows beyond the syncs. It also forgets syncs that belong to
-// an earlier topic than the one with this id.
+// Complete adds what a saved position knows beyond the syncs. It also forgets syncs that the
+// position contradicts, or that belong to an earlier topic than the one with this id.
 func (s *Syncs) Complete(tp kafka.TopicPartition, p Position, topic kafka.TopicID) {
-	if sync, ok := p.Sync(); ok && sync.Downstream >= s.End(tp, Downstream) {
+	if sync, ok := p.SavedSync(); ok {
 		s.Add(tp, sync)
+	} else if !p.TopicID.IsZero() { // the copy has just crossed a gap
+		s.Truncate(tp, p.Next)
 	}
 	if h := s.partitions[tp]; h != nil && differ(h.topic, topic) {
 		delete(s.partitions, tp)

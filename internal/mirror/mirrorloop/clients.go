@@ -75,7 +75,8 @@ func (f *flow) openClients() (err error) {
 		return made
 	}
 	// With one request in flight, retries keep the order without a producer id.
-	plain := []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil))}
+	plain := []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
+		kgo.RecordDeliveryTimeout(time.Minute)}
 	f.worker = open(f.Target, clientconf.Admin, f.Clients.Worker, "")
 	f.target = open(f.Target, clientconf.Admin, f.Clients.TargetAdmin, "|target-admin")
 	f.writer = open(f.Target, clientconf.Producer, f.Clients.Producer, "|writer", append(plain, kgo.ProducerLinger(0))...)

@@ -24,6 +24,8 @@ type cluster struct {
 	*kgo.Client
 	alias string
 	conf  *clientconf.Config
+	// manual means that the producer sends nothing before a flush.
+	manual bool
 }
 
 // refusal returns the error for a code with the broker's message, or nil for code 0.
@@ -232,18 +234,46 @@ func (c *cluster) offsets(ctx context.Context, partitions []kafka.TopicPartition
 // span is a range of offsets. end is exclusive.
 type span struct{ start, end kafka.Offset }
 
-// spans returns the offsets that partitions have.
+// spans returns the offsets of the partitions that answer, and the first error.
 func (c *cluster) spans(ctx context.Context, partitions []kafka.TopicPartition, committed bool) (map[kafka.TopicPartition]span, error) {
-	starts, err := c.offsets(ctx, partitions, logStart, false)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := c.offsets(ctx, partitions, logEnd, committed)
+	starts, startErr := c.offsets(ctx, partitions, logStart, false)
+	ends, endErr := c.offsets(ctx, slices.Collect(maps.Keys(starts)), logEnd, committed)
 	out := make(map[kafka.TopicPartition]span)
-	for tp, start := range starts {
-		out[tp] = span{start, max(start, ends[tp])}
+	for tp, end := range ends {
+		out[tp] = span{starts[tp], max(starts[tp], end)}
 	}
-	return out, err
+	return out, cmp.Or(startErr, endErr)
+}
+
+// epochEnds returns the offsets at which leader epochs of partitions end. It leaves out those that
+// the leaders don't know.
+func (c *cluster) epochEnds(ctx context.Context, epochs map[kafka.TopicPartition]int32) (map[kafka.TopicPartition]kafka.Offset, error) {
+	out := make(map[kafka.TopicPartition]kafka.Offset)
+	if len(epochs) == 0 {
+		return out, nil
+	}
+	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
+	req.ReplicaID = -1
+	client.ByTopic(slices.Collect(maps.Keys(epochs)), func(topic string, ids []int32) {
+		rt := kmsg.OffsetForLeaderEpochRequestTopic{Topic: topic}
+		for _, id := range ids {
+			rt.Partitions = append(rt.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{
+				Partition: id, CurrentLeaderEpoch: -1, LeaderEpoch: epochs[kafka.TopicPartition{Topic: topic, Partition: id}]})
+		}
+		req.Topics = append(req.Topics, rt)
+	})
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, fmt.Errorf("look up leader epochs on %s: %w", c.alias, err)
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 && p.EndOffset >= 0 {
+				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.EndOffset
+			}
+		}
+	}
+	return out, nil
 }
 
 // internalRecord converts a record for a topic.
@@ -262,10 +292,15 @@ func (c *cluster) write(ctx context.Context, topic string, records ...mirror.Rec
 	for _, r := range records {
 		c.Produce(ctx, internalRecord(topic, r), func(_ *kgo.Record, err error) { results <- err })
 	}
-	err := c.Flush(ctx)
-	for range records {
-		if err == nil {
-			err = <-results
+	var err error
+	if c.manual {
+		err = c.Flush(ctx)
+	}
+	for i := 0; i < len(records) && err == nil; i++ {
+		select {
+		case err = <-results:
+		case <-ctx.Done():
+			err = ctx.Err()
 		}
 	}
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	fkerr "github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
@@ -18,6 +20,8 @@ type copier struct {
 	*flow
 	turn *turn
 	held map[kafka.TopicPartition]hold
+	// batchLimits has the topics that have refused a batch that should have fitted.
+	batchLimits map[string]int
 	// announced has the topics for which a status record was written.
 	announced map[string]bool
 	// discovered is when a plan last included new topics.
@@ -31,7 +35,7 @@ type hold struct {
 }
 
 func newCopier(f *flow, t *turn) *copier {
-	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), announced: make(map[string]bool)}
+	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), batchLimits: make(map[string]int), announced: make(map[string]bool)}
 }
 
 func (c *copier) run(ctx context.Context) {
@@ -59,9 +63,15 @@ func (c *copier) runSession(ctx context.Context) error {
 	}
 	c.stats.setProblem(nil)
 	var wg sync.WaitGroup
+	retryAt := s.retryAt()
 	wg.Go(func() {
-		c.watch(ctx, p, s.retryAt, s.doubt)
+		c.watch(ctx, p, retryAt, s.doubt)
 		end()
+	})
+	wg.Go(func() {
+		if client.Sleep(ctx, time.Minute) == nil {
+			c.followPositions(ctx)
+		}
 	})
 	defer wg.Wait()
 	defer end()
@@ -115,12 +125,20 @@ func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, dou
 // errHeld ends a session after a partition has been put on hold.
 var errHeld = errors.New("a partition is on hold")
 
-// hold takes a partition out for a while. The pauses grow, and differ so that partitions that have
-// failed together are tried apart.
+// hold takes a partition out for a while. Each attempt can delay the other partitions, so the
+// pauses grow, and they end at the same times for all. But a missing permission can fail a whole
+// transaction, so those partitions are tried apart.
 func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
 	pause := min(max(2*c.held[tp].pause, 500*time.Millisecond), 30*time.Second)
-	c.held[tp] = hold{time.Now().Add(pause + rand.N(pause)), pause}
-	c.stats.change(tp, func(p *partitionStats) { p.Stopped = true })
+	until := time.Now().Add(pause * 3 / 2).Truncate(pause)
+	if errors.Is(err, fkerr.TopicAuthorizationFailed) {
+		until = until.Add(rand.N(pause))
+	}
+	c.held[tp] = hold{until, pause}
+	// A quiet partition has no write that shows its recovery.
+	c.stats.change(tp, func(p *partitionStats) {
+		p.stoppedUntil = until.Add(c.writer.conf.Duration("request.timeout.ms") + time.Second)
+	})
 	if c.complaints.due(tp.String() + err.Error()) {
 		c.log.Error("could not copy a partition; it waits, and the others go on", "partition", tp, "offset", offset, "error", err)
 	}

@@ -129,7 +129,7 @@ func (m *member) join(ctx context.Context) (*turn, error) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.MemberID, req.ProtocolType = m.Group, m.id, protocolType
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(m.SessionTimeout.Milliseconds()), int32(rebalanceTimeout.Milliseconds())
-	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocolName, Metadata: []byte{}}}
+	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: protocolName, Metadata: []byte(m.Fingerprint)}}
 	joined, err := req.RequestWith(ctx, m.worker)
 	if err != nil {
 		return nil, err
@@ -157,28 +157,35 @@ func (m *member) join(ctx context.Context) (*turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := fmt.Sscanf(string(synced.MemberAssignment), "%d/%d", &t.Index, &t.Count); err != nil || t.Index < 0 || t.Count < 1 {
-		return nil, fmt.Errorf("the assignment %.40q is not of the form INDEX/COUNT", synced.MemberAssignment)
+	if _, err := fmt.Sscanf(string(synced.MemberAssignment), "%d/%d/%t", &t.Index, &t.Count, &t.Outvoted); err != nil || t.Index < 0 || t.Count < 1 {
+		return nil, fmt.Errorf("the assignment %.40q is not of the form INDEX/COUNT/OUTVOTED", synced.MemberAssignment)
 	}
 	return t, nil
 }
 
 // assign is the leader's part of a rebalance.
 func (m *member) assign(ctx context.Context, members []kmsg.JoinGroupResponseMember) (out []kmsg.SyncGroupRequestGroupAssignment, err error) {
-	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return strings.Compare(a.MemberID, b.MemberID) })
-	for i, t := range m.Tasks(len(members)) {
-		out = append(out, kmsg.SyncGroupRequestGroupAssignment{MemberID: members[i].MemberID, MemberAssignment: fmt.Appendf(nil, "%d/%d", t.Index, t.Count)})
+	// The leader is usually the oldest member, so its file wins a tie.
+	rank := func(x kmsg.JoinGroupResponseMember) string { return strings.TrimPrefix(x.MemberID, m.id) }
+	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return strings.Compare(rank(a), rank(b)) })
+	var fingerprints []string
+	for _, x := range members {
+		fingerprints = append(fingerprints, string(x.ProtocolMetadata))
 	}
-	if m.ExactlyOnce {
+	tasks := m.Tasks(fingerprints)
+	for i, t := range tasks {
+		out = append(out, kmsg.SyncGroupRequestGroupAssignment{MemberID: members[i].MemberID, MemberAssignment: fmt.Appendf(nil, "%d/%d/%t", t.Index, t.Count, t.Outvoted)})
+	}
+	if m.ExactlyOnce && len(tasks) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, m.SessionTimeout)
 		defer cancel()
-		err = m.fenceTasks(ctx)
+		err = m.fenceTasks(ctx, tasks[0].Count)
 	}
 	return out, err
 }
 
 // fenceTasks aborts the open transactions of all earlier tasks, and locks their producers out.
-func (m *member) fenceTasks(ctx context.Context) error {
+func (m *member) fenceTasks(ctx context.Context, count int) error {
 	listed, err := kmsg.NewPtrListTransactionsRequest().RequestWith(ctx, m.writer)
 	if err == nil {
 		err = refusal(listed.ErrorCode, nil)
@@ -186,13 +193,19 @@ func (m *member) fenceTasks(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list transactions, which exactly-once needs (Kafka 3.0 or later): %w", err)
 	}
+	ids := make(map[string]bool)
+	for i := range count { // the list lacks an id whose coordinator is moving
+		ids[m.TransactionalID(mirror.Task{Index: i})] = true
+	}
 	for _, txn := range listed.TransactionStates {
-		if !m.MustFence(txn.TransactionalID, txn.TransactionState == "Ongoing") {
-			continue
+		if m.MustFence(txn.TransactionalID, txn.TransactionState == "Ongoing") {
+			ids[txn.TransactionalID] = true
 		}
+	}
+	for id := range ids {
 		for err = fkerr.ConcurrentTransactions; errors.Is(err, fkerr.ConcurrentTransactions); {
 			req := kmsg.NewPtrInitProducerIDRequest()
-			req.TransactionalID, req.TransactionTimeoutMillis = &txn.TransactionalID, int32(m.writer.conf.Int("transaction.timeout.ms"))
+			req.TransactionalID, req.TransactionTimeoutMillis = &id, int32(m.writer.conf.Int("transaction.timeout.ms"))
 			var resp *kmsg.InitProducerIDResponse
 			if resp, err = req.RequestWith(ctx, m.writer); err == nil && resp.ErrorCode != 0 {
 				err = refusal(resp.ErrorCode, nil)
@@ -200,7 +213,7 @@ func (m *member) fenceTasks(ctx context.Context) error {
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("fence the transactional id %s: %w", txn.TransactionalID, err)
+			return fmt.Errorf("fence the transactional id %s: %w", id, err)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,7 +27,7 @@ type plan struct {
 type topicPlan struct {
 	id, targetID kafka.TopicID
 	partitions   int32 // that exist on both sides
-	batchBytes   int   // the copy's max.message.bytes
+	batchBytes   int   // the largest batch that the copy accepts
 }
 
 // defaultBatchBytes is Kafka's default for max.message.bytes.
@@ -64,7 +65,7 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 		switch err := cmp.Or(from.err, to.err); {
 		case err != nil:
 			f.complain("copy a topic", fmt.Errorf("%s to %s: %w", name, f.Remote(name), err))
-		case f.retired[from.id]: // a broker is behind
+		case time.Since(f.retired[from.id]) < 30*time.Second: // a broker is behind
 		case !exists:
 			missing = append(missing, name)
 		case from.id == to.id && !from.id.IsZero():
@@ -88,13 +89,19 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 		}
 	}
 	// Without the permission to describe a copy, its limit is probably the default.
-	limits, err := f.target.configs(ctx, ready, "max.message.bytes")
+	limits, err := f.target.configs(ctx, ready, "max.message.bytes", "segment.bytes")
 	if err != nil && !isAny(err, fkerr.TopicAuthorizationFailed, fkerr.UnknownTopicOrPartition) {
 		return plan{}, err
 	}
 	for name, t := range p.topics {
-		if c := limits[f.Remote(name)]; len(c) == 1 && c[0].Value != nil {
-			t.batchBytes, _ = strconv.Atoi(*c[0].Value) // with 0, each record is written alone
+		var sizes []int
+		for _, c := range limits[f.Remote(name)] {
+			if n, err := strconv.Atoi(*cmp.Or(c.Value, new(""))); err == nil {
+				sizes = append(sizes, n)
+			}
+		}
+		if sizes != nil {
+			t.batchBytes = slices.Min(sizes)
 			p.topics[name] = t
 		}
 	}

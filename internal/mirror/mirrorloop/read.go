@@ -157,7 +157,7 @@ func (t *tail) catchUp(ctx context.Context, wait bool) error {
 	if err != nil {
 		return err
 	}
-	if t.next == nil || info.id != t.id || slices.ContainsFunc(info.partitions(t.topic), func(tp kafka.TopicPartition) bool { return t.next[tp] > spans[tp].end }) {
+	if t.next == nil || info.id != t.id || slices.ContainsFunc(info.partitions(t.topic), func(tp kafka.TopicPartition) bool { return wait && t.next[tp] > spans[tp].end }) {
 		t.id, t.next = info.id, make(map[kafka.TopicPartition]kafka.Offset)
 		t.reset()
 	}

@@ -75,12 +75,12 @@ type flow struct {
 
 	// The copier of the current turn owns these.
 	known   map[string]bool               // the source topics that have been copied, and whether they still exist
-	retired map[kafka.TopicID]bool        // ids of topics that have been created again
+	retired map[kafka.TopicID]time.Time   // when a topic with this id was found to be replaced
 	stopped map[kafka.TopicPartition]bool // by a gap
 }
 
 func newFlow(m *mirror.Flow, log *slog.Logger) (*flow, error) {
-	f := &flow{Flow: m, log: log.With("flow", m.String()), retired: map[kafka.TopicID]bool{}, stopped: map[kafka.TopicPartition]bool{}}
+	f := &flow{Flow: m, log: log.With("flow", m.String()), retired: map[kafka.TopicID]time.Time{}, stopped: map[kafka.TopicPartition]bool{}}
 	err := f.openClients()
 	if err != nil {
 		f.close()
@@ -108,10 +108,14 @@ func (f *flow) work(ctx context.Context, t *turn) {
 	f.stats.setTask(&t.Task)
 	defer f.stats.setTask(nil)
 	var wg sync.WaitGroup
-	if f.Enabled && !t.StandsBy() {
-		wg.Go(func() { newCopier(f, t).run(ctx) })
-	} else {
+	if t.Outvoted {
+		f.log.Warn("this process stands by, because the others have other topics, names, isolation or exactly-once in their file")
+	}
+	if f.Enabled && t.StandsBy() {
 		f.stats.track(nil)
+		wg.Go(func() { f.followPositions(ctx) })
+	} else if f.Enabled {
+		wg.Go(func() { newCopier(f, t).run(ctx) })
 	}
 	if t.Leads() {
 		for _, j := range f.jobs(t) {
@@ -124,6 +128,11 @@ func (f *flow) work(ctx context.Context, t *turn) {
 	last, cancel := context.WithTimeout(t.grace, time.Second)
 	defer cancel()
 	f.announce(last, t, false)
+}
+
+// followPositions keeps reading the positions, so that the next session has little to read.
+func (f *flow) followPositions(ctx context.Context) {
+	f.repeat(ctx, time.Minute, "read the positions", func(ctx context.Context) error { return f.positions.catchUp(ctx, false) })
 }
 
 // retry calls try until ctx ends. It pauses after errors, for longer if they come quickly.
@@ -140,6 +149,7 @@ func (f *flow) retry(ctx context.Context, what string, try func() error) {
 			_ = client.Sleep(ctx, pause) // the loop checks ctx
 			pause = min(2*pause, most)
 		}
+		_ = client.Sleep(ctx, time.Until(began.Add(least/5))) // never a busy loop
 	}
 }
 

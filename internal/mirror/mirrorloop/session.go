@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
 	"time"
@@ -28,7 +29,6 @@ type session struct {
 	consumer, producer *cluster
 	budget             *budget
 	partitions         map[kafka.TopicPartition]*partition
-	retryAt            time.Time // when the first hold ends; zero without holds
 
 	// saveAt is when the positions have to be saved. It is zero while none has changed.
 	saveAt  time.Time
@@ -70,17 +70,14 @@ func (s *session) open(ctx context.Context) error {
 		return err
 	}
 	s.choosePartitions()
-	if err := s.applyReset(ctx, conf); err != nil {
-		return err
-	}
+	s.publishSyncs()
+	s.placeNew(ctx, conf)
 	starts := make(map[string]map[int32]kgo.Offset)
 	for _, p := range s.partitions {
 		if starts[p.Topic] == nil {
 			starts[p.Topic] = make(map[int32]kgo.Offset)
 		}
-		if starts[p.Topic][p.Partition] = kgo.NewOffset().AtStart(); p.Next >= 0 {
-			starts[p.Topic][p.Partition] = kgo.NewOffset().At(p.Next).WithEpoch(p.Epoch)
-		}
+		starts[p.Topic][p.Partition] = kgo.NewOffset().At(p.Next).WithEpoch(p.Epoch)
 	}
 	s.budget = newBudget(conf, s.producer.conf)
 	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
@@ -112,14 +109,18 @@ func (s *session) openProducer(ctx context.Context) error {
 	opts := []kgo.Opt{
 		kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32), kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(codec),
 		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced),
+		kgo.RecordRetries(6), // about three seconds; then the partition is put on hold
 	}
 	if s.ExactlyOnce {
 		opts = append(opts, kgo.TransactionalID(s.TransactionalID(s.turn.Task)), kgo.TransactionTimeout(conf.Duration("transaction.timeout.ms")))
 	} else if !conf.Bool("enable.idempotence") {
 		opts = append(opts, kgo.DisableIdempotentWrite())
 	}
-	if s.producer, err = s.connect(s.Target, conf, opts...); err != nil || !s.ExactlyOnce {
+	if s.producer, err = s.connect(s.Target, conf, opts...); err != nil {
 		return err
+	}
+	if s.producer.manual = true; !s.ExactlyOnce {
+		return nil
 	}
 	// See group.go for the order of these steps.
 	if _, _, err := s.producer.ProducerID(ctx); err != nil {
@@ -156,26 +157,43 @@ func (s *session) choosePartitions() {
 		if err != nil && !time.Now().Before(s.held[tp].until) {
 			s.hold(tp, -1, err)
 		}
-		h, wasHeld := s.held[tp]
-		s.stats.change(tp, func(p *partitionStats) { p.next, p.Stopped = saved.Next, wasHeld || s.stopped[tp] })
-		if time.Now().Before(h.until) {
-			if s.retryAt.IsZero() || h.until.Before(s.retryAt) {
-				s.retryAt = h.until
-			}
-		} else if !s.stopped[tp] {
+		s.stats.change(tp, func(p *partitionStats) { p.next, p.Stopped = saved.Next, s.stopped[tp] })
+		if !time.Now().Before(s.held[tp].until) && !s.stopped[tp] {
 			s.add(tp, saved)
 		}
 	}
 }
 
+// retryAt returns when the first hold ends that keeps a partition out of the session, or zero.
+func (s *session) retryAt() (at time.Time) {
+	for tp, h := range s.held {
+		waits := s.partitions[tp] == nil && !s.stopped[tp] && tp.Partition < s.plan.topics[tp.Topic].partitions
+		if waits && (at.IsZero() || h.until.Before(at)) {
+			at = h.until
+		}
+	}
+	return at
+}
+
 func (s *session) add(tp kafka.TopicPartition, saved mirror.Position) {
 	t := s.plan.topics[tp.Topic]
+	if limit, ok := s.batchLimits[tp.Topic]; ok {
+		t.batchBytes = min(t.batchBytes, limit)
+	}
 	cursor, gap := mirror.NewCursor(saved, t.id, s.OffsetLagMax)
 	p := &partition{TopicPartition: tp, Cursor: cursor, topicPlan: t, remote: s.Remote(tp.Topic), key: s.PositionKey(tp)}
 	s.partitions[tp] = p
 	if gap != nil {
-		s.retired[saved.TopicID] = true
+		s.retired[saved.TopicID] = time.Now()
 		s.crossGap(p, gap)
+		return
+	}
+	if saved.TopicID != t.id { // Kafka's MirrorMaker saves no id
+		s.touch(p)
+	}
+	// A crash can lose the last sync, and a quiet partition would never get another one.
+	if sync, ok := saved.SavedSync(); ok {
+		s.syncs = append(s.syncs, mirror.SyncRecord(tp, sync))
 	}
 }
 
@@ -189,44 +207,42 @@ func (s *session) crossGap(p *partition, gap *mirror.Gap) {
 	}
 }
 
-// applyReset fixes the start of new partitions if auto.offset.reset is not earliest. Otherwise each
-// session would start at another place.
-func (s *session) applyReset(ctx context.Context, conf *clientconf.Config) error {
+// placeNew gives new partitions a position according to auto.offset.reset. Otherwise each session
+// could start at another place, and would not notice records that were deleted in between.
+func (s *session) placeNew(ctx context.Context, conf *clientconf.Config) {
 	var fresh []kafka.TopicPartition
 	for tp, p := range s.partitions {
-		if p.Next < 0 && conf.ResetTime() != logStart {
+		if p.Next < 0 {
 			fresh = append(fresh, tp)
 		}
 	}
-	bounds, err := s.bounds(ctx, conf, fresh...)
-	for tp, b := range bounds {
-		s.partitions[tp].Seek(b.Reset)
-		s.touch(s.partitions[tp])
-	}
-	return err
-}
-
-func (s *session) bounds(ctx context.Context, conf *clientconf.Config, partitions ...kafka.TopicPartition) (map[kafka.TopicPartition]mirror.Bounds, error) {
-	spans, err := s.source.spans(ctx, partitions, false)
-	if err != nil {
-		return nil, err
-	}
-	resets, err := s.source.offsets(ctx, partitions, conf.ResetTime(), readsCommitted(conf))
-	if err != nil {
-		return nil, err
-	}
-	out := make(map[kafka.TopicPartition]mirror.Bounds)
-	for tp, all := range spans {
-		if resets[tp] < 0 { // no record is that new
-			resets[tp] = all.end
+	starts, err := s.resets(ctx, conf, fresh...)
+	for _, tp := range fresh {
+		if start, ok := starts[tp]; ok {
+			s.partitions[tp].Seek(start)
+			s.touch(s.partitions[tp])
+		} else {
+			s.hold(tp, -1, err)
+			delete(s.partitions, tp)
 		}
-		out[tp] = mirror.Bounds{Start: all.start, End: all.end, Reset: resets[tp]}
 	}
-	return out, nil
 }
 
-func readsCommitted(conf *clientconf.Config) bool {
-	return conf.Get("isolation.level") == "read_committed"
+// resets returns the offsets that auto.offset.reset selects, and an error if one is missing.
+func (s *session) resets(ctx context.Context, conf *clientconf.Config, partitions ...kafka.TopicPartition) (map[kafka.TopicPartition]kafka.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a partition without a leader delays the others
+	defer cancel()
+	found, err := s.source.offsets(ctx, partitions, conf.ResetTime(), s.ReadsCommitted())
+	var old []kafka.TopicPartition // have no record that is as new as by_duration asks
+	for tp, offset := range found {
+		if offset < 0 {
+			old = append(old, tp)
+			delete(found, tp)
+		}
+	}
+	ends, endErr := s.source.offsets(ctx, old, logEnd, s.ReadsCommitted())
+	maps.Copy(found, ends)
+	return found, cmp.Or(err, endErr)
 }
 
 // announceTopics writes a status record for each topic that the task writes to.
@@ -330,12 +346,14 @@ func (s *session) fetchFailed(ctx context.Context, p *partition, err error) erro
 		return nil
 	case diverged || errors.Is(err, fkerr.OffsetOutOfRange):
 		// A broker that knows no topic ids answers like this for a topic that was created again.
-		bounds, err := s.bounds(ctx, s.consumer.conf, p.TopicPartition)
-		now, lookupErr := s.source.topics(ctx, p.Topic)
-		if err = cmp.Or(err, lookupErr); err != nil || now[p.Topic].id != p.id {
+		spans, spanErr := s.source.spans(ctx, []kafka.TopicPartition{p.TopicPartition}, false)
+		resets, resetErr := s.resets(ctx, s.consumer.conf, p.TopicPartition)
+		now, err := s.source.topics(ctx, p.Topic)
+		if err = cmp.Or(err, spanErr, resetErr); err != nil || now[p.Topic].id != p.id {
 			return cmp.Or(err, errRestart)
 		}
-		if gap = p.OutOfRange(bounds[p.TopicPartition]); diverged {
+		all := spans[p.TopicPartition]
+		if gap = p.OutOfRange(mirror.Bounds{Start: all.start, End: all.end, Reset: resets[p.TopicPartition]}); diverged {
 			gap = p.Diverged(loss.ResetTo)
 		}
 	case isAny(err, fkerr.UnknownTopicID, fkerr.UnknownTopicOrPartition, fkerr.InconsistentTopicID):

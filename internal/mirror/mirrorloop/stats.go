@@ -118,6 +118,7 @@ func (b *batchSum) ages(at time.Time) Summary {
 type partitionStats struct {
 	PartitionStats
 	next, end           kafka.Offset
+	stoppedUntil        time.Time
 	age, latency, sizes window
 }
 
@@ -216,10 +217,7 @@ func (s *stats) checkpointed(current map[string][]mirror.Checkpoint, written []m
 func (f *flow) watchLag(ctx context.Context) error {
 	var partitions []kafka.TopicPartition
 	f.stats.locked(func() { partitions = slices.Collect(maps.Keys(f.stats.partitions)) })
-	spans, err := f.source.spans(ctx, partitions, readsCommitted(f.reader.conf))
-	if err != nil {
-		return err
-	}
+	spans, err := f.source.spans(ctx, partitions, f.ReadsCommitted())
 	for tp, s := range spans {
 		f.stats.change(tp, func(p *partitionStats) {
 			if p.end = s.end; p.next < 0 {
@@ -227,7 +225,7 @@ func (f *flow) watchLag(ctx context.Context) error {
 			}
 		})
 	}
-	return nil
+	return err
 }
 
 // Stats returns the current figures of all flows.
@@ -251,6 +249,7 @@ func (f *flow) snapshot(now time.Time) FlowStats {
 	for _, tp := range client.SortedPartitions(s.partitions) {
 		p := s.partitions[tp]
 		row := p.PartitionStats
+		row.Stopped = row.Stopped || now.Before(p.stoppedUntil)
 		sizes, seconds := p.sizes.read(now)
 		row.RecordRate, row.ByteRate = float64(sizes.Count)/seconds, sizes.Sum/seconds
 		row.Age, _ = p.age.read(now)

@@ -84,7 +84,7 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 	for name, t := range topics {
 		partitions = append(partitions, t.partitions(name)...)
 	}
-	committed := readsCommitted(f.reader.conf)
+	committed := f.ReadsCommitted()
 	spans, err := f.source.spans(ctx, partitions, committed)
 	if err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -118,26 +117,35 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
 			return nil, err
 		}
 	}
+	there, err := s.forward.target.commits(ctx, groups)
+	if err != nil {
+		return nil, err
+	}
 	for _, group := range groups {
 		g := GroupMove{Group: group}
 		for _, l := range legs {
-			moves, err := l.translate(ctx, offsets[group])
-			if err != nil {
+			if err := l.translate(ctx, m, &g, offsets[group]); err != nil {
 				return nil, err
 			}
-			g.Offsets = append(g.Offsets, moves...)
 		}
 		if len(g.Offsets) == 0 {
 			return nil, fmt.Errorf("the group %s has no offsets on %s in topics that %s has too", group, from.alias, s.forward.Target)
 		}
-		m.add(g)
+		m.add(g, there[group], s.forward.Target)
 	}
 	return m, nil
 }
 
-func (m *Move) add(g GroupMove) {
+// add adds a group, which has these commits in the cluster that it moves to. A commit that is ahead
+// of the plan doesn't stay, because it may come from before a reset of the group.
+func (m *Move) add(g GroupMove, committed commits, cluster string) {
+	var back int64
 	for _, o := range g.Offsets {
 		g.ReadTwice += o.ReadTwice
+		back += max(committed[o.destination()].Offset-o.ToOffset, 0)
+	}
+	if back > 0 {
+		m.Notes = append(m.Notes, fmt.Sprintf("This sets %s back by %d offsets on %s. If it has been reading there, the direction may be wrong.", g.Group, back, cluster))
 	}
 	m.Groups = append(m.Groups, g)
 }
@@ -200,132 +208,6 @@ func (s *Switch) await(ctx context.Context, m *Move, deadline time.Time, check f
 			return err
 		}
 	}
-}
-
-// leg is the part of a move that depends on one flow.
-type leg struct {
-	*flow
-	side        mirror.Side // that the groups leave
-	reader      *cluster    // of the cluster that they leave
-	destination *cluster
-	committed   bool // whether the groups' side is read without aborted records
-
-	routes map[kafka.TopicPartition]mirror.Route // by the partitions that the groups leave
-	spans  map[kafka.TopicPartition]span         // of those partitions, when the groups had stopped
-
-	syncs    mirror.Syncs
-	syncTail *tail
-}
-
-// legs sorts the partitions that groups read by the flow that knows their offsets.
-func (s *Switch) legs(ctx context.Context, m *Move, offsets map[string]commits) (legs []*leg, err error) {
-	bySide := []*leg{
-		mirror.Upstream:   {flow: s.forward, side: mirror.Upstream, committed: readsCommitted(s.forward.reader.conf)},
-		mirror.Downstream: {flow: s.backward, side: mirror.Downstream, committed: true},
-	}
-	unmoved := make(map[string]bool)
-	for _, l := range bySide {
-		l.reader, l.destination, l.routes = s.forward.reader, s.forward.target, make(map[kafka.TopicPartition]mirror.Route)
-	}
-	for _, committed := range offsets {
-		for tp := range committed {
-			if r, ok := s.config.Route(s.forward.Source, s.forward.Target, tp.Topic); ok {
-				bySide[r.From].routes[tp] = r
-			} else {
-				unmoved[tp.Topic] = true
-			}
-		}
-	}
-	for _, topic := range slices.Sorted(maps.Keys(unmoved)) {
-		m.Notes = append(m.Notes, fmt.Sprintf("No flow copies %s to %s, so its offsets stay behind.", topic, s.forward.Target))
-	}
-	for _, l := range bySide {
-		if len(l.routes) == 0 {
-			continue
-		}
-		if l.spans, err = l.reader.spans(ctx, slices.Collect(maps.Keys(l.routes)), l.committed); err != nil {
-			return nil, err
-		}
-		l.syncTail, legs = l.followSyncs(&l.syncs), append(legs, l)
-	}
-	return legs, nil
-}
-
-// upstream returns the name of a partition in the flow's syncs and positions.
-func (l *leg) upstream(tp kafka.TopicPartition) kafka.TopicPartition {
-	return kafka.TopicPartition{Topic: l.routes[tp].Upstream, Partition: tp.Partition}
-}
-
-// behind updates the syncs, and returns a sentence for each partition with records that the other
-// cluster isn't known to have.
-func (l *leg) behind(ctx context.Context) (obstacles []string, err error) {
-	for _, t := range []*tail{&l.positions.tail, l.syncTail} {
-		if err := t.catchUp(ctx, false); err != nil && !errors.Is(err, errNoTopic) {
-			return nil, err
-		}
-	}
-	var names []string
-	for _, r := range l.routes {
-		names = append(names, r.Upstream)
-	}
-	slices.Sort(names)
-	topics, err := l.source.topics(ctx, slices.Compact(names)...)
-	if err != nil {
-		return nil, err
-	}
-	rest := make(map[kafka.TopicPartition]span)
-	for tp, all := range l.spans {
-		up := l.upstream(tp)
-		position, _, err := l.positions.of(up)
-		if err != nil {
-			return nil, err
-		}
-		l.syncs.Complete(up, position, topics[up.Topic].id)
-		copied := l.syncs.End(up, l.side)
-		if l.side == mirror.Upstream {
-			copied = max(copied, position.NextIn(topics[up.Topic].id))
-		}
-		rest[tp] = all.from(copied)
-	}
-	counts, err := l.reader.count(ctx, rest, l.committed, 1)
-	for _, tp := range client.SortedPartitions(counts) {
-		if n := counts[tp].records; n > 0 && l.side == mirror.Upstream {
-			obstacles = append(obstacles, fmt.Sprintf("%s has not yet copied %d of the records of %s.", l.Flow, n, tp))
-		} else if n > 0 {
-			obstacles = append(obstacles, fmt.Sprintf("%s has no note of %d of the records of %s. If a producer wrote them on %s, %s doesn't have them.",
-				l.Flow, n, tp, l.Target, l.Source))
-		}
-	}
-	return obstacles, err
-}
-
-// countLimit is the number of records in a partition up to which ReadTwice is exact.
-const countLimit = 100000
-
-// translate returns the new offsets of a group in the leg's partitions. An offset before all syncs
-// becomes the start of the log, and none goes beyond the end.
-func (l *leg) translate(ctx context.Context, offsets commits) (moves []OffsetMove, err error) {
-	again := make(map[kafka.TopicPartition]span)
-	var destinations []kafka.TopicPartition
-	for _, tp := range client.SortedPartitions(offsets) {
-		if r, ok := l.routes[tp]; ok {
-			c := offsets[tp]
-			to, known, _ := l.syncs.Translate(l.upstream(tp), l.side, c.Offset)
-			moves = append(moves, OffsetMove{tp.Topic, tp.Partition, c.Offset, r.Topic, to, 0, c.Metadata})
-			again[tp] = span{l.spans[tp].from(known).start, l.spans[tp].from(c.Offset).start}
-			destinations = append(destinations, moves[len(moves)-1].destination())
-		}
-	}
-	there, err := l.destination.spans(ctx, destinations, false)
-	if err != nil {
-		return nil, fmt.Errorf("%w; has the mirror created the copies?", err)
-	}
-	counts, err := l.reader.count(ctx, again, l.committed, countLimit)
-	for i, o := range moves {
-		moves[i].ToOffset = there[o.destination()].from(o.ToOffset).start
-		moves[i].ReadTwice = counts[kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}].records
-	}
-	return moves, err
 }
 
 // Commit sets the offsets of a move. It tries all groups, and returns those that it has moved.

@@ -58,6 +58,7 @@ func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*Move, error) 
 			return nil, err
 		}
 	}
+	m.Notes = append(m.Notes, fmt.Sprintf("Groups and topics that are not listed have no checkpoint. They keep their offsets on %s, or start according to auto.offset.reset.", f.Target))
 	for _, tp := range f.positions.partitions() {
 		p, saved, err := f.positions.of(tp)
 		if name, _ := f.Policy.Original(tp.Topic); err == nil && name != mirror.HeartbeatsTopic && f.Copies(tp.Topic) {
@@ -67,8 +68,7 @@ func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*Move, error) 
 	return m, nil
 }
 
-// restore plans a group's offsets from its checkpoints. An offset on the target that is further
-// stays, because the group has then already read there. A partition without either starts at its
+// restore plans a group's offsets from its checkpoints. A partition without one starts at its
 // beginning, whatever the consumers' auto.offset.reset says.
 func (f *flow) restore(ctx context.Context, m *Move, group string, checkpoints map[kafka.TopicPartition]mirror.Checkpoint, committed commits) error {
 	var names []string
@@ -99,16 +99,13 @@ func (f *flow) restore(ctx context.Context, m *Move, group string, checkpoints m
 		if _, upstream, prefixed := f.Policy.Origin(tp.Topic); prefixed {
 			o.Topic = upstream
 		}
-		if now, ok := committed[tp]; ok && now.Offset > o.ToOffset {
-			o.ToOffset, o.metadata = now.Offset, now.Metadata
-		}
 		rest := spans[tp].from(o.ToOffset)
 		o.ToOffset, o.ReadTwice = rest.start, rest.end-rest.start
 		if g.Offsets = append(g.Offsets, o); c.Written.After(newest) {
 			newest = c.Written
 		}
 	}
-	m.add(g)
-	m.Notes = append(m.Notes, fmt.Sprintf("The last checkpoint of %s is from %s. Offsets in topics that %s didn't copy stay as they are.", group, newest.Format(time.DateTime), f.Flow))
+	m.add(g, committed, f.Target)
+	m.Notes = append(m.Notes, fmt.Sprintf("The last checkpoint of %s is from %s.", group, newest.Format(time.DateTime)))
 	return nil
 }

@@ -1,8 +1,8 @@
 package mirrorloop
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -102,9 +102,16 @@ func (s *session) write(chunks []*chunk) error {
 	}
 	s.stats.setActive(active, max(limit-total, 0))
 	defer s.stats.setActive(0, limit)
-	ctx, cancel := s.patiently()
-	defer cancel()
-	_ = s.producer.Flush(ctx) // settle finds the records that are left
+	// A slow link or a quota may need more time than one request. settle finds what is left.
+	for {
+		left := s.producer.BufferedProduceRecords()
+		ctx, cancel := s.patiently()
+		err := s.producer.Flush(ctx)
+		cancel()
+		if err == nil || s.producer.BufferedProduceRecords() == left {
+			break
+		}
+	}
 	if s.turn.grace.Err() != nil || !s.turn.leased() {
 		return errLeaseOver
 	}
@@ -134,27 +141,27 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 		if failure := c.failure.Load(); failure != nil {
 			err = *failure
 		}
-		if errors.Is(err, fkerr.MessageTooLarge) {
+		if tooLarge := isAny(err, fkerr.MessageTooLarge, fkerr.RecordListTooLarge); tooLarge && c.sent-c.noted > 1 {
+			s.batchLimits[c.Topic], failed = c.batchBytes/2, cmp.Or(failed, errHeld)
+			continue
+		} else if tooLarge {
 			err = fmt.Errorf("%w; raise max.message.bytes of the copy, or set %s.producer.compression.type", err, s.Target)
 		}
 		err = fmt.Errorf("write to %s on %s: %w", c.remote, s.Target, err)
-		if !isAny(err, partitionErrors...) {
+		if isAny(err, producerErrors...) {
 			failed = err
 			continue
 		}
 		s.hold(c.TopicPartition, c.origins[c.noted].offset, err)
-		if failed == nil {
-			failed = errHeld
-		}
+		failed = cmp.Or(failed, errHeld)
 	}
 	return failed
 }
 
-// partitionErrors are the errors of a write that say nothing about other partitions.
-var partitionErrors = []error{
-	fkerr.MessageTooLarge, fkerr.RecordListTooLarge, fkerr.InvalidRecord, fkerr.InvalidTimestamp, fkerr.CorruptMessage,
-	fkerr.UnsupportedCompressionType, fkerr.UnsupportedForMessageFormat, fkerr.PolicyViolation, fkerr.TopicAuthorizationFailed,
-	fkerr.UnknownTopicOrPartition, fkerr.UnknownTopicID, fkerr.InvalidTopicException, fkerr.RequestTimedOut, fkerr.UnknownServerError,
+// producerErrors are the errors of a write that are not the fault of its partition.
+var producerErrors = []error{
+	fkerr.ProducerFenced, fkerr.InvalidProducerEpoch, fkerr.InvalidProducerIDMapping, fkerr.UnknownProducerID, fkerr.OutOfOrderSequenceNumber,
+	fkerr.InvalidTxnState, fkerr.TransactionAbortable, fkerr.OperationNotAttempted, fkerr.TransactionalIDAuthorizationFailed, fkerr.ClusterAuthorizationFailed,
 }
 
 // note gives the cursor the records of a chunk that have been written.
@@ -165,6 +172,11 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 	var sum batchSum
 	for ; c.noted < written; c.noted++ {
 		r, from := c.records[c.noted], c.origins[c.noted]
+		if r.Offset >= 0 && r.Offset <= c.Downstream {
+			s.stats.countGap(mirror.CopyLost)
+			s.log.Warn("gap in the copy: the target has lost records, which are not copied again", "partition", c.TopicPartition,
+				"cause", mirror.CopyLost, "from", r.Offset, "to", c.Downstream+1)
+		}
 		if sync, due := c.Copied(from.offset, r.Offset, from.epoch); due {
 			s.syncs = append(s.syncs, mirror.SyncRecord(c.TopicPartition, sync))
 		}
@@ -177,7 +189,7 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 	s.touch(c.partition)
 	delete(s.held, c.TopicPartition)
 	s.stats.change(c.TopicPartition, func(p *partitionStats) {
-		p.next, p.end, p.Stopped = c.Next, max(p.end, c.End), false
+		p.next, p.end, p.stoppedUntil = c.Next, max(p.end, c.End), time.Time{}
 		p.count(sum, fetchedAt, time.Now())
 	})
 }
