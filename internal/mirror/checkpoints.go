@@ -36,12 +36,14 @@ type Checkpoints map[CheckpointKey]Checkpoint
 // earlier one still holds, unless the group or the target has gone backwards.
 func (f *Flow) Checkpoint(published Checkpoints, syncs *Syncs, group string, tp kafka.TopicPartition, c Commit) (cp Checkpoint, isNew, ok bool) {
 	downstream, _, ok := syncs.Translate(tp, Upstream, c.Offset)
-	if !ok || !f.topics.passes(tp.Topic) {
-		return Checkpoint{}, false, false
-	}
 	key := CheckpointKey{group, kafka.TopicPartition{Topic: f.Remote(tp.Topic), Partition: tp.Partition}}
 	last, found := published[key]
-	if found && downstream <= last.Downstream && c.Offset >= last.Upstream && !syncs.Skips(tp, c.Offset, last.Downstream) {
+	stale := found && (c.Offset < last.Upstream || syncs.Skips(tp, c.Offset, last.Downstream))
+	// Without a translation, a stale checkpoint is replaced by the start of the log.
+	if !f.topics.passes(tp.Topic) || !ok && (!stale || last.Downstream == 0) {
+		return Checkpoint{}, false, false
+	}
+	if found && !stale && downstream <= last.Downstream {
 		return last, false, true
 	}
 	return Checkpoint{CheckpointKey: key, Upstream: c.Offset, Downstream: downstream, Metadata: c.Metadata}, true, true

@@ -30,6 +30,8 @@ func TestCheckpoint(t *testing.T) {
 	f(syncsOf(pairAt(2000, 2000, 1)), 1100, -1, false)
 	f(syncsOf(pairAt(1004, 4, 5)), 1100, 5, true) // the copy was created again
 	f(syncsOf(pairAt(2999, 1999, 2000)), 1100, 100, true)
+	f(syncsOf(pairAt(2999, 999, 1000)), 1100, 0, true)
+	f(syncsOf(), 1100, -1, false)
 	flow = flowOf(t, "topics=u")
 	f(whole, 1100, -1, false)
 }

@@ -124,6 +124,12 @@ func (f *file) explainKey(e *config.ReportKey, at place, k *key, value string) {
 		class, _ := f.Get(at.key + "." + splitList(value + ",?")[0] + ".type")
 		f.note(config.LevelError, at.key, "Remove the key, or keep this flow on Kafka's MirrorMaker.",
 			"%s is set, but Highwater can't run the Java class %s.", at.key, strings.TrimSpace(class))
+	case strings.HasPrefix(k.name, "topics") && slices.ContainsFunc(splitList(value), func(s string) bool { return strings.ContainsAny(s, ` #"';`) }),
+		strings.HasPrefix(k.name, "groups") && strings.Contains(value, " #"):
+		f.note(config.LevelMistake, at.key, "Separate patterns with commas, without quotes, and put a comment on a line of its own.",
+			"%s has a pattern that no name matches.", at.key)
+	case k.name == "topics" && value == "":
+		f.note(config.LevelMistake, at.key, "Write .* for all topics.", "%s is empty, so no topic is copied.", at.key)
 	default:
 		e.Type, e.Default, e.Valid, e.Doc = k.kind.name, k.def, k.kind.valid, k.doc
 	}
@@ -289,6 +295,9 @@ func (p pair) checkClient(cluster, kind string, c Client) {
 func (p pair) checkCopy(flow, opposite *Flow) {
 	p.checkClient(flow.Source, "consumer", flow.Clients.Consumer)
 	p.checkClient(flow.Source, "admin", flow.Clients.SourceAdmin)
+	if from, to := flow.Clients.Consumer["bootstrap.servers"], flow.Clients.Producer["bootstrap.servers"]; from.Value == to.Value && from.Value != "" {
+		p.note(config.LevelMistake, to.Key, "Give each alias the addresses of its own cluster.", "%s copies within one cluster.", flow)
+	}
 	committedOnly := flow.ReadsCommitted()
 	isolation := "Set " + flow.Source + ".consumer.isolation.level = read_committed"
 	switch required := p.setting("exactly.once.support"); {

@@ -136,8 +136,8 @@ func (s *Syncs) Translate(tp kafka.TopicPartition, from Side, offset kafka.Offse
 // Skips reports whether a consumer at a target offset would miss a record from a source offset
 // onward, or is beyond all that was copied.
 func (s *Syncs) Skips(tp kafka.TopicPartition, upstream, downstream kafka.Offset) bool {
-	if downstream > s.End(tp, Downstream) {
-		return true
+	if end := s.End(tp, Downstream); end < 0 || downstream > end {
+		return end >= 0
 	}
 	runs := s.partitions[tp].runs
 	before := sort.Search(len(runs), func(i int) bool { return runs[i].first(Downstream) >= downstream })

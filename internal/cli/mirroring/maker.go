@@ -64,7 +64,7 @@ func RunMaker(e *tool.Env) int {
 		return stop(e, err)
 	}
 	defer service.Close()
-	return serve(e, c, service, log)
+	return runService(e, c, service, log)
 }
 
 // stop reports an error in the file as Kafka's MirrorMaker does.
@@ -105,8 +105,8 @@ func describe(file string, f config.Finding) string {
 	return strings.TrimSpace(file + ": " + f.Text + " " + f.Fix)
 }
 
-// serve runs the flows until the process is asked to stop.
-func serve(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log *slog.Logger) int {
+// runService runs the flows until the process is asked to stop.
+func runService(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log *slog.Logger) int {
 	if c.HTTP != nil {
 		server, err := ops.Listen(ops.Options{
 			HTTP: *c.HTTP, Log: logging.Named(log, logging.HTTP),
@@ -152,7 +152,7 @@ func problems(flows []mirrorloop.FlowStats) (out []string) {
 	for _, f := range flows {
 		if f.Enabled && f.Task == nil {
 			out = append(out, fmt.Sprintf("%s has not joined its group on %s; see the log", f.Flow, f.Target))
-		} else if f.Problem != nil {
+		} else if f.Problem != nil || f.SourceDown {
 			out = append(out, fmt.Sprintf("%s can't copy; see the log", f.Flow))
 		}
 	}

@@ -167,9 +167,18 @@ func (s scrape) own() {
 			}
 		}
 	}
+	up := s.Gauge("highwater_mirror_source_up", "1 if the source cluster answers.")
+	for _, f := range s.flows {
+		if f.Enabled {
+			up.Int(map[bool]int64{false: 1}[f.SourceDown], s.flow(&f)...)
+		}
+	}
 	stopped := s.Gauge("highwater_mirror_stopped_partitions", "Partitions that are not copied because of a gap or an error.")
 	for _, f := range s.flows {
 		var n int64
+		if f.Task != nil && f.Task.Leads() {
+			n = int64(f.Waiting)
+		}
 		for _, p := range f.Partitions {
 			if p.Stopped {
 				n++

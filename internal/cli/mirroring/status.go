@@ -66,6 +66,9 @@ func (c *command) printStatus(all []mirrorloop.Status) {
 		if len(s.Processes) == 0 {
 			problems = append(problems, name+": no process runs this flow.")
 		}
+		if len(s.Processes) > 0 && s.Delay > 5000 {
+			problems = append(problems, name+": if a delay keeps growing, the partition may have stopped. The mirror's log says why.")
+		}
 		slices.SortStableFunc(s.Partitions, func(a, b mirrorloop.PartitionStatus) int { return cmp.Compare(b.Delay, a.Delay) })
 		for _, p := range s.Partitions {
 			if p.Remaining > 0 || c.Has(c.verbose) {

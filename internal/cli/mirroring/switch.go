@@ -36,7 +36,7 @@ func switchGroups(base *command) error {
 	c.toOption = c.Value("to", "alias", "REQUIRED: The cluster that they move to.")
 	c.group = c.Value("group", "name", "A group to move. Repeat it for several.")
 	c.all = c.Flag("all-groups", "Move every group that the file selects and that reads a mirrored topic.")
-	c.lost = c.Flag("source-lost", "Don't ask the cluster that the groups leave. Use their last checkpoints, and say what may be missing.")
+	c.lost = c.Flag("source-lost", "The cluster that the groups leave is gone. Use their last checkpoints, and say what may be missing.")
 	c.timeout = c.Value("timeout", "duration", "How long to wait for consumers to stop and for the copy to catch up. (default: 2m)")
 	c.yes = c.Flag("yes", "Don't ask for confirmation.")
 	c.force = c.Flag("force", "Continue after --timeout even if it is not safe.")
@@ -137,14 +137,14 @@ func (c *switchCommand) show(m *mirrorloop.Move) error {
 			rows = append(rows, fmt.Sprintf("%s\t%s-%d\t%d\t%s-%d\t%d\t%d", tool.Printable(g.Group), o.Topic, o.Partition, o.Offset, o.ToTopic, o.Partition, o.ToOffset, o.ReadTwice))
 		}
 	}
-	twice, bound := "READ TWICE", ""
+	twice, bound, of := "READ TWICE", "", ""
 	if c.Has(c.lost) {
-		twice, bound = "READ TWICE, AT MOST", "at most "
+		twice, bound, of = "READ TWICE, AT MOST", "at most ", " of these partitions"
 	}
 	c.table(fmt.Sprintf("GROUP\tON %s\tOFFSET\tON %s\tOFFSET\t%s", c.from, c.to, twice), rows)
 	c.Env.Println()
 	for _, g := range m.Groups {
-		c.say("%s will read %s%s twice.", tool.Printable(g.Group), bound, tool.Many(int(g.ReadTwice), "record"))
+		c.say("%s will read %s%s%s twice.", tool.Printable(g.Group), bound, tool.Many(int(g.ReadTwice), "record"), of)
 	}
 	for _, note := range m.Notes {
 		c.say("%s", tool.Printable(note))

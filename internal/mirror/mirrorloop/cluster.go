@@ -303,6 +303,9 @@ func (c *cluster) write(ctx context.Context, topic string, records ...mirror.Rec
 			err = ctx.Err()
 		}
 	}
+	if !c.manual && isAny(err, topicReplaced...) {
+		c.PurgeTopicsFromProducing(topic)
+	}
 	if err != nil {
 		return fmt.Errorf("write to %s on %s: %w", topic, c.alias, err)
 	}

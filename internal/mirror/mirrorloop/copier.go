@@ -103,8 +103,14 @@ func (c *copier) watch(ctx context.Context, current plan, retryAt time.Time, dou
 		if c.RefreshTopics > 0 {
 			refresh = time.After(time.Until(c.discovered.Add(c.RefreshTopics)))
 		}
+		if c.syncsReplaced.Load() {
+			return // the next session writes the syncs again
+		}
 		if !unsettled {
 			select {
+			case <-time.After(time.Second):
+				pause = least
+				continue
 			case <-ctx.Done():
 				return
 			case <-doubt:

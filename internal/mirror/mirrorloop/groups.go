@@ -3,10 +3,12 @@ package mirrorloop
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -60,9 +62,22 @@ func (c *cluster) activeGroups(ctx context.Context, names []string) (active []st
 	return active, err
 }
 
+// coordinated repeats a call for a while if it finds no coordinator. A new cluster creates its
+// offsets topic only when the first group is asked for.
+func coordinated[T any](ctx context.Context, call func() (T, error)) (result T, err error) {
+	for range 50 {
+		if result, err = call(); !errors.Is(err, fkerr.CoordinatorNotAvailable) || client.Sleep(ctx, 200*time.Millisecond) != nil {
+			break
+		}
+	}
+	return result, err
+}
+
 // describeGroup describes a group with the classic protocol. One that doesn't exist has no members.
 func (c *cluster) describeGroup(ctx context.Context, name string) (g kmsg.DescribeGroupsResponseGroup, err error) {
-	resp, err := (&kmsg.DescribeGroupsRequest{Groups: []string{name}}).RequestWith(ctx, c)
+	resp, err := coordinated(ctx, func() (*kmsg.DescribeGroupsResponse, error) {
+		return (&kmsg.DescribeGroupsRequest{Groups: []string{name}}).RequestWith(ctx, c)
+	})
 	if err == nil && len(resp.Groups) == 1 && resp.Groups[0].ErrorCode != fkerr.GroupIDNotFound.Code {
 		g, err = resp.Groups[0], refusal(resp.Groups[0].ErrorCode, nil)
 	}
@@ -73,7 +88,11 @@ func (c *cluster) describeGroup(ctx context.Context, name string) (g kmsg.Descri
 }
 
 // commits returns the offsets of the groups that answer, and the first error.
-func (c *cluster) commits(ctx context.Context, groups []string) (out map[string]commits, first error) {
+func (c *cluster) commits(ctx context.Context, groups []string) (map[string]commits, error) {
+	return coordinated(ctx, func() (map[string]commits, error) { return c.fetchCommits(ctx, groups) })
+}
+
+func (c *cluster) fetchCommits(ctx context.Context, groups []string) (out map[string]commits, first error) {
 	out = make(map[string]commits)
 	for some := range slices.Chunk(groups, 200) {
 		req := kmsg.NewPtrOffsetFetchRequest()

@@ -78,6 +78,11 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 			}
 		}
 	}
+	waiting := 0
+	for name, t := range source {
+		waiting += max(len(t.leaders), 1) - int(p.topics[name].partitions)
+	}
+	f.stats.locked(func() { f.stats.flow.Waiting = waiting })
 	p.unsettled = p.unsettled || len(p.topics) < len(source) || len(short) > 0
 	if err := errors.Join(f.createCopies(ctx, missing, source), f.addPartitions(ctx, short, source)); err != nil {
 		f.complain("prepare the target", err)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
@@ -72,6 +73,8 @@ type flow struct {
 	positions  *positions
 	stats      stats
 	complaints complaints
+	// syncsReplaced means that the syncs topic is no longer the one that syncWriter knows.
+	syncsReplaced atomic.Bool
 
 	// The copier of the current turn owns these.
 	known   map[string]bool               // the source topics that have been copied, and whether they still exist

@@ -62,12 +62,17 @@ func (s *session) open(ctx context.Context) error {
 	if err := s.openProducer(ctx); err != nil {
 		return err
 	}
-	if err := s.positions.catchUp(ctx, true); err != nil {
+	if err := s.positions.catchUp(ctx, true); errors.Is(err, errNoTopic) {
+		return fmt.Errorf("%w; a restart of the mirror creates it, and copies all topics again", err)
+	} else if err != nil {
 		return err
 	}
 	conf, err := settings(clientconf.Consumer, s.Clients.Consumer, s.consumerID(s.turn.Task))
 	if err != nil {
 		return err
+	}
+	if s.syncsReplaced.Swap(false) {
+		s.syncWriter.PurgeTopicsFromProducing(s.Topics.Syncs.Name)
 	}
 	s.choosePartitions()
 	s.publishSyncs()
@@ -454,7 +459,14 @@ func (s *session) publishSyncs() {
 	s.syncs = s.syncs[:0]
 }
 
+// topicReplaced lists the errors after which franz-go has to forget a topic. It never writes to a
+// topic that was created again.
+var topicReplaced = []error{fkerr.UnknownTopicID, fkerr.UnknownTopicOrPartition}
+
 func (f *flow) syncWritten(_ *kgo.Record, err error) {
+	if isAny(err, topicReplaced...) {
+		f.syncsReplaced.Store(true)
+	}
 	if err != nil && !isAny(err, kgo.ErrClientClosed, kgo.ErrMaxBuffered) {
 		f.complain("write offset syncs to "+strconv.Quote(f.Topics.Syncs.Name), err)
 	}

@@ -21,6 +21,10 @@ type FlowStats struct {
 	Problem                error
 	ConsumerID, ProducerID string
 	BytesIn, BytesOut      int64
+	// SourceDown means that the source didn't answer when the lag was last updated.
+	SourceDown bool
+	// Waiting is the number of partitions, of all tasks, whose copy can't be created or used.
+	Waiting int
 	// Active is the number of records that wait for the target, and BufferFree the part of
 	// buffer.memory that they leave.
 	Active, BufferFree int
@@ -216,7 +220,13 @@ func (s *stats) checkpointed(current map[string][]mirror.Checkpoint, written []m
 // and the lag should grow all the same.
 func (f *flow) watchLag(ctx context.Context) error {
 	var partitions []kafka.TopicPartition
-	f.stats.locked(func() { partitions = slices.Collect(maps.Keys(f.stats.partitions)) })
+	err := f.source.ping(ctx, 10*time.Second)
+	f.stats.locked(func() {
+		f.stats.flow.SourceDown, partitions = err != nil, slices.Collect(maps.Keys(f.stats.partitions))
+	})
+	if err != nil {
+		return err
+	}
 	spans, err := f.source.spans(ctx, partitions, f.ReadsCommitted())
 	for tp, s := range spans {
 		f.stats.change(tp, func(p *partitionStats) {

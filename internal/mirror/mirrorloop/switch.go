@@ -93,7 +93,7 @@ var ErrNoSource = errors.New("the cluster doesn't answer")
 // Plan waits until the groups can move, and translates their offsets.
 func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
 	deadline, from := time.Now().Add(o.Wait), s.forward.source
-	if err := from.ping(ctx); err != nil {
+	if err := from.ping(ctx, 10*time.Second); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoSource, err)
 	}
 	groups, err := s.chooseGroups(ctx, o.Groups)
@@ -140,9 +140,10 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
 // of the plan doesn't stay, because it may come from before a reset of the group.
 func (m *Move) add(g GroupMove, committed commits, cluster string) {
 	var back int64
-	for _, o := range g.Offsets {
-		g.ReadTwice += o.ReadTwice
-		back += max(committed[o.destination()].Offset-o.ToOffset, 0)
+	for i, o := range g.Offsets {
+		ahead := max(committed[o.destination()].Offset-o.ToOffset, 0)
+		g.Offsets[i].ReadTwice = max(o.ReadTwice, ahead)
+		g.ReadTwice, back = g.ReadTwice+g.Offsets[i].ReadTwice, back+ahead
 	}
 	if back > 0 {
 		m.Notes = append(m.Notes, fmt.Sprintf("This sets %s back by %d offsets on %s. If it has been reading there, the direction may be wrong.", g.Group, back, cluster))
@@ -150,9 +151,9 @@ func (m *Move) add(g GroupMove, committed commits, cluster string) {
 	m.Groups = append(m.Groups, g)
 }
 
-// ping fails quickly if a cluster doesn't answer.
-func (c *cluster) ping(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+// ping fails if a cluster doesn't answer in time.
+func (c *cluster) ping(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	_, err := c.topics(ctx)
 	return err

@@ -167,6 +167,14 @@ func (l *leg) translate(ctx context.Context, m *Move, g *GroupMove, offsets comm
 		}
 		first, _, _ := l.syncs.Translate(l.upstream(tp), 1-l.side, to.start)
 		again[tp], skipped[tp] = here.between(max(known, first), c.Offset), here.between(c.Offset, first)
+		if to.start == to.end {
+			delete(again, tp)
+		}
+		if l.side == mirror.Downstream && l.Policy.Identity {
+			if err := l.findStrangers(ctx, m, tp, span{here.from(known).start, l.syncs.End(tp, mirror.Downstream)}, span{to.from(translated).start, l.syncs.End(tp, mirror.Upstream)}); err != nil {
+				return err
+			}
+		}
 		moves[i] = OffsetMove{tp.Topic, tp.Partition, c.Offset, destinations[i].Topic, to.from(translated).start, 0, c.Metadata}
 	}
 	twice, err := l.reader.count(ctx, again, l.committed, countLimit)
@@ -180,6 +188,23 @@ func (l *leg) translate(ctx context.Context, m *Move, g *GroupMove, offsets comm
 		}
 	}
 	g.Offsets = append(g.Offsets, moves...)
+	return err
+}
+
+// findStrangers adds a risk if the unread part of a copy has more records than its original. With
+// the same name on both clusters, producers easily write between the mirror's records.
+func (l *leg) findStrangers(ctx context.Context, m *Move, tp kafka.TopicPartition, copied, original span) error {
+	if copied.end <= copied.start || original.end < original.start || copied.end-copied.start > countLimit {
+		return nil
+	}
+	here, err := l.reader.count(ctx, map[kafka.TopicPartition]span{tp: copied}, true, countLimit)
+	if err != nil {
+		return err
+	}
+	there, err := l.flow.reader.count(ctx, map[kafka.TopicPartition]span{tp: original}, l.ReadsCommitted(), countLimit)
+	if more := here[tp].records - there[tp].records; err == nil && more > 0 {
+		m.Risks = append(m.Risks, fmt.Sprintf("%d of the unread records of %s are not on %s, unless the mirror has copied them twice.", more, tp, l.Source))
+	}
 	return err
 }
 

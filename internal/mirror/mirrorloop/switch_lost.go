@@ -24,9 +24,12 @@ type Missing struct {
 	Behind int64 `json:"behind"`
 }
 
-// PlanWithoutSource is like Plan, but asks only the target. It uses the last checkpoints.
+// PlanWithoutSource is like Plan, but uses the last checkpoints on the target.
 func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*Move, error) {
 	f, m, published := s.forward, new(Move), make(mirror.Checkpoints)
+	if f.source.ping(ctx, 2*time.Second) == nil {
+		m.Risks = append(m.Risks, fmt.Sprintf("%s answers. Check --from, or leave out --source-lost.", f.Source))
+	}
 	for _, t := range []*tail{f.followCheckpoints(published), &f.positions.tail} {
 		if err := t.catchUp(ctx, false); err != nil && !errors.Is(err, errNoTopic) {
 			return nil, err
