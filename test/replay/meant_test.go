@@ -12,6 +12,7 @@ var meantByVoter = []meant{
 	{`^(lead/snapshot|follow/reads): 3 snapshot .*`, "Kafka fails while it writes an error of FetchSnapshot. We answer it."},
 	{`^elect/(refused|lost): 2 asked.* after \d+:`, "Who loses an election tries again sooner."},
 	{`^voters/remove-leader: 2 copies`, "A leader that removed itself may have resigned before the last fetch, in Kafka too."},
+	{`^voters/remove-leader: 2 asked EndQuorumEpoch.*leaderEndpoints`, "A leader that is no longer a voter says where it is."},
 	{`^follow/diverges-inside: 3 asked`, "We cut whole batches."},
 	{`^follow/end-pre-vote: 3 prevote .*voteGranted: recorded false, now true`, "After EndQuorumEpoch a follower grants pre-votes."},
 	{`^follow/own-connection: 2 asked ControllerRegistration answer.request.features`, "Kafka lists the features in the order of a hash map."},
