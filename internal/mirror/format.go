@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// HeaderKey is the key of the record header that has our additions. docs/format/mirror.md describes
-// all formats.
+// HeaderKey is the key of the record header that has our additions. docs/mirror-topics.md
+// describes all formats.
 const HeaderKey = "highwater"
 
 // Record is a record of an internal topic. Extra is the value of the header HeaderKey, or nil.
