@@ -40,6 +40,7 @@ var packages = []row{
 	{"internal/schema", pure, ""},
 	{"internal/transport/meter", deterministic, ""},
 	{"internal/transport/rpc", deterministic, "internal/transport/meter"},
+	{"internal/transport/znode", pure, ""},
 	{"internal/record", deterministic, "internal/schema"},
 	{"internal/security/principal", pure, ""},
 	{"internal/security/tlsconf", live, "internal/security/principal"},
