@@ -49,6 +49,7 @@ var packages = []row{
 	{"internal/security/saslconf", live, "internal/security/kerberos internal/security/tlsconf"},
 	{"internal/client/clientconf", live, "internal/security/saslconf"},
 	{"internal/client", live, "internal/client/clientconf internal/record"},
+	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 
 	{"internal/partition/storage", deterministic, "internal/record"},
@@ -154,7 +155,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
@@ -169,6 +170,7 @@ var outside = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/client", "internal/cli/traffic", "internal/cli/serve", "internal/mirror/mirrorloop"},
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
 	"github.com/jcmturner/gokrb5/v8":          {"internal/security/kerberos"},
+	"github.com/go-zookeeper/zk":              {"internal/transport/zookeeper"},
 	"github.com/klauspost/compress":           {"internal/codec"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }

@@ -132,15 +132,9 @@ func (p Properties) modules() (modules []module, source string, err error) {
 		}
 		return []module{m}, p.jaasKey(), nil
 	}
-	const property = "java.security.auth.login.config"
-	path := strings.TrimPrefix(strings.TrimPrefix(tlsconf.JavaOption(property), "="), "file:")
-	var sections map[string][]module
-	if path == "" {
-		path = "not set"
-	} else if data, err := os.ReadFile(path); err != nil {
-		return nil, "", fmt.Errorf("read the JAAS file in %s: %w", property, err)
-	} else if sections, err = parseFile(string(config.DecodeText(data))); err != nil {
-		return nil, "", fmt.Errorf("%s: %w", path, err)
+	sections, path, err := readSections()
+	if err != nil {
+		return nil, "", err
 	}
 	names, fix := []string{"KafkaClient"}, ""
 	if p.Listener != "" {
@@ -152,7 +146,26 @@ func (p Properties) modules() (modules []module, source string, err error) {
 		}
 	}
 	return nil, "", &config.Error{Class: config.IllegalArgumentException, Key: p.jaasKey(), Text: fmt.Sprintf(
-		"Could not find a '%s' entry in the JAAS configuration. System property '%s' is %s%s", strings.Join(names, "' or '"), property, path, fix)}
+		"Could not find a '%s' entry in the JAAS configuration. System property '%s' is %s%s", strings.Join(names, "' or '"), fileProperty, path, fix)}
+}
+
+// fileProperty is the system property that names the JAAS file.
+const fileProperty = "java.security.auth.login.config"
+
+// readSections returns the sections of the JAAS file, and its path for messages.
+func readSections() (sections map[string][]module, path string, err error) {
+	path = strings.TrimPrefix(strings.TrimPrefix(tlsconf.JavaOption(fileProperty), "="), "file:")
+	if path == "" {
+		return nil, "not set", nil
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, "", fmt.Errorf("read the JAAS file in %s: %w", fileProperty, err)
+	}
+	if sections, err = parseFile(string(config.DecodeText(data))); err != nil {
+		return nil, "", fmt.Errorf("%s: %w", path, err)
+	}
+	return sections, path, nil
 }
 
 func kerberosLogin(options map[string]string) kerberos.Login {
