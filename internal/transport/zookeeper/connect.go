@@ -39,7 +39,7 @@ func (c *Client) connect(caller context.Context) (*conn, string, error) {
 				c.log.Info("connected to ZooKeeper", "server", server, "sessionTimeout", conn.timeout)
 				return conn, server, nil
 			}
-			if ctx.Err() == nil || causes[server] == "" { // an interrupted attempt says less
+			if causes[server] == "" || err != errSilent && ctx.Err() == nil { // the last one is cut short
 				causes[server] = server + ": " + err.Error()
 			}
 			if errors.Is(err, errRefused) {
@@ -123,7 +123,7 @@ func (c *Client) handshake(ctx context.Context, conn *conn, server string) error
 	case err == nil:
 		return c.login(ctx, conn, server)
 	case tlsconf.Rejected(err):
-		return fmt.Errorf("TLS was %w: %w; check the zookeeper.ssl.* keys", errRefused, err)
+		return fmt.Errorf("TLS was %w: %s; check the zookeeper.ssl.* keys", errRefused, withOwnKeys(err))
 	}
 	return fmt.Errorf("%w; check that ZooKeeper has a quorum, and that the port and the zookeeper.ssl.* keys are the brokers'", plainly(err))
 }

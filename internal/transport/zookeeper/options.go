@@ -159,8 +159,13 @@ func (p *parser) connect(text string) (servers []string, chroot string) {
 	return servers, chroot
 }
 
-// sslKey finds the keys in the errors of package tlsconf.
 var sslKey = regexp.MustCompile(`(^|[\s(])ssl\.`)
+
+// withOwnKeys returns the text of an error of package tlsconf, with ZooKeeper's names for its keys.
+func withOwnKeys(err error) string {
+	text := strings.ReplaceAll(err.Error(), "ssl.key.password", "ssl.keystore.password")
+	return sslKey.ReplaceAllString(text, "${1}zookeeper.ssl.")
+}
 
 func (p *parser) tls() *tlsconf.Settings {
 	for _, key := range []string{"zookeeper.ssl.crl.enable", "zookeeper.ssl.ocsp.enable"} {
@@ -170,8 +175,7 @@ func (p *parser) tls() *tlsconf.Settings {
 	}
 	settings, err := tlsconf.Load(p.ssl)
 	if err != nil {
-		text := strings.ReplaceAll(err.Error(), "ssl.key.password", "ssl.keystore.password")
-		p.fail("%s", sslKey.ReplaceAllString(text, "${1}zookeeper.ssl."))
+		p.fail("%s", withOwnKeys(err))
 	}
 	return settings
 }
