@@ -23,6 +23,8 @@ import (
 type metaReplay struct {
 	image *metadata.Image
 	next  kafka.Offset // the next offset of the log to replay
+	// open contains a metadata transaction that goes on in the next segment or fetch, or is nil.
+	open *metadata.Delta
 	// onRecord, if set, sees each record of the log before it is replayed on the image.
 	onRecord func(image *metadata.Image, at metadata.Provenance, value []byte)
 	// onSnapshot, if set, learns which offsets a snapshot skips.
@@ -31,13 +33,20 @@ type metaReplay struct {
 
 // log replays the complete batches in b, except those that have already been replayed.
 func (r *metaReplay) log(b []byte) error {
-	d := metadata.NewDelta(r.image)
+	d := r.open
+	if d == nil {
+		d = metadata.NewDelta(r.image)
+	}
+	r.open = nil
 	end, err := r.batches(d, b, nil)
 	if err != nil {
 		return err
 	}
 	r.image, _ = d.Apply()
 	r.next = max(r.next, end)
+	if d.InTransaction() {
+		r.open = d
+	}
 	return nil
 }
 
@@ -46,7 +55,7 @@ func (r *metaReplay) snapshot(id kafka.OffsetAndEpoch, b []byte) error {
 	if r.onSnapshot != nil {
 		r.onSnapshot(r.next, id.Offset)
 	}
-	r.next = 0
+	r.next, r.open = 0, nil
 	d := metadata.NewDelta(metadata.Empty())
 	if _, err := r.batches(d, b, &metadata.Provenance{Offset: id.Offset - 1, Epoch: id.Epoch}); err != nil {
 		return err
@@ -93,6 +102,11 @@ func (r *metaReplay) batches(d *metadata.Delta, b []byte, at *metadata.Provenanc
 		}
 	}
 }
+
+// LoadImage returns the metadata at the end of the log in a directory __cluster_metadata-0, without
+// an open transaction. The node may be running. Then the last records may not be committed yet, and
+// a file may vanish, which is an error that wraps fs.ErrNotExist.
+func LoadImage(dir string) (*metadata.Image, error) { return fileSource(dir).load() }
 
 // fileSource is the path of a snapshot, of a segment, or of the directory containing them.
 type fileSource string
@@ -259,6 +273,9 @@ func (l *liveSource) fetch(q *client.QuorumState) error {
 		return errors.New("the controller sent no records, although there are more")
 	}
 	l.epoch = l.replay.image.Provenance().Epoch
+	if l.replay.open != nil { // the image ends before the transaction
+		l.epoch = l.replay.open.At().Epoch
+	}
 	return nil
 }
 
