@@ -76,7 +76,7 @@ failover: ## times the answer to silent and killed nodes, next to Kafka, and how
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
 	$(long) ./test/chaos -run 'TestCalm$$' -calm 30m $(ARGS)
 
-mixed: ## clusters of Highwater and the real Kafka, in every combination; compaction of all its directories
+mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
 	$(long) ./test/chaos -run Mixed -mixtures
 	$(long) ./test/takeover -run Compact -compact-all
 

@@ -234,7 +234,7 @@ func TestMixedTakeOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.complaints(m.members[2])
-		m.members[2] = sameHome(t, m.members[2], s)
+		m.members[2] = sameHome(t, m.members[2], s, "")
 		m.nodes[2] = m.members[2]
 		m.start(m.members[2])
 		m.await(3, 2*time.Minute)

@@ -18,14 +18,23 @@ import (
 // under load, and then switches back to Kafka. Afterwards, every acknowledged record should be
 // present exactly once and in order, and all replicas should be identical. The test prints how long
 // writes paused in each step.
-func TestReplaceKafka(t *testing.T) {
-	nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Kafka, Home: t.TempDir(), Properties: []string{"min.insync.replicas=2"}})
+func TestReplaceKafka(t *testing.T) { replaceKafka(t, "") }
+
+// TestMixedOlderKafka does the same with the last Kafka that can run with ZooKeeper. It formats the
+// nodes, so the cluster has its metadata.version.
+func TestMixedOlderKafka(t *testing.T) {
+	onlyNightly(t)
+	replaceKafka(t, "3.9.2")
+}
+
+func replaceKafka(t *testing.T, version string) {
+	nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Kafka, Version: version, Home: t.TempDir(), Properties: []string{"min.insync.replicas=2"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, nodes: nodes}
 	for i, n := range nodes { // Open stops these nodes at the end of the test
-		nodes[i] = sameHome(t, n, peer.Kafka)
+		nodes[i] = sameHome(t, n, peer.Kafka, version)
 	}
 	c.startAll()
 	createReplicated(t, c.nodes[0].Addr(), topic, partitions, 3)
@@ -56,7 +65,7 @@ func TestReplaceKafka(t *testing.T) {
 		if err := c.nodes[i].Stop(); err != nil {
 			t.Fatal(err)
 		}
-		c.nodes[i] = sameHome(t, c.nodes[i], by)
+		c.nodes[i] = sameHome(t, c.nodes[i], by, version)
 		took, err := c.nodes[i].Start()
 		if err != nil {
 			t.Fatalf("node %d as %s: %v", i+1, by, err)
@@ -87,8 +96,8 @@ func TestReplaceKafka(t *testing.T) {
 }
 
 // sameHome returns a node that runs other software with the directory, configuration and ports of
-// n.
-func sameHome(t *testing.T, n peer.Node, software peer.Software) peer.Node {
+// n. version is Kafka's, and empty for the default.
+func sameHome(t *testing.T, n peer.Node, software peer.Software, version string) peer.Node {
 	t.Helper()
 	port := func(addr string) int {
 		_, p, err := net.SplitHostPort(addr)
@@ -101,5 +110,5 @@ func sameHome(t *testing.T, n peer.Node, software peer.Software) peer.Node {
 		}
 		return i
 	}
-	return peer.Open(t, peer.Existing{Software: software, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})
+	return peer.Open(t, peer.Existing{Software: software, Version: version, ID: n.ID(), Home: n.Home(), Broker: port(n.Addr()), Controller: port(n.Controller())})
 }

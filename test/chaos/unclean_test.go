@@ -119,7 +119,7 @@ func TestUncleanElection(t *testing.T) {
 	out, _ = tool("fsck", old.Data())
 	contains(out, name, "saved before it truncated")
 	if *uncleanWithKafka {
-		m.nodes[0] = sameHome(t, old, peer.Kafka)
+		m.nodes[0] = sameHome(t, old, peer.Kafka, "")
 		m.start(m.nodes[0])
 		m.await(3, time.Minute)
 	}

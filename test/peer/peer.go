@@ -60,6 +60,7 @@ const (
 // Options describes the node to create.
 type Options struct {
 	Software    Software
+	Version     string   // Kafka's version; empty means the default
 	ID          int      // node.id; default 1
 	Home        string   // an empty or missing directory
 	Properties  []string // "key=value" lines after the defaults; the last line for a key wins
@@ -156,7 +157,7 @@ func CreateCluster(n int, o Options) ([]Node, error) {
 		if n > 1 {
 			home = filepath.Join(o.Home, strconv.Itoa(o.ID+i))
 		}
-		p := &process{software: o.Software, id: o.ID + i, place: places[i], home: home, broker: ports[2*i], controller: ports[2*i+1]}
+		p := &process{software: o.Software, version: o.Version, id: o.ID + i, place: places[i], home: home, broker: ports[2*i], controller: ports[2*i+1]}
 		if err := p.create(o, strings.Join(voters, ","), n); err != nil {
 			return nil, err
 		}
@@ -257,11 +258,21 @@ func (p *process) create(o Options, voters string, n int) error {
 		return nil
 	}
 	args := append([]string{"format", "-t", o.ClusterID, "-c", p.Config()}, o.FormatArgs...)
-	out, err := Tool(p.software, "storage", args...).CombinedOutput()
+	c := Tool(p.software, "storage", args...)
+	c.Env = p.environment()
+	out, err := c.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s storage %s: %w\n%s", p.software, strings.Join(args, " "), err, out)
 	}
 	return nil
+}
+
+// environment returns the variables for the node's process and its tools.
+func (p *process) environment() []string {
+	if p.version == "" {
+		return os.Environ()
+	}
+	return append(os.Environ(), "KAFKA_VERSION="+p.version)
 }
 
 // Tool returns the command that runs a Kafka or Highwater tool. The name is Kafka's without the
@@ -305,10 +316,7 @@ func (p *process) Start() (time.Duration, error) {
 		return 0, err
 	}
 	c.Stdout, c.Stderr = out, out
-	c.Env = append(os.Environ(), "KAFKA_LOG="+log)
-	if p.version != "" {
-		c.Env = append(c.Env, "KAFKA_VERSION="+p.version)
-	}
+	c.Env = append(p.environment(), "KAFKA_LOG="+log)
 	// The kernel kills the broker if the test is killed, so no brokers are left behind.
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	begin := time.Now()
