@@ -159,9 +159,10 @@ func TestHoles(t *testing.T) {
 		b.a.produce("compacted", 1, "begins a new segment")
 		b.a.alterTopic("compacted", "cleanup.policy=compact")
 		await(t, "compaction", func() error { return differ("records", len(keys)+1, len(b.a.mustRecords("compacted"))) })
+		first := b.a.mustRecords("compacted")[0].Offset // a group before it gets no checkpoint
 		for g := range groups {
 			b.a.mustCommit(fmt.Sprint("group-", g), "markers", rng.Int64N(records+records/batch))
-			b.a.mustCommit(fmt.Sprint("group-", g), "compacted", rng.Int64N(records))
+			b.a.mustCommit(fmt.Sprint("group-", g), "compacted", first+rng.Int64N(records-first))
 		}
 
 		b.startMirror()
