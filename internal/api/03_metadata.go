@@ -157,7 +157,7 @@ func describeTopic(image *metadata.Image, listener string, t *metadata.Topic, op
 		rp.Partition = id
 		rp.Leader, rp.ErrorCode = leaderFor(image, listener, &p, version)
 		rp.LeaderEpoch = int32(p.LeaderEpoch)
-		rp.Replicas, rp.ISR, rp.OfflineReplicas = int32s(p.Replicas), int32s(p.ISR), offline(image, listener, &p)
+		rp.Replicas, rp.ISR, rp.OfflineReplicas = kafka.Int32s(p.Replicas), kafka.Int32s(p.ISR), offline(image, listener, &p)
 		// Version 0 has no field for offline replicas. Unreachable replicas are left out and
 		// indicated by an error code.
 		if version == 0 {

@@ -118,7 +118,7 @@ func describePartition(image *metadata.Image, listener string, id int32, p *meta
 	rp.Partition = id
 	rp.LeaderID, _ = leaderFor(image, listener, p, 6) // Kafka sends no error code here, only -1
 	rp.LeaderEpoch = int32(p.LeaderEpoch)
-	rp.Replicas, rp.ISR, rp.OfflineReplicas = int32s(p.Replicas), int32s(p.ISR), offline(image, listener, p)
-	rp.EligibleLeaderReplicas, rp.LastKnownELR = int32s(p.ELR), int32s(p.LastKnownELR)
+	rp.Replicas, rp.ISR, rp.OfflineReplicas = kafka.Int32s(p.Replicas), kafka.Int32s(p.ISR), offline(image, listener, p)
+	rp.EligibleLeaderReplicas, rp.LastKnownELR = kafka.Int32s(p.ELR), kafka.Int32s(p.LastKnownELR)
 	return rp
 }

@@ -105,14 +105,6 @@ func (b *Broker) anyBroker(alive []*metadata.Broker) int32 {
 	return int32(alive[b.Random(len(alive))].ID)
 }
 
-func int32s(ids []kafka.BrokerID) []int32 {
-	out := make([]int32, len(ids))
-	for i, id := range ids {
-		out[i] = int32(id)
-	}
-	return out
-}
-
 // offline returns the replicas that can't serve a listener's clients, because their broker is
 // fenced, unknown or lacks that listener, or because their directory has failed.
 func offline(image *metadata.Image, listener string, p *metadata.Partition) []int32 {

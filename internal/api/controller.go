@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/controller"
+	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -31,10 +32,12 @@ type Controller struct {
 	// Raft handles the quorum's own APIs. It passes nil to respond if the request gets no response.
 	Raft func(listener string, req kmsg.Request, respond func(kmsg.Response))
 
-	Leader  func() kafka.BrokerID // the quorum's leader, or -1
-	Observe Observe
-	Loggers Loggers
-	Quotas  *Quotas
+	Leader func() kafka.BrokerID // the quorum's leader, or -1
+	// Migration returns the state of the migration from ZooKeeper. It may be nil.
+	Migration func() migration.Status
+	Observe   Observe
+	Loggers   Loggers
+	Quotas    *Quotas
 	// Authorize decides what clients and other nodes may do. Nil allows everything.
 	Authorize Authorize
 	// Loaded reports whether Authorize knows the ACLs yet. It is required if Authorize is set.
@@ -129,6 +132,9 @@ func (c *Controller) DescribeConfigs(r *rpc.Request) *rpc.Pending {
 // DescribeCluster handles API 60 on a controller listener. It lists the controllers.
 func (c *Controller) DescribeCluster(r *rpc.Request) *rpc.Pending {
 	return describeCluster(r, c.Authorize, controllerEndpoints, c.ClusterID, func(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+		if c.Migration != nil {
+			migration.AnswerStatus(req, resp, c.Migration)
+		}
 		image := c.Image()
 		if err := listsControllers(image.MetadataVersion()); err != nil {
 			resp.ErrorCode, resp.ErrorMessage = kerr.Code(err), kerr.Message(err)

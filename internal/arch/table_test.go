@@ -62,7 +62,10 @@ var packages = []row{
 	{"internal/ops/safety", pure, "internal/ops/balance"},
 	{"internal/security/sasl", pure, "internal/schema"},
 	{"internal/cluster/unclean", pure, "internal/schema"},
-	{"internal/cluster/controller", pure, "internal/security/auth internal/security/sasl internal/cluster/unclean internal/cluster/liveness"},
+	{"internal/cluster/migration/zktree", pure, "internal/metadata internal/transport/znode"},
+	{"internal/cluster/migration/zkbroker", pure, "internal/metadata"},
+	{"internal/cluster/migration", pure, "internal/cluster/migration/zktree internal/cluster/migration/zkbroker"},
+	{"internal/cluster/controller", pure, "internal/transport/znode internal/security/auth internal/security/sasl internal/cluster/unclean internal/cluster/liveness"},
 	{"internal/security/auth", pure, "internal/metadata"},
 	{"internal/quota", pure, "internal/metadata"},
 	{"internal/coordinator", pure, "internal/metadata"},
@@ -76,12 +79,13 @@ var packages = []row{
 	{"internal/partition/replica", deterministic, "internal/partition/storage internal/partition/replication internal/metadata internal/quota"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
 	{"internal/share/sharing", deterministic, "internal/share/delivery internal/partition/replica"},
-	{"internal/api", deterministic, "internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/quota internal/transport/rpc internal/partition/wire"},
+	{"internal/api", deterministic, "internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
 
 	{"internal/partition/storageloop", live, "internal/partition/replica internal/partition/storage"},
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
 	{"internal/quorum/raftloop", live, "internal/quorum/raft internal/partition/storage internal/transport/peer"},
-	{"internal/cluster/controllerloop", live, "internal/cluster/controller"},
+	{"internal/cluster/controllerloop", live, "internal/cluster/controller internal/cluster/migration"},
+	{"internal/cluster/migrationloop", live, "internal/cluster/migration internal/transport/meter"},
 	{"internal/cluster/uplink", live, "internal/cluster/lifecycle internal/cluster/liveness internal/transport/peer"},
 	{"internal/cluster/livenessloop", live, "internal/cluster/liveness internal/transport/peer"},
 	{"internal/coordinator/coordloop", live, "internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/partition/replica"},
@@ -96,7 +100,7 @@ var packages = []row{
 	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raft internal/cluster/lifecycle"},
 
-	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/livenessloop internal/cluster/uplink " +
+	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
 		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
 	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},

@@ -4,6 +4,7 @@ package config
 // how to replace them. Their values are ignored.
 var removed = map[string]string{
 	"inter.broker.protocol.version":                  "removed in Kafka 4.0: controlled by the feature metadata.version, see kafka-features",
+	migrationKey:                                     "has an effect only if it is true, on a node with process.roles=controller",
 	"log.message.format.version":                     "removed in Kafka 4.0: records are always written in format 2",
 	"log.message.timestamp.difference.max.ms":        "removed in Kafka 4.0: use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms",
 	"log.message.downconversion.enable":              "removed in Kafka 4.0: fetches from clients older than 2.1 are rejected",

@@ -13,6 +13,15 @@ type BrokerID int32
 // NoBroker indicates that there is no leader or no such node.
 const NoBroker BrokerID = -1
 
+// Int32s returns a copy of ids for a message or a record. It is never nil.
+func Int32s(ids []BrokerID) []int32 {
+	out := make([]int32, len(ids))
+	for i, id := range ids {
+		out[i] = int32(id)
+	}
+	return out
+}
+
 // Offset is a position in a log. Variable names indicate whether it is inclusive (last…) or
 // exclusive (end…, next…).
 type Offset = int64

@@ -128,10 +128,6 @@ func (i *Image) Features() iter.Seq2[string, int16] {
 // eligible.leader.replicas.version 1 or higher.
 func (i *Image) ELREnabled() bool { return i.FeatureLevel(EligibleLeaderReplicasVersionFeature) >= 1 }
 
-// ZkMigrationState returns the state from the last ZkMigrationStateRecord, or 0 if there was none.
-// Kafka 4.x does not use it, but a cluster downgraded to 3.x does.
-func (i *Image) ZkMigrationState() int8 { return i.zkMigration }
-
 // Endpoint is the address of one listener of a broker or controller.
 type Endpoint struct {
 	Name     string // of the listener

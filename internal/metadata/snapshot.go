@@ -87,8 +87,7 @@ func (i *Image) writeFeatures(w *imageWriter) {
 		return w.err == nil
 	})
 	// Releases since 4.0 do not use this record, and neither does any cluster at their versions.
-	const first4 = 22
-	if i.zkMigration != 0 && w.facts.MigrationSupported && w.options.Version < first4 {
+	if i.zkMigration != 0 && w.facts.MigrationSupported && w.options.Version <= LastZkVersion {
 		w.put(&schema.ZkMigrationStateRecord{ZkMigrationState: i.zkMigration}, 0)
 	}
 }
@@ -183,18 +182,18 @@ func (p *Partition) record(topic kafka.TopicID, id int32, w *imageWriter) *schem
 	r := schema.NewPartitionRecord()
 	r.TopicID, r.PartitionID = topic, id
 	r.Leader, r.LeaderEpoch, r.PartitionEpoch, r.LeaderRecoveryState = int32(p.Leader), int32(p.LeaderEpoch), int32(p.PartitionEpoch), int8(p.Recovery)
-	r.Replicas, r.ISR = int32s(p.Replicas), int32s(p.ISR)
-	r.RemovingReplicas, r.AddingReplicas = int32s(p.Removing), int32s(p.Adding)
+	r.Replicas, r.ISR = kafka.Int32s(p.Replicas), kafka.Int32s(p.ISR)
+	r.RemovingReplicas, r.AddingReplicas = kafka.Int32s(p.Removing), kafka.Int32s(p.Adding)
 	switch {
 	case !w.elr || len(p.ELR) == 0 && len(p.LastKnownELR) == 0:
 	case w.facts.PartitionRecordVersion < 2:
 		w.lost(lostELR)
 	default:
 		if len(p.ELR) > 0 {
-			r.EligibleLeaderReplicas = int32s(p.ELR)
+			r.EligibleLeaderReplicas = kafka.Int32s(p.ELR)
 		}
 		if len(p.LastKnownELR) > 0 {
-			r.LastKnownELR = int32s(p.LastKnownELR)
+			r.LastKnownELR = kafka.Int32s(p.LastKnownELR)
 		}
 	}
 	if w.facts.DirectoryAssignmentSupported {
@@ -206,14 +205,6 @@ func (p *Partition) record(topic kafka.TopicID, id int32, w *imageWriter) *schem
 		w.lost("the directory assignment state of one or more replicas")
 	}
 	return r
-}
-
-func int32s(ids []kafka.BrokerID) []int32 {
-	out := make([]int32, len(ids))
-	for i, id := range ids {
-		out[i] = int32(id)
-	}
-	return out
 }
 
 func (i *Image) writeConfigs(w *imageWriter) {

@@ -28,6 +28,7 @@ const (
 	stageImage
 	stageCoordinators
 	stageController
+	stageMigration
 	// The heartbeat to the controller comes after all these because it may unfence this broker.
 	stageHeartbeat
 	stageReadback

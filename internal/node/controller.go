@@ -70,6 +70,9 @@ func (n *Node) leadController(l raftloop.LeaderChange) {
 		to.Bootstrap, to.NextOffset = c.bootstrap, n.quorum.Status().LogEnd
 	}
 	c.loop.Lead(to)
+	if n.migration != nil {
+		n.migration.Lead(l.Epoch, l.Local)
+	}
 }
 
 // controllerAPI returns the dependencies of the handlers of controller listeners.
@@ -77,12 +80,13 @@ func (n *Node) controllerAPI() *api.Controller {
 	return &api.Controller{
 		ID: n.id, ClusterID: n.identity.clusterID, Image: n.Image, Config: n.Config,
 		Decide: func(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
-			n.control.loop.Decide(req, x, deadline, done)
+			n.control.loop.Decide(req, x, deadline, n.migration.watchRegistration(req, done))
 		},
 		Raft: func(listener string, req kmsg.Request, respond func(kmsg.Response)) {
 			n.quorum.Handle(listener, req, respond)
 		},
 		Leader:         func() kafka.BrokerID { return n.quorum.Status().Leader },
+		Migration:      n.migrationStatus,
 		Authorize:      n.authorizer.forHandlers(),
 		Loaded:         n.authorizer.checkLoaded,
 		Quotas:         n.quotas,
@@ -111,7 +115,7 @@ const registerAgain = time.Second
 // controllerRegistration returns the registration of a new incarnation of this controller.
 func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 	req := kmsg.NewPtrControllerRegistrationRequest()
-	req.ControllerID, req.IncarnationID = int32(n.id), n.incarnation
+	req.ControllerID, req.IncarnationID, req.ZkMigrationReady = int32(n.id), n.incarnation, n.static.Migrates()
 	for _, e := range n.static.AdvertisedController {
 		l := kmsg.NewControllerRegistrationRequestListener()
 		l.Name, l.Host, l.Port, l.SecurityProtocol = e.Listener, n.advertisedHost(e), n.boundPort(e), protocolNumbers[e.Protocol]

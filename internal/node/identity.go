@@ -56,7 +56,7 @@ func checkDirs(fsys vfs.FS, c *config.Broker) (identity, error) {
 			// ZooKeeper, so with an empty metadata log they would all be set aside as strays.
 			return id, &StartError{
 				Text: fmt.Sprintf("%s has version 0. The directory was written in ZooKeeper mode, and a controller can't start in it.", name),
-				Hint: "Migrate the cluster to KRaft with Kafka 3.9, which moves the metadata out of ZooKeeper into controllers in directories of their own. " +
+				Hint: "Migrate the cluster to KRaft (see highwater migrate), which moves the metadata out of ZooKeeper into controllers in directories of their own. " +
 					"Then start this node with process.roles=broker on this directory. Nothing was changed.",
 			}
 		case id.clusterID != "" && m.ClusterID != id.clusterID:

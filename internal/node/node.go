@@ -61,6 +61,7 @@ type Node struct {
 	monitor    *monitor.Monitor
 	server     *server.Server
 	control    *controllerSide // nil without the controller role
+	migration  *migrationSide  // nil unless this controller migrates from ZooKeeper
 	broker     *brokerSide     // nil without the broker role
 
 	outOfFiles func() bool // see api.Broker.OutOfFiles
@@ -98,6 +99,9 @@ func (n *Node) steps() []step {
 	add("bind listeners", n.bind, n.unbind)
 	add("serve health and metrics", n.startMonitor, n.stopMonitor)
 	add("open metadata log", n.openQuorum, n.closeQuorum)
+	if n.static.Migrates() {
+		add("start migration", n.startMigration, n.stopMigration)
+	}
 	if n.static.IsController {
 		add("start controller", n.startController, n.stopController)
 	}

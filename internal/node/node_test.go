@@ -311,7 +311,7 @@ func TestRefusedStarts(t *testing.T) {
 	if err := storage.WriteMeta(osfs.New(""), zookeeper.LogDirs[0], storage.Meta{ClusterID: "node-test-cluster-AAAA", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if e := fail(zookeeper); !strings.Contains(e.Text, "ZooKeeper mode") || !strings.Contains(e.Hint, "Migrate the cluster to KRaft with Kafka 3.9") {
+	if e := fail(zookeeper); !strings.Contains(e.Text, "ZooKeeper mode") || !strings.Contains(e.Hint, "Migrate the cluster to KRaft") {
 		t.Errorf("a directory of ZooKeeper mode: %q, %q", e.Text, e.Hint)
 	}
 	if _, err := os.Stat(filepath.Join(zookeeper.LogDirs[0], "__cluster_metadata-0")); err == nil {

@@ -33,6 +33,7 @@ const (
 	forRepairs                     // the controller's abort markers after unclean elections
 	forShares                      // requests to share coordinators
 	forDeadLetters                 // records for the dead letter queues of share groups
+	forMigration                   // the controller's requests to brokers in ZooKeeper mode
 	purposes
 )
 
@@ -79,7 +80,7 @@ func newPeers(n *shared, s *security, answered func(raft.Node, time.Time, kmsg.R
 			c.ConnectTimeout = min(c.ConnectTimeout, pingConnectTimeout)
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters:
+		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration:
 			c.Security = s.toBrokers
 		}
 		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))

@@ -106,9 +106,13 @@ func (n *Node) startMetadata(context.Context) error {
 	n.quorum.Start(raftloop.Callbacks{Commit: n.committed, Leader: n.leaderChanged, Snapshot: n.loader.snapshot, SnapshotDue: n.loader.snapshotDue})
 	n.warnOfVoterPort()
 	n.watch.start(n.quorum.Status)
+	migration := monitor.Migration{Status: n.migrationStatus}
+	if m := n.migration; m != nil {
+		migration.SyncTimes, migration.WriteTimes = &m.SyncTimes, &m.WriteTimes
+	}
 	n.monitor.SetQuorum(monitor.Quorum{
 		Directory: n.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
-		AskController: n.askController, Elections: n.loader.elections.total,
+		AskController: n.askController, Elections: n.loader.elections.total, Migration: migration,
 		BrokerState: func() lifecycle.State {
 			state, _ := n.broker.uplink.State()
 			return state

@@ -62,7 +62,7 @@ func (s *security) start(context.Context) (err error) {
 		return err
 	}
 	s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol", c.SASLMechanismInterBrokerProtocol())
-	if err != nil && !c.IsBroker { // Kafka's controllers start without these settings
+	if err != nil && !c.IsBroker && !c.Migrates() { // Kafka's controllers start without these settings
 		s.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
 		s.noBrokers, err = true, nil
 	}

@@ -189,7 +189,7 @@ func TestZooKeeperMode(t *testing.T) {
 		if _, err := h.node.Start(); err == nil {
 			t.Fatal("it started")
 		}
-		if out := h.node.Output(); !strings.Contains(out, "Migrate the cluster to KRaft with Kafka 3.9") {
+		if out := h.node.Output(); !strings.Contains(out, "Migrate the cluster to KRaft") {
 			t.Errorf("no way out:\n%s", out)
 		}
 	}

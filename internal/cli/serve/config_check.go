@@ -132,6 +132,7 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 		r.Add(checkJAAS(p)...)
 		if c := r.Broker(); c != nil {
 			r.Add(node.CheckSecurity(c, osfs.New(""))...)
+			r.Add(node.CheckMigration(c)...)
 		}
 		return r, nil
 	}

@@ -150,7 +150,7 @@ func serverConfig(file string, overrides []string) (*config.Broker, error) {
 	var bad *config.Error
 	if _, zookeeper := p.Get("zookeeper.connect"); zookeeper && errors.As(err, &bad) && bad.Key == "process.roles" {
 		return nil, &node.StartError{Class: bad.Class, Text: bad.Text, Hint: "This is the configuration of a broker in ZooKeeper mode, which Kafka 4.0 removed. " +
-			"Migrate the cluster to KRaft with Kafka 3.9, then start this node with process.roles=broker on the same directories.", Err: err}
+			"Migrate the cluster to KRaft first (see highwater migrate), then start this node with process.roles=broker on the same directories.", Err: err}
 	}
 	return c, err
 }

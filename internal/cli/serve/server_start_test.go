@@ -225,7 +225,7 @@ func TestServerStartZooKeeperMode(t *testing.T) {
 		t.Fatal(err)
 	}
 	status, _, errs := startRun(t, []string{file})
-	if status != 1 || !strings.Contains(errs, `Missing required configuration "process.roles"`) || !strings.Contains(errs, "Migrate the cluster to KRaft with Kafka 3.9") {
+	if status != 1 || !strings.Contains(errs, `Missing required configuration "process.roles"`) || !strings.Contains(errs, "Migrate the cluster to KRaft") {
 		t.Errorf("exit %d:\n%s", status, errs)
 	}
 }

@@ -132,6 +132,14 @@ func storageFormat(e *tool.Env, n *tool.Namespace) error {
 			return err
 		}
 	}
+	if c.Migrates() {
+		f.defaultRelease = metadata.LastZkVersion
+		if brokers, ok := c.Static("inter.broker.protocol.version"); ok {
+			if f.defaultRelease, err = tool.ParseVersion(strings.TrimSpace(brokers), f.unstable); err != nil {
+				return fmt.Errorf("inter.broker.protocol.version: %w", err)
+			}
+		}
+	}
 	for _, s := range n.All("feature") {
 		l, err := tool.ParseFeatureLevel(s)
 		if err != nil {

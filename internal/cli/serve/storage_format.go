@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -38,7 +39,8 @@ type storageFormatter struct {
 	writeSnapshot   bool // the node is a controller
 	ignoreFormatted bool
 	unstable        bool             // also allow levels that aren't production-ready
-	release         metadata.Version // 0 means the latest production release
+	release         metadata.Version // 0 means defaultRelease
+	defaultRelease  metadata.Version // 0 means the latest production release
 	features        []metadata.FeatureSetting
 	dynamicQuorum   bool             // controller.quorum.voters is empty
 	voters          []metadata.Voter // the initial voters of a dynamic quorum, if specified
@@ -94,7 +96,7 @@ func (f *storageFormatter) effectiveRelease() error {
 		}
 		f.release = v
 	}
-	if f.release == 0 {
+	if f.release = cmp.Or(f.release, f.defaultRelease); f.release == 0 {
 		f.release = metadata.LatestProductionVersion
 		if f.unstable {
 			f.release = metadata.LatestVersion

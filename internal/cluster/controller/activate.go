@@ -3,6 +3,7 @@ package controller
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
@@ -53,6 +54,10 @@ func (c *Controller) Activate(inTransaction bool, bootstrap []Record) (Result, e
 	if !version.Known() {
 		return Result{}, fmt.Errorf("the first checkpoint has metadata.version %d, which this release does not support", version)
 	}
+	migration, err := c.beginMigration(version)
+	if err != nil {
+		return Result{}, err
+	}
 	var records []Record
 	transaction := version.Facts().MetadataTransactionSupported
 	if transaction {
@@ -61,7 +66,7 @@ func (c *Controller) Activate(inTransaction bool, bootstrap []Record) (Result, e
 		}
 		records = append(records, Record{&schema.BeginTransactionRecord{Name: new("Bootstrap records")}, 0})
 	}
-	records = append(records, bootstrap...)
+	records = slices.Concat(records, bootstrap, migration)
 	if elr && !minISR {
 		records = append(records, c.elrSafety()...)
 	}

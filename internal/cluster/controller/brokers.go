@@ -48,8 +48,8 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	if old != nil && !same && c.hasSession(old, x) && !c.supersedes(old, req) && !c.restarted(old, req, x.Now) {
 		return nil, 0, errDuplicate
 	}
-	if req.IsMigratingZkBroker {
-		return nil, 0, kerr.BrokerIDNotRegistered.With("Controller does not support registering ZK brokers.")
+	if err := c.checkMode(req); err != nil {
+		return nil, 0, err
 	}
 	var dirs []kafka.DirectoryID
 	if facts.DirectoryAssignmentSupported {
@@ -60,6 +60,7 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	}
 	r := schema.NewRegisterBrokerRecord()
 	r.BrokerID, r.IncarnationID, r.Rack, r.LogDirs = req.BrokerID, req.IncarnationID, req.Rack, dirs
+	r.IsMigratingZkBroker = req.IsMigratingZkBroker
 	for _, l := range req.Listeners {
 		if err := checkListener(l.Name, l.SecurityProtocol); err != nil {
 			return nil, 0, err
@@ -333,6 +334,9 @@ func (c *Controller) nextState(b *metadata.Broker, p *pulse, req *kmsg.BrokerHea
 }
 
 func (c *Controller) leadsAny(id kafka.BrokerID) bool {
+	if c.halted {
+		return false // the leaders in the image no longer count
+	}
 	for t := range c.Image().Topics() {
 		for _, p := range t.Partitions() {
 			if p.Leader == id {

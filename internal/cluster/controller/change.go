@@ -49,6 +49,10 @@ type change struct {
 	facts     *metadata.VersionFacts
 	elr       bool
 	minISR    int
+	halted    bool // nothing may change
+	// shrinkBumps is set if a smaller ISR needs a new leader epoch. That is so before 3.6
+	// (KAFKA-15021), and for brokers in ZooKeeper mode.
+	shrinkBumps bool
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
 	acceptable func(kafka.BrokerID) bool
@@ -88,8 +92,9 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		starting: c.heart.starting, absent: c.heart.absent,
-		unclean: kafka.NoBroker, moved: kafka.NoBroker,
+		unclean: kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted,
 	}
+	ch.shrinkBumps = ch.facts.LeaderEpochBumpRequiredOnIsrShrink || img.ZkMigration().Running()
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
 	}
@@ -101,6 +106,9 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 
 // build returns the record, or nil if nothing changes.
 func (b *change) build() *schema.PartitionChangeRecord {
+	if b.halted {
+		return nil
+	}
 	r := schema.NewPartitionChangeRecord()
 	r.TopicID, r.PartitionID = b.topic, b.partition
 	b.completeReassignment()
@@ -129,15 +137,14 @@ func (b *change) build() *schema.PartitionChangeRecord {
 		b.elrNext = nil
 	}
 	if !slices.Equal(b.elrNext, b.now.ELR) {
-		r.EligibleLeaderReplicas = int32s(b.elrNext)
+		r.EligibleLeaderReplicas = kafka.Int32s(b.elrNext)
 	}
 	// Without ELR, the ISR never becomes empty: its last member remains in it, and only that
 	// replica can become the leader again.
 	if r.ISR == nil && (len(b.isr) > 0 || b.elr) && !slices.Equal(b.isr, b.now.ISR) {
-		r.ISR = int32s(b.isr)
+		r.ISR = kafka.Int32s(b.isr)
 	}
-	// Before 3.6, shrinking the ISR requires a new leader epoch (KAFKA-15021).
-	if b.facts.LeaderEpochBumpRequiredOnIsrShrink && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
+	if b.shrinkBumps && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
 		r.Leader = int32(b.now.Leader)
 	}
 	b.lastKnownLeader(r)
@@ -277,14 +284,14 @@ func (b *change) assignment(r *schema.PartitionChangeRecord) {
 			}
 		}
 		if !slices.Equal(b.replicas, b.now.Replicas) {
-			r.Replicas = int32s(b.replicas)
+			r.Replicas = kafka.Int32s(b.replicas)
 		}
 	}
 	if !slices.Equal(b.removing, b.now.Removing) {
-		r.RemovingReplicas = int32s(b.removing)
+		r.RemovingReplicas = kafka.Int32s(b.removing)
 	}
 	if !slices.Equal(b.adding, b.now.Adding) {
-		r.AddingReplicas = int32s(b.adding)
+		r.AddingReplicas = kafka.Int32s(b.adding)
 	}
 }
 
@@ -317,15 +324,6 @@ func withoutAll(list, ids []kafka.BrokerID) []kafka.BrokerID {
 		if !slices.Contains(ids, x) {
 			out = append(out, x)
 		}
-	}
-	return out
-}
-
-// int32s returns a copy that is never nil.
-func int32s(ids []kafka.BrokerID) []int32 {
-	out := make([]int32, len(ids))
-	for i, id := range ids {
-		out[i] = int32(id)
 	}
 	return out
 }

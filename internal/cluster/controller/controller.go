@@ -49,6 +49,10 @@ type Options struct {
 	// CompareCopies makes unclean elections choose the best copy. The caller must then run
 	// Result.Survey.
 	CompareCopies bool
+	// Migrates is zookeeper.metadata.migration.enable. Brokers in ZooKeeper mode must have the
+	// listener BrokerListener.
+	Migrates       bool
+	BrokerListener string
 	// QuorumNodes contains the voters' IDs. All of them must support a feature level before it can
 	// be finalized. nil means only this node.
 	QuorumNodes []kafka.BrokerID
@@ -64,7 +68,7 @@ type Options struct {
 // Rand and QuorumNodes.
 func OptionsOf(b *config.Broker) Options {
 	o := Options{
-		NodeID: kafka.BrokerID(b.NodeID), Config: b,
+		NodeID: kafka.BrokerID(b.NodeID), Config: b, Migrates: b.Migrates(), BrokerListener: b.InterBrokerListener,
 		SessionTimeout:                b.BrokerSessionTimeout(),
 		MaxIdleInterval:               b.MetadataMaxIdleInterval(),
 		UncleanElectionCheckInterval:  b.UncleanLeaderElectionInterval(),
@@ -156,6 +160,7 @@ type Controller struct {
 	tokens   tokenIndex
 	// surveying is set while electByConfig waits for a survey.
 	surveying bool
+	halted    bool // see Halt
 	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
 	// first saw that.
 	lagging map[kafka.BrokerID]time.Time
@@ -389,7 +394,7 @@ func (c *Controller) randomID() kafka.TopicID {
 func (c *Controller) partitionRecord(topic kafka.TopicID, id int32, replicas, isr []kafka.BrokerID) Record {
 	r := schema.NewPartitionRecord()
 	r.PartitionID, r.TopicID = id, topic
-	r.Replicas, r.ISR = int32s(replicas), int32s(isr)
+	r.Replicas, r.ISR = kafka.Int32s(replicas), kafka.Int32s(isr)
 	r.RemovingReplicas, r.AddingReplicas = []int32{}, []int32{}
 	r.Leader, r.LeaderRecoveryState, r.LeaderEpoch, r.PartitionEpoch = int32(isr[0]), int8(metadata.Recovered), 0, 0
 	if c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {

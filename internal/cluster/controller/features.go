@@ -228,7 +228,7 @@ func (c *Controller) ControllerRegistration(x Context, req *kmsg.ControllerRegis
 	if !c.Image().MetadataVersion().Facts().ControllerRegistrationSupported {
 		return Result{Response: schema.ErrorResponse(req, kerr.UnsupportedVersion.With("The current MetadataVersion is too old to support controller registrations."))}
 	}
-	r := &schema.RegisterControllerRecord{ControllerID: req.ControllerID, IncarnationID: req.IncarnationID}
+	r := &schema.RegisterControllerRecord{ControllerID: req.ControllerID, IncarnationID: req.IncarnationID, ZkMigrationReady: req.ZkMigrationReady}
 	if req.ControllerID < 0 {
 		return Result{Response: schema.ErrorResponse(req, errNegativeID)}
 	}

@@ -1,10 +1,17 @@
 package controller
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/schema"
+)
 
 // Handle runs the operation for a request. It is used by the loop, the API table and the simulator.
 // ok is false if the controller does not handle this type of request.
 func (c *Controller) Handle(x Context, req kmsg.Request) (Result, bool) {
+	if err := c.screen(req); err != nil {
+		return Result{Response: schema.ErrorResponse(req, err)}, true
+	}
 	switch q := req.(type) {
 	case *kmsg.CreateTopicsRequest:
 		return c.CreateTopics(x, q), true

@@ -155,7 +155,7 @@ func (c *Controller) alterPartition(records []Record, req *kmsg.AlterPartitionRe
 		}
 	}
 	out.LeaderID, out.LeaderEpoch, out.PartitionEpoch = int32(p.Leader), int32(p.LeaderEpoch), int32(p.PartitionEpoch)
-	out.ISR, out.LeaderRecoveryState = int32s(p.ISR), int8(p.Recovery)
+	out.ISR, out.LeaderRecoveryState = kafka.Int32s(p.ISR), int8(p.Recovery)
 	return records, nil
 }
 

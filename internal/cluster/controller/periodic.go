@@ -48,7 +48,8 @@ func (c *Controller) Deadline() time.Time {
 // Tick makes one periodic decision, if one is due. Its Result has no Response. Call it repeatedly
 // until Deadline is in the future.
 //
-// There are six kinds of decisions, checked in this order:
+// There are seven kinds of decisions, checked in this order:
+//   - The migration from ZooKeeper ends.
 //   - The verdicts of package liveness take effect.
 //   - Brokers whose session has expired are fenced, one at a time, as in Kafka. If this process was
 //     suspended, their heartbeats may still be waiting in its sockets, so the check is postponed
@@ -62,6 +63,8 @@ func (c *Controller) Tick(now time.Time) Result {
 	p := &c.periodic
 	due := func(t time.Time) bool { return !t.IsZero() && !t.After(now) }
 	switch {
+	case c.mayFinishMigration():
+		return Result{Records: []Record{migrationState(metadata.PostMigration)}}
 	case due(p.judge):
 		return Result{Records: c.act(now)}
 	case due(p.fence):

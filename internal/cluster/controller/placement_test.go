@@ -58,7 +58,7 @@ func TestPlacementIsKafkas(t *testing.T) {
 			continue
 		}
 		for j := range c.Partitions {
-			if got := p.place(c.ReplicationFactor); !slices.Equal(int32s(got), c.Result[j]) {
+			if got := p.place(c.ReplicationFactor); !slices.Equal(kafka.Int32s(got), c.Result[j]) {
 				t.Errorf("case %d, partition %d: %v, Kafka %v", i, j, got, c.Result[j])
 			}
 		}

@@ -117,8 +117,8 @@ func (c *Controller) ListPartitionReassignments(x Context, req *kmsg.ListPartiti
 				continue
 			}
 			o := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-			o.Partition, o.Replicas = id, int32s(p.Replicas)
-			o.AddingReplicas, o.RemovingReplicas = int32s(p.Adding), int32s(p.Removing)
+			o.Partition, o.Replicas = id, kafka.Int32s(p.Replicas)
+			o.AddingReplicas, o.RemovingReplicas = kafka.Int32s(p.Adding), kafka.Int32s(p.Removing)
 			out.Partitions = append(out.Partitions, o)
 		}
 		if len(out.Partitions) > 0 {

@@ -10,8 +10,10 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -143,6 +145,11 @@ func (d *Decider) activate(to *Leadership, now time.Time) error {
 	} else {
 		d.log.Info("became active controller", "epoch", to.Epoch, "metadataVersion", v.String(), "inTransaction", to.InTransaction)
 	}
+	if !d.opt.Controller.Migrates {
+		for _, w := range migration.Describe(to.Image, d.opt.Controller.NodeID, true).Waiting {
+			d.log.Error("the migration from ZooKeeper waits", "reason", w.Reason, "detail", w.Text)
+		}
+	}
 	d.active.Judge(d.suspects)
 	d.repair(now, d.active.Unrepaired())
 	_, err = d.write(res, now)
@@ -177,9 +184,13 @@ func (d *Decider) tick(now time.Time) error {
 	return nil
 }
 
-// logFencing logs which brokers can no longer lead partitions and which ones can do so again.
-func (d *Decider) logFencing(records []controller.Record) {
+// logChanges logs which brokers can no longer lead partitions and which ones can do so again, and
+// the end of a migration.
+func (d *Decider) logChanges(records []controller.Record) {
 	for _, r := range records {
+		if m, ok := r.Message.(*schema.ZkMigrationStateRecord); ok && metadata.ZkMigration(m.ZkMigrationState) == metadata.PostMigration {
+			d.log.Info("completing the migration; ZooKeeper is no longer kept up to date")
+		}
 		c, ok := r.Message.(*schema.BrokerRegistrationChangeRecord)
 		switch {
 		case !ok || c.Fenced == 0:
@@ -271,7 +282,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 		if err := d.active.Apply(last-kafka.Offset(n)+1, records[:n], now); err != nil {
 			return false, err
 		}
-		d.logFencing(records[:n])
+		d.logChanges(records[:n])
 		records = records[n:]
 	}
 	if res.Appended != nil {

@@ -94,9 +94,10 @@ type request struct {
 	done     func(kmsg.Response, error)
 }
 
-// news is either a leadership change or, if lead is nil, a new committed offset.
+// news is either work that must wait for the news before it or, if work is nil, a new committed
+// offset.
 type news struct {
-	lead      *Leadership
+	work      func(now time.Time) error
 	committed kafka.Offset
 }
 
@@ -184,14 +185,16 @@ func (l *Loop) hear(id kafka.BrokerID, h arrival) {
 }
 
 // Lead notifies the Loop of a change of the quorum's leader.
-func (l *Loop) Lead(to Leadership) { l.tell(news{lead: &to}) }
+func (l *Loop) Lead(to Leadership) {
+	l.tell(news{work: func(now time.Time) error { return l.decider.Lead(now, &to) }})
+}
 
 // Committed notifies the Loop that everything up to and including last is committed.
 func (l *Loop) Committed(last kafka.Offset) { l.tell(news{committed: last}) }
 
 func (l *Loop) tell(n news) {
 	l.mu.Lock()
-	if k := len(l.news); n.lead == nil && k > 0 && l.news[k-1].lead == nil {
+	if k := len(l.news); n.work == nil && k > 0 && l.news[k-1].work == nil {
 		l.news[k-1] = n
 	} else {
 		l.news = append(l.news, n)
@@ -284,11 +287,11 @@ func (l *Loop) takeNews(now time.Time) error {
 		deliver()
 	}
 	for _, n := range list {
-		if n.lead == nil {
+		if n.work == nil {
 			l.decider.Committed(n.committed)
 			continue
 		}
-		if err := l.decider.Lead(now, n.lead); err != nil {
+		if err := n.work(now); err != nil {
 			return err
 		}
 	}

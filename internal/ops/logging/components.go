@@ -30,6 +30,7 @@ const (
 	ShareShards
 	DeadLetters
 	Mirror
+	Migration
 	replicas // Node logs for them, but tools may name their logger
 
 	numComponents
@@ -70,6 +71,7 @@ var components = [numComponents]struct {
 	ShareShards:       {"highwater.coordloop", "org.apache.kafka.coordinator.share" + shardLoggers},
 	DeadLetters:       {"highwater.shareloop", "kafka.server.share org.apache.kafka.server.share"},
 	Mirror:            {"highwater.mirror", ""},
+	Migration:         {"highwater.migration", ""},
 	replicas:          {"highwater.replica", replicaLoggers},
 }
 

@@ -32,6 +32,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 		m.writeQuorum(w, image, status, q.Directory)
 		if m.static.IsController {
 			m.writeController(w, image, status, q.Elections())
+			writeMigration(w, image, q.Migration)
 		}
 	}
 	if b := m.broker.Load(); b != nil {

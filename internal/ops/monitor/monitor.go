@@ -74,6 +74,7 @@ type Quorum struct {
 	// Elections returns the numbers of partitions' elections since the node started.
 	Elections   func() metadata.Elections
 	BrokerState func() lifecycle.State // only called with the broker role
+	Migration   Migration              // only used with the controller role
 }
 
 // Broker holds the sources of a broker that has recovered its logs.

@@ -47,6 +47,13 @@ func Matches(pattern, path string) bool {
 	}
 }
 
+// ValidName reports whether ZooKeeper accepts a name as one part of a path.
+func ValidName(name string) bool {
+	return name != "" && name != "." && name != ".." && !strings.ContainsFunc(name, func(r rune) bool {
+		return r == '/' || r < 0x20 || r >= 0x7f && r <= 0x9f || r >= 0xd800 && r <= 0xf8ff || r >= 0xfff0
+	})
+}
+
 // Kind is the type of an Op.
 type Kind string
 

@@ -1,0 +1,116 @@
+package controller
+
+// The migration from ZooKeeper (KIP-866), as far as it changes the controller's decisions. Package
+// migration drives it through Import and Halt.
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/transport/znode"
+)
+
+func migrationState(s metadata.ZkMigration) Record {
+	return Record{&schema.ZkMigrationStateRecord{ZkMigrationState: int8(s)}, 0}
+}
+
+// beginMigration returns the records that a new cluster needs in order to migrate.
+func (c *Controller) beginMigration(v metadata.Version) ([]Record, error) {
+	if !c.opt.Migrates {
+		return nil, nil
+	}
+	if !v.Migratable() {
+		return nil, fmt.Errorf("zookeeper.metadata.migration.enable=true needs a metadata.version from 3.6 to 3.9, but this controller was formatted with %v; "+
+			"empty the directories of all controllers, and format them with --release-version and the brokers' inter.broker.protocol.version", v)
+	}
+	return []Record{migrationState(metadata.PreMigration)}, nil
+}
+
+// Import returns the decisions that copy ZooKeeper's metadata in one transaction. The caller makes
+// and applies each before the next, with no other decision between them. brokers must contain all
+// that have replicas.
+func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) ([]func() Result, error) {
+	if c.Image().ZkMigration() != metadata.PreMigration {
+		return nil, kerr.InvalidRequest.With("The metadata has already been copied from ZooKeeper.")
+	}
+	// Nothing would move the leaders away from a broker that was fenced before it had any.
+	if i := slices.IndexFunc(brokers, func(id kafka.BrokerID) bool { return !c.active(id) }); i >= 0 {
+		return nil, kerr.BrokerNotAvailable.With("Broker %d is not active.", brokers[i])
+	}
+	copied := func() Result {
+		out := append(make([]Record, 0, len(records)+2), Record{&schema.BeginTransactionRecord{Name: new("ZK Migration")}, 0})
+		for _, r := range records {
+			out = append(out, Record{r, 0})
+		}
+		return Result{Records: append(out, migrationState(metadata.Migrating))}
+	}
+	// ZooKeeper's controller may have been stopped before an election or the end of a reassignment.
+	finished := func() Result {
+		u := leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: kafka.NoBroker}
+		out := c.updateLeaders(nil, u, func(p *metadata.Partition) bool { return leaderless(p) || p.Reassigning() })
+		return Result{Records: append(out, Record{&schema.EndTransactionRecord{}, 0})}
+	}
+	return []func() Result{copied, finished}, nil
+}
+
+// Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster
+// back. Brokers in migration mode can still start and stop, but no partition changes with them.
+func (c *Controller) Halt() { c.halted = true }
+
+// screen returns an error for a request that the migration doesn't allow at this point.
+func (c *Controller) screen(req kmsg.Request) error {
+	state := c.Image().ZkMigration()
+	if !state.Running() {
+		return nil
+	}
+	switch q := req.(type) {
+	case *kmsg.BrokerRegistrationRequest, *kmsg.BrokerHeartbeatRequest, *kmsg.UnregisterBrokerRequest,
+		*kmsg.ControllerRegistrationRequest, *kmsg.UnregisterControllerRequest:
+		return nil
+	case *kmsg.UpdateFeaturesRequest:
+		if slices.ContainsFunc(q.FeatureUpdates, func(u kmsg.UpdateFeaturesRequestFeatureUpdate) bool {
+			return u.Feature == metadata.MetadataVersionFeature
+		}) {
+			return kerr.InvalidUpdateVersion.With("Unable to modify metadata.version while a ZK migration is in progress.")
+		}
+	case *kmsg.CreateACLsRequest:
+		// Brokers in ZooKeeper mode would not enforce such an ACL.
+		for _, a := range q.Creations {
+			if a.ResourceName != "" && !znode.ValidName(a.ResourceName) || a.Operation > kmsg.ACLOperationDescribeTokens {
+				return kerr.InvalidRequest.With("ZooKeeper cannot hold the ACL for %q. Create it after the migration.", a.ResourceName)
+			}
+		}
+	}
+	if state == metadata.PreMigration || c.halted {
+		return kerr.NotController.With("ZooKeeper controls this cluster. See highwater migrate status.")
+	}
+	return nil
+}
+
+// checkMode returns an error if a broker may not register in its mode at this point.
+func (c *Controller) checkMode(req *kmsg.BrokerRegistrationRequest) error {
+	state := c.Image().ZkMigration()
+	switch {
+	case !req.IsMigratingZkBroker && (state == metadata.PreMigration || c.halted):
+		return kerr.BrokerIDNotRegistered.With("ZooKeeper controls this cluster, so brokers in KRaft mode cannot register.")
+	case !req.IsMigratingZkBroker:
+		return nil
+	case !c.opt.Migrates || !state.Running():
+		return kerr.BrokerIDNotRegistered.With("Controller does not support registering ZK brokers.")
+	case !slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool { return l.Name == c.opt.BrokerListener }):
+		return kerr.InvalidRegistration.With("Broker does not have the current inter.broker.listener %s", c.opt.BrokerListener)
+	}
+	return nil
+}
+
+// mayFinishMigration reports whether the last step is due. Kafka takes it as soon as a controller
+// without the setting leads, which would leave brokers in ZooKeeper mode without a controller.
+func (c *Controller) mayFinishMigration() bool {
+	return !c.opt.Migrates && c.Image().ZkMigration() == metadata.Migrating && c.Image().NumZkBrokers() == 0
+}

@@ -1,0 +1,170 @@
+package zkbroker
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+)
+
+// retryBackoff is the pause after a request has failed, as in Kafka.
+const retryBackoff = 100 * time.Millisecond
+
+// Sender decides which requests a controller sends to the brokers in ZooKeeper mode.
+type Sender struct {
+	id       kafka.BrokerID
+	listener string
+	epoch    int32           // the controller epoch in ZooKeeper
+	image    *metadata.Image // nil while nothing may be sent
+	peers    map[kafka.BrokerID]*peer
+}
+
+// peer is what the Sender knows about one broker.
+type peer struct {
+	// sent is the image that the broker has once round is answered. nil means that it needs
+	// everything.
+	sent        *metadata.Image
+	brokerEpoch kafka.BrokerEpoch
+	// held has every replica that the broker may have, as far as this controller knows. StopReplica
+	// names topics without their ids. So it must be answered before a new topic of the same name is
+	// announced, and must never be sent afterwards.
+	held *metadata.Image
+
+	round    []kmsg.Request
+	inFlight *Request
+	retry    time.Time
+	err      error // of the last request
+}
+
+// Request is a request for a broker. Its version is set.
+type Request struct {
+	Broker kafka.BrokerID
+	To     metadata.Endpoint
+	Body   kmsg.Request
+}
+
+// NewSender returns the Sender of the controller id, which reaches brokers at the listener.
+func NewSender(id kafka.BrokerID, listener string) *Sender {
+	return &Sender{id: id, listener: listener, peers: map[kafka.BrokerID]*peer{}}
+}
+
+// Publish sets the image for the brokers. ZooKeeper must have it already, because brokers read the
+// configs of a new topic there. epoch is the controller's epoch in ZooKeeper.
+func (s *Sender) Publish(image *metadata.Image, epoch int32) {
+	for id, p := range s.peers { // in any order
+		if b := image.Broker(id); b == nil || !b.MigratingZk {
+			delete(s.peers, id)
+		} else if b.Fenced || b.Epoch != p.brokerEpoch || epoch != s.epoch {
+			p.sent, p.round, p.err = nil, nil, nil
+		}
+	}
+	for b := range image.Brokers() {
+		if b.MigratingZk && s.peers[b.ID] == nil {
+			s.peers[b.ID] = &peer{held: image}
+		}
+	}
+	s.image, s.epoch = image, epoch
+}
+
+// Stop ends all sending until the next Publish.
+func (s *Sender) Stop() {
+	s.image = nil
+	clear(s.peers)
+}
+
+// recipients yields the brokers that should get requests, ordered by id.
+func (s *Sender) recipients() iter.Seq2[*metadata.Broker, *peer] {
+	return func(yield func(*metadata.Broker, *peer) bool) {
+		for _, id := range slices.Sorted(maps.Keys(s.peers)) {
+			if b := s.image.Broker(id); !b.Fenced && !yield(b, s.peers[id]) {
+				return
+			}
+		}
+	}
+}
+
+// Next returns the requests to send now. Each needs one call of Answered.
+func (s *Sender) Next(now time.Time) (out []*Request) {
+	for b, p := range s.recipients() {
+		if p.inFlight != nil || now.Before(p.retry) {
+			continue
+		}
+		if len(p.round) == 0 && p.sent != s.image {
+			p.round = (&round{s, b}).requests(p.held, p.sent)
+			p.sent, p.brokerEpoch = s.image, b.Epoch
+		}
+		if len(p.round) == 0 || p.round[0].Key() != int16(kmsg.StopReplica) {
+			p.held = p.sent
+		}
+		if len(p.round) > 0 {
+			to, _ := b.Endpoint(s.listener) // the controller has checked it at the registration
+			p.inFlight = &Request{b.ID, to, p.round[0]}
+			out = append(out, p.inFlight)
+		}
+	}
+	return out
+}
+
+// Answered handles the outcome of a request. A request that has failed is sent again.
+func (s *Sender) Answered(now time.Time, r *Request, resp kmsg.Response, err error) {
+	p := s.peers[r.Broker]
+	if p == nil || p.inFlight != r {
+		return
+	}
+	p.inFlight = nil
+	if len(p.round) == 0 || p.round[0] != r.Body {
+		return // the round was for an earlier process or claim
+	}
+	if err == nil {
+		err = kerr.ForCode(errorCode(resp))
+	}
+	if p.err = err; err == nil {
+		p.round = p.round[1:]
+		return
+	}
+	p.retry = now.Add(retryBackoff)
+	// Kafka fails a full request if it has any log without a topic id. The partitions matter more
+	// than the search for stray logs.
+	if req, ok := r.Body.(*kmsg.LeaderAndISRRequest); ok && resp != nil && errorCode(resp) == kerr.UnknownServerError.Code {
+		req.Type = incremental
+	}
+}
+
+func errorCode(resp kmsg.Response) int16 {
+	switch resp := resp.(type) {
+	case *kmsg.LeaderAndISRResponse:
+		return resp.ErrorCode
+	case *kmsg.UpdateMetadataResponse:
+		return resp.ErrorCode
+	case *kmsg.StopReplicaResponse:
+		return resp.ErrorCode
+	}
+	return kerr.UnknownServerError.Code
+}
+
+// Deadline returns when Next must be called again. Zero means that only an event can change that.
+func (s *Sender) Deadline() (at time.Time) {
+	for _, p := range s.recipients() {
+		if p.inFlight == nil && (len(p.round) > 0 || p.sent != s.image) && (at.IsZero() || p.retry.Before(at)) {
+			at = p.retry
+		}
+	}
+	return at
+}
+
+// Failing yields the brokers whose last request has failed, ordered by id.
+func (s *Sender) Failing() iter.Seq2[kafka.BrokerID, error] {
+	return func(yield func(kafka.BrokerID, error) bool) {
+		for b, p := range s.recipients() {
+			if p.err != nil && !yield(b.ID, p.err) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/migration"
+	"github.com/highwater/highwater/internal/cluster/migration/zktree"
+	"github.com/highwater/highwater/internal/cluster/migrationloop"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/transport/zookeeper"
+)
+
+// migrationSide holds the parts of a controller that takes a cluster over from ZooKeeper.
+type migrationSide struct {
+	*migrationloop.Loop
+	zooKeeper *zookeeper.Client
+}
+
+// migrationTimeout limits a request to a broker in ZooKeeper mode. The first one makes it open or
+// change all its partitions. The value is a guess.
+const migrationTimeout = 2 * time.Minute
+
+// CheckMigration returns the mistakes in a controller's settings for the migration from ZooKeeper.
+// It opens no connection.
+func CheckMigration(c *config.Broker) (found []config.Finding) {
+	if !c.Migrates() {
+		return nil
+	}
+	if _, _, err := migrationSettings(c); err != nil {
+		found = append(found, config.Finding{Level: config.LevelMistake, Text: err.Error(), Fix: "Use the brokers' settings for ZooKeeper."})
+	}
+	for _, key := range unknownZooKeeperKeys(c) {
+		found = append(found, config.Finding{Level: config.LevelMistake, Key: key, Text: "Nothing reads " + key + ".", Fix: "Correct the key, or remove it."})
+	}
+	return found
+}
+
+func unknownZooKeeperKeys(c *config.Broker) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.StaticMap())), func(key string) bool {
+		return !strings.HasPrefix(key, "zookeeper.") || zookeeper.Known(key) || strings.HasPrefix(key, "zookeeper.metadata.migration.")
+	})
+}
+
+func migrationSettings(c *config.Broker) (zookeeper.Options, *zktree.Passwords, error) {
+	var passwords *zktree.Passwords
+	o, err := zookeeper.OptionsOf(c.StaticMap())
+	if err == nil {
+		passwords, err = zktree.PasswordsOf(c.StaticMap())
+	}
+	if err != nil {
+		return o, nil, &StartError{Class: config.ConfigException, Text: err.Error(), Err: err}
+	}
+	passwords.Random = func(b []byte) { rand.Read(b) }
+	return o, passwords, nil
+}
+
+func (n *Node) startMigration(context.Context) error {
+	o, passwords, err := migrationSettings(n.static)
+	if err != nil {
+		return err
+	}
+	log := logging.Named(n.log, logging.Migration)
+	for _, key := range unknownZooKeeperKeys(n.static) {
+		log.Warn("ignored unknown config key", "key", key)
+	}
+	client := zookeeper.New(o, log)
+	loop := migrationloop.Start(migrationloop.Options{
+		Driver: migration.Options{NodeID: n.id, ClusterID: n.identity.clusterID, Listener: n.static.InterBrokerListener, Passwords: passwords, Voters: n.voterIDs},
+		Controller: func(epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome)) {
+			n.control.loop.Migrate(epoch, job, done)
+		},
+		Send: func(to metadata.Endpoint, req kmsg.Request, done func(kmsg.Response, error)) {
+			version := peer.Range{Min: req.GetVersion(), Max: req.GetVersion()}
+			n.peers.clients[forMigration].SendVersion(peer.Endpoint{Host: to.Host, Port: to.Port}, req, version, migrationTimeout, done)
+		},
+		ZooKeeper: client, Log: log,
+	})
+	n.migration = &migrationSide{loop, client}
+	n.appliers[stageMigration] = func(u *update) {
+		if state := u.image.ZkMigration(); u.old.MetadataVersion() == 0 && u.image.MetadataVersion() != 0 && !state.Running() {
+			log.Warn("zookeeper.metadata.migration.enable has no effect; remove it", "step", n.migrationStatus().Step)
+		}
+		loop.SetImage(u.image)
+	}
+	return nil
+}
+
+func (n *Node) stopMigration(context.Context) error {
+	n.migration.Close()
+	n.migration.zooKeeper.Close()
+	return nil
+}
+
+// migrationStatus returns a controller's view of the migration, also if it takes no part in one.
+func (n *Node) migrationStatus() migration.Status {
+	if n.migration != nil {
+		if s := n.migration.Status(); s != nil {
+			return *s
+		}
+	}
+	s, image := n.quorum.Status(), n.Image()
+	return migration.Describe(image, n.id, n.migration == nil && s.Role == raft.Leader && image.Provenance().Epoch == s.Epoch)
+}
+
+// watchRegistration returns a done that also passes the answer to a broker's registration to the
+// migration.
+func (m *migrationSide) watchRegistration(req kmsg.Request, done func(kmsg.Response, error)) func(kmsg.Response, error) {
+	q, ok := req.(*kmsg.BrokerRegistrationRequest)
+	if m == nil || !ok {
+		return done
+	}
+	return func(resp kmsg.Response, err error) {
+		if r, ok := resp.(*kmsg.BrokerRegistrationResponse); ok {
+			m.Registered(q, r.ErrorCode)
+		}
+		done(resp, err)
+	}
+}
