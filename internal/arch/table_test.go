@@ -125,6 +125,7 @@ var packages = []row{
 	{"internal/testkit/mutant", tool, "internal/testkit/tree"},
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, ""},
+	{"internal/transport/znode/znodetest", tool, "internal/transport/znode internal/testkit/fixture"},
 	{"internal/record/recordtest", tool, "internal/record"},
 	{"internal/partition/replica/replicatest", tool, "internal/partition/replica internal/metadata/metadatatest"},
 	{"internal/coordinator/coordinatortest", tool, "internal/coordinator internal/testkit/clocktest"},
