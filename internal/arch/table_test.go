@@ -112,7 +112,8 @@ var packages = []row{
 	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/safety"},
 	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
-	{"internal/cli", live, "internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
+	{"internal/cli/migrate", live, "internal/cli/inspect internal/cluster/migration internal/transport/zookeeper"},
+	{"internal/cli", live, "internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -161,7 +162,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.

@@ -5,6 +5,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/groups"
 	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/maintain"
+	"github.com/highwater/highwater/internal/cli/migrate"
 	"github.com/highwater/highwater/internal/cli/mirroring"
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -29,6 +30,7 @@ func tools() []Tool {
 		{Name: "doctor", Summary: "explain under-replicated partitions", Run: maintain.RunDoctor, Own: true},
 		{Name: "isr-changes", Summary: "print every change of a leader or an ISR", Run: inspect.RunISRChanges, Own: true},
 		{Name: "mirror", Summary: "show a mirror's progress; move consumers to the other cluster and back", Run: mirroring.RunMirror, Own: true},
+		{Name: "migrate", Summary: "move a cluster from ZooKeeper to KRaft: check, status, verify, rollback", Run: migrate.Run, Own: true},
 		{Name: "container", Summary: "run a node in a container, configured by KAFKA_… variables", Run: serve.RunContainer, Own: true},
 
 		{Name: "topics", Summary: "create, delete, describe, list and change topics", Run: admin.RunTopics},

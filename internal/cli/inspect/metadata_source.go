@@ -106,7 +106,18 @@ func (r *metaReplay) batches(d *metadata.Delta, b []byte, at *metadata.Provenanc
 // LoadImage returns the metadata at the end of the log in a directory __cluster_metadata-0, without
 // an open transaction. The node may be running. Then the last records may not be committed yet, and
 // a file may vanish, which is an error that wraps fs.ErrNotExist.
-func LoadImage(dir string) (*metadata.Image, error) { return fileSource(dir).load() }
+func LoadImage(dir string) (*metadata.Image, error) {
+	if _, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err // a log that can't be listed must not look like none
+	}
+	if _, err := newestMetadata(dir); err != nil {
+		return nil, ErrNoLog
+	}
+	return fileSource(dir).load()
+}
+
+// ErrNoLog means that a directory is missing, or has no snapshots and segments.
+var ErrNoLog = errors.New("no metadata log")
 
 // fileSource is the path of a snapshot, of a segment, or of the directory containing them.
 type fileSource string

@@ -1,0 +1,137 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cluster/migration"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/transport/peer"
+)
+
+// answer is the result of asking one controller.
+type answer struct {
+	from     peer.Endpoint
+	response *kmsg.DescribeClusterResponse // nil if there was none
+	status   migration.Status
+	err      error // why there is no status
+}
+
+// unreachable reports whether no connection was possible. After other errors, such as a refused
+// login or a request without an answer, a process is there.
+func (a answer) unreachable() bool {
+	op, ok := errors.AsType[*net.OpError](a.err)
+	return ok && op.Op == "dial"
+}
+
+func (a answer) String() string {
+	if a.err != nil {
+		return fmt.Sprintf("No status from %v: %v.", a.from, a.err)
+	}
+	return fmt.Sprintf("Controller %d at %v answers.", a.status.Controller, a.from)
+}
+
+// quorum contains the answers of the controllers. If one is from the active controller, the others
+// were not waited for.
+type quorum []answer
+
+// best returns the answer that tells how far the migration is, or nil. That is the active
+// controller's, or one that says it is done, which is final.
+func (q quorum) best() *answer {
+	i := slices.IndexFunc(q, func(a answer) bool { return a.status.Active })
+	if i < 0 {
+		i = slices.IndexFunc(q, func(a answer) bool { return a.status.Step == migration.Done })
+	}
+	if i < 0 {
+		return nil
+	}
+	return &q[i]
+}
+
+func (q quorum) lines() (lines []string) {
+	for _, a := range q {
+		lines = append(lines, a.String())
+	}
+	return lines
+}
+
+// quorumAddresses returns the controllers that the file names.
+func (c *command) quorumAddresses() (all []peer.Endpoint) {
+	for _, v := range c.file.Voters {
+		all = append(all, peer.Endpoint{Host: v.Host, Port: uint16(v.Port)})
+	}
+	if len(all) == 0 {
+		for _, b := range c.file.Bootstrap {
+			all = append(all, peer.Endpoint{Host: b.Host, Port: uint16(b.Port)})
+		}
+	}
+	return all
+}
+
+// askControllers asks the controllers at some addresses. If none is active, it also asks the others
+// that they name. It adds those to the addresses, so that later rounds can do without the first.
+func (c *command) askControllers(addresses *[]peer.Endpoint) (q quorum) {
+	ctx, found := context.WithCancel(c.Env.Context)
+	defer found()
+	ask := func(to peer.Endpoint) answer {
+		a := c.askController(ctx, to)
+		if a.status.Active {
+			found()
+		}
+		return a
+	}
+	q = askAll(*addresses, ask)
+	for _, a := range q {
+		if a.response == nil {
+			continue
+		}
+		for _, n := range a.response.Brokers {
+			e := peer.Endpoint{Host: n.Host, Port: uint16(n.Port)}
+			answered := slices.ContainsFunc(q, func(a answer) bool { return a.err == nil && a.status.Controller == kafka.BrokerID(n.NodeID) })
+			if !answered && !slices.Contains(*addresses, e) {
+				*addresses = append(*addresses, e)
+			}
+		}
+	}
+	if q.best() == nil {
+		q = append(q, askAll((*addresses)[len(q):], ask)...)
+	}
+	return q
+}
+
+func (c *command) askController(ctx context.Context, to peer.Endpoint) answer {
+	resp, err := c.controllers.Request(ctx, to, migration.AskStatus())
+	if err != nil {
+		return answer{from: to, err: err}
+	}
+	a := answer{from: to, response: resp.(*kmsg.DescribeClusterResponse)}
+	switch status, ok := migration.StatusOf(a.response); {
+	case ok:
+		a.status = status
+	case a.response.ErrorCode == kerr.MismatchedEndpointType.Code:
+		a.err = errors.New("this is a broker; name a controller's listener")
+	case a.response.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
+		a.err = errors.New("the principal needs the permission Alter on the cluster; choose another one with --command-config")
+	case a.response.ErrorCode != 0:
+		a.err = kerr.ForCode(a.response.ErrorCode)
+	default:
+		a.err = errors.New("this controller is Kafka's, or an older Highwater")
+	}
+	return a
+}
+
+func parseAddress(text string) (peer.Endpoint, error) {
+	host, port, err := net.SplitHostPort(text)
+	n, badPort := strconv.ParseUint(port, 10, 16)
+	if err != nil || badPort != nil {
+		return peer.Endpoint{}, fmt.Errorf("%q is not HOST:PORT", text)
+	}
+	return peer.Endpoint{Host: host, Port: uint16(n)}, nil
+}
