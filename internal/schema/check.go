@@ -54,7 +54,11 @@ func CheckRequest(key, version int16, body []byte) (cost int, err error) {
 
 // CheckResponse is CheckRequest for a response's body.
 func CheckResponse(key, version int16, body []byte) (cost int, err error) {
-	c, err := check(responseShapes[:], key, version, body, "response")
+	shapes := responseShapes[:]
+	if key >= 0 && int(key) < len(zkResponseShapes) && zkResponseShapes[key] != nil {
+		shapes = zkResponseShapes[:]
+	}
+	c, err := check(shapes, key, version, body, "response")
 	return c.cost, err
 }
 
