@@ -50,9 +50,7 @@ type change struct {
 	elr       bool
 	minISR    int
 	halted    bool // nothing may change
-	// shrinkBumps is set if a smaller ISR needs a new leader epoch. That is so before 3.6
-	// (KAFKA-15021), and for brokers in ZooKeeper mode.
-	shrinkBumps bool
+	migrating bool // brokers may be in ZooKeeper mode
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
 	acceptable func(kafka.BrokerID) bool
@@ -92,9 +90,8 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		starting: c.heart.starting, absent: c.heart.absent,
-		unclean: kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted,
+		unclean: kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted, migrating: img.ZkMigration().Running(),
 	}
-	ch.shrinkBumps = ch.facts.LeaderEpochBumpRequiredOnIsrShrink || img.ZkMigration().Running()
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
 	}
@@ -144,7 +141,8 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	if r.ISR == nil && (len(b.isr) > 0 || b.elr) && !slices.Equal(b.isr, b.now.ISR) {
 		r.ISR = kafka.Int32s(b.isr)
 	}
-	if b.shrinkBumps && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
+	// Before 3.6 and in ZooKeeper mode, a smaller ISR requires a new leader epoch (KAFKA-15021).
+	if (b.facts.LeaderEpochBumpRequiredOnIsrShrink || b.migrating) && r.Leader == noLeaderChange && r.ISR != nil && !containsAll(brokerIDs(r.ISR), b.now.ISR) {
 		r.Leader = int32(b.now.Leader)
 	}
 	b.lastKnownLeader(r)
