@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults failover calm mixed mirror guides extremes security fuzz vulnerabilities
+campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides extremes security fuzz vulnerabilities
 .PHONY: help build package image setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -85,6 +85,11 @@ mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consu
 	$(long) ./test/mirror -run Kills -kills 100
 	$(long) ./test/mirror -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
 	$(long) ./test/mirror -run Memory -parallel 1 -backlog 4096
+
+migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy; half an hour
+	test/peer/archive 3.6.0
+	$(long) ./test/migration -run 'TestMigration$$' -kafka 3.6.0
+	$(long) ./test/migration -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
 	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'

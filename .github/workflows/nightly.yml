@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [seeds, mutants, chaos, history, faults, failover, calm, mixed, mirror, guides, extremes, security, fuzz, vulnerabilities]
+        campaign: [seeds, mutants, chaos, history, faults, failover, calm, mixed, mirror, migration, guides, extremes, security, fuzz, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:

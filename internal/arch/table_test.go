@@ -152,6 +152,7 @@ var packages = []row{
 	{"internal/testkit/history", pure, ""},
 	{"test/takeover", tool, "test/peer internal/testkit/fixture"},
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/freeport internal/security/tlsconf/tlstest"},
+	{"test/migration", tool, "test/peer"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
 	{"test/packages", tool, ""},
 	{"test/perf", tool, "test/peer"},

@@ -177,7 +177,8 @@ type Existing struct {
 	Broker, Controller int
 	// Command is the program that runs the node, with its arguments. Default: server-start.
 	Command []string
-	Place   Place // where the node runs; default: 127.0.0.1
+	Env     []string // additional variables, such as KAFKA_OPTS=…
+	Place   Place    // where the node runs; default: 127.0.0.1
 }
 
 // Open returns a node for an existing directory, which is killed at the end of the test. Its
@@ -188,7 +189,7 @@ func Open(t testing.TB, e Existing) Node {
 	if e.Place.Host == "" {
 		e.Place.Host = loopback
 	}
-	p := &process{software: e.Software, version: e.Version, command: e.Command, id: e.ID, place: e.Place, home: e.Home, broker: e.Broker, controller: e.Controller}
+	p := &process{software: e.Software, version: e.Version, command: e.Command, env: e.Env, id: e.ID, place: e.Place, home: e.Home, broker: e.Broker, controller: e.Controller}
 	t.Cleanup(func() {
 		if err := p.Kill(); err != nil {
 			t.Error(err)
@@ -201,7 +202,7 @@ func Open(t testing.TB, e Existing) Node {
 type process struct {
 	software           Software
 	version            string
-	command            []string
+	command, env       []string
 	id                 int
 	place              Place
 	home               string
@@ -269,10 +270,11 @@ func (p *process) create(o Options, voters string, n int) error {
 
 // environment returns the variables for the node's process and its tools.
 func (p *process) environment() []string {
-	if p.version == "" {
-		return os.Environ()
+	env := append(os.Environ(), p.env...)
+	if p.version != "" {
+		env = append(env, "KAFKA_VERSION="+p.version)
 	}
-	return append(os.Environ(), "KAFKA_VERSION="+p.version)
+	return env
 }
 
 // Tool returns the command that runs a Kafka or Highwater tool. The name is Kafka's without the
