@@ -32,6 +32,9 @@ func (a answer) unreachable() bool {
 }
 
 func (a answer) String() string {
+	if op, _ := errors.AsType[*net.OpError](a.err); a.unreachable() { // the rest repeats the address
+		return fmt.Sprintf("No connection to %v: %v.", a.from, op.Err)
+	}
 	if a.err != nil {
 		return fmt.Sprintf("No status from %v: %v.", a.from, a.err)
 	}
