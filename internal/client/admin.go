@@ -187,16 +187,23 @@ func (a *Admin) Broker(call string, id int32, timeout time.Duration, req kmsg.Re
 }
 
 // Controller sends a request that changes the cluster. In controller mode it goes to the active
-// controller, otherwise to any broker, which forwards it.
+// controller, otherwise to any broker, which forwards it. Brokers in ZooKeeper mode don't: if one
+// refuses, the next attempt goes to the broker that it names as the controller.
 func (a *Admin) Controller(call string, req kmsg.Request) (kmsg.Response, error) {
 	if !a.OnControllers {
-		began := time.Now()
+		began, refused := time.Now(), false
 		return a.try(call, a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
-			resp, err := a.seed(ctx, req)
+			var to kmsg.Requestor = seedRequester{a}
+			if refused && a.discover(ctx) == nil && a.active >= 0 {
+				if b, err := a.node(ctx, a.active); err == nil {
+					to = b
+				}
+			}
+			resp, err := to.Request(ctx, req)
 			// The broker may have forwarded the request to a controller that has just lost
 			// leadership, so retry. If there is still no controller by the time an election should
 			// have finished, report the error to the user.
-			if err == nil && schema.NotActive(resp) && time.Since(began) < 5*time.Second {
+			if refused = err == nil && notController(resp); refused && time.Since(began) < 5*time.Second {
 				return nil, notReady{fkerr.NotController.Code}
 			}
 			return resp, err
@@ -225,6 +232,17 @@ func (a *Admin) Controller(call string, req kmsg.Request) (kmsg.Response, error)
 		}
 		return resp, nil
 	})
+}
+
+// notController also knows the refusals of brokers in ZooKeeper mode, which come for each topic.
+func notController(resp kmsg.Response) bool {
+	switch r := resp.(type) {
+	case *kmsg.DeleteTopicsResponse:
+		return len(r.Topics) > 0 && r.Topics[0].ErrorCode == fkerr.NotController.Code
+	case *kmsg.CreatePartitionsResponse:
+		return len(r.Topics) > 0 && r.Topics[0].ErrorCode == fkerr.NotController.Code
+	}
+	return schema.NotActive(resp)
 }
 
 // node returns a connection to the node with this id.
@@ -263,6 +281,7 @@ func (a *Admin) discover(ctx context.Context) error {
 		for _, n := range resp.Brokers {
 			a.addrs[n.NodeID] = net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port)))
 		}
+		a.active = resp.ControllerID
 		return nil
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()

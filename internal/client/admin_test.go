@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -12,10 +13,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // fakeBroker answers ApiVersions with the given keys until the test ends.
 func fakeBroker(t *testing.T, keys ...int16) string {
+	t.Helper()
+	return answeringBroker(t, func(int16) kmsg.Response { return nil }, keys...)
+}
+
+// answeringBroker also answers other requests, in version 1. It hangs up if answer returns nil.
+func answeringBroker(t *testing.T, answer func(key int16) kmsg.Response, keys ...int16) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -36,16 +44,22 @@ func fakeBroker(t *testing.T, keys ...int16) string {
 						return
 					}
 					body := make([]byte, min(binary.BigEndian.Uint32(size[:]), 1<<16))
-					if _, err := io.ReadFull(conn, body); err != nil || binary.BigEndian.Uint16(body) != 18 {
+					if _, err := io.ReadFull(conn, body); err != nil {
 						return
 					}
-					resp := kmsg.NewPtrApiVersionsResponse()
-					resp.Version = int16(binary.BigEndian.Uint16(body[2:]))
-					for _, k := range append([]int16{0, 18}, keys...) {
-						rk := kmsg.NewApiVersionsResponseApiKey()
-						rk.ApiKey, rk.MaxVersion = k, 3
-						resp.ApiKeys = append(resp.ApiKeys, rk)
+					versions := kmsg.NewPtrApiVersionsResponse()
+					versions.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: 0, MaxVersion: 3}, {ApiKey: 18, MaxVersion: 3}}
+					for _, k := range keys {
+						versions.ApiKeys = append(versions.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: k, MaxVersion: 1})
 					}
+					var resp kmsg.Response = versions
+					if key := int16(binary.BigEndian.Uint16(body)); key != 18 {
+						resp = answer(key)
+					}
+					if resp == nil {
+						return
+					}
+					resp.SetVersion(int16(binary.BigEndian.Uint16(body[2:])))
 					out := append([]byte{0, 0, 0, 0}, body[4:8]...)
 					out = resp.AppendTo(out)
 					binary.BigEndian.PutUint32(out, uint32(len(out)-4))
@@ -57,6 +71,30 @@ func fakeBroker(t *testing.T, keys ...int16) string {
 		}
 	}()
 	return l.Addr().String()
+}
+
+// Brokers in ZooKeeper mode don't forward requests to their controller.
+func TestControllerAmongBrokers(t *testing.T) {
+	deleted := func(code int16) kmsg.Response {
+		return &kmsg.DeleteTopicsResponse{Topics: []kmsg.DeleteTopicsResponseTopic{{Topic: new("t"), ErrorCode: code}}}
+	}
+	keys := []int16{kmsg.Metadata.Int16(), kmsg.DeleteTopics.Int16()}
+	controller := netip.MustParseAddrPort(answeringBroker(t, func(int16) kmsg.Response { return deleted(0) }, keys...))
+	other := answeringBroker(t, func(key int16) kmsg.Response {
+		if key == kmsg.Metadata.Int16() {
+			return &kmsg.MetadataResponse{ControllerID: 2, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 2, Host: "127.0.0.1", Port: int32(controller.Port())}}}
+		}
+		return deleted(kerr.NotController.Code)
+	}, keys...)
+	a, err := NewAdmin(t.Context(), io.Discard, []Property{{Key: "bootstrap.servers", Value: other}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	resp, err := a.Controller("deleteTopics", &kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}})
+	if err != nil || resp.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode != 0 {
+		t.Errorf("got %+v, %v", resp, err)
+	}
 }
 
 // TestUnreachable checks both timeouts of the AdminClient.
