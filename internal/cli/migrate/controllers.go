@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -22,6 +23,8 @@ type answer struct {
 	response *kmsg.DescribeClusterResponse // nil if there was none
 	status   migration.Status
 	err      error // why there is no status
+	// others contains the addresses of the controllers that this one names.
+	others map[kafka.BrokerID]peer.Endpoint
 }
 
 // unreachable reports whether no connection was possible. After other errors, such as a refused
@@ -92,12 +95,9 @@ func (c *command) askControllers(addresses *[]peer.Endpoint) (q quorum) {
 	}
 	q = askAll(*addresses, ask)
 	for _, a := range q {
-		if a.response == nil {
-			continue
-		}
-		for _, n := range a.response.Brokers {
-			e := peer.Endpoint{Host: n.Host, Port: uint16(n.Port)}
-			answered := slices.ContainsFunc(q, func(a answer) bool { return a.err == nil && a.status.Controller == kafka.BrokerID(n.NodeID) })
+		for _, id := range slices.Sorted(maps.Keys(a.others)) {
+			e := a.others[id]
+			answered := slices.ContainsFunc(q, func(a answer) bool { return a.err == nil && a.status.Controller == id })
 			if !answered && !slices.Contains(*addresses, e) {
 				*addresses = append(*addresses, e)
 			}
@@ -105,6 +105,9 @@ func (c *command) askControllers(addresses *[]peer.Endpoint) (q quorum) {
 	}
 	if q.best() == nil {
 		q = append(q, askAll((*addresses)[len(q):], ask)...)
+	}
+	if q.best() != nil {
+		q = slices.DeleteFunc(q, func(a answer) bool { return errors.Is(a.err, context.Canceled) })
 	}
 	return q
 }
@@ -118,6 +121,7 @@ func (c *command) askController(ctx context.Context, to peer.Endpoint) answer {
 	switch status, ok := migration.StatusOf(a.response); {
 	case ok:
 		a.status = status
+		a.others = c.othersOf(ctx, a)
 	case a.response.ErrorCode == kerr.MismatchedEndpointType.Code:
 		a.err = errors.New("this is a broker; name a controller's listener")
 	case a.response.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
@@ -125,9 +129,30 @@ func (c *command) askController(ctx context.Context, to peer.Endpoint) answer {
 	case a.response.ErrorCode != 0:
 		a.err = kerr.ForCode(a.response.ErrorCode)
 	default:
-		a.err = errors.New("this controller is Kafka's, or an older Highwater")
+		a.err = errors.New("this is no controller of Highwater, or one of an older release")
 	}
 	return a
+}
+
+// othersOf returns the controllers that one of them knows of.
+func (c *command) othersOf(ctx context.Context, a answer) map[kafka.BrokerID]peer.Endpoint {
+	others := map[kafka.BrokerID]peer.Endpoint{}
+	for _, n := range a.response.Brokers {
+		others[kafka.BrokerID(n.NodeID)] = peer.Endpoint{Host: n.Host, Port: uint16(n.Port)}
+	}
+	if len(others) > 0 || a.status.Active {
+		return others
+	}
+	// Controllers don't register at metadata.version 3.6. But a standby names the leader when it
+	// refuses a fetch, which is also how brokers find it. If this fails, the standby's answer stands.
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{{TopicID: kafka.MetadataTopic, Partitions: []kmsg.FetchRequestTopicPartition{{}}}}
+	if resp, err := c.controllers.Request(ctx, a.from, req); err == nil {
+		for _, n := range resp.(*kmsg.FetchResponse).Brokers {
+			others[kafka.BrokerID(n.NodeID)] = peer.Endpoint{Host: n.Host, Port: uint16(n.Port)}
+		}
+	}
+	return others
 }
 
 func parseAddress(text string) (peer.Endpoint, error) {

@@ -14,6 +14,8 @@ func TestStatus(t *testing.T) {
 		c.lead(migration.Status{Step: migration.DualWrite, ZkBrokers: []kafka.BrokerID{1, 2}, KRaftBrokers: []kafka.BrokerID{3}, Lag: 2, Next: "Go on."})
 		c.run("status FILE", 0, "Step: dual-write (controller 3002", "migration mode: 1, 2", "KRaft mode: 3", "2 records behind", "Next: Go on.")
 		c.run("status --bootstrap-controller c:9093 --json", 0, `{"step":"dual-write","controller":3002,`)
+		c.unregistered = true
+		c.run("status --bootstrap-controller c:9093", 0, "controller 3002")
 		c.run("status FILE --until copying", 0)
 		c.run("status FILE --until rolled-back --timeout 3s", 1, "has not reached the step rolled-back")
 	})

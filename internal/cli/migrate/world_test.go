@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -23,12 +21,13 @@ import (
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/znode"
+	"github.com/highwater/highwater/internal/transport/znode/znodetest"
 	"github.com/highwater/highwater/internal/transport/zookeeper"
 )
 
@@ -37,8 +36,8 @@ const (
 	clusterID = "N9zuMK2GR9q8VA02bXAMKQ"
 	secret    = "abcdefghijklmnop"
 
-	beforeTree = "tree-0-zk"   // broker 3 is the controller
-	dualTree   = "tree-2-dual" // controller 3001 has claimed the cluster
+	beforeTree = "0-zk"   // broker 3 is the controller
+	dualTree   = "2-dual" // controller 3001 has claimed the cluster
 )
 
 // cluster is a recorded ZooKeeper, with the brokers 1 to 3 and the controllers 3001 to 3003. The
@@ -57,10 +56,11 @@ type cluster struct {
 	onRead, afterRead func()
 	commits           int
 
-	controllers map[int]migration.Status // those that run, by last digit
-	onStatus    func()
-	brokers     map[int]*broker
-	security    []peer.Security
+	controllers  map[int]migration.Status // those that run, by last digit
+	onStatus     func()
+	unregistered bool // as at metadata.version 3.6
+	brokers      map[int]*broker
+	security     []peer.Security
 }
 
 type broker struct {
@@ -78,22 +78,13 @@ func test(t *testing.T, name, tree string, f func(c *cluster)) {
 }
 
 func newCluster(t *testing.T, tree string) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), tree: znode.Tree{}, controllers: map[int]migration.Status{}, brokers: map[int]*broker{}}
+	c := &cluster{t: t, dir: t.TempDir(), tree: znodetest.Recorded(t, tree), controllers: map[int]migration.Status{}, brokers: map[int]*broker{}}
 	c.file = map[string]string{
 		"process.roles": "controller", "node.id": "3001", "log.dirs": c.dir, "listeners": "CONTROLLER://:9091", "controller.listener.names": "CONTROLLER",
 		"controller.quorum.voters": "3001@c:9091,3002@c:9092,3003@c:9093", "inter.broker.listener.name": "INTERNAL",
 		"listener.security.protocol.map": "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT", "authorizer.class.name": config.StandardAuthorizer,
 		"super.users": "User:ANONYMOUS", "password.encoder.secret": secret, "delegation.token.secret.key": secret,
 		migrationKey: "true", "zookeeper.connect": "zk:2181/kafka",
-	}
-	var nodes map[string]struct {
-		Data    string
-		Version int32
-		Mzxid   int64
-	}
-	fixture.JSON(t, "zk/"+tree+".json.gz", &nodes)
-	for path, n := range nodes {
-		c.tree[path] = znode.Node{Data: []byte(n.Data), Version: n.Version, Changed: n.Mzxid}
 	}
 	for i := 1; i <= 3; i++ {
 		c.brokers[i] = &broker{migrates: tree == dualTree, settings: map[string]string{
@@ -171,34 +162,15 @@ func (c *cluster) Read(_ context.Context, patterns ...string) (znode.Tree, error
 	if c.afterRead != nil {
 		defer c.afterRead()
 	}
-	tree := znode.Tree{}
-	for _, pattern := range patterns {
-		for _, p := range c.tree.Match(pattern) {
-			tree[p] = c.tree[p]
-		}
-		for pattern = path.Dir(pattern); pattern != "/"; pattern = path.Dir(pattern) {
-			for _, p := range c.tree.Match(pattern) {
-				tree[p] = tree[p]
-			}
-		}
-	}
-	return tree, nil
+	return znodetest.New(c.tree).Read(patterns...), nil
 }
 
 func (c *cluster) Commit(_ context.Context, ops []znode.Op) error {
-	next := maps.Clone(c.tree)
-	for _, op := range ops {
-		n, exists := next[op.Path]
-		switch {
-		case exists == (op.Kind == znode.Create), exists && op.Version != znode.AnyVersion && op.Version != n.Version:
-			return znode.Conflict(op, "it has changed")
-		case op.Kind == znode.Delete:
-			delete(next, op.Path)
-		case op.Kind != znode.Check:
-			next[op.Path] = znode.Node{Data: op.Data, Version: n.Version + 1}
-		}
+	store := znodetest.New(c.tree)
+	if err := store.Commit(ops); err != nil {
+		return err
 	}
-	c.tree = next
+	c.tree = store.Tree()
 	c.commits++
 	return nil
 }
@@ -231,12 +203,17 @@ func (c *cluster) Request(_ context.Context, to peer.Endpoint, req kmsg.Request)
 		for n := range int32(3) {
 			resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: 3001 + n, Host: "c", Port: 9091 + n})
 		}
+		if c.unregistered {
+			resp = &kmsg.DescribeClusterResponse{ErrorCode: kerr.UnsupportedVersion.Code}
+		}
 		s.Controller = kafka.BrokerID(3000 + i)
 		migration.AnswerStatus(req, resp, func() migration.Status { return s })
 		return resp, nil
 	}
 	b := c.brokers[i]
 	switch {
+	case req.Key() == kmsg.Fetch.Int16():
+		return &kmsg.FetchResponse{Brokers: []kmsg.FetchResponseBroker{{NodeID: 3002, Host: "c", Port: 9092}}}, nil
 	case b == nil:
 		return nil, errRefused
 	case req.Key() == kmsg.ApiVersions.Int16():
