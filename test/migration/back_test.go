@@ -78,8 +78,8 @@ func TestWayBack(t *testing.T) {
 		stopControllers()
 	})
 
-	// Kafka's guide forgets /migration in one place. Kafka's controllers then take the next copy for
-	// done, and may write their empty metadata over ZooKeeper's.
+	// Kafka's guide forgets /migration in one place. Kafka's controllers then take the next copy
+	// for done, and may write their empty metadata over ZooKeeper's.
 	f("by hand, and again with the marker left over", func() {
 		b.migrate()
 		addTopic()

@@ -42,9 +42,9 @@ type node struct {
 	name      string
 	id        int
 	home      string
-	// The addresses. main is for clients, or a controller's listener. second is a broker's listener
-	// with SCRAM, a controller's HTTP listener, or ZooKeeper's port with TLS. internal is a broker's
-	// listener for other nodes.
+	// The addresses. main is for clients, or a controller's listener. second is a broker's
+	// listener with SCRAM, a controller's HTTP listener, or ZooKeeper's port with TLS. internal is
+	// a broker's listener for other nodes.
 	main, second, internal string
 	mode                   mode
 	wanted                 bool // the process must not exit by itself
@@ -74,7 +74,7 @@ type layout struct {
 	brokerCount int
 	// secure makes the nodes use a chroot, TLS, a login and ACLs in ZooKeeper.
 	secure bool
-	// session is zookeeper.session.timeout.ms. A killed broker can only start again after that time.
+	// session is zookeeper.session.timeout.ms. A killed broker can't start again before it ends.
 	session time.Duration
 	// production gives the JVMs the options of Kafka's own scripts.
 	production bool

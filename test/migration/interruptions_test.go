@@ -38,7 +38,7 @@ type move struct {
 }
 
 // TestInterruptions interrupts migrations at random moments. Each migration has up to four
-// interruptions. One of them is right around the copy, unless the operator has gone back before.
+// interruptions. If it has several, one of them is right around the copy.
 func TestInterruptions(t *testing.T) {
 	s := *seed
 	if s == 0 {
@@ -73,7 +73,7 @@ func (b *bed) interrupted(rng *rand.Rand, kinds []interruption) {
 		}
 	}
 	rng.Shuffle(len(candidates), func(i, j int) { candidates[i], candidates[j] = candidates[j], candidates[i] })
-	// If the only interruption were always at the copy, the operator would seldom go back elsewhere.
+	// A single interruption is mostly the way back, which must also be tried away from the copy.
 	chosen := candidates[:len(kinds)]
 	if len(kinds) > 1 || rng.IntN(2) == 0 {
 		chosen[0] = slices.IndexFunc(way, func(m move) bool { return m.copies })

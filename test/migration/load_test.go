@@ -63,7 +63,7 @@ func (b *bed) startLoad() {
 	})
 }
 
-// send never gives up on a record. Without a response, it would be unknown whether it is in the log.
+// send never gives up on a record. Without a response, we wouldn't know if it is in the log.
 func (l *load) send(partition int32, value int, origin time.Time) {
 	op := history.Op{Client: 1, ID: value, Kind: history.Send, Result: history.OK, Begin: int64(time.Since(origin))}
 	l.client.Produce(context.Background(), &kgo.Record{Partition: partition, Value: []byte(strconv.Itoa(value))}, func(r *kgo.Record, err error) {
