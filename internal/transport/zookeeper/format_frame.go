@@ -71,12 +71,12 @@ func connectRequest(timeout time.Duration) []byte {
 // parseConnectResponse returns the timeout of the session.
 func parseConnectResponse(frame []byte) (time.Duration, error) {
 	f := fields{rest: frame[4:]}
-	version, timeout, id := f.number(), f.number(), f.number()|f.number()
+	version, timeout, idHigh, idLow := f.number(), f.number(), f.number(), f.number()
 	f.bytes() // the password
 	if f.short || version != 0 {
 		return 0, errMalformed
 	}
-	if timeout <= 0 || id == 0 {
+	if timeout <= 0 || idHigh|idLow == 0 {
 		return 0, errHungUp
 	}
 	return time.Duration(timeout) * time.Millisecond, nil
