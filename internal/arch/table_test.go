@@ -112,7 +112,7 @@ var packages = []row{
 	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/safety"},
 	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
-	{"internal/cli/migrate", live, "internal/cli/inspect internal/cluster/migration internal/transport/zookeeper"},
+	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli", live, "internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple

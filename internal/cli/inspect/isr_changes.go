@@ -79,7 +79,7 @@ func (w *isrWatcher) watch(source *liveSource, history bool) error {
 		defer source.controllers.Close()
 	}
 	if history {
-		source.replay.onRecord = w.record
+		source.replay.OnRecord = w.record
 	}
 	if _, err := source.load(); err != nil {
 		if source.controllers != source.a && source.controllers.Refusal() != nil {
@@ -87,12 +87,12 @@ func (w *isrWatcher) watch(source *liveSource, history bool) error {
 		}
 		return err
 	}
-	source.replay.onRecord = w.record
-	source.replay.onSnapshot = func(from, to kafka.Offset) {
+	source.replay.OnRecord = w.record
+	source.replay.OnSnapshot = func(from, to kafka.Offset) {
 		w.e.Errorf("Changes at offsets %d to %d are missing, because the controller has deleted that part of its log.", from, to-1)
 	}
 	w.e.Stoppable()
-	w.e.Errorf("Watching from offset %d of the metadata log.", source.replay.next)
+	w.e.Errorf("Watching from offset %d of the metadata log.", source.replay.Next)
 	for failing := false; client.Sleep(w.e.Context, 100*time.Millisecond) == nil; w.e.Flush() {
 		_, err := source.load()
 		if _, unreadable := errors.AsType[*metadata.ReplayError](err); unreadable || client.Denied(err) {

@@ -144,7 +144,7 @@ func (c *command) othersOf(ctx context.Context, a answer) map[kafka.BrokerID]pee
 		return others
 	}
 	// Controllers don't register at metadata.version 3.6. But a standby names the leader when it
-	// refuses a fetch, which is also how brokers find it. If this fails, the standby's answer stands.
+	// refuses a fetch, which is also how brokers find it.
 	req := kmsg.NewPtrFetchRequest()
 	req.Topics = []kmsg.FetchRequestTopic{{TopicID: kafka.MetadataTopic, Partitions: []kmsg.FetchRequestTopicPartition{{}}}}
 	if resp, err := c.controllers.Request(ctx, a.from, req); err == nil {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
@@ -56,7 +55,7 @@ var realWorld = world{
 	nodes: func(s peer.Security) nodes {
 		return peer.New(peer.Config{ClientID: "highwater-migrate", Security: s, ConnectTimeout: patience, Timeout: 2 * patience}, noLog)
 	},
-	image: inspect.LoadImage,
+	image: tool.LoadImage,
 }
 
 // loadFile reads a controller's file as the controller does.
@@ -170,7 +169,7 @@ func (c *command) localImage() (image *metadata.Image, err error) {
 			break
 		}
 	}
-	if errors.Is(err, inspect.ErrNoLog) {
+	if errors.Is(err, tool.ErrNoLog) {
 		return nil, nil
 	}
 	return image, err

@@ -14,7 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cluster/migration"
@@ -137,7 +136,7 @@ func (c *cluster) run(command string, status int, parts ...string) string {
 		nodes:     func(s peer.Security) nodes { c.security = append(c.security, s); return c },
 		image: func(string) (*metadata.Image, error) {
 			if c.log == nil {
-				return nil, inspect.ErrNoLog
+				return nil, tool.ErrNoLog
 			}
 			image, _ := c.log.Apply()
 			return image, nil
@@ -240,7 +239,7 @@ func TestSecurity(t *testing.T) {
 		c.file["listener.name.controller.plain.sasl.jaas.config"] = login
 		c.run("status FILE", 0)
 		c.run("status FILE --command-config "+tooltest.WriteIn(c.t, c.dir, "client", "security.protocol=sasl_plaintext\nsasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config="+login), 0)
-		if s := c.security; s[0].TLS == nil || s[0].SASL.Name() != "PLAIN" || s[1].TLS != nil || s[1].SASL.Name() != "SCRAM-SHA-256" {
+		if s := c.security; s[0].TLS == nil || s[0].SASL.Name() != "PLAIN" || s[1].TLS != nil || s[1].SASL == nil || s[1].SASL.Name() != "SCRAM-SHA-256" {
 			c.t.Errorf("got %+v", s)
 		}
 	})
