@@ -296,7 +296,9 @@ func (d *Driver) resume(now time.Time, tree znode.Tree) {
 	case d.halted: // a broker has taken over on the way back
 		d.standDown(now)
 	case d.control.Controller.KRaft():
-		d.claim(now, d.control.Claim(now, d.opt.NodeID, d.epoch), func() { d.follow(mirror) })
+		// A claim that is newer than /migration would look like one that was taken from a broker.
+		ops, m := d.control.Claim(now, d.opt.NodeID, d.epoch), d.control.Migration
+		d.claim(now, append(ops, d.control.Record(m.Offset, m.Epoch)...), func() { d.follow(mirror) })
 	default: // a broker can write until the claim, so the tree is read again
 		d.claim(now, d.control.Claim(now, d.opt.NodeID, d.epoch), d.look)
 	}
