@@ -74,6 +74,8 @@ const (
 	pollInterval = time.Second
 	// retryBackoff is the first pause after a failure. It doubles up to maxBackoff.
 	retryBackoff, maxBackoff = 50 * time.Millisecond, 5 * time.Second
+	// maxHandOver limits the wait for the brokers' last answers on the way back. It is a guess.
+	maxHandOver = 5 * time.Second
 	// maxTransaction is far below ZooKeeper's limit for a request, which is 1 MiB.
 	maxTransaction = 128 << 10
 )
@@ -105,7 +107,8 @@ type Driver struct {
 	// last Copy or Halt.
 	floor    kafka.Offset
 	halted   bool
-	outdated string // the evidence, once there is any
+	handOver time.Time // when the wait for the brokers' last answers ends
+	outdated string    // the evidence, once there is any
 }
 
 // New returns the Driver of an epoch. It does nothing until it has an image from that epoch.
@@ -326,7 +329,12 @@ func (d *Driver) standDown(now time.Time) {
 }
 
 func (d *Driver) halt() {
-	d.job = &Job{Halt: true, then: func(_ time.Time, o Outcome) { d.halted, d.floor = true, o.Offset }}
+	d.job = &Job{Halt: true, then: func(_ time.Time, o Outcome) {
+		d.halted, d.floor = true, o.Offset
+		// The tree is read again. A broker may have written to it just after the claim, and
+		// ZooKeeper's controller would obey an old request to delete a topic.
+		d.mirror, d.due = nil, time.Time{}
+	}}
 }
 
 // write makes ZooKeeper hold the newest image. It sets /migration even without changes, which is
@@ -386,8 +394,15 @@ func (d *Driver) wrote(now time.Time, image *metadata.Image) {
 	}
 	d.step = RollingBack
 	if d.halted { // floor has made sure that the image is the final one
-		d.due = time.Time{}
-		d.release()
+		if d.handOver.IsZero() {
+			d.handOver = now.Add(maxHandOver)
+		}
+		// ZooKeeper's controller will not repeat a StopReplica, and a log that stays behind blocks
+		// the next topic of its name.
+		if d.due = now.Add(retryBackoff); d.Brokers.Reached(d.floor) || now.After(d.handOver) {
+			d.due = time.Time{}
+			d.release()
+		}
 		return
 	}
 	blocked := false

@@ -158,6 +158,16 @@ func (s *Sender) Deadline() (at time.Time) {
 	return at
 }
 
+// Reached reports whether every unfenced broker has accepted the metadata up to an offset.
+func (s *Sender) Reached(offset kafka.Offset) bool {
+	for _, p := range s.recipients() {
+		if p.sent == nil || len(p.round) > 0 || p.sent.Provenance().Offset < offset {
+			return false
+		}
+	}
+	return true
+}
+
 // Failing yields the brokers whose last request has failed, ordered by id.
 func (s *Sender) Failing() iter.Seq2[kafka.BrokerID, error] {
 	return func(yield func(kafka.BrokerID, error) bool) {
