@@ -160,6 +160,7 @@ type Controller struct {
 	tokens   tokenIndex
 	// surveying is set while electByConfig waits for a survey.
 	surveying bool
+	claimed   bool // see Resume
 	halted    bool // see Halt
 	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
 	// first saw that.

@@ -1,7 +1,7 @@
 package controller
 
 // The migration from ZooKeeper (KIP-866), as far as it changes the controller's decisions. Package
-// migration drives it through Import and Halt.
+// migration drives it through Import, Resume and Halt.
 
 import (
 	"fmt"
@@ -43,6 +43,7 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 	if i := slices.IndexFunc(brokers, func(id kafka.BrokerID) bool { return !c.active(id) }); i >= 0 {
 		return nil, kerr.BrokerNotAvailable.With("Broker %d is not active.", brokers[i])
 	}
+	c.Resume()
 	copied := func() Result {
 		out := append(make([]Record, 0, len(records)+2), Record{&schema.BeginTransactionRecord{Name: new("ZK Migration")}, 0})
 		for _, r := range records {
@@ -57,6 +58,21 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 		return Result{Records: append(out, Record{&schema.EndTransactionRecord{}, 0})}
 	}
 	return []func() Result{copied, finished}, nil
+}
+
+// Resume reports that this controller holds the claim in ZooKeeper.
+func (c *Controller) Resume() { c.claimed = true }
+
+// mayHaveGoneBack reports whether an earlier controller may have given the cluster back. The log
+// doesn't say so, and a change would then be acknowledged and lost. Waiting for the claim costs
+// little, because brokers in ZooKeeper mode hear of no change before it.
+func (c *Controller) mayHaveGoneBack() bool {
+	for b := range c.Image().Brokers() {
+		if !b.MigratingZk && !b.Fenced {
+			return false
+		}
+	}
+	return c.opt.Migrates && !c.claimed
 }
 
 // Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster
@@ -89,6 +105,9 @@ func (c *Controller) screen(req kmsg.Request) error {
 	}
 	if state == metadata.PreMigration || c.halted {
 		return kerr.NotController.With("ZooKeeper controls this cluster. See highwater migrate status.")
+	}
+	if c.mayHaveGoneBack() {
+		return kerr.NotController.With("The controller has not yet claimed the cluster in ZooKeeper. See highwater migrate status.")
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// Migrate does a Copy or Halt job of the migration's Driver for an epoch. It calls done once, after
-// the commit, unless it returns an error.
+// Migrate does a Copy, Resume or Halt job of the migration's Driver for an epoch. It calls done
+// once, after the commit, unless it returns an error.
 func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome)) error {
 	if d.active == nil || d.active.Epoch() != epoch {
 		done(migration.Outcome{Err: kerr.NotController})
@@ -22,6 +22,8 @@ func (d *Decider) Migrate(now time.Time, epoch kafka.LeaderEpoch, job *migration
 	var err error
 	if job.Halt {
 		d.active.Halt()
+	} else if job.Resume {
+		d.active.Resume()
 	} else if steps, err = d.active.Import(job.Copy.Records, job.Copy.Brokers); err != nil {
 		done(migration.Outcome{Err: err})
 		return nil

@@ -25,11 +25,12 @@ type Options struct {
 	Voters    func() []kafka.BrokerID
 }
 
-// Job is work that a Driver needs done. Exactly one of Read, Commit, Copy and Halt is set.
+// Job is work that a Driver needs done. Exactly one of its fields is set.
 type Job struct {
 	Read   []string   // patterns to read from ZooKeeper
 	Commit []znode.Op // a transaction in ZooKeeper
 	Copy   *Copy      // for the controller's Import
+	Resume bool       // for the controller's Resume
 	Halt   bool       // for the controller's Halt
 
 	then func(now time.Time, o Outcome)
@@ -291,17 +292,18 @@ func (d *Driver) copy(_ time.Time, contents *zktree.Contents, brokers []kafka.Br
 // resume goes on after the copy, in a new epoch or after a failure.
 func (d *Driver) resume(now time.Time, tree znode.Tree) {
 	mirror := zktree.NewMirror(zktree.Parse(tree, d.opt.Passwords), d.opt.Passwords)
+	follow := func() { d.job = &Job{Resume: true, then: func(time.Time, Outcome) { d.follow(mirror) }} }
 	switch d.outdated = mirror.Ahead(d.image, &d.control); {
 	case d.outdated != "":
 		d.standDown(now)
 	case d.holdsClaim():
-		d.follow(mirror)
+		follow()
 	case d.halted: // a broker has taken over on the way back
 		d.standDown(now)
 	case d.control.Controller.KRaft():
 		// A claim that is newer than /migration would look like one that was taken from a broker.
 		ops, m := d.control.Claim(now, d.opt.NodeID, d.epoch), d.control.Migration
-		d.claim(now, append(ops, d.control.Record(m.Offset, m.Epoch)...), func() { d.follow(mirror) })
+		d.claim(now, append(ops, d.control.Record(m.Offset, m.Epoch)...), follow)
 	default: // a broker can write until the claim, so the tree is read again
 		d.claim(now, d.control.Claim(now, d.opt.NodeID, d.epoch), d.look)
 	}
