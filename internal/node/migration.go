@@ -3,9 +3,6 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,16 +38,10 @@ func CheckMigration(c *config.Broker) (found []config.Finding) {
 	if _, _, err := migrationSettings(c); err != nil {
 		found = append(found, config.Finding{Level: config.LevelMistake, Text: err.Error(), Fix: "Use the brokers' settings for ZooKeeper."})
 	}
-	for _, key := range unknownZooKeeperKeys(c) {
+	for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
 		found = append(found, config.Finding{Level: config.LevelMistake, Key: key, Text: "Nothing reads " + key + ".", Fix: "Correct the key, or remove it."})
 	}
 	return found
-}
-
-func unknownZooKeeperKeys(c *config.Broker) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.StaticMap())), func(key string) bool {
-		return !strings.HasPrefix(key, "zookeeper.") || zookeeper.Known(key) || strings.HasPrefix(key, "zookeeper.metadata.migration.")
-	})
 }
 
 func migrationSettings(c *config.Broker) (zookeeper.Options, *zktree.Passwords, error) {
@@ -72,7 +63,7 @@ func (n *Node) startMigration(context.Context) error {
 		return err
 	}
 	log := logging.Named(n.log, logging.Migration)
-	for _, key := range unknownZooKeeperKeys(n.static) {
+	for _, key := range zookeeper.UnknownKeys(n.static.StaticMap()) {
 		log.Warn("ignored unknown config key", "key", key)
 	}
 	client := zookeeper.New(o, log)

@@ -91,10 +91,8 @@ func (k *checker) checkFile() bool {
 	} else if !f.Migrates() {
 		k.block("%s is %s. Set it to true in %s before the first start", migrationKey, cmp.Or(flag, "not set"), k.path)
 	}
-	for _, key := range slices.Sorted(maps.Keys(f.StaticMap())) {
-		if strings.HasPrefix(key, "zookeeper.") && !strings.HasPrefix(key, "zookeeper.metadata.migration.") && !zookeeper.Known(key) {
-			k.note("Nothing reads the key %s", key)
-		}
+	for _, key := range zookeeper.UnknownKeys(f.StaticMap()) {
+		k.note("Nothing reads the key %s", key)
 	}
 	if _, ok := f.Protocols[f.InterBrokerListener]; !ok {
 		k.block("listener.security.protocol.map in %s lacks the brokers' listener %s. Add it, and set inter.broker.listener.name as on the brokers", k.path, f.InterBrokerListener)

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -63,6 +65,14 @@ var keys = map[string]string{
 func Known(key string) bool {
 	_, ok := keys[key]
 	return ok
+}
+
+// UnknownKeys returns the zookeeper.* keys that nothing reads, sorted. Those of the migration
+// itself don't count.
+func UnknownKeys(properties map[string]string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(properties)), func(key string) bool {
+		return !strings.HasPrefix(key, "zookeeper.") || Known(key) || strings.HasPrefix(key, "zookeeper.metadata.migration.")
+	})
 }
 
 // OptionsOf checks the zookeeper.* properties, and loads the key stores and the login. It ignores
