@@ -9,6 +9,7 @@ import (
 
 const (
 	httpListenerKey = "highwater.http.listener"
+	httpOpenKey     = "highwater.http.open"
 	httpUsersKey    = "highwater.http.users"
 )
 
@@ -18,6 +19,8 @@ type HTTP struct {
 	Port  int
 	TLS   bool
 	Users map[string]string // passwords by name; empty if no password is required
+	// Open means that anybody may read the probes and the metrics, and nobody anything else.
+	Open bool
 	// Security looks up an ssl.* key in the file, first with the prefix listener.name.http.
 	Security func(key string) string
 }
@@ -46,17 +49,22 @@ func ParseHTTP(values map[string]string) (*HTTP, error) {
 		}
 	}
 	h.Security = (&Broker{static: values}).Security("http", "")
+	h.Open = strings.EqualFold(trim(values[httpOpenKey]), "true")
+	if h.Open && len(h.Users) > 0 {
+		return nil, httpError(httpOpenKey, "an open listener asks for no password; remove either this key or "+httpUsersKey)
+	}
 	// Without a trust store, a certificate from any public authority would be accepted.
 	certificates := strings.EqualFold(h.Security("ssl.client.auth"), "required") &&
 		h.Security("ssl.truststore.location")+h.Security("ssl.truststore.certificates") != ""
-	if h.TLS && (len(h.Users) > 0 || certificates) {
+	if h.Open || h.TLS && (len(h.Users) > 0 || certificates) {
 		return h, nil
 	}
 	if h.Host == "" || strings.EqualFold(h.Host, "localhost") {
 		h.Host = "127.0.0.1"
 	}
 	if a, err := netip.ParseAddr(h.Host); err != nil || !a.IsLoopback() {
-		return nil, httpError(httpListenerKey, "only a loopback address is allowed without TLS and users; use https:// and set "+httpUsersKey+", or leave out the host")
+		return nil, httpError(httpListenerKey, "only a loopback address is allowed without TLS and users; use https:// and set "+httpUsersKey+
+			", or leave out the host. To serve only probes and metrics, to anybody, set "+httpOpenKey+"=true")
 	}
 	return h, nil
 }

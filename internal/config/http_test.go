@@ -37,6 +37,12 @@ func TestHTTP(t *testing.T) {
 	f("https://node:1", users, "<node> 1")
 	f("http://0.0.0.0:1", users, "highwater.http.listener: only a loopback address")
 	f("https://node:1", "", "only a loopback address")
+	f("http://:1", "highwater.http.open=true", "<> 1")
+	f("http://10.0.0.1:1", "highwater.http.open=TRUE", "<10.0.0.1> 1")
+	f("http://:1", "highwater.http.open=false", "<127.0.0.1> 1")
+	f("http://:1", "highwater.http.open=yes", "highwater.http.open")
+	f("http://:1", "highwater.http.open=true\n"+users, "highwater.http.open: an open listener asks for no password")
+	f("", "highwater.http.open=true", "off")
 	for _, bad := range []string{"9404", ":9404", "http://1", "ftp://:1", "http://:65536", "http://:1/metrics", "https://a:sesame@node:1"} {
 		f(bad, "", "highwater.http.listener: write http://HOST:PORT")
 	}

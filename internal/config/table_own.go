@@ -20,7 +20,10 @@ var ownBrokerKeys = []*Key{
 			"A shorter broker.session.timeout.ms takes its place."},
 	{Name: "highwater.http.listener", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Address for health checks and Prometheus metrics, such as http://:9404 or https://:9404. Empty means no listener. " +
-			"Without both TLS and users, it only binds to the loopback address."},
+			"Without both TLS and users, it only binds to the loopback address, unless highwater.http.open is true."},
+	{Name: "highwater.http.open", Type: Boolean, Default: "false", Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "Whether the HTTP listener binds to any address without TLS and users, as probes and scrapes in a pod need. " +
+			"It then serves only /livez, /readyz and /metrics, to anybody. Metrics contain the names of topics and groups."},
 	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
 	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,

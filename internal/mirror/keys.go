@@ -183,6 +183,7 @@ var keys = []key{
 	{"config.storage.replication.factor", global | inTarget, factor, "3", "The replication factor of the config topic."},
 
 	{"highwater.http.listener", global, anyText, "", "Where to serve metrics and health checks, for example http://:9404."},
+	{"highwater.http.open", global, boolean, "false", "Whether anybody may read metrics and health checks, on any address."},
 	{"highwater.http.users", global, anyText, "", "The users who may read metrics, as NAME:PASSWORD,…"},
 
 	{"connector.class", anywhere, classes(classPrefix+SourceConnector, classPrefix+CheckpointConnector, classPrefix+HeartbeatConnector, classPrefix+sinkConnector),

@@ -32,6 +32,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "use GET", http.StatusMethodNotAllowed)
 	case s.opts.Probes[path] != nil:
 		answer(w, r, s.opts.Probes[path])
+	case s.opts.Open && path != metricsPath:
+		paths := append(slices.Sorted(maps.Keys(s.opts.Probes)), metricsPath)
+		http.Error(w, "with highwater.http.open, the only paths are "+strings.Join(paths, " "), http.StatusForbidden)
 	case !s.admits(r):
 		w.Header().Set("WWW-Authenticate", `Basic realm="Highwater", charset="UTF-8"`)
 		http.Error(w, "send a name and a password from highwater.http.users", http.StatusUnauthorized)

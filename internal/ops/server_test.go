@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -95,6 +96,24 @@ func TestTLSAndUsers(t *testing.T) {
 	}
 	client.Certificates = []tls.Certificate{cert}
 	f("GET", "", "/health", "200")
+}
+
+func TestOpen(t *testing.T) {
+	o := options()
+	o.Open = true
+	f := func(path string, want int) {
+		t.Helper()
+		w := httptest.NewRecorder()
+		(&Server{opts: o, working: make(chan struct{}, 1)}).handle(w, httptest.NewRequest("GET", path, nil))
+		if w.Code != want {
+			t.Errorf("%s: got %d %s, want %d", path, w.Code, w.Body, want)
+		}
+	}
+	f("/livez", 200)
+	f("/metrics?profile=confluent", 200)
+	f("/health", 403)
+	f("/metrics/../health", 403)
+	f("/", 403)
 }
 
 func TestRenewedCertificate(t *testing.T) {

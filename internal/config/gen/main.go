@@ -22,7 +22,7 @@ import (
 var derived = strings.Fields(`
 	advertised.listeners broker.id config.providers controller.listener.names
 	controller.quorum.bootstrap.servers controller.quorum.voters cordoned.log.dirs
-	highwater.http.listener highwater.http.users inter.broker.listener.name
+	highwater.http.listener highwater.http.open highwater.http.users inter.broker.listener.name
 	listener.security.protocol.map listeners log.dir log.dirs log.flush.interval.ms
 	log.flush.scheduler.interval.ms log.retention.hours log.retention.minutes log.retention.ms
 	log.roll.hours log.roll.jitter.hours log.roll.jitter.ms log.roll.ms

@@ -120,7 +120,8 @@ func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err erro
 		Metrics:   m.scrape,
 	})
 	if err == nil {
-		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users))
+		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),
+			"open", m.settings.Open)
 	}
 	return err
 }
