@@ -41,6 +41,8 @@ type Features struct {
 	// Epoch is the metadata offset that Finalized was read at. If it is -1, the offset is unknown,
 	// and Finalized isn't sent.
 	Epoch int64
+	// Migrates tells a controller of Kafka 3.6 that this one can migrate from ZooKeeper.
+	Migrates bool
 }
 
 // SupportedFeature is a feature with the levels that this node supports.
@@ -188,6 +190,9 @@ func (f *Features) appendTags(b []byte, version int16) []byte {
 			tags++
 		}
 	}
+	if f.Migrates {
+		tags++
+	}
 	b = wire.AppendUvarint(b, tags)
 	if supported > 0 {
 		b = append(b, 0)
@@ -202,6 +207,13 @@ func (f *Features) appendTags(b []byte, version int16) []byte {
 			}
 		}
 	}
+	if b = f.appendFinalized(b); f.Migrates {
+		b = append(b, 3, 1, 1)
+	}
+	return b
+}
+
+func (f *Features) appendFinalized(b []byte) []byte {
 	if f.Epoch == -1 {
 		return b
 	}
@@ -210,7 +222,7 @@ func (f *Features) appendTags(b []byte, version int16) []byte {
 	if len(f.Finalized) == 0 {
 		return b
 	}
-	size = wire.UvarintLen(uint32(len(f.Finalized) + 1))
+	size := wire.UvarintLen(uint32(len(f.Finalized) + 1))
 	for i := range f.Finalized {
 		size += wire.CompactLen(len(f.Finalized[i].Name)) + 2 + 2 + 1
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -209,4 +211,15 @@ func FuzzAPIVersions(f *testing.F) {
 			t.Fatal("neither an answer nor a refusal")
 		}
 	})
+}
+
+func TestApiVersionsOfAMigratingController(t *testing.T) {
+	for _, epoch := range []int64{-1, 5} {
+		f := Features{Finalized: []FinalizedFeature{{"metadata.version", 14}}, Epoch: epoch, Migrates: true}
+		resp := kmsg.ApiVersionsResponse{Version: 3}
+		empty := resp.AppendTo(nil)
+		if err := resp.ReadFrom(f.appendTags(empty[:7], 3)); err != nil || !resp.ZkMigrationReady || resp.FinalizedFeaturesEpoch != epoch {
+			t.Errorf("%+v, %v", resp, err)
+		}
+	}
 }

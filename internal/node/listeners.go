@@ -186,7 +186,7 @@ func listenerLimit(c *config.Broker, listener, key string) int {
 // features returns the features for ApiVersions responses.
 func (n *Node) features() api.Features {
 	image := n.Image()
-	f := api.Features{Epoch: image.Provenance().Offset}
+	f := api.Features{Epoch: image.Provenance().Offset, Migrates: n.static.Migrates()}
 	for _, s := range supportedFeatures(n.static.UnstableFeatureVersionsEnable()) {
 		lo := s.Min
 		if s.Name != "metadata.version" && lo > 0 {
