@@ -116,6 +116,24 @@ func (k *checker) examineSettings(e *examined, id kafka.BrokerID) {
 	} else if class != "" && k.file.AuthorizerClassName() == "" {
 		e.add(false, "there is an authorizer, but %s has none. The controllers would not check the requests that brokers pass on", k.path)
 	}
+	// In ZooKeeper mode, the broker that is the controller applies these.
+	for _, ours := range []struct {
+		key   string
+		value any
+	}{
+		{"num.partitions", k.file.NumPartitions()}, {"default.replication.factor", k.file.DefaultReplicationFactor()},
+		{"unclean.leader.election.enable", k.file.UncleanLeaderElectionEnable()}, {"auto.leader.rebalance.enable", k.file.AutoLeaderRebalanceEnable()},
+		{"delete.topic.enable", k.file.DeleteTopicEnable()},
+	} {
+		if theirs, ok := s[ours.key]; ok && !strings.EqualFold(theirs, fmt.Sprint(ours.value)) {
+			e.add(false, "%s is %s, but from the copy on, the controllers' value %v counts. Set it in %s", ours.key, theirs, ours.value, k.path)
+		}
+	}
+	for _, key := range []string{"create.topic.policy.class.name", "alter.config.policy.class.name"} {
+		if s.has(key) {
+			e.add(false, "%s is set. From the copy on, the controllers decide, and they cannot load it", key)
+		}
+	}
 	for _, key := range []string{"password.encoder.secret", "delegation.token.secret.key"} {
 		if ours, _ := k.file.Static(key); ours == "" && s.has(key) {
 			e.add(false, "%s is set. Give the controllers the same value", key)

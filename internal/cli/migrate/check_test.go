@@ -59,6 +59,8 @@ func TestCheck(t *testing.T) {
 	f("very old", onBroker(ibp, "2.8"), 1, "On broker 2: "+ibp+" is 2.8")
 	f("mixed", onBroker(ibp, "3.7"), 1, "3.7-IV4 on broker 2, and 3.9-IV0 on brokers 1, 3")
 	f("disks", func(c *cluster) { c.brokers[2].settings = map[string]string{ibp: "3.6", "log.dirs": "/a,/b"} }, 1, "several log.dirs")
+	f("a default", onBroker("delete.topic.enable", "false"), 0, "On broker 2: delete.topic.enable is false, but")
+	f("a policy", onBroker("create.topic.policy.class.name", "my.Policy"), 0, "cannot load it")
 	f("generated id", onBroker("broker.id", "-1"), 0, "broker.id=2")
 
 	test(t, "json", beforeTree, func(c *cluster) {

@@ -127,7 +127,7 @@ func (d *logDir) readMeta() {
 	}
 	d.hasMeta = true
 	if d.meta.Version == 0 && d.only == "" {
-		d.findings.add(Note, name, "meta-properties", "4.x accepts it if the cluster id and node id are right, and writes version 1.", "version 0, from a broker that used ZooKeeper")
+		d.findings.add(Note, name, "meta-properties", "4.x accepts it if the cluster id and node id are right.", "version 0, from a broker that used ZooKeeper")
 	}
 	if d.meta.DirectoryID.IsReserved() && !d.meta.DirectoryID.IsZero() {
 		d.findings.add(Error, name, "meta-properties", "does not start.", "directory.id %s is reserved", d.meta.DirectoryID)
