@@ -228,7 +228,9 @@ func (d *Driver) look() {
 			d.prepare(zktree.AssignmentPatterns, func(time.Time, *zktree.Contents, []kafka.BrokerID) {
 				d.prepare(zktree.Patterns, d.claimForCopy)
 			})
-		case d.outdated != "" || !holder.KRaft() && !control.Migration.Exists:
+		case d.outdated != "" || !holder.KRaft() && (!control.Migration.Exists || control.Migration.Rollback):
+			// The request for the way back sets /migration, which hides what a broker has changed
+			// before it. So the cluster is not claimed again.
 			d.standDown(now)
 		default:
 			d.written = max(d.written, control.Migration.Offset)
