@@ -119,6 +119,7 @@ var packages = []row{
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
 		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
+	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},
 
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/tree", tool, ""},

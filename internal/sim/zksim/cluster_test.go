@@ -1,0 +1,87 @@
+package zksim
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/sim"
+)
+
+var (
+	seedFlag      = flag.Uint64("seed", 0, "run this seed only, with its trace")
+	seedsFlag     = flag.Uint64("seeds", usualSeeds, "how many seeds to run")
+	firstFlag     = flag.Uint64("first", 1, "first seed")
+	faultsFlag    = flag.String("faults", "", "with -seed: only these faults happen, separated by commas")
+	keepGoingFlag = flag.Bool("keep-going", false, "list all seeds that fail")
+)
+
+const usualSeeds = 50
+
+func run(seed uint64, only []string, trace func(string)) (*Cluster, error) {
+	w := sim.NewWorld(seed)
+	w.Only, w.Trace = only, trace
+	c := New(w)
+	return c, c.Run()
+}
+
+// TestMigration interrupts migrations at random moments, and checks Z1 to Z8.
+func TestMigration(t *testing.T) {
+	if *seedFlag != 0 {
+		var only []string
+		if *faultsFlag != "" {
+			only = strings.Split(*faultsFlag, ",")
+		}
+		if _, err := run(*seedFlag, only, func(line string) { fmt.Println(line) }); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	sum := map[string]int{}
+	for seed := *firstFlag; seed < *firstFlag+*seedsFlag && (*keepGoingFlag || !t.Failed()); seed++ {
+		c, err := run(seed, nil, nil)
+		if err != nil {
+			needed := sim.Shrink(c.w.Faults, func(only []string) bool {
+				again, err := run(seed, only, nil)
+				return err != nil && again.w.Failed().Invariant == c.w.Failed().Invariant
+			})
+			t.Errorf("%v\nagain: go test ./internal/sim/zksim -run TestMigration -seed=%d -faults=%s", err, seed, strings.Join(append(needed, "none"), ","))
+		}
+		for what, n := range c.Stats {
+			sum[what] += n
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(sum)) {
+		t.Logf("%8d %s", sum[what], what)
+	}
+	if t.Failed() || *seedsFlag < usualSeeds {
+		return
+	}
+	// A run that reaches nothing proves nothing.
+	reach := []string{"operator: ends with KRaft", "operator: ends with ZooKeeper", "operator: asks for the way back", "operator: stops the controllers",
+		"operator: migrates again", "operator: leaves /migration", "interrupted at the claim", "interrupted at the copy", "interrupted at the release",
+		"reassignments in the log", "partitions added in the log", "replicas deleted because of StopReplica", "comparisons", "records acknowledged"}
+	for _, kind := range interruptions {
+		reach = append(reach, "interruption: "+kind.name)
+	}
+	for _, what := range reach {
+		if sum[what] == 0 {
+			t.Errorf("no seed reached: %s", what)
+		}
+	}
+}
+
+func TestSeedRepeatsRun(t *testing.T) {
+	for seed := range uint64(3) {
+		first, _ := run(seed, nil, func(string) {})
+		second, _ := run(seed, nil, func(string) {})
+		if a, b := first.w.Hash(), second.w.Hash(); a != b {
+			t.Errorf("seed %d: %s, then %s", seed, a, b)
+		}
+	}
+}

@@ -1,0 +1,56 @@
+package zksim
+
+import (
+	"runtime/debug"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// TestMutants leaves out one rule at a time, and runs seeds until a check fails.
+func TestMutants(t *testing.T) {
+	const (
+		driver   = "cluster/migration/driver.go"
+		control  = "cluster/migration/zktree/control.go"
+		mirror   = "cluster/migration/zktree/mirror.go"
+		requests = "cluster/migration/zkbroker/requests.go"
+		seam     = "cluster/controller/migration.go"
+	)
+	var all []mutant.Mutant
+	add := func(name, rule string, edits ...mutant.Edit) {
+		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: edits})
+	}
+	add("CopyBeforeClaim", "the copy is read after the claim",
+		mutant.Edit{driver, `d.prepare(zktree.Patterns, d.claimForCopy)`, `d.prepare(zktree.Patterns, func(now time.Time, c *zktree.Contents, b []kafka.BrokerID) {
+			d.claim(now, append(d.control.Claim(now, d.opt.NodeID, d.epoch), d.control.Record(-1, -1)...), func() { d.copy(now, c, b) }) })`})
+	add("NoFence", "each write depends on /controller_epoch",
+		mutant.Edit{control, `Path: epochPath, Version: c.epochVersion}`, `Path: epochPath, Version: znode.AnyVersion}`})
+	add("ClaimFromSuccessor", "a controller leaves the claim of a higher epoch alone",
+		mutant.Edit{driver, `holder.KRaftEpoch >= d.epoch || !copied && control.Migration.Copied()`, `false`})
+	add("WriteOldImage", "the Driver waits until the image has the copy and all decisions before the halt",
+		mutant.Edit{driver, `at.Offset >= d.floor && `, ``})
+	add("IgnoreNewerTree", "a controller stands down if ZooKeeper has changes that the log lacks",
+		mutant.Edit{driver, `d.outdated = mirror.Ahead(d.image, &d.control);`, `d.outdated = "";`})
+	add("ClaimAfterRelease", "a controller doesn't claim a cluster that has gone back",
+		mutant.Edit{driver, `(!control.Migration.Exists || control.Migration.Rollback)`, `false`},
+		mutant.Edit{driver, `case d.halted: // a broker`, `case false: // a broker`})
+	add("ReleaseWithoutAnswers", "the release waits for the brokers' answers",
+		mutant.Edit{driver, `d.Brokers.Reached(d.floor) ||`, `true ||`})
+	add("NoHalt", "the controller changes nothing on the way back",
+		mutant.Edit{seam, `c.halted = true`, ``})
+	add("ChangeBeforeClaim", "a new controller accepts no change before its claim",
+		mutant.Edit{seam, `return c.opt.Migrates && !c.claimed`, `return false`})
+	add("StateVersionBehind", "the version of a state is the partition epoch",
+		mutant.Edit{mirror, `for isState && m.versions[d.path] < d.want.epoch {`, `for false {`})
+	add("HighControllerEpoch", "a state has a controller epoch that ZooKeeper's next controller accepts",
+		mutant.Edit{mirror, `c.Epoch, doc.text[1:])`, `c.Epoch+100, doc.text[1:])`})
+	add("NoStopReplica", "brokers delete the replicas that they no longer have",
+		mutant.Edit{requests, `len(stop.Topics) > 0 {`, `false {`})
+	add("FullWithChangesOnly", "a full LeaderAndIsr has all partitions of its broker",
+		mutant.Edit{requests, `r.leaderAndISR(full, all)`, `r.leaderAndISR(full, changed)`})
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	mutant.Test(t, all, func(_ string, seed uint64) error {
+		_, err := run(seed, nil, nil)
+		return err
+	})
+}
