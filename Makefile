@@ -52,9 +52,10 @@ long := go test -tags integration,system -count=1 -timeout 3h -v
 seeds: ## 20,000 seeds of the simulator; about two hours of CPU
 	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
+	$(long) ./internal/sim/zksim -run 'TestMigration$$' -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
-	$(long) ./internal/sim ./internal/partition/storage -run Mutant -mutants 200
+	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage -run Mutant -mutants 200
 
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
 	$(long) ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
