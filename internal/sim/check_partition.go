@@ -29,7 +29,10 @@ type partitionCheck struct {
 	committed map[int32][]written
 	replicas  map[*replica.Replica]*progress
 	// crashed contains the brokers that have crashed and may still be missing committed records.
-	crashed  map[kafka.BrokerID]crashed
+	crashed map[kafka.BrokerID]crashed
+	// thin contains the partitions that a cancelled reassignment has left with fewer than
+	// min.insync.replicas complete copies, until their ISR is large enough again.
+	thin     map[int32]bool
 	acks     int
 	calmAcks int
 
@@ -59,7 +62,7 @@ type crashed struct {
 
 func newPartitionCheck(c *RaftCluster) *partitionCheck {
 	return &partitionCheck{c: c, delta: metadata.NewDelta(metadata.Empty()), newest: metadata.Empty(), committed: make(map[int32][]written), replicas: make(map[*replica.Replica]*progress),
-		crashed: make(map[kafka.BrokerID]crashed), registered: make(map[int32]*schema.RegisterBrokerRecord),
+		crashed: make(map[kafka.BrokerID]crashed), thin: make(map[int32]bool), registered: make(map[int32]*schema.RegisterBrokerRecord),
 		deleted: make(map[int32]kafka.Offset), started: make(map[int32]kafka.Offset)}
 }
 
@@ -108,6 +111,7 @@ func (k *partitionCheck) replay(b raftloop.Batch) {
 				k.c.Stats["runs abandoned"]++
 				k.c.w.Abandon("a cancelled reassignment has removed the last intact copy")
 			}
+			k.noteThin(id, &was, &p)
 			k.electable(id, &p)
 			k.checkState(id, &p)
 		}
@@ -123,6 +127,26 @@ func (k *partitionCheck) cancelledLastCopy(was, now *metadata.Partition) bool {
 	}
 	cancelled := slices.ContainsFunc(was.Adding, func(id kafka.BrokerID) bool { return !now.HasReplica(id) && intact(id) })
 	return cancelled && !slices.ContainsFunc(now.Replicas, intact)
+}
+
+func (k *partitionCheck) noteThin(id int32, was, now *metadata.Partition) {
+	cancelled := slices.ContainsFunc(was.Adding, func(b kafka.BrokerID) bool { return !now.HasReplica(b) })
+	switch minISR := k.c.data.cfg.MinISR; {
+	case len(now.ISR) >= minISR:
+		delete(k.thin, id)
+	case cancelled && len(now.ISR)+len(now.ELR) < minISR:
+		k.thin[id] = true
+	}
+}
+
+// hasThinCopy reports whether a broker has one of the few complete copies of a thin partition.
+func (k *partitionCheck) hasThinCopy(b kafka.BrokerID) bool {
+	for id := range k.thin { // in any order
+		if p, ok := k.partition(id); ok && (p.InISR(b) || slices.Contains(p.ELR, b)) {
+			return true
+		}
+	}
+	return false
 }
 
 func (k *partitionCheck) end(partition int32) kafka.Offset {

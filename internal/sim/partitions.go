@@ -380,7 +380,8 @@ func (d *partitionCheck) partition(id int32) (metadata.Partition, bool) {
 
 // crash decides whether a process may now terminate without warning and whether its disk may lose
 // unsynced data. Since the cluster can't know whether a disk has lost data, fewer than
-// min.insync.replicas brokers may be crashed at a time if any of them has.
+// min.insync.replicas brokers may be crashed at a time if any of them has. A copy that a cancelled
+// reassignment has removed counts like a crash.
 func (d *partitions) crash(n *raftNode) (lossy, ok bool) {
 	if d.cfg.Operations.Synced {
 		return true, true
@@ -391,6 +392,9 @@ func (d *partitions) crash(n *raftNode) (lossy, ok bool) {
 			others++
 			lossy = lossy || o.lossy
 		}
+	}
+	if d.hasThinCopy(n.id) {
+		others = d.cfg.MinISR
 	}
 	if others+1 >= d.cfg.MinISR {
 		if lossy {
