@@ -39,11 +39,12 @@ type parser struct {
 	*Contents
 	passwords *Passwords
 	delta     *metadata.Delta
+	frame     []byte // scratch space
 }
 
 // Parse decodes a tree. It doesn't look at the nodes of ParseControl.
 func Parse(tree znode.Tree, passwords *Passwords) *Contents {
-	p := parser{&Contents{tree: tree, unreadable: map[string]error{}}, passwords, metadata.NewDelta(metadata.Empty())}
+	p := parser{&Contents{tree: tree, unreadable: map[string]error{}}, passwords, metadata.NewDelta(metadata.Empty()), nil}
 	_, p.Reassigning = tree[reassignmentPath]
 	p.each(topicsDir+"*", p.topic)
 	p.each(nodeConfigs+"*", p.brokerConfig)
@@ -63,6 +64,9 @@ func (p *parser) each(pattern string, convert func(path string) ([]schema.Record
 	for _, path := range p.tree.Match(pattern) {
 		records, err := convert(path)
 		for i := 0; err == nil && i < len(records); i++ {
+			err = p.fits(records[i])
+		}
+		for i := 0; err == nil && i < len(records); i++ {
 			err = p.delta.Replay(metadata.Provenance{}, records[i])
 		}
 		if err != nil {
@@ -72,6 +76,12 @@ func (p *parser) each(pattern string, convert func(path string) ([]schema.Record
 		}
 		p.Records = append(p.Records, records...)
 	}
+}
+
+// fits returns an error if the metadata log can't hold a record. ZooKeeper allows longer texts.
+func (p *parser) fits(r schema.Record) (err error) {
+	p.frame, err = schema.AppendFrame(p.frame[:0], r, 0)
+	return err
 }
 
 func (p *parser) topic(path string) ([]schema.Record, error) {
@@ -151,7 +161,11 @@ func (p *parser) config(path string, of metadata.Resource) (records []schema.Rec
 				return nil, fmt.Errorf("decrypt %s: %w", key, err)
 			}
 		}
-		records = append(records, &schema.ConfigRecord{ResourceType: int8(of.Type), ResourceName: of.Name, Name: key, Value: &value})
+		r := &schema.ConfigRecord{ResourceType: int8(of.Type), ResourceName: of.Name, Name: key, Value: &value}
+		if err := p.fits(r); err != nil {
+			return nil, fmt.Errorf("%.100s is too long for KRaft; shorten or delete it with kafka-configs: %w", key, err)
+		}
+		records = append(records, r)
 	}
 	return records, nil
 }
@@ -218,7 +232,7 @@ func (p *parser) acls(path string) (records []schema.Record, err error) {
 		if !seen[a] {
 			seen[a] = true
 			// ZooKeeper has no ids. Any unique one will do.
-			sum := sha256.Sum256(fmt.Append(nil, path, len(records)))
+			sum := sha256.Sum256(fmt.Appendf(nil, "%s/%d", path, len(records)))
 			r.ID = kafka.UUID(sum[:16])
 			records = append(records, &r)
 		}

@@ -1,6 +1,7 @@
 package zktree
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -110,6 +111,8 @@ func TestProblems(t *testing.T) {
 	f("/brokers/topics/x", ``, "JSON")
 	f("/brokers/topics/single/partitions/0/state", `{"leader":9,"isr":[9]}`, "leader 9")
 	f("/config/topics/single", `{"config":{"a":1}}`, "damaged")
+	f("/config/topics/single", `{"config":{"leader.replication.throttled.replicas":"`+strings.Repeat("0:1,", 9000)+`"}}`, "leader.replication.throttled.replicas")
+	f("/kafka-acl/Topic/t", `{"acls":[{"principal":"User:`+strings.Repeat("a", 40000)+`","permissionType":"Deny","operation":"Read","host":"*"}]}`, "too long")
 	f("/config/brokers/1", `{"config":{"ssl.key.password":"plain"}}`, "decrypt ssl.key.password")
 	f("/config/users/u", `{"config":{"SCRAM-SHA-256":"salt=AA=="}}`, "SCRAM-SHA-256")
 	f("/config/clients/c", `{"config":{"producer_byte_rate":"fast"}}`, "not a number")
@@ -117,6 +120,17 @@ func TestProblems(t *testing.T) {
 	f("/kafka-acl/Topic/t", `{"acls":[{"principal":"User:a","permissionType":"Deny","operation":"Peek","host":"*"}]}`, "Peek")
 	f("/delegation_token/tokens/t", `{"tokenId":"t","owner":"alice"}`, "principal")
 	f("/latest_producer_id_block", `{"block_end":"x"}`, "json")
+}
+
+func TestACLsHaveUniqueIDs(t *testing.T) {
+	var entries []string
+	for i := range 11 {
+		entries = append(entries, fmt.Sprintf(`{"principal":"User:%d","permissionType":"Allow","operation":"Read","host":"*"}`, i))
+	}
+	node := znode.Node{Data: []byte(`{"acls":[` + strings.Join(entries, ",") + `]}`)}
+	if c := parse(t, znode.Tree{"/kafka-acl/Topic/app-1": node, "/kafka-acl/Topic/app-11": node}); len(c.Records) != 22 {
+		t.Errorf("%d records, and the problems %v", len(c.Records), c.Problems)
+	}
 }
 
 func TestUnfinishedWork(t *testing.T) {

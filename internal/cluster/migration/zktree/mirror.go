@@ -22,9 +22,15 @@ type Mirror struct {
 	// locked has the nodes with passwords that this controller can't decrypt. Brokers could not
 	// decrypt its own either.
 	locked map[string]error
+	// roomy is set if the tree shows that ZooKeeper's limit for a node has been raised.
+	roomy bool
 	// Skipped has an error for each node that Update has left different from the log, by path.
 	Skipped map[string]error
 }
+
+// maxNode is a little less than the default of ZooKeeper's jute.maxbuffer. A longer node would make
+// every later transaction fail.
+const maxNode = 1<<20 - 4<<10
 
 // NewMirror returns a Mirror for the contents of a read of Patterns.
 func NewMirror(c *Contents, passwords *Passwords) *Mirror {
@@ -32,6 +38,7 @@ func NewMirror(c *Contents, passwords *Passwords) *Mirror {
 		locked: map[string]error{}, Skipped: map[string]error{}}
 	for path, node := range c.tree { // in any order
 		m.versions[path] = node.Version
+		m.roomy = m.roomy || len(node.Data) > 1<<20
 	}
 	for path, err := range c.unreadable { // in any order
 		if errors.Is(err, errSecret) {
@@ -170,9 +177,10 @@ type Write []znode.Op
 // they succeed. If one fails, the caller must read the tree again.
 func (m *Mirror) Update(to *metadata.Image, c *Control) (writes []Write) {
 	differences := m.compare(to)
-	for _, d := range slices.Backward(differences) { // children first
+	for i, d := range slices.Backward(differences) { // children first
 		delete(m.Skipped, d.path)
-		if d.want == nil && d.have != nil && m.mayRemove(d.path, c) {
+		if d.have != nil && (d.want == nil && m.mayRemove(d.path, c) || d.want != nil && m.replacedState(d.path, to)) {
+			differences[i].have = nil
 			delete(m.versions, d.path)
 			writes = append(writes, m.notify(Write{{Kind: znode.Delete, Path: d.path, Version: znode.AnyVersion}}, d.path))
 		}
@@ -184,6 +192,14 @@ func (m *Mirror) Update(to *metadata.Image, c *Control) (writes []Write) {
 	}
 	m.image, m.read = to, nil
 	return writes
+}
+
+// replacedState reports whether a node is the state of a partition whose topic has a new id. It must
+// be gone before the topic's node gets that id, or Ahead would take it for a newer state.
+func (m *Mirror) replacedState(path string, to *metadata.Image) bool {
+	name := base(owner(path))
+	old, now := m.image.Topic(name), to.Topic(name)
+	return old != nil && now != nil && old.ID != now.ID && znode.Matches(statePattern, path)
 }
 
 // mayRemove reports whether the log is the reason why a node is not wanted. That is so if the log
@@ -205,6 +221,9 @@ func (m *Mirror) put(writes []Write, d difference, c *Control) []Write {
 		return writes
 	}
 	data, err := m.data(d.path, d.want, c)
+	if err == nil && len(data) > maxNode && !m.roomy {
+		err = fmt.Errorf("it would have %d bytes, which is too much for ZooKeeper; use fewer ACLs or configs for one resource", len(data))
+	}
 	if err != nil {
 		m.Skipped[d.path] = err
 		return writes

@@ -224,3 +224,41 @@ func TestWhatCannotBeWritten(t *testing.T) {
 		t.Errorf("skipped %v", p.mirror.Skipped)
 	}
 }
+
+// TestHalfWrittenRecreation stops after each write that replaces a topic. The old topic's higher
+// leader epoch must never look like a change of the new one.
+func TestHalfWrittenRecreation(t *testing.T) {
+	p := newPair(t)
+	old := p.log.Image().Topic("single").ID
+	election := schema.NewPartitionChangeRecord()
+	election.TopicID, election.PartitionID, election.Leader = old, 0, -1
+	p.write(election)
+	metadatatest.Replay(p, p.log, &schema.RemoveTopicRecord{TopicID: old}, metadatatest.Topic(9, "single"), metadatatest.Partition(9, 0, 1))
+	image, _ := p.log.Apply()
+	for _, w := range p.mirror.Update(image, &p.control) {
+		p.commit(append(p.control.Record(-1, -1), w...)...)
+		if p.read(); p.mirror.Ahead(image, &p.control) != "" {
+			t.Errorf("after %s %s: %s", w[0].Kind, w[0].Path, p.mirror.Ahead(image, &p.control))
+		}
+	}
+	p.differences()
+}
+
+func TestNodeTooLargeForZooKeeper(t *testing.T) {
+	for _, raised := range []bool{false, true} {
+		p := newPair(t)
+		if raised {
+			p.commit(znode.Op{Kind: znode.Create, Path: "/config/clients/large", Data: []byte("{}" + strings.Repeat(" ", 1<<20))})
+			p.read()
+		}
+		var records []schema.Record
+		for i := range byte(40) {
+			records = append(records, &schema.AccessControlEntryRecord{ID: kafka.UUID{1, i}, ResourceType: 2, ResourceName: "t", PatternType: 3,
+				Principal: "User:" + strings.Repeat("a", 30000+int(i)), Host: "*", Operation: 3, PermissionType: 3})
+		}
+		p.write(records...)
+		if _, written := p.zk.Tree()["/kafka-acl/Topic/t"]; written != raised || (p.mirror.Skipped["/kafka-acl/Topic/t"] == nil) != raised {
+			t.Errorf("with a raised limit %v: written %v, skipped %v", raised, written, p.mirror.Skipped)
+		}
+	}
+}
