@@ -179,8 +179,27 @@ func (k *checker) checkContents(contents *zktree.Contents, control zktree.Contro
 			moving = moving || len(p.Adding)+len(p.Removing) > 0
 		}
 	}
+	k.checkTopicConfigs(image)
 	if moving {
 		k.note("Partitions are being reassigned. Moves that have begun go on after the copy, but it is safer to let them finish first")
+	}
+}
+
+// checkTopicConfigs names the configs of topics that Kafka 4 no longer accepts.
+func (k *checker) checkTopicConfigs(image *metadata.Image) {
+	topics := map[string][]string{}
+	for t := range image.Topics() {
+		if c := image.Config(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}); c != nil {
+			for _, e := range c.Entries {
+				if config.ValidateTopic(nil, map[string]string{e.Name: e.Value}, config.Layers{}, false) != nil {
+					topics[e.Name] = append(topics[e.Name], t.Name)
+				}
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(topics)) {
+		k.note("Highwater doesn't accept %s as it is set for %s, such as %s. The copy keeps it for Kafka's brokers, but it can't be set again, "+
+			"also not for a new topic. Delete it before you replace the brokers", key, tool.Many(len(topics[key]), "topic"), topics[key][0])
 	}
 }
 

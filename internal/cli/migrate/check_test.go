@@ -46,6 +46,7 @@ func TestCheck(t *testing.T) {
 
 	f("no cluster", func(c *cluster) { clear(c.tree) }, 1, "no Kafka cluster")
 	f("damaged znode", inTree("/brokers/topics/single", "{"), 1, "/brokers/topics/single")
+	f("a config of Kafka 3", inTree("/config/topics/single", `{"config":{"message.format.version":"2.8"}}`), 0, "message.format.version as it is set for 1 topic, such as single")
 	f("claimed", inTree("/controller", `{"brokerid":4001,"kraftControllerEpoch":2}`), 1, "4001 has claimed")
 	f("marker", inTree("/migration", ""), 0, "/migration exists")
 	f("deletion", inTree("/admin/delete_topics/single", ""), 0, "deletion is pending, such as single")

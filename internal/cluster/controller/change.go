@@ -147,6 +147,10 @@ func (b *change) build() *schema.PartitionChangeRecord {
 	}
 	b.lastKnownLeader(r)
 	b.assignment(r)
+	// In ZooKeeper mode, Kafka 3.6.0 and 3.6.1 ignore new replicas without a new leader epoch.
+	if b.migrating && r.Leader == noLeaderChange && (r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil) {
+		r.Leader = int32(b.now.Leader)
+	}
 	if b.recovery != b.now.Recovery {
 		r.LeaderRecoveryState = int8(b.recovery)
 	}

@@ -276,6 +276,9 @@ func (c *Controller) validateConfigs(res metadata.Resource, after, before map[st
 			return kerr.InvalidTopicException.With("Topic name is invalid: %s", why)
 		}
 		remote := c.opt.Config != nil && c.opt.Config.RemoteLogStorageSystemEnable()
+		if c.Image().ZkMigration() != metadata.NoMigration {
+			before, after = withoutInherited(before, after, remote)
+		}
 		err = config.ValidateTopic(before, after, c.layers(), remote)
 	case metadata.ResourceBroker:
 		if res.Name == "" {

@@ -5,10 +5,12 @@ package controller
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -132,4 +134,17 @@ func (c *Controller) checkMode(req *kmsg.BrokerRegistrationRequest) error {
 // without the setting leads, which would leave brokers in ZooKeeper mode without a controller.
 func (c *Controller) mayFinishMigration() bool {
 	return !c.opt.Migrates && c.Image().ZkMigration() == metadata.Migrating && c.Image().NumZkBrokers() == 0
+}
+
+// withoutInherited returns a topic's old and new configs without those that stay as they are, and
+// that only Kafka 3 accepts. The copy has brought them, and they must not block other changes.
+func withoutInherited(before, after map[string]string, remote bool) (_, _ map[string]string) {
+	before, after = maps.Clone(before), maps.Clone(after)
+	for name, value := range before { // in any order
+		if now, kept := after[name]; kept && now == value && config.ValidateTopic(nil, map[string]string{name: value}, config.Layers{}, remote) != nil {
+			delete(before, name)
+			delete(after, name)
+		}
+	}
+	return before, after
 }
