@@ -8,11 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/migration"
+	"github.com/highwater/highwater/internal/cluster/migration/zkbroker"
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/cluster/migrationloop"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -72,9 +72,12 @@ func (n *Node) startMigration(context.Context) error {
 		Controller: func(epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome)) {
 			n.control.loop.Migrate(epoch, job, done)
 		},
-		Send: func(to metadata.Endpoint, req kmsg.Request, done func(kmsg.Response, error)) {
-			version := peer.Range{Min: req.GetVersion(), Max: req.GetVersion()}
-			n.peers.clients[forMigration].SendVersion(peer.Endpoint{Host: to.Host, Port: to.Port}, req, version, migrationTimeout, done)
+		Send: func(r *zkbroker.Request, done func(kmsg.Response, error)) {
+			brokers, to, version := n.peers.clients[forMigration], peer.Endpoint{Host: r.To.Host, Port: r.To.Port}, r.Body.GetVersion()
+			if r.First {
+				brokers.HangUp(to)
+			}
+			brokers.SendVersion(to, r.Body, peer.Range{Min: version, Max: version}, migrationTimeout, done)
 		},
 		ZooKeeper: client, Log: log,
 	})

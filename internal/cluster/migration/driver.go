@@ -64,10 +64,11 @@ type EventKind int
 const (
 	Claimed EventKind = iota
 	Released
-	Copied  // Took begins with the claim
-	Synced  // ZooKeeper has been compared with the whole image
-	Wrote   // ZooKeeper has the changes of an image
-	Removed // the comparison removes a topic or an ACL that the log no longer has
+	Copied   // Took begins with the claim
+	Synced   // ZooKeeper has been compared with the whole image
+	Wrote    // ZooKeeper has the changes of an image
+	Removed  // the comparison removes a topic or an ACL that the log no longer has
+	Replaced // the claim replaces a /migration that says nothing
 )
 
 const (
@@ -271,6 +272,9 @@ func (d *Driver) release() {
 func (d *Driver) claimForCopy(now time.Time, _ *zktree.Contents, _ []kafka.BrokerID) {
 	d.step, d.waits = Copying, nil
 	ops := d.control.Claim(now, d.opt.NodeID, d.epoch)
+	if d.control.Migration.Damaged {
+		d.events = append(d.events, Event{Kind: Replaced})
+	}
 	d.control.Migration.Rollback = false
 	d.claim(now, append(ops, d.control.Record(-1, -1)...), d.look)
 }
@@ -325,11 +329,24 @@ func (d *Driver) standDown(now time.Time) {
 	case d.holdsClaim() || m.Rollback && !d.control.Controller.KRaft():
 		d.release()
 	case d.outdated != "":
-		d.pause(now, waitFor(Outdated, kafka.NoBroker, "ZooKeeper has changes that the metadata log lacks: %s. "+
-			"These controllers no longer change anything. Finish the way back, and migrate again with empty directories.", d.outdated))
+		d.pause(now, append(d.inKRaftMode(stranded), waitFor(Outdated, kafka.NoBroker, "ZooKeeper has changes that the metadata log lacks: %s. "+
+			"These controllers no longer change anything. Finish the way back, and migrate again with empty directories.", d.outdated))...)
 	default:
-		d.pause(now)
+		d.pause(now, d.inKRaftMode(stranded)...)
 	}
+}
+
+const stranded = "The controllers have lost their claim in ZooKeeper, so no leader can change. Restart it in ZooKeeper mode. " +
+	"If no broker has been the controller since, you can instead restart the controllers without the zookeeper settings, which completes the migration."
+
+// inKRaftMode returns a Wait for each broker that serves in KRaft mode.
+func (d *Driver) inKRaftMode(advice string) (waits []Wait) {
+	for b := range d.image.Brokers() {
+		if !b.MigratingZk && !b.Fenced {
+			waits = append(waits, waitFor(ForMode, b.ID, "Broker %d runs in KRaft mode. %s", b.ID, advice))
+		}
+	}
+	return waits
 }
 
 func (d *Driver) halt() {
@@ -409,14 +426,8 @@ func (d *Driver) wrote(now time.Time, image *metadata.Image) {
 		}
 		return
 	}
-	blocked := false
-	for b := range image.Brokers() {
-		if !b.MigratingZk && !b.Fenced {
-			blocked = true
-			d.waits = append(d.waits, waitFor(ForMode, b.ID, "Broker %d runs in KRaft mode. Restart it in ZooKeeper mode, with %s.", b.ID, flag))
-		}
-	}
-	if !blocked {
+	blocking := d.inKRaftMode("Restart it in ZooKeeper mode, with " + flag + ".")
+	if d.waits = append(d.waits, blocking...); len(blocking) == 0 {
 		d.halt()
 	}
 }

@@ -463,3 +463,42 @@ func TestLargeChangesAreSplit(t *testing.T) {
 		t.Errorf("%d transactions", transactions)
 	}
 }
+
+func TestWayBackByHandNamesBrokersInKRaftMode(t *testing.T) {
+	b := migrated(t)
+	b.register(3, func(q *kmsg.BrokerRegistrationRequest) { q.IsMigratingZkBroker = false })
+	b.remove("/controller")
+	b.remove("/migration")
+	b.expect(migration.RolledBack, "broker-mode 3 no leader can change")
+}
+
+func TestDamagedMigrationNodeIsReported(t *testing.T) {
+	b := newBed(t)
+	b.set("/migration", "{")
+	b.start(1, 2, 3)
+	b.expect(migration.DualWrite)
+	if !slices.ContainsFunc(b.driver.TakeEvents(), func(e migration.Event) bool { return e.Kind == migration.Replaced }) {
+		t.Error("no event says that /migration was replaced")
+	}
+}
+
+func TestNoChangeBeforeTheClaim(t *testing.T) {
+	b := migrated(t)
+	b.elect()
+	if err := b.create("x"); !errors.Is(err, kerr.NotController) {
+		t.Errorf("a new topic: %v", err)
+	}
+	b.expect(migration.DualWrite)
+	b.must(b.create("x"))
+}
+
+func TestWayBackLeavesABrokerInCharge(t *testing.T) {
+	b := migrated(t)
+	b.brokerTakesOver()
+	b.set("/config/topics/orders", `{"config":{"retention.ms":"7"}}`)
+	b.must(b.zk.Commit(b.control().RequestRollback()))
+	b.expect(migration.RolledBack)
+	if data := b.zk.Tree()["/config/topics/orders"].Data; !strings.Contains(string(data), `"7"`) {
+		t.Errorf("the broker's change was undone: %s", data)
+	}
+}

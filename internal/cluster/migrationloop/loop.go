@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/migration"
+	"github.com/highwater/highwater/internal/cluster/migration/zkbroker"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/meter"
@@ -30,7 +31,7 @@ type Options struct {
 	// Controller does the jobs Copy, Resume and Halt.
 	Controller func(epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome))
 	// Send sends a request to a broker, in the version that it has.
-	Send func(to metadata.Endpoint, req kmsg.Request, done func(kmsg.Response, error))
+	Send func(r *zkbroker.Request, done func(kmsg.Response, error))
 	Log  *slog.Logger
 }
 
@@ -156,7 +157,7 @@ func (l *Loop) run() {
 func (l *Loop) turn(t *term) time.Duration {
 	t.SetImage(l.image.Load())
 	for _, r := range t.Brokers.Next(time.Now()) {
-		l.opt.Send(r.To, r.Body, func(resp kmsg.Response, err error) {
+		l.opt.Send(r, func(resp kmsg.Response, err error) {
 			l.post(func() { t.Brokers.Answered(time.Now(), r, resp, err) })
 		})
 	}
@@ -207,6 +208,8 @@ func (l *Loop) record(e migration.Event) {
 		log.Info("Completed migration of metadata from ZooKeeper to KRaft.", "records", e.Count, "took", e.Took)
 	case migration.Removed:
 		log.Info("removing a znode that the metadata log no longer has", "path", e.Path)
+	case migration.Replaced:
+		log.Warn("replacing the znode /migration, which is empty or damaged")
 	case migration.Synced:
 		log.Info("brought ZooKeeper up to date", "operations", e.Count, "took", e.Took)
 		l.SyncTimes.Add(e.Took, 1)

@@ -180,6 +180,17 @@ func (c *Client) Leave(except Endpoint) {
 	}
 }
 
+// HangUp fails the pending calls to an endpoint with ErrDisconnected. Later calls use a new
+// connection.
+func (c *Client) HangUp(to Endpoint) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if l := c.links[to]; l != nil {
+		delete(c.links, to)
+		l.leave()
+	}
+}
+
 // Close fails all pending calls with ErrClosed, closes the connections, and waits for the
 // goroutines to exit.
 func (c *Client) Close() {
@@ -197,6 +208,8 @@ func (c *Client) forget(l *link) bool {
 	if !l.idle() {
 		return false
 	}
-	delete(c.links, l.to)
+	if c.links[l.to] == l {
+		delete(c.links, l.to)
+	}
 	return true
 }

@@ -309,6 +309,29 @@ func TestLeave(t *testing.T) {
 	}
 }
 
+func TestHangUp(t *testing.T) {
+	n := newNode(t)
+	asked, usual := make(chan struct{}), n.handle
+	n.handle = func(n *node, conn net.Conn, req kmsg.Request, id int32) []byte {
+		if _, silent := req.(*kmsg.DescribeClusterRequest); !silent {
+			return usual(n, conn, req, id)
+		}
+		close(asked)
+		return nil
+	}
+	c := newClient(t, Config{})
+	old := make(chan error, 1)
+	c.Send(n.to, kmsg.NewPtrDescribeClusterRequest(), time.Minute, func(_ kmsg.Response, err error) { old <- err })
+	<-asked
+	c.HangUp(n.to)
+	if _, err := c.Request(t.Context(), n.to, kmsg.NewPtrMetadataRequest()); err != nil {
+		t.Errorf("the next call: %v", err)
+	}
+	if err := <-old; !errors.Is(err, ErrDisconnected) {
+		t.Errorf("the pending call: %v", err)
+	}
+}
+
 func TestReconnect(t *testing.T) {
 	n := newNode(t)
 	c := newClient(t, Config{})

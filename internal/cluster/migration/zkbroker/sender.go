@@ -47,6 +47,9 @@ type Request struct {
 	Broker kafka.BrokerID
 	To     metadata.Endpoint
 	Body   kmsg.Request
+	// First is set for the first request to a broker's process. It needs a new connection, because
+	// an older one may wait for a process that is gone.
+	First bool
 }
 
 // NewSender returns the Sender of the controller id, which reaches brokers at the listener.
@@ -62,6 +65,9 @@ func (s *Sender) Publish(image *metadata.Image, epoch int32) {
 			delete(s.peers, id)
 		} else if b.Fenced || b.Epoch != p.brokerEpoch || epoch != s.epoch {
 			p.sent, p.round, p.err = nil, nil, nil
+			if b.Epoch != p.brokerEpoch { // the new process refuses a request for the old one
+				p.inFlight = nil
+			}
 		}
 	}
 	for b := range image.Brokers() {
@@ -95,6 +101,7 @@ func (s *Sender) Next(now time.Time) (out []*Request) {
 		if p.inFlight != nil || now.Before(p.retry) {
 			continue
 		}
+		first := b.Epoch != p.brokerEpoch
 		if len(p.round) == 0 && p.sent != s.image {
 			p.round = (&round{s, b}).requests(p.held, p.sent)
 			p.sent, p.brokerEpoch = s.image, b.Epoch
@@ -104,7 +111,7 @@ func (s *Sender) Next(now time.Time) (out []*Request) {
 		}
 		if len(p.round) > 0 {
 			to, _ := b.Endpoint(s.listener) // the controller has checked it at the registration
-			p.inFlight = &Request{b.ID, to, p.round[0]}
+			p.inFlight = &Request{b.ID, to, p.round[0], first}
 			out = append(out, p.inFlight)
 		}
 	}

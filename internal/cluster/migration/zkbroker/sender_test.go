@@ -149,3 +149,17 @@ func TestRetry(t *testing.T) {
 		t.Errorf("failing %v", failing)
 	}
 }
+
+func TestRestartedBrokerWaitsForNoOldAnswer(t *testing.T) {
+	b := newBed(t)
+	b.publish(move(0, 2, 1, 2))
+	unanswered := b.Next(b.now)[0]
+	b.publish(zkBroker(200))
+	next := b.Next(b.now)
+	if unanswered.First || len(next) != 1 || !next[0].First {
+		t.Fatalf("%+v, and then %+v", unanswered, next)
+	}
+	b.Answered(b.now, unanswered, nil, kerr.NetworkException)
+	b.Answered(b.now, next[0], next[0].Body.ResponseKind(), nil)
+	b.expect("leaders 2 a-0>2", "metadata 2 live [1 2 3] a-0>2 a-1>2")
+}
