@@ -188,7 +188,7 @@ func (k *check) released(t *term) {
 		return
 	}
 	for _, b := range k.c.brokers {
-		if r := t.image.Broker(kafka.BrokerID(b.id)); r == nil || r.Fenced || int64(r.Epoch) != b.kraftEpoch {
+		if r := t.q.images[k.mirrored].Broker(kafka.BrokerID(b.id)); r == nil || r.Fenced || int64(r.Epoch) != b.kraftEpoch {
 			continue
 		}
 		for _, r := range b.replicas {
@@ -218,7 +218,8 @@ func (k *check) dropped(r *replica, because string) {
 			s = logged
 		}
 	}
-	if s != nil && slices.Contains(s.isr, r.b.id) && !k.doomed[r.id] {
+	// A late request to delete a topic stays in ZooKeeper, and names no id.
+	if s != nil && slices.Contains(s.isr, r.b.id) && !k.doomed[r.id] && !(k.byHand && k.late["topics/"+r.Topic]) {
 		k.fail("Z6", "broker %d deletes its replica because of %s: %s", r.b.id, because, s.describe())
 	}
 }
