@@ -139,6 +139,7 @@ var packages = []row{
 	{"internal/cli/tool/tooltest", tool, "internal/cli/tool"},
 	{"internal/cli/clitest", tool, "internal/cli/tool/tooltest internal/cli/serve"},
 	{"internal/metadata/gen", tool, ""},
+	{"highwatertest", tool, "internal/cli/serve"},
 	{"packaging", tool, ""},
 	// Black-box tests only access the node from outside.
 	{"test/peer", tool, "internal/freeport internal/testkit/tree"},

@@ -17,35 +17,59 @@ const first, end = 12000, 32000
 // blockSize is the number of ports that a process reserves at a time.
 const blockSize = 64
 
-// reserved holds this process's blocks. A port is free while its node is down, so checking it isn't
-// enough to keep other processes away. Each of them therefore binds the UDP port at the start of a
-// block before it uses the block's other ports.
+// blocks holds some blocks of ports. A port is free while its node is down, so checking it isn't
+// enough to keep others away. Each user therefore binds the UDP port at the start of a block before
+// it uses the block's other ports.
+type blocks struct {
+	locks     []net.PacketConn
+	next, end int // the unused ports of the newest block
+}
+
+// reserved stays open until the process exits.
 var reserved struct {
 	sync.Mutex
-	locks     []net.PacketConn // open until the process exits
-	next, end int              // the unused ports of the newest block
+	blocks
 }
 
 // Find returns n consecutive ports that are free, at most 63. It doesn't return them again, in this
 // process or in another one, until this process has exited.
 func Find(n int) ([]int, error) {
+	reserved.Lock()
+	defer reserved.Unlock()
+	return reserved.find(n)
+}
+
+// Borrow is like Find, but keeps the ports only until release is called.
+func Borrow(n int) (ports []int, release func(), err error) {
+	var b blocks
+	release = func() {
+		for _, lock := range b.locks {
+			_ = lock.Close() // nothing was sent
+		}
+	}
+	if ports, err = b.find(n); err != nil {
+		release()
+		return nil, nil, err
+	}
+	return ports, release, nil
+}
+
+func (b *blocks) find(n int) ([]int, error) {
 	if n >= blockSize {
 		return nil, fmt.Errorf("find %d free ports in a row: the limit is %d", n, blockSize-1)
 	}
-	reserved.Lock()
-	defer reserved.Unlock()
 	var err error
 	for range 1000 {
-		if reserved.end-reserved.next < n {
-			if err = reserveBlock(); err != nil {
+		if b.end-b.next < n {
+			if err = b.reserve(); err != nil {
 				continue
 			}
 		}
 		ports := make([]int, n)
 		err = nil
 		for i := range ports {
-			ports[i] = reserved.next
-			reserved.next++
+			ports[i] = b.next
+			b.next++
 			err = errors.Join(err, Check(ports[i]))
 		}
 		if err == nil {
@@ -55,15 +79,15 @@ func Find(n int) ([]int, error) {
 	return nil, fmt.Errorf("find %d free ports in a row between %d and %d: %w", n, first, end, err)
 }
 
-// reserveBlock tries one random block.
-func reserveBlock() error {
+// reserve tries one random block.
+func (b *blocks) reserve() error {
 	start := first + blockSize*rand.IntN((end-first)/blockSize)
 	lock, err := net.ListenPacket("udp4", fmt.Sprintf("127.0.0.1:%d", start))
 	if err != nil {
 		return err
 	}
-	reserved.locks = append(reserved.locks, lock)
-	reserved.next, reserved.end = start+1, start+blockSize
+	b.locks = append(b.locks, lock)
+	b.next, b.end = start+1, start+blockSize
 	return nil
 }
 

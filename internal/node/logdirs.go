@@ -95,7 +95,7 @@ func (n *Node) leaveDirs() error {
 // closeLogs closes the recovered logs, marks a clean shutdown, and releases the log directories.
 func (n *Node) closeLogs() error {
 	_, epoch := n.broker.uplink.State()
-	if n.broker.replicas.MayHaveLostUnreported() {
+	if n.broker.replicas.MayHaveLostUnreported() || context.Cause(n.life) == errKilled {
 		epoch = -1 // the logs are clean, but the next registration doesn't claim a clean shutdown
 	}
 	err := n.broker.disks.Close(epoch)

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/server"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -31,6 +32,8 @@ type Options struct {
 	Loggers *logging.Loggers
 	// OpenFiles limits how many file descriptors the logs keep open. 0 means 1024. See FilesOf.
 	OpenFiles int
+	// Dial, if not nil, makes the connections to other nodes.
+	Dial peer.Dial
 }
 
 // FilesOf returns how many file descriptors the logs should keep open in a process limited to limit
@@ -184,6 +187,18 @@ func (n *Node) Stop(ctx context.Context) error {
 		n.stopErr = errors.Join(errs...)
 	})
 	return n.stopErr
+}
+
+var errKilled = errors.New("the node was killed")
+
+// Kill stops the node as the end of its process would: it closes its connections without a word,
+// and its next start doesn't claim a clean shutdown.
+func (n *Node) Kill() {
+	n.abort(errKilled)
+	n.peers.close()
+	// With the context of its life, no step waits for others. Their errors say only that.
+	_ = n.unbind(n.life)
+	_ = n.Stop(n.life)
 }
 
 // Failed returns a channel that receives an error when the metadata log or the registration has

@@ -65,10 +65,10 @@ const (
 	pingConnectTimeout = 3 * time.Second
 )
 
-func newPeers(n *shared, s *security, answered func(raft.Node, time.Time, kmsg.Response, error)) *peers {
+func newPeers(n *shared, s *security, dial peer.Dial, answered func(raft.Node, time.Time, kmsg.Response, error)) *peers {
 	p := &peers{refusals: n.static.HighwaterFailureDetectionEnable(), answered: answered}
 	for i := range p.clients {
-		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.SocketConnectionSetupTimeout(), Security: s.toControllers}
+		c := peer.Config{ClientID: n.idText(), ConnectTimeout: n.static.SocketConnectionSetupTimeout(), Security: s.toControllers, Dial: dial}
 		switch purpose(i) {
 		case forQuorum:
 			c.ClientID, c.MaxInFlight = "raft-client-"+n.idText(), 1

@@ -48,7 +48,7 @@ func (n *Node) openQuorum(context.Context) error {
 			o.Endpoints[i].Host = n.hostName
 		}
 	}
-	n.peers = newPeers(n.shared, n.security, func(to raft.Node, sent time.Time, resp kmsg.Response, err error) {
+	n.peers = newPeers(n.shared, n.security, n.opts.Dial, func(to raft.Node, sent time.Time, resp kmsg.Response, err error) {
 		n.watch.answered(to, err)
 		n.answered(liveness.KindOf(resp), to.ID, sent, err)
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -240,15 +241,29 @@ func formatDev(file, text, clusterID string) error {
 	if err != nil {
 		return err
 	}
-	f := storageFormatter{
-		fs: osfs.New(""), now: time.Now(), random: drawUUID, out: io.Discard,
-		nodeID: c.NodeID, clusterID: clusterID, writeSnapshot: true, ignoreFormatted: true,
-		metadataDir: c.MetadataLogDir, dirs: storageDirs(c),
-	}
-	if err := f.run(); err != nil {
+	if err := formatVoter(osfs.New(""), c, clusterID); err != nil {
 		return err
 	}
 	return writeWhole(file, text)
+}
+
+// FormatCluster formats the directories of a new cluster, in which each node is a voter of a static
+// quorum.
+func FormatCluster(disk vfs.FS, nodes []*config.Broker) error {
+	id, err := drawUUID()
+	for i := 0; err == nil && i < len(nodes); i++ {
+		err = formatVoter(disk, nodes[i], id.String())
+	}
+	return err
+}
+
+func formatVoter(disk vfs.FS, c *config.Broker, clusterID string) error {
+	f := storageFormatter{
+		fs: disk, now: time.Now(), random: drawUUID, out: io.Discard,
+		nodeID: c.NodeID, clusterID: clusterID, writeSnapshot: true, ignoreFormatted: true,
+		metadataDir: c.MetadataLogDir, dirs: storageDirs(c),
+	}
+	return f.run()
 }
 
 // writeWhole replaces a file atomically so that readers never see a partial file.

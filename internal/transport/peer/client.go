@@ -47,8 +47,11 @@ type Config struct {
 	Security Security
 
 	// Dial replaces the network in tests.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	Dial Dial
 }
+
+// Dial makes a connection, like net.Dialer's DialContext.
+type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Errors returned by Send and Request, in addition to network and decoding errors.
 var (

@@ -1,0 +1,252 @@
+package highwatertest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"go.uber.org/goleak"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func connect(t *testing.T, c *Cluster, options ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Brokers()...), kgo.MetadataMinAge(10*time.Millisecond))...)
+	must(t, err)
+	t.Cleanup(client.Close)
+	return client
+}
+
+// write adds a record to the topic t, and checks that it then has all values up to this one.
+func write(t *testing.T, c *Cluster, value int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	client := connect(t, c, kgo.ConsumeTopics("t"), kgo.FetchMaxWait(50*time.Millisecond))
+	defer client.Close()
+	must(t, client.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, value)}).FirstErr())
+	for next := 0; next <= value; must(t, ctx.Err()) {
+		for r := range client.PollFetches(ctx).RecordsAll() {
+			if string(r.Value) != strconv.Itoa(next) {
+				t.Fatalf("record %d is %s", next, r.Value)
+			}
+			next++
+		}
+	}
+}
+
+// partition returns the newest state of t-0.
+func partition(t *testing.T, c *Cluster) metadata.Partition {
+	nodes, err := c.serving()
+	must(t, err)
+	p, _ := newest(nodes).Topic("t").Partition(0)
+	return p
+}
+
+func TestKillAndStop(t *testing.T) {
+	t.Parallel()
+	var log lockedText
+	c := Start(t, Nodes(3), Topic("t", 1), Log(&log))
+	write(t, c, 0)
+	for i, end := range []func(int){c.Kill, c.Stop} {
+		old := c.Leader("t", 0)
+		log.take()
+		end(old)
+		if conn, err := net.Dial("tcp", c.Brokers()[old-1]); err == nil {
+			conn.Close()
+			t.Errorf("node %d still listens", old)
+		}
+		if c.Leader("t", 0) == old {
+			t.Errorf("node %d still leads", old)
+		}
+		write(t, c, i+1)
+		if c.Restart(old); len(partition(t, c).ISR) != 3 {
+			t.Errorf("after the restart: %+v", partition(t, c))
+		}
+		if text := log.take(); strings.Contains(text, "PENDING_CONTROLLED_SHUTDOWN") != (i == 1) {
+			t.Errorf("round %d has this log:\n%s", i, text)
+		}
+	}
+}
+
+type lockedText struct {
+	sync.Mutex
+	text []byte
+}
+
+func (l *lockedText) Write(p []byte) (int, error) {
+	l.Lock()
+	defer l.Unlock()
+	l.text = append(l.text, p...)
+	return len(p), nil
+}
+
+func (l *lockedText) take() string {
+	l.Lock()
+	defer l.Unlock()
+	defer func() { l.text = nil }()
+	return string(l.text)
+}
+
+func TestKillAll(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Nodes(3), Topic("t", 1))
+	write(t, c, 0)
+	for _, step := range []func(int){c.Kill, c.Kill, c.Restart} {
+		for id := range 3 {
+			step(id + 1)
+		}
+	}
+	write(t, c, 1)
+}
+
+func TestCut(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Nodes(3), Topic("t", 1))
+	write(t, c, 0)
+	old := kafka.BrokerID(c.Leader("t", 0))
+	c.Cut(int(old))
+	must(t, c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
+		if p := partition(t, c); p.Leader == old || slices.Contains(p.ISR, old) {
+			return "another leader"
+		}
+		if p, _ := nodes[old].Image().Topic("t").Partition(0); p.Leader != old {
+			t.Errorf("node %d has heard of %+v", old, p)
+		}
+		return ""
+	}))
+	if c.Heal(); len(partition(t, c).ISR) != 3 {
+		t.Errorf("after the cut: %+v", partition(t, c))
+	}
+	write(t, c, 1)
+}
+
+func TestOptions(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Nodes(2), Property("broker.rack", "a"), NodeProperty(2, "broker.rack", "b"), Topic("t", 4, "retention.ms=1234"))
+	admin := kadm.NewClient(connect(t, c))
+	m, err := admin.Metadata(t.Context())
+	must(t, err)
+	configs, err := admin.DescribeTopicConfigs(t.Context(), "t")
+	must(t, err)
+	retention := configs[0].Configs[slices.IndexFunc(configs[0].Configs, func(c kadm.Config) bool { return c.Key == "retention.ms" })]
+	partitions := m.Topics["t"].Partitions
+	if got := fmt.Sprintln(*m.Brokers[0].Rack, *m.Brokers[1].Rack, len(partitions), partitions.NumReplicas(), *retention.Value); got != "a b 4 2 1234\n" {
+		t.Error(got)
+	}
+}
+
+func TestGroupAndTransaction(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Topic("t", 1))
+	producer := connect(t, c, kgo.TransactionalID("x"))
+	must(t, producer.BeginTransaction())
+	must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	consumer := connect(t, c, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if fetches := consumer.PollFetches(t.Context()); fetches.NumRecords() != 1 {
+		t.Error(fetches.NumRecords(), fetches.Err())
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	t.Parallel()
+	f := func(want string, options ...Option) {
+		t.Helper()
+		if _, err := New(options...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+	f("1 to 9", Nodes(0))
+	f("last node is 1", NodeProperty(2, "broker.rack", "a"))
+	f("begin at 1", NodeProperty(0, "broker.rack", "a"))
+	f("num.partitions", Property("num.partition", "3"))
+	f("num.partitions", Property("num.partitions", "many"))
+	f("process.roles", Property("process.roles", "broker"))
+	f("key=value", Topic("t", 1, "compact"))
+	f("at least 1", Topic("t", 0))
+	f(`"a b"`, Topic("a b", 1))
+	f("Unknown topic config name: color", Topic("t", 1, "color=red"))
+
+	c, err := New()
+	must(t, err)
+	panicsWith := func(want string, call func()) {
+		t.Helper()
+		defer func() {
+			if got := fmt.Sprint(recover()); !strings.Contains(got, want) {
+				t.Errorf("%s, want %q", got, want)
+			}
+		}()
+		call()
+	}
+	panicsWith("no node 0", func() { c.Kill(0) })
+	panicsWith("no node 2", func() { c.Cut(1, 2) })
+	panicsWith(`no partition 0 of the topic "t"`, func() { c.Leader("t", 0) })
+	must(t, c.Close())
+	must(t, c.Close())
+	panicsWith("closed", func() { c.Restart(1) })
+}
+
+// TestLeaksNothing counts files and sockets. TestMain looks for goroutines.
+func TestLeaksNothing(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // the collector would close what is lost
+	temp := t.TempDir()
+	t.Setenv("TMPDIR", temp)
+	count := func(dir string) int {
+		entries, err := os.ReadDir(dir)
+		must(t, err)
+		return len(entries)
+	}
+	t.Run("first", func(t *testing.T) { Start(t) }) // the runtime opens its poller
+	before := count("/dev/fd")
+	t.Run("cluster", func(t *testing.T) {
+		c := Start(t, Nodes(3), Topic("t", 1))
+		write(t, c, 0)
+		c.Restart(1)
+		c.Cut(2)
+		c.Kill(3)
+		c.Restart(3) // it is still starting at the end
+	})
+	if _, err := New(Topic("a b", 1)); err == nil {
+		t.Error("a bad name was accepted")
+	}
+	if after, files := count("/dev/fd"), count(temp); after != before || files > 0 {
+		t.Errorf("%d descriptors became %d, and %d files are left", before, after, files)
+	}
+}
+
+func BenchmarkStart(b *testing.B) {
+	for _, n := range []int{1, 3} {
+		b.Run(fmt.Sprint("nodes=", n), func(b *testing.B) {
+			for b.Loop() {
+				c, err := New(Nodes(n))
+				b.StopTimer()
+				if err != nil || c.Close() != nil {
+					b.Fatal(err)
+				}
+				b.StartTimer()
+			}
+		})
+	}
+}

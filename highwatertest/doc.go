@@ -1,0 +1,28 @@
+// Package highwatertest runs a Kafka-compatible cluster inside a Go test. The nodes are real
+// Highwater nodes with TCP ports on 127.0.0.1, so any Kafka client works with them. They need no
+// Docker, no Java and no cgo.
+//
+//	c := highwatertest.Start(t, highwatertest.Nodes(3), highwatertest.Topic("orders", 6))
+//	client, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...))
+//	…
+//	c.Kill(c.Leader("orders", 0))
+//
+// Each cluster has its own ports and its own temporary directory, so tests can run in parallel,
+// also in several processes. Both are released when the test ends.
+//
+// Each node is a broker and a controller. Their ids begin at 1. A cluster works while most of its
+// nodes run and reach each other.
+//
+// # Settings
+//
+// Settings have Kafka's defaults, with these exceptions. [Property] changes any of them.
+//
+//   - Topics, including the internal ones, have up to 3 replicas. With 3 nodes or more,
+//     min.insync.replicas is 2.
+//   - group.initial.rebalance.delay.ms is 0.
+//   - Clients use the listener CLIENT, and nodes use INTERNAL and CONTROLLER. All are PLAINTEXT.
+//     For TLS or SASL, give CLIENT another protocol in listener.security.protocol.map.
+//
+// The nodes never wait for the disk, because their files don't outlive the process. The package
+// works on Linux and macOS.
+package highwatertest

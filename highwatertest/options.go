@@ -1,0 +1,142 @@
+package highwatertest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/config"
+)
+
+const (
+	maxNodes     = 9
+	portsPerNode = 3 // for CLIENT, INTERNAL and CONTROLLER
+)
+
+// Option configures a cluster.
+type Option func(*settings)
+
+type settings struct {
+	nodes      int
+	properties []property
+	topics     []kmsg.CreateTopicsRequestTopic
+	log        io.Writer
+	mistake    error
+}
+
+type property struct {
+	node       int // 0 for all
+	key, value string
+}
+
+// Nodes sets the number of nodes, from 1 to 9. The default is 1. Three survive the loss of one.
+func Nodes(n int) Option { return func(s *settings) { s.nodes = n } }
+
+// Property sets a key of server.properties on all nodes. An unknown key is an error.
+func Property(key, value string) Option {
+	return func(s *settings) { s.properties = append(s.properties, property{0, key, value}) }
+}
+
+// NodeProperty sets a key on one node, such as its broker.rack. Of two options for a key, the later
+// one wins.
+func NodeProperty(id int, key, value string) Option {
+	return func(s *settings) {
+		if id < 1 {
+			s.refuse("NodeProperty(%d, %q): ids begin at 1", id, key)
+		}
+		s.properties = append(s.properties, property{id, key, value})
+	}
+}
+
+// Topic creates a topic. Each of configs has the form "cleanup.policy=compact". The number of its
+// replicas is the property default.replication.factor.
+func Topic(name string, partitions int, configs ...string) Option {
+	return func(s *settings) {
+		if partitions < 1 || partitions > math.MaxInt32 {
+			s.refuse("Topic(%q, %d): a topic needs at least 1 partition", name, partitions)
+		}
+		t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: int32(partitions), ReplicationFactor: -1}
+		for _, c := range configs {
+			key, value, ok := strings.Cut(c, "=")
+			if !ok {
+				s.refuse("Topic(%q): write the config %q as key=value", name, c)
+			}
+			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+		}
+		s.topics = append(s.topics, t)
+	}
+}
+
+// Log writes the nodes' logs to w, such as t.Output(). By default they are dropped.
+func Log(w io.Writer) Option { return func(s *settings) { s.log = w } }
+
+func (s *settings) refuse(format string, args ...any) {
+	s.mistake = errors.Join(s.mistake, fmt.Errorf(format, args...))
+}
+
+func settingsOf(options []Option) (*settings, error) {
+	s := &settings{nodes: 1}
+	for _, o := range options {
+		o(s)
+	}
+	if s.nodes < 1 || s.nodes > maxNodes {
+		s.refuse("Nodes(%d): a cluster has 1 to %d nodes", s.nodes, maxNodes)
+	}
+	for _, p := range s.properties {
+		if p.node > s.nodes {
+			s.refuse("NodeProperty(%d, %q): the last node is %d; see the option Nodes", p.node, p.key, s.nodes)
+		}
+	}
+	return s, s.mistake
+}
+
+// config returns the configuration of one node. ports has those of all nodes.
+func (s *settings) config(id int, dir string, ports []int) (*config.Broker, error) {
+	var voters []string
+	for i := range s.nodes {
+		voters = append(voters, fmt.Sprintf("%d@127.0.0.1:%d", i+1, ports[i*portsPerNode+2]))
+	}
+	own := ports[(id-1)*portsPerNode:]
+	p, err := config.ParseProperties(fmt.Appendf(nil, `process.roles=broker,controller
+node.id=%d
+listeners=CLIENT://127.0.0.1:%d,INTERNAL://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d
+listener.security.protocol.map=CLIENT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT
+inter.broker.listener.name=INTERNAL
+controller.listener.names=CONTROLLER
+controller.quorum.voters=%s
+default.replication.factor=%d
+offsets.topic.replication.factor=%[6]d
+transaction.state.log.replication.factor=%[6]d
+share.coordinator.state.topic.replication.factor=%[6]d
+min.insync.replicas=%d
+transaction.state.log.min.isr=%[7]d
+share.coordinator.state.topic.min.isr=%[7]d
+group.initial.rebalance.delay.ms=0
+initial.broker.registration.timeout.ms=%d
+`, id, own[0], own[1], own[2], strings.Join(voters, ","), min(s.nodes, 3), max(min(s.nodes, 3)-1, 1), math.MaxInt32))
+	if err != nil {
+		return nil, err
+	}
+	p.Set("log.dirs", filepath.Join(dir, strconv.Itoa(id)))
+	for _, set := range s.properties {
+		if set.node == 0 || set.node == id {
+			p.Set(set.key, set.value)
+		}
+	}
+	c, err := config.NewBroker(p)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(c.Unknown()) > 0:
+		return nil, errors.New(strings.TrimSpace("the property " + c.Unknown()[0].Key + " is unknown. " + c.Unknown()[0].Hint))
+	case int(c.NodeID) != id || !c.IsBroker || !c.IsController:
+		return nil, errors.New("the properties node.id and process.roles can't be changed")
+	}
+	return c, nil
+}
