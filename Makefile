@@ -1,8 +1,8 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides extremes security fuzz vulnerabilities
-.PHONY: help build package image setup test check integration system nightly $(campaigns) bench record docs
+campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides extremes security containers fuzz vulnerabilities
+.PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
 	@sed -n 's/^\([a-z]*\):.*## /  \1	/p; s/^## //p' $(MAKEFILE_LIST) | expand -t 20
@@ -13,8 +13,11 @@ build: ## bin/highwater, static
 package: ## archives for Linux and macOS, Debian packages and SHA256SUMS, in dist/
 	go run ./packaging package
 
-image: ## a container image for amd64 and arm64, in dist/
+image: ## the minimal container image for amd64 and arm64, in dist/
 	go run ./packaging image
+
+images: image ## also the full image, which has a shell; needs apt-get
+	go run ./packaging full-image
 
 bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
@@ -100,6 +103,9 @@ extremes: ## a million requests with extreme values, and lists of 200,000 elemen
 
 security: ## removes each guard against a known vulnerability; 10,000 unfinished handshakes
 	$(long) ./test/security -run 'Guards|Unfinished' -guards -strangers 10000
+
+containers: ## the full image with Testcontainers and three nodes; its size and start time; needs Node 20
+	$(long) ./test/containers -campaign
 
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)
 	test/fuzz

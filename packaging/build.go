@@ -17,6 +17,7 @@ import (
 type build struct {
 	os, arch string
 	binary   []byte
+	modules  []string  // the paths of the linked modules
 	version  string    // without the "v": 1.2.3
 	when     time.Time // of the commit; every file has it so that the same commit gives the same packages
 }
@@ -40,6 +41,9 @@ func newBuild(platform, path string) (*build, error) {
 	b := &build{os: goos, arch: arch, version: "0.0.0", when: time.Unix(0, 0)}
 	if v := info.Main.Version; v != "" && v != "(devel)" {
 		b.version = strings.TrimPrefix(v, "v")
+	}
+	for _, m := range info.Deps {
+		b.modules = append(b.modules, m.Path)
 	}
 	for _, s := range info.Settings {
 		if s.Key == "vcs.time" {

@@ -6,43 +6,29 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 )
 
-// The user and the paths are the same as in Kafka's image, apache/kafka.
-const (
-	appUser = 1000
-	kafka   = "opt/kafka"
-	start   = "etc/kafka/docker/run"
-)
+// image is a variant of the container image.
+type image struct {
+	name     string // of the repository
+	suffix   string // of the file's name
+	settings settings
+	files    func(*build) ([]file, error) // of its only layer
+}
 
-// layer returns the files of the image. There are no layers below this one, so the image has
-// neither a shell nor a C library.
-func layer(b *build) ([]file, error) {
-	links, err := toolLinks(kafka + "/bin")
-	if err != nil {
-		return nil, err
-	}
-	files, err := licences(kafka)
-	if err != nil {
-		return nil, err
-	}
-	files = append(files,
-		file{name: "etc/passwd", mode: 0o644, body: []byte("root:x:0:0:root:/root:/sbin/nologin\nappuser:x:1000:1000::/home/appuser:/sbin/nologin\n")},
-		file{name: "etc/group", mode: 0o644, body: []byte("root:x:0:\nappuser:x:1000:\n")},
-		file{name: "etc/kafka/docker/server.properties", mode: 0o644, body: text("image.properties")},
-		file{name: start, mode: 0o777, link: "/" + kafka + "/bin/highwater"},
-		file{name: kafka + "/bin/highwater", mode: 0o755, body: b.binary},
-		file{name: "tmp/", mode: 0o1777})
-	// Make it writable for the group root as well, because some platforms run containers as an
-	// arbitrary user of that group.
-	for _, dir := range []string{kafka + "/config/", kafka + "/logs/", "etc/kafka/secrets/", "var/lib/kafka/data/", "mnt/shared/config/", "home/appuser/"} {
-		files = append(files, file{name: dir, mode: 0o775, uid: appUser})
-	}
-	return append(files, links...), nil
+// settings is the part of an image's configuration that says how to run it.
+type settings struct {
+	User         string
+	Cmd          []string
+	Env          []string
+	ExposedPorts map[string]struct{}
+	Volumes      map[string]struct{}
+	Labels       map[string]string
 }
 
 // descriptor refers to a blob of the image.
@@ -70,16 +56,16 @@ func (l *layout) addJSON(mediaType string, v any) (descriptor, error) {
 	return l.add(mediaType, b), err
 }
 
-// makeImage writes a tar in OCI's layout with one image for all platforms. It also contains a
+// write writes a tar in OCI's layout with one image for all platforms. It also contains a
 // manifest.json for versions of `docker load` that don't support that layout, which name the images
 // by platform.
-func makeImage(dir, _ string, builds []*build) ([]string, error) {
+func (im image) write(dir, _ string, builds []*build) ([]string, error) {
 	var l layout
 	var manifests []descriptor
 	var docker []map[string]any
 	version, when := "", time.Time{}
 	for _, b := range builds {
-		config, layer, err := l.addPlatform(b)
+		config, layer, err := l.addPlatform(im, b)
 		if err != nil {
 			return nil, err
 		}
@@ -91,14 +77,14 @@ func makeImage(dir, _ string, builds []*build) ([]string, error) {
 		m.Platform = map[string]string{"os": b.os, "architecture": b.arch}
 		manifests = append(manifests, m)
 		path := func(d descriptor) string { return strings.Replace(d.Digest, "sha256:", "blobs/sha256/", 1) }
-		docker = append(docker, map[string]any{"Config": path(config), "Layers": []string{path(layer)}, "RepoTags": []string{"highwater:latest-" + b.arch}})
+		docker = append(docker, map[string]any{"Config": path(config), "Layers": []string{path(layer)}, "RepoTags": []string{im.name + ":latest-" + b.arch}})
 		version, when = b.version, b.when
 	}
 	all, err := l.addJSON("index.v1+json", map[string]any{"schemaVersion": 2, "mediaType": ociType + "index.v1+json", "manifests": manifests})
 	if err != nil {
 		return nil, err
 	}
-	all.Annotations = map[string]string{"org.opencontainers.image.ref.name": "latest", "io.containerd.image.name": "docker.io/library/highwater:latest"}
+	all.Annotations = map[string]string{"org.opencontainers.image.ref.name": "latest", "io.containerd.image.name": "docker.io/library/" + im.name + ":latest"}
 	for _, f := range []struct {
 		name    string
 		content any
@@ -117,13 +103,13 @@ func makeImage(dir, _ string, builds []*build) ([]string, error) {
 	if err := writeTar(&out, l.files, when); err != nil {
 		return nil, err
 	}
-	name := filepath.Join(dir, "highwater-"+version+"-image.tar")
+	name := filepath.Join(dir, "highwater-"+version+im.suffix)
 	return []string{name}, os.WriteFile(name, out.Bytes(), 0o644)
 }
 
 // addPlatform adds the layer and the configuration of the image for one platform.
-func (l *layout) addPlatform(b *build) (config, packed descriptor, err error) {
-	files, err := layer(b)
+func (l *layout) addPlatform(im image, b *build) (config, packed descriptor, err error) {
+	files, err := im.files(b)
 	if err != nil {
 		return config, packed, err
 	}
@@ -139,19 +125,30 @@ func (l *layout) addPlatform(b *build) (config, packed descriptor, err error) {
 		return config, packed, err
 	}
 	packed = l.add("layer.v1.tar+gzip", small.Bytes())
-	empty := struct{}{}
+	run := im.settings
+	run.Labels = maps.Clone(run.Labels)
+	run.Labels["org.opencontainers.image.version"] = b.version
 	config, err = l.addJSON("config.v1+json", map[string]any{
-		"created": b.when.UTC().Format(time.RFC3339), "os": b.os, "architecture": b.arch,
-		"config": map[string]any{
-			"User":         "appuser",
-			"Cmd":          []string{"/" + start},
-			"Env":          []string{"PATH=/" + kafka + "/bin"},
-			"ExposedPorts": map[string]any{"9092/tcp": empty},
-			"Volumes":      map[string]any{"/etc/kafka/secrets": empty, "/var/lib/kafka/data": empty, "/mnt/shared/config": empty},
-			"Labels":       map[string]string{"org.opencontainers.image.title": "highwater", "org.opencontainers.image.version": b.version, "org.opencontainers.image.licenses": "Apache-2.0"},
-		},
+		"created": b.when.UTC().Format(time.RFC3339), "os": b.os, "architecture": b.arch, "config": run,
 		"rootfs":  map[string]any{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(plain.Bytes()))}},
 		"history": []any{map[string]any{"created": b.when.UTC().Format(time.RFC3339), "created_by": "packaging image"}},
 	})
 	return config, packed, err
+}
+
+// writeLayer writes only the files of the image for one platform, as layer.tar.
+func (im image) writeLayer(dir, _ string, builds []*build) ([]string, error) {
+	if len(builds) != 1 {
+		return nil, fmt.Errorf("a layer is for one platform, not for %d: select it with -platforms", len(builds))
+	}
+	files, err := im.files(builds[0])
+	if err != nil {
+		return nil, err
+	}
+	var out bytes.Buffer
+	if err := writeTar(&out, files, builds[0].when); err != nil {
+		return nil, err
+	}
+	name := filepath.Join(dir, "layer.tar")
+	return []string{name}, os.WriteFile(name, out.Bytes(), 0o644)
 }

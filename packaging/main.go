@@ -1,9 +1,9 @@
 // Command packaging builds the artifacts that users install: archives and Debian packages
-// (packaging package), and a container image (packaging image). `make package` and `make image` run
-// it.
+// (packaging package), and the container images (packaging image and packaging full-image). The
+// Makefile runs it. The Dockerfile takes the files of the full image from packaging full-layer.
 //
-// To see what a package contains, start reading at archive in package.go, and at layer in image.go.
-// The texts in them are in the directory files.
+// To see what they contain, start reading at archive in package.go, minimalFiles in
+// image_minimal.go and fullFiles in image_full.go. The texts in them are in the directory files.
 package main
 
 import (
@@ -26,15 +26,23 @@ func run(args []string) error {
 	dir := flags.String("o", "dist", "the directory for the results")
 	only := flags.String("platforms", "", "only these platforms, such as linux/amd64, with commas between them")
 	if len(args) == 0 || flags.Parse(args[1:]) != nil || flags.NArg() > 0 {
-		return fmt.Errorf("usage: packaging package|image [-o DIR] [-platforms OS/ARCH,…]")
+		return fmt.Errorf("usage: packaging package|image|full-image|full-layer [-o DIR] [-platforms OS/ARCH,…]")
 	}
-	make, platforms := makeImage, []string{"linux/amd64", "linux/arm64"}
+	make, platforms := minimalImage.write, []string{"linux/amd64", "linux/arm64"}
 	switch args[0] {
 	case "package":
 		make, platforms = makePackages, append(platforms, "darwin/amd64", "darwin/arm64")
 	case "image":
+	case "full-image", "full-layer":
+		full, err := fullImage()
+		if err != nil {
+			return err
+		}
+		if make = full.write; args[0] == "full-layer" {
+			make = full.writeLayer
+		}
 	default:
-		return fmt.Errorf("unknown command %q; use package or image", args[0])
+		return fmt.Errorf("unknown command %q; use package, image, full-image or full-layer", args[0])
 	}
 	if *only != "" {
 		platforms = strings.Split(*only, ",")

@@ -97,6 +97,7 @@ var packages = []row{
 	{"internal/ops", live, "internal/security/tlsconf"},
 	{"internal/ops/console", live, ""},
 	{"internal/ops/logging", live, ""},
+	{"internal/ops/container", live, "internal/config"},
 	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raft internal/cluster/lifecycle"},
 
@@ -110,7 +111,7 @@ var packages = []row{
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/vfs/osfs"},
 	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/safety"},
-	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
+	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli", live, "internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
@@ -157,6 +158,7 @@ var packages = []row{
 	{"test/migration", tool, "test/peer"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
 	{"test/packages", tool, ""},
+	{"test/containers", tool, "internal/testkit/tree"},
 	{"test/perf", tool, "test/peer"},
 	{"test/perf/null", tool, ""},
 	{"test/peer/vectors/kmsgcheck", tool, ""},
@@ -164,7 +166,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

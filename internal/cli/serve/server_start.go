@@ -209,6 +209,10 @@ func runNode(e *tool.Env, c *config.Broker, logs logOptions, started func(*node.
 		}
 		return fatalStart(e, err, "")
 	}
+	// Testcontainers waits for one of these two lines of Kafka's.
+	if c.IsBroker {
+		log.Info(fmt.Sprintf("[BrokerLifecycleManager id=%d] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.", c.NodeID))
+	}
 	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond))
 	defer startTrimmer()()
 	notify("READY=1")

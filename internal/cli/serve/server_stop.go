@@ -114,6 +114,8 @@ func serverArgs(argv []string) ([]string, bool) {
 	switch {
 	case argv[0] == ContainerRun:
 		return []string{containerConfig}, true
+	case len(argv) > 3 && base(argv[0]) == "highwater" && argv[1] == "container" && argv[2] == "launch":
+		return argv[3:], true
 	case base(argv[0]) == "kafka-server-start":
 		return argv[1:], true
 	case len(argv) > 1 && base(argv[0]) == "highwater" && (argv[1] == "dev" || strings.TrimPrefix(base(argv[1]), "kafka-") == "server-start"):

@@ -1,0 +1,109 @@
+package container
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/config"
+)
+
+// Container is the environment of a node in a container.
+type Container struct {
+	Root string            // "/" except in tests
+	Env  map[string]string // Configure adds the variables that it derives from others
+
+	// Full selects the rules of the full image, which chooses a volume for the records and
+	// completes the configuration of a single node. The minimal image does neither, like
+	// apache/kafka.
+	Full bool
+}
+
+func (c *Container) path(name string) string { return filepath.Join(c.Root, name) }
+
+func (c *Container) exists(name string) bool {
+	_, err := os.Stat(c.path(name))
+	return err == nil
+}
+
+// Configure writes the node's properties to file.
+func (c *Container) Configure(file string) error {
+	read := c.apache
+	if c.Bitnami() {
+		read = c.bitnami
+	}
+	text, err := read()
+	if err != nil {
+		return err
+	}
+	switch {
+	case c.Full:
+		text, err = c.complete(text)
+	case len(bytes.TrimSpace(text)) == 0:
+		text, err = os.ReadFile(c.path("etc/kafka/docker/server.properties"))
+	}
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(c.path(file), text, 0o644)
+}
+
+// complete appends the properties that the full image chooses if text lacks them.
+func (c *Container) complete(text []byte) ([]byte, error) {
+	given, err := config.ParseProperties(text)
+	if err != nil {
+		return nil, err
+	}
+	p := properties(given.Map())
+	if p["process.roles"] == "" && p["zookeeper.connect"] != "" {
+		return nil, errors.New("zookeeper.connect is set and process.roles is not, but this image runs only in KRaft mode. " +
+			"Remove the variable for ZooKeeper to get a single node. In Testcontainers, call withKraft")
+	}
+	added := properties{}
+	if p["process.roles"] == "" || p["controller.listener.names"] == "" {
+		added = singleNode(p, c.Bitnami())
+	}
+	if p["log.dirs"] == "" && p["log.dir"] == "" {
+		added["log.dirs"] = c.chooseDirectory()
+	}
+	if len(added) > 0 {
+		text = append(text, "\n# The image's defaults.\n"+added.text()...)
+	}
+	return text, nil
+}
+
+// properties are the keys and values of a properties file.
+type properties map[string]string
+
+// text returns the sorted lines of the file. The values are not escaped, because variables are
+// written for images that copy them into the file as they are.
+func (p properties) text() string {
+	var b strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(p)) {
+		fmt.Fprintf(&b, "%s=%s\n", key, p[key])
+	}
+	return b.String()
+}
+
+// setLiteral sets a value that has to arrive unchanged, such as a password.
+func (p properties) setLiteral(key, value string) {
+	p[key] = strings.TrimPrefix(config.FormatProperty("", value), "=")
+}
+
+// readOptional returns the contents of a file, or nothing if it doesn't exist.
+func (c *Container) readOptional(name string) ([]byte, error) {
+	text, err := os.ReadFile(c.path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return text, err
+}
+
+// list splits a list with commas, and leaves out empty elements.
+func list(s string) []string { return strings.Fields(strings.ReplaceAll(s, ",", " ")) }
