@@ -38,8 +38,8 @@ type Cluster struct {
 	releasePorts func() // nil once the cluster is closed
 }
 
-// Start starts a cluster, and returns when all its nodes and topics are ready. It closes the cluster
-// when the test ends.
+// Start starts a cluster, and returns when all its nodes and topics are ready. It closes the
+// cluster when the test ends.
 func Start(t testing.TB, options ...Option) *Cluster {
 	t.Helper()
 	c, err := New(options...)

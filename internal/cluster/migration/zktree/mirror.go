@@ -194,8 +194,8 @@ func (m *Mirror) Update(to *metadata.Image, c *Control) (writes []Write) {
 	return writes
 }
 
-// replacedState reports whether a node is the state of a partition whose topic has a new id. It must
-// be gone before the topic's node gets that id, or Ahead would take it for a newer state.
+// replacedState reports whether a node is the state of a partition whose topic has a new id. It
+// must be gone before the topic's node gets that id, or Ahead would take it for a newer state.
 func (m *Mirror) replacedState(path string, to *metadata.Image) bool {
 	name := base(owner(path))
 	old, now := m.image.Topic(name), to.Topic(name)
