@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,8 +35,9 @@ type GroupDescription struct {
 // GroupMember is a member of a group.
 type GroupMember struct {
 	ID, InstanceID, ClientID, Host string
-	Epoch                          *int32 // nil for a classic group
-	Upgraded                       *bool  // whether a consumer group's member uses the new protocol
+	Rack                           *string // nil for a classic group
+	Epoch                          *int32  // nil for a classic group
+	Upgraded                       *bool   // whether a consumer group's member uses the new protocol
 	Assigned, Target               []kafka.TopicPartition
 }
 
@@ -183,7 +185,7 @@ func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node Coordinator) *
 	d := &GroupDescription{ID: g.Group, Node: node, State: g.State, Assignor: g.AssignorName, Epoch: &g.Epoch, TargetEpoch: &g.AssignmentEpoch}
 	for i := range g.Members {
 		m := &g.Members[i]
-		x := GroupMember{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
+		x := GroupMember{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost, Rack: m.RackID, Epoch: &m.MemberEpoch}
 		if m.InstanceID != nil {
 			x.InstanceID = *m.InstanceID
 		}
@@ -386,6 +388,48 @@ func (a *Admin) DeleteGroupOffsets(id string, keys []kafka.TopicPartition) (map[
 		}
 	}
 	return failed, nil
+}
+
+// RemoveGroupMembers removes members from a consumer group, and returns the first error.
+func (a *Admin) RemoveGroupMembers(id string, members []GroupMember) error {
+	req := kmsg.NewPtrLeaveGroupRequest()
+	req.Group = id
+	for _, m := range members {
+		x := kmsg.LeaveGroupRequestMember{MemberID: m.ID, Reason: kmsg.StringPtr("member was removed by an admin")}
+		if m.InstanceID != "" {
+			x.MemberID, x.InstanceID = "", &m.InstanceID
+		}
+		req.Members = append(req.Members, x)
+	}
+	r, _, err := a.GroupCoordinator("leaveGroup", id, req, func(r kmsg.Response) int16 { return r.(*kmsg.LeaveGroupResponse).ErrorCode })
+	if err != nil {
+		return err
+	}
+	resp := r.(*kmsg.LeaveGroupResponse)
+	code := resp.ErrorCode
+	for _, m := range resp.Members {
+		code = cmp.Or(code, m.ErrorCode)
+	}
+	return ErrorOf(CodeError(code, nil))
+}
+
+// SetGroupConfig sets one key of a group's configuration.
+func (a *Admin) SetGroupConfig(id, key, value string) error {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: id,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}},
+	}}
+	r, err := a.Controller("incrementalAlterConfigs", req)
+	if err != nil {
+		return err
+	}
+	for _, res := range r.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		if err := CodeError(res.ErrorCode, res.ErrorMessage); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // DeleteGroup deletes a group.

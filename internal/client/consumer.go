@@ -61,10 +61,15 @@ type Consumer struct {
 	handled []*kgo.Record
 }
 
+// NewConsumerConfig validates the properties of a consumer. The error is a *JavaError.
+func NewConsumerConfig(props []Property) (*clientconf.Config, error) {
+	return newConfig(clientconf.Consumer, props)
+}
+
 // NewConsumer creates a consumer that writes warnings to log. ctx only limits the first look at the
 // cluster. The error is the one that KafkaConsumer's constructor throws.
 func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscription, more ...kgo.Opt) (*Consumer, error) {
-	conf, err := newConfig(clientconf.Consumer, props)
+	conf, err := NewConsumerConfig(props)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +81,11 @@ func NewConsumer(ctx context.Context, log io.Writer, props []Property, s Subscri
 		if !errors.As(err, &j) {
 			j = IllegalArgument(err.Error())
 		}
-		return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: "Failed to construct kafka consumer", Inner: j}
+		text := "Failed to construct kafka consumer"
+		if s.Verdict != 0 {
+			text = "Failed to construct Kafka share consumer"
+		}
+		return &JavaError{Class: "org.apache.kafka.common.KafkaException", Text: text, Inner: j}
 	}
 	c := &Consumer{Config: conf, Log: NewLog(log), begun: make(chan struct{}), verdict: s.Verdict}
 	c.begin = sync.OnceFunc(func() { close(c.begun) })
@@ -412,6 +421,11 @@ func noOffset(fetches kgo.Fetches) error {
 	if len(keys) == 0 {
 		return nil
 	}
+	return NoOffsetError(keys)
+}
+
+// NoOffsetError returns the exception for partitions in which a consumer has nowhere to start.
+func NoOffsetError(keys []kafka.TopicPartition) error {
 	var names []string
 	for _, k := range JavaOrder(keys) {
 		names = append(names, k.String())

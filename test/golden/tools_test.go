@@ -26,7 +26,7 @@ var (
 	saslFlag        = flag.String("sasl", "", "the SASL_PLAINTEXT listeners of that cluster")
 	controllersFlag = flag.String("controllers", "", "the controllers of that cluster")
 	onlyFlag        = flag.String("only", "", "regular expression on tool/case")
-	toolsFlag       = flag.String("tools", "delete-records,configs,cluster,features,metadata-quorum,metadata-shell,verifiable-producer,console-producer,console-consumer,get-offsets,broker-api-versions,producer-perf-test,consumer-perf-test,log-dirs,consumer-groups,share-groups,console-share-consumer,streams-groups,groups,transactions,verifiable-consumer,transactional-message-copier,e2e-latency,reassign-partitions,leader-election,topics", "the tools whose cases run. Keep leader-election and topics last, because their cases stop a node. internal/cli replays the cases of storage, dump-log and server-start, which need no cluster")
+	toolsFlag       = flag.String("tools", "delete-records,configs,cluster,features,metadata-quorum,metadata-shell,verifiable-producer,console-producer,console-consumer,get-offsets,broker-api-versions,producer-perf-test,consumer-perf-test,log-dirs,consumer-groups,share-groups,console-share-consumer,streams-groups,streams-application-reset,share-consumer-perf-test,verifiable-share-consumer,groups,transactions,verifiable-consumer,transactional-message-copier,e2e-latency,reassign-partitions,leader-election,topics", "the tools whose cases run. Keep leader-election and topics last, because their cases stop a node. internal/cli replays the cases of storage, dump-log and server-start, which need no cluster")
 )
 
 // command returns a function that returns a tool's command line. It uses -prefix,

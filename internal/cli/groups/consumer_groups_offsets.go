@@ -352,25 +352,23 @@ func (g *consumerGroups) offsetsAt(keys []kafka.TopicPartition, timestamp int64)
 // offsetsFrom returns each partition's first offset at or after a time. Partitions without such a
 // record get their log end offset.
 func (g *consumerGroups) offsetsFrom(keys []kafka.TopicPartition, at time.Time) (map[kafka.TopicPartition]int64, error) {
-	out, err := g.offsetsAt(keys, at.UnixMilli())
-	if err != nil {
-		return nil, err
+	out, none, err := g.offsetsOrEnds(keys, at.UnixMilli())
+	for _, k := range none {
+		g.Env.Printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", k.Partition, k.Topic)
 	}
-	var none []kafka.TopicPartition
-	for _, k := range keys {
-		if out[k] < 0 {
-			g.Env.Printf("\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", k.Partition, k.Topic)
-			none = append(none, k)
-		}
+	return out, err
+}
+
+// offsetsOrEnds is like offsetsAt, but returns the log end offset for partitions without a record
+// at or after the timestamp. none lists these partitions.
+func (g *consumerGroups) offsetsOrEnds(keys []kafka.TopicPartition, timestamp int64) (out map[kafka.TopicPartition]int64, none []kafka.TopicPartition, err error) {
+	if out, err = g.offsetsAt(keys, timestamp); err != nil {
+		return nil, nil, err
 	}
+	none = slices.DeleteFunc(slices.Clone(keys), func(k kafka.TopicPartition) bool { return out[k] >= 0 })
 	ends, err := g.offsetsAt(none, -1)
-	if err != nil {
-		return nil, err
-	}
-	for k, end := range ends {
-		out[k] = end
-	}
-	return out, nil
+	maps.Copy(out, ends)
+	return out, none, err
 }
 
 // withinLog clamps offsets to the range of their logs.

@@ -130,7 +130,12 @@ func (g *streamsGroups) newInputOffsets(id string) (map[kafka.TopicPartition]int
 }
 
 // internalSuffix matches the ends of the names that Kafka Streams gives to its own topics.
-var internalSuffix = regexp.MustCompile(`-(changelog|repartition|subscription-(registration|response)-topic|KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-\d+-topic)$`)
+var internalSuffix = regexp.MustCompile(`(-(changelog|repartition|subscription-(registration|response)-topic)|.-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-\d+-topic)$`)
+
+// looksInternal reports whether Kafka Streams could have given this name to an application's topic.
+func looksInternal(application, topic string) bool {
+	return strings.HasPrefix(topic, application+"-") && internalSuffix.MatchString(topic)
+}
 
 // internalTopics returns the topics that belong only to a group. A store may use another topic as
 // its changelog, so both the topology and the name must say so.
@@ -139,7 +144,7 @@ func (g *streamsGroups) internalTopics(d *streamsDescription) (names []string) {
 		for _, t := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
 			switch {
 			case d.isSource(t.Topic) || slices.Contains(names, t.Topic):
-			case strings.HasPrefix(t.Topic, d.Group+"-") && internalSuffix.MatchString(t.Topic):
+			case looksInternal(d.Group, t.Topic):
 				names = append(names, t.Topic)
 			default:
 				g.fail("The internal topic '" + t.Topic + "' is not inferred as internal and thus will not be deleted with the group '" + d.Group + "'.")

@@ -328,7 +328,7 @@ func (p *ArgParser) complete(seen map[*Arg]bool, inGroup map[*ArgGroup]*Arg, n *
 // PrintError writes the usage and the error line, as argparse4j's handleError does.
 func (p *ArgParser) PrintError(w io.Writer, text string) {
 	p.printUsage(w)
-	for _, l := range wrapJava(p.Prog+": error: "+text, 74) {
+	for _, l := range wrapJava(p.Prog+": error: "+text, 75) {
 		fmt.Fprintln(w, l)
 	}
 }
@@ -464,7 +464,7 @@ func (p *ArgParser) PrintHelp(w io.Writer) {
 func wrapJava(text string, width int) []string {
 	var pieces []string
 	start := 0
-	r := []rune(text)
+	r := []rune(text + " ") // the line's end counts like a blank
 	for i := 1; i < len(r); i++ {
 		if (r[i-1] == ' ' && r[i] != ' ') || (r[i-1] == '-' && unicode.IsLetter(r[i]) && i > 1) {
 			pieces = append(pieces, string(r[start:i]))
@@ -475,7 +475,7 @@ func wrapJava(text string, width int) []string {
 	var out []string
 	line := ""
 	for _, s := range pieces {
-		if line != "" && len([]rune(line+strings.TrimRight(s, " "))) > width {
+		if line != "" && len([]rune(line+s)) > width {
 			out = append(out, strings.TrimRight(line, " "))
 			line = ""
 		}

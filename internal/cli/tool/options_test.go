@@ -131,7 +131,7 @@ func TestWrap(t *testing.T) {
 	f := func(lines ...string) {
 		t.Helper()
 		text := strings.ReplaceAll(strings.Join(lines, " "), "-- ", "--")
-		if got := wrapJava(text, 74); strings.Join(got, "\n") != strings.Join(lines, "\n") {
+		if got := wrapJava(text, 75); strings.Join(got, "\n") != strings.Join(lines, "\n") {
 			t.Errorf("%q", got)
 		}
 	}

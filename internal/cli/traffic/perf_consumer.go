@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -29,20 +30,27 @@ type consumerPerf struct {
 // RunConsumerPerf implements kafka-consumer-perf-test.
 func RunConsumerPerf(e *tool.Env) int {
 	t := &consumerPerf{CommandLine: tool.NewCommandLine(e)}
-	return tool.Run(t.run, func(err error) {
-		e.Errorf("%s", err.Error())
-		tool.PrintCauses(e, err)
-	})
+	return tool.Run(t.run, t.report)
+}
+
+func (t *consumerPerf) report(err error) {
+	t.Env.Errorf("%s", err.Error())
+	tool.PrintCauses(t.Env, err)
 }
 
 func (t *consumerPerf) options() {
-	t.bootstrap = t.Value("bootstrap-server", "server to connect to", "REQUIRED: The servers to connect to.")
+	t.commonOptions()
 	t.topic = t.Value("topic", "topic", "The topic to read.")
 	t.include = t.Value("include", "Java regex (String)", "A regular expression for topics to read.")
-	t.group = t.Value("group", "gid", "The consumer group's id.").Default("perf-consumer-" + strconv.Itoa(rand.IntN(100000)))
+	t.group = t.Value("group", "gid", "The consumer group's id. The default is perf-consumer- and a random number.")
 	t.fetchSize = t.Value("fetch-size", "size", "The maximum number of bytes to fetch per partition.").Default("1048576")
-	t.commandProperty = t.Value("command-property", "prop1=val1", "A consumer property; takes precedence over --command-config.")
 	t.fromLatest = t.Flag("from-latest", "If there is no committed offset, start with the latest record instead of the earliest.")
+}
+
+// commonOptions adds the options that kafka-share-consumer-perf-test has too.
+func (t *consumerPerf) commonOptions() {
+	t.bootstrap = t.Value("bootstrap-server", "server to connect to", "REQUIRED: The servers to connect to.")
+	t.commandProperty = t.Value("command-property", "prop1=val1", "A consumer property; takes precedence over --command-config.")
 	t.socket = t.Value("socket-buffer-size", "size", "TCP receive buffer.").Default("2097152")
 	t.consumerConfig = t.Value("consumer.config", "config file", "(DEPRECATED) use --command-config.")
 	t.commandConfig = t.Value("command-config", "config file", "A file with consumer properties.")
@@ -70,23 +78,39 @@ func (t *consumerPerf) check() error {
 	if err := t.ExactlyOne(t.messages, t.records); err != nil {
 		return err
 	}
-	if t.Has(t.messages) {
-		t.Env.Println("Warning: --messages is deprecated. Use --num-records instead.")
-	}
+	t.deprecated(t.messages, t.records)
 	if err := t.Require(t.bootstrap); err != nil {
 		return err
 	}
-	if t.Has(t.consumerConfig) && t.Has(t.commandConfig) {
-		return t.Usage(fmt.Sprintf("Option \"%s\" can't be used with option \"%s\"", t.commandConfig, t.consumerConfig))
+	if err := t.Exclude(t.commandConfig, t.consumerConfig); err != nil {
+		return err
 	}
-	if t.Has(t.consumerConfig) {
-		t.Env.Println("Warning: --consumer.config is deprecated. Use --command-config instead.")
-	}
+	t.deprecated(t.consumerConfig, t.commandConfig)
+	// Set after the help has been handled, which must be the same each time.
+	t.group.Default("perf-consumer-" + strconv.Itoa(rand.IntN(100000)))
 	return nil
+}
+
+// deprecated prints a warning if the option old is given.
+func (t *consumerPerf) deprecated(old, instead *tool.Option) {
+	if t.Has(old) {
+		t.Env.Printf("Warning: --%s is deprecated. Use --%s instead.\n", old.Names[0], instead.Names[0])
+	}
 }
 
 // props returns the consumer's properties.
 func (t *consumerPerf) props() ([]client.Property, error) {
+	props, err := t.commonProps("max.partition.fetch.bytes", "perf-consumer-client")
+	reset := "earliest"
+	if t.Has(t.fromLatest) {
+		reset = "latest"
+	}
+	return client.SetProperty(props, "auto.offset.reset", reset), err
+}
+
+// commonProps returns the properties from the options of both tools. fetchKey is the key that
+// --fetch-size sets, and clientID the default of client.id.
+func (t *consumerPerf) commonProps(fetchKey, clientID string) ([]client.Property, error) {
 	var props []client.Property
 	for _, o := range []*tool.Option{t.consumerConfig, t.commandConfig} {
 		if t.Has(o) {
@@ -105,23 +129,48 @@ func (t *consumerPerf) props() ([]client.Property, error) {
 	for _, m := range []struct {
 		key string
 		o   *tool.Option
-	}{{"bootstrap.servers", t.bootstrap}, {"group.id", t.group}, {"receive.buffer.bytes", t.socket}, {"max.partition.fetch.bytes", t.fetchSize}} {
+	}{{"bootstrap.servers", t.bootstrap}, {"group.id", t.group}, {"receive.buffer.bytes", t.socket}, {fetchKey, t.fetchSize}} {
 		v, err := t.Get(m.o)
 		if err != nil {
 			return nil, err
 		}
 		props = client.SetProperty(props, m.key, v)
 	}
-	reset := "earliest"
-	if t.Has(t.fromLatest) {
-		reset = "latest"
-	}
-	props = client.SetProperty(props, "auto.offset.reset", reset)
 	props = client.SetProperty(props, "check.crcs", "false")
 	if !client.HasProperty(props, "client.id") {
-		props = append(props, client.Property{Key: "client.id", Value: "perf-consumer-client"})
+		props = append(props, client.Property{Key: "client.id", Value: clientID})
 	}
 	return props, nil
+}
+
+// perfLimits says when a consumer's test ends, and how it reports.
+type perfLimits struct {
+	records           int64
+	timeout, interval time.Duration
+	dates             string // a pattern for javaDate
+}
+
+func (t *consumerPerf) readLimits() (perfLimits, error) {
+	number := t.records
+	if t.Has(t.messages) {
+		number = t.messages
+	}
+	records, _, badNumber := t.Long(number)
+	timeoutMs, _, badTimeout := t.Long(t.timeout)
+	intervalMs, _, badInterval := t.Long(t.interval)
+	if badInterval == nil && intervalMs <= 0 {
+		badInterval = client.IllegalArgument("Reporting interval must be greater than 0.")
+	}
+	dates, badDates := t.Get(t.dateFormat)
+	return perfLimits{records, time.Duration(timeoutMs) * time.Millisecond, time.Duration(intervalMs) * time.Millisecond, dates},
+		cmp.Or(badNumber, badTimeout, badInterval, badDates, checkDateFormat(dates))
+}
+
+// warnIfShort prints a warning if too few records were read.
+func (t *consumerPerf) warnIfShort(limits perfLimits, read int64) {
+	if read < limits.records {
+		t.Env.Printf("WARNING: Exiting before consuming the expected number of records: timeout (%d ms) exceeded. You can use the --timeout option to increase the timeout.\n", limits.timeout.Milliseconds())
+	}
 }
 
 // rebalances measures the time during which the consumer had no partitions.
@@ -193,32 +242,11 @@ func (t *consumerPerf) run() error {
 		return err
 	}
 	defer k.Close()
-	number := t.records
-	if t.Has(t.messages) {
-		number = t.messages
-	}
-	want, _, err := t.Long(number)
+	limits, err := t.readLimits()
 	if err != nil {
 		return err
 	}
-	timeoutMs, _, err := t.Long(t.timeout)
-	if err != nil {
-		return err
-	}
-	intervalMs, _, err := t.Long(t.interval)
-	if err != nil {
-		return err
-	}
-	if intervalMs <= 0 {
-		return client.IllegalArgument("Reporting interval must be greater than 0.")
-	}
-	pattern, err := t.Get(t.dateFormat)
-	if err != nil {
-		return err
-	}
-	if err := checkDateFormat(pattern); err != nil {
-		return err
-	}
+	pattern := limits.dates
 	t.Env.Stoppable()
 	reb := &rebalances{since: time.Now()}
 	k.OnAssigned = func(map[string][]int32) { reb.joined(time.Now()) }
@@ -227,8 +255,7 @@ func (t *consumerPerf) run() error {
 	start := time.Now()
 	var read, bytes, lastRead, lastBytes int64
 	lastReport, lastConsumed := start, start
-	timeout, interval := time.Duration(timeoutMs)*time.Millisecond, time.Duration(intervalMs)*time.Millisecond
-	for read < want && time.Since(lastConsumed) <= timeout {
+	for read < limits.records && time.Since(lastConsumed) <= limits.timeout {
 		err := k.Poll(t.Env.Context, 100*time.Millisecond)
 		if errors.Is(err, client.ErrTimeout) {
 			continue
@@ -250,16 +277,14 @@ func (t *consumerPerf) run() error {
 			k.Done(r)
 		}
 		k.Ready = nil
-		if since := now.Sub(lastReport); since >= interval {
+		if since := now.Sub(lastReport); since >= limits.interval {
 			if details {
 				t.progress(pattern, now, bytes, lastBytes, read, lastRead, since, reb.take())
 			}
 			lastReport, lastRead, lastBytes = now, read, bytes
 		}
 	}
-	if read < want {
-		t.Env.Printf("WARNING: Exiting before consuming the expected number of records: timeout (%d ms) exceeded. You can use the --timeout option to increase the timeout.\n", timeoutMs)
-	}
+	t.warnIfShort(limits, read)
 	end := time.Now()
 	if !details {
 		elapsed := float64(end.Sub(start).Milliseconds()) / 1000

@@ -98,7 +98,7 @@ func (m *perfMetrics) OnBrokerE2E(b kgo.BrokerMetadata, key int16, e kgo.BrokerE
 			t.responses.add(float64(e.BytesRead))
 		}
 	}
-	if k := kmsg.Key(key); k == kmsg.Produce || k == kmsg.Fetch {
+	if k := kmsg.Key(key); k == kmsg.Produce || k == kmsg.Fetch || k == kmsg.ShareFetch {
 		m.latency.add(ms)
 		m.nodes[id].latency.add(ms)
 	}
@@ -180,21 +180,28 @@ func (m *perfMetrics) printProducer(e *tool.Env, client, topic string) {
 func (m *perfMetrics) printConsumer(e *tool.Env, client string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	g := m.networkLocked("consumer", client).sub("consumer-fetch-manager-metrics", "")
+	g := m.fetchesLocked("consumer-fetch-manager-metrics", client)
+	for topic, s := range m.topics {
+		g.sub(g.name, ", topic="+topic).consumed(s, m.latency.count)
+	}
+	g.print(e)
+}
+
+// printShareConsumer prints the metrics of a share group's member.
+func (m *perfMetrics) printShareConsumer(e *tool.Env, client string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fetchesLocked("consumer-share-fetch-manager-metrics", client).print(e)
+}
+
+// fetchesLocked returns the metrics that both kinds of consumers have.
+func (m *perfMetrics) fetchesLocked(group, client string) metricGroup {
+	g := m.networkLocked("consumer", client).sub(group, "")
 	g.meter("fetch", m.latency.count)
 	g.spread("fetch-latency", m.latency)
 	g.spread("fetch-throttle-time", series{m.latency.count, m.throttle.sum, m.throttle.max})
-	consumed := func(g metricGroup, s *batchStats) {
-		g.meter("records-consumed", s.records.sum)
-		g.meter("bytes-consumed", s.bytes.sum)
-		g.set("records-per-request-avg", s.records.sum/m.latency.count)
-		g.set("fetch-size-avg", s.bytes.sum/m.latency.count)
-	}
-	consumed(g, &m.data)
-	for topic, s := range m.topics {
-		consumed(g.sub(g.name, ", topic="+topic), s)
-	}
-	g.print(e)
+	g.consumed(&m.data, m.latency.count)
+	return g
 }
 
 // networkLocked returns the metrics that producers and consumers have in common.
@@ -248,6 +255,13 @@ func (g metricGroup) traffic(t *traffic) {
 	g.meter("outgoing-byte", t.requests.sum)
 	g.meter("incoming-byte", t.responses.sum)
 	g.spread("request-size", t.requests)
+}
+
+func (g metricGroup) consumed(s *batchStats, fetches float64) {
+	g.meter("records-consumed", s.records.sum)
+	g.meter("bytes-consumed", s.bytes.sum)
+	g.set("records-per-request-avg", s.records.sum/fetches)
+	g.set("fetch-size-avg", s.bytes.sum/fetches)
 }
 
 // print prints the whole table.

@@ -19,7 +19,11 @@ import (
 // RunVerifiableConsumer implements kafka-verifiable-consumer, which system tests use. It reads a
 // topic as a member of a group and prints a line of JSON for each assignment, poll and commit.
 func RunVerifiableConsumer(e *tool.Env) int {
-	p := verifiableConsumerArgs()
+	return runVerifiable(e, verifiableConsumerArgs(), verifiableConsume)
+}
+
+// runVerifiable parses the command line of a verifiable consumer, runs it and reports its error.
+func runVerifiable(e *tool.Env, p *tool.ArgParser, run func(*tool.Env, *tool.ArgParser, *tool.Namespace) error) int {
 	if len(e.Args) == 0 {
 		p.PrintHelp(e.Stdout)
 		return 0
@@ -30,7 +34,7 @@ func RunVerifiableConsumer(e *tool.Env) int {
 			return tool.Exit(1) // like Kafka's tool
 		}
 		if err == nil {
-			err = verifiableConsume(e, p, n)
+			err = run(e, p, n)
 		}
 		return err
 	}, func(err error) {
@@ -181,11 +185,16 @@ func verifiableConsume(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error 
 	if err := v.consume(); err != nil && e.Context.Err() == nil {
 		k.Log.Line("ERROR", "org.apache.kafka.tools.VerifiableConsumer", "Error during processing, terminating consumer process: ", client.JavaLine(err))
 	}
+	return shutDownVerifiable(e, func() { k.CloseWithin(time.Duration(n.Int64("close-timeout")) * time.Millisecond) })
+}
+
+// shutDownVerifiable prints a verifiable consumer's last events around the call that closes it.
+func shutDownVerifiable(e *tool.Env, closeConsumer func()) error {
 	stopped := e.Context.Err() != nil
 	if stopped {
 		printEvent(e, event("shutdown_requested"))
 	}
-	k.CloseWithin(time.Duration(n.Int64("close-timeout")) * time.Millisecond)
+	closeConsumer()
 	printEvent(e, event("shutdown_complete"))
 	if stopped {
 		return e.Stopped()

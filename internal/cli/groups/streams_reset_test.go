@@ -1,0 +1,94 @@
+package groups
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/client"
+)
+
+func TestLooksInternal(t *testing.T) {
+	f := func(want bool, topics ...string) {
+		t.Helper()
+		for _, topic := range topics {
+			if looksInternal("app", topic) != want {
+				t.Errorf("%s: want %v", topic, want)
+			}
+		}
+	}
+	f(true, "app-s-changelog", "app-changelog", "app-v2-s-repartition", "app-j-subscription-registration-topic", "app-j-subscription-response-topic",
+		"app-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-1-topic")
+	f(false, "app", "app-out", "apple-s-changelog", "my-app-s-changelog", "App-s-changelog", "app-s-changelog-copy", "app-s.changelog", "app-j-topic",
+		"app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE--topic", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic")
+}
+
+// TestStreamsReset checks which topics remain after each refusal and each reset.
+func TestStreamsReset(t *testing.T) {
+	v, dir := clitest.Start(t, "offsets.topic.num.partitions=1"), t.TempDir()
+	left := []string{"app-a-changelog", "app-b-repartition", "app-in-changelog", "app-mid-repartition", "app-out", "apple-a-changelog"}
+	for _, name := range left {
+		v.Create(name)
+	}
+	props := []client.Property{{Key: "bootstrap.servers", Value: v.Addr}, {Key: "group.id", Value: "app"}}
+	admin, err := client.NewAdmin(t.Context(), io.Discard, props)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer admin.Close()
+	f := func(wantStatus int, want, deleted string, args ...string) {
+		t.Helper()
+		args = append([]string{"--application-id", "app", "--input-topics", "app-in-changelog", "--intermediate-topics", "app-mid-repartition"}, args...)
+		if status, out := v.Run(t.Context(), RunStreamsReset, nil, args...); status != wantStatus || !strings.Contains(out, want) {
+			t.Fatalf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
+		}
+		left = slices.DeleteFunc(left, func(name string) bool { return name == deleted })
+		// A deletion reaches the broker's metadata a moment after its response.
+		for {
+			got, err := admin.TopicNames()
+			got = slices.DeleteFunc(got, func(name string) bool { return strings.HasPrefix(name, "__") })
+			if err == nil && slices.Equal(got, left) {
+				return
+			}
+			if !slices.Contains(got, deleted) || client.Sleep(t.Context(), time.Millisecond) != nil {
+				t.Fatalf("after %q the topics are %q, want %q: %v", args, got, left, err)
+			}
+		}
+	}
+	committed := func(want int) {
+		t.Helper()
+		if got, err := admin.GroupOffsets("app", true); err != nil || len(got) != want {
+			t.Fatalf("got the offsets %v, want %d of them: %v", got, want, err)
+		}
+	}
+	plan := func(text string) string { return "--from-file=" + tooltest.WriteIn(t, dir, "plan.csv", text) }
+	f(0, "app-a-changelog", "", "--dry-run")
+	f(1, "has no offset for app-in-changelog-0", "", plan("topic,partition,offset\n"))
+	f(1, "line 2: app-out-0 is not a partition of --input-topics", "", plan("app-in-changelog,0,0\napp-out,0,0\n"))
+	f(1, `line 1: the line is about group "other"`, "", plan("other,app-in-changelog,0,0\n"))
+	f(1, "cannot be negative", "", "--to-datetime", "1969-12-31T23:59:59.999")
+	f(1, "Undefined offset with no reset policy", "", "--shift-by", "1", "--command-config", tooltest.WriteIn(t, dir, "c", "auto.offset.reset=none"))
+	f(1, "Found multiple arguments", "", "--application-id", "apple")
+	committed(0)
+	for _, list := range []string{"", ",", "app-out", "app-in-changelog", "app-a-changelog,apple-a-changelog"} {
+		f(1, "Invalid topic specified", "", "--internal-topics", list)
+	}
+	committed(2)
+
+	member, err := client.NewConsumer(t.Context(), io.Discard, append(props, client.Property{Key: "group.instance.id", Value: "one"}), client.Subscription{Topics: []string{"app-out"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	assigned, done := context.WithCancel(t.Context())
+	member.OnAssigned = func(map[string][]int32) { done() }
+	_ = member.Poll(assigned, 0)
+	member.Close() // a static member stays in the group
+	f(1, "is still active and has following members: [(memberId=one-", "")
+	f(0, "Force deleting all active members", "app-a-changelog", "--force", "--internal-topics", "app-a-changelog,,app-a-changelog")
+	f(0, "Deleting inferred internal topics [app-b-repartition]\nDone.", "app-b-repartition")
+}
