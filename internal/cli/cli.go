@@ -118,8 +118,7 @@ func find(argv []string) (*Tool, []string) {
 	if len(argv) == 0 {
 		argv = []string{"highwater"}
 	}
-	base := strings.TrimSuffix(filepath.Base(argv[0]), ".sh")
-	if t := lookup(base); t != nil && !t.Own && base == t.program() {
+	if t := byProgram(argv[0]); t != nil {
 		return t, argv[1:]
 	}
 	if argv[0] == serve.ContainerRun {
@@ -140,6 +139,15 @@ func find(argv []string) (*Tool, []string) {
 	}
 	fmt.Fprintf(os.Stderr, "highwater: %s\n", unknownTool(argv[1]))
 	return nil, nil
+}
+
+// byProgram returns the tool that runs if the binary is called by this path, or nil.
+func byProgram(path string) *Tool {
+	base := strings.TrimSuffix(filepath.Base(path), ".sh")
+	if t := lookup(base); t != nil && !t.Own && base == t.program() {
+		return t
+	}
+	return nil
 }
 
 // unknownTool returns an error message for a tool name that doesn't exist. It suggests a similar
@@ -177,7 +185,7 @@ func runHelp(e *tool.Env) int {
 	if len(e.Args) > 0 {
 		if t := lookup(e.Args[0]); t != nil && t.Name != "help" {
 			inner := *e
-			inner.Args = []string{"--help"}
+			inner.Args = t.helpArgs()
 			inner.Name = t.program()
 			// The user asked for help, so print it to standard output rather than standard error.
 			inner.Stderr = e.Stdout

@@ -21,6 +21,8 @@ func tools() []Tool {
 		{Name: "version", Summary: "the version", Run: runVersion, Own: true},
 		{Name: "config", Summary: "explain and check a properties file: config check FILE…", Run: serve.RunConfig, Own: true},
 		{Name: "links", Summary: "create links to this binary with the names of Kafka's tools", Run: runLinks, Own: true},
+		{Name: "completion", Summary: "print the completion script for bash, zsh or fish", Run: runCompletion, Own: true},
+		{Name: "manual", Summary: "print the manual page", Run: runManual, Own: true},
 		{Name: "fsck", Summary: "check log directories: every file, and what Kafka would do with it", Run: inspect.RunFsck, Own: true},
 		{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},
 		{Name: "safe", Summary: "ask whether it is safe to stop a node, or to take another step", Run: maintain.RunSafe, Own: true},

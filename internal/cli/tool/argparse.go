@@ -1,6 +1,7 @@
 package tool
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -412,8 +413,12 @@ func (a *Arg) usage() string {
 	return s
 }
 
-// PrintHelp writes the usage, the description and the options.
+// PrintHelp writes the usage, the description and the options. See also UsageWriter.
 func (p *ArgParser) PrintHelp(w io.Writer) {
+	if uw, ok := w.(UsageWriter); ok {
+		uw.WriteUsage(p.usage())
+		return
+	}
 	p.printUsage(w)
 	if d := p.Description + p.help; d != "" {
 		fmt.Fprintln(w)
@@ -439,22 +444,12 @@ func (p *ArgParser) PrintHelp(w io.Writer) {
 		}
 	}
 	fmt.Fprintln(w, "\noptions:")
-	row("  -h, --help", "show this help message and exit")
-	for _, a := range p.args {
+	for _, o := range p.usage().Options {
 		var names []string
-		for _, n := range a.Names {
-			if a.positional() {
-				n = a.Meta
-			} else if a.Meta != "" {
-				n += " " + a.Meta
-			}
-			names = append(names, n)
+		for _, n := range o.Names {
+			names = append(names, strings.TrimSpace(n+" "+o.Arg))
 		}
-		text := a.Help
-		if a.Default != "" {
-			text += " (default: " + a.Default + ")"
-		}
-		row("  "+strings.Join(names, ", "), text)
+		row("  "+cmp.Or(strings.Join(names, ", "), o.Arg), o.Help)
 	}
 }
 

@@ -3,7 +3,6 @@ package tool
 import (
 	"fmt"
 	"io"
-	"sort"
 	"strconv"
 	"strings"
 )
@@ -210,38 +209,23 @@ func (p *Parsed) number(o *Option, bits int) (int64, bool, error) {
 	return n, true, nil
 }
 
-// PrintHelp writes a table of all options.
+// PrintHelp writes a table of all options. See also UsageWriter.
 func (o *Options) PrintHelp(w io.Writer) {
+	if uw, ok := w.(UsageWriter); ok {
+		uw.WriteUsage(o.usage())
+		return
+	}
 	const left, width = 40, 100
 	fmt.Fprintf(w, "%-*s%s\n%-*s%s\n", left, "Option", "Description", left, "------", "-----------")
-	list := make([]*Option, 0, len(o.Declared))
-	for _, opt := range o.Declared {
-		if !opt.hidden {
-			list = append(list, opt)
-		}
-	}
-	sort.Slice(list, func(i, j int) bool { return list[i].Names[0] < list[j].Names[0] })
-	for _, opt := range list {
-		var names []string
-		for _, n := range opt.Names {
-			if len(n) == 1 {
-				names = append(names, "-"+n)
-			} else {
-				names = append(names, "--"+n)
-			}
-		}
-		head := strings.Join(names, ", ")
-		switch opt.needs {
-		case requiredArg:
-			head += " <" + opt.Arg + ">"
-		case optionalArg:
+	for _, opt := range o.usage().Options {
+		head := strings.Join(opt.Names, ", ")
+		switch {
+		case opt.Optional:
 			head += " [" + opt.Arg + "]"
+		case opt.Arg != "":
+			head += " <" + opt.Arg + ">"
 		}
-		text := opt.Help
-		if len(opt.defaults) > 0 && opt.needs != noArg {
-			text += " (default: " + strings.Join(opt.defaults, ",") + ")"
-		}
-		lines := fold(text, width-left)
+		lines := fold(opt.Help, width-left)
 		if len(head) >= left {
 			fmt.Fprintln(w, head)
 			head = ""
