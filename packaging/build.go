@@ -64,16 +64,25 @@ var toolNames = sync.OnceValues(func() (names []string, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	// With the flags of newBuild, the packages it compiled for this machine are in the cache.
-	c := exec.Command("go", "run", "-trimpath", "./cmd/highwater", "links", dir)
-	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+runtime.GOOS, "GOARCH="+runtime.GOARCH)
-	c.Stderr = os.Stderr
-	if err := c.Run(); err != nil {
-		return nil, fmt.Errorf("highwater links: %w", err)
+	if _, err := runHighwater("links", dir); err != nil {
+		return nil, err
 	}
-	links, err := filepath.Glob(filepath.Join(dir, "kafka-*"))
+	links, err := filepath.Glob(filepath.Join(dir, "*-*")) // all but highwater itself
 	for _, l := range links {
 		names = append(names, filepath.Base(l))
 	}
 	return names, err
 })
+
+// runHighwater runs a tool of this tree on this machine, and returns its output.
+func runHighwater(args ...string) ([]byte, error) {
+	// With the flags of newBuild, the packages it compiled for this machine are in the cache.
+	c := exec.Command("go", append([]string{"run", "-trimpath", "./cmd/highwater"}, args...)...)
+	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+runtime.GOOS, "GOARCH="+runtime.GOARCH)
+	c.Stderr = os.Stderr
+	out, err := c.Output()
+	if err != nil {
+		return nil, fmt.Errorf("highwater %s: %w", args[0], err)
+	}
+	return out, nil
+}

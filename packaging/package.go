@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -80,6 +81,10 @@ func archive(b *build) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
+	shells, err := shellFiles(top+"/share", "site-functions")
+	if err != nil {
+		return nil, err
+	}
 	files = append(files,
 		file{name: top + "/bin/highwater", body: b.binary, mode: 0o755},
 		file{name: top + "/config/server.properties", mode: 0o644, body: text("server.properties",
@@ -89,7 +94,7 @@ func archive(b *build) ([]file, error) {
 		files = append(files, file{name: top + "/config/highwater.service", mode: 0o644,
 			body: text("highwater.service", "@HOME@", "/opt/highwater", "@CONFIG@", "/opt/highwater/config/server.properties")})
 	}
-	return append(files, links...), nil
+	return slices.Concat(files, links, shells), nil
 }
 
 func makeArchive(dir string, b *build) (string, error) {
@@ -120,10 +125,14 @@ func makeDeb(dir, work string, b *build) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	shells, err := shellFiles("usr/share", "vendor-completions")
+	if err != nil {
+		return "", err
+	}
 	files = append(files,
 		file{name: "usr/bin/highwater", body: b.binary, mode: 0o755},
 		file{name: "usr/lib/systemd/system/highwater.service", mode: 0o644, body: text("highwater.service", "@HOME@", "/usr", "@CONFIG@", "/etc/highwater/server.properties")})
-	if err := writeTree(filepath.Join(root, "tree"), append(files, links...)); err != nil {
+	if err := writeTree(filepath.Join(root, "tree"), slices.Concat(files, links, shells)); err != nil {
 		return "", err
 	}
 	config := file{name: "server.properties", mode: 0o644, body: text("server.properties",

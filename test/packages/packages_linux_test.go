@@ -67,6 +67,7 @@ func TestArchive(t *testing.T) {
 	}
 	m.dir = "/" + filepath.Base(home[0])
 	m.path = m.dir + "/bin/"
+	checkShellFiles(t, filepath.Join(home[0], "share"), "site-functions")
 
 	id := strings.TrimSpace(m.run("", "kafka-storage.sh", "random-uuid"))
 	m.run("", "kafka-storage.sh", "format", "--standalone", "-t", id, "-c", "config/server.properties")
@@ -88,7 +89,23 @@ func TestDebianPackage(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.path = "/usr/bin/"
+	// Small images of Debian tell dpkg to leave out manual pages.
+	if err := os.RemoveAll(filepath.Join(m.root, "etc/dpkg/dpkg.cfg.d")); err != nil {
+		t.Fatal(err)
+	}
 	m.run("", "dpkg", "--install", "/highwater.deb")
+
+	checkShellFiles(t, filepath.Join(m.root, "usr/share"), "vendor-completions")
+	for line, want := range map[string]string{
+		"highwater topi":                 "topics",
+		"kafka-topics.sh --list --boot":  "--bootstrap-server",
+		"/usr/bin/kafka-storage f":       "format feature-dependencies",
+		"kafka-topics --command-config ": "", // bash then offers files
+	} {
+		if got := m.completeInBash(line); got != want {
+			t.Errorf("bash completes %q to %q, want %q", line, got, want)
+		}
+	}
 
 	private := func(when string) {
 		t.Helper()
