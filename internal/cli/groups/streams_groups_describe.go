@@ -22,15 +22,19 @@ type streamsDescription struct {
 }
 
 func (g *streamsGroups) describeGroup(id string) (*streamsDescription, error) {
+	return describeStreamsGroup(g.admin, id, g.Has(g.topology))
+}
+
+func describeStreamsGroup(admin *client.Admin, id string, withTopology bool) (*streamsDescription, error) {
 	req := kmsg.NewPtrStreamsGroupDescribeRequest()
-	req.Groups, req.IncludeTopologyDescription = []string{id}, g.Has(g.topology)
+	req.Groups, req.IncludeTopologyDescription = []string{id}, withTopology
 	first := func(r kmsg.Response) kmsg.StreamsGroupDescribeResponseGroup {
 		if groups := r.(*kmsg.StreamsGroupDescribeResponse).Groups; len(groups) > 0 {
 			return groups[0]
 		}
 		return kmsg.StreamsGroupDescribeResponseGroup{ErrorCode: kerr.UnknownServerError.Code}
 	}
-	r, node, err := g.admin.GroupCoordinator("describeStreamsGroups", id, req, func(r kmsg.Response) int16 { return first(r).ErrorCode })
+	r, node, err := admin.GroupCoordinator("describeStreamsGroups", id, req, func(r kmsg.Response) int16 { return first(r).ErrorCode })
 	if err != nil {
 		return nil, err
 	}

@@ -2,9 +2,12 @@ package groups
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
@@ -36,7 +39,7 @@ func RunStreamsReset(e *tool.Env) int {
 const aboutStreamsReset = `Resets a Kafka Streams application, so that it processes its input again. Stop all its instances first.
 It moves the offsets of the input topics, by default to the earliest, and deletes the internal topics: those whose names
 start with the application's id and a hyphen, and end like those of Kafka Streams, for example with -changelog.
-That can't be undone, and it includes the topics of another application whose id starts in the same way.
+That can't be undone. The topics of another application whose id starts in the same way are only spared if its group exists.
 Try --dry-run first, and use --internal-topics to delete only some.
 Output topics and the instances' local state remain. Remove that state with KafkaStreams#cleanUp().
 `
@@ -46,7 +49,7 @@ func (r *streamsReset) options() {
 	r.bootstrap = r.Value("bootstrap-server", "server to connect to", "The servers to connect to.").Default(tool.LocalBroker)
 	r.input = r.Value("input-topics", "list", "The topics whose offsets are reset, with commas between them.")
 	r.intermediate = r.Value("intermediate-topics", "list", "(DEPRECATED) Topics that are both input and output. Their offsets move to the end.")
-	r.internal = r.Value("internal-topics", "list", "Delete only these of the internal topics that --dry-run lists.")
+	r.internal = r.Value("internal-topics", "list", "Delete only these of the internal topics that --dry-run lists or leaves out.")
 	r.toOffset = r.Value("to-offset", "offset", "Reset to this offset.")
 	r.toDatetime = r.Value("to-datetime", "datetime", "Reset to the first record at or after a time: YYYY-MM-DDThh:mm:ss.sss.")
 	r.byDuration = r.Value("by-duration", "duration", "Reset to the first record that is at most this old: PnDTnHnMnS.")
@@ -56,8 +59,8 @@ func (r *streamsReset) options() {
 	r.shiftBy = r.Value("shift-by", "number-of-offsets", "Add this number, which may be negative, to the current offsets.")
 	r.oldConfig = r.Value("config-file", "file name", "(DEPRECATED) use --command-config.")
 	r.commandConfig = r.Value("command-config", "file name", "A file with client properties.")
-	r.force = r.Flag("force", "Remove the group's members instead of refusing, even with --dry-run. Use it for stopped instances whose sessions have not expired.")
-	r.dryRun = r.Flag("dry-run", "Show the new offsets and the topics to delete, without changing them.")
+	r.force = r.Flag("force", "Remove the group's members instead of refusing. Use it for stopped instances whose sessions have not expired.")
+	r.dryRun = r.Flag("dry-run", "Show the new offsets and the topics to delete, without changing anything.")
 	r.scenarios = []*tool.Option{r.toOffset, r.toDatetime, r.byDuration, r.toEarliest, r.toLatest, r.fromFile, r.shiftBy}
 }
 
@@ -153,19 +156,25 @@ func javaList(items []string) string { return "[" + strings.Join(items, ", ") + 
 func (r *streamsReset) removeMembers() error {
 	const retries = 3 // Kafka's number
 	for try := 0; ; try++ {
+		remove := r.admin.RemoveGroupMembers
 		d, err := r.admin.DescribeConsumerGroup(r.id)
+		if client.JavaCode(err) == kerr.GroupIDNotFound.Code {
+			remove = r.removeStreamsMembers
+			d, err = r.streamsMembers()
+		}
 		switch {
-		case client.JavaCode(err) == kerr.GroupIDNotFound.Code:
-			return nil
 		case err != nil:
 			return client.ExecutionError(err)
 		case len(d.Members) == 0:
 			return nil
 		case !r.Has(r.force):
 			return stillActive(d)
+		case r.Has(r.dryRun):
+			r.Env.Println("Without --dry-run, --force would delete all active members in the group: " + r.id)
+			return nil
 		}
 		r.Env.Println("Force deleting all active members in the group: " + r.id)
-		if err = r.admin.RemoveGroupMembers(r.id, d.Members); err == nil {
+		if err = remove(r.id, d.Members); err == nil {
 			return nil
 		}
 		// An unknown member has probably left by itself, but look again to be sure.
@@ -173,6 +182,43 @@ func (r *streamsReset) removeMembers() error {
 			return client.ExecutionError(err)
 		}
 	}
+}
+
+// streamsMembers returns the members that use the streams protocol. There are none if the group has
+// another type, or if the cluster doesn't have that protocol.
+func (r *streamsReset) streamsMembers() (*client.GroupDescription, error) {
+	out := &client.GroupDescription{ID: r.id}
+	d, err := describeStreamsGroup(r.admin, r.id, false)
+	if j, ok := errors.AsType[*client.JavaError](err); ok && (j.Code == kerr.GroupIDNotFound.Code || strings.HasSuffix(j.Class, ".UnsupportedVersionException")) {
+		return out, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for _, m := range d.Members {
+		out.Members = append(out.Members, client.GroupMember{ID: m.MemberID, InstanceID: *cmp.Or(m.InstanceID, new("")), Rack: m.RackID, ClientID: m.ClientID, Host: m.ClientHost})
+	}
+	return out, nil
+}
+
+// removeStreamsMembers sends each member's last heartbeat, because LeaveGroup doesn't work for
+// streams groups.
+func (r *streamsReset) removeStreamsMembers(id string, members []client.GroupMember) error {
+	for _, m := range members {
+		req := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+		req.Group, req.MemberID, req.MemberEpoch = id, m.ID, -1
+		if m.InstanceID != "" {
+			req.InstanceID = &m.InstanceID
+		}
+		got, _, err := r.admin.GroupCoordinator("leaveGroup", id, req, func(r kmsg.Response) int16 { return r.(*kmsg.StreamsGroupHeartbeatResponse).ErrorCode })
+		if err != nil {
+			return err
+		}
+		resp := got.(*kmsg.StreamsGroupHeartbeatResponse)
+		if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func stillActive(d *client.GroupDescription) error {
@@ -192,9 +238,33 @@ func stillActive(d *client.GroupDescription) error {
 		"Make sure to stop all running application instances before running the reset tool. You can use option '--force' to remove active members from the group.", d.ID, javaList(members))}
 }
 
+// spareOthers returns the topics that can't belong to an application with a longer id, such as
+// orders-v2 for orders. It prints the others.
+func (r *streamsReset) spareOthers(topics []string) ([]string, error) {
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	groups, err := r.admin.ListGroups(nil, nil)
+	if err != nil {
+		return nil, client.ExecutionError(err)
+	}
+	return slices.DeleteFunc(topics, func(name string) bool {
+		owner := r.id
+		for _, g := range groups {
+			if len(g.Group) > len(owner) && looksInternal(g.Group, name) {
+				owner = g.Group
+			}
+		}
+		if owner != r.id {
+			r.Env.Printf("Leaving out %s, which may belong to the group %s. To delete it, name it in --internal-topics.\n", name, owner)
+		}
+		return owner != r.id
+	}), nil
+}
+
 // deleteInternalTopics deletes the topics that look like the application's own, except those that
 // the command line names as input.
-func (r *streamsReset) deleteInternalTopics() error {
+func (r *streamsReset) deleteInternalTopics() (err error) {
 	own := slices.Concat(r.names(r.input), r.names(r.intermediate))
 	doomed := slices.DeleteFunc(java.StringOrder(r.topics, 0), func(name string) bool {
 		return slices.Contains(own, name) || !looksInternal(r.id, name)
@@ -206,6 +276,8 @@ func (r *streamsReset) deleteInternalTopics() error {
 				"Do a dry run without the --internal-topics option to see the list of all internal topics that can be deleted.")
 		}
 		how, doomed = "specified", chosen
+	} else if doomed, err = r.spareOthers(doomed); err != nil {
+		return err
 	}
 	r.Env.Printf("Deleting %s internal topics %s\n", how, javaList(doomed))
 	r.Env.Flush()

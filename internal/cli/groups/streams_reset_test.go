@@ -89,6 +89,56 @@ func TestStreamsReset(t *testing.T) {
 	_ = member.Poll(assigned, 0)
 	member.Close() // a static member stays in the group
 	f(1, "is still active and has following members: [(memberId=one-", "")
+	f(0, "--force would delete all active members", "", "--force", "--dry-run")
+	f(1, "is still active", "")
 	f(0, "Force deleting all active members", "app-a-changelog", "--force", "--internal-topics", "app-a-changelog,,app-a-changelog")
 	f(0, "Deleting inferred internal topics [app-b-repartition]\nDone.", "app-b-repartition")
+}
+
+// resets returns a function that resets the application "app" and checks the result.
+func resets(v *clitest.Node) func(wantStatus int, want string, args ...string) {
+	return func(wantStatus int, want string, args ...string) {
+		v.T.Helper()
+		args = append([]string{"--application-id", "app"}, args...)
+		if status, out := v.Run(v.T.Context(), RunStreamsReset, nil, args...); status != wantStatus || !strings.Contains(out, want) {
+			v.T.Fatalf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
+		}
+	}
+}
+
+func TestStreamsResetSparesOtherApplications(t *testing.T) {
+	v := clitest.Start(t, "offsets.topic.num.partitions=1")
+	for _, name := range []string{"app-v2-s-changelog", "app-v20-changelog", "in"} {
+		v.Create(name)
+	}
+	for _, group := range []string{"app", "app-v2"} {
+		if status, out := v.Run(t.Context(), RunStreamsReset, nil, "--application-id", group, "--input-topics", "in", "--internal-topics", "none"); !strings.Contains(out, "Done.") {
+			t.Fatalf("the commit for %s ended with %d and printed\n%s", group, status, out)
+		}
+	}
+	f := resets(v)
+	const want = "Leaving out app-v2-s-changelog, which may belong to the group app-v2. To delete it, name it in --internal-topics.\n" +
+		"Deleting inferred internal topics [app-v20-changelog]\nDone."
+	f(0, want, "--dry-run")
+	f(0, want)
+	f(0, "Deleting specified internal topics [app-v2-s-changelog]\nDone.", "--internal-topics", "app-v2-s-changelog")
+}
+
+func TestStreamsResetWithStreamsProtocol(t *testing.T) {
+	v := clitest.Start(t, "offsets.topic.num.partitions=1", "group.streams.session.timeout.ms=600000", "group.streams.max.session.timeout.ms=600000")
+	for _, name := range []string{"app-r-repartition", "app-s-changelog", "foreign-changelog", "in"} {
+		v.Create(name)
+	}
+	f := resets(v)
+	f(0, "Done.", "--dry-run") // waits for the coordinator
+	streamsHeartbeat(v, 0)
+	f(1, "is still active and has following members: [(memberId=m,")
+	f(0, "--force would delete all active members", "--force", "--dry-run")
+	f(1, "is still active")
+	f(0, "Deleting specified internal topics [app-s-changelog]\nDone.", "--force", "--input-topics", "in", "--internal-topics", "app-s-changelog")
+	f(0, "Done.", "--dry-run")
+}
+
+func TestStreamsResetWithoutStreamsProtocol(t *testing.T) {
+	resets(clitest.Start(t, "offsets.topic.num.partitions=1", "group.coordinator.rebalance.protocols=classic,consumer"))(0, "Done.")
 }
