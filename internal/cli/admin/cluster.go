@@ -88,7 +88,7 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 	case "unregister":
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = int32(n.Int64("id"))
-		return unregistered(e, changeCluster(a, "unregisterBroker", req), "Broker", "broker", req.BrokerID)
+		return unregistered(e, ChangeCluster(a, "unregisterBroker", req), "Broker", "broker", req.BrokerID)
 	case "unregister-controller":
 		id := int32(n.Int64("id"))
 		return unregistered(e, unregisterController(a, id), "Controller", "controller", id)
@@ -103,11 +103,11 @@ func clusterCommand(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) error {
 func unregisterController(a *client.Admin, id int32) error {
 	req := kmsg.NewPtrUnregisterControllerRequest()
 	req.ControllerID = id
-	return changeCluster(a, "unregisterController", req)
+	return ChangeCluster(a, "unregisterController", req)
 }
 
-// changeCluster sends a request and only checks the response for errors.
-func changeCluster(a *client.Admin, call string, req kmsg.Request) error {
+// ChangeCluster sends a request and only checks the response for errors.
+func ChangeCluster(a *client.Admin, call string, req kmsg.Request) error {
 	r, err := a.Controller(call, req)
 	if err != nil {
 		return err

@@ -277,7 +277,7 @@ func addController(e *tool.Env, a *client.Admin, props []client.Property, dryRun
 			r.Name, r.Host, r.Port = l.Listener, l.Host, uint16(l.Port)
 			req.Listeners = append(req.Listeners, r)
 		}
-		if err := changeCluster(a, "addRaftVoter", req); err != nil {
+		if err := ChangeCluster(a, "addRaftVoter", req); err != nil {
 			return client.ExecutionError(err)
 		}
 	}
@@ -322,5 +322,5 @@ func removeController(e *tool.Env, a *client.Admin, n *tool.Namespace) error {
 func removeVoter(a *client.Admin, id int32, directory kafka.UUID) error {
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.VoterID, req.VoterDirectoryID = id, directory
-	return changeCluster(a, "removeRaftVoter", req)
+	return ChangeCluster(a, "removeRaftVoter", req)
 }

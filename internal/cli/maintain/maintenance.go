@@ -32,12 +32,17 @@ type maintenance struct {
 	resume string
 }
 
-// runMaintenance returns 0 for success, 1 for a no or a refusal, and 2 for an error.
-func runMaintenance(e *tool.Env, run func(*maintenance) error) int {
+func newMaintenance(e *tool.Env) *maintenance {
 	m := &maintenance{CommandLine: tool.NewCommandLine(e)}
 	m.bootstrap = m.Value("bootstrap-server", "host:port,…", "REQUIRED: Brokers of the cluster.")
 	m.commandConfig = m.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	m.verbose = m.Flag("verbose", "Don't shorten long lists.")
+	return m
+}
+
+// runMaintenance returns 0 for success, 1 for a no or a refusal, and 2 for an error.
+func runMaintenance(e *tool.Env, run func(*maintenance) error) int {
+	m := newMaintenance(e)
 	err := run(m)
 	if m.Links != nil {
 		m.Close()
@@ -85,6 +90,16 @@ func (m *maintenance) connect() error {
 	if err != nil {
 		return fmt.Errorf("read --command-config: %w", err)
 	}
+	err = m.connectWith(props)
+	if errors.Is(err, errNoBroker) {
+		return fmt.Errorf("%w; check --bootstrap-server and, for TLS or SASL, --command-config", err)
+	}
+	return err
+}
+
+var errNoBroker = errors.New("no broker answers")
+
+func (m *maintenance) connectWith(props []client.Property) error {
 	if !client.HasProperty(props, "request.timeout.ms") && !client.HasProperty(props, "default.api.timeout.ms") {
 		// A dead broker's session ends well within this time.
 		props = append(props, client.Property{Key: "request.timeout.ms", Value: "10000"}, client.Property{Key: "default.api.timeout.ms", Value: "30000"})
@@ -109,7 +124,8 @@ func (m *maintenance) connect() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("no broker answers at %s: %w; check --bootstrap-server and, for TLS or SASL, --command-config", servers, err)
+	servers := props[slices.IndexFunc(props, func(p client.Property) bool { return p.Key == "bootstrap.servers" })].Value
+	return fmt.Errorf("%w at %s: %w", errNoBroker, servers, err)
 }
 
 // nodeIDs parses arguments such as "1 2" and "1,2".

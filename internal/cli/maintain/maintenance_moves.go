@@ -27,6 +27,7 @@ type mover struct {
 	rate      int64           // bytes per second; 0 means no throttle
 	parallel  int             // the number of partitions that are copied at the same time
 	throttled map[string]bool // topics
+	resizes   bool            // the moves may change the number of replicas
 }
 
 // perRequest limits the partitions in a request, far below the controller's limit of 10,000.
@@ -50,7 +51,7 @@ func newMover(m *maintenance, about string) (*mover, error) {
 	if err != nil || n < 1 || n > perRequest {
 		return nil, fmt.Errorf("--parallel needs one number from 1 to %d", perRequest)
 	}
-	return &mover{m, rate, n, map[string]bool{}}, nil
+	return &mover{m, rate, n, map[string]bool{}, false}, nil
 }
 
 // steadyView returns a view to plan with. Just after a move has ended, all brokers may still list
@@ -230,7 +231,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.AllowReplicationFactorChange = false // the controller's own check against an outdated plan
+	req.AllowReplicationFactorChange = m.resizes // the controller's own check against an outdated plan
 	client.ByTopic(client.SortedPartitions(target), func(topic string, partitions []int32) {
 		t := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 		for _, n := range partitions {
