@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides extremes security containers fuzz vulnerabilities
+campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides extremes security containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -106,6 +106,9 @@ security: ## removes each guard against a known vulnerability; 10,000 unfinished
 
 containers: ## the full image with Testcontainers and three nodes; its size and start time; needs Node 20
 	$(long) ./test/containers -campaign
+
+kubernetes: ## the Helm chart on a real Kubernetes, under load; needs micromamba; a quarter of an hour
+	$(long) ./test/kubernetes -cluster
 
 fuzz: ## every fuzz target, a million executions each (FUZZ=1m: for a minute each)
 	test/fuzz

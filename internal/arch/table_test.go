@@ -114,7 +114,8 @@ var packages = []row{
 	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
-	{"internal/cli", live, "internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
+	{"internal/cli/kubernetes", live, "internal/cli/tool internal/ops/safety"},
+	{"internal/cli", live, "internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -157,6 +158,7 @@ var packages = []row{
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/freeport internal/security/tlsconf/tlstest"},
 	{"test/migration", tool, "test/peer"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
+	{"test/kubernetes", tool, "internal/testkit/tree internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},
 	{"test/containers", tool, "internal/testkit/tree"},
 	{"test/perf", tool, "test/peer"},
@@ -167,7 +169,7 @@ var packages = []row{
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
 var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.

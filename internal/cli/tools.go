@@ -4,12 +4,14 @@ import (
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/groups"
 	"github.com/highwater/highwater/internal/cli/inspect"
+	"github.com/highwater/highwater/internal/cli/kubernetes"
 	"github.com/highwater/highwater/internal/cli/maintain"
 	"github.com/highwater/highwater/internal/cli/migrate"
 	"github.com/highwater/highwater/internal/cli/mirroring"
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/traffic"
+	"github.com/highwater/highwater/internal/client"
 )
 
 // tools returns the table of all tools. To add a tool, add a line here.
@@ -34,6 +36,7 @@ func tools() []Tool {
 		{Name: "mirror", Summary: "show a mirror's progress; move consumers to the other cluster and back", Run: mirroring.RunMirror, Own: true},
 		{Name: "migrate", Summary: "move a cluster from ZooKeeper to KRaft: check, status, verify, rollback", Run: migrate.Run, Own: true},
 		{Name: "container", Summary: "run a node in a container, configured by KAFKA_… variables", Run: serve.RunContainer, Own: true},
+		{Name: "kubernetes", Summary: "do the work of the Helm chart inside its pods", Run: runKubernetes, Own: true},
 
 		{Name: "topics", Summary: "create, delete, describe, list and change topics", Run: admin.RunTopics},
 		{Name: "configs", Summary: "show and change configurations, quotas and SCRAM credentials", Run: admin.RunConfigs},
@@ -82,4 +85,12 @@ func runMirrorMaker(e *tool.Env) int {
 		return serve.StartDaemon(e, "mirrorMaker.out", append([]string{"mirror-maker"}, e.Args[1:]...))
 	}
 	return mirroring.RunMaker(e)
+}
+
+// runKubernetes gives the chart's commands the other tools that they need.
+func runKubernetes(e *tool.Env) int {
+	connect := func(e *tool.Env, props []client.Property, throttle int64) (kubernetes.Cluster, error) {
+		return maintain.Connect(e, props, throttle)
+	}
+	return kubernetes.Tool{Storage: serve.RunStorage, Connect: connect}.Run(e)
 }

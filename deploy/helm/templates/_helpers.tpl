@@ -1,0 +1,76 @@
+{{/* The beginning of every object's name. Kubernetes appends up to 22 characters for labels. */}}
+{{- define "highwater.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-highwater" .Release.Name) (contains "highwater" .Release.Name) -}}
+{{- if or (gt (len $name) 41) (not (regexMatch "^[a-z][-a-z0-9]*$" $name)) -}}
+{{- fail (printf "%s can't be the name of pods and services; choose a release name that begins with a letter, has no dot, and has at most 31 characters" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end }}
+
+{{- define "highwater.labels" -}}
+app.kubernetes.io/name: highwater
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+highwater/cluster: {{ include "highwater.name" . }}
+{{- end }}
+
+{{/* The largest odd number that the nodes allow: an even one tolerates no more failures. */}}
+{{- define "highwater.voters" -}}
+{{- $n := .Values.controllers.count -}}
+{{- if not .Values.controllers.separate }}{{ $n = min $n .Values.nodes }}{{ end -}}
+{{- sub $n (mod (add1 $n) 2) -}}
+{{- end }}
+
+{{/* The type release of internal/cli/kubernetes, as the value of a variable. */}}
+{{- define "highwater.release" -}}
+{{- $v := .Values -}}
+{{- dict "cluster" (include "highwater.name" .) "namespace" .Release.Namespace "domain" $v.clusterDomain
+      "separate" $v.controllers.separate "voters" (include "highwater.voters" . | int) "replicas" (min 3 $v.nodes)
+      "tls" (ne $v.tls.secret "") "clientAuth" $v.tls.clientAuth "admin" (ternary $v.sasl.admin "" (ne $v.sasl.secret ""))
+      "rackLabel" (ternary $v.racks.label "" $v.racks.enabled) "externalType" $v.external.type "externalHost" $v.external.host
+      "config" $v.config | toJson | replace "$" "$$" | quote -}}
+{{- end }}
+
+{{- define "highwater.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "highwater.pod" -}}
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+{{- range . }}
+  - name: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "highwater.secretVolumes" -}}
+{{- with .Values.tls.secret }}
+- {name: tls, secret: {secretName: {{ quote . }}}}
+{{- end }}
+{{- with .Values.sasl.secret }}
+- {name: users, secret: {secretName: {{ quote . }}}}
+{{- end }}
+{{- end }}
+
+{{- define "highwater.secretMounts" -}}
+{{- if .Values.tls.secret }}
+- {name: tls, mountPath: /etc/highwater-tls, readOnly: true}
+{{- end }}
+{{- if .Values.sasl.secret }}
+- {name: users, mountPath: /etc/highwater-users, readOnly: true}
+{{- end }}
+{{- end }}

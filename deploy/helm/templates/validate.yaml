@@ -1,0 +1,26 @@
+{{- /* The checks that need more words than values.schema.json can give. */ -}}
+{{- $v := .Values }}
+{{- if not $v.image.repository }}
+{{- fail "set image.repository to where you have pushed the image that `make image` builds" }}
+{{- end }}
+{{- $owned := dict "node.id" "" "broker.id" "" "process.roles" "controllers.separate" "log.dir" "storage" "log.dirs" "storage"
+      "metadata.log.dir" "storage" "broker.rack" "racks" "listeners" "external" "advertised.listeners" "external"
+      "listener.security.protocol.map" "tls and sasl" "inter.broker.listener.name" "" "security.inter.broker.protocol" "tls and sasl"
+      "controller.listener.names" "" "controller.quorum.voters" "controllers" "controller.quorum.bootstrap.servers" "controllers"
+      "controller.quorum.auto.join.enable" "controllers" "sasl.enabled.mechanisms" "sasl" "sasl.mechanism.inter.broker.protocol" "sasl"
+      "sasl.mechanism.controller.protocol" "sasl" "highwater.http.listener" "" "highwater.http.open" "" "highwater.http.users" "" }}
+{{- range $key := keys (default dict $v.config) (default dict $v.controllers.config) }}
+{{- if hasKey $owned $key }}
+{{- $instead := get $owned $key }}
+{{- fail (printf "the chart sets %s itself; remove it from config%s" $key (ternary (printf ", and see the values for %s" $instead) "" (ne $instead ""))) }}
+{{- end }}
+{{- end }}
+{{- if and (ne $v.tls.clientAuth "none") (not $v.tls.secret) }}
+{{- fail "tls.clientAuth needs tls.secret" }}
+{{- end }}
+{{- if and $v.external.firstNodePort (ne $v.external.type "NodePort") }}
+{{- fail "external.firstNodePort needs external.type=NodePort" }}
+{{- end }}
+{{- if and (eq $v.external.type "LoadBalancer") $v.external.host (not (contains "{id}" $v.external.host)) (gt (int $v.nodes) 1) }}
+{{- fail "each broker has a load balancer of its own, so external.host must contain {id}" }}
+{{- end }}

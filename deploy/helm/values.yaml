@@ -1,0 +1,102 @@
+# docs/operations/kubernetes.md explains these values, and values.schema.json checks them.
+
+image:
+  # Required: where you have pushed the image. Both the full and the minimal one work.
+  repository: ""
+  tag: latest
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # names of secrets
+
+# The number of brokers. Change it with helm upgrade, never with kubectl scale.
+nodes: 3
+
+controllers:
+  # With true, the controllers get pods of their own. This can't change later.
+  separate: false
+  # The number of voters. Without separate controllers, there is only one below three nodes.
+  count: 3
+  # These are for separate controllers. They are merged over the values with the same names below.
+  config: {}
+  storage: {size: 2Gi}
+  resources: {}
+  nodeSelector: {}
+
+# Properties of all nodes, such as log.retention.hours: 24.
+config: {}
+
+storage:
+  size: 10Gi
+  className: null # null means the default class
+
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+
+racks:
+  # Use a label of the pod's Kubernetes node as broker.rack. This creates a ClusterRole.
+  enabled: false
+  label: topology.kubernetes.io/zone
+
+tls:
+  # A secret with tls.key, tls.crt and ca.crt. All listeners then use TLS.
+  secret: ""
+  clientAuth: none # or requested, or required
+
+sasl:
+  # A secret with a key for each user, whose value is the password. All listeners then need a login.
+  secret: ""
+  # The user of the nodes and of the chart's jobs.
+  admin: admin
+
+external:
+  # NodePort or LoadBalancer gives each broker a service for clients outside of Kubernetes.
+  type: ""
+  # The name that brokers advertise, in which {id} is the broker's id. The default is the address
+  # of the Kubernetes node or of the load balancer.
+  host: ""
+  # The node port of broker 0; the others follow. With 0, Kubernetes chooses.
+  firstNodePort: 0
+  annotations: {} # {id} works here too
+  loadBalancerSourceRanges: []
+
+metrics:
+  annotations: true # prometheus.io/scrape and its port, on each pod
+  podMonitor: # for the Prometheus operator
+    enabled: false
+    labels: {}
+
+upgrade:
+  # whenSafe, evenIfUnreplicated or allAtOnce
+  restart: whenSafe
+  # How long the job after an upgrade may take. Give helm a --timeout that is as long.
+  timeoutSeconds: 3600
+
+growth:
+  # When a cluster grows from one or two nodes, all topics get more replicas, or only the internal.
+  topics: all
+  throttle: 0 # bytes per second and broker; 0 means no limit
+
+disruptionBudget:
+  enabled: true
+
+# Never put two brokers, or two controllers, on one Kubernetes node. Otherwise that is only preferred.
+requireSeparateHosts: false
+
+clusterDomain: cluster.local
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# For the node's container, such as files that keys in config refer to.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,167 @@
+package kubernetes
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/ops/safety"
+)
+
+// checkPatience is well below the five minutes for which Helm waits.
+const checkPatience = 2 * time.Minute
+
+// check runs before Helm changes anything. If it fails, the upgrade doesn't happen.
+func (c *command) check() error {
+	s, err := c.readSecrets()
+	if err != nil {
+		return err
+	}
+	for _, id := range []kafka.BrokerID{0, c.voters()[0]} {
+		if err := validate(c.nodeProperties(id, place{}, s)); err != nil {
+			return err
+		}
+	}
+	if err := c.retry(checkPatience, c.checkChange); err != nil {
+		return err
+	}
+	c.say("The upgrade may begin.")
+	return nil
+}
+
+func (c *command) checkChange() error {
+	set, err := c.statefulSet(c.Cluster)
+	if errors.Is(err, errNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	old, err := releaseOf(set)
+	switch {
+	case err != nil:
+		return refusal{err}
+	case old.Separate != c.Separate:
+		return refuse("controllers.separate can't change, because the metadata is on the controllers' volumes; install a second release, and mirror the topics")
+	case old.Domain != c.Domain:
+		return refuse("clusterDomain can't change, because the voters know each other by their names")
+	case old.protocol() != c.protocol() && c.goal.Restart != allAtOnce:
+		return refuse("nodes with %s can't talk to nodes with %s; accept an interruption with upgrade.restart=%s", old.protocol(), c.protocol(), allAtOnce)
+	case set.Spec.Replicas <= c.goal.Nodes && old.Voters <= c.Voters:
+		return c.recordNodes(set.Spec.Replicas)
+	case old.protocol() != c.protocol():
+		return refuse("remove nodes and change TLS or SASL in separate upgrades")
+	}
+	pods, err := c.pods()
+	if err != nil {
+		return err
+	}
+	for _, p := range pods {
+		if p.Metadata.Labels["app.kubernetes.io/component"] == "finish" && p.Status.Phase == "Running" {
+			return refuse("the previous upgrade is still at work, and would undo the removal; wait, or delete the job %s-finish", c.Cluster)
+		}
+	}
+	return c.withCluster(set.Spec.Replicas, c.shrink)
+}
+
+// releaseOf returns the values with which a StatefulSet was installed.
+func releaseOf(set statefulSet) (r release, err error) {
+	text := ""
+	for _, container := range set.Spec.Template.Spec.InitContainers {
+		for _, v := range container.Env {
+			if v.Name == releaseVariable {
+				text = v.Value
+			}
+		}
+	}
+	err = decode(releaseVariable+" of the StatefulSet "+set.Metadata.Name, text, &r)
+	return r, err
+}
+
+// recordNodes lowers the recorded number of brokers to n. For finish, all others are then new.
+func (c *command) recordNodes(n int) error {
+	s, err := c.readState()
+	if errors.Is(err, errNotFound) {
+		return nil // the upgrade creates it again
+	}
+	if recorded, _ := strconv.Atoi(s.Data[nodesKey]); err != nil || recorded > 0 && recorded <= n {
+		return err
+	}
+	return c.changeState(s, map[string]any{nodesKey: strconv.Itoa(n)})
+}
+
+// shrink makes the cluster independent of the pods that are about to go, one step at a time.
+func (c *command) shrink(v *view) error {
+	if err := c.checkEmptied(v); err != nil {
+		return err
+	}
+	var open []kafka.BrokerID
+	for _, b := range v.Brokers {
+		if int(b.ID) >= c.goal.Nodes && b.Live && !b.Cordoned {
+			open = append(open, b.ID)
+		}
+	}
+	if err := c.recordNodes(c.goal.Nodes); err != nil {
+		return err
+	}
+	if len(open) > 0 { // or a new topic could be placed there after this check
+		c.say("Cordoning the brokers %v.", open)
+		return progress(v.conn.Cordon(open, true))
+	}
+	// Try the voters that are down first: removing a live one could cost the majority.
+	var against error
+	for _, live := range []bool{false, true} {
+		for _, voter := range slices.Backward(v.quorum.CurrentVoters) {
+			id := kafka.BrokerID(voter.ReplicaID)
+			if slices.Contains(c.voters(), id) || !slices.Contains(v.Voters, safety.Voter{ID: id, Live: live}) {
+				continue
+			}
+			if against = objection(fmt.Sprint("remove voter ", id), safety.RemoveController(v.Cluster, id)); against == nil {
+				c.say("Removing node %d from the quorum.", id)
+				return progress(v.conn.RemoveVoter(voter))
+			}
+		}
+	}
+	return against
+}
+
+// checkEmptied refuses if a broker without a pod has replicas.
+func (c *command) checkEmptied(v *view) error {
+	var ids []kafka.BrokerID
+	var names []string
+	tooMany := false
+	for _, p := range v.Partitions {
+		before := len(ids)
+		for _, id := range p.Replicas {
+			if int(id) >= c.goal.Nodes {
+				ids = append(ids, id)
+			}
+		}
+		if len(ids) > before {
+			names, tooMany = append(names, p.ID.String()), tooMany || len(p.Target()) > c.goal.Nodes
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	fix := "move them away with `highwater drain " + tool.JoinInts(ids, " ") + "`"
+	if tooMany {
+		fix = fmt.Sprintf("give every partition at most %s with kafka-reassign-partitions.sh, and %s", tool.Many(c.goal.Nodes, "replica"), fix)
+	}
+	return refuse("nodes=%d leaves no pod for %s %s, with replicas of %s, such as %s; first %s", c.goal.Nodes, tool.Plural("broker", "brokers", len(ids)),
+		tool.JoinInts(ids, ", "), tool.Many(len(names), "partition"), strings.Join(names[:min(len(names), 3)], ", "), fix)
+}
+
+// progress turns the success of a change into errProgress.
+func progress(err error) error {
+	if err == nil {
+		return errProgress
+	}
+	return err
+}

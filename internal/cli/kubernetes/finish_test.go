@@ -1,0 +1,55 @@
+package kubernetes
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+func (w *world) outdate() {
+	for _, p := range w.pods {
+		p.Metadata.Labels["controller-revision-hash"] = "old"
+	}
+}
+
+func TestRestarts(t *testing.T) {
+	f := func(nodes int, wantError, wantChanges string, change func(*world)) {
+		t.Helper()
+		w := newWorld(t, nodes)
+		w.addTopic("orders", max(nodes-1, 1), series(0, nodes)...)
+		w.state[minISRKey] = w.release.settings()[minISRKey]
+		w.outdate()
+		change(w)
+		w.job("finish", wantError, wantChanges)
+	}
+	const all = "restart k-2; leaders 2; restart k-1; leaders 1; restart k-0; leaders 0"
+	f(3, "", all, func(*world) {})
+	f(3, "", "restart k-1; leaders 1; restart k-0; leaders 0; restart k-2; leaders 2", func(w *world) { w.leader = 2 })
+	f(1, "", "restart k-0; leaders 0", func(*world) {})
+	f(2, "", "restart k-1; leaders 1; restart k-0; leaders 0", func(*world) {})
+
+	f(3, "orders-0 is not in sync", "", func(w *world) { w.cluster.Partitions[0].ISR = []kafka.BrokerID{0, 1} })
+	f(3, "voter 1 has not caught up", "", func(w *world) { w.cluster.Voters[1].Live = false })
+	f(3, "broker 1 is not in service", "", func(w *world) { w.cluster.Brokers[1].Live = false })
+	f(3, "pod k-0 has not stopped yet", "", func(w *world) { w.pods[0].Metadata.DeletionTimestamp = "now" })
+	f(3, "pod k-2 is not ready", "", func(w *world) { w.pods = w.pods[:2] })
+	f(3, "lone-0 would go offline", "", func(w *world) { w.addTopic("lone", 1, 2) })
+	f(3, "upgrade.restart=evenIfUnreplicated", "", func(w *world) { w.addTopic("pair", 2, 1, 2) })
+	f(3, "", all, func(w *world) { w.addTopic("lone", 1, 2); w.goal.Restart = evenIfUnreplicated })
+	f(3, "not in sync", "restart k-2; restart k-1; restart k-0", func(w *world) { w.cluster.Partitions[0].ISR, w.goal.Restart = nil, allAtOnce })
+
+	// A pod that doesn't run goes first. One that is only not ready may still vote.
+	f(3, "", "restart k-1; leaders 1; restart k-2; leaders 2; restart k-0; leaders 0", func(w *world) { w.pods[1].Status.ContainerStatuses = nil })
+	f(3, "would lose their majority", "", func(w *world) {
+		w.pods[1].Status.ContainerStatuses[0].Ready, w.cluster.Voters[2].Live = false, false
+	})
+}
+
+func TestLostState(t *testing.T) {
+	w := newWorld(t, 3)
+	w.pods[2].Status.ContainerStatuses = nil
+	w.job("finish", "pod k-2 is not ready", "")
+	if w.state[clusterIDKey] != "the-id" {
+		t.Errorf("the state is %v", w.state)
+	}
+}

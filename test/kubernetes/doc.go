@@ -1,0 +1,6 @@
+// Package kubernetes tests the Helm chart in deploy/helm.
+//
+// TestTemplates needs only helm. The other tests run with -cluster, beside a real Kubernetes that
+// the script cluster starts in namespaces of its own: make kubernetes. Start reading at
+// TestLifeOfARelease.
+package kubernetes

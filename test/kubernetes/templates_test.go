@@ -1,0 +1,50 @@
+//go:build system
+
+package kubernetes
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/tree"
+)
+
+func TestTemplates(t *testing.T) {
+	helm, err := exec.Command(tree.Path("test/kubernetes/cluster"), "helm").Output()
+	if err != nil {
+		t.Fatalf("install helm: %v", err)
+	}
+	f := func(command, values string, succeeds bool, wants ...string) {
+		t.Helper()
+		args := append(strings.Fields(command), tree.Path("deploy/helm"), "--set", "image.repository=highwater")
+		for v := range strings.FieldsSeq(values) {
+			args = append(args, "--set", v)
+		}
+		out, err := exec.Command(strings.TrimSpace(string(helm)), args...).CombinedOutput()
+		for _, want := range wants {
+			if (err == nil) != succeeds || !strings.Contains(string(out), want) {
+				t.Errorf("%s: want %q, got %v:\n%s", values, want, err, out)
+			}
+		}
+	}
+	const all = "controllers.separate=true tls.secret=a sasl.secret=b racks.enabled=true metrics.podMonitor.enabled=true requireSeparateHosts=true " +
+		`external.type=LoadBalancer external.annotations.name=b{id} image.pullSecrets={c} controllers.nodeSelector.pool=small extraVolumes[0].name=more`
+	f("lint --strict", "", true, "0 chart(s) failed")
+	f("lint --strict", all, true, "0 chart(s) failed")
+	f("template a", all, true, "kind: PodMonitor", `{"name":"b2"}`, `storage: "2Gi"`, `storage: "10Gi"`, `{"pool":"small"}`, "requiredDuringScheduling")
+	f("template a", "nodes=2", true, `\"voters\":1`, `\"replicas\":2`)
+	f("template a", "nodes=4 controllers.count=5", true, `\"voters\":3`, `\"replicas\":3`)
+	f("template a", "config.a=$(B)", true, "$$(B)")
+
+	f("template a", "image.repository=", false, "set image.repository")
+	f("template a", "nodes=0", false, "schema", "nodes")
+	f("template a", "replicas=3", false, "replicas", "not allowed")
+	f("template a", "controllers.count=2", false, "count", "1, 3, 5, 7")
+	f("template a", "config.num.partitions=2", false, "schema", "num")
+	f("template a", `config.log\.dirs=/a`, false, "the chart sets log.dirs itself")
+	f("template a", "tls.clientAuth=required", false, "needs tls.secret")
+	f("template a", "external.firstNodePort=30000", false, "needs external.type=NodePort")
+	f("template a", "external.type=LoadBalancer external.host=a", false, "must contain {id}")
+	f("template "+strings.Repeat("a", 32), "", false, "at most 31 characters")
+}
