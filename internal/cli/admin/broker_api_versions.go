@@ -93,7 +93,17 @@ func brokerAPIVersions(e *tool.Env) error {
 		if b.Rack != nil {
 			rack = *b.Rack
 		}
-		node := fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.NodeID, rack)
+		addr := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+		node := fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", addr, b.NodeID, rack)
+		// The admin client would retry for a minute, but Kafka's tool tries each broker once. Health
+		// checks rely on that in containers that can't reach the other brokers' published ports.
+		dialer := net.Dialer{Timeout: ad.Config.Duration("socket.connection.setup.timeout.ms")}
+		c, err := dialer.DialContext(e.Context, "tcp", addr)
+		if err != nil {
+			e.Printf("%s -> ERROR: org.apache.kafka.common.errors.DisconnectException: %v\n", node, err)
+			continue
+		}
+		c.Close()
 		printNodeAPIs(e, ad, known, node, b.NodeID)
 	}
 	return nil

@@ -1,0 +1,13 @@
+package admin
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/cli/clitest"
+)
+
+func TestAPIVersionsOfUnreachableBroker(t *testing.T) {
+	v := clitest.Start(t)
+	v.AddBroker(7).End()
+	v.Expect("(id: 7 rack: null isFenced: false) -> ERROR: org.apache.kafka.common.errors.DisconnectException", RunBrokerAPIVersions)
+}
