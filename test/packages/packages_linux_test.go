@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"io"
@@ -258,6 +259,9 @@ func TestImage(t *testing.T) {
 		m, stop := container(t, map[string]string{"etc/hosts": "127.0.0.1 localhost\n"})
 		m.roundTrip()
 		stop()
+		if b, err := os.ReadFile(filepath.Join(m.root, "etc/ssl/certs/ca-certificates.crt")); !x509.NewCertPool().AppendCertsFromPEM(b) {
+			t.Errorf("the image has no certificate authorities: %v", err)
+		}
 	})
 }
 

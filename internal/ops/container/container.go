@@ -39,14 +39,12 @@ func (c *Container) Configure(file string) error {
 		read = c.bitnami
 	}
 	text, err := read()
-	if err != nil {
-		return err
+	if err == nil && len(bytes.TrimSpace(text)) == 0 {
+		// The minimal image has this file. In the full image, only a mount provides it.
+		text, err = c.readOptional("etc/kafka/docker/server.properties")
 	}
-	switch {
-	case c.Full:
+	if err == nil && c.Full {
 		text, err = c.complete(text)
-	case len(bytes.TrimSpace(text)) == 0:
-		text, err = os.ReadFile(c.path("etc/kafka/docker/server.properties"))
 	}
 	if err != nil {
 		return err

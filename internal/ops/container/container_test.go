@@ -92,6 +92,7 @@ func TestFull(t *testing.T) {
 	configured(t, broker+"/mnt/shared/config/server.properties=log.dirs=/data", "log.dirs=/data")
 	configured(t, node+"KAFKA_PROCESS_ROLES=controller KAFKA_LISTENERS=CONTROLLER://:9093 KAFKA_ADVERTISED_LISTENERS=CONTROLLER://a:9093",
 		"advertised.listeners=CONTROLLER://a:9093")
+	configured(t, "/etc/kafka/docker/server.properties=node.id=5", "node.id=5")
 	refused(t, "KAFKA_ZOOKEEPER_CONNECT=a:2181", "only in KRaft mode")
 	refused(t, "KAFKA_CFG_ZOOKEEPER_CONNECT=a:2181", "only in KRaft mode")
 }
