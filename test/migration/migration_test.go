@@ -36,6 +36,7 @@ func TestMigration(t *testing.T) {
 	b.hasPassword("first")
 
 	b.changeEverything()
+	b.moveReplica()
 	b.failOver()
 	b.verify()
 	b.works()
@@ -60,6 +61,17 @@ func TestMigration(t *testing.T) {
 	b.createTopic("free", 2)
 	b.learn("partition free-1")
 	b.lostNothing()
+}
+
+// moveReplica moves a partition from one broker in ZooKeeper mode to the other.
+func (b *bed) moveReplica() {
+	b.t.Helper()
+	b.admin("topics --create --if-not-exists --topic moved --replica-assignment 1")
+	b.learn("partition moved-0 [1]")
+	plan := filepath.Join(b.t.TempDir(), "plan.json")
+	b.write(plan, `{"version":1,"partitions":[{"topic":"moved","partition":0,"replicas":[2]}]}`)
+	b.admin("reassign-partitions --execute --additional --reassignment-json-file " + plan)
+	b.learn("partition moved-0 [2]")
 }
 
 // hasPassword checks that a value of setPassword is readable in the metadata log, and encrypted in
