@@ -25,14 +25,14 @@ const patience = time.Minute
 
 // Cluster is a running cluster. Its methods may be called from several goroutines.
 //
-// A method that can't do its work fails the test with Fatal. So in other goroutines than the
-// test's, it ends only that goroutine. If the cluster is from [New], the method panics instead.
+// If the cluster is from [Start], each error of a method also marks the test as failed. So a test
+// need not check them.
 type Cluster struct {
 	t       testing.TB // nil if the cluster is from New
 	brokers []string
 	network *network
 
-	mu           sync.Mutex // guards the fields below, and is held during each method
+	mu           sync.Mutex // guards the fields below
 	members      []*member
 	dir          string
 	releasePorts func() // nil once the cluster is closed
@@ -126,7 +126,6 @@ func (c *Cluster) Close() error {
 	if c.releasePorts == nil {
 		return nil
 	}
-	_, err := c.serving()
 	var ending sync.WaitGroup
 	for _, m := range c.members {
 		ending.Go(func() { _ = m.end(kill) })
@@ -134,117 +133,100 @@ func (c *Cluster) Close() error {
 	ending.Wait()
 	c.releasePorts()
 	c.releasePorts = nil
-	return named(errors.Join(err, os.RemoveAll(c.dir)))
+	err := os.RemoveAll(c.dir)
+	for _, m := range c.members {
+		err = errors.Join(err, m.failure)
+	}
+	return named(err)
 }
 
-// Brokers returns the addresses for clients, as host:port, in the order of the nodes' ids. A node
-// keeps its address when it is restarted.
+// Brokers returns the addresses for clients, as host:port, with node 1 at index 0. A node keeps
+// its address when it is restarted.
 func (c *Cluster) Brokers() []string { return slices.Clone(c.brokers) }
 
-// Leader returns the id of the node that leads a partition. If its leader is down, Leader waits for
-// the next one. A node that is cut off counts as the leader until the others have replaced it.
-func (c *Cluster) Leader(topic string, partition int) (id int) {
-	c.test().Helper()
-	c.do(func() (err error) {
-		id, err = c.leader(topic, partition)
-		return err
-	})
+// Leader returns the id of the node that leads a partition. It waits for a leader that runs, is not
+// cut off from most nodes, and is known to all such nodes. If there is none, it returns 0.
+func (c *Cluster) Leader(topic string, partition int32) int {
+	id, err := c.leader(topic, partition)
+	if c.report(err) != nil {
+		return 0
+	}
 	return id
 }
 
-// Kill ends a node at once, like kill -9. It tells nobody, so the others have to notice. Its files
-// stay for [Cluster.Restart]. For a node that is down, Kill does nothing.
-func (c *Cluster) Kill(id int) {
-	c.test().Helper()
-	c.do(func() error { return c.members[id-1].end(kill) }, id)
+// Kill ends a node at once. It closes its connections and tells nobody, so the others have to
+// notice. All that the node has written stays for [Cluster.Restart]. For a node that is down, Kill
+// does nothing.
+func (c *Cluster) Kill(id int) error {
+	return c.report(c.change(func() error { return c.members[id-1].end(kill) }, id))
 }
 
-// Stop ends a node gracefully, like SIGTERM. It first hands its partitions to other nodes.
-func (c *Cluster) Stop(id int) {
-	c.test().Helper()
-	c.do(func() error { return c.stop(id) }, id)
+// Stop ends a node gracefully, like SIGTERM: it first hands its partitions to other nodes. While
+// there is any cut, Stop kills the node instead.
+func (c *Cluster) Stop(id int) error {
+	return c.report(c.change(func() error { return c.stop(id) }, id))
 }
 
 func (c *Cluster) stop(id int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
 	if !c.network.whole() { // a handover may never be answered
 		return c.members[id-1].end(kill)
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
 	return c.members[id-1].end(func(n *node.Node) error { return n.Stop(ctx) })
 }
 
-// Restart starts a node with its files. A node that runs is first stopped gracefully.
+// Restart starts a node with its files. If the node runs, it is first ended as by [Cluster.Stop].
 //
 // Restart returns when the node serves, and its replicas are in sync. While most nodes are down or
 // there is a cut, it returns at once, and the node comes up when it can.
-func (c *Cluster) Restart(id int) {
-	c.test().Helper()
-	c.do(func() error {
-		if err := c.stop(id); err != nil {
-			return err
-		}
-		c.members[id-1].start()
-		return c.settle()
+func (c *Cluster) Restart(id int) error {
+	err := c.change(func() error {
+		defer c.members[id-1].start()
+		return c.stop(id)
 	}, id)
+	if err == nil {
+		err = c.settle()
+	}
+	return c.report(err)
 }
 
 // Cut breaks the network between a node and some others, or all others if none is given. Their
-// packets are lost without an error. Clients still reach every node. During a cut, [Cluster.Stop]
-// and [Cluster.Restart] kill the node.
-func (c *Cluster) Cut(id int, others ...int) {
-	c.test().Helper()
-	c.do(func() error {
+// packets are lost without an error. Clients still reach every node.
+func (c *Cluster) Cut(id int, others ...int) error {
+	return c.report(c.change(func() error {
 		for _, m := range c.members {
 			if m.id != id && (len(others) == 0 || slices.Contains(others, m.id)) {
 				c.network.cut(pairOf(id, m.id))
 			}
 		}
 		return nil
-	}, append([]int{id}, others...)...)
+	}, append([]int{id}, others...)...))
 }
 
 // Heal ends all cuts, and waits like [Cluster.Restart].
-func (c *Cluster) Heal() {
-	c.test().Helper()
-	c.do(func() error {
-		c.network.heal()
-		return c.settle()
-	})
+func (c *Cluster) Heal() error {
+	c.network.heal()
+	return c.report(c.settle())
 }
 
-// do checks the ids that a method was given, runs its work, and reports a failure.
-func (c *Cluster) do(work func() error, ids ...int) {
-	c.test().Helper()
+// change checks the ids that a method was given, and does its work under the lock.
+func (c *Cluster) change(work func() error, ids ...int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var err error
 	if i := slices.IndexFunc(ids, func(id int) bool { return id < 1 || id > len(c.members) }); i >= 0 {
-		err = fmt.Errorf("there is no node %d; the ids are 1 to %d", ids[i], len(c.members))
-	} else if c.releasePorts == nil {
-		err = errors.New("the cluster is closed")
-	} else {
-		err = work()
+		return fmt.Errorf("there is no node %d; the ids are 1 to %d", ids[i], len(c.members))
 	}
-	if err != nil {
-		c.test().Fatal(named(err))
+	if c.releasePorts == nil {
+		return errors.New("the cluster is closed")
 	}
+	return work()
 }
 
-// reporter is the part of testing.TB that the methods need.
-type reporter interface {
-	Helper()
-	Fatal(...any)
-}
-
-type panics struct{}
-
-func (panics) Helper()           {}
-func (panics) Fatal(args ...any) { panic(args[0]) }
-
-func (c *Cluster) test() reporter {
-	if c.t == nil {
-		return panics{}
+// report also marks the test as failed. Fatal would not do in a subtest or another goroutine.
+func (c *Cluster) report(err error) error {
+	if err = named(err); err != nil && c.t != nil {
+		c.t.Error(err)
 	}
-	return c.t
+	return err
 }

@@ -2,6 +2,7 @@ package highwatertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -17,9 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/goleak"
 
-	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/node"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -69,7 +69,7 @@ func TestKillAndStop(t *testing.T) {
 	var log lockedText
 	c := Start(t, Nodes(3), Topic("t", 1), Log(&log))
 	write(t, c, 0)
-	for i, end := range []func(int){c.Kill, c.Stop} {
+	for i, end := range []func(int) error{c.Kill, c.Stop} {
 		old := c.Leader("t", 0)
 		log.take()
 		end(old)
@@ -113,7 +113,7 @@ func TestKillAll(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Nodes(3), Topic("t", 1))
 	write(t, c, 0)
-	for _, step := range []func(int){c.Kill, c.Kill, c.Restart} {
+	for _, step := range []func(int) error{c.Kill, c.Kill, c.Restart} {
 		for id := range 3 {
 			step(id + 1)
 		}
@@ -125,17 +125,14 @@ func TestCut(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Nodes(3), Topic("t", 1))
 	write(t, c, 0)
-	old := kafka.BrokerID(c.Leader("t", 0))
-	c.Cut(int(old))
-	must(t, c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
-		if p := partition(t, c); p.Leader == old || slices.Contains(p.ISR, old) {
-			return "another leader"
-		}
-		if p, _ := nodes[old].Image().Topic("t").Partition(0); p.Leader != old {
-			t.Errorf("node %d has heard of %+v", old, p)
-		}
-		return ""
-	}))
+	old := c.Leader("t", 0)
+	c.Cut(old)
+	next := c.Leader("t", 0)
+	n, err := c.members[old-1].serving()
+	must(t, err)
+	if p, _ := n.Image().Topic("t").Partition(0); next == old || int(p.Leader) != old {
+		t.Errorf("node %d leads, and node %d has heard of %+v", next, old, p)
+	}
 	if c.Heal(); len(partition(t, c).ISR) != 3 {
 		t.Errorf("after the cut: %+v", partition(t, c))
 	}
@@ -144,7 +141,7 @@ func TestCut(t *testing.T) {
 
 func TestOptions(t *testing.T) {
 	t.Parallel()
-	c := Start(t, Nodes(2), Property("broker.rack", "a"), NodeProperty(2, "broker.rack", "b"), Topic("t", 4, "retention.ms=1234"))
+	c := Start(t, Nodes(2), Property("broker.rack", "a"), NodeProperty(2, "broker.rack", "b"), Topic("t", 4, Replicas(1), Config("retention.ms", "1234")))
 	admin := kadm.NewClient(connect(t, c))
 	m, err := admin.Metadata(t.Context())
 	must(t, err)
@@ -152,7 +149,7 @@ func TestOptions(t *testing.T) {
 	must(t, err)
 	retention := configs[0].Configs[slices.IndexFunc(configs[0].Configs, func(c kadm.Config) bool { return c.Key == "retention.ms" })]
 	partitions := m.Topics["t"].Partitions
-	if got := fmt.Sprintln(*m.Brokers[0].Rack, *m.Brokers[1].Rack, len(partitions), partitions.NumReplicas(), *retention.Value); got != "a b 4 2 1234\n" {
+	if got := fmt.Sprintln(*m.Brokers[0].Rack, *m.Brokers[1].Rack, len(partitions), partitions.NumReplicas(), *retention.Value); got != "a b 4 1 1234\n" {
 		t.Error(got)
 	}
 }
@@ -184,28 +181,60 @@ func TestMistakes(t *testing.T) {
 	f("num.partitions", Property("num.partition", "3"))
 	f("num.partitions", Property("num.partitions", "many"))
 	f("process.roles", Property("process.roles", "broker"))
-	f("key=value", Topic("t", 1, "compact"))
+	f("User:ANONYMOUS", Property("authorizer.class.name", config.StandardAuthorizer))
+	f("log.dirs can't be set", Property("log.dirs", t.TempDir()))
 	f("at least 1", Topic("t", 0))
 	f(`"a b"`, Topic("a b", 1))
-	f("Unknown topic config name: color", Topic("t", 1, "color=red"))
+	f("Unknown topic config name: color", Topic("t", 1, Config("color", "red")))
 
-	c, err := New()
-	must(t, err)
-	panicsWith := func(want string, call func()) {
-		t.Helper()
-		defer func() {
-			if got := fmt.Sprint(recover()); !strings.Contains(got, want) {
-				t.Errorf("%s, want %q", got, want)
-			}
-		}()
-		call()
+	test := &watchedTest{TB: t}
+	c := Start(test)
+	c.Kill(0)
+	c.Cut(1, 2)
+	if id := c.Leader("t", 0); id != 0 {
+		t.Errorf("node %d leads", id)
 	}
-	panicsWith("no node 0", func() { c.Kill(0) })
-	panicsWith("no node 2", func() { c.Cut(1, 2) })
-	panicsWith(`no partition 0 of the topic "t"`, func() { c.Leader("t", 0) })
 	must(t, c.Close())
 	must(t, c.Close())
-	panicsWith("closed", func() { c.Restart(1) })
+	want := []string{"no node 0", "no node 2", `no partition 0 of the topic "t"`, "closed"}
+	if c.Restart(1) == nil || !slices.EqualFunc(test.errors, want, strings.Contains) {
+		t.Errorf("%q, want %q", test.errors, want)
+	}
+}
+
+type watchedTest struct {
+	testing.TB
+	errors []string
+}
+
+func (w *watchedTest) Error(args ...any) { w.errors = append(w.errors, fmt.Sprint(args...)) }
+
+func TestLeaderWaitsBesideOtherMethods(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Topic("t", 1))
+	c.Kill(1)
+	leader := make(chan int)
+	go func() { leader <- c.Leader("t", 0) }()
+	<-time.After(50 * time.Millisecond) // lets Leader begin; the test also passes if it hasn't
+	if c.Restart(1); <-leader != 1 {
+		t.Error("node 1 doesn't lead")
+	}
+}
+
+func TestCloseReportsAFailedStart(t *testing.T) {
+	t.Parallel()
+	c, err := New(Nodes(2))
+	must(t, err)
+	must(t, errors.Join(c.Kill(1), c.Kill(2)))
+	thief, err := net.Listen("tcp", c.Brokers()[0])
+	must(t, err)
+	defer thief.Close()
+	_ = c.Restart(1) // without a majority it may return before the failure
+	<-c.members[0].run.started
+	must(t, c.Kill(1))
+	if err := c.Close(); err == nil || !strings.Contains(err.Error(), "node 1") {
+		t.Error(err)
+	}
 }
 
 // TestLeaksNothing counts files and sockets. TestMain looks for goroutines.

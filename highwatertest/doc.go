@@ -20,8 +20,9 @@
 //   - Topics, including the internal ones, have up to 3 replicas. With 3 nodes or more,
 //     min.insync.replicas is 2.
 //   - group.initial.rebalance.delay.ms is 0.
-//   - Clients use the listener CLIENT, and nodes use INTERNAL and CONTROLLER. All are PLAINTEXT.
-//     For TLS or SASL, give CLIENT another protocol in listener.security.protocol.map.
+//   - Clients use the listener CLIENT, which is PLAINTEXT. For TLS or SASL, give it another
+//     protocol in listener.security.protocol.map. The nodes have listeners of their own, on which
+//     they are User:ANONYMOUS. An authorizer needs that user in super.users.
 //
 // The nodes never wait for the disk, because their files don't outlive the process. The package
 // works on Linux and macOS.

@@ -29,7 +29,9 @@ func Example() {
 		log.Fatal(err)
 	}
 	first := c.Leader("orders", 0)
-	c.Kill(first)
+	if err := c.Kill(first); err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println("another node leads:", c.Leader("orders", 0) != first)
 
 	client.AddConsumeTopics("orders")
@@ -42,11 +44,11 @@ func Example() {
 // Clients must log in with SASL/PLAIN.
 func ExampleProperty() {
 	c, err := highwatertest.New(
-		highwatertest.Property("listener.security.protocol.map", "CLIENT:SASL_PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+		highwatertest.Property("listener.security.protocol.map", "CLIENT:SASL_PLAINTEXT"),
 		highwatertest.Property("sasl.enabled.mechanisms", "PLAIN"),
 		highwatertest.Property("listener.name.client.plain.sasl.jaas.config",
 			`org.apache.kafka.common.security.plain.PlainLoginModule required user_app="secret";`),
-		highwatertest.Topic("prices", 1, "cleanup.policy=compact"),
+		highwatertest.Topic("prices", 1, highwatertest.Config("cleanup.policy", "compact")),
 	)
 	if err != nil {
 		log.Fatal(err)

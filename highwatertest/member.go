@@ -11,7 +11,8 @@ import (
 type member struct {
 	id      int
 	options node.Options
-	run     *run // nil while the node is down
+	run     *run  // nil while the node is down
+	failure error // why an earlier run has ended by itself
 }
 
 // run is one life of a node. Its start takes until the quorum has a leader.
@@ -59,6 +60,9 @@ func (m *member) end(how func(*node.Node) error) error {
 	r := m.run
 	if r == nil {
 		return nil
+	}
+	if _, err := m.serving(); err != nil {
+		m.failure = err
 	}
 	m.run = nil
 	r.cancel()

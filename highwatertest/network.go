@@ -65,6 +65,16 @@ func (n *network) obstacle(p pair) <-chan struct{} {
 	return nil
 }
 
+// reaches returns the number of nodes that one reaches, including itself.
+func (n *network) reaches(id, nodes int) (count int) {
+	for other := 1; other <= nodes; other++ {
+		if n.obstacle(pairOf(id, other)) == nil {
+			count++
+		}
+	}
+	return count
+}
+
 func (n *network) whole() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

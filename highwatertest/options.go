@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,6 +19,10 @@ const (
 	maxNodes     = 9
 	portsPerNode = 3 // for CLIENT, INTERNAL and CONTROLLER
 )
+
+// layout has the keys that make a node a part of its cluster.
+var layout = strings.Fields(`node.id broker.id process.roles log.dir log.dirs metadata.log.dir listeners controller.listener.names
+	inter.broker.listener.name controller.quorum.voters controller.quorum.bootstrap.servers`)
 
 // Option configures a cluster.
 type Option func(*settings)
@@ -38,7 +43,8 @@ type property struct {
 // Nodes sets the number of nodes, from 1 to 9. The default is 1. Three survive the loss of one.
 func Nodes(n int) Option { return func(s *settings) { s.nodes = n } }
 
-// Property sets a key of server.properties on all nodes. An unknown key is an error.
+// Property sets a key of server.properties on all nodes. An unknown key is an error. So is one that
+// says where a node listens or keeps its files, or which id and roles it has.
 func Property(key, value string) Option {
 	return func(s *settings) { s.properties = append(s.properties, property{0, key, value}) }
 }
@@ -54,23 +60,35 @@ func NodeProperty(id int, key, value string) Option {
 	}
 }
 
-// Topic creates a topic. Each of configs has the form "cleanup.policy=compact". The number of its
-// replicas is the property default.replication.factor.
-func Topic(name string, partitions int, configs ...string) Option {
+// Topic creates a topic.
+func Topic(name string, partitions int32, options ...TopicOption) Option {
 	return func(s *settings) {
-		if partitions < 1 || partitions > math.MaxInt32 {
+		if partitions < 1 {
 			s.refuse("Topic(%q, %d): a topic needs at least 1 partition", name, partitions)
 		}
-		t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: int32(partitions), ReplicationFactor: -1}
-		for _, c := range configs {
-			key, value, ok := strings.Cut(c, "=")
-			if !ok {
-				s.refuse("Topic(%q): write the config %q as key=value", name, c)
-			}
-			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+		t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: -1}
+		for _, o := range options {
+			o.apply(&t)
 		}
 		s.topics = append(s.topics, t)
 	}
+}
+
+// TopicOption configures a [Topic].
+type TopicOption struct {
+	apply func(*kmsg.CreateTopicsRequestTopic)
+}
+
+// Replicas sets a topic's replication factor. The default is the number of nodes, but at most 3.
+func Replicas(n int16) TopicOption {
+	return TopicOption{func(t *kmsg.CreateTopicsRequestTopic) { t.ReplicationFactor = n }}
+}
+
+// Config sets a config of a topic, such as cleanup.policy.
+func Config(key, value string) TopicOption {
+	return TopicOption{func(t *kmsg.CreateTopicsRequestTopic) {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}}
 }
 
 // Log writes the nodes' logs to w, such as t.Output(). By default they are dropped.
@@ -89,6 +107,9 @@ func settingsOf(options []Option) (*settings, error) {
 		s.refuse("Nodes(%d): a cluster has 1 to %d nodes", s.nodes, maxNodes)
 	}
 	for _, p := range s.properties {
+		if slices.Contains(layout, p.key) {
+			s.refuse("the property %s can't be set, because the cluster chooses it for each node", p.key)
+		}
 		if p.node > s.nodes {
 			s.refuse("NodeProperty(%d, %q): the last node is %d; see the option Nodes", p.node, p.key, s.nodes)
 		}
@@ -106,7 +127,7 @@ func (s *settings) config(id int, dir string, ports []int) (*config.Broker, erro
 	p, err := config.ParseProperties(fmt.Appendf(nil, `process.roles=broker,controller
 node.id=%d
 listeners=CLIENT://127.0.0.1:%d,INTERNAL://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d
-listener.security.protocol.map=CLIENT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT
+listener.security.protocol.map=CLIENT:PLAINTEXT
 inter.broker.listener.name=INTERNAL
 controller.listener.names=CONTROLLER
 controller.quorum.voters=%s
@@ -129,14 +150,21 @@ initial.broker.registration.timeout.ms=%d
 			p.Set(set.key, set.value)
 		}
 	}
+	protocols, _ := p.Get("listener.security.protocol.map")
+	for _, listener := range []string{"INTERNAL:", "CONTROLLER:"} {
+		if !strings.Contains(strings.ToUpper(protocols), listener) {
+			protocols += "," + listener + "PLAINTEXT"
+		}
+	}
+	p.Set("listener.security.protocol.map", protocols)
 	c, err := config.NewBroker(p)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(c.Unknown()) > 0:
 		return nil, errors.New(strings.TrimSpace("the property " + c.Unknown()[0].Key + " is unknown. " + c.Unknown()[0].Hint))
-	case int(c.NodeID) != id || !c.IsBroker || !c.IsController:
-		return nil, errors.New("the properties node.id and process.roles can't be changed")
+	case c.AuthorizerClassName() != "" && c.Protocols["CONTROLLER"] == "PLAINTEXT" && !c.AllowEveryone() && !slices.Contains(c.SuperUsers(), "User:ANONYMOUS"):
+		return nil, errors.New("the authorizer would refuse the nodes; add User:ANONYMOUS to super.users, and let clients log in on the listener CLIENT")
 	}
 	return c, nil
 }

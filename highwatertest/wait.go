@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -30,16 +31,19 @@ func (c *Cluster) serving() (map[kafka.BrokerID]*node.Node, error) {
 	return nodes, nil
 }
 
-// await calls missing until it names nothing that is missing.
+// await calls missing under the lock until it names nothing that is missing.
 func (c *Cluster) await(missing func(nodes map[kafka.BrokerID]*node.Node) string) error {
 	for begin := time.Now(); ; {
-		nodes, err := c.serving()
-		if err != nil {
+		var what string
+		err := c.change(func() error {
+			nodes, err := c.serving()
+			if err == nil {
+				what = missing(nodes)
+			}
 			return err
-		}
-		what := missing(nodes)
+		})
 		if what == "" {
-			return nil
+			return err
 		}
 		waited := time.Since(begin)
 		if waited > patience {
@@ -63,11 +67,11 @@ func newest(nodes map[kafka.BrokerID]*node.Node) *metadata.Image {
 // settle waits until all nodes that are not down serve, are in sync, and know that of each other.
 // It doesn't wait if they can't get there.
 func (c *Cluster) settle() error {
-	up := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.run == nil })
-	if 2*len(up) <= len(c.members) || !c.network.whole() {
-		return nil
-	}
 	return c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
+		up := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.run == nil })
+		if 2*len(up) <= len(c.members) || !c.network.whole() {
+			return ""
+		}
 		for _, m := range up {
 			if nodes[kafka.BrokerID(m.id)] == nil {
 				return fmt.Sprintf("node %d to start", m.id)
@@ -100,21 +104,28 @@ func unsettled(image *metadata.Image, nodes map[kafka.BrokerID]*node.Node) strin
 	return ""
 }
 
-func (c *Cluster) leader(topic string, partition int) (leader int, err error) {
+func (c *Cluster) leader(topic string, partition int32) (leader int, err error) {
 	// A topic that a client has just created may take a moment to reach the nodes.
 	const arrival = 2 * time.Second
 	begin, unknown := time.Now(), false
-	err = c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
-		var p metadata.Partition
-		var exists bool
-		if t := newest(nodes).Topic(topic); t != nil {
-			p, exists = t.Partition(int32(partition))
+	leaderIn := func(image *metadata.Image) (kafka.BrokerID, bool) {
+		if t := image.Topic(topic); t != nil {
+			p, exists := t.Partition(partition)
+			return p.Leader, exists
 		}
-		if exists {
-			if leader = int(p.Leader); nodes[p.Leader] != nil {
-				return ""
-			}
-		} else if unknown = len(nodes) > 0 && time.Since(begin) > arrival; unknown {
+		return kafka.NoBroker, false
+	}
+	err = c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
+		maps.DeleteFunc(nodes, func(id kafka.BrokerID, _ *node.Node) bool {
+			return 2*c.network.reaches(int(id), len(c.members)) <= len(c.members)
+		})
+		id, exists := leaderIn(newest(nodes))
+		agreed := exists && nodes[id] != nil
+		for _, n := range nodes {
+			its, _ := leaderIn(n.Image())
+			agreed = agreed && its == id
+		}
+		if leader, unknown = int(id), !exists && len(nodes) > 0 && time.Since(begin) > arrival; agreed || unknown {
 			return ""
 		}
 		return fmt.Sprintf("a leader of %s-%d", topic, partition)
