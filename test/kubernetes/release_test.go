@@ -104,6 +104,7 @@ func TestFailedUpgrade(t *testing.T) {
 		t.Fatalf("the pods have changed from\n%s\nto\n%s", before, b.pods())
 	}
 	b.run("helm", "rollback", "highwater", "1")
+	b.kubectl("wait", "--for", "condition=Ready", "pods", "-l", "highwater/node")
 	l.verify()
 }
 
