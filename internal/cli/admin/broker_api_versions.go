@@ -95,8 +95,8 @@ func brokerAPIVersions(e *tool.Env) error {
 		}
 		addr := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 		node := fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", addr, b.NodeID, rack)
-		// The admin client would retry for a minute, but Kafka's tool tries each broker once. Health
-		// checks rely on that in containers that can't reach the other brokers' published ports.
+		// The admin client would retry for a minute, but Kafka's tool tries each broker once.
+		// Health checks rely on that if a container can't reach the others' published ports.
 		dialer := net.Dialer{Timeout: ad.Config.Duration("socket.connection.setup.timeout.ms")}
 		c, err := dialer.DialContext(e.Context, "tcp", addr)
 		if err != nil {
