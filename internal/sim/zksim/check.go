@@ -218,8 +218,7 @@ func (k *check) dropped(r *replica, because string) {
 			s = logged
 		}
 	}
-	// A late request to delete a topic stays in ZooKeeper, and names no id.
-	if s != nil && slices.Contains(s.isr, r.b.id) && !k.doomed[r.id] && !(k.byHand && k.late["topics/"+r.Topic]) {
+	if s != nil && slices.Contains(s.isr, r.b.id) && !k.doomed[r.id] {
 		k.fail("Z6", "broker %d deletes its replica because of %s: %s", r.b.id, because, s.describe())
 	}
 }

@@ -187,7 +187,7 @@ func (m *Mirror) Update(to *metadata.Image, c *Control) (writes []Write) {
 	}
 	for _, d := range differences {
 		if d.want != nil {
-			writes = m.put(writes, d, c)
+			writes = m.put(writes, d, to, c)
 		}
 	}
 	m.image, m.read = to, nil
@@ -197,9 +197,13 @@ func (m *Mirror) Update(to *metadata.Image, c *Control) (writes []Write) {
 // replacedState reports whether a node is the state of a partition whose topic has a new id. It
 // must be gone before the topic's node gets that id, or Ahead would take it for a newer state.
 func (m *Mirror) replacedState(path string, to *metadata.Image) bool {
-	name := base(owner(path))
-	old, now := m.image.Topic(name), to.Topic(name)
-	return old != nil && now != nil && old.ID != now.ID && znode.Matches(statePattern, path)
+	return znode.Matches(statePattern, path) && m.isNew(base(owner(path)), to)
+}
+
+// isNew reports whether ZooKeeper lacks a topic of an image, or has another one of its name.
+func (m *Mirror) isNew(name string, to *metadata.Image) bool {
+	old := m.image.Topic(name)
+	return old == nil || old.ID != to.Topic(name).ID
 }
 
 // mayRemove reports whether the log is the reason why a node is not wanted. That is so if the log
@@ -216,7 +220,7 @@ func (m *Mirror) mayRemove(path string, c *Control) bool {
 	return false
 }
 
-func (m *Mirror) put(writes []Write, d difference, c *Control) []Write {
+func (m *Mirror) put(writes []Write, d difference, to *metadata.Image, c *Control) []Write {
 	if *d.want == emptyConfig && owner(d.path) == d.path && (d.have == nil || !m.mayRemove(d.path, c)) {
 		return writes
 	}
@@ -229,6 +233,12 @@ func (m *Mirror) put(writes []Write, d difference, c *Control) []Write {
 		return writes
 	}
 	var w Write
+	// A broker may have asked just after the claim to delete an older topic of this name. Creating
+	// that request fails then, so the tree is read again, and the request is removed.
+	if name := base(d.path); d.path == topicsDir+name && m.isNew(name, to) {
+		w = append(m.set(w, deletionsDir+name, nil), znode.Op{Kind: znode.Delete, Path: deletionsDir + name, Version: znode.AnyVersion})
+		delete(m.versions, deletionsDir+name)
+	}
 	isState := znode.Matches(statePattern, d.path)
 	// Under a ZooKeeper controller, the version of a state is the partition epoch. Brokers ignore a
 	// state with a lower epoch than they know, so it must be right when the cluster goes back.
