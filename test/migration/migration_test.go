@@ -24,6 +24,9 @@ func TestMigration(t *testing.T) {
 	b.must(b.highwater("migrate", "check", file).is(0, "format", b.zk.clusterID()))
 	b.must(b.zk.lacks("/migration"))
 
+	b.must(b.highwater("safe", "stop", "1", "--bootstrap-server", first.main).is(2, "ZooKeeper mode"))
+	b.must(b.highwater("storage", "format", "-t", b.zk.clusterID(), "--release-version", "4.0", "-c", file).is(1, "3.6 to 3.9"))
+
 	b.provision()
 	b.roll(migrating, first)
 	b.awaitStatus("waiting", func(s status) bool { return s.waitsFor(last.id, "") && !s.waitsFor(first.id, "") })

@@ -75,7 +75,7 @@ func doctorCommand(m *maintenance) error {
 	}
 	// Unlike the other commands, this one must work with whatever answers it gets.
 	noQuorum := m.readQuorum(x.clusterView, true)
-	if client.Denied(noQuorum) {
+	if client.Denied(noQuorum) || noQuorum == errZooKeeperMode {
 		return noQuorum
 	} else if noQuorum != nil {
 		x.clusterView = &clusterView{}

@@ -80,7 +80,7 @@ func (m *maintenance) view(aboutVoters bool) (v *clusterView, err error) {
 		if err = cmp.Or(err, v.doubt); err == nil {
 			return !v.changing || waited > 2*time.Second, nil
 		}
-		if waited > m.Admin.Timeout || client.Denied(err) {
+		if waited > m.Admin.Timeout || client.Denied(err) || err == errZooKeeperMode {
 			return false, err
 		}
 		if waited > 2*time.Second && !warned {
@@ -106,12 +106,17 @@ func needs(operation string, err error) error {
 	return client.CodeError(j.Code, new(fmt.Sprintf("%s; the user needs %s on %s", text, operation, resource)))
 }
 
+var errZooKeeperMode = errors.New("a broker can't describe the quorum, so it runs in ZooKeeper mode, and this command needs KRaft mode; " +
+	"use kafka-topics --describe --under-replicated-partitions instead")
+
 // readQuorum finds out which voters are live. With proven, it waits for the proof.
 func (m *maintenance) readQuorum(v *clusterView, proven bool) error {
 	var proof safety.Proof
 	return m.poll(func(waited time.Duration) (bool, error) {
 		q, err := m.Admin.DescribeQuorum()
-		if err != nil {
+		if j, ok := errors.AsType[*client.JavaError](err); ok && strings.HasSuffix(j.Class, ".UnsupportedVersionException") {
+			return false, errZooKeeperMode
+		} else if err != nil {
 			return false, fmt.Errorf("ask the active controller: %w", needs("Describe", err))
 		}
 		proof.Add(q.DescribeQuorumResponseTopicPartition)

@@ -91,11 +91,17 @@ func (k *checker) checkFile() bool {
 	} else if !f.Migrates() {
 		k.block("%s is %s. Set it to true in %s before the first start", migrationKey, cmp.Or(flag, "not set"), k.path)
 	}
+	if refusal, ok := errors.AsType[*config.RefuseError](f.Refuse()); ok {
+		k.block("%s %s", sentence(refusal.Text), refusal.Hint)
+	}
+	if len(f.Voters) == 1 {
+		k.note("There is only one controller. While it is down, no leader can change. Use three")
+	}
 	for _, key := range zookeeper.UnknownKeys(f.StaticMap()) {
 		k.note("Nothing reads the key %s", key)
 	}
 	if _, ok := f.Protocols[f.InterBrokerListener]; !ok {
-		k.block("listener.security.protocol.map in %s lacks the brokers' listener %s. Add it, and set inter.broker.listener.name as on the brokers", k.path, f.InterBrokerListener)
+		k.block("listener.security.protocol.map in %s lacks the inter-broker listener %s. Set inter.broker.listener.name as on the brokers, and add that listener", k.path, f.InterBrokerListener)
 	} else if err := k.openBrokers(); err != nil {
 		k.block("%v. The controllers need the settings with which the brokers connect to each other", err)
 	}
@@ -119,7 +125,7 @@ func (k *checker) checkCluster() {
 	k.ClusterID = control.ClusterID
 	switch {
 	case control.Controller.KRaft():
-		k.block("KRaft controller %d has claimed the cluster, so a migration has begun already. See highwater migrate status, or go back with highwater migrate rollback",
+		k.block("KRaft controller %d has claimed the cluster, so a migration has begun already, or is complete. See highwater migrate status",
 			control.Controller.ID)
 		return
 	case control.Migration.Exists:

@@ -35,6 +35,8 @@ func TestCheck(t *testing.T) {
 	f("another protocol", with("listener.security.protocol.map", "INTERNAL:SSL,CONTROLLER:PLAINTEXT"), 1, "On brokers 1, 2, 3: the listener INTERNAL uses PLAINTEXT")
 	f("a broker's id", with("controller.quorum.voters", "3001@c:9091,2@c:9092"), 1, "both have the id 2")
 	f("no authorizer", without("authorizer.class.name"), 1, "ACLs, but", "StandardAuthorizer")
+	f("the brokers' authorizer", with("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer"), 1, "authorizer.class.name")
+	f("one voter", with("controller.quorum.voters", "3001@c:9091"), 0, "only one controller")
 	f("no super users", without("super.users"), 1, "super.users")
 	f("no password secret", without("password.encoder.secret"), 1, "/config/brokers/1", "password.encoder.secret")
 	f("no token secret", without("delegation.token.secret.key"), 1, "1 delegation token. Set delegation.token.secret.key")

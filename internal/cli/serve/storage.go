@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -138,6 +139,9 @@ func storageFormat(e *tool.Env, n *tool.Namespace) error {
 			if f.defaultRelease, err = tool.ParseVersion(strings.TrimSpace(brokers), f.unstable); err != nil {
 				return fmt.Errorf("inter.broker.protocol.version: %w", err)
 			}
+		}
+		if v := cmp.Or(f.release, f.defaultRelease); !v.Migratable() {
+			return tool.Tersef("A migration from ZooKeeper needs a release version from 3.6 to 3.9, not %v. Use the brokers' inter.broker.protocol.version.", v)
 		}
 	}
 	for _, s := range n.All("feature") {

@@ -131,9 +131,11 @@ func (c *Controller) checkMode(req *kmsg.BrokerRegistrationRequest) error {
 }
 
 // mayFinishMigration reports whether the last step is due. Kafka takes it as soon as a controller
-// without the setting leads, which would leave brokers in ZooKeeper mode without a controller.
+// without the setting leads, which would leave brokers in ZooKeeper mode without a controller. A
+// log without any broker may be from a cluster that has gone back to ZooKeeper.
 func (c *Controller) mayFinishMigration() bool {
-	return !c.opt.Migrates && c.Image().ZkMigration() == metadata.Migrating && c.Image().NumZkBrokers() == 0
+	image := c.Image()
+	return !c.opt.Migrates && image.ZkMigration() == metadata.Migrating && image.NumZkBrokers() == 0 && len(slices.Collect(image.Brokers())) > 0
 }
 
 // withoutInherited returns a topic's old and new configs without those that stay as they are, and

@@ -108,3 +108,13 @@ func TestConfigsOfKafka3DontBlockOthers(t *testing.T) {
 	f("segment.bytes", "1001", kerr.InvalidConfig.Code)
 	f("remote.storage.enable", "false", kerr.InvalidConfig.Code)
 }
+
+func TestMigrationDoesntEndWithoutBrokers(t *testing.T) {
+	k := migrating(t)
+	k.c.opt.Migrates = false
+	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 2})
+	k.do(&kmsg.UnregisterBrokerRequest{BrokerID: 1})
+	if k.apply(k.c.Tick(k.now)); k.c.Image().ZkMigration() != metadata.Migrating {
+		t.Errorf("the state is %d", k.c.Image().ZkMigration())
+	}
+}

@@ -445,7 +445,7 @@ func (d *Driver) Status() Status {
 	}
 	for id, err := range d.Brokers.Failing() {
 		s.Waiting = append(s.Waiting, waitFor(ForAnswer, id, "Broker %d does not accept the controller's requests on the listener %s: %v. "+
-			"The controllers need the brokers' settings for that listener, and the ACL ClusterAction.", id, d.opt.Listener, err))
+			"If it runs, the controllers need the brokers' settings for that listener, and the ACL ClusterAction.", id, d.opt.Listener, err))
 	}
 	return s.withNext()
 }

@@ -502,3 +502,13 @@ func TestWayBackLeavesABrokerInCharge(t *testing.T) {
 		t.Errorf("the broker's change was undone: %s", data)
 	}
 }
+
+// A broker can write the request just after the claim. ZooKeeper's next controller would obey it.
+func TestOldRequestDeletesNoNewTopic(t *testing.T) {
+	b := migrated(t)
+	b.set("/admin/delete_topics/x", "")
+	b.must(b.create("x"))
+	if b.expect(migration.DualWrite); b.has("/admin/delete_topics/x") {
+		t.Error("the request is still there")
+	}
+}

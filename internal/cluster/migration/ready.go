@@ -91,7 +91,7 @@ func (d *Driver) whyRefused(req *kmsg.BrokerRegistrationRequest, code int16) str
 	for _, f := range req.Features {
 		if its := metadata.Version(f.MaxSupportedVersion); f.Name == metadata.MetadataVersionFeature && its != ours {
 			return fmt.Sprintf("its inter.broker.protocol.version is %v, but the controllers' metadata.version is %v. "+
-				"Change the broker's setting, or format the controllers again with --release-version %v.", its, ours, its)
+				"Change the broker's setting. Or restart all brokers without %s first, and then format the controllers again with --release-version %v.", its, ours, flag, its)
 		}
 	}
 	return fmt.Sprintf("%v. See its log.", kerr.ForCode(code))

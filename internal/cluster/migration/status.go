@@ -79,10 +79,11 @@ const flag = "zookeeper.metadata.migration.enable=true"
 // setting.
 func Describe(image *metadata.Image, id kafka.BrokerID, active bool) Status {
 	s := describe(image, id)
-	if s.Active = active; active && (s.Step == Waiting || s.Step == Syncing && len(s.ZkBrokers) > 0) {
+	if s.Active = active; active && (s.Step == Waiting || s.Step == Syncing) {
 		s.Waiting = append(s.Waiting, waitFor(ForController, id, "The active controller %d lacks %s, so it serves neither ZooKeeper nor the brokers "+
-			"in ZooKeeper mode. Restart it with that setting. It completes the migration by itself once no broker is registered in ZooKeeper mode; "+
-			"remove one that is gone for good with kafka-cluster unregister.", id, flag))
+			"in ZooKeeper mode. If the cluster has gone back to ZooKeeper, stop the controllers and empty their directories. Otherwise restart it with "+
+			"that setting. It completes the migration by itself once all registered brokers are in KRaft mode; remove one that is gone for good "+
+			"with kafka-cluster unregister.", id, flag))
 	}
 	return s.withNext()
 }
@@ -120,11 +121,11 @@ func (s Status) withNext() Status {
 	case s.Step != DualWrite:
 		s.Next = "Wait."
 	case len(s.ZkBrokers) > 0:
-		s.Next = fmt.Sprintf("Restart the brokers %s in KRaft mode, one at a time: set process.roles=broker, rename broker.id to node.id, and remove "+
-			"inter.broker.protocol.version and the zookeeper settings. If there is an authorizer, use org.apache.kafka.metadata.authorizer.StandardAuthorizer.",
+		s.Next = fmt.Sprintf("Run highwater migrate verify. Then restart the brokers %s in KRaft mode, one at a time: set process.roles=broker, rename broker.id to node.id, and remove "+
+			"inter.broker.protocol.version, password.encoder.* and the zookeeper settings. If there is an authorizer, use org.apache.kafka.metadata.authorizer.StandardAuthorizer.",
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(s.ZkBrokers), "[]"), " ", ", "))
 	default:
-		s.Next = "Run highwater migrate verify. Then restart the controllers without the zookeeper settings, one at a time. That ends the way back."
+		s.Next = "Run highwater migrate verify. Then restart the controllers without the zookeeper settings and password.encoder.*, one at a time. That ends the way back."
 	}
 	return s
 }
