@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        campaign: [seeds, mutants, chaos, history, faults, failover, calm, mixed, mirror, migration, guides, extremes, security, fuzz, vulnerabilities]
+        campaign: [seeds, mutants, chaos, history, faults, failover, calm, mixed, mirror, migration, guides, extremes, security, containers, kubernetes, fuzz, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -26,5 +26,7 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
+      - if: matrix.campaign == 'kubernetes'
+        uses: mamba-org/setup-micromamba@v2
       - run: make setup
       - run: sudo --preserve-env=HOME env "PATH=$PATH" make ${{ matrix.campaign }}
