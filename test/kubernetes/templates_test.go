@@ -36,6 +36,7 @@ func TestTemplates(t *testing.T) {
 	f("template a", "nodes=2", true, `\"voters\":1`, `\"replicas\":2`)
 	f("template a", "nodes=4 controllers.count=5", true, `\"voters\":3`, `\"replicas\":3`)
 	f("template a", "config.a=$(B)", true, "$$(B)")
+	f("template a", "extraVolumeMounts[0].name=more", true, "- name: more\n      containers:")
 
 	f("template a", "image.repository=", false, "set image.repository")
 	f("template a", "nodes=0", false, "schema", "nodes")

@@ -71,6 +71,8 @@ spec:
             - {name: config, mountPath: /etc/highwater}
             - {name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             {{- include "highwater.secretMounts" $top | nindent 12 }}
+            {{- /* Formatting reads the files of config providers. */}}
+            {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       containers:
         - name: highwater
           {{- include "highwater.container" $top | nindent 10 }}

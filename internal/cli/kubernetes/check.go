@@ -37,7 +37,7 @@ func (c *command) check() error {
 func (c *command) checkChange() error {
 	set, err := c.statefulSet(c.Cluster)
 	if errors.Is(err, errNotFound) {
-		return nil
+		return c.checkOrphans()
 	} else if err != nil {
 		return err
 	}
@@ -66,6 +66,19 @@ func (c *command) checkChange() error {
 		}
 	}
 	return c.withCluster(set.Spec.Replicas, c.shrink)
+}
+
+// checkOrphans refuses to remove pods that have outlived their StatefulSet. The new one would adopt
+// and delete them, although they may vote and have replicas.
+func (c *command) checkOrphans() error {
+	pods, err := c.pods()
+	for _, p := range pods {
+		if id, ok := c.idOf(p.Metadata.Name); ok && !slices.Contains(c.nodes(c.goal.Nodes), id) {
+			return refuse("the StatefulSet %s is missing, and the upgrade would remove the pod %s; first upgrade with the present number of nodes",
+				c.Cluster, p.Metadata.Name)
+		}
+	}
+	return err
 }
 
 // releaseOf returns the values with which a StatefulSet was installed.

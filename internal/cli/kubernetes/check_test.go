@@ -23,6 +23,17 @@ func TestCheckValues(t *testing.T) {
 	})
 }
 
+// People delete a StatefulSet without its pods to change the size of its volumes.
+func TestCheckWithoutStatefulSet(t *testing.T) {
+	w := newWorld(t, 3)
+	w.replicas, w.pods = 0, append(w.pods, readyPod("k-check-abcde"))
+	w.job("check", "", "")
+	w.want(1)
+	w.job("check", "would remove the pod k-1", "")
+	w.pods = nil
+	w.job("check", "", "")
+}
+
 func TestShrink(t *testing.T) {
 	w := newWorld(t, 4)
 	w.addTopic("orders", 1, 0, 3)

@@ -19,11 +19,12 @@ const leaderPause = 5 * time.Second
 // makes at most one change.
 type finisher struct {
 	*command
-	restarted []kafka.BrokerID // the nodes that have not got their leaders back yet
+	restarted   []kafka.BrokerID // the nodes that have not got their leaders back yet
+	generations map[string]int64 // of the StatefulSets, when the job began
 }
 
 func (c *command) finish() error {
-	f := &finisher{command: c}
+	f := &finisher{command: c, generations: map[string]int64{}}
 	if err := c.retry(time.Duration(c.goal.TimeoutSeconds)*time.Second, f.step); err != nil {
 		return fmt.Errorf("%w. Repeat the upgrade to continue", err)
 	}
@@ -81,6 +82,11 @@ func (f *finisher) members() (members []member, err error) {
 		if err != nil {
 			return nil, err
 		}
+		// The job goes on when Helm gives up, but its goal doesn't apply to a later upgrade.
+		if first, ok := f.generations[name]; ok && first != set.Metadata.Generation {
+			return nil, refuse("the StatefulSet %s has changed since this job began", name)
+		}
+		f.generations[name] = set.Metadata.Generation
 		if set.Status.ObservedGeneration < set.Metadata.Generation {
 			return nil, fmt.Errorf("the change of the StatefulSet %s has not been noticed yet", name)
 		}

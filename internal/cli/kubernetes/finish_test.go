@@ -45,6 +45,18 @@ func TestRestarts(t *testing.T) {
 	})
 }
 
+// A job outlives the timeout of Helm. It must not apply its goal to the next upgrade.
+func TestLaterUpgrade(t *testing.T) {
+	w := newWorld(t, 3)
+	w.goal.Restart = allAtOnce
+	w.pods[2].Metadata.Labels["controller-revision-hash"] = "old"
+	w.onRestart = func() {
+		w.upgrades, w.onRestart = w.upgrades+1, nil
+		w.outdate()
+	}
+	w.job("finish", "the StatefulSet k has changed since this job began", "restart k-2")
+}
+
 func TestLostState(t *testing.T) {
 	w := newWorld(t, 3)
 	w.pods[2].Status.ContainerStatuses = nil

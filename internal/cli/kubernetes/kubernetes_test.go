@@ -40,7 +40,9 @@ type world struct {
 
 	mu        sync.Mutex
 	installed release
-	replicas  int
+	replicas  int // 0 means that there is no StatefulSet
+	upgrades  int // its generation
+	onRestart func()
 	pods      []pod
 	state     map[string]string
 	version   int               // of the state
@@ -115,15 +117,18 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 			}
 		}
 		answer = state{objectMeta{ResourceVersion: strconv.Itoa(w.version)}, w.state}
-	case strings.Contains(r.URL.Path, "/statefulsets/"):
+	case w.replicas > 0 && strings.Contains(r.URL.Path, "/statefulsets/"):
 		text, _ := json.Marshal(w.installed)
-		answer = json.RawMessage(fmt.Sprintf(`{"status": {"updateRevision": "new"}, "spec": {"replicas": %d,
-			"template": {"spec": {"initContainers": [{"env": [{"name": %q, "value": %q}]}]}}}}`, w.replicas, releaseVariable, text))
+		answer = json.RawMessage(fmt.Sprintf(`{"metadata": {"generation": %d}, "status": {"observedGeneration": %[1]d, "updateRevision": "new"}, "spec": {"replicas": %d,
+			"template": {"spec": {"initContainers": [{"env": [{"name": %q, "value": %q}]}]}}}}`, w.upgrades, w.replicas, releaseVariable, text))
 	case name == "pods":
 		answer = map[string]any{"items": w.pods}
 	case r.Method == http.MethodDelete:
 		w.pods[slices.IndexFunc(w.pods, func(p pod) bool { return p.Metadata.Name == name })] = readyPod(name)
 		w.changes = append(w.changes, "restart "+name)
+		if w.onRestart != nil {
+			w.onRestart()
+		}
 	case w.objects[name] != "":
 		answer = json.RawMessage(w.objects[name])
 	default:
