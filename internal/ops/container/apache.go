@@ -9,13 +9,16 @@ import (
 	"strings"
 )
 
+// apacheFile is where apache/kafka looks for a mounted configuration.
+const apacheFile = "/mnt/shared/config/server.properties"
+
 // apache returns the configuration according to the rules of apache/kafka and Confluent's images.
 // The variables come after the contents of the mounted file, so they take precedence.
 func (c *Container) apache() ([]byte, error) {
 	if err := c.derive(); err != nil {
 		return nil, err
 	}
-	text, err := c.readOptional("mnt/shared/config/server.properties")
+	text, err := c.readOptional(apacheFile)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +63,7 @@ func (c *Container) derive() error {
 	case controller && !dynamic:
 		return errors.New("KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller")
 	case c.Env["KAFKA_LISTENERS"] != "" || advertised == "":
-	case c.Full && c.Env["KAFKA_PROCESS_ROLES"] == "" && !c.exists("mnt/shared/config/server.properties"):
+	case c.Full && c.Env["KAFKA_PROCESS_ROLES"] == "" && !c.exists(apacheFile):
 		// singleNode chooses the listeners.
 	default:
 		c.Env["KAFKA_LISTENERS"] = everyAddress(advertised)

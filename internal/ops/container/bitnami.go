@@ -19,14 +19,15 @@ const (
 
 // Bitnami reports whether the container is configured for Bitnami's image. Files often carry a few
 // variables of another family, which their own image ignores. So the variable for
-// controller.listener.names decides if there is one: each family requires its own.
+// controller.listener.names decides if there is one: each family requires its own. A mounted file
+// of Apache's counts as its variable.
 func (c *Container) Bitnami() bool {
 	switch {
 	case !c.Full:
 		return false
 	case c.Env[bitnamiPrefix+"CONTROLLER_LISTENER_NAMES"] != "":
 		return true
-	case c.Env["KAFKA_CONTROLLER_LISTENER_NAMES"] != "":
+	case c.Env["KAFKA_CONTROLLER_LISTENER_NAMES"] != "", c.exists(apacheFile):
 		return false
 	}
 	for name := range c.Env {

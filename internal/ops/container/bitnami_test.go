@@ -27,6 +27,7 @@ func TestFamily(t *testing.T) {
 	f("KAFKA_CFG_NUM_PARTITIONS=1 KAFKA_CONTROLLER_LISTENER_NAMES=C", false)
 	f("KAFKA_CFG_CONTROLLER_LISTENER_NAMES=C KAFKA_CONTROLLER_LISTENER_NAMES=C", true)
 	f("/bitnami/kafka/config/server.properties=", true)
+	f("ALLOW_PLAINTEXT_LISTENER=yes /mnt/shared/config/server.properties=", false)
 }
 
 func TestBitnami(t *testing.T) {

@@ -67,8 +67,11 @@ func (c *Container) complete(text []byte) ([]byte, error) {
 	if p["process.roles"] == "" || p["controller.listener.names"] == "" {
 		added = singleNode(p, c.Bitnami())
 	}
-	if p["log.dirs"] == "" && p["log.dir"] == "" {
-		added["log.dirs"] = c.chooseDirectory()
+	if p["log.dirs"] == "" {
+		// Confluent's and Bitnami's images override log.dir, so their records are in the default.
+		if dir := c.chooseDirectory(); p["log.dir"] == "" || c.formatted(dir) && !slices.ContainsFunc(list(p["log.dir"]), c.formatted) {
+			added["log.dirs"] = dir
+		}
 	}
 	if len(added) > 0 {
 		text = append(text, "\n# The image's defaults.\n"+added.text()...)

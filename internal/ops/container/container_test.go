@@ -89,6 +89,8 @@ func TestFull(t *testing.T) {
 	configured(t, broker, "log.dirs=/var/lib/kafka/data", "listeners=PLAINTEXT://0.0.0.0:9092", "offsets.topic.replication.factor")
 	configured(t, broker+"KAFKA_LOG_DIRS=/data", "log.dirs=/data")
 	configured(t, broker+"KAFKA_LOG_DIR=/data", "log.dirs")
+	configured(t, broker+"KAFKA_LOG_DIR=/data /var/lib/kafka/data/meta.properties=", "log.dirs=/var/lib/kafka/data")
+	configured(t, broker+"KAFKA_LOG_DIR=/data /var/lib/kafka/data/meta.properties= /data/meta.properties=", "log.dirs")
 	configured(t, broker+"/mnt/shared/config/server.properties=log.dirs=/data", "log.dirs=/data")
 	configured(t, node+"KAFKA_PROCESS_ROLES=controller KAFKA_LISTENERS=CONTROLLER://:9093 KAFKA_ADVERTISED_LISTENERS=CONTROLLER://a:9093",
 		"advertised.listeners=CONTROLLER://a:9093")
@@ -134,6 +136,10 @@ func TestFormatOptions(t *testing.T) {
 	f(bitnamiSASL+"KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN,SCRAM-SHA-512 KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512", "c",
 		"--add-scram=SCRAM-SHA-512=[name=a,password=x] --add-scram=SCRAM-SHA-512=[name=b,password=y] "+
 			"--add-scram=SCRAM-SHA-512=[name=broker,password=z] --ignore-formatted --cluster-id=c")
+
+	if _, err := full(t, bitnamiNode+"KAFKA_SKIP_KRAFT_STORAGE_INIT=true").FormatOptions(nil, ""); err == nil {
+		t.Error("a new volume is formatted although a variable forbids it")
+	}
 
 	minimal := Container{}
 	if args, _ := minimal.FormatOptions(nil, "old"); args[0] != "--cluster-id="+defaultClusterID {

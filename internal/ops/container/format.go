@@ -3,6 +3,7 @@ package container
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 )
 
@@ -18,6 +19,10 @@ func (c *Container) FormatOptions(p map[string]string, stored string) (args []st
 	id := c.Env["CLUSTER_ID"]
 	switch {
 	case c.Bitnami():
+		if stored == "" && slices.Contains([]string{"true", "yes", "1"}, strings.ToLower(c.Env["KAFKA_SKIP_KRAFT_STORAGE_INIT"])) {
+			return nil, errors.New("the node's directories are not formatted, and KAFKA_SKIP_KRAFT_STORAGE_INIT is set; " +
+				"mount the node's volume, format it with kafka-storage.sh, or remove the variable")
+		}
 		if err := c.resolveBitnami(); err != nil {
 			return nil, err
 		}

@@ -22,15 +22,16 @@ func (c *Container) chooseDirectory() string {
 	if c.Bitnami() {
 		defaults[0], defaults[1] = bitnamiData, kafkaData
 	}
-	formatted := func(dir string) bool { return c.exists(dir + "/meta.properties") }
 	kept := func(dir string) bool { return c.storageOf(dir) == volume }
-	for _, suits := range []func(string) bool{formatted, kept} {
+	for _, suits := range []func(string) bool{c.formatted, kept} {
 		if i := slices.IndexFunc(defaults, suits); i >= 0 {
 			return defaults[i]
 		}
 	}
 	return kafkaData
 }
+
+func (c *Container) formatted(dir string) bool { return c.exists(dir + "/meta.properties") }
 
 // VolumeWarning returns a warning if the records in dir don't outlive the container, or else "".
 func (c *Container) VolumeWarning(dir string) string {
@@ -61,8 +62,9 @@ const (
 	volume                   // a named volume, or a directory of the host
 )
 
-// anonymousVolume matches the directory in which Docker and Podman keep a volume without a name.
-var anonymousVolume = regexp.MustCompile(`/[0-9a-f]{64}/_data$`)
+// anonymousVolume matches the directory in which Docker and Podman keep a volume without a name,
+// and the one that containerd makes for the container of a pod.
+var anonymousVolume = regexp.MustCompile(`/[0-9a-f]{64}/(_data|volumes/[0-9a-f]{64})$`)
 
 // storageOf looks up the innermost mount that contains dir. proc(5) describes the table.
 func (c *Container) storageOf(dir string) storage {

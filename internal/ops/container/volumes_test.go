@@ -6,7 +6,7 @@ import (
 )
 
 // mounted returns a container with the table of mounts that Docker gives it. Each of mounts is a
-// named volume, or a tmpfs if it begins with that word.
+// named volume, unless it begins with tmpfs, or with containerd for the anonymous volume of a pod.
 func mounted(t *testing.T, setup string, mounts ...string) *Container {
 	t.Helper()
 	table := "1 0 0:1 / / rw - overlay overlay rw\n" +
@@ -14,6 +14,9 @@ func mounted(t *testing.T, setup string, mounts ...string) *Container {
 	for _, m := range mounts {
 		if dir, ok := strings.CutPrefix(m, "tmpfs"); ok {
 			table += "3 1 0:2 / " + dir + " rw - tmpfs tmpfs rw\n"
+		} else if dir, ok := strings.CutPrefix(m, "containerd"); ok {
+			id := strings.Repeat("0f", 32)
+			table += "3 1 8:1 /io.containerd.grpc.v1.cri/containers/" + id + "/volumes/" + id + " " + dir + " rw - ext4 /dev/sda1 rw\n"
 		} else {
 			table += "3 1 8:1 /var/lib/docker/volumes/data/_data " + m + " rw - ext4 /dev/sda1 rw\n"
 		}
@@ -36,6 +39,7 @@ func TestChooseDirectory(t *testing.T) {
 	f(bitnamiData, bitnamiNode, kafkaData, "/bitnami")
 	f(kafkaData, bitnamiNode, kafkaData)
 	f("/tmp/kraft-combined-logs", "", "/tmp/kraft-combined-logs")
+	f("/tmp/kafka-logs", "", "containerd"+kafkaData, "/tmp/kafka-logs")
 	f("/tmp/kafka-logs", "/tmp/kafka-logs/meta.properties=", kafkaData)
 }
 
@@ -51,6 +55,7 @@ func TestVolumeWarning(t *testing.T) {
 	f("/data2", "deleted with the container. To keep them, mount a volume at /data2.", "/data")
 	f("/tmp/kafka-logs", "set KAFKA_LOG_DIRS=/var/lib/kafka/data", kafkaData)
 	f(kafkaData, "anonymous", "/var/lib/kafka")
+	f(kafkaData, "anonymous", "/var/lib/kafka", "containerd"+kafkaData)
 	f("/tmp/kafka-logs", "in memory", "tmpfs/tmp")
 	if got := full(t, "").VolumeWarning(kafkaData); got != "" {
 		t.Errorf("without a table of mounts, got %q", got)

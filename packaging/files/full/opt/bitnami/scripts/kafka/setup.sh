@@ -14,7 +14,7 @@ for file in "${KAFKA_MOUNTED_CONF_DIR:-/bitnami/kafka/config}"/*; do
   cp -RLf "$file" $config
 done
 highwater container configure $config/server.properties
-[[ "${KAFKA_SKIP_KRAFT_STORAGE_INIT:-}" =~ ^(true|yes|1)$ ]] || highwater container format $config/server.properties
+[[ "${KAFKA_SKIP_KRAFT_STORAGE_INIT:-}" =~ ^([Tt][Rr][Uu][Ee]|[Yy][Ee][Ss]|1)$ ]] || highwater container format $config/server.properties
 
 scripts=(/docker-entrypoint-initdb.d/*.sh)
 if [ ${#scripts[@]} -gt 0 ] && [ ! -e /bitnami/kafka/.user_scripts_initialized ]; then
