@@ -52,11 +52,15 @@ func (d *Driver) missing(id kafka.BrokerID, replicas []kafka.TopicPartition) (Wa
 	switch {
 	case b != nil && b.Active() && d.control.Runs(id):
 		return Wait{}, false
+	case !d.control.Runs(id):
+		w := waitFor(ForBroker, id, "Broker %d is down, and has replicas of %d partitions, such as %v. Start it with %s, or reassign them.",
+			id, len(replicas), replicas[0], flag)
+		if d.refusals[id] != "" {
+			w.Text += " Its last registration was refused: " + d.refusals[id]
+		}
+		return w, true
 	case d.refusals[id] != "":
 		return waitFor(ForRegistration, id, "Broker %d was refused: %s", id, d.refusals[id]), true
-	case !d.control.Runs(id):
-		return waitFor(ForBroker, id, "Broker %d is down, and has replicas of %d partitions, such as %v. Start it with %s, or reassign them.",
-			id, len(replicas), replicas[0], flag), true
 	case b != nil:
 		return waitFor(ForRegistration, id, "Broker %d has registered, but is fenced. It is starting, has lost %s, or cannot reach the controllers.", id, flag), true
 	}
