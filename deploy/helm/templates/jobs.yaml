@@ -1,7 +1,7 @@
 {{- $cluster := include "highwater.name" . }}
 {{- $v := .Values }}
 {{- $goal := dict "nodes" (int $v.nodes) "restart" $v.upgrade.restart "timeoutSeconds" (int $v.upgrade.timeoutSeconds)
-      "allTopics" (eq $v.growth.topics "all") "throttle" (int64 $v.growth.throttle) }}
+      "allTopics" (eq $v.growth.topics "all") "throttle" (int64 $v.growth.throttle) "controllerConfig" $v.controllers.config }}
 {{- range $job, $hooks := dict "check" "pre-upgrade,pre-rollback" "finish" "post-install,post-upgrade,post-rollback" }}
 ---
 apiVersion: batch/v1
@@ -35,7 +35,7 @@ spec:
             - name: HIGHWATER_RELEASE
               value: {{ include "highwater.release" $ }}
             - name: HIGHWATER_GOAL
-              value: {{ toJson $goal | quote }}
+              value: {{ toJson $goal | replace "$" "$$" | quote }}
       {{- with include "highwater.secretMounts" $ }}
           volumeMounts: {{- nindent 12 . }}
       volumes: {{- include "highwater.secretVolumes" $ | nindent 8 }}

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,10 +23,14 @@ func (c *command) check() error {
 	if err != nil {
 		return err
 	}
-	for _, id := range []kafka.BrokerID{0, c.voters()[0]} {
-		if err := validate(c.nodeProperties(id, place{}, s)); err != nil {
-			return err
+	voter := c.nodeProperties(c.voters()[0], place{}, s)
+	if c.Separate {
+		for key, value := range c.goal.ControllerConfig { // in any order
+			voter[key] = fmt.Sprint(value)
 		}
+	}
+	if err := cmp.Or(validate(c.nodeProperties(0, place{}, s)), validate(voter)); err != nil {
+		return err
 	}
 	if err := c.retry(checkPatience, c.checkChange); err != nil {
 		return err

@@ -11,6 +11,9 @@ func TestCheckValues(t *testing.T) {
 	}
 	f("", func(w *world) { w.want(5) })
 	f("num.partitions", func(w *world) { w.release.Config = map[string]any{"num.partitions": 0} })
+	f("num.partitions", func(w *world) {
+		w.release.Separate, w.goal.ControllerConfig = true, map[string]any{"num.partitions": 0}
+	})
 	f("controllers.separate can't change", func(w *world) { w.release.Separate = true })
 	f("clusterDomain can't change", func(w *world) { w.release.Domain = "other" })
 	f("nodes with SSL can't talk to nodes with PLAINTEXT", func(w *world) { w.installed.TLS = true })

@@ -61,6 +61,8 @@ type goal struct {
 	AllTopics      bool   // growth adds replicas to the users' topics too
 	Throttle       int64
 	TimeoutSeconds int
+	// ControllerConfig is what separate controllers have on top of Config.
+	ControllerConfig map[string]any
 }
 
 // The values of upgrade.restart other than the default, whenSafe.

@@ -56,6 +56,11 @@ func RunContainer(e *tool.Env) int {
 	if len(e.Args) == 2 && c.Full {
 		file = e.Args[1]
 	}
+	if step == "" || step == "configure" {
+		for _, name := range c.Quoted() {
+			e.Log().Line("WARN", "highwater", "The quotes around "+name+" are a part of its value. Remove them: docker run --env-file doesn't.")
+		}
+	}
 	var err error
 	switch step {
 	case "":
@@ -80,7 +85,7 @@ func RunContainer(e *tool.Env) int {
 		return notAVariable(e, step)
 	}
 	if err != nil {
-		e.Errorf("%s: %v", e.Name, err)
+		e.Errorf("%s: %v%s", e.Name, err, remedy(err))
 		return 1
 	}
 	if step != "" && step != "launch" {
@@ -97,6 +102,19 @@ func RunContainer(e *tool.Env) int {
 		}
 	}
 	return startNode(e, file, nil, logOptions{levels: containerLevels(c.Env)})
+}
+
+// remedy returns a line of advice for an error of the entry point, or "".
+func remedy(err error) string {
+	switch {
+	case errors.Is(err, syscall.EROFS):
+		return "\nThe entry point writes the node's configuration there. In a read-only container, mount a tmpfs at that directory."
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Sprintf("\nThe container runs as user %d in group %d. Use --user UID:0, with the id of the volume's owner; that is 1001 for Bitnami's image.", os.Getuid(), os.Getgid())
+	case strings.Contains(err.Error(), "Invalid cluster.id"):
+		return "\nThe volume belongs to another cluster. Set CLUSTER_ID to the id that it has, or use an empty volume."
+	}
+	return ""
 }
 
 func notAVariable(e *tool.Env, arg string) int {
@@ -117,7 +135,7 @@ func formatContainer(e *tool.Env, c *container.Container, file string, check boo
 			if m, err := storage.ReadMeta(osfs.New(""), dir); err == nil {
 				stored = m.ClusterID
 			}
-			if w := ownerWarning(dir); w != "" {
+			if w := ownerWarning(filepath.Join(dir, ".lock")); w != "" {
 				e.Log().Line("WARN", "highwater", w)
 			}
 		}
@@ -133,32 +151,33 @@ func formatContainer(e *tool.Env, c *container.Container, file string, check boo
 	format := *e
 	format.Name, format.Args = "kafka-storage", append([]string{"format", "--config", file}, options...)
 	format.Stdout, format.Stderr = &out, &out
-	if RunStorage(&format) != 0 && !strings.Contains(out.String(), "already formatted") {
-		return errors.New(strings.TrimSpace(out.String()))
+	failed := RunStorage(&format) != 0 && !strings.Contains(out.String(), "already formatted")
+	// The keys of users don't belong in a log, and the other records would hide an error.
+	said := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(out.String())), func(line string) bool {
+		return strings.Contains(line, "UserScramCredentialRecord") || failed && strings.HasPrefix(line, "Bootstrap metadata:")
+	}), "")
+	if failed {
+		return errors.New(strings.TrimSpace(said))
 	}
-	for line := range strings.Lines(out.String()) {
-		if !strings.Contains(line, "UserScramCredentialRecord") { // the keys don't belong in a log
-			e.Printf("%s", line)
-		}
-	}
+	e.Printf("%s", said)
 	if stored == "" && slices.Contains(options, container.JoinOption) {
 		e.Println("This controller waits for an existing quorum. To begin a new one, set KAFKA_INITIAL_CONTROLLERS and start with an empty volume.")
 	}
 	return nil
 }
 
-// ownerWarning returns a warning if this process can't write to dir or create it, or else "". The
+// ownerWarning returns a warning if this process can't write to a file or create it, or else "". The
 // images have different users, so this is the usual obstacle with a volume of another one.
-func ownerWarning(dir string) string {
-	info, err := os.Stat(dir)
-	if errors.Is(err, fs.ErrNotExist) && filepath.Dir(dir) != dir {
-		return ownerWarning(filepath.Dir(dir))
+func ownerWarning(path string) string {
+	info, err := os.Stat(path)
+	if err != nil && filepath.Dir(path) != path {
+		return ownerWarning(filepath.Dir(path))
 	}
-	if err != nil || !errors.Is(unix.Access(dir, unix.W_OK), unix.EACCES) {
+	if err != nil || !errors.Is(unix.Access(path, unix.W_OK), unix.EACCES) {
 		return ""
 	}
 	owner := info.Sys().(*syscall.Stat_t).Uid
-	return fmt.Sprintf("User %d can't write to %s, which belongs to user %d. Change its owner, or run the container with --user %d.", os.Getuid(), dir, owner, owner)
+	return fmt.Sprintf("User %d can't write to %s, which belongs to user %d. Change its owner, or run the container with --user %d.", os.Getuid(), path, owner, owner)
 }
 
 // containerLevels returns the log levels that the variables set.

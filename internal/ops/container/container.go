@@ -32,6 +32,17 @@ func (c *Container) exists(name string) bool {
 	return err == nil
 }
 
+// Quoted returns the sorted names of the node's variables whose whole value is in quotes.
+func (c *Container) Quoted() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(c.Env)) {
+		v := c.Env[name]
+		if (strings.HasPrefix(name, "KAFKA_") || name == "CLUSTER_ID") && len(v) > 1 && v[0] == v[len(v)-1] && (v[0] == '"' || v[0] == '\'') {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // Configure writes the node's properties to file.
 func (c *Container) Configure(file string) error {
 	read := c.apache

@@ -149,3 +149,10 @@ func TestFormatOptions(t *testing.T) {
 		t.Error("a new controller without a quorum is formatted")
 	}
 }
+
+func TestQuoted(t *testing.T) {
+	c := &Container{Env: map[string]string{"KAFKA_NODE_ID": `"1"`, "CLUSTER_ID": "'a'", "KAFKA_A": `"`, "KAFKA_B": `user="a"`, "PS1": `"$"`}}
+	if got := strings.Join(c.Quoted(), " "); got != "CLUSTER_ID KAFKA_NODE_ID" {
+		t.Error(got)
+	}
+}
