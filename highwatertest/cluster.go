@@ -28,7 +28,7 @@ const patience = time.Minute
 // If the cluster is from [Start], each error of a method also marks the test as failed. So a test
 // need not check them.
 type Cluster struct {
-	t       testing.TB // nil if the cluster is from New
+	t       reporter
 	brokers []string
 	network *network
 
@@ -66,7 +66,7 @@ func New(options ...Option) (*Cluster, error) {
 	if err != nil {
 		return nil, named(err)
 	}
-	c := &Cluster{network: newNetwork(), releasePorts: release}
+	c := &Cluster{t: noTest{}, network: newNetwork(), releasePorts: release}
 	if err := c.start(s, ports); err != nil {
 		_ = c.Close() // it would repeat err
 		return nil, named(err)
@@ -145,8 +145,10 @@ func (c *Cluster) Close() error {
 func (c *Cluster) Brokers() []string { return slices.Clone(c.brokers) }
 
 // Leader returns the id of the node that leads a partition. It waits for a leader that runs, is not
-// cut off from most nodes, and is known to all such nodes. If there is none, it returns 0.
+// cut off from most nodes, and is known to all such nodes. If none comes within a minute,
+// that is an error, and it returns 0.
 func (c *Cluster) Leader(topic string, partition int32) int {
+	c.t.Helper()
 	id, err := c.leader(topic, partition)
 	if c.report(err) != nil {
 		return 0
@@ -158,12 +160,14 @@ func (c *Cluster) Leader(topic string, partition int32) int {
 // notice. All that the node has written stays for [Cluster.Restart]. For a node that is down, Kill
 // does nothing.
 func (c *Cluster) Kill(id int) error {
+	c.t.Helper()
 	return c.report(c.change(func() error { return c.members[id-1].end(kill) }, id))
 }
 
 // Stop ends a node gracefully, like SIGTERM: it first hands its partitions to other nodes. While
 // there is any cut, Stop kills the node instead.
 func (c *Cluster) Stop(id int) error {
+	c.t.Helper()
 	return c.report(c.change(func() error { return c.stop(id) }, id))
 }
 
@@ -181,6 +185,7 @@ func (c *Cluster) stop(id int) error {
 // Restart returns when the node serves, and its replicas are in sync. While most nodes are down or
 // there is a cut, it returns at once, and the node comes up when it can.
 func (c *Cluster) Restart(id int) error {
+	c.t.Helper()
 	err := c.change(func() error {
 		defer c.members[id-1].start()
 		return c.stop(id)
@@ -194,6 +199,7 @@ func (c *Cluster) Restart(id int) error {
 // Cut breaks the network between a node and some others, or all others if none is given. Their
 // packets are lost without an error. Clients still reach every node.
 func (c *Cluster) Cut(id int, others ...int) error {
+	c.t.Helper()
 	return c.report(c.change(func() error {
 		for _, m := range c.members {
 			if m.id != id && (len(others) == 0 || slices.Contains(others, m.id)) {
@@ -206,6 +212,7 @@ func (c *Cluster) Cut(id int, others ...int) error {
 
 // Heal ends all cuts, and waits like [Cluster.Restart].
 func (c *Cluster) Heal() error {
+	c.t.Helper()
 	c.network.heal()
 	return c.report(c.settle())
 }
@@ -223,9 +230,21 @@ func (c *Cluster) change(work func() error, ids ...int) error {
 	return work()
 }
 
+// reporter is the part of testing.TB that the methods need.
+type reporter interface {
+	Helper()
+	Error(...any)
+}
+
+type noTest struct{}
+
+func (noTest) Helper()      {}
+func (noTest) Error(...any) {}
+
 // report also marks the test as failed. Fatal would not do in a subtest or another goroutine.
 func (c *Cluster) report(err error) error {
-	if err = named(err); err != nil && c.t != nil {
+	c.t.Helper()
+	if err = named(err); err != nil {
 		c.t.Error(err)
 	}
 	return err

@@ -1,6 +1,7 @@
 package highwatertest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -162,7 +163,7 @@ initial.broker.registration.timeout.ms=%d
 	case err != nil:
 		return nil, err
 	case len(c.Unknown()) > 0:
-		return nil, errors.New(strings.TrimSpace("the property " + c.Unknown()[0].Key + " is unknown. " + c.Unknown()[0].Hint))
+		return nil, fmt.Errorf("the property %s: %s", c.Unknown()[0].Key, cmp.Or(c.Unknown()[0].Hint, "no such key"))
 	case c.AuthorizerClassName() != "" && c.Protocols["CONTROLLER"] == "PLAINTEXT" && !c.AllowEveryone() && !slices.Contains(c.SuperUsers(), "User:ANONYMOUS"):
 		return nil, errors.New("the authorizer would refuse the nodes; add User:ANONYMOUS to super.users, and let clients log in on the listener CLIENT")
 	}

@@ -128,7 +128,7 @@ func (c *Cluster) leader(topic string, partition int32) (leader int, err error) 
 		if leader, unknown = int(id), !exists && len(nodes) > 0 && time.Since(begin) > arrival; agreed || unknown {
 			return ""
 		}
-		return fmt.Sprintf("a leader of %s-%d", topic, partition)
+		return fmt.Sprintf("a leader of %s-%d, with %d of %d nodes in service", topic, partition, len(nodes), len(c.members))
 	})
 	if unknown {
 		return 0, fmt.Errorf("there is no partition %d of the topic %q", partition, topic)
