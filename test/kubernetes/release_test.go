@@ -106,6 +106,9 @@ func TestFailedUpgrade(t *testing.T) {
 	b.run("helm", "rollback", "highwater", "1")
 	b.kubectl("wait", "--for", "condition=Ready", "pods", "-l", "highwater/node")
 	l.verify()
+	if out, err := b.try("", "helm", b.helmArgs([]string{"tls.secret=missing"})...); err == nil || !strings.Contains(out, "tls.secret must exist") {
+		t.Errorf("got %v:\n%s", err, out)
+	}
 }
 
 // TestOnlyVolumeLost checks that an empty cluster never replaces a lost one unasked.

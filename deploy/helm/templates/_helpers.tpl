@@ -57,12 +57,13 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
+{{/* Optional, so that a container starts and says what is missing. */}}
 {{- define "highwater.secretVolumes" -}}
 {{- with .Values.tls.secret }}
-- {name: tls, secret: {secretName: {{ quote . }}}}
+- {name: tls, secret: {secretName: {{ quote . }}, optional: true}}
 {{- end }}
 {{- with .Values.sasl.secret }}
-- {name: users, secret: {secretName: {{ quote . }}}}
+- {name: users, secret: {secretName: {{ quote . }}, optional: true}}
 {{- end }}
 {{- end }}
 

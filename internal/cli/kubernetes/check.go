@@ -19,8 +19,18 @@ const checkPatience = 2 * time.Minute
 
 // check runs before Helm changes anything. If it fails, the upgrade doesn't happen.
 func (c *command) check() error {
-	s, err := c.readSecrets()
-	if err != nil {
+	if err := c.retry(checkPatience, c.checkChange); err != nil {
+		return fmt.Errorf("%w. If this was helm rollback, Helm accepts no upgrade until you roll back to the revision that helm history shows as deployed", err)
+	}
+	c.say("The upgrade may begin.")
+	return nil
+}
+
+// checkValues begins both jobs, because only finish runs at the first installation.
+func (c *command) checkValues() error {
+	var s secrets
+	// Something like cert-manager may still be creating a secret.
+	if err := c.retry(checkPatience/2, func() (err error) { s, err = c.readSecrets(); return err }); err != nil {
 		return err
 	}
 	voter := c.nodeProperties(c.voters()[0], place{}, s)
@@ -29,13 +39,15 @@ func (c *command) check() error {
 			voter[key] = fmt.Sprint(value)
 		}
 	}
-	if err := cmp.Or(validate(c.nodeProperties(0, place{}, s)), validate(voter)); err != nil {
-		return err
+	for _, properties := range []map[string]string{c.nodeProperties(0, place{}, s), voter} {
+		node, err := validate(properties)
+		if err != nil {
+			return err
+		}
+		if unknown := node.Unknown(); len(unknown) > 0 {
+			return fmt.Errorf("the chart's value config has the unknown key %s: %s", unknown[0].Key, cmp.Or(unknown[0].Hint, "nothing reads it"))
+		}
 	}
-	if err := c.retry(checkPatience, c.checkChange); err != nil {
-		return err
-	}
-	c.say("The upgrade may begin.")
 	return nil
 }
 
@@ -172,8 +184,8 @@ func (c *command) checkEmptied(v *view) error {
 	if tooMany {
 		fix = fmt.Sprintf("give every partition at most %s with kafka-reassign-partitions.sh, and %s", tool.Many(c.goal.Nodes, "replica"), fix)
 	}
-	return refuse("nodes=%d leaves no pod for %s %s, with replicas of %s, such as %s; first %s", c.goal.Nodes, tool.Plural("broker", "brokers", len(ids)),
-		tool.JoinInts(ids, ", "), tool.Many(len(names), "partition"), strings.Join(names[:min(len(names), 3)], ", "), fix)
+	return refuse("nodes=%d leaves no pod for %s %s, with replicas of %s, such as %s; first %s, with nodes=%d", c.goal.Nodes, tool.Plural("broker", "brokers", len(ids)),
+		tool.JoinInts(ids, ", "), tool.Many(len(names), "partition"), strings.Join(names[:min(len(names), 3)], ", "), fix, ids[len(ids)-1]+1)
 }
 
 // progress turns the success of a change into errProgress.

@@ -9,6 +9,8 @@ func TestCheckValues(t *testing.T) {
 		change(w)
 		w.job("check", want, "")
 	}
+	f("unknown key log.retention.hour", func(w *world) { w.release.Config = map[string]any{"log.retention.hour": 24} })
+	f("tls.secret must exist", func(w *world) { w.release.TLS = true })
 	f("", func(w *world) { w.want(5) })
 	f("num.partitions", func(w *world) { w.release.Config = map[string]any{"num.partitions": 0} })
 	f("num.partitions", func(w *world) {
@@ -24,6 +26,12 @@ func TestCheckValues(t *testing.T) {
 		w.pods[3].Metadata.Labels["app.kubernetes.io/component"] = "finish"
 		w.want(1)
 	})
+}
+
+func TestFirstInstallationIsChecked(t *testing.T) {
+	w := newWorld(t, 3)
+	w.release.Config = map[string]any{"log.retention.hours": "1d"}
+	w.job("finish", "log.retention.hours", "")
 }
 
 // People delete a StatefulSet without its pods to change the size of its volumes.

@@ -105,6 +105,9 @@ func (c *command) run(words []string) (err error) {
 	if err := decode(goalVariable, c.getenv(goalVariable), &c.goal); err != nil {
 		return err
 	}
+	if err := c.checkValues(); err != nil {
+		return err
+	}
 	if words[0] == "check" {
 		return c.check()
 	}

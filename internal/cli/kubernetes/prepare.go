@@ -30,7 +30,7 @@ func (c *command) prepare() error {
 		}
 	}
 	node := c.nodeProperties(id, at, s)
-	if err := validate(node); err != nil {
+	if _, err := validate(node); err != nil {
 		return err
 	}
 	node["log.dirs"] = c.path(logDir)
@@ -40,11 +40,12 @@ func (c *command) prepare() error {
 	return c.prepareVolume(id)
 }
 
-func validate(node map[string]string) error {
-	if _, err := config.NewBroker(config.NewProperties(node)); err != nil {
-		return fmt.Errorf("a node would not start; correct the chart's value config: %w", err)
+func validate(properties map[string]string) (*config.Broker, error) {
+	node, err := config.NewBroker(config.NewProperties(properties))
+	if err != nil {
+		return nil, fmt.Errorf("a node would not start; correct the chart's value config: %w", err)
 	}
-	return nil
+	return node, nil
 }
 
 func (c *command) write(name string, properties map[string]string) error {

@@ -303,7 +303,7 @@ func (c *command) readSecrets() (secrets, error) {
 		for _, f := range [][2]string{{"tls.key", "ssl.keystore.key"}, {"tls.crt", "ssl.keystore.certificate.chain"}, {"ca.crt", "ssl.truststore.certificates"}} {
 			text, err := os.ReadFile(c.path(tlsDir, f[0]))
 			if err != nil {
-				return s, fmt.Errorf("the secret in tls.secret needs the keys tls.key, tls.crt and ca.crt: %w", err)
+				return s, fmt.Errorf("the secret in tls.secret must exist, and needs the keys tls.key, tls.crt and ca.crt: %w", err)
 			}
 			s.stores[f[1]] = string(text)
 		}
@@ -328,7 +328,7 @@ func (c *command) readSecrets() (secrets, error) {
 		}
 	}
 	if s.passwords[c.Admin] == "" {
-		return s, fmt.Errorf("the secret in sasl.secret needs the key %s, with the password of the user in sasl.admin", c.Admin)
+		return s, fmt.Errorf("the secret in sasl.secret must exist, and needs the key %s, with the password of the user in sasl.admin", c.Admin)
 	}
 	return s, nil
 }
