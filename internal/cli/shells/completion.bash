@@ -7,8 +7,8 @@ _highwater() {
   [[ $1 == */* && -x $binary ]] || binary=highwater
   COMPREPLY=()
   while IFS=$'\t' read -r word _; do
-    COMPREPLY+=("$word")
-  done < <("$binary" completion --words "${COMP_WORDS[@]:0:COMP_CWORD}" "$2" 2>/dev/null)
+    [ -z "$word" ] || COMPREPLY+=("$word")
+  done <<<"$("$binary" completion --words "${COMP_WORDS[@]:0:COMP_CWORD}" "$2" 2>/dev/null)"
 }
 
 complete -o default -F _highwater @PROGRAMS@
