@@ -90,7 +90,7 @@ mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consu
 	$(long) ./test/mirror -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
 	$(long) ./test/mirror -run Memory -parallel 1 -backlog 4096
 
-migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy; half an hour
+migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
 	test/peer/archive 3.6.0
 	$(long) ./test/migration -run 'TestMigration$$' -kafka 3.6.0
 	$(long) ./test/migration -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
