@@ -166,8 +166,8 @@ func formatContainer(e *tool.Env, c *container.Container, file string, check boo
 	return nil
 }
 
-// ownerWarning returns a warning if this process can't write to a file or create it, or else "". The
-// images have different users, so this is the usual obstacle with a volume of another one.
+// ownerWarning returns a warning if this process can't write to a file or create it, or else "".
+// The images have different users, so this is the usual obstacle with a volume of another one.
 func ownerWarning(path string) string {
 	info, err := os.Stat(path)
 	if err != nil && filepath.Dir(path) != path {
