@@ -206,11 +206,11 @@ func (t *Tools) Run(tool, stdin string, args ...string) (Result, error) {
 
 // Shell runs the metadata shell until its answer is right, at most ten times. The tools must have
 // been started with StartToolsAndShell. Regardless of which software wrote the file, the shell
-// sometimes answers before it has read it, or waits forever. Each attempt is therefore limited to
-// three seconds.
+// sometimes answers before it has read it, or waits forever. Each attempt therefore has a limit.
+// That grows by three seconds each time, because the JVM may get little of a busy machine.
 func (t *Tools) Shell(right func(Result) bool, args ...string) (r Result, err error) {
-	for range 10 {
-		if r, err = t.run(metadataShell, "", 3*time.Second, args); err != nil || right(r) {
+	for attempt := range time.Duration(10) {
+		if r, err = t.run(metadataShell, "", (attempt+1)*3*time.Second, args); err != nil || right(r) {
 			return r, err
 		}
 	}
