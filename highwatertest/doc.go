@@ -24,6 +24,5 @@
 //     protocol in listener.security.protocol.map. The nodes have listeners of their own, on which
 //     they are User:ANONYMOUS. An authorizer needs that user in super.users.
 //
-// The nodes never wait for the disk, because their files don't outlive the process. The package
-// works on Linux and macOS.
+// The nodes never wait for the disk, because their files don't outlive the process.
 package highwatertest
