@@ -120,7 +120,6 @@ const (
 	noReporters      = "Java plug-ins cannot be loaded"
 	noPools          = "there are no thread pools: each connection has a goroutine, and the Go runtime distributes them across the cores"
 	noPurgatory      = "waiting requests are removed from their list when they complete, so there is nothing to purge"
-	noClientPush     = "client metrics are not collected yet"
 	internalKnobs    = "only used by Kafka's own tests"
 	noLinger         = "a coordinator appends the records of all requests that have arrived, and does not wait for more"
 	oneBuffer        = "a coordinator keeps one buffer per partition"

@@ -577,7 +577,7 @@ var brokerKeys = []*Key{
 	{Name: "kafka.metrics.polling.interval.secs", Type: Int, Default: "10", Check: atLeast(1), Importance: Low, Update: ReadOnly,
 		Effect: NoEffect, Why: noReporters, Doc: "Polling interval of the plug-ins in kafka.metrics.reporters."},
 	{Name: "telemetry.max.bytes", Type: Int, Default: "1048576", Check: atLeast(1), Importance: Low, Update: ReadOnly,
-		Effect: NoEffect, Why: noClientPush, Doc: "Maximum size of a push of client metrics."},
+		Effect: InForce, Doc: "Maximum size of a push of client metrics, also after decompression."},
 	{Name: "quota.window.num", Type: Int, Default: "11", Check: atLeast(1), Importance: Low, Update: ReadOnly,
 		Effect: InForce, Doc: "Number of samples for measuring a client's use of its quota."},
 	{Name: "replication.quota.window.num", Type: Int, Default: "11", Check: atLeast(1), Importance: Low, Update: ReadOnly,

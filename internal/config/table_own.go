@@ -7,6 +7,14 @@ var ownBrokerKeys = []*Key{
 		Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "How thoroughly a compressed batch is validated when it is produced: full reads every record, as Kafka does; " +
 			"header only checks the batch header and the CRC and trusts the producer for the rest."},
+	{Name: "highwater.console.access", Type: String, Default: "read", Check: choice("none", "read", "write"), Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "What the console on the HTTP listener allows: none turns it off, read shows the cluster, and write also allows changes. " +
+			"A user never sees or does more than the ACLs allow."},
+	{Name: "highwater.console.listener.name", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "The Kafka listener whose logins the console uses. Empty means this node's most protected listener for clients."},
+	{Name: "highwater.console.hosts", Type: List, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "The host names under which browsers may open the console, such as that of a proxy. " +
+			"IP addresses, localhost and the names in advertised.listeners always work."},
 	{Name: "highwater.controlled.shutdown.linger.ms", Type: Long, Default: "0", Check: between(0, 60000), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The shortest time for which a stopping broker keeps its connections open after its leaders have moved. " +
 			"1200 avoids one cause of rare pauses of Java producers. A stop then takes at least that long. " +
@@ -29,10 +37,25 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
 			"A voter that starts later may have the cluster's metadata. With 0, a majority is enough at once, as in Kafka."},
+	{Name: "highwater.scrub.bytes.per.second", Type: Long, Default: "10485760", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "The rate at which the background check reads each log directory."},
+	{Name: "highwater.scrub.interval.ms", Type: Long, Default: "604800000", Check: atLeast(0), Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "How often the background check reads all segments, to find damage before a reader does. 0 turns it off. " +
+			"Damage that a reader finds is still repaired."},
 	{Name: "highwater.server.log.file", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "File for the server's own log, in addition to standard output. Empty means no file."},
 	{Name: "highwater.server.log.file.max.bytes", Type: Long, Default: "104857600", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Size at which the server's log file is rotated: the old file becomes server.log.1, and the previous one server.log.2."},
 	{Name: "highwater.server.log.files", Type: Int, Default: "10", Check: atLeast(1), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Maximum number of log files of the server, including the current one. The oldest one is removed."},
+	{Name: "highwater.server.log.format", Type: String, Default: "text", Check: choice("text", "json"), Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "The form of the server's own log: text, or json for one JSON object on each line."},
+	{Name: "highwater.slow.request.ms", Type: Long, Default: "0", Check: atLeast(0), Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "A request that takes at least this long is logged, with where its time went. " +
+			"The time for which the client asked to wait doesn't count. 0 turns this log off."},
+	{Name: "highwater.telemetry.otlp.endpoint", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "The URL to which a broker forwards its clients' metrics with OTLP over HTTP, such as http://localhost:4318/v1/metrics. " +
+			"Without it, clients send no metrics."},
+	{Name: "highwater.telemetry.otlp.headers", Type: Password, Null: true, Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "HTTP headers for highwater.telemetry.otlp.endpoint, as NAME=VALUE,NAME=VALUE."},
 }

@@ -496,6 +496,21 @@ func (b *Broker) HighwaterCompressionValidation() string {
 	return b.value("highwater.compression.validation").Str
 }
 
+// HighwaterConsoleAccess returns highwater.console.access.
+func (b *Broker) HighwaterConsoleAccess() string {
+	return b.value("highwater.console.access").Str
+}
+
+// HighwaterConsoleHosts returns highwater.console.hosts.
+func (b *Broker) HighwaterConsoleHosts() []string {
+	return b.value("highwater.console.hosts").List
+}
+
+// HighwaterConsoleListenerName returns highwater.console.listener.name.
+func (b *Broker) HighwaterConsoleListenerName() string {
+	return b.value("highwater.console.listener.name").Str
+}
+
 // HighwaterControlledShutdownLinger returns highwater.controlled.shutdown.linger.ms.
 func (b *Broker) HighwaterControlledShutdownLinger() time.Duration {
 	return millis(b.value("highwater.controlled.shutdown.linger.ms").Int)
@@ -516,6 +531,16 @@ func (b *Broker) HighwaterQuorumAwaitAllVoters() time.Duration {
 	return millis(b.value("highwater.quorum.await.all.voters.ms").Int)
 }
 
+// HighwaterScrubBytesPerSecond returns highwater.scrub.bytes.per.second.
+func (b *Broker) HighwaterScrubBytesPerSecond() int64 {
+	return b.value("highwater.scrub.bytes.per.second").Int
+}
+
+// HighwaterScrubInterval returns highwater.scrub.interval.ms.
+func (b *Broker) HighwaterScrubInterval() time.Duration {
+	return millis(b.value("highwater.scrub.interval.ms").Int)
+}
+
 // HighwaterServerLogFile returns highwater.server.log.file.
 func (b *Broker) HighwaterServerLogFile() string {
 	return b.value("highwater.server.log.file").Str
@@ -529,6 +554,26 @@ func (b *Broker) HighwaterServerLogFileMaxBytes() int64 {
 // HighwaterServerLogFiles returns highwater.server.log.files.
 func (b *Broker) HighwaterServerLogFiles() int {
 	return int(b.value("highwater.server.log.files").Int)
+}
+
+// HighwaterServerLogFormat returns highwater.server.log.format.
+func (b *Broker) HighwaterServerLogFormat() string {
+	return b.value("highwater.server.log.format").Str
+}
+
+// HighwaterSlowRequest returns highwater.slow.request.ms.
+func (b *Broker) HighwaterSlowRequest() time.Duration {
+	return millis(b.value("highwater.slow.request.ms").Int)
+}
+
+// HighwaterTelemetryOtlpEndpoint returns highwater.telemetry.otlp.endpoint.
+func (b *Broker) HighwaterTelemetryOtlpEndpoint() string {
+	return b.value("highwater.telemetry.otlp.endpoint").Str
+}
+
+// HighwaterTelemetryOtlpHeaders returns highwater.telemetry.otlp.headers.
+func (b *Broker) HighwaterTelemetryOtlpHeaders() string {
+	return b.value("highwater.telemetry.otlp.headers").Str
 }
 
 // InitialBrokerRegistrationTimeout returns initial.broker.registration.timeout.ms.
@@ -1005,6 +1050,11 @@ func (b *Broker) SSLAllowDNChanges() bool {
 // SSLAllowSANChanges returns ssl.allow.san.changes.
 func (b *Broker) SSLAllowSANChanges() bool {
 	return b.value("ssl.allow.san.changes").Bool
+}
+
+// TelemetryMaxBytes returns telemetry.max.bytes.
+func (b *Broker) TelemetryMaxBytes() int {
+	return int(b.value("telemetry.max.bytes").Int)
 }
 
 // TransactionAbortTimedOutTransactionCleanupInterval returns
