@@ -95,7 +95,8 @@ var packages = []row{
 	{"internal/transport/server", live, "internal/quota internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
 	{"internal/ops", live, "internal/security/tlsconf"},
-	{"internal/ops/console", live, ""},
+	{"internal/ops/survey", live, "internal/client internal/ops/safety"},
+	{"internal/ops/console", live, "internal/ops/survey internal/security/auth internal/mirror"},
 	{"internal/ops/logging", live, ""},
 	{"internal/ops/container", live, "internal/config"},
 	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/safety internal/transport/server internal/transport/peer " +
@@ -110,7 +111,7 @@ var packages = []row{
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/vfs/osfs"},
-	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/safety"},
+	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/survey"},
 	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
@@ -168,13 +169,13 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
 var outside = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirror/mirrorloop"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirror/mirrorloop", "internal/ops/survey", "internal/ops/console"},
 	"github.com/twmb/franz-go/pkg/kadm":       {},
 	"github.com/dlclark/regexp2/v2":           {"internal/mirror"},
 	"github.com/prometheus/client_golang":     {"internal/ops"},

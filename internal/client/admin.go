@@ -32,6 +32,7 @@ type Admin struct {
 	Log           *Log
 	OnControllers bool          // send requests to controllers, not to brokers
 	Timeout       time.Duration // default.api.timeout.ms
+	extra         []kgo.Opt
 	seeds         []*kgo.Broker
 	next          int
 	client        *kgo.Client
@@ -49,10 +50,10 @@ type Admin struct {
 var errNoNode = errors.New("unknown node")
 
 // NewAdmin creates an admin client from properties containing bootstrap.servers or
-// bootstrap.controllers. Its calls end with ctx, and it writes warnings to log. The error is a
-// KafkaException around a ConfigException.
-func NewAdmin(ctx context.Context, log io.Writer, props []Property) (*Admin, error) {
-	a := &Admin{Context: ctx, Log: NewLog(log), nodes: make(map[int32]*kgo.Client), addrs: make(map[int32]string), active: -1}
+// bootstrap.controllers. Its calls end with ctx, and it writes warnings to log. extra options
+// override those from the properties. The error is a KafkaException around a ConfigException.
+func NewAdmin(ctx context.Context, log io.Writer, props []Property, extra ...kgo.Opt) (*Admin, error) {
+	a := &Admin{Context: ctx, extra: extra, Log: NewLog(log), nodes: make(map[int32]*kgo.Client), addrs: make(map[int32]string), active: -1}
 	fail := func(err error) error {
 		var j *JavaError
 		if !errors.As(err, &j) {
@@ -111,7 +112,7 @@ func (a *Admin) connect(addrs []string) (*kgo.Client, *connectionHook, error) {
 		versions.SetMaxKeyVersion(kmsg.Metadata.Int16(), -1)
 		opts = append(opts, kgo.MaxVersions(versions))
 	}
-	cl, err := kgo.NewClient(append(append(opts, sharedOptions(hook)...), kgo.RequestRetries(0))...)
+	cl, err := kgo.NewClient(slices.Concat(opts, sharedOptions(hook), a.extra, []kgo.Opt{kgo.RequestRetries(0)})...)
 	return cl, hook, err
 }
 

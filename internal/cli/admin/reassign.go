@@ -513,14 +513,14 @@ func (t *reassignTool) clearThrottles(nodes []ClusterNode, p *Plan) error {
 		return "s"
 	}
 	t.Env.Printf("Clearing broker-level throttles on broker%s %s\n", plural(len(ids)), tool.JoinInts(ids, ","))
-	if err := AlterBrokers(t.Env, t.admin, nodes, ids, "its throttles were not removed", nil, []string{LeaderRate, FollowerRate, moveRate}); err != nil {
+	if err := AlterBrokers(t.Env, t.admin, nodes, ids, "its throttles were not removed", nil, []string{client.LeaderRate, client.FollowerRate, moveRate}); err != nil {
 		return err
 	}
 	topics := java.StringOrder(p.topics(), 0)
 	t.Env.Printf("Clearing topic-level throttles on topic%s %s\n", plural(len(topics)), strings.Join(topics, ","))
 	var changes []ConfigChange
 	for _, topic := range topics {
-		changes = append(changes, ConfigChange{kmsg.ConfigResourceTypeTopic, topic, nil, []string{LeaderReplicas, FollowerReplicas}})
+		changes = append(changes, ConfigChange{kmsg.ConfigResourceTypeTopic, topic, nil, []string{client.LeaderReplicas, client.FollowerReplicas}})
 	}
 	if err := AlterConfigs(t.admin, changes); err != nil {
 		return client.ExecutionError(err)

@@ -73,30 +73,16 @@ func ifAlive(a *client.Admin, nodes []ClusterNode, id int32, call string, req km
 
 // ListReassignments returns the ongoing moves of a plan's partitions, or all ongoing moves if of is
 // nil. If the plan is empty, so is the result.
-func ListReassignments(a *client.Admin, of *Plan) (map[kafka.TopicPartition]Reassignment, error) {
-	req := kmsg.NewPtrListPartitionReassignmentsRequest()
-	req.TimeoutMillis = a.RequestTimeoutMillis()
+func ListReassignments(a *client.Admin, of *Plan) (map[kafka.TopicPartition]client.Reassignment, error) {
+	var keys []kafka.TopicPartition
 	if of != nil {
-		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
-		client.ByTopic(of.Partitions, func(topic string, partitions []int32) {
-			req.Topics = append(req.Topics, kmsg.ListPartitionReassignmentsRequestTopic{Topic: topic, Partitions: partitions})
-		})
+		keys = append([]kafka.TopicPartition{}, of.Partitions...)
 	}
-	r, err := a.Controller("listPartitionReassignments", req)
+	moves, err := a.ListReassignments(keys)
 	if err != nil {
 		return nil, client.ExecutionError(err)
 	}
-	resp := r.(*kmsg.ListPartitionReassignmentsResponse)
-	if err := client.CodeError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return nil, client.ExecutionError(err)
-	}
-	out := map[kafka.TopicPartition]Reassignment{}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = Reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
-		}
-	}
-	return out, nil
+	return moves, nil
 }
 
 // replicasOf returns the replicas of all partitions of the given topics.

@@ -313,7 +313,7 @@ type PartitionMove struct{ sources, destinations []int32 }
 
 // MovesOf returns all moves that will be in progress: the ongoing ones and those of target. current
 // contains the current replicas of target's partitions.
-func MovesOf(ongoing map[kafka.TopicPartition]Reassignment, target, current map[kafka.TopicPartition][]int32) map[kafka.TopicPartition]PartitionMove {
+func MovesOf(ongoing map[kafka.TopicPartition]client.Reassignment, target, current map[kafka.TopicPartition][]int32) map[kafka.TopicPartition]PartitionMove {
 	without := func(list, remove []int32) []int32 {
 		return slices.DeleteFunc(slices.Clone(list), func(id int32) bool { return slices.Contains(remove, id) })
 	}

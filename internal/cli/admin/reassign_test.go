@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cli/traffic"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -129,7 +130,7 @@ func TestReassignBetweenDirs(t *testing.T) {
 // and for one whose target changes.
 func TestThrottledReplicas(t *testing.T) {
 	a, b, c := kafka.TopicPartition{Topic: "t", Partition: 0}, kafka.TopicPartition{Topic: "t", Partition: 10}, kafka.TopicPartition{Topic: "u", Partition: 1}
-	ongoing := map[kafka.TopicPartition]Reassignment{b: {Replicas: []int32{1, 2, 3}, Adding: []int32{3}, Removing: []int32{1}}, c: {Replicas: []int32{2, 4}, Adding: []int32{4}}}
+	ongoing := map[kafka.TopicPartition]client.Reassignment{b: {Replicas: []int32{1, 2, 3}, Adding: []int32{3}, Removing: []int32{1}}, c: {Replicas: []int32{2, 4}, Adding: []int32{4}}}
 	target := map[kafka.TopicPartition][]int32{a: {2, 3}, b: {2, 5}}
 	leaders, followers := throttledReplicas(MovesOf(ongoing, target, map[kafka.TopicPartition][]int32{a: {1, 2}, b: {1, 2, 3}}))
 	if leaders["t"] != "0:1,0:2,10:1,10:2" || followers["t"] != "0:3,10:5" || leaders["u"] != "1:2" || followers["u"] != "1:4" {

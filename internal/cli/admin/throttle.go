@@ -20,11 +20,7 @@ const (
 		"The --additional flag can also be used to change the throttle by resubmitting the current reassignment."
 	verifyPeriodically = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed."
 
-	LeaderRate       = "leader.replication.throttled.rate"
-	FollowerRate     = "follower.replication.throttled.rate"
-	moveRate         = "replica.alter.log.dirs.io.max.bytes.per.second"
-	LeaderReplicas   = "leader.replication.throttled.replicas"
-	FollowerReplicas = "follower.replication.throttled.replicas"
+	moveRate = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
 // ThrottleMoves limits the rate of all moves. It lists the moving replicas in their topics' configs
@@ -33,7 +29,7 @@ func ThrottleMoves(e *tool.Env, a *client.Admin, nodes []ClusterNode, moves map[
 	leaders, followers := throttledReplicas(moves)
 	var changes []ConfigChange
 	for _, topic := range slices.Sorted(maps.Keys(leaders)) {
-		changes = append(changes, ConfigChange{kmsg.ConfigResourceTypeTopic, topic, []client.Property{{Key: LeaderReplicas, Value: leaders[topic]}, {Key: FollowerReplicas, Value: followers[topic]}}, nil})
+		changes = append(changes, ConfigChange{kmsg.ConfigResourceTypeTopic, topic, []client.Property{{Key: client.LeaderReplicas, Value: leaders[topic]}, {Key: client.FollowerReplicas, Value: followers[topic]}}, nil})
 	}
 	if err := AlterConfigs(a, changes); err != nil {
 		return client.ExecutionError(err)
@@ -43,7 +39,7 @@ func ThrottleMoves(e *tool.Env, a *client.Admin, nodes []ClusterNode, moves map[
 		ids = append(append(ids, m.sources...), m.destinations...)
 	}
 	text := fmt.Sprint(rate)
-	if err := AlterBrokers(e, a, nodes, ids, "its throttle was not set", []client.Property{{Key: LeaderRate, Value: text}, {Key: FollowerRate, Value: text}}, nil); err != nil {
+	if err := AlterBrokers(e, a, nodes, ids, "its throttle was not set", []client.Property{{Key: client.LeaderRate, Value: text}, {Key: client.FollowerRate, Value: text}}, nil); err != nil {
 		return err
 	}
 	e.Printf("The inter-broker throttle limit was set to %d B/s\n", rate)

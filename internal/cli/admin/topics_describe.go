@@ -137,11 +137,8 @@ func describeTopicPartitions(a *client.Admin, names []string, limit int32) ([]to
 	return inOrder(names, byName), nil
 }
 
-// Reassignment describes a partition that is being moved to other replicas.
-type Reassignment struct{ Replicas, Adding, Removing []int32 }
-
 // reassignments returns the partitions that are being moved, or nil if the request fails.
-func reassignments(a *client.Admin, of []topicDescription) map[kafka.TopicPartition]Reassignment {
+func reassignments(a *client.Admin, of []topicDescription) map[kafka.TopicPartition]client.Reassignment {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	req.TimeoutMillis = a.RequestTimeoutMillis()
 	for _, d := range of {
@@ -157,17 +154,17 @@ func reassignments(a *client.Admin, of []topicDescription) map[kafka.TopicPartit
 		return nil
 	}
 	resp := r.(*kmsg.ListPartitionReassignmentsResponse)
-	out := make(map[kafka.TopicPartition]Reassignment)
+	out := make(map[kafka.TopicPartition]client.Reassignment)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = Reassignment{p.Replicas, p.AddingReplicas, p.RemovingReplicas}
+			out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = client.Reassignment{Replicas: p.Replicas, Adding: p.AddingReplicas, Removing: p.RemovingReplicas}
 		}
 	}
 	return out
 }
 
 // factor returns the replication factor. Replicas that are still being added by a move don't count.
-func (p partitionDescription) factor(m *Reassignment) int {
+func (p partitionDescription) factor(m *client.Reassignment) int {
 	if m != nil {
 		moving := make(map[int32]bool)
 		for _, r := range append(append([]int32(nil), m.Adding...), m.Removing...) {
@@ -255,14 +252,14 @@ func (t *topicsTool) printDescribed(described []topicDescription) error {
 	return nil
 }
 
-func moveOf(moves map[kafka.TopicPartition]Reassignment, topic string, partition int32) *Reassignment {
+func moveOf(moves map[kafka.TopicPartition]client.Reassignment, topic string, partition int32) *client.Reassignment {
 	if m, ok := moves[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
 		return &m
 	}
 	return nil
 }
 
-func (p partitionDescription) line(topic string, move *Reassignment) string {
+func (p partitionDescription) line(topic string, move *client.Reassignment) string {
 	var b strings.Builder
 	leader := "none"
 	if p.leader >= 0 {

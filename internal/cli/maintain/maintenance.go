@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/ops/survey"
 )
 
 // maintenance is what safe, drain, balance, roll and doctor share. They use only Kafka's APIs and
@@ -160,15 +161,7 @@ func (m *maintenance) someOf(names []string) string {
 	if len(names) > 1 && m.Has(m.verbose) {
 		return strings.Join(names, ", ")
 	}
-	return firstFew(names)
-}
-
-// firstFew joins the first few names, and counts the others.
-func firstFew(names []string) string {
-	if len(names) > 4 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:3], ", "), len(names)-3)
-	}
-	return strings.Join(names, ", ")
+	return survey.FirstFew(names)
 }
 
 func (m *maintenance) printReasons(v safety.Verdict) {
@@ -232,47 +225,22 @@ func (m *maintenance) progress(format string, args ...any) {
 	}
 }
 
-// poll calls check until it is done or fails. The pauses grow from 20 ms to a second.
+// poll is like survey.Poll, and shows the output before each pause.
 func (m *maintenance) poll(check func(waited time.Duration) (done bool, err error)) error {
-	for began := time.Now(); ; {
-		if done, err := check(time.Since(began)); done || err != nil {
-			return err
-		}
+	return survey.Poll(m.Env.Context, func(waited time.Duration) (bool, error) {
+		defer m.Env.Flush()
+		return check(waited)
+	})
+}
+
+// clusterView adds what only these tools ask of a view.
+type clusterView struct{ *survey.View }
+
+// view waits for a view that is beyond doubt. Set aboutVoters if a voter is about to be taken away.
+func (m *maintenance) view(aboutVoters bool) (*clusterView, error) {
+	v, err := survey.Surveyor{Links: m.Links}.Certain(aboutVoters, func(reason error) {
+		m.Env.Errorf("Waiting: %v", reason)
 		m.Env.Flush()
-		if err := client.Sleep(m.Env.Context, min(20*time.Millisecond+time.Since(began)/10, time.Second)); err != nil {
-			return err
-		}
-	}
-}
-
-// timeLeft extrapolates from the work done so far. It returns "" if there is no basis for that.
-func timeLeft(elapsed time.Duration, done, left int64) string {
-	seconds := elapsed.Seconds() * float64(left) / float64(done)
-	if done <= 0 || left <= 0 || seconds > 1e8 {
-		return ""
-	}
-	return fmt.Sprintf(", about %v left", time.Duration(max(seconds+0.5, 1))*time.Second)
-}
-
-func sizeText(bytes int64) string {
-	if bytes < 1000 {
-		return fmt.Sprintf("%d B", bytes)
-	}
-	n, unit := float64(bytes)/1000, 0
-	for ; n >= 999.95; unit++ {
-		n /= 1000
-	}
-	return fmt.Sprintf("%.1f %cB", n, "kMGTPE"[unit])
-}
-
-func convertIDs[To, From ~int32](ids []From) []To {
-	out := make([]To, len(ids))
-	for i, id := range ids {
-		out[i] = To(id)
-	}
-	return out
-}
-
-func keyOf(p kafka.TopicPartition) kafka.TopicPartition {
-	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+	})
+	return &clusterView{v}, err
 }

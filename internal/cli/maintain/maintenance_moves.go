@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/ops/survey"
 )
 
 // mover carries out the plans of drain and balance.
@@ -67,7 +68,7 @@ func (m *mover) steadyView() (*clusterView, error) {
 		}
 		v, err := m.view(false)
 		if err != nil || !slices.ContainsFunc(v.Partitions, func(p safety.Partition) bool {
-			was, existed := before.partition(p.ID)
+			was, existed := before.Partition(p.ID)
 			return existed && !slices.Equal(was.Target(), p.Target())
 		}) {
 			return v, err
@@ -77,38 +78,20 @@ func (m *mover) steadyView() (*clusterView, error) {
 	return nil, errors.New("somebody else keeps reassigning partitions; wait until that has ended")
 }
 
-// copies returns the brokers that must copy a partition for a move.
-func copies(p safety.Partition, move safety.Move) []kafka.BrokerID {
-	return slices.DeleteFunc(slices.Clone(move.Replicas), func(id kafka.BrokerID) bool {
-		return slices.Contains(p.Replicas, id) && !slices.Contains(p.Adding, id)
-	})
-}
-
-// bytesLeft returns how much remains to be copied for these moves.
-func (v *clusterView) bytesLeft(moves ...safety.Move) (n int64) {
-	for _, move := range moves {
-		p, _ := v.partition(move.Partition)
-		for _, id := range copies(p, move) {
-			n += max(p.Size-v.size(p.ID, id), 0)
-		}
-	}
-	return n
-}
-
 func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 	var lines []string
 	target := map[kafka.TopicPartition][]kafka.BrokerID{}
 	for _, move := range moves {
-		p, _ := v.partition(move.Partition)
-		note := sizeText(v.bytesLeft(move))
+		p, _ := v.Partition(move.Partition)
+		note := survey.SizeText(v.BytesLeft(move))
 		if p.Moving() {
 			note += ", in progress"
-		} else if len(copies(p, move)) == 0 {
+		} else if len(survey.Copies(p, move)) == 0 {
 			note = "only the leader"
 		}
 		lines, target[p.ID] = append(lines, fmt.Sprintf("%s: %v -> %v (%s)", p.ID, p.Replicas, move.Replicas, note)), move.Replicas
 	}
-	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(moves), "partition"), sizeText(v.bytesLeft(moves...)))
+	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(moves), "partition"), survey.SizeText(v.BytesLeft(moves...)))
 	m.printList(lines)
 	type load struct{ replicas, leaders, bytes int64 }
 	before, after := map[kafka.BrokerID]load{}, map[kafka.BrokerID]load{}
@@ -137,7 +120,7 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 		} else if b.Cordoned {
 			state = " (cordoned)"
 		}
-		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, sizeText(x.bytes), sizeText(y.bytes))
+		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, survey.SizeText(x.bytes), survey.SizeText(y.bytes))
 	}
 	fmt.Fprintln(w)
 	return w.Flush()
@@ -146,8 +129,8 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 // carryOut starts moves a few at a time and waits until all have ended. That may take hours, so it
 // asks package safety again before each start.
 func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
-	waiting, total := slices.Clone(moves), planned.bytesLeft(moves...)
-	if len(planned.ongoing) > 0 {
+	waiting, total := slices.Clone(moves), planned.BytesLeft(moves...)
+	if len(planned.Ongoing) > 0 {
 		m.resume = resumeMoves
 	}
 	var running []safety.Move
@@ -158,7 +141,7 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 			return false, err
 		}
 		ended := func(move safety.Move) bool {
-			p, exists := v.partition(move.Partition)
+			p, exists := v.Partition(move.Partition)
 			return !exists || !p.Moving() && slices.Equal(p.Replicas, move.Replicas)
 		}
 		waiting, running = slices.DeleteFunc(waiting, ended), slices.DeleteFunc(running, ended)
@@ -169,31 +152,31 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 		}
 		for _, move := range running {
 			// The brokers may not know yet about a move that has ended at once.
-			if p, _ := v.partition(move.Partition); slices.Equal(p.Target(), move.Replicas) {
+			if p, _ := v.Partition(move.Partition); slices.Equal(p.Target(), move.Replicas) {
 				delete(missed, p.ID)
 			} else if missed[p.ID] = cmp.Or(missed[p.ID], time.Now()); time.Since(missed[p.ID]) > m.Admin.Timeout {
 				return false, fmt.Errorf("somebody else has cancelled or changed the move of %s", p.ID)
 			}
 		}
-		done, bytes := len(moves)-len(left), v.bytesLeft(left...)
-		outlook := timeLeft(elapsed, total-bytes, bytes)
+		done, bytes := len(moves)-len(left), v.BytesLeft(left...)
+		outlook := survey.TimeLeft(elapsed, total-bytes, bytes)
 		if bytes == 0 {
-			outlook = timeLeft(elapsed, int64(done), int64(len(left)))
+			outlook = survey.TimeLeft(elapsed, int64(done), int64(len(left)))
 		}
 		for _, r := range safety.Reassign(&v.Cluster, running).Reasons {
 			if r.Kind == safety.Stuck {
 				outlook = "; " + r.Text
 			}
 		}
-		m.progress("%d of %d partitions done, %s to copy%s", done, len(moves), sizeText(bytes), outlook)
+		m.progress("%d of %d partitions done, %s to copy%s", done, len(moves), survey.SizeText(bytes), outlook)
 
 		n := 0
 		for free := m.parallel - len(running); free > 0 && n < min(len(waiting), perRequest); n++ {
-			p, _ := v.partition(waiting[n].Partition)
-			if was, _ := planned.partition(p.ID); !slices.Equal(was.Target(), p.Target()) {
+			p, _ := v.Partition(waiting[n].Partition)
+			if was, _ := planned.Partition(p.ID); !slices.Equal(was.Target(), p.Target()) {
 				return false, fmt.Errorf("somebody else has reassigned %s since the plan was made", p.ID)
 			}
-			if len(copies(p, waiting[n])) > 0 {
+			if len(survey.Copies(p, waiting[n])) > 0 {
 				free--
 			}
 		}
@@ -214,12 +197,12 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 	}
 	target, current := map[kafka.TopicPartition][]int32{}, map[kafka.TopicPartition][]int32{}
 	for _, move := range moves {
-		if p, _ := v.partition(move.Partition); !slices.Equal(p.Target(), move.Replicas) {
-			target[keyOf(p.ID)], current[keyOf(p.ID)] = convertIDs[int32](move.Replicas), convertIDs[int32](p.Replicas)
+		if p, _ := v.Partition(move.Partition); !slices.Equal(p.Target(), move.Replicas) {
+			target[survey.KeyOf(p.ID)], current[survey.KeyOf(p.ID)] = survey.ConvertIDs[int32](move.Replicas), survey.ConvertIDs[int32](p.Replicas)
 		}
 	}
 	if m.rate > 0 {
-		all := admin.MovesOf(v.ongoing, target, current)
+		all := admin.MovesOf(v.Ongoing, target, current)
 		for k := range all {
 			m.throttled[k.Topic] = true
 		}
@@ -227,7 +210,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 			m.resume = strings.TrimSpace(m.resume + " A throttle may be set. It is removed when a repeated command finishes.")
 		}
 		if err := admin.ThrottleMoves(quiet(), m.Admin, liveNodes(v), all, m.rate); err != nil {
-			return fmt.Errorf("set the throttle: %w", needs("AlterConfigs", client.Cause(err)))
+			return fmt.Errorf("set the throttle: %w", survey.Needs("AlterConfigs", client.Cause(err)))
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -250,7 +233,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		if client.Denied(err) {
 			m.resume = before
 		}
-		return fmt.Errorf("reassign partitions: %w", needs("Alter", err))
+		return fmt.Errorf("reassign partitions: %w", survey.Needs("Alter", err))
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -277,8 +260,8 @@ func liveNodes(v *clusterView) (live []admin.ClusterNode) {
 // throttledTopics returns the topics that this run or an earlier one has throttled. A list of
 // replicas belongs to a move, whereas "*" is an operator's lasting choice.
 func (m *mover) throttledTopics(v *clusterView) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.configs)), func(topic string) bool {
-		return !m.throttled[topic] && !strings.Contains(v.configs[topic][admin.LeaderReplicas]+v.configs[topic][admin.FollowerReplicas], ":")
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Configs)), func(topic string) bool {
+		return !m.throttled[topic] && !strings.Contains(v.Configs[topic][client.LeaderReplicas]+v.Configs[topic][client.FollowerReplicas], ":")
 	})
 }
 
@@ -286,24 +269,24 @@ func (m *mover) throttledTopics(v *clusterView) []string {
 func (m *mover) removeThrottle(v *clusterView) error {
 	var changes []admin.ConfigChange
 	for _, topic := range m.throttledTopics(v) {
-		changes = append(changes, admin.ConfigChange{Kind: kmsg.ConfigResourceTypeTopic, Name: topic, Set: nil, Remove: []string{admin.LeaderReplicas, admin.FollowerReplicas}})
+		changes = append(changes, admin.ConfigChange{Kind: kmsg.ConfigResourceTypeTopic, Name: topic, Set: nil, Remove: []string{client.LeaderReplicas, client.FollowerReplicas}})
 	}
 	if len(changes) == 0 {
 		return nil
 	}
-	if len(v.ongoing) > 0 {
+	if len(v.Ongoing) > 0 {
 		m.Env.Println("The throttle remains, because other partitions are still moving. Repeat the command later to remove it.")
 		return nil
 	}
 	live := liveNodes(v)
 	for _, b := range live {
-		if err := admin.AlterBrokers(quiet(), m.Admin, live, []int32{b.ID}, "", nil, []string{admin.LeaderRate, admin.FollowerRate}); err != nil {
-			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, needs("AlterConfigs", client.Cause(err)))
+		if err := admin.AlterBrokers(quiet(), m.Admin, live, []int32{b.ID}, "", nil, []string{client.LeaderRate, client.FollowerRate}); err != nil {
+			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, survey.Needs("AlterConfigs", client.Cause(err)))
 		}
 	}
 	for some := range slices.Chunk(changes, perRequest) {
 		if err := admin.AlterConfigs(m.Admin, some); err != nil {
-			return fmt.Errorf("remove the throttle of topics: %w", needs("AlterConfigs", err))
+			return fmt.Errorf("remove the throttle of topics: %w", survey.Needs("AlterConfigs", err))
 		}
 	}
 	m.Env.Println("Removed the throttle.")
@@ -314,7 +297,7 @@ func (m *mover) removeThrottle(v *clusterView) error {
 func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []kafka.TopicPartition) {
 	for _, p := range v.Partitions {
 		if len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(v.InSync(p), p.Replicas[0]) && wanted(p) {
-			keys = append(keys, keyOf(p.ID))
+			keys = append(keys, survey.KeyOf(p.ID))
 		}
 	}
 	return keys
@@ -371,7 +354,7 @@ func electionGap(spread time.Duration, leaders int) time.Duration {
 func (v *clusterView) byLeader(keys []kafka.TopicPartition) (groups [][]kafka.TopicPartition) {
 	led := map[kafka.BrokerID][]kafka.TopicPartition{}
 	for _, key := range keys {
-		p := v.Partitions[v.index[key]]
+		p := v.Partitions[v.Index[key]]
 		led[p.Leader] = append(led[p.Leader], key)
 	}
 	for _, leader := range slices.Sorted(maps.Keys(led)) {
@@ -407,7 +390,7 @@ func (m *maintenance) sendElection(req *kmsg.ElectLeadersRequest) error {
 		return err
 	}
 	if err := client.CodeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && client.Denied(err) {
-		return needs("Alter", err)
+		return survey.Needs("Alter", err)
 	}
 	return nil
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/ops/survey"
 )
 
 const restartExample = `--restart 'ssh {host} sudo systemctl restart highwater'`
@@ -136,7 +137,7 @@ func (v *clusterView) up(id kafka.BrokerID) bool {
 // restartOrder puts the active controller last, so that there is only one election. It leaves out
 // brokers that are down.
 func (v *clusterView) restartOrder() []kafka.BrokerID {
-	active := kafka.BrokerID(v.quorum.LeaderID)
+	active := kafka.BrokerID(v.Quorum.LeaderID)
 	return append(slices.DeleteFunc(v.nodes(), func(id kafka.BrokerID) bool {
 		b, registered := v.Broker(id)
 		return id == active || registered && !b.Live
@@ -145,10 +146,10 @@ func (v *clusterView) restartOrder() []kafka.BrokerID {
 
 // address returns the address of a node's broker, or else of its controller, or else "".
 func (v *clusterView) address(id kafka.BrokerID) string {
-	if r := v.reports[id]; r != nil {
-		return r.addr
+	if r := v.Reports[id]; r != nil {
+		return r.Addr
 	}
-	if endpoints := v.quorum.Nodes[int32(id)]; len(endpoints) > 0 {
+	if endpoints := v.Quorum.Nodes[int32(id)]; len(endpoints) > 0 {
 		return client.JoinAddress(endpoints[0].Host, int32(endpoints[0].Port))
 	}
 	return ""
@@ -216,7 +217,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 				return err
 			}
 		}
-		r.Env.Printf("Restarting node %d (%d of %d%s).\n", id, i+1, len(ids), timeLeft(time.Since(began), int64(i), int64(len(ids)-i)))
+		r.Env.Printf("Restarting node %d (%d of %d%s).\n", id, i+1, len(ids), survey.TimeLeft(time.Since(began), int64(i), int64(len(ids)-i)))
 		r.Env.Flush()
 		r.announce(v, id)
 		r.resume = fmt.Sprintf("Node %d may be down. Check that first, and start it if it doesn't run.\n%s", id, repeat)
@@ -237,7 +238,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 		if err != nil {
 			return err
 		}
-		v.Brokers, v.Partitions, v.index = elected.Brokers, elected.Partitions, elected.index
+		v.Brokers, v.Partitions, v.Index = elected.Brokers, elected.Partitions, elected.Index
 		r.Env.Printf("Node %d is back and in sync.\n", id)
 	}
 	r.Env.Printf("Restarted %s in %v.\n", tool.Many(len(ids), "node"), time.Since(began).Round(100*time.Millisecond))
@@ -254,7 +255,7 @@ func (r *roller) announce(v *clusterView, id kafka.BrokerID) {
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = safety.RollSoftware, kafka.Release
-	_, _ = v.reports[id].link.Request(ctx, req)
+	_, _ = v.Reports[id].Link.Request(ctx, req)
 }
 
 // restart runs the operator's command and waits until the node's old process is gone.
@@ -339,9 +340,9 @@ func (r *roller) missing(v *clusterView, restarted kafka.BrokerID) string {
 	}
 	var behind []string
 	for _, p := range v.Partitions {
-		was, _ := r.first.partition(p.ID)
-		if slices.ContainsFunc(v.outOfSync(p), func(id kafka.BrokerID) bool {
-			excused := force && (!r.first.up(id) || slices.Contains(r.first.outOfSync(was), id))
+		was, _ := r.first.Partition(p.ID)
+		if slices.ContainsFunc(v.OutOfSync(p), func(id kafka.BrokerID) bool {
+			excused := force && (!r.first.up(id) || slices.Contains(r.first.OutOfSync(was), id))
 			return !excused && !slices.Contains(p.Adding, id)
 		}) {
 			behind = append(behind, p.ID.String())
@@ -350,13 +351,8 @@ func (r *roller) missing(v *clusterView, restarted kafka.BrokerID) string {
 	if len(behind) > 0 {
 		return r.someOf(behind) + tool.Plural(" is", " are", len(behind)) + " not in sync"
 	}
-	if v.changing {
+	if v.Changing {
 		return "the brokers disagree about leaders or ISRs"
 	}
 	return ""
-}
-
-func (v *clusterView) outOfSync(p safety.Partition) []kafka.BrokerID {
-	isr := v.InSync(p)
-	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id kafka.BrokerID) bool { return slices.Contains(isr, id) })
 }

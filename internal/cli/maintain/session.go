@@ -45,10 +45,10 @@ func (s *Session) View() (_ *safety.Cluster, _ *client.QuorumState, err error) {
 	if s.last, err = s.m.view(true); err != nil {
 		return nil, nil, err
 	}
-	if s.last.changing {
+	if s.last.Changing {
 		return nil, nil, errors.New("the brokers disagree about leaders or ISRs")
 	}
-	return &s.last.Cluster, s.last.quorum, nil
+	return &s.last.Cluster, s.last.Quorum, nil
 }
 
 func (s *Session) ID() (string, error) {
@@ -100,7 +100,7 @@ func (s *Session) RemoveVoter(voter client.QuorumReplica) error {
 // Controllers asks the active controller, with the same TLS and SASL settings as the brokers.
 func (s *Session) Controllers() (ids []kafka.BrokerID, err error) {
 	var addresses []string
-	for _, e := range s.last.quorum.Nodes[s.last.quorum.LeaderID] {
+	for _, e := range s.last.Quorum.Nodes[s.last.Quorum.LeaderID] {
 		addresses = append(addresses, client.JoinAddress(e.Host, int32(e.Port)))
 	}
 	a, err := s.m.Admin.ToControllers(addresses)
