@@ -71,6 +71,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	b.mover.Start()
 	n.monitor.SetBroker(monitor.Broker{
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,
+		Transactions: b.coordinators.txns, MinFetchRate: b.fetchers.MinRate,
 		Client: n.peers.clients[forLag], Endpoint: n.brokerEndpoint,
 	})
 	b.ticks.start(n.Config().ReplicaLagTimeMax()/2, func(now time.Time) {

@@ -52,6 +52,7 @@ func (n *Node) startController(context.Context) error {
 		Controller: o, Log: n.quorum, Logger: logging.Named(n.log, logging.Controller), Ask: n.askBroker, Fatal: n.fail,
 	})
 	c.loop.Start()
+	n.monitor.SetController(&c.loop.Meters)
 	n.control, n.appliers[stageController] = c, func(u *update) { c.registration.register(u.image) }
 	return n.server.Serve(n.static.ControllerListenerNames...)
 }

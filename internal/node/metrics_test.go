@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -23,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -61,6 +61,16 @@ func values(scraped, part string) string {
 	return strings.Join(found, " ")
 }
 
+// largest returns the largest of these values, or 0.
+func largest(scraped, part string) (most float64) {
+	for text := range strings.FieldsSeq(values(scraped, part)) {
+		if v, _ := strconv.ParseFloat(text, 64); v > most {
+			most = v
+		}
+	}
+	return most
+}
+
 func reaches(t *testing.T, nodes []*node.Node, part, want string) {
 	t.Helper()
 	becomes(t, part+": "+want, func() string { return part + ": " + values(scrape(nodes...), part) })
@@ -69,10 +79,7 @@ func reaches(t *testing.T, nodes []*node.Node, part, want string) {
 // checkNames compares the names, types and labels of a scrape with Kafka's MBeans.
 func checkNames(t *testing.T, scraped string) {
 	t.Helper()
-	table, err := os.ReadFile("testdata/mbeans.tsv")
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := fixture.Read(t, "tables/metrics.tsv")
 	keys := regexp.MustCompile(`[,{]([\w-]+)=`)
 	labels := func(s string) (names string) {
 		for _, m := range keys.FindAllStringSubmatch(s, -1) {
@@ -88,10 +95,11 @@ func checkNames(t *testing.T, scraped string) {
 		columns := strings.Split(line, "\t")
 		pattern := strings.Split(columns[0], ",")
 		names := strings.Fields(columns[2])
-		if columns[1] != "KafkaMbean" {
+		if columns[1] != "KafkaMbean" && len(pattern) > 1 {
 			names = []string{strings.TrimPrefix(pattern[1], "name=")}
 		}
 		for _, name := range names {
+			name, _, _ = strings.Cut(name, ":")
 			kind := map[string]string{"Gauge": "gauge", "KafkaMbean": "gauge", "Meter": "counter", "Histogram": "summary"}[columns[1]]
 			if strings.HasSuffix(name, "-total") {
 				kind = "counter"
@@ -99,7 +107,8 @@ func checkNames(t *testing.T, scraped string) {
 			known[pattern[0]+" "+name+labels(columns[0])] = kind
 		}
 	}
-	known["kafka.server:type=KafkaRequestHandlerPool RequestHandlerAvgIdlePercent"] = "gauge" // the meter's rate
+	known["kafka.server:type=KafkaRequestHandlerPool RequestHandlerAvgIdlePercent"] = "gauge"        // the meter's rate
+	exporters := regexp.MustCompile(`^kafka_(consumergroup_|topic_partition|brokers$|broker_info$)`) // kafka_exporter's
 	seen := map[string]bool{}
 	for _, family := range strings.Split(scraped, "# HELP ")[1:] {
 		lines := strings.Split(strings.TrimSpace(family), "\n")
@@ -111,7 +120,7 @@ func checkNames(t *testing.T, scraped string) {
 				t.Errorf("%s is repeated or in the wrong family", series)
 			}
 			seen[series] = true
-			if want := known[bean+labels(series)]; want != kind && strings.HasPrefix(name, "kafka_") && !strings.HasPrefix(name, "kafka_consumergroup_") {
+			if want := known[bean+labels(series)]; want != kind && strings.HasPrefix(name, "kafka_") && !exporters.MatchString(name) {
 				t.Errorf("%s is a %s, but Kafka has %q", series, kind, want)
 			}
 		}
@@ -186,6 +195,37 @@ func TestMetricsShowThrottling(t *testing.T) {
 			t.Errorf("%s is %v, %v", name, v, err)
 		}
 	}
+}
+
+func TestMetricsShowTransactions(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	n := start(t, format(t, withHTTP, "transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1",
+		"transaction.state.log.min.isr=1", "compression.type=gzip"))
+	defer stop(t, n)
+	cl := client(t, n, kgo.TransactionalID("a"), kgo.TransactionTimeout(10*time.Minute), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond))
+	defer cl.Close()
+	if err := cl.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Timestamp: time.Now().Add(-time.Hour)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	nodes := []*node.Node{n}
+	for _, part := range []string{`highwater_transactional_ids{state="Ongoing"}`, "_partitionswithlatetransactionscount", "_produceridcount", "_producemessageconversions_total"} {
+		reaches(t, nodes, part, "1")
+	}
+	scraped := scrape(n)
+	checkNames(t, scraped)
+	if largest(scraped, "highwater_transaction_max_age_seconds") == 0 {
+		t.Error("the open transaction has no age")
+	}
+	if err := cl.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		t.Fatal(err)
+	}
+	reaches(t, nodes, `highwater_transactional_ids{state="CompleteCommit"}`, "1")
+	reaches(t, nodes, "_partitionswithlatetransactionscount", "0")
+	reaches(t, nodes, "highwater_transaction_max_age_seconds", "0")
 }
 
 // TestMetrics checks the mistakes that operators have found in Kafka's metrics and its exporters.
@@ -281,8 +321,27 @@ func TestMetrics(t *testing.T) {
 			`kafka_log_log_size{topic="t",partition="0"}`:                                size + " " + size,
 			`kafka_log_log_logendoffset{topic="t",partition="0"}`:                        "100 100",
 			`kafka_server_fetcherlagmetrics_consumerlag{`:                                "0",
+			`_responsesendtimems_count{request="Produce"}`:                               "100",
+			`_producemessageconversions_total`:                                           "0 0 0",
+			`kafka_brokers`:                                                              "3",
+			`kafka_broker_info`:                                                          "1 1 1",
+			`kafka_topic_partitions{topic="t"}`:                                          "1",
+			`kafka_topic_partition_current_offset{topic="t",partition="0"}`:              "100",
+			`kafka_topic_partition_in_sync_replica{topic="t",partition="0"}`:             "2",
+			`kafka_topic_partition_leader{topic="t",partition="0"}`:                      "1",
 		} {
 			reaches(t, nodes, part, want)
+		}
+	})
+
+	t.Run("work leaves traces", func(t *testing.T) {
+		for _, part := range []string{
+			"_append_records_rate", "_fetch_records_rate", "_commit_latency_max", "_raftchannelmetrics_incoming_byte_total",
+			"_raftchannelmetrics_outgoing_byte_total", `_eventqueueprocessingtimems{quantile="0.999"}`, "_eventqueuetimems_count", "_minfetchrate",
+			`_responsesendtimems{request="Produce",quantile="0.999"}`, "_connection_creation_rate", "_connection_close_rate",
+			"_connection_close_total", `_connections_software{clientSoftwareName="kgo"`, "highwater_disk_free_bytes",
+		} {
+			until(t, ctx, part, func() bool { return largest(scrape(nodes...), part) > 0 })
 		}
 	})
 
@@ -304,7 +363,7 @@ func TestMetrics(t *testing.T) {
 		if _, err := adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"t": {0: {2}}}); err != nil {
 			t.Fatal(err)
 		}
-		reaches(t, nodes[:1], `topic="t"`, "")
+		reaches(t, nodes[:1], `topic="t"`, "1") // only kafka_topic_partitions is left
 		reaches(t, nodes[1:], `_bytesin_total{topic="t"}`, "0")
 		if _, err := adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"t": {0: {2, 3}}}); err != nil {
 			t.Fatal(err)
@@ -329,6 +388,7 @@ func TestMetrics(t *testing.T) {
 		}
 		until(t, ctx, "commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
 		reaches(t, nodes, `kafka_consumergroup_lag{consumergroup="g",topic="read"`, "3 2 1 0")
+		reaches(t, nodes, `kafka_consumergroup_lag_sum{consumergroup="g",topic="read"}`, "6")
 		for _, n := range nodes {
 			checkNames(t, scrape(n))
 		}

@@ -113,6 +113,7 @@ func (n *Node) startMetadata(context.Context) error {
 	n.monitor.SetQuorum(monitor.Quorum{
 		Directory: n.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
 		AskController: n.askController, Elections: n.loader.elections.total, Migration: migration,
+		Meters: &n.quorum.Meters, Traffic: &n.peers.clients[forQuorum].Traffic,
 		BrokerState: func() lifecycle.State {
 			state, _ := n.broker.uplink.State()
 			return state

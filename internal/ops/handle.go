@@ -93,7 +93,7 @@ func answer(w http.ResponseWriter, r *http.Request, q Question) {
 func (s *Server) scrape(w http.ResponseWriter, r *http.Request) {
 	profile, ok := profiles[r.URL.Query().Get("profile")]
 	if !ok {
-		http.Error(w, "profile must be strimzi or confluent", http.StatusBadRequest)
+		http.Error(w, "profile must be strimzi, confluent or reporter", http.StatusBadRequest)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")

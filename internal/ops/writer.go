@@ -3,8 +3,12 @@ package ops
 import (
 	"bufio"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // Writer writes metrics in Prometheus' text format. A write may wait for the client, so the caller
@@ -34,13 +38,18 @@ type Family struct {
 }
 
 // Gauge begins a gauge that is not one of Kafka's MBeans.
-func (w *Writer) Gauge(name, help string) *Family { return w.family(name, "gauge", help) }
+func (w *Writer) Gauge(name, help string) *Family { return w.family(name, gauge, help) }
 
 // Counter begins a counter that is not one of Kafka's MBeans.
-func (w *Writer) Counter(name, help string) *Family { return w.family(name, "counter", help) }
+func (w *Writer) Counter(name, help string) *Family { return w.family(name, counter, help) }
 
-func (w *Writer) family(name, kind, help string) *Family {
-	return &Family{w, name, "# HELP " + name + " " + help + "\n# TYPE " + name + " " + kind + "\n"}
+// kind is the type of a family.
+type kind string
+
+const gauge, counter, summary kind = "gauge", "counter", "summary"
+
+func (w *Writer) family(name string, k kind, help string) *Family {
+	return &Family{w, name, "# HELP " + name + " " + help + "\n# TYPE " + name + " " + string(k) + "\n"}
 }
 
 // Labels is a list of encoded labels. It can be used for many samples.
@@ -51,7 +60,7 @@ var escaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 // Label encodes one label. The value may contain any bytes.
 func (w *Writer) Label(name, value string) Labels {
 	if w.profile == Confluent {
-		name = strings.ToLower(name)
+		name = strings.ToLower(w.rename(name))
 	}
 	return Labels(name + `="` + escaper.Replace(strings.ToValidUTF8(value, "\uFFFD")) + `"`)
 }
@@ -69,18 +78,22 @@ func (f *Family) Float(v float64, labels ...Labels) {
 	f.end(strconv.AppendFloat(f.begin("", labels), v, 'f', -1, 64))
 }
 
-// Quantiles are those of Kafka's histograms. Dashboards select them by the text of the label.
-var (
-	Quantiles      = []float64{0.5, 0.75, 0.95, 0.98, 0.99, 0.999}
-	quantileLabels = []string{"0.50", "0.75", "0.95", "0.98", "0.99", "0.999"}
-)
+// quantiles are those of Kafka's histograms. Dashboards select them by the text of the label.
+var quantiles = []struct {
+	q     float64
+	label string
+}{{0.5, "0.50"}, {0.75, "0.75"}, {0.95, "0.95"}, {0.98, "0.98"}, {0.99, "0.99"}, {0.999, "0.999"}}
 
-// Summary writes the samples of a histogram. It needs a value for each of Quantiles.
-func (f *Family) Summary(count int64, values []float64, labels Labels) {
-	for i, v := range values {
-		f.Float(v, labels, f.w.Label("quantile", quantileLabels[i]))
+// Times writes the samples of a histogram.
+func (f *Family) Times(h *meter.Histogram, labels ...Labels) {
+	recent := h.Read(time.Now())
+	for _, q := range quantiles {
+		if f.w.profile == Reporter {
+			q.label = strings.TrimSuffix(q.label, "0")
+		}
+		f.Float(recent.Quantile(q.q), append(slices.Clip(labels), f.w.Label("quantile", q.label))...)
 	}
-	f.end(strconv.AppendInt(f.begin("_count", []Labels{labels}), count, 10))
+	f.end(strconv.AppendInt(f.begin("_count", labels), recent.Count, 10))
 }
 
 // begin returns a sample's line up to the value.

@@ -110,7 +110,7 @@ func (d *Decider) Wait(now time.Time) time.Duration {
 // Decide passes a request to the controller. It calls done once, as described at Loop.Decide,
 // unless it returns an error.
 func (d *Decider) Decide(now time.Time, req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) error {
-	return d.decide(request{req, x, deadline, done}, now)
+	return d.decide(request{req, x, deadline, done, now}, now)
 }
 
 // Limits on one batch. maxBatchRecords is Kafka's maxRecordsPerBatch, and maxBatchBytes is the

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // Log is the part of the metadata log that a controller needs for writing. It is implemented by
@@ -66,6 +68,8 @@ const inboxSize = 1024
 
 // Loop owns the controller's goroutine. Call New, then Start, and finally Close.
 type Loop struct {
+	Meters Meters
+
 	opt Options
 	log *slog.Logger
 
@@ -86,12 +90,21 @@ type Loop struct {
 	decider *Decider // used only by the goroutine
 }
 
+// Meters measures the requests of a Loop.
+type Meters struct {
+	// Queued is the time until the goroutine turns to a request. Deciding is the time for its
+	// decision, without the wait for the commit.
+	Queued, Deciding meter.Histogram
+	Panics           atomic.Int64 // each made the controller resign
+}
+
 // request is a request for the Controller.
 type request struct {
 	req      kmsg.Request
 	context  controller.Context
 	deadline time.Time
 	done     func(kmsg.Response, error)
+	arrived  time.Time
 }
 
 // news is either work that must wait for the news before it or, if work is nil, a new committed
@@ -148,7 +161,7 @@ func (l *Loop) Close() {
 // x describes the sender, and the loop sets its field Now. req must not refer to memory that the
 // caller reuses.
 func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
-	r := request{req, x, deadline, done}
+	r := request{req, x, deadline, done, time.Now()}
 	select {
 	case <-l.done:
 		done(nil, kerr.NotController)
@@ -158,7 +171,7 @@ func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time
 	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
 		// Record the heartbeat now so that the session doesn't expire while the heartbeat is
 		// waiting for a busy controller.
-		l.hear(kafka.BrokerID(q.BrokerID), arrival{kafka.BrokerEpoch(q.BrokerEpoch), time.Now()})
+		l.hear(kafka.BrokerID(q.BrokerID), arrival{kafka.BrokerEpoch(q.BrokerEpoch), r.arrived})
 	}
 	select {
 	case l.inbox <- r:
@@ -266,16 +279,20 @@ func (l *Loop) turn(r request, got bool) (err error) {
 // decide passes on a request. If deciding it panics, nothing has been written. So the request
 // fails, and the next epoch begins with the state of the log.
 func (l *Loop) decide(r request) error {
+	now := time.Now()
+	l.Meters.Queued.Add(now.Sub(r.arrived), 1)
 	defer func() {
+		l.Meters.Deciding.Add(time.Since(now), 1)
 		if !l.decider.deciding {
 			return
 		}
+		l.Meters.Panics.Add(1)
 		l.log.Error("request caused a panic in the controller; resigning", "api", kmsg.NameForKey(r.req.Key()),
 			"panic", recover(), "stack", string(debug.Stack()))
 		r.done(nil, kerr.UnknownServerError)
 		l.decider.resign()
 	}()
-	return l.decider.decide(r, time.Now())
+	return l.decider.decide(r, now)
 }
 
 func (l *Loop) takeNews(now time.Time) error {

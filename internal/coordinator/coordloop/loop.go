@@ -14,11 +14,15 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/transport/meter"
 )
 
 // Loop runs this broker's shards of one coordinator. Create it with New, and call Update for each
 // change of the topic's replicas and MetadataChanged for each image. Finally, call Stop.
 type Loop[S coordinator.Shard] struct {
+	// LoadTimes has the milliseconds for loading each shard, including the wait for its turn.
+	LoadTimes meter.Window
+
 	opts Options[S]
 	// loading limits the number of shards that load their log concurrently because each needs a
 	// buffer.
@@ -324,6 +328,7 @@ func (s *shardLoop[S]) load() error {
 			break
 		}
 	}
+	s.loop.LoadTimes.AddTime(time.Now(), s.began)
 	s.unread = 0
 	s.unreadable.Store(false)
 	if !s.waitForImage() {

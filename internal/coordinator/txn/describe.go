@@ -113,6 +113,28 @@ func (s *Shard) List(now time.Time, call coordinator.Call, f *Filter) coordinato
 	return coordinator.AnswerAtOnce(call, resp)
 }
 
+// Stats is the committed state of a shard, for metrics.
+type Stats struct {
+	IDs    [CompleteAbort + 1]int64 // by state
+	Oldest time.Time                // the earliest start of a transaction that is not complete, if any
+}
+
+// Stats returns the committed state.
+func (s *Shard) Stats() (stats Stats) {
+	for id := range s.byID { // in any order because the results are sums and a minimum
+		v := s.committed(id)
+		if v == nil || v.TransactionStatus < 0 || int(v.TransactionStatus) >= len(stats.IDs) {
+			continue
+		}
+		state, start := State(v.TransactionStatus), time.UnixMilli(v.TransactionStartTimestampMs)
+		stats.IDs[state]++
+		if (state == Ongoing || state.preparing()) && v.TransactionStartTimestampMs > 0 && (stats.Oldest.IsZero() || start.Before(stats.Oldest)) {
+			stats.Oldest = start
+		}
+	}
+	return stats
+}
+
 // sweepLater sets the timer that removes expired transactional ids.
 func (s *Shard) sweepLater(now time.Time) {
 	every := s.opts.Config().TransactionRemoveExpiredTransactionCleanupInterval()

@@ -10,11 +10,8 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/server"
 )
@@ -26,23 +23,35 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeRequests(w)
 	m.writeQuotas(w)
 	m.writeVerdicts(w)
+	m.writeSpace(w)
 	w.Idle(&m.idle)
 	if q := m.quorum.Load(); q != nil {
 		image, status := m.node.Image(), q.Status()
 		m.writeQuorum(w, image, status, q.Directory)
+		writeQuorumMeters(w, q)
 		if m.static.IsController {
 			m.writeController(w, image, status, q.Elections())
 			writeMigration(w, image, q.Migration)
 		}
 	}
+	if c := m.controller.Load(); c != nil {
+		writeControllerMeters(w, c)
+	}
 	if b := m.broker.Load(); b != nil {
 		stats := b.Replicas.Stats()
-		writeReplicas(w, stats)
+		writeReplicas(w, stats, b.MinFetchRate(time.Now()))
 		m.writeTopics(w, stats)
 		writePartitions(w, stats.Partitions)
+		m.writeProducers(w, stats.Partitions)
+		image := m.node.Image()
+		m.writeCluster(w, image)
+		m.writeAssignments(w, image)
 		m.writeDisks(w, b.Disks)
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
+		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)
+		writeWindow(w.Beans("kafka.server", "transaction-coordinator-metrics"), "partition-load-time", &b.Transactions.LoadTimes)
+		writeTransactions(ctx, w, b)
 		m.writeGroups(ctx, w, b)
 	}
 }
@@ -63,20 +72,56 @@ func (m *Monitor) writeProcess(w *ops.Writer) {
 }
 
 func (m *Monitor) writeListeners(w *ops.Writer) {
-	each := func(f *ops.Family, value func(*server.Metrics) int64) {
+	each := func(f *ops.Family, write func(*ops.Family, *server.Metrics, ops.Labels)) {
 		for _, e := range m.node.Config().Listeners {
 			if l := m.node.Server.Metrics(e.Listener); l != nil {
-				f.Int(value(l), w.Label("listener", e.Listener))
+				write(f, l, w.Label("listener", e.Listener))
 			}
 		}
 	}
-	b := w.Beans("kafka.server", "socket-server-metrics")
-	each(b.Gauge("connection-count"), func(l *server.Metrics) int64 { return l.Connections.Load() })
-	each(b.Counter("connection-creation-total"), func(l *server.Metrics) int64 { return l.Accepted.Load() })
-	each(b.Gauge("expired-connections-killed-count"), func(l *server.Metrics) int64 { return l.ExpiredIdle.Load() })
-	each(b.Counter("failed-authentication-total"), func(l *server.Metrics) int64 { return l.FailedHandshakes.Load() })
-	each(b.Counter("incoming-byte-total"), func(l *server.Metrics) int64 { return l.BytesIn.Load() })
-	each(b.Counter("outgoing-byte-total"), func(l *server.Metrics) int64 { return l.BytesOut.Load() })
+	type metrics = *server.Metrics
+	value := func(f *ops.Family, of func(metrics) float64) {
+		each(f, func(f *ops.Family, l metrics, listener ops.Labels) { f.Float(of(l), listener) })
+	}
+	b, now := w.Beans("kafka.server", "socket-server-metrics"), time.Now()
+	value(b.Gauge("connection-count"), func(l metrics) float64 { return float64(l.Connections.Load()) })
+	value(b.Counter("connection-creation-total"), func(l metrics) float64 { return float64(l.Accepted.Load()) })
+	value(b.Gauge("connection-creation-rate"), func(l metrics) float64 { return l.Opened.Read(now).PerSecond })
+	value(b.Counter("connection-close-total"), func(l metrics) float64 { return float64(l.Ended.Load()) })
+	value(b.Gauge("connection-close-rate"), func(l metrics) float64 { return l.Closed.Read(now).PerSecond })
+	value(b.Gauge("expired-connections-killed-count"), func(l metrics) float64 { return float64(l.ExpiredIdle.Load()) })
+	value(b.Counter("failed-authentication-total"), func(l metrics) float64 { return float64(l.FailedHandshakes.Load()) })
+	value(b.Counter("incoming-byte-total"), func(l metrics) float64 { return float64(l.BytesIn.Load()) })
+	value(b.Counter("outgoing-byte-total"), func(l metrics) float64 { return float64(l.BytesOut.Load()) })
+	each(b.Gauge("connections"), func(f *ops.Family, l metrics, listener ops.Labels) {
+		for s, n := range l.Software() {
+			f.Int(n, w.Label("clientSoftwareName", s.Name), w.Label("clientSoftwareVersion", s.Version), listener)
+		}
+	})
+	each(w.Beans("kafka.network", "Acceptor").Counter("AcceptorBlockedPercent"), func(f *ops.Family, l metrics, listener ops.Labels) {
+		f.Int(l.Blocked.Load(), listener)
+	})
+}
+
+// writeSpace writes the disks of the directories that work.
+func (m *Monitor) writeSpace(w *ops.Writer) {
+	var labels []ops.Labels
+	var sizes []int64
+	f := w.Gauge("highwater_disk_free_bytes", "Free space on the disk of a log directory, or of the metadata log.")
+	for _, d := range m.node.AllDirs {
+		if d.Err() != nil {
+			continue
+		}
+		if size, free, err := d.Space(); err == nil {
+			label := w.Label("directory", d.Name)
+			f.Int(free, label)
+			labels, sizes = append(labels, label), append(sizes, size)
+		}
+	}
+	f = w.Gauge("highwater_disk_size_bytes", "Size of the disk of a log directory, or of the metadata log.")
+	for i, size := range sizes {
+		f.Int(size, labels[i])
+	}
 }
 
 func (m *Monitor) writeCertificates(w *ops.Writer) {
@@ -94,7 +139,7 @@ func (m *Monitor) writeVerdicts(w *ops.Writer) {
 }
 
 func (m *Monitor) writeRequests(w *ops.Writer) {
-	apis, now := m.requests.Used(), time.Now()
+	apis := m.requests.Used()
 	b := w.Beans("kafka.network", "RequestMetrics")
 	f := b.Counter("RequestsPerSec")
 	for _, a := range apis {
@@ -112,13 +157,13 @@ func (m *Monitor) writeRequests(w *ops.Writer) {
 	}
 	each := func(f *ops.Family, times func(*meter.API) *meter.Histogram) {
 		for _, a := range apis {
-			count, values := times(a).Read(now, ops.Quantiles)
-			f.Summary(count, values, w.Label("request", a.Name))
+			f.Times(times(a), w.Label("request", a.Name))
 		}
 	}
 	each(b.Histogram("TotalTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Total })
 	each(b.Histogram("LocalTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Local })
 	each(b.Histogram("RemoteTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Remote })
+	each(b.Histogram("ResponseSendTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Send })
 	each(b.Histogram("ThrottleTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Throttle })
 }
 
@@ -132,59 +177,9 @@ func errorName(code int16) string {
 	return strconv.Itoa(int(code))
 }
 
-func (m *Monitor) writeQuorum(w *ops.Writer, image *metadata.Image, s raft.Status, dir kafka.DirectoryID) {
-	state := s.Role.String()
-	if s.Role == raft.Follower && !s.Voters.Contains(raft.ReplicaKey{ID: m.id, Directory: dir}) {
-		state = "observer"
-	}
-	b := w.Beans("kafka.server", "raft-metrics")
-	b.Gauge("current-state").Int(1, w.Label("current_state", state))
-	b.Gauge("current-leader").Int(int64(s.Leader))
-	b.Gauge("current-epoch").Int(int64(s.Epoch))
-	b.Gauge("current-vote").Int(int64(s.Voted.ID))
-	b.Gauge("high-watermark").Int(s.HighWatermark)
-	b.Gauge("log-end-offset").Int(s.LogEnd)
-	b.Gauge("log-end-epoch").Int(int64(s.LogEndEpoch))
-	b.Gauge("number-of-voters").Int(int64(s.Voters.Len()))
-	if s.Role == raft.Leader {
-		b.Gauge("number-of-observers").Int(int64(s.Observers))
-	}
-	if image.MetadataVersion() == 0 {
-		return
-	}
-	b = w.Beans("kafka.server", "MetadataLoader")
-	b.Gauge("CurrentControllerId").Int(int64(s.Leader))
-	b.Gauge("CurrentMetadataVersion").Int(int64(image.MetadataVersion()))
-	if at := image.Provenance(); m.static.IsBroker {
-		b = w.Beans("kafka.server", "broker-metadata-metrics")
-		b.Gauge("last-applied-record-offset").Int(at.Offset)
-		b.Gauge("last-applied-record-timestamp").Int(at.Timestamp)
-		b.Gauge("last-applied-record-lag-ms").Int(time.Now().UnixMilli() - at.Timestamp)
-	}
-}
-
-// writeController writes the state of the cluster. As in Kafka, standby controllers report it too.
-func (m *Monitor) writeController(w *ops.Writer, image *metadata.Image, s raft.Status, elections metadata.Elections) {
-	b := w.Beans("kafka.controller", "ControllerStats")
-	b.Counter("UncleanLeaderElectionsPerSec").Int(elections.Unclean)
-	b.Counter("ElectionFromEligibleLeaderReplicasPerSec").Int(elections.FromELR)
-
-	b = w.Beans("kafka.controller", "KafkaController")
-	b.Gauge("ActiveControllerCount").Int(oneIf(s.Role == raft.Leader && s.HighWatermark > s.EpochStart))
-	at := image.Provenance()
-	if s.Current == 0 || at.Offset+1 < s.Current {
-		return // the image shows the past, and old failures must not raise alerts
-	}
-	c := m.countCluster(image)
-	b.Gauge("OfflinePartitionsCount").Int(c.offline)
-	b.Gauge("PreferredReplicaImbalanceCount").Int(c.notPreferred)
-	b.Gauge("GlobalTopicCount").Int(int64(image.NumTopics()))
-	b.Gauge("GlobalPartitionCount").Int(int64(image.NumPartitions()))
-	b.Gauge("ActiveBrokerCount").Int(c.active)
-	b.Gauge("FencedBrokerCount").Int(c.fenced)
-	b.Gauge("ControlledShutdownBrokerCount").Int(c.shuttingDown)
-	b.Gauge("LastCommittedRecordOffset").Int(max(s.HighWatermark-1, at.Offset))
-	b.Gauge("LastAppliedRecordOffset").Int(at.Offset)
-	b.Gauge("LastAppliedRecordTimestamp").Int(at.Timestamp)
-	b.Gauge("LastAppliedRecordLagMs").Int(time.Now().UnixMilli() - at.Timestamp)
+// writeWindow writes the attributes name-avg and name-max.
+func writeWindow(b ops.Beans, name string, values *meter.Window) {
+	recent := values.Read(time.Now())
+	b.Gauge(name + "-avg").Float(recent.Mean)
+	b.Gauge(name + "-max").Float(recent.Max)
 }

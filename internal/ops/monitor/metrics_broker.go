@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 
-func writeReplicas(w *ops.Writer, s *replica.Stats) {
+func writeReplicas(w *ops.Writer, s *replica.Stats, minFetchRate float64) {
 	var leaders, underReplicated, underMinISR, atMinISR, reassigning, lag int64
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
@@ -34,7 +34,9 @@ func writeReplicas(w *ops.Writer, s *replica.Stats) {
 	b.Counter("IsrShrinksPerSec").Int(s.Total[replica.ISRShrinks])
 	b.Counter("IsrExpandsPerSec").Int(s.Total[replica.ISRExpands])
 	b.Counter("FailedIsrUpdatesPerSec").Int(s.Total[replica.FailedISRUpdates])
-	w.Beans("kafka.server", "ReplicaFetcherManager").Gauge("MaxLag").Int(lag, w.Label("clientId", "Replica"))
+	b, client := w.Beans("kafka.server", "ReplicaFetcherManager"), w.Label("clientId", "Replica")
+	b.Gauge("MaxLag").Int(lag, client)
+	b.Gauge("MinFetchRate").Float(minFetchRate, client)
 	f := w.Gauge("highwater_follower_max_lag", "Most offsets by which a follower is behind this leader in a partition.")
 	for _, id := range slices.Sorted(maps.Keys(s.FollowerLag)) {
 		f.Int(s.FollowerLag[id], w.Label("follower", strconv.Itoa(int(id))))
@@ -65,6 +67,7 @@ func (m *Monitor) writeTopics(w *ops.Writer, s *replica.Stats) {
 	each("BytesOutPerSec", replica.BytesOut, followersServe)
 	each("TotalFetchRequestsPerSec", replica.Fetches, followersServe)
 	each("FailedFetchRequestsPerSec", replica.FailedFetches, followersServe)
+	b.Counter("ProduceMessageConversionsPerSec").Int(s.Total[replica.ConvertedMessagesIn])
 	b.Counter("ReplicationBytesInPerSec").Int(s.Total[replica.ReplicationBytesIn])
 	b.Counter("ReplicationBytesOutPerSec").Int(s.Total[replica.ReplicationBytesOut])
 	b.Counter("ReassignmentBytesInPerSec").Int(s.Total[replica.ReassignmentBytesIn])
@@ -100,6 +103,7 @@ func writePartitions(w *ops.Writer, all []replica.PartitionStats) {
 			f.Int(all[i].Lag, client, labels[i])
 		}
 	}
+	writeOffsets(w, all, labels)
 }
 
 func (m *Monitor) offlineDirs() int64 {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/coordinator"
+	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
@@ -24,7 +25,7 @@ const scrapeWait = 2 * time.Second
 
 // writeGroups writes the groups that this broker coordinates.
 func (m *Monitor) writeGroups(ctx context.Context, w *ops.Writer, b *Broker) {
-	groups, complete := b.groups(ctx)
+	groups, complete := askShards(ctx, b.Groups, (*group.Shard).Stats)
 	if complete {
 		writeGroupCounts(w, groups)
 	}
@@ -38,18 +39,28 @@ func (m *Monitor) writeGroups(ctx context.Context, w *ops.Writer, b *Broker) {
 	for _, g := range groups {
 		f.Int(int64(g.Members), w.Label("consumergroup", g.Name))
 	}
-	each := func(f *ops.Family, value func(group.Commit) (int64, bool)) {
-		for _, g := range groups {
-			name := w.Label("consumergroup", g.Name)
+	each := func(name, help string, value func(group.Commit) (int64, bool)) {
+		f := w.Gauge(name, help)
+		sums := make([]map[string]int64, len(groups))
+		for i, g := range groups {
+			label := w.Label("consumergroup", g.Name)
+			sums[i] = make(map[string]int64)
 			for _, c := range g.Commits {
 				if v, ok := value(c); ok {
-					f.Int(v, name, w.Partition(c.Topic, c.Partition))
+					f.Int(v, label, w.Partition(c.Topic, c.Partition))
+					sums[i][c.Topic] += v
 				}
 			}
 		}
+		f = w.Gauge(name+"_sum", "Sum of "+name+" over the topic's partitions.")
+		for i, g := range groups {
+			for topic, sum := range sums[i] {
+				f.Int(sum, w.Label("consumergroup", g.Name), w.Label("topic", topic))
+			}
+		}
 	}
-	each(w.Gauge("kafka_consumergroup_current_offset", "Committed offset."), func(c group.Commit) (int64, bool) { return c.Offset, true })
-	each(w.Gauge("kafka_consumergroup_lag", "Offsets between the commit and the high watermark."), func(c group.Commit) (int64, bool) {
+	each("kafka_consumergroup_current_offset", "Committed offset.", func(c group.Commit) (int64, bool) { return c.Offset, true })
+	each("kafka_consumergroup_lag", "Offsets between the commit and the high watermark.", func(c group.Commit) (int64, bool) {
 		end := ends[c.TopicPartition]
 		return max(end-c.Offset, 0), end != kafka.NoOffset
 	})
@@ -87,15 +98,15 @@ func writeGroupCounts(w *ops.Writer, groups []group.Stats) {
 	byState("streams", "Empty", "NotReady", "Assigning", "Reconciling", "Stable")
 }
 
-// groups returns the groups of the loaded shards. complete is false if a shard took too long.
-func (b *Broker) groups(ctx context.Context) (_ []group.Stats, complete bool) {
-	led := b.Groups.Led()
-	results := make(chan []group.Stats, len(led))
+// askShards joins the answers of the loaded shards. complete is false if a shard took too long.
+func askShards[S coordinator.Shard, T any](ctx context.Context, shards *coordloop.Loop[S], ask func(S) []T) (_ []T, complete bool) {
+	led := shards.Led()
+	results := make(chan []T, len(led))
 	for _, partition := range led {
 		// Don't wait for the reply: it is held back while the shard's records can't be committed.
 		var once sync.Once
-		b.Groups.Do(partition, func(s *group.Shard, _ time.Time, call coordinator.Call) coordinator.Result {
-			once.Do(func() { results <- s.Stats() })
+		shards.Do(partition, func(s S, _ time.Time, call coordinator.Call) coordinator.Result {
+			once.Do(func() { results <- ask(s) })
 			return coordinator.Answer(call, nil)
 		}, func(kmsg.Response, error) { once.Do(func() { results <- nil }) })
 	}

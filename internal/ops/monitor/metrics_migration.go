@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/highwater/highwater/internal/cluster/migration"
 	"github.com/highwater/highwater/internal/metadata"
@@ -40,10 +39,6 @@ func writeMigration(w *ops.Writer, image *metadata.Image, m Migration) {
 		return
 	}
 	b.Gauge("ZkWriteBehindLag").Int(s.Lag)
-	times := func(name string, h *meter.Histogram) {
-		count, values := h.Read(time.Now(), ops.Quantiles)
-		b.Histogram(name).Summary(count, values, "")
-	}
-	times("ZkWriteSnapshotTimeMs", m.SyncTimes)
-	times("ZkWriteDeltaTimeMs", m.WriteTimes)
+	b.Histogram("ZkWriteSnapshotTimeMs").Times(m.SyncTimes)
+	b.Histogram("ZkWriteDeltaTimeMs").Times(m.WriteTimes)
 }

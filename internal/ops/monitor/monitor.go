@@ -10,11 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/controllerloop"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/coordinator/coordloop"
 	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/coordinator/txn"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
@@ -22,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/share/sharing"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -37,10 +40,11 @@ type Monitor struct {
 	server   *ops.Server
 	idle     ops.Idle
 
-	node     Sources
-	quorum   atomic.Pointer[Quorum] // nil until the node follows the metadata log
-	broker   atomic.Pointer[Broker] // nil until the logs are recovered
-	sessions sync.Map               // the *api.Sessions of each broker listener, by name
+	node       Sources
+	controller atomic.Pointer[controllerloop.Meters] // nil until the controller runs
+	quorum     atomic.Pointer[Quorum]                // nil until the node follows the metadata log
+	broker     atomic.Pointer[Broker]                // nil until the logs are recovered
+	sessions   sync.Map                              // the *api.Sessions of each broker listener, by name
 }
 
 // Sources holds the parts of a node that exist before it opens its metadata log. All sources are
@@ -62,12 +66,15 @@ type Sources struct {
 
 	Dirs     []*replica.Dir // the open directories in log.dirs
 	LostDirs []string       // those that could not be opened
+	AllDirs  []*replica.Dir // Dirs, and the directory of the metadata log
 }
 
 // Quorum holds the sources of a node that follows the metadata log.
 type Quorum struct {
 	Directory kafka.DirectoryID // of the metadata log
 	Status    func() raft.Status
+	Meters    *raftloop.Meters
+	Traffic   *peer.Traffic // of its requests to voters
 	// Leads reports whether the quorum has a leader that this node can reach.
 	Leads         func(raft.Status) bool
 	AskController func(req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
@@ -79,10 +86,12 @@ type Quorum struct {
 
 // Broker holds the sources of a broker that has recovered its logs.
 type Broker struct {
-	Replicas *replica.Set
-	Disks    *storageloop.Loop
-	Groups   *coordloop.Loop[*group.Shard]
-	Shares   *sharing.Set
+	Replicas     *replica.Set
+	Disks        *storageloop.Loop
+	Groups       *coordloop.Loop[*group.Shard]
+	Transactions *coordloop.Loop[*txn.Shard]
+	Shares       *sharing.Set
+	MinFetchRate func(now time.Time) float64
 	// Client and Endpoint reach the other brokers, whose high watermarks the consumer lag needs.
 	Client   *peer.Client
 	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
@@ -128,6 +137,9 @@ func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err erro
 
 // SetQuorum makes more sources visible to requests.
 func (m *Monitor) SetQuorum(q Quorum) { m.quorum.Store(&q) }
+
+// SetController makes the controller's meters visible to requests.
+func (m *Monitor) SetController(c *controllerloop.Meters) { m.controller.Store(c) }
 
 // SetBroker makes more sources visible to requests.
 func (m *Monitor) SetBroker(b Broker) { m.broker.Store(&b) }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
@@ -24,6 +25,8 @@ type fetcher struct {
 	changed []*replica.Replica // replicas whose role has changed
 	ended   []func(time.Time)  // the callbacks of background work that has ended
 	conn    *peer.Conn
+
+	responses meter.Window // has its own lock
 
 	copier   *Copier
 	version  int16 // of Fetch, on this connection
@@ -150,7 +153,9 @@ func (f *fetcher) step(now time.Time, next time.Duration) error {
 		return fmt.Errorf("the response to Fetch version %d is malformed", f.version)
 	}
 	f.failures = 0
-	return f.copier.Answered(time.Now(), &f.resp, func(req kmsg.Request) (kmsg.Response, error) {
+	now = time.Now()
+	f.responses.Add(now, 1)
+	return f.copier.Answered(now, &f.resp, func(req kmsg.Request) (kmsg.Response, error) {
 		return f.conn.Request(req, f.l.opts.Timeout)
 	})
 }

@@ -115,6 +115,22 @@ func (l *Loop) SetFetchers(n int) {
 	}
 }
 
+// MinRate returns the responses per second of the slowest fetcher that has replicas, or 0.
+func (l *Loop) MinRate(now time.Time) (least float64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	seen := make(map[*fetcher]bool)
+	for _, f := range l.of {
+		if !seen[f] {
+			if rate := f.responses.Read(now).PerSecond; len(seen) == 0 || rate < least {
+				least = rate
+			}
+			seen[f] = true
+		}
+	}
+	return least
+}
+
 // fetches reports whether a replica is assigned to f.
 func (l *Loop) fetches(f *fetcher, r *replica.Replica) bool {
 	l.mu.Lock()

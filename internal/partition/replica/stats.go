@@ -15,7 +15,8 @@ type Counter int
 const (
 	BytesIn Counter = iota
 	MessagesIn
-	Produces // one for each partition of a request, like the other counts of requests
+	ConvertedMessagesIn // the part of MessagesIn whose batches were rebuilt
+	Produces            // one for each partition of a request, like the other counts of requests
 	FailedProduces
 	BytesOut
 	Fetches
@@ -101,8 +102,11 @@ type TopicStats struct {
 type PartitionStats struct {
 	kafka.TopicPartition
 	LogStart, LogEnd    kafka.Offset
+	HighWatermark       kafka.Offset
 	Size, Segments      int64
 	LastStableOffsetLag int64
+	// Producers and OldestTransaction are the results of storage.Log.CountProducers.
+	Producers, OldestTransaction int64
 	// Lag is how far a follower was behind the leader's high watermark after its last fetch. It is
 	// -1 if it hasn't fetched from the current leader.
 	Lag int64
@@ -161,8 +165,9 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
 	log, committed := r.Log(), r.HighWatermark()
 	p := PartitionStats{
 		TopicPartition: r.partition, LogStart: log.StartOffset(), LogEnd: log.EndOffset(), Size: log.Size(), Segments: int64(log.Segments()),
-		LastStableOffsetLag: committed - log.LastStableOffset(committed), Lag: -1,
+		HighWatermark: committed, LastStableOffsetLag: committed - log.LastStableOffset(committed), Lag: -1,
 	}
+	p.Producers, p.OldestTransaction = log.CountProducers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leader == nil {

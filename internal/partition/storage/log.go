@@ -306,6 +306,20 @@ func (l *Log) Producers() []ProducerState {
 	return out
 }
 
+// CountProducers returns the number of the log's producers, and the timestamp of the last record in
+// the oldest open transaction, or -1.
+func (l *Log) CountProducers() (n, oldestTransaction int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ps, oldestTransaction := l.producers, -1
+	if len(ps.ongoing) > 0 {
+		if p := ps.byID[ps.ongoing[0].producerID]; p != nil {
+			oldestTransaction = p.lastTimestamp
+		}
+	}
+	return int64(len(ps.byID)), oldestTransaction
+}
+
 // ExpireProducers drops the state of producers that have no open transaction and haven't written
 // anything for the expiration time.
 func (l *Log) ExpireProducers(now time.Time) {

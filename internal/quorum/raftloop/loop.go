@@ -16,6 +16,8 @@ import (
 
 // Loop owns the goroutine that drives a Replica. Call Open, then Start, and Close at the end.
 type Loop struct {
+	Meters Meters
+
 	replica *Replica
 	log     *slog.Logger
 
@@ -76,7 +78,7 @@ func Open(opt Options, now time.Time) (*Loop, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.replica, fsys.stop = r, l.stop
+	l.replica, fsys.stop, l.Meters.last = r, l.stop, r.Status()
 	return l, nil
 }
 
@@ -157,6 +159,7 @@ func (l *Loop) turn(timer *time.Timer) (err error) {
 	if err := l.replica.Step(now, raft.Tick{}); err != nil {
 		return err
 	}
+	l.Meters.observe(time.Now(), l.replica.Status())
 	if err := l.replica.Deliver(now); err != nil {
 		return err
 	}
@@ -215,8 +218,10 @@ func (l *Loop) signal() {
 // one. It fails if this node no longer leads epoch. The records are committed once Callbacks.Commit
 // receives that offset. If the leader changes before then, they may be lost.
 func (l *Loop) Propose(epoch kafka.LeaderEpoch, records [][]byte) (kafka.Offset, error) {
-	last, err := l.replica.Propose(time.Now(), epoch, records)
+	now := time.Now()
+	last, err := l.replica.Propose(now, epoch, records)
 	if err == nil {
+		l.Meters.proposed(proposal{epoch, last, now})
 		l.signal()
 	}
 	return last, err

@@ -40,30 +40,51 @@ func middle(bucket int) float64 {
 	return float64(int64(bucket-shift*8)<<shift+int64(1)<<shift/2) / 1000
 }
 
-// Read returns the number of all durations, and quantiles of the recent ones in milliseconds. With
-// regular reads, these are the last one to two minutes. The quantiles are NaN if there were none.
-func (h *Histogram) Read(now time.Time, quantiles []float64) (count int64, millis []float64) {
+// Snapshot holds the recent durations of a Histogram. Its methods return milliseconds, or NaN if
+// there were none.
+type Snapshot struct {
+	Count  int64 // of all durations, not only the recent ones
+	recent int64
+	counts [buckets]int64
+}
+
+// Read returns the recent durations. With regular reads, these are the last one to two minutes.
+func (h *Histogram) Read(now time.Time) *Snapshot {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var counts [buckets]int64
-	for i := range counts {
-		counts[i] = h.counts[i].Load()
+	s := new(Snapshot)
+	for i := range s.counts {
+		s.counts[i] = h.counts[i].Load()
+		s.Count += s.counts[i]
 	}
 	if now.Sub(h.newerAt) >= window {
-		h.older, h.newer, h.newerAt = h.newer, counts, now
+		h.older, h.newer, h.newerAt = h.newer, s.counts, now
 	}
-	var recent int64
-	for i, n := range counts {
-		count += n
-		recent += n - h.older[i]
+	for i := range s.counts {
+		s.counts[i] -= h.older[i]
+		s.recent += s.counts[i]
 	}
-	for _, q := range quantiles {
-		value := math.NaN()
-		for i, left := 0, int64(math.Ceil(q*float64(recent))); left > 0; i++ {
-			left -= counts[i] - h.older[i]
-			value = middle(i)
+	return s
+}
+
+// Quantile returns a quantile. 0 is the minimum, and 1 the maximum.
+func (s *Snapshot) Quantile(q float64) float64 {
+	left := max(int64(math.Ceil(q*float64(s.recent))), 1)
+	for i, n := range s.counts {
+		if left -= n; left <= 0 {
+			return middle(i)
 		}
-		millis = append(millis, value)
 	}
-	return count, millis
+	return math.NaN()
+}
+
+// Moments returns the mean and the standard deviation.
+func (s *Snapshot) Moments() (mean, deviation float64) {
+	var sum, squares float64
+	for i, n := range s.counts {
+		sum += float64(n) * middle(i)
+		squares += float64(n) * middle(i) * middle(i)
+	}
+	mean = sum / float64(s.recent)
+	return mean, math.Sqrt(max(squares/float64(s.recent)-mean*mean, 0))
 }

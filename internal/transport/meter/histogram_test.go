@@ -11,8 +11,8 @@ func TestPrecision(t *testing.T) {
 	for d := time.Microsecond; d < time.Hour; d += time.Microsecond + (d / 20).Truncate(time.Microsecond) {
 		var h Histogram
 		h.Add(d, 1)
-		if _, got := h.Read(time.Unix(0, 0), []float64{0.5}); math.Abs(got[0]/1000/d.Seconds()-1) > 0.0626 {
-			t.Errorf("%v is reported as %v ms", d, got[0])
+		if got := h.Read(time.Unix(0, 0)).Quantile(0.5); math.Abs(got/1000/d.Seconds()-1) > 0.0626 {
+			t.Errorf("%v is reported as %v ms", d, got)
 		}
 	}
 }
@@ -21,7 +21,8 @@ func TestWindow(t *testing.T) {
 	var h Histogram
 	f := func(second int64, want string) {
 		t.Helper()
-		if got := fmt.Sprint(h.Read(time.Unix(second, 0), []float64{0.5, 0.999})); got != want {
+		s := h.Read(time.Unix(second, 0))
+		if got := fmt.Sprint(s.Count, []float64{s.Quantile(0.5), s.Quantile(0.999)}); got != want {
 			t.Errorf("at %d s: got %s, want %s", second, got, want)
 		}
 	}
@@ -34,13 +35,24 @@ func TestWindow(t *testing.T) {
 	f(120, "101 [NaN NaN]")
 }
 
+func TestMoments(t *testing.T) {
+	var h Histogram
+	h.Add(2*time.Microsecond, 5)
+	h.Add(8*time.Microsecond, 5)
+	s := h.Read(time.Unix(0, 0))
+	mean, deviation := s.Moments()
+	if got := fmt.Sprintf("%.4f", []float64{s.Quantile(0), s.Quantile(1), mean, deviation}); got != "[0.0020 0.0080 0.0050 0.0030]" {
+		t.Error(got)
+	}
+}
+
 // TestUpdates verifies that updates don't allocate, and that they accept values out of range.
 func TestUpdates(t *testing.T) {
 	var r Requests
 	if n := testing.AllocsPerRun(100, func() {
 		codes := Codes{API: r.API(0, "Produce")}
 		for _, x := range []int16{math.MinInt16, -1, 0, math.MaxInt16} {
-			codes.API.Answered(x, 1, time.Duration(x)*time.Hour, 0, 0)
+			codes.API.Answered(x, 1, time.Duration(x)*time.Hour, 0, 0, 0)
 			codes.Add(x)
 		}
 		codes.Flush()
@@ -53,6 +65,6 @@ func BenchmarkAnswered(b *testing.B) {
 	var r Requests
 	b.ReportAllocs()
 	for begin := time.Now(); b.Loop(); {
-		r.API(0, "Produce").Answered(9, 1, time.Since(begin), 0, 0)
+		r.API(0, "Produce").Answered(9, 1, time.Since(begin), 0, 0, 0)
 	}
 }

@@ -31,6 +31,8 @@ type API struct {
 	// Remote is the time for which a request waited after its handler had returned. Local is the
 	// rest of Total.
 	Total, Local, Remote Histogram
+	// Send is the part of Local that was spent writing to the socket.
+	Send Histogram
 	// Throttle is the pause that a quota demanded after the request. It is not part of Total.
 	Throttle Histogram
 
@@ -59,13 +61,14 @@ func (r *Requests) Used() (used []*API) {
 }
 
 // Answered counts n requests that took the same time.
-func (a *API) Answered(version int16, n int64, total, remote, throttle time.Duration) {
+func (a *API) Answered(version int16, n int64, total, remote, send, throttle time.Duration) {
 	if version >= 0 && version < versions { // ApiVersions answers any version
 		a.Versions[version].Add(n)
 	}
 	a.Total.Add(total, n)
 	a.Local.Add(total-remote, n)
 	a.Remote.Add(remote, n)
+	a.Send.Add(send, n)
 	a.Throttle.Add(throttle, n)
 }
 

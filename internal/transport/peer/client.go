@@ -72,6 +72,8 @@ func HungUp(err error) bool {
 
 // Client sends requests to other nodes.
 type Client struct {
+	Traffic Traffic
+
 	cfg Config
 	log *slog.Logger
 
@@ -85,6 +87,10 @@ type Client struct {
 	links  map[Endpoint]*link
 	closed bool
 }
+
+// Traffic counts the messages of a Client, except those of a Conn. The bytes include the lengths and
+// the headers.
+type Traffic struct{ Requests, Responses, BytesOut, BytesIn atomic.Int64 }
 
 // New returns a Client. It doesn't open any connections yet.
 func New(cfg Config, log *slog.Logger) *Client {

@@ -141,9 +141,9 @@ func (c *connection) version(req kmsg.Request, r Range) (int16, error) {
 	return highest, nil
 }
 
-// appendRequest appends a request with its length and header.
-func appendRequest(dst []byte, req kmsg.Request, id int32, clientID string) []byte {
-	at := len(dst)
+// appendRequest appends a request with its length and header, and counts it.
+func (c *Client) appendRequest(dst []byte, req kmsg.Request, id int32) []byte {
+	at, clientID := len(dst), c.cfg.ClientID
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint16(dst, uint16(req.Key()))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(req.GetVersion()))
@@ -155,6 +155,8 @@ func appendRequest(dst []byte, req kmsg.Request, id int32, clientID string) []by
 	}
 	dst = schema.AppendMessage(dst, req)
 	binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
+	c.Traffic.Requests.Add(1)
+	c.Traffic.BytesOut.Add(int64(len(dst) - at))
 	return dst
 }
 
@@ -166,7 +168,7 @@ const apiVersionsKey = 18
 // calls can use the connection.
 func (c *connection) roundTrip(req kmsg.Request) ([]byte, error) {
 	const id = -1 // never used by calls
-	if _, err := c.nc.Write(appendRequest(nil, req, id, c.l.c.cfg.ClientID)); err != nil {
+	if _, err := c.nc.Write(c.l.c.appendRequest(nil, req, id)); err != nil {
 		return nil, err
 	}
 	got, body, err := c.receive()
@@ -207,6 +209,8 @@ func (c *connection) receive() (id int32, rest []byte, err error) {
 	if _, err := io.ReadFull(c.in, rest); err != nil {
 		return 0, nil, err
 	}
+	c.l.c.Traffic.Responses.Add(1)
+	c.l.c.Traffic.BytesIn.Add(4 + int64(size))
 	return int32(binary.BigEndian.Uint32(head[4:])), rest, nil
 }
 

@@ -285,7 +285,7 @@ func (l *link) write(conn *connection) error {
 		k.req.SetVersion(version)
 		k.id = l.nextID
 		l.nextID = (l.nextID + 1) & 0x7fffffff
-		out = appendRequest(out, k.req, k.id, l.c.cfg.ClientID)
+		out = l.c.appendRequest(out, k.req, k.id)
 		l.inFlight = append(l.inFlight, k)
 		until = later(until, k.deadline)
 	}

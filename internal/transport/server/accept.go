@@ -122,6 +122,7 @@ func (l *listener) take(nc *net.TCPConn) {
 		return
 	}
 	l.metrics.Accepted.Add(1)
+	l.metrics.Opened.Add(time.Now(), 1)
 	l.metrics.Connections.Add(1)
 	go c.serve()
 	l.makeRoom(c)
@@ -208,12 +209,14 @@ func (q *connectionQuota) admit(l *listener) bool {
 		if !full {
 			return true
 		}
+		start := time.Now()
 		select {
 		case <-changed:
 		case <-l.closeSilent():
 		case <-l.stop:
 			return false
 		}
+		l.metrics.Blocked.Add(int64(time.Since(start)))
 	}
 }
 

@@ -86,8 +86,10 @@ type conn struct {
 	bytesIn  int64
 	bytesOut int64
 
-	timing timing
-	timed  int64 // answered requests with this timing that aren't counted yet
+	timing   timing
+	timed    int64         // answered requests with this timing that aren't counted yet
+	sending  time.Duration // spent writing their responses
+	software Software      // under which the listener counts this connection
 
 	wakeFunc func() // c.wake, for Pendings
 	waking   chan struct{}
@@ -312,6 +314,9 @@ func (c *conn) end(err error) {
 	}
 	c.count()
 	c.l.quota.leave(c.l, c.remote)
+	c.l.metrics.moveSoftware(c.software, Software{})
+	c.l.metrics.Ended.Add(1)
+	c.l.metrics.Closed.Add(time.Now(), 1)
 	c.l.metrics.Connections.Add(-1)
 }
 
@@ -597,6 +602,9 @@ func (c *conn) handle(frame []byte) error {
 		s.pending = c.guard(api, &s.req)
 	}
 	s.req.Body = nil
+	if h.key == apiVersionsKey {
+		c.software = c.l.metrics.moveSoftware(c.software, Software{c.info.Software, c.info.SoftwareVersion})
+	}
 	c.throttle(s)
 	if s.pending != nil {
 		s.req.Response = rpc.Response{Parts: s.req.Response.Parts[:0]}

@@ -200,7 +200,7 @@ func (c *conn) putRange(p *rpc.Part) error {
 				return err
 			}
 			var err error
-			off, err = c.raw.Sendfile(fd, pos, size)
+			off, err = c.sendfile(fd, pos, size)
 			c.l.metrics.FileBytesOut.Add(off)
 			// sendfile(2) advises copying after these errors. They may only concern this file
 			// system.
@@ -266,6 +266,9 @@ func (c *conn) writeOut(more bool) error {
 }
 
 func (c *conn) write(b []byte, more bool) error {
+	if c.timed > 0 {
+		defer c.sentSince(time.Now())
+	}
 	if c.raw != nil {
 		return c.raw.Write(b, more)
 	}
@@ -275,6 +278,13 @@ func (c *conn) write(b []byte, more bool) error {
 	n, err := c.nc.Write(b)
 	c.sent(n)
 	return err
+}
+
+func (c *conn) sendfile(fd uintptr, pos int64, size int) (int64, error) {
+	if c.timed > 0 {
+		defer c.sentSince(time.Now())
+	}
+	return c.raw.Sendfile(fd, pos, size)
 }
 
 // sent counts bytes that were sent. While a peer is still receiving parts of a large response, its

@@ -66,6 +66,7 @@ func (l *listener) pace(nc *net.TCPConn) bool {
 	if !refused {
 		if delay > 0 {
 			pause(l.stop, delay) // take closes the connection if the listener has stopped
+			l.metrics.Blocked.Add(int64(delay))
 		}
 		return true
 	}

@@ -57,9 +57,12 @@ func (c *conn) countTimes() {
 	}
 	t := &c.timing
 	total := time.Since(t.received)
-	t.api.Answered(t.version, c.timed, total, t.remote, t.throttle)
+	t.api.Answered(t.version, c.timed, total, t.remote, c.sending, t.throttle)
 	if t.fetcher != nil {
-		t.fetcher.Answered(t.version, c.timed, total, t.remote, t.throttle)
+		t.fetcher.Answered(t.version, c.timed, total, t.remote, c.sending, t.throttle)
 	}
-	c.timed = 0
+	c.timed, c.sending = 0, 0
 }
+
+// sentSince notes the time of a write, for the requests that answered has noted.
+func (c *conn) sentSince(start time.Time) { c.sending += time.Since(start) }
