@@ -94,7 +94,8 @@ var packages = []row{
 	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client"},
 	{"internal/transport/server", live, "internal/quota internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
-	{"internal/ops", live, "internal/transport/meter internal/security/tlsconf"},
+	{"internal/ops/jolokia", live, ""},
+	{"internal/ops", live, "internal/ops/jolokia internal/transport/meter internal/security/tlsconf"},
 	{"internal/ops/survey", live, "internal/client internal/ops/safety"},
 	{"internal/ops/console", live, "internal/ops/survey internal/security/auth internal/mirror"},
 	{"internal/ops/logging", live, ""},
@@ -110,7 +111,7 @@ var packages = []row{
 	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/storage internal/vfs/osfs"},
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
-	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/vfs/osfs"},
+	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/ops/jolokia internal/vfs/osfs"},
 	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/survey"},
 	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
@@ -169,7 +170,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/jolokia", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

@@ -27,7 +27,7 @@ func TestRunClass(t *testing.T) {
 	f(1, "", "Caused by: java.lang.ClassNotFoundException: no.such.Class", "no.such.Class")
 	f(1, "", "Could not find or load main class topics", "topics")
 	f(1, "", "needs a Java virtual machine", "org.apache.kafka.connect.cli.ConnectDistributed", "worker.properties")
-	f(1, "", "(kafka-jmx) is not part of this version", "kafka.tools.JmxTool")
+	f(0, kafka.Release, "", "kafka.tools.JmxTool", "--version")
 	f(1, "", "there is no ZooKeeper", "kafka.tools.IsrChangeDetector", "--zookeeper", "x")
 	f(1, "", "--bootstrap-server must be specified", "org.apache.kafka.tools.TopicCommand", "--list") // the message comes from the tool itself
 }

@@ -70,6 +70,7 @@ func tools() []Tool {
 		{Name: "replica-verification", Summary: "check that the replicas of partitions have the same records", Run: admin.RunReplicaVerification},
 		{Name: "log-dirs", Summary: "describe the log directories of brokers", Run: admin.RunLogDirs},
 		{Name: "broker-api-versions", Summary: "print the APIs and versions of each broker", Run: admin.RunBrokerAPIVersions},
+		{Name: "jmx", Summary: "print the values of MBeans, from a node's HTTP listener", Run: inspect.RunJMX},
 		{Name: "dump-log", Summary: "print and check the files of a partition: segments, indexes, snapshots", Run: inspect.RunDumpLog},
 		{Name: "run-class", Summary: "run the tool that corresponds to a Kafka class", Run: runClass},
 		{Name: "mirror-maker", Script: "connect-mirror-maker", Summary: "copy topics and offsets between clusters (MirrorMaker 2)", Run: runMirrorMaker},

@@ -28,7 +28,6 @@ func TestUnknownTool(t *testing.T) {
 	f("topcs", `unknown tool "topcs"; did you mean topics?`)
 	f("kafka-topic.sh", `unknown tool "kafka-topic.sh"; did you mean topics?`)
 	f("reassign-partitions", "kafka-reassign-partitions is not part of this version")
-	f("kafka-jmx.sh", "kafka-jmx is not part of this version")
 	f("x", "unknown tool \"x\"; `highwater help` lists them")
 	if _, out, errs := tooltest.Call(t, runHelp, "run-class"); !strings.Contains(out+errs, "USAGE") {
 		t.Errorf("help run-class: %s%s", out, errs)

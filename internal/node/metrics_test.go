@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -127,6 +128,38 @@ func checkNames(t *testing.T, scraped string) {
 	}
 }
 
+// checkBeans compares the names and attributes that /jolokia has with Kafka's.
+func checkBeans(t *testing.T, n *node.Node) {
+	t.Helper()
+	keys := regexp.MustCompile(`,(name=[\w-]+|[\w-]+)(=("[^"]*"|[^,]*))?`)
+	shape := func(name string) string {
+		return strings.TrimSuffix(keys.ReplaceAllString(name, ",$1"), ",networkProcessor")
+	}
+	known := map[string]bool{}
+	for _, row := range fixture.Table(t, "tables/metrics.tsv") {
+		for attribute := range strings.FieldsSeq(row["attributes"]) {
+			attribute, _, _ = strings.Cut(attribute, ":")
+			known[shape(row["pattern"])+" "+attribute] = true
+		}
+	}
+	var listed struct {
+		Value map[string]map[string]struct{ Attr map[string]any }
+	}
+	if err := json.Unmarshal([]byte(get(n.HTTPAddr(), "/jolokia/list?canonicalNaming=false")[4:]), &listed); err != nil || len(listed.Value["kafka.server"]) == 0 {
+		t.Fatal("no MBeans:", err)
+	}
+	for domain, beans := range listed.Value {
+		for properties, bean := range beans {
+			for attribute := range bean.Attr {
+				// Kafka only registers this one for a topic after a failure.
+				if name := shape(domain + ":" + properties); !known[name+" "+attribute] && !strings.Contains(name, "FailedFetchRequestsPerSec") {
+					t.Errorf("Kafka has no %s %s", name, attribute)
+				}
+			}
+		}
+	}
+}
+
 // TestReadyOnceQuorumExists starts a broker. It should be live, but not ready before its
 // controller has started.
 func TestReadyOnceQuorumExists(t *testing.T) {
@@ -151,6 +184,7 @@ func TestReadyOnceQuorumExists(t *testing.T) {
 		becomes(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/readyz") })
 		becomes(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/health?strict") })
 		checkNames(t, scrape(n))
+		checkBeans(t, n)
 	}
 	reaches(t, d.nodes, `kafka_server_raftmetrics_current_state{current_state="observer"}`, "1")
 
@@ -391,6 +425,7 @@ func TestMetrics(t *testing.T) {
 		reaches(t, nodes, `kafka_consumergroup_lag_sum{consumergroup="g",topic="read"}`, "6")
 		for _, n := range nodes {
 			checkNames(t, scrape(n))
+			checkBeans(t, n)
 		}
 		remove(t, "read")
 	})

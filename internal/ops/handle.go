@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/ops/jolokia"
 )
 
 const metricsPath = "/metrics"
@@ -26,8 +28,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	w.Header().Set("Cache-Control", "no-store")
+	beans := s.opts.Jolokia && jolokia.Serves(r.URL.Path)
 	switch path := r.URL.Path; {
-	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+	case r.Method != http.MethodGet && r.Method != http.MethodHead && (!beans || r.Method != http.MethodPost):
 		w.Header().Set("Allow", "GET, HEAD")
 		http.Error(w, "use GET", http.StatusMethodNotAllowed)
 	case s.opts.Probes[path] != nil:
@@ -38,6 +41,8 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	case !s.admits(r):
 		w.Header().Set("WWW-Authenticate", `Basic realm="Highwater", charset="UTF-8"`)
 		http.Error(w, "send a name and a password from highwater.http.users", http.StatusUnauthorized)
+	case beans:
+		s.limited(w, r, func() { s.agent.ServeHTTP(w, r) })
 	case path == metricsPath:
 		s.limited(w, r, func() { s.scrape(w, r) })
 	case s.opts.Questions[path] != nil:

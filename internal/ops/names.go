@@ -10,6 +10,7 @@ const (
 	Strimzi   Profile = iota // BytesInPerSec becomes …_bytesin_total
 	Confluent                // BytesInPerSec becomes …_bytesinpersec
 	Reporter                 // Strimzi's metrics reporter: …_bytesinpersec_total
+	mbeans                   // not for Prometheus; see beans.go
 )
 
 var profiles = map[string]Profile{"": Strimzi, "strimzi": Strimzi, "confluent": Confluent, "reporter": Reporter}
@@ -62,6 +63,10 @@ func (b Beans) Histogram(name string) *Family { return b.family(name, name, summ
 
 // Text writes an attribute whose value is a string. For Prometheus, it is a label.
 func (b Beans) Text(name, value string) {
+	if b.w.OnlyBeans() {
+		addSample(b.beanFamily(name, gauge), value, nil)
+		return
+	}
 	b.Gauge(name).Int(1, b.w.Label(underscores.Replace(name), value))
 }
 
@@ -69,6 +74,9 @@ var underscores = strings.NewReplacer(".", "_", "-", "_")
 
 // family begins the family for Kafka's name. exported is the last part of its name in the profile.
 func (b Beans) family(name, exported string, k kind) *Family {
+	if b.w.OnlyBeans() {
+		return &Family{w: b.w, beans: b.beanFamily(name, k)}
+	}
 	typ := b.typ
 	if joined[b.w.profile][typ] {
 		typ = strings.ReplaceAll(typ, "-", "")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/ops/jolokia"
 )
 
 // The limits are guesses that leave room for several scrapers and probes.
@@ -41,6 +42,8 @@ type Options struct {
 	Probes, Questions map[string]Question
 	// Metrics writes all metrics.
 	Metrics func(context.Context, *Writer)
+	// Jolokia makes the MBeans among the metrics available below /jolokia.
+	Jolokia bool
 }
 
 // Question answers a request. The answer is sent as JSON, with status 200 for yes and 503 for no.
@@ -52,6 +55,7 @@ type Server struct {
 	opts    Options
 	addr    string
 	http    *http.Server
+	agent   *jolokia.Agent
 	working chan struct{} // one element for each expensive request in progress
 	running sync.WaitGroup
 
@@ -86,7 +90,7 @@ func Listen(o Options) (*Server, error) {
 }
 
 func serve(o Options, l net.Listener) *Server {
-	s := &Server{opts: o, addr: l.Addr().String(), working: make(chan struct{}, maxWorking)}
+	s := &Server{opts: o, addr: l.Addr().String(), agent: newAgent(o.Metrics), working: make(chan struct{}, maxWorking)}
 	s.http = &http.Server{
 		Handler: http.HandlerFunc(s.handle), ConnState: s.track, MaxHeaderBytes: maxHeaderBytes,
 		ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime,

@@ -29,7 +29,7 @@ func options() Options {
 		return "answer", !q.Has("no"), nil
 	}
 	return Options{
-		HTTP: config.HTTP{Host: "127.0.0.1"}, Log: slog.New(slog.DiscardHandler),
+		HTTP: config.HTTP{Host: "127.0.0.1"}, Log: slog.New(slog.DiscardHandler), Jolokia: true,
 		Probes: map[string]Question{"/livez": question}, Questions: map[string]Question{"/health": question},
 		Metrics: func(_ context.Context, w *Writer) {
 			w.Beans("kafka.server", "T").Counter("InPerSec").Int(7, w.Label("clientId", "a\"\\\n\xff"))
@@ -77,6 +77,8 @@ func TestTLSAndUsers(t *testing.T) {
 	for _, user := range []string{"", "a:@", "a:sesam@", "b:sesame@", "b:@"} {
 		f("GET", user, "/metrics", "401")
 		f("GET", user, "/health", "401")
+		f("GET", user, "/jolokia/version", "401")
+		f("POST", user, "/jolokia", "401")
 	}
 	const user = "a:sesame@"
 	f("GET", user, "/health?no", `503 "answer"`)
@@ -86,6 +88,8 @@ func TestTLSAndUsers(t *testing.T) {
 	f("GET", user, "/metrics", "# TYPE kafka_server_t_in_total counter\n"+`kafka_server_t_in_total{clientId="a\"\\\n`+"\uFFFD\"} 7\n")
 	f("GET", user, "/metrics?profile=confluent", "\nkafka_server_t_inpersec{clientid=")
 	f("GET", user, "/metrics?profile=x", "400")
+	f("GET", user, "/jolokia/search/*:*", `["kafka.server:clientId=\"a\\\"\\\\\\n`+"\uFFFD"+`\",name=InPerSec,type=T"]`)
+	f("PUT", user, "/jolokia", "405")
 
 	keys["ssl.client.auth"], o.Users = "required", nil
 	listen()
@@ -112,6 +116,7 @@ func TestOpen(t *testing.T) {
 	f("/livez", 200)
 	f("/metrics?profile=confluent", 200)
 	f("/health", 403)
+	f("/jolokia/version", 403)
 	f("/metrics/../health", 403)
 	f("/", 403)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/ops/jolokia"
 	"github.com/highwater/highwater/internal/transport/meter"
 )
 
@@ -20,6 +21,7 @@ type Writer struct {
 	out     *bufio.Writer
 	profile Profile
 	line    []byte
+	beans   *jolokia.Beans // replaces out with the profile mbeans
 }
 
 // NewWriter returns a Writer. Call Flush at the end.
@@ -34,7 +36,8 @@ func (w *Writer) Flush() error { return w.out.Flush() }
 type Family struct {
 	w      *Writer
 	name   string
-	header string // "" once it is written
+	header string      // "" once it is written
+	beans  *beanFamily // only with the profile mbeans
 }
 
 // Gauge begins a gauge that is not one of Kafka's MBeans.
@@ -49,7 +52,7 @@ type kind string
 const gauge, counter, summary kind = "gauge", "counter", "summary"
 
 func (w *Writer) family(name string, k kind, help string) *Family {
-	return &Family{w, name, "# HELP " + name + " " + help + "\n# TYPE " + name + " " + string(k) + "\n"}
+	return &Family{w: w, name: name, header: "# HELP " + name + " " + help + "\n# TYPE " + name + " " + string(k) + "\n"}
 }
 
 // Labels is a list of encoded labels. It can be used for many samples.
@@ -59,22 +62,39 @@ var escaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
 // Label encodes one label. The value may contain any bytes.
 func (w *Writer) Label(name, value string) Labels {
-	if w.profile == Confluent {
+	value = strings.ToValidUTF8(value, "\uFFFD")
+	switch w.profile {
+	case mbeans:
+		return beanLabel(name, value)
+	case Confluent:
 		name = strings.ToLower(w.rename(name))
 	}
-	return Labels(name + `="` + escaper.Replace(strings.ToValidUTF8(value, "\uFFFD")) + `"`)
+	return Labels(name + `="` + escaper.Replace(value) + `"`)
 }
 
 // Partition encodes the labels topic and partition.
 func (w *Writer) Partition(topic string, partition int32) Labels {
+	if w.OnlyBeans() {
+		return w.Label("topic", topic) + ",partition=" + Labels(strconv.Itoa(int(partition)))
+	}
 	return w.Label("topic", topic) + `,partition="` + Labels(strconv.Itoa(int(partition))) + `"`
 }
 
 // Int writes a sample.
-func (f *Family) Int(v int64, labels ...Labels) { f.end(strconv.AppendInt(f.begin("", labels), v, 10)) }
+func (f *Family) Int(v int64, labels ...Labels) {
+	if f.w.OnlyBeans() {
+		addSample(f.beans, v, labels)
+		return
+	}
+	f.end(strconv.AppendInt(f.begin("", labels), v, 10))
+}
 
 // Float writes a sample.
 func (f *Family) Float(v float64, labels ...Labels) {
+	if f.w.OnlyBeans() {
+		addSample(f.beans, v, labels)
+		return
+	}
 	f.end(strconv.AppendFloat(f.begin("", labels), v, 'f', -1, 64))
 }
 
@@ -86,6 +106,10 @@ var quantiles = []struct {
 
 // Times writes the samples of a histogram.
 func (f *Family) Times(h *meter.Histogram, labels ...Labels) {
+	if f.w.OnlyBeans() {
+		f.beans.addTimes(h, labels)
+		return
+	}
 	recent := h.Read(time.Now())
 	for _, q := range quantiles {
 		if f.w.profile == Reporter {

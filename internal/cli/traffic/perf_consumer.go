@@ -3,11 +3,9 @@ package traffic
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -147,7 +145,7 @@ func (t *consumerPerf) commonProps(fetchKey, clientID string) ([]client.Property
 type perfLimits struct {
 	records           int64
 	timeout, interval time.Duration
-	dates             string // a pattern for javaDate
+	dates             string // a pattern for tool.FormatDate
 }
 
 func (t *consumerPerf) readLimits() (perfLimits, error) {
@@ -163,7 +161,7 @@ func (t *consumerPerf) readLimits() (perfLimits, error) {
 	}
 	dates, badDates := t.Get(t.dateFormat)
 	return perfLimits{records, time.Duration(timeoutMs) * time.Millisecond, time.Duration(intervalMs) * time.Millisecond, dates},
-		cmp.Or(badNumber, badTimeout, badInterval, badDates, checkDateFormat(dates))
+		cmp.Or(badNumber, badTimeout, badInterval, badDates, tool.CheckDateFormat(dates))
 }
 
 // warnIfShort prints a warning if too few records were read.
@@ -291,7 +289,7 @@ func (t *consumerPerf) run() error {
 		join := reb.sum().Milliseconds()
 		fetch := end.Sub(start).Milliseconds() - join
 		mb := float64(bytes) / (1 << 20)
-		t.Env.Printf("%s, %s, %.4f, %s, %d, %s, %d, %d, %s, %s\n", javaDate(pattern, start), javaDate(pattern, end), mb, javaRate(mb, elapsed), read, javaRate(float64(read), elapsed),
+		t.Env.Printf("%s, %s, %.4f, %s, %d, %s, %d, %d, %s, %s\n", tool.FormatDate(pattern, start), tool.FormatDate(pattern, end), mb, javaRate(mb, elapsed), read, javaRate(float64(read), elapsed),
 			join, fetch, javaRate(mb, float64(fetch)/1000), javaRate(float64(read), float64(fetch)/1000))
 	}
 	if t.Has(t.printMetrics) {
@@ -309,7 +307,7 @@ func (t *consumerPerf) progress(pattern string, now time.Time, bytes, lastBytes,
 	if fetch > 0 {
 		fetchMB, fetchRecords = 1000*mbNow/float64(fetch), 1000*float64(read-lastRead)/float64(fetch)
 	}
-	t.Env.Printf("%s, %d, %.4f, %.4f, %d, %.4f, %d, %d, %.4f, %.4f\n", javaDate(pattern, now), 0, mb, 1000*mbNow/elapsed, read, 1000*float64(read-lastRead)/elapsed,
+	t.Env.Printf("%s, %d, %.4f, %.4f, %d, %.4f, %d, %d, %.4f, %.4f\n", tool.FormatDate(pattern, now), 0, mb, 1000*mbNow/elapsed, read, 1000*float64(read-lastRead)/elapsed,
 		join.Milliseconds(), fetch, fetchMB, fetchRecords)
 	t.Env.Flush()
 }
@@ -326,111 +324,4 @@ func javaRate(n, per float64) string {
 	default:
 		return strconv.FormatFloat(q, 'f', 4, 64)
 	}
-}
-
-// dateLetters contains the pattern letters of SimpleDateFormat.
-const dateLetters = "GyYMLwWDdFEuaHkKhmsSzZX"
-
-func checkDateFormat(pattern string) error {
-	quoted := false
-	for _, c := range pattern {
-		switch {
-		case c == '\'':
-			quoted = !quoted
-		case !quoted && (c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z') && !strings.ContainsRune(dateLetters, c):
-			return client.IllegalArgument(fmt.Sprintf("Illegal pattern character '%c'", c))
-		}
-	}
-	if quoted {
-		return client.IllegalArgument("Unterminated quote")
-	}
-	return nil
-}
-
-// javaDate formats a time like SimpleDateFormat.
-func javaDate(pattern string, at time.Time) string {
-	var b strings.Builder
-	r := []rune(pattern)
-	for i := 0; i < len(r); {
-		c := r[i]
-		if c == '\'' {
-			j := i + 1
-			for j < len(r) && r[j] != '\'' {
-				j++
-			}
-			if j == i+1 {
-				b.WriteByte('\'')
-			}
-			b.WriteString(string(r[i+1 : min(j, len(r))]))
-			i = j + 1
-			continue
-		}
-		n := 1
-		for i+n < len(r) && r[i+n] == c {
-			n++
-		}
-		i += n
-		pad := func(v int) { fmt.Fprintf(&b, "%0*d", n, v) }
-		_, week := at.ISOWeek()
-		switch c {
-		case 'G':
-			b.WriteString("AD")
-		case 'y', 'Y':
-			if n == 2 {
-				fmt.Fprintf(&b, "%02d", at.Year()%100)
-			} else {
-				pad(at.Year())
-			}
-		case 'M', 'L':
-			switch {
-			case n >= 4:
-				b.WriteString(at.Month().String())
-			case n == 3:
-				b.WriteString(at.Format("Jan"))
-			default:
-				pad(int(at.Month()))
-			}
-		case 'd':
-			pad(at.Day())
-		case 'D':
-			pad(at.YearDay())
-		case 'w':
-			pad(week)
-		case 'W', 'F':
-			pad((at.Day()-1)/7 + 1)
-		case 'E':
-			if n >= 4 {
-				b.WriteString(at.Weekday().String())
-			} else {
-				b.WriteString(at.Format("Mon"))
-			}
-		case 'u':
-			pad((int(at.Weekday())+6)%7 + 1)
-		case 'a':
-			b.WriteString(at.Format("PM"))
-		case 'H':
-			pad(at.Hour())
-		case 'k':
-			pad((at.Hour()+23)%24 + 1)
-		case 'K':
-			pad(at.Hour() % 12)
-		case 'h':
-			pad((at.Hour()+11)%12 + 1)
-		case 'm':
-			pad(at.Minute())
-		case 's':
-			pad(at.Second())
-		case 'S':
-			pad(at.Nanosecond() / 1e6)
-		case 'z':
-			b.WriteString(at.Format("MST"))
-		case 'Z':
-			b.WriteString(at.Format("-0700"))
-		case 'X':
-			b.WriteString(at.Format([]string{"Z07", "Z0700", "Z07:00"}[min(n, 3)-1]))
-		default:
-			b.WriteString(strings.Repeat(string(c), n))
-		}
-	}
-	return b.String()
 }

@@ -194,6 +194,6 @@ func (t *shareConsumerPerf) summarize(members []*perfMember, start, end time.Tim
 func (t *shareConsumerPerf) row(start, end time.Time, records, bytes, recordsBefore, bytesBefore int64) string {
 	ms := end.Sub(start).Milliseconds()
 	seconds := float64(ms) / 1000
-	return fmt.Sprintf("%s, %s, %.4f, %s, %s, %d, %d", javaDate(t.limits.dates, start), javaDate(t.limits.dates, end), float64(bytes)/(1<<20),
+	return fmt.Sprintf("%s, %s, %.4f, %s, %s, %d, %d", tool.FormatDate(t.limits.dates, start), tool.FormatDate(t.limits.dates, end), float64(bytes)/(1<<20),
 		javaRate(float64(bytes-bytesBefore)/(1<<20), seconds), javaRate(float64(records-recordsBefore), seconds), records, ms)
 }

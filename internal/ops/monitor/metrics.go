@@ -43,16 +43,19 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 		m.writeTopics(w, stats)
 		writePartitions(w, stats.Partitions)
 		m.writeProducers(w, stats.Partitions)
-		image := m.node.Image()
-		m.writeCluster(w, image)
-		m.writeAssignments(w, image)
 		m.writeDisks(w, b.Disks)
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
 		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)
 		writeWindow(w.Beans("kafka.server", "transaction-coordinator-metrics"), "partition-load-time", &b.Transactions.LoadTimes)
-		writeTransactions(ctx, w, b)
 		m.writeGroups(ctx, w, b)
+		if !w.OnlyBeans() {
+			image := m.node.Image()
+			m.writeOutOfSync(w, image)
+			m.writeCluster(w, image)
+			m.writeAssignments(w, image)
+			writeTransactions(ctx, w, b)
+		}
 	}
 }
 

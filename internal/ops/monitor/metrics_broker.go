@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storageloop"
@@ -40,6 +42,24 @@ func writeReplicas(w *ops.Writer, s *replica.Stats, minFetchRate float64) {
 	f := w.Gauge("highwater_follower_max_lag", "Most offsets by which a follower is behind this leader in a partition.")
 	for _, id := range slices.Sorted(maps.Keys(s.FollowerLag)) {
 		f.Int(s.FollowerLag[id], w.Label("follower", strconv.Itoa(int(id))))
+	}
+}
+
+// writeOutOfSync writes which followers are missing from the ISRs of this leader.
+func (m *Monitor) writeOutOfSync(w *ops.Writer, image *metadata.Image) {
+	missing := map[kafka.BrokerID]int64{}
+	for t := range image.Topics() {
+		for _, p := range t.Partitions() {
+			for _, id := range p.Replicas {
+				if p.Leader == m.id && id != m.id {
+					missing[id] += oneIf(!slices.Contains(p.ISR, id) && !slices.Contains(p.Adding, id))
+				}
+			}
+		}
+	}
+	f := w.Gauge("highwater_follower_out_of_sync_partitions", "Partitions of this leader whose ISR lacks a follower, unless a reassignment is adding it.")
+	for _, id := range slices.Sorted(maps.Keys(missing)) {
+		f.Int(missing[id], w.Label("follower", strconv.Itoa(int(id))))
 	}
 }
 

@@ -29,6 +29,9 @@ func (m *Monitor) writeGroups(ctx context.Context, w *ops.Writer, b *Broker) {
 	if complete {
 		writeGroupCounts(w, groups)
 	}
+	if w.OnlyBeans() {
+		return
+	}
 	// Two names that aren't UTF-8 could get the same label.
 	groups = slices.DeleteFunc(groups, func(g group.Stats) bool { return !utf8.ValidString(g.Name) })
 	// Read the ends after the commits. Otherwise a fast consumer would seem to be past the end.

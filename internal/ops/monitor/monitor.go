@@ -126,7 +126,7 @@ func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err erro
 		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
 		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
 		Questions: m.questions(),
-		Metrics:   m.scrape,
+		Metrics:   m.scrape, Jolokia: true,
 	})
 	if err == nil {
 		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),
