@@ -139,7 +139,7 @@ func TestEveryKeyHasItsEffect(t *testing.T) {
 		methods[key] = method
 	}
 	// server-start reads these keys because it opens the log before it starts the node.
-	for _, key := range []string{"highwater.server.log.file", "highwater.server.log.file.max.bytes", "highwater.server.log.files"} {
+	for _, key := range []string{"highwater.server.log.file", "highwater.server.log.file.max.bytes", "highwater.server.log.files", "highwater.server.log.format"} {
 		if anyFileHas(t, filepath.Join("..", "cli", "serve"), "."+methods[key]+"()") {
 			found[key] = append(found[key], "cli")
 		}

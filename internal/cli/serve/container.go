@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -55,6 +56,9 @@ func RunContainer(e *tool.Env) int {
 	file := containerConfig
 	if len(e.Args) == 2 && c.Full {
 		file = e.Args[1]
+	}
+	if slices.Contains([]string{"", "configure", "format", "launch"}, step) {
+		e = inFormat(e, cmp.Or(c.Env["KAFKA_HIGHWATER_SERVER_LOG_FORMAT"], c.Env["KAFKA_CFG_HIGHWATER_SERVER_LOG_FORMAT"]))
 	}
 	if step == "" || step == "configure" {
 		for _, name := range c.Quoted() {

@@ -121,7 +121,7 @@ options:
 func startNode(e *tool.Env, file string, overrides []string, logs logOptions) int {
 	c, err := serverConfig(file, overrides)
 	if err != nil {
-		return fatalStart(e, err, file)
+		return fatalStart(inFormatOf(e, file, overrides), err, file)
 	}
 	e.Stoppable()
 	return runNode(e, c, logs, nil)
@@ -170,16 +170,21 @@ func parseServerConfig(text []byte, overrides []string) (*config.Properties, err
 // once the node accepts requests.
 func runNode(e *tool.Env, c *config.Broker, logs logOptions, started func(*node.Node)) int {
 	begin := time.Now()
-	e, closeLog, err := logs.open(e, c)
+	logged, closeLog, err := logs.open(e, c)
 	if err != nil {
-		return fatalStart(e, err, "")
+		return fatalStart(inFormat(e, c.HighwaterServerLogFormat()), err, "")
 	}
 	defer closeLog()
+	e = inFormat(logged, c.HighwaterServerLogFormat())
 	loggers := logging.NewLoggers(slog.LevelInfo)
 	for _, l := range logs.levels {
 		loggers.SetLevel(l.Key, strings.ToUpper(l.Value))
 	}
-	log := logging.New(e.Stdout, e.Flush, loggers)
+	newLog := logging.New
+	if c.HighwaterServerLogFormat() == jsonFormat {
+		newLog = logging.NewJSON
+	}
+	log := newLog(e.Stdout, e.Flush, loggers)
 	notify := func(state string) {
 		if err := notifySystemd(state); err != nil {
 			log.Warn("could not notify systemd", "state", state, "error", err)
@@ -363,6 +368,30 @@ func StartDaemon(e *tool.Env, output string, args []string) int {
 		return 1
 	}
 	return 0
+}
+
+// jsonFormat is a value of highwater.server.log.format.
+const jsonFormat = "json"
+
+// inFormat returns an Env whose output has the format of the node's log.
+func inFormat(e *tool.Env, format string) *tool.Env {
+	if format != jsonFormat {
+		return e
+	}
+	formatted := *e
+	formatted.Stdout, formatted.Stderr = logging.AsJSON(e.Stdout, slog.LevelInfo), logging.AsJSON(e.Stderr, slog.LevelError)
+	return &formatted
+}
+
+// inFormatOf is like inFormat, for a configuration that may be invalid or missing.
+func inFormatOf(e *tool.Env, file string, overrides []string) *tool.Env {
+	p, err := tool.LoadProperties(file)
+	if err != nil {
+		p = config.NewProperties(map[string]string{})
+	}
+	p.Override(overrides)
+	format, _ := p.Get("highwater.server.log.format")
+	return inFormat(e, strings.TrimSpace(format))
 }
 
 // logOptions contains logging options that are not part of the node's configuration.

@@ -31,6 +31,7 @@ const (
 	DeadLetters
 	Mirror
 	Migration
+	Telemetry
 	replicas // Node logs for them, but tools may name their logger
 
 	numComponents
@@ -72,6 +73,7 @@ var components = [numComponents]struct {
 	DeadLetters:       {"highwater.shareloop", "kafka.server.share org.apache.kafka.server.share"},
 	Mirror:            {"highwater.mirror", ""},
 	Migration:         {"highwater.migration", ""},
+	Telemetry:         {"highwater.telemetry", "org.apache.kafka.server.ClientMetricsManager"},
 	replicas:          {"highwater.replica", replicaLoggers},
 }
 

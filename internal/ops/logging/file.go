@@ -1,10 +1,12 @@
 package logging
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -64,7 +66,11 @@ func (l *File) Write(p []byte) (int, error) {
 		if err := l.rotate(); err != nil {
 			// Continue with the old file, and try again after another l.limit bytes.
 			l.size = 0
-			fmt.Fprintf(l.f, "cannot rotate the log file: %v\n", err)
+			var w io.Writer = l.f
+			if bytes.HasPrefix(p, []byte(jsonStart)) {
+				w = AsJSON(w, slog.LevelWarn)
+			}
+			fmt.Fprintf(w, "cannot rotate the log file: %v\n", err)
 		}
 	}
 	n, err := l.f.Write(p)
@@ -118,8 +124,10 @@ func (t tee) Write(p []byte) (int, error) {
 }
 
 // Flush flushes the stream if it is buffered. The file is not.
-func (t tee) Flush() error {
-	if f, ok := t.stream.(interface{ Flush() error }); ok {
+func (t tee) Flush() error { return flush(t.stream) }
+
+func flush(w io.Writer) error {
+	if f, ok := w.(interface{ Flush() error }); ok {
 		return f.Flush()
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"time"
 )
 
 // New returns the logger of CLI, which writes to w and obeys the levels in loggers. It calls flush
@@ -27,14 +28,15 @@ func Named(log *slog.Logger, c Component) *slog.Logger {
 	return slog.New(&named)
 }
 
-// handler writes a node's log in the format of Kafka's default log4j configuration.
+// handler writes a node's log in the format of Kafka's default log4j configuration, or as JSON.
 type handler struct {
 	mu        *sync.Mutex // guards w; shared with all handlers derived from this one
 	w         io.Writer
 	flush     func()
 	loggers   *Loggers
 	component Component
-	attrs     string
+	json      bool
+	attrs     string // results of format
 }
 
 func (l *handler) Enabled(_ context.Context, level slog.Level) bool {
@@ -42,25 +44,39 @@ func (l *handler) Enabled(_ context.Context, level slog.Level) bool {
 }
 
 func (l *handler) Handle(_ context.Context, r slog.Record) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "[%s] %s %s", r.Time.Format("2006-01-02 15:04:05,000"), r.Level, r.Message)
-	b.WriteString(l.attrs)
+	var attrs strings.Builder
+	attrs.WriteString(l.attrs)
 	r.Attrs(func(a slog.Attr) bool {
-		fmt.Fprintf(&b, " %s=%v", a.Key, a.Value)
+		attrs.WriteString(l.format(a))
 		return true
 	})
-	b.WriteString(" (" + components[l.component].name + ")\n")
+	entry := textLine
+	if l.json {
+		entry = jsonLine
+	}
+	line := entry(r.Time, r.Level.String(), components[l.component].name, r.Message, attrs.String())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, err := io.WriteString(l.w, b.String())
+	_, err := io.WriteString(l.w, line)
 	l.flush()
 	return err
+}
+
+func textLine(at time.Time, level, logger, message, attrs string) string {
+	return fmt.Sprintf("[%s] %s %s%s (%s)\n", at.Format("2006-01-02 15:04:05,000"), level, message, attrs, logger)
+}
+
+func (l *handler) format(a slog.Attr) string {
+	if l.json {
+		return jsonAttr(a)
+	}
+	return fmt.Sprintf(" %s=%v", a.Key, a.Value)
 }
 
 func (l *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	c := *l
 	for _, a := range attrs {
-		c.attrs += fmt.Sprintf(" %s=%v", a.Key, a.Value)
+		c.attrs += l.format(a)
 	}
 	return &c
 }
