@@ -95,6 +95,7 @@ func (b *Broker) Produce(r *rpc.Request) *rpc.Pending {
 		}
 	}
 	c.findReplicas(r)
+	c.trace(r)
 	if p := c.awaitLeadership(r); p != nil {
 		return p
 	}

@@ -380,6 +380,7 @@ func (c *fetchCall) respond(r *rpc.Request) {
 	}
 	c.session.Finish(r.Received, c.resp)
 	c.count(r)
+	c.trace(r)
 	c.throttled.charge(r.Now, c.resp)
 	c.resp.AppendTo(&r.Response, r.Version)
 	c.chargeRest(r)

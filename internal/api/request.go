@@ -23,6 +23,7 @@ func decodeBody(r *rpc.Request, req kmsg.Request, body []byte) bool {
 		return false
 	}
 	dropRepeats(req)
+	traceRequest(r, req)
 	return true
 }
 

@@ -67,6 +67,7 @@ var packages = []row{
 	{"internal/cluster/migration", pure, "internal/cluster/migration/zktree internal/cluster/migration/zkbroker"},
 	{"internal/cluster/controller", pure, "internal/transport/znode internal/security/auth internal/security/sasl internal/cluster/unclean internal/cluster/liveness"},
 	{"internal/security/auth", pure, "internal/metadata"},
+	{"internal/transport/telemetry", pure, "internal/metadata"},
 	{"internal/quota", pure, "internal/metadata"},
 	{"internal/coordinator", pure, "internal/metadata"},
 	{"internal/coordinator/assignor", pure, ""},
@@ -79,7 +80,7 @@ var packages = []row{
 	{"internal/partition/replica", deterministic, "internal/partition/storage internal/partition/replication internal/metadata internal/quota"},
 	{"internal/share/delivery", pure, "internal/coordinator/share"},
 	{"internal/share/sharing", deterministic, "internal/share/delivery internal/partition/replica"},
-	{"internal/api", deterministic, "internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
+	{"internal/api", deterministic, "internal/transport/telemetry internal/partition/replica internal/share/sharing internal/metadata internal/coordinator/group internal/coordinator/txn internal/coordinator/share internal/cluster/controller internal/cluster/migration internal/quota internal/transport/rpc internal/partition/wire"},
 
 	{"internal/partition/storageloop", live, "internal/partition/replica internal/partition/storage"},
 	{"internal/partition/fetchloop", live, "internal/partition/replica internal/transport/peer internal/partition/wire"},
@@ -99,8 +100,9 @@ var packages = []row{
 	{"internal/ops/survey", live, "internal/client internal/ops/safety"},
 	{"internal/ops/console", live, "internal/ops/survey internal/security/auth internal/mirror"},
 	{"internal/ops/logging", live, ""},
+	{"internal/ops/otlp", live, ""},
 	{"internal/ops/container", live, "internal/config"},
-	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/safety internal/transport/server internal/transport/peer " +
+	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/otlp internal/ops/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node", live, "internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
@@ -117,7 +119,8 @@ var packages = []row{
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/ops/safety"},
-	{"internal/cli", live, "internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
+	{"internal/cli/bundle", live, "internal/cli/tool"},
+	{"internal/cli", live, "internal/cli/bundle internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
@@ -170,8 +173,8 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/jolokia", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
-	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/jolokia", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/ops/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/transport/server"
 )
 
@@ -28,11 +29,15 @@ func (n *Node) bind(ctx context.Context) error {
 		IdleTime:        c.ConnectionsMaxIdle(),
 		Limits:          connectionLimits(c),
 		Requests:        n.monitor.Requests(),
+		SlowRequest:     c.HighwaterSlowRequest(),
 		QuotaWindow:     clientWindow(c),
 
 		FailedLoginDelay: c.ConnectionFailedAuthenticationDelay(),
 
 		BrokerDescriptors: shares.broker, ControllerDescriptors: shares.controller,
+	}
+	if n.telemetry.Handlers != nil {
+		cfg.Closed = n.telemetry.Handlers.Disconnected
 	}
 	for _, e := range c.Listeners {
 		l := n.listener(e)
@@ -98,7 +103,13 @@ func socketBuffer(c *config.Broker, key string, size int) int {
 // listener returns the server listener for one entry of the listeners property, including its
 // handler table.
 func (n *Node) listener(e config.Endpoint) server.Listener {
-	unstable := n.static.UnstableAPIVersionsEnable()
+	table := func(kind api.Listener, routes []api.Route) *rpc.Table {
+		t := api.NewTable(kind, n.static.UnstableAPIVersionsEnable(), routes...)
+		if n.static.HighwaterSlowRequest() > 0 {
+			api.Trace(t, kind)
+		}
+		return t
+	}
 	versions := func(compare bool) *api.APIVersions {
 		return &api.APIVersions{ClusterID: n.identity.clusterID, NodeID: n.id, Compare: compare, Features: n.features}
 	}
@@ -106,7 +117,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	if l.Controller {
 		h := n.controllerAPI()
 		v := versions(false)
-		h.Table = api.NewTable(api.ControllerListener, unstable, h.Routes(v.Handle)...)
+		h.Table = table(api.ControllerListener, h.Routes(v.Handle))
 		v.Table, l.Table = h.Table, h.Table
 		return l
 	}
@@ -116,8 +127,8 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 	groups := &api.Groups{Broker: b, Shards: n.broker.coordinators.groups}
 	txns := &api.Transactions{Broker: b, Shards: n.broker.coordinators.txns, Groups: n.broker.coordinators.groups}
 	shares := &api.Shares{Broker: b, Shards: n.broker.coordinators.shares, Set: n.broker.coordinators.sharing}
-	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes())
-	l.Table = api.NewTable(api.BrokerListener, unstable, n.quotas.Timed(routes)...)
+	routes := slices.Concat(n.broker.redirect.observe(b.Routes(v.Handle)), groups.Routes(), txns.Routes(), shares.Routes(), n.telemetry.Handlers.Routes())
+	l.Table = table(api.BrokerListener, n.quotas.Timed(routes))
 	v.Table = l.Table
 	return l
 }

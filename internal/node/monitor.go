@@ -2,11 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
+	"github.com/highwater/highwater/internal/ops/otlp"
 )
 
 // startMonitor opens the HTTP listener. Later steps add the sources that they create.
@@ -18,7 +22,7 @@ func (n *Node) startMonitor(context.Context) error {
 		Config:   n.Config, Image: n.Image,
 		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
 		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
-		Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), AllDirs: n.dirs,
+		Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), AllDirs: n.dirs, Telemetry: n.telemetry,
 	}, n.descriptors().http, n.log)
 	if err != nil {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}
@@ -27,6 +31,38 @@ func (n *Node) startMonitor(context.Context) error {
 }
 
 func (n *Node) stopMonitor(context.Context) error { return n.monitor.Close() }
+
+// startTelemetry creates the parts that pass on the metrics of clients. The listeners need them.
+func (n *Node) startTelemetry(context.Context) error {
+	endpoint, err := otlp.EndpointOf(n.static)
+	if err != nil {
+		return err
+	}
+	log := logging.Named(n.log, logging.Telemetry)
+	exporter := otlp.New(endpoint, log)
+	n.telemetry = monitor.Telemetry{Exporter: exporter, Handlers: api.NewTelemetry(api.TelemetryOptions{
+		ID: n.id, MaxBytes: n.static.TelemetryMaxBytes(), Image: n.Image, NewID: randomUUID, Export: exporter.Export,
+		Ignored: func(err error) {
+			log.Warn("ignoring a subscription to client metrics; change it with kafka-client-metrics", "error", err)
+		},
+	})}
+	exporter.Start()
+	return nil
+}
+
+func (n *Node) stopTelemetry(ctx context.Context) error {
+	n.telemetry.Exporter.Stop(ctx)
+	return nil
+}
+
+// CheckTelemetry returns the mistakes for which a broker would refuse its OTLP endpoint.
+func CheckTelemetry(c *config.Broker) []config.Finding {
+	_, err := otlp.EndpointOf(c)
+	if bad, ok := errors.AsType[*config.Error](err); ok {
+		return []config.Finding{{Level: config.LevelMistake, Key: bad.Key, Text: bad.Text, Fix: config.FixOf(bad)}}
+	}
+	return nil
+}
 
 // HTTPAddr returns the address of the HTTP listener, or "" if there is none.
 func (n *Node) HTTPAddr() string { return n.monitor.Addr() }

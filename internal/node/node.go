@@ -62,6 +62,7 @@ type Node struct {
 	watch      controllerWatch
 	liveness   *livenessloop.Loop
 	monitor    *monitor.Monitor
+	telemetry  monitor.Telemetry
 	server     *server.Server
 	control    *controllerSide // nil without the controller role
 	migration  *migrationSide  // nil unless this controller migrates from ZooKeeper
@@ -98,6 +99,9 @@ func (n *Node) steps() []step {
 	add := func(name string, start, stop func(context.Context) error) { s = append(s, step{name, start, stop}) }
 	add("lock log directories", n.openDirs, n.closeDirs)
 	add("load credentials", n.security.start, nil)
+	if n.static.IsBroker && n.static.HighwaterTelemetryOtlpEndpoint() != "" {
+		add("export client metrics", n.startTelemetry, n.stopTelemetry)
+	}
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
 	add("serve health and metrics", n.startMonitor, n.stopMonitor)

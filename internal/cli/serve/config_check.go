@@ -133,6 +133,7 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 		if c := r.Broker(); c != nil {
 			r.Add(node.CheckSecurity(c, osfs.New(""))...)
 			r.Add(node.CheckMigration(c)...)
+			r.Add(node.CheckTelemetry(c)...)
 		}
 		return r, nil
 	}

@@ -23,6 +23,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeRequests(w)
 	m.writeQuotas(w)
 	m.writeVerdicts(w)
+	writeTelemetry(w, m.node.Telemetry)
 	m.writeSpace(w)
 	w.Idle(&m.idle)
 	if q := m.quorum.Load(); q != nil {

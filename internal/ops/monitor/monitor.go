@@ -61,6 +61,9 @@ type Sources struct {
 
 	Server *server.Server
 	Quotas *api.Quotas
+
+	Telemetry Telemetry
+
 	// Certificates yields the expiry of each certificate in use, sorted by listener.
 	Certificates iter.Seq2[string, time.Time]
 

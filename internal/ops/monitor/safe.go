@@ -31,7 +31,8 @@ type judge = func(*safety.Cluster) safety.Verdict
 // questions returns the paths that need a password, except for the metrics.
 func (m *Monitor) questions() map[string]ops.Question {
 	return map[string]ops.Question{
-		"/health": m.health,
+		"/health":   m.health,
+		"/profiles": profiles,
 		"/safe/stop": m.safe(func(p *parameters) judge {
 			ids := p.takeIDs("broker")
 			return func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }

@@ -36,6 +36,8 @@ type Request struct {
 	Meter    *meter.API // the counters of this API; nil unless the node serves metrics
 	Follower bool       // set by the handler if Meter should count a Fetch as a follower's
 
+	Trace *Trace // nil unless slow requests are logged
+
 	TimeQuota TimeQuota // nil unless the request's time counts towards a quota
 	Uncharged time.Time // start of the work that TimeQuota hasn't charged yet
 }

@@ -91,6 +91,8 @@ type conn struct {
 	sending  time.Duration // spent writing their responses
 	software Software      // under which the listener counts this connection
 
+	traces traces
+
 	wakeFunc func() // c.wake, for Pendings
 	waking   chan struct{}
 
@@ -115,6 +117,7 @@ type slot struct {
 	node    wheelNode    // for the Pending's deadline
 	buf     []byte       // memory for a response that must wait; reused
 	next    *slot
+	trace   *trace // reused; only valid if req.Trace is set
 	// queuedAfter is the time from the request's arrival until it was queued, or 0.
 	queuedAfter time.Duration
 }
@@ -293,6 +296,7 @@ func (c *conn) end(err error) {
 	c.s.wheel.remove(&c.mute)
 	for s := c.head; s != nil; {
 		next := s.next
+		c.traceAbandoned(s)
 		if s.pending != nil {
 			c.s.wheel.remove(&s.node)
 			if s.pending.Abandon != nil {
@@ -305,6 +309,9 @@ func (c *conn) end(err error) {
 	c.head, c.tail = nil, nil
 	if c.info.OnClose != nil {
 		c.info.OnClose()
+	}
+	if c.s.cfg.Closed != nil {
+		c.s.cfg.Closed(&c.info)
 	}
 	c.budget.forget(c)
 	c.dropWindow()
@@ -481,6 +488,7 @@ func (c *conn) fill() error {
 // KB have arrived, to prevent a peer from keeping a connection open by sending single bytes.
 func (c *conn) received(n int, now time.Time) {
 	c.heard()
+	c.traces.readAt = now
 	before := c.w - c.r
 	c.w += n
 	c.bytesIn += int64(n)
@@ -596,6 +604,7 @@ func (c *conn) handle(frame []byte) error {
 	} else {
 		s.req.Response.Buf = s.buf[:0]
 	}
+	c.beginTrace(s)
 	if c.login == nil {
 		s.pending = api.Handle(&s.req)
 	} else {
@@ -631,6 +640,7 @@ func (c *conn) handle(frame []byte) error {
 func (c *conn) enqueue(s *slot) error {
 	if resp := &s.req.Response; s.pending == nil && resp.None && !resp.Close && resp.Fail == nil && resp.Throttle == 0 {
 		c.answered(s)
+		c.traceResponse(s)
 		c.keep(s)
 		return nil
 	}
@@ -648,6 +658,7 @@ func (c *conn) enqueue(s *slot) error {
 
 // await prepares a queued request for its response or for the end of its Pending.
 func (c *conn) await(s *slot) {
+	c.traceWait(s)
 	if s.pending == nil {
 		resp := &s.req.Response
 		if resp.Fail != nil {
@@ -680,6 +691,7 @@ func (c *conn) resume() {
 		c.holding = nil
 		s.req.Now = c.now
 		s.req.Response = rpc.Response{Buf: s.buf[:0], Parts: s.req.Response.Parts[:0]}
+		c.enter(s, local)
 		s.req.Continue()
 		s.pending = s.pending.Resume(&s.req, expired)
 		c.throttle(s)
@@ -705,6 +717,7 @@ func (c *conn) respondReady() error {
 			}
 			s.pending = nil
 			s.req.Now = c.now
+			c.enter(s, local)
 			s.req.Continue()
 			p.Finish(&s.req, expired)
 		} else {

@@ -43,6 +43,7 @@ func (c *conn) makeRoom(s *slot) error {
 // it.
 func (c *conn) put(s *slot) error {
 	c.answered(s)
+	c.traceResponse(s)
 	resp := &s.req.Response
 	switch {
 	case resp.Fail != nil:
@@ -52,6 +53,7 @@ func (c *conn) put(s *slot) error {
 		release(resp.Parts)
 	default:
 		if err := c.putResponse(s); err != nil {
+			c.traceSent(false)
 			return err
 		}
 	}
@@ -249,6 +251,7 @@ func (c *conn) flush() error {
 		c.l.metrics.Flushes.Add(1)
 		err = c.writeOut(false)
 	}
+	c.traceSent(err == nil)
 	c.out.put()
 	c.out = nil
 	return err

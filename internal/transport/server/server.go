@@ -48,6 +48,10 @@ type Config struct {
 	FailedLoginDelay time.Duration
 	// Requests counts the answered requests and their times. It may be nil.
 	Requests *meter.Requests
+	// SlowRequest is the time from which a request is logged. 0 means never. See slow.go.
+	SlowRequest time.Duration
+	// Closed, if not nil, is called after each connection has been closed.
+	Closed func(*rpc.Conn)
 }
 
 // Listener is one entry of `listeners`.
@@ -99,6 +103,7 @@ type Server struct {
 	cfg   Config
 	log   *slog.Logger
 	loud  *limiter
+	slow  *limiter // for slow requests, which must not silence the other warnings
 	wheel *wheel
 	// loginBudget replaces the budget of a listener for connections that haven't logged in.
 	loginBudget *budget
@@ -170,7 +175,7 @@ func New(cfg Config, log *slog.Logger) (*Server, error) {
 		return nil, fmt.Errorf("socket.request.max.bytes: %d is negative", cfg.MaxRequestBytes)
 	}
 	s := &Server{
-		cfg: cfg, log: log, loud: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
+		cfg: cfg, log: log, loud: newLimiter(log), slow: newLimiter(log), wheel: newWheel(time.Now()), budget: newBudget(cfg.QueuedBytes),
 		handshakeTurns: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1)),
 		loginBudget:    newBudget(loginBytes), conns: map[*conn]struct{}{}, drained: make(chan struct{}),
 	}

@@ -1,0 +1,199 @@
+package otlp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+)
+
+// The limits are guesses.
+const (
+	queueBytes  = 16 << 20
+	batchBytes  = 1 << 20 // a single push may be longer
+	requestTime = 10 * time.Second
+	attempts    = 4 // with pauses of 1, 2 and 4 seconds
+	stopTime    = 2 * time.Second
+	warnEvery   = time.Minute
+)
+
+// Exporter queues pushes and sends them in batches.
+type Exporter struct {
+	to     *Endpoint
+	log    *slog.Logger
+	client *http.Client
+
+	wake     chan struct{} // holds an element if the queue may have grown
+	stopping chan struct{}
+	cancel   context.CancelFunc // ends the request in flight
+	running  sync.WaitGroup
+	warned   time.Time // belongs to the goroutine
+
+	mu    sync.Mutex // guards the fields below
+	queue [][]byte   // oldest first
+	stats Stats
+}
+
+// Stats counts pushes since the start.
+type Stats struct {
+	Exported int64
+	// The dropped pushes: for newer ones, because the endpoint has refused them, or because it has
+	// failed all attempts.
+	Displaced, Rejected, Failed int64
+
+	QueuedBytes int64
+}
+
+// New returns an exporter that only queues until it is started.
+func New(to *Endpoint, log *slog.Logger) *Exporter {
+	return &Exporter{to: to, log: log, wake: make(chan struct{}, 1), stopping: make(chan struct{}), client: &http.Client{
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute},
+		Timeout:   requestTime,
+		// A redirect would take the headers, with their secrets, to another host.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
+
+// Start starts the goroutine.
+func (e *Exporter) Start() {
+	ctx, cancel := context.WithCancel(context.Background())
+	e.cancel = cancel
+	e.running.Go(func() { e.run(ctx) })
+}
+
+// Stop sends what is queued, for at most stopTime or until ctx ends.
+func (e *Exporter) Stop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, stopTime)
+	defer cancel()
+	context.AfterFunc(ctx, e.cancel)
+	close(e.stopping)
+	e.running.Wait()
+	e.client.CloseIdleConnections()
+}
+
+// Export queues an encoded ExportMetricsServiceRequest, and keeps its memory. It never blocks. If
+// the queue is full, it drops the oldest pushes.
+func (e *Exporter) Export(metrics []byte) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for len(e.queue) > 0 && e.stats.QueuedBytes+int64(len(metrics)) > queueBytes {
+		e.pop()
+		e.stats.Displaced++
+	}
+	e.queue = append(e.queue, metrics)
+	e.stats.QueuedBytes += int64(len(metrics))
+	select {
+	case e.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Stats returns the counters.
+func (e *Exporter) Stats() Stats {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.stats
+}
+
+// pop removes the oldest push. The caller holds mu.
+func (e *Exporter) pop() []byte {
+	oldest := e.queue[0]
+	e.queue[0], e.queue = nil, e.queue[1:]
+	e.stats.QueuedBytes -= int64(len(oldest))
+	return oldest
+}
+
+func (e *Exporter) takeBatch() (batch [][]byte) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for size := 0; len(e.queue) > 0; {
+		if size += len(e.queue[0]); size > batchBytes && len(batch) > 0 {
+			break
+		}
+		batch = append(batch, e.pop())
+	}
+	return batch
+}
+
+func (e *Exporter) run(ctx context.Context) {
+	for last := false; !last; {
+		select {
+		case <-e.wake:
+		case <-e.stopping:
+			last = true
+		}
+		for batch := e.takeBatch(); batch != nil; batch = e.takeBatch() {
+			e.send(ctx, batch)
+		}
+	}
+}
+
+// send sends pushes in one request. Protobuf joins the lists of messages that follow each other.
+func (e *Exporter) send(ctx context.Context, batch [][]byte) {
+	body := slices.Concat(batch...)
+	status, err := e.post(ctx, body)
+	for attempt := 1; attempt < attempts && retriable(status) && e.pause(time.Second<<(attempt-1)); attempt++ {
+		status, err = e.post(ctx, body)
+	}
+	counter := &e.stats.Rejected
+	switch {
+	case err == nil:
+		counter = &e.stats.Exported
+	case retriable(status):
+		counter = &e.stats.Failed
+	case len(batch) > 1 && (status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge):
+		// One client's bad metrics must not take those of the others along.
+		e.send(ctx, batch[:len(batch)/2])
+		e.send(ctx, batch[len(batch)/2:])
+		return
+	}
+	if err != nil && time.Since(e.warned) >= warnEvery {
+		e.warned = time.Now()
+		e.log.Warn("dropping client metrics; check highwater.telemetry.otlp.endpoint and its headers", "host", e.to.URL.Host, "error", err)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	*counter += int64(len(batch))
+}
+
+// retriable has OTLP's rule. The status is 0 if there was no answer.
+func retriable(status int) bool {
+	return slices.Contains([]int{0, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}, status)
+}
+
+// pause returns false at once if the exporter is stopping.
+func (e *Exporter) pause(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-e.stopping:
+		return false
+	}
+}
+
+func (e *Exporter) post(ctx context.Context, body []byte) (status int, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.to.URL.String(), bytes.NewReader(body))
+	if err != nil {
+		return 0, errors.New("invalid URL")
+	}
+	req.Header = e.to.Header.Clone()
+	resp, err := e.client.Do(req)
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		err = withURL.Err // the URL's query may contain a key
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // only lets the connection be used again
+	if resp.StatusCode/100 != 2 {
+		err = errors.New("the endpoint answered " + resp.Status)
+	}
+	return resp.StatusCode, err
+}
