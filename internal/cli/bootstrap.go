@@ -13,6 +13,7 @@ import (
 var readers = map[string][]string{
 	"topics":              {"--list", "--describe"},
 	"configs":             {"--describe"},
+	"client-metrics":      {"--list", "--describe"},
 	"consumer-groups":     {"--list", "--describe"},
 	"share-groups":        {"--list", "--describe"},
 	"streams-groups":      {"--list", "--describe"},

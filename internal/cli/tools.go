@@ -2,6 +2,7 @@ package cli
 
 import (
 	"github.com/highwater/highwater/internal/cli/admin"
+	"github.com/highwater/highwater/internal/cli/bundle"
 	"github.com/highwater/highwater/internal/cli/groups"
 	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/kubernetes"
@@ -32,6 +33,7 @@ func tools() []Tool {
 		{Name: "balance", Summary: "even out replicas, leaders, racks and disk usage", Run: maintain.RunBalance, Own: true},
 		{Name: "roll", Summary: "restart one node after another", Run: maintain.RunRoll, Own: true},
 		{Name: "doctor", Summary: "explain under-replicated partitions", Run: maintain.RunDoctor, Own: true},
+		{Name: "bundle", Summary: "write one archive for a bug report, without secrets", Run: runBundle, Own: true},
 		{Name: "isr-changes", Summary: "print every change of a leader or an ISR", Run: inspect.RunISRChanges, Own: true},
 		{Name: "mirror", Summary: "show a mirror's progress; move consumers to the other cluster and back", Run: mirroring.RunMirror, Own: true},
 		{Name: "migrate", Summary: "move a cluster from ZooKeeper to KRaft: check, status, verify, rollback", Run: migrate.Run, Own: true},
@@ -40,6 +42,7 @@ func tools() []Tool {
 
 		{Name: "topics", Summary: "create, delete, describe, list and change topics", Run: admin.RunTopics},
 		{Name: "configs", Summary: "show and change configurations, quotas and SCRAM credentials", Run: admin.RunConfigs},
+		{Name: "client-metrics", Summary: "choose the metrics that clients push to brokers", Run: admin.RunClientMetrics},
 		{Name: "acls", Summary: "list, add and remove ACLs", Run: admin.RunACLs},
 		{Name: "delegation-tokens", Summary: "create, renew, expire and describe delegation tokens", Run: admin.RunDelegationTokens},
 		{Name: "console-producer", Summary: "send lines of standard input as records", Run: traffic.RunConsoleProducer},
@@ -78,6 +81,11 @@ func tools() []Tool {
 		{Name: "server-start", Summary: "run a node", Run: serve.RunServerStart},
 		{Name: "server-stop", Summary: "stop the nodes running on this machine", Run: serve.RunServerStop},
 	}
+}
+
+// runBundle gives bundle the other tools, whose answers it collects.
+func runBundle(e *tool.Env) int {
+	return bundle.Tool{Other: func(name string, e *tool.Env) int { return e.Run(lookup(name).Run) }}.Run(e)
 }
 
 // runMirrorMaker adds the option -daemon of Kafka's script.

@@ -130,9 +130,9 @@ func (t *configsTool) entitiesOf(kind string) ([]string, error) {
 		}
 		return nodes, nil
 	case entityClientMetrics:
-		return t.configResources(16)
+		return configResources(t.admin, kmsg.ConfigResourceTypeClientMetrics)
 	default:
-		names, err := t.configResources(32)
+		names, err := configResources(t.admin, kmsg.ConfigResourceTypeGroupConfig)
 		if err != nil {
 			return nil, err
 		}
@@ -174,10 +174,11 @@ func (t *configsTool) nodes() ([]string, error) {
 	return out, nil
 }
 
-func (t *configsTool) configResources(kind int8) ([]string, error) {
+// configResources returns the names of the resources of a type that have dynamic configs.
+func configResources(a *client.Admin, kind kmsg.ConfigResourceType) ([]string, error) {
 	req := kmsg.NewPtrListConfigResourcesRequest()
-	req.ResourceTypes = []int8{kind}
-	r, err := t.admin.Any("listConfigResources", req)
+	req.ResourceTypes = []int8{int8(kind)}
+	r, err := a.Any("listConfigResources", req)
 	if err != nil {
 		return nil, client.ExecutionError(err)
 	}
@@ -188,7 +189,7 @@ func (t *configsTool) configResources(kind int8) ([]string, error) {
 	var out []string
 	for _, c := range resp.ConfigResources {
 		// Version 0 always lists client metrics, regardless of the requested type.
-		if resp.Version == 0 && kind != 16 {
+		if resp.Version == 0 && kind != kmsg.ConfigResourceTypeClientMetrics {
 			break
 		}
 		out = append(out, c.Name)

@@ -18,7 +18,6 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/kafka"
 )
 
 // RunProducerPerf implements kafka-producer-perf-test.
@@ -172,25 +171,13 @@ func newProducerPerf(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (*produc
 	t.transactions = client.HasProperty(t.props, "transactional.id") || t.duration > 0
 	if t.transactions {
 		if !client.HasProperty(t.props, "transactional.id") {
-			t.props = append(t.props, client.Property{Key: "transactional.id", Value: "performance-producer-" + randomUUID()})
+			t.props = append(t.props, client.Property{Key: "transactional.id", Value: "performance-producer-" + tool.RandomUUID().String()})
 		}
 		if t.duration == 0 {
 			t.duration = 3 * time.Second
 		}
 	}
 	return t, nil
-}
-
-// randomUUID returns a random id in Kafka's text form.
-func randomUUID() string {
-	for {
-		var b [16]byte
-		binary.LittleEndian.PutUint64(b[:8], rand.Uint64())
-		binary.LittleEndian.PutUint64(b[8:], rand.Uint64())
-		if u, ok := kafka.RandomUUID(b); ok {
-			return u.String()
-		}
-	}
 }
 
 // payloads returns the payloads in --payload-file.
