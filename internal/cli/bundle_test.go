@@ -125,7 +125,7 @@ func TestBadNight(t *testing.T) {
 		for name, content := range files {
 			for line := range strings.Lines(content) {
 				if strings.Contains(line, "planted") || strings.Contains(line, strings.Split(pair.KeyPEM, "\n")[2]) {
-					t.Errorf("%s has %s", name, line)
+					t.Errorf("%s has %q", name, line)
 				}
 			}
 		}

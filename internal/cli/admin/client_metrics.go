@@ -59,10 +59,10 @@ func (t *clientMetricsTool) run() error {
 	}
 	if t.admin, err = t.Env.NewAdmin(props); err == nil {
 		defer t.admin.Close()
-		err = t.act()
+		err = client.Cause(t.act())
 	}
 	if err != nil {
-		t.Env.Println("Error while executing client metrics command : " + client.Cause(err).Error())
+		t.Env.Println("Error while executing client metrics command : " + err.Error())
 		return tool.Exit(1)
 	}
 	return nil

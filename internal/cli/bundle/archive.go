@@ -111,13 +111,10 @@ func gaps(results []result) (lines []string) {
 		if !slices.Contains(reasons, r.gap) {
 			reasons = append(reasons, r.gap)
 		}
-		if len(r.content) > 0 {
-			r.name = "a part of " + r.name
-		}
 		names[r.gap] = append(names[r.gap], r.name)
 	}
 	for _, reason := range reasons {
-		lines = append(lines, fmt.Sprintf("Left out %s: %s", strings.Join(names[reason], ", "), reason))
+		lines = append(lines, fmt.Sprintf("Missing or incomplete: %s: %s", strings.Join(names[reason], ", "), reason))
 	}
 	return lines
 }

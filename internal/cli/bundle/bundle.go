@@ -57,7 +57,7 @@ func (t Tool) run(e *tool.Env) error {
 	commandConfig := a.Value("command-config", "file", "Properties of the admin client, for example for TLS and SASL.")
 	logs := a.Value("log", "file", "A further file with the node's log. May be repeated.")
 	overrides := a.Value("override", "key=value", "As for kafka-server-start. May be repeated.")
-	timeout := a.Value("timeout", "duration", "How long to wait for disks and nodes.").Default("20s")
+	timeout := a.Value("timeout", "duration", "How long to wait for disks and nodes.").Default("30s")
 	if err := a.Parse(); err != nil {
 		return a.Usage(err.Error())
 	}
