@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides extremes security containers kubernetes fuzz vulnerabilities
+campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides counters extremes security containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -97,6 +97,9 @@ migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptio
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
 	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'
+
+counters: ## the metrics next to Kafka's under the same load, and the time for a scrape of 10,000 partitions
+	$(long) ./test/dashboards -run 'Counters|ScrapeTime' -kafka -partitions 10000
 
 extremes: ## a million requests with extreme values, and lists of 200,000 elements; a quarter of an hour
 	$(long) ./test/extremes -requests 1000000 -list-length 200000

@@ -94,6 +94,7 @@ func (b *Broker) endTransaction(now time.Time, w *markerWrite) error {
 		return err
 	}
 	defer v.Release()
+	rep.Count(replica.Produces, 1)
 	_, err = rep.Append(now, v, replica.AppendOptions{
 		Acks: -1, Origin: record.Coordinator, TransactionVersion: int16(w.marker.TransactionVersion), Since: kafka.NoLeaderEpoch,
 	}, w.ack)

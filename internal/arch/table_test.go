@@ -154,6 +154,7 @@ var packages = []row{
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},
 	{"test/guides", tool, "test/peer"},
+	{"test/dashboards", tool, "test/peer"},
 	{"test/lesson", tool, "test/peer"},
 	{"test/extremes", tool, "test/peer internal/schema"},
 	{"test/replay", tool, "test/peer"},
@@ -189,7 +190,7 @@ var outside = map[string][]string{
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
 	"github.com/jcmturner/gokrb5/v8":          {"internal/security/kerberos"},
 	"github.com/go-zookeeper/zk":              {"internal/transport/zookeeper"},
-	"github.com/klauspost/compress":           {"internal/codec"},
+	"github.com/klauspost/compress":           {"internal/codec", "internal/ops"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }
 

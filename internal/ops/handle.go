@@ -1,7 +1,6 @@
 package ops
 
 import (
-	"compress/gzip"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/json"
@@ -14,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/klauspost/compress/gzip"
 
 	"github.com/highwater/highwater/internal/ops/jolokia"
 )

@@ -22,6 +22,9 @@ type Writer struct {
 	profile Profile
 	line    []byte
 	beans   *jolokia.Beans // replaces out with the profile mbeans
+
+	topic      string // of the last call of Partition
+	topicLabel Labels
 }
 
 // NewWriter returns a Writer. Call Flush at the end.
@@ -74,10 +77,13 @@ func (w *Writer) Label(name, value string) Labels {
 
 // Partition encodes the labels topic and partition.
 func (w *Writer) Partition(topic string, partition int32) Labels {
-	if w.OnlyBeans() {
-		return w.Label("topic", topic) + ",partition=" + Labels(strconv.Itoa(int(partition)))
+	if topic != w.topic || w.topicLabel == "" {
+		w.topic, w.topicLabel = topic, w.Label("topic", topic)
 	}
-	return w.Label("topic", topic) + `,partition="` + Labels(strconv.Itoa(int(partition))) + `"`
+	if w.OnlyBeans() {
+		return w.topicLabel + ",partition=" + Labels(strconv.Itoa(int(partition)))
+	}
+	return w.topicLabel + `,partition="` + Labels(strconv.Itoa(int(partition))) + `"`
 }
 
 // Int writes a sample.

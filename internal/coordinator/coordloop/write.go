@@ -187,6 +187,7 @@ func (r *Runner[S]) append(now time.Time, batch []byte, o replica.AppendOptions)
 	if r.opts.BelowMinISR == RefuseWrites {
 		o.Acks = -1
 	}
+	r.at.Count(replica.Produces, 1)
 	a, err := r.at.Append(now, v, o, nil)
 	if errors.Is(err, kerr.NotLeaderOrFollower) || errors.Is(err, kerr.KafkaStorageError) {
 		return a, ErrEnded

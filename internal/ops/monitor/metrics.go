@@ -54,7 +54,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 			image := m.node.Image()
 			m.writeOutOfSync(w, image)
 			m.writeCluster(w, image)
-			m.writeAssignments(w, image)
+			m.writeAssignments(w, image, len(stats.Partitions))
 			writeTransactions(ctx, w, b)
 		}
 	}

@@ -43,14 +43,14 @@ func (m *Monitor) writeCluster(w *ops.Writer, image *metadata.Image) {
 	}
 }
 
-// writeAssignments writes the leader and the replicas of partitions.
-func (m *Monitor) writeAssignments(w *ops.Writer, image *metadata.Image) {
+// writeAssignments writes the leader and the replicas of partitions. expected is about how many.
+func (m *Monitor) writeAssignments(w *ops.Writer, image *metadata.Image, expected int) {
 	type assignment struct {
 		labels                ops.Labels
 		leader, replicas, isr int64
 		preferred             bool
 	}
-	var all []assignment
+	all := make([]assignment, 0, expected)
 	leaderless := m.reportsCluster(image)
 	for t := range image.Topics() {
 		for id, p := range t.Partitions() {

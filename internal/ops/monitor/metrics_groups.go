@@ -134,7 +134,11 @@ func gather[T any](ctx context.Context, results chan []T) (all []T, complete boo
 // highWatermarks returns the high watermark of each partition with a commit, or -1 if its leader
 // doesn't report it. It sends at most one request to each other broker.
 func (b *Broker) highWatermarks(ctx context.Context, self kafka.BrokerID, image *metadata.Image, groups []group.Stats) map[kafka.TopicPartition]kafka.Offset {
-	ends := map[kafka.TopicPartition]kafka.Offset{}
+	var most int
+	for _, g := range groups {
+		most = max(most, len(g.Commits))
+	}
+	ends := make(map[kafka.TopicPartition]kafka.Offset, most)
 	for _, g := range groups {
 		for _, c := range g.Commits {
 			ends[c.TopicPartition] = kafka.NoOffset

@@ -16,7 +16,9 @@ const (
 	BytesIn Counter = iota
 	MessagesIn
 	ConvertedMessagesIn // the part of MessagesIn whose batches were rebuilt
-	Produces            // one for each partition of a request, like the other counts of requests
+	// Produces has one for each partition of a request, like the other counts of requests. As in
+	// Kafka, it includes markers and the writes of coordinators.
+	Produces
 	FailedProduces
 	BytesOut
 	Fetches

@@ -1,0 +1,163 @@
+# Alert rules for Highwater. List this file under rule_files in prometheus.yml.
+#
+# They expect one job for each cluster, which scrapes /metrics of every broker and every controller.
+# "critical" means that clients are failing or data is at risk. "warning" can wait for the morning.
+groups:
+  - name: highwater-cluster
+    rules:
+      - alert: HighwaterQuorumLost
+        expr: count by (job) (highwater_ready) unless sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no active controller, so no partition can fail over."
+          action: "Start the stopped controllers, and leave the brokers running. If most controllers have lost their disks, follow docs/operations/quorum-loss.md."
+
+      - alert: HighwaterPartitionsOffline
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader, and can't be read or written."
+          action: "Run highwater doctor, and start the brokers that it names. An unclean election is the last resort, because it can lose records."
+
+      - alert: HighwaterWritesRefused
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have fewer than min.insync.replicas in sync, and refuse writes with acks=all."
+          action: "Run highwater doctor to see which replicas are missing and why. Stop no further broker."
+
+      - alert: HighwaterUncleanElection
+        expr: max by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has elected a leader that was not in sync. Acknowledged records may be lost."
+          action: "Find the partitions in the active controller's log, and tell their users. See docs/operations/unclean-election.md."
+
+      - alert: HighwaterBrokerLagging
+        expr: sum by (job, follower) (highwater_follower_out_of_sync_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.follower }} of {{ $labels.job }} is out of sync in {{ $value }} partitions."
+          action: "Run highwater doctor. If the broker runs, check its disk, its network and forgotten replication throttles."
+
+      - alert: HighwaterFollowersFlapping
+        expr: sum by (job) (rate(kafka_server_replicamanager_isrshrinks_total[5m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Followers in {{ $labels.job }} keep dropping out of the ISR."
+          action: "Run highwater isr-changes to find the broker, and check its disk and its network."
+
+  - name: highwater-nodes
+    rules:
+      - alert: HighwaterNodeDown
+        # The second part selects the jobs that scrape Highwater, whatever their names are.
+        expr: up == 0 and on (job) last_over_time(highwater_ready[1d])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} doesn't answer scrapes."
+          action: "Check the machine and the node's log, and start the node. Ask highwater safe before you stop another one."
+
+      - alert: HighwaterNodeNotReady
+        expr: highwater_ready == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs, but is not ready."
+          action: "GET /readyz gives the reason. A node that is recovering its logs only needs time."
+
+      - alert: HighwaterNodeUnreliable
+        expr: sum by (job, instance) (increase(highwater_liveness_verdicts_total{verdict=~".*_silent"}[1h])) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repeatedly found another node silent."
+          action: "Its log names the other node and the evidence. Check that host and the link to it."
+
+      - alert: HighwaterDiskAlmostFull
+        expr: highwater_disk_free_bytes / highwater_disk_size_bytes < 0.1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. When it is full, the directory goes offline."
+          action: "Enlarge the disk, lower retention.ms of the largest topics, or move replicas with highwater balance. Don't delete files by hand."
+
+      - alert: HighwaterDiskFillingUp
+        expr: predict_linear(highwater_disk_free_bytes[1h], 6 * 3600) < 0 and highwater_disk_free_bytes / highwater_disk_size_bytes < 0.4
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "At the rate of the last hour, the disk of {{ $labels.directory }} on {{ $labels.instance }} will be full within six hours."
+          action: "Find the growing topic with kafka_log_log_size, and check its retention."
+
+      - alert: HighwaterLogOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0 or kafka_server_replicamanager_offlinereplicacount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory or a replica on {{ $labels.instance }} has failed."
+          action: "The node's log has the error. Free or replace the disk, or stop the node and follow the advice of highwater fsck. Then restart it."
+
+      - alert: HighwaterCompactionFailing
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} logs on {{ $labels.instance }} can't be compacted, and grow without limit."
+          action: "The node's log names the partitions and the error. Check them with highwater fsck."
+
+      - alert: HighwaterFileDescriptorsLow
+        expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) highwater_ready
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors. New connections will fail soon."
+          action: "Look for a client that leaks connections, or raise the limit and restart the node."
+
+      - alert: HighwaterCertificateExpiring
+        expr: (highwater_certificate_expiry_timestamp_seconds or highwater_http_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          action: "Replace it; that needs no restart. See docs/operations/authentication.md."
+
+  - name: highwater-clients
+    rules:
+      - alert: HighwaterTransactionStuck
+        # The limit is the default of transaction.max.timeout.ms. Lower it if your transactions are short.
+        expr: highwater_transaction_max_age_seconds > 15 * 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} began {{ $value | humanizeDuration }} ago. Consumers with read_committed wait for it."
+          action: "Find it with kafka-transactions.sh list. If it is Ongoing, stop its producer and use forceTerminateTransaction. Otherwise one of its partitions refuses writes: run highwater doctor."
+
+      - alert: HighwaterTransactionHanging
+        expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} have an open transaction that should have timed out."
+          action: "Run kafka-transactions.sh find-hanging, and then abort."
+
+      - alert: HighwaterConsumerLagGrowing
+        # A steady lag or a short burst raises nothing: the lowest lag must be above the highest one before.
+        expr: >-
+          max by (job, consumergroup, topic) (min_over_time(kafka_consumergroup_lag_sum[5m]))
+          > 1000 + max by (job, consumergroup, topic) (max_over_time(kafka_consumergroup_lag_sum[5m] offset 10m))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} keeps falling behind in {{ $labels.topic }}. Its lag is {{ $value | humanize }}."
+          action: "See its members with kafka-consumer-groups.sh --describe. Restart or add consumers, or delete the group if nobody uses it."
+
+      - alert: HighwaterLoginsFailing
+        expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Logins keep failing on listener {{ $labels.listener }} of {{ $labels.instance }}."
+          action: "The node's log has the client's address and the reason. Check its password or certificate."

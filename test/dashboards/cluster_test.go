@@ -1,0 +1,129 @@
+//go:build integration
+
+package dashboards
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// patience limits each wait. It is only reached if the test fails.
+const patience = 3 * time.Minute
+
+// cluster is a running cluster whose nodes all serve /jolokia.
+type cluster struct {
+	t     *testing.T
+	nodes []peer.Node
+	http  []string // host:port of each node
+}
+
+// startCluster starts n nodes. agent is the path of Jolokia's jar, which only Kafka needs.
+func startCluster(t *testing.T, n int, o peer.Options, agent string) *cluster {
+	t.Helper()
+	o.Properties = append(o.Properties, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+	formatted, err := peer.CreateCluster(n, o)
+	must(t, err)
+	ports, err := freeport.Find(n)
+	must(t, err)
+	c, started := &cluster{t: t}, make(chan error)
+	port := func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
+	for i, f := range formatted {
+		c.http = append(c.http, fmt.Sprint("127.0.0.1:", ports[i]))
+		e := peer.Existing{Software: o.Software, ID: f.ID(), Home: f.Home(), Broker: port(f.Addr()), Controller: port(f.Controller())}
+		if o.Software == peer.Kafka {
+			e.Env = []string{fmt.Sprintf("KAFKA_OPTS=-javaagent:%s=host=127.0.0.1,port=%d,discoveryEnabled=false", agent, ports[i])}
+		}
+		properties, err := os.ReadFile(f.Config())
+		must(t, err)
+		must(t, os.WriteFile(f.Config(), fmt.Appendf(properties, "\nhighwater.http.listener=http://%s\n", c.http[i]), 0o644))
+		c.nodes = append(c.nodes, peer.Open(t, e))
+	}
+	for _, node := range c.nodes {
+		go func() {
+			_, err := node.Start()
+			started <- err
+		}()
+	}
+	for range n {
+		if failed := <-started; failed != nil {
+			err = failed
+		}
+	}
+	must(t, err)
+	return c
+}
+
+func (c *cluster) client(options ...kgo.Opt) *kgo.Client {
+	c.t.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(c.nodes[0].Addr()), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
+	}, options...)...)
+	must(c.t, err)
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+// create creates a topic with one partition on these brokers.
+func (c *cluster) create(cl *kgo.Client, name string, replicas []int32, configs ...string) {
+	c.t.Helper()
+	topic := peer.NewTopic(name, -1, -1, configs...)
+	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
+	eventually(c.t, func() error {
+		resp, err := peer.CreateTopics(topic).RequestWith(c.t.Context(), cl)
+		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code {
+			return err
+		}
+		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	})
+}
+
+// produce writes a batch of records with 100 bytes each.
+func produce(ctx context.Context, cl *kgo.Client, topic string, records int) error {
+	batch := make([]*kgo.Record, records)
+	for i := range batch {
+		batch[i] = &kgo.Record{Topic: topic, Value: make([]byte, 100)}
+	}
+	return cl.ProduceSync(ctx, batch...).FirstErr()
+}
+
+// commit commits an offset for the first partition of a topic.
+func (c *cluster) commit(cl *kgo.Client, group, topic string, offset int64) {
+	c.t.Helper()
+	var offsets kadm.Offsets
+	offsets.AddOffset(topic, 0, offset, -1)
+	eventually(c.t, func() error { return kadm.NewClient(cl).CommitAllOffsets(c.t.Context(), group, offsets) })
+}
+
+// eventually repeats f until it succeeds.
+func eventually(t *testing.T, f func() error) {
+	t.Helper()
+	for start := time.Now(); ; <-time.After(200 * time.Millisecond) {
+		err := f()
+		if err == nil {
+			return
+		}
+		if time.Since(start) > patience {
+			t.Fatal(err)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
