@@ -88,8 +88,8 @@ type Client struct {
 	closed bool
 }
 
-// Traffic counts the messages of a Client, except those of a Conn. The bytes include the lengths and
-// the headers.
+// Traffic counts the messages of a Client, except those of a Conn. The bytes include the lengths
+// and the headers.
 type Traffic struct{ Requests, Responses, BytesOut, BytesIn atomic.Int64 }
 
 // New returns a Client. It doesn't open any connections yet.
