@@ -33,8 +33,8 @@ type beanFamily struct {
 	unit      time.Duration
 }
 
-// Kafka has two libraries for metrics. One makes an MBean for each name, and the other an attribute.
-// The types of the second are in lower case, except for these.
+// Kafka has two libraries for metrics. One makes an MBean for each name, and the other an
+// attribute. The types of the second are in lower case, except for these.
 var quotaTypes = []string{"Produce", "Fetch", "Request"}
 
 func (b Beans) beanFamily(name string, k kind) *beanFamily {

@@ -32,8 +32,8 @@ var (
 	partitions = flag.Int("partitions", 0, "run TestScrapeTime with this many partitions")
 )
 
-// compared lists the MBeans whose values depend only on the load. Others depend on timing: how often
-// followers fetch, brokers send heartbeats and clients refresh their metadata.
+// compared lists the MBeans whose values depend only on the load. Others depend on timing: how
+// often followers fetch, brokers send heartbeats and clients refresh their metadata.
 var compared = []string{
 	"kafka.server:type=BrokerTopicMetrics,name=Bytes??PerSec,*", "kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec,*",
 	"kafka.server:type=BrokerTopicMetrics,name=MessagesInPerSec,*", "kafka.server:type=BrokerTopicMetrics,name=Replication*",

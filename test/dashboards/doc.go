@@ -1,4 +1,4 @@
-// Package dashboards tests the files in deploy/grafana and deploy/prometheus with a real Prometheus.
+// Package dashboards tests deploy/grafana and deploy/prometheus with a real Prometheus.
 // The cluster's disk is a small tmpfs in a mount namespace, so the test needs root or the right to
 // create user namespaces.
 //
