@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/transport/cut"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -30,7 +31,8 @@ const patience = time.Minute
 type Cluster struct {
 	t       reporter
 	brokers []string
-	network *network
+	network *cut.Network
+	owners  map[int]int // the node that listens on each port
 
 	mu           sync.Mutex // guards the fields below
 	members      []*member
@@ -66,7 +68,8 @@ func New(options ...Option) (*Cluster, error) {
 	if err != nil {
 		return nil, named(err)
 	}
-	c := &Cluster{t: noTest{}, network: newNetwork(), releasePorts: release}
+	c := &Cluster{t: noTest{}, owners: map[int]int{}, releasePorts: release}
+	c.network = cut.New(func(port int) int { return c.owners[port] })
 	if err := c.start(s, ports); err != nil {
 		_ = c.Close() // it would repeat err
 		return nil, named(err)
@@ -99,10 +102,10 @@ func (c *Cluster) start(s *settings, ports []int) (err error) {
 			return err
 		}
 		for _, e := range slices.Concat(conf.AdvertisedBroker, conf.AdvertisedController) {
-			c.network.listens(id, int(e.Port))
+			c.owners[int(e.Port)] = id
 		}
 		configs, c.brokers = append(configs, conf), append(c.brokers, address(conf.AdvertisedBroker[0]))
-		c.members = append(c.members, &member{id: id, options: node.Options{Config: conf, FS: disk, Log: log.With("node", id), Dial: c.network.dialer(id)}})
+		c.members = append(c.members, &member{id: id, options: node.Options{Config: conf, FS: disk, Log: log.With("node", id), Dial: c.network.Dialer(id)}})
 	}
 	if err := serve.FormatCluster(disk, configs); err != nil {
 		return err
@@ -172,7 +175,7 @@ func (c *Cluster) Stop(id int) error {
 }
 
 func (c *Cluster) stop(id int) error {
-	if !c.network.whole() { // a handover may never be answered
+	if !c.network.Whole() { // a handover may never be answered
 		return c.members[id-1].end(kill)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -203,7 +206,7 @@ func (c *Cluster) Cut(id int, others ...int) error {
 	return c.report(c.change(func() error {
 		for _, m := range c.members {
 			if m.id != id && (len(others) == 0 || slices.Contains(others, m.id)) {
-				c.network.cut(pairOf(id, m.id))
+				c.network.Cut(id, m.id)
 			}
 		}
 		return nil
@@ -213,7 +216,7 @@ func (c *Cluster) Cut(id int, others ...int) error {
 // Heal ends all cuts, and waits like [Cluster.Restart].
 func (c *Cluster) Heal() error {
 	c.t.Helper()
-	c.network.heal()
+	c.network.Heal()
 	return c.report(c.settle())
 }
 

@@ -69,7 +69,7 @@ func newest(nodes map[kafka.BrokerID]*node.Node) *metadata.Image {
 func (c *Cluster) settle() error {
 	return c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
 		up := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.run == nil })
-		if 2*len(up) <= len(c.members) || !c.network.whole() {
+		if 2*len(up) <= len(c.members) || !c.network.Whole() {
 			return ""
 		}
 		for _, m := range up {
@@ -117,7 +117,7 @@ func (c *Cluster) leader(topic string, partition int32) (leader int, err error) 
 	}
 	err = c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
 		maps.DeleteFunc(nodes, func(id kafka.BrokerID, _ *node.Node) bool {
-			return 2*c.network.reaches(int(id), len(c.members)) <= len(c.members)
+			return 2*c.network.Reaches(int(id), len(c.members)) <= len(c.members)
 		})
 		id, exists := leaderIn(newest(nodes))
 		agreed := exists && nodes[id] != nil

@@ -26,9 +26,9 @@ var subjects = map[string]string{
 	"api":         "cluster share",
 	"client":      "security",
 	"mirror":      "client",
-	"ops":         "api quorum client",
+	"ops":         "api quorum mirror",
 	"node":        "ops",
-	"cli":         "node mirror",
+	"cli":         "node",
 }
 
 // base lists the folders that count as one subject, below all others.

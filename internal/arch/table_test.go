@@ -38,6 +38,7 @@ var packages = []row{
 	{"internal/freeport", live, ""},
 
 	{"internal/schema", pure, ""},
+	{"internal/transport/cut", live, ""},
 	{"internal/transport/meter", deterministic, ""},
 	{"internal/transport/rpc", deterministic, "internal/transport/meter"},
 	{"internal/transport/znode", pure, ""},
@@ -115,7 +116,7 @@ var packages = []row{
 	{"internal/cli/traffic", live, "internal/cli/tool"},
 	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/ops/jolokia internal/vfs/osfs"},
 	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/survey"},
-	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/freeport internal/mirror/mirrorloop"},
+	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/transport/cut internal/freeport internal/mirror/mirrorloop"},
 	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
 	{"internal/cli/kubernetes", live, "internal/cli/tool internal/ops/safety"},
@@ -174,7 +175,7 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/jolokia", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/ops/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/jolokia", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/ops/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may

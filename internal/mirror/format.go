@@ -91,10 +91,16 @@ func (f *Flow) PositionKey(tp kafka.TopicPartition) []byte {
 // ParsePositionKey reverses PositionKey. It returns false for the keys of other connectors and
 // flows.
 func (f *Flow) ParsePositionKey(key []byte) (kafka.TopicPartition, bool) {
+	source, tp, ok := ParseAnyPositionKey(key)
+	return tp, ok && source == f.sourceAlias
+}
+
+// ParseAnyPositionKey is like ParsePositionKey, for a flow from any source.
+func ParseAnyPositionKey(key []byte) (source string, tp kafka.TopicPartition, ok bool) {
 	var connector string
 	var p sourcePartition
 	err := json.Unmarshal(key, &[]any{&connector, &p})
-	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}, err == nil && connector == SourceConnector && p.Cluster == f.sourceAlias
+	return p.Cluster, kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}, err == nil && connector == SourceConnector
 }
 
 // Record encodes a position with its key.

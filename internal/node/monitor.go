@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/ops/console"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/ops/otlp"
@@ -22,12 +25,27 @@ func (n *Node) startMonitor(context.Context) error {
 		Config:   n.Config, Image: n.Image,
 		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
 		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
-		Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), AllDirs: n.dirs, Telemetry: n.telemetry,
+		Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), AllDirs: n.dirs, Telemetry: n.telemetry, Console: n.console(),
 	}, n.descriptors().http, n.log)
 	if err != nil {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}
 	}
 	return nil
+}
+
+// console returns the web console, or nil if it is turned off.
+func (n *Node) console() ops.Site {
+	c := n.static
+	settings, _ := c.HTTP() // the monitor has checked them
+	if settings == nil || c.HighwaterConsoleAccess() == "none" {
+		return nil
+	}
+	return console.New(console.Options{
+		Name: fmt.Sprint("node ", n.id), Write: c.HighwaterConsoleAccess() == "write", Hosts: c.HighwaterConsoleHosts(),
+		Guarded: len(settings.Users) > 0 || settings.TLS && strings.EqualFold(settings.Security("ssl.client.auth"), "required"),
+		Target:  func() (*console.Target, error) { return console.TargetOf(n.Config(), n.Image(), n.Addr) },
+		Log:     logging.Named(n.log, logging.HTTP),
+	})
 }
 
 func (n *Node) stopMonitor(context.Context) error { return n.monitor.Close() }

@@ -29,6 +29,12 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	w.Header().Set("Cache-Control", "no-store")
+	if site := s.opts.Site; site != nil && !s.opts.Open && site.Owns(r.URL.Path) {
+		if !site.Serve(w, r, s.admits(r)) {
+			askForPassword(w)
+		}
+		return
+	}
 	beans := s.opts.Jolokia && jolokia.Serves(r.URL.Path)
 	switch path := r.URL.Path; {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead && (!beans || r.Method != http.MethodPost):
@@ -40,8 +46,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		paths := append(slices.Sorted(maps.Keys(s.opts.Probes)), metricsPath)
 		http.Error(w, "with highwater.http.open, the only paths are "+strings.Join(paths, " "), http.StatusForbidden)
 	case !s.admits(r):
-		w.Header().Set("WWW-Authenticate", `Basic realm="Highwater", charset="UTF-8"`)
-		http.Error(w, "send a name and a password from highwater.http.users", http.StatusUnauthorized)
+		askForPassword(w)
 	case beans:
 		s.limited(w, r, func() { s.agent.ServeHTTP(w, r) })
 	case path == metricsPath:
@@ -52,6 +57,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		paths := slices.Concat([]string{metricsPath}, slices.Sorted(maps.Keys(s.opts.Probes)), slices.Sorted(maps.Keys(s.opts.Questions)))
 		http.Error(w, "unknown path; use one of "+strings.Join(paths, " "), http.StatusNotFound)
 	}
+}
+
+func askForPassword(w http.ResponseWriter) {
+	w.Header().Set("WWW-Authenticate", `Basic realm="Highwater", charset="UTF-8"`)
+	http.Error(w, "send a name and a password from highwater.http.users", http.StatusUnauthorized)
 }
 
 // admits checks the password. It compares hashes, so that its time doesn't reveal the length.

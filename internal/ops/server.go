@@ -44,6 +44,15 @@ type Options struct {
 	Metrics func(context.Context, *Writer)
 	// Jolokia makes the MBeans among the metrics available below /jolokia.
 	Jolokia bool
+	// Site is the console, or nil. An open listener doesn't serve it.
+	Site Site
+}
+
+// Site answers all requests for some paths.
+type Site interface {
+	Owns(path string) bool
+	// Serve returns false, without an answer, if the request needs a password and isn't admitted.
+	Serve(w http.ResponseWriter, r *http.Request, admitted bool) (answered bool)
 }
 
 // Question answers a request. The answer is sent as JSON, with status 200 for yes and 503 for no.

@@ -218,6 +218,9 @@ func (r *Reader) fail(err error) bool {
 // Record returns the current record. It is valid until the next call of Next or Close.
 func (r *Reader) Record() *Record { return &r.rec }
 
+// Limit makes Next fail for a compressed record of more bytes, before it needs memory for it.
+func (r *Reader) Limit(bytes int) { r.limit = bytes }
+
 // Err returns the error that ended the iteration, or nil at the end of the batch.
 func (r *Reader) Err() error { return r.err }
 

@@ -105,7 +105,7 @@ func RunContainer(e *tool.Env) int {
 			}
 		}
 	}
-	return startNode(e, file, nil, logOptions{levels: containerLevels(c.Env)})
+	return startNode(e, file, nil, runOptions{logOptions: logOptions{levels: containerLevels(c.Env)}})
 }
 
 // remedy returns a line of advice for an error of the entry point, or "".

@@ -30,7 +30,7 @@ const devAbout = `Runs a cluster for development on 127.0.0.1 until Ctrl-C. The 
   highwater dev              one node, broker and controller
   highwater dev --nodes 3    three such nodes in separate processes, to see what happens when one is killed
 
-It prints the addresses and the next steps. The command highwater lab runs the steps for three nodes automatically.
+It prints the addresses, also that of the web console, and the next steps. The command highwater lab runs the steps for three nodes automatically.
 `
 
 // RunDev runs one node in this process, or multiple nodes in separate processes (dev_cluster.go).
@@ -106,20 +106,23 @@ func runDevNode(e *tool.Env, dir string, port int) int {
 	quiet.Context = e.Context
 	go watchData(e, []string{dir})
 	begin := time.Now()
-	return runNode(&quiet, c, logOptions{}, func(n *node.Node) {
-		addr := n.Addr("PLAINTEXT")
+	stopConsole := func() {}
+	defer func() { stopConsole() }()
+	return runNode(&quiet, c, runOptions{}, func(n *node.Node) {
+		addr, console := n.Addr("PLAINTEXT"), ""
+		console, stopConsole = serveDevConsole(c, func() []string { return []string{addr} }, nil)
 		fmt.Fprintf(out, `Highwater is running: a single node, broker and controller, in %v.
 
   bootstrap servers   %s
-  data                %s
+%[6]s  data                %[3]s
 
-Next, in another terminal%s:
+Next, in another terminal%[4]s:
   %[5]s topics --bootstrap-server %[2]s --create --topic hello --partitions 3
   %[5]s console-producer --bootstrap-server %[2]s --topic hello
   %[5]s console-consumer --bootstrap-server %[2]s --topic hello --from-beginning
 Any Kafka client or tool works with this address too. `+"`%[5]s links DIR`"+` creates links named like Kafka's tools.
 Ctrl-C stops it.
-`, time.Since(begin).Round(time.Millisecond), addr, filepath.Join(dir, "data"), inThisDirectory(), commandName())
+`, time.Since(begin).Round(time.Millisecond), addr, filepath.Join(dir, "data"), inThisDirectory(), commandName(), console)
 		e.Flush()
 	})
 }

@@ -24,6 +24,11 @@ type devCluster struct {
 	done   chan struct{} // closed when events are no longer received
 	wait   sync.WaitGroup
 	down   map[*localNode]bool // nodes that have exited and may be restarted
+
+	lab        *devLab
+	faults     chan fault
+	conditions map[*localNode]condition // apart from cuts
+	cuts       map[*localNode]bool
 }
 
 // nodeEvent reports that a node accepts requests or that its process has exited.
@@ -45,8 +50,15 @@ func runDevCluster(e *tool.Env, dir string, port, n int) int {
 		return 1
 	}
 	e.Stoppable()
-	c := &devCluster{e: e, nodes: nodes, events: make(chan nodeEvent), done: make(chan struct{}), down: make(map[*localNode]bool)}
+	c := &devCluster{e: e, nodes: nodes, events: make(chan nodeEvent), done: make(chan struct{}), down: make(map[*localNode]bool),
+		faults: make(chan fault), conditions: map[*localNode]condition{}, cuts: map[*localNode]bool{}}
+	c.lab = newDevLab(nodes, c.inflict)
+	for _, v := range nodes {
+		v.cuttable, c.conditions[v] = true, starting
+	}
 	status := c.run()
+	c.lab.close()
+	c.heal() // a node hands its partitions over when it stops
 	if status == 0 {
 		e.Println("Stopping the nodes …")
 		e.Flush()
@@ -79,10 +91,18 @@ func (c *devCluster) run() int {
 				c.e.Errorf("highwater dev: %v", ev.err)
 				return 1
 			}
+			c.set(ev.node, running)
 			up++
 		}
 	}
-	c.banner(time.Since(begin))
+	first, err := serverConfig(c.nodes[0].file(), nil)
+	if err != nil {
+		c.e.Errorf("highwater dev: %v", err)
+		return 1
+	}
+	console, stopConsole := serveDevConsole(first, c.lab.seeds, c.lab)
+	defer stopConsole()
+	c.banner(time.Since(begin), console)
 	var dirs []string
 	for _, v := range c.nodes {
 		dirs = append(dirs, v.dir)
@@ -101,6 +121,8 @@ func (c *devCluster) run() int {
 			c.startAgain()
 		case ev := <-c.events:
 			c.tell(ev, enter != nil)
+		case f := <-c.faults:
+			f.done <- c.apply(f)
 		}
 		c.e.Flush()
 	}
@@ -113,6 +135,8 @@ func (c *devCluster) start(v *localNode) error {
 		return err
 	}
 	delete(c.down, v)
+	c.tellCuts(v)
+	c.set(v, starting)
 	send := func(ev nodeEvent) {
 		select {
 		case c.events <- ev:
@@ -149,10 +173,14 @@ func (c *devCluster) startAgain() {
 func (c *devCluster) tell(ev nodeEvent, typing bool) {
 	v := ev.node
 	if ev.up {
+		if c.conditions[v] == starting {
+			c.set(v, running)
+		}
 		c.e.Printf("Node %d is running again after %v, as process %d.\n", v.id, ev.took.Round(time.Millisecond), v.pid())
 		return
 	}
 	c.down[v] = true
+	c.set(v, dead)
 	again := "Press Enter here to start it again."
 	if !typing {
 		again = fmt.Sprintf("To start it again: %s server-start %s", commandName(), shellWord(v.file()))
@@ -170,7 +198,7 @@ func (c *devCluster) tell(ev nodeEvent, typing bool) {
 	}
 }
 
-func (c *devCluster) banner(took time.Duration) {
+func (c *devCluster) banner(took time.Duration, console string) {
 	var addrs []string
 	for _, v := range c.nodes {
 		addrs = append(addrs, v.addr())
@@ -178,7 +206,7 @@ func (c *devCluster) banner(took time.Duration) {
 	victim := c.nodes[1]
 	e := c.e
 	e.Printf("Highwater is running: %d nodes, each a broker and a controller, in %v.\n\n", len(c.nodes), took.Round(time.Millisecond))
-	e.Printf("  bootstrap servers   %s\n\n", strings.Join(addrs, ","))
+	e.Printf("  bootstrap servers   %s\n%s\n", strings.Join(addrs, ","), console)
 	e.Printf("  node  process  clients          directory\n")
 	for _, v := range c.nodes {
 		e.Printf("  %-4d  %-7d  %-15s  %s\n", v.id, v.pid(), v.addr(), v.dir)
@@ -201,6 +229,7 @@ Kill a node and lose nothing. In another terminal, in this directory:
   5. See the offset at which each leader epoch started:
      head %[5]s
 
+The console's lab does this with buttons, and draws the logs.
 `+"`%[1]s lab`"+` does all of this automatically, in a separate cluster, and measures it.
 Ctrl-C stops all nodes.
 `, commandName(), strings.Join(addrs, ","), victim.id, victim.pid(), shellWord(filepath.Join(victim.dir, "data"))+"/test-ha-*/leader-epoch-checkpoint")

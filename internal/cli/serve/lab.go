@@ -266,7 +266,7 @@ func (l *lab) failOver(ctx context.Context, fail func() error) (time.Duration, e
 func (l *lab) bringBack(ctx context.Context) error {
 	v := l.victim
 	l.say("Start node %d again", v.id)
-	l.load.dialer.avoid("")
+	l.load.dialer.avoid()
 	missed := l.load.countSince(l.failed)
 	begin := time.Now()
 	if err := v.start(); err != nil {
@@ -289,7 +289,7 @@ func (l *lab) bringBack(ctx context.Context) error {
 func (l *lab) showEpochs(ctx context.Context) error {
 	p := l.led[0]
 	l.say("Read leader-epoch-checkpoint of partition %d on node %d", p, l.victim.id)
-	name := filepath.Join(l.victim.dir, "data", fmt.Sprintf("%s-%d", labTopic, p), "leader-epoch-checkpoint")
+	name := filepath.Join(l.victim.partitionDir(labTopic, p), "leader-epoch-checkpoint")
 	// The file contains a version, the number of epochs, and a line for each epoch. It is written
 	// after the log, when the log is flushed to disk.
 	for {
@@ -334,7 +334,7 @@ func (l *lab) freezeLeader(ctx context.Context) error {
 func (l *lab) thaw(ctx context.Context) error {
 	v := l.victim
 	l.say("kill -CONT %d: node %d continues, and finds that it was replaced", v.pid(), v.id)
-	l.load.dialer.avoid("")
+	l.load.dialer.avoid()
 	missed := l.load.countSince(l.failed)
 	begin := time.Now()
 	if err := v.thaw(); err != nil {

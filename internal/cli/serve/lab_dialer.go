@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -16,7 +17,7 @@ import (
 type labDialer struct {
 	mu      sync.Mutex            // guards the fields below
 	conns   map[string][]net.Conn // by address; includes those that the client has closed
-	avoided string
+	avoided []string
 }
 
 func (d *labDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -26,7 +27,7 @@ func (d *labDialer) dial(ctx context.Context, network, addr string) (net.Conn, e
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if addr == d.avoided {
+	if slices.Contains(d.avoided, addr) {
 		_ = conn.Close() // nothing was written
 		return nil, &net.OpError{Op: "dial", Net: network, Addr: conn.RemoteAddr(), Err: syscall.ECONNREFUSED}
 	}
@@ -37,14 +38,16 @@ func (d *labDialer) dial(ctx context.Context, network, addr string) (net.Conn, e
 	return conn, nil
 }
 
-// avoid closes the connections to addr and refuses new ones, as if its process had ended. This
-// lasts until the next call. An empty addr avoids no node.
-func (d *labDialer) avoid(addr string) {
+// avoid closes the connections to addresses and refuses new ones, as if their processes had ended.
+// This lasts until the next call.
+func (d *labDialer) avoid(addrs ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.avoided = addr
-	for _, conn := range d.conns[addr] {
-		_ = conn.Close() // the client sends its requests again
+	d.avoided = addrs
+	for _, addr := range addrs {
+		for _, conn := range d.conns[addr] {
+			_ = conn.Close() // the client sends its requests again
+		}
+		delete(d.conns, addr)
 	}
-	delete(d.conns, addr)
 }

@@ -29,8 +29,10 @@ type localNode struct {
 	dir        string // contains server.properties, server.log and data
 	port       int    // for clients
 	controller int    // port of the controller's listener
+	cuttable   bool   // start it with cutByInput
 
 	cmd      *exec.Cmd
+	input    io.Writer
 	exited   chan struct{} // closed when the process has exited; nil before the first start
 	status   error         // the result of cmd.Wait; valid once exited is closed
 	logBegan int64         // offset in server.log at which the output of the current run starts
@@ -77,6 +79,10 @@ func localCluster(dir string, ports []int) ([]*localNode, error) {
 func (v *localNode) addr() string { return fmt.Sprintf("127.0.0.1:%d", v.port) }
 func (v *localNode) file() string { return filepath.Join(v.dir, "server.properties") }
 func (v *localNode) log() string  { return filepath.Join(v.dir, "server.log") }
+
+func (v *localNode) partitionDir(topic string, partition int32) string {
+	return filepath.Join(v.dir, "data", fmt.Sprintf("%s-%d", topic, partition))
+}
 
 // prepare creates the node if it doesn't exist. Otherwise it updates the ports in the node's
 // server.properties.
@@ -151,11 +157,15 @@ func (v *localNode) start() error {
 		return err
 	}
 	v.logBegan = info.Size()
-	cmd := exec.Command(self, "server-start", stopAtEOF, v.file())
+	args := []string{"server-start", stopAtEOF}
+	if v.cuttable {
+		args = append(args, cutByInput)
+	}
+	cmd := exec.Command(self, append(args, v.file())...)
 	cmd.Stdout, cmd.Stderr = log, log
 	// The node stops when the other end of this pipe closes, which also happens if this process is
 	// killed.
-	if _, err := cmd.StdinPipe(); err != nil {
+	if v.input, err = cmd.StdinPipe(); err != nil {
 		return err
 	}
 	// A separate process group shields the node from the terminal's Ctrl-C so that this process can
@@ -191,6 +201,13 @@ func (v *localNode) ready(ctx context.Context) error {
 			return fmt.Errorf("node %d does not respond: %w\n%s", v.id, context.Cause(ctx), v.lastWords())
 		case <-time.After(5 * time.Millisecond):
 		}
+	}
+}
+
+// say writes a line to the node's standard input. A node that has exited doesn't need it.
+func (v *localNode) say(line string) {
+	if v.runs() {
+		_, _ = fmt.Fprintln(v.input, line)
 	}
 }
 
@@ -248,6 +265,7 @@ func stopAll(nodes []*localNode) error {
 			errs = append(errs, fmt.Errorf("stop node %d: %w", v.id, err))
 			continue
 		}
+		_ = v.thaw() // it may be frozen, or have exited already
 		asked = append(asked, v)
 	}
 	for _, v := range asked {

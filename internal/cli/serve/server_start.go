@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/transport/cut"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -47,7 +48,7 @@ var errInputEnded = errors.New("the process that started this node has exited")
 func RunServerStart(e *tool.Env) int {
 	args := e.Args
 	daemon, untilEOF := false, false
-	var logs logOptions
+	var run runOptions
 options:
 	for len(args) > 0 {
 		switch a := args[0]; {
@@ -58,8 +59,10 @@ options:
 			args = args[min(1, len(args)-1):]
 		case a == stopAtEOF:
 			untilEOF = true
+		case a == cutByInput:
+			run.network = cut.New(func(port int) int { return port })
 		case strings.HasPrefix(a, logTo):
-			logs.stdout = strings.TrimPrefix(a, logTo)
+			run.stdout = strings.TrimPrefix(a, logTo)
 		default:
 			break options
 		}
@@ -110,21 +113,30 @@ options:
 		ctx, cancel := context.WithCancelCause(e.Context)
 		e.Context = ctx
 		go func() { // ends with the process
+			if run.network != nil {
+				obeyCuts(e.Stdin, run.network)
+			}
 			_, _ = io.Copy(io.Discard, e.Stdin)
 			cancel(errInputEnded)
 		}()
 	}
-	return startNode(e, file, overrides, logs)
+	return startNode(e, file, overrides, run)
+}
+
+// runOptions is how a node runs, apart from its configuration.
+type runOptions struct {
+	logOptions
+	network *cut.Network // nil without cutByInput
 }
 
 // startNode runs the node with the given configuration file until it fails or is asked to stop.
-func startNode(e *tool.Env, file string, overrides []string, logs logOptions) int {
+func startNode(e *tool.Env, file string, overrides []string, run runOptions) int {
 	c, err := serverConfig(file, overrides)
 	if err != nil {
 		return fatalStart(inFormatOf(e, file, overrides), err, file)
 	}
 	e.Stoppable()
-	return runNode(e, c, logs, nil)
+	return runNode(e, c, run, nil)
 }
 
 // serverConfig reads a node's configuration file and applies the --override values.
@@ -168,16 +180,16 @@ func parseServerConfig(text []byte, overrides []string) (*config.Properties, err
 
 // runNode runs a node until it fails or is asked to stop. If started is not nil, runNode calls it
 // once the node accepts requests.
-func runNode(e *tool.Env, c *config.Broker, logs logOptions, started func(*node.Node)) int {
+func runNode(e *tool.Env, c *config.Broker, run runOptions, started func(*node.Node)) int {
 	begin := time.Now()
-	logged, closeLog, err := logs.open(e, c)
+	logged, closeLog, err := run.open(e, c)
 	if err != nil {
 		return fatalStart(inFormat(e, c.HighwaterServerLogFormat()), err, "")
 	}
 	defer closeLog()
 	e = inFormat(logged, c.HighwaterServerLogFormat())
 	loggers := logging.NewLoggers(slog.LevelInfo)
-	for _, l := range logs.levels {
+	for _, l := range run.levels {
 		loggers.SetLevel(l.Key, strings.ToUpper(l.Value))
 	}
 	newLog := logging.New
@@ -207,7 +219,11 @@ func runNode(e *tool.Env, c *config.Broker, logs logOptions, started func(*node.
 	for _, w := range c.WithoutEffect() {
 		log.Warn("config key has no effect", "key", w.Key, "value", w.Value, "reason", w.Text)
 	}
-	n, err := node.Start(e.Context, node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers})
+	o := node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers}
+	if run.network != nil {
+		o.Dial = run.network.Dialer(0)
+	}
+	n, err := node.Start(e.Context, o)
 	if err != nil {
 		if e.Context.Err() != nil { // a signal arrived during startup
 			return 0

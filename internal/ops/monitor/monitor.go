@@ -59,6 +59,8 @@ type Sources struct {
 	// Verdicts returns how many verdicts of a kind the node has given.
 	Verdicts func(liveness.VerdictKind) int64
 
+	Console ops.Site // may be nil
+
 	Server *server.Server
 	Quotas *api.Quotas
 
@@ -129,7 +131,7 @@ func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err erro
 		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
 		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
 		Questions: m.questions(),
-		Metrics:   m.scrape, Jolokia: true,
+		Metrics:   m.scrape, Jolokia: true, Site: s.Console,
 	})
 	if err == nil {
 		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
@@ -83,27 +84,31 @@ func (s Surveyor) probeBroker(x *Examination, id kafka.BrokerID, p *brokerProbe)
 	if len(keys) == 0 {
 		return
 	}
-	p.ends[0] = s.logEnds(r, keys)
+	p.ends[0] = s.Offsets(r.Link, keys, client.DebuggingReplica, -1)
 	for end := time.Now().Add(x.interval); time.Now().Before(end) && p.answer == nil && client.Sleep(s.Admin.Context, 50*time.Millisecond) == nil; {
 		began := time.Now()
 		_, p.answer = s.AskOnce(r.Link, kmsg.NewPtrDescribeClusterRequest())
 		p.slowest = max(p.slowest, time.Since(began))
 	}
-	p.ends[1], p.rates = s.logEnds(r, keys), s.throttleRates(r, id)
+	p.ends[1], p.rates = s.Offsets(r.Link, keys, client.DebuggingReplica, -1), s.throttleRates(r, id)
 }
 
-// logEnds returns the log end offsets that a broker reports. An error only means less evidence.
-func (s Surveyor) logEnds(r *Report, keys []kafka.TopicPartition) map[kafka.TopicPartition]int64 {
+// Offsets returns the offsets that a broker reports for a timestamp, or for its log ends with -1.
+// It leaves out the partitions without an answer. It is safe for concurrent use.
+func (s Surveyor) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64) map[kafka.TopicPartition]int64 {
 	req, ends := kmsg.NewPtrListOffsetsRequest(), map[kafka.TopicPartition]int64{}
-	req.ReplicaID = client.DebuggingReplica
+	if len(keys) == 0 {
+		return ends
+	}
+	req.ReplicaID = replica
 	client.ByTopic(keys, func(topic string, partitions []int32) {
 		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, n := range partitions {
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: -1})
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: timestamp})
 		}
 		req.Topics = append(req.Topics, t)
 	})
-	if resp, err := s.AskOnce(r.Link, req); err == nil {
+	if resp, err := s.AskOnce(link, req); err == nil {
 		for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				if p.ErrorCode == 0 {

@@ -107,13 +107,13 @@ func (x *Examination) explain(id kafka.BrokerID, lagging []safety.Partition, lis
 		throttle(p.Leader, client.LeaderReplicas, client.LeaderRate)
 	}
 	if leaderless > 0 {
-		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", many(leaderless, "partition")))
+		lines = append(lines, fmt.Sprintf("It has no leader to copy from in %s.", Many(leaderless, "partition")))
 	}
 	if len(missing) > 0 {
 		lines = append(lines, fmt.Sprintf("It has no usable copy of %s. A log may be damaged, or a log directory missing; its server log says more.", list(missing)))
 	}
 	if moving > 0 {
-		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", many(moving, "partition")))
+		lines = append(lines, fmt.Sprintf("A reassignment is adding it to %s.", Many(moving, "partition")))
 	}
 	lines = append(lines, slices.Sorted(maps.Keys(throttles))...)
 	for _, leader := range leaders {
@@ -195,7 +195,7 @@ func (x *Examination) trend(id kafka.BrokerID, lagging []safety.Partition) strin
 		}
 		copied += own.ends[1][k] - own.ends[0][k]
 	}
-	switch behind := fmt.Sprintf("It is %s behind", many(int(lag[1]), "offset")); {
+	switch behind := fmt.Sprintf("It is %s behind", Many(int(lag[1]), "offset")); {
 	case lag[1] == 0 && lag[0] == 0:
 		return ""
 	case lag[1] == 0:

@@ -37,8 +37,8 @@ func SizeText(bytes int64) string {
 	return fmt.Sprintf("%.1f %cB", n, "kMGTPE"[unit])
 }
 
-// many returns a number with its noun: "1 file", "2 files".
-func many(n int, what string) string {
+// Many returns a number with its noun: "1 file", "2 files".
+func Many(n int, what string) string {
 	if n != 1 {
 		what += "s"
 	}

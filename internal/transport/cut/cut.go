@@ -1,4 +1,6 @@
-package highwatertest
+// Package cut loses the traffic between nodes on purpose, for highwatertest and the console's lab.
+// It has no goroutines.
+package cut
 
 import (
 	"context"
@@ -8,15 +10,15 @@ import (
 	"sync/atomic"
 )
 
-// network carries the connections between the nodes. A cut loses all bytes without an error, like a
+// Network carries the connections between the nodes. A cut loses all bytes without an error, like a
 // broken cable. Connections don't survive it: they are closed when it heals.
-type network struct {
-	owners map[string]int // the node that listens on each port
+type Network struct {
+	owner func(port int) int
 
 	mu     sync.Mutex // guards the fields below
 	cuts   map[pair]bool
 	conns  map[*conn]pair
-	healed chan struct{} // closed and replaced by heal
+	healed chan struct{} // closed and replaced by Heal
 }
 
 // pair is two nodes, the lower id first.
@@ -24,17 +26,17 @@ type pair [2]int
 
 func pairOf(a, b int) pair { return pair{min(a, b), max(a, b)} }
 
-func newNetwork() *network {
-	return &network{owners: map[string]int{}, cuts: map[pair]bool{}, conns: map[*conn]pair{}, healed: make(chan struct{})}
+// New returns a whole network. owner returns the node that listens on a port.
+func New(owner func(port int) int) *Network {
+	return &Network{owner: owner, cuts: map[pair]bool{}, conns: map[*conn]pair{}, healed: make(chan struct{})}
 }
 
-func (n *network) listens(id int, port int) { n.owners[strconv.Itoa(port)] = id }
-
-// dialer returns how one node connects to the others.
-func (n *network) dialer(from int) func(context.Context, string, string) (net.Conn, error) {
+// Dialer returns how one node connects to the others.
+func (n *Network) Dialer(from int) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, kind, address string) (net.Conn, error) {
 		_, port, _ := net.SplitHostPort(address)
-		between := pairOf(from, n.owners[port])
+		number, _ := strconv.Atoi(port) // the dial reports a bad one
+		between := pairOf(from, n.owner(number))
 		for healed := n.obstacle(between); healed != nil; healed = n.obstacle(between) {
 			select {
 			case <-healed:
@@ -56,7 +58,7 @@ func (n *network) dialer(from int) func(context.Context, string, string) (net.Co
 }
 
 // obstacle returns nil if two nodes reach each other, and otherwise what to wait for.
-func (n *network) obstacle(p pair) <-chan struct{} {
+func (n *Network) obstacle(p pair) <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cuts[p] {
@@ -65,8 +67,8 @@ func (n *network) obstacle(p pair) <-chan struct{} {
 	return nil
 }
 
-// reaches returns the number of nodes that one reaches, including itself.
-func (n *network) reaches(id, nodes int) (count int) {
+// Reaches returns the number of nodes that one reaches, including itself.
+func (n *Network) Reaches(id, nodes int) (count int) {
 	for other := 1; other <= nodes; other++ {
 		if n.obstacle(pairOf(id, other)) == nil {
 			count++
@@ -75,13 +77,16 @@ func (n *network) reaches(id, nodes int) (count int) {
 	return count
 }
 
-func (n *network) whole() bool {
+// Whole reports whether nothing is cut.
+func (n *Network) Whole() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.cuts) == 0
 }
 
-func (n *network) cut(p pair) {
+// Cut separates two nodes.
+func (n *Network) Cut(a, b int) {
+	p := pairOf(a, b)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cuts[p] = true
@@ -92,7 +97,8 @@ func (n *network) cut(p pair) {
 	}
 }
 
-func (n *network) heal() {
+// Heal ends all cuts.
+func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for c := range n.conns {
@@ -107,7 +113,7 @@ func (n *network) heal() {
 
 type conn struct {
 	net.Conn
-	network *network
+	network *Network
 	cut     atomic.Bool
 }
 

@@ -1,0 +1,42 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/ops/console"
+)
+
+// devConsolePort is the console's usual port. 8080 would be in the way of the user's application,
+// and 9404 in that of a node's HTTP listener.
+const devConsolePort = 9080
+
+// serveDevConsole serves the console from this process, which outlives the nodes. c is the config
+// of one of them. It returns the line for the banner, and a function that stops the console.
+func serveDevConsole(c *config.Broker, seeds func() []string, lab console.Lab) (line string, stop func()) {
+	_, set := c.Static("highwater.console.access")
+	access := c.HighwaterConsoleAccess()
+	if access == "none" {
+		return "", func() {}
+	}
+	log := slog.New(slog.DiscardHandler)
+	o := ops.Options{
+		HTTP: config.HTTP{Host: "127.0.0.1", Port: devConsolePort}, Log: log, Metrics: func(context.Context, *ops.Writer) {},
+		Site: console.New(console.Options{
+			Name: "highwater dev", Write: !set || access == "write", Hosts: c.HighwaterConsoleHosts(), Lab: lab, Log: log,
+			Target: func() (*console.Target, error) { return &console.Target{Listener: "PLAINTEXT", Seeds: seeds()}, nil },
+		}),
+	}
+	s, err := ops.Listen(o)
+	if err != nil {
+		o.Port = 0
+		s, err = ops.Listen(o)
+	}
+	if err != nil {
+		return fmt.Sprintf("  console             is not running: %v\n", err), func() {}
+	}
+	return fmt.Sprintf("  console             http://%s/\n", s.Addr()), func() { _ = s.Close() } // nothing is lost
+}

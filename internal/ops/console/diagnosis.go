@@ -1,0 +1,161 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/ops/survey"
+)
+
+// state is a survey.State as a number. More is worse.
+type state int
+
+const (
+	healthy state = iota
+	copying
+	underReplicated
+	refusingWrites
+	offline
+)
+
+var states = []survey.State{survey.Healthy, survey.Copying, survey.UnderReplicated, survey.RefusingWrites, survey.Offline}
+
+// advice says what a state means for clients, and what to do.
+var advice = map[state]string{
+	copying:         "Nothing needs to be done. The new replicas join the ISR when they have caught up.",
+	underReplicated: "Clients are not affected yet, but there are fewer copies. Bring the replicas below back in sync.",
+	refusingWrites: "Too few replicas are in sync, so producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. " +
+		"Bring the replicas below back in sync. A lower min.insync.replicas also helps, but keeps new records on fewer nodes.",
+	offline: survey.OfflineAdvice,
+}
+
+// problem is one answer to what is wrong.
+type problem struct {
+	Harms      bool     `json:"harms"` // clients are affected
+	State      state    `json:"state"` // of the partitions that it is about, or healthy
+	Title      string   `json:"title"`
+	Partitions string   `json:"partitions"`
+	Causes     []string `json:"causes"`
+	Advice     string   `json:"advice"`
+}
+
+// diagnosis is doctor's examination, as clients feel it: a broker that doesn't answer is not live,
+// even if the cluster still counts on it.
+type diagnosis struct {
+	*survey.View
+	findings []survey.Finding
+	noQuorum error
+}
+
+func diagnose(x *survey.Examination) *diagnosis {
+	v := *x.View
+	d := &diagnosis{View: &v, findings: x.Findings(survey.FirstFew)}
+	if !client.Denied(x.NoQuorum) && x.NoQuorum != survey.ErrZooKeeperMode {
+		d.noQuorum = x.NoQuorum
+	}
+	v.Brokers, v.Partitions = slices.Clone(v.Brokers), slices.Clone(v.Partitions)
+	for i, b := range v.Brokers {
+		v.Brokers[i].Live = b.Live && v.Reports[b.ID].Err == nil
+	}
+	for i, p := range v.Partitions {
+		if b, _ := v.Broker(p.Leader); !b.Live {
+			v.Partitions[i].Leader = kafka.NoBroker
+		}
+	}
+	return d
+}
+
+func (d *diagnosis) state(p safety.Partition) state {
+	s := state(slices.Index(states, d.State(p)))
+	if d.frozen(p) {
+		return max(s, refusingWrites)
+	}
+	return s
+}
+
+// frozen reports whether writes wait for a replica that only a controller could take out of the
+// ISR.
+func (d *diagnosis) frozen(p safety.Partition) bool {
+	return d.noQuorum != nil && len(d.InSync(p)) < len(p.ISR)
+}
+
+// layout returns the brokers that have answered, and all leaders.
+func (d *diagnosis) layout(k *connection) *layout {
+	l := &layout{connection: k, links: map[int32]*kgo.Broker{}, leaders: map[kafka.TopicPartition]int32{}}
+	for _, b := range d.Brokers {
+		if b.Live {
+			l.links[int32(b.ID)] = d.Reports[b.ID].Link
+		}
+	}
+	for _, p := range d.Partitions {
+		l.leaders[survey.KeyOf(p.ID)] = int32(p.Leader)
+	}
+	return l
+}
+
+// problems lists what is wrong, the worst first.
+func (d *diagnosis) problems() []problem {
+	all := []problem{}
+	if d.noQuorum != nil {
+		all = append(all, problem{Harms: true, Title: "No active controller answers", Causes: []string{fmt.Sprintf("This failed: %v.", d.noQuorum)},
+			Advice: "Without a majority of the controllers, no leader is elected and no ISR changes. Start the controllers that are down. " +
+				"If most of them are lost for good, see highwater quorum-recover --help."})
+	}
+	explained := map[kafka.BrokerID]bool{}
+	for s := offline; s > healthy; s-- {
+		var names, causes []string
+		blamed := map[kafka.BrokerID]bool{}
+		for _, p := range d.Partitions {
+			if d.state(p) != s {
+				continue
+			}
+			if names = append(names, p.ID.String()); len(names) == 1 && s == refusingWrites {
+				causes = append(causes, d.shortage(p))
+			}
+			for _, id := range d.OutOfSync(p) {
+				blamed[id] = true
+			}
+		}
+		for _, f := range d.findings {
+			if blamed[f.Broker] {
+				explained[f.Broker], causes = true, append(causes, findingText(f))
+			}
+		}
+		if len(names) > 0 {
+			all = append(all, problem{s >= refusingWrites, s, fmt.Sprintf("%s: %s", states[s], survey.Many(len(names), "partition")), survey.FirstFew(names), list(causes), advice[s]})
+		}
+	}
+	for _, f := range d.findings {
+		if !explained[f.Broker] {
+			all = append(all, problem{Title: fmt.Sprintf("Broker %d needs attention", f.Broker), Causes: f.Lines})
+		}
+	}
+	for _, v := range d.Voters {
+		if !v.Live {
+			all = append(all, problem{Title: fmt.Sprintf("Controller %d is not in sync with the active controller %d", v.ID, d.Quorum.LeaderID), Causes: []string{},
+				Advice: "The quorum survives fewer failures until it is back. Start it, or look at its log."})
+		}
+	}
+	return all
+}
+
+// shortage says why a partition refuses writes.
+func (d *diagnosis) shortage(p safety.Partition) string {
+	if n := len(d.InSync(p)); n < p.Required() {
+		return fmt.Sprintf("%s has %d of %d replicas in sync, but min.insync.replicas is %d.", p.ID, n, len(p.Replicas), p.MinISR)
+	}
+	return fmt.Sprintf("%s waits for a replica that doesn't answer. Only an active controller can take it out of the ISR.", p.ID)
+}
+
+func findingText(f survey.Finding) string {
+	s := fmt.Sprintf("Broker %d:", f.Broker)
+	for _, line := range f.Lines {
+		s += " " + line
+	}
+	return s
+}

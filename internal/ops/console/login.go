@@ -1,0 +1,222 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/security/tlsconf"
+)
+
+const (
+	maxSessions   = 256
+	maxLoginBytes = 64 << 10
+	sessionTime   = 12 * time.Hour
+)
+
+// identity is what a user has logged in with. The zero value is the anonymous user.
+type identity struct {
+	name      string
+	principal string // "" if only the broker knows it
+	sasl      sasl.Mechanism
+	keys      *tlsconf.Settings
+}
+
+// visitor is the sender of one request.
+type visitor struct {
+	identity
+	target  *Target
+	address string
+	ended   <-chan struct{} // closed at the end of the session
+	// limited is why the visitor may neither read records nor change anything, or "".
+	limited string
+}
+
+// visitor returns who has sent a request.
+func (c *Console) visitor(r *http.Request, t *Target) (*visitor, error) {
+	v := &visitor{identity: identity{name: "ANONYMOUS", principal: "User:ANONYMOUS"}, target: t, address: r.RemoteAddr}
+	proxied := cmp.Or(r.Header.Get("Forwarded"), r.Header.Get("X-Forwarded-For"), r.Header.Get("X-Real-Ip")) != ""
+	switch {
+	case t.needsLogin():
+		s := c.sessions.find(r.Header.Get(sessionHeader))
+		if s == nil {
+			return nil, errNoSession
+		}
+		v.identity, v.ended = s.identity, s.ended
+	case c.opts.Guarded:
+		v.limited = "The users of the HTTP listener have no Kafka identity. Records and changes need a Kafka listener with logins."
+	case proxied && len(c.opts.Hosts) == 0:
+		v.limited = "This request came through a proxy, without a Kafka identity. To trust the proxy's users, add its name to highwater.console.hosts."
+	}
+	return v, v.checkAddress()
+}
+
+// errNoSession has a status of its own. With 401, a browser would forget the password of a proxy.
+var errNoSession = refuse(http.StatusPreconditionRequired, "log in first")
+
+func (v *visitor) checkAddress() error {
+	browser, _ := netip.ParseAddrPort(v.address)
+	return v.target.checkACLHosts(v.principal, browser.Addr().Unmap(), sync.OnceValue(ownAddresses))
+}
+
+// sessionPage tells the pages who the user is, or how to log in.
+type sessionPage struct {
+	Login *loginForm `json:"login"` // nil if the user needn't log in
+	// The other fields are only set for a user who may use the console.
+	User      string `json:"user"`
+	Anonymous bool   `json:"anonymous"`
+	Node      string `json:"node"`
+	Version   string `json:"version"`
+	Listener  string `json:"listener"`
+	Protocol  string `json:"protocol"`
+	Write     bool   `json:"write"`
+	Limited   string `json:"limited"`
+	Lab       bool   `json:"lab"`
+}
+
+type loginForm struct {
+	SASL        bool     `json:"sasl"`
+	Mechanisms  []string `json:"mechanisms"`
+	Certificate bool     `json:"certificate"`
+}
+
+func (c *Console) describeSession(v *visitor, t *Target) sessionPage {
+	if v == nil {
+		return sessionPage{Login: &loginForm{config.UsesSASL(t.protocol), list(t.mechanisms), t.certificate}}
+	}
+	return sessionPage{
+		User: v.name, Anonymous: !t.needsLogin(), Node: c.opts.Name, Version: kafka.Release, Listener: t.Listener, Protocol: cmp.Or(t.protocol, protocols[0]),
+		Write: c.opts.Write && v.limited == "", Limited: v.limited, Lab: c.opts.Lab != nil,
+	}
+}
+
+// login lets a broker check the credentials, and returns the token of a new session.
+func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []byte) (any, error) {
+	if len(body) > maxLoginBytes {
+		return nil, refuse(http.StatusBadRequest, "a login may have 64 KB at most")
+	}
+	id, err := parseLogin(t, body)
+	if err != nil {
+		return nil, err
+	}
+	v := &visitor{identity: id, target: t, address: r.RemoteAddr}
+	k, err := v.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer k.Close()
+	if _, err := k.layout([]string{}); err != nil {
+		c.opts.Log.Info("failed login to the console", "user", id.name, "address", r.RemoteAddr, "reason", err)
+		return nil, err
+	}
+	if err := v.checkAddress(); err != nil {
+		return nil, err
+	}
+	c.opts.Log.Info("login to the console", "user", id.name, "address", r.RemoteAddr)
+	return map[string]string{"token": c.sessions.add(id)}, nil
+}
+
+func parseLogin(t *Target, body []byte) (id identity, err error) {
+	var form struct{ Mechanism, User, Password, Token, PEM, KeyPassword string }
+	if err := decode(body, &form); err != nil {
+		return id, err
+	}
+	if !t.needsLogin() {
+		return id, refuse(http.StatusBadRequest, "listener %s has no logins", t.Listener)
+	}
+	if t.certificate {
+		if id.keys, id.name, err = tlsconf.LoadUser(form.PEM, form.KeyPassword); err != nil {
+			return id, refuse(http.StatusBadRequest, "read the certificate and its key: %v", err)
+		}
+	}
+	if !config.UsesSASL(t.protocol) {
+		return id, nil
+	}
+	secret := scram.Auth{User: form.User, Pass: form.Password}
+	id.name, id.principal = form.User, "User:"+form.User
+	switch {
+	case !slices.Contains(t.mechanisms, form.Mechanism):
+		return id, refuse(http.StatusBadRequest, "the mechanism must be one of %q", t.mechanisms)
+	case form.Mechanism == "OAUTHBEARER" && form.Token != "":
+		id.name, id.principal, id.sasl = "the token's subject", "", oauth.Auth{Token: form.Token}.AsMechanism()
+	case form.Mechanism == "OAUTHBEARER":
+		return id, refuse(http.StatusBadRequest, "enter a token")
+	case form.User == "" || form.Password == "" || len(form.User) > 255:
+		return id, refuse(http.StatusBadRequest, "enter a user name of up to 255 bytes, and a password")
+	case form.Mechanism == "PLAIN":
+		id.sasl = plain.Auth{User: form.User, Pass: form.Password}.AsMechanism()
+	case form.Mechanism == "SCRAM-SHA-256":
+		id.sasl = secret.AsSha256Mechanism()
+	default:
+		id.sasl = secret.AsSha512Mechanism()
+	}
+	return id, nil
+}
+
+// sessions keeps the credentials of the users who are logged in, only in memory.
+type sessions struct {
+	mu  sync.Mutex
+	all map[[sha256.Size]byte]*session // by the hash of the token, so that no lookup's time reveals it
+}
+
+type session struct {
+	identity
+	token string
+	began time.Time
+	timer *time.Timer
+	ended chan struct{}
+}
+
+func (s *sessions) add(id identity) (token string) {
+	n := &session{identity: id, token: rand.Text(), began: time.Now(), ended: make(chan struct{})}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = map[[sha256.Size]byte]*session{}
+	}
+	if len(s.all) >= maxSessions {
+		oldest := slices.MinFunc(slices.Collect(maps.Values(s.all)), func(a, b *session) int {
+			// A user who logs in again and again loses only sessions of their own.
+			return cmp.Or(first(a.name == id.name, b.name == id.name), a.began.Compare(b.began))
+		})
+		s.removeLocked(oldest.token)
+	}
+	n.timer = time.AfterFunc(sessionTime, func() { s.remove(n.token) })
+	s.all[sha256.Sum256([]byte(n.token))] = n
+	return n.token
+}
+
+func (s *sessions) find(token string) *session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.all[sha256.Sum256([]byte(token))]
+}
+
+func (s *sessions) remove(token string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removeLocked(token)
+}
+
+func (s *sessions) removeLocked(token string) {
+	key := sha256.Sum256([]byte(token))
+	if old := s.all[key]; old != nil {
+		old.timer.Stop()
+		close(old.ended)
+		delete(s.all, key)
+	}
+}

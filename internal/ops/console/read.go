@@ -1,0 +1,122 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+const (
+	fetchBytes     = 1 << 20 // from one broker
+	partitionBytes = 128 << 10
+	// maxRecordBytes and maxBatchBytes limit what the console decompresses, because that happens in
+	// the node.
+	maxRecordBytes = 16 << 20
+	maxBatchBytes  = 64 << 20
+)
+
+// span is the offsets of a partition that remain to be read.
+type span struct{ next, end int64 }
+
+// read fetches once from each leader, and advances the spans. It removes those that are done. take
+// gets each record, which is only valid during the call, and returns false to end a span before
+// that record. The notes name what could not be read.
+func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.TopicPartition, record.Batch, *record.Record) bool) (notes []string, err error) {
+	if l.limited != "" {
+		return nil, refuse(http.StatusForbidden, "%s", l.limited)
+	}
+	var keys []kafka.TopicPartition
+	for key, s := range spans {
+		if s.next >= s.end {
+			delete(spans, key)
+		} else {
+			keys = append(keys, key)
+		}
+	}
+	topics, notes := askAll(l, func(id int32, link *kgo.Broker) ([]kmsg.FetchResponseTopic, error) {
+		led := l.ledBy(id, keys)
+		if len(led) == 0 {
+			return nil, nil
+		}
+		rand.Shuffle(len(led), func(i, j int) { led[i], led[j] = led[j], led[i] }) // the first ones fill the response
+		req := kmsg.NewPtrFetchRequest()
+		req.ReplicaID, req.MaxBytes, req.SessionEpoch = asConsumer, fetchBytes, -1
+		for _, key := range led {
+			p := kmsg.NewFetchRequestTopicPartition()
+			p.Partition, p.FetchOffset, p.PartitionMaxBytes = key.Partition, spans[key].next, partitionBytes
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: key.Topic, Partitions: []kmsg.FetchRequestTopicPartition{p}})
+		}
+		resp, err := ask[*kmsg.FetchResponse](l.connection, link, client.AtMost{Request: req, Version: 12}) // the last one with names
+		if err != nil {
+			return nil, err
+		}
+		return resp.Topics, codeError(resp.ErrorCode, nil)
+	})
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			key := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+			s, failed := spans[key], codeError(p.ErrorCode, nil)
+			if client.Denied(failed) {
+				return nil, fmt.Errorf("read topic %s: %w The user needs Read on it", t.Topic, failed)
+			} else if s == nil {
+				continue
+			} else if failed == nil {
+				failed = s.advance(p.RecordBatches, func(b record.Batch, r *record.Record) bool { return take(key, b, r) })
+			}
+			if failed != nil {
+				notes = append(notes, fmt.Sprintf("%s: %v", key, failed))
+			}
+			if s.next >= s.end || p.ErrorCode != 0 {
+				delete(spans, key)
+			}
+		}
+	}
+	return notes, nil
+}
+
+// advance goes through the batches of a response. It skips one that it can't read, and returns why.
+func (s *span) advance(batches []byte, take func(record.Batch, *record.Record) bool) (skipped error) {
+	for s.next < s.end {
+		b, rest, err := record.Next(batches)
+		if b == nil && err == nil {
+			break
+		} else if err == nil {
+			err = b.Check()
+		}
+		if err != nil { // its offsets can't be trusted
+			s.end = s.next
+			return fmt.Errorf("the batch at offset %d is damaged: %w", s.next, err)
+		}
+		if err := s.advanceIn(b, take); err != nil {
+			skipped = cmp.Or(skipped, fmt.Errorf("offsets %d to %d are not shown: %w", s.next, b.LastOffset(), err))
+		}
+		batches, s.next = rest, max(s.next, min(int64(b.NextOffset()), s.end))
+	}
+	return skipped
+}
+
+func (s *span) advanceIn(b record.Batch, take func(record.Batch, *record.Record) bool) error {
+	reader := record.NewReader(b)
+	defer reader.Close()
+	reader.Limit(maxRecordBytes)
+	for size := 0; reader.Next(); {
+		r := reader.Record()
+		if size += r.Size; size > maxBatchBytes {
+			return fmt.Errorf("their batch has more than %d MB", maxBatchBytes>>20)
+		}
+		if offset := int64(r.Offset); offset >= s.end || offset >= s.next && !take(b, r) {
+			s.next, s.end = min(offset, s.end), min(offset, s.end)
+			return nil
+		}
+		s.next = max(s.next, int64(r.Offset)+1)
+	}
+	return reader.Err()
+}

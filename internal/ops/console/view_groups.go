@@ -1,0 +1,239 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+type groupsPage struct {
+	Groups  []*groupRow `json:"groups"`
+	Members []memberRow `json:"members"` // of the one group that was asked for
+	Notes   []string    `json:"notes"`
+	At      int64       `json:"at"`
+}
+
+type groupRow struct {
+	ID          string        `json:"id"`
+	Type        string        `json:"type"`
+	Protocol    string        `json:"protocol"`
+	State       string        `json:"state"`
+	Coordinator int32         `json:"coordinator"`
+	Topics      []string      `json:"topics"`
+	Lag         *int64        `json:"lag"`
+	Positions   []positionRow `json:"positions"` // only if one group was asked for
+}
+
+type positionRow struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	End       *int64 `json:"end"`
+	Lag       *int64 `json:"lag"`
+}
+
+func (p positionRow) key() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+}
+
+type memberRow struct {
+	ID       string   `json:"id"`
+	ClientID string   `json:"clientId"`
+	Host     string   `json:"host"`
+	Assigned []string `json:"assigned"`
+}
+
+// groupsView lists the groups with their lag. With the parameter id, it describes that group.
+func groupsView(query url.Values) (view, error) {
+	return func(k *connection) (any, time.Duration, error) {
+		l, err := k.layout(nil)
+		if err != nil {
+			return nil, 0, err
+		}
+		page := &groupsPage{Members: []memberRow{}}
+		page.Groups, page.Notes = askAll(l, func(id int32, link *kgo.Broker) ([]*groupRow, error) {
+			groups, err := listGroups(k, id, link, func(name string) bool { return !query.Has("id") || name == query.Get("id") })
+			if err == nil {
+				err = readPositions(k, link, groups)
+			}
+			return groups, err
+		})
+		slices.SortFunc(page.Groups, func(a, b *groupRow) int { return cmp.Compare(a.ID, b.ID) })
+		positions := addLag(l, page.Groups)
+		if !query.Has("id") {
+			for _, g := range page.Groups {
+				g.Positions = []positionRow{}
+			}
+		} else if page.At = time.Now().UnixMilli(); len(page.Groups) > 0 {
+			if page.Members, err = members(l, page.Groups[0]); err != nil {
+				page.Notes = append(page.Notes, fmt.Sprintf("The members are unknown: %v", err))
+			}
+		}
+		return page, pauseFor(len(l.leaders)/4 + positions), nil
+	}, nil
+}
+
+func listGroups(k *connection, id int32, link *kgo.Broker, wanted func(string) bool) (groups []*groupRow, _ error) {
+	resp, err := ask[*kmsg.ListGroupsResponse](k, link, kmsg.NewPtrListGroupsRequest())
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range resp.Groups {
+		if wanted(g.Group) {
+			groups = append(groups, &groupRow{ID: g.Group, Type: strings.ToLower(cmp.Or(g.GroupType, "classic")), Protocol: g.ProtocolType, State: g.GroupState,
+				Coordinator: id, Positions: []positionRow{}})
+		}
+	}
+	return groups, codeError(resp.ErrorCode, nil)
+}
+
+// readPositions asks a coordinator for the committed offsets of its groups.
+func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
+	offsets, shares, byID := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewPtrDescribeShareGroupOffsetsRequest(), map[string]*groupRow{}
+	for _, g := range groups {
+		if byID[g.ID] = g; g.Type == "share" {
+			shares.Groups = append(shares.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.ID})
+		} else {
+			offsets.Groups = append(offsets.Groups, kmsg.OffsetFetchRequestGroup{Group: g.ID, MemberEpoch: -1})
+		}
+	}
+	add := func(id string, code int16, p positionRow) {
+		if g := byID[id]; g != nil && code == 0 && p.Offset >= 0 {
+			g.Positions = append(g.Positions, p)
+		}
+	}
+	if len(offsets.Groups) > 0 {
+		resp, err := ask[*kmsg.OffsetFetchResponse](k, link, client.AtMost{Request: offsets, Version: 9}) // the last one with names
+		if err != nil {
+			return err
+		}
+		for _, g := range resp.Groups {
+			for _, t := range g.Topics {
+				for _, p := range t.Partitions {
+					add(g.Group, p.ErrorCode, positionRow{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset})
+				}
+			}
+		}
+	}
+	if len(shares.Groups) == 0 {
+		return nil
+	}
+	resp, err := ask[*kmsg.DescribeShareGroupOffsetsResponse](k, link, shares)
+	if err != nil {
+		return err
+	}
+	for _, g := range resp.Groups {
+		for _, t := range g.Topics {
+			for _, p := range t.Partitions {
+				row := positionRow{Topic: t.Topic, Partition: p.Partition, Offset: p.StartOffset}
+				if p.Lag >= 0 { // it leaves out the records that were acknowledged out of order
+					row.Lag = &p.Lag
+				}
+				add(g.GroupID, p.ErrorCode, row)
+			}
+		}
+	}
+	return nil
+}
+
+// addLag compares the groups' positions with the high watermarks, and returns their number.
+func addLag(l *layout, groups []*groupRow) (positions int) {
+	wanted := map[kafka.TopicPartition]bool{}
+	for _, g := range groups {
+		for _, p := range g.Positions {
+			wanted[p.key()] = true
+		}
+		positions += len(g.Positions)
+	}
+	ends := l.offsets(slices.Collect(maps.Keys(wanted)), latest)
+	for _, g := range groups {
+		slices.SortFunc(g.Positions, func(a, b positionRow) int {
+			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		})
+		sum, complete := int64(0), len(g.Positions) > 0
+		for i := range g.Positions {
+			p := &g.Positions[i]
+			if p.End = known(ends, p.key()); p.End != nil && p.Lag == nil {
+				p.Lag = new(max(*p.End-p.Offset, 0))
+			}
+			g.Topics, sum, complete = append(g.Topics, p.Topic), sum+*cmp.Or(p.Lag, new(int64)), complete && p.Lag != nil
+		}
+		if g.Topics = list(slices.Compact(g.Topics)); complete { // a part would look like less lag
+			g.Lag = &sum
+		}
+	}
+	return positions
+}
+
+// members describes the members of a group of any type.
+func members(l *layout, g *groupRow) (rows []memberRow, err error) {
+	rows = []memberRow{}
+	add := func(id, clientID, host string, assigned []string) {
+		rows = append(rows, memberRow{id, clientID, strings.TrimPrefix(host, "/"), list(assigned)})
+	}
+	names := func(to []string, name string, numbers []int32) []string {
+		for _, n := range slices.Sorted(slices.Values(numbers)) {
+			to = append(to, fmt.Sprintf("%s-%d", name, n))
+		}
+		return to
+	}
+	k, link := l.connection, l.links[g.Coordinator]
+	switch {
+	case g.Type == "share":
+		resp, err := ask[*kmsg.ShareGroupDescribeResponse](k, link, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{g.ID}})
+		if err != nil || len(resp.Groups) == 0 {
+			return rows, err
+		}
+		for _, m := range resp.Groups[0].Members {
+			var assigned []string
+			for _, t := range m.Assignment.TopicPartitions {
+				assigned = names(assigned, t.Topic, t.Partitions)
+			}
+			add(m.MemberID, m.ClientID, m.ClientHost, assigned)
+		}
+		return rows, codeError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
+	case g.Type == "streams":
+		resp, err := ask[*kmsg.StreamsGroupDescribeResponse](k, link, &kmsg.StreamsGroupDescribeRequest{Groups: []string{g.ID}})
+		if err != nil || len(resp.Groups) == 0 {
+			return rows, err
+		}
+		for _, m := range resp.Groups[0].Members {
+			var assigned []string
+			for _, t := range m.Assignment.ActiveTasks {
+				assigned = names(assigned, "task "+t.SubtopologyID, t.Partitions)
+			}
+			add(m.MemberID, m.ClientID, m.ClientHost, assigned)
+		}
+		return rows, codeError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
+	case g.Protocol != "consumer" && g.Protocol != "": // its assignments have a format of their own
+		resp, err := ask[*kmsg.DescribeGroupsResponse](k, link, &kmsg.DescribeGroupsRequest{Groups: []string{g.ID}})
+		if err != nil || len(resp.Groups) == 0 {
+			return rows, err
+		}
+		for _, m := range resp.Groups[0].Members {
+			add(m.MemberID, m.ClientID, m.ClientHost, nil)
+		}
+		return rows, codeError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
+	}
+	d, err := k.Admin.DescribeConsumerGroup(g.ID)
+	if err != nil {
+		return rows, err
+	}
+	for _, m := range d.Members {
+		var assigned []string
+		client.ByTopic(m.Assigned, func(topic string, partitions []int32) { assigned = names(assigned, topic, partitions) })
+		add(m.ID, m.ClientID, m.Host, assigned)
+	}
+	slices.SortFunc(rows, func(a, b memberRow) int { return cmp.Compare(a.ID, b.ID) })
+	return rows, nil
+}

@@ -1,0 +1,117 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+type topicPage struct {
+	Configs []configRow `json:"configs"`
+	Note    string      `json:"note"` // why the configs are missing
+}
+
+type configRow struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	Own   bool   `json:"own"` // set for this topic
+}
+
+// partitionDetail is what only the page of a partition's topic shows.
+type partitionDetail struct {
+	Epoch int32  `json:"epoch"`
+	Start *int64 `json:"start"`
+	End   *int64 `json:"end"` // the high watermark
+	// Ends has the log end offset of each replica.
+	Ends []*int64 `json:"ends"`
+	Why  []string `json:"why"`
+}
+
+// describeTopic adds the details to the partitions of one topic, and reads its configs.
+func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage {
+	name, l := rows[0].Topic, d.layout(k)
+	var keys []kafka.TopicPartition
+	for _, row := range rows {
+		keys = append(keys, kafka.TopicPartition{Topic: row.Topic, Partition: row.Partition})
+	}
+	type replica struct {
+		kafka.TopicPartition
+		broker int32
+	}
+	type logEnd struct {
+		replica
+		offset int64
+	}
+	answers, _ := askAll(l, func(id int32, link *kgo.Broker) (found []logEnd, _ error) {
+		for key, offset := range k.Offsets(link, keys, client.DebuggingReplica, latest) {
+			found = append(found, logEnd{replica{key, id}, offset})
+		}
+		return found, nil
+	})
+	logEnds, epochs := map[replica]int64{}, map[int32]int32{}
+	for _, a := range answers {
+		logEnds[a.replica] = a.offset
+	}
+	for _, r := range d.Reports {
+		for _, t := range cmp.Or(r.Metadata, new(kmsg.MetadataResponse)).Topics {
+			for i := 0; text(t.Topic) == name && i < len(t.Partitions); i++ {
+				epochs[t.Partitions[i].Partition] = max(epochs[t.Partitions[i].Partition], t.Partitions[i].LeaderEpoch)
+			}
+		}
+	}
+	starts, ends := l.offsets(keys, earliest), l.offsets(keys, latest)
+	for i, key := range keys {
+		detail := &partitionDetail{Epoch: epochs[key.Partition], Start: known(starts, key), End: known(ends, key), Why: d.why(key)}
+		for _, id := range rows[i].Replicas {
+			detail.Ends = append(detail.Ends, known(logEnds, replica{key, int32(id)}))
+		}
+		rows[i].partitionDetail = detail
+	}
+	configs, err := topicConfigs(k, name)
+	if err != nil {
+		return &topicPage{Configs: []configRow{}, Note: err.Error()}
+	}
+	return &topicPage{Configs: configs}
+}
+
+// why explains the state of a partition.
+func (d *diagnosis) why(key kafka.TopicPartition) []string {
+	p, _ := d.Partition(key)
+	lines, s := []string{}, d.state(p)
+	if s == healthy {
+		return lines
+	} else if s == refusingWrites {
+		lines = append(lines, d.shortage(p))
+	}
+	for _, f := range d.findings {
+		if slices.Contains(d.OutOfSync(p), f.Broker) {
+			lines = append(lines, findingText(f))
+		}
+	}
+	return lines
+}
+
+func topicConfigs(k *connection, name string) ([]configRow, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name}}
+	r, err := k.Admin.Any("describeConfigs", req)
+	if err != nil {
+		return nil, err
+	}
+	rows := []configRow{}
+	for _, resource := range r.(*kmsg.DescribeConfigsResponse).Resources {
+		if err := codeError(resource.ErrorCode, resource.ErrorMessage); err != nil {
+			return nil, err
+		}
+		for _, c := range resource.Configs {
+			rows = append(rows, configRow{c.Name, text(c.Value), c.Source == kmsg.ConfigSourceDynamicTopicConfig})
+		}
+	}
+	slices.SortFunc(rows, func(a, b configRow) int { return cmp.Or(first(a.Own, b.Own), cmp.Compare(a.Name, b.Name)) })
+	return rows, nil
+}

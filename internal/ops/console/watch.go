@@ -1,0 +1,114 @@
+package console
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/client"
+)
+
+const (
+	// streamTime is how long a stream lasts. The page then opens another one, and its user logs in
+	// to the brokers again. So a changed password ends a session.
+	streamTime = 5 * time.Minute
+	writeTime  = 30 * time.Second
+	labPause   = 200 * time.Millisecond
+)
+
+// view reads a page's data, and says how long to pause before the next reading.
+type view func(*connection) (data any, pause time.Duration, err error)
+
+// views creates the view of one stream from its parameters.
+var views = map[string]func(url.Values) (view, error){
+	"cluster": clusterView, "messages": messagesView, "groups": groupsView,
+	"transactions": transactionsView, "mirrors": mirrorsView, "security": securityView,
+}
+
+// pauseFor returns the pause for a view of so many things, which keeps its cost nearly constant.
+func pauseFor(things int) time.Duration {
+	return 2*time.Second + time.Duration(things)*2*time.Millisecond
+}
+
+// event is one reading of a view. After an error, the page keeps its last data.
+type event struct {
+	Data  any    `json:"data,omitempty"`
+	Error string `json:"error,omitempty"`
+}
+
+// watch repeats a view as server-sent events. It leaves out those that have not changed.
+func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name string, query url.Values) error {
+	select {
+	case c.streams <- struct{}{}:
+		defer func() { <-c.streams }()
+	default:
+		return refuse(http.StatusTooManyRequests, "%d pages of this node's console are open; close one, or use another node", maxStreams)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), streamTime)
+	defer cancel()
+	read, err := c.open(ctx, name, query)
+	if err != nil {
+		return err
+	}
+	k, err := v.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	control := http.NewResponseController(w)
+	_ = control.SetReadDeadline(time.Time{}) // its end would cancel the request
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // for nginx
+	var last [sha256.Size]byte
+	for {
+		data, pause, err := read(k)
+		e := event{Data: data}
+		if loginFailed(err) {
+			c.sessions.remove(r.Header.Get(sessionHeader))
+		}
+		if ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			e, pause = event{Error: err.Error()}, pauseFor(0)
+		}
+		body, _ := json.Marshal(e) // the views have only plain values
+		_ = control.SetWriteDeadline(time.Now().Add(pause + writeTime))
+		if sum := sha256.Sum256(body); sum != last {
+			last = sum
+			fmt.Fprintf(w, "data: %s\n\n", body)
+		} else {
+			fmt.Fprint(w, ":\n\n") // keeps proxies from closing the stream
+		}
+		if control.Flush() != nil {
+			return nil
+		}
+		select {
+		case <-time.After(min(pause, 50*time.Second)):
+		case <-ctx.Done():
+			return nil
+		case <-v.ended:
+			return nil
+		}
+	}
+}
+
+func (c *Console) open(ctx context.Context, name string, query url.Values) (view, error) {
+	if name == "lab" && c.opts.Lab != nil {
+		describe := c.opts.Lab.Watch(ctx)
+		return func(*connection) (any, time.Duration, error) { return describe(), labPause, nil }, nil
+	}
+	if views[name] == nil {
+		return nil, refuse(http.StatusNotFound, "unknown view")
+	}
+	return views[name](query)
+}
+
+// loginFailed reports whether a broker has refused the user's password or token.
+func loginFailed(err error) bool {
+	return client.Denied(err) && strings.Contains(client.JavaLine(err), "SaslAuthenticationException")
+}

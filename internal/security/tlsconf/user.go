@@ -1,0 +1,57 @@
+package tlsconf
+
+// This file lets a node connect for a user, with the user's certificate.
+
+import (
+	"crypto/x509"
+	"errors"
+	"slices"
+)
+
+// LoadUser reads a user's key and certificates from PEM text, and returns the subject.
+func LoadUser(pem, keyPassword string) (user *Settings, subject string, err error) {
+	var st store
+	user = new(Settings)
+	if err = st.parsePEM(pem, secrets{storeKey: "the key's password", key: keyPassword, wantKeys: true}); err == nil {
+		user.keys, err = st.pairs()
+	}
+	if err != nil {
+		return nil, "", err
+	} else if len(user.keys) == 0 {
+		return nil, "", errors.New("no private key found")
+	}
+	leaf, err := x509.ParseCertificate(user.keys[0].Certificate[0])
+	if err != nil {
+		return nil, "", err
+	}
+	return user, leaf.Subject.String(), nil
+}
+
+// For turns a listener's settings into those of one of its clients. The client shows the user's
+// certificate, or none if user is nil, but never the listener's. A listener's trust store may only
+// vouch for clients, so the client also trusts the listener's own chain.
+func (s *Settings) For(user *Settings) *Settings {
+	c := *s
+	if c.keys = nil; user != nil {
+		c.keys = user.keys
+	}
+	var own []*x509.Certificate
+	for _, key := range s.keys {
+		for _, der := range key.Certificate {
+			if cert, err := x509.ParseCertificate(der); err == nil {
+				own = append(own, cert)
+			}
+		}
+	}
+	c.anchors = slices.Concat(s.anchors, own)
+	c.trusted = newPool(c.anchors)
+	if s.trusted == nil {
+		if system, err := x509.SystemCertPool(); err == nil {
+			for _, cert := range own {
+				system.AddCert(cert)
+			}
+			c.trusted = system
+		}
+	}
+	return &c
+}

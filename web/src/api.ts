@@ -1,0 +1,107 @@
+// The connection to the server.
+
+import { createContext } from "preact";
+import { useContext, useEffect, useState } from "preact/hooks";
+import { root } from "./router";
+import type { Session } from "./types";
+
+// The token is not a cookie, because browsers send cookies to all ports of a host.
+const tokenKey = `highwater-console ${root.pathname}`;
+const needsLogin = 428;
+
+export const SessionContext = createContext<Session | null>(null);
+
+export function useSession(): Session {
+  const session = useContext(SessionContext);
+  if (!session) throw new Error("a page needs a session");
+  return session;
+}
+
+/** Remembers the token of a session, or forgets it. */
+export function setToken(token: string | null) {
+  if (token) localStorage.setItem(tokenKey, token);
+  else localStorage.removeItem(tokenKey);
+  dispatchEvent(new Event("session"));
+}
+
+class Refusal extends Error {}
+
+async function send(path: string, init: RequestInit = {}): Promise<Response> {
+  const headers = { "Highwater-Console": localStorage.getItem(tokenKey) ?? "none" };
+  const response = await fetch(new URL(`console/api/${path}`, root), { ...init, headers });
+  if (response.ok) return response;
+  if (response.status === needsLogin) dispatchEvent(new Event("session"));
+  const fromUs = response.headers.get("Content-Type")?.startsWith("text/plain");
+  throw new Refusal(fromUs ? (await response.text()).trim() : `a proxy answers with status ${response.status}`);
+}
+
+export async function get<T>(path: string): Promise<T> {
+  return (await send(path)).json();
+}
+
+export async function post<T>(path: string, body: object): Promise<T> {
+  return (await send(path, { method: "POST", body: JSON.stringify(body) })).json();
+}
+
+/** Returns an error as a sentence. */
+export function describe(error: unknown): string {
+  return sentence(error instanceof Refusal ? error.message : "the console's server doesn't answer");
+}
+
+function sentence(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1) + (/[.!?]$/.test(text) ? "" : ".");
+}
+
+/** The last data of a view. With an error, it may be outdated. */
+export interface Watched<T> {
+  data?: T;
+  error?: string;
+}
+
+async function readEvents(path: string, signal: AbortSignal, onEvent: (json: string) => void) {
+  const reader = (await send(path, { signal })).body?.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) {
+    const events = (rest + chunk.value).split("\n\n");
+    rest = events.pop() ?? "";
+    for (const event of events) if (event.startsWith("data: ")) onEvent(event.slice(6));
+  }
+}
+
+/** Follows a view. A hidden tab closes its stream, so that it costs the node nothing. */
+export function useWatch<T>(view: string, parameters: Record<string, string> = {}, paused = false): Watched<T> {
+  const path = `watch/${view}?${new URLSearchParams(parameters)}`;
+  const [state, setState] = useState<Watched<T> & { path?: string }>({});
+  const [round, setRound] = useState(0);
+  useEffect(() => {
+    const again = () => setRound(round + 1);
+    const abort = new AbortController();
+    const { signal } = abort;
+    const update = (event: Watched<T>) =>
+      setState((old) => ({ path, data: event.data ?? (old.path === path ? old.data : undefined), error: event.error }));
+    let timer = 0;
+    document.addEventListener("visibilitychange", again, { signal });
+    addEventListener("changed", again, { signal });
+    if (!document.hidden && !paused) {
+      readEvents(path, signal, (json) => {
+        const event: Watched<T> = JSON.parse(json);
+        update({ data: event.data, error: event.error && sentence(event.error) });
+      })
+        .catch((error) => signal.aborted || update({ error: describe(error) }))
+        .then(() => {
+          if (!signal.aborted) timer = window.setTimeout(again, 2000);
+        });
+    }
+    return () => {
+      abort.abort();
+      clearTimeout(timer);
+    };
+  }, [path, paused, round]);
+  return state.path === path ? state : {};
+}
+
+/** Changes the cluster, and makes the page read it again. */
+export async function change(step: object) {
+  await post("do", step);
+  setTimeout(() => dispatchEvent(new Event("changed")), 150); // the brokers learn of it after the controller
+}

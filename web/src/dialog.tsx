@@ -1,0 +1,141 @@
+// Dialogs that ask whether a step is safe, or that change the cluster.
+
+import type { ComponentChildren as Children } from "preact";
+import { useEffect, useId, useRef, useState } from "preact/hooks";
+import { describe, post } from "./api";
+import { firstFew } from "./format";
+import type { Verdict } from "./types";
+
+interface DialogProps {
+  title: string;
+  /** Without it, the dialog only informs. */
+  action?: { label: string; danger?: boolean; disabled?: boolean; run: (form: FormData) => Promise<unknown> };
+  onClose: () => void;
+  children: Children;
+}
+
+export function Dialog({ title, action, onClose, children }: DialogProps) {
+  const ref = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  const [state, setState] = useState<{ busy?: boolean; error?: string }>({});
+  useEffect(() => ref.current?.showModal(), []);
+  const submit = (form: HTMLFormElement) => {
+    if (state.busy || action?.disabled) return;
+    setState({ busy: true });
+    action?.run(new FormData(form)).then(
+      () => ref.current?.close(),
+      (error) => setState({ error: describe(error) }),
+    );
+  };
+  return (
+    <dialog ref={ref} aria-labelledby={id} onClose={onClose}>
+      <form
+        onSubmit={(e) => {
+          e.preventDefault();
+          submit(e.currentTarget);
+        }}
+      >
+        <h2 id={id}>{title}</h2>
+        {children}
+        {state.error && (
+          <p class="notice bad" role="alert">
+            {state.error}
+          </p>
+        )}
+        <div class="buttons">
+          <button type="button" onClick={() => ref.current?.close()}>
+            {action ? "Cancel" : "Close"}
+          </button>
+          {action && (
+            <button type="submit" class={action.danger ? "danger" : "primary"} disabled={action.disabled}>
+              {action.label}
+            </button>
+          )}
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+export function Field({ label, hint, children }: { label: string; hint?: string; children: Children }) {
+  return (
+    // biome-ignore lint/a11y/noLabelWithoutControl: the children are the control
+    <label class="field">
+      <span>{label}</span>
+      {children}
+      {hint && <small class="muted">{hint}</small>}
+    </label>
+  );
+}
+
+export interface Judgement {
+  verdict?: Verdict;
+  error?: string;
+}
+
+/** Asks the question of highwater safe. With null, it asks nothing. */
+export function useJudgement(step: object | null): Judgement {
+  const question = JSON.stringify(step);
+  const [answer, setAnswer] = useState<Judgement & { question?: string }>({});
+  useEffect(() => {
+    if (question === "null") return;
+    let wanted = true;
+    const timer = setTimeout(
+      () =>
+        // the user may still be typing
+        post<Verdict>("ask", JSON.parse(question))
+          .then(
+            (verdict) => ({ verdict }),
+            (error) => ({ error: describe(error) }),
+          )
+          .then((judgement) => wanted && setAnswer({ question, ...judgement })),
+      200,
+    );
+    return () => {
+      wanted = false;
+      clearTimeout(timer);
+    };
+  }, [question]);
+  return answer.question === question ? answer : {};
+}
+
+function harm(risk: Verdict["risks"][number]): string {
+  return [
+    risk.quorum && "the controllers would lose their majority",
+    risk.offline && `${firstFew(risk.offline)} would go offline`,
+    risk.noWrites && `${firstFew(risk.noWrites)} would stop accepting writes`,
+  ]
+    .filter(Boolean)
+    .join("; ");
+}
+
+export function Safety({ step, judgement: { verdict, error } }: { step: string; judgement: Judgement }) {
+  const reasons = verdict?.reasons ?? [];
+  return (
+    <div role="status" class={`notice safety ${verdict ? (verdict.safe ? "good" : "bad") : error ? "warn" : "plain"}`}>
+      <strong>
+        {verdict
+          ? `${verdict.safe ? "Yes, it is" : "No, it is not"} safe to ${step}.`
+          : (error ?? `Asking whether it is safe to ${step} …`)}
+      </strong>
+      {reasons.length > 0 && (
+        <ul>
+          {reasons.slice(0, 5).map((r) => (
+            <li key={r.text}>{r.text}</li>
+          ))}
+          {reasons.length > 5 && <li>and {reasons.length - 5} more</li>}
+        </ul>
+      )}
+      {verdict?.safe && <p>After that, one more failure would {verdict.risks.length > 0 ? "hurt:" : "not hurt."}</p>}
+      {verdict?.safe && verdict.risks.length > 0 && (
+        <ul>
+          {verdict.risks.slice(0, 5).map((r) => (
+            <li key={r.node}>
+              without node {r.node}, {harm(r)}
+            </li>
+          ))}
+        </ul>
+      )}
+    </div>
+  );
+}

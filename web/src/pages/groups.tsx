@@ -1,0 +1,127 @@
+import { useWatch } from "../api";
+import { Chart, useSamples } from "../chart";
+import { count, firstFew, many } from "../format";
+import { groupAddress, topicAddress } from "../router";
+import { type Column, numberColumn, Table, textColumn } from "../table";
+import type { Group, Groups, Member, Position } from "../types";
+import { Badge, Card, matches, Notes, Page, Search, Stat } from "../ui";
+
+function GroupState({ state }: { state: string }) {
+  return <Badge tone={state === "Stable" ? "good" : state === "Empty" || state === "Dead" ? "plain" : "warn"}>{state}</Badge>;
+}
+
+const columns: Column<Group>[] = [
+  {
+    title: "Group",
+    cell: (g) => (
+      <a href={groupAddress(g.id)}>
+        <bdi>{g.id || "(no name)"}</bdi>
+      </a>
+    ),
+    order: (g) => g.id,
+    width: 32,
+  },
+  { title: "State", cell: (g) => <GroupState state={g.state} />, order: (g) => g.state, width: 22 },
+  textColumn("Type", (g) => g.type),
+  textColumn("Topics", (g) => firstFew(g.topics) || "–", 32),
+  numberColumn("Lag", (g) => g.lag, count),
+];
+
+export function GroupList({ query }: { query: URLSearchParams }) {
+  return (
+    <Page
+      title="Groups"
+      about="A group's lag is the number of offsets between its commits and the high watermarks."
+      watched={useWatch<Groups>("groups")}
+    >
+      {(page) => {
+        const rows = page.groups.filter((g) => matches(query, g.id, ...g.topics));
+        return (
+          <>
+            <Notes notes={page.notes} />
+            <Card title={many(rows.length, "group")} aside={<Search label="Find a group or a topic" query={query} />}>
+              <Table
+                label="Table of groups"
+                rows={rows}
+                columns={columns}
+                empty={query.has("q") ? "No group matches." : "There are no groups yet."}
+              />
+            </Card>
+          </>
+        );
+      }}
+    </Page>
+  );
+}
+
+export function GroupPage({ id }: { id: string }) {
+  return (
+    <Page title={id || "(no name)"} parent={["groups", "Groups"]} watched={useWatch<Groups>("groups", { id })}>
+      {(page) => (
+        <>
+          <Notes notes={page.notes} />
+          {page.groups[0] ? (
+            <Details group={page.groups[0]} page={page} />
+          ) : (
+            <p class="empty">There is no such group, or your ACLs hide it.</p>
+          )}
+        </>
+      )}
+    </Page>
+  );
+}
+
+function Details({ group: g, page }: { group: Group; page: Groups }) {
+  const samples = useSamples(page.at, g.lag);
+  const owners = new Map(page.members.flatMap((m) => m.assigned.map((name) => [name, m.clientId] as const)));
+  return (
+    <>
+      {g.state === "Empty" && !!g.lag && (
+        <p class="notice warn">No consumer runs, so nobody reads the {many(g.lag, "offset")} that remain.</p>
+      )}
+      <div class="stats">
+        <Stat label="Lag" value={count(g.lag)} detail="offsets" />
+        <Stat label="Members" value={count(page.members.length)} detail={<GroupState state={g.state} />} />
+        <Stat label="Type" value={g.type} detail={g.protocol !== g.type && g.protocol} />
+        <Stat label="Coordinator" value={`Broker ${g.coordinator}`} />
+      </div>
+      {g.lag !== null && (
+        <Card title="Lag">
+          <Chart label="The lag since this page was opened" samples={samples} />
+        </Card>
+      )}
+      <Card title="Partitions">
+        <Table<Position>
+          label="Table of partitions"
+          rows={g.positions}
+          empty="The group has committed no offsets."
+          columns={[
+            { title: "Topic", cell: (p) => <a href={topicAddress(p.topic)}>{p.topic}</a>, order: (p) => p.topic, width: 30 },
+            numberColumn("Partition", (p) => p.partition, String),
+            {
+              title: "Next offset",
+              number: true,
+              cell: (p) => <a href={`${topicAddress(p.topic)}/messages?partition=${p.partition}&offset=${p.offset}`}>{count(p.offset)}</a>,
+            },
+            { ...numberColumn("High watermark", (p) => p.end, count), width: 18 },
+            numberColumn("Lag", (p) => p.lag, count),
+            textColumn("Client", (p) => owners.get(`${p.topic}-${p.partition}`) ?? "–", 24),
+          ]}
+        />
+      </Card>
+      <Card title="Members">
+        <Table<Member>
+          label="Table of members"
+          rows={page.members}
+          empty="The group has no members."
+          columns={[
+            textColumn("Client", (m) => m.clientId, 24),
+            textColumn("Host", (m) => m.host),
+            textColumn("Assigned", (m) => firstFew(m.assigned) || "–", 36),
+            textColumn("Member id", (m) => m.id, 36),
+          ]}
+        />
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,247 @@
+import { useEffect, useState } from "preact/hooks";
+import { post, useSession, useWatch } from "../api";
+import { Dialog, Field } from "../dialog";
+import { count, moment, size } from "../format";
+import { go, topicAddress } from "../router";
+import { type Column, Table } from "../table";
+import type { Message, Messages, Payload } from "../types";
+import { Badge, Card, Notes, Page } from "../ui";
+import { Tabs } from "./topic";
+
+const mostLive = 200;
+const place = (m: Message) => `${m.partition}:${m.offset}`;
+
+/** Adds the new records of a live stream to those before. The newest comes first. */
+function useTail(data: Messages | undefined): Message[] {
+  const [tail, setTail] = useState<Message[]>([]);
+  useEffect(() => {
+    const fresh = new Set(data?.messages.map(place));
+    setTail((old) => (data ? [...[...data.messages].reverse(), ...old.filter((m) => !fresh.has(place(m)))].slice(0, mostLive) : []));
+  }, [data]);
+  return tail;
+}
+
+function Preview({ payload }: { payload: Payload | null }) {
+  if (!payload) return <span class="muted">null</span>;
+  return (
+    <code class="preview">
+      {payload.binary && <Badge tone="plain">hex</Badge>} <bdi>{payload.text.slice(0, 200)}</bdi>
+    </code>
+  );
+}
+
+export function MessagesPage({ name, query }: { name: string; query: URLSearchParams }) {
+  const parameters: Record<string, string> = { topic: name };
+  for (const key of ["partition", "offset", "offsets", "time"]) {
+    const value = query.get(key);
+    if (value) parameters[key] = value;
+  }
+  const live = !(parameters.offset || parameters.offsets || parameters.time);
+  const [paused, setPaused] = useState(false);
+  const [open, setOpen] = useState<Message | "write">();
+  const watched = useWatch<Messages>("messages", parameters, paused && live);
+  const tail = useTail(watched.data);
+  const { write } = useSession();
+  const address = (more: Record<string, string>) => {
+    setPaused(false);
+    return `${topicAddress(name)}/messages?${new URLSearchParams(Object.entries(more).filter(([, value]) => value))}`;
+  };
+  const columns: Column<Message>[] = [
+    { title: "Partition", number: true, cell: (m) => m.partition },
+    {
+      title: "Offset",
+      number: true,
+      cell: (m) => (
+        <button type="button" class="link" aria-label={`Show offset ${m.offset} of partition ${m.partition}`} onClick={() => setOpen(m)}>
+          {m.offset}
+        </button>
+      ),
+    },
+    { title: "Time", cell: (m) => <span class="muted">{moment(m.time)}</span> },
+    { title: "Key", cell: (m) => !m.marker && <Preview payload={m.key} /> },
+    {
+      title: "Value",
+      cell: (m) =>
+        m.marker ? <Badge tone={m.marker === "ABORT" ? "warn" : "info"}>{m.marker} marker</Badge> : <Preview payload={m.value} />,
+    },
+  ];
+  return (
+    <>
+      <Page
+        title={name}
+        parent={["topics", "Topics"]}
+        watched={watched}
+        actions={
+          write && (
+            <button type="button" class="primary" onClick={() => setOpen("write")}>
+              Write a record
+            </button>
+          )
+        }
+        top={
+          <>
+            <Tabs name={name} current="messages" />
+            <Seek key={`${query}`} parameters={parameters} show={(more) => go(address(more))} />
+          </>
+        }
+      >
+        {(page) => (
+          <>
+            <Notes notes={page.notes} />
+            <Card
+              title={live ? "The newest records" : "Records, the oldest first"}
+              aside={
+                <div class="buttons">
+                  {live && !paused && <Badge tone="good">{page.skipped ? "Live, leaving some out" : "Live"}</Badge>}
+                  {live && (
+                    <button type="button" onClick={() => setPaused(!paused)}>
+                      {paused ? "Continue" : "Pause"}
+                    </button>
+                  )}
+                  {page.next && (
+                    <button type="button" onClick={() => go(address({ partition: parameters.partition ?? "", offsets: page.next }))}>
+                      Next page
+                    </button>
+                  )}
+                </div>
+              }
+            >
+              <Table
+                label="Table of records"
+                rows={live ? tail : page.messages}
+                columns={columns}
+                empty={live ? "No records yet. New ones appear here." : "There are no records from there on."}
+              />
+              {page.messages.some((m) => m.transactional) && (
+                <p class="legend muted">Records of open and aborted transactions are shown too.</p>
+              )}
+            </Card>
+          </>
+        )}
+      </Page>
+      {open === "write" && <WriteRecord topic={name} onClose={() => setOpen(undefined)} />}
+      {typeof open === "object" && <Details message={open} onClose={() => setOpen(undefined)} />}
+    </>
+  );
+}
+
+function Seek({ parameters, show }: { parameters: Record<string, string>; show: (parameters: Record<string, string>) => void }) {
+  const [from, setFrom] = useState(parameters.time ? "time" : parameters.offset || parameters.offsets ? "offset" : "live");
+  const submit = (form: FormData) => {
+    const time = form.get("time");
+    show({
+      partition: `${form.get("partition")}`,
+      offset: `${form.get("offset") ?? ""}`,
+      time: time ? `${Math.max(new Date(`${time}`).getTime(), 0)}` : "",
+    });
+  };
+  return (
+    <form
+      class="seek"
+      onSubmit={(e) => {
+        e.preventDefault();
+        submit(new FormData(e.currentTarget));
+      }}
+    >
+      <Field label="Partition">
+        <input name="partition" type="number" min="0" placeholder="All" defaultValue={parameters.partition} />
+      </Field>
+      <Field label="From">
+        <select value={from} onChange={(e) => setFrom(e.currentTarget.value)}>
+          <option value="live">The end, live</option>
+          <option value="offset">An offset</option>
+          <option value="time">A time</option>
+        </select>
+      </Field>
+      {from === "offset" && (
+        <Field label="Offset">
+          <input name="offset" type="number" min="0" required defaultValue={parameters.offset ?? "0"} />
+        </Field>
+      )}
+      {from === "time" && (
+        <Field label="Local time">
+          <input
+            name="time"
+            type="datetime-local"
+            step="1"
+            required
+            defaultValue={moment(Number(parameters.time ?? Date.now() - 3600e3))
+              .slice(0, 19)
+              .replace(" ", "T")}
+          />
+        </Field>
+      )}
+      <button type="submit">Show</button>
+    </form>
+  );
+}
+
+/** Indents JSON without parsing its numbers, which would round long ones. */
+function indent(text: string): string {
+  try {
+    JSON.parse(text);
+  } catch {
+    return text;
+  }
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(Math.min(depth, 20))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") depth++;
+    if (token === "}" || token === "]") depth--;
+    return "{[,".includes(token) ? token + line() : "}]".includes(token) ? line() + token : token === ":" ? ": " : token.trim();
+  });
+}
+
+function Whole({ label, payload: p }: { label: string; payload: Payload | null }) {
+  return (
+    <div class="field">
+      <span>
+        {label}{" "}
+        <span class="muted">{p ? `${size(p.size)}${p.binary ? ", in hex" : ""}${p.cut ? ", only the beginning" : ""}` : "null"}</span>
+      </span>
+      {p && p.size > 0 && <pre>{p.binary ? p.text.replace(/../g, "$& ") : indent(p.text)}</pre>}
+    </div>
+  );
+}
+
+function Details({ message: m, onClose }: { message: Message; onClose: () => void }) {
+  return (
+    <Dialog title={`Offset ${m.offset} of partition ${m.partition}`} onClose={onClose}>
+      <p class="muted">
+        {moment(m.time)} · leader epoch {m.epoch} · compression {m.codec}
+        {m.producer >= 0 && ` · producer ${m.producer}`}
+        {m.transactional && " · in a transaction"}
+      </p>
+      <Whole label="Key" payload={m.key} />
+      <Whole label="Value" payload={m.value} />
+      {[...m.headers.entries()].map(([i, h]) => (
+        <Whole key={i} label={`Header ${h.key?.text}`} payload={h.value} />
+      ))}
+      {m.headerCount > m.headers.length && <p class="muted">and {count(m.headerCount - m.headers.length)} more headers</p>}
+    </Dialog>
+  );
+}
+
+function WriteRecord({ topic, onClose }: { topic: string; onClose: () => void }) {
+  const run = (form: FormData) =>
+    post("do", {
+      action: "produce",
+      topic,
+      partition: Number(form.get("partition")),
+      key: form.get("key") || null,
+      value: form.get("value"),
+    });
+  return (
+    <Dialog title="Write a record" action={{ label: "Write", run }} onClose={onClose}>
+      <Field label="Partition">
+        <input name="partition" type="number" min="0" max="2000000000" defaultValue="0" required />
+      </Field>
+      <Field label="Key">
+        <input name="key" placeholder="null" />
+      </Field>
+      <Field label="Value" hint="It is written with acks=all.">
+        <textarea name="value" rows={5} />
+      </Field>
+    </Dialog>
+  );
+}

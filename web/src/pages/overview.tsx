@@ -1,0 +1,108 @@
+import { useSession, useWatch } from "../api";
+import { Chart, type Sample, useSamples } from "../chart";
+import { count, many, size, sum } from "../format";
+import { numberColumn, Table } from "../table";
+import type { Broker, Cluster } from "../types";
+import { Answer, Card, Notes, Page, Stat } from "../ui";
+import { BrokerBadge, DiskMeter, fullest } from "./brokers";
+
+export function Overview() {
+  return (
+    <Page title="Overview" watched={useWatch<Cluster>("cluster", { written: "1" })}>
+      {(c) => <Content cluster={c} />}
+    </Page>
+  );
+}
+
+function Headline({ cluster: { problems, note } }: { cluster: Cluster }) {
+  const [tone, text] = problems.some((p) => p.harms)
+    ? ["bad", "Clients are affected."]
+    : problems.some((p) => p.state !== 1)
+      ? ["warn", "Clients can work, but something needs attention."]
+      : problems.length > 0
+        ? ["good", "All is well, and partitions are moving."]
+        : ["good", note ? "All replicas that you may see are in sync." : "All replicas and controllers are in sync."];
+  return (
+    <p class={`headline ${tone}`} role="status">
+      {text}
+    </p>
+  );
+}
+
+/** Turns a sum of offsets into records per second. The sum drops when a topic is deleted. */
+function rates(sums: Sample[]): Sample[] {
+  return sums.flatMap(([at, n], i): Sample[] => {
+    const before = sums[i - 1];
+    return before && n >= before[1] && at > before[0] ? [[at, ((n - before[1]) * 1000) / (at - before[0])]] : [];
+  });
+}
+
+function Content({ cluster: c }: { cluster: Cluster }) {
+  const { lab } = useSession();
+  const written = rates(useSamples(c.at, c.written));
+  const now = written.at(-1)?.[1];
+  const up = c.brokers.filter((b) => b.state === "up").length;
+  const voters = c.quorum?.members.filter((m) => m.voter) ?? [];
+  const live = voters.filter((m) => m.live).length;
+  const affected = sum(c.topics.map((t) => t.affected));
+  return (
+    <>
+      <Headline cluster={c} />
+      {c.problems.map((p) => (
+        <Answer key={p.title} problem={p} link />
+      ))}
+      <Notes notes={[c.note]} />
+      <div class="stats">
+        <Stat
+          href="brokers"
+          label="Brokers"
+          value={`${up} of ${c.brokers.length}`}
+          detail="in service"
+          tone={up < c.brokers.length ? "warn" : undefined}
+        />
+        <Stat
+          href="quorum"
+          label="Controllers"
+          value={c.quorum ? `${live} of ${voters.length}` : "–"}
+          tone={live < voters.length ? "warn" : undefined}
+          detail={c.quorum ? `node ${c.quorum.leader} is active` : "unknown"}
+        />
+        <Stat
+          href="topics"
+          label="Topics"
+          value={count(c.topics.length)}
+          detail={`${size(sum(c.topics.map((t) => t.bytes)))} without copies`}
+        />
+        <Stat
+          href={affected ? "partitions?problems=1" : "partitions"}
+          label="Partitions"
+          value={count(sum(c.topics.map((t) => t.partitions)))}
+          detail={affected ? `${count(affected)} not in sync` : "all in sync"}
+          tone={affected ? "warn" : undefined}
+        />
+      </div>
+      <Card title="Records written per second" aside={now !== undefined && <strong>{count(Math.round(now))}</strong>}>
+        <Chart label="Records written per second since this page was opened" samples={written} />
+      </Card>
+      <Card title="Brokers">
+        <Table<Broker>
+          label="Table of brokers"
+          rows={c.brokers}
+          empty="No broker is registered."
+          columns={[
+            { title: "Broker", cell: (b) => <a href="brokers">Broker {b.id}</a>, order: (b) => b.id },
+            { title: "State", cell: (b) => <BrokerBadge broker={b} /> },
+            numberColumn("Leaders", (b) => b.leaders, count),
+            numberColumn("Replicas", (b) => b.replicas, count),
+            { title: "Fullest disk", cell: (b) => <DiskMeter dir={fullest(b)} /> },
+          ]}
+        />
+      </Card>
+      {lab && (
+        <p class="muted">
+          New to replication? <a href="lab">The lab</a> lets you kill one of these {many(c.brokers.length, "node")} and watch what follows.
+        </p>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,42 @@
+import { useSession, useWatch } from "../api";
+import { Table, textColumn } from "../table";
+import type { TextTable } from "../types";
+import { Card, matches, Notes, Page, Search, Stat } from "../ui";
+
+const parts = [
+  ["acls", "ACLs", ["Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host"]],
+  ["users", "SCRAM users", ["User", "Mechanism", "Iterations"]],
+  ["quotas", "Quotas", ["For", "Key", "Limit"]],
+] as const;
+
+export function Security({ query }: { query: URLSearchParams }) {
+  const s = useSession();
+  return (
+    <Page
+      title="Security"
+      watched={useWatch<Record<(typeof parts)[number][0], TextTable>>("security")}
+      actions={<Search label="Find a user or a resource" query={query} />}
+    >
+      {(page) => (
+        <>
+          <Notes notes={[s.limited]} />
+          <div class="stats">
+            <Stat label="You are" value={s.user} detail={s.anonymous ? "the listener has no logins" : "with your own ACLs"} />
+            <Stat label="Listener" value={s.listener} detail={`protocol ${s.protocol}`} />
+            <Stat label="This console" value={s.write ? "May change" : "Only reads"} detail="highwater.console.access" />
+          </div>
+          {parts.map(([key, title, heads]) => (
+            <Card key={key} title={title}>
+              <Table<string[]>
+                label={`Table of ${title}`}
+                rows={page[key].rows.filter((row) => matches(query, ...row))}
+                columns={heads.map((head, i) => textColumn(head, (row) => row[i] ?? "", 20))}
+                empty={page[key].note || (query.has("q") ? "Nothing matches." : "There are none.")}
+              />
+            </Card>
+          ))}
+        </>
+      )}
+    </Page>
+  );
+}

@@ -1,0 +1,205 @@
+import { useState } from "preact/hooks";
+import { change, useSession, useWatch } from "../api";
+import { Dialog, Field, type Judgement, Safety, useJudgement } from "../dialog";
+import { count, firstFew, many, size, sum } from "../format";
+import { go, topicAddress } from "../router";
+import { type Column, numberColumn, Table, textColumn } from "../table";
+import type { Cluster, Config, Partition, Topic } from "../types";
+import { Answer, Badge, Card, matches, Notes, Page, Search, Stat, stateName } from "../ui";
+import { Legend, replicasColumn, stateColumn } from "./topics";
+
+export function Tabs({ name, current = "" }: { name: string; current?: string }) {
+  return (
+    <nav class="tabs" aria-label="Parts of the topic">
+      {[
+        ["", "Partitions"],
+        ["messages", "Messages"],
+        ["settings", "Settings"],
+      ].map(([tab, title]) => (
+        <a key={tab} href={topicAddress(name) + (tab && `/${tab}`)} aria-current={tab === current ? "page" : undefined}>
+          {title}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+export function TopicPage({ name, tab, query }: { name: string; tab?: string; query: URLSearchParams }) {
+  const watched = useWatch<Cluster>("cluster", { topic: name });
+  const topic = watched.data?.topics.find((t) => t.name === name);
+  const [open, setOpen] = useState<"min-isr" | "delete" | Partition>();
+  const close = () => setOpen(undefined);
+  const { write } = useSession();
+  const actions = write && topic && (
+    <>
+      <button type="button" onClick={() => setOpen("min-isr")}>
+        Set min.insync.replicas
+      </button>
+      <button type="button" class="risky" onClick={() => setOpen("delete")}>
+        Delete
+      </button>
+    </>
+  );
+  return (
+    <>
+      <Page title={name} parent={["topics", "Topics"]} watched={watched} actions={actions} top={<Tabs name={name} current={tab} />}>
+        {(c) =>
+          !topic ? (
+            <p class="empty">There is no such topic, or your ACLs hide it.</p>
+          ) : tab === "settings" ? (
+            <Settings cluster={c} query={query} />
+          ) : (
+            <PartitionList cluster={c} topic={topic} move={write ? setOpen : undefined} />
+          )
+        }
+      </Page>
+      {topic && open === "min-isr" && <SetMinISR topic={topic} onClose={close} />}
+      {topic && open === "delete" && <DeleteTopic topic={topic} onClose={close} />}
+      {typeof open === "object" && <Reassign partition={open} onClose={close} />}
+    </>
+  );
+}
+
+function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: Topic; move?: (p: Partition) => void }) {
+  const columns: Column<Partition>[] = [
+    numberColumn("Partition", (p) => p.partition, String),
+    stateColumn,
+    replicasColumn,
+    numberColumn("Leader epoch", (p) => p.epoch, count),
+    numberColumn("First offset", (p) => p.start, count),
+    { ...numberColumn("High watermark", (p) => p.end, count), width: 18 },
+    numberColumn("Size", (p) => p.bytes, size),
+  ];
+  if (move) {
+    columns.push({
+      title: "Change",
+      number: true,
+      cell: (p) => (
+        <button type="button" class="small" aria-label={`Reassign partition ${p.partition}`} onClick={() => move(p)}>
+          Reassign
+        </button>
+      ),
+    });
+  }
+  const complete = c.partitions.every((p) => p.end !== null && p.start !== null);
+  return (
+    <>
+      {c.problems.map((problem) => {
+        const ours = c.partitions.filter((p) => p.state > 0 && p.state === problem.state);
+        const causes = [...new Set(ours.flatMap((p) => p.why ?? []))]
+          .sort((a, b) => Number(b.startsWith("Broker ")) - Number(a.startsWith("Broker ")))
+          .slice(0, 6);
+        const title = `${stateName(problem.state)}: ${many(ours.length, "partition")}`;
+        return (
+          ours.length > 0 && (
+            <Answer
+              key={problem.state}
+              problem={{ ...problem, title, causes, partitions: firstFew(ours.map((p) => `${p.topic}-${p.partition}`)) }}
+            />
+          )
+        );
+      })}
+      <div class="stats">
+        <Stat label="Partitions" value={count(topic.partitions)} />
+        <Stat
+          label="Replicas"
+          value={topic.factor}
+          detail={topic.minIsr > 0 && `acks=all needs ${Math.min(topic.minIsr, topic.factor)} in sync`}
+        />
+        <Stat
+          label="Offsets"
+          value={complete ? count(sum(c.partitions.map((p) => (p.end ?? 0) - (p.start ?? 0)))) : "–"}
+          detail="records, markers and gaps"
+        />
+        <Stat label="Size" value={size(topic.bytes)} detail="without copies" />
+      </div>
+      <Card title="Partitions">
+        <Table label="Table of partitions" rows={c.partitions} columns={columns} empty="" />
+        <Legend />
+      </Card>
+    </>
+  );
+}
+
+function Settings({ cluster: c, query }: { cluster: Cluster; query: URLSearchParams }) {
+  return (
+    <Card title="Settings" aside={<Search label="Find a setting" query={query} />}>
+      <Notes notes={[c.topic?.note ?? ""]} />
+      <Table<Config>
+        label="Table of settings"
+        rows={c.topic?.configs.filter((k) => matches(query, k.name)) ?? []}
+        empty="No setting matches."
+        columns={[
+          textColumn("Key", (k) => k.name),
+          textColumn("Value", (k) => k.value),
+          { title: "From", cell: (k) => (k.own ? <Badge tone="info">This topic</Badge> : <span class="muted">Default</span>) },
+        ]}
+      />
+    </Card>
+  );
+}
+
+/** The button of a step that highwater safe has judged. The server judges again unless it is forced. */
+function judged(label: string, step: object | null, { verdict, error }: Judgement) {
+  const force = !verdict?.safe;
+  const impossible = verdict?.reasons.some((r) => r.kind === "invalid" || r.kind === "impossible");
+  const answered = !!(verdict || error);
+  return {
+    label: force && answered ? `${label} anyway` : label,
+    danger: force && answered,
+    disabled: !answered || impossible,
+    run: () => change({ ...step, force }),
+  };
+}
+
+function SetMinISR({ topic, onClose }: { topic: Topic; onClose: () => void }) {
+  const [text, setText] = useState(`${topic.minIsr || 1}`);
+  const step = /^[1-9]\d{0,3}$/.test(text) ? { action: "min-isr", topic: topic.name, minIsr: Number(text) } : null;
+  const judgement = useJudgement(step);
+  return (
+    <Dialog title="Set min.insync.replicas" action={judged("Set it", step, judgement)} onClose={onClose}>
+      <Field label="Replicas that a write with acks=all needs">
+        <input type="number" min="1" value={text} onInput={(e) => setText(e.currentTarget.value)} />
+      </Field>
+      {step && <Safety step={`set it to ${text}`} judgement={judgement} />}
+      {step && step.minIsr < topic.minIsr && (
+        <p class="notice warn">An acknowledged record may then exist on only {many(step.minIsr, "node")}.</p>
+      )}
+    </Dialog>
+  );
+}
+
+function Reassign({ partition: p, onClose }: { partition: Partition; onClose: () => void }) {
+  const [text, setText] = useState(p.replicas.join(", "));
+  const words = text.split(/[\s,]+/).filter(Boolean);
+  const valid = words.length > 0 && words.every((word) => /^\d{1,9}$/.test(word));
+  const step = valid ? { action: "reassign", topic: p.topic, partition: p.partition, replicas: words.map(Number) } : null;
+  const judgement = useJudgement(step);
+  return (
+    <Dialog title={`Reassign ${p.topic}-${p.partition}`} action={judged("Reassign", step, judgement)} onClose={onClose}>
+      <Field label="Brokers" hint={`Their ids, the preferred leader first. Each new one copies ${size(p.bytes)}, without a throttle.`}>
+        <input value={text} onInput={(e) => setText(e.currentTarget.value)} />
+      </Field>
+      {step && <Safety step={`move it to ${words.join(", ")}`} judgement={judgement} />}
+    </Dialog>
+  );
+}
+
+function DeleteTopic({ topic, onClose }: { topic: Topic; onClose: () => void }) {
+  const [typed, setTyped] = useState("");
+  const run = () => change({ action: "delete-topic", topic: topic.name }).then(() => go("topics"));
+  return (
+    <Dialog
+      title={`Delete ${topic.name}`}
+      action={{ label: "Delete for good", danger: true, disabled: typed !== topic.name, run }}
+      onClose={onClose}
+    >
+      <p class="notice bad">
+        This deletes {size(topic.bytes)} of records in {many(topic.partitions, "partition")}, on all replicas. It can't be undone.
+      </p>
+      <Field label="Type the topic's name">
+        <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />
+      </Field>
+    </Dialog>
+  );
+}

@@ -1,0 +1,265 @@
+// What the server sends. Package console has the same types in Go, and explains their fields.
+
+export interface LoginForm {
+  sasl: boolean;
+  mechanisms: string[];
+  certificate: boolean;
+}
+
+export interface Session {
+  login: LoginForm | null;
+  user: string;
+  anonymous: boolean;
+  node: string;
+  version: string;
+  listener: string;
+  protocol: string;
+  write: boolean;
+  limited: string;
+  lab: boolean;
+}
+
+/** Healthy, copying, under-replicated, refusing writes, offline. */
+export type State = 0 | 1 | 2 | 3 | 4;
+
+export interface Problem {
+  harms: boolean;
+  state: State;
+  title: string;
+  partitions: string;
+  causes: string[];
+  advice: string;
+}
+
+export interface Dir {
+  path: string;
+  failed: boolean;
+  cordoned: boolean;
+  logs: number;
+  total: number;
+  free: number;
+}
+
+export interface Broker {
+  id: number;
+  rack: string;
+  address: string;
+  state: "up" | "fenced" | "silent";
+  leaders: number;
+  replicas: number;
+  lagging: number;
+  dirs: Dir[];
+  findings: string[];
+}
+
+export interface QuorumMember {
+  id: number;
+  voter: boolean;
+  live: boolean;
+  end: number;
+  fetched: number;
+  address: string;
+}
+
+export interface Quorum {
+  leader: number;
+  epoch: number;
+  highWatermark: number;
+  static: boolean;
+  members: QuorumMember[];
+}
+
+export interface Topic {
+  name: string;
+  partitions: number;
+  factor: number;
+  minIsr: number;
+  bytes: number;
+  state: State;
+  affected: number;
+}
+
+export interface Move {
+  topic: string;
+  partition: number;
+  target: number[];
+  adding: number[];
+  removing: number[];
+  total: number;
+  left: number;
+  stuck: string;
+}
+
+export interface Partition {
+  topic: string;
+  partition: number;
+  leader: number;
+  replicas: number[];
+  inSync: number[];
+  required: number;
+  bytes: number;
+  state: State;
+  epoch?: number;
+  start?: number | null;
+  end?: number | null;
+  ends?: (number | null)[];
+  why?: string[];
+}
+
+export interface Config {
+  name: string;
+  value: string;
+  own: boolean;
+}
+
+export interface Cluster {
+  problems: Problem[];
+  note: string;
+  brokers: Broker[];
+  quorum: Quorum | null;
+  topics: Topic[];
+  moves: Move[];
+  partitions: Partition[];
+  topic: { configs: Config[]; note: string } | null;
+  written: number | null;
+  at: number;
+}
+
+export interface Payload {
+  text: string;
+  binary: boolean;
+  size: number;
+  cut: boolean;
+}
+
+export interface Message {
+  partition: number;
+  offset: number;
+  time: number;
+  key: Payload | null;
+  value: Payload | null;
+  headers: { key: Payload | null; value: Payload | null }[];
+  headerCount: number;
+  marker: string;
+  epoch: number;
+  codec: string;
+  producer: number;
+  transactional: boolean;
+}
+
+export interface Messages {
+  partitions: number;
+  messages: Message[];
+  next: string;
+  skipped: boolean;
+  notes: string[];
+}
+
+export interface Position {
+  topic: string;
+  partition: number;
+  offset: number;
+  end: number | null;
+  lag: number | null;
+}
+
+export interface Group {
+  id: string;
+  type: string;
+  protocol: string;
+  state: string;
+  coordinator: number;
+  topics: string[];
+  lag: number | null;
+  positions: Position[];
+}
+
+export interface Member {
+  id: string;
+  clientId: string;
+  host: string;
+  assigned: string[];
+}
+
+export interface Groups {
+  groups: Group[];
+  members: Member[];
+  notes: string[];
+  at: number;
+}
+
+export interface Transaction {
+  id: string;
+  state: string;
+  coordinator: number;
+  producer: number;
+  open: number;
+  timeout: number;
+  partitions: string[];
+}
+
+export interface SavedPosition {
+  topic: string;
+  partition: number;
+  next: number;
+  remaining: number | null;
+  time: number;
+}
+
+export interface Flow {
+  source: string;
+  processes: string[];
+  partitions: SavedPosition[];
+}
+
+export interface TextTable {
+  rows: string[][];
+  note: string;
+}
+
+export interface Verdict {
+  safe: boolean;
+  reasons: { kind: string; text: string }[];
+  risks: { node: number; quorum: boolean; offline?: string[]; noWrites?: string[] }[];
+}
+
+export interface Leadership {
+  leader: number;
+  epoch: number;
+  replicas: number[];
+  isr: number[];
+}
+
+export interface LabNode {
+  id: number;
+  address: string;
+  condition: "running" | "starting" | "dead" | "frozen" | "cut";
+  believes: Leadership | null;
+  highWatermark: number;
+  log: { epoch: number; from: number; to: number }[];
+}
+
+export interface LabEvent {
+  at: number;
+  kind: "fault" | "repair" | "election" | "isr" | "truncation";
+  text: string;
+}
+
+export interface Lab {
+  topic: string;
+  partition: Leadership | null;
+  minIsr: number;
+  controller: number;
+  nodes: LabNode[];
+  events: LabEvent[];
+  load: {
+    running: boolean;
+    acksAll: boolean;
+    sent: number;
+    acknowledged: number;
+    read: number;
+    lost: number;
+    doubled: number;
+    longestWait: number;
+  };
+}

@@ -1,0 +1,197 @@
+// Small parts that several pages share.
+
+import type { ComponentChildren as Children } from "preact";
+import { useEffect } from "preact/hooks";
+import type { Watched } from "./api";
+import { setParameter } from "./router";
+import type { Problem, State } from "./types";
+
+export type Tone = "good" | "info" | "warn" | "bad" | "plain";
+
+export function Badge({ tone, children }: { tone: Tone; children: Children }) {
+  return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+const states: Record<State, [Tone, string]> = {
+  0: ["good", "Healthy"],
+  1: ["info", "Copying"],
+  2: ["warn", "Under-replicated"],
+  3: ["bad", "Refusing writes"],
+  4: ["bad", "Offline"],
+};
+
+export const stateName = (state: State) => states[state][1];
+
+export function StateBadge({ state }: { state: State }) {
+  return <Badge tone={states[state][0]}>{stateName(state)}</Badge>;
+}
+
+interface PageProps<T> {
+  title: string;
+  about?: string;
+  parent?: [address: string, title: string];
+  actions?: Children;
+  /** Shown also without data. */
+  top?: Children;
+  watched: Watched<T>;
+  children: (data: T) => Children;
+}
+
+export function Page<T>({ title, about, parent, actions, top, watched: { data, error }, children }: PageProps<T>) {
+  useEffect(() => {
+    document.title = `${title} · Highwater`;
+  }, [title]);
+  return (
+    <>
+      <header class="page">
+        <div>
+          {parent && (
+            <a class="parent" href={parent[0]}>
+              {parent[1]}
+            </a>
+          )}
+          <h1>{title}</h1>
+          {about && <p class="muted">{about}</p>}
+        </div>
+        {actions && <div class="buttons">{actions}</div>}
+      </header>
+      {top}
+      {error && (
+        <p class="notice bad" role="alert">
+          {error} {data && "What you see below may be outdated."}
+        </p>
+      )}
+      {data
+        ? children(data)
+        : !error && (
+            <p class="empty" role="status">
+              Asking the cluster …
+            </p>
+          )}
+    </>
+  );
+}
+
+export function Card({ title, aside, children }: { title: string; aside?: Children; children: Children }) {
+  return (
+    <section class="card">
+      <header>
+        <h2>{title}</h2>
+        {aside}
+      </header>
+      {children}
+    </section>
+  );
+}
+
+export function Stat({
+  label,
+  value,
+  tone,
+  detail,
+  href,
+}: {
+  label: string;
+  value: Children;
+  tone?: Tone;
+  detail?: Children;
+  href?: string;
+}) {
+  const content = (
+    <>
+      <span class="label">{label}</span>
+      <strong class={tone}>{value}</strong>
+      {detail && <span class="muted">{detail}</span>}
+    </>
+  );
+  return href ? (
+    <a class="stat" href={href}>
+      {content}
+    </a>
+  ) : (
+    <div class="stat">{content}</div>
+  );
+}
+
+export function Notes({ notes }: { notes: string[] }) {
+  return (
+    <>
+      {[...new Set(notes)]
+        .filter(Boolean)
+        .slice(0, 5)
+        .map((note) => (
+          <p key={note} class="notice warn">
+            {note}
+          </p>
+        ))}
+    </>
+  );
+}
+
+export function Meter({ share, label, tone = "info" }: { share: number; label: string; tone?: Tone }) {
+  return (
+    <span class={`meter ${tone}`} role="img" aria-label={label}>
+      <span style={{ width: `${Math.min(Math.max(share || 0, 0), 1) * 100}%` }} />
+    </span>
+  );
+}
+
+/** A search field whose text is the parameter q of the address. */
+export function Search({ label, query }: { label: string; query: URLSearchParams }) {
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      value={query.get("q") ?? ""}
+      onInput={(e) => setParameter("q", e.currentTarget.value)}
+    />
+  );
+}
+
+export const matches = (query: URLSearchParams, ...texts: string[]) =>
+  texts
+    .join(" ")
+    .toLowerCase()
+    .includes((query.get("q") ?? "").trim().toLowerCase());
+
+export function Switch({ label, name, query }: { label: string; name: string; query: URLSearchParams }) {
+  return (
+    <label class="switch">
+      <input type="checkbox" checked={query.has(name)} onChange={(e) => setParameter(name, e.currentTarget.checked ? "1" : "")} /> {label}
+    </label>
+  );
+}
+
+/** Shows text between backticks as code. */
+export function Prose({ text }: { text: string }) {
+  return <>{text.split("`").map((part, i) => (i % 2 ? <code key={part}>{part}</code> : part))}</>;
+}
+
+export function Answer({ problem, link }: { problem: Problem; link?: boolean }) {
+  return (
+    <section class={`card answer ${problem.harms ? "bad" : problem.state === 1 ? "info" : "warn"}`}>
+      <h2>{problem.title}</h2>
+      <dl>
+        {problem.partitions && (
+          <>
+            <dt>Where</dt>
+            <dd>{link ? <a href="partitions?problems=1">{problem.partitions}</a> : problem.partitions}</dd>
+          </>
+        )}
+        {problem.causes.length > 0 && <dt>Why</dt>}
+        {problem.causes.map((cause) => (
+          <dd key={cause}>
+            <Prose text={cause} />
+          </dd>
+        ))}
+        {problem.advice && (
+          <>
+            <dt>What to do</dt>
+            <dd>{problem.advice}</dd>
+          </>
+        )}
+      </dl>
+    </section>
+  );
+}
