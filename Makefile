@@ -27,6 +27,12 @@ bench: build ## Highwater, the null broker and, if there is a java, Kafka, side 
 record: ## asks the real Kafka again for the answers that test/compat expects
 	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
 
+console: ## internal/ops/console/dist, from web; needs Node.js
+	cd web && npm ci && npm run format && npm run build
+
+console-test: build ## the console in Chromium; SCREENSHOTS=DIR saves every page
+	cd web && npm ci && HIGHWATER_BINARY=$(CURDIR)/bin/highwater npm test
+
 docs: ## docs/config.md, from the tables in internal/config
 	go test -count=1 -run '^TestDocs$$' ./internal/config -rewrite
 

@@ -12,7 +12,7 @@ export interface Column<Row> {
 }
 
 // A long table draws only the rows near those that are visible. They must all have the same height.
-const longTable = 200;
+const longTable = 100;
 const rowHeight = 40;
 const drawn = 50;
 const step = 10;

@@ -17,8 +17,9 @@ before(async () => {
   await dev.tool("topics --create --topic payments --replica-assignment 1:2");
   const orders = Array.from({ length: 120 }, (_, i) => `customer-${i % 7}|{"order":${i},"id":12345678901234567890}\n`).join("");
   await dev.tool("console-producer --topic orders --reader-property parse.key=true --reader-property key.separator=|", [], {
-    input: `${orders}${hostile}|${hostile}\n`,
+    input: orders,
   });
+  await dev.tool("console-producer --topic orders", [], { input: `${hostile}\n` });
   await dev.tool("console-consumer --topic orders --from-beginning --max-messages 21 --group billing");
   await dev.tool("console-consumer --topic orders --from-beginning", ["--group", hostile, "--command-property", `client.id=${hostile}`], {
     until: /order/,
@@ -30,7 +31,7 @@ before(async () => {
   await dev.tool("topics --create --topic audit");
   await dev.tool(
     "producer-perf-test --topic audit --num-records 100000 --record-size 10 --throughput 5 --reporting-interval 200 --transaction-duration-ms 600000",
-    ["--transactional-id", hostile],
+    ["--transactional-id", hostile, "--command-property", "transaction.timeout.ms=900000"],
     { until: /records sent/ },
   );
   await source.tool("console-producer --topic clicks", [], { input: "a\nb\nc\n" });

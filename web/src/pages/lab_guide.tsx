@@ -40,7 +40,7 @@ function nextStep(lab: Lab, { run, confirm }: Controls): Step {
       number: 5,
       title: load.lost ? "Acknowledged records are lost" : "Watch the counters",
       button: repair,
-      text: "A leader that is cut off still acknowledges records that only it has. The next leader writes others at those offsets. When the old one returns, it drops its own.",
+      text: "Until a leader notices that it is cut off, it acknowledges records that only it has. The next leader writes others at those offsets. When the old one returns, it drops its own.",
     };
   }
   if (first) {

@@ -8,7 +8,7 @@ import type { Message, Messages, Payload } from "../types";
 import { Badge, Card, Notes, Page } from "../ui";
 import { Tabs } from "./topic";
 
-const mostLive = 200;
+const mostLive = 100;
 const place = (m: Message) => `${m.partition}:${m.offset}`;
 
 /** Adds the new records of a live stream to those before. The newest comes first. */
@@ -57,13 +57,13 @@ export function MessagesPage({ name, query }: { name: string; query: URLSearchPa
         </button>
       ),
     },
-    { title: "Time", cell: (m) => <span class="muted">{moment(m.time)}</span> },
     { title: "Key", cell: (m) => !m.marker && <Preview payload={m.key} /> },
     {
       title: "Value",
       cell: (m) =>
         m.marker ? <Badge tone={m.marker === "ABORT" ? "warn" : "info"}>{m.marker} marker</Badge> : <Preview payload={m.value} />,
     },
+    { title: "Time", number: true, cell: (m) => <span class="muted">{moment(m.time)}</span> },
   ];
   return (
     <>

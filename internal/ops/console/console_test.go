@@ -1,0 +1,109 @@
+package console
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"net/http/httptest"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/record"
+)
+
+func TestScriptsAreSmall(t *testing.T) {
+	r, w := httptest.NewRequest("GET", "/console/main.js", nil), httptest.NewRecorder()
+	r.Header.Set("Accept-Encoding", "gzip")
+	if err := serveFile(w, r); err != nil {
+		t.Fatal(err)
+	}
+	if size := w.Body.Len(); size > 100_000 {
+		t.Errorf("the script has %d bytes compressed", size)
+	}
+	if _, err := gzip.NewReader(w.Body); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPagesFindTheirRoot(t *testing.T) {
+	for path, base := range map[string]string{"/": "./", "/topics": "./", "/topics/a%2Fb/messages": "./../../"} {
+		w := httptest.NewRecorder()
+		if err := serveFile(w, httptest.NewRequest("GET", path, nil)); err != nil || !strings.Contains(w.Body.String(), `<base href="`+base+`"`) {
+			t.Errorf("%s: %v, %s", path, err, w.Body)
+		}
+	}
+}
+
+// The console connects from 10.0.0.1 for a browser at 10.0.9.9.
+func TestACLHosts(t *testing.T) {
+	f := func(principal, host string, permission kmsg.ACLPermissionType, refused bool) {
+		t.Helper()
+		target := &Target{acls: slices.Values([]*metadata.ACL{{Principal: principal, Host: host, Permission: int8(permission)}})}
+		own := func() []netip.Addr { return []netip.Addr{netip.MustParseAddr("10.0.0.1")} }
+		if err := target.checkACLHosts("User:reader", netip.MustParseAddr("10.0.9.9"), own); (err != nil) != refused {
+			t.Errorf("%s %s from %s: %v", permission, principal, host, err)
+		}
+	}
+	const allow, deny = kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny
+	f("User:reader", "*", allow, false)
+	f("User:reader", "10.0.0.1", allow, true)
+	f("User:*", "10.0.0.0/24", allow, true)
+	f("User:other", "10.0.0.1", allow, false)
+	f("User:reader", "10.0.0.0/16", allow, false)
+	f("User:reader", "10.0.9.9", allow, false)
+	f("User:reader", "10.0.9.9", deny, true)
+	f("User:reader", "10.0.0.1", deny, false)
+}
+
+func TestLoginsDontEvictOthers(t *testing.T) {
+	var s sessions
+	other, oldest := s.add(identity{name: "other"}), s.add(identity{name: "busy"})
+	for range maxSessions {
+		s.add(identity{name: "busy"})
+	}
+	if len(s.all) != maxSessions || s.find(other) == nil || s.find(oldest) != nil {
+		t.Errorf("%d sessions, the other user's %v, the oldest %v", len(s.all), s.find(other), s.find(oldest))
+	}
+}
+
+func TestPayload(t *testing.T) {
+	f := func(in, want string) {
+		t.Helper()
+		if got := fmt.Sprint(*newPayload([]byte(in), 8)); got != want {
+			t.Errorf("%q: got %s, want %s", in, got, want)
+		}
+	}
+	f("a\tb", "{a\tb false 3 false}")
+	f("1234567ü", "{1234567 false 9 true}")
+	f("\x00\x01\x02", "{0001 true 3 true}")
+	f("\xff", "{ff true 1 false}")
+}
+
+// A small batch may hold a huge record. The console skips it, and goes on.
+func TestSpanSkipsWhatItCannotRead(t *testing.T) {
+	var batches []byte
+	for offset, value := range [][]byte{{1}, make([]byte, maxRecordBytes+1), {3}, {4}} {
+		o := record.DefaultBatchOptions(int64(offset))
+		o.Codec = codec.Zstd
+		b := record.NewBuilder(o)
+		b.Append(0, nil, value)
+		batches, _ = b.AppendTo(batches)
+	}
+	f := func(s span, want []byte, next int64, note string) {
+		t.Helper()
+		var got []byte
+		err := s.advance(batches, func(_ record.Batch, r *record.Record) bool { got = append(got, r.Value[0]); return true })
+		if !bytes.Equal(got, want) || s.next != next || !strings.Contains(fmt.Sprint(err), note) {
+			t.Errorf("got %v up to %d, %v", got, s.next, err)
+		}
+	}
+	f(span{0, 3}, []byte{1, 3}, 3, "offsets 1 to 1 are not shown")
+	batches[len(batches)-1]++
+	f(span{2, 9}, []byte{3}, 3, "offset 3 is damaged")
+}
