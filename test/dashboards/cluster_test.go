@@ -70,6 +70,7 @@ func (c *cluster) client(options ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.nodes[0].Addr()), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
+		kgo.WithContext(c.t.Context()), // or Close would wait for brokers that the test has killed
 	}, options...)...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
