@@ -98,6 +98,9 @@ func (d *diagnosis) layout(k *connection) *layout {
 	return l
 }
 
+// mostTopics is the number of topics for which a problem gives an example.
+const mostTopics = 4
+
 // problems lists what is wrong, the worst first.
 func (d *diagnosis) problems() []problem {
 	all := []problem{}
@@ -109,13 +112,14 @@ func (d *diagnosis) problems() []problem {
 	explained := map[kafka.BrokerID]bool{}
 	for s := offline; s > healthy; s-- {
 		var names, causes []string
+		topic := ""
 		blamed := map[kafka.BrokerID]bool{}
 		for _, p := range d.Partitions {
 			if d.state(p) != s {
 				continue
 			}
-			if names = append(names, p.ID.String()); len(names) == 1 && s == refusingWrites {
-				causes = append(causes, d.shortage(p))
+			if names = append(names, p.ID.String()); s == refusingWrites && p.ID.Topic != topic && len(causes) < mostTopics {
+				topic, causes = p.ID.Topic, append(causes, d.shortage(p))
 			}
 			for _, id := range d.OutOfSync(p) {
 				blamed[id] = true
