@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -27,10 +28,10 @@ var states = []survey.State{survey.Healthy, survey.Copying, survey.UnderReplicat
 
 // advice says what a state means for clients, and what to do.
 var advice = map[state]string{
-	copying:         "Nothing needs to be done. The new replicas join the ISR when they have caught up.",
-	underReplicated: "Clients are not affected yet, but there are fewer copies. Bring the replicas below back in sync.",
+	copying:         "The move ends by itself when the new replicas have caught up. Their brokers must be running.",
+	underReplicated: "Clients are not affected yet, but there are fewer copies. Repair or start the brokers named here.",
 	refusingWrites: "Too few replicas are in sync, so producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. " +
-		"Bring the replicas below back in sync. A lower min.insync.replicas also helps, but keeps new records on fewer nodes.",
+		"Repair or start the brokers named here. A lower min.insync.replicas also helps, but keeps new records on fewer nodes.",
 	offline: survey.OfflineAdvice,
 }
 
@@ -105,16 +106,17 @@ const mostTopics = 4
 func (d *diagnosis) problems() []problem {
 	all := []problem{}
 	if d.noQuorum != nil {
-		all = append(all, problem{Harms: true, Title: "No active controller answers", Causes: []string{fmt.Sprintf("This failed: %v.", d.noQuorum)},
+		all = append(all, problem{Harms: true, Title: "No active controller answers", Causes: []string{fmt.Sprintf("The console could not %v.", d.noQuorum)},
 			Advice: "Without a majority of the controllers, no leader is elected and no ISR changes. Start the controllers that are down. " +
 				"If most of them are lost for good, see highwater quorum-recover --help."})
 	}
 	explained := map[kafka.BrokerID]bool{}
+	ownFirst := slices.SortedStableFunc(slices.Values(d.Partitions), func(a, b safety.Partition) int { return first(!internal(a.ID), !internal(b.ID)) })
 	for s := offline; s > healthy; s-- {
 		var names, causes []string
 		topic := ""
 		blamed := map[kafka.BrokerID]bool{}
-		for _, p := range d.Partitions {
+		for _, p := range ownFirst {
 			if d.state(p) != s {
 				continue
 			}
@@ -147,6 +149,8 @@ func (d *diagnosis) problems() []problem {
 	}
 	return all
 }
+
+func internal(p kafka.TopicPartition) bool { return strings.HasPrefix(p.Topic, "__") }
 
 // shortage says why a partition refuses writes.
 func (d *diagnosis) shortage(p safety.Partition) string {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
@@ -135,7 +134,7 @@ func clusterView(query url.Values) (view, error) {
 // written returns nil if a leader doesn't answer, because the sum would drop.
 func written(k *connection, d *diagnosis) *int64 {
 	l, keys := d.layout(k), client.SortedPartitions(d.Index)
-	keys = slices.DeleteFunc(keys, func(p kafka.TopicPartition) bool { return strings.HasPrefix(p.Topic, "__") })
+	keys = slices.DeleteFunc(keys, internal)
 	ends, sum := l.offsets(keys, latest), int64(0)
 	for _, end := range ends {
 		sum += end
