@@ -34,9 +34,18 @@ var ownBrokerKeys = []*Key{
 			"It then serves only /livez, /readyz and /metrics, to anybody. Metrics contain the names of topics and groups."},
 	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
+	{Name: "highwater.metadata.backup.dir", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "An existing directory, on another disk or host, in which this node keeps a copy of its newest metadata snapshot " +
+			"for highwater quorum-recover. Nodes can share it. Empty means no backup."},
 	{Name: "highwater.quorum.await.all.voters.ms", Type: Long, Default: "5000", Check: between(0, 3600000), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "How long a controller with an empty metadata log, or with a changed controller.quorum.voters, waits for all voters before a majority may elect it. " +
 			"A voter that starts later may have the cluster's metadata. With 0, a majority is enough at once, as in Kafka."},
+	{Name: "highwater.recovery.leader.epoch", Type: Int, Default: "-1", Importance: Low, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "Set by highwater quorum-recover --lost, and not by hand: partitions with this leader epoch wait for the reports of their replicas."},
+	{Name: "highwater.recovery.lost.brokers", Type: List, Default: "", Importance: Low, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "The brokers for which a recovered quorum doesn't wait. Only the cluster's dynamic default counts, and it is removed when the recovery ends."},
+	{Name: "highwater.recovery.waiting.for", Type: List, Default: "", Importance: Low, Update: ClusterWide, Ours: true,
+		Effect: InForce, Doc: "Set by the controller, and not by hand: the brokers for which a recovered quorum still waits."},
 	{Name: "highwater.scrub.bytes.per.second", Type: Long, Default: "10485760", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The rate at which the background check reads each log directory."},
 	{Name: "highwater.scrub.interval.ms", Type: Long, Default: "604800000", Check: atLeast(0), Importance: Medium, Update: ReadOnly, Ours: true,

@@ -526,9 +526,29 @@ func (b *Broker) HighwaterFailureDetectionSilence() time.Duration {
 	return millis(b.value("highwater.failure.detection.silence.ms").Int)
 }
 
+// HighwaterMetadataBackupDir returns highwater.metadata.backup.dir.
+func (b *Broker) HighwaterMetadataBackupDir() string {
+	return b.value("highwater.metadata.backup.dir").Str
+}
+
 // HighwaterQuorumAwaitAllVoters returns highwater.quorum.await.all.voters.ms.
 func (b *Broker) HighwaterQuorumAwaitAllVoters() time.Duration {
 	return millis(b.value("highwater.quorum.await.all.voters.ms").Int)
+}
+
+// HighwaterRecoveryLeaderEpoch returns highwater.recovery.leader.epoch.
+func (b *Broker) HighwaterRecoveryLeaderEpoch() int {
+	return int(b.value("highwater.recovery.leader.epoch").Int)
+}
+
+// HighwaterRecoveryLostBrokers returns highwater.recovery.lost.brokers.
+func (b *Broker) HighwaterRecoveryLostBrokers() []string {
+	return b.value("highwater.recovery.lost.brokers").List
+}
+
+// HighwaterRecoveryWaitingFor returns highwater.recovery.waiting.for.
+func (b *Broker) HighwaterRecoveryWaitingFor() []string {
+	return b.value("highwater.recovery.waiting.for").List
 }
 
 // HighwaterScrubBytesPerSecond returns highwater.scrub.bytes.per.second.

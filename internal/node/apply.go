@@ -1,11 +1,13 @@
 package node
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
 // stage is a place in the order in which an image is applied. This list is the only place that
@@ -77,6 +79,11 @@ func (n *Node) applyToReplicas(u *update) {
 	if u.reconfigured() {
 		n.broker.setThrottles(n.Config())
 	}
+	if tp, ok := forgotten(u.old, u.image, n.id); ok {
+		n.appliers[stageReplicas] = nil
+		n.fail(fmt.Errorf("the quorum was recovered while this broker ran, and its metadata lacks the replica of %v: start the broker again, which keeps that log as a stray", tp))
+		return
+	}
 	n.logTopics(u.old, u.image, u.changes)
 	now := time.Now()
 	if n.phase.is(stopping) && handedOver(u.image, n.id) {
@@ -84,6 +91,26 @@ func (n *Node) applyToReplicas(u *update) {
 	}
 	n.broker.replicas.Apply(now, u.image, u.changes)
 	n.configureTopics(now, u)
+}
+
+// forgotten returns a replica of a broker that is missing in the image of a recovered quorum. No
+// record may have deleted it, so its log must stay.
+func forgotten(old, image *metadata.Image, id kafka.BrokerID) (kafka.TopicPartition, bool) {
+	if image.Provenance().Epoch-old.Provenance().Epoch <= raft.RecoveryEpochStep/2 {
+		return kafka.TopicPartition{}, false
+	}
+	for t := range old.Topics() {
+		for number, p := range t.Partitions() {
+			var now metadata.Partition
+			if t := image.TopicByID(t.ID); t != nil {
+				now, _ = t.Partition(number)
+			}
+			if p.HasReplica(id) && !now.HasReplica(id) {
+				return kafka.TopicPartition{Topic: t.Name, Partition: number}, true
+			}
+		}
+	}
+	return kafka.TopicPartition{}, false
 }
 
 // handedOver reports whether a broker is shutting down, and no leader waits for its fetches.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
@@ -30,6 +31,8 @@ const aboutQuorumRecover = `Bootstraps a new controller quorum if a majority of 
         compares the copies of the metadata in these log directories, without changing anything
   highwater quorum-recover --controller server.properties DIR…
         also creates the directory of a new controller that starts with the best copy
+  highwater quorum-recover --controller server.properties --lost 2,3 DIR…
+        the same, and the new quorum elects the best copies of all partitions itself, so the nodes can start in any order
 
 Every node has a copy, including brokers. First stop the nodes, then specify the log directories of all remaining ones.`
 
@@ -44,13 +47,19 @@ Continue in this order. A broker with an empty disk that starts too early may be
    Repeat this until the running brokers lead all partitions of which they have a replica, and no lost broker is in their ISRs.
 3. Only then start the brokers with empty disks.`
 
+// afterLost replaces afterQuorumRecover if the new quorum elects the leaders itself.
+const afterLost = `
+Start all nodes, in any order. Format those with empty disks first, with --cluster-id %s.
+Each partition gets a leader when its replicas have reported their logs. highwater doctor shows which brokers are missing.
+`
+
 // quorumRecover implements `quorum-recover`, which bootstraps a new quorum from the best remaining
 // copy of the metadata.
 type quorumRecover struct {
 	*tool.CommandLine
-	controllers, yes, force *tool.Option
-	now                     time.Time
-	fs                      *osfs.FS
+	controllers, lost, yes, force *tool.Option
+	now                           time.Time
+	fs                            *osfs.FS
 }
 
 // RunQuorumRecover implements highwater quorum-recover.
@@ -61,6 +70,7 @@ func RunQuorumRecover(e *tool.Env) int {
 
 func (t *quorumRecover) run() error {
 	t.controllers = t.Value("controller", "file", "The server.properties of a new controller on this machine, which starts with the best copy. Can be repeated.")
+	t.lost = t.Value("lost", "id,…", "The brokers whose data is lost, or none. The new controllers, which must run Highwater, wait for all other brokers and then elect the best copies.")
 	t.yes = t.Flag("yes", "Don't ask for confirmation before writing.")
 	t.force = t.Flag("force", "Continue even if a directory can't be read, or if enough of the old controllers remain to elect a leader.")
 	if err := t.Parse(); err != nil {
@@ -86,13 +96,25 @@ func (t *quorumRecover) run() error {
 		return err
 	}
 	best, survey := t.report(copies)
+	var plan *controller.Recovered
+	if t.Has(t.lost) {
+		if plan, err = t.plan(best); err != nil {
+			return err
+		}
+		if !survey.Complete {
+			t.Env.Println("Logs that the copy doesn't know are kept as strays. But its configs apply: if retention was raised since, repeat that before brokers start.")
+		}
+		// Backups have no quorum-state, and can't be started.
+		nodes := slices.DeleteFunc(slices.Clone(copies), func(c *salvage.Copy) bool { return c.Election.Epoch < 0 })
+		survey.Majority = len(nodes) > 0 && salvage.Compare(nodes).Majority
+	}
 	if len(targets) == 0 {
 		return nil
 	}
 	if survey.Majority && !t.Has(t.force) {
 		return errors.New("these controllers can elect a leader by themselves: start them. If that fails, repeat the command with --force")
 	}
-	return t.write(copies, best, targets)
+	return t.write(copies, best, plan, targets)
 }
 
 func readController(path string) (*config.Broker, error) {
@@ -200,8 +222,33 @@ func written(at time.Time) string {
 	return at.UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// write creates the directories of the new controllers.
-func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, targets []*config.Broker) error {
+// plan prepares the best copy for a quorum that elects the leaders itself, and prints what that
+// quorum will wait for.
+func (t *quorumRecover) plan(best *salvage.Copy) (*controller.Recovered, error) {
+	var lost []kafka.BrokerID
+	if text := strings.Join(t.All(t.lost), ","); text != "none" {
+		var err error
+		if lost, err = controller.ParseBrokerIDs(text); err != nil || len(lost) == 0 {
+			return nil, fmt.Errorf("--lost %q: give the ids of brokers, such as 2,3, or the word none", text)
+		}
+	}
+	var age time.Duration
+	if !best.Written.IsZero() {
+		age = t.now.Sub(best.Written)
+	}
+	plan, err := controller.Recover(best.Image, lost, age)
+	if err != nil {
+		return nil, fmt.Errorf("--lost: %w", err)
+	}
+	t.Env.Printf("\nThe new quorum will wait for the logs of brokers %v, and go on without %v.\n", plan.Awaited, lost)
+	if n := len(plan.Orphans); n > 0 {
+		t.Env.Printf("All replicas of %s are lost, so they will have no leader. The first: %v\n", tool.Many(n, "partition"), plan.Orphans[:min(n, 10)])
+	}
+	return plan, nil
+}
+
+// write creates the directories of the new controllers. plan is nil without --lost.
+func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *controller.Recovered, targets []*config.Broker) error {
 	var voters raft.VoterSet
 	metas := make([]storage.Meta, len(targets))
 	for i, c := range targets {
@@ -241,6 +288,12 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, target
 			t.Env.Printf(" Its old metadata log is kept there under a name that ends in -stray.")
 		}
 		t.Env.Println()
+	}
+	if plan != nil {
+		t.Env.Println("Continue only if all nodes are stopped, and the other old controllers can never start again with their metadata.")
+		recovered := *best
+		recovered.Image, recovered.End = plan.Image, best.End+plan.Skip
+		best = &recovered
 	}
 	if !t.Has(t.yes) {
 		t.Env.Printf("Continue? [y/N] ")
@@ -286,7 +339,11 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, target
 		t.Env.Println("controller.quorum.voters of every node must list the new controllers.")
 	}
 	t.Env.Println("Empty the directories of old controllers that aren't part of the new quorum before you ever start them again.")
-	t.Env.Println(afterQuorumRecover)
+	if plan != nil {
+		t.Env.Printf(afterLost, best.Meta.ClusterID)
+	} else {
+		t.Env.Println(afterQuorumRecover)
+	}
 	return nil
 }
 

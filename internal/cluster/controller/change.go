@@ -50,6 +50,7 @@ type change struct {
 	elr       bool
 	minISR    int
 	halted    bool // nothing may change
+	waits     bool // no leader may be elected; see recovery.go
 	migrating bool // brokers may be in ZooKeeper mode
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
@@ -91,6 +92,7 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		starting: c.heart.starting, absent: c.heart.absent,
 		unclean: kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted, migrating: img.ZkMigration().Running(),
+		waits: c.awaitsReports(p),
 	}
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
@@ -201,6 +203,9 @@ func (b *change) valid(id kafka.BrokerID) bool {
 }
 
 func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
+	if b.waits {
+		return kafka.NoBroker, false
+	}
 	present := func(id kafka.BrokerID) bool { return b.valid(id) && (b.absent == nil || !b.absent(id)) }
 	if b.election == electPreferred && len(b.replicas) > 0 && present(b.replicas[0]) {
 		return b.replicas[0], false

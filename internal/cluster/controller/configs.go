@@ -235,6 +235,9 @@ func (c *Controller) checkChange(x *Context, res metadata.Resource, ch configCha
 	if res.Type != metadata.ResourceBroker {
 		return nil
 	}
+	if err := checkRecoveryConfig(res, ch); err != nil {
+		return err
+	}
 	img := c.Image()
 	switch ch.name {
 	case minISRKey:

@@ -116,6 +116,10 @@ type Result struct {
 	Then   func() Result
 	// Compared explains the unclean elections in Records that followed a survey.
 	Compared []Comparison
+	// SurveyTime, if not 0, is how long the Survey may take instead of unclean.Timeout.
+	SurveyTime time.Duration
+	// Recovery is set if the state of the recovery from a lost quorum has changed.
+	Recovery *RecoveryState
 }
 
 // Context contains the inputs of an operation other than its request.
@@ -158,6 +162,7 @@ type Controller struct {
 	names    collisions
 	periodic periodic
 	tokens   tokenIndex
+	recovery recovery
 	// surveying is set while electByConfig waits for a survey.
 	surveying bool
 	claimed   bool // see Resume
@@ -181,6 +186,7 @@ func New(o Options, base *metadata.Image, epoch kafka.LeaderEpoch, next kafka.Of
 	c.names.begin(base)
 	c.tokens.begin(o.Tokens.Secret, base)
 	c.periodic.begin(&c.opt, now)
+	c.recoverSoon()
 	return c
 }
 
@@ -222,6 +228,8 @@ func (c *Controller) Apply(first kafka.Offset, records []Record, now time.Time) 
 			if !c.heart.starting(kafka.BrokerID(x.BrokerID)) {
 				c.electSoon() // its registration has left the elections for later
 			}
+		case *schema.BrokerRegistrationChangeRecord:
+			c.recoverSoon()
 		case *schema.UnregisterBrokerRecord:
 			c.electSoon() // an election may have been waiting for this broker
 		}

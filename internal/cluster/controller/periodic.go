@@ -13,7 +13,7 @@ const maxElections = 1000
 
 // periodic holds the times when the periodic decisions are due. Zero means never.
 type periodic struct {
-	judge, noOp, fence, balance, unclean, tokens time.Time
+	judge, noOp, fence, balance, unclean, recovery, tokens time.Time
 }
 
 func (p *periodic) begin(o *Options, now time.Time) {
@@ -37,7 +37,7 @@ func after(now time.Time, d time.Duration) time.Time {
 // Deadline returns when Tick must be called next, even if nothing else happens. Zero means never.
 func (c *Controller) Deadline() time.Time {
 	var at time.Time
-	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean, c.periodic.tokens} {
+	for _, t := range []time.Time{c.periodic.judge, c.periodic.noOp, c.periodic.fence, c.periodic.balance, c.periodic.unclean, c.periodic.recovery, c.periodic.tokens} {
 		if !t.IsZero() && (at.IsZero() || t.Before(at)) {
 			at = t
 		}
@@ -48,7 +48,7 @@ func (c *Controller) Deadline() time.Time {
 // Tick makes one periodic decision, if one is due. Its Result has no Response. Call it repeatedly
 // until Deadline is in the future.
 //
-// There are seven kinds of decisions, checked in this order:
+// There are eight kinds of decisions, checked in this order:
 //   - The migration from ZooKeeper ends.
 //   - The verdicts of package liveness take effect.
 //   - Brokers whose session has expired are fenced, one at a time, as in Kafka. If this process was
@@ -58,6 +58,7 @@ func (c *Controller) Deadline() time.Time {
 //     can tell that they are up to date.
 //   - Leadership returns to the preferred replicas, a few partitions at a time.
 //   - Leaderless partitions get a leader, if their topic permits losing records.
+//   - After the loss of a quorum, partitions get a leader once their replicas have reported.
 //   - Expired delegation tokens are removed.
 func (c *Controller) Tick(now time.Time) Result {
 	p := &c.periodic
@@ -100,6 +101,9 @@ func (c *Controller) Tick(now time.Time) Result {
 			p.unclean = now
 		}
 		return res
+	case due(p.recovery):
+		p.recovery = now.Add(recoveryInterval)
+		return c.electRecovered(nil)
 	case due(p.tokens):
 		records, more := c.expiredTokens(now)
 		p.tokens = after(now, c.opt.Tokens.CheckInterval)

@@ -54,6 +54,9 @@ func (c *Controller) reassign(topic string, q *kmsg.AlterPartitionAssignmentsReq
 		return nil, kerr.UnknownTopicOrPartition.With("Unable to find partition %s:%d.", topic, q.Partition)
 	}
 	if q.Replicas == nil {
+		if p.Reassigning() && c.awaitsReports(&p) { // an added replica may have the best copy
+			return nil, kerr.InvalidReplicaAssignment.With("Unable to revert partition assignment for %s:%d until its replicas have reported their logs.", topic, q.Partition)
+		}
 		return c.cancelReassignment(t, q.Partition, &p)
 	}
 	target := brokerIDs(q.Replicas)

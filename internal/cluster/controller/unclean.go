@@ -55,6 +55,9 @@ func (c *Controller) electSoon() {
 func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, kind election, b *ballot) *schema.PartitionChangeRecord {
 	ch := c.change(t, id, p)
 	ch.election = kind
+	if kind == electUnclean && b != nil && b.together {
+		ch.waits = false // the operator accepts the loss
+	}
 	if !c.opt.CompareCopies || b == nil {
 		return ch.build()
 	}

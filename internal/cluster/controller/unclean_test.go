@@ -111,12 +111,12 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 }
 
 // answerLogs answers for brokers whose logs have records with the given leader epochs. Every
-// other request to a broker fails.
+// other request to a broker fails, and all requests to a broker without a log.
 func answerLogs(now time.Time, s *unclean.Survey, logs map[kafka.BrokerID][]int32) {
 	fails := map[kafka.BrokerID]bool{}
 	for s.Start(now, time.Minute); !s.Done(); now = now.Add(10 * time.Millisecond) {
 		for _, q := range s.Step(now) {
-			if fails[q.To] = !fails[q.To]; fails[q.To] {
+			if fails[q.To] = !fails[q.To]; fails[q.To] || logs[q.To] == nil {
 				q.Answer(now, nil, kerr.NetworkException)
 				continue
 			}
@@ -130,7 +130,7 @@ func answerLogs(now time.Time, s *unclean.Survey, logs map[kafka.BrokerID][]int3
 			}
 			p, asked := kmsg.NewFetchResponseTopicPartition(), req.Topics[0].Partitions[0].LastFetchedEpoch
 			switch end, _ := slices.BinarySearch(log, asked+1); {
-			case asked > log[len(log)-1]:
+			case len(log) == 0 || asked > log[len(log)-1]:
 				p.ErrorCode = kerr.OffsetOutOfRange.Code
 			case end == 0:
 				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = asked, 0

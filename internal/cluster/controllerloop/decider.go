@@ -289,6 +289,7 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 		res.Appended(d.active.NextOffset() - 1)
 	}
 	d.logUnclean(res.Compared, elected)
+	d.logRecovery(res.Recovery)
 	d.repair(now, elected)
 	if res.Survey != nil {
 		d.survey(now, res, nil)

@@ -1,9 +1,11 @@
 package controllerloop
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -52,7 +54,7 @@ func (d *Decider) stepTasks(now time.Time) error {
 
 // survey runs the survey of a Result, and then the decision that waits for it. r may be nil.
 func (d *Decider) survey(now time.Time, res controller.Result, r *request) {
-	limit := unclean.Timeout
+	limit := cmp.Or(res.SurveyTime, unclean.Timeout)
 	if r != nil && !r.deadline.IsZero() {
 		limit = min(limit, r.deadline.Sub(now)/2) // leaves time for the commit
 	}
@@ -81,6 +83,20 @@ func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.T
 	}
 	for _, p := range elected {
 		d.log.Warn("elected a leader that was not in sync; records may be lost", "partition", p.String(), "leader", d.leaderOf(p))
+	}
+}
+
+// logRecovery logs what the recovery from a lost quorum still needs. s may be nil.
+func (d *Decider) logRecovery(s *controller.RecoveryState) {
+	switch {
+	case s == nil:
+	case s.Partitions == 0:
+		d.log.Info("the recovery of the quorum is complete; every partition has had a leader")
+	case len(s.Waits) > 0:
+		d.log.Warn("the recovered quorum waits for brokers to report their logs", "partitions", s.Partitions, "reasons", strings.Join(s.Waits, "; "),
+			"fix", "start them, or add those that are lost to highwater.recovery.lost.brokers; highwater doctor prints the command")
+	case s.Orphans > 0:
+		d.log.Error("partitions have no leader, because all their replicas are lost", "partitions", s.Orphans)
 	}
 }
 

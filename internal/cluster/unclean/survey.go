@@ -70,6 +70,10 @@ func (c Copy) String() string {
 	return fmt.Sprintf("broker %d: end offset %d, leader epoch %d", c.Broker, c.End, c.Epoch)
 }
 
+// TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
+// is then older than the log.
+func (c Copy) TooNew() bool { return c.low > c.of.LeaderEpoch }
+
 // Add adds a partition. It must be called before Start.
 func (s *Survey) Add(p Partition, candidates []Candidate) {
 	if s.copies == nil {

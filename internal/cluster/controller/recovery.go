@@ -1,0 +1,335 @@
+package controller
+
+// After the loss of a quorum, the metadata that is left may be older than the brokers' logs. Its
+// leaders and ISRs then prove nothing, and its epochs and producer IDs may have been used since.
+//
+// Recover therefore takes every leader, ISR and ELR away, and moves the counters far ahead. All
+// partitions get the same leader epoch, which a cluster-wide config names. A partition waits while
+// it has that epoch, so the wait survives restarts, and an election ends it for good. A controller
+// of Kafka ignores the config, and leaves the partitions offline until an unclean election.
+//
+// A partition stops waiting when each of its replicas that is not lost has reported its log. No
+// timeout replaces a report. Only the operator can: by calling a broker lost, or with an unclean
+// election by command.
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/unclean"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// The cluster-wide configs that hold the state of a recovery.
+const (
+	recoveryEpochKey   = "highwater.recovery.leader.epoch"
+	recoveryLostKey    = "highwater.recovery.lost.brokers"
+	recoveryWaitingKey = "highwater.recovery.waiting.for"
+)
+
+var clusterDefaults = metadata.Resource{Type: metadata.ResourceBroker}
+
+// These values are guesses.
+const (
+	// The lost quorum may have gone on after the copy. Recover skips minSkip steps, and one more
+	// for each second of the copy's age. So a second recovery from the same backup also overtakes
+	// the first. A step is one leader epoch, and the numbers below of the other counters.
+	minSkip, maxSkip   = 100_000, 100_000_000
+	offsetsPerStep     = 10_000
+	producerIDsPerStep = 1_000_000
+
+	recoveryInterval = time.Second
+	// recoverySurveyTime is longer than unclean.Timeout, because all partitions take part.
+	recoverySurveyTime = 15 * time.Second
+)
+
+// Recovered is the metadata with which a recovered quorum begins.
+type Recovered struct {
+	Image *metadata.Image
+	// Skip is how many offsets of the metadata log to leave out. Broker epochs are such offsets,
+	// and a broker may have a snapshot that ends above the copy.
+	Skip kafka.Offset
+	// Awaited contains the brokers that must report their logs.
+	Awaited []kafka.BrokerID
+	// Orphans contains the partitions whose replicas are all lost.
+	Orphans []kafka.TopicPartition
+}
+
+// Recover prepares a copy of the metadata for a new quorum. age is the time since its last record.
+func Recover(img *metadata.Image, lost []kafka.BrokerID, age time.Duration) (*Recovered, error) {
+	if img.ZkMigration().Running() {
+		return nil, errors.New("a migration from ZooKeeper is running, and its brokers can't report their logs")
+	}
+	steps := minSkip + min(max(int64(age/time.Second), 0), maxSkip)
+	out := &Recovered{Skip: steps * offsetsPerStep}
+	var highest int64
+	holders := map[kafka.BrokerID]bool{}
+	for t := range img.Topics() {
+		for id, p := range t.Partitions() {
+			highest = max(highest, int64(p.LeaderEpoch), int64(p.PartitionEpoch))
+			for _, b := range p.Replicas {
+				holders[b] = true
+			}
+			if containsAll(lost, p.Replicas) {
+				out.Orphans = append(out.Orphans, kafka.TopicPartition{Topic: t.Name, Partition: id})
+			}
+		}
+	}
+	for _, id := range lost {
+		if !holders[id] && img.Broker(id) == nil {
+			return nil, fmt.Errorf("the metadata has no broker %d", id)
+		}
+	}
+	epoch := highest + steps
+	if epoch > math.MaxInt32-maxSkip {
+		return nil, errors.New("the leader epochs are too high for another recovery")
+	}
+	out.Awaited = withoutAll(slices.Sorted(maps.Keys(holders)), lost)
+
+	d := metadata.NewDelta(img)
+	var err error
+	replay := func(r schema.Record) {
+		if err == nil {
+			err = d.Replay(img.Provenance(), r)
+		}
+	}
+	for b := range img.Brokers() {
+		r := schema.NewBrokerRegistrationChangeRecord()
+		r.BrokerID, r.BrokerEpoch, r.Fenced = int32(b.ID), int64(b.Epoch), 1
+		replay(r)
+	}
+	for t := range img.Topics() {
+		for id, p := range t.Partitions() {
+			r := schema.NewPartitionRecord()
+			r.TopicID, r.PartitionID, r.Directories = t.ID, id, p.Directories
+			r.Replicas, r.AddingReplicas, r.RemovingReplicas = kafka.Int32s(p.Replicas), kafka.Int32s(p.Adding), kafka.Int32s(p.Removing)
+			r.Leader, r.LeaderEpoch, r.PartitionEpoch = int32(kafka.NoBroker), int32(epoch), int32(epoch)
+			replay(r)
+		}
+	}
+	replay(&schema.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: max(img.NextProducerID(), 0) + steps*producerIDsPerStep})
+	replay(configRecord(clusterDefaults, recoveryEpochKey, new(strconv.FormatInt(epoch, 10))).Message)
+	replay(configRecord(clusterDefaults, recoveryLostKey, formatIDs(lost)).Message)
+	replay(configRecord(clusterDefaults, recoveryWaitingKey, formatIDs(out.Awaited)).Message)
+	out.Image, _ = d.Apply()
+	return out, err
+}
+
+// formatIDs returns the value of a config with broker IDs, or nil if there are none.
+func formatIDs(ids []kafka.BrokerID) *string {
+	if len(ids) == 0 {
+		return nil
+	}
+	var words []string
+	for _, id := range ids {
+		words = append(words, strconv.Itoa(int(id)))
+	}
+	return new(strings.Join(words, ","))
+}
+
+// ParseBrokerIDs parses a list such as "1,2".
+func ParseBrokerIDs(text string) (ids []kafka.BrokerID, err error) {
+	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' }) {
+		n, err := strconv.ParseUint(word, 10, 31)
+		if err != nil {
+			return nil, fmt.Errorf("%q is not a broker id", word)
+		}
+		ids = append(ids, kafka.BrokerID(n))
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
+}
+
+// RecoveryState describes what a recovery still needs. The zero value means that it has ended.
+type RecoveryState struct {
+	Partitions int      // how many have no leader yet
+	Orphans    int      // how many of those have only lost replicas
+	Waits      []string // for each awaited broker, its ID and the reason
+}
+
+// recovery is what a controller remembers about a recovery during its epoch.
+type recovery struct {
+	surveying bool
+	reported  RecoveryState
+}
+
+// recoveryEpoch returns the leader epoch of the partitions that wait. ok is false if there is no
+// recovery.
+func recoveryEpoch(img *metadata.Image) (epoch kafka.LeaderEpoch, ok bool) {
+	text, ok := img.ConfigValue(clusterDefaults, recoveryEpochKey)
+	if !ok {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	return kafka.LeaderEpoch(n), err == nil
+}
+
+// awaitsReports reports whether a partition waits for the reports of its replicas.
+func (c *Controller) awaitsReports(p *metadata.Partition) bool {
+	if p.Leader != kafka.NoBroker {
+		return false
+	}
+	epoch, ok := recoveryEpoch(c.Image())
+	return ok && p.LeaderEpoch == epoch
+}
+
+// recoverSoon makes the next Tick look at the partitions that wait.
+func (c *Controller) recoverSoon() {
+	if _, ok := recoveryEpoch(c.Image()); ok && c.opt.CompareCopies {
+		c.periodic.recovery = overdue
+	}
+}
+
+// checkRecoveryConfig refuses a client's change that would disturb a recovery.
+func checkRecoveryConfig(res metadata.Resource, ch configChange) error {
+	switch {
+	case ch.name == recoveryEpochKey || ch.name == recoveryWaitingKey:
+		return kerr.InvalidConfig.With("Only the controller changes %s. To go on without a broker, add it to %s.", ch.name, recoveryLostKey)
+	case ch.name != recoveryLostKey || ch.value == nil:
+		return nil
+	case res != clusterDefaults:
+		return kerr.InvalidConfig.With("Set %s for the whole cluster, with --entity-default.", ch.name)
+	}
+	if _, err := ParseBrokerIDs(*ch.value); err != nil {
+		return kerr.InvalidConfig.With("%s: %v.", ch.name, err)
+	}
+	return nil
+}
+
+// recoveryRound is one look at all partitions that wait.
+type recoveryRound struct {
+	lost   []kafka.BrokerID
+	done   *unclean.Survey // nil before the survey
+	next   unclean.Survey
+	asks   bool // next has partitions
+	awaits map[kafka.BrokerID]string
+}
+
+func (r *recoveryRound) await(id kafka.BrokerID, format string, args ...any) {
+	if r.awaits[id] == "" {
+		r.awaits[id] = fmt.Sprintf(format, args...)
+	}
+}
+
+// electRecovered elects the best copies of the partitions whose replicas have all reported, and
+// ends the recovery after the last one. Without a survey, it begins one if that can lead to an
+// election.
+func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
+	img := c.Image()
+	if _, ok := recoveryEpoch(img); !ok {
+		c.periodic.recovery = time.Time{}
+		return res
+	}
+	if c.recovery.surveying {
+		return res
+	}
+	text, _ := img.ConfigValue(clusterDefaults, recoveryLostKey)
+	r := &recoveryRound{done: done, awaits: map[kafka.BrokerID]string{}}
+	r.lost, _ = ParseBrokerIDs(text) // with an invalid list, no broker is lost
+	var state RecoveryState
+	res.Records, _ = c.elections(math.MaxInt, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
+		if !c.awaitsReports(p) {
+			return nil
+		}
+		key := unclean.Partition{TopicPartition: kafka.TopicPartition{Topic: t.Name, Partition: id}, TopicID: t.ID, LeaderEpoch: p.LeaderEpoch}
+		copies := c.reports(r, key, p)
+		if best := unclean.Best(copies); best != kafka.NoBroker {
+			ch := c.change(t, id, p)
+			ch.election, ch.waits, ch.acceptable = electUnclean, false, func(b kafka.BrokerID) bool { return b == best }
+			res.Compared = append(res.Compared, Comparison{key.TopicPartition, copies})
+			return ch.build()
+		}
+		if state.Partitions++; containsAll(r.lost, p.Replicas) {
+			state.Orphans++
+		}
+		return nil
+	})
+	if r.asks && done == nil {
+		c.recovery.surveying = true
+		return Result{Survey: &r.next, SurveyTime: recoverySurveyTime, Then: func() Result {
+			c.recovery.surveying = false
+			return c.electRecovered(&r.next)
+		}}
+	}
+	awaited := slices.Sorted(maps.Keys(r.awaits))
+	for _, id := range awaited {
+		state.Waits = append(state.Waits, fmt.Sprintf("broker %d %s", id, r.awaits[id]))
+	}
+	set := func(key string, value *string) {
+		if old, ok := img.ConfigValue(clusterDefaults, key); ok != (value != nil) || ok && old != *value {
+			res.Records = append(res.Records, configRecord(clusterDefaults, key, value))
+		}
+	}
+	set(recoveryWaitingKey, formatIDs(awaited))
+	if state.Partitions == 0 {
+		set(recoveryLostKey, nil)
+		set(recoveryEpochKey, nil) // last, because the records may span batches
+	}
+	if was := c.recovery.reported; state.Partitions == 0 || state.Partitions != was.Partitions || state.Orphans != was.Orphans || !slices.Equal(state.Waits, was.Waits) {
+		c.recovery.reported, res.Recovery = state, &state
+	}
+	return res
+}
+
+// reports returns the copies among which a partition elects its leader, or nil if it must wait.
+//
+// A broker that was called lost is not awaited. But if it runs and has records, its copy competes.
+func (c *Controller) reports(r *recoveryRound, key unclean.Partition, p *metadata.Partition) []unclean.Copy {
+	var candidates []unclean.Candidate
+	complete := true
+	for _, id := range p.Replicas {
+		switch {
+		case c.mayLead(id, p):
+			candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+		case slices.Contains(r.lost, id):
+		case c.active(id):
+			r.await(id, "lacks the log directory of %v", key.TopicPartition)
+			complete = false
+		default:
+			r.await(id, "is not running")
+			complete = false
+		}
+	}
+	if !complete || len(candidates) == 0 {
+		return nil
+	}
+	if r.done == nil {
+		r.next.Add(key, candidates)
+		r.asks = true
+		return nil
+	}
+	copies, _ := r.done.Copies(key, candidates)
+	var usable []unclean.Copy
+	for _, k := range candidates {
+		i := slices.IndexFunc(copies, func(c unclean.Copy) bool { return c.Candidate == k })
+		switch lost := slices.Contains(r.lost, k.Broker); {
+		case i >= 0 && copies[i].TooNew():
+			r.await(k.Broker, "has records of %v from a leader epoch above %d", key.TopicPartition, key.LeaderEpoch)
+			complete = false
+		case i >= 0 && copies[i].Err == nil:
+			if !lost || copies[i].Epoch >= 0 {
+				usable = append(usable, copies[i])
+			}
+		case lost:
+		case i < 0:
+			r.await(k.Broker, "has not been asked yet")
+			complete = false
+		default:
+			r.await(k.Broker, "has not reported %v: %v", key.TopicPartition, copies[i].Err)
+			complete = false
+		}
+	}
+	if !complete {
+		return nil
+	}
+	return usable
+}
