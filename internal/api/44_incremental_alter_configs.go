@@ -34,6 +34,9 @@ func (b *Broker) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 	if !decodeBody(r, req, slices.Clone(r.Body)) {
 		return nil
 	}
+	if asksForBackup(req) {
+		return backUp(r, req, b.ID, b.BackUp, b.Authorize.cluster(r, kmsg.ACLOperationAlterConfigs))
+	}
 	onward := *req
 	var own []*result
 	own, onward.Resources = divide(req.Resources, incrementalID, func(q *kmsg.IncrementalAlterConfigsRequestResource, duplicate bool) *result {

@@ -87,6 +87,9 @@ func (c *Controller) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 	if !decodeBody(r, req, body) {
 		return nil
 	}
+	if asksForBackup(req) {
+		return backUp(r, req, c.ID, c.BackUp, c.Authorize.cluster(r, kmsg.ACLOperationAlterConfigs))
+	}
 	isLogger := func(q kmsg.IncrementalAlterConfigsRequestResource) bool {
 		return metadata.ResourceType(q.ResourceType) == metadata.ResourceBrokerLogger
 	}
@@ -127,4 +130,48 @@ func (c *Controller) IncrementalAlterConfigs(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	return c.decideRequest(r, &onward, body, join)
+}
+
+// BackUp makes this node write a snapshot of the metadata, and its backup. It doesn't block, and
+// calls done once.
+type BackUp func(done func(report string, err error))
+
+// asksForBackup reports whether a request comes from highwater metadata-backup. That tool names a
+// logger that doesn't exist. Such a request stays on its node and needs no active controller, and
+// Kafka refuses it without changing anything.
+func asksForBackup(req *kmsg.IncrementalAlterConfigsRequest) bool {
+	if len(req.Resources) != 1 || req.ValidateOnly {
+		return false
+	}
+	q := &req.Resources[0]
+	return metadata.ResourceType(q.ResourceType) == metadata.ResourceBrokerLogger && len(q.Configs) == 1 && q.Configs[0].Name == "highwater.metadata.backup"
+}
+
+// backUp responds when the backup is written. The error message then has the report.
+func backUp(r *rpc.Request, req *kmsg.IncrementalAlterConfigsRequest, self kafka.BrokerID, run BackUp, denied error) *rpc.Pending {
+	q := &req.Resources[0]
+	out := kmsg.NewIncrementalAlterConfigsResponseResource()
+	out.ResourceType, out.ResourceName = q.ResourceType, q.ResourceName
+	p := &rpc.Pending{Finish: func(r *rpc.Request, _ bool) {
+		resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
+		resp.Resources = append(resp.Resources, out)
+		respond(r, resp)
+	}}
+	switch {
+	case denied != nil:
+		out.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+	case q.ResourceName != strconv.Itoa(int(self)):
+		out.ErrorCode, out.ErrorMessage = kerr.InvalidRequest.Code, new("This is node "+strconv.Itoa(int(self))+".")
+	default:
+		run(func(report string, err error) {
+			if err != nil {
+				out.ErrorCode, report = kerr.UnknownServerError.Code, err.Error()
+			}
+			out.ErrorMessage = &report
+			p.Complete()
+		})
+		return p
+	}
+	p.Finish(r, false)
+	return nil
 }

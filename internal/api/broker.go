@@ -37,6 +37,7 @@ type Broker struct {
 	// has sent a new block of IDs.
 	ProducerID func(done func(kafka.ProducerID, error))
 	Loggers    Loggers
+	BackUp     BackUp
 	// AfterMetadata calls done once this broker has applied all metadata that it has received. It
 	// may be nil.
 	AfterMetadata func(done func())

@@ -37,6 +37,7 @@ type Controller struct {
 	Migration func() migration.Status
 	Observe   Observe
 	Loggers   Loggers
+	BackUp    BackUp
 	Quotas    *Quotas
 	// Authorize decides what clients and other nodes may do. Nil allows everything.
 	Authorize Authorize

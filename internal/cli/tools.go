@@ -28,6 +28,7 @@ func tools() []Tool {
 		{Name: "manual", Summary: "print the manual page", Run: runManual, Own: true},
 		{Name: "fsck", Summary: "check log directories: every file, and what Kafka would do with it", Run: inspect.RunFsck, Own: true},
 		{Name: "quorum-recover", Summary: "bootstrap a new quorum after the loss of most controllers", Run: serve.RunQuorumRecover, Own: true},
+		{Name: "metadata-backup", Summary: "make a node write a snapshot of the metadata, and its backup, now", Run: maintain.RunMetadataBackup, Own: true},
 		{Name: "safe", Summary: "ask whether it is safe to stop a node, or to take another step", Run: maintain.RunSafe, Own: true},
 		{Name: "drain", Summary: "move all leaders and replicas away from brokers", Run: maintain.RunDrain, Own: true},
 		{Name: "balance", Summary: "even out replicas, leaders, racks and disk usage", Run: maintain.RunBalance, Own: true},

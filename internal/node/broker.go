@@ -230,6 +230,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		Observe:              n.observer(),
 		Unlisted:             n.liveness.Unlisted,
 		Loggers:              n.opts.Loggers,
+		BackUp:               n.backUp,
 		Quotas:               n.quotas,
 		OutOfFiles:           n.outOfFiles,
 		Random:               mathrand.IntN,

@@ -93,6 +93,7 @@ func (n *Node) controllerAPI() *api.Controller {
 		Quotas:         n.quotas,
 		Observe:        n.observer(),
 		Loggers:        n.opts.Loggers,
+		BackUp:         n.backUp,
 		RequestTimeout: n.static.RequestTimeout(),
 	}
 }

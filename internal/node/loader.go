@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/schema"
 )
 
@@ -25,6 +26,8 @@ type loader struct {
 	// snapshots returns a writer for a new snapshot.
 	snapshots func(kafka.OffsetAndEpoch, time.Time) (*raftloop.SnapshotWriter, error)
 	elections elections
+
+	snapshotMu sync.Mutex // held while a snapshot is written, because two may have the same id
 
 	mu       sync.Mutex
 	delta    *metadata.Delta
@@ -192,7 +195,27 @@ func (l *loader) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, reason str
 	})
 }
 
+// snapshotNow writes a snapshot of the committed state, unless there is one already.
+func (l *loader) snapshotNow() error {
+	l.mu.Lock()
+	if l.closed || l.broken || !l.current || l.delta.InTransaction() || l.delta.Image().MetadataVersion() == 0 {
+		l.mu.Unlock()
+		return salvage.ErrNotReady
+	}
+	image := l.freezeLocked()
+	l.writing.Add(1)
+	l.mu.Unlock()
+	defer l.writing.Done()
+	at := image.Provenance()
+	if err := l.writeSnapshot(at.SnapshotID(), time.UnixMilli(at.Timestamp), image); !errors.Is(err, raftloop.ErrSnapshotExists) {
+		return err
+	}
+	return nil
+}
+
 func (l *loader) writeSnapshot(id kafka.OffsetAndEpoch, last time.Time, image *metadata.Image) error {
+	l.snapshotMu.Lock()
+	defer l.snapshotMu.Unlock()
 	w, err := l.snapshots(id, last)
 	if err != nil {
 		return err

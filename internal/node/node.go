@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
@@ -17,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/server"
 	"github.com/highwater/highwater/internal/vfs"
@@ -59,6 +61,7 @@ type Node struct {
 	authorizer *authorizer
 	quotas     *api.Quotas
 	loader     *loader
+	backup     atomic.Pointer[salvage.Backup] // nil until the node follows the metadata
 	watch      controllerWatch
 	liveness   *livenessloop.Loop
 	monitor    *monitor.Monitor
@@ -119,6 +122,7 @@ func (n *Node) steps() []step {
 		add("watch other nodes", n.startLiveness, n.stopLiveness)
 	}
 	add("follow metadata", n.startMetadata, n.stopMetadata)
+	add("back up metadata", n.startBackup, n.stopBackup)
 	if n.static.IsBroker {
 		add("register broker", n.registerBroker, n.unregisterBroker)
 		add("recover logs", n.recoverLogs, n.stopLogs)

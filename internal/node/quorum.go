@@ -11,11 +11,13 @@ import (
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/quorum/salvage"
 )
 
 func newRand() *rand.Rand { return rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())) }
@@ -154,6 +156,33 @@ func (n *Node) stopMetadata(context.Context) error {
 	n.watch.ticks.stop()
 	n.loader.close()
 	return nil
+}
+
+func (n *Node) startBackup(context.Context) error {
+	b, err := salvage.StartBackup(salvage.BackupOptions{
+		FS: n.opts.FS, Log: logging.Named(n.log, logging.Quorum), Dir: n.static.HighwaterMetadataBackupDir(),
+		MetadataLogDir: n.static.MetadataLogDir, LogDirs: n.static.LogDirs,
+		Latest: n.quorum.LatestSnapshot, Snapshot: n.loader.snapshotNow,
+	})
+	if err != nil {
+		return &StartError{Class: config.ConfigException, Text: "highwater.metadata.backup.dir: " + err.Error(), Err: err}
+	}
+	n.backup.Store(b)
+	return nil
+}
+
+func (n *Node) stopBackup(ctx context.Context) error {
+	n.backup.Load().Close(ctx)
+	return nil
+}
+
+// backUp implements api.BackUp.
+func (n *Node) backUp(done func(report string, err error)) {
+	if b := n.backup.Load(); b != nil {
+		b.Now(done)
+	} else {
+		done("", salvage.ErrNotReady)
+	}
 }
 
 // activeController returns the quorum's leader, as far as this node knows it.

@@ -48,7 +48,7 @@ func doctorCommand(m *maintenance) error {
 	if err != nil {
 		return err
 	}
-	if m.printDiagnosis(x) || x.NoQuorum != nil {
+	if m.recovering = m.printRecovery(); m.printDiagnosis(x) || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
 	}
 	m.Env.Println("All replicas and controllers are in sync.")
@@ -67,7 +67,7 @@ func (m *maintenance) printDiagnosis(x *survey.Examination) (found bool) {
 	for _, state := range slices.Sorted(maps.Keys(states)) {
 		m.Env.Printf("%s: %s\n", state, m.someOf(states[state]))
 	}
-	if len(states[survey.Offline]) > 0 {
+	if len(states[survey.Offline]) > 0 && !m.recovering {
 		m.Env.Println(survey.OfflineAdvice)
 	}
 	for _, v := range x.Voters {

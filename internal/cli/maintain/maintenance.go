@@ -31,6 +31,8 @@ type maintenance struct {
 	reported time.Time // when progress last printed a line
 	// resume tells the operator how to continue after an error or an interrupt.
 	resume string
+	// recovering is set if doctor has found a recovered quorum with partitions that wait.
+	recovering bool
 }
 
 func newMaintenance(e *tool.Env) *maintenance {

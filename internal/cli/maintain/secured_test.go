@@ -23,6 +23,8 @@ func TestMaintenanceNamesMissingACLs(t *testing.T) {
 	if out := v.Until("ops", RunDrain, "1 --yes", "needs AlterConfigs on the cluster"); strings.Contains(out, "Moves") {
 		t.Error(out)
 	}
+	v.Until("ops", RunMetadataBackup, "1", "lacks the permission AlterConfigs")
+	v.Until("admin", RunMetadataBackup, "1", ".checkpoint\nBackup: none")
 	v.Until("admin", admin.RunTopics, "--create --topic t", "Created")
 	v.Until("ops", RunSafe, "stop 1", "describe topic t: Topic authorization failed; the user needs Describe and")
 	allow("Describe --topic t")

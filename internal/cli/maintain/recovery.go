@@ -1,0 +1,123 @@
+package maintain
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+const aboutMetadataBackup = `Makes a node write a snapshot of the metadata now, and copy it to its highwater.metadata.backup.dir.
+
+  highwater metadata-backup --bootstrap-server HOST:PORT NODE
+  highwater metadata-backup --bootstrap-controller HOST:PORT NODE
+
+NODE is the id of a broker, or of a controller with --bootstrap-controller. The exit status is 0 when the files are written.
+`
+
+// RunMetadataBackup implements highwater metadata-backup.
+func RunMetadataBackup(e *tool.Env) int { return runMaintenance(e, metadataBackupCommand) }
+
+func metadataBackupCommand(m *maintenance) error {
+	controllers := m.Value("bootstrap-controller", "host:port,…", "Controllers of the cluster, instead of --bootstrap-server.")
+	if err := m.parseArgs(aboutMetadataBackup); err != nil {
+		return err
+	}
+	ids, err := nodeIDs(m.Rest)
+	if err != nil {
+		return err
+	}
+	if len(ids) != 1 {
+		return errors.New("name one node by its id")
+	}
+	if m.Has(controllers) {
+		err = m.connectToControllers(controllers)
+	} else {
+		err = m.connect()
+	}
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: strconv.Itoa(int(ids[0])),
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "highwater.metadata.backup", Value: new("now")}},
+	}}
+	resp, err := m.Admin.Broker("incrementalAlterConfigs", int32(ids[0]), m.Admin.Timeout, req)
+	if err != nil {
+		return fmt.Errorf("ask node %d: %w", ids[0], err)
+	}
+	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		switch {
+		case r.ErrorCode == kerr.InvalidConfig.Code:
+			return fmt.Errorf("node %d runs Apache Kafka or an older Highwater, which has no such command", ids[0])
+		case r.ErrorCode == kerr.ClusterAuthorizationFailed.Code:
+			return errors.New("the user lacks the permission AlterConfigs on the cluster")
+		case r.ErrorMessage == nil:
+		case r.ErrorCode != 0:
+			return fmt.Errorf("node %d: %s", ids[0], *r.ErrorMessage)
+		default:
+			m.Env.Println(*r.ErrorMessage)
+			return nil
+		}
+	}
+	return fmt.Errorf("node %d did not report a snapshot", ids[0])
+}
+
+func (m *maintenance) connectToControllers(option *tool.Option) error {
+	if m.Has(m.bootstrap) {
+		return errors.New("give either --bootstrap-server or --bootstrap-controller")
+	}
+	servers, err := m.Get(option)
+	if err != nil {
+		return err
+	}
+	props, err := m.BootstrapProps(m.commandConfig, "bootstrap.controllers", servers)
+	if err != nil {
+		return fmt.Errorf("read --command-config: %w", err)
+	}
+	a, err := client.NewAdmin(m.Env.Context, m.Env.Stderr, props)
+	if err != nil {
+		return err
+	}
+	a.PlainTimeouts = true
+	m.Links = client.NewLinks(a)
+	return nil
+}
+
+// printRecovery prints what a recovered quorum waits for, and reports whether it does. An error
+// only means less evidence.
+func (m *maintenance) printRecovery() bool {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
+	resp, err := m.Admin.Any("describeConfigs", req)
+	if err != nil {
+		return false
+	}
+	state := map[string]string{}
+	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+		for _, c := range r.Configs {
+			if name, ok := strings.CutPrefix(c.Name, "highwater.recovery."); ok && c.Value != nil {
+				state[name] = *c.Value
+			}
+		}
+	}
+	switch waiting := state["waiting.for"]; {
+	case state["leader.epoch"] == "":
+		return false
+	case waiting == "":
+		m.Env.Printf("The quorum was recovered. Partitions that had replicas only on the lost brokers %s have no leader.\n", state["lost.brokers"])
+	default:
+		m.Env.Printf("The recovered quorum waits for the logs of these brokers: %s. Start them; the active controller's log has the reasons.\n", waiting)
+		m.Env.Println("Don't hold an unclean election. If the data of one is lost, put its id in place of ID:")
+		m.Env.Printf("  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config 'highwater.recovery.lost.brokers=[%s]'\n",
+			strings.TrimPrefix(state["lost.brokers"]+",ID", ","))
+	}
+	return true
+}
