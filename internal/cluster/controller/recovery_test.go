@@ -147,7 +147,7 @@ func TestRecoveryAndOperator(t *testing.T) {
 		k.start(2, []int32{0})
 		for _, target := range [][]int32{{2}, nil} { // neither may end the wait
 			k.reassign(target)
-			if k.expect(-1, "1,3"); !k.c.awaitsReports(new(k.partition("t", 0))) {
+			if k.expect(-1, "1,3"); !k.c.awaitsReports(new(k.partition("t", 0))) || len(k.partition("t", 0).ISR) > 0 {
 				k.t.Fatal(k.cluster.state("t", 0))
 			}
 		}
