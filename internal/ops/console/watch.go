@@ -18,6 +18,7 @@ const (
 	// to the brokers again. So a changed password ends a session.
 	streamTime = 5 * time.Minute
 	writeTime  = 30 * time.Second
+	quietTime  = 20 * time.Second // proxies close a stream that is silent for longer
 	labPause   = 200 * time.Millisecond
 )
 
@@ -65,30 +66,31 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // for nginx
 	var last [sha256.Size]byte
-	for {
-		data, pause, err := read(k)
-		e := event{Data: data}
-		if loginFailed(err) {
-			c.sessions.remove(r.Header.Get(sessionHeader))
+	for due := time.Now(); ; {
+		message := []byte(":\n\n") // a comment
+		if !time.Now().Before(due) {
+			data, pause, err := read(k)
+			e := event{Data: data}
+			if loginFailed(err) {
+				c.sessions.remove(r.Header.Get(sessionHeader))
+			}
+			if ctx.Err() != nil {
+				return nil
+			} else if err != nil {
+				e, pause = event{Error: err.Error()}, pauseFor(0)
+			}
+			body, _ := json.Marshal(e) // the views have only plain values
+			if sum := sha256.Sum256(body); sum != last {
+				last, message = sum, fmt.Appendf(nil, "data: %s\n\n", body)
+			}
+			due = time.Now().Add(pause)
 		}
-		if ctx.Err() != nil {
-			return nil
-		} else if err != nil {
-			e, pause = event{Error: err.Error()}, pauseFor(0)
-		}
-		body, _ := json.Marshal(e) // the views have only plain values
-		_ = control.SetWriteDeadline(time.Now().Add(pause + writeTime))
-		if sum := sha256.Sum256(body); sum != last {
-			last = sum
-			fmt.Fprintf(w, "data: %s\n\n", body)
-		} else {
-			fmt.Fprint(w, ":\n\n") // keeps proxies from closing the stream
-		}
-		if control.Flush() != nil {
+		_ = control.SetWriteDeadline(time.Now().Add(quietTime + writeTime))
+		if _, err := w.Write(message); err != nil || control.Flush() != nil {
 			return nil
 		}
 		select {
-		case <-time.After(min(pause, 50*time.Second)):
+		case <-time.After(min(time.Until(due), quietTime)):
 		case <-ctx.Done():
 			return nil
 		case <-v.ended:
