@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := seeds mutants chaos history faults failover calm mixed mirror migration guides counters extremes security containers kubernetes fuzz vulnerabilities
+campaigns := seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters extremes security containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -64,7 +64,12 @@ seeds: ## 20,000 seeds of the simulator; about two hours of CPU
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
-	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage -run Mutant -mutants 200
+	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair -run Mutant -mutants 200
+
+rot: ## damages segments, in the simulator and under load; about 30 minutes
+	$(long) ./internal/sim -run 'Rot$$' -seeds 5000
+	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
+	$(long) ./test/chaos -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
 	$(long) ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \

@@ -9,6 +9,8 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -16,6 +18,10 @@ import (
 func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 	var req kmsg.AlterReplicaLogDirsRequest
 	if !decode(r, &req) {
+		return nil
+	}
+	if s, ok := repair.SkipOf(&req); ok {
+		b.skipLost(r, s)
 		return nil
 	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.
@@ -54,4 +60,21 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 	}
 	respond(r, resp)
 	return nil
+}
+
+// skipLost handles the request of highwater skip-lost.
+func (b *Broker) skipLost(r *rpc.Request, s repair.Skip) {
+	err := b.Authorize.cluster(r, kmsg.ACLOperationAlter)
+	var rep *replica.Replica
+	if err == nil {
+		rep, err = b.Replicas().Lookup(s.Topic, s.Partition)
+	}
+	if err == nil {
+		err = rep.AllowSkip(repair.Span{First: s.First, End: s.Last + 1})
+	}
+	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
+	resp.Topics = []kmsg.AlterReplicaLogDirsResponseTopic{{
+		Topic: s.Topic, Partitions: []kmsg.AlterReplicaLogDirsResponseTopicPartition{{Partition: s.Partition, ErrorCode: kerr.Code(err)}},
+	}}
+	respond(r, resp)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -40,7 +41,7 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 			rd.ErrorCode = kerr.UnknownServerError.Code
 		default:
 			rd.TotalBytes, rd.UsableBytes, rd.IsCordoned = d.Total, d.Usable, d.Cordoned && cordons
-			describeLogs(&rd, d.Logs)
+			b.describeLogs(&rd, d.Logs)
 		}
 		resp.Dirs = append(resp.Dirs, rd)
 	}
@@ -49,7 +50,7 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 }
 
 // describeLogs adds a directory's logs to the response, grouped by topic.
-func describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replica.LogInfo) {
+func (b *Broker) describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replica.LogInfo) {
 	topics := make(map[string]int)
 	for _, l := range logs {
 		n, ok := topics[l.Partition.Topic]
@@ -62,6 +63,9 @@ func describeLogs(rd *kmsg.DescribeLogDirsResponseDir, logs []replica.LogInfo) {
 		}
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		rp.Partition, rp.Size, rp.OffsetLag, rp.IsFuture = l.Partition.Partition, l.Size, l.Lag, l.Future
+		if !l.Future {
+			repair.SetFindings(&rp, b.Replicas().Findings(l.Partition))
+		}
 		rd.Topics[n].Partitions = append(rd.Topics[n].Partitions, rp)
 	}
 }

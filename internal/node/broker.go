@@ -68,6 +68,9 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	n.betweenImages(n.startReplicas)
 	n.releaseDirs = n.closeLogs
 	b.disks.Start()
+	b.disks.StartScrub(storageloop.ScrubOptions{
+		ID: n.id, Replicas: b.replicas, Interval: n.static.HighwaterScrubInterval(), BytesPerSecond: n.static.HighwaterScrubBytesPerSecond(), Send: n.askReplica,
+	})
 	b.mover.Start()
 	n.monitor.SetBroker(monitor.Broker{
 		Replicas: b.replicas, Disks: b.disks, Groups: b.coordinators.groups, Shares: b.coordinators.sharing,

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -34,6 +35,7 @@ const (
 	forShares                      // requests to share coordinators
 	forDeadLetters                 // records for the dead letter queues of share groups
 	forMigration                   // the controller's requests to brokers in ZooKeeper mode
+	forScrub                       // good copies of damaged records
 	purposes
 )
 
@@ -80,7 +82,7 @@ func newPeers(n *shared, s *security, dial peer.Dial, answered func(raft.Node, t
 			c.ConnectTimeout = min(c.ConnectTimeout, pingConnectTimeout)
 		case forData:
 			c.ClientID, c.Security = "broker-"+n.idText()+"-fetcher", s.toBrokers
-		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration:
+		case forMarkers, forVerification, forLag, forElections, forRepairs, forShares, forDeadLetters, forMigration, forScrub:
 			c.Security = s.toBrokers
 		}
 		p.clients[i] = peer.New(c, logging.Named(n.log, logging.Peer))
@@ -124,6 +126,15 @@ func (p *peers) endpoint(n raft.Node) peer.Endpoint {
 func (p *peers) send(why purpose, to raft.Node, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
 	versions := peer.Range{Min: raft.MinVersion(req), Max: req.MaxVersion()}
 	p.clients[why].SendVersion(p.endpoint(to), req, versions, timeout, done)
+}
+
+// askReplica sends the request of a repair to another broker.
+func (n *Node) askReplica(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error)) {
+	if to, ok := n.brokerEndpoint(id); ok {
+		n.peers.clients[forScrub].Send(to, req, timeout, done)
+	} else {
+		done(nil, kerr.BrokerNotAvailable)
+	}
 }
 
 // brokerEndpoint returns the address of another broker's inter-broker listener, according to the

@@ -122,6 +122,8 @@ func quorumOptions(c *config.Broker, id identity) raftloop.Options {
 		QuorumFetchMaxBytes:         int32(c.ControllerQuorumFetchMaxBytes()),
 		QuorumFetchSnapshotMaxBytes: int32(c.ControllerQuorumFetchSnapshotMaxBytes()),
 
+		ScrubInterval: c.HighwaterScrubInterval(),
+
 		MetadataLogSegmentBytes:                   int64(c.MetadataLogSegmentBytes()),
 		MetadataLogSegment:                        c.MetadataLogSegment(),
 		MetadataMaxRetentionBytes:                 c.MetadataMaxRetentionBytes(),

@@ -183,6 +183,14 @@ func (b Batch) ComputeCRC() uint32 {
 	return crc32.Checksum(b[posAttributes:], castagnoli)
 }
 
+// Checksummed returns the position from which the checksum covers the batch, and its polynomial.
+func (b Batch) Checksummed() (start int, table *crc32.Table) {
+	if b.Magic() < 2 {
+		return posMagic, crc32.IEEETable
+	}
+	return posAttributes, castagnoli
+}
+
 // Attributes returns the batch's flags and codec. In magic 0 and 1 they occupy a single byte.
 func (b Batch) Attributes() int16 {
 	if b.Magic() < 2 {

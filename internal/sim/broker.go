@@ -74,6 +74,7 @@ type broker struct {
 	hearing
 	judging   bool                           // the replicas are handling verdicts on their followers
 	fetchedIn map[followed]kafka.LeaderEpoch // the highest epoch in the fetches that it received
+	assigning []assignment                   // the first one is on its way to the controller
 	failedLog string                         // the directory of the log that had an I/O error
 }
 
@@ -472,11 +473,18 @@ func (b *broker) recover() error {
 	if err != nil {
 		return err
 	}
+	refused := map[kafka.TopicPartition]error{}
 	for _, p := range ps {
 		if p.Kind != storage.Current {
 			continue
 		}
 		l, _, err := b.dir.Open(p, b.n.c.data.topic.Log, b.n.clock())
+		if b.n.c.data.rotten(b.n.id, p.Partition, err) {
+			b.n.c.w.Log("n%d refuses %s: %v", b.n.id, p.Name, err)
+			b.n.c.Stats["damaged logs refused"]++
+			refused[p.Partition] = err
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("open %s: %w", p.Name, err)
 		}
@@ -512,11 +520,14 @@ func (b *broker) recover() error {
 			var broken *invariant.Broken
 			if errors.As(err, &broken) {
 				w.Fail(broken.Text[:2], "node %d: %s", b.n.id, broken.Text)
+			} else if b.n.c.data.rotten(b.n.id, r.Partition(), err) {
+				b.n.c.Stats["damaged logs failed"]++
+				w.After(time.Second, func() { b.exit(false) }) // as an operator would
 			} else if !errors.Is(err, errDisk) {
 				w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
 			}
 		},
-		Assigned: func(kafka.TopicIDPartition, kafka.DirectoryID, func()) {},
+		Assigned: b.assign,
 		Moving:   func(*replica.Replica) {},
 		Rolled:   func(l *storage.Log) {},
 		Removed:  func(*storage.Dir, string, time.Duration) {},
@@ -528,7 +539,11 @@ func (b *broker) recover() error {
 			return id
 		},
 	})
+	for p, err := range refused { // in any order
+		b.replicas.Broken(p, err)
+	}
 	b.startReplicas()
+	b.startScrub()
 	b.maintain()
 	var tick func() error
 	tick = func() error {

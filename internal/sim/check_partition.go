@@ -170,7 +170,7 @@ func (k *partitionCheck) look(b *broker) {
 		id := r.Partition().Partition
 		hw := r.HighWatermark()
 		if hw > p.highWatermark {
-			k.compare(b, r, max(p.highWatermark, r.Log().StartOffset()), hw)
+			k.compare(b, r, max(p.highWatermark, r.Log().StartOffset(), k.c.data.rotBelow[rotPlace{b.n.id, id}]), hw)
 			k.checkSlowReader(b, r, p.highWatermark)
 		}
 		k.checkOffsets(b, r)

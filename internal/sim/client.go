@@ -27,6 +27,7 @@ const (
 	forPings
 	forMarkers
 	forVerification
+	forScrub
 )
 
 // purposeOf returns the purpose of a request to the active controller.

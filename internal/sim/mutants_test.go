@@ -33,6 +33,9 @@ func TestMutants(t *testing.T) {
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.change))
 	}
+	for _, m := range rotMutants {
+		add(m.Name, m.Rule, m.Edits, rotted)
+	}
 	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
 		{"partition/storage/clean_txns.go", `return &cleanedTxns{aborted: aborted,`, `return &cleanedTxns{aborted: nil,`},
 	}, compacted)
@@ -217,10 +220,10 @@ var raftMutants = []quorumMutant{
 		{"quorum/raftloop/replica.go", `if id.Offset > hw {`, `if false {`},
 	}, snapshots},
 	{"DeletePastSnapshot", "the log is deleted only below a snapshot", []mutant.Edit{
-		{"quorum/raftloop/retention.go", `if err := r.log.DeletePrefix(now, next.id.Offset); err != nil {`, `if err := r.log.DeletePrefix(now, r.delivered); err != nil {`},
+		{"quorum/raftloop/retention.go", `if err := r.log.DeletePrefix(now, id.Offset); err != nil {`, `if err := r.log.DeletePrefix(now, r.delivered); err != nil {`},
 	}, snapshots},
 	{"DropSnapshotAtStart", "the snapshot at which the log starts is kept", []mutant.Edit{
-		{"quorum/raftloop/retention.go", `if err := r.dropSnapshotsBelow(next.id.Offset); err != nil {`, `if err := r.dropSnapshotsBelow(next.id.Offset+1); err != nil {`},
+		{"quorum/raftloop/retention.go", `if err := r.dropSnapshotsBelow(id.Offset); err != nil {`, `if err := r.dropSnapshotsBelow(id.Offset+1); err != nil {`},
 		{"quorum/raft/log.go", `l.snapshots = slices.Clone(ev.Snapshots)
 	invariant.Check(l.start == 0 || l.hasSnapshotAt(l.start),`, `l.snapshots = slices.Clone(ev.Snapshots); invariant.Check(true,`},
 	}, snapshots},

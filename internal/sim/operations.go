@@ -26,6 +26,8 @@ type OperationsConfig struct {
 	DeleteEvery    time.Duration // DeleteRecords
 	WipeEvery      time.Duration // a broker loses all of its partitions' files
 	LogErrorEvery  time.Duration // a write or sync of a segment fails
+	// RotEvery damages a sealed segment, and runs the background check and the repair.
+	RotEvery time.Duration
 
 	// These select the configs that change.
 	ThrottleRate int64 // bytes per second; 0 means that no replica is ever throttled
@@ -95,6 +97,7 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("delete", o.DeleteEvery, end, d.deleteRecords)
 	d.c.inject("wipe", o.WipeEvery, end, d.wipe)
 	d.c.inject("log-error", o.LogErrorEvery, end, d.logError)
+	d.c.inject("rot", o.RotEvery, end, d.rot)
 }
 
 // administer sends a request to a broker once. It calls answered if there is a response.

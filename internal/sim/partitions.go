@@ -150,6 +150,7 @@ type partitions struct {
 	sent   map[uint64]kafka.ProducerID // the producers of idempotent records
 	*recorder
 	held map[placement]bool // the replicas that don't fetch
+	decay
 
 	produced uint64
 	until    time.Time // when the producers stop
@@ -169,6 +170,9 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	topic := replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: data.MinISR}
 	topic.Log.SegmentBytes = data.SegmentBytes
 	topic.Log.TimestampBeforeMax, topic.Log.TimestampAfterMax = math.MaxInt64, math.MaxInt64
+	if data.Operations.RotEvery > 0 {
+		topic.Log.IndexIntervalBytes = 500
+	}
 	if data.Operations.Synced {
 		topic.Log.FlushMessages = 1
 	}

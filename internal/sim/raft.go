@@ -297,6 +297,9 @@ func (c *RaftCluster) leader() *raftNode {
 // Run runs the cluster through its faults, heals it, and performs the final checks.
 func (c *RaftCluster) Run() error {
 	w := c.w
+	if c.data != nil {
+		defer c.data.endTasks()
+	}
 	for _, n := range c.nodes {
 		n.startAfter(upTo(w.Rand("start"), time.Second))
 	}
@@ -336,7 +339,7 @@ func (c *RaftCluster) Run() error {
 	for _, k := range c.checks {
 		k.end()
 	}
-	if c.data != nil && w.failed == nil {
+	if c.data != nil && w.failed == nil && c.data.mended() {
 		c.data.converged(c.data.cfg.Partitions)
 		c.data.served()
 		c.data.once()

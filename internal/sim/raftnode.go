@@ -378,7 +378,7 @@ func (n *raftNode) start() {
 		Controller:           n.canVote, ControllerListener: controllerListener, QuorumAppendLinger: n.c.cfg.Linger,
 		QuorumFetchMaxBytes: n.c.cfg.FetchBytes, QuorumFetchSnapshotMaxBytes: n.c.cfg.ChunkBytes,
 		MetadataLogMaxRecordBytesBetweenSnapshots: n.c.cfg.SnapshotBytes, MetadataMaxRetentionBytes: n.c.cfg.Retention,
-		CleanInterval: 5 * time.Second, ProposesWhenActive: n.c.data != nil,
+		CleanInterval: 5 * time.Second, ScrubInterval: n.c.cfg.ScrubEvery, ProposesWhenActive: n.c.data != nil,
 		Rand: w.Rand(fmt.Sprintf("raft %d", n.id)),
 		Lost: func() bool { return n.emptied || n.short },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
@@ -769,7 +769,10 @@ func (n *raftNode) snapshotRecords() [][]byte {
 	return [][]byte{state, make([]byte, 300), make([]byte, 2000)}
 }
 
-func (n *raftNode) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, _ string) {
+func (n *raftNode) snapshotDue(id kafka.OffsetAndEpoch, last time.Time, reason string) {
+	if reason == "older metadata is damaged" {
+		n.c.Stats["snapshots for repairs"]++
+	}
 	values, life := n.snapshotRecords(), n.life
 	if s := n.replica.Status(); s.LogEnd > s.HighWatermark {
 		above := kafka.OffsetAndEpoch{Offset: s.LogEnd, Epoch: s.LogEndEpoch}

@@ -12,6 +12,9 @@ func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 // ErrNoSpace is wrapped by the error of a write that fails because the disk is full.
 var ErrNoSpace error = syscall.ENOSPC
 
+// ErrUnreadable is wrapped by the error of a read that fails because of a bad sector.
+var ErrUnreadable error = syscall.EIO
+
 // ErrTooLarge is wrapped by the error of ReadFile if the file is larger than max bytes.
 var ErrTooLarge = errors.New("file is too large")
 

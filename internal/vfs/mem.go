@@ -701,7 +701,7 @@ func (f *memFile) begin(kind OpKind) error {
 	if err := f.m.op(kind, f.name); err != nil {
 		return err
 	}
-	if kind.Changes() && kind != OpSync && f.mode == ReadOnly {
+	if kind.Changes() && kind != OpSync && f.mode != ReadWrite {
 		return pathError(kind, f.name, syscall.EBADF)
 	}
 	return nil

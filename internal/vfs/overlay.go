@@ -426,7 +426,7 @@ func (f *overlayFile) begin(kind OpKind) error {
 	switch {
 	case f.closed:
 		return pathError(kind, f.name, fs.ErrClosed)
-	case kind.Changes() && kind != OpSync && f.mode == ReadOnly:
+	case kind.Changes() && kind != OpSync && f.mode != ReadWrite:
 		return pathError(kind, f.name, syscall.EBADF)
 	}
 	return nil

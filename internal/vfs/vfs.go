@@ -59,6 +59,8 @@ type Mode int
 const (
 	ReadOnly Mode = iota
 	ReadWrite
+	// ReadUncached is like ReadOnly, but reads bypass the page cache where the system allows it.
+	ReadUncached
 )
 
 // File is an open file. ReadAt implements io.ReaderAt and is safe to call while one other goroutine

@@ -76,7 +76,10 @@ func (r *Runner[S]) load(now time.Time, log *storage.Log) (done bool, err error)
 	if n < s.Len() {
 		return false, fmt.Errorf("read %v at offset %d: %w", r.at.Partition(), r.next, err)
 	}
-	return false, r.replay(l.buf[:n])
+	if err = r.replay(l.buf[:n]); err != nil {
+		log.Reread(r.next)
+	}
+	return false, err
 }
 
 // replay applies the complete batches in buf, starting at offset r.next.
@@ -101,6 +104,9 @@ func (r *Runner[S]) replay(buf []byte) error {
 }
 
 func (r *Runner[S]) replayBatch(b record.Batch) error {
+	if err := b.Check(); err != nil {
+		return err
+	}
 	if b.Control() {
 		return r.replayMarker(b)
 	}

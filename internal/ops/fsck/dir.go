@@ -65,6 +65,7 @@ func (d *logDir) read() error {
 			d.readCleanShutdown()
 		case storage.RecoveryPointsFile, storage.HighWatermarksFile, storage.StartOffsetsFile, storage.CleanerOffsetsFile:
 			d.readOffsets(name)
+		case storage.ScrubFile: // a start replaces it if it is damaged
 		case raftloop.BootstrapFile:
 			d.readBootstrap()
 		default:

@@ -229,7 +229,8 @@ func TestFormatDocs(t *testing.T) {
 		}
 	}
 	for name := range pages {
-		if decoders[name] == nil && name != "README.md" && name != "names.md" {
+		// Kafka writes no scrub checkpoint. Package storage tests that example.
+		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" {
 			t.Errorf("nothing decodes the examples of %s", name)
 		}
 	}

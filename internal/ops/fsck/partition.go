@@ -183,6 +183,8 @@ func (p *partition) list() bool {
 			}
 		case strings.HasSuffix(name, storage.SwapSuffix):
 			swaps = append(swaps, name)
+		case strings.Contains(name, storage.LogSuffix+storage.AsideSuffix+".at-"):
+			p.findings.add(Note, p.name(name), "aside", "ignores it.", "damaged bytes that Highwater has replaced in a segment")
 		case strings.Contains(name, storage.LogSuffix+storage.AsideSuffix):
 			p.findings.add(Warning, p.name(name), "aside", "ignores it.", "a segment that Highwater set aside, because offsets were missing or a batch was damaged before it").
 				Highwater = "also ignores it."

@@ -45,6 +45,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 		writePartitions(w, stats.Partitions)
 		m.writeProducers(w, stats.Partitions)
 		m.writeDisks(w, b.Disks)
+		writeScrub(w, b)
 		m.writeSessions(w)
 		writeShares(w, b.Shares)
 		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)

@@ -47,6 +47,7 @@ func writeQuorumMeters(w *ops.Writer, q *Quorum) {
 	b.Gauge("fetch-records-rate").Float(q.Meters.Fetched.Read(now).PerSecond)
 	writeWindow(b, "commit-latency", &q.Meters.Commits)
 	writeWindow(b, "election-latency", &q.Meters.Elections)
+	w.Counter("highwater_damaged_metadata_files_total", "Damaged segments and snapshots of the metadata log that were found.").Int(q.Meters.Damaged.Load())
 	b = w.Beans("kafka.server", "raft-channel-metrics")
 	b.Counter("request-total").Float(float64(q.Traffic.Requests.Load()))
 	b.Counter("response-total").Float(float64(q.Traffic.Responses.Load()))

@@ -77,7 +77,7 @@ func (x *Examination) explain(id kafka.BrokerID, lagging []safety.Partition, lis
 	if absent := x.absence(id); absent != "" {
 		return []string{absent}
 	}
-	lines := x.strain(id, "It")
+	lines := append(x.strain(id, "It"), x.damage(id)...)
 	var leaders []kafka.BrokerID
 	var moving, leaderless int
 	var missing []string

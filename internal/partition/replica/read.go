@@ -17,6 +17,7 @@ type Reader struct {
 	FollowerEpoch kafka.BrokerEpoch // -1 if unknown
 	Committed     bool              // isolation.level=read_committed
 	AnyReplica    bool              // may read from a follower (KIP-392; fetch version 11+)
+	Repairing     bool              // a broker that repairs its replica, and otherwise reads like a consumer
 	// Noted indicates that this fetch has already read the partition and has been waiting since. A
 	// follower's progress is recorded only once, when its request arrives, because its broker may
 	// have restarted before a later read.
@@ -79,7 +80,7 @@ func (out *Read) describe(log *storage.Log, hw kafka.Offset) {
 func (r *Replica) Read(now time.Time, reader Reader, q ReadRequest, out *Read) error {
 	for {
 		log := r.Log()
-		err := r.refuseDamaged(r.read(now, log, reader, q, out))
+		err := r.refuseDamaged(reader, r.read(now, log, reader, q, out))
 		if err == nil || forClient(err) {
 			return err
 		}
@@ -88,22 +89,6 @@ func (r *Replica) Read(now time.Time, reader Reader, q ReadRequest, out *Read) e
 		}
 		// The replica has moved to another directory since, which closed the old log.
 	}
-}
-
-// refuseDamaged converts the error for a corrupt batch into CORRUPT_MESSAGE and reports the first
-// one. Readers of other batches aren't affected, so the replica remains online.
-func (r *Replica) refuseDamaged(err error) error {
-	if err == nil {
-		return nil
-	}
-	var damaged *storage.CorruptError
-	if errors.As(err, &damaged) {
-		if !r.damageNoted.Swap(true) {
-			r.set.opts.Note("records are damaged, and their readers get CORRUPT_MESSAGE; copy them from another replica or a backup", r.partition, err)
-		}
-		return kerr.CorruptMessage.With("%v", err)
-	}
-	return err
 }
 
 // forClient reports whether an error can be returned to clients unchanged.
@@ -154,6 +139,9 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	}
 	if out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit); err != nil {
 		return err
+	}
+	if !reader.Noted && out.Records.Len() > 0 {
+		r.noteRead(log, reader, q.Offset)
 	}
 	if follower && !reader.Noted {
 		// As in Kafka, the response contains the high watermark from before this fetch. The
@@ -248,7 +236,7 @@ func (r *Replica) Offset(reader Reader, asked kafka.LeaderEpoch, timestamp int64
 	for {
 		log := r.Log()
 		t, found, err = r.offset(log, reader, asked, timestamp)
-		err = r.refuseDamaged(err)
+		err = r.refuseDamaged(reader, err)
 		if err == nil || forClient(err) {
 			return t, found, err
 		}

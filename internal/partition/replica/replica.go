@@ -25,7 +25,7 @@ type Replica struct {
 	log           atomic.Pointer[storage.Log] // changes when the replica moves to another directory
 	role          atomic.Pointer[role]
 	highWatermark atomic.Int64
-	damageNoted   atomic.Bool // a corrupt batch has been reported
+	damage        damage
 
 	leaderThrottled, followerThrottled atomic.Bool
 

@@ -134,6 +134,9 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.activateLocked(); err != nil {
 		return Appended{}, err
 	}
+	if err := l.resumeProducersLocked(a.Now); err != nil {
+		return Appended{}, err
+	}
 	next := l.view.Load().active().next()
 	first := v.FirstOffset
 	if v.Batch(0).Magic() < 2 {
@@ -339,11 +342,14 @@ func (l *Log) endLocked(s *segment, size int64) (kafka.Offset, error) {
 	}
 	defer s.log.release()
 	end := s.base
-	scan := scanHeaders(f, int64(s.idx.lastOffsetEntry.position), size)
+	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.position), size)
 	defer scan.close()
 	for {
 		h, pos, _, ok, err := scan.next()
 		if err != nil || !ok {
+			if d := scan.skip.at(size - 1); d != nil {
+				end = d.End
+			}
 			return end, err
 		}
 		if h.LastOffset() < end || !s.fits(h.LastOffset()) {

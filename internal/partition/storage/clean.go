@@ -109,7 +109,7 @@ func (c *Cleaner) Release() {
 // success it advances CleanedTo. No error loses data:
 //
 //   - A *CorruptError, or a corruption error of package record, means that the log can't be cleaned
-//     until an operator has repaired it.
+//     until it is repaired.
 //   - ErrFailed indicates that the log's disk failed.
 //   - After ErrCleaningAborted or vfs.ErrNoSpace the caller may retry later.
 func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error) {
@@ -121,6 +121,10 @@ func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error)
 	if l.Moving() || l.cuts.Load() != cuts {
 		return stats, ErrCleaningAborted
 	}
+	if len(l.Damage()) > 0 || !l.rewriting.CompareAndSwap(false, true) {
+		return stats, ErrCleaningAborted
+	}
+	defer l.rewriting.Store(false)
 	c.cleaning = cleaning{log: l, cuts: cuts, began: now, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
 	c.paced = 0
 	end, err := c.clean(r.FirstDirty)
@@ -135,6 +139,8 @@ func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error)
 	case l.cuts.Load() != cuts, errors.Is(err, ErrClosed), l.isClosed(), isNotExist(err) && l.view.Load().segments[0].base > first:
 		// The clean failed because the log changed while it ran.
 		err = fmt.Errorf("%w: %w", ErrCleaningAborted, err)
+	default:
+		l.suspectFile(err)
 	}
 	return stats, err
 }

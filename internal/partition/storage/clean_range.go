@@ -72,6 +72,7 @@ func (l *Log) raiseCleaned(old kafka.Offset) {
 // headers.
 func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 	r, err := l.cleanRange(now)
+	l.suspectFile(err)
 	return r, l.readFailed(err)
 }
 
@@ -94,7 +95,7 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 		l.cleaned.CompareAndSwap(r.FirstDirty, min(start, end))
 		r.FirstDirty = start
 	}
-	if l.Moving() {
+	if l.Moving() || len(l.Damage()) > 0 {
 		r.FirstUncleanable = r.FirstDirty
 		return r, nil
 	}

@@ -226,17 +226,32 @@ func (l *Log) replaceSegments(old []*segment, w *cleanedSegment, cuts uint64, no
 	if err := l.fs.SyncDir(l.path); err != nil {
 		return l.writeFailed(fmt.Errorf("sync directory %s: %w", l.path, err))
 	}
-	files, suffixes := w.files(), segmentSuffixes
-	stem := l.path + "/" + segmentName(w.seg.base, "")
-	for i, f := range files {
-		if err := f.rename(stem + suffixes[i] + swapSuffix); err != nil {
-			return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.seg.base, l.partition, err))
+	if err := l.markComplete([]*cleanedSegment{w}); err != nil {
+		return err
+	}
+	l.showSwapped(at, len(old), w)
+	return l.completeSwap(old, w, now)
+}
+
+// markComplete is step 2.
+func (l *Log) markComplete(segments []*cleanedSegment) error {
+	for _, w := range segments {
+		for i, f := range w.files() {
+			if err := f.rename(l.path + "/" + segmentName(w.seg.base, segmentSuffixes[i]) + swapSuffix); err != nil {
+				return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.seg.base, l.partition, err))
+			}
 		}
 	}
 	if err := l.fs.SyncDir(l.path); err != nil {
 		return l.fail(fmt.Errorf("sync directory %s: %w", l.path, err))
 	}
-	l.showSwapped(at, len(old), w)
+	return nil
+}
+
+// completeSwap does the renames of steps 3 and 4.
+func (l *Log) completeSwap(old []*segment, w *cleanedSegment, now time.Time) error {
+	files, suffixes := w.files(), segmentSuffixes
+	stem := l.path + "/" + segmentName(w.seg.base, "")
 	removals, err := l.renameReplaced(old, now)
 	l.mu.Lock()
 	l.forgetSegmentsLocked(old[1:], removals)
@@ -307,18 +322,24 @@ func (l *Log) removeNowLocked(segments []*segment) error {
 	return nil
 }
 
-// showSwapped makes the new segment visible to readers.
-func (l *Log) showSwapped(at, n int, w *cleanedSegment) {
+// showSwapped makes new segments visible to readers, in place of n old ones.
+func (l *Log) showSwapped(at, n int, fresh ...*cleanedSegment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	v := l.view.Load()
-	s := w.seg
-	s.idx = w.idx
-	s.setEnd(min(v.segments[at+n].base, s.base+math.MaxInt32+1), w.size)
-	s.checked.Store(true)
-	w.shown = true
-	segments := append(v.segments[:at:at], s)
-	l.view.Store(&view{append(segments, v.segments[at+n:]...)})
+	segments := v.segments[:at:at]
+	for _, w := range fresh {
+		segments = append(segments, w.seg)
+	}
+	segments = append(segments, v.segments[at+n:]...)
+	for i, w := range fresh {
+		s := w.seg
+		s.idx = w.idx
+		s.setEnd(min(segments[at+i+1].base, s.base+math.MaxInt32+1), w.size)
+		s.checked.Store(true)
+		w.shown = true
+	}
+	l.view.Store(&view{segments})
 }
 
 // renameReplaced adds the suffix .deleted to the files of replaced segments. The producer snapshot

@@ -59,6 +59,8 @@ type Dir struct {
 	missing  map[kafka.TopicPartition]kafka.Offset // see TakeMissing
 	doubt    error                                 // see Doubt
 	notes    []Note                                // see TakeNotes
+	troubled map[*Log][]kafka.Offset               // the suspected segments of each log; see Troubled
+	reread   []*Log                                // see CheckRereads
 	err      error
 	onFail   func() // see NotifyFailure
 	closed   bool
@@ -69,6 +71,7 @@ type Dir struct {
 	verify     atomic.Bool            // see SetVerification
 
 	checkpoints checkpoints
+	scrub       scrubFile
 
 	naming sync.Mutex // guards dirty; taken last
 	dirty  bool       // a partition directory was created since the last sync of the names
@@ -257,17 +260,28 @@ func (d *Dir) Partitions() ([]PartitionDir, error) {
 // Open opens a partition's log and recovers it if the directory wasn't closed cleanly. It may be
 // called concurrently for different partitions.
 func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
-	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
-	l.future = p.Kind == Future
-	o := openOptions{clean: d.clean, now: now, entries: p.entries}
-	point, listed := d.checkpoints.get(recoveryPoints, p.Partition)
+	return d.open(p, c, now, d.clean)
+}
+
+// checkpointed returns what the checkpoints say about a log, and sets the rest in the log.
+func (d *Dir) checkpointed(l *Log) (o openOptions) {
+	point, listed := d.checkpoints.get(recoveryPoints, l.partition)
 	o.recoveryPoint = point
 	l.listed.Store(listed)
-	o.startOffset, _ = d.checkpoints.get(startOffsets, p.Partition)
-	o.highWatermark, _ = d.checkpoints.get(highWatermarks, p.Partition)
-	if cleaned, ok := d.checkpoints.get(cleanedOffsets, p.Partition); ok {
+	o.startOffset, _ = d.checkpoints.get(startOffsets, l.partition)
+	o.highWatermark, _ = d.checkpoints.get(highWatermarks, l.partition)
+	if cleaned, ok := d.checkpoints.get(cleanedOffsets, l.partition); ok {
 		l.cleaned.Store(max(cleaned, 0))
 	}
+	return o
+}
+
+func (d *Dir) open(p PartitionDir, c Config, now time.Time, clean bool) (*Log, Recovery, error) {
+	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
+	l.future = p.Kind == Future
+	o := d.checkpointed(l)
+	o.clean, o.now, o.entries = clean, now, p.entries
+	listed := l.listed.Load()
 	r, err := d.load(l, o)
 	var bad *CorruptError
 	if err != nil && !errors.As(err, &bad) && !l.future {
@@ -416,12 +430,14 @@ func (d *Dir) Doubt() error {
 	return d.refused[first]
 }
 
-// blame records the first corruption found by a read, for Doubt.
-func (d *Dir) blame(err error) {
+// blame records the first corruption found by a read, for Doubt, and suspects its segment.
+func (l *Log) blame(err error) {
 	var c *CorruptError
-	if !errors.As(err, &c) {
+	if !errors.As(err, &c) || c.known {
 		return
 	}
+	l.suspectFile(err)
+	d := l.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.doubt == nil {

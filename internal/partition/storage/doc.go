@@ -26,5 +26,5 @@
 //
 // Only the files format_<kind>.go deal with the format of the files on disk, except for batches,
 // which belong to package record. Start reading at log.go, then append.go, read.go and recover.go.
-// For log directories, read dir.go and checkpoints.go.
+// For log directories, read dir.go and checkpoints.go, and for damaged segments damage.go.
 package storage

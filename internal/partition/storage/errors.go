@@ -20,6 +20,8 @@ type CorruptError struct {
 	Position int64 // in the file, or -1 for the whole file
 	Reason   string
 	Err      error // the error whose text is in Reason, or nil
+
+	known bool // it is about a Damage
 }
 
 func (e *CorruptError) Unwrap() error { return e.Err }

@@ -191,8 +191,14 @@ func (l *opening) finishSwaps(names, swaps []string, low, high kafka.Offset) ([]
 		out = append(out, name)
 	}
 	for _, name := range swaps {
+		// While a .log is named .swap, the next start would remove the files that it replaces, and
+		// every segment between it and another such file. So these renames must not overtake.
 		to := strings.TrimSuffix(name, swapSuffix)
-		if err := l.fs.Rename(l.path+"/"+name, l.path+"/"+to); err != nil {
+		err := l.fs.SyncDir(l.path)
+		if err == nil {
+			err = l.fs.Rename(l.path+"/"+name, l.path+"/"+to)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("complete the cleaner's swap: %w", err)
 		}
 		l.found.note("finished replacing file with its compacted version", "file", l.path+"/"+to)

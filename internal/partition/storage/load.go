@@ -51,7 +51,7 @@ func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, 
 	if err != nil {
 		return err
 	}
-	l.producers = ps
+	l.producers, l.noProducers = ps, nil
 	ps.replicated(l.hw.Load())
 	l.publishUnstableLocked()
 	return l.takeSnapshotLocked()
@@ -257,6 +257,9 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 	scan := scanHeaders(file, pos, s.size())
 	defer scan.close()
 	for {
+		if d := s.damages().at(scan.pos); d != nil {
+			return r, d.err()
+		}
 		h, at, size, ok, err := scan.next()
 		if err != nil || !ok || h.BaseOffset() >= last {
 			return r, err

@@ -46,9 +46,13 @@ type Log struct {
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
-	// cuts counts truncations and calls to SetMoving. If the value changes, a cleaner must discard
-	// what it has read.
+	// cuts counts truncations, calls to SetMoving and changes of the known damage. If the value
+	// changes, a cleaner must discard what it has read.
 	cuts atomic.Uint64
+	// rewriting is set while a clean or a repair has .cleaned files.
+	rewriting atomic.Bool
+	// reread is one more than the offset of the last call of Reread, or 0 once that was checked.
+	reread atomic.Int64
 	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.
 	nextRemoval atomic.Pointer[time.Time]
 
@@ -64,6 +68,8 @@ type Log struct {
 	path      string // of the directory; changes when the directory is renamed
 	topicID   kafka.TopicID
 	producers *producers
+	// noProducers is the damage that keeps producers from being loaded; see truncate_damaged.go.
+	noProducers error
 	// verifying contains the producers whose transactions are being verified; see verify.go. guards
 	// counts the verifications.
 	verifying map[kafka.ProducerID]*verification
@@ -325,6 +331,7 @@ func (l *Log) CountProducers() (n, oldestTransaction int64) {
 func (l *Log) ExpireProducers(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	_ = l.resumeProducersLocked(now) // retention may have removed the damage
 	if len(l.producers.byID) > 0 {
 		l.producers.expire(now, l.dir.producerExpiration())
 	}

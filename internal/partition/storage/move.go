@@ -437,6 +437,9 @@ func (l *Log) TakeOver(from *Log) error {
 		if from.closed != nil {
 			return from.closed
 		}
+		if from.noProducers != nil {
+			return from.noProducers
+		}
 		if a, b := l.view.Load().active().next(), from.view.Load().active().next(); a != b {
 			return fmt.Errorf("log %s ends at offset %d, but %s ends at %d, so it can't be replaced", l.path, a, from.path, b)
 		}

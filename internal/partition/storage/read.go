@@ -101,7 +101,7 @@ func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafk
 			continue // retention removed the segment in the meantime
 		}
 		if err != nil {
-			l.dir.blame(err)
+			l.blame(err)
 			err = l.readFailed(err)
 		}
 		return s, err
@@ -151,10 +151,17 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 // is false if it doesn't contain offset.
 func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
 	first, ok, err := l.locate(seg, f, offset, size)
+	// locate passes over damage. So look at that afterwards, in case it has only just been found.
+	limit, damaged := seg.damages().limit(max(offset, seg.base), size)
+	if damaged != nil {
+		return Slice{}, false, damaged
+	}
+	if err == nil && (!ok || first.base > offset) && !l.Compacted() {
+		err = seg.checkAround(f, offset, next, size)
+	}
 	if err != nil || !ok {
 		return Slice{}, false, err
 	}
-	limit := size
 	if end < next {
 		// Return only batches entirely below end. If the high watermark is inside a batch, that
 		// batch isn't visible to readers.
@@ -163,7 +170,7 @@ func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset
 			return Slice{}, false, err
 		}
 		if ok {
-			limit = stop.pos
+			limit = min(limit, stop.pos)
 		}
 	}
 	if first.pos >= limit {
@@ -358,6 +365,7 @@ func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t Timestamp
 		v := l.view.Load()
 		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
 		if !isNotExist(err) || l.view.Load() == v {
+			l.suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}
@@ -430,6 +438,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
 		v := l.view.Load()
 		t, ok, err = l.offsetOfMaxTimestamp(v)
 		if !isNotExist(err) || l.view.Load() == v {
+			l.suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}
@@ -480,6 +489,9 @@ func (l *Log) eachBatch(s *segment, pos int64, f func(b record.Batch) (more bool
 	scan := scanBatches(file, pos, s.size())
 	defer scan.close()
 	for {
+		if d := s.damages().at(scan.pos); d != nil {
+			return d.err()
+		}
 		b, at, ok, err := scan.next()
 		if err != nil || !ok {
 			return err
@@ -487,7 +499,7 @@ func (l *Log) eachBatch(s *segment, pos int64, f func(b record.Batch) (more bool
 		if s.unverified.Load() {
 			if err := b.Check(); err != nil {
 				err = corrupt(file.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), err)
-				l.dir.blame(err)
+				l.blame(err)
 				return err
 			}
 		}

@@ -597,6 +597,12 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			} else if facts.FirstOffset > next {
 				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
 			}
+			if err == nil && facts.FirstOffset != next && b.Magic() >= 2 {
+				err = l.checkMoved(s, pos, next, &facts)
+			}
+			if err == nil && facts.LeaderEpoch > epoch {
+				err = l.checkRaised(f, pos, size, epoch, &facts)
+			}
 		}
 		var c *CorruptError
 		if errors.As(err, &c) && !below && next >= l.recoveryPoint {
@@ -710,6 +716,34 @@ func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Fac
 		return corrupt(f.Name(), pos, "its base offset is %d, but the next batch begins at %d", b.FirstOffset, h.BaseOffset())
 	}
 	return nil
+}
+
+// checkMoved verifies the base offset of a batch that doesn't begin at next, and may be the last of
+// its segment. It is damaged if from next on it would end exactly where the log is known to have
+// ended once, but doesn't.
+func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record.Facts) error {
+	end := next + b.LastOffset + 1 - b.FirstOffset
+	rolled := slices.ContainsFunc(l.segments, func(o *segment) bool { return o.base == end })
+	if rolled || end == l.recoveryPoint && (b.FirstOffset < next || !l.Compacted()) {
+		return corrupt(s.log.path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
+	}
+	return nil
+}
+
+// checkRaised verifies the leader epoch of a batch that has a higher one than the batch before it.
+// It is damaged if the history doesn't know it, and the following batch goes back. Recovery would
+// blame that one, and no leader could tell where a log with an unknown epoch diverges.
+func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
+	if known, _ := l.epochs.at(b.LastOffset); known == b.LeaderEpoch {
+		return nil
+	}
+	scan := scanHeaders(f, pos+int64(b.Size), size)
+	defer scan.close()
+	h, _, _, ok, err := scan.next()
+	if ok && h.BaseOffset() == b.LastOffset+1 && h.PartitionLeaderEpoch() >= max(before, 0) && h.PartitionLeaderEpoch() < b.LeaderEpoch {
+		return corrupt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, h.PartitionLeaderEpoch())
+	}
+	return unlessCorrupt(err)
 }
 
 // writeAborted replaces a segment's transaction index. There is no file if there are no entries.

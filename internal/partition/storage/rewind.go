@@ -30,7 +30,7 @@ type tailWriter struct {
 // is too long for a rewind, is damaged, or leaves no batch in the active segment.
 func (l *Log) tailWritersLocked(offset kafka.Offset) (map[kafka.ProducerID]tailWriter, error) {
 	s := l.view.Load().active()
-	if offset <= s.base || l.producers.end != s.next() {
+	if offset <= s.base || l.producers.end != s.next() || l.noProducers != nil || s.damages() != nil {
 		return nil, nil
 	}
 	f, err := s.log.use()
@@ -84,7 +84,7 @@ func (l *Log) restoreProducersLocked(writers map[kafka.ProducerID]tailWriter, en
 		return err
 	}
 	if !rewound {
-		return l.loadProducersLocked(end, now, false, nil)
+		return l.suspendProducersLocked(l.loadProducersLocked(end, now, false, nil))
 	}
 	if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
 		return err

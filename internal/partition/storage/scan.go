@@ -16,6 +16,7 @@ type headerScan struct {
 	name  string
 	pos   int64 // position of the next batch
 	limit int64 // end of the range to read
+	skip  damages
 
 	page      *[4096]byte
 	from, end int64 // range of the file that is in page
@@ -23,6 +24,13 @@ type headerScan struct {
 
 func scanHeaders(f vfs.File, pos, limit int64) headerScan {
 	return headerScan{f: f, name: f.Name(), pos: pos, limit: limit, page: pages.Get().(*[4096]byte)}
+}
+
+// scanIntact is like scanHeaders, but leaves out the ranges that are known to be damaged.
+func (s *segment) scanIntact(f vfs.File, pos, limit int64) headerScan {
+	scan := scanHeaders(f, pos, limit)
+	scan.skip = s.damages()
+	return scan
 }
 
 func (s *headerScan) close() {
@@ -34,6 +42,9 @@ func (s *headerScan) close() {
 // The error is a *CorruptError if there is no valid batch, or if the batch extends beyond the
 // limit, because every append ends before the limit.
 func (s *headerScan) next() (header record.Batch, pos int64, size int, ok bool, err error) {
+	if d := s.skip.at(s.pos); d != nil {
+		s.pos = d.To
+	}
 	if s.pos >= s.limit {
 		return nil, s.pos, 0, false, nil
 	}

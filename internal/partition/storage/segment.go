@@ -37,6 +37,8 @@ type segment struct {
 	// checkpointed recovery point never advances past the start of such a segment, ensuring that
 	// recovery rebuilds its indexes.
 	indexUnsynced atomic.Bool
+	// damage is the result of the last survey, or nil if that found nothing; see damage.go.
+	damage atomic.Pointer[damages]
 
 	// hasTxnIndex reports whether the segment has a transaction index. It is guarded by mu.
 	hasTxnIndex bool
@@ -264,7 +266,7 @@ func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, int
 		return err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, pos, s.size())
+	scan := s.scanIntact(f, pos, s.size())
 	defer scan.close()
 	var size int
 	intact := func() bool {
@@ -286,7 +288,7 @@ func (l *Log) firstTimestampLocked(s *segment, idx *indexes) error {
 		return err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, 0, s.size())
+	scan := s.scanIntact(f, 0, s.size())
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
 	if err == nil && ok {
@@ -368,7 +370,7 @@ func (l *Log) rebuildIndexesLocked(s *segment, idx *indexes) error {
 		return err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, 0, s.size())
+	scan := s.scanIntact(f, 0, s.size())
 	defer scan.close()
 	for {
 		h, pos, size, ok, err := scan.next()
@@ -535,14 +537,17 @@ func (l *Log) locate(s *segment, f vfs.File, offset kafka.Offset, limit int64) (
 		return batchPlace{}, false, err
 	}
 	pos := int64(floor.position)
+	if s.damages().at(pos) != nil {
+		pos = 0 // the entry may have been made from damaged bytes
+	}
 	if pos >= limit {
 		return batchPlace{}, false, nil // the index is ahead of what the caller may see
 	}
-	scan := scanHeaders(f, pos, limit)
+	scan := s.scanIntact(f, pos, limit)
 	defer scan.close()
-	for first := true; ; first = false {
+	for first, next := true, s.base; ; first = false {
 		h, pos, size, ok, err := scan.next()
-		if first && pos > 0 && (err != nil || ok && h.LastOffset() > s.base+int64(floor.relative)) {
+		if first && pos > 0 && pos == int64(floor.position) && (err != nil || ok && h.LastOffset() > s.base+int64(floor.relative)) {
 			// The index entry points to the wrong batch or to a position where no batch starts.
 			if err := l.repairIndex(s, floor, err); err != nil {
 				return batchPlace{}, false, err
@@ -552,6 +557,10 @@ func (l *Log) locate(s *segment, f vfs.File, offset kafka.Offset, limit int64) (
 		if err != nil || !ok {
 			return batchPlace{}, false, err
 		}
+		if h.LastOffset() < next || h.LastOffsetDelta() < 0 { // it would be passed over without a trace
+			return batchPlace{}, false, corrupt(scan.name, pos, "the batch has the offsets %d to %d, but must reach %d", h.BaseOffset(), h.LastOffset(), next)
+		}
+		next = h.NextOffset()
 		if h.LastOffset() >= offset {
 			return batchPlace{pos: pos, size: size, base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
 		}

@@ -16,6 +16,9 @@ import (
 // a gap there. If the log already ends at or before offset, TruncateTo removes only epochs without
 // records.
 func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
+	if err := l.checkCut(offset); err != nil {
+		return err
+	}
 	return l.truncate(offset, func() error {
 		if err := l.truncateLocked(offset, now); err != nil {
 			return fmt.Errorf("truncate %v to %d: %w", l.partition, offset, err)
@@ -174,6 +177,8 @@ func (l *Log) cutSegmentLocked(s *segment, offset kafka.Offset) error {
 	if ok {
 		pos, next = place.pos, min(offset, place.base)
 	}
+	damaged, pos := s.damages().cut(next, pos)
+	s.setDamages(damaged)
 	s.setEnd(next, pos)
 	if pos < size {
 		s.preallocated = false
@@ -292,7 +297,7 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
 		return err
 	}
-	l.producers = newProducers(offset)
+	l.producers, l.noProducers = newProducers(offset), nil
 	l.publishUnstableLocked()
 	if err := l.fs.SyncDir(l.path); err != nil {
 		return err

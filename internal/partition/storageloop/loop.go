@@ -46,6 +46,7 @@ type Loop struct {
 
 	threads atomic.Int32 // current value of RecoveryThreads
 	clean   cleaners
+	scrub   scrubbing
 
 	mu      sync.Mutex
 	started bool

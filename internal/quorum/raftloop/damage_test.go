@@ -94,7 +94,9 @@ func syncedLog(t *testing.T) (*vfs.Mem, Log, func(*vfs.Mem) (Log, kafka.Offset))
 // With a log that seems longer than it is, the replica could win an election that it must lose.
 func TestGapRefusesStart(t *testing.T) {
 	disk, log, open := syncedLog(t)
-	if err := disk.FlipBit("data/__cluster_metadata-0/"+raftlooptest.FileName(0), 8*(log.Size()/2+6)); err != nil {
+	// Without the recovery point, recovery can't see that the batch has moved.
+	err := disk.FlipBit("data/__cluster_metadata-0/"+raftlooptest.FileName(0), 8*(log.Size()/2+6))
+	if err = errors.Join(err, disk.Remove("data/"+storage.RecoveryPointsFile), disk.SyncDir("data")); err != nil {
 		t.Fatal(err)
 	}
 	r := rand.New(rand.NewPCG(1, 2))

@@ -337,6 +337,33 @@ func TestDeletions(t *testing.T) {
 				}
 			},
 		}},
+		"The log and the snapshots below the newest snapshot are deleted early.": {{
+			voters: 1, prepare: func(n *metadataNode) error {
+				n.r.cleanAt = n.now.Add(time.Hour)
+				return errors.Join(snapshots(n), n.r.opt.FS.(*vfs.Mem).FlipBit(n.r.dir+"/00000000000000000000.log", 8*70))
+			},
+			act: func(n *metadataNode) (err error) {
+				n.r.opt.ScrubInterval, n.r.cleanAt = time.Second, n.now.Add(time.Hour)
+				for i := 0; i < 6 && err == nil; i++ {
+					n.now = n.now.Add(time.Second)
+					if err = n.r.Step(n.now, raft.Tick{}); err == nil && i == 3 {
+						err = n.snapshot()
+					}
+				}
+				if _, cut := n.r.opt.FS.List("data"); err == nil {
+					err = cut // a failure to keep the bytes is only logged
+				}
+				return err
+			},
+			check: func(t *testing.T, n *metadataNode, fsys *vfs.Mem, done bool) {
+				all(t, n)
+				names := n.names(t, fsys)
+				kept := slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, ".aside.") })
+				if gone := !slices.Contains(names, "00000000000000000000.log"); gone && !kept || done && !gone {
+					t.Errorf("the damaged segment is gone: %v, its bytes are kept: %v", gone, kept)
+				}
+			},
+		}},
 		"The log is cut.": {{
 			voters: 3, prepare: copied,
 			act: func(n *metadataNode) error {

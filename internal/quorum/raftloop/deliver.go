@@ -125,6 +125,8 @@ func (r *Replica) deliverBatch(b record.Batch) error {
 		reason = "max bytes were exceeded"
 	case every > 0 && p.Timestamp.Sub(r.firstSince) >= every:
 		reason = "max time was exceeded"
+	case r.repairNeedsSnapshot():
+		reason = "older metadata is damaged"
 	}
 	if reason != "" {
 		r.bytesSince, r.firstSince = 0, time.Time{}

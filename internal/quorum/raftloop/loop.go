@@ -159,6 +159,7 @@ func (l *Loop) turn(timer *time.Timer) (err error) {
 	if err := l.replica.Step(now, raft.Tick{}); err != nil {
 		return err
 	}
+	l.Meters.Damaged.Store(l.replica.damaged)
 	l.Meters.observe(time.Now(), l.replica.Status())
 	if err := l.replica.Deliver(now); err != nil {
 		return err

@@ -3,6 +3,7 @@ package raftloop
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -18,6 +19,8 @@ type Meters struct {
 	Commits meter.Window
 	// Elections has the milliseconds from this node's last request for votes until it had a leader.
 	Elections meter.Window
+	// Damaged counts the damaged files that the background check has found.
+	Damaged atomic.Int64
 
 	mu        sync.Mutex
 	last      raft.Status

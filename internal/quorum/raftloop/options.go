@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -66,6 +67,9 @@ type Options struct {
 	// CleanInterval is how often the replica looks for old snapshots to delete, with the log below
 	// them. Zero means Kafka's value, one minute.
 	CleanInterval time.Duration
+	// ScrubInterval is how often the log and the newest snapshot are checked for damage. Zero means
+	// never.
+	ScrubInterval time.Duration
 
 	// Background runs work that may take seconds and passes its result to done. done must run where
 	// the Replica's other methods run, and its error is fatal. Background returns either
@@ -193,5 +197,7 @@ type Log interface {
 	DeletePrefix(now time.Time, offset kafka.Offset) error
 	// Size returns the log's size in bytes.
 	Size() int64
+	// Storage returns the log behind this one, for the background check, or nil if there is none.
+	Storage() *storage.Log
 	Close() error
 }

@@ -79,6 +79,8 @@ type Replica struct {
 	closing      bool // Step refuses all events
 	appendBuffer []byte
 	repeats      repeats
+	scrubbing    scrubbing
+	damaged      int64 // the files that the background check has found damaged
 }
 
 type snapshotFile struct {
@@ -402,7 +404,7 @@ func (r *Replica) settle(now time.Time) error {
 		r.cleanAt = now.Add(r.opt.CleanInterval)
 		return r.clean()
 	}
-	return nil
+	return r.scrub(now)
 }
 
 // apply executes raft's work in the only safe order: everything that must survive a crash is on

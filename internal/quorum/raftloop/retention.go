@@ -50,19 +50,27 @@ func (r *Replica) oldestExpired(now time.Time) bool {
 // next snapshot.
 func (r *Replica) deleteExpired(now time.Time, verified kafka.OffsetAndEpoch) error {
 	for r.oldestExpired(now) && r.snapshots[1].id.Offset <= verified.Offset {
-		first, next := r.snapshots[0], r.snapshots[1]
-		if err := r.log.DeletePrefix(now, next.id.Offset); err != nil {
+		if err := r.deleteBelow(now, r.snapshots[1].id); err != nil {
 			return err
 		}
-		if err := r.dropSnapshotsBelow(next.id.Offset); err != nil {
-			return err
-		}
-		r.slog.Info("deleted metadata log below snapshot", "snapshot", next.id, "deleted", first.id)
-		ev := raft.LogStart{Offset: next.id.Offset}
-		for _, s := range r.snapshots {
-			ev.Snapshots = append(ev.Snapshots, s.id)
-		}
-		r.stepCore(now, ev)
 	}
+	return nil
+}
+
+// deleteBelow removes the log and the snapshots below a snapshot.
+func (r *Replica) deleteBelow(now time.Time, id kafka.OffsetAndEpoch) error {
+	first := r.snapshots[0].id
+	if err := r.log.DeletePrefix(now, id.Offset); err != nil {
+		return err
+	}
+	if err := r.dropSnapshotsBelow(id.Offset); err != nil {
+		return err
+	}
+	r.slog.Info("deleted metadata log below snapshot", "snapshot", id, "deleted", first)
+	ev := raft.LogStart{Offset: id.Offset}
+	for _, s := range r.snapshots {
+		ev.Snapshots = append(ev.Snapshots, s.id)
+	}
+	r.stepCore(now, ev)
 	return nil
 }

@@ -34,6 +34,9 @@ func (f *FS) path(name string) string {
 
 // Open opens an existing file.
 func (f *FS) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	if mode == vfs.ReadUncached {
+		return openUncached(f.path(name))
+	}
 	flag := os.O_RDONLY
 	if mode == vfs.ReadWrite {
 		flag = os.O_RDWR

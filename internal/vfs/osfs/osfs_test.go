@@ -138,3 +138,26 @@ func TestReadFileSizes(t *testing.T) {
 		}
 	}
 }
+
+// TestReadUncached reads ranges that begin and end anywhere in a block.
+func TestReadUncached(t *testing.T) {
+	fsys, data := New(t.TempDir()), make([]byte, 600_001)
+	for i := range data {
+		data[i] = byte(i % 251)
+	}
+	if err := vfs.WriteFileAtomic(fsys, ".", "f", data); err != nil {
+		t.Fatal(err)
+	}
+	f, err := fsys.Open("f", vfs.ReadUncached)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for _, r := range [][2]int{{0, 1}, {4095, 2}, {4096, 4096}, {7, 599_994}, {599_990, 100}, {600_001, 1}} {
+		got, want := make([]byte, r[1]), data[r[0]:min(r[0]+r[1], len(data))]
+		n, err := f.ReadAt(got, int64(r[0]))
+		if string(got[:n]) != string(want) || (err != nil) != (len(want) < r[1]) {
+			t.Errorf("%d bytes at %d: got %d, %v", r[1], r[0], n, err)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -245,3 +246,6 @@ func (l *FileLog) DeletePrefix(_ time.Time, offset kafka.Offset) error {
 
 // Close closes the file.
 func (l *FileLog) Close() error { return l.file.Close() }
+
+// Storage returns nil, so the log gets no background check.
+func (l *FileLog) Storage() *storage.Log { return nil }

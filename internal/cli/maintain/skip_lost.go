@@ -1,0 +1,144 @@
+package maintain
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+const aboutSkipLost = `Lets readers go on past damaged records of which no replica has a good copy. highwater doctor names them.
+
+  highwater skip-lost --bootstrap-server HOST:PORT --topic orders --partition 0 --offsets 1300-1319
+
+Each broker looks for a good copy once more, and drops only the offsets in this range that are still lost.
+It keeps the damaged bytes in an .aside file. Consumers then see a gap, as in a compacted topic.
+`
+
+// skipTimeout is how long a broker may take to write a segment again. The value is a guess.
+const skipTimeout = 5 * time.Minute
+
+// RunSkipLost implements highwater skip-lost.
+func RunSkipLost(e *tool.Env) int { return runMaintenance(e, skipLostCommand) }
+
+func skipLostCommand(m *maintenance) error {
+	topic := m.Value("topic", "name", "REQUIRED: The topic.")
+	partition := m.Value("partition", "number", "REQUIRED: The partition.")
+	offsets := m.Value("offsets", "first-last", "REQUIRED: The offsets that may be dropped.")
+	m.yes = m.Flag("yes", "Don't ask for confirmation.")
+	m.dryRun = m.Flag("dry-run", "Show what would be dropped, and change nothing.")
+	if err := m.parseArgs(aboutSkipLost); err != nil {
+		return err
+	}
+	skip, err := m.parseSkip(topic, partition, offsets)
+	if err != nil {
+		return err
+	}
+	if err := m.connect(); err != nil {
+		return err
+	}
+	view, lost, err := m.damageWithin(skip, true)
+	if err != nil {
+		return err
+	}
+	tp := kafka.TopicPartition{Topic: skip.Topic, Partition: skip.Partition}
+	if len(lost) == 0 {
+		m.Env.Printf("No broker reports a lost range of %v within the offsets %d-%d. Nothing was changed; highwater doctor lists what is lost.\n", tp, skip.First, skip.Last)
+		return tool.Exit(1)
+	}
+	brokers := slices.Sorted(maps.Keys(lost))
+	m.Env.Printf("These offsets of %v will be dropped for good:\n", tp)
+	for _, id := range brokers {
+		m.Env.Printf("  on broker %d: %s\n", id, strings.Join(lost[id], ", "))
+	}
+	if err := m.confirm(); err != nil {
+		return err
+	}
+	for _, id := range brokers {
+		if err := m.allowSkip(view.Reports[id], skip); err != nil {
+			return fmt.Errorf("broker %d: %w", id, err)
+		}
+	}
+	err = m.poll(func(waited time.Duration) (bool, error) {
+		_, left, err := m.damageWithin(skip, false)
+		if err == nil && len(left) > 0 && waited > skipTimeout {
+			err = fmt.Errorf("the offsets are still damaged on %s; highwater doctor says why", namedNodes("broker", slices.Sorted(maps.Keys(left))))
+		}
+		return len(left) == 0, err
+	})
+	if err == nil {
+		m.Env.Println("Done. Readers now go on after these offsets.")
+	}
+	return err
+}
+
+func (m *maintenance) parseSkip(topic, partition, offsets *tool.Option) (s repair.Skip, err error) {
+	if len(m.Rest) > 0 {
+		return s, fmt.Errorf("unexpected argument %q; --help lists the options", m.Rest[0])
+	}
+	if s.Topic, err = m.Get(topic); err != nil || s.Topic == "" {
+		return s, errors.New("name one topic with --topic")
+	}
+	text, err := m.Get(partition)
+	n, bad := strconv.ParseUint(text, 10, 31)
+	if err != nil || bad != nil {
+		return s, errors.New("name one partition by its number, for example with --partition 0")
+	}
+	text, err = m.Get(offsets)
+	from, to, _ := strings.Cut(text, "-")
+	first, badFirst := strconv.ParseUint(from, 10, 62)
+	last, badLast := strconv.ParseUint(to, 10, 62)
+	if errors.Join(err, badFirst, badLast) != nil || last < first {
+		return s, errors.New("name the first and the last offset, for example with --offsets 1300-1319")
+	}
+	s.Partition, s.First, s.Last = int32(n), int64(first), int64(last)
+	return s, nil
+}
+
+// damageWithin returns the damaged ranges within a skip, by broker. With onlyLost, it leaves out
+// those that another replica may have.
+func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, map[kafka.BrokerID][]string, error) {
+	view, err := m.view(false)
+	if err != nil {
+		return nil, nil, err
+	}
+	lost := map[kafka.BrokerID][]string{}
+	for id, r := range view.Reports {
+		for _, d := range r.Damage() {
+			if (d.Lost || !onlyLost) && d.Partition == (kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}) && s.First <= d.First && d.Last <= s.Last {
+				lost[id] = append(lost[id], d.Offsets())
+			}
+		}
+	}
+	return view, lost, nil
+}
+
+func (m *maintenance) allowSkip(broker *survey.Report, s repair.Skip) error {
+	r, err := m.AskOnce(broker.Link, s.Request())
+	if err != nil {
+		return err
+	}
+	topics := r.(*kmsg.AlterReplicaLogDirsResponse).Topics
+	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+		return errors.New("it doesn't know this command")
+	}
+	switch code := topics[0].Partitions[0].ErrorCode; code {
+	case kerr.OffsetOutOfRange.Code:
+		return errors.New("the offsets are no longer lost there; run highwater doctor")
+	case kerr.ClusterAuthorizationFailed.Code:
+		return errors.New("the user needs the operation Alter on the cluster")
+	default:
+		return kerr.ForCode(code)
+	}
+}

@@ -1,0 +1,45 @@
+package survey
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+// Damage is a range of offsets that a broker can't serve.
+type Damage struct {
+	Partition kafka.TopicPartition
+	repair.Finding
+}
+
+// Damage returns what the broker has reported about its logs. A Kafka broker reports nothing.
+func (r *Report) Damage() (all []Damage) {
+	for _, d := range r.Dirs {
+		for _, t := range d.Topics {
+			for i, p := range t.Partitions {
+				for _, f := range repair.Findings(&t.Partitions[i]) {
+					all = append(all, Damage{kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, f})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// damage describes the damaged records of a broker.
+func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
+	for _, d := range x.Reports[id].Damage() {
+		subject := fmt.Sprintf("The offsets %s of %v", d.Offsets(), d.Partition)
+		switch {
+		case d.Lost:
+			lines = append(lines, fmt.Sprintf("%s are lost: its copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
+				subject, d.Why, d.SkipCommand(d.Partition)))
+		case d.Why == "":
+			lines = append(lines, subject+" are damaged here, and are being repaired.")
+		default:
+			lines = append(lines, fmt.Sprintf("%s are damaged here, and not repaired yet: %s.", subject, d.Why))
+		}
+	}
+	return lines
+}

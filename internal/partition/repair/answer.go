@@ -1,0 +1,111 @@
+package repair
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+)
+
+// Answer is a replica's response to a fetch.
+type Answer struct {
+	Err           error
+	HighWatermark kafka.Offset
+	Batches       []Batch      // up to the first one that is damaged or incomplete
+	Damaged       bool         // a damaged batch follows them
+	Next          kafka.Offset // the base offset of an incomplete batch after them, or -1
+}
+
+// Batch is a batch with the right checksum.
+type Batch struct {
+	First, Last kafka.Offset
+	Epoch       kafka.LeaderEpoch
+	Full        bool // it has a record for each of its offsets
+	Bytes       []byte
+	Body        int // the position after the checksum, from which that covers the batch
+}
+
+// read returns the usable batches of a replica from offset on, and why the one after them is not.
+// Without batches there is always an error. next is as in Answer.
+func (r *Replicas) read(id kafka.BrokerID, offset kafka.Offset) (_ []Batch, next kafka.Offset, _ error) {
+	a := r.Fetch(id, offset)
+	batches, err := r.usable(id, &a, offset)
+	return batches, a.Next, err
+}
+
+func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]Batch, error) {
+	switch {
+	case errors.Is(a.Err, kerr.CorruptMessage), a.Err == nil && a.Damaged && len(a.Batches) == 0:
+		return nil, lacks(id, "is damaged at offset %d", offset)
+	case errors.Is(a.Err, kerr.OffsetOutOfRange):
+		return nil, lacks(id, "doesn't have offset %d", offset)
+	case a.Err != nil:
+		return nil, fmt.Errorf("broker %d: %w", id, a.Err)
+	case len(a.Batches) == 0:
+		// A follower that could never copy the damaged batch ends right before it.
+		if errors.Is(r.Fetch(id, offset+1).Err, kerr.OffsetOutOfRange) {
+			return nil, lacks(id, "ends before offset %d", offset)
+		}
+		return nil, fmt.Errorf("broker %d has not committed offset %d", id, offset)
+	}
+	for i := range a.Batches {
+		if err := r.refuse(id, a, i, offset); err != nil {
+			return a.Batches[:i], err
+		}
+	}
+	if a.Damaged {
+		return a.Batches, lacks(id, "is damaged after offset %d", a.Batches[len(a.Batches)-1].Last)
+	}
+	return a.Batches, nil
+}
+
+// refuse returns why batch i of an answer must not be used, or nil. The other replica may be
+// damaged without knowing it, also in the fields that no checksum covers.
+func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offset) error {
+	b, next := a.Batches[i], a.Next
+	if i+1 < len(a.Batches) {
+		next = a.Batches[i+1].First
+	}
+	confirmed := i > 0 && a.Batches[i-1].Last+1 == b.First
+	if b.Last < offset || i > 0 && b.First <= a.Batches[i-1].Last || !confirmed && next >= 0 && next <= b.Last {
+		return lacks(id, "has batches out of order at offset %d", offset)
+	}
+	if b.Last >= a.HighWatermark {
+		return fmt.Errorf("broker %d has not committed offset %d", id, b.Last)
+	}
+	if own, ok := r.EpochAt(b.Last); ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
+		return lacks(id, "has leader epoch %d at offset %d, not %d", b.Epoch, b.Last, own)
+	}
+	return nil
+}
+
+// final is an answer which shows that a replica has no good copy. Asking again won't help soon.
+type final struct{ error }
+
+func lacks(id kafka.BrokerID, format string, args ...any) error {
+	return final{fmt.Errorf("broker %d %s", id, fmt.Sprintf(format, args...))}
+}
+
+func isFinal(err error) bool {
+	_, ok := err.(final)
+	return ok
+}
+
+func allFinal(answers []error) bool {
+	return !slices.ContainsFunc(answers, func(err error) bool { return !isFinal(err) })
+}
+
+// joined puts the answers of all replicas on one line.
+func joined(answers []error) error {
+	if len(answers) == 0 {
+		return errors.New("there is no other replica")
+	}
+	var texts []string
+	for _, err := range answers {
+		texts = append(texts, err.Error())
+	}
+	return errors.New(strings.Join(texts, "; "))
+}

@@ -1,0 +1,266 @@
+package repair
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Replicas describes a damaged log, and the way to the other replicas of its partition.
+type Replicas struct {
+	Others []kafka.BrokerID // in the order in which to ask them
+	// Fetch reads a replica's committed batches from an offset on.
+	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
+
+	Start, HighWatermark kafka.Offset
+	Compacted            bool
+	EpochAt              func(kafka.Offset) (kafka.LeaderEpoch, bool)
+}
+
+// Range is a damaged range of the log.
+type Range struct {
+	Span
+	Size int64 // in bytes
+	// Bytes returns n of the damaged bytes, or nil if they can't be read.
+	Bytes func(at int64, n int) []byte
+}
+
+// Span is the offsets from First up to, but not including, End.
+type Span struct{ First, End kafka.Offset }
+
+// Verdict says what to do about a Range.
+type Verdict int8
+
+// The verdicts.
+const (
+	Wait    Verdict = iota // a replica that may have the range didn't answer
+	Patch                  // replace the range with Plan.Fill
+	Replace                // replace the log's beginning; see Replicas.Whole
+	Lost                   // no replica has Plan.Lost; Plan.Fill has the rest of the range
+)
+
+// Plan is the result of asking the other replicas about a Range.
+type Plan struct {
+	Verdict Verdict
+	Holders []kafka.BrokerID // those that have sent batches of the range
+	Lost    []Span
+	Why     error // the replicas' answers, for Wait and Lost
+	Fill    Fill
+}
+
+// Fill fetches the batches again, and passes them to add. If it returns an error, the caller must
+// discard them.
+type Fill func(add func(batch []byte) error) error
+
+// ErrDiffers is returned by a Fill that didn't get the same batches as the plan.
+var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
+
+// Plan decides how to repair a range.
+func (r *Replicas) Plan(d Range) Plan {
+	var p Plan
+	var size int64
+	fill, err := twice(func(add func(Batch) error) (err error) {
+		p.Holders, p.Lost, p.Why, err = r.gather(d.Span, add)
+		return err
+	}, func(b Batch) { size += int64(len(b.Bytes)) })
+	// A compacted range is a subset of the complete one, so the same size proves that it was equal.
+	if err == nil && p.Lost == nil && (!r.Compacted || size == d.Size || d.End <= r.Start) {
+		return Plan{Verdict: Patch, Holders: p.Holders, Fill: fill}
+	}
+	var holders []kafka.BrokerID
+	var answers []error
+	for _, id := range r.Others {
+		same := sameAs{Range: d}
+		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
+		if err != nil {
+			answers = append(answers, err)
+		} else if holders = append(holders, id); same.holds() {
+			return Plan{Verdict: Patch, Holders: holders, Fill: fill}
+		}
+	}
+	if r.Compacted {
+		if holders != nil {
+			return Plan{Verdict: Replace, Holders: holders}
+		}
+		if p.Why = joined(answers); !allFinal(answers) {
+			err = p.Why
+		}
+		p.Lost, fill = []Span{{max(d.First, r.Start), d.End}}, func(func([]byte) error) error { return nil }
+	}
+	if err == nil && p.Lost[len(p.Lost)-1].End > r.HighWatermark {
+		err = errors.New("the records are not known to be committed")
+	}
+	if err != nil {
+		return Plan{Verdict: Wait, Why: err}
+	}
+	return Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}
+}
+
+// Whole returns the batches of one of the holders from the log start up to end, which must be at or
+// above this log's cleaned offset.
+//
+// The holder may have been compacted beyond end. It then lacks records that later ones supersede,
+// and this log has those. It lacks a tombstone or a marker only with all that this applies to.
+func (r *Replicas) Whole(holders []kafka.BrokerID, end kafka.Offset) (Fill, kafka.BrokerID, error) {
+	var answers []error
+	for _, id := range holders {
+		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) }, func(Batch) {})
+		if err == nil {
+			return fill, id, nil
+		}
+		answers = append(answers, err)
+	}
+	return nil, kafka.NoBroker, fmt.Errorf("the log is compacted, and no replica has all of it up to offset %d: %w", end-1, joined(answers))
+}
+
+// twice calls read now, and returns a Fill that calls it again and compares the results.
+func twice(read func(add func(Batch) error) error, see func(Batch)) (Fill, error) {
+	digest := func(add func(Batch) error) (uint64, error) {
+		h := fnv.New64a()
+		err := read(func(b Batch) error {
+			h.Write(b.Bytes[:b.Body]) // offset, length, epoch and checksum
+			return add(b)
+		})
+		return h.Sum64(), err
+	}
+	first, err := digest(func(b Batch) error { see(b); return nil })
+	return func(add func([]byte) error) error {
+		second, err := digest(func(b Batch) error { return add(b.Bytes) })
+		if err == nil && second != first {
+			return ErrDiffers
+		}
+		return err
+	}, err
+}
+
+// gather passes batches with a record for every offset of s to add, from any replicas. It leaves
+// out the lost offsets, which all replicas lack for the reason why.
+func (r *Replicas) gather(s Span, add func(Batch) error) (holders []kafka.BrokerID, lost []Span, why, err error) {
+	floor := s.First // the first batch may begin below the log start
+	for next := max(s.First, r.Start); next < s.End; floor = next {
+		batches, id, err := r.complete(floor, next, s.End)
+		if batches == nil {
+			if !isFinal(err) || r.Compacted {
+				return nil, nil, nil, err
+			}
+			end, rerr := r.resumption(next, s.End)
+			if rerr != nil {
+				return nil, nil, nil, rerr
+			}
+			lost, why, next = append(lost, Span{next, end}), err, end
+			continue
+		}
+		if !slices.Contains(holders, id) {
+			holders = append(holders, id)
+		}
+		for _, b := range batches {
+			if err := add(b); err != nil {
+				return nil, nil, nil, err
+			}
+			next = b.Last + 1
+		}
+	}
+	return holders, lost, why, nil
+}
+
+// complete returns batches without gaps, from the first replica that has one with offset. They lie
+// in [floor, end).
+func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.BrokerID, error) {
+	var answers []error
+	for _, id := range r.Others {
+		batches, _, err := r.read(id, offset)
+		n := 0
+		for next := offset; n < len(batches); n++ {
+			b := batches[n]
+			if b.First > next || b.First < floor || b.Last >= end || !b.Full {
+				break
+			}
+			next = b.Last + 1
+		}
+		if n > 0 {
+			return batches[:n], id, nil
+		}
+		if len(batches) > 0 {
+			err = lacks(id, "has no record at offset %d", offset)
+		}
+		answers = append(answers, err)
+	}
+	if allFinal(answers) {
+		return nil, kafka.NoBroker, final{joined(answers)}
+	}
+	return nil, kafka.NoBroker, joined(answers)
+}
+
+// singleSteps is the number of offsets that resumption tries one by one. Beyond them it bisects,
+// and may miss intact batches between two losses.
+const singleSteps = 64
+
+// resumption returns the first offset after lost that a replica has, or end.
+func (r *Replicas) resumption(lost, end kafka.Offset) (kafka.Offset, error) {
+	low, high := lost, end
+	for high-low > 1 {
+		try := low + 1
+		if low-lost >= singleSteps {
+			try = low + (high-low)/2
+		}
+		switch batches, _, err := r.complete(low+1, try, end); {
+		case batches != nil:
+			high = batches[0].First
+		case isFinal(err):
+			low = try
+		default:
+			return 0, err
+		}
+	}
+	return high, nil
+}
+
+// copyFrom passes all batches that one replica has in s to add. Gaps are normal here, and a
+// broker may pass over a damaged batch. So every batch that it has begun to send must arrive.
+func (r *Replicas) copyFrom(id kafka.BrokerID, s Span, add func(Batch) error) error {
+	floor, begun := s.First, kafka.NoOffset
+	for next := max(s.First, r.Start); next < s.End; {
+		batches, after, err := r.read(id, next)
+		if len(batches) > 0 && begun >= 0 && (begun < batches[0].First || begun > batches[0].Last) {
+			return fmt.Errorf("broker %d no longer has the batch at offset %d", id, begun)
+		}
+		for _, b := range batches {
+			if b.First >= s.End {
+				return nil
+			}
+			if b.First < floor || b.Last >= s.End {
+				return lacks(id, "has a batch with the offsets %d to %d, which doesn't fit", b.First, b.Last)
+			}
+			if err := add(b); err != nil {
+				return err
+			}
+			floor, next = b.Last+1, b.Last+1
+		}
+		if begun = after; err != nil && next < s.End {
+			return err
+		}
+	}
+	return nil
+}
+
+// sameAs finds out whether batches are the ones that a range had. Each must be at the same position
+// there, with its checksum or with all that the checksum covers.
+type sameAs struct {
+	Range
+	at      int64
+	differs bool
+}
+
+func (s *sameAs) add(b Batch) {
+	if s.differs = s.differs || s.at+int64(len(b.Bytes)) > s.Size; !s.differs {
+		own := s.Bytes(s.at, len(b.Bytes))
+		s.differs = own == nil || !bytes.Equal(own[b.Body-4:b.Body], b.Bytes[b.Body-4:b.Body]) && !bytes.Equal(own[b.Body:], b.Bytes[b.Body:])
+	}
+	s.at += int64(len(b.Bytes))
+}
+
+func (s *sameAs) holds() bool { return !s.differs && s.at == s.Size }

@@ -1,0 +1,89 @@
+package repair
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// The models of package scrub run this package against real logs. These tests have the answers that
+// only another broker's software would give.
+
+// batches returns a batch with one record for each offset.
+func batches(offsets ...kafka.Offset) (all []Batch) {
+	for _, o := range offsets {
+		all = append(all, Batch{First: o, Last: o, Full: true, Bytes: []byte{byte(o), 0, 0, 0, 0}, Body: 5})
+	}
+	return all
+}
+
+func replicas(answer func(offset kafka.Offset) Answer) *Replicas {
+	return &Replicas{
+		Others: []kafka.BrokerID{2}, HighWatermark: 1000, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return 0, true },
+		Fetch: func(_ kafka.BrokerID, offset kafka.Offset) Answer { return answer(offset) },
+	}
+}
+
+// untrusted has first answers for the offsets 0 to 2, after which a whole copy must be refused. The
+// second answer always has offset 2.
+var untrusted = map[string]Answer{
+	"PassOverDamage":  {Batches: batches(0), HighWatermark: 3, Next: -1, Damaged: true},
+	"PassOverBegun":   {Batches: batches(0), HighWatermark: 3, Next: 1},
+	"TakeUncommitted": {Batches: batches(0, 1, 2), HighWatermark: 2, Next: -1},
+}
+
+func whole(first Answer) error {
+	_, _, err := replicas(func(offset kafka.Offset) Answer {
+		return map[bool]Answer{true: first, false: {Batches: batches(2), HighWatermark: first.HighWatermark, Next: -1}}[offset == 0]
+	}).Whole([]kafka.BrokerID{2}, 3)
+	return err
+}
+
+func refuses(name string, _ uint64) error {
+	if whole(untrusted[name]) == nil {
+		return errors.New("the copy was accepted")
+	}
+	return nil
+}
+
+func TestWhole(t *testing.T) {
+	if err := whole(Answer{Batches: batches(0), HighWatermark: 3, Next: -1}); err != nil {
+		t.Errorf("a gap: %v", err)
+	}
+	for name := range untrusted {
+		if err := refuses(name, 0); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestMutants(t *testing.T) {
+	mutant.Test(t, []mutant.Mutant{
+		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/plan.go", `err != nil && next < s.End {`, `len(batches) == 0 {`}}},
+		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/plan.go", `len(batches) > 0 && begun >= 0 &&`, `false &&`}}},
+		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
+	}, refuses)
+}
+
+// TestLostSpans tests which offsets count as lost if the only other replica is damaged too.
+func TestLostSpans(t *testing.T) {
+	f := func(damaged func(kafka.Offset) bool, want string) {
+		t.Helper()
+		p := replicas(func(offset kafka.Offset) Answer {
+			if damaged(offset) {
+				return Answer{Err: kerr.CorruptMessage}
+			}
+			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
+		}).Plan(Range{Span: Span{10, 900}})
+		if got := fmt.Sprint(p.Lost); p.Verdict != Lost || got != want {
+			t.Errorf("got verdict %d with %s, want %s", p.Verdict, got, want)
+		}
+	}
+	f(func(o kafka.Offset) bool { return o == 10 || o == 12 }, "[{10 11} {12 13}]")
+	f(func(o kafka.Offset) bool { return o >= 20 && o < 777 }, "[{20 777}]")
+	f(func(kafka.Offset) bool { return true }, "[{10 900}]")
+}

@@ -1,0 +1,182 @@
+package replica
+
+// Package scrub finds and repairs damage in the logs. This file has what it needs from a replica,
+// and what the replica's readers and the tools see of it.
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// damage is the part of a Replica that concerns damaged records.
+type damage struct {
+	findings atomic.Pointer[[]repair.Finding]
+	hopeless atomic.Bool // waiting for a repair is of no use to readers
+	skip     atomic.Pointer[repair.Span]
+	// lastRead has one more than the offset of the last read, for consumers and by follower.
+	lastRead [4]atomic.Int64
+}
+
+// refuseDamaged converts the error for a corrupt batch into one for the reader. Readers of other
+// batches aren't affected, so the replica remains online.
+//
+// Clients give up after CORRUPT_MESSAGE. So while a repair may succeed, they get an error after
+// which they look for the leader and try again.
+func (r *Replica) refuseDamaged(reader Reader, err error) error {
+	if err == nil {
+		return nil
+	}
+	if _, damaged := errors.AsType[*storage.CorruptError](err); !damaged {
+		return err
+	}
+	if p, _ := r.state(); !reader.Repairing && len(p.Replicas) > 1 && !r.damage.hopeless.Load() {
+		return kerr.KafkaStorageError.With("%v", err)
+	}
+	return kerr.CorruptMessage.With("%v", err)
+}
+
+// noteRead notices if a reader gets the same records twice in a row. The checksums are verified by
+// the readers, and that is the only way in which they report a wrong one.
+func (r *Replica) noteRead(log *storage.Log, reader Reader, offset kafka.Offset) {
+	slot := 0
+	if reader.Follower >= 0 {
+		slot = 1 + int(reader.Follower)%(len(r.damage.lastRead)-1)
+	}
+	if r.damage.lastRead[slot].Swap(offset+1) == offset+1 {
+		log.Reread(offset)
+	}
+}
+
+// state returns the partition in the newest metadata.
+func (r *Replica) state() (metadata.Partition, bool) {
+	if t := r.set.Image().TopicByID(r.topicID); t != nil {
+		return t.Partition(r.partition.Partition)
+	}
+	return metadata.Partition{}, false
+}
+
+// Findings returns the offsets that the replica can't serve. The caller must not modify them.
+func (r *Replica) Findings() []repair.Finding {
+	if p := r.damage.findings.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// Findings returns the findings of a partition's replica, if this broker has one.
+func (s *Set) Findings(p kafka.TopicPartition) []repair.Finding {
+	if r, err := s.Lookup(p.Topic, p.Partition); err == nil {
+		return r.Findings()
+	}
+	return nil
+}
+
+// SetFindings records the state of the repair. hopeless is set if readers shouldn't wait for it.
+func (r *Replica) SetFindings(findings []repair.Finding, hopeless bool) {
+	r.damage.findings.Store(&findings)
+	r.damage.hopeless.Store(hopeless)
+}
+
+// AllowSkip lets the next attempt at a repair drop those offsets of s that are still lost then. It
+// returns OFFSET_OUT_OF_RANGE unless s contains a whole lost range.
+func (r *Replica) AllowSkip(s repair.Span) error {
+	if !slices.ContainsFunc(r.Findings(), func(f repair.Finding) bool { return f.Lost && s.First <= f.First && f.Last < s.End }) {
+		return kerr.OffsetOutOfRange
+	}
+	r.damage.skip.Store(&s)
+	return nil
+}
+
+// TakeSkip returns the offsets of the last AllowSkip, and forgets them. They are empty if there was
+// no such call.
+func (r *Replica) TakeSkip() repair.Span {
+	if s := r.damage.skip.Swap(nil); s != nil {
+		return *s
+	}
+	return repair.Span{}
+}
+
+// StepDown asks the controller for another leader, because this one is damaged, and reports whether
+// it did. holders have the damaged records. stuck is set if those aren't committed, so that no
+// follower gets past them.
+//
+// The replica is reported as lost, which also takes it out of the ISR. With the next image, it
+// reports its directory again and rejoins as a follower.
+func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
+	spared := false
+	r.mu.Lock()
+	if l := r.leader; l != nil && r.move == nil && !l.Pending() {
+		held := slices.ContainsFunc(holders, func(id kafka.BrokerID) bool { return slices.Contains(l.ISR(), id) })
+		spared = held && len(l.ISR()) > l.SafeISR() || stuck && len(l.ISR()) > 1
+	}
+	r.mu.Unlock()
+	if !spared || !r.set.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+		return false
+	}
+	r.HandOver()
+	return true
+}
+
+// Reopenable reports whether the log that d has refused is this broker's only one of a replica. It
+// also returns the log's configuration.
+func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config, bool) {
+	s.mu.RLock()
+	broken := s.broken[p] != nil
+	s.mu.RUnlock()
+	image := s.Image()
+	t := image.Topic(p.Topic)
+	if !broken || t == nil || !t.Has(p.Partition) {
+		return storage.Config{}, false
+	}
+	state, _ := t.Partition(p.Partition)
+	elsewhere := slices.ContainsFunc(s.opts.Dirs, func(o *Dir) bool {
+		_, exists := o.OfflineTopicID(p)
+		return exists != (o.Dir == d)
+	})
+	return s.opts.Config(image, p.Topic).Log, state.HasReplica(s.opts.ID) && !elsewhere
+}
+
+// Dispensable reports whether another broker leads a partition, and this one can't be elected
+// before it has caught up. It also returns the leader.
+func (s *Set) Dispensable(p kafka.TopicPartition) (kafka.BrokerID, bool) {
+	t := s.Image().Topic(p.Topic)
+	if t == nil {
+		return kafka.NoBroker, false
+	}
+	state, ok := t.Partition(p.Partition)
+	return state.Leader, ok && s.replaceable(&state) && !slices.Contains(state.ELR, s.opts.ID)
+}
+
+// Reopen calls mend, and then takes the log that d has refused into service. It returns
+// storage.ErrChanged instead if the log is no longer that of a replica of the topic with this id.
+func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, mend func() error) (storage.Recovery, error) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	image := s.Image()
+	config, ok := s.Reopenable(d, p)
+	if !ok || image.Topic(p.Topic).ID != id {
+		return storage.Recovery{}, storage.ErrChanged
+	}
+	if err := mend(); err != nil {
+		return storage.Recovery{}, err
+	}
+	_, found, err := d.Reopen(p, config, now)
+	if err != nil {
+		return found, err
+	}
+	s.mu.Lock()
+	delete(s.broken, p)
+	s.mu.Unlock()
+	t := image.Topic(p.Topic)
+	state, _ := t.Partition(p.Partition)
+	s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(p.Partition, state) })
+	return found, nil
+}

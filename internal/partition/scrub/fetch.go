@@ -1,0 +1,113 @@
+package scrub
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+const (
+	// debuggingReplica is a replica id that Kafka treats like a consumer's. Highwater answers it
+	// with CORRUPT_MESSAGE where it would ask a consumer to wait for a repair.
+	debuggingReplica = -2
+	fetchBytes       = 1 << 20 // as replica.fetch.max.bytes
+)
+
+// replicasOf returns what package repair needs to know about a log and its partition.
+func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
+	image, tp := o.Replicas.Image(), l.Partition()
+	t := image.Topic(tp.Topic)
+	if t == nil || t.ID != l.TopicID() || !t.Has(tp.Partition) {
+		return nil, errors.New("the metadata has no such partition")
+	}
+	p, _ := t.Partition(tp.Partition)
+	r := &repair.Replicas{Start: l.StartOffset(), HighWatermark: l.HighWatermark(), Compacted: l.Compacted(), EpochAt: l.EpochAt}
+	for _, id := range slices.Concat(p.ISR, p.Replicas) {
+		if id != o.ID && !slices.Contains(r.Others, id) {
+			r.Others = append(r.Others, id)
+		}
+	}
+	silent := map[kafka.BrokerID]error{} // one timeout is enough for an attempt
+	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
+		if b := image.Broker(from); b == nil || b.Fenced {
+			return repair.Answer{Err: errors.New("it is not running")}
+		}
+		var resp kmsg.Response
+		if silent[from] == nil {
+			resp, silent[from] = o.Ask(from, fetchRequest(tp, t.ID, offset))
+		}
+		if err := silent[from]; err != nil {
+			return repair.Answer{Err: err}
+		}
+		return answerOf(resp.(*kmsg.FetchResponse))
+	}
+	return r, nil
+}
+
+// startOf returns the log start offset of a partition's leader, or -1.
+func (o *Options) startOf(leader kafka.BrokerID, tp kafka.TopicPartition) kafka.Offset {
+	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+	req.ReplicaID, p.Partition, p.Timestamp = int32(o.ID), tp.Partition, replica.EarliestTimestamp
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	if resp, err := o.Ask(leader, req); err == nil {
+		if t := resp.(*kmsg.ListOffsetsResponse).Topics; len(t) == 1 && len(t[0].Partitions) == 1 && t[0].Partitions[0].ErrorCode == 0 {
+			return t[0].Partitions[0].Offset
+		}
+	}
+	return kafka.NoOffset
+}
+
+func fetchRequest(tp kafka.TopicPartition, id kafka.TopicID, offset kafka.Offset) *kmsg.FetchRequest {
+	req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	req.ReplicaID, req.ReplicaState.ID, req.SessionEpoch, req.MaxBytes = debuggingReplica, debuggingReplica, -1, fetchBytes
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, offset, fetchBytes
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	return req
+}
+
+func answerOf(resp *kmsg.FetchResponse) repair.Answer {
+	if err := kerr.ForCode(resp.ErrorCode); err != nil {
+		return repair.Answer{Err: err}
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return repair.Answer{Err: errors.New("its response lacks the partition, perhaps because of a quota")}
+	}
+	p := &resp.Topics[0].Partitions[0]
+	a := repair.Answer{Err: kerr.ForCode(p.ErrorCode), HighWatermark: p.HighWatermark, Next: kafka.NoOffset}
+	for rest := p.RecordBatches; len(rest) > 0; {
+		b, after, err := record.Next(rest)
+		if err == nil && b == nil {
+			// A broker cuts a response anywhere, but not within its first batch.
+			if a.Damaged = len(a.Batches) == 0; len(rest) >= record.LogOverhead {
+				a.Next = int64(binary.BigEndian.Uint64(rest))
+			}
+			break
+		}
+		var first kafka.Offset
+		if err == nil {
+			err = b.Check()
+		}
+		if err == nil {
+			first, err = b.FirstOffset()
+		}
+		if a.Damaged = err != nil; a.Damaged {
+			break
+		}
+		body, _ := b.Checksummed()
+		a.Batches = append(a.Batches, repair.Batch{
+			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Bytes: b, Body: body,
+			Full: b.Magic() < 2 || b.Count() == b.LastOffsetDelta()+1,
+		})
+		rest = after
+	}
+	return a
+}

@@ -1,0 +1,351 @@
+package scrub
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/mutant"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+var seedsFlag = flag.Uint64("seeds", 40, "how many seeds each model runs")
+
+// models are random histories in which every record keeps a good copy. Each returns its failure.
+var models = map[string]func(testing.TB, uint64) error{
+	"plain": plainModel, "compacted": compactedModel, "compacted bits": compactedBitsModel, "bad source": badSourceModel,
+	"compacted bad source": compactedBadSourceModel, "start": startModel, "truncation": truncationModel,
+}
+
+func TestModels(t *testing.T) {
+	for name, model := range models {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for seed := range *seedsFlag {
+				if err := model(t, seed+1); err != nil {
+					t.Fatalf("seed %d: %v", seed+1, err)
+				}
+			}
+		})
+	}
+}
+
+// spoil damages one of the batches, and with zeros up to three after it. It spares the first bytes.
+func (n *node) spoil(batches []stored, spare int) {
+	b := batches[n.rng.IntN(len(batches))]
+	switch n.rng.IntN(3) {
+	case 0:
+		n.zero(b, spare+n.rng.IntN(len(b.Batch)-spare), 1+n.rng.IntN(200))
+	case 1:
+		n.flip(b, spare+n.rng.IntN(record.HeaderSize/2-spare), n.rng.IntN(8))
+	default:
+		n.flip(b, spare+n.rng.IntN(len(b.Batch)-spare), n.rng.IntN(8))
+	}
+}
+
+// plainModel damages each replica in another place, often in the same segment.
+func plainModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		for range 2 {
+			w.write(60)
+			from := len(w.history) - 60
+			for i, n := range w.nodes {
+				n.spoil(n.batches()[from+20*i+8:][:12], 0)
+			}
+			w.settle()
+			for _, n := range w.nodes {
+				n.verify()
+			}
+		}
+	})
+}
+
+// compactedWorld returns a world in which the replicas are compacted to different offsets.
+func compactedWorld(t testing.TB, seed uint64) *world {
+	w := newWorld(t, seed, true)
+	for range 6 {
+		w.write(30)
+		for _, n := range w.nodes {
+			if w.rng.IntN(5) < int(seed+uint64(n.id))%3*2 {
+				n.clean()
+			}
+		}
+	}
+	return w
+}
+
+// compactedModel damages one replica, whose source may be compacted while it is read. Further
+// cleans should then leave the right values.
+func compactedModel(t testing.TB, seed uint64) error {
+	w := compactedWorld(t, seed)
+	return w.try(func() {
+		n, fetches := w.nodes[0], w.rng.IntN(80)
+		n.spoil(n.batches(), 8) // in a gap, another base offset can't be noticed
+		w.asked = func(source *node) error {
+			if fetches--; fetches == 0 {
+				source.clean()
+				source.clean()
+			}
+			return nil
+		}
+		w.settle()
+		n.verify()
+		n.crash()
+		for range 3 {
+			w.write(20)
+			n.clean()
+			n.verify()
+		}
+	})
+}
+
+// compactedBitsModel flips a bit in each replica, in a part that none has compacted.
+func compactedBitsModel(t testing.TB, seed uint64) error {
+	w := compactedWorld(t, seed)
+	return w.try(func() {
+		w.write(60)
+		for i, n := range w.nodes {
+			all := n.batches()
+			n.spoil(all[len(all)-60+20*i+8:][:8], 8)
+		}
+		w.settle()
+		for _, n := range w.nodes {
+			n.verify()
+		}
+	})
+}
+
+// badSourceModel lets the first source have damage that it doesn't know of, or another history.
+func badSourceModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.write(40)
+		n, source, i := w.nodes[0], w.nodes[1], 5+w.rng.IntN(30)
+		n.flip(n.batches()[i], 30, 0)
+		switch theirs := source.batches(); w.rng.IntN(3) {
+		case 0:
+			source.spoil(theirs[i-1:][:2], 0)
+		case 1:
+			source.flip(theirs[i-1-w.rng.IntN(2)], 7, w.rng.IntN(3))
+		default:
+			w.must(source.log().TruncateTo(theirs[i].BaseOffset(), w.now))
+			for _, b := range theirs[i:] {
+				b.SetPartitionLeaderEpoch(w.epoch + 1)
+				b.SetMaxTimestamp(record.CreateTime, 1)
+				source.append(b.Batch)
+			}
+		}
+		n.check()
+		n.repairer.Step()
+		n.verify()
+	})
+}
+
+// compactedBadSourceModel lets the first source of a compacted log have unknown damage.
+func compactedBadSourceModel(t testing.TB, seed uint64) error {
+	w := compactedWorld(t, seed)
+	return w.try(func() {
+		n, source := w.nodes[0], w.nodes[1]
+		n.zero(n.batches()[0], 0, 100)
+		if theirs := source.batches(); seed%2 == 0 {
+			source.spoil(theirs, 8)
+		} else {
+			source.flip(theirs[w.rng.IntN(len(theirs))], 0, w.rng.IntN(8))
+		}
+		n.check()
+		n.repairer.Step()
+		n.verify()
+	})
+}
+
+// truncationModel truncates a damaged log, and copies its end again, as a follower does.
+func truncationModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.write(60)
+		n, cut := w.nodes[0], 50+w.rng.IntN(10)
+		all := n.batches()
+		if seed%2 == 0 {
+			n.spoil(all[cut-12:], 0)
+			n.check()
+		} else { // without the check, only a broken header is noticed
+			n.zero(all[cut-12+w.rng.IntN(14)], 0, 40)
+		}
+		// patiently repeats a call for as long as it waits for the repair.
+		patiently := func(call func() error) {
+			err := call()
+			for i := 0; i < 3 && errors.Is(err, kerr.KafkaStorageError); i++ {
+				if seed%3 == 0 && n.log().EndOffset() < w.end() {
+					n.restart()
+					w.settle()
+				}
+				n.now = n.now.Add(maxPause)
+				n.repairer.Step()
+				err = call()
+			}
+			w.must(err)
+		}
+		patiently(func() error { return n.log().TruncateTo(all[cut].BaseOffset(), w.now) })
+		for _, b := range w.history[cut:] {
+			patiently(func() error { return n.tryAppend(b) })
+		}
+		w.settle()
+		n.verify()
+		if got, want := n.log().Producers(), w.nodes[1].log().Producers(); !slices.Equal(got, want) {
+			w.failf("the producers are %+v, want %+v", got, want)
+		}
+	})
+}
+
+// startModel damages the end of a log, where recovery reads it.
+func startModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.write(60)
+		n := w.nodes[2]
+		all := n.batches()
+		if last := all[len(all)-1]; seed%4 == 0 {
+			n.flip(last, 5+w.rng.IntN(3), w.rng.IntN(8))
+		} else {
+			n.spoil(all[len(all)-4:], 16)
+		}
+		n.crash()
+		w.settle()
+		n.verify()
+	})
+}
+
+// TestPowerCuts cuts the power after every disk call of a repair, and of the start after that.
+func TestPowerCuts(t *testing.T) {
+	rows := map[string]string{
+		"A repair replaces a segment.":                                                                   "patch",
+		"A repair replaces all sealed segments of a compacted log, in one step.":                         "replace",
+		"A repair replaces a segment of a log that the start has refused, and removes its offset index.": "start",
+		"A repair drops lost offsets.":                                                                   "skip",
+	}
+	fixture.CompareRows(t, "operations/deletions.md", rows, "Repairs")
+	for _, kind := range rows {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			for seed := range max(*seedsFlag/40, 1) {
+				if err := powerCuts(t, kind, seed+1); err != nil {
+					t.Fatalf("seed %d: %v", seed+1, err)
+				}
+			}
+		})
+	}
+}
+
+func powerCuts(t testing.TB, kind string, seed uint64) error {
+	for calls, more := 0, true; more; calls++ {
+		w := newWorld(t, seed, kind == "replace")
+		err := w.try(func() {
+			w.write(90)
+			n := w.nodes[0]
+			n.clean()
+			n.clean()
+			all := n.batches()
+			if b := all[len(all)-2]; kind == "start" {
+				n.zero(b, 0, 20)
+				n.crash()
+			} else if kind == "skip" {
+				n.lose(slices.IndexFunc(w.history[1:], func(b record.Batch) bool { return !b.Transactional() }) + 1)
+			} else {
+				n.zero(all[1], 0, 100)
+				n.check()
+			}
+			before := n.files(isSegment)
+			w.rng = rand.New(rand.NewPCG(seed, uint64(calls)))
+			n.disk.CutAfter(calls)
+			n.repairer.Step()
+			_, err := n.disk.List("/d")
+			more = errors.Is(err, vfs.ErrPowerCut)
+			n.disk = n.disk.Crash(w.rng)
+			n.disk.CutAfter(w.rng.IntN(30))
+			_ = w.try(n.start)
+			n.crash()
+			n.verifyAtomic(before)
+			if w.settle(); kind == "skip" && n.replica().AllowSkip(repair.Span{End: w.end()}) == nil {
+				n.repairer.Step()
+			}
+			n.verify()
+			w.write(30)
+			n.clean()
+			n.verify()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lose damages a batch on all replicas, and allows this one to skip it.
+func (n *node) lose(i int) {
+	for _, o := range n.nodes {
+		o.flip(o.batches()[i], 40, 0)
+	}
+	n.settle()
+	n.must(n.replica().AllowSkip(repair.Span{End: n.end()}))
+	n.history = slices.Delete(n.history, i, i+1)
+}
+
+// verifyAtomic checks that a repair has changed nothing, or else is complete and has kept the
+// damaged bytes.
+func (n *node) verifyAtomic(before map[string][]byte) {
+	now := n.files(isSegment)
+	maps.DeleteFunc(now, func(name string, b []byte) bool { return before[name] == nil && len(b) == 0 })
+	if maps.EqualFunc(before, now, bytes.Equal) {
+		return
+	}
+	n.verify()
+	for _, kept := range n.files(isAside) {
+		if len(kept) > 0 && slices.ContainsFunc(slices.Collect(maps.Values(before)), func(b []byte) bool { return bytes.Contains(b, kept) }) {
+			return
+		}
+	}
+	n.failf("the damaged bytes are gone")
+}
+
+// TestMutants leaves out one rule of the repair at a time. The simulator has further ones.
+func TestMutants(t *testing.T) {
+	cuts := func(kind string) func(testing.TB, uint64) error {
+		return func(t testing.TB, seed uint64) error { return powerCuts(t, kind, seed) }
+	}
+	var all []mutant.Mutant
+	runs := map[string]func(testing.TB, uint64) error{}
+	add := func(name, rule string, run func(testing.TB, uint64) error, file, text, instead string) {
+		all, runs[name] = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"partition/" + file, text, instead}}}), run
+	}
+	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `ok && b.Epoch != own &&`, `false && ok && b.Epoch != own &&`)
+	add("TakeMovedBatch", "a batch must not contradict the next one", badSourceModel, "repair/answer.go", `!confirmed && next >= 0 && next <= b.Last`, `false && !confirmed && next >= 0`)
+	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
+	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `same.holds() {`, `true {`)
+	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `size == d.Size ||`, `true ||`)
+	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
+	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/mend.go", `if lowerTo(&l.cleaned, l.start.Load()) {`, `if false {`)
+	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "storage/mend.go", `w := m.out[m.at]; t.aborted {`, `w := m.out[m.at]; false {`)
+	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "storage/mend.go", `if m.out[0].aborted, err =`, `if _, err =`)
+	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "storage/mend.go", `aside, err = l.keepDamaged(aside, s, s.damages())`, `_ = s`)
+	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
+		w := newWorld(t, seed, false)
+		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
+	}, "scrub/repairer.go", `case p.Verdict == repair.Patch, allowed:`, `case p.Verdict == repair.Patch, allowed, p.Verdict == repair.Lost:`)
+	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("replace"), "storage/mend.go", `if err := l.markComplete(out[1:]); err != nil {`,
+		`if err := errors.Join(l.markComplete(out[:1]), l.markComplete(out[1:])); err != nil {`)
+	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("replace"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
+	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
+	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/survey.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
+	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", plainModel, "storage/survey.go", `p == nil || !p.afterGap() ||`, `true ||`)
+	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
+	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
+}

@@ -1,0 +1,342 @@
+package scrub
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// Repairer checks suspected segments and repairs damaged ones, one log at a time.
+type Repairer struct {
+	o        *Options
+	jobs     map[*storage.Log]*job
+	refusals map[kafka.TopicPartition]*refusal
+	unsaved  map[*storage.Dir]bool // the last SaveScrub has failed
+}
+
+// job is the state of a log that is damaged or suspected.
+type job struct {
+	log     *storage.Log
+	replica *replica.Replica
+	known   []storage.Damage // as last reported
+	tried   time.Time
+	pause   time.Duration // after tried
+	// sealed is the end of what the last attempt wanted to replace as a whole, or 0.
+	sealed      kafka.Offset
+	steppedDown time.Time
+	// unexplained counts the suspicions in which a survey found nothing, the last one at cleared.
+	// The first may be from before a repair.
+	unexplained int
+	cleared     time.Time
+}
+
+// Tick is the time between two calls of Repairer.Step.
+const Tick = time.Second
+
+// These values are guesses.
+const (
+	maxPause  = 8 * time.Second
+	lostPause = 20 * time.Second
+	// suspectPause limits the surveys for an error that no survey explains.
+	suspectPause = time.Minute
+	// stepDownEvery limits the changes of leader if a repair keeps failing.
+	stepDownEvery = 5 * time.Minute
+	// rereadsPerTick limits the work for readers that ask twice for another reason than damage.
+	rereadsPerTick = 8
+)
+
+// NewRepairer returns a Repairer.
+func NewRepairer(o *Options) *Repairer {
+	return &Repairer{o: o, jobs: map[*storage.Log]*job{}, refusals: map[kafka.TopicPartition]*refusal{}, unsaved: map[*storage.Dir]bool{}}
+}
+
+// Step first checks all suspects, because readers get damaged bytes until then. It then makes the
+// attempts that are due.
+func (r *Repairer) Step() {
+	var jobs []*job
+	for _, d := range r.o.Dirs {
+		if d.Err() != nil {
+			continue
+		}
+		d.CheckRereads(rereadsPerTick)
+		for _, l := range d.Troubled() {
+			if j := r.jobOf(l); j != nil {
+				r.examine(j)
+				jobs = append(jobs, j)
+			}
+		}
+		r.save(d)
+	}
+	for _, j := range jobs {
+		skip := j.replica.TakeSkip()
+		if len(j.known) > 0 && (skip != repair.Span{} || r.o.Now().Sub(j.tried).Abs() >= j.pause) && r.o.Sleep(0) == nil {
+			r.attempt(j, skip)
+			r.save(j.log.Dir())
+		}
+	}
+	for _, d := range r.o.Dirs {
+		if d.Err() == nil {
+			r.stepRefused(d)
+		}
+	}
+	maps.DeleteFunc(r.jobs, func(_ *storage.Log, j *job) bool {
+		over := !slices.Contains(jobs, j) && r.o.Now().Sub(j.cleared).Abs() >= suspectPause
+		if over { // retention or a truncation may have removed the damage
+			j.replica.SetFindings(nil, false)
+		}
+		return over
+	})
+}
+
+func (r *Repairer) jobOf(l *storage.Log) *job {
+	if r.jobs[l] == nil {
+		rep, err := r.o.Replicas.Lookup(l.Partition().Topic, l.Partition().Partition)
+		if err != nil || rep.Log() != l {
+			return nil
+		}
+		r.jobs[l] = &job{log: l, replica: rep}
+	}
+	return r.jobs[l]
+}
+
+func (r *Repairer) save(d *storage.Dir) {
+	err := d.SaveScrub(nil)
+	if err != nil && !r.unsaved[d] {
+		r.o.Log.Warn("could not save the list of damaged segments", "error", err)
+	}
+	r.unsaved[d] = err != nil
+}
+
+func (r *Repairer) unpaced(int) error { return r.o.Sleep(0) }
+
+// examine checks the suspected segments of a log, and reports damage that is new.
+func (r *Repairer) examine(j *job) {
+	if now := r.o.Now(); j.unexplained < 2 || now.Sub(j.cleared).Abs() >= suspectPause {
+		n, err := j.log.CheckSuspects(r.unpaced)
+		if !passing(err) || n > 0 && len(j.log.Damage()) == 0 {
+			if j.unexplained++; j.unexplained == 2 {
+				r.o.Log.Warn("a read or a clean failed, but the check found no damaged batch; run highwater fsck", "partition", j.log.Partition(), "dir", j.log.Path(), "error", err)
+			}
+			j.cleared = now
+			j.replica.SetFindings(j.replica.Findings(), j.unexplained >= 2)
+		}
+	}
+	damage := j.log.Damage()
+	if slices.Equal(damage, j.known) {
+		return
+	}
+	var findings []repair.Finding
+	for _, d := range damage {
+		if !slices.Contains(j.known, d) {
+			r.found(j.log, d)
+		}
+		findings = append(findings, repair.Finding{First: d.First, Last: d.End - 1})
+	}
+	j.known, j.pause, j.sealed = damage, 0, 0
+	j.replica.SetFindings(findings, false)
+}
+
+func (r *Repairer) found(l *storage.Log, d storage.Damage) {
+	r.o.Stats.Found.Add(1)
+	r.o.Log.Error("found damaged records", "partition", l.Partition(), "offsets", text(span(d)), "file", d.File, "position", d.From, "bytes", d.To-d.From, "reason", d.Reason)
+}
+
+// passing reports whether err is nil or needs no attention.
+func passing(err error) bool {
+	return err == nil || errors.Is(err, ErrStopped) || errors.Is(err, storage.ErrChanged) || errors.Is(err, storage.ErrClosed)
+}
+
+func span(d storage.Damage) repair.Span { return repair.Span{First: d.First, End: d.End} }
+
+func text(spans ...repair.Span) string {
+	var texts []string
+	for _, s := range spans {
+		if s.First < s.End {
+			texts = append(texts, fmt.Sprintf("%d-%d", s.First, s.End-1))
+		}
+	}
+	return strings.Join(texts, ",")
+}
+
+// attempt repairs what it can of a log. It may drop the lost offsets in skip.
+func (r *Repairer) attempt(j *job, skip repair.Span) {
+	j.pause = min(max(2*j.pause, Tick), maxPause)
+	defer func() { j.tried = r.o.Now() }()
+	others, err := r.o.replicasOf(j.log)
+	if err != nil {
+		return
+	}
+	var findings []repair.Finding
+	for rest := j.known; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].Segment == rest[0].Segment {
+			n++
+		}
+		left, replaced := r.repairSegment(j, others, rest[:n], skip)
+		if findings, rest = append(findings, left...), rest[n:]; replaced {
+			findings = nil
+			break
+		}
+	}
+	if r.o.Sleep(0) != nil {
+		return
+	}
+	lost := 0
+	for _, f := range findings {
+		if f.Lost {
+			lost++
+		}
+		r.report(j, f)
+	}
+	if lost == len(findings) {
+		j.pause = lostPause
+	}
+	j.replica.SetFindings(findings, lost > 0)
+	left := j.log.Damage()
+	j.known = slices.DeleteFunc(slices.Clone(j.known), func(d storage.Damage) bool { return !slices.Contains(left, d) })
+	if len(left) == 0 && r.o.Repaired != nil {
+		r.o.Repaired(j.log)
+	}
+}
+
+// report logs a finding unless the last attempt had the same one.
+func (r *Repairer) report(j *job, f repair.Finding) {
+	if slices.ContainsFunc(j.replica.Findings(), func(o repair.Finding) bool {
+		return o.First == f.First && o.Last == f.Last && o.Lost == f.Lost && o.Why != ""
+	}) {
+		return
+	}
+	tp, offsets := j.log.Partition(), f.Offsets()
+	if f.Lost {
+		r.o.Log.Error("records are lost, because no replica has a good copy; their readers get CORRUPT_MESSAGE", "partition", tp, "offsets", offsets, "replicas", f.Why,
+			"fix", "restore the segment from a backup while the node is stopped, or run: "+f.SkipCommand(tp))
+	} else {
+		r.o.Log.Warn("could not repair damaged records yet; retrying", "partition", tp, "offsets", offsets, "error", f.Why)
+	}
+}
+
+// repairSegment repairs all damage of one segment or none, and returns what is left. replaced is
+// set if it has repaired the whole log.
+func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []storage.Damage, skip repair.Span) (left []repair.Finding, replaced bool) {
+	var (
+		fills   []storage.Fill
+		holders []kafka.BrokerID
+		dropped []repair.Span
+		plans   []repair.Plan
+		err     error
+	)
+	for _, d := range damage {
+		p := others.Plan(rangeOf(j.log, d))
+		r.stepDown(j, p.Holders, d.End > j.log.HighWatermark())
+		allowed := p.Verdict == repair.Lost && skip.First <= p.Lost[0].First && p.Lost[len(p.Lost)-1].End <= skip.End
+		switch {
+		case p.Verdict == repair.Patch, allowed:
+			fills, holders, dropped = append(fills, fillOf(p.Fill)), append(holders, p.Holders...), append(dropped, p.Lost...)
+		case p.Verdict == repair.Replace:
+			if p.Why = r.replace(j, others, p.Holders); p.Why == nil {
+				return nil, true
+			}
+			fallthrough
+		default:
+			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
+		}
+		plans = append(plans, p)
+	}
+	if err == nil {
+		var aside []string
+		if aside, err = j.log.Patch(damage, fills, r.o.Now(), r.unpaced); err == nil {
+			r.repaired(j.log, damage, holders, aside, dropped)
+			return nil, false
+		}
+	}
+	for i, p := range plans {
+		why := err
+		if p.Why != nil {
+			why = p.Why
+		}
+		if p.Verdict != repair.Lost {
+			left = append(left, repair.Finding{First: damage[i].First, Last: damage[i].End - 1, Why: why.Error()})
+		}
+		for _, s := range p.Lost {
+			left = append(left, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why.Error()})
+		}
+	}
+	if skip != (repair.Span{}) && len(dropped) > 0 {
+		r.o.Log.Warn("could not skip lost records", "partition", j.log.Partition(), "offsets", text(dropped...), "error", err)
+	}
+	return left, false
+}
+
+func rangeOf(l *storage.Log, d storage.Damage) repair.Range {
+	return repair.Range{Span: span(d), Size: d.To - d.From, Bytes: func(at int64, n int) []byte {
+		b := make([]byte, n)
+		if l.DamagedBytes(d, b, at) != nil {
+			return nil
+		}
+		return b
+	}}
+}
+
+func fillOf(fill repair.Fill) storage.Fill {
+	return func(add func(record.Batch) error) error { return fill(func(b []byte) error { return add(b) }) }
+}
+
+// replace replaces all sealed segments of a compacted log with the batches of one holder.
+func (r *Repairer) replace(j *job, others *repair.Replicas, holders []kafka.BrokerID) (err error) {
+	began := r.o.Now()
+	defer func() { j.pause = max(j.pause, min(2*r.o.Now().Sub(began), time.Hour)) }() // it may have read the whole log
+	if j.sealed == 0 {
+		// A damaged log isn't compacted, so this stays above the cleaned offset.
+		if j.sealed, err = j.log.Seal(began); err != nil {
+			j.sealed = 0
+			return err
+		}
+	}
+	damage := j.log.Damage()
+	fill, from, err := others.Whole(holders, j.sealed)
+	var aside []string
+	if err == nil {
+		aside, err = j.log.Replace(j.sealed, fillOf(fill), r.o.Now())
+	}
+	if errors.Is(err, storage.ErrChanged) || j.sealed > j.log.EndOffset() {
+		j.sealed = 0
+	}
+	if err == nil {
+		r.o.Log.Warn("replaced compacted log with the copy of another replica", "partition", j.log.Partition(), "below", j.sealed, "from", from)
+		r.repaired(j.log, damage, []kafka.BrokerID{from}, aside, nil)
+	}
+	return err
+}
+
+func (r *Repairer) repaired(l *storage.Log, damage []storage.Damage, from []kafka.BrokerID, aside []string, dropped []repair.Span) {
+	var spans []repair.Span
+	for _, d := range damage {
+		spans = append(spans, span(d))
+	}
+	for _, s := range dropped {
+		r.o.Stats.Skipped.Add(s.End - s.First)
+	}
+	if dropped != nil {
+		r.o.Log.Warn("skipped lost records, as an operator has asked", "partition", l.Partition(), "offsets", text(dropped...), "damagedBytesIn", strings.Join(aside, ","))
+		return
+	}
+	r.o.Stats.Repaired.Add(int64(len(damage)))
+	slices.Sort(from)
+	r.o.Log.Warn("repaired damaged records; check the disk", "partition", l.Partition(), "offsets", text(spans...), "from", fmt.Sprint(slices.Compact(from)), "damagedBytesIn", strings.Join(aside, ","))
+}
+
+func (r *Repairer) stepDown(j *job, holders []kafka.BrokerID, stuck bool) {
+	if now := r.o.Now(); now.Sub(j.steppedDown).Abs() >= stepDownEvery && j.replica.StepDown(holders, stuck) {
+		j.steppedDown = now
+		r.o.Log.Info("handing over the leadership of a damaged replica", "partition", j.log.Partition())
+	}
+}

@@ -1,0 +1,338 @@
+package scrub
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// consume reads at offset like a consumer, and returns the base offset of the first batch.
+func (n *node) consume(offset kafka.Offset) (kafka.Offset, error) {
+	s, err := n.log().Read(offset, 1<<20, true, n.log().EndOffset())
+	defer s.Release()
+	first := kafka.NoOffset
+	_ = s.Headers(func(h record.Batch, _ int) bool { first = h.BaseOffset(); return false })
+	return first, err
+}
+
+func (n *node) wantFindings(want ...repair.Finding) {
+	got := slices.Clone(n.replica().Findings())
+	for i := range got {
+		got[i].Why = ""
+	}
+	if !slices.Equal(got, want) {
+		n.failf("node %d has the findings %+v, want %+v", n.id, n.replica().Findings(), want)
+	}
+}
+
+// TestEveryBit flips each bit of the first, a middle and the last batch of a segment.
+// The check should name that batch, and all others should stay readable.
+func TestEveryBit(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.write(100)
+		n := w.nodes[0]
+		all := n.batches()
+		last := slices.IndexFunc(all, func(b stored) bool { return b.file != all[0].file }) - 1
+		check := func() []storage.Damage {
+			_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
+			w.must(err)
+			return n.log().Damage()
+		}
+		for _, b := range []stored{all[0], all[5], all[last]} {
+			for bit := range 8 * len(b.Batch) {
+				n.flip(b, bit/8, bit%8)
+				if d := check(); len(d) != 1 || d[0].First != b.BaseOffset() || d[0].End != b.NextOffset() {
+					w.failf("found %+v, want the offsets %d to %d", d, b.BaseOffset(), b.LastOffset())
+				}
+				for _, o := range all[:last+2] {
+					if got, err := n.consume(o.BaseOffset()); (err != nil) != (o.BaseOffset() == b.BaseOffset()) || err == nil && got != o.BaseOffset() {
+						w.failf("a read at %d returns %d, %v", o.BaseOffset(), got, err)
+					}
+				}
+				n.flip(b, bit/8, bit%8)
+			}
+		}
+		if d := check(); d != nil {
+			w.failf("found %+v in an intact segment", d)
+		}
+	})
+}
+
+// TestLost damages overlapping ranges on all replicas. Nothing should change until an operator
+// asks, and then only the batch that no replica has should go.
+func TestLost(t *testing.T) {
+	w := newWorld(t, 2, false)
+	w.run(func() {
+		w.write(40)
+		n, gone := w.nodes[0], w.history[6]
+		for i, spoiled := range [][]int{{5, 6, 7}, {6, 7}, {5, 6}} {
+			all := w.nodes[i].batches()
+			for _, b := range spoiled {
+				w.nodes[i].flip(all[b], 40, 0)
+			}
+		}
+		before, lost := n.files(isSegment), repair.Finding{First: gone.BaseOffset(), Last: gone.LastOffset(), Lost: true}
+		everything := repair.Span{End: w.end()}
+		read := func(want error) {
+			var out replica.Read
+			q := replica.ReadRequest{Offset: gone.BaseOffset(), MaxBytes: 100, LeaderEpoch: -1, LastFetchedEpoch: -1}
+			w.must(n.replica().AppendFetched(w.now, position(n), replica.Fetched{HighWatermark: w.end()}))
+			if err := n.replica().Read(w.now, replica.Reader{Follower: -1, AnyReplica: true}, q, &out); !errors.Is(err, want) {
+				w.failf("a consumer gets %v, want %v", err, want)
+			}
+		}
+		away := func(o *node) error { return map[bool]error{true: errors.New("refused")}[o.id == 3] }
+
+		w.asked = away
+		w.settle()
+		n.wantFindings(repair.Finding{First: w.history[5].BaseOffset(), Last: w.history[7].LastOffset()})
+		read(kerr.KafkaStorageError)
+		if n.replica().AllowSkip(everything) == nil {
+			w.failf("a skip is allowed while a replica hasn't answered")
+		}
+
+		w.asked = nil
+		w.settle()
+		n.wantFindings(lost)
+		read(kerr.CorruptMessage)
+		if n.restart(); len(n.dir.Troubled()) != 1 {
+			w.failf("the damage is forgotten after a restart")
+		}
+		n.repairer.Step()
+		n.wantFindings(lost)
+
+		w.must(n.replica().AllowSkip(everything))
+		w.asked = away
+		n.repairer.Step()
+		w.asked = nil
+		w.settle()
+		if !maps.EqualFunc(before, n.files(isSegment), bytes.Equal) || len(n.files(isAside)) > 0 {
+			w.failf("the files have changed")
+		}
+
+		for _, o := range w.nodes {
+			w.must(o.replica().AllowSkip(everything))
+			o.repairer.Step()
+		}
+		w.history = slices.Delete(w.history, 6, 7)
+		for _, o := range w.nodes {
+			o.crash()
+			o.check()
+			if got, err := o.consume(gone.BaseOffset()); err != nil || got != gone.NextOffset() || len(o.batches()) != len(w.history) || o.log().Damage() != nil {
+				w.failf("node %d: after the skip, a read returns %d, %v", o.id, got, err)
+			}
+		}
+	})
+}
+
+func position(n *node) replica.Position {
+	p, _ := n.replica().Position()
+	return p
+}
+
+// TestUncommitted lets the sources have the batch, but not below their high watermarks.
+func TestUncommitted(t *testing.T) {
+	w := newWorld(t, 3, false)
+	w.run(func() {
+		w.write(20)
+		n, b := w.nodes[0], w.history[10]
+		n.flip(n.batches()[10], 40, 0)
+		for _, hw := range []kafka.Offset{b.BaseOffset(), w.end()} {
+			w.nodes[1].log().SetHighWatermark(hw)
+			w.nodes[2].log().SetHighWatermark(hw)
+			if w.settle(); hw < w.end() {
+				n.wantFindings(repair.Finding{First: b.BaseOffset(), Last: b.LastOffset()})
+			}
+		}
+		n.verify()
+	})
+}
+
+// TestDoubts repairs without the background check.
+func TestDoubts(t *testing.T) {
+	f := func(name string, compact bool, at, bit int, doubt func(n *node, b stored)) {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 4, compact)
+			w.run(func() {
+				w.write(150)
+				n := w.nodes[0]
+				w.must(n.replica().AppendFetched(w.now, position(n), replica.Fetched{HighWatermark: w.end()}))
+				b := n.batches()[5]
+				n.flip(b, at, bit)
+				doubt(n, b)
+				n.repairer.Step()
+				n.verify()
+			})
+		})
+	}
+	refused := func(n *node, b stored) {
+		if got, err := n.consume(b.BaseOffset()); err == nil {
+			n.failf("a read at %d returns %d", b.BaseOffset(), got)
+		}
+	}
+	f("magic", false, 16, 6, refused)
+	f("a negative offset delta", false, 23, 7, refused)
+	f("a higher base offset", false, 6, 0, refused)
+	f("a clean", true, 40, 0, func(n *node, _ stored) { n.clean() })
+	f("a second read", false, 40, 0, func(n *node, _ stored) {
+		for range 2 {
+			var out replica.Read
+			n.must(n.replica().Read(n.now, replica.Reader{Follower: -1, AnyReplica: true}, replica.ReadRequest{MaxBytes: 1 << 20, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out))
+			out.Records.Release()
+		}
+	})
+}
+
+// TestTruncateInDamage truncates a log within a damaged range. The offsets below should stay.
+func TestTruncateInDamage(t *testing.T) {
+	w := newWorld(t, 5, false)
+	w.run(func() {
+		for range 8 {
+			b := w.data(0)
+			b.SetBaseOffset(w.end())
+			b.SetPartitionLeaderEpoch(0)
+			w.history = append(w.history, b)
+			for _, n := range w.nodes {
+				n.append(b)
+			}
+		}
+		n := w.nodes[0]
+		all := n.batches()
+		n.flip(all[4], record.HeaderSize, 0)
+		n.flip(all[5], record.HeaderSize, 0)
+		n.check()
+		w.must(n.log().TruncateTo(all[5].BaseOffset(), w.now))
+		for _, b := range w.history[5:] {
+			if end := n.log().EndOffset(); end != b.BaseOffset() {
+				w.failf("the log ends at %d, want %d", end, b.BaseOffset())
+			}
+			w.settle()
+			n.append(b)
+		}
+		n.verify()
+	})
+}
+
+// TestRefusedBelowLeaderStart has a refused log whose damaged records the others have deleted.
+func TestRefusedBelowLeaderStart(t *testing.T) {
+	w := newWorld(t, 6, false)
+	w.run(func() {
+		w.write(10)
+		n := w.nodes[0]
+		n.zero(n.batches()[len(w.history)-2], 0, 20)
+		if n.crash(); n.log() != nil {
+			w.failf("the log was not refused")
+		}
+		for _, o := range w.nodes[1:] {
+			_, err := o.log().AdvanceStartOffset(w.end())
+			w.must(err)
+		}
+		if w.settle(); n.log() == nil {
+			w.failf("the log is still offline")
+		}
+	})
+}
+
+// TestDiskErrors fails reads and writes during the check and the repair. The directory should stay
+// online.
+func TestDiskErrors(t *testing.T) {
+	w := newWorld(t, 7, false)
+	w.run(func() {
+		w.write(150)
+		n := w.nodes[0]
+		file := n.batches()[0].file
+		n.disk.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRead && op.Name == file {
+				return syscall.EIO
+			}
+			return nil
+		})
+		if n.check(); len(n.log().Damage()) != 1 {
+			w.failf("an unreadable segment has the damage %+v", n.log().Damage())
+		}
+		n.disk.SetFault(nil)
+		n.flip(n.batches()[3], 40, 0)
+		n.disk.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		if w.settle(); n.dir.Err() != nil || !strings.Contains(n.replica().Findings()[0].Why, "no space") {
+			w.failf("on a full disk: %v, %+v", n.dir.Err(), n.replica().Findings())
+		}
+		n.disk.SetFault(nil)
+		w.settle()
+		n.verify()
+	})
+}
+
+// TestChecker tests the rate, the interval, and that a pass goes on after a restart.
+func TestChecker(t *testing.T) {
+	w := newWorld(t, 8, false)
+	w.run(func() {
+		w.write(300)
+		n := w.nodes[0]
+		if wait := n.checker.Step(); wait != startDelay {
+			w.failf("the first pass begins after %v", wait)
+		}
+		w.now = w.now.Add(startDelay)
+		began := w.now
+		n.checker.Step()
+		n.checker.Step()
+		n.checker.Save()
+		read := n.options.Stats.Checked.Load()
+		if took := w.now.Sub(began); took != 2*seekBytes*time.Second/time.Duration(n.options.BytesPerSecond) {
+			w.failf("two small segments took %v", took)
+		}
+		n.crash()
+		w.now = w.now.Add(startDelay)
+		wait := n.checker.Step()
+		for wait == 0 {
+			wait = n.checker.Step()
+		}
+		if read += n.options.Stats.Checked.Load(); read != n.log().Size() || n.checker.Ended() != w.now.UnixMilli() {
+			w.failf("read %d of %d bytes until %d", read, n.log().Size(), n.checker.Ended())
+		}
+		if next := w.now.Add(wait); !next.Equal(began.Add(n.options.Interval)) {
+			w.failf("the next pass begins %v after the last", next.Sub(began))
+		}
+	})
+}
+
+// TestRaisedEpoch raises the epoch of a batch that isn't synced. Recovery should end the log before
+// it, because no leader knows that epoch.
+func TestRaisedEpoch(t *testing.T) {
+	w := newWorld(t, 9, false)
+	w.run(func() {
+		n := w.nodes[0]
+		for offset, i := kafka.Offset(0), 0; i < 4; i++ {
+			b := w.data(0)
+			b.SetBaseOffset(offset)
+			b.SetPartitionLeaderEpoch(0)
+			n.append(b)
+			offset = b.NextOffset()
+		}
+		b := n.batches()[2]
+		n.flip(b, 13, 0)
+		w.must(n.dir.Abandon())
+		n.start()
+		if epoch, _ := n.log().LatestEpoch(); epoch != 0 || n.log().EndOffset() != b.BaseOffset() {
+			w.failf("the log ends at %d in epoch %d", n.log().EndOffset(), epoch)
+		}
+	})
+}

@@ -1,0 +1,336 @@
+package storage
+
+// Bytes on a disk can change. A log learns of that in three steps:
+//
+//  1. Something casts doubt on a segment: a read or a clean fails, or a reader asks for the same
+//     records twice. That only adds the segment to a list, because the caller must not wait.
+//  2. CheckSuspects surveys the segment (survey.go). CheckSegment does so without any doubt.
+//  3. The damaged ranges are attached to the segment. Readers get an error for those offsets, and
+//     are served all others. The log isn't compacted until Patch or Replace has mended it.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Damage is a range of a segment file in which no batch can be trusted.
+type Damage struct {
+	First, End kafka.Offset // the offsets between the intact batches around it
+	From, To   int64        // positions in the file
+	Segment    kafka.Offset // the segment's base offset
+	File       string
+	Reason     string // what is wrong with its first batch
+}
+
+func (d *Damage) err() error {
+	return &CorruptError{File: d.File, Position: d.From, Reason: d.Reason, known: true}
+}
+
+// damages are the damaged ranges of a segment, in ascending order.
+type damages []Damage
+
+func (s *segment) damages() damages {
+	if p := s.damage.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+func (s *segment) setDamages(ds damages) {
+	if len(ds) == 0 {
+		s.damage.Store(nil)
+	} else {
+		s.damage.Store(&ds)
+	}
+}
+
+// at returns the range that contains a position, or nil.
+func (ds damages) at(pos int64) *Damage {
+	for i := range ds {
+		if ds[i].From <= pos && pos < ds[i].To {
+			return &ds[i]
+		}
+	}
+	return nil
+}
+
+// limit returns the position at which a read from offset must end. It returns an error if the
+// offset itself is damaged.
+func (ds damages) limit(offset kafka.Offset, size int64) (int64, error) {
+	for i := range ds {
+		switch d := &ds[i]; {
+		case offset < d.First:
+			return min(d.From, size), nil
+		case offset < d.End:
+			return 0, d.err()
+		}
+	}
+	return size, nil
+}
+
+// cut returns what remains if the segment is truncated before the intact batch at pos, so that it
+// ends at the offset next. The offsets below next stay in the log even if they are damaged, because
+// they may be committed. It also returns the position at which the file must end.
+func (ds damages) cut(next kafka.Offset, pos int64) (damages, int64) {
+	var kept damages
+	for _, d := range ds {
+		if d.First >= next {
+			return kept, min(pos, d.From)
+		}
+		d.End = min(d.End, next)
+		kept = append(kept, d)
+	}
+	return kept, pos
+}
+
+// checkAround verifies the batches around an offset that the segment seems to lack. It ends before
+// the offset end. A damaged header can look like a gap, and a reader would never learn what it has
+// missed. The indexes must be loaded.
+func (s *segment) checkAround(f vfs.File, offset, end kafka.Offset, size int64) error {
+	if offset < s.base || s.damages() != nil {
+		return nil
+	}
+	s.mu.Lock()
+	floor, err := s.idx.offsetFloor(s.base, offset)
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	w := newWindow(f, size, nil)
+	defer w.close()
+	for pos, next, beyond := int64(floor.position), s.base, 0; pos < size && beyond < 2; {
+		b, fault := w.batch(pos)
+		if fault == "" && (b.first < next || b.next > end) {
+			fault = fmt.Sprintf("the batch begins at offset %d, but only %d to %d are possible there", b.first, next, end-1)
+		}
+		if fault != "" {
+			return cmp.Or(w.err, corrupt(s.log.path(), pos, "%s", fault))
+		}
+		if pos, next = b.to, b.next; next > offset {
+			beyond++
+		}
+	}
+	return nil
+}
+
+// Damage returns the damaged ranges that are known, in ascending order.
+func (l *Log) Damage() []Damage {
+	var all []Damage
+	for _, s := range l.view.Load().segments {
+		all = append(all, s.damages()...)
+	}
+	return all
+}
+
+// Compacted reports whether compaction may have removed records from the log.
+func (l *Log) Compacted() bool { return l.config.Load().Compact || l.cleaned.Load() >= 0 }
+
+// suspectFile casts doubt on a segment if err says that it is corrupt.
+func (l *Log) suspectFile(err error) {
+	if c, ok := errors.AsType[*CorruptError](err); ok && !c.known && l.view.Load() != nil {
+		base, _, _ := parseSegmentName(path.Base(c.File))
+		l.Suspect(base)
+	}
+}
+
+// Suspect makes CheckSuspects check the segment that contains offset.
+func (l *Log) Suspect(offset kafka.Offset) {
+	v := l.view.Load()
+	l.dir.trouble(l, v.segments[v.floor(offset)].base)
+}
+
+// trouble adds l to the logs that Troubled returns, with more suspected segments.
+func (d *Dir) trouble(l *Log, suspects ...kafka.Offset) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.troubled == nil {
+		d.troubled = map[*Log][]kafka.Offset{}
+	}
+	all := slices.Concat(d.troubled[l], suspects)
+	slices.Sort(all)
+	d.troubled[l] = slices.Compact(all)
+}
+
+// Troubled returns the open logs with damaged or suspected segments, sorted by partition.
+func (d *Dir) Troubled() []*Log {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var logs []*Log
+	for l, suspects := range d.troubled { // any order
+		if d.logs[l.partition] != l || len(suspects) == 0 && len(l.Damage()) == 0 {
+			delete(d.troubled, l)
+		} else {
+			logs = append(logs, l)
+		}
+	}
+	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+	return logs
+}
+
+// suspects returns the base offsets of the suspected segments. The caller must not modify them.
+func (l *Log) suspects() []kafka.Offset {
+	l.dir.mu.Lock()
+	defer l.dir.mu.Unlock()
+	return l.dir.troubled[l]
+}
+
+// CheckSuspects surveys the suspected segments, and returns their number. See CheckSegment for
+// pace.
+func (l *Log) CheckSuspects(pace func(bytes int) error) (int, error) {
+	suspects := l.suspects()
+	for _, base := range suspects {
+		v := l.view.Load()
+		s := v.segments[v.floor(base)]
+		// The page cache has what the reader saw, and the disk what the next process will see.
+		err := l.check(s, false, pace)
+		if err == nil && s.damages() == nil {
+			err = l.check(s, true, pace)
+		}
+		if errors.Is(err, ErrChanged) {
+			return 0, err
+		}
+		l.dir.mu.Lock()
+		if left, ok := l.dir.troubled[l]; ok {
+			l.dir.troubled[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
+		}
+		l.dir.mu.Unlock()
+		if err != nil {
+			return 0, err
+		}
+	}
+	return len(suspects), nil
+}
+
+// Reread notes that a reader has asked for the records at offset again, as it does if it finds them
+// damaged. Usually there is another reason, so only these records will be checked.
+func (l *Log) Reread(offset kafka.Offset) {
+	if l.reread.Swap(offset+1) == 0 {
+		l.dir.mu.Lock()
+		defer l.dir.mu.Unlock()
+		l.dir.reread = append(l.dir.reread, l)
+	}
+}
+
+// rereadBytes is the default size of a partition's part of a fetch.
+const rereadBytes = 1 << 20
+
+// CheckRereads verifies the checksums of what was read again in up to n logs, the oldest first.
+// If one is wrong, its segment becomes a suspect.
+func (d *Dir) CheckRereads(n int) {
+	d.mu.Lock()
+	n = min(n, len(d.reread))
+	logs := d.reread[:n]
+	d.reread = d.reread[n:]
+	d.mu.Unlock()
+	for _, l := range logs {
+		offset := l.reread.Swap(0) - 1
+		s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
+		if s.Len() > 0 && !s.intact() {
+			l.Suspect(s.seg.base)
+		}
+		s.Release()
+	}
+}
+
+// intact reports whether the batches that begin in the slice have the right checksums, and ascend.
+func (s *Slice) intact() bool {
+	w := newWindow(s.f, s.seg.size(), nil)
+	defer w.close()
+	for pos, next := s.pos, s.first; pos < s.pos+int64(s.n); {
+		b, fault := w.batch(pos)
+		if fault != "" || b.first < next {
+			return false
+		}
+		pos, next = b.to, b.next
+	}
+	return true
+}
+
+// liveFor is how long after its last write a segment counts as being in the page cache.
+const liveFor = time.Minute
+
+// CheckSegment surveys the first segment that begins at or after the offset from. It returns the
+// offset for the next call, or -1 after the last segment, even with an error. It leaves the page
+// cache as it is.
+//
+// pace is called with the number of bytes after each read. It may block to limit the rate, and
+// return an error to end the check.
+func (l *Log) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
+	s, next, uncached := l.segmentFrom(from, now)
+	if s == nil {
+		return next, nil
+	}
+	return next, l.check(s, uncached, pace)
+}
+
+// InspectSegment is like CheckSegment, but only returns the damage. The log doesn't learn of it.
+func (l *Log) InspectSegment(from kafka.Offset, now time.Time) (found []Damage, next kafka.Offset, err error) {
+	s, next, uncached := l.segmentFrom(from, now)
+	if s != nil {
+		err = l.surveyStable(s, uncached, func(int) error { return nil }, func(ds damages) { found = ds })
+	}
+	return found, next, err
+}
+
+// segmentFrom returns the segment to check, or nil, and the offset for the next call.
+func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment, next kafka.Offset, uncached bool) {
+	v := l.view.Load()
+	i := v.floor(from)
+	if v.segments[i].base < from {
+		i++
+	}
+	if i < len(v.segments)-1 {
+		return v.segments[i], v.segments[i].base + 1, true
+	}
+	if s = v.active(); i == len(v.segments) || s.size() == 0 {
+		return nil, kafka.NoOffset, false
+	}
+	// Appends would have to wait for a read that bypasses the cache.
+	written, err := l.lastWritten(s)
+	return s, kafka.NoOffset, err != nil || now.Sub(time.UnixMilli(written)).Abs() >= liveFor
+}
+
+// ErrChanged is returned by a check or a repair during which the log was truncated, compacted or
+// otherwise changed. Nothing was done, and the caller may try again.
+var ErrChanged = errors.New("the log changed in the meantime")
+
+// check surveys a segment, and attaches the result to it.
+func (l *Log) check(s *segment, uncached bool, pace func(int) error) error {
+	return l.surveyStable(s, uncached, pace, func(found damages) {
+		if !slices.Equal(found, s.damages()) {
+			l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
+			s.setDamages(found)
+			l.dir.trouble(l)
+		}
+	})
+}
+
+// surveyStable surveys a segment. If the log hasn't changed since, it passes the result to
+// takeLocked.
+func (l *Log) surveyStable(s *segment, uncached bool, pace func(int) error, takeLocked func(damages)) error {
+	l.mu.Lock() // waits for a running truncation
+	cuts, err := l.cuts.Load(), l.closed
+	l.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	found, err := l.survey(s, uncached, pace)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.closed != nil:
+		return l.closed
+	case l.cuts.Load() != cuts || !slices.Contains(l.view.Load().segments, s):
+		return ErrChanged
+	case err == nil:
+		takeLocked(found)
+	}
+	return err
+}

@@ -1,0 +1,140 @@
+package storage
+
+// highwater-scrub-checkpoint lets the background check resume after a restart. Kafka ignores it.
+// See docs/format/scrub-checkpoint.md.
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// ScrubFile is the name of the file in a log directory.
+const ScrubFile = "highwater-scrub-checkpoint"
+
+// scrub is the content of ScrubFile.
+type scrub struct {
+	ScrubProgress
+	Damaged []ScrubPlace // the segments to check first
+}
+
+// ScrubProgress says how far the check of a directory has come.
+type ScrubProgress struct {
+	Began time.Time  // of the last pass; zero before the first one
+	Ended time.Time  // of the last complete pass, or zero
+	Next  ScrubPlace // where the last pass goes on; zero if it is complete
+}
+
+// ScrubPlace is a segment of a partition.
+type ScrubPlace struct {
+	Partition kafka.TopicPartition
+	Offset    kafka.Offset
+}
+
+func encodeScrub(s scrub) []byte {
+	b := []byte("0\n")
+	if !s.Began.IsZero() {
+		b = fmt.Appendf(b, "began %d\n", s.Began.UnixMilli())
+	}
+	if !s.Ended.IsZero() {
+		b = fmt.Appendf(b, "ended %d\n", s.Ended.UnixMilli())
+	}
+	if s.Next != (ScrubPlace{}) {
+		b = fmt.Appendf(b, "next %v %d\n", s.Next.Partition, s.Next.Offset)
+	}
+	for _, p := range s.Damaged {
+		b = fmt.Appendf(b, "damaged %v %d\n", p.Partition, p.Offset)
+	}
+	return b
+}
+
+func decodeScrub(b []byte) (s scrub, err error) {
+	version, rest, _ := strings.Cut(string(b), "\n")
+	if version != "0" {
+		return s, &VersionError{version[:min(len(version), 20)]}
+	}
+	for line := range strings.Lines(rest) {
+		f := append([]string{""}, strings.Fields(line)...)
+		n, err := strconv.ParseInt(f[len(f)-1], 10, 64)
+		p, named := kafka.ParseTopicPartition(f[max(len(f)-2, 0)])
+		switch ok := err == nil && n >= 0 && strings.HasSuffix(line, "\n"); {
+		case ok && len(f) == 3 && f[1] == "began":
+			s.Began = time.UnixMilli(n)
+		case ok && len(f) == 3 && f[1] == "ended":
+			s.Ended = time.UnixMilli(n)
+		case ok && len(f) == 4 && named && f[1] == "next":
+			s.Next = ScrubPlace{p, n}
+		case ok && len(f) == 4 && named && f[1] == "damaged":
+			s.Damaged = append(s.Damaged, ScrubPlace{p, n})
+		default:
+			return scrub{}, fmt.Errorf("malformed line %.80q", line)
+		}
+	}
+	return s, nil
+}
+
+// scrubFile is a directory's ScrubFile.
+type scrubFile struct {
+	mu       sync.Mutex // held while the file is written; taken before Dir.mu
+	progress ScrubProgress
+	stored   []byte
+}
+
+// LoadScrub reads ScrubFile once the logs are open. The segments that were damaged become suspects.
+// After an error, the check begins again.
+func (d *Dir) LoadScrub() (ScrubProgress, error) {
+	d.scrub.mu.Lock()
+	defer d.scrub.mu.Unlock()
+	d.scrub.stored = encodeScrub(scrub{})
+	b, err := d.o.FS.ReadFile(d.path+"/"+ScrubFile, maxCheckpointSize)
+	if err != nil {
+		return ScrubProgress{}, unlessNotExist(err)
+	}
+	s, err := decodeScrub(b)
+	if d.scrub.progress, d.scrub.stored = s.ScrubProgress, b; err != nil {
+		return ScrubProgress{}, Corrupt(d.path+"/"+ScrubFile, err)
+	}
+	for _, p := range s.Damaged {
+		if l := d.Log(p.Partition); l != nil {
+			l.Suspect(p.Offset)
+		}
+	}
+	return s.ScrubProgress, nil
+}
+
+// SaveScrub writes ScrubFile if its content has changed. progress is nil if only the damage may
+// have changed. An error doesn't take the directory offline.
+func (d *Dir) SaveScrub(progress *ScrubProgress) error {
+	d.scrub.mu.Lock()
+	defer d.scrub.mu.Unlock()
+	if progress != nil {
+		d.scrub.progress = *progress
+	}
+	s := scrub{ScrubProgress: d.scrub.progress}
+	for _, l := range d.Troubled() {
+		bases := slices.Clone(l.suspects())
+		for _, damage := range l.Damage() {
+			bases = append(bases, damage.Segment)
+		}
+		slices.Sort(bases)
+		for _, base := range slices.Compact(bases) {
+			s.Damaged = append(s.Damaged, ScrubPlace{l.partition, base})
+		}
+	}
+	b := encodeScrub(s)
+	if bytes.Equal(b, d.scrub.stored) || d.Err() != nil {
+		return nil
+	}
+	if err := vfs.WriteFileAtomic(d.o.FS, d.path, ScrubFile, b); err != nil {
+		return fmt.Errorf("write %s/%s: %w", d.path, ScrubFile, err)
+	}
+	d.scrub.stored = b
+	return nil
+}

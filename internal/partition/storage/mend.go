@@ -1,0 +1,398 @@
+package storage
+
+// A damaged segment is never changed in place. Patch and Replace write new segments with the same
+// base offsets, and put them into the log in the steps of a cleaner (clean_swap.go). So a start of
+// Kafka or Highwater completes or undoes an interrupted repair. Before that, the damaged bytes are
+// copied to a synced .aside file.
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Fill passes batches to add, in ascending order. If it returns an error, the log stays as it is.
+type Fill func(add func(record.Batch) error) error
+
+// DamagedBytes fills p with the bytes of a damaged range, from its position off on.
+func (l *Log) DamagedBytes(d Damage, p []byte, off int64) error {
+	f, err := l.fs.Open(d.File, vfs.ReadOnly)
+	if err != nil {
+		return err
+	}
+	defer f.Close() //nolint:errcheck // only read
+	return readSectors(f, p, d.From+off)
+}
+
+// Patch replaces all damaged ranges of one segment, which must be as Damage has returned them.
+// fills has the batches for each range. Patch returns the files with the damaged bytes. See
+// CheckSegment for pace.
+func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) error) (aside []string, err error) {
+	if ds[0].Segment == l.view.Load().active().base {
+		if _, err := l.Seal(now); err != nil {
+			return nil, err
+		}
+	}
+	v := l.view.Load()
+	s := v.segments[v.floor(ds[0].Segment)]
+	if err := l.check(s, false, pace); err != nil { // the intact parts are about to be read that way
+		return nil, err
+	}
+	if s.damages() == nil {
+		if err := l.check(s, true, pace); err != nil {
+			return nil, err
+		}
+	}
+	m, err := l.beginMend(s.base, s.base+1)
+	if err != nil {
+		return nil, err
+	}
+	defer m.close()
+	if m.old[0] != s || !slices.Equal(s.damages(), ds) {
+		return nil, ErrChanged
+	}
+	// The markers are the same as before, and only the index knows where their transactions began.
+	if m.out[0].aborted, err = l.abortedFrom(s, s.base); err != nil {
+		return nil, err
+	}
+	if err := splice(s, ds, fills, s.size(), m.add, pace); err != nil {
+		return nil, err
+	}
+	return m.commit(now)
+}
+
+// splice passes the intact batches in the first size bytes of a segment to add, and those of the
+// fills between them.
+func splice(s *segment, ds []Damage, fills []Fill, size int64, add func(record.Batch) error, pace func(int) error) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	copyIntact := func(from, to int64) error {
+		scan := scanBatches(f, from, to)
+		defer scan.close()
+		for {
+			b, _, ok, err := scan.next()
+			if err != nil || !ok {
+				return err
+			}
+			if err := errors.Join(add(b), pace(len(b))); err != nil {
+				return err
+			}
+		}
+	}
+	var pos int64
+	for i, d := range ds {
+		if err := copyIntact(pos, d.From); err != nil {
+			return err
+		}
+		if err := fills[i](add); err != nil {
+			return err
+		}
+		pos = d.To
+	}
+	return copyIntact(pos, size)
+}
+
+// Seal starts a new segment unless the active one is empty, and returns its base offset.
+func (l *Log) Seal(now time.Time) (kafka.Offset, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.writableLocked()
+	if err == nil {
+		err = l.checkEnd(l.view.Load().active())
+	}
+	if err == nil {
+		_, err = l.rollLocked(l.EndOffset(), now)
+	}
+	return l.view.Load().active().base, err
+}
+
+// Replace replaces all segments below end, a result of Seal, in one step. fill has the batches from
+// the log start offset on. Replace returns the files with the damaged bytes.
+func (l *Log) Replace(end kafka.Offset, fill Fill, now time.Time) (aside []string, err error) {
+	m, err := l.beginMend(0, end)
+	if err != nil {
+		return nil, err
+	}
+	defer m.close()
+	if m.end != end {
+		return nil, ErrChanged
+	}
+	if l.Moving() { // see SetMoving
+		return nil, errors.New("the log is being moved to another directory; cancel that move")
+	}
+	ps := newProducers(0)
+	err = fill(func(b record.Batch) error {
+		if err := m.add(b); err != nil {
+			return err
+		}
+		f, err := factsOf(b, 0)
+		if err != nil {
+			return err
+		}
+		if t, ok := ps.apply(&f); ok {
+			if w := m.out[m.at]; t.aborted {
+				w.aborted = append(w.aborted, abortedEntry{t.producerID, t.firstOffset, t.lastOffset, ps.lastStableAt(t)})
+			}
+			ps.complete(t)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	// The new batches may be less compacted than the old ones. A clean that took them for compacted
+	// would remove tombstones, but not the records that they delete.
+	if lowerTo(&l.cleaned, l.start.Load()) {
+		if err := l.dir.CheckpointCleanedOffsets(); err != nil {
+			return nil, err
+		}
+	}
+	return m.commit(now)
+}
+
+// mending writes a new segment for each of some adjacent sealed segments.
+type mending struct {
+	l    *Log
+	cuts uint64
+	old  []*segment
+	end  kafka.Offset // the base offset of the segment after old
+	out  []*cleanedSegment
+
+	at   int          // the segment of out that gets batches
+	next kafka.Offset // after the last batch
+	buf  []byte       // batches that haven't been written yet
+}
+
+// beginMend begins to replace the segments with offsets in [from, to).
+func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
+	if !l.rewriting.CompareAndSwap(false, true) {
+		return nil, ErrChanged // a clean is still running
+	}
+	m := &mending{l: l}
+	defer func() {
+		if err != nil {
+			m.close()
+		}
+	}()
+	l.mu.Lock() // waits for a running truncation
+	v := l.view.Load()
+	m.cuts = l.cuts.Load()
+	l.mu.Unlock()
+	if m.old = v.between(from, to); len(m.old) == 0 || m.old[len(m.old)-1] == v.active() {
+		return nil, ErrChanged
+	}
+	m.next, m.end = m.old[0].base, v.segments[v.floor(from)+len(m.old)].base
+	var size int64
+	for _, s := range m.old {
+		size += s.size()
+	}
+	// A full disk would take all partitions of the directory offline.
+	if _, free, err := l.dir.Space(); err == nil && size > free/2 {
+		return nil, l.dir.noRoom(size)
+	}
+	for _, s := range m.old {
+		w, err := l.newCleaned(s.base, m.cuts)
+		if err != nil {
+			return nil, changed(err)
+		}
+		m.out = append(m.out, w)
+		if w.modified, err = l.modified(s); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+func (d *Dir) noRoom(size int64) error {
+	return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.path)
+}
+
+func changed(err error) error {
+	if errors.Is(err, ErrCleaningAborted) {
+		return ErrChanged
+	}
+	return err
+}
+
+func (m *mending) add(b record.Batch) error {
+	if err := b.Check(); err != nil {
+		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+	}
+	if b.BaseOffset() < m.next || b.LastOffset() >= m.end {
+		return fmt.Errorf("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
+	}
+	for m.at+1 < len(m.out) && b.LastOffset() >= m.old[m.at+1].base {
+		if b.BaseOffset() < m.old[m.at+1].base {
+			return fmt.Errorf("the batch at offset %d reaches into the next segment", b.BaseOffset())
+		}
+		if err := m.write(); err != nil {
+			return err
+		}
+		m.at++
+	}
+	if err := m.out[m.at].add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
+		return err
+	}
+	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < chunkSize {
+		return nil
+	}
+	if _, free, err := m.l.dir.Space(); err == nil && free < spareChunks*chunkSize {
+		return fmt.Errorf("%w in %s", vfs.ErrNoSpace, m.l.dir.path)
+	}
+	return m.write()
+}
+
+// spareChunks is the free space, in chunks, at which a repair gives up. The batches of another
+// replica can be larger than the ones that they replace. The value is a guess.
+const spareChunks = 256
+
+func (m *mending) write() error {
+	err := m.out[m.at].write(m.buf)
+	m.buf = m.buf[:0]
+	return err
+}
+
+// commit puts the new segments into the log, and returns the files with the damaged bytes.
+func (m *mending) commit(now time.Time) (aside []string, err error) {
+	l := m.l
+	err = m.write()
+	for _, w := range m.out {
+		if err == nil {
+			err = w.finish()
+		}
+	}
+	if err == nil {
+		err = l.Flush(l.EndOffset())
+	}
+	// Recovery must not take a gap for a loss, and the log must not start before its first batch.
+	if err == nil {
+		err = errors.Join(l.dir.CheckpointRecoveryPoints(), l.dir.CheckpointStartOffsets())
+	}
+	for _, s := range m.old {
+		if err == nil {
+			aside, err = l.keepDamaged(aside, s, s.damages())
+		}
+	}
+	if err == nil {
+		err = l.exchange(m.old, m.out, m.cuts, now)
+	}
+	if err != nil {
+		return nil, changed(err)
+	}
+	// Checks of the transaction indexes have stopped at the damage, or were misled by it.
+	l.cuts.Add(1)
+	l.checkedTxns.mu.Lock()
+	l.checkedTxns.ranges = nil
+	l.checkedTxns.mu.Unlock()
+	l.dir.absolve(l)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_ = l.resumeProducersLocked(now) // appends get the error
+	return aside, nil
+}
+
+// KeepDamaged copies what InspectSegment has found to .aside files, unless the segment is gone.
+func (l *Log) KeepDamaged(ds []Damage) (names []string, err error) {
+	for _, s := range l.view.Load().segments {
+		if len(ds) > 0 && s.base == ds[0].Segment {
+			return l.keepDamaged(nil, s, ds)
+		}
+	}
+	return nil, nil
+}
+
+// keepDamaged copies each damaged range to a file, and appends its name to names. The name follows
+// from the range and its bytes, so attempts that fail later don't add up.
+func (l *Log) keepDamaged(names []string, s *segment, ds []Damage) ([]string, error) {
+	dir := l.Path()
+	for _, d := range ds {
+		write := func(w io.Writer) error { return s.copyBytes(w, d.From, d.To) }
+		sum := crc32.New(castagnoli)
+		if err := write(sum); err != nil {
+			return names, err
+		}
+		name := fmt.Sprintf("%s/%s%s.at-%d.%08x", dir, segmentName(d.First, logSuffix), asideSuffix, d.From, sum.Sum32())
+		_ = l.fs.Remove(name + ".tmp") // left by an earlier attempt, if it exists
+		if err := l.saveFile(dir, name, write); err != nil {
+			return names, fmt.Errorf("write %s: %w", name, err)
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}
+
+// copyBytes copies a range of the segment's file, whatever it contains.
+func (s *segment) copyBytes(out io.Writer, from, to int64) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	w := newWindow(f, to, nil)
+	defer w.close()
+	for ; from < to && w.err == nil; from += chunkSize {
+		if _, err := out.Write(w.read(from, chunkSize)); err != nil {
+			return err
+		}
+	}
+	return w.err
+}
+
+func (m *mending) close() {
+	for _, w := range m.out {
+		w.close()
+	}
+	m.l.rewriting.Store(false)
+}
+
+// exchange replaces each of the old segments with the new one of the same base offset. After a
+// crash, either all of them are replaced or none.
+//
+// Recovery ignores .swap files at and above the lowest .cleaned file. So the first segment's files
+// become .swap last. It removes all segments between the lowest and the highest .swap file. So they
+// get their final names in ascending order.
+func (l *Log) exchange(old []*segment, out []*cleanedSegment, cuts uint64, now time.Time) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	at, err := l.prepareSwap(old, cuts)
+	if err != nil {
+		return err
+	}
+	if err := l.fs.SyncDir(l.path); err != nil {
+		return l.writeFailed(fmt.Errorf("sync directory %s: %w", l.path, err))
+	}
+	if err := l.markComplete(out[1:]); err != nil {
+		return err
+	}
+	if err := l.markComplete(out[:1]); err != nil {
+		return err
+	}
+	l.showSwapped(at, len(old), out...)
+	for i, w := range out {
+		if err := l.completeSwap(old[i:i+1], w, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// absolve withdraws the Doubt that a read of l has caused, once no damage of l is left.
+func (d *Dir) absolve(l *Log) {
+	dir := l.Path() + "/"
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if c, ok := errors.AsType[*CorruptError](d.doubt); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
+		d.doubt = nil
+	}
+}

@@ -1,0 +1,347 @@
+package storage
+
+// A survey reads a segment and finds the ranges that are damaged.
+//
+// The checksum covers neither a batch's offset nor its leader epoch. These are compared with the
+// neighboring batches and segments, the offset index and the leader epoch history. A gap between
+// offsets is no damage by itself: compaction leaves gaps, and followers copy them.
+//
+// The length isn't covered either. So after a damaged batch, the survey has to search for the next
+// one. Records can contain anything, also whole batches. Therefore a find only counts if intact
+// batches lead from it to a position that the index or the end of the file confirms.
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// surveyor is the state of a survey.
+type surveyor struct {
+	*window
+	l         *Log
+	s         *segment
+	end       kafka.Offset // no batch of the segment reaches it
+	compacted bool
+	index     map[int64]kafka.Offset // the offset index by position; nil until it is needed
+
+	next  kafka.Offset // after the last batch that counts as intact
+	last  *placed      // that batch, or nil if damage follows it
+	found damages      // the End of the last one is only set when an intact batch follows
+}
+
+// placed is a batch with the right checksum.
+type placed struct {
+	pos, to     int64
+	first, next kafka.Offset
+	epoch       kafka.LeaderEpoch
+	legacy      bool // of magic 0 or 1, so first may be too high
+
+	before      kafka.Offset // the offset after the previous intact batch
+	afterDamage bool
+}
+
+func (b *placed) afterGap() bool { return b.first > b.before && !b.legacy }
+
+func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (damages, error) {
+	end, size := s.end()
+	segments := l.view.Load().segments
+	if i := slices.Index(segments, s); i+1 < len(segments) {
+		end = min(end, segments[i+1].base)
+	}
+	mode := vfs.ReadOnly
+	if uncached {
+		mode = vfs.ReadUncached
+	}
+	f, err := l.fs.Open(s.log.path(), mode)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() //nolint:errcheck // only read
+	v := &surveyor{l: l, s: s, end: end, next: s.base, compacted: l.Compacted()}
+	v.window = newWindow(f, size, func(n int) error {
+		switch {
+		case s.isGone():
+			return ErrChanged
+		case len(v.found) > 0:
+			n = 0 // readers are waiting for the result
+		}
+		return pace(n)
+	})
+	defer v.close()
+	v.run()
+	return v.found, v.err
+}
+
+func (v *surveyor) run() {
+	for pos := int64(0); pos < v.size && v.err == nil; {
+		b, fault := v.batch(pos)
+		if fault != "" {
+			b.to = v.search(pos, b.to)
+		} else {
+			fault = v.place(&b)
+		}
+		if fault != "" {
+			v.damaged(pos, b.to, fault)
+		}
+		pos = b.to
+	}
+	if v.next < v.end && v.last != nil && v.last.afterDamage {
+		v.distrustLast()
+	}
+	if n := len(v.found); n > 0 && v.last == nil {
+		v.found[n-1].End = max(v.end, v.found[n-1].First)
+	}
+}
+
+// place compares a batch with its surroundings. It returns what is wrong, or accepts the batch.
+func (v *surveyor) place(b *placed) (fault string) {
+	if b.first < v.s.base || b.next <= b.first || b.next > v.end {
+		return fmt.Sprintf("the batch begins at offset %d, but the segment has the offsets %d to %d", b.first, v.s.base, v.end-1)
+	}
+	if b.first < v.next {
+		fault = fmt.Sprintf("the batch begins at offset %d, but the one before it ends at %d", b.first, v.next-1)
+		p := v.last
+		if p == nil || !p.afterGap() || b.first < p.before+p.next-p.first {
+			return fault
+		}
+		v.dropLast(fmt.Sprintf("the batch ends at offset %d, but the next one begins at %d", p.next-1, b.first))
+		if b.first != p.before+p.next-p.first {
+			return fault // either of the two may have moved
+		}
+	}
+	if b.first > v.next && !b.legacy && !v.compacted {
+		if synced := v.l.recovery.Load(); v.next+b.next-b.first == synced && b.next > synced {
+			return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.first)
+		}
+		if o, ok := v.indexed(b.pos); ok && o < b.first && o+1-(b.next-b.first) >= v.next {
+			return fmt.Sprintf("the batch begins at offset %d after a gap, but the index has offset %d for it", b.first, o)
+		}
+		if v.last != nil && v.last.afterDamage {
+			v.distrustLast()
+		}
+	}
+	if fault := v.checkEpoch(b); fault != "" {
+		return fault
+	}
+	b.before = v.next
+	if b.afterDamage = v.last == nil && len(v.found) > 0; b.afterDamage {
+		v.found[len(v.found)-1].End = max(v.firstOffset(b), v.next)
+	}
+	if v.last == nil {
+		v.last = new(placed)
+	}
+	*v.last, v.next = *b, b.next
+	return ""
+}
+
+// checkEpoch compares a batch with the leader epoch history. If a neighbor contradicts the history
+// in the same way, it is the history that is wrong.
+func (v *surveyor) checkEpoch(b *placed) (fault string) {
+	contradicts := func(o *placed) bool {
+		want, ok := v.l.epochs.at(o.next - 1)
+		return ok && o.epoch == b.epoch && o.epoch != want
+	}
+	if b.epoch == kafka.NoLeaderEpoch || !contradicts(b) || v.last != nil && contradicts(v.last) {
+		return ""
+	}
+	if b.to < v.size {
+		if after, fault := v.batch(b.to); fault == "" && contradicts(&after) {
+			return ""
+		}
+	}
+	want, _ := v.l.epochs.at(b.next - 1)
+	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.epoch, epochsName, want)
+}
+
+// firstOffset returns the exact first offset of a batch.
+func (v *surveyor) firstOffset(b *placed) kafka.Offset {
+	if !b.legacy {
+		return b.first
+	}
+	whole := make(record.Batch, b.to-b.pos)
+	if readFull(v.f, whole, b.pos) == nil && whole.Check() == nil {
+		if first, err := whole.FirstOffset(); err == nil {
+			return first
+		}
+	}
+	return b.first
+}
+
+// damaged adds the bytes between two positions to the result.
+func (v *surveyor) damaged(from, to int64, reason string) {
+	if v.last != nil && v.last.afterGap() {
+		v.distrustLast()
+	}
+	v.add(from, to, reason)
+}
+
+// distrustLast counts the last batch as damaged, because it has damage on one side and a gap on the
+// other. So nothing confirms its offset. In a compacted log that is normal.
+func (v *surveyor) distrustLast() {
+	if !v.compacted {
+		v.dropLast("the batch lies between a gap and damaged bytes")
+	}
+}
+
+func (v *surveyor) dropLast(reason string) {
+	v.next = v.last.before
+	v.add(v.last.pos, v.last.to, reason)
+}
+
+func (v *surveyor) add(from, to int64, reason string) {
+	v.last = nil
+	if n := len(v.found); n > 0 && v.found[n-1].To == from {
+		v.found[n-1].To = to
+		return
+	}
+	v.found = append(v.found, Damage{First: v.next, From: from, To: to, Segment: v.s.base, File: v.s.log.path(), Reason: reason})
+}
+
+// confirmingBytes of intact batches confirm a find without an index. No batch of the default
+// maximum size can contain as many.
+const confirmingBytes = 4 << 20
+
+// search returns the position of the first intact batch after the damaged one at pos, or the size
+// of the file. claimed is where that batch ends according to its header, or 0.
+func (v *surveyor) search(pos, claimed int64) int64 {
+	if claimed > 0 && claimed < v.size {
+		if _, fault := v.batch(claimed); fault == "" {
+			return claimed
+		}
+	}
+	for pos++; pos+record.PeekHeader <= v.size && v.err == nil; pos++ {
+		if offset := int64(binary.BigEndian.Uint64(v.read(pos, 8))); offset <= v.next || offset >= v.end {
+			continue
+		}
+		for to := pos; ; {
+			b, fault := v.batch(to)
+			if fault != "" {
+				pos = to
+				break
+			}
+			if _, ok := v.indexed(to); ok || b.to == v.size || b.to-pos >= confirmingBytes {
+				return pos
+			}
+			to = b.to
+		}
+	}
+	return v.size
+}
+
+// indexed returns the offset that the index has for a position.
+func (v *surveyor) indexed(pos int64) (kafka.Offset, bool) {
+	if v.index == nil {
+		b, _ := v.l.fs.ReadFile(v.s.path(indexSuffix), math.MaxInt32) // the survey works without it
+		b = b[:len(b)/offsetEntrySize*offsetEntrySize]
+		v.s.mu.Lock()
+		if x := v.s.idx; x != nil {
+			b = append(b, x.offsets.tail...)
+		}
+		v.s.mu.Unlock()
+		v.index = map[int64]kafka.Offset{}
+		for raw := range slices.Chunk(b, offsetEntrySize) {
+			if e := decodeOffsetEntry(raw); e.position > 0 {
+				v.index[int64(e.position)] = v.s.base + int64(e.relative)
+			}
+		}
+	}
+	offset, ok := v.index[pos]
+	return offset, ok
+}
+
+// window reads a file in chunks. Unlike batchScan, it needs no memory for a whole batch, whose
+// length may be wrong. After an error it returns zeros.
+type window struct {
+	f    vfs.File
+	size int64
+	pace func(int) error // may be nil
+	err  error
+
+	buf       *[]byte
+	from, end int64 // the range of the file that is in buf
+}
+
+func newWindow(f vfs.File, size int64, pace func(int) error) *window {
+	return &window{f: f, size: size, pace: pace, buf: chunks.Get().(*[]byte)}
+}
+
+func (w *window) close() { chunks.Put(w.buf) }
+
+// read returns n bytes from pos on, or those up to the end of the file. n is at most chunkSize.
+func (w *window) read(pos, n int64) []byte {
+	n = min(n, w.size-pos)
+	if pos < w.from || pos+n > w.end {
+		b := (*w.buf)[:min(chunkSize, w.size-pos)]
+		if w.err == nil {
+			w.err = readSectors(w.f, b, pos)
+		}
+		if w.err == nil && w.pace != nil {
+			w.err = w.pace(len(b))
+		}
+		if w.err != nil {
+			clear(b)
+		}
+		w.from, w.end = pos, pos+int64(len(b))
+	}
+	return (*w.buf)[pos-w.from:][:n]
+}
+
+// batch reads the batch at pos. If it is damaged, fault says how, and at most b.to is set.
+func (w *window) batch(pos int64) (b placed, fault string) {
+	h := record.Batch(w.read(pos, record.HeaderSize))
+	size, whole, err := record.PeekSize(h)
+	switch {
+	case err != nil:
+		return b, err.Error()
+	case !whole || pos+int64(size) > w.size:
+		return b, "the file ends within the batch"
+	case !headerWhole(h[:min(len(h), size)]):
+		return b, fmt.Sprintf("the batch of %d bytes is smaller than a header", size)
+	}
+	b = placed{pos: pos, to: pos + int64(size), first: h.BaseOffset(), next: h.NextOffset(), epoch: h.PartitionLeaderEpoch(), legacy: h.Magic() < 2}
+	stored, sum := h.CRC(), uint32(0)
+	start, table := h.Checksummed()
+	for at := pos + int64(start); at < b.to && w.err == nil; {
+		n := b.to - at
+		if at < w.end {
+			n = min(n, w.end-at) // uses up the chunk before the next one is read
+		}
+		part := w.read(at, min(n, chunkSize))
+		sum, at = crc32.Update(sum, table, part), at+int64(len(part))
+	}
+	if sum != stored {
+		return placed{to: b.to}, fmt.Sprintf("the batch has checksum %d, but its bytes have %d", stored, sum)
+	}
+	return b, ""
+}
+
+// sectorSize is the unit in which a disk loses data.
+const sectorSize = 4096
+
+// readSectors fills p. It takes zeros for sectors that the disk can't read, and for bytes beyond
+// the end of the file. These are damage like any other, and no reason to give up the directory.
+func readSectors(f io.ReaderAt, p []byte, off int64) error {
+	n, err := f.ReadAt(p, off)
+	if first := sectorSize - off%sectorSize; errors.Is(err, vfs.ErrUnreadable) && int64(len(p)) > first {
+		for err = nil; len(p) > 0 && err == nil; first = sectorSize {
+			n := min(first, int64(len(p)))
+			err = readSectors(f, p[:n], off)
+			p, off = p[n:], off+n
+		}
+		return err
+	}
+	if err != nil && err != io.EOF && !errors.Is(err, vfs.ErrUnreadable) {
+		return err
+	}
+	clear(p[n:])
+	return nil
+}

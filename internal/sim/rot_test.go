@@ -1,0 +1,46 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// rotted damages segments under the other faults. It leaves out those that destroy a copy, because
+// that may be the last good one, and the clients that would read damaged batches.
+var rotted = operated(func(c *RaftConfig, d *DataConfig) {
+	c.PowerCut, c.RestoreEvery = true, 0
+	d.TxnProducers, d.Reader, d.SegmentBytes = 0, false, min(d.SegmentBytes, 6000)
+	o := &d.Operations
+	// If all replicas are needed to commit, no source may count its records as committed.
+	d.MinISR, o.MinISR = min(d.MinISR, 2), false
+	o.Synced, o.WipeEvery, o.ReassignEvery, o.Retention, o.RotEvery = true, 0, 0, false, 300*time.Millisecond
+})
+
+// TestRot flips bits and zeroes blocks in segments. No committed record should be lost or changed,
+// and all replicas should end up whole.
+func TestRot(t *testing.T) {
+	sweep(t, 10, rotted, "segment bits flipped", "header bits flipped", "blocks zeroed", "ranges repaired", "damaged replicas handed over", "damaged logs refused")
+}
+
+// TestMetadataRot flips bits in the metadata log while its background check replaces what it finds.
+func TestMetadataRot(t *testing.T) {
+	sweep(t, 10, quorum(func(c *RaftConfig) { rotting(c); c.ScrubEvery = 200 * time.Millisecond }), "bits flipped", "snapshots for repairs")
+}
+
+// rotMutants break rules of the repair. Package scrub has those about which batches it takes.
+var rotMutants = []mutant.Mutant{
+	{Name: "CheckOnlyOnce", Rule: "the background check repeats", Edits: []mutant.Edit{
+		{"partition/scrub/checker.go", `age >= 0 && age < c.o.Interval {`, `!p.Began.IsZero() { return time.Hour } else if false {`},
+	}},
+	{Name: "AskOnlyOneReplica", Rule: "a repair asks all other replicas", Edits: []mutant.Edit{
+		{"partition/scrub/fetch.go", `if id != o.ID && !slices.Contains(r.Others, id) {`, `if id != o.ID && r.Others == nil {`},
+	}},
+	{Name: "SkipWithoutOperator", Rule: "a range is only dropped if it is lost, and on request", Edits: []mutant.Edit{
+		{"partition/repair/plan.go", `return Plan{Verdict: Wait, Why: err}`, `return Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
+	}},
+	{Name: "StayOffline", Rule: "a log that the start has refused is repaired", Edits: []mutant.Edit{
+		{"partition/scrub/repairer.go", `r.stepRefused(d)`, `_ = d`},
+	}},
+}
