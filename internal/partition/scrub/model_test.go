@@ -5,8 +5,10 @@ import (
 	"errors"
 	"flag"
 	"maps"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kerr"
@@ -22,7 +24,7 @@ var seedsFlag = flag.Uint64("seeds", 40, "how many seeds each model runs")
 // models are random histories in which every record keeps a good copy. Each returns its failure.
 var models = map[string]func(testing.TB, uint64) error{
 	"plain": plainModel, "compacted": compactedModel, "compacted bits": compactedBitsModel, "bad source": badSourceModel,
-	"compacted bad source": compactedBadSourceModel, "start": startModel, "truncation": truncationModel,
+	"compacted bad source": compactedBadSourceModel, "moved": movedModel, "start": startModel, "truncation": truncationModel,
 }
 
 func TestModels(t *testing.T) {
@@ -88,11 +90,15 @@ func compactedWorld(t testing.TB, seed uint64) *world {
 func compactedModel(t testing.TB, seed uint64) error {
 	w := compactedWorld(t, seed)
 	return w.try(func() {
-		n, fetches := w.nodes[0], w.rng.IntN(80)
+		n, fetches := w.nodes[0], 1+w.rng.IntN(30)
 		n.spoil(n.batches(), 8) // in a gap, another base offset can't be noticed
 		w.asked = func(source *node) error {
-			if fetches--; fetches == 0 {
+			if len(n.files(func(name string) bool { return strings.HasSuffix(name, ".cleaned") })) == 0 {
+				return nil
+			}
+			if fetches--; fetches == 0 { // the second clean removes tombstones, if there are new segments
 				source.clean()
+				w.write(80)
 				source.clean()
 			}
 			return nil
@@ -163,6 +169,23 @@ func compactedBadSourceModel(t testing.TB, seed uint64) error {
 		}
 		n.check()
 		n.repairer.Step()
+		n.verify()
+	})
+}
+
+// movedModel raises the offset of a batch a little. Only that batch should count as damaged.
+func movedModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, seed%2 == 0)
+	return w.try(func() {
+		w.write(30)
+		n := w.nodes[0]
+		b := n.batches()[1+w.rng.IntN(8)]
+		n.flip(b, 7, bits.TrailingZeros64(^uint64(b.BaseOffset())))
+		n.check()
+		if d := n.log().Damage(); len(d) != 1 || d[0].First != b.BaseOffset() || d[0].End != b.NextOffset() {
+			w.failf("found %+v, want the offsets %d to %d", d, b.BaseOffset(), b.LastOffset())
+		}
+		w.settle()
 		n.verify()
 	})
 }
@@ -252,7 +275,6 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			w.write(90)
 			n := w.nodes[0]
 			n.clean()
-			n.clean()
 			all := n.batches()
 			if b := all[len(all)-2]; kind == "start" {
 				n.zero(b, 0, 20)
@@ -307,7 +329,10 @@ func (n *node) verifyAtomic(before map[string][]byte) {
 	if maps.EqualFunc(before, now, bytes.Equal) {
 		return
 	}
-	n.verify()
+	// No source was compacted, so the new segments have every batch.
+	if n.verify(); len(n.batches()) != len(n.history) {
+		n.failf("only some segments were replaced")
+	}
 	for _, kept := range n.files(isAside) {
 		if len(kept) > 0 && slices.ContainsFunc(slices.Collect(maps.Values(before)), func(b []byte) bool { return bytes.Contains(b, kept) }) {
 			return
@@ -345,7 +370,7 @@ func TestMutants(t *testing.T) {
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("replace"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
 	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/survey.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
-	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", plainModel, "storage/survey.go", `p == nil || !p.afterGap() ||`, `true ||`)
+	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/survey.go", `p == nil || !p.afterGap() ||`, `true ||`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
 }
