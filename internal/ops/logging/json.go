@@ -32,13 +32,16 @@ func jsonLine(at time.Time, level, logger, message, attrs string) string {
 }
 
 // jsonAttr returns a comma and a member. Numbers and booleans keep their type. Any other value is
-// the same string as in a log of text.
+// the same string as in a log of text. One that has quotes there loses them by a method Unquoted.
 func jsonAttr(a slog.Attr) string {
 	key := a.Key
 	if key == "time" || key == "level" || key == "logger" || key == "message" {
 		key += "_" // these belong to the entry
 	}
 	value := a.Value.Any()
+	if q, ok := value.(interface{ Unquoted() string }); ok {
+		value = q.Unquoted()
+	}
 	text := fmt.Sprint(value)
 	_, named := value.(fmt.Stringer)
 	_, failure := value.(error)

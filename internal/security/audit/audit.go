@@ -48,7 +48,7 @@ func (l *Log) Write(now time.Time, c auth.Client, a auth.Action, d auth.Decision
 			return
 		}
 	}
-	message, name := "denied operation", quote(a.Name)
+	message, name := "denied operation", any(Quoted(a.Name))
 	if d.Allowed {
 		message = "allowed operation"
 	}
@@ -56,11 +56,11 @@ func (l *Log) Write(now time.Time, c auth.Client, a auth.Action, d auth.Decision
 		name = "any"
 	}
 	attrs := []any{
-		"principal", quote(c.Principal), "host", c.Host, "operation", auth.OperationName(a.Operation),
-		"resourceType", a.Type.String(), "resource", name, "reason", quote(d.Reason),
+		"principal", Quoted(c.Principal), "host", c.Host, "operation", auth.OperationName(a.Operation),
+		"resourceType", a.Type.String(), "resource", name, "reason", Quoted(d.Reason),
 	}
 	if x := d.ACL; x != nil {
-		attrs = append(attrs, "acl", quote(fmt.Sprintf("%v %s on %v %s for %s from %s", kmsg.ACLPermissionType(x.Permission),
+		attrs = append(attrs, "acl", Quoted(fmt.Sprintf("%v %s on %v %s for %s from %s", kmsg.ACLPermissionType(x.Permission),
 			auth.OperationName(kmsg.ACLOperation(x.Operation)), kmsg.ACLResourcePatternType(x.PatternType), x.ResourceName, x.Principal, x.Host)))
 	}
 	if suppressed > 0 {
@@ -69,7 +69,14 @@ func (l *Log) Write(now time.Time, c auth.Client, a auth.Action, d auth.Decision
 	l.Logger.Log(context.Background(), level, message, attrs...)
 }
 
-func quote(s string) string { return fmt.Sprintf("%.500q", s) }
+// Quoted is a value for a log that a client has chosen. It has at most 500 characters there, and
+// can't forge an entry.
+type Quoted string
+
+func (q Quoted) String() string { return fmt.Sprintf("%.500q", string(q)) }
+
+// Unquoted returns the value for a log in JSON, which adds its own quotes.
+func (q Quoted) Unquoted() string { return fmt.Sprintf("%.500s", string(q)) }
 
 // admit reports whether a denial may be logged, and how many were suppressed before it.
 func (l *Log) admit(now time.Time) (suppressed int, ok bool) {

@@ -6,8 +6,29 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/security/auth"
 )
+
+func TestNamesAreQuotedOnce(t *testing.T) {
+	var text, json strings.Builder
+	levels := logging.NewLoggers(slog.LevelInfo)
+	for _, logger := range []*slog.Logger{logging.New(&text, func() {}, levels), logging.NewJSON(&json, func() {}, levels)} {
+		l := Log{Logger: logger}
+		l.Write(time.Unix(1, 0), auth.Client{Principal: "User:b\"ob\n"}, auth.Action{Name: strings.Repeat("é", 501)}, auth.Decision{})
+	}
+	f := func(got string, want ...string) {
+		t.Helper()
+		for _, part := range want {
+			if !strings.Contains(got, part) {
+				t.Errorf("%s lacks %s", got, part)
+			}
+		}
+	}
+	name := `"` + strings.Repeat("é", 500) + `"`
+	f(text.String(), ` principal="User:b\"ob\n" `, " resource="+name+" ")
+	f(json.String(), `,"principal":"User:b\"ob\n",`, `,"resource":`+name+",")
+}
 
 func TestDenialsAreLimited(t *testing.T) {
 	var out strings.Builder
