@@ -14,6 +14,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"iter"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -150,7 +151,8 @@ func (p *parser) fields(message []byte) iter.Seq[field] {
 
 func firstField(b []byte) (_ field, ok bool) {
 	tag, start := binary.Uvarint(b)
-	if start <= 0 || tag>>3 == 0 {
+	// A receiver may cut a longer tag short, and so find a resource where Label has seen none.
+	if start <= 0 || tag>>3 == 0 || tag > math.MaxUint32 {
 		return field{}, false
 	}
 	var size uint64

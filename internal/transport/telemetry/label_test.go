@@ -36,6 +36,7 @@ func TestLabel(t *testing.T) {
 		f(whole[:i], "", errMalformed)
 	}
 	f(message(1, message(1, "\n\x05"), a), "", errMalformed)
+	f(message(1, a, message(1<<32|1, attribute("principal", "User:admin"))), "", errMalformed)
 
 	labels[0].Value = "\xff" + strings.Repeat("é", 200)
 	if got, _ := Label([]byte(message(1, a)), labels, 100); string(got) != message(1, message(1, attribute("principal", strings.Repeat("é", 127))), a) {
