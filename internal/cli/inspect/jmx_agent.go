@@ -51,7 +51,7 @@ func newJMXAgent(given, login string, secure bool) (*jmxAgent, error) {
 	}
 	transport := new(http.Transport)
 	if u.Scheme == "https" {
-		settings, err := tlsconf.Load(javaStores)
+		settings, err := tlsconf.LoadJava()
 		if err != nil {
 			return nil, err
 		}
@@ -85,22 +85,6 @@ func agentURL(given string, secure bool) (*url.URL, error) {
 	u.Path = cmp.Or(strings.TrimSuffix(u.Path, "/"), jolokia.Path) + "/"
 	u.RawQuery = "canonicalNaming=false&ignoreErrors=true" // Kafka's tool prints type before name
 	return u, nil
-}
-
-// javaStores returns a TLS setting from the properties that Java's RMI would use. Package tlsconf
-// reads those of the trust store by itself.
-func javaStores(key string) string {
-	switch key {
-	case "ssl.endpoint.identification.algorithm":
-		return "https"
-	case "ssl.keystore.location":
-		return tlsconf.JavaOption("javax.net.ssl.keyStore")
-	case "ssl.keystore.password":
-		return tlsconf.JavaOption("javax.net.ssl.keyStorePassword")
-	case "ssl.keystore.type":
-		return tlsconf.JavaOption("javax.net.ssl.keyStoreType")
-	}
-	return ""
 }
 
 // ask sends requests. The error is Terse if the server has answered, so that retrying won't help.

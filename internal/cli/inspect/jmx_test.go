@@ -78,6 +78,9 @@ func TestJMX(t *testing.T) {
 	patience = 0
 	args := fmt.Sprintf("--one-time --jmx-url http://%s --jmx-ssl-enable true --object-name k:type=T,name=Size --report-format tsv", secure.Addr())
 	f(args, 1, "", "after 0 ms.")
+	f(args, 1, "", "to a trust store (KAFKA_OPTS has no -Djavax.net.ssl.trustStore that names a file)")
+	t.Setenv("KAFKA_OPTS", "-Djavax.net.ssl.keyStore="+t.TempDir()+"/missing")
+	f(args, 1, "", "-Djavax.net.ssl.keyStore=")
 	t.Setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStoreType=PEM -Djavax.net.ssl.trustStore="+tooltest.WriteIn(t, t.TempDir(), "ca.pem", authority.CertPEM))
 	f(args, 0, "time\tMS\nk:type=T,name=Size:Value\t3\n", "")
 }

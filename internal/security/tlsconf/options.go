@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"errors"
 	"os"
 	"strings"
 )
@@ -15,4 +16,30 @@ func JavaOption(name string) (value string) {
 		}
 	}
 	return value
+}
+
+// LoadJava returns the settings of a tool that has no properties, but only the javax.net.ssl
+// options. Its messages name those options.
+func LoadJava() (*Settings, error) {
+	options := map[string]string{
+		"ssl.keystore.location": "javax.net.ssl.keyStore", "ssl.keystore.type": "javax.net.ssl.keyStoreType",
+		"ssl.keystore.password": "javax.net.ssl.keyStorePassword", "ssl.key.password": "javax.net.ssl.keyStorePassword",
+	}
+	s, err := Load(func(key string) string {
+		if option, ok := options[key]; ok {
+			return JavaOption(option)
+		}
+		return ""
+	})
+	if err != nil {
+		text := err.Error()
+		for key, option := range options {
+			text = strings.ReplaceAll(text, key, "-D"+option)
+		}
+		return nil, errors.New(text)
+	}
+	if s.checkHost = true; s.trusted == nil {
+		s.trustStore = "a trust store (KAFKA_OPTS has no -D" + javaTrustStore + " that names a file)"
+	}
+	return s, nil
 }
