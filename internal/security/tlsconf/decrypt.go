@@ -29,6 +29,8 @@ import (
 type password struct {
 	text string
 	wide []byte // UTF-16 with a terminator
+	// stranger means that anybody may have sent the encrypted data, which sets the cost of its key.
+	stranger bool
 }
 
 func newPassword(text string) password {
@@ -42,7 +44,16 @@ func newPassword(text string) password {
 // maxIterations keeps a damaged file from using minutes of CPU time. Java's limit is 5 million.
 const maxIterations = 10_000_000
 
-var errDecrypt = errors.New("wrong password or damaged data")
+// The limits for a stranger are above the defaults of OpenSSL and keytool.
+const (
+	strangerIterations = 1_000_000
+	strangerWork       = 1 << 17 // of scrypt; times 128 bytes of memory
+)
+
+var (
+	errDecrypt = errors.New("wrong password or damaged data")
+	errCostly  = errors.New("its encryption takes too much work; encrypt it again with openssl pkcs8 -topk8")
+)
 
 // unsupportedError names an algorithm by its object identifier.
 type unsupportedError struct{ id asn1.ObjectIdentifier }
@@ -173,6 +184,8 @@ func (p password) prepare(algorithm pkix.AlgorithmIdentifier) (s scheme, key, iv
 	}
 	if !decode(algorithm.Parameters.FullBytes, &params) || params.Iterations > maxIterations {
 		return s, nil, nil, errDecrypt
+	} else if p.stranger && params.Iterations > strangerIterations {
+		return s, nil, nil, errCostly
 	}
 	if s.pbkdf1 != nil {
 		sum := rehash(s.pbkdf1(), append([]byte(p.text), params.Salt...), params.Iterations)
@@ -192,6 +205,8 @@ func (p password) deriveModern(algorithm pkix.AlgorithmIdentifier, size int) ([]
 		const maxWork = 1 << 23 // times 128 bytes of memory
 		if !decode(algorithm.Parameters.FullBytes, &params) || size == 0 || min(params.R, params.P) < 1 || params.N > maxWork/params.R/params.P {
 			return nil, errDecrypt
+		} else if p.stranger && params.N > strangerWork/params.R/params.P {
+			return nil, errCostly
 		}
 		return scrypt.Key([]byte(p.text), params.Salt, params.N, params.R, params.P, size)
 	case idPBKDF2:
@@ -203,6 +218,8 @@ func (p password) deriveModern(algorithm pkix.AlgorithmIdentifier, size int) ([]
 		}
 		if !decode(algorithm.Parameters.FullBytes, &params) || params.Iterations > maxIterations {
 			return nil, errDecrypt
+		} else if p.stranger && params.Iterations > strangerIterations {
+			return nil, errCostly
 		}
 		if size == 0 {
 			if size = params.Size; size < sha1.Size || size > sha512.BlockSize { // RFC 9579 forbids short keys

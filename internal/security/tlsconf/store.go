@@ -33,6 +33,7 @@ type secrets struct {
 	storeKey   string // the property with the store's password
 	store, key string
 	wantKeys   bool // false for a trust store
+	stranger   bool // anybody may have sent the store, so reading it must be cheap
 }
 
 var errKeyPassword = errors.New("the private key cannot be decrypted; correct ssl.key.password")
@@ -155,8 +156,12 @@ func (st *store) parsePEM(text string, pass secrets) error {
 			return errors.New("the private key has OpenSSL's legacy encryption; convert it with openssl pkcs8 -topk8")
 		case err != nil:
 			return fmt.Errorf("a %s block is not valid base64", kind)
+		case isKey && pass.stranger && (len(st.keys) > 0 || len(der) > strangerKeyBytes):
+			return errors.New("send only one private key, of at most 8,192 bits")
 		case isKey:
-			err = st.addKey(kind, der, newPassword(pass.key))
+			p := newPassword(pass.key)
+			p.stranger = pass.stranger
+			err = st.addKey(kind, der, p)
 		default:
 			err = st.addCert(der)
 		}
@@ -202,7 +207,7 @@ func (st *store) addKey(kind string, der []byte, p password) error {
 	case "EC PRIVATE KEY":
 		key, err = x509.ParseECPrivateKey(der)
 	case encryptedKey:
-		if der, err = p.decryptKey(der); errors.As(err, &unsupportedError{}) {
+		if der, err = p.decryptKey(der); errors.As(err, &unsupportedError{}) || errors.Is(err, errCostly) {
 			return fmt.Errorf("decrypt the private key: %w", err)
 		} else if err != nil {
 			return errKeyPassword

@@ -24,6 +24,9 @@ type Settings struct {
 	minVersion, maxVersion uint16
 	ciphers                []uint16 // nil means Go's defaults
 	checkHost              bool
+	// insist makes a client show its first certificate even if the server doesn't announce the
+	// issuer. Otherwise it would show none, and pass as anonymous if the server allows that.
+	insist bool
 }
 
 // Load reads the properties and their stores. get must return the value of a property, or "" if it
@@ -89,6 +92,9 @@ func (s *Settings) config() *tls.Config {
 func (s *Settings) Client(host string) *tls.Config {
 	c := s.config()
 	c.ServerName = host
+	if s.insist {
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &s.keys[0], nil }
+	}
 	c.InsecureSkipVerify = true // replaced by the function below
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		err := s.verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth)

@@ -8,11 +8,15 @@ import (
 	"slices"
 )
 
-// LoadUser reads a user's key and certificates from PEM text, and returns the subject.
+// strangerKeyBytes is enough for an encrypted RSA key of 8,192 bits.
+const strangerKeyBytes = 5 << 10
+
+// LoadUser reads a user's key and certificates from PEM text, and returns the subject. It limits
+// the work, since the user has not logged in yet.
 func LoadUser(pem, keyPassword string) (user *Settings, subject string, err error) {
 	var st store
 	user = new(Settings)
-	if err = st.parsePEM(pem, secrets{storeKey: "the key's password", key: keyPassword, wantKeys: true}); err == nil {
+	if err = st.parsePEM(pem, secrets{storeKey: "the key's password", key: keyPassword, wantKeys: true, stranger: true}); err == nil {
 		user.keys, err = st.pairs()
 	}
 	if err != nil {
@@ -33,7 +37,7 @@ func LoadUser(pem, keyPassword string) (user *Settings, subject string, err erro
 func (s *Settings) For(user *Settings) *Settings {
 	c := *s
 	if c.keys = nil; user != nil {
-		c.keys = user.keys
+		c.keys, c.insist = user.keys, true
 	}
 	var own []*x509.Certificate
 	for _, key := range s.keys {
