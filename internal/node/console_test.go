@@ -98,7 +98,7 @@ const (
 )
 
 func TestConsoleOnlyServesItsOwnPages(t *testing.T) {
-	n, _ := startWithRecord(t, "highwater.console.hosts=console.test")
+	n, _ := startWithRecord(t, "highwater.console.hosts=https://console.test:8443/kafka")
 	f := func(want string, headers ...string) {
 		t.Helper()
 		newConsoleUser(t, n, headers...).expect(readRecords, "", want)
@@ -143,6 +143,14 @@ func TestConsoleCanBeOff(t *testing.T) {
 	for setting, want := range map[string]string{"highwater.console.access=none": "404", "highwater.http.open=true": "403"} {
 		n, _ := startWithRecord(t, setting)
 		newConsoleUser(t, n).expect(readRecords, "", want)
+	}
+}
+
+func TestConsoleListenerMustExist(t *testing.T) {
+	for name, mistakes := range map[string]int{"plaintext": 0, "CONTROLLER": 1, "MISSING": 1} {
+		if got := node.CheckConsole(configure(t, t.TempDir(), "highwater.console.listener.name="+name)); len(got) != mistakes {
+			t.Errorf("%s: %v", name, got)
+		}
 	}
 }
 

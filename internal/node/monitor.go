@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/api"
@@ -18,6 +19,9 @@ import (
 
 // startMonitor opens the HTTP listener. Later steps add the sources that they create.
 func (n *Node) startMonitor(context.Context) error {
+	if bad := CheckConsole(n.static); len(bad) > 0 {
+		return &StartError{Class: config.ConfigException, Text: bad[0].Text, Hint: bad[0].Fix}
+	}
 	err := n.monitor.Listen(monitor.Sources{
 		Starting: func() bool { return n.phase.is(starting) },
 		Stopping: func() bool { return n.phase.is(stopping) },
@@ -31,6 +35,17 @@ func (n *Node) startMonitor(context.Context) error {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}
 	}
 	return nil
+}
+
+// CheckConsole returns the mistakes for which a broker would refuse the console's settings.
+func CheckConsole(c *config.Broker) []config.Finding {
+	const key = "highwater.console.listener.name"
+	name := c.HighwaterConsoleListenerName()
+	if !c.IsBroker || name == "" || slices.ContainsFunc(c.AdvertisedBroker, func(e config.Endpoint) bool { return strings.EqualFold(e.Listener, name) }) {
+		return nil
+	}
+	return []config.Finding{{Level: config.LevelMistake, Key: key, Text: key + ": this broker has no listener " + name + " for clients",
+		Fix: "Name one of advertised.listeners, or remove the key."}}
 }
 
 // console returns the web console, or nil if it is turned off.

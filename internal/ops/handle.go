@@ -55,7 +55,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		s.limited(w, r, func() { answer(w, r, s.opts.Questions[path]) })
 	default:
 		paths := slices.Concat([]string{metricsPath}, slices.Sorted(maps.Keys(s.opts.Probes)), slices.Sorted(maps.Keys(s.opts.Questions)))
-		http.Error(w, "unknown path; use one of "+strings.Join(paths, " "), http.StatusNotFound)
+		text := "unknown path; use one of " + strings.Join(paths, " ")
+		if s.opts.Site != nil {
+			text += "\nThe console is at /. A proxy must remove its own prefix from the path."
+		}
+		http.Error(w, text, http.StatusNotFound)
 	}
 }
 

@@ -7,6 +7,7 @@ export const count = (n: number | null | undefined) => (n === null || n === unde
 export const many = (n: number, what: string) => `${count(n)} ${what}${n === 1 ? "" : "s"}`;
 
 export function size(bytes: number): string {
+  if (bytes < 0) return "–";
   if (bytes < 1000) return `${bytes} B`;
   let [n, unit] = [bytes / 1000, 0];
   for (; n >= 999.95; unit++) n /= 1000;

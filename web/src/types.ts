@@ -120,7 +120,7 @@ export interface Cluster {
   topics: Topic[];
   moves: Move[];
   partitions: Partition[];
-  topic: { configs: Config[]; note: string } | null;
+  topic: { configs: Config[]; note: string; denied: string[]; acls: string[][] } | null;
   written: number | null;
   at: number;
 }

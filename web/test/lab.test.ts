@@ -68,6 +68,12 @@ test("the lab from start to end", async (t) => {
   await see(page, `Node ${alone} has dropped offsets`);
   await see(page, "That is why acks=all matters");
 
+  await dev.tool("topics --delete --topic highwater-lab");
+  await follow(/^Start the producer/);
+  await see(page, "Kill the leader");
+  await readMore(3);
+  assert.equal(await number("Lost"), 0);
+
   await page.locator(".node.leads").getByRole("button", { name: "Freeze" }).click();
   await press(page, "Freeze it");
   await see(page, "Frozen");

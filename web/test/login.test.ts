@@ -41,13 +41,16 @@ highwater.http.listener=http://:${port + 3}
   await page.getByLabel("User").fill("reader");
   await page.getByLabel("Password").fill("wrong");
   await page.keyboard.press("Enter");
-  await see(page, "Invalid username or password");
+  await see(page, "The user or the password is wrong");
   await inspect(page, "login");
   await page.getByLabel("Password").fill("secret");
   await page.keyboard.press("Enter");
   await see(page, "2 topics");
   await inspect(page, "limited");
   assert.equal(await page.getByText(/private|Create a topic/).count(), 0);
+  await page.goto(`${url}topics/public`);
+  await see(page, "don't allow you to write this topic");
+  assert.equal(await page.getByText("0 B").count(), 0); // the size is unknown
   await page.goto(`${url}topics/public/messages`);
   await see(page, "a record in public");
   await page.goto(`${url}topics/listed/messages`);

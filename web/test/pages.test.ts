@@ -24,6 +24,8 @@ before(async () => {
   await dev.tool("console-consumer --topic orders --from-beginning", ["--group", hostile, "--command-property", `client.id=${hostile}`], {
     until: /order/,
   });
+  await dev.tool("configs --alter --group workers --add-config share.auto.offset.reset=earliest");
+  await dev.tool("console-share-consumer --topic orders --group workers", [], { until: /order/ });
   await dev.tool("configs --alter --entity-type clients --add-config producer_byte_rate=1000000", ["--entity-name", hostile]);
   await dev.tool("producer-perf-test --topic payments --num-records 6000 --record-size 1000 --throughput -1");
   const plan = file("plan.json", JSON.stringify({ version: 1, partitions: [{ topic: "payments", partition: 0, replicas: [1, 3] }] }));
@@ -80,6 +82,12 @@ for (const [way, address, ...texts] of tour) {
     await inspect(page, address.replace(/\?.*/, "-one").replaceAll("/", "-") || "overview");
   });
 }
+
+test("a share group has members and a lag", async () => {
+  await page.goto(`${dev.url}groups?id=workers`);
+  await see(page, "orders-0, orders-1, orders-2");
+  await page.getByRole("img", { name: /^The lag/ }).waitFor();
+});
 
 test("records by offset, page by page, and by time", async () => {
   await page.goto(`${dev.url}topics/orders/messages`);
@@ -234,9 +242,11 @@ test("the console says why a cluster refuses writes", async () => {
   await see(page, "Yes, it is safe to set it to 2.");
   await press(page, "Set it");
   await see(page, "Under-replicated: 3 partitions");
-  process.kill(dev.pids[1] ?? assert.fail("no second node"), "SIGKILL");
   await page.goto(dev.url);
+  await see(page, "2 of 3");
+  process.kill(dev.pids[1] ?? assert.fail("no second node"), "SIGKILL");
   await see(page, "No active controller answers");
+  assert.equal(await page.getByText(/Broker 1:|unclean/).count(), 0);
   await inspect(page, "no-quorum");
   process.kill(dev.pids[0] ?? assert.fail("no first node"), "SIGKILL");
 });

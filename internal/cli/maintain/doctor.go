@@ -48,7 +48,11 @@ func doctorCommand(m *maintenance) error {
 	if err != nil {
 		return err
 	}
-	if m.recovering = m.printRecovery(); m.printDiagnosis(x) || m.recovering || x.NoQuorum != nil {
+	for _, line := range (survey.Surveyor{Links: m.Links}).Recovery() {
+		m.recovering = true
+		m.Env.Println(line)
+	}
+	if m.printDiagnosis(x) || m.recovering || x.NoQuorum != nil {
 		return tool.Exit(1)
 	}
 	m.Env.Println("All replicas and controllers are in sync.")

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -89,35 +88,4 @@ func (m *maintenance) connectToControllers(option *tool.Option) error {
 	a.PlainTimeouts = true
 	m.Links = client.NewLinks(a)
 	return nil
-}
-
-// printRecovery prints what a recovered quorum waits for, and reports whether it does. An error
-// only means less evidence.
-func (m *maintenance) printRecovery() bool {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
-	resp, err := m.Admin.Any("describeConfigs", req)
-	if err != nil {
-		return false
-	}
-	state := map[string]string{}
-	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
-		for _, c := range r.Configs {
-			if name, ok := strings.CutPrefix(c.Name, "highwater.recovery."); ok && c.Value != nil {
-				state[name] = *c.Value
-			}
-		}
-	}
-	switch waiting := state["waiting.for"]; {
-	case state["leader.epoch"] == "":
-		return false
-	case waiting == "":
-		m.Env.Printf("The quorum was recovered. Partitions that had replicas only on the lost brokers %s have no leader.\n", state["lost.brokers"])
-	default:
-		m.Env.Printf("The recovered quorum waits for the logs of these brokers: %s. Start them; the active controller's log has the reasons.\n", waiting)
-		m.Env.Println("Don't hold an unclean election. If the data of one is lost, put its id in place of ID:")
-		m.Env.Printf("  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config 'highwater.recovery.lost.brokers=[%s]'\n",
-			strings.TrimPrefix(state["lost.brokers"]+",ID", ","))
-	}
-	return true
 }

@@ -134,6 +134,7 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 			r.Add(node.CheckSecurity(c, osfs.New(""))...)
 			r.Add(node.CheckMigration(c)...)
 			r.Add(node.CheckTelemetry(c)...)
+			r.Add(node.CheckConsole(c)...)
 		}
 		return r, nil
 	}

@@ -127,10 +127,11 @@ func (l *devLab) Watch(ctx context.Context) func() any {
 func (l *devLab) Do(ctx context.Context, action string, node int) error {
 	switch action {
 	case "acks-all", "acks-1":
-		if err := l.createTopic(ctx); err != nil {
+		from, err := l.prepareTopic(ctx)
+		if err != nil {
 			return err
 		}
-		return l.load.start(l.seeds(), action == "acks-all")
+		return l.load.start(l.seeds(), action == "acks-all", from)
 	case "pause":
 		l.load.pause()
 		return nil
@@ -144,12 +145,16 @@ func (l *devLab) close() {
 	l.work.Wait()
 }
 
-func (l *devLab) createTopic(ctx context.Context) error {
+// prepareTopic creates the topic if need be, and returns an offset that is committed.
+func (l *devLab) prepareTopic(ctx context.Context) (committed int64, err error) {
 	l.mu.Lock()
-	exists, minISR := l.picture.Partition != nil, l.picture.MinISR
+	p, minISR := l.picture.Partition, l.picture.MinISR
+	if p != nil && p.Leader > 0 && int(p.Leader) <= len(l.nodes) {
+		committed = l.picture.Nodes[p.Leader-1].HighWatermark
+	}
 	l.mu.Unlock()
-	if exists {
-		return nil
+	if p != nil {
+		return committed, nil
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: devLabTopic, NumPartitions: 1, ReplicationFactor: int16(len(l.nodes)),
@@ -158,12 +163,12 @@ func (l *devLab) createTopic(ctx context.Context) error {
 	defer asker.close()
 	r, err := asker.ask(ctx, l.seeds()[0], req)
 	if err != nil {
-		return fmt.Errorf("create topic %s: %w", devLabTopic, err)
+		return 0, fmt.Errorf("create topic %s: %w", devLabTopic, err)
 	}
 	if t := r.(*kmsg.CreateTopicsResponse).Topics[0]; t.ErrorCode != 0 && t.ErrorCode != kerr.TopicAlreadyExists.Code {
-		return fmt.Errorf("create topic %s: %w", devLabTopic, client.CodeError(t.ErrorCode, t.ErrorMessage))
+		return 0, fmt.Errorf("create topic %s: %w", devLabTopic, client.CodeError(t.ErrorCode, t.ErrorMessage))
 	}
-	return nil
+	return 0, nil
 }
 
 // asker sends single requests to nodes, without retries.
@@ -310,8 +315,9 @@ func (l *devLab) noteLog(i int, log []epochRange) {
 func (l *devLab) noteLeadership(n *labNode) {
 	was, now := l.picture.Partition, n.Believes
 	switch {
-	case !slices.ContainsFunc(l.picture.Nodes, func(n labNode) bool { return n.Believes != nil && n.Condition == running }) && now == nil && n.Condition == running:
-		l.picture.Partition = nil // the topic was deleted
+	case now == nil && was != nil && n.Condition == running && !slices.ContainsFunc(l.picture.Nodes, func(n labNode) bool { return n.Believes != nil && n.Condition == running }):
+		l.picture.Partition, l.picture.Events = nil, []labEvent{} // the topic was deleted
+		l.load.pause()
 		return
 	case now == nil || was != nil && (now.Epoch < was.Epoch || now.Epoch == was.Epoch && int(was.Leader) != n.ID):
 		return

@@ -28,7 +28,6 @@ type devLoad struct {
 	tally *tally     // of the current run
 	// producer is nil before the first run. It stays open during a pause, to finish its records.
 	producer *kgo.Client
-	position int64 // the consumer's next offset
 }
 
 // loadCounts describes a run.
@@ -46,13 +45,14 @@ type loadCounts struct {
 // tally counts the records of one run, which are numbered from 0.
 type tally struct {
 	loadCounts
-	prefix string        // of the values of this run
-	seen   map[int]bool  // the records that were read
-	unread map[int]int64 // the offsets of those that were acknowledged, but not read
+	position int64         // the consumer's next offset
+	prefix   string        // of the values of this run
+	seen     map[int]bool  // the records that were read
+	unread   map[int]int64 // the offsets of those that were acknowledged, but not read
 }
 
-func newTally(acksAll bool) *tally {
-	return &tally{loadCounts{Running: true, AcksAll: acksAll}, "run " + rand.Text()[:4] + ", record ", map[int]bool{}, map[int]int64{}}
+func newTally(acksAll bool, from int64) *tally {
+	return &tally{loadCounts{Running: true, AcksAll: acksAll}, from, "run " + rand.Text()[:4] + ", record ", map[int]bool{}, map[int]int64{}}
 }
 
 func (t *tally) acknowledge(number int, offset int64, waited time.Duration) {
@@ -75,11 +75,11 @@ func (t *tally) read(value []byte) {
 	}
 }
 
-// counts takes the consumer's position. A record is lost if the consumer has passed its offset.
-func (t *tally) counts(position int64) loadCounts {
+// counts calls a record lost if the consumer has passed its offset.
+func (t *tally) counts() loadCounts {
 	c := t.loadCounts
 	for _, offset := range t.unread {
-		if offset < position {
+		if offset < t.position {
 			c.Lost++
 		}
 	}
@@ -92,15 +92,15 @@ func (l *devLoad) counts() loadCounts {
 	if l.tally == nil {
 		return loadCounts{AcksAll: true}
 	}
-	return l.tally.counts(l.position)
+	return l.tally.counts()
 }
 
 func (l *devLoad) options(seeds []string) []kgo.Opt {
 	return append(labClient(seeds, &l.dialer), kgo.DisableClientMetrics())
 }
 
-// start begins a new run. With acks=1, a producer can't be idempotent.
-func (l *devLoad) start(seeds []string, acksAll bool) error {
+// start begins a new run at an offset. With acks=1, a producer can't be idempotent.
+func (l *devLoad) start(seeds []string, acksAll bool, from int64) error {
 	opts := append(l.options(seeds), kgo.DefaultProduceTopic(devLabTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	if !acksAll {
 		opts = append(opts, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
@@ -109,7 +109,7 @@ func (l *devLoad) start(seeds []string, acksAll bool) error {
 	if err != nil {
 		return err
 	}
-	l.replace(producer, newTally(acksAll))
+	l.replace(producer, newTally(acksAll, from))
 	return nil
 }
 
@@ -137,21 +137,22 @@ func (l *devLoad) close() { l.replace(nil, nil) }
 func (l *devLoad) run(ctx context.Context, seeds []string) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
-	for reads := false; client.Sleep(ctx, devLoadPause) == nil; {
-		if l.send() && !reads {
-			reads = true
-			reading.Go(func() { l.consume(ctx, seeds) })
+	// Each run has its own consumer, because the topic may be a new one.
+	for current := (*tally)(nil); client.Sleep(ctx, devLoadPause) == nil; {
+		if t := l.send(); t != current && t != nil {
+			current = t
+			reading.Go(func() { l.consume(ctx, seeds, t) })
 		}
 	}
 }
 
-// send writes the next record, and reports whether there is a run.
-func (l *devLoad) send() bool {
+// send writes the next record, and returns the current run or nil.
+func (l *devLoad) send() *tally {
 	l.mu.Lock()
 	t, producer := l.tally, l.producer
 	if t == nil || !t.Running || t.Sent-t.Acknowledged >= mostWaiting {
 		l.mu.Unlock()
-		return t != nil
+		return t
 	}
 	number, sent := t.Sent, time.Now()
 	t.Sent++
@@ -163,12 +164,12 @@ func (l *devLoad) send() bool {
 			t.acknowledge(number, r.Offset, time.Since(sent))
 		}
 	})
-	return true
+	return t
 }
 
-func (l *devLoad) consume(ctx context.Context, seeds []string) {
+func (l *devLoad) consume(ctx context.Context, seeds []string, t *tally) {
 	l.mu.Lock()
-	from := kgo.NewOffset().At(l.position)
+	from := kgo.NewOffset().At(t.position)
 	l.mu.Unlock()
 	consumer, err := kgo.NewClient(append(l.options(seeds), kgo.FetchMaxWait(time.Second), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{devLabTopic: {0: from}}))...)
@@ -176,13 +177,15 @@ func (l *devLoad) consume(ctx context.Context, seeds []string) {
 		return // start has succeeded with the same options
 	}
 	defer consumer.Close()
-	for ctx.Err() == nil {
-		records := consumer.PollFetches(ctx).Records()
+	for wanted := true; wanted; {
+		poll, cancel := context.WithTimeout(ctx, time.Second)
+		records := consumer.PollFetches(poll).Records()
+		cancel()
 		l.mu.Lock()
-		for _, r := range records {
-			if l.tally != nil && ctx.Err() == nil { // otherwise the next consumer reads them
-				l.tally.read(r.Value)
-				l.position = r.Offset + 1
+		if wanted = l.tally == t && ctx.Err() == nil; wanted { // otherwise the next consumer reads them
+			for _, r := range records {
+				t.read(r.Value)
+				t.position = r.Offset + 1
 			}
 		}
 		l.mu.Unlock()

@@ -11,14 +11,14 @@ import (
 )
 
 func TestTally(t *testing.T) {
-	n := newTally(false)
+	n := newTally(false, 13)
 	for number := range 4 {
 		n.acknowledge(number, int64(10+number), 0)
 	}
 	for _, value := range []string{n.prefix + "0", n.prefix + "2", n.prefix + "2", "another run's 1"} {
 		n.read([]byte(value))
 	}
-	if c := n.counts(13); c.Read != 2 || c.Doubled != 1 || c.Lost != 1 { // the last one may still come
+	if c := n.counts(); c.Read != 2 || c.Doubled != 1 || c.Lost != 1 { // the last one may still come
 		t.Errorf("%+v", c)
 	}
 }

@@ -132,24 +132,26 @@ func statusOf(err error) int {
 // checkHost refuses a name that another site may have pointed at this machine (DNS rebinding). With
 // TLS, the certificate prevents that.
 func (c *Console) checkHost(r *http.Request, t *Target) error {
-	host := r.Host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
-	host = strings.TrimSuffix(strings.Trim(host, "[]"), ".")
+	host := hostOf(r.Host)
 	names := append([]string{"localhost"}, c.opts.Hosts...)
 	if t != nil {
 		names = append(names, t.names...)
 	}
-	if _, err := netip.ParseAddr(host); err == nil || r.TLS != nil || slices.ContainsFunc(names, func(name string) bool {
-		if h, _, err := net.SplitHostPort(name); err == nil {
-			name = h
-		}
-		return strings.EqualFold(name, host)
-	}) {
+	if _, err := netip.ParseAddr(host); err == nil || r.TLS != nil || slices.ContainsFunc(names, func(name string) bool { return hostOf(name) == host }) {
 		return nil
 	}
 	return refuse(http.StatusForbidden, "the console doesn't know the host name %.100q; add it to highwater.console.hosts", host)
+}
+
+// hostOf returns the name in a host, a host and a port, or a URL.
+func hostOf(s string) string {
+	if u, err := url.Parse(s); err == nil && u.Host != "" {
+		s = u.Host
+	}
+	if host, _, err := net.SplitHostPort(s); err == nil {
+		s = host
+	}
+	return strings.ToLower(strings.TrimSuffix(strings.Trim(s, "[]"), "."))
 }
 
 func (c *Console) route(w http.ResponseWriter, r *http.Request, call string, t *Target) error {

@@ -61,6 +61,14 @@ func TestACLHosts(t *testing.T) {
 	f("User:reader", "10.0.0.1", deny, false)
 }
 
+func TestPlainProxyIsNoticed(t *testing.T) {
+	r := httptest.NewRequest("GET", "/", nil)
+	r.ProtoMinor = 0
+	if v, err := New(Options{}).visitor(r, &Target{}); err != nil || !strings.Contains(v.limited, "proxy") {
+		t.Error(v, err)
+	}
+}
+
 func TestLoginsDontEvictOthers(t *testing.T) {
 	var s sessions
 	other, oldest := s.add(identity{name: "other"}), s.add(identity{name: "busy"})

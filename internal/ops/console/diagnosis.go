@@ -32,7 +32,7 @@ var advice = map[state]string{
 	underReplicated: "Clients are not affected yet, but there are fewer copies. Repair or start the brokers named here.",
 	refusingWrites: "Too few replicas are in sync, so producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. " +
 		"Repair or start the brokers named here. A lower min.insync.replicas also helps, but keeps new records on fewer nodes.",
-	offline: survey.OfflineAdvice,
+	offline: "First start the brokers named here. A broker with a failed directory needs a working disk and a restart. " + survey.OfflineAdvice,
 }
 
 // problem is one answer to what is wrong.
@@ -51,9 +51,12 @@ type diagnosis struct {
 	*survey.View
 	findings []survey.Finding
 	noQuorum error
+	recovery []string // what a recovered quorum waits for
+	// successors counts the partitions whose leader is silent while another replica is in sync.
+	successors int
 }
 
-func diagnose(x *survey.Examination) *diagnosis {
+func diagnose(k *connection, x *survey.Examination) *diagnosis {
 	v := *x.View
 	d := &diagnosis{View: &v, findings: x.Findings(survey.FirstFew)}
 	if !client.Denied(x.NoQuorum) && x.NoQuorum != survey.ErrZooKeeperMode {
@@ -66,7 +69,13 @@ func diagnose(x *survey.Examination) *diagnosis {
 	for i, p := range v.Partitions {
 		if b, _ := v.Broker(p.Leader); !b.Live {
 			v.Partitions[i].Leader = kafka.NoBroker
+			if len(v.InSync(p)) > 0 {
+				d.successors++
+			}
 		}
+	}
+	if slices.ContainsFunc(x.Partitions, func(p safety.Partition) bool { return p.Leader == kafka.NoBroker }) {
+		d.recovery = k.Recovery()
 	}
 	return d
 }
@@ -133,7 +142,7 @@ func (d *diagnosis) problems() []problem {
 			}
 		}
 		if len(names) > 0 {
-			all = append(all, problem{s >= refusingWrites, s, fmt.Sprintf("%s: %s", states[s], survey.Many(len(names), "partition")), survey.FirstFew(names), list(causes), advice[s]})
+			all = append(all, problem{s >= refusingWrites, s, fmt.Sprintf("%s: %s", states[s], survey.Many(len(names), "partition")), survey.FirstFew(names), list(causes), d.advice(s, len(names))})
 		}
 	}
 	for _, f := range d.findings {
@@ -148,6 +157,34 @@ func (d *diagnosis) problems() []problem {
 		}
 	}
 	return all
+}
+
+// advice says what to do about all n partitions in a state. It suggests an unclean election only if
+// nothing else may help.
+func (d *diagnosis) advice(s state, n int) string {
+	switch {
+	case s != offline:
+	case len(d.recovery) > 0:
+		return strings.Join(d.recovery, " ")
+	case d.noQuorum != nil:
+		return "Only an active controller can elect another leader. Start the brokers named here, and the controllers."
+	case d.successors == n:
+		return "Other replicas are in sync. The controller elects one of them as soon as it has noticed. If this stays, check the network from here to the broker."
+	}
+	return advice[s]
+}
+
+// size returns the bytes of a partition's largest replica, or -1 if no broker has told them.
+func (d *diagnosis) size(p safety.Partition) int64 {
+	most := int64(-1)
+	for _, id := range p.Replicas {
+		if r := d.Reports[id]; r != nil {
+			if n, told := r.Sizes[survey.KeyOf(p.ID)]; told {
+				most = max(most, n)
+			}
+		}
+	}
+	return most
 }
 
 func internal(p kafka.TopicPartition) bool { return strings.HasPrefix(p.Topic, "__") }

@@ -49,7 +49,8 @@ type visitor struct {
 // visitor returns who has sent a request.
 func (c *Console) visitor(r *http.Request, t *Target) (*visitor, error) {
 	v := &visitor{identity: identity{name: "ANONYMOUS", principal: "User:ANONYMOUS"}, target: t, address: r.RemoteAddr}
-	proxied := cmp.Or(r.Header.Get("Forwarded"), r.Header.Get("X-Forwarded-For"), r.Header.Get("X-Real-Ip")) != ""
+	// Without any settings, nginx adds no header, but it speaks HTTP/1.0.
+	proxied := !r.ProtoAtLeast(1, 1) || cmp.Or(r.Header.Get("Forwarded"), r.Header.Get("X-Forwarded-For"), r.Header.Get("X-Real-Ip")) != ""
 	switch {
 	case t.needsLogin():
 		s := c.sessions.find(r.Header.Get(sessionHeader))
@@ -121,6 +122,9 @@ func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []
 	defer k.Close()
 	if _, err := k.layout([]string{}); err != nil {
 		c.opts.Log.Info("failed login to the console", "user", id.name, "address", r.RemoteAddr, "reason", err)
+		if loginFailed(err) && id.principal != "" {
+			return nil, refuse(http.StatusForbidden, "the user or the password is wrong for this mechanism")
+		}
 		return nil, err
 	}
 	if err := v.checkAddress(); err != nil {

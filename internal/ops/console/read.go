@@ -118,5 +118,8 @@ func (s *span) advanceIn(b record.Batch, take func(record.Batch, *record.Record)
 		}
 		s.next = max(s.next, int64(r.Offset)+1)
 	}
-	return reader.Err()
+	if reader.Err() != nil { // the checksum was right
+		return fmt.Errorf("the console reads no compressed record of more than %d MB, and the next one is too large or not valid", maxRecordBytes>>20)
+	}
+	return nil
 }

@@ -71,8 +71,8 @@ type topicRow struct {
 	Partitions int    `json:"partitions"`
 	Factor     int    `json:"factor"`
 	MinISR     int    `json:"minIsr"` // 0 if the user may not see it
-	Bytes      int64  `json:"bytes"`
-	State      state  `json:"state"` // of its worst partition
+	Bytes      int64  `json:"bytes"`  // -1 if unknown
+	State      state  `json:"state"`  // of its worst partition
 	Affected   int    `json:"affected"`
 }
 
@@ -107,18 +107,18 @@ func clusterView(query url.Values) (view, error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		d := diagnose(x)
+		d := diagnose(k, x)
 		page := &clusterPage{Problems: d.problems(), Brokers: d.brokers(), Topics: d.topics(), Moves: d.moves(), Partitions: []partitionRow{}}
 		if x.Quorum != nil {
 			page.Quorum = describeQuorum(x.View)
 		}
-		if denied := cmp.Or(x.NoQuorum, x.Doubt); client.Denied(denied) {
-			page.Note = "Your ACLs hide a part of the picture: " + denied.Error() + "."
+		if client.Denied(x.NoQuorum) || client.Denied(x.Doubt) {
+			page.Note = "Your ACLs hide a part of the picture. All of it needs Describe on the cluster, and Describe and DescribeConfigs on all topics."
 		}
 		for _, p := range d.Partitions {
 			if query.Has("partitions") || p.ID.Topic == query.Get("topic") {
 				page.Partitions = append(page.Partitions, partitionRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Leader: p.Leader,
-					Replicas: p.Replicas, InSync: list(d.InSync(p)), Required: p.Required(), Bytes: p.Size, State: d.state(p)})
+					Replicas: p.Replicas, InSync: list(d.InSync(p)), Required: p.Required(), Bytes: d.size(p), State: d.state(p)})
 			}
 		}
 		if query.Has("topic") && len(page.Partitions) > 0 {
@@ -188,10 +188,13 @@ func (d *diagnosis) topics() []topicRow {
 	rows := []topicRow{}
 	for _, p := range d.Partitions { // sorted by topic
 		if len(rows) == 0 || rows[len(rows)-1].Name != p.ID.Topic {
-			rows = append(rows, topicRow{Name: p.ID.Topic, Factor: len(p.Target()), MinISR: p.MinISR})
+			rows = append(rows, topicRow{Name: p.ID.Topic, Factor: len(p.Target()), MinISR: p.MinISR, Bytes: -1})
 		}
 		row, s := &rows[len(rows)-1], d.state(p)
-		row.Partitions, row.Bytes, row.State = row.Partitions+1, row.Bytes+p.Size, max(row.State, s)
+		row.Partitions, row.State = row.Partitions+1, max(row.State, s)
+		if size := d.size(p); size >= 0 {
+			row.Bytes = max(row.Bytes, 0) + size
+		}
 		if s != healthy {
 			row.Affected++
 		}

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +15,9 @@ import (
 type topicPage struct {
 	Configs []configRow `json:"configs"`
 	Note    string      `json:"note"` // why the configs are missing
+	// Denied lists which of Read and Write the user lacks. ACLs has those that match the topic.
+	Denied []string   `json:"denied"`
+	ACLs   [][]string `json:"acls"`
 }
 
 type configRow struct {
@@ -73,10 +77,42 @@ func describeTopic(k *connection, d *diagnosis, rows []partitionRow) *topicPage 
 		rows[i].partitionDetail = detail
 	}
 	configs, err := topicConfigs(k, name)
+	page := &topicPage{Configs: list(configs), Denied: deniedOperations(k, name), ACLs: list(matchingACLs(k, name))}
 	if err != nil {
-		return &topicPage{Configs: []configRow{}, Note: err.Error()}
+		page.Note = err.Error()
 	}
-	return &topicPage{Configs: configs}
+	return page
+}
+
+// deniedOperations asks a broker what the user may do with a topic. An error only means less
+// evidence.
+func deniedOperations(k *connection, name string) []string {
+	req, denied := kmsg.NewPtrMetadataRequest(), []string{}
+	req.Topics, req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &name}}, false, true
+	r, err := k.Admin.Any("metadata", req)
+	if err != nil {
+		return denied
+	}
+	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+		for _, op := range []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationWrite} {
+			if t.ErrorCode == 0 && t.AuthorizedOperations&(1<<op) == 0 {
+				denied = append(denied, strings.ToLower(op.String()))
+			}
+		}
+	}
+	return denied
+}
+
+// matchingACLs returns nil if the user may not see them.
+func matchingACLs(k *connection, name string) [][]string {
+	r, err := k.Admin.Any("describeAcls", &kmsg.DescribeACLsRequest{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: &name,
+		ResourcePatternType: kmsg.ACLResourcePatternTypeMatch, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny})
+	if err != nil {
+		return nil
+	}
+	rows, _ := aclRows(r)
+	slices.SortFunc(rows, slices.Compare)
+	return rows
 }
 
 // why explains the state of a partition.

@@ -134,11 +134,13 @@ func (s Surveyor) ReadBrokers(v *View) error {
 			answered = append(answered, r.Link)
 		}
 	}
-	if len(answered) > 0 {
-		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout.
-		s.Admin.Prefer(answered[:min(len(answered), 2)])
-	} else {
+	if len(answered) == 0 {
 		v.Doubt = errors.New("no broker is in service")
+	} else if !s.Lenient {
+		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout. A
+		// request that waits for a controller then breaks a link, which a lenient view would blame
+		// on that broker.
+		s.Admin.Prefer(answered[:min(len(answered), 2)])
 	}
 	v.merge()
 	if again, err := s.readMoves(v); err != nil {

@@ -44,7 +44,7 @@ export function GroupList({ query }: { query: URLSearchParams }) {
                 label="Table of groups"
                 rows={rows}
                 columns={columns}
-                empty={query.has("q") ? "No group matches." : "There are no groups yet."}
+                empty={query.has("q") ? "No group matches." : "There are no groups that you may see."}
               />
             </Card>
           </>

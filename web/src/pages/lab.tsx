@@ -98,13 +98,13 @@ const conditions: Record<LabNode["condition"], [Tone, string]> = {
 };
 
 /** Returns the action that ends a node's fault, and its label. */
-export function remedy({ condition }: LabNode): [action: string, label: string] | undefined {
+export function remedy({ condition }: LabNode, { nodes }: Lab): [action: string, label: string] | undefined {
   return condition === "dead"
     ? ["restart", "Restart"]
     : condition === "frozen"
       ? ["thaw", "Thaw"]
       : condition === "cut"
-        ? ["heal", "Reconnect"]
+        ? ["heal", nodes.filter((n) => n.condition === "cut").length > 1 ? "Reconnect all" : "Reconnect"]
         : undefined;
 }
 
@@ -117,7 +117,7 @@ export function role(n: LabNode, { partition: p }: Lab): string {
 
 function NodeCard({ node: n, lab, controls }: { node: LabNode; lab: Lab; controls?: Controls }) {
   const [tone, name] = conditions[n.condition];
-  const cure = remedy(n);
+  const cure = remedy(n, lab);
   const offered: Fault[] = n.condition === "dead" ? [] : cure ? ["kill"] : ["kill", "freeze", "cut"];
   return (
     <section class={`card node ${n.condition} ${lab.partition?.leader === n.id ? "leads" : ""}`} aria-label={`Node ${n.id}`}>

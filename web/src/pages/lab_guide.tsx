@@ -16,8 +16,9 @@ function nextStep(lab: Lab, { run, confirm }: Controls): Step {
   const { partition: p, load, events } = lab;
   const broken = lab.nodes.filter((n) => n.condition !== "running");
   const [first] = broken;
-  const cure = first && remedy(first);
-  const repair: Step["button"] = first && cure && [`${cure[1]} node ${first.id}`, () => run(cure[0], first.id)];
+  const cure = first && remedy(first, lab);
+  const repair: Step["button"] = first &&
+    cure && [cure[1].endsWith(" all") ? cure[1] : `${cure[1]} node ${first.id}`, () => run(cure[0], first.id)];
   const last = (kind: string) => events.filter((e) => e.kind === kind).at(-1);
   if (2 * broken.length > lab.nodes.length) {
     return {
@@ -73,7 +74,7 @@ function nextStep(lab: Lab, { run, confirm }: Controls): Step {
       number: 4,
       title: load.lost ? "Records were lost" : "Nothing was lost",
       button: ["Switch to acks=1", () => run("acks-1")],
-      text: "All logs are equal again, and their colours show where the leader changed. Now let the leader acknowledge records alone, without waiting for copies.",
+      text: "All logs are equal again, and the consumer has read every acknowledged record. Now let the leader acknowledge records alone, without waiting for copies.",
     };
   }
   if (load.lost) {

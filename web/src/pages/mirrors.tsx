@@ -25,7 +25,7 @@ export function Mirrors() {
           {flows.length === 0 && (
             <Card title="0 flows">
               <p class="empty">
-                No mirror copies into this cluster. <code>highwater mirror-maker</code> runs one.
+                No mirror that you may see copies into this cluster. <code>highwater mirror-maker</code> runs one.
               </p>
             </Card>
           )}

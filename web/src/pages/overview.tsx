@@ -71,7 +71,7 @@ function Content({ cluster: c }: { cluster: Cluster }) {
           href="topics"
           label="Topics"
           value={count(c.topics.length)}
-          detail={`${size(sum(c.topics.map((t) => t.bytes)))} without copies`}
+          detail={c.topics.every((t) => t.bytes >= 0) && `${size(sum(c.topics.map((t) => t.bytes)))} without copies`}
         />
         <Stat
           href={affected ? "partitions?problems=1" : "partitions"}

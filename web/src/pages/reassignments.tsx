@@ -57,7 +57,8 @@ export function Reassignments() {
               columns={columns}
               empty={
                 <>
-                  Nothing is moving. <code>highwater balance</code> and <code>highwater drain</code> plan moves for you.
+                  {note ? "No move that you may see is in progress." : "Nothing is moving."} <code>highwater balance</code> and{" "}
+                  <code>highwater drain</code> plan moves for you.
                 </>
               }
             />

@@ -6,6 +6,7 @@ import { go, topicAddress } from "../router";
 import { type Column, numberColumn, Table, textColumn } from "../table";
 import type { Cluster, Config, Partition, Topic } from "../types";
 import { Answer, Badge, Card, matches, Notes, Page, Search, Stat, stateName } from "../ui";
+import { aclTitles, textColumns } from "./security";
 import { Legend, replicasColumn, stateColumn } from "./topics";
 
 export function Tabs({ name, current = "" }: { name: string; current?: string }) {
@@ -99,6 +100,11 @@ function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: T
           )
         );
       })}
+      {!!c.topic?.denied.length && (
+        <p class="notice warn">
+          The ACLs don't allow you to {c.topic.denied.join(" or ")} this topic's records. Clients with your identity are refused too.
+        </p>
+      )}
       <div class="stats">
         <Stat label="Partitions" value={count(topic.partitions)} />
         <Stat
@@ -117,6 +123,11 @@ function PartitionList({ cluster: c, topic, move }: { cluster: Cluster; topic: T
         <Table label="Table of partitions" rows={c.partitions} columns={columns} empty="" />
         <Legend />
       </Card>
+      {!!c.topic?.acls.length && (
+        <Card title="ACLs that match this topic">
+          <Table label="Table of ACLs" rows={c.topic.acls} columns={textColumns(aclTitles)} empty="" />
+        </Card>
+      )}
     </>
   );
 }
@@ -177,7 +188,10 @@ function Reassign({ partition: p, onClose }: { partition: Partition; onClose: ()
   const judgement = useJudgement(step);
   return (
     <Dialog title={`Reassign ${p.topic}-${p.partition}`} action={judged("Reassign", step, judgement)} onClose={onClose}>
-      <Field label="Brokers" hint={`Their ids, the preferred leader first. Each new one copies ${size(p.bytes)}, without a throttle.`}>
+      <Field
+        label="Brokers"
+        hint={`Their ids, the preferred leader first. Each new one copies ${p.bytes > 0 ? size(p.bytes) : "the log"}, without a throttle.`}
+      >
         <input value={text} onInput={(e) => setText(e.currentTarget.value)} />
       </Field>
       {step && <Safety step={`move it to ${words.join(", ")}`} judgement={judgement} />}
@@ -195,7 +209,8 @@ function DeleteTopic({ topic, onClose }: { topic: Topic; onClose: () => void }) 
       onClose={onClose}
     >
       <p class="notice bad">
-        This deletes {size(topic.bytes)} of records in {many(topic.partitions, "partition")}, on all replicas. It can't be undone.
+        This deletes {topic.bytes > 0 ? `${size(topic.bytes)} of` : "all"} records in {many(topic.partitions, "partition")}, on all
+        replicas. It can't be undone.
       </p>
       <Field label="Type the topic's name">
         <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />

@@ -64,7 +64,7 @@ export function Topics({ query }: { query: URLSearchParams }) {
                   label="Table of topics"
                   rows={rows}
                   columns={topicColumns}
-                  empty={query.has("q") ? "No topic matches." : "There are no topics yet."}
+                  empty={query.has("q") ? "No topic matches." : "There are no topics that you may see."}
                 />
               </Card>
             </>
@@ -186,7 +186,7 @@ export function Partitions({ query }: { query: URLSearchParams }) {
               label="Table of partitions"
               rows={rows}
               columns={partitionColumns}
-              empty={c.partitions.length > 0 ? "No partition matches." : "There are no partitions yet."}
+              empty={c.partitions.length > 0 ? "No partition matches." : "There are no partitions that you may see."}
             />
             <Legend />
           </Card>

@@ -52,7 +52,7 @@ export function Transactions({ query }: { query: URLSearchParams }) {
                 label="Table of transactions"
                 rows={rows}
                 columns={columns}
-                empty={query.has("q") ? "No transaction matches." : "No producer uses transactions."}
+                empty={query.has("q") ? "No transaction matches." : "There are no transactions that you may see."}
               />
             </Card>
           </>
