@@ -154,6 +154,14 @@ groups:
           summary: "Group {{ $labels.consumergroup }} keeps falling behind in {{ $labels.topic }}. Its lag is {{ $value | humanize }}."
           action: "See its members with kafka-consumer-groups.sh --describe. Restart or add consumers, or delete the group if nobody uses it."
 
+      - alert: HighwaterRecordsDamaged
+        expr: highwater_damaged_ranges > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records that it has not repaired."
+          action: "Run highwater doctor. It names the offsets, and says whether a good copy exists."
+
       - alert: HighwaterLoginsFailing
         expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0
         for: 15m

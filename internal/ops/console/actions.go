@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/ops/survey"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/security/audit"
 )
 
 // step is a question or a change. Each action uses some of the fields.
@@ -91,7 +92,8 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 		}
 	}
 	err = a.do(k, s)
-	c.opts.Log.Info("change from the console", "action", s.Action, "topic", fmt.Sprintf("%.249s", s.Topic), "user", v.name, "address", v.address, "forced", s.Force, "error", err)
+	c.opts.Log.Info("change from the console", "action", s.Action, "topic", audit.Quoted(s.Topic), "user", audit.Quoted(v.name), "address", v.address,
+		"forced", s.Force, "done", err == nil)
 	return struct{}{}, err
 }
 

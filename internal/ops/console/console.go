@@ -60,14 +60,15 @@ type Lab interface {
 
 // Console answers the requests of the web console.
 type Console struct {
-	opts           Options
-	sessions       sessions
-	streams, calls chan struct{} // one element for each in progress
+	opts     Options
+	sessions sessions
+	streams  streams
+	calls    chan struct{} // one element for each in progress
 }
 
 // New returns a console. It starts nothing.
 func New(o Options) *Console {
-	return &Console{opts: o, streams: make(chan struct{}, maxStreams), calls: make(chan struct{}, maxCalls)}
+	return &Console{opts: o, streams: streams{byUser: map[string]int{}}, calls: make(chan struct{}, maxCalls)}
 }
 
 // Owns reports whether a path belongs to the console.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/codec"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -61,6 +62,30 @@ func TestACLHosts(t *testing.T) {
 	f("User:reader", "10.0.0.1", deny, false)
 }
 
+// A proxy on the node's machine must not lend its address to its users.
+func TestACLHostsBehindAProxy(t *testing.T) {
+	acl := &metadata.ACL{Principal: "User:*", Host: "127.0.0.1", Permission: int8(kmsg.ACLPermissionTypeAllow)}
+	r := httptest.NewRequest("GET", "/", nil)
+	r.RemoteAddr = "127.0.0.1:1"
+	for _, refused := range []bool{false, true} {
+		if _, err := New(Options{}).visitor(r, &Target{acls: slices.Values([]*metadata.ACL{acl})}); (err != nil) != refused {
+			t.Error(r.Header, err)
+		}
+		r.Header.Set("X-Forwarded-For", "192.0.2.1")
+	}
+}
+
+func TestMirrorsIgnoreForeignKeys(t *testing.T) {
+	m := &mirrors{saved: map[string]map[kafka.TopicPartition]savedRow{}}
+	for _, key := range [][2]string{{"east", "t"}, {"west", "t"}, {"east", strings.Repeat("t", 2000)}} {
+		m.note("mm2-offsets.east.internal", &record.Record{Value: []byte(`{"offset":1}`),
+			Key: fmt.Appendf(nil, `["MirrorSourceConnector",{"cluster":%q,"partition":0,"topic":%q}]`, key[0], key[1])})
+	}
+	if len(m.saved) != 1 || len(m.saved["east"]) != 1 {
+		t.Errorf("%.200v", m.saved)
+	}
+}
+
 func TestPlainProxyIsNoticed(t *testing.T) {
 	r := httptest.NewRequest("GET", "/", nil)
 	r.ProtoMinor = 0
@@ -93,7 +118,7 @@ func TestPayload(t *testing.T) {
 	f("\xff", "{ff true 1 false}")
 }
 
-// A small batch may hold a huge record. The console skips it, and goes on.
+// A small batch may hold a huge record. The console skips it, and goes on in the next reading.
 func TestSpanSkipsWhatItCannotRead(t *testing.T) {
 	var batches []byte
 	for offset, value := range [][]byte{{1}, make([]byte, maxRecordBytes+1), {3}, {4}} {
@@ -111,7 +136,7 @@ func TestSpanSkipsWhatItCannotRead(t *testing.T) {
 			t.Errorf("got %v up to %d, %v", got, s.next, err)
 		}
 	}
-	f(span{0, 3}, []byte{1, 3}, 3, "offsets 1 to 1 are not shown")
+	f(span{0, 3}, []byte{1}, 2, "offsets 1 to 1 are not shown")
 	batches[len(batches)-1]++
 	f(span{2, 9}, []byte{3}, 3, "offset 3 is damaged")
 }

@@ -19,6 +19,8 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/security/audit"
+	logins "github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -49,8 +51,6 @@ type visitor struct {
 // visitor returns who has sent a request.
 func (c *Console) visitor(r *http.Request, t *Target) (*visitor, error) {
 	v := &visitor{identity: identity{name: "ANONYMOUS", principal: "User:ANONYMOUS"}, target: t, address: r.RemoteAddr}
-	// Without any settings, nginx adds no header, but it speaks HTTP/1.0.
-	proxied := !r.ProtoAtLeast(1, 1) || cmp.Or(r.Header.Get("Forwarded"), r.Header.Get("X-Forwarded-For"), r.Header.Get("X-Real-Ip")) != ""
 	switch {
 	case t.needsLogin():
 		s := c.sessions.find(r.Header.Get(sessionHeader))
@@ -60,17 +60,25 @@ func (c *Console) visitor(r *http.Request, t *Target) (*visitor, error) {
 		v.identity, v.ended = s.identity, s.ended
 	case c.opts.Guarded:
 		v.limited = "The users of the HTTP listener have no Kafka identity. Records and changes need a Kafka listener with logins."
-	case proxied && len(c.opts.Hosts) == 0:
+	case proxied(r) && len(c.opts.Hosts) == 0:
 		v.limited = "This request came through a proxy, without a Kafka identity. To trust the proxy's users, add its name to highwater.console.hosts."
 	}
-	return v, v.checkAddress()
+	return v, v.checkAddress(r)
 }
 
 // errNoSession has a status of its own. With 401, a browser would forget the password of a proxy.
 var errNoSession = refuse(http.StatusPreconditionRequired, "log in first")
 
-func (v *visitor) checkAddress() error {
-	browser, _ := netip.ParseAddrPort(v.address)
+// proxied recognizes most proxies. Without settings, nginx adds no header, but it speaks HTTP/1.0.
+func proxied(r *http.Request) bool {
+	return !r.ProtoAtLeast(1, 1) || cmp.Or(r.Header.Get("Forwarded"), r.Header.Get("X-Forwarded-For"), r.Header.Get("X-Real-Ip")) != ""
+}
+
+func (v *visitor) checkAddress(r *http.Request) error {
+	var browser netip.AddrPort
+	if !proxied(r) {
+		browser, _ = netip.ParseAddrPort(r.RemoteAddr)
+	}
 	return v.target.checkACLHosts(v.principal, browser.Addr().Unmap(), sync.OnceValue(ownAddresses))
 }
 
@@ -121,16 +129,16 @@ func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []
 	}
 	defer k.Close()
 	if _, err := k.layout([]string{}); err != nil {
-		c.opts.Log.Info("failed login to the console", "user", id.name, "address", r.RemoteAddr, "reason", err)
+		c.opts.Log.Debug("failed login to the console", "user", audit.Quoted(id.name), "address", r.RemoteAddr, "reason", audit.Quoted(err.Error()))
 		if loginFailed(err) && id.principal != "" {
 			return nil, refuse(http.StatusForbidden, "the user or the password is wrong for this mechanism")
 		}
 		return nil, err
 	}
-	if err := v.checkAddress(); err != nil {
+	if err := v.checkAddress(r); err != nil {
 		return nil, err
 	}
-	c.opts.Log.Info("login to the console", "user", id.name, "address", r.RemoteAddr)
+	c.opts.Log.Info("login to the console", "user", audit.Quoted(id.name), "address", r.RemoteAddr)
 	return map[string]string{"token": c.sessions.add(id)}, nil
 }
 
@@ -156,7 +164,9 @@ func parseLogin(t *Target, body []byte) (id identity, err error) {
 	case !slices.Contains(t.mechanisms, form.Mechanism):
 		return id, refuse(http.StatusBadRequest, "the mechanism must be one of %q", t.mechanisms)
 	case form.Mechanism == "OAUTHBEARER" && form.Token != "":
-		id.name, id.principal, id.sasl = "the token's subject", "", oauth.Auth{Token: form.Token}.AsMechanism()
+		claims, _ := logins.ParseClaims(form.Token) // the broker judges the token
+		subject, _ := claims["sub"].(string)
+		id.name, id.principal, id.sasl = cmp.Or(subject, "a token's owner"), "", oauth.Auth{Token: form.Token}.AsMechanism()
 	case form.Mechanism == "OAUTHBEARER":
 		return id, refuse(http.StatusBadRequest, "enter a token")
 	case form.User == "" || form.Password == "" || len(form.User) > 255:

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -66,7 +65,7 @@ func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.Topi
 			s, failed := spans[key], codeError(p.ErrorCode, nil)
 			if client.Denied(failed) {
 				return nil, fmt.Errorf("read topic %s: %w The user needs Read on it", t.Topic, failed)
-			} else if s == nil {
+			} else if s == nil || l.Admin.Context.Err() != nil {
 				continue
 			} else if failed == nil {
 				failed = s.advance(p.RecordBatches, func(b record.Batch, r *record.Record) bool { return take(key, b, r) })
@@ -83,7 +82,8 @@ func (l *layout) read(spans map[kafka.TopicPartition]*span, take func(kafka.Topi
 }
 
 // advance goes through the batches of a response. It skips one that it can't read, and returns why.
-func (s *span) advance(batches []byte, take func(record.Batch, *record.Record) bool) (skipped error) {
+// That ends its work, because each such batch has cost much.
+func (s *span) advance(batches []byte, take func(record.Batch, *record.Record) bool) error {
 	for s.next < s.end {
 		b, rest, err := record.Next(batches)
 		if b == nil && err == nil {
@@ -95,15 +95,20 @@ func (s *span) advance(batches []byte, take func(record.Batch, *record.Record) b
 			s.end = s.next
 			return fmt.Errorf("the batch at offset %d is damaged: %w", s.next, err)
 		}
-		if err := s.advanceIn(b, take); err != nil {
-			skipped = cmp.Or(skipped, fmt.Errorf("offsets %d to %d are not shown: %w", s.next, b.LastOffset(), err))
+		if err = s.advanceIn(b, take); err != nil {
+			err = fmt.Errorf("offsets %d to %d are not shown: %w", s.next, b.LastOffset(), err)
 		}
-		batches, s.next = rest, max(s.next, min(int64(b.NextOffset()), s.end))
+		if batches, s.next = rest, max(s.next, min(int64(b.NextOffset()), s.end)); err != nil {
+			return err
+		}
 	}
-	return skipped
+	return nil
 }
 
 func (s *span) advanceIn(b record.Batch, take func(record.Batch, *record.Record) bool) error {
+	if int64(b.NextOffset()) <= s.next {
+		return nil
+	}
 	reader := record.NewReader(b)
 	defer reader.Close()
 	reader.Limit(maxRecordBytes)

@@ -32,6 +32,8 @@ type groupRow struct {
 	Topics      []string      `json:"topics"`
 	Lag         *int64        `json:"lag"`
 	Positions   []positionRow `json:"positions"` // only if one group was asked for
+
+	incomplete bool // a position could not be read
 }
 
 type positionRow struct {
@@ -108,7 +110,9 @@ func readPositions(k *connection, link *kgo.Broker, groups []*groupRow) error {
 		}
 	}
 	add := func(id string, code int16, p positionRow) {
-		if g := byID[id]; g != nil && code == 0 && p.Offset >= 0 {
+		if g := byID[id]; g != nil && code != 0 {
+			g.incomplete = true
+		} else if g != nil && p.Offset >= 0 {
 			g.Positions = append(g.Positions, p)
 		}
 	}
@@ -160,7 +164,7 @@ func addLag(l *layout, groups []*groupRow) (positions int) {
 		slices.SortFunc(g.Positions, func(a, b positionRow) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
-		sum, complete := int64(0), len(g.Positions) > 0
+		sum, complete := int64(0), len(g.Positions) > 0 && !g.incomplete
 		for i := range g.Positions {
 			p := &g.Positions[i]
 			if p.End = known(ends, p.key()); p.End != nil && p.Lag == nil {

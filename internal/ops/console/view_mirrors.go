@@ -19,6 +19,8 @@ import (
 // positions. Before compaction, there may be millions.
 const recentPositions = 2000
 
+const mostPositions = 20_000 // that the page keeps of one flow
+
 // positionsTopic matches the topic in which a flow into this cluster saves its positions.
 var positionsTopic = regexp.MustCompile(`^mm2-offsets\.(.+)\.internal$`)
 
@@ -96,7 +98,7 @@ func (m *mirrors) catchUp(l *layout, keys []kafka.TopicPartition) []string {
 	for round := 0; round < fetchRounds && len(spans) > 0 && len(all) == 0; round++ {
 		notes, err := l.read(spans, func(key kafka.TopicPartition, b record.Batch, r *record.Record) bool {
 			if m.read[key] = int64(r.Offset) + 1; !b.Control() {
-				m.note(r)
+				m.note(key.Topic, r)
 			}
 			return true
 		})
@@ -107,9 +109,13 @@ func (m *mirrors) catchUp(l *layout, keys []kafka.TopicPartition) []string {
 	return all
 }
 
-func (m *mirrors) note(r *record.Record) {
+// note takes a record of a topic with positions. Whoever may write there chooses its bytes.
+func (m *mirrors) note(topic string, r *record.Record) {
+	if len(r.Key) > keyBytes {
+		return
+	}
 	source, key, ok := mirror.ParseAnyPositionKey(r.Key)
-	if !ok {
+	if !ok || topic != "mm2-offsets."+source+".internal" {
 		return
 	}
 	saved := mirror.Record{Value: r.Value}
@@ -130,5 +136,7 @@ func (m *mirrors) note(r *record.Record) {
 	if m.saved[source] == nil {
 		m.saved[source] = map[kafka.TopicPartition]savedRow{}
 	}
-	m.saved[source][key] = row
+	if _, old := m.saved[source][key]; old || len(m.saved[source]) < mostPositions {
+		m.saved[source][key] = row
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
@@ -42,14 +43,38 @@ type event struct {
 	Error string `json:"error,omitempty"`
 }
 
+// streams counts the open pages.
+type streams struct {
+	mu     sync.Mutex
+	byUser map[string]int
+	total  int
+}
+
+// enter counts a page, if there is room. With logins, one user gets only a share.
+func (s *streams) enter(user string, shared bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.total == maxStreams || shared && s.byUser[user] == maxStreams/4 {
+		return false
+	}
+	s.total, s.byUser[user] = s.total+1, s.byUser[user]+1
+	return true
+}
+
+func (s *streams) leave(user string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.total, s.byUser[user] = s.total-1, s.byUser[user]-1; s.byUser[user] == 0 {
+		delete(s.byUser, user)
+	}
+}
+
 // watch repeats a view as server-sent events. It leaves out those that have not changed.
 func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name string, query url.Values) error {
-	select {
-	case c.streams <- struct{}{}:
-		defer func() { <-c.streams }()
-	default:
-		return refuse(http.StatusTooManyRequests, "%d pages of this node's console are open; close one, or use another node", maxStreams)
+	if !c.streams.enter(v.name, v.target.needsLogin()) {
+		return refuse(http.StatusTooManyRequests, "too many pages of this node's console are open; close one, or use another node")
 	}
+	defer c.streams.leave(v.name)
 	ctx, cancel := context.WithTimeout(r.Context(), streamTime)
 	defer cancel()
 	read, err := c.open(ctx, name, query)

@@ -66,7 +66,7 @@ func (s Surveyor) probeBroker(x *Examination, id kafka.BrokerID, p *brokerProbe)
 	r := x.Reports[id]
 	if r.Metadata == nil {
 		var conn net.Conn
-		if conn, p.dial = net.DialTimeout("tcp", r.Addr, min(answerTimeout, s.Admin.Timeout)); p.dial == nil {
+		if conn, p.dial = (&net.Dialer{Timeout: min(answerTimeout, s.Admin.Timeout)}).DialContext(s.Admin.Context, "tcp", r.Addr); p.dial == nil {
 			conn.Close()
 			if p.answer = r.Err; r.Err == nil {
 				_, p.answer = s.AskOnce(r.Link, kmsg.NewPtrDescribeClusterRequest())
