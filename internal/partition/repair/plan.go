@@ -86,8 +86,9 @@ func (r *Replicas) Plan(d Range) Plan {
 		if holders != nil {
 			return Plan{Verdict: Replace, Holders: holders}
 		}
-		if p.Why = joined(answers); !allFinal(answers) {
-			err = p.Why
+		p.Why = joined(answers)
+		if err = p.Why; allFinal(answers) {
+			err = r.heldInPart(Span{max(d.First, r.Start), d.End})
 		}
 		p.Lost, fill = []Span{{max(d.First, r.Start), d.End}}, func(func([]byte) error) error { return nil }
 	}
@@ -98,6 +99,30 @@ func (r *Replicas) Plan(d Range) Plan {
 		return Plan{Verdict: Wait, Why: err}
 	}
 	return Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}
+}
+
+// heldInPart returns an error unless all replicas answer that they lack both ends of s. A compacted
+// range is only dropped as a whole, and damaged replicas then copy the log that lacks it. So a
+// replica that has lost less must go first.
+func (r *Replicas) heldInPart(s Span) error {
+	if s.First >= s.End {
+		return nil
+	}
+	probes := []kafka.Offset{s.First}
+	for back := kafka.Offset(1); s.End-back > s.First; back *= 2 { // s may end with a gap
+		probes = append(probes, s.End-back)
+	}
+	for _, id := range r.Others {
+		for _, offset := range probes {
+			switch batches, _, err := r.read(id, offset); {
+			case len(batches) > 0 && batches[0].First < s.End:
+				return fmt.Errorf("the log is compacted, and broker %d has only some of these offsets; its copy must become whole first", id)
+			case len(batches) == 0 && !isFinal(err):
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // Whole returns the batches of one of the holders from the log start up to end, which must be at or

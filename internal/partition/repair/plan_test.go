@@ -87,3 +87,25 @@ func TestLostSpans(t *testing.T) {
 	f(func(o kafka.Offset) bool { return o >= 20 && o < 777 }, "[{20 777}]")
 	f(func(kafka.Offset) bool { return true }, "[{10 900}]")
 }
+
+// TestLostCompacted tests that a compacted range is lost only if no replica has a part of it.
+func TestLostCompacted(t *testing.T) {
+	f := func(name string, damaged func(kafka.BrokerID, kafka.Offset) bool, want Verdict) {
+		t.Helper()
+		r := replicas(nil)
+		r.Others, r.Compacted = []kafka.BrokerID{2, 3}, true
+		r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) Answer {
+			if damaged(from, offset) {
+				return Answer{Err: kerr.CorruptMessage}
+			}
+			return Answer{Batches: batches(offset), HighWatermark: 1000, Next: -1}
+		}
+		if p := r.Plan(Range{Span: Span{10, 900}}); p.Verdict != want {
+			t.Errorf("%s: got verdict %d (%v), want %d", name, p.Verdict, p.Why, want)
+		}
+	}
+	f("all of it", func(kafka.BrokerID, kafka.Offset) bool { return true }, Lost)
+	f("other places", func(id kafka.BrokerID, o kafka.Offset) bool { return o == 10*kafka.Offset(id) }, Wait)
+	f("its beginning", func(_ kafka.BrokerID, o kafka.Offset) bool { return o <= 500 }, Wait)
+	f("its end", func(_ kafka.BrokerID, o kafka.Offset) bool { return o >= 500 }, Wait)
+}
