@@ -95,10 +95,34 @@ func (r *Replicas) Plan(d Range) Plan {
 	if err == nil && p.Lost[len(p.Lost)-1].End > r.HighWatermark {
 		err = errors.New("the records are not known to be committed")
 	}
+	if err == nil {
+		err = r.blameHistory(d)
+	}
 	if err != nil {
 		return Plan{Verdict: Wait, Why: err}
 	}
 	return Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}
+}
+
+// blameHistory returns an error if a replica has exactly the bytes of d, as intact batches. The
+// records are then not lost, although they contradict this log's leader epochs.
+func (r *Replicas) blameHistory(d Range) error {
+	blind := *r
+	blind.EpochAt = func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }
+	for _, id := range r.Others {
+		var at int64
+		err := blind.copyFrom(id, d.Span, func(b Batch) error {
+			if at+int64(len(b.Bytes)) > d.Size || !bytes.Equal(d.Bytes(at, len(b.Bytes)), b.Bytes) {
+				return ErrDiffers
+			}
+			at += int64(len(b.Bytes))
+			return nil
+		})
+		if err == nil && at > 0 && at == d.Size {
+			return fmt.Errorf("broker %d has the same bytes, so this replica's leader-epoch-checkpoint is wrong; remove that file while the node is stopped", id)
+		}
+	}
+	return nil
 }
 
 // heldInPart returns an error unless all replicas answer that they lack both ends of s. A compacted

@@ -109,3 +109,17 @@ func TestLostCompacted(t *testing.T) {
 	f("its beginning", func(_ kafka.BrokerID, o kafka.Offset) bool { return o <= 500 }, Wait)
 	f("its end", func(_ kafka.BrokerID, o kafka.Offset) bool { return o >= 500 }, Wait)
 }
+
+// TestWrongHistory lets the other replica's batch contradict this log's leader epochs. It should
+// count as lost only if this log has other bytes.
+func TestWrongHistory(t *testing.T) {
+	theirs := batches(10)
+	theirs[0].Epoch = 1
+	r := replicas(func(kafka.Offset) Answer { return Answer{Batches: theirs, HighWatermark: 1000, Next: -1} })
+	for want, own := range map[Verdict][]byte{Wait: theirs[0].Bytes, Lost: batches(11)[0].Bytes} {
+		d := Range{Span: Span{10, 11}, Size: int64(len(own)), Bytes: func(int64, int) []byte { return own }}
+		if p := r.Plan(d); p.Verdict != want {
+			t.Errorf("got verdict %d (%v), want %d", p.Verdict, p.Why, want)
+		}
+	}
+}
