@@ -62,7 +62,16 @@ type Checker struct {
 	idle     time.Time    // until then, the start of the process has the disk to itself
 	saved    time.Time
 	owed     time.Duration // the pause that the bytes read so far still need
+
+	// The pass leaves log at the offset until, where that ended when the pass reached it. It would
+	// never leave a log that grows faster than it is read.
+	log     *storage.Log
+	until   kafka.Offset
+	changes int // how often in a row the segment has changed while it was read
 }
+
+// maxChanges is how often a segment may change before the pass goes on without it. It is a guess.
+const maxChanges = 3
 
 // These values are guesses.
 const (
@@ -137,6 +146,9 @@ func (c *Checker) Step() time.Duration {
 
 // check checks the next segment of a log, and reports whether that was the last one.
 func (c *Checker) check(l *storage.Log) (done bool) {
+	if c.log != l {
+		c.log, c.until, c.changes = l, l.EndOffset(), 0
+	}
 	least := seekBytes
 	next, err := l.CheckSegment(c.progress.Next.Offset, c.o.Now(), func(bytes int) error {
 		c.o.Stats.Checked.Add(int64(bytes))
@@ -148,13 +160,20 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 		return c.o.Sleep(pause)
 	})
 	switch {
-	case errors.Is(err, ErrStopped), errors.Is(err, storage.ErrChanged):
+	case errors.Is(err, ErrStopped):
 		return false
+	case errors.Is(err, storage.ErrChanged):
+		if c.changes++; c.changes < maxChanges {
+			return false
+		}
 	case err != nil && !errors.Is(err, storage.ErrClosed):
 		c.o.Log.Warn("background check could not read a segment", "partition", l.Partition(), "error", err)
 	}
-	c.progress.Next.Offset = max(next, 0)
-	return next == kafka.NoOffset
+	c.progress.Next.Offset, c.changes = max(next, 0), 0
+	if done = next == kafka.NoOffset || next > c.until; done {
+		c.log = nil
+	}
+	return done
 }
 
 // Save writes the progress to the directory.

@@ -336,3 +336,20 @@ func TestRaisedEpoch(t *testing.T) {
 		}
 	})
 }
+
+// TestGrowingLog appends faster than the check reads. The pass should end anyway.
+func TestGrowingLog(t *testing.T) {
+	w := newWorld(t, 10, false)
+	w.run(func() {
+		w.write(100)
+		n := w.nodes[0]
+		w.now = w.now.Add(startDelay)
+		for left := len(n.files(isSegment)) + 2; n.checker.Ended() == 0; left-- {
+			if left == 0 {
+				w.failf("the pass follows the end of the log")
+			}
+			n.checker.Step()
+			w.write(250)
+		}
+	})
+}
