@@ -33,6 +33,7 @@ type job struct {
 	// sealed is the end of what the last attempt wanted to replace as a whole, or 0.
 	sealed      kafka.Offset
 	steppedDown time.Time
+	reread      time.Time // when the lost ranges were last checked again
 	// unexplained counts the suspicions in which a survey found nothing, the last one at cleared.
 	// The first may be from before a repair.
 	unexplained int
@@ -46,6 +47,8 @@ const Tick = time.Second
 const (
 	maxPause  = 8 * time.Second
 	lostPause = 20 * time.Second
+	// rereadPause is the time between two checks of a lost range. The disk may have recovered.
+	rereadPause = 10 * time.Minute
 	// suspectPause limits the surveys for an error that no survey explains.
 	suspectPause = time.Minute
 	// stepDownEvery limits the changes of leader if a repair keeps failing.
@@ -190,10 +193,13 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if r.o.Sleep(0) != nil {
 		return
 	}
-	lost := 0
+	lost, reread := 0, r.o.Now().Sub(j.reread).Abs() >= rereadPause
 	for _, f := range findings {
 		if f.Lost {
-			lost++
+			if lost++; reread {
+				j.reread = r.o.Now()
+				j.log.Suspect(f.First)
+			}
 		}
 		r.report(j, f)
 	}

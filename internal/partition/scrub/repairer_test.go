@@ -353,3 +353,50 @@ func TestGrowingLog(t *testing.T) {
 		}
 	})
 }
+
+// All replicas of a compacted log lose the same batch, and an operator gives it up.
+func TestSkipCompacted(t *testing.T) {
+	w := newWorld(t, 2, true)
+	w.run(func() {
+		w.write(40)
+		gone := w.history[6]
+		for _, n := range w.nodes {
+			n.flip(n.batches()[6], 40, 0)
+		}
+		w.settle()
+		for _, n := range w.nodes {
+			n.wantFindings(repair.Finding{First: gone.BaseOffset(), Last: gone.LastOffset(), Lost: true})
+			w.must(n.replica().AllowSkip(repair.Span{End: w.end()}))
+		}
+		w.settle()
+		for _, n := range w.nodes {
+			n.crash()
+			n.check()
+			if got, err := n.consume(gone.BaseOffset()); err != nil || got != gone.NextOffset() || len(n.batches()) != len(w.history)-1 || n.log().Damage() != nil {
+				w.failf("node %d: after the skip, a read returns %d, %v", n.id, got, err)
+			}
+		}
+	})
+}
+
+// A disk returns wrong bytes during the check, and the right ones later.
+func TestPassingReadError(t *testing.T) {
+	w := newWorld(t, 7, false)
+	w.run(func() {
+		w.write(40)
+		n := w.nodes[0]
+		b := n.batches()[3]
+		for _, o := range w.nodes {
+			o.flip(o.batches()[3], 40, 0)
+		}
+		w.settle()
+		n.flip(b, 40, 0)
+		w.now = w.now.Add(time.Hour)
+		for range 2 {
+			n.repairer.Step()
+		}
+		if n.log().Damage() != nil {
+			w.failf("records that can be read again still count as damaged: %+v", n.log().Damage())
+		}
+	})
+}
