@@ -14,8 +14,8 @@ export interface Column<Row> {
 // A long table draws only the rows near those that are visible. They must all have the same height.
 const longTable = 100;
 const rowHeight = 40;
-const drawn = 50;
-const step = 10;
+const drawn = 40;
+const above = 6;
 
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -33,7 +33,7 @@ export function Table<Row>({ label, columns, rows, empty }: { label: string; col
   );
   if (rows.length === 0) return <p class="empty">{empty}</p>;
   const long = rows.length > longTable;
-  const first = long ? Math.max(Math.min(top - step, rows.length - drawn), 0) : 0;
+  const first = long ? Math.max(Math.min(top - above, rows.length - drawn), 0) : 0;
   const shown = long ? sorted.slice(first, first + drawn) : sorted;
   const widths = columns.map((c) => c.width ?? 14);
   return (
@@ -42,7 +42,7 @@ export function Table<Row>({ label, columns, rows, empty }: { label: string; col
       aria-label={label}
       // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
       tabIndex={0}
-      onScroll={(e) => setTop(Math.floor(e.currentTarget.scrollTop / rowHeight / step) * step)}
+      onScroll={(e) => setTop(Math.floor(e.currentTarget.scrollTop / rowHeight))}
     >
       <table aria-rowcount={rows.length + 1} style={long ? { minWidth: `${widths.reduce((a, b) => a + b)}ch` } : {}}>
         <thead>
@@ -72,18 +72,28 @@ export function Table<Row>({ label, columns, rows, empty }: { label: string; col
         <tbody>
           {first > 0 && <tr key="above" style={{ height: `${first * rowHeight}px` }} />}
           {shown.map((row, i) => (
-            <tr key={first + i} aria-rowindex={first + i + 2}>
-              {columns.map((c) => (
-                <td key={c.title} class={c.number ? "number" : ""}>
-                  {c.cell(row)}
-                </td>
-              ))}
-            </tr>
+            <Line key={first + i} index={first + i} row={row} columns={columns} />
           ))}
           {long && <tr key="below" style={{ height: `${(rows.length - first - shown.length) * rowHeight}px` }} />}
         </tbody>
       </table>
     </section>
+  );
+}
+
+/** A row. Scrolling doesn't build it again. */
+function Line<Row>({ index, row, columns }: { index: number; row: Row; columns: Column<Row>[] }) {
+  return useMemo(
+    () => (
+      <tr aria-rowindex={index + 2}>
+        {columns.map((c) => (
+          <td key={c.title} class={c.number ? "number" : ""}>
+            {c.cell(row)}
+          </td>
+        ))}
+      </tr>
+    ),
+    [index, row, columns],
   );
 }
 

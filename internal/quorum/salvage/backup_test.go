@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -52,6 +53,8 @@ func backupEnd(fsys vfs.FS) kafka.Offset {
 }
 
 func TestBackupSurvivesPowerCut(t *testing.T) {
+	rows := map[string]bool{"An older snapshot in `highwater.metadata.backup.dir` is removed.": true}
+	fixture.CompareRows(t, "operations/deletions.md", rows, "Backups of the metadata")
 	for changes, done := 0, false; !done; changes++ {
 		fsys := withSnapshots(t)
 		if _, err := copySnapshot(fsys, "/d", "/b", at(10)); err != nil {
