@@ -72,13 +72,14 @@ export async function startDev(nodes: number, name: string) {
 
 export type Dev = Awaited<ReturnType<typeof startDev>>;
 
-export async function stop(child: ChildProcess) {
-  if (child.exitCode === null && child.signalCode === null && child.kill()) await once(child, "exit");
+export async function stop(child: ChildProcess, signal: NodeJS.Signals = "SIGTERM") {
+  if (child.exitCode === null && child.signalCode === null && child.kill(signal)) await once(child, "exit");
 }
 
 export async function cleanUp() {
   await browser?.close();
-  for (const child of children.reverse()) await stop(child);
+  // A client would wait for a cluster that a test has killed. Only dev must stop its nodes.
+  for (const child of children.reverse()) await stop(child, child.spawnargs[1] === "dev" ? "SIGTERM" : "SIGKILL");
   rmSync(scratch, { recursive: true });
 }
 
