@@ -235,7 +235,7 @@ var damages = []damage{
 	{name: "a time index is garbage", do: on("{ONE}/t-0/00000000000000000000.timeindex", garbage), is: served, says: `Loaded`},
 	{name: "the newest producer snapshot is garbage", do: on("{ONE}/t-0/*.snapshot", garbage), is: served, says: `t-0/.*\.snapshot is corrupt`},
 	{name: "the newest producer snapshot is missing", do: on("{ONE}/t-0/*.snapshot", gone), is: served, says: `Loaded`},
-	{name: "a bit of a synced batch, after a kill", killed: true, do: on("{ONE}/t-0/*.log", flip(0.1)), is: offline, says: `t-0/.*\.log is corrupt at byte \d+: the batch at offset \d+`},
+	{name: "a bit of a synced batch, after a kill", killed: true, do: on("{ONE}/t-0/*.log", flip(0.1)), is: offline, says: `found damaged records partition=t-0 offsets=\d+-\d+ file=\S+\.log position=\d+`},
 	{name: "the end of the newest segment is missing, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return b[:len(b)-7] }), is: fewer, says: `truncating log .*t-0/.*\.log is corrupt at byte`},
 	{name: "garbage after the newest segment, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return append(b, garbage(nil)...) }), is: served, says: `truncating log `},
 	{name: "a segment in the middle is missing", do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},

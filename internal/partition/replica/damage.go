@@ -20,6 +20,7 @@ import (
 type damage struct {
 	findings atomic.Pointer[[]repair.Finding]
 	hopeless atomic.Bool // waiting for a repair is of no use to readers
+	noted    atomic.Bool // a reader's error has been reported
 	skip     atomic.Pointer[repair.Span]
 	// lastRead has one more than the offset of the last read, for consumers and by follower.
 	lastRead [4]atomic.Int64
@@ -36,6 +37,10 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	}
 	if _, damaged := errors.AsType[*storage.CorruptError](err); !damaged {
 		return err
+	}
+	// The check reports only damaged batches, not a missing segment.
+	if len(r.Findings()) == 0 && !r.damage.noted.Swap(true) {
+		r.set.opts.Note("records are damaged, and can't be read from this replica", r.partition, err)
 	}
 	if p, _ := r.state(); !reader.Repairing && len(p.Replicas) > 1 && !r.damage.hopeless.Load() {
 		return kerr.KafkaStorageError.With("%v", err)
