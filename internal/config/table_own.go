@@ -34,6 +34,9 @@ var ownBrokerKeys = []*Key{
 			"It then serves only /livez, /readyz and /metrics, to anybody. Metrics contain the names of topics and groups."},
 	{Name: "highwater.http.users", Type: Password, Null: true, Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "Users of the HTTP listener, as NAME:PASSWORD,NAME:PASSWORD. If it is set, every path except /livez and /readyz needs a password."},
+	{Name: "highwater.log.dir.reserve.bytes", Type: Long, Default: "-1", Check: between(-1, 1<<50), Importance: Medium, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "The free space below which a log directory is full and refuses producers' records. The rest is kept for offsets, transactions and metadata. " +
+			"-1 means 1/32 of the disk, but at least 8 MiB and at most 1 GiB. With 0, a directory is full only when a write fails."},
 	{Name: "highwater.metadata.backup.dir", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "An existing directory, on another disk or host, in which this node keeps a copy of its newest metadata snapshot " +
 			"for highwater quorum-recover. Nodes can share it. Empty means no backup."},

@@ -526,6 +526,11 @@ func (b *Broker) HighwaterFailureDetectionSilence() time.Duration {
 	return millis(b.value("highwater.failure.detection.silence.ms").Int)
 }
 
+// HighwaterLogDirReserveBytes returns highwater.log.dir.reserve.bytes.
+func (b *Broker) HighwaterLogDirReserveBytes() int64 {
+	return b.value("highwater.log.dir.reserve.bytes").Int
+}
+
 // HighwaterMetadataBackupDir returns highwater.metadata.backup.dir.
 func (b *Broker) HighwaterMetadataBackupDir() string {
 	return b.value("highwater.metadata.backup.dir").Str

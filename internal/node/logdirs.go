@@ -38,7 +38,7 @@ func (n *Node) openDirs(context.Context) error {
 		}
 		d, err := storage.OpenDir(path, storage.Options{
 			FS: n.opts.FS, Files: files, Rand: newRand(), ProducerExpiration: n.static.ProducerIDExpiration(),
-			Verification: n.static.TransactionPartitionVerificationEnable(),
+			Verification: n.static.TransactionPartitionVerificationEnable(), Reserve: n.static.HighwaterLogDirReserveBytes(),
 		})
 		if unreadable(err) && path != n.static.MetadataLogDir {
 			n.identity.lost[path] = err

@@ -12,6 +12,18 @@ func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 // ErrNoSpace is wrapped by the error of a write that fails because the disk is full.
 var ErrNoSpace error = syscall.ENOSPC
 
+// NoSpace reports whether an operation failed because the disk is full or a quota is used up.
+func NoSpace(err error) bool { return errors.Is(err, ErrNoSpace) || errors.Is(err, syscall.EDQUOT) }
+
+// Allocated returns how much of a file takes space on the disk. That is less than its size if the
+// file has holes, as after File.Allocate on a file system that can't reserve space.
+func Allocated(info fs.FileInfo) int64 {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return min(st.Blocks*512, info.Size())
+	}
+	return info.Size()
+}
+
 // ErrUnreadable is wrapped by the error of a read that fails because of a bad sector.
 var ErrUnreadable error = syscall.EIO
 

@@ -28,6 +28,9 @@ type Options struct {
 	// SyncAllFrom is the number of logs that must need a sync on close before CanSyncAll prefers a
 	// single sync for all of them. 0 means 64.
 	SyncAllFrom int
+	// Reserve is the free space below which the directory is full; see room.go. -1 derives it from
+	// the size of the disk.
+	Reserve int64
 }
 
 // Dir is one log directory, locked by this process, with its open logs.
@@ -72,6 +75,7 @@ type Dir struct {
 
 	checkpoints checkpoints
 	scrub       scrubFile
+	room        room
 
 	naming sync.Mutex // guards dirty; taken last
 	dirty  bool       // a partition directory was created since the last sync of the names
