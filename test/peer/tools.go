@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // Result is the outcome of a program.
@@ -49,18 +48,15 @@ func Home() (string, error) {
 func StartTools(programs ...string) (*Tools, error) { return startTools("", programs) }
 
 // StartToolsAndShell is like StartTools, but adds the metadata shell, which is not part of the
-// usual jars.
+// usual jars. The registry only has its jar for 4.3.1. With the 4.4.0 classes before it on the
+// class path, it can read files written by 4.4.
 func StartToolsAndShell(programs ...string) (*Tools, error) {
 	shell, err := output(exec.Command(filepath.Join(here(), "install"), "4.4.0/shell"))
 	if err != nil {
 		return nil, err
 	}
-	return startTools(shell, programs)
+	return startTools(shell, append(programs, filepath.Join(here(), "java", "Shell.java")))
 }
-
-// metadataShell is the class of the metadata shell. The registry only has its jar for 4.3.1. With
-// the 4.4.0 classes before it on the class path, it can read files written by 4.4.
-const metadataShell = "org.apache.kafka.shell.MetadataShell"
 
 func startTools(shell string, programs []string) (*Tools, error) {
 	home, err := Home()
@@ -73,6 +69,9 @@ func startTools(shell string, programs []string) (*Tools, error) {
 		return nil, err
 	}
 	lib := filepath.Join(home, "kafka-4.4.0", "lib", "*")
+	if shell != "" {
+		lib += ":" + filepath.Join(shell, "*")
+	}
 	classes, err := compile(home, lib, append([]string{filepath.Join(here(), "java", "ToolHost.java")}, programs...))
 	if err != nil {
 		return nil, err
@@ -81,11 +80,7 @@ func startTools(shell string, programs []string) (*Tools, error) {
 	if err != nil {
 		return nil, err
 	}
-	path := lib + ":" + classes
-	if shell != "" {
-		path += ":" + filepath.Join(shell, "*")
-	}
-	c := quickJava(home, "-Xmx512m", "-Djava.security.manager=allow", "-Dlog4j2.configurationFile="+logconf, "-cp", path, "ToolHost")
+	c := quickJava(home, "-Xmx512m", "-Djava.security.manager=allow", "-Dlog4j2.configurationFile="+logconf, "-cp", lib+":"+classes, "ToolHost")
 	c.Stderr = log
 	t := &Tools{cmd: c, log: log, classes: map[string]string{}}
 	if t.in, err = c.StdinPipe(); err != nil {
@@ -201,25 +196,6 @@ func output(c *exec.Cmd) (string, error) {
 // Run runs a tool and waits up to a minute for it to exit. tool is either Kafka's name without the
 // prefix kafka-, or a class on the JVM's class path.
 func (t *Tools) Run(tool, stdin string, args ...string) (Result, error) {
-	return t.run(tool, stdin, time.Minute, args)
-}
-
-// Shell runs the metadata shell until its answer is right, at most ten times. The tools must have
-// been started with StartToolsAndShell. Regardless of which software wrote the file, the shell
-// sometimes answers before it has read it, or waits forever. Each attempt therefore has a limit.
-// That grows by three seconds each time, because the JVM may get little of a busy machine.
-func (t *Tools) Shell(right func(Result) bool, args ...string) (r Result, err error) {
-	for attempt := range time.Duration(10) {
-		if r, err = t.run(metadataShell, "", (attempt+1)*3*time.Second, args); err != nil || right(r) {
-			return r, err
-		}
-	}
-	return r, fmt.Errorf("metadata-shell %s exited with %d on the last of ten attempts:\n%s%s", strings.Join(args, " "), r.Exit, r.Stdout, tail(r.Stderr, 1000))
-}
-
-// run waits up to the given time, in whole seconds, for the tool to exit. After that, the tool's
-// exit status is 124.
-func (t *Tools) run(tool, stdin string, limit time.Duration, args []string) (Result, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	class, ok := t.classes[tool]
@@ -236,7 +212,7 @@ func (t *Tools) run(tool, stdin string, limit time.Duration, args []string) (Res
 	if args == nil {
 		args = []string{}
 	}
-	q, err := json.Marshal(map[string]any{"class": class, "argv": args, "stdin": stdin, "timeout": int(limit.Seconds())})
+	q, err := json.Marshal(map[string]any{"class": class, "argv": args, "stdin": stdin, "timeout": 60})
 	if err != nil {
 		return Result{}, err
 	}
@@ -255,6 +231,16 @@ func (t *Tools) run(tool, stdin string, limit time.Duration, args []string) (Res
 	}
 	r.Log = t.Log()[logged:]
 	return r, nil
+}
+
+// Shell returns the output of one command of the metadata shell for a snapshot or a first segment.
+// The tools must have been started with StartToolsAndShell.
+func (t *Tools) Shell(file string, command ...string) (string, error) {
+	r, err := t.Run("Shell", "", append([]string{file}, command...)...)
+	if err == nil && r.Exit != 0 {
+		err = fmt.Errorf("metadata-shell on %s exited with %d:\n%s%s", file, r.Exit, tail(r.Stderr, 2000), tail(r.Log, 2000))
+	}
+	return r.Stdout, err
 }
 
 // Log returns what the tools have logged.

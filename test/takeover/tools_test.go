@@ -4,7 +4,6 @@ package takeover
 
 import (
 	"encoding/json"
-	"fmt"
 	"io/fs"
 	"maps"
 	"path/filepath"
@@ -146,23 +145,15 @@ func (h *home) keepsImage(t *testing.T, expect string) {
 		t.Fatalf("%s: only %d leaves to compare", expect, len(want))
 	}
 	paths := slices.Sorted(maps.Keys(want))
-	wrong := ""
-	_, err = tools(t).Shell(func(r peer.Result) bool {
-		got := strings.Split(strings.TrimSuffix(r.Stdout, "\n"), "\n")
-		wrong = ""
-		for i, path := range paths {
-			if len(got) != len(paths) {
-				wrong = fmt.Sprintf("%d lines, %d wanted", len(got), len(paths))
-				break
-			}
-			if got[i] != want[path] {
-				wrong += fmt.Sprintf("%s is %q, was %q\n", path, got[i], want[path])
-			}
+	out, err := tools(t).Shell(newest, append([]string{"cat"}, paths...)...)
+	got := strings.Split(strings.TrimSuffix(out, "\n"), "\n")
+	if err != nil || len(got) != len(paths) {
+		t.Fatalf("%d lines, %d wanted: %v", len(got), len(paths), err)
+	}
+	for i, path := range paths {
+		if got[i] != want[path] {
+			t.Errorf("%s is %q, was %q", path, got[i], want[path])
 		}
-		return wrong == ""
-	}, append([]string{"-s", newest, "cat"}, paths...)...)
-	if err != nil {
-		t.Errorf("%s\n%v", wrong, err)
 	}
 }
 
@@ -198,18 +189,9 @@ func (d *directory) readByShell(t *testing.T, last *answers) {
 			if file == first && len(logs) == 1 && !slices.Equal(want, slices.Sorted(maps.Keys(topics))) {
 				t.Errorf("node %d: %s ends with the topics %q, and the broker had %q", h.id, filepath.Base(file), want, slices.Sorted(maps.Keys(topics)))
 			}
-			read := func(r peer.Result) bool {
-				return r.Exit == 0 && slices.Equal(slices.Sorted(slices.Values(strings.Fields(r.Stdout))), want)
-			}
-			ask := []string{"ls", "/image/topics/byName"}
-			// The shell also prints nothing if it has not read the file, so query something else.
-			if len(want) == 0 {
-				read = func(r peer.Result) bool { return r.Exit == 0 && strings.HasPrefix(r.Stdout, "Optional[") }
-				ask = []string{"cat", "/image/features/metadataVersion"}
-			}
-			_, err := tools(t).Shell(read, append([]string{"-s", file}, ask...)...)
-			if err != nil {
-				t.Errorf("node %d: there are the topics %q: %v", h.id, want, err)
+			out, err := tools(t).Shell(file, "ls", "/image/topics/byName")
+			if got := slices.Sorted(slices.Values(strings.Fields(out))); err != nil || !slices.Equal(got, want) {
+				t.Errorf("node %d: the shell finds the topics %q in %s, and dump-log %q: %v", h.id, got, file, want, err)
 			}
 		}
 		t.Logf("node %d: metadata-shell read %d files", h.id, len(files))
