@@ -61,6 +61,7 @@ const (
 type Options struct {
 	Software    Software
 	Version     string   // Kafka's version; empty means the default
+	Binary      string   // Highwater's binary; empty means the one of this tree
 	ID          int      // node.id; default 1
 	Home        string   // an empty or missing directory
 	Properties  []string // "key=value" lines after the defaults; the last line for a key wins
@@ -158,6 +159,9 @@ func CreateCluster(n int, o Options) ([]Node, error) {
 			home = filepath.Join(o.Home, strconv.Itoa(o.ID+i))
 		}
 		p := &process{software: o.Software, version: o.Version, id: o.ID + i, place: places[i], home: home, broker: ports[2*i], controller: ports[2*i+1]}
+		if o.Binary != "" {
+			p.command = []string{o.Binary, "server-start", p.Config()}
+		}
 		if err := p.create(o, strings.Join(voters, ","), n); err != nil {
 			return nil, err
 		}
@@ -260,6 +264,9 @@ func (p *process) create(o Options, voters string, n int) error {
 	}
 	args := append([]string{"format", "-t", o.ClusterID, "-c", p.Config()}, o.FormatArgs...)
 	c := Tool(p.software, "storage", args...)
+	if o.Binary != "" {
+		c = exec.Command(o.Binary, append([]string{"storage"}, args...)...)
+	}
 	c.Env = p.environment()
 	out, err := c.CombinedOutput()
 	if err != nil {

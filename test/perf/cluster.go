@@ -18,9 +18,9 @@ import (
 // clusterLoads lists the rows for a cluster of three nodes. Every topic has three replicas and
 // min.insync.replicas=2, and a write is acknowledged once all in-sync replicas have it.
 var clusterLoads = []load{
-	{"acks=all 1 KB, one at a time", "µs/req", "1.35", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.015, depth: 1, conns: 1})},
-	{"acks=all 1 KB × 10 connections", "µs/req", "1.35", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.1, depth: 5, conns: 10})},
-	{"acks=all 1 KB, 32 in flight", "µs/req", "", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.05, depth: 32, conns: 1})},
+	{"acks=all 1 KB, one at a time", "µs/req", "1.4", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.015, depth: 1, conns: 1})},
+	{"acks=all 1 KB × 10 connections", "µs/req", "1.4", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.1, depth: 5, conns: 10})},
+	{"acks=all 1 KB, 32 in flight", "µs/req", "1.4", produce(writing{topic: "r1k", batch: 1024, record: 900, gb: 0.05, depth: 32, conns: 1})},
 	{"acks=all 100 KB", "CPU-s/GB", "1.35", produce(writing{topic: "r100k", batch: 102400, record: 1024, gb: 1, depth: 5, conns: 1})},
 }
 
@@ -45,7 +45,12 @@ func startCluster(s peer.Software, home string, properties ...string) (*rival, e
 	if err != nil {
 		return nil, err
 	}
-	r := &rival{name: string(s), addr: nodes[0].Addr(), home: home, nodes: nodes, replicas: 3, stop: func() {
+	return startNodes(string(s), home, nodes)
+}
+
+// startNodes starts the nodes of a cluster at the same time.
+func startNodes(name, home string, nodes []peer.Node) (*rival, error) {
+	r := &rival{name: name, addr: nodes[0].Addr(), home: home, nodes: nodes, replicas: 3, stop: func() {
 		for _, n := range nodes {
 			n.Kill()
 		}

@@ -1,9 +1,10 @@
 // Command perf measures the cost of a broker by applying the same load in turn to Highwater, a null
-// broker and, if Java is installed, Apache Kafka. It reads each broker's CPU seconds from /proc and
+// broker and, if Java is installed, Apache Kafka. It asks Linux for each broker's CPU seconds and
 // prints a table of ratios. A single command runs everything:
 //
 //	go run ./test/perf             everything, takes some minutes
 //	go run ./test/perf -short      takes a minute, without Kafka
+//	go run ./test/perf -apps       applications' loads with real clients, see apps.go
 //	go run ./test/perf -mirror     MirrorMaker instead of the broker, see mirror.go
 //
 // The load consists of frames that are encoded once and replayed over raw connections, to minimize

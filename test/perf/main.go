@@ -30,6 +30,9 @@ type options struct {
 	noNode bool // omits Highwater, to test the benchmark itself
 	nodes  int
 	mirror bool
+	apps   bool
+	chart  string
+	noOld  bool
 }
 
 func main() {
@@ -39,13 +42,16 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 0, "interleaved rounds; 0: 3, short 1")
 	flag.StringVar(&o.only, "only", "", "comma-separated parts of the names of the rows to run")
 	flag.Float64Var(&o.scale, "scale", 0, "share of the usual amount of data; 0: 1, short 0.1")
-	flag.DurationVar(&o.warm, "warm", 0, "how long Kafka is warmed up before the first round; 0: 90s, with -mirror 30s times -scale")
+	flag.DurationVar(&o.warm, "warm", 0, "how long Kafka is warmed up before the first round; 0: 90s; times -scale: 30s with -mirror, 60s with -apps")
 	flag.StringVar(&o.dir, "dir", "", "where the brokers keep their data; default: a new temporary directory")
 	flag.StringVar(&o.json, "json", "", "write all figures to this file")
 	flag.StringVar(&o.starts, "starts", "", "partitions of the start rows; default 1000,10000, short 1000")
 	flag.BoolVar(&o.noNode, "no-highwater", false, "measure the null broker (and Kafka) alone")
 	flag.IntVar(&o.nodes, "nodes", 1, "3: clusters of three nodes, with acks=all")
 	flag.BoolVar(&o.mirror, "mirror", false, "measure MirrorMaker instead, next to Java's even with -short; -kafka no leaves Java's out")
+	flag.BoolVar(&o.apps, "apps", false, "run applications' loads with real clients on three nodes instead")
+	flag.StringVar(&o.chart, "chart", "", "with -apps: draw the results into this SVG file")
+	flag.BoolVar(&o.noOld, "no-release", false, "with -apps: leave out the last release")
 	flag.Parse()
 	if _, err := run(o, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "perf:", err)
@@ -111,6 +117,9 @@ func run(o options, out io.Writer) (*report, error) {
 	}
 	if o.mirror {
 		return mirrors(&o, out)
+	}
+	if o.apps {
+		return applications(&o, out)
 	}
 	var rivals []*rival
 	defer func() {

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -61,10 +63,14 @@ func cost(pid int) (cpu, mb float64) {
 	}
 	s := string(b)
 	f := strings.Fields(s[strings.LastIndexByte(s, ')')+2:])
-	user, _ := strconv.ParseFloat(f[11], 64)
-	system, _ := strconv.ParseFloat(f[12], 64)
 	pages, _ := strconv.ParseFloat(f[21], 64)
-	return (user + system) / 100, pages * float64(os.Getpagesize()) / 1e6
+	// /proc counts in steps of 10 ms, which is too coarse for an idle node. This id is what
+	// clock_getcpuclockid(3) returns.
+	var used unix.Timespec
+	if unix.ClockGettime(int32(^pid<<3|2), &used) != nil {
+		return 0, 0
+	}
+	return float64(used.Nano()) / 1e9, pages * float64(os.Getpagesize()) / 1e6
 }
 
 // measure runs work and returns its cost to the broker. work returns the number of bytes it

@@ -17,6 +17,8 @@ type report struct {
 	Memory  map[string][2]float64         // by rival: idle and loaded, in MB
 	Start   map[string]time.Duration      // by rival, with an empty directory
 
+	Apps map[string]map[string]appSamples `json:",omitempty"` // by load, then by rival
+
 	Trials    map[string]map[string]float64 // by row, then by rival
 	TrialRows []string                      // in output order
 }

@@ -1,0 +1,198 @@
+package main
+
+// The other rows replay ready-made requests for one partition. Applications have keys, many
+// partitions, small batches and waiting consumers. This file runs such loads with franz-go, on three
+// nodes of this tree, of the last release and of Kafka.
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+// app is the load of an application. Its topic has three replicas, and its producers use acks=all.
+type app struct {
+	name, about string
+	partitions  int
+	producers   int
+	groups      int // each has one member
+	rate, size  int // records per second of all producers, and bytes of a value
+	linger      time.Duration
+	synced      bool // flush.messages=1
+	catchesUp   bool // another consumer reads old records from the disk
+	stage       stage
+}
+
+// stage says which clusters a load needs.
+type stage int
+
+const (
+	adjacent stage = iota
+	zoned          // the nodes reach each other with a delay
+	crowded        // the topic is never deleted, and Kafka is left out because it would take too long
+)
+
+const usualLinger = 5 * time.Millisecond
+
+var apps = []app{
+	{name: "common", about: "10 MB/s over 100 partitions", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger},
+	{name: "small", about: "50 producers without linger", partitions: 12, producers: 50, groups: 1, rate: 3000, size: 200},
+	{name: "fanout", about: "30 groups", partitions: 12, producers: 2, groups: 30, rate: 500, size: 200, linger: usualLinger},
+	{name: "synced", about: "5 MB/s, flush.messages=1", partitions: 12, producers: 4, groups: 1, rate: 5000, size: 1024, linger: usualLinger, synced: true},
+	{name: "durable", about: "common with flush.messages=1", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger, synced: true},
+	{name: "backlog", about: "common and a reader of old data", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger, catchesUp: true},
+	{name: "sparse", about: "3,000 partitions", partitions: 3000, producers: 2, groups: 1, rate: 500, size: 200, linger: usualLinger},
+	{name: "idle", about: "3,000 partitions, no records", partitions: 3000, groups: 1},
+	{name: "zones", about: "common, 2 ms between the nodes", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger, stage: zoned},
+	{name: "crowd", about: "30,000 partitions, no clients", partitions: 30000, stage: crowded},
+}
+
+// appSample is the result of one round.
+type appSample struct {
+	CPU      float64 // of all nodes, in percent of a core
+	MB       float64 // resident memory of the largest node
+	Rate     float64 // acknowledged records per second
+	P50, P99 float64 // ms from the time when a record was due until its acknowledgement
+	ReadP99  float64 // and until a consumer had it
+}
+
+type appSamples []appSample
+
+func (all appSamples) median() appSample {
+	of := func(field func(appSample) float64) float64 {
+		var v []float64
+		for _, s := range all {
+			v = append(v, field(s))
+		}
+		slices.Sort(v)
+		return v[len(v)/2]
+	}
+	return appSample{
+		CPU: of(func(s appSample) float64 { return s.CPU }), MB: of(func(s appSample) float64 { return s.MB }),
+		Rate: of(func(s appSample) float64 { return s.Rate }), P50: of(func(s appSample) float64 { return s.P50 }),
+		P99: of(func(s appSample) float64 { return s.P99 }), ReadP99: of(func(s appSample) float64 { return s.ReadP99 }),
+	}
+}
+
+// contender is a build that runs the applications' loads.
+type contender struct {
+	name string
+	peer.Options
+}
+
+func (o *options) contenders(out io.Writer) (all []contender, _ error) {
+	for _, s := range o.softwares(out) {
+		all = append(all, contender{string(s), peer.Options{Software: s}})
+	}
+	if o.noOld {
+		return all, nil
+	}
+	old, err := peer.Released(peer.LastRelease)
+	return slices.Insert(all, min(1, len(all)), contender{peer.LastRelease, peer.Options{Software: peer.Highwater, Binary: old}}), err
+}
+
+// applications runs the chosen loads, prints the table and draws the chart.
+func applications(o *options, out io.Writer) (*report, error) {
+	contenders, err := o.contenders(out)
+	if err != nil {
+		return nil, err
+	}
+	rep := &report{Machine: machine(), Rounds: o.rounds, Apps: map[string]map[string]appSamples{}}
+	for _, c := range contenders {
+		rep.Rivals = append(rep.Rivals, c.name)
+	}
+	for _, s := range []stage{adjacent, zoned, crowded} {
+		loads := slices.DeleteFunc(slices.Clone(apps), func(a app) bool { return a.stage != s || !chosen(o.only, a.name) })
+		together := [][]contender{contenders}
+		if s == crowded { // one idle cluster would disturb the other
+			together = slices.Collect(slices.Chunk(slices.DeleteFunc(slices.Clone(contenders), func(c contender) bool { return c.Software == peer.Kafka }), 1))
+		}
+		for _, some := range together {
+			if err == nil && len(loads) > 0 {
+				err = runStage(o, rep, some, loads)
+			}
+		}
+	}
+	rep.printApps(out) // also after an error, because the figures so far took minutes
+	if err == nil && o.chart != "" {
+		err = os.WriteFile(o.chart, rep.chart(), 0o644)
+	}
+	return rep, cmp.Or(err, rep.save(o.json))
+}
+
+// runStage starts a cluster for each contender, and gives them the loads in interleaved rounds.
+func runStage(o *options, rep *report, contenders []contender, loads []app) error {
+	var hosts []*host
+	for _, c := range contenders {
+		c.Home = filepath.Join(o.dir, c.name)
+		defer os.RemoveAll(c.Home)
+		h, err := startHost(c, loads[0].stage)
+		if err != nil {
+			return fmt.Errorf("start %s: %w", c.name, err)
+		}
+		defer h.close()
+		if c.Software == peer.Kafka { // the JVM has to compile its code
+			warm := app{name: "warm", partitions: 12, producers: 4, groups: 1, rate: 5000, size: 1024, linger: usualLinger}
+			if _, err := h.run(warm, cmp.Or(o.warm, o.scaled(time.Minute)), time.Second, false); err != nil {
+				return fmt.Errorf("warm up %s: %w", c.name, err)
+			}
+		}
+		hosts = append(hosts, h)
+	}
+	// Neighboring loads with the same topic share it, because Kafka needs long to create a large one.
+	for len(loads) > 0 {
+		n := 1
+		for n < len(loads) && loads[n].partitions == loads[0].partitions && loads[n].synced == loads[0].synced {
+			n++
+		}
+		for round := range o.rounds {
+			for _, h := range hosts {
+				for i, a := range loads[:n] {
+					s, err := h.run(a, o.scaled(4*time.Second), o.scaled(12*time.Second), i < n-1 || a.stage == crowded)
+					if err != nil {
+						return fmt.Errorf("%s on %s, round %d: %w", a.name, h.name, round+1, err)
+					}
+					if rep.Apps[a.name] == nil {
+						rep.Apps[a.name] = map[string]appSamples{}
+					}
+					rep.Apps[a.name][h.name] = append(rep.Apps[a.name][h.name], s)
+				}
+			}
+		}
+		loads = loads[n:]
+	}
+	return nil
+}
+
+func (o *options) scaled(d time.Duration) time.Duration { return time.Duration(float64(d) * o.scale) }
+
+func (r *report) printApps(w io.Writer) {
+	fmt.Fprintf(w, "%s; median of %d interleaved rounds\nCPU of all three nodes in %% of a core; MB of the largest; latencies in ms\n\n", r.Machine, r.Rounds)
+	fmt.Fprintf(w, "%-8s %-10s %7s %9s %6s %10s %8s %8s %9s\n", "load", "", "CPU", "/release", "MB", "records/s", "ack p50", "ack p99", "read p99")
+	for _, a := range apps {
+		for _, name := range r.Rivals {
+			all := r.Apps[a.name][name]
+			if len(all) == 0 {
+				continue
+			}
+			s, ratio := all.median(), "-"
+			if old := r.Apps[a.name][peer.LastRelease]; len(old) > 0 {
+				ratio = fmt.Sprintf("%.2f", s.CPU/old.median().CPU)
+			}
+			note := ""
+			if a.overloads(s) {
+				note = " overloaded"
+			}
+			fmt.Fprintf(w, "%-8s %-10s %7.2f %9s %6.0f %10.0f %8.1f %8.1f %9.1f%s\n", a.name, name, s.CPU, ratio, s.MB, s.Rate, s.P50, s.P99, s.ReadP99, note)
+		}
+	}
+}
+
+// overloads reports whether a cluster took clearly fewer records than the load offers.
+func (a app) overloads(s appSample) bool { return s.Rate < 0.9*float64(a.rate) }
