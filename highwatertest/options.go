@@ -140,6 +140,7 @@ min.insync.replicas=%d
 transaction.state.log.min.isr=%[7]d
 share.coordinator.state.topic.min.isr=%[7]d
 group.initial.rebalance.delay.ms=0
+highwater.log.dir.reserve.bytes=0
 initial.broker.registration.timeout.ms=%d
 `, id, own[0], own[1], own[2], strings.Join(voters, ","), min(s.nodes, 3), max(min(s.nodes, 3)-1, 1), math.MaxInt32))
 	if err != nil {

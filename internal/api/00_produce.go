@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/wire"
 	"github.com/highwater/highwater/internal/quota"
 	"github.com/highwater/highwater/internal/record"
@@ -244,6 +245,9 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 		if ack != nil {
 			c.acks.Drop(ack)
 		}
+		if errors.Is(err, storage.ErrFull) {
+			return explained{err}
+		}
 		return p.refused(err)
 	}
 	p.ack, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = ack, a.FirstOffset, a.LogAppendTime, a.LogStartOffset
@@ -315,6 +319,9 @@ func (c *produceCall) addError(r *rpc.Request, p *producePart) {
 		p.ErrorMessage = kerr.Message(records.Err)
 	case errors.As(err, &withText):
 		p.ErrorMessage = kerr.Message(err)
+	}
+	if r.Version < 4 && errors.Is(err, storage.ErrFull) {
+		p.ErrorCode = kerr.NotLeaderOrFollower.Code // these clients don't know the code, and would give up
 	}
 	if p.ErrorCode == kerr.NotLeaderOrFollower.Code && r.Version >= 10 {
 		p.LeaderID, p.LeaderEpoch = b.currentLeader(t.Name, t.ID, p.Index)

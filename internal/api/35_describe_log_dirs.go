@@ -41,6 +41,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 			rd.ErrorCode = kerr.UnknownServerError.Code
 		default:
 			rd.TotalBytes, rd.UsableBytes, rd.IsCordoned = d.Total, d.Usable, d.Cordoned && cordons
+			if d.Room.Full {
+				repair.SetFull(&rd, d.Room.Resume)
+			}
 			b.describeLogs(&rd, d.Logs)
 		}
 		resp.Dirs = append(resp.Dirs, rd)

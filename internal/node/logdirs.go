@@ -31,6 +31,7 @@ func (n *Node) openDirs(context.Context) error {
 	}
 	files := storage.NewFiles(n.opts.FS, open)
 	files.SetWait((&descriptorWait{shared: n.shared}).wait)
+	n.room = n.newRoomWatch(files)
 	n.opts.FS = files.FS() // for the quorum's state and snapshots too
 	for _, path := range allDirs(n.static) {
 		if n.identity.lost[path] != nil {

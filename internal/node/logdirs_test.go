@@ -210,7 +210,7 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 	}
 	f.fsys.SetFault(func(o vfs.Op) error {
 		if strings.HasPrefix(o.Name, "m/two/") && strings.HasSuffix(o.Name, ".log") {
-			return syscall.ENOSPC
+			return syscall.EIO
 		}
 		return nil
 	})
@@ -224,7 +224,7 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 	if err := f.stop(n); err != nil {
 		t.Error(err)
 	}
-	if errs := strings.Count(f.out.String(), "level=ERROR"); errs != 1 || !strings.Contains(f.out.String(), syscall.ENOSPC.Error()) {
+	if errs := strings.Count(f.out.String(), "level=ERROR"); errs != 1 || !strings.Contains(f.out.String(), syscall.EIO.Error()) {
 		t.Errorf("%d errors:\n%s", errs, f.out.String())
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/transport/peer"
@@ -54,6 +55,7 @@ type Node struct {
 	incarnation kafka.UUID
 
 	dirs       []*replica.Dir
+	room       *storageloop.RoomWatch
 	quorum     *raftloop.Loop
 	ownEnd     kafka.Offset // the end of the metadata snapshot that the node had at its start
 	peers      *peers
@@ -128,6 +130,8 @@ func (n *Node) steps() []step {
 		add("recover logs", n.recoverLogs, n.stopLogs)
 		add("serve brokers' listeners", n.serveClients, n.shutDown)
 	}
+	// This comes last, so that a start that is refused leaves no reserve file.
+	add("watch free space", n.startRoom, n.stopRoom)
 	return s
 }
 

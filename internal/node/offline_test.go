@@ -120,7 +120,7 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 	})
 	disks[0].SetFault(func(op vfs.Op) error {
 		if strings.HasPrefix(op.Name, top+"/b") {
-			return syscall.ENOSPC
+			return syscall.EIO
 		}
 		return nil
 	})

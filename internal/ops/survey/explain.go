@@ -158,6 +158,8 @@ func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string)
 	for _, d := range x.Reports[id].Dirs {
 		if d.ErrorCode == kerr.KafkaStorageError.Code {
 			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s.", subject, d.Dir))
+		} else if full := fullDir(subject, &d); full != "" {
+			lines = append(lines, full)
 		} else if d.ErrorCode == 0 && d.TotalBytes > 0 && d.UsableBytes < min(d.TotalBytes/50, 1<<30) {
 			lines = append(lines, fmt.Sprintf("%s has only %s of %s free in %s.", subject, SizeText(d.UsableBytes), SizeText(d.TotalBytes), d.Dir))
 		}

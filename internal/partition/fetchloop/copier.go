@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/wire"
 )
 
@@ -214,7 +215,7 @@ func (c *Copier) failed(now time.Time, p *partition, err error) {
 	if p.failures == 0 && !leaderIsLate(err) {
 		p.failures = lastQuick
 	}
-	if p.failures == lastQuick {
+	if p.failures == lastQuick && !errors.Is(err, storage.ErrFull) { // the node logs that once
 		level = slog.LevelWarn
 	}
 	if ctx := context.Background(); c.opts.Log.Enabled(ctx, level) { // thousands may fail at once

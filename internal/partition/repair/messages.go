@@ -3,6 +3,7 @@ package repair
 // Tools learn of damage, and let a broker skip it, through tagged fields that Kafka ignores.
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 
@@ -41,6 +42,24 @@ func SetFindings(p *kmsg.DescribeLogDirsResponseDirTopicPartition, findings []Fi
 func Findings(p *kmsg.DescribeLogDirsResponseDirTopicPartition) (findings []Finding) {
 	get(&p.UnknownTags, &findings)
 	return findings
+}
+
+// fullTag marks a full directory. It is not tag, because it has another value.
+const fullTag = tag + 16
+
+// SetFull marks a directory as refusing records until it has resume free bytes.
+func SetFull(d *kmsg.DescribeLogDirsResponseDir, resume int64) {
+	d.UnknownTags.Set(fullTag, binary.BigEndian.AppendUint64(nil, uint64(resume)))
+}
+
+// Full returns what SetFull has added.
+func Full(d *kmsg.DescribeLogDirsResponseDir) (resume int64, full bool) {
+	d.UnknownTags.Each(func(t uint32, b []byte) {
+		if t == fullTag && len(b) == 8 {
+			resume, full = int64(binary.BigEndian.Uint64(b)), true
+		}
+	})
+	return resume, full
 }
 
 // Skip allows a replica to drop the lost offsets from First to Last.

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -105,7 +106,9 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		out = slices.DeleteFunc(out, s.cordoned)
 		count := make(map[*Dir]int, len(out))
 		for _, d := range out {
-			count[d] = d.Count()
+			if count[d] = d.Count(); d.Full() {
+				count[d] += math.MaxInt32 // after all that have room
+			}
 		}
 		slices.SortStableFunc(out, func(a, b *Dir) int { return count[a] - count[b] })
 	}
@@ -189,6 +192,7 @@ type LogDir struct {
 	Err           error
 	Cordoned      bool
 	Total, Usable int64 // bytes, of the disk
+	Room          storage.Room
 	Logs          []LogInfo
 }
 
@@ -211,6 +215,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		if !e.Offline {
 			e.Cordoned = s.cordoned(d)
 			e.Total, e.Usable, e.Err = d.Space()
+			e.Room = d.Room()
 			for _, l := range d.Logs() {
 				if want(l.Partition()) {
 					e.Logs = append(e.Logs, LogInfo{l.Partition(), l.Size(), max(l.HighWatermark()-l.EndOffset(), 0), false})

@@ -7,6 +7,7 @@ package replica
 // now follows another leader.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -100,6 +101,7 @@ type Fetched struct {
 //   - a *kerr.Error from record.Validate, if the records are corrupt
 //   - a *storage.UnexpectedOffsetError, if the records don't continue the log
 //   - a *kerr.Error if the replica is offline
+//   - storage.ErrFull; the high watermark and the log start offset were applied all the same
 func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	var v *record.Validated
 	if len(f.Records) > 0 {
@@ -115,6 +117,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	}
 	var log *storage.Log
 	var a storage.Appended
+	var full error
 	err := r.step(func(s *after) (err error) {
 		if log, err = r.followerLocked(p.LeaderEpoch); err != nil {
 			return err
@@ -128,15 +131,21 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 			}
 		}
 		if v != nil && len(v.Batches) > 0 {
-			if a, err = appendCopy(now, log, v); err != nil {
-				var unexpected *storage.UnexpectedOffsetError
-				if errors.As(err, &unexpected) { // the leader's fault, not the disk's
-					return err
-				}
+			a, err = appendCopy(now, log, v)
+			if errors.Is(err, storage.ErrFull) && log.EndOffset() == p.Offset && f.HighWatermark <= p.Offset {
+				a, err = log.AppendMarkers(v, now) // the leader may be waiting for this replica
+			}
+			switch {
+			case err == nil:
+				r.Count(ReplicationBytesIn, int64(v.InputBytes))
+				r.CountReassigned(ReassignmentBytesIn, r.set.opts.ID, int64(v.InputBytes))
+			case errors.Is(err, storage.ErrFull):
+				full = err
+			case errors.As(err, new(*storage.UnexpectedOffsetError)): // the leader's fault, not the disk's
+				return err
+			default:
 				return r.logErrorLocked(err)
 			}
-			r.Count(ReplicationBytesIn, int64(v.InputBytes))
-			r.CountReassigned(ReassignmentBytesIn, r.set.opts.ID, int64(v.InputBytes))
 		}
 		r.lag, r.fetchedIn = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
 		s.consumers = r.followHighWatermarkLocked(log, f.HighWatermark)
@@ -154,9 +163,9 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 		r.set.opts.Rolled(log)
 	}
 	if a.MustFlush { // the next fetch confirms the records to the leader, so sync them first
-		return r.flushCopy(log, a.LastOffset+1)
+		return cmp.Or(r.flushCopy(log, a.LastOffset+1), full)
 	}
-	return nil
+	return full
 }
 
 // unverifiableLocked reports whether the log may contain records that the leader never had,

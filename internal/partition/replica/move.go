@@ -224,7 +224,8 @@ func (r *Replica) moveFailed(m *move, from *storage.Log, err error) MoveState {
 
 // moveFailedChanging handles an error during a move. The caller must hold Set.changing.
 //
-//   - If the disk with the copy failed, the replica remains where it is.
+//   - If the disk with the copy failed, the replica remains where it is. The same goes for a disk
+//     without room, where the copy would take space from others.
 //   - If the current log has a corrupt batch, the replica continues to serve the rest but can't
 //     move.
 //   - If the current log can't be read, the replica goes offline, as after any other failed read.
@@ -240,6 +241,9 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 	case m.log.Err() != nil || m.dir.Err() != nil:
 		s.opts.Note("move to another log directory was cancelled, because the directory failed", r.partition, err)
 		s.endMove(r, true)
+	case errors.Is(err, storage.ErrFull):
+		s.opts.Note("move to another log directory was cancelled, because that directory lacks room", r.partition, fmt.Errorf("free space in %s, and ask again", m.dir.Name))
+		s.cancelMove(r)
 	case errors.As(err, &bad):
 		s.opts.Note("replica can't move to another log directory, because its log is corrupt", r.partition, err)
 		r.mu.Lock()

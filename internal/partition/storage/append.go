@@ -18,6 +18,8 @@ type LeaderAppend struct {
 	// TransactionVersion is the transaction.version of the coordinator that wrote a marker. In
 	// version 2 and later, the epoch check is strict.
 	TransactionVersion int16
+
+	markers bool // see AppendMarkers
 }
 
 // Appended is the result of an append. If Duplicate is set, the log already contained the
@@ -73,14 +75,17 @@ func (l *Log) AppendAsLeader(v *record.Validated, a LeaderAppend) (Appended, err
 
 // AppendAsFollower appends fetched batches (record.Validate with origin record.Replica) and keeps
 // the leader's offsets and epochs. It accepts gaps, but rejects offsets below EndOffset with an
-// *UnexpectedOffsetError.
+// *UnexpectedOffsetError. After ErrFull, the result describes the batches that still had room.
 func (l *Log) AppendAsFollower(v *record.Validated, now time.Time) (Appended, error) {
+	return l.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica})
+}
+
+func (l *Log) appendCopies(v *record.Validated, o LeaderAppend) (Appended, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(v.Batches) == 0 {
 		return l.nothingAppended(), l.writableLocked()
 	}
-	o := LeaderAppend{Now: now, Origin: record.Replica}
 	n := l.togetherLocked(v.Batches)
 	if n == len(v.Batches) {
 		return l.appendLocked(v, o)
@@ -91,7 +96,7 @@ func (l *Log) AppendAsFollower(v *record.Validated, now time.Time) (Appended, er
 		part := v.Part(from, from+n)
 		a, err := l.appendLocked(&part, o)
 		if err != nil {
-			return a, err
+			return all, err
 		}
 		if from > 0 {
 			a.FirstOffset, a.MaxTimestamp = all.FirstOffset, max(a.MaxTimestamp, all.MaxTimestamp)
@@ -137,6 +142,9 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.resumeProducersLocked(a.Now); err != nil {
 		return Appended{}, err
 	}
+	if err := l.admitLocked(v, a); err != nil {
+		return Appended{}, err
+	}
 	next := l.view.Load().active().next()
 	first := v.FirstOffset
 	if v.Batch(0).Magic() < 2 {
@@ -179,7 +187,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err != nil {
 		return Appended{}, err
 	}
-	if err := l.writeLocked(v); err != nil {
+	if err := l.writeLocked(v, a); err != nil {
 		return Appended{}, err
 	}
 	c := l.config.Load()
@@ -191,7 +199,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 
 // writeLocked writes to the active segment and updates the indexes, leader epochs and producer
 // states. Readers can see the new bytes only after all of that is done.
-func (l *Log) writeLocked(v *record.Validated) error {
+func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	s := l.view.Load().active()
 	_, size := s.end()
 	f, err := s.log.use()
@@ -199,14 +207,8 @@ func (l *Log) writeLocked(v *record.Validated) error {
 		return l.fail(fmt.Errorf("open segment %s: %w", s.log.path(), err))
 	}
 	defer s.log.release()
-	if n, err := f.WriteAt(v.Bytes, size); err != nil {
-		// Part of the data may have been written. It is beyond the size that readers see, and
-		// recovery would truncate it at the next start. However, the disk may have free space again
-		// before then.
-		if n > 0 {
-			_ = f.Truncate(size) // the log has failed already, so an error here doesn't matter
-		}
-		return l.fail(fmt.Errorf("append to %s: %w", f.Name(), err))
+	if err := l.writeBatches(f, v, a, size); err != nil {
+		return err
 	}
 	interval := int(l.config.Load().IndexIntervalBytes)
 	s.mu.Lock()

@@ -133,7 +133,7 @@ func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error)
 	case err == nil:
 		stats.EndOffset = end
 		err = l.setCleaned(end, cuts)
-	case errors.Is(err, ErrCleaningAborted), errors.Is(err, ErrFailed), errors.Is(err, vfs.ErrNoSpace):
+	case errors.Is(err, ErrCleaningAborted), errors.Is(err, ErrFailed), vfs.NoSpace(err):
 	case errors.Is(err, vfs.ErrNoDescriptors):
 		err = fmt.Errorf("%w: %w", ErrCleaningAborted, err)
 	case l.cuts.Load() != cuts, errors.Is(err, ErrClosed), l.isClosed(), isNotExist(err) && l.view.Load().segments[0].base > first:

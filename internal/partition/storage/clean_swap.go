@@ -59,6 +59,9 @@ func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error
 	if err := l.removeCleanedLocked(base); err != nil {
 		return nil, l.fail(err)
 	}
+	if !l.dir.canSpare(newLogBytes) {
+		return nil, l.dir.errReserved()
+	}
 	x, _, err := l.files.create(l.path + "/" + segmentName(base, logSuffix) + cleanedSuffix)
 	if err != nil {
 		return nil, l.writeFailed(fmt.Errorf("create cleaned segment: %w", err))
@@ -85,7 +88,7 @@ func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error
 // disk is full, the process has run out of file descriptors, or the new segment is damaged. In
 // those cases the existing data is still intact, and a clean may even free up space.
 func (l *Log) writeFailed(err error) error {
-	if unlessCorrupt(err) == nil || errors.Is(err, vfs.ErrNoSpace) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
+	if unlessCorrupt(err) == nil || vfs.NoSpace(err) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
 		return err
 	}
 	return l.fail(err)
@@ -125,7 +128,7 @@ func (w *cleanedSegment) write(p []byte) error {
 		return w.l.writeFailed(err)
 	}
 	defer w.seg.log.release()
-	if _, err := f.WriteAt(p, w.size-w.pending); err != nil {
+	if _, err := (expendable{f, w.l.dir}).WriteAt(p, w.size-w.pending); err != nil {
 		return w.l.writeFailed(fmt.Errorf("write %s: %w", f.Name(), err))
 	}
 	w.pending = 0

@@ -86,7 +86,9 @@ type Dir struct {
 // OpenDir locks a log directory and reads its small files. It fails with vfs.ErrLocked if another
 // process holds the lock. The clean-shutdown mark is kept until Begin.
 func OpenDir(path string, o Options) (*Dir, error) {
-	o.FS = sparing{o.FS, o.Files}
+	if _, ok := o.FS.(sparing); !ok {
+		o.FS = sparing{o.FS, o.Files}
+	}
 	lock, err := o.FS.Lock(path + "/" + lockName)
 	if err != nil {
 		return nil, fmt.Errorf("lock log directory %s: %w", path, err)
@@ -104,11 +106,13 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		return nil, errors.Join(err, d.release())
 	}
 	d.logs = make(map[kafka.TopicPartition]*Log, d.checkpoints.count())
+	d.openRoom()
 	return d, nil
 }
 
 // release unlocks the directory.
 func (d *Dir) release() error {
+	d.closeRoom()
 	if d.syncer != nil {
 		_ = d.syncer.Close() // nothing is written through it, so the error doesn't matter
 	}
@@ -610,6 +614,9 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	}
 	if _, err := d.o.FS.Stat(l.path); err == nil {
 		return nil, fmt.Errorf("create log %s: a file or directory with that name exists", l.path)
+	}
+	if err := d.admitLog(l); err != nil {
+		return nil, err
 	}
 	if err := d.forget(l.partition); err != nil {
 		return nil, err

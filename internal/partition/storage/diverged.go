@@ -66,7 +66,7 @@ func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 		return err
 	}
 	written, read := crc32.New(castagnoli), crc32.New(castagnoli)
-	if err = write(io.MultiWriter(io.NewOffsetWriter(f, 0), written)); err == nil {
+	if err = write(io.MultiWriter(io.NewOffsetWriter(expendable{f, l.dir}, 0), written)); err == nil {
 		err = f.Sync()
 	}
 	if err == nil {

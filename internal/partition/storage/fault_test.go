@@ -51,15 +51,14 @@ func faultLog(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log) {
 // clean-shutdown mark. After a restart, everything that existed before should still be there.
 func TestWriteFaults(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		kind  vfs.OpKind
-		err   error
-		space int64
+		name string
+		kind vfs.OpKind
+		err  error
 	}{
-		{"EIO on write", vfs.OpWrite, syscall.EIO, 0},
-		{"EIO on sync", vfs.OpSync, syscall.EIO, 0},
-		{"EIO on create", vfs.OpCreate, syscall.EIO, 0},
-		{"disk full", 0, syscall.ENOSPC, 3000},
+		{"EIO on write", vfs.OpWrite, syscall.EIO},
+		{"EIO on sync", vfs.OpSync, syscall.EIO},
+		{"EIO on create", vfs.OpCreate, syscall.EIO},
+		{"ENOSPC on sync", vfs.OpSync, syscall.ENOSPC},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fsys := vfs.NewMem()
@@ -72,11 +71,7 @@ func TestWriteFaults(t *testing.T) {
 			if err := l.Flush(1); err != nil {
 				t.Fatal(err)
 			}
-			if c.space > 0 {
-				fsys.SetCapacity(c.space)
-			} else {
-				fsys.SetFault(vfs.FailNth(1, c.err, func(op vfs.Op) bool { return op.Kind == c.kind }))
-			}
+			fsys.SetFault(vfs.FailNth(1, c.err, func(op vfs.Op) bool { return op.Kind == c.kind }))
 			var err error
 			end := kafka.Offset(0)
 			for range 20 {
@@ -95,7 +90,6 @@ func TestWriteFaults(t *testing.T) {
 				t.Errorf("the failed append is visible: end %d, was %d", l.EndOffset(), end)
 			}
 			fsys.SetFault(nil)
-			fsys.SetCapacity(0)
 			if _, err := plain(l, 10); !errors.Is(err, ErrFailed) {
 				t.Errorf("append after the fault: %v", err)
 			}

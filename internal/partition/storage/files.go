@@ -19,7 +19,10 @@ type Files struct {
 	limit int
 	wait  func(err error) bool // see SetWait
 
+	roomWait func(dir string, err error, waits int) bool // see SetRoomWait
+
 	mu   sync.Mutex
+	dirs []*Dir // replaced, never modified
 	open int
 	// idle is a ring of the files that are open but not in use, starting with the most recently
 	// used one.
@@ -107,7 +110,8 @@ func (c *Files) shed() bool {
 // sparing is a file system that closes idle files of the cache when the process runs out of file
 // descriptors, and then retries. If no file is idle, it waits. Without it, a node with more
 // connections than planned would conclude that its disks have failed. An error would not do: a roll
-// or a truncation opens files halfway, and can't be undone there.
+// or a truncation opens files halfway, and can't be undone there. It treats a full disk in the
+// same way; see room.go.
 type sparing struct {
 	vfs.FS
 	files *Files
@@ -121,12 +125,21 @@ func (s sparing) again(f func() error) {
 
 func (s sparing) Open(name string, mode vfs.Mode) (f vfs.File, err error) {
 	s.again(func() error { f, err = s.FS.Open(name, mode); return err })
-	return f, err
+	if err != nil || mode != vfs.ReadWrite {
+		return f, err
+	}
+	return &sparingFile{f, s.files, name}, nil
 }
 
 func (s sparing) Create(name string) (f vfs.File, err error) {
-	s.again(func() error { f, err = s.FS.Create(name); return err })
-	return f, err
+	err = s.roomy(name, func() error {
+		s.again(func() error { f, err = s.FS.Create(name); return err })
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &sparingFile{f, s.files, name}, nil
 }
 
 func (s sparing) ReadFile(name string, max int64) (b []byte, err error) {
@@ -149,9 +162,11 @@ func (s sparing) OpenSyncer(dir string) (syncer vfs.Syncer, err error) {
 	return syncer, err
 }
 
-func (s sparing) RemoveAll(name string) (err error) {
-	s.again(func() error { err = s.FS.RemoveAll(name); return err })
-	return err
+func (s sparing) RemoveAll(name string) error {
+	return s.roomy(name, func() (err error) {
+		s.again(func() error { err = s.FS.RemoveAll(name); return err })
+		return err
+	})
 }
 
 // NewFiles returns a cache of at most limit open files.

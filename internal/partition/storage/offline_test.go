@@ -75,7 +75,6 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 		offline bool
 	}{
 		{"append", appendOne, vfs.OpWrite, ".log", syscall.EIO, true},
-		{"append, disk full", appendOne, vfs.OpWrite, ".log", syscall.ENOSPC, true},
 		{"append, read-only", appendOne, vfs.OpWrite, ".log", syscall.EROFS, true},
 		{"roll", roll, vfs.OpCreate, ".log", syscall.EIO, true},
 		{"flush", flush, vfs.OpSync, ".log", syscall.EIO, true},

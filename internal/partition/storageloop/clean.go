@@ -246,7 +246,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *storage.Cleaner, backoff time.Dur
 		return true
 	case errors.Is(err, storage.ErrCleaningAborted), errors.Is(err, storage.ErrFailed), errors.Is(err, storage.ErrClosed):
 		l.o.Log.Debug("aborted compaction", "partition", log.Partition(), "error", err)
-	case errors.Is(err, vfs.ErrNoSpace):
+	case vfs.NoSpace(err):
 		l.o.Log.Warn("not enough disk space to compact log", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)
 		c.mu.Lock()
 		c.resting[log] = time.Now().Add(max(backoff, noRoomRest))

@@ -297,6 +297,7 @@ func (d *dirLoop) keep() {
 	defer t.Stop()
 	began := time.Now()
 	retention, producers := began.Add(d.firstRound()), began.Add(d.o.ProducerExpirationCheck)
+	var retained time.Time
 	for {
 		select {
 		case <-d.stop:
@@ -307,8 +308,9 @@ func (d *dirLoop) keep() {
 			return
 		}
 		now := time.Now()
-		if !now.Before(retention) {
-			retention = now.Add(d.o.RetentionCheck)
+		full := d.dir.Full()
+		if !now.Before(retention) || full && now.Sub(retained) >= fullRetentionCheck {
+			retained, retention = now, now.Add(d.o.RetentionCheck)
 			d.retain(now)
 		}
 		if !now.Before(producers) {
@@ -316,6 +318,10 @@ func (d *dirLoop) keep() {
 			for _, log := range d.dir.All() {
 				log.ExpireProducers(now)
 			}
+		}
+		if full {
+			// No reader needs the delay: it keeps its file open, or tries the current segments.
+			now = now.Add(afterAnyDelay)
 		}
 		d.removeDue(now)
 		for _, n := range d.dir.TakeNotes() {
@@ -416,9 +422,13 @@ func (d *dirLoop) checkpoint() {
 		case <-d.stop:
 			return
 		case <-hw.C:
-			err = d.dir.CheckpointHighWatermarks()
+			if !d.exhausted() {
+				err = d.dir.CheckpointHighWatermarks()
+			}
 		case <-recovery.C:
-			err = d.dir.CheckpointRecoveryPoints()
+			if !d.exhausted() {
+				err = d.dir.CheckpointRecoveryPoints()
+			}
 		case <-start.C:
 			err = d.dir.CheckpointStartOffsets()
 		}

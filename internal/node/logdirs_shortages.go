@@ -1,8 +1,13 @@
 package node
 
 import (
+	"context"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 
 const (
@@ -49,4 +54,38 @@ func (w *descriptorWait) next(now time.Time) (first, again bool) {
 		w.deadline = now.Add(descriptorPatience)
 	}
 	return first, now.Before(w.deadline)
+}
+
+// roomPatience limits how long a write waits for space, if the node has something better to do. It
+// is a guess.
+const roomPatience = 3 * time.Second
+
+// newRoomWatch lets disk operations wait for space, once the reserve file is used up.
+func (n *Node) newRoomWatch(files *storage.Files) *storageloop.RoomWatch {
+	return storageloop.NewRoomWatch(storageloop.RoomOptions{
+		Files: files, Log: logging.Named(n.log, logging.Storage),
+		Returned: func() {
+			if n.broker != nil {
+				n.broker.replicas.RoomReturned(time.Now())
+			}
+		},
+		GiveUp: func(dir string, waited time.Duration) bool {
+			if n.phase.is(stopping) || n.life.Err() != nil {
+				return true
+			}
+			// A waiting write can hold up other directories. But without this one, the node would end.
+			needed := dir == n.static.MetadataLogDir || len(n.static.LogDirs) == 1
+			return waited >= roomPatience && !(needed && n.phase.is(running))
+		},
+	})
+}
+
+func (n *Node) startRoom(context.Context) error {
+	n.room.Start()
+	return nil
+}
+
+func (n *Node) stopRoom(context.Context) error {
+	n.room.Stop()
+	return nil
 }

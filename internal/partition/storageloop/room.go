@@ -1,0 +1,123 @@
+package storageloop
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// RoomOptions configures a RoomWatch.
+type RoomOptions struct {
+	Files *storage.Files // all directories that use it are watched
+	Log   *slog.Logger
+	// Returned is called after a directory has stopped being full.
+	Returned func()
+	// GiveUp reports whether a write that has waited this long for space in dir must fail.
+	GiveUp func(dir string, waited time.Duration) bool
+}
+
+// RoomWatch measures the free space of a node's directories, and logs when one becomes full or has
+// room again. It is not part of Loop, because a controller has none, and because the goroutines of a
+// Loop may be waiting for space.
+type RoomWatch struct {
+	o    RoomOptions
+	seen map[*storage.Dir]storage.Room // at the last check
+
+	stop chan struct{}
+	done sync.WaitGroup
+
+	mu       sync.Mutex
+	lastWait map[string]time.Time
+}
+
+// NewRoomWatch returns a RoomWatch, and makes writes wait for space from now on. Call it before the
+// first directory is opened.
+func NewRoomWatch(o RoomOptions) *RoomWatch {
+	w := &RoomWatch{o: o, stop: make(chan struct{}), lastWait: map[string]time.Time{}}
+	o.Files.SetRoomWait(w.wait)
+	return w
+}
+
+// Start checks all directories, which creates their reserve files, and then does so once a second.
+func (w *RoomWatch) Start() {
+	w.check()
+	w.done.Go(func() {
+		t := time.NewTicker(tick)
+		defer t.Stop()
+		for {
+			select {
+			case <-w.stop:
+				return
+			case <-t.C:
+				w.check()
+			}
+		}
+	})
+}
+
+// Stop ends the checks.
+func (w *RoomWatch) Stop() {
+	close(w.stop)
+	w.done.Wait()
+}
+
+func (w *RoomWatch) check() {
+	seen := map[*storage.Dir]storage.Room{}
+	for _, d := range w.o.Files.Dirs() {
+		was, is := w.seen[d], d.CheckRoom()
+		seen[d] = is
+		returned := is.Resumes != was.Resumes
+		if !was.Full && (is.Full || returned) {
+			w.o.Log.Warn("log directory is full and refuses records; enlarge the disk, delete a topic or lower its retention",
+				"dir", d.Path(), "freeBytes", is.Free, "reserveBytes", is.Reserve, "resumesAtBytes", is.Resume)
+		}
+		if returned {
+			w.o.Log.Info("log directory has room again and accepts records", "dir", d.Path(), "freeBytes", is.Free)
+			is.Full = false // if it has filled up since, the next check logs that
+			seen[d] = is
+			w.o.Returned()
+		}
+	}
+	w.seen = seen
+}
+
+const (
+	// roomPause is the time between two attempts of a write that waits for space.
+	roomPause = 50 * time.Millisecond
+	// roomQuiet is the time without a wait after which the next one is logged again.
+	roomQuiet = time.Minute
+)
+
+func (w *RoomWatch) wait(dir string, err error, waits int) bool {
+	if w.o.GiveUp(dir, time.Duration(waits)*roomPause) {
+		return false
+	}
+	w.mu.Lock()
+	first := time.Since(w.lastWait[dir]) > roomQuiet
+	w.lastWait[dir] = time.Now()
+	w.mu.Unlock()
+	if first {
+		w.o.Log.Error("disk has no space left, not even in the reserve file; writes wait until you free some", "dir", dir, "error", err)
+	}
+	time.Sleep(roomPause)
+	return true
+}
+
+const (
+	// fullRetentionCheck is how often a full directory applies retention, at least. It also ends the
+	// wait after DeleteRecords. The value is a guess.
+	fullRetentionCheck = 3 * time.Second
+	// checkpointRoom is the free space below which a full directory skips the checkpoints that only
+	// shorten the next start. Each would cost a piece of the reserve file. The value is a guess.
+	checkpointRoom = 256 << 10
+	// afterAnyDelay is as long as the longest delay before a removal.
+	afterAnyDelay = storage.Never
+)
+
+// exhausted reports whether the disk is too full for checkpoints that can wait.
+func (d *dirLoop) exhausted() bool {
+	r := d.dir.Room()
+	return r.Full && r.Free < checkpointRoom
+}
