@@ -83,8 +83,15 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. When it is full, the directory goes offline."
+          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. When it is full, the directory refuses records."
           action: "Enlarge the disk, lower retention.ms of the largest topics, or move replicas with highwater balance. Don't delete files by hand."
+
+      - alert: HighwaterDiskFull
+        expr: highwater_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.directory }} on {{ $labels.instance }} is full, and refuses records."
+          action: "Enlarge the disk, delete a topic, or lower retention.ms of a large one. Writes then resume by themselves. highwater doctor says how much is needed."
 
       - alert: HighwaterDiskFillingUp
         expr: predict_linear(highwater_disk_free_bytes[1h], 6 * 3600) < 0 and highwater_disk_free_bytes / highwater_disk_size_bytes < 0.4

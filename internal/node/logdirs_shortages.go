@@ -73,7 +73,7 @@ func (n *Node) newRoomWatch(files *storage.Files) *storageloop.RoomWatch {
 			if n.phase.is(stopping) || n.life.Err() != nil {
 				return true
 			}
-			// A waiting write can hold up other directories. But without this one, the node would end.
+			// A waiting write can hold up other directories. But the node needs this one.
 			needed := dir == n.static.MetadataLogDir || len(n.static.LogDirs) == 1
 			return waited >= roomPatience && !(needed && n.phase.is(running))
 		},

@@ -42,15 +42,19 @@ func newDisks(t *testing.T) string {
 	t.Helper()
 	home := t.TempDir()
 	for _, id := range []string{"1", "2", "3"} {
-		dir := filepath.Join(home, id, "data")
-		sh(t, "mkdir", "-p", dir)
-		sh(t, "truncate", fmt.Sprint("--size=", diskSize), dir+".img")
-		sh(t, "mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", dir+".img")
-		mountDisk(t, dir)
-		t.Cleanup(func() { sh(t, "umount", dir) })
-		sh(t, "rmdir", filepath.Join(dir, "lost+found")) // Kafka would take it for a partition
+		newDisk(t, filepath.Join(home, id, "data"), diskSize)
 	}
 	return home
+}
+
+func newDisk(t *testing.T, dir string, size int64) {
+	t.Helper()
+	sh(t, "mkdir", "-p", dir)
+	sh(t, "truncate", fmt.Sprint("--size=", size), dir+".img")
+	sh(t, "mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", dir+".img")
+	mountDisk(t, dir)
+	t.Cleanup(func() { sh(t, "umount", dir) })
+	sh(t, "rmdir", filepath.Join(dir, "lost+found")) // Kafka would take it for a partition
 }
 
 // mountDisk mounts the disk of a log directory. inNetwork gives the test its own mount namespace,
@@ -131,42 +135,81 @@ func (s *scene) powerCut() string {
 	return ""
 }
 
-// fullDisk takes all free space of a node's disk until the node reports a failed write. Then it
-// frees the space and restarts the node, as an operator would.
+// filler is another program's file on a small disk.
+type filler struct {
+	t    *testing.T
+	dir  string
+	file *os.File
+	size int64
+}
+
+// newFiller returns a file without a name. Its blocks are never written, so the image doesn't grow.
+func newFiller(t *testing.T, dir string) *filler {
+	t.Helper()
+	file, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = file.Close() }) // release may have closed it
+	return &filler{t: t, dir: dir, file: file}
+}
+
+// takeAll takes all free space.
+func (f *filler) takeAll() {
+	for step := int64(diskSize); step >= 1024; {
+		switch err := unix.Fallocate(int(f.file.Fd()), 0, f.size, step); {
+		case errors.Is(err, unix.ENOSPC):
+			step /= 2
+		case err == nil:
+			f.size += step
+		case !errors.Is(err, unix.EINTR):
+			f.t.Fatal(err)
+		}
+	}
+}
+
+func (f *filler) release() {
+	if err := f.file.Close(); err != nil {
+		f.t.Fatal(err)
+	}
+	sh(f.t, "sync", "-f", f.dir) // ext4 reuses the blocks only after a commit of its journal
+}
+
+// fullDisk keeps taking all free space of a node's disk, until some seconds after the node has
+// noticed. Highwater must keep running, and go on by itself. Kafka is restarted.
 func (s *scene) fullDisk() string {
 	n, who := s.victim()
 	s.ownDisk(n)
-	// The file has no name. Its blocks are never written, so the image doesn't grow.
-	filler, err := os.OpenFile(n.Data(), os.O_WRONLY|unix.O_TMPFILE, 0o600)
-	s.must(err)
-	defer filler.Close()
-	var size int64
+	before := len(n.Output())
+	said := func(text string) bool { return strings.Contains(strings.ToLower(n.Output()[before:]), text) }
+	f := newFiller(s.t, n.Data())
 	s.until("a failed write of "+who, func() bool {
-		for step := int64(diskSize); step >= 1024; {
-			switch err := unix.Fallocate(int(filler.Fd()), 0, size, step); {
-			case errors.Is(err, unix.ENOSPC):
-				step /= 2
-			case !errors.Is(err, unix.EINTR):
-				s.must(err)
-				size += step
-			}
-		}
-		return strings.Contains(strings.ToLower(n.Output()), unix.ENOSPC.Error())
+		f.takeAll()
+		return said("log directory is full") || said(unix.ENOSPC.Error())
 	})
-	end := "exited"
-	select {
-	case <-n.Exited():
-	case <-time.After(s.upTo(4 * time.Second)):
-		end = "was killed"
+	if n.Software() == peer.Kafka {
+		pause(s.upTo(4 * time.Second))
 		s.must(n.Kill())
+		f.release()
+		s.restart(n)
+		return who + ", which was restarted"
 	}
-	if strings.Contains(n.Output(), "panic: ") {
-		s.t.Fatalf("%s panicked on a full disk:\n%s", who, n.Output())
+	for end := time.Now().Add(s.upTo(5 * time.Second)); time.Now().Before(end); pause(20 * time.Millisecond) {
+		f.takeAll()
 	}
-	s.must(filler.Close())
-	sh(s.t, "sync", "-f", n.Data()) // ext4 reuses the blocks only after a commit of its journal
-	s.restart(n)
-	return fmt.Sprintf("%s, which reported %q and %s", who, unix.ENOSPC.Error(), end)
+	f.release()
+	s.until("room on "+who, func() bool {
+		select {
+		case <-n.Exited():
+			s.t.Fatalf("%s ended on a full disk:\n%s", who, last(n.Output(), 4000))
+		default:
+		}
+		return said("has room again")
+	})
+	if said("is offline") {
+		s.t.Fatalf("%s took something offline on a full disk:\n%s", who, n.Output()[before:])
+	}
+	return who + ", which refused records and went on"
 }
 
 // slowDisk delays every read, write and sync of a node's segments by 10 ms to 1.28 s. It uses

@@ -104,7 +104,9 @@ func TestAlerts(t *testing.T) {
 	disk := t.TempDir()
 	run(t, exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", diskBytes), "tmpfs", disk))
 	t.Cleanup(func() { run(t, exec.Command("umount", "--lazy", disk)) })
-	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: disk, Properties: []string{"replica.fetch.max.bytes=1", "group.initial.rebalance.delay.ms=0"}}, "")
+	c := startCluster(t, 3, peer.Options{Software: peer.Highwater, Home: disk, Properties: []string{
+		"replica.fetch.max.bytes=1", "group.initial.rebalance.delay.ms=0", "highwater.log.dir.reserve.bytes=1048576",
+	}}, "")
 	p, cl := startPrometheus(t, c.http), c.client()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()

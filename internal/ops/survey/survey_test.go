@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/partition/repair"
 )
 
 // laggingView has three brokers. Broker 3 follows broker 2 in a-1, but lags behind broker 1 in a-0.
@@ -80,6 +81,13 @@ func TestDoctor(t *testing.T) {
 	f(func(x *Examination) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
 	f(func(x *Examination) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
 	f(func(x *Examination) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
+	full := func(free int64) func(*Examination) {
+		d := kmsg.DescribeLogDirsResponseDir{Dir: "/d", TotalBytes: 1e12, UsableBytes: free}
+		repair.SetFull(&d, 15e8)
+		return func(x *Examination) { x.Reports[3].Dirs = dirs{d} }
+	}
+	f(full(5e6), "refuses records: /d. It has 5.0 MB free, and needs 1.5 GB")
+	f(full(5e9), "check its quota")
 	offline := func(sizes map[kafka.TopicPartition]int64) func(*Examination) {
 		return func(x *Examination) { x.Partitions[0].Leader, x.Reports[3].Sizes = kafka.NoBroker, sizes }
 	}

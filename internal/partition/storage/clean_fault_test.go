@@ -105,7 +105,7 @@ func TestCompactionEveryCallFails(t *testing.T) {
 					t.Fatalf("%s: the error doesn't name what failed: %v", where, err)
 				}
 				w.fsys.SetFault(nil)
-				w.dir.CheckRoom()
+				w.dir.room.full.Store(false)
 				w.afterFault(where, err)
 				went[w.log.Err() == nil]++
 				w.release()

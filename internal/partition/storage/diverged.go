@@ -119,7 +119,7 @@ func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset
 	if err != nil || !ok {
 		return err
 	}
-	// A full disk would take all partitions of the directory offline.
+	// A full disk would stop the producers of all partitions in the directory.
 	n := size - first.pos
 	if _, free, err := l.fs.Space(dir); err == nil && n+later > free/2 {
 		return vfs.ErrNoSpace

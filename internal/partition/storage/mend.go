@@ -197,7 +197,7 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 	for _, s := range m.old {
 		size += s.size()
 	}
-	// A full disk would take all partitions of the directory offline.
+	// A full disk would stop the producers of all partitions in the directory.
 	if _, free, err := l.dir.Space(); err == nil && size > free/2 {
 		return nil, l.dir.noRoom(size)
 	}

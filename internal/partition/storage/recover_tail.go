@@ -31,7 +31,7 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 			return err
 		}
 	}
-	// A full disk would take all partitions of the directory offline.
+	// A full disk would stop the producers of all partitions in the directory.
 	n := st.Size() - from
 	if _, free, err := l.fs.Space(l.path); err == nil && n > free/2 {
 		return corrupt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart", next, n, 2*n-free)

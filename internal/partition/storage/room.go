@@ -182,8 +182,8 @@ func (l *Log) vital(v *record.Validated, a LeaderAppend) bool {
 	return v.Batches[0].Control || kafka.IsInternalTopic(l.partition.Topic) || !l.hasCheckpoints()
 }
 
-// markerSlack is how many bytes AppendMarkers copies however full the disk is. It covers the records
-// that were on their way when the disk filled up. The value is a guess.
+// markerSlack is how many bytes AppendMarkers copies however full the disk is. It covers the
+// records that were on their way when the disk filled up. The value is a guess.
 const markerSlack = 256 << 10
 
 // AppendMarkers is for a follower whose AppendAsFollower was refused. It appends the batches up to

@@ -51,7 +51,7 @@ func (d *Dir) closeRoom() {
 }
 
 // restoreReserveFile makes the file hold between want and most bytes, and reports whether it tried
-// to change it. It leaves as much space free as it takes. After an error, the next call tries again.
+// to change it. It leaves as much space free as it takes. After an error, a later call retries.
 func (d *Dir) restoreReserveFile(want, most, free int64) bool {
 	r := &d.room
 	r.mu.Lock()

@@ -135,8 +135,8 @@ func TestPartialAppendIsTakenBack(t *testing.T) {
 	s.dir.CheckRoom()
 	_, err = plain(s.log, 10)
 	must(t, err, s.dir.Close(1))
-	if s.reopen(DefaultConfig()); len(offsetsOf(t, s.log)) != 2 {
-		t.Errorf("offsets %v", offsetsOf(t, s.log))
+	if s.reopen(DefaultConfig()); len(consume(t, s.log, s.log.EndOffset(), 1<<20)) != 2 {
+		t.Errorf("the log ends at %d", s.log.EndOffset())
 	}
 }
 
@@ -184,8 +184,8 @@ func TestWorkGoesOnWithoutSpace(t *testing.T) {
 
 	s.leave(0)
 	s.reopen(c)
-	if clean, _ := s.dir.Clean(); !clean || !s.dir.Full() || len(offsetsOf(t, s.log)) != 15 {
-		t.Errorf("after a start: clean %v, %+v, offsets %v", clean, s.dir.Room(), offsetsOf(t, s.log))
+	if clean, _ := s.dir.Clean(); !clean || !s.dir.Full() || s.log.EndOffset() != 15 {
+		t.Errorf("after a start: clean %v, %+v, end %d", clean, s.dir.Room(), s.log.EndOffset())
 	}
 	s.leave(1 << 20)
 	if r := s.dir.CheckRoom(); r.Full || r.Held != testReserve/2 {
@@ -203,12 +203,15 @@ func TestEveryCallLacksSpace(t *testing.T) {
 		config.FlushMessages, config.RetentionBytes, config.Preallocate = 3, 3000, n%3 == 0
 		w := newWorld(t, uint64(n%5), config)
 		must(t, w.open())
+		var patient *Dir // the model opens the directory again from time to time
 		w.fsys.SetFault(vfs.FailNth(n, []error{syscall.ENOSPC, syscall.EDQUOT}[n%2], func(op vfs.Op) bool {
-			return op.Kind.Changes() && op.Kind != vfs.OpSync && op.Kind != vfs.OpSyncDir && op.Kind != vfs.OpSyncAll && !strings.Contains(op.Name, ReserveFile)
+			sync := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpSyncAll
+			return w.dir == patient && !patient.room.closed && op.Kind.Changes() && !sync && !strings.Contains(op.Name, ReserveFile)
 		}))
 		var err error
 		for i := 0; err == nil && i < 25; i++ {
-			w.dir.o.Files.SetRoomWait(func(string, error, int) bool { waits++; return true })
+			patient = w.dir
+			patient.o.Files.SetRoomWait(func(string, error, int) bool { waits++; return true })
 			err = w.step()
 			w.dir.CheckRoom()
 		}

@@ -19,8 +19,8 @@ type RoomOptions struct {
 }
 
 // RoomWatch measures the free space of a node's directories, and logs when one becomes full or has
-// room again. It is not part of Loop, because a controller has none, and because the goroutines of a
-// Loop may be waiting for space.
+// room again. It is not part of Loop, because a controller has none, and because the goroutines of
+// a Loop may be waiting for space.
 type RoomWatch struct {
 	o    RoomOptions
 	seen map[*storage.Dir]storage.Room // at the last check
@@ -106,8 +106,8 @@ func (w *RoomWatch) wait(dir string, err error, waits int) bool {
 }
 
 const (
-	// fullRetentionCheck is how often a full directory applies retention, at least. It also ends the
-	// wait after DeleteRecords. The value is a guess.
+	// fullRetentionCheck is how often a full directory applies retention, at least. It also ends
+	// the wait after DeleteRecords. The value is a guess.
 	fullRetentionCheck = 3 * time.Second
 	// checkpointRoom is the free space below which a full directory skips the checkpoints that only
 	// shorten the next start. Each would cost a piece of the reserve file. The value is a guess.

@@ -1,0 +1,151 @@
+package storageloop
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
+	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// crowded is a directory with a reserve and one log of several segments, with all background work.
+type crowded struct {
+	t        *testing.T
+	fsys     *vfs.Mem
+	dir      *storage.Dir
+	log      *storage.Log
+	loop     *Loop
+	said     strings.Builder // by the RoomWatch
+	returned int
+}
+
+func newCrowded(t *testing.T) *crowded {
+	c := &crowded{t: t, fsys: vfs.NewMem()}
+	files := storage.NewFiles(c.fsys, 100)
+	watch := NewRoomWatch(RoomOptions{
+		Files: files, Log: slog.New(slog.NewTextHandler(&c.said, nil)), Returned: func() { c.returned++ },
+		GiveUp: func(_ string, waited time.Duration) bool { return waited >= time.Minute },
+	})
+	c.must(c.fsys.MkdirAll("d"))
+	var err error
+	c.dir, err = storage.OpenDir("d", storage.Options{FS: c.fsys, Files: files, ProducerExpiration: time.Hour, Reserve: 10_000})
+	c.must(err)
+	config := storage.DefaultConfig()
+	config.SegmentBytes, config.FileDeleteDelay = 2000, time.Hour
+	c.log, err = c.dir.Create(kafka.TopicPartition{Topic: "t"}, kafka.TopicID{1}, config, time.Now())
+	c.must(err)
+	for i := range int32(60) {
+		appendTo(t, c.log, 7, i)
+	}
+	c.loop = New(Options{Dirs: []*storage.Dir{c.dir}, Log: quiet})
+	c.loop.Start()
+	watch.Start()
+	t.Cleanup(func() { watch.Stop(); c.must(c.loop.Close(1)) })
+	pass(time.Minute + time.Second/2) // beyond the first round of retention, and between two ticks
+	return c
+}
+
+func (c *crowded) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// leave acts as another program that leaves n free bytes.
+func (c *crowded) leave(n int64) {
+	c.fsys.SetCapacity(0)
+	total, free, err := c.fsys.Space("d")
+	c.must(err)
+	c.fsys.SetCapacity(total - free + n)
+}
+
+// freesOnlyWhenFull checks that what is in dir stays for a while, but not on a full disk.
+func (c *crowded) freesOnlyWhenFull(dir, name string) {
+	c.t.Helper()
+	if pass(10 * time.Second); !strings.Contains(names(c.t, c.fsys, dir), name) {
+		c.t.Fatalf("%s is gone although the disk has room", name)
+	}
+	c.leave(0)
+	pass(10 * time.Second)
+	if got := names(c.t, c.fsys, dir); strings.Contains(got, name) || c.dir.Full() || c.returned != 1 {
+		c.t.Errorf("%s has %s; %+v", dir, got, c.dir.Room())
+	}
+	if said := c.said.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "is full") || !strings.Contains(said, "has room again") {
+		c.t.Errorf("logged:\n%s", said)
+	}
+}
+
+func TestFullDiskDeletions(t *testing.T) {
+	rows := map[string]func(c *crowded){
+		"`-delete` directories and `.deleted` files are removed without their delay.": func(c *crowded) {
+			name, err := c.dir.Delete(c.log, [16]byte{1})
+			c.must(err)
+			c.loop.RemovePartition(c.dir, name, time.Hour)
+			c.freesOnlyWhenFull("d", name)
+		},
+		"Retention runs every 3 seconds.": func(c *crowded) {
+			_, err := c.log.AdvanceStartOffset(57)
+			c.must(err)
+			c.freesOnlyWhenFull("d/t-0", "00000000000000000000.log")
+			if c.log.StartOffset() != 57 || c.log.EndOffset() != 60 {
+				c.t.Errorf("offsets %d to %d", c.log.StartOffset(), c.log.EndOffset())
+			}
+		},
+		"The end of a segment is cut off.": func(c *crowded) {
+			_, err := c.log.Seal(time.Now())
+			c.must(err)
+			c.leave(20)
+			v := recordtest.Validate(c.t, recordtest.Batch(c.t, recordtest.Plain(), time.Now().UnixMilli(), "v"), c.log.Config().Validation(c.log.Partition(), record.Client, time.Now()))
+			defer v.Release()
+			_, err = c.log.AppendAsLeader(v, storage.LeaderAppend{Now: time.Now(), Origin: record.Client})
+			if got := text(c.t, c.fsys, "d/t-0/00000000000000000060.log"); !errors.Is(err, storage.ErrFull) || got != "" {
+				c.t.Errorf("%v; the segment has %q", err, got)
+			}
+		},
+		"`.highwater-reserve` is shortened or removed.": func(c *crowded) {
+			c.leave(0)
+			c.log.SetHighWatermark(59)
+			c.must(c.dir.CheckpointHighWatermarks())
+			if n := len(text(c.t, c.fsys, "d/"+storage.ReserveFile)); n >= 5000 {
+				c.t.Errorf("it has %d bytes", n)
+			}
+			c.leave(1 << 20)
+			if pass(time.Second); len(text(c.t, c.fsys, "d/"+storage.ReserveFile)) != 5000 {
+				c.t.Errorf("it was not restored: %+v", c.dir.Room())
+			}
+		},
+	}
+	fixture.CompareRows(t, "operations/deletions.md", rows, "Full disks")
+	for name, row := range rows {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { row(newCrowded(t)) }) })
+	}
+}
+
+// TestWritesWaitForSpace takes the last byte and the reserve file.
+func TestWritesWaitForSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowded(t)
+		c.must(c.fsys.Remove("d/" + storage.ReserveFile))
+		c.leave(0)
+		pass(time.Second)
+		done := make(chan error, 1)
+		go func() { _, err := c.log.Seal(time.Now()); done <- err }()
+		if pass(2 * time.Second); len(done) > 0 {
+			t.Fatalf("the roll didn't wait: %v", <-done)
+		}
+		c.leave(1 << 20)
+		c.must(errors.Join(<-done, c.dir.Err()))
+		if synctest.Wait(); strings.Count(c.said.String(), "writes wait") != 1 {
+			t.Errorf("logged:\n%s", c.said.String())
+		}
+	})
+}

@@ -1,0 +1,146 @@
+//go:build system
+
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+// TestFullDisk runs a single node on a disk of 64 MB. First its own records fill the disk, and then
+// another program takes the last byte.
+func TestFullDisk(t *testing.T) {
+	if peer.Software(*brokerFlag) != peer.Highwater || !inNetwork(t, 0) {
+		return
+	}
+	home := t.TempDir()
+	newDisk(t, filepath.Join(home, "data"), 64<<20)
+	n := peer.Started(t, peer.Options{Software: peer.Highwater, Home: home, Properties: shortGroups})
+	c := &cluster{t: t, nodes: []peer.Node{n}}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	connect := func(opts ...kgo.Opt) *kgo.Client {
+		cl, err := kgo.NewClient(append(append(impatient(), kgo.SeedBrokers(n.Addr()), kgo.ProducerBatchCompression(kgo.NoCompression())), opts...)...)
+		c.must(err)
+		t.Cleanup(cl.Close)
+		return cl
+	}
+	admin := kadm.NewClient(connect())
+	value := make([]byte, 200_000)
+	write := func(topic string) error {
+		cl := connect(kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
+		defer cl.Close()
+		return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: value}).FirstErr()
+	}
+	read := func(topic string, want int) {
+		t.Helper()
+		cl := connect(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		defer cl.Close()
+		for got := 0; got < want; {
+			fetches := cl.PollFetches(ctx)
+			c.must(fetches.Err())
+			got += fetches.NumRecords()
+		}
+	}
+	commit := func(offset int64) {
+		t.Helper()
+		var offsets kadm.Offsets
+		offsets.AddOffset("kept", 0, offset, -1)
+		c.until("a commit", func() bool { return admin.CommitAllOffsets(ctx, "g", offsets) == nil })
+		fetched, err := admin.FetchOffsets(ctx, "g")
+		if o, _ := fetched.Lookup("kept", 0); err != nil || o.At != offset {
+			t.Fatalf("committed %d, fetched %d: %v", offset, o.At, err)
+		}
+	}
+	refused := func() {
+		t.Helper()
+		if err := write("kept"); !errors.Is(err, kerr.KafkaStorageError) {
+			t.Fatalf("a write to a full disk: %v", err)
+		}
+	}
+	for _, name := range []string{"large", "kept", "spare", "transacted"} {
+		createReplicated(t, n.Addr(), name, 1, 1)
+		c.until("a first record", func() bool { return write(name) == nil })
+	}
+	transactor := connect(kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute))
+	c.must(transactor.BeginTransaction())
+	c.must(transactor.ProduceSync(ctx, &kgo.Record{Topic: "transacted"}).FirstErr())
+
+	t.Log("records fill the disk")
+	written := 1
+	for ; write("large") == nil; written++ {
+	}
+	refused()
+	if written*len(value) < 35<<20 {
+		t.Errorf("the disk was full after %d bytes", written*len(value))
+	}
+	read("large", written)
+	commit(1)
+	if out, _ := peer.Tool(peer.Highwater, "doctor", "--bootstrap-server", n.Addr()).CombinedOutput(); !strings.Contains(string(out), "has a full log directory") {
+		t.Errorf("doctor says:\n%s", out)
+	}
+	_, err := admin.DeleteTopic(ctx, "large")
+	c.must(err)
+	c.until("a write after the deletion", func() bool { return write("kept") == nil })
+	c.until("the line about it", func() bool { return strings.Contains(n.Output(), "has room again") })
+	if got := strings.Count(n.Output(), "log directory is full"); got != 1 {
+		t.Errorf("the node has said %d times that it is full", got)
+	}
+
+	t.Log("another program takes every byte")
+	filler := newFiller(t, n.Data())
+	steps := []func(){
+		refused,
+		func() { commit(2) },
+		func() { c.must(transactor.EndTransaction(ctx, kgo.TryCommit)) },
+		func() { read("transacted", 2) },
+		func() { _, err := admin.DeleteTopic(ctx, "spare"); c.must(err) },
+		func() { createUnready(t, n.Addr(), "late") },
+		func() { c.must(n.Stop()) },
+		func() { _, err := os.Stat(filepath.Join(n.Data(), ".kafka_cleanshutdown")); c.must(err) },
+		c.startAll,
+		func() { commit(3) },
+		func() { c.must(n.Kill()) },
+		c.startAll,
+		func() { read("kept", 2) },
+		func() { commit(4) },
+		refused,
+	}
+	for _, step := range steps {
+		filler.takeAll()
+		step()
+	}
+	filler.release()
+	c.until("a write to the topic that was created meanwhile", func() bool { return write("late") == nil })
+	c.must(n.Stop())
+	if out, err := peer.Tool(peer.Highwater, "fsck", n.Data()).CombinedOutput(); err != nil || strings.Contains(string(out), "unknown-file") {
+		t.Errorf("fsck: %v\n%s", err, out)
+	}
+}
+
+// createUnready creates a topic, and doesn't wait for its leader.
+func createUnready(t *testing.T, addr, name string) {
+	t.Helper()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
+	resp, err := call(addr, req, 4)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
+	}
+	if err != nil {
+		t.Fatal(fmt.Errorf("create %s: %w", name, err))
+	}
+}
