@@ -106,7 +106,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A log directory or a replica on {{ $labels.instance }} has failed."
-          action: "The node's log has the error. Free or replace the disk, or stop the node and follow the advice of highwater fsck. Then restart it."
+          action: "The node's log has the error. For a directory, repair or replace the disk, and run highwater revive-dir. For a replica that stays offline, stop the node and follow the advice of highwater fsck."
 
       - alert: HighwaterCompactionFailing
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0

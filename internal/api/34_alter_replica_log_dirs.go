@@ -24,6 +24,14 @@ func (b *Broker) AlterReplicaLogDirs(r *rpc.Request) *rpc.Pending {
 		b.skipLost(r, s)
 		return nil
 	}
+	if v, ok := repair.ReviveOf(&req); ok {
+		state := repair.Revival{Error: "the user needs the operation Alter on the cluster"}
+		if b.Authorize.cluster(r, kmsg.ACLOperationAlter) == nil {
+			state = b.Revive(v)
+		}
+		respond(r, state.Response())
+		return nil
+	}
 	// If a partition is listed twice, the last directory counts, as in Kafka.
 	var order []kafka.TopicPartition
 	to := make(map[kafka.TopicPartition]string)

@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -38,6 +39,8 @@ type Broker struct {
 	ProducerID func(done func(kafka.ProducerID, error))
 	Loggers    Loggers
 	BackUp     BackUp
+	// Revive begins to revive a log directory, or reports on that. It doesn't block.
+	Revive func(repair.Revive) repair.Revival
 	// AfterMetadata calls done once this broker has applied all metadata that it has received. It
 	// may be nil.
 	AfterMetadata func(done func())

@@ -9,7 +9,7 @@
 //	groups    consumer, share and streams groups
 //	traffic   tools that produce and consume
 //	inspect   tools that read logs and metadata
-//	maintain  safe, drain, balance, roll, doctor and skip-lost
+//	maintain  safe, drain, balance, roll, doctor, skip-lost and revive-dir
 //	serve     tools that prepare, run and stop nodes
 //
 // These packages don't import each other, except that maintain uses admin. They share package tool,

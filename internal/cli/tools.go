@@ -36,6 +36,7 @@ func tools() []Tool {
 		{Name: "doctor", Summary: "explain under-replicated partitions", Run: maintain.RunDoctor, Own: true},
 		{Name: "bundle", Summary: "write one archive for a bug report, without secrets", Run: runBundle, Own: true},
 		{Name: "skip-lost", Summary: "let readers go on past records that no replica has", Run: maintain.RunSkipLost, Own: true},
+		{Name: "revive-dir", Summary: "bring a failed log directory back without a restart", Run: maintain.RunReviveDir, Own: true},
 		{Name: "isr-changes", Summary: "print every change of a leader or an ISR", Run: inspect.RunISRChanges, Own: true},
 		{Name: "mirror", Summary: "show a mirror's progress; move consumers to the other cluster and back", Run: mirroring.RunMirror, Own: true},
 		{Name: "migrate", Summary: "move a cluster from ZooKeeper to KRaft: check, status, verify, rollback", Run: migrate.Run, Own: true},

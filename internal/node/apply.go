@@ -163,7 +163,9 @@ func (n *Node) reportApplied(u *update) {
 	n.broker.uplink.MetadataApplied(image.Provenance().Offset, b != nil && !b.Fenced, epoch)
 	// A registration from before metadata.version 3.7 has no log directories. Without them, the
 	// controller would ignore the failure of one.
-	n.broker.uplink.SetOutdated(b != nil && len(b.LogDirs) == 0 && image.MetadataVersion().Facts().DirectoryAssignmentSupported)
+	if b != nil && image.MetadataVersion().Facts().DirectoryAssignmentSupported {
+		n.broker.uplink.SetRegisteredDirs(b.LogDirs)
+	}
 	for other := range image.Brokers() {
 		if other.ShuttingDown && !other.Fenced && other.ID != n.id {
 			n.broker.uplink.Report()

@@ -32,6 +32,7 @@ type brokerSide struct {
 	creation     autoCreation
 	readback     readback
 	redirect     redirect
+	revivals     revivals
 
 	uplink *uplink.Uplink // exists before the first image or leader arrives
 
@@ -178,6 +179,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 
 func (n *Node) stopLogs(context.Context) error {
 	b := n.broker
+	b.revivals.stop()
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()
@@ -234,6 +236,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		Unlisted:             n.liveness.Unlisted,
 		Loggers:              n.opts.Loggers,
 		BackUp:               n.backUp,
+		Revive:               n.revive,
 		Quotas:               n.quotas,
 		OutOfFiles:           n.outOfFiles,
 		Random:               mathrand.IntN,

@@ -217,7 +217,7 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 	for p := range int32(8) {
 		cl.Produce(ctx, &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}, nil)
 	}
-	const logged = "log directory failed and its partitions are offline; repair the disk and restart the node\" dir=m/two partitions=4 error="
+	const logged = "log directory failed and its partitions are offline; repair or replace the disk, and run highwater revive-dir\" dir=m/two partitions=4 error="
 	until(t, ctx, "the directory's failure", func() bool { return strings.Contains(f.out.String(), logged) })
 	f.fsys.SetFault(nil)
 	cl.Close()

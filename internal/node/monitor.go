@@ -29,7 +29,7 @@ func (n *Node) startMonitor(context.Context) error {
 		Config:   n.Config, Image: n.Image,
 		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
 		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
-		Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), AllDirs: n.dirs, Telemetry: n.telemetry, Console: n.console(),
+		Dirs: n.brokerDirs, LostDirs: n.lostDirs, AllDirs: n.openedDirs, Telemetry: n.telemetry, Console: n.console(),
 	}, n.descriptors().http, n.log)
 	if err != nil {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -54,8 +55,11 @@ type Node struct {
 	// recognizes the broker in its own process.
 	incarnation kafka.UUID
 
+	// Once the node runs, a change of dirs or of the maps in identity needs applyMu and dirsMu.
+	dirsMu     sync.RWMutex
 	dirs       []*replica.Dir
 	room       *storageloop.RoomWatch
+	files      *storage.Files
 	quorum     *raftloop.Loop
 	ownEnd     kafka.Offset // the end of the metadata snapshot that the node had at its start
 	peers      *peers

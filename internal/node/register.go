@@ -101,6 +101,8 @@ func (n *Node) cordoned() []kafka.DirectoryID {
 	if !n.Image().MetadataVersion().Facts().CordonedLogDirsSupported {
 		return nil
 	}
+	n.dirsMu.RLock()
+	defer n.dirsMu.RUnlock()
 	ids := []kafka.DirectoryID{}
 	for _, path := range n.Config().CordonedLogDirs {
 		if id := n.identity.dirs[path]; !id.IsZero() {

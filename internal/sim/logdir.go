@@ -330,7 +330,7 @@ func (b *broker) startScrub() {
 	}
 	options := func(t *task) *scrub.Options {
 		return &scrub.Options{
-			ID: b.n.id, Replicas: b.replicas, Dirs: []*storage.Dir{b.dir.Dir}, Log: log, Stats: &d.stats, Interval: 5 * time.Second, BytesPerSecond: 20 << 20,
+			ID: b.n.id, Replicas: b.replicas, Log: log, Stats: &d.stats, Interval: 5 * time.Second, BytesPerSecond: 20 << 20,
 			Now: b.n.clock, Sleep: t.sleep, Ask: t.ask,
 		}
 	}

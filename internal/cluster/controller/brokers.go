@@ -90,6 +90,7 @@ func (c *Controller) registerBroker(x *Context, req *kmsg.BrokerRegistrationRequ
 	var records []Record
 	if same {
 		r.Fenced, r.InControlledShutdown, r.BrokerEpoch = old.Fenced, old.ShuttingDown, int64(old.Epoch)
+		records = c.directoriesRevived(records, old, dirs)
 	} else {
 		stored := int64(-2)
 		if old != nil {

@@ -136,6 +136,18 @@ func (c *Controller) directoriesOffline(records []Record, b *metadata.Broker, of
 	return append(records, rec)
 }
 
+// directoriesRevived handles a running broker that registers again with one more directory. It has
+// reported the replicas that return with it as lost. They may lack records, so they leave the ELRs,
+// as after an unclean shutdown. See replica/revive.go.
+func (c *Controller) directoriesRevived(records []Record, b *metadata.Broker, dirs []kafka.DirectoryID) []Record {
+	if !slices.ContainsFunc(dirs, func(d kafka.DirectoryID) bool { return !b.HasDirectory(d) }) {
+		return records
+	}
+	return c.updateLeaders(records, leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: b.ID}, func(p *metadata.Partition) bool {
+		return slices.Contains(p.ELR, b.ID) && p.Directory(b.ID) == kafka.DirLost
+	})
+}
+
 // directoriesCordoned records which of a broker's directories accept no new replicas.
 func (c *Controller) directoriesCordoned(records []Record, b *metadata.Broker, cordoned [][16]byte) []Record {
 	dirs := make([]kafka.DirectoryID, len(cordoned))

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // twoReplicas returns a cluster in which broker 1 leads t-0, broker 2 follows, and both are needed
@@ -118,4 +120,21 @@ func TestUnreportedReplicaIsNotEligible(t *testing.T) {
 	k.gone(1)
 	k.restartWith(2, 2, dir(2, 1))
 	k.expect("t", 0, "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1] last=[1]")
+}
+
+// A replica that returns with its directory may have lost records. It must not be elected from the
+// ELR before the other one is back.
+func TestRevivedReplicaIsNotEligible(t *testing.T) {
+	k := twoReplicas(t)
+	both := func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(2, 1)) }
+	k.register(2, 1, both)
+	k.heartbeat(2, func(q *kmsg.BrokerHeartbeatRequest) { q.OfflineLogDirs = [][16]byte{dir(2, 0)} })
+	k.gone(1)
+	k.reportDir(2, kafka.DirLost)
+	k.expect("t", 0, "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1 2] last=[1]")
+	k.register(2, 1, both)
+	k.reportDir(2, dir(2, 0))
+	k.expect("t", 0, "leader=-1 epoch=1 replicas=[1 2] isr=[] elr=[1] last=[1]")
+	k.checkInvariants(t)
+	k.checkReplay()
 }

@@ -70,7 +70,8 @@ type Request struct {
 	MetadataEnd  kafka.Offset // highest applied metadata offset
 	WantFence    bool
 	WantShutDown bool
-	OfflineDirs  []kafka.DirectoryID
+	// OfflineDirs are reported by a heartbeat, and left out by a repeated registration.
+	OfflineDirs []kafka.DirectoryID
 }
 
 // Answer is the result of a request. Err is either a kerr value from the controller or the reason
@@ -171,9 +172,9 @@ func (b *Broker) MetadataApplied(now time.Time, last kafka.Offset, unfenced bool
 	}
 }
 
-// SetOutdated records whether the applied registration lacks something that a newer
-// metadata.version can store. While it does, a running broker repeats its registration after each
-// heartbeat. That doesn't change its epoch.
+// SetOutdated records whether the applied registration lacks a log directory that is online. While
+// it does, a running broker repeats its registration after each heartbeat. That doesn't change its
+// epoch.
 func (b *Broker) SetOutdated(outdated bool) { b.outdated = outdated }
 
 // run lets a recovered broker serve clients once both the controller's response and its own
@@ -194,6 +195,22 @@ func (b *Broker) DirsFailed(now time.Time, dirs ...kafka.DirectoryID) {
 		}
 	}
 	b.hurry(now)
+}
+
+// DirRevived must be called when a log directory is online again. The broker stops reporting it as
+// failed, and repeats its registration.
+func (b *Broker) DirRevived(now time.Time, id kafka.DirectoryID) {
+	b.offline = slices.DeleteFunc(b.offline, func(d offlineDir) bool { return d.id == id })
+	b.outdated = true
+	b.hurry(now)
+}
+
+// OfflineDirs returns the log directories that have failed.
+func (b *Broker) OfflineDirs() (ids []kafka.DirectoryID) {
+	for _, d := range b.offline {
+		ids = append(ids, d.id)
+	}
+	return ids
 }
 
 // Stop starts a controlled shutdown. A broker that is still starting shuts down immediately.
@@ -287,16 +304,14 @@ func (b *Broker) Next(now time.Time) (Request, bool) {
 	}
 	b.inFlight = true
 	if b.repeating {
-		return Request{Kind: Registration}, true
+		return Request{Kind: Registration, OfflineDirs: b.OfflineDirs()}, true
 	}
 	b.news = false
-	var offline []kafka.DirectoryID
 	for i := range b.offline {
 		b.offline[i].sent = true
-		offline = append(offline, b.offline[i].id)
 	}
 	return Request{
-		Kind: Heartbeat, BrokerEpoch: b.epoch, MetadataEnd: b.metadataEnd, OfflineDirs: offline,
+		Kind: Heartbeat, BrokerEpoch: b.epoch, MetadataEnd: b.metadataEnd, OfflineDirs: b.OfflineDirs(),
 		WantFence: !b.ready, WantShutDown: b.state == PendingControlledShutdown,
 	}, true
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,7 +28,7 @@ var ErrNoController = errors.New("the active controller is unknown")
 
 // Options configures an Uplink.
 type Options struct {
-	Registration *kmsg.BrokerRegistrationRequest // sent unchanged with every attempt
+	Registration *kmsg.BrokerRegistrationRequest // only its LogDirs change later
 	Lifecycle    lifecycle.Options
 	// RequestTimeout limits one attempt (controller.socket.timeout.ms).
 	RequestTimeout time.Duration
@@ -47,6 +48,7 @@ type Uplink struct {
 
 	mu      sync.Mutex // guards machine and the fields derived from it
 	machine *lifecycle.Broker
+	dirs    [][16]byte // all log directories that this process has had
 	state   lifecycle.State
 	changed chan struct{} // closed and replaced whenever state or err changes
 
@@ -68,6 +70,7 @@ func New(o Options) *Uplink {
 		opts: o, log: o.Log, machine: lifecycle.New(o.Lifecycle, time.Now()), state: lifecycle.Starting,
 		changed: make(chan struct{}), wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
+	u.dirs = slices.Clone(o.Registration.LogDirs)
 	u.producerIDs.uplink, u.assignments.uplink = u, u
 	return u
 }
@@ -120,7 +123,11 @@ func (u *Uplink) send(q lifecycle.Request) {
 		timeout = min(timeout, u.opts.Lifecycle.SessionTimeout/2)
 	}
 	if q.Kind == lifecycle.Registration {
-		u.opts.Controller(u.opts.Registration, timeout, func(m kmsg.Response, err error) {
+		req := *u.opts.Registration
+		u.mu.Lock()
+		req.LogDirs = u.dirsWithoutLocked(q.OfflineDirs)
+		u.mu.Unlock()
+		u.opts.Controller(&req, timeout, func(m kmsg.Response, err error) {
 			a := lifecycle.Answer{Err: err}
 			if resp, ok := m.(*kmsg.BrokerRegistrationResponse); ok && err == nil {
 				a.Err, a.BrokerEpoch = kerr.ForCode(resp.ErrorCode), kafka.BrokerEpoch(resp.BrokerEpoch)
@@ -196,11 +203,27 @@ func (u *Uplink) MetadataApplied(last kafka.Offset, unfenced bool, registration 
 	u.with(func(b *lifecycle.Broker, now time.Time) { b.MetadataApplied(now, last, unfenced, registration) })
 }
 
-// SetOutdated records whether this broker must repeat its registration. See lifecycle.Broker.
-func (u *Uplink) SetOutdated(outdated bool) {
+// SetRegisteredDirs must be called with the log directories of this broker's registration in the
+// applied metadata, if its metadata.version has them. The broker repeats its registration while
+// that lacks a directory that is online.
+func (u *Uplink) SetRegisteredDirs(registered []kafka.DirectoryID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.machine.SetOutdated(outdated)
+	u.machine.SetOutdated(len(u.dirsWithoutLocked(append(u.machine.OfflineDirs(), registered...))) > 0)
+}
+
+func (u *Uplink) dirsWithoutLocked(omit []kafka.DirectoryID) [][16]byte {
+	return slices.DeleteFunc(slices.Clone(u.dirs), func(d [16]byte) bool { return slices.Contains(omit, d) })
+}
+
+// DirRevived adds a log directory to this broker's registration. It is new, or it had failed.
+func (u *Uplink) DirRevived(id kafka.DirectoryID) {
+	u.with(func(b *lifecycle.Broker, now time.Time) {
+		if !slices.Contains(u.dirs, [16]byte(id)) {
+			u.dirs = append(u.dirs, id)
+		}
+		b.DirRevived(now, id)
+	})
 }
 
 // ControllerFound must be called when an active controller becomes known, whether or not it is a

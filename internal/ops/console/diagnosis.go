@@ -32,7 +32,7 @@ var advice = map[state]string{
 	underReplicated: "Clients are not affected yet, but there are fewer copies. Repair or start the brokers named here.",
 	refusingWrites: "Too few replicas are in sync, so producers get NOT_ENOUGH_REPLICAS or time out, and consumers see no new records. " +
 		"Repair or start the brokers named here. A lower min.insync.replicas also helps, but keeps new records on fewer nodes.",
-	offline: "First start the brokers named here. A broker with a failed directory needs a working disk and a restart. " + survey.OfflineAdvice,
+	offline: "First start the brokers named here. A broker with a failed directory needs a working disk, and then highwater revive-dir or a restart. " + survey.OfflineAdvice,
 }
 
 // problem is one answer to what is wrong.

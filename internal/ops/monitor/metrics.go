@@ -115,7 +115,7 @@ func (m *Monitor) writeSpace(w *ops.Writer) {
 	var sizes []int64
 	var rooms []storage.Room
 	f := w.Gauge("highwater_disk_free_bytes", "Free space on the disk of a log directory, or of the metadata log.")
-	for _, d := range m.node.AllDirs {
+	for _, d := range m.node.AllDirs() {
 		if d.Err() != nil {
 			continue
 		}

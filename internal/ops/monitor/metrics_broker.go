@@ -127,22 +127,22 @@ func writePartitions(w *ops.Writer, all []replica.PartitionStats) {
 }
 
 func (m *Monitor) offlineDirs() int64 {
-	n := int64(len(m.node.LostDirs))
-	for _, d := range m.node.Dirs {
+	n := int64(len(m.node.LostDirs()))
+	for _, d := range m.node.Dirs() {
 		n += oneIf(d.Err() != nil)
 	}
 	return n
 }
 
 func (m *Monitor) writeDisks(w *ops.Writer, disks *storageloop.Loop) {
-	dirs := m.node.Dirs
+	dirs := m.node.Dirs()
 	b := w.Beans("kafka.log", "LogManager")
 	b.Gauge("OfflineLogDirectoryCount").Int(m.offlineDirs())
 	f := b.Gauge("LogDirectoryOffline")
 	for _, d := range dirs {
 		f.Int(oneIf(d.Err() != nil), w.Label("logDirectory", d.Name))
 	}
-	for _, name := range m.node.LostDirs {
+	for _, name := range m.node.LostDirs() {
 		f.Int(1, w.Label("logDirectory", name))
 	}
 

@@ -69,9 +69,9 @@ type Sources struct {
 	// Certificates yields the expiry of each certificate in use, sorted by listener.
 	Certificates iter.Seq2[string, time.Time]
 
-	Dirs     []*replica.Dir // the open directories in log.dirs
-	LostDirs []string       // those that could not be opened
-	AllDirs  []*replica.Dir // Dirs, and the directory of the metadata log
+	Dirs     func() []*replica.Dir // the open directories in log.dirs
+	LostDirs func() []string       // those that could not be opened
+	AllDirs  func() []*replica.Dir // Dirs, and the directory of the metadata log
 }
 
 // Quorum holds the sources of a node that follows the metadata log.

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/partition/repair"
 )
 
 // State is what a partition offers its clients, in the words of highwater doctor.
@@ -157,7 +158,7 @@ func (x *Examination) absence(id kafka.BrokerID) string {
 func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string) {
 	for _, d := range x.Reports[id].Dirs {
 		if d.ErrorCode == kerr.KafkaStorageError.Code {
-			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s.", subject, d.Dir))
+			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s. Repair or replace the disk, and run: %s", subject, d.Dir, repair.ReviveCommand(id, d.Dir)))
 		} else if full := fullDir(subject, &d); full != "" {
 			lines = append(lines, full)
 		} else if d.ErrorCode == 0 && d.TotalBytes > 0 && d.UsableBytes < min(d.TotalBytes/50, 1<<30) {

@@ -1,6 +1,7 @@
 package repair
 
-// Tools learn of damage, and let a broker skip it, through tagged fields that Kafka ignores.
+// Tools learn of damage, let a broker skip it, and revive log directories through tagged fields
+// that Kafka ignores.
 
 import (
 	"encoding/binary"
@@ -28,19 +29,22 @@ func (f Finding) SkipCommand(p kafka.TopicPartition) string {
 	return fmt.Sprintf("highwater skip-lost --topic %s --partition %d --offsets %s", p.Topic, p.Partition, f.Offsets())
 }
 
-// tag is far from Kafka's tags.
-const tag = 0x4857
+// The tags are far from Kafka's.
+const (
+	tag       = 0x4857
+	reviveTag = tag + 64
+)
 
 // SetFindings adds a replica's findings to its part of a response.
 func SetFindings(p *kmsg.DescribeLogDirsResponseDirTopicPartition, findings []Finding) {
 	if len(findings) > 0 {
-		set(&p.UnknownTags, findings)
+		set(&p.UnknownTags, tag, findings)
 	}
 }
 
 // Findings returns what SetFindings has added.
 func Findings(p *kmsg.DescribeLogDirsResponseDirTopicPartition) (findings []Finding) {
-	get(&p.UnknownTags, &findings)
+	get(&p.UnknownTags, tag, &findings)
 	return findings
 }
 
@@ -74,26 +78,76 @@ type Skip struct {
 // has the partition, with an error code.
 func (s Skip) Request() *kmsg.AlterReplicaLogDirsRequest {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	set(&req.UnknownTags, s)
+	set(&req.UnknownTags, tag, s)
 	return req
 }
 
 // SkipOf returns the Skip in a request, if there is one.
 func SkipOf(req *kmsg.AlterReplicaLogDirsRequest) (s Skip, ok bool) {
-	ok = get(&req.UnknownTags, &s)
+	ok = get(&req.UnknownTags, tag, &s)
 	return s, ok
 }
 
-func set(tags *kmsg.Tags, v any) {
+func set(tags *kmsg.Tags, key uint32, v any) {
 	b, _ := json.Marshal(v) // never fails for these types
-	tags.Set(tag, b)
+	tags.Set(key, b)
 }
 
-func get(tags *kmsg.Tags, v any) (ok bool) {
+func get(tags *kmsg.Tags, key uint32, v any) (ok bool) {
 	tags.Each(func(t uint32, b []byte) {
-		if t == tag {
+		if t == key {
 			ok = json.Unmarshal(b, v) == nil
 		}
 	})
 	return ok
+}
+
+// Revive asks a broker to take an offline log directory into service again. That can take long, so
+// the broker answers at once, and the tool asks again with Poll.
+type Revive struct {
+	Dir     string `json:"dir"`
+	Replace bool   `json:"replace"` // the directory is a new, empty one
+	Poll    bool   `json:"poll"`    // only report on the last attempt
+}
+
+// Revival is the state of an attempt to revive a directory.
+type Revival struct {
+	Step  string `json:"step"`  // what the broker is doing; empty at the end
+	Error string `json:"error"` // why the directory is still offline
+	// The rest describes a success.
+	Recovered int      `json:"recovered"` // replicas whose logs were in the directory
+	Copying   int      `json:"copying"`   // replicas that begin empty
+	Waiting   []string `json:"waiting"`   // the first partitions that remain offline, with the reasons
+	Offline   int      `json:"offline"`   // how many remain offline
+}
+
+// ReviveCommand returns the command that revives a directory.
+func ReviveCommand(broker kafka.BrokerID, dir string) string {
+	return fmt.Sprintf("highwater revive-dir --broker %d --dir %s", broker, dir)
+}
+
+// Request returns the request for r. To Kafka it is a move of no partitions.
+func (r Revive) Request() *kmsg.AlterReplicaLogDirsRequest {
+	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+	set(&req.UnknownTags, reviveTag, r)
+	return req
+}
+
+// ReviveOf returns the Revive in a request, if there is one.
+func ReviveOf(req *kmsg.AlterReplicaLogDirsRequest) (r Revive, ok bool) {
+	ok = get(&req.UnknownTags, reviveTag, &r)
+	return r, ok
+}
+
+// Response returns the response to a Revive.
+func (r Revival) Response() *kmsg.AlterReplicaLogDirsResponse {
+	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
+	set(&resp.UnknownTags, reviveTag, r)
+	return resp
+}
+
+// RevivalOf returns the Revival in a response. ok is false if the broker doesn't know the request.
+func RevivalOf(resp *kmsg.AlterReplicaLogDirsResponse) (r Revival, ok bool) {
+	ok = get(&resp.UnknownTags, reviveTag, &r)
+	return r, ok
 }

@@ -142,7 +142,7 @@ func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config
 		return storage.Config{}, false
 	}
 	state, _ := t.Partition(p.Partition)
-	elsewhere := slices.ContainsFunc(s.opts.Dirs, func(o *Dir) bool {
+	elsewhere := slices.ContainsFunc(s.Dirs(), func(o *Dir) bool {
 		_, exists := o.OfflineTopicID(p)
 		return exists != (o.Dir == d)
 	})

@@ -23,16 +23,26 @@ type Dir struct {
 
 func (d *Dir) online() bool { return d.Err() == nil }
 
-// dirOf returns the directory containing a log.
+// dirList is immutable. Revive replaces it.
+type dirList struct {
+	open []*Dir
+	lost []string // could not be opened
+}
+
+// Dirs returns the log directories that could be opened, including those that have failed since.
+// The caller must not modify the slice.
+func (s *Set) Dirs() []*Dir { return s.dirs.Load().open }
+
+// dirOf returns the directory containing a log. The caller must hold Set.changing.
 func (s *Set) dirOf(l *storage.Log) *Dir {
-	i := slices.IndexFunc(s.opts.Dirs, func(d *Dir) bool { return d.Dir == l.Dir() })
-	return s.opts.Dirs[i]
+	i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { return d.Dir == l.Dir() })
+	return s.Dirs()[i]
 }
 
 // offlineDirs returns the names of the directories that have failed, at startup or later.
 func (s *Set) offlineDirs() []string {
-	names := slices.Clone(s.opts.LostDirs)
-	for _, d := range s.opts.Dirs {
+	names := slices.Clone(s.dirs.Load().lost)
+	for _, d := range s.Dirs() {
 		if !d.online() {
 			names = append(names, d.Name)
 		}
@@ -66,7 +76,7 @@ func (e *missingDirError) Error() string {
 // lacks reports whether this node doesn't have the directory in which the metadata places a
 // replica.
 func (s *Set) lacks(id kafka.DirectoryID) bool {
-	return id != kafka.DirUnassigned && id != kafka.DirMigrating && !slices.ContainsFunc(s.opts.Dirs, func(d *Dir) bool { return d.ID == id })
+	return id != kafka.DirUnassigned && id != kafka.DirMigrating && !slices.ContainsFunc(s.Dirs(), func(d *Dir) bool { return d.ID == id })
 }
 
 // replaceable reports whether a replica whose log is missing can be copied from another broker,
@@ -83,7 +93,7 @@ func (s *Set) replaceable(p *metadata.Partition) bool {
 // log.dirs, unless another broker has the records. Kafka creates an empty log in that case.
 func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, error) {
 	want := p.Directory(s.opts.ID)
-	named := slices.IndexFunc(s.opts.Dirs, func(d *Dir) bool { return !want.IsReserved() && d.ID == want && d.online() })
+	named := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { return !want.IsReserved() && d.ID == want && d.online() })
 	if off := s.offlineDirs(); named < 0 && len(off) > 0 && want != kafka.DirUnassigned {
 		return nil, &offlineDirError{strings.Join(off, ", ")}
 	}
@@ -94,10 +104,10 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		return []*Dir{d}, nil
 	}
 	if named >= 0 {
-		return []*Dir{s.opts.Dirs[named]}, nil
+		return []*Dir{s.Dirs()[named]}, nil
 	}
 	var out []*Dir
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		if d.online() {
 			out = append(out, d)
 		}
@@ -138,14 +148,14 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	if !storage.FutureNameFits(p) {
 		return kerr.InvalidTopicException.With("The topic name is too long.")
 	}
-	i := slices.IndexFunc(s.opts.Dirs, func(d *Dir) bool { return d.Name == path })
+	i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { return d.Name == path })
 	switch {
-	case i < 0 && !slices.Contains(s.opts.LostDirs, path):
+	case i < 0 && !slices.Contains(s.dirs.Load().lost, path):
 		return kerr.LogDirNotFound.With("Log dir %s is not found in the config.", path)
-	case i < 0 || !s.opts.Dirs[i].online():
+	case i < 0 || !s.Dirs()[i].online():
 		return kerr.KafkaStorageError.With("Log directory %s is offline", path)
 	}
-	d := s.opts.Dirs[i]
+	d := s.Dirs()[i]
 	if s.cordoned(d) {
 		return kerr.InvalidReplicaAssignment.With("Log directory %s is cordoned", path)
 	}
@@ -164,6 +174,9 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 	}
 	if r.role.Load().offline != nil {
 		return kerr.KafkaStorageError.With("Partition %v is offline", p)
+	}
+	if s.onProbation(r) {
+		return kerr.ReplicaNotAvailable.With("Partition %v has not caught up since its log directory came back", p)
 	}
 	switch to := r.movesTo(); {
 	case to == d:
@@ -209,8 +222,9 @@ type LogInfo struct {
 // LogDirs describes all log directories, with the logs for which want returns true. The directories
 // that couldn't be opened come last.
 func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
-	out := make([]LogDir, 0, len(s.opts.Dirs)+len(s.opts.LostDirs))
-	for _, d := range s.opts.Dirs {
+	dirs := s.dirs.Load()
+	out := make([]LogDir, 0, len(dirs.open)+len(dirs.lost))
+	for _, d := range dirs.open {
 		e := LogDir{Name: d.Name, Offline: !d.online()}
 		if !e.Offline {
 			e.Cordoned = s.cordoned(d)
@@ -233,7 +247,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		}
 		out = append(out, e)
 	}
-	for _, name := range s.opts.LostDirs {
+	for _, name := range dirs.lost {
 		out = append(out, LogDir{Name: name, Offline: true})
 	}
 	return out
@@ -259,9 +273,9 @@ func (s *Set) DirFailed(failed *storage.Dir, why error) {
 }
 
 // assign reports the directory of a replica to the controller, unless the metadata is already up to
-// date or the metadata version doesn't support directories.
+// date or the metadata version doesn't support directories. The caller must hold Set.changing.
 func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
-	if d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+	if s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		return
 	}
 	s.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, d.ID, nil)

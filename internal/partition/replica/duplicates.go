@@ -26,12 +26,12 @@ type copyOf struct {
 // directory. Otherwise, or if they have saved or older records, they are set aside as stray. If no
 // log contains all records intact, all of them are kept and the partition is offline.
 func (s *Set) resolveDuplicates(image *metadata.Image) {
-	if len(s.opts.Dirs) < 2 {
+	if len(s.Dirs()) < 2 {
 		return
 	}
 	first := make(map[kafka.TopicPartition]copyOf)
 	var twice []kafka.TopicPartition
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
 			tp := l.Partition()
 			if _, found := first[tp]; found {
@@ -43,7 +43,7 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 	}
 	for _, tp := range twice {
 		var copies []copyOf
-		for _, d := range s.opts.Dirs {
+		for _, d := range s.Dirs() {
 			if l := d.Log(tp); l != nil {
 				copies = append(copies, copyOf{d, l})
 			}

@@ -44,7 +44,7 @@ func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 	if !broken {
 		return
 	}
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		if !d.online() {
 			continue
 		}
@@ -52,13 +52,18 @@ func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 			s.strand("partition", d, l, why)
 			continue
 		}
-		name, err := d.StrandOffline(tp, s.opts.Unique())
-		switch {
-		case err != nil:
-			s.opts.Note("partition could not be set aside", tp, err)
-		case name != "":
-			s.opts.Note("partition set aside as stray", tp, fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
-		}
+		s.strandOffline(d, tp, why)
+	}
+}
+
+// strandOffline sets aside the files of a partition whose log isn't open, if d has any.
+func (s *Set) strandOffline(d *Dir, tp kafka.TopicPartition, why error) {
+	name, err := d.StrandOffline(tp, s.opts.Unique())
+	switch {
+	case err != nil:
+		s.opts.Note("partition could not be set aside", tp, err)
+	case name != "":
+		s.opts.Note("partition set aside as stray", tp, fmt.Errorf("%w: it is now %s/%s", why, d.Path(), name))
 	}
 }
 
@@ -66,7 +71,7 @@ func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 // A directory without a readable ID may hold the only copy of the current topic.
 func (s *Set) ofOtherTopic(tp kafka.TopicPartition, id kafka.TopicID) bool {
 	found := false
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		if !d.online() {
 			continue
 		}
@@ -157,7 +162,7 @@ func list(partitions []kafka.TopicPartition) string {
 
 // noteMissing reports the partitions that were recreated empty because their directory is missing.
 func (s *Set) noteMissing() {
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		missing := d.TakeMissing()
 		if !d.online() {
 			continue

@@ -262,7 +262,7 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 // directory, the future log becomes the current one.
 func (s *Set) resumeMoves(image *metadata.Image) {
 	found := make(map[kafka.TopicPartition]bool)
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		for _, l := range d.Futures() {
 			tp := l.Partition()
 			why := s.strayBecause(image, l)
@@ -302,7 +302,7 @@ func (s *Set) resumeMoves(image *metadata.Image) {
 // A copy can outlive its topic if the original was offline when the topic was deleted. Such a copy
 // is set aside.
 func (s *Set) resumeMove(r *Replica) {
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		l := d.Future(r.partition)
 		if l == nil || !d.online() {
 			continue
@@ -318,7 +318,7 @@ func (s *Set) resumeMove(r *Replica) {
 
 // currentLog returns the open log of a partition from any online directory, or nil.
 func (s *Set) currentLog(p kafka.TopicPartition) *storage.Log {
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		if l := d.Log(p); l != nil && d.online() {
 			return l
 		}

@@ -29,7 +29,8 @@ type TopicConfig struct {
 type Options struct {
 	ID kafka.BrokerID
 	// Dirs contains the log directories that could be opened. A new replica is placed in the one
-	// with the fewest logs, or in the first of several such directories.
+	// with the fewest logs, or in the first of several such directories. Set.Dirs has the current
+	// list.
 	Dirs     []*Dir
 	LostDirs []string      // absolute paths of the log directories that could not be opened
 	LagMax   time.Duration // replica.lag.time.max.ms
@@ -79,6 +80,7 @@ type Options struct {
 type Set struct {
 	opts        Options
 	image       atomic.Pointer[metadata.Image]
+	dirs        atomic.Pointer[dirList]
 	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see Judge; may be nil
 
 	leaderThrottle, followerThrottle Throttle
@@ -86,11 +88,12 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced and starting.
+	// replaced, returning and starting.
 	changing  sync.Mutex
 	preferred map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
 	replaced  []kafka.TopicPartition        // for noteReplaced
-	starting  bool                          // true while Start runs
+	returning map[kafka.TopicIDPartition]probation
+	starting  bool // true while Start or Revive runs
 
 	mu     sync.RWMutex // guards the fields below, and the topics in the maps
 	byName map[string]*topic
@@ -115,7 +118,8 @@ type topic struct {
 // NewSet returns an empty set.
 func NewSet(o Options) *Set {
 	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
-		preferred: make(map[kafka.TopicPartition]*Dir)}
+		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation)}
+	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
 	s.image.Store(metadata.Empty())
 	return s
 }
@@ -274,7 +278,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	s.image.Store(image)
-	for _, d := range s.opts.Dirs {
+	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
 			if why := s.strayBecause(image, l); why != nil {
 				s.strand("partition", d, l, why)
@@ -402,7 +406,9 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	r.highWatermark.Store(log.HighWatermark())
 	r.role.Store(&role{leader: kafka.NoBroker, epoch: kafka.NoLeaderEpoch})
 	s.enter(t, r)
-	s.resumeMove(r)
+	if !s.onProbation(r) {
+		s.resumeMove(r)
+	}
 	if r.movesTo() == nil {
 		s.assign(r, s.dirOf(log), p)
 	}
@@ -474,7 +480,14 @@ func (s *Set) removeTopic(t *topic) {
 }
 
 func (s *Set) removeReplica(r *Replica) {
+	s.leave(r)
+	s.deleteLog(r, kerr.NotLeaderOrFollower)
+}
+
+// leave undoes enter.
+func (s *Set) leave(r *Replica) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if t := s.byName[r.partition.Topic]; t.get(r.partition.Partition) == r {
 		t.partitions[r.partition.Partition] = nil
 		if !slices.ContainsFunc(t.partitions, func(r *Replica) bool { return r != nil }) {
@@ -483,13 +496,12 @@ func (s *Set) removeReplica(r *Replica) {
 			delete(s.byID, t.id)
 		}
 	}
-	s.mu.Unlock()
-	s.deleteLog(r, kerr.NotLeaderOrFollower)
 }
 
 // deleteLog stops a replica and deletes its log. Pending appends fail with the error why.
 func (s *Set) deleteLog(r *Replica, why error) {
 	r.stop(why)
+	delete(s.returning, r.key())
 	s.endMove(r, false)
 	s.deleteCancelled(r)
 	s.deleteDir(s.dirOf(r.Log()), r.Log())

@@ -18,7 +18,6 @@ import (
 type Options struct {
 	ID       kafka.BrokerID
 	Replicas *replica.Set
-	Dirs     []*storage.Dir
 	Log      Logger
 	Stats    *Stats
 

@@ -66,7 +66,7 @@ func NewRepairer(o *Options) *Repairer {
 // attempts that are due.
 func (r *Repairer) Step() {
 	var jobs []*job
-	for _, d := range r.o.Dirs {
+	for _, d := range r.o.Replicas.Dirs() {
 		if d.Err() != nil {
 			continue
 		}
@@ -77,7 +77,7 @@ func (r *Repairer) Step() {
 				jobs = append(jobs, j)
 			}
 		}
-		r.save(d)
+		r.save(d.Dir)
 	}
 	for _, j := range jobs {
 		skip := j.replica.TakeSkip()
@@ -86,9 +86,16 @@ func (r *Repairer) Step() {
 			r.save(j.log.Dir())
 		}
 	}
-	for _, d := range r.o.Dirs {
+	maps.DeleteFunc(r.refusals, func(_ kafka.TopicPartition, j *refusal) bool {
+		failed := j.log != nil && j.log.Dir().Err() != nil
+		if failed {
+			j.log.Close() // or the disk couldn't be unmounted
+		}
+		return failed
+	})
+	for _, d := range r.o.Replicas.Dirs() {
 		if d.Err() == nil {
-			r.stepRefused(d)
+			r.stepRefused(d.Dir)
 		}
 	}
 	maps.DeleteFunc(r.jobs, func(_ *storage.Log, j *job) bool {

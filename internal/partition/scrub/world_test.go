@@ -136,7 +136,7 @@ func (n *node) start() {
 	n.dir.Loaded()
 	set.Start(n.now, n.image)
 	n.options = &Options{
-		ID: n.id, Replicas: set, Dirs: []*storage.Dir{n.dir}, Stats: &Stats{}, Interval: time.Hour, BytesPerSecond: 1 << 20, Ask: n.ask,
+		ID: n.id, Replicas: set, Stats: &Stats{}, Interval: time.Hour, BytesPerSecond: 1 << 20, Ask: n.ask,
 		Log: slog.New(slog.NewTextHandler(&n.output, nil)).With("node", n.id),
 		Now: func() time.Time { return n.now }, Sleep: func(d time.Duration) error { n.now = n.now.Add(d); return nil },
 	}

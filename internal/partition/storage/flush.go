@@ -412,6 +412,11 @@ func (l *Log) shutLocked(reason error) error {
 	for _, s := range l.view.Load().segments {
 		errs = append(errs, l.closeSegment(s, reason))
 	}
+	for _, r := range l.removals {
+		if r.x != nil {
+			_ = r.x.forget(reason) // the file is deleted
+		}
+	}
 	return errors.Join(errs...)
 }
 

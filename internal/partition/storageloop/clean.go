@@ -278,7 +278,7 @@ func (l *Loop) pickFilthiest(now time.Time) (*storage.Log, storage.CleanRange) {
 		late    time.Duration
 	)
 	open := make(map[*storage.Log]bool)
-	for _, d := range l.dirs {
+	for _, d := range l.dirs() {
 		if d.dir.Err() != nil {
 			continue
 		}

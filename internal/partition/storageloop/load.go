@@ -34,9 +34,9 @@ const cleanThreads = 16
 // Load returns an error if a log directory contains a directory that doesn't belong to a partition,
 // or if ctx is done.
 func (l *Loop) Load(ctx context.Context, config func(p kafka.TopicPartition) storage.Config) error {
-	errs := make([]error, len(l.dirs))
+	errs := make([]error, len(l.dirs()))
 	var wg sync.WaitGroup
-	for i, d := range l.dirs {
+	for i, d := range l.dirs() {
 		wg.Go(func() { errs[i] = d.load(ctx, config) })
 	}
 	wg.Wait()
@@ -186,7 +186,7 @@ func (d *dirLoop) open(o *opening, p *progress) (storage.Recovery, bool) {
 		}
 		return r, false
 	}
-	d.o.PartitionFailed(d.dir, o.Partition, err)
+	d.refuse(o.Partition, err)
 	return r, false
 }
 

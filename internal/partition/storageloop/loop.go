@@ -39,7 +39,7 @@ const tick = time.Second
 // Loop does the background work for all log directories.
 type Loop struct {
 	o    Options
-	dirs []*dirLoop
+	list atomic.Pointer[[]*dirLoop] // see dirs
 
 	stop chan struct{}
 	done sync.WaitGroup
@@ -62,6 +62,10 @@ type dirLoop struct {
 	mu       sync.Mutex
 	removals []removal // deleted partitions
 	failed   bool      // DirFailed was called
+	released bool      // DirFailed has returned
+	// refused is nil unless the directory is between Recover and Adopt. It then takes the place of
+	// the callbacks.
+	refused map[kafka.TopicPartition]error
 }
 
 type removal struct {
@@ -98,13 +102,22 @@ func New(o Options) *Loop {
 		options: o.Cleaner, busy: map[*storage.Log]bool{}, aside: map[*storage.Log]error{},
 		resting: map[*storage.Log]time.Time{}, last: map[int]lastClean{},
 	}
+	var dirs []*dirLoop
 	for _, d := range o.Dirs {
-		dl := &dirLoop{Loop: l, dir: d, wake: make(chan struct{}, 1)}
-		d.NotifyFailure(dl.wakeUp)
-		l.dirs = append(l.dirs, dl)
+		dirs = append(dirs, l.newDirLoop(d))
 	}
+	l.list.Store(&dirs)
 	return l
 }
+
+func (l *Loop) newDirLoop(d *storage.Dir) *dirLoop {
+	dl := &dirLoop{Loop: l, dir: d, wake: make(chan struct{}, 1)}
+	d.NotifyFailure(dl.wakeUp)
+	return dl
+}
+
+// dirs returns the current directories. Adopt replaces the list.
+func (l *Loop) dirs() []*dirLoop { return *l.list.Load() }
 
 // SetRecoveryThreads changes how many logs of a directory are opened or closed concurrently. It
 // takes effect at the next Load or Close.
@@ -120,13 +133,17 @@ func (l *Loop) Start() {
 		return
 	}
 	l.started = true
-	for _, d := range l.dirs {
-		l.done.Go(d.sync)
-		l.done.Go(d.keep)
-		l.done.Go(d.tellGaps)
-		l.done.Go(d.checkpoint)
+	for _, d := range l.dirs() {
+		d.start()
 	}
 	l.startCleaners()
+}
+
+func (d *dirLoop) start() {
+	d.done.Go(d.sync)
+	d.done.Go(d.keep)
+	d.done.Go(d.tellGaps)
+	d.done.Go(d.checkpoint)
 }
 
 // Stop stops the goroutines and waits until they have exited. It may be called more than once.
@@ -148,9 +165,9 @@ func (l *Loop) Stop() {
 // with the broker epoch.
 func (l *Loop) Close(epoch kafka.BrokerEpoch) error {
 	l.Stop()
-	errs := make([]error, len(l.dirs))
+	errs := make([]error, len(l.dirs()))
 	var wg sync.WaitGroup
-	for i, d := range l.dirs {
+	for i, d := range l.dirs() {
 		wg.Go(func() { errs[i] = d.close(epoch) })
 	}
 	wg.Wait()
@@ -203,7 +220,7 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 // Rolled requests a sync of a segment that has just been completed (storage.Appended.Rolled). It
 // doesn't block.
 func (l *Loop) Rolled(log *storage.Log) {
-	for _, d := range l.dirs {
+	for _, d := range l.dirs() {
 		if d.dir == log.Dir() {
 			d.wakeUp()
 		}
@@ -220,7 +237,7 @@ func (d *dirLoop) wakeUp() {
 
 // RemovePartition removes a partition directory after delay. Its name must end in -delete.
 func (l *Loop) RemovePartition(dir *storage.Dir, name string, delay time.Duration) {
-	for _, d := range l.dirs {
+	for _, d := range l.dirs() {
 		if d.dir == dir {
 			d.remove(name, delay)
 		}
@@ -252,13 +269,16 @@ func (d *dirLoop) reportFailure() bool {
 		return false
 	}
 	d.mu.Lock()
-	alreadyFailed := d.failed
+	alreadyFailed := d.failed || d.refused != nil
 	d.failed = true
 	d.mu.Unlock()
 	if !alreadyFailed {
-		d.o.Log.Error("log directory failed and its partitions are offline; repair the disk and restart the node",
+		d.o.Log.Error("log directory failed and its partitions are offline; repair or replace the disk, and run highwater revive-dir",
 			"dir", d.dir.Path(), "partitions", len(d.dir.Logs()), "error", err)
 		d.o.DirFailed(d.dir, err)
+		d.mu.Lock()
+		d.released = true
+		d.mu.Unlock()
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package storageloop
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -24,7 +25,8 @@ type ScrubOptions struct {
 
 // scrubbing is the part of a Loop that StartScrub sets.
 type scrubbing struct {
-	stats scrub.Stats
+	stats   scrub.Stats
+	options *scrub.Options
 
 	mu       sync.Mutex
 	checkers []*scrub.Checker
@@ -37,7 +39,7 @@ const repairTimeout = 10 * time.Second
 // after Start. Stop ends them.
 func (l *Loop) StartScrub(s ScrubOptions) {
 	o := &scrub.Options{
-		ID: s.ID, Replicas: s.Replicas, Dirs: l.o.Dirs, Log: l.o.Log, Stats: &l.scrub.stats, Interval: s.Interval, BytesPerSecond: s.BytesPerSecond,
+		ID: s.ID, Replicas: s.Replicas, Log: l.o.Log, Stats: &l.scrub.stats, Interval: s.Interval, BytesPerSecond: s.BytesPerSecond,
 		Now: time.Now, Sleep: l.sleep, Repaired: l.repaired,
 		Ask: func(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 			var resp kmsg.Response
@@ -51,26 +53,32 @@ func (l *Loop) StartScrub(s ScrubOptions) {
 			}
 		},
 	}
-	var checkers []*scrub.Checker
-	for _, d := range l.o.Dirs {
-		c := scrub.NewChecker(o, d)
-		checkers = append(checkers, c)
-		if s.Interval > 0 {
-			l.done.Go(func() {
-				for l.sleep(c.Step()) == nil {
-				}
-				c.Save()
-			})
-		}
+	l.scrub.options = o
+	for _, d := range l.dirs() {
+		d.startChecker()
 	}
-	l.scrub.mu.Lock()
-	l.scrub.checkers = checkers
-	l.scrub.mu.Unlock()
 	l.done.Go(func() {
 		r := scrub.NewRepairer(o)
 		for r.Step(); l.sleep(scrub.Tick) == nil; r.Step() {
 		}
 	})
+}
+
+// startChecker starts the background check of a directory. It replaces the checker of a failed
+// directory with the same path.
+func (d *dirLoop) startChecker() {
+	c := scrub.NewChecker(d.scrub.options, d.dir)
+	if d.scrub.options.Interval > 0 {
+		d.done.Go(func() {
+			for d.dir.Err() == nil && d.sleep(c.Step()) == nil {
+			}
+			c.Save()
+		})
+	}
+	d.scrub.mu.Lock()
+	defer d.scrub.mu.Unlock()
+	others := slices.DeleteFunc(slices.Clone(d.scrub.checkers), func(o *scrub.Checker) bool { return o.Dir().Path() == d.dir.Path() })
+	d.scrub.checkers = append(others, c)
 }
 
 // sleep implements scrub.Options.Sleep.

@@ -1,0 +1,260 @@
+package replica
+
+// A failed log directory can return while the broker runs. Its logs may have lost their unsynced
+// tails, or be gone. After a crash, a new broker epoch tells the controller so. But that would
+// take the other directories' replicas out of their ISRs too, and a broker that registers again in
+// the same epoch is trusted as before. So the replicas return one by one:
+//
+//  1. The broker reports them as lost. They leave the ISRs, and no controller elects them.
+//  2. It registers again, with the directory. Highwater's controller takes the lost replicas out of
+//     the ELRs. Kafka's controller and older ones don't.
+//  3. Revive lets them follow, on probation. Each is reported in its real directory only when the
+//     metadata trusts it no more than it would after a crash, or when it has caught up.
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+// probation is the state of a replica that the metadata calls lost.
+type probation int8
+
+const (
+	reported  probation = iota // its directory may be reported, or has been
+	recovered                  // its log may lack the tail
+	copied                     // its log began empty
+)
+
+// passed reports whether the directory of broker id's replica may be reported.
+func (b probation) passed(id kafka.BrokerID, p *metadata.Partition) bool {
+	caughtUp := p.Leader != kafka.NoBroker && p.InISR(id)
+	// The last member of an ISR stays in it after a crash too, and an only replica leads again.
+	return b == reported || caughtUp || b == recovered && (!slices.Contains(p.ELR, id) || len(p.Replicas) == 1)
+}
+
+func (r *Replica) key() kafka.TopicIDPartition {
+	return kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}
+}
+
+// onProbation reports whether r must stay in its directory, because a move would report another.
+// The caller must hold Set.changing.
+func (s *Set) onProbation(r *Replica) bool { return s.returning[r.key()] != reported }
+
+// withholds reports whether the controller must not learn yet that r is in d. It is called for
+// each change of the partition.
+func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
+	state, returns := s.returning[r.key()]
+	switch {
+	case p.Directory(s.opts.ID) == kafka.DirLost:
+		if !state.passed(s.opts.ID, p) {
+			return true
+		}
+		s.returning[r.key()] = reported
+	case returns:
+		delete(s.returning, r.key())
+		if p.Leader == kafka.NoBroker && p.Directory(s.opts.ID) == d.ID {
+			// Kafka's controller holds an election for each report, but with the old directory.
+			s.opts.Assigned(r.key(), d.ID, nil)
+		}
+		s.resumeMove(r)
+	}
+	return false
+}
+
+// MayBeOverrated reports whether a replica on probation is still an eligible leader. The next
+// process would report its directory. So the controller must not take this shutdown for a clean
+// one.
+func (s *Set) MayBeOverrated() bool {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	for key, state := range s.returning {
+		if t := s.Image().TopicByID(key.TopicID); t != nil && state != reported {
+			if p, _ := t.Partition(key.Partition); slices.Contains(p.ELR, s.opts.ID) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Homeless returns the replicas that may return with d, because no online directory has them. They
+// must be reported as lost before the controller learns of d.
+func (s *Set) Homeless(d *Dir) (keys []kafka.TopicIDPartition) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	for t := range s.Image().Topics() {
+		for id, p := range t.Partitions() {
+			if !p.HasReplica(s.opts.ID) {
+				continue
+			}
+			dir := p.Directory(s.opts.ID)
+			homeless := dir != kafka.DirUnassigned && !slices.ContainsFunc(s.Dirs(), func(o *Dir) bool { return o.ID == dir && o.online() })
+			if r, _ := s.LookupID(t.ID, id); r != nil {
+				homeless = r.Log().Dir().Err() != nil
+			} else if !homeless {
+				_, homeless = d.OfflineTopicID(kafka.TopicPartition{Topic: t.Name, Partition: id})
+			}
+			if homeless {
+				keys = append(keys, kafka.TopicIDPartition{TopicID: t.ID, Partition: id})
+			}
+		}
+	}
+	return keys
+}
+
+// maxWaiting limits the partitions that a Revival names.
+const maxWaiting = 1000
+
+var errElsewhere = errors.New("the replica is in another log directory now")
+
+// Revive puts d in the place of the offline directory with the same name. Its logs must be open,
+// except for the refused ones. homeless is the result of Homeless. The image must show those
+// replicas as lost, and d as registered. Like Start, Revive deletes no log.
+func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]error, homeless []kafka.TopicIDPartition) (v repair.Revival) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	image := s.Image()
+	s.retireDir(d.Name)
+	s.sortOut(image, d, refused)
+	old := s.dirs.Load()
+	next := &dirList{slices.Clone(old.open), slices.DeleteFunc(slices.Clone(old.lost), func(name string) bool { return name == d.Name })}
+	if i := slices.IndexFunc(next.open, func(o *Dir) bool { return o.Name == d.Name }); i >= 0 {
+		next.open[i] = d
+	} else {
+		next.open = append(next.open, d)
+	}
+	s.dirs.Store(next)
+	for _, l := range d.Futures() {
+		r, _ := s.Lookup(l.Partition().Topic, l.Partition().Partition)
+		switch why := s.strayBecause(image, l); {
+		case why != nil:
+			s.strand("future replica", d, l, why)
+		case d.Log(l.Partition()) != nil || r != nil && r.movesTo() != nil:
+			s.strand("future replica", d, l, errElsewhere)
+		case r != nil && r.role.Load().offline == nil && !s.onProbation(r):
+			s.resumeMove(r)
+		}
+	}
+	s.starting = true
+	defer func() { s.starting = false }()
+	for _, key := range homeless {
+		t := image.TopicByID(key.TopicID)
+		if t == nil {
+			continue
+		}
+		tp := kafka.TopicPartition{Topic: t.Name, Partition: key.Partition}
+		p, _ := t.Partition(key.Partition)
+		if r, _ := s.LookupID(key.TopicID, key.Partition); r != nil || !p.HasReplica(s.opts.ID) {
+			continue
+		}
+		state := recovered
+		if s.currentLog(tp) == nil && !s.isBroken(tp) {
+			if state = copied; !s.cordoned(d) {
+				s.preferred[tp] = d
+			}
+		} else {
+			s.setAbsent(tp, nil)
+		}
+		s.returning[key] = state
+		s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(key.Partition, p) })
+		switch why := s.waitsBecause(tp, key, &p); {
+		case why != "":
+			if v.Offline++; v.Offline <= maxWaiting {
+				v.Waiting = append(v.Waiting, fmt.Sprintf("%v: %s", tp, why))
+			}
+		case state == copied:
+			v.Copying++
+		default:
+			v.Recovered++
+		}
+	}
+	return v
+}
+
+func (s *Set) isBroken(tp kafka.TopicPartition) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.broken[tp] != nil
+}
+
+// retireDir forgets the replicas and the refused logs of a failed directory.
+func (s *Set) retireDir(name string) {
+	for _, r := range s.All() {
+		if s.dirOf(r.Log()).Name != name {
+			continue
+		}
+		s.leave(r)
+		r.stop(kerr.NotLeaderOrFollower)
+		for len(r.cancelled) > 0 {
+			s.checkCancelled(r) // the original is closed, so the copy stays stray
+		}
+	}
+	for _, tp := range s.brokenPartitions() {
+		if !slices.ContainsFunc(s.Dirs(), func(o *Dir) bool { _, exists := o.OfflineTopicID(tp); return o.online() && exists }) {
+			s.mu.Lock()
+			delete(s.broken, tp)
+			s.mu.Unlock()
+		}
+	}
+}
+
+// sortOut sets aside the logs in d that this broker no longer needs, or has in another directory.
+func (s *Set) sortOut(image *metadata.Image, d *Dir, refused map[kafka.TopicPartition]error) {
+	elsewhere := func(tp kafka.TopicPartition) bool {
+		r, _ := s.Lookup(tp.Topic, tp.Partition)
+		return r != nil || s.isBroken(tp)
+	}
+	for _, l := range d.Logs() {
+		if why := s.strayBecause(image, l); why != nil {
+			s.strand("partition", d, l, why)
+		} else if elsewhere(l.Partition()) {
+			s.strand("partition", d, l, errElsewhere)
+		}
+	}
+	for _, tp := range slices.SortedFunc(maps.Keys(refused), comparePartitions) {
+		why := errNoTopic
+		if t := image.Topic(tp.Topic); t != nil {
+			p, _ := t.Partition(tp.Partition)
+			switch id, _ := d.OfflineTopicID(tp); {
+			case !id.IsZero() && id != t.ID:
+				why = errOtherTopic
+			case !p.HasReplica(s.opts.ID):
+				why = errNoReplica
+			case elsewhere(tp):
+				why = errElsewhere
+			default:
+				s.Broken(tp, refused[tp])
+				continue
+			}
+		}
+		s.strandOffline(d, tp, why)
+	}
+}
+
+// waitsBecause returns why a returning replica neither follows a leader nor can be elected, or "".
+func (s *Set) waitsBecause(tp kafka.TopicPartition, key kafka.TopicIDPartition, p *metadata.Partition) string {
+	s.mu.RLock()
+	broken, absent := s.broken[tp], s.absent[tp]
+	s.mu.RUnlock()
+	switch missing := errors.As(absent, new(*missingDirError)); {
+	case broken != nil:
+		return "its log is damaged; the broker tries to repair it from another replica"
+	case missing && len(p.Replicas) == 1:
+		return "its only copy is not in the directory; restore the old disk and restart the broker, or delete the topic"
+	case missing:
+		return "it is copied once another replica leads; highwater doctor says why none does"
+	case absent != nil:
+		return absent.Error()
+	case p.Leader == kafka.NoBroker && s.returning[key] != reported:
+		return "it may have lost records, and the controller still calls it eligible; start its other replicas, or restart this broker"
+	}
+	return ""
+}

@@ -1,0 +1,89 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// TestProbation revives a directory under a controller that leaves its replica in the ELR, as
+// Kafka's does.
+func TestProbation(t *testing.T) {
+	type state struct {
+		leader   int32
+		isr, elr []int32
+		reports  bool
+	}
+	f := func(name string, keepsLog bool, states ...state) {
+		t.Run(name, func(t *testing.T) {
+			m := newMover(t)
+			p := partitionRecord(1, 1, self, 8, 9)
+			p.Directories = []kafka.UUID{dirID("/b"), dirID("/y"), dirID("/z")}
+			m.replay(p)
+			check := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			check(m.open())
+			check(m.dirs[1].Close(1))
+			set := func(s state, dir kafka.DirectoryID) {
+				m.commit(change(1, 1, func(c *schema.PartitionChangeRecord) {
+					c.Leader, c.ISR, c.EligibleLeaderReplicas = s.leader, append([]int32{}, s.isr...), append([]int32{}, s.elr...)
+					c.Directories = []kafka.UUID{dir, dirID("/y"), dirID("/z")}
+				}))
+			}
+			check(errors.Join(m.dirs[0].Close(1), m.dirs[2].Close(1)))
+			m.lost = []string{"/b"}
+			set(states[0], dirID("/b"))
+			check(m.open())
+			if !keepsLog {
+				check(m.fsys.RemoveAll("/b/t-1"))
+			}
+			opened, err := storage.OpenDir("/b", storage.Options{FS: m.fsys, Files: storage.NewFiles(m.fsys, 5)})
+			check(err)
+			logs, err := opened.Partitions()
+			check(err)
+			for _, l := range logs {
+				_, _, err := opened.Open(l, m.config.Log, t0)
+				check(err)
+			}
+			d := &Dir{Dir: opened, ID: dirID("/b"), Name: "/b"}
+			homeless := m.set.Homeless(d)
+			if len(homeless) != 1 || homeless[0].Partition != 1 {
+				t.Fatalf("homeless: %v", homeless)
+			}
+			for i, s := range states {
+				if set(s, kafka.DirLost); i == 0 {
+					m.set.Revive(t0, d, nil, homeless)
+				}
+				if got := slices.ContainsFunc(m.asked, func(a asked) bool { return a.dir == d.ID }); got != s.reports {
+					t.Fatalf("%+v: reported %v", s, got)
+				}
+				if got, want := m.set.MayBeOverrated(), !s.reports && slices.Contains(s.elr, self); got != want {
+					t.Errorf("%+v: overrated %v", s, got)
+				}
+				if !s.reports && s.leader >= 0 && !errors.Is(m.set.AlterDir(t0, kafka.TopicPartition{Topic: "t", Partition: 1}, "/c"), kerr.ReplicaNotAvailable) {
+					t.Errorf("%+v: it may move", s)
+				}
+			}
+			last := states[len(states)-1]
+			m.asked = nil
+			if set(last, d.ID); (len(m.asked) == 1) != (last.leader < 0) || m.replica(1).Log().Dir() != opened {
+				t.Errorf("reports after the first: %v; the log is %s", m.asked, m.replica(1).Log().Path())
+			}
+		})
+	}
+	both := []int32{self, 8}
+	f("not eligible", true, state{8, []int32{8, 9}, nil, true})
+	f("catches up", true, state{-1, nil, both, false}, state{8, []int32{8}, []int32{self}, false}, state{8, both, nil, true})
+	f("leaves the ELR", true, state{-1, nil, []int32{self}, false}, state{-1, nil, nil, true})
+	f("last of the ISR", true, state{-1, []int32{self}, nil, true})
+	f("empty", false, state{-1, []int32{self}, nil, false}, state{8, []int32{8}, nil, false}, state{-1, nil, []int32{8}, false}, state{8, both, nil, true})
+}

@@ -1,0 +1,115 @@
+//go:build integration
+
+package chaos
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/test/peer"
+)
+
+// TestRevive takes a log directory of a broker under load away, and brings it back: first without
+// its unsynced records, and then empty.
+func TestRevive(t *testing.T) {
+	t.Parallel()
+	revive(t, member{software: peer.Highwater, roles: both})
+}
+
+// TestMixedRevive does the same under controllers that know nothing of it.
+func TestMixedRevive(t *testing.T) {
+	onlyNightly(t)
+	t.Run("kafka", func(t *testing.T) { revive(t, member{software: peer.Kafka, roles: both}) })
+	t.Run(peer.LastRelease, func(t *testing.T) {
+		binary, err := peer.Released(peer.LastRelease)
+		if err != nil {
+			t.Fatal(err)
+		}
+		revive(t, member{software: peer.Highwater, roles: both, binary: binary})
+	})
+}
+
+// revive runs node 1 as given, and fails a directory of broker 2.
+func revive(t *testing.T, first member) {
+	top := t.TempDir()
+	dir := top + "/b"
+	m := newMixture(t, false, first,
+		member{software: peer.Highwater, roles: broker, properties: []string{"log.dirs=" + top + "/a," + dir, "replica.high.watermark.checkpoint.interval.ms=100"}},
+		member{software: peer.Highwater, roles: broker})
+	victim, command := m.nodes[1], "revive-dir --broker 2 --dir "+dir
+	l := m.load(gentle)
+	// Each directory of each broker gets a partition without another replica.
+	createReplicated(t, m.nodes[0].Addr(), "single", 6, 1)
+	client, err := kgo.NewClient(kgo.SeedBrokers(m.addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(time.Minute))
+	m.must(err)
+	defer client.Close()
+	writeSingles := func(offset int64) {
+		for p := range int32(6) {
+			r, err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "single", Partition: p}).First()
+			if m.must(err); r.Offset != offset {
+				t.Fatalf("single-%d has %d records, want %d", p, r.Offset, offset)
+			}
+		}
+	}
+	writeSingles(0)
+	glob := func(pattern string) []string {
+		names, err := filepath.Glob(pattern)
+		m.must(err)
+		return names
+	}
+	unmount := func(to string) {
+		m.must(os.Rename(dir, to))
+		m.must(os.Mkdir(dir, 0o755))
+		m.until("the release of the directory", func() bool {
+			return !slices.ContainsFunc(glob(fmt.Sprintf("/proc/%d/fd/*", victim.PID())), func(fd string) bool {
+				name, _ := os.Readlink(fd) // it may be closed by now
+				return strings.HasPrefix(name, to)
+			})
+		})
+		l.progress("without the directory", time.Minute)
+	}
+	if first.software == peer.Kafka || first.binary != "" {
+		m.expectTool("revive-dir --broker 1 --dir "+m.nodes[0].Data(), 1, "runs Apache Kafka or an older Highwater")
+	}
+	m.expectTool("revive-dir --broker 9 --dir "+dir, 2, "no running broker 9")
+	m.expectTool(command, 1, "it is online")
+
+	unmount(top + "/repaired")
+	m.awaitTool("doctor", 1, "highwater "+command)
+	m.expectTool(command, 1, "Is its disk mounted?")
+	for _, file := range glob(top + "/repaired/" + m.topics[0] + "-*/*.log") {
+		st, err := os.Stat(file)
+		m.must(err)
+		m.must(os.Truncate(file, st.Size()/2))
+	}
+	m.must(os.Remove(dir))
+	m.must(os.Rename(top+"/repaired", dir))
+	m.expectTool(command, 0, "is online on broker 2", "from their leaders: 0.")
+	writeSingles(1)
+	m.await(3, 2*time.Minute)
+	l.progress("with the repaired directory", time.Minute)
+
+	unmount(top + "/broken")
+	m.expectTool(command+" --replace", 0, "Replicas recovered: 0.", "its only copy is not in the directory")
+	m.await(3, 2*time.Minute)
+	if len(glob(dir+"/"+m.topics[0]+"-*")) == 0 || len(glob(top+"/[ab]/single-*")) != 1 {
+		t.Errorf("the broker has %v", glob(top+"/[ab]/*-*"))
+	}
+	l.progress("with the new directory", time.Minute)
+	l.end()
+	m.await(3, 2*time.Minute)
+	m.each(peer.Node.Kill)
+	m.must(os.MkdirAll(victim.Data(), 0o755))
+	for _, log := range glob(top + "/[ab]/" + m.topics[0] + "-*") {
+		m.must(os.Symlink(log, filepath.Join(victim.Data(), filepath.Base(log))))
+	}
+	m.compare()
+}
