@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -108,7 +109,7 @@ func newBroker(n *raftNode) (*broker, error) {
 		b.incarnation[i] = byte(r.IntN(256))
 	}
 	n.incarnation = b.incarnation
-	d, err := storage.OpenDir("logs", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100), ProducerExpiration: 24 * time.Hour, Verification: true})
+	d, err := storage.OpenDir("logs", storage.Options{FS: n.disk, Files: n.files, ProducerExpiration: 24 * time.Hour, Verification: true, Reserve: n.reserve()})
 	if err != nil {
 		return nil, err
 	}
@@ -123,6 +124,9 @@ func newBroker(n *raftNode) (*broker, error) {
 		RetryBackoff: 20 * time.Millisecond,
 	}, now)
 	b.register()
+	if n.reserve() > 0 {
+		b.soon(b.checkRoom)
+	}
 	if n.canVote {
 		b.control()
 	}
@@ -479,6 +483,11 @@ func (b *broker) recover() error {
 			continue
 		}
 		l, _, err := b.dir.Open(p, b.n.c.data.topic.Log, b.n.clock())
+		if err != nil && b.n.filled && strings.Contains(err.Error(), "there is no room to keep") {
+			b.n.c.Stats["torn tails without room"]++
+			b.n.disk.SetCapacity(0) // as the error advises
+			l, _, err = b.dir.Reopen(p.Partition, b.n.c.data.topic.Log, b.n.clock())
+		}
 		if b.n.c.data.rotten(b.n.id, p.Partition, err) {
 			b.n.c.w.Log("n%d refuses %s: %v", b.n.id, p.Name, err)
 			b.n.c.Stats["damaged logs refused"]++

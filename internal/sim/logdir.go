@@ -116,6 +116,94 @@ func (b *broker) startReplicas() {
 	}
 }
 
+// crowding is the state of a node for OperationsConfig.FillEvery.
+type crowding struct {
+	files  *storage.Files // of the present process
+	filled bool           // another program is using the disk
+}
+
+// reserve returns the node's highwater.log.dir.reserve.bytes. It is small, so that the reserve
+// files run out in some runs.
+func (n *raftNode) reserve() int64 {
+	if n.c.data == nil || n.c.data.cfg.Operations.FillEvery == 0 {
+		return 0
+	}
+	return 32 << 10
+}
+
+// leave lets another program take, or give back, all but free bytes of the disk.
+func (n *raftNode) leave(free int64) {
+	n.disk.SetCapacity(0)
+	n.c.inspect(func() error {
+		total, unused, err := n.disk.Space("")
+		n.disk.SetCapacity(max(total-unused+free, 1))
+		return err
+	})
+}
+
+// fill fills the disk of one node or of all for some seconds. The other program either leaves a
+// little space, or keeps taking every byte.
+func (d *partitions) fill(r *rand.Rand) {
+	c := d.c
+	victims := []*raftNode{c.victim(r)}
+	if r.IntN(4) == 0 {
+		victims = c.nodes
+	}
+	end, greedy := c.w.Now.Add(upTo(r, longestFault)), r.IntN(2) == 0
+	for _, n := range victims {
+		if n.filled {
+			continue
+		}
+		c.w.Log("n%d: the disk fills up, to the last byte %v", n.id, greedy)
+		n.filled = true
+		n.leave(r.Int64N(n.reserve() * 5 / 4))
+		var again func()
+		again = func() {
+			if n.filled = !c.calm && c.w.Now.Before(end); !n.filled {
+				c.w.Log("n%d: the disk has room", n.id)
+				n.disk.SetCapacity(0)
+				return
+			}
+			if greedy {
+				n.leave(0)
+			}
+			c.w.After(50*time.Millisecond, again)
+		}
+		again()
+	}
+}
+
+// waitForRoom replaces the wait of a write that has used up the reserve file. A step can't wait
+// here, so a few bytes become free at once.
+func (n *raftNode) waitForRoom(_ string, _ error, waits int) bool {
+	n.c.Stats["writes waited for space"]++
+	n.leave(256 << waits)
+	return true
+}
+
+// checkRoom does the work of storageloop.RoomWatch. No directory may fail for lack of space.
+func (b *broker) checkRoom() error {
+	b.in(200*time.Millisecond, b.checkRoom)
+	for _, d := range b.n.files.Dirs() {
+		if err := d.Err(); vfs.NoSpace(err) {
+			return err
+		}
+		was := d.Room()
+		if is := d.CheckRoom(); is.Resumes == was.Resumes {
+			continue
+		}
+		b.n.c.Stats["full directories resumed"]++
+		if was.Refused > 0 {
+			b.n.c.Stats["directories resumed after refusals"]++
+		}
+		if b.replicas != nil {
+			b.replicas.RoomReturned(b.n.clock())
+			b.listed = nil
+		}
+	}
+	return nil
+}
+
 // decay is the state of OperationsConfig.RotEvery.
 type decay struct {
 	// rotBelow is the end of the last segment that was damaged in a replica. The checks of each

@@ -28,6 +28,9 @@ type OperationsConfig struct {
 	LogErrorEvery  time.Duration // a write or sync of a segment fails
 	// RotEvery damages a sealed segment, and runs the background check and the repair.
 	RotEvery time.Duration
+	// FillEvery lets another program fill a disk for some seconds. It also gives all directories a
+	// reserve.
+	FillEvery time.Duration
 
 	// These select the configs that change.
 	ThrottleRate int64 // bytes per second; 0 means that no replica is ever throttled
@@ -98,6 +101,7 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("wipe", o.WipeEvery, end, d.wipe)
 	d.c.inject("log-error", o.LogErrorEvery, end, d.logError)
 	d.c.inject("rot", o.RotEvery, end, d.rot)
+	d.c.inject("fill", o.FillEvery, end, d.fill)
 }
 
 // administer sends a request to a broker once. It calls answered if there is a response.

@@ -30,6 +30,7 @@ const clusterID = "simulated-cluster-0000"
 
 // raftNode is a machine: a disk and a process that stores a replica of the metadata log on it.
 type raftNode struct {
+	crowding
 	c   *RaftCluster
 	id  kafka.BrokerID
 	dir kafka.DirectoryID
@@ -346,8 +347,10 @@ func (n *raftNode) start() {
 	if n.c.cfg.Topics {
 		n.topics = metadata.NewDelta(metadata.Empty())
 	}
+	n.files = storage.NewFiles(n.disk, 200)
+	n.files.SetRoomWait(n.waitForRoom)
 	opt := raftloop.Options{
-		NodeID: n.id, DirectoryID: n.dir, ClusterID: clusterID, FS: n.disk, MetadataLogDir: "data",
+		NodeID: n.id, DirectoryID: n.dir, ClusterID: clusterID, FS: n.files.FS(), MetadataLogDir: "data",
 		OpenLog: func(dir string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 			l, err := n.openLog(dir, recoveryPoint)
 			if err != nil {
@@ -449,7 +452,7 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 	if !n.c.cfg.Storage {
 		return raftlooptest.OpenFileLog(n.disk, dir)
 	}
-	d, err := storage.OpenDir("data", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100)})
+	d, err := storage.OpenDir("data", storage.Options{FS: n.disk, Files: n.files, Reserve: n.reserve()})
 	if err != nil {
 		return nil, err
 	}

@@ -9,19 +9,38 @@ import (
 
 // rotted damages segments under the other faults. It leaves out those that destroy a copy, because
 // that may be the last good one, and the clients that would read damaged batches.
-var rotted = operated(func(c *RaftConfig, d *DataConfig) {
+var rotted = operated(rot)
+
+func rot(c *RaftConfig, d *DataConfig) {
 	c.PowerCut, c.RestoreEvery = true, 0
 	d.TxnProducers, d.Reader, d.SegmentBytes = 0, false, min(d.SegmentBytes, 6000)
 	o := &d.Operations
 	// If all replicas are needed to commit, no source may count its records as committed.
 	d.MinISR, o.MinISR = min(d.MinISR, 2), false
 	o.Synced, o.WipeEvery, o.ReassignEvery, o.Retention, o.RotEvery = true, 0, 0, false, 300*time.Millisecond
-})
+}
 
 // TestRot flips bits and zeroes blocks in segments. No committed record should be lost or changed,
 // and all replicas should end up whole.
 func TestRot(t *testing.T) {
 	sweep(t, 10, rotted, "segment bits flipped", "header bits flipped", "blocks zeroed", "ranges repaired", "damaged replicas handed over", "damaged logs refused")
+}
+
+// crowded fills disks under the other faults, in half of the runs together with damage.
+func crowded(w *World) (*RaftCluster, error) {
+	damaged := w.Rand("crowded").IntN(2) == 0
+	return operated(func(c *RaftConfig, d *DataConfig) {
+		if damaged {
+			rot(c, d)
+		}
+		c.Storage, c.RestoreEvery, d.Operations.WipeEvery, d.Operations.FillEvery = true, 0, 0, 2*time.Second
+	})(w)
+}
+
+// TestFullDisksAndRot fills and frees disks. No committed record should be lost, no node should
+// end, and all work should go on afterwards.
+func TestFullDisksAndRot(t *testing.T) {
+	sweep(t, 10, crowded, "full directories resumed", "directories resumed after refusals", "writes waited for space")
 }
 
 // TestMetadataRot flips bits in the metadata log while its background check replaces what it finds.

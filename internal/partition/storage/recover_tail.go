@@ -33,8 +33,11 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	}
 	// A full disk would stop the producers of all partitions in the directory.
 	n := st.Size() - from
-	if _, free, err := l.fs.Space(l.path); err == nil && n > free/2 {
-		return corrupt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart", next, n, 2*n-free)
+	_, free, err := l.fs.Space(l.path)
+	noRoom := corrupt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
+		next, n, max(2*n+l.dir.room.reserve.Load()-free, n))
+	if err == nil && n > max(free/2, l.dir.smallTail()) {
+		return noRoom
 	}
 	name, err := l.asideName(next)
 	if err != nil {
@@ -44,6 +47,10 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 		_, err := io.CopyN(w, io.NewSectionReader(f, from, n), n)
 		return err
 	})
+	if vfs.NoSpace(err) {
+		_ = l.fs.Remove(name + ".tmp") // otherwise the next start removes it
+		return noRoom
+	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}

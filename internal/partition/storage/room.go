@@ -11,11 +11,11 @@ package storage
 //
 //   - Records of producers, and copies of them. A full directory refuses them. A partial write is
 //     taken back.
-//   - Large files that can be written later: cleaned and repaired segments, saved tails, metadata
+//   - Large files that can be written later: cleaned and repaired segments, and metadata
 //     snapshots. They stop before the directory becomes full. If it is full already, they may use
 //     half of the reserve, because a clean frees space.
-//   - Records of coordinators, and transaction markers. They may use the reserve, and half of the
-//     reserve file. After that they are refused like other records.
+//   - Vital data: records of coordinators, transaction markers, and small saved tails. They may use
+//     the reserve, and half of the reserve file. After that they are refused.
 //   - Everything else: the metadata log, indexes, checkpoints, names. These may use all of the
 //     reserve file, and then they wait. An error would not do, because a roll or a truncation can't
 //     be undone halfway.
@@ -227,9 +227,8 @@ func (l *Log) writeBatches(f vfs.File, v *record.Validated, a LeaderAppend, size
 		d.room.full.Store(true)
 		if !l.hasCheckpoints() { // the quorum can't go on without its records
 			_, err = f.WriteAt(v.Bytes, size)
-		}
-		for try := 0; vfs.NoSpace(err) && l.vital(v, a) && d.giveUp(len(v.Bytes), try, true); try++ {
-			_, err = writeOnce(f, v.Bytes, size)
+		} else if l.vital(v, a) {
+			_, err = d.writeVital(f, v.Bytes, size)
 		}
 		if err == nil {
 			return nil
@@ -248,6 +247,15 @@ func (l *Log) writeBatches(f vfs.File, v *record.Validated, a LeaderAppend, size
 		return l.fail(fmt.Errorf("take back a partial append to %s: %w", f.Name(), undo))
 	}
 	return fmt.Errorf("%w: %w", d.refuse(), err)
+}
+
+// writeVital is like f.WriteAt, but it takes only half of the reserve file, and doesn't wait.
+func (d *Dir) writeVital(f vfs.File, p []byte, off int64) (int, error) {
+	n, err := writeOnce(f, p, off)
+	for try := 0; vfs.NoSpace(err) && d.giveUp(len(p), try, true); try++ {
+		n, err = writeOnce(f, p, off)
+	}
+	return n, err
 }
 
 // newLogBytes is about the space that the directory and the files of an empty log take.
@@ -283,6 +291,19 @@ func (f expendable) WriteAt(p []byte, off int64) (int, error) {
 	}
 	return writeOnce(f.File, p, off)
 }
+
+// saved is a file for records that are about to be cut off. There is no second chance to write it,
+// so a small one is vital.
+type saved expendable
+
+func (f saved) WriteAt(p []byte, off int64) (int, error) {
+	if off+int64(len(p)) <= f.dir.smallTail() {
+		return f.dir.writeVital(f.File, p, off)
+	}
+	return expendable(f).WriteAt(p, off)
+}
+
+func (d *Dir) smallTail() int64 { return reserveFileSize(d.room.reserve.Load(), 0) / 4 }
 
 func (d *Dir) errReserved() error {
 	return fmt.Errorf("%w: the free space of %s is reserved", vfs.ErrNoSpace, d.path)

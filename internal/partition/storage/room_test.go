@@ -246,6 +246,29 @@ func TestNoCleanMarkWithoutSpace(t *testing.T) {
 	}
 }
 
+// TestTornTailWithoutSpace starts after a power failure, and must keep the bytes that it cuts off.
+func TestTornTailWithoutSpace(t *testing.T) {
+	f := func(size int, free int64, opens bool) {
+		t.Helper()
+		s := newSmallDisk(t, DefaultConfig())
+		for range 2 {
+			_, err := plain(s.log, size)
+			must(t, err)
+		}
+		must(t, s.dir.Abandon(), s.fsys.FlipBit("d/f-0/"+segmentName(0, logSuffix), 800))
+		s.leave(free)
+		s.open()
+		l, _, err := s.dir.Open(PartitionDir{Name: "f-0", Partition: faultPartition}, DefaultConfig(), time.UnixMilli(0))
+		if (err == nil) != opens || opens && !l.MayHaveSavedRecords() || s.dir.Err() != nil {
+			t.Errorf("batches of %d bytes, %d free: %v; directory: %v", size, free, err, s.dir.Err())
+		}
+	}
+	f(1000, 0, true)
+	f(6000, 0, false)
+	f(6000, testReserve/2, false)
+	f(6000, testReserve-1, true)
+}
+
 func TestSyncWithoutSpaceFailsTheDirectory(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
 	_, err := plain(s.log, 10)
