@@ -176,15 +176,18 @@ func (l *Log) vital(v *record.Validated, a LeaderAppend) bool {
 	switch {
 	case l.future || a.Origin == record.Client:
 		return false
+	case !l.hasCheckpoints(): // the metadata log
+		return true
 	case a.Origin == record.Replica:
-		return a.markers || kafka.IsInternalTopic(l.partition.Topic) || !l.hasCheckpoints()
+		small := len(v.Bytes) <= copySlack
+		return (a.markers || kafka.IsInternalTopic(l.partition.Topic)) && (small || l.dir.canSpare(len(v.Bytes)))
 	}
-	return v.Batches[0].Control || kafka.IsInternalTopic(l.partition.Topic) || !l.hasCheckpoints()
+	return v.Batches[0].Control || kafka.IsInternalTopic(l.partition.Topic)
 }
 
-// markerSlack is how many bytes AppendMarkers copies however full the disk is. It covers the
-// records that were on their way when the disk filled up. The value is a guess.
-const markerSlack = 256 << 10
+// copySlack is how many vital bytes a follower copies at once, however full the disk is. A larger
+// fetch belongs to a replica that is far behind, and would use up the reserve. It is a guess.
+const copySlack = 256 << 10
 
 // AppendMarkers is for a follower whose AppendAsFollower was refused. It appends the batches up to
 // the last transaction marker among them, so that the marker can commit.
@@ -194,9 +197,6 @@ func (l *Log) AppendMarkers(v *record.Validated, now time.Time) (Appended, error
 		n--
 	}
 	if n == 0 {
-		return Appended{}, errFull
-	}
-	if size := v.Batches[n-1].Pos; size > markerSlack && !l.dir.canSpare(size) {
 		return Appended{}, errFull
 	}
 	part := v.Part(0, n)

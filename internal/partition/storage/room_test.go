@@ -193,6 +193,27 @@ func TestWorkGoesOnWithoutSpace(t *testing.T) {
 	}
 }
 
+// TestCatchingUpSparesTheReserve copies an internal topic to a full directory.
+func TestCatchingUpSparesTheReserve(t *testing.T) {
+	s := newSmallDisk(t, DefaultConfig())
+	s.dir.o.Reserve = 8 * copySlack
+	l := s.create(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}, DefaultConfig())
+	s.leave(7 * copySlack)
+	s.dir.CheckRoom()
+	fetch := func(size int) error {
+		b := recordtest.Batch(t, record.DefaultBatchOptions(l.EndOffset()), 1000, strings.Repeat("o", size))
+		v := recordtest.Validate(t, b, record.Options{Partition: l.Partition(), Origin: record.Replica, LeaderEpoch: 1})
+		defer v.Release()
+		_, err := l.AppendAsFollower(v, time.UnixMilli(1000))
+		return err
+	}
+	s.leave(6*copySlack - 1)
+	must(t, fetch(copySlack))
+	s.refused("a large fetch", fetch(copySlack))
+	s.leave(0)
+	must(t, fetch(100))
+}
+
 // TestEveryCallLacksSpace lets each call of the model's workload fail once for lack of space. Only
 // appends may be refused, and a power failure afterwards must lose nothing that was synced.
 func TestEveryCallLacksSpace(t *testing.T) {
