@@ -122,13 +122,13 @@ type crowding struct {
 	filled bool           // another program is using the disk
 }
 
-// reserve returns the node's highwater.log.dir.reserve.bytes. It is small, so that the reserve
-// files run out in some runs.
+// reserve returns the node's highwater.log.dir.reserve.bytes. That of every second node is so
+// small that its reserve files run out.
 func (n *raftNode) reserve() int64 {
 	if n.c.data == nil || n.c.data.cfg.Operations.FillEvery == 0 {
 		return 0
 	}
-	return 32 << 10
+	return []int64{2 << 10, 32 << 10}[n.id%2]
 }
 
 // leave lets another program take, or give back, all but free bytes of the disk.

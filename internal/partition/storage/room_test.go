@@ -201,7 +201,9 @@ func TestCatchingUpSparesTheReserve(t *testing.T) {
 	s.leave(7 * copySlack)
 	s.dir.CheckRoom()
 	fetch := func(size int) error {
-		b := recordtest.Batch(t, record.DefaultBatchOptions(l.EndOffset()), 1000, strings.Repeat("o", size))
+		o := record.DefaultBatchOptions(l.EndOffset())
+		o.LeaderEpoch = 1
+		b := recordtest.Batch(t, o, 1000, strings.Repeat("o", size))
 		v := recordtest.Validate(t, b, record.Options{Partition: l.Partition(), Origin: record.Replica, LeaderEpoch: 1})
 		defer v.Release()
 		_, err := l.AppendAsFollower(v, time.UnixMilli(1000))
