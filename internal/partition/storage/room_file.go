@@ -66,12 +66,15 @@ func (d *Dir) restoreReserveFile(want, most, free int64) bool {
 			r.held.Store(held)
 		}
 	}
+	if free < 2*(want-held) {
+		want = min(want, (held+free)/2/piece*piece)
+	}
 	switch {
 	case r.closed:
 		return false
 	case held > most:
 		return d.shrinkLocked(most)
-	case held >= want || free < 2*(want-held):
+	case held >= want:
 		return false
 	}
 	if holdSpace(d.rawFS(), name, held, want) == nil {

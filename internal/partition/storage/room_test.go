@@ -198,7 +198,7 @@ func TestCatchingUpSparesTheReserve(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
 	s.dir.o.Reserve = 8 * copySlack
 	l := s.create(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}, DefaultConfig())
-	s.leave(7 * copySlack)
+	s.leave(20 * copySlack)
 	s.dir.CheckRoom()
 	fetch := func(size int) error {
 		o := record.DefaultBatchOptions(l.EndOffset())
@@ -210,6 +210,7 @@ func TestCatchingUpSparesTheReserve(t *testing.T) {
 		return err
 	}
 	s.leave(6*copySlack - 1)
+	s.dir.CheckRoom()
 	must(t, fetch(copySlack))
 	s.refused("a large fetch", fetch(copySlack))
 	s.leave(0)
@@ -357,6 +358,18 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 		_, err := clean(t, s.log, time.UnixMilli(2000), nil)
 		if r := s.dir.Room(); (err == nil) != c.cleans || err != nil && !vfs.NoSpace(err) || r.Full != c.full || r.Held != testReserve/2 || s.dir.Err() != nil {
 			t.Errorf("clean with %d free bytes: %v; %+v", c.free, err, r)
+		}
+	}
+}
+
+// TestReserveFileOnACrowdedDisk has a disk without room for the whole file.
+func TestReserveFileOnACrowdedDisk(t *testing.T) {
+	s := newSmallDisk(t, DefaultConfig())
+	s.dir.o.Reserve = 8 << 20
+	s.leave(1<<20 - testReserve/2)
+	for range 3 {
+		if r := s.dir.CheckRoom(); r.Held != 512<<10 || r.Free != 512<<10 {
+			t.Errorf("%+v", r)
 		}
 	}
 }
