@@ -69,6 +69,7 @@ mutants: ## removes one rule at a time; the simulator or the log's model must no
 
 rot: ## damages segments, in the simulator and under load; about 30 minutes
 	$(long) ./internal/sim -run 'Rot$$' -seeds 5000
+	$(long) ./internal/sim -run 'TestSlowDisks' -seeds 1000
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
 	$(long) ./test/chaos -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 

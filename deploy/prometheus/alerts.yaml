@@ -169,6 +169,14 @@ groups:
           summary: "{{ $labels.instance }} has damaged records that it has not repaired."
           action: "Run highwater doctor. It names the offsets, and says whether a good copy exists."
 
+      - alert: HighwaterDiskSlow
+        expr: highwater_disk_impaired > 0 unless highwater_disk_full > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} is slow. Its partitions may have a copy less."
+          action: "Check the disk and its load. The replicas return by themselves once it is fast again."
+
       - alert: HighwaterLoginsFailing
         expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0
         for: 15m

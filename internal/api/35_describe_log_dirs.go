@@ -6,6 +6,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -45,6 +46,9 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 				repair.SetFull(&rd, d.Room.Resume)
 			}
 			b.describeLogs(&rd, d.Logs)
+			if b.Replicas().Impaired(d.Name) {
+				liveness.MarkImpaired(&rd)
+			}
 		}
 		resp.Dirs = append(resp.Dirs, rd)
 	}

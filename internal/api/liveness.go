@@ -35,7 +35,7 @@ func (c *Controller) observe(r *rpc.Request, req kmsg.Request) {
 	}
 	switch q := req.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
-		c.Observe.sign(r, liveness.Event{Kind: liveness.Heartbeat, Node: kafka.BrokerID(q.BrokerID), Epoch: kafka.BrokerEpoch(q.BrokerEpoch), Report: liveness.ReportOf(q)})
+		c.Observe.sign(r, liveness.Event{Kind: liveness.Heartbeat, Node: kafka.BrokerID(q.BrokerID), Epoch: kafka.BrokerEpoch(q.BrokerEpoch), Report: liveness.ReportOf(q), Disks: liveness.DisksOf(q)})
 	case *kmsg.FetchRequest:
 		if q.Version >= 15 {
 			fetch(q.ClusterID, q.ReplicaState.ID)

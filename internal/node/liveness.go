@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,9 +12,11 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/livenessloop"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
@@ -29,8 +32,40 @@ func (n *Node) newLiveness() *livenessloop.Loop {
 				set.Judge(time.Now(), f.Silent, f.Lost)
 			}
 		},
+		Dirs:   n.watchedDirs,
+		Disks:  func(disks []byte) { n.broker.uplink.SetDisks(disks) },
+		Rests:  func() { n.broker.judged.Load().ReviewRests() },
+		Resign: func() { n.quorum.Resign(n.quorum.Status().Epoch) },
 	})
 }
+
+// watchedDirs returns the directories that may turn slow or full, once the replicas have started.
+func (n *Node) watchedDirs() (dirs []livenessloop.Dir) {
+	if n.broker == nil || n.broker.judged.Load() == nil {
+		return nil
+	}
+	for _, d := range n.openedDirs() {
+		if d.Err() == nil {
+			dirs = append(dirs, watchedDir{d, n.static})
+		}
+	}
+	return dirs
+}
+
+// watchedDir implements livenessloop.Dir.
+type watchedDir struct {
+	*replica.Dir
+	static *config.Broker
+}
+
+func (d watchedDir) Sample() liveness.Sample {
+	s := liveness.Sample{Name: d.Name, ID: d.ID, Logs: slices.Contains(d.static.LogDirs, d.Path()), Metadata: d.Path() == d.static.MetadataLogDir}
+	s.Waiting, s.Ended = d.Waits().Count()
+	s.Full = s.Logs && d.Full()
+	return s
+}
+
+func (d watchedDir) SetImpaired(yes bool) { d.Waits().Impaired.Store(yes) }
 
 func (n *Node) startLiveness(context.Context) error {
 	n.appliers[stageLiveness] = func(u *update) {

@@ -443,11 +443,7 @@ func (n *Node) openRevived(path string, replace bool) (*replica.Dir, error) {
 		}
 		return n.openRevived(path, replace) // only a formatted Dir notices that it has vanished
 	}
-	const probe = ".highwater-probe" // shows that the disk accepts writes and syncs
-	if err = vfs.WriteFileAtomic(n.opts.FS, path, probe, []byte{'\n'}); err == nil {
-		err = n.opts.FS.Remove(path + "/" + probe)
-	}
-	if err != nil {
+	if err := d.Probe(); err != nil {
 		return nil, errors.Join(stillBroken(err), d.Abandon())
 	}
 	return &replica.Dir{Dir: d, ID: m.DirectoryID, Name: absolute(path)}, nil

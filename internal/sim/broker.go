@@ -56,6 +56,8 @@ type broker struct {
 	registration *kmsg.BrokerRegistrationRequest
 	watch        *watching
 	report       []byte // on its neighbors, for the heartbeats
+	disks        []byte // the same for directories
+	waiting      uint64 // calls that wait for the slow disk
 	// ticks says when decider, lifecycle and watch are due next; zero if nothing is planned.
 	ticks [3]time.Time
 
@@ -254,7 +256,7 @@ func (b *broker) commit(batch raftloop.Batch) {
 	}
 	if !b.applying {
 		b.applying = true
-		b.in(time.Duration(b.n.c.w.Rand("apply").IntN(20))*time.Millisecond+b.stall(), b.apply)
+		b.in(time.Duration(b.n.c.w.Rand("apply").IntN(20))*time.Millisecond+b.stall()+b.n.diskDelay(), b.apply)
 	}
 }
 
@@ -420,6 +422,7 @@ func (b *broker) tell(q lifecycle.Request) {
 	hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = int32(b.n.id), int64(q.BrokerEpoch), q.MetadataEnd
 	hb.WantFence, hb.WantShutdown = q.WantFence, q.WantShutDown
 	liveness.SetReport(hb, b.report)
+	liveness.SetDisks(hb, b.disks)
 	b.askOnce(hb, b.n.c.data.cfg.Timeouts.Session/2, func(m kmsg.Response, err error) {
 		a := lifecycle.Answer{Err: err}
 		if err == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -210,6 +211,10 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 		if n == nil {
 			continue
 		}
+		if c.bypasses(n, was, now) {
+			cluster.Stats["impaired replicas bypassed"]++
+			continue
+		}
 		if k := c.b.contact(n); n == c.b.n || k.silent.Before(w.Now) && k.apart.Before(w.Now) {
 			w.Fail("L1", "controller %d takes broker %d out of an ISR, but heard it %v ago", c.b.n.id, id, w.Now.Sub(k.heard))
 		}
@@ -222,6 +227,14 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 			cluster.Stats["followers removed early"]++
 		}
 	}
+}
+
+// bypasses reports whether a change is explained by the disk of the broker that leaves (L7). The
+// controller's list only selects the rule. The disk must really have been slow or full.
+func (c *controlling) bypasses(n *raftNode, was, now *metadata.Partition) bool {
+	return n.slow.troubled && now.LeaderEpoch > was.LeaderEpoch && slices.ContainsFunc(c.compared, func(d liveness.Disks) bool {
+		return d.Broker == n.id && d.Of(n.dir).Impaired
+	})
 }
 
 func mustRemain(minISR, replicas int) int { return max(2, min(minISR, replicas)) }

@@ -21,6 +21,7 @@ type controlling struct {
 	busy time.Time
 	// suspects is the newest list of package liveness, until the next turn takes it.
 	suspects *liveness.Suspects
+	compared []liveness.Disks // from the last list that a turn has taken
 	// beats has the last heartbeat of each broker, and when it arrived.
 	beats   map[kafka.BrokerID]beat
 	request kmsg.Request // the one that the controller is handling, or nil
@@ -40,7 +41,7 @@ func (c *controlling) turn(f func() error) error {
 	w := c.b.n.c.w
 	if !w.Now.Before(c.busy) {
 		if s := c.suspects; s != nil {
-			c.suspects = nil
+			c.suspects, c.compared = nil, s.Disks
 			c.decider.Judge(*s)
 		}
 		return f()

@@ -31,6 +31,12 @@ func TestDetection(t *testing.T) {
 	f("Flapping", (*trial).flapping)
 	f("Proxy", (*trial).proxy)
 	f("Firewall", (*trial).firewall)
+	f("SlowDisk", (*trial).slowDisk)
+	f("SlowDiskNeeded", (*trial).slowDiskNeeded)
+	f("SlowController", (*trial).slowController)
+	f("StaleLeader", (*trial).staleLeader)
+	f("FullDisk", (*trial).fullDisk)
+	f("AllDisksSlow", (*trial).allDisksSlow)
 }
 
 // trial is a cluster of three controllers and the brokers a to d, which have the partitions.

@@ -24,6 +24,8 @@ type fetcher struct {
 	failures int
 	until    time.Time // no request is sent before this time
 	planned  bool
+	// unwritten has the responses that wait for a slow disk, oldest first.
+	unwritten []func()
 }
 
 // following moves a replica to the fetcher of its current leader, or away from all fetchers if it
@@ -122,10 +124,38 @@ func (f *fetcher) send(req *wire.FetchRequest) {
 			if conn.attempts == 0 { // it was connected
 				f.b.answered(liveness.LeaderAnswered, f.leader, time.Time{}, err)
 			}
-			f.answered(body, version, err)
+			f.unwritten = append(f.unwritten, func() {
+				if f.conn == conn {
+					f.answered(body, version, err)
+				}
+			})
+			if len(f.unwritten) == 1 && !(f.b.n.c.w.Now.Before(f.b.n.slow.until) && hasRecords(body, version) && f.b.afterDisk(f.written)) {
+				f.written()
+			}
 			return nil
 		})
 	}}, f.b.options.Timeout+f.b.options.MaxWait)
+}
+
+func hasRecords(body []byte, version int16) bool {
+	var resp wire.FetchResponse
+	if resp.Decode(body, version, nil) {
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if len(p.Records) > 0 {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+func (f *fetcher) written() {
+	for len(f.unwritten) > 0 {
+		f.unwritten[0]()
+		f.unwritten = f.unwritten[1:]
+	}
 }
 
 func (f *fetcher) answered(body []byte, version int16, err error) {

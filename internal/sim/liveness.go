@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -70,8 +71,9 @@ func (w *watching) apply(old, image *metadata.Image, changes *metadata.Changes) 
 // tick makes a Tick, and hands out the results.
 func (w *watching) tick() error {
 	b, now := w.b, w.b.n.clock()
-	w.machine.Step(now, liveness.Event{Kind: liveness.Tick})
+	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples()})
 	r := w.machine.Ready()
+	b.dir.Waits().Impaired.Store(w.machine.Impaired(b.dir.Name))
 	for _, v := range r.Verdicts {
 		b.n.c.w.Log("n%d: %v %v", b.n.id, v.Kind, v.Evidence)
 		b.n.c.Stats[v.Kind.String()]++
@@ -83,6 +85,19 @@ func (w *watching) tick() error {
 		b.n.c.w.Log("n%d reports %x", b.n.id, r.Report)
 		b.report = r.Report
 		b.lifecycle.Report(now)
+	}
+	if r.Disks != nil {
+		b.disks = r.Disks
+		b.lifecycle.Report(now)
+	}
+	for _, name := range r.Probe {
+		w.probe(name)
+	}
+	if r.Rests {
+		b.replicas.ReviewRests()
+	}
+	if r.Resign {
+		metadataLog{b}.Resign(b.n.activeIn)
 	}
 	if f := r.Followers; f != nil && b.replicas != nil {
 		b.judging = true
@@ -99,7 +114,7 @@ func (w *watching) tick() error {
 func (w *watching) ping(id kafka.BrokerID) {
 	n, sent := w.b.n, w.b.n.clock()
 	n.c.Stats["pings"]++
-	n.client(id, forPings, brokerListener).request(liveness.NewPing(n.id, w.machine.Epoch()), 0, liveness.PingTimeout, func(_ kmsg.Response, err error) {
+	n.client(id, forPings, brokerListener).request(w.machine.Ping(), 0, liveness.PingTimeout, func(_ kmsg.Response, err error) {
 		n.perform(w.b.life, func() {
 			w.b.hearPing(n.c.node(id), err)
 			w.machine.Step(n.clock(), liveness.Event{Kind: pingResult(err), Node: id, Sent: sent})
@@ -122,4 +137,77 @@ func pingResult(err error) liveness.Kind {
 // replaceable implements replica.Options.Replaceable.
 func (b *broker) replaceable(l *replication.Leader) bool {
 	return b.watch != nil && b.watch.machine.Replaceable(b.n.clock(), l)
+}
+
+// slowness is the state of a node's disk. The disk itself answers at once. Instead, the work that
+// needs it waits: Produce requests, fetched records, probes, and the application of metadata.
+type slowness struct {
+	delay time.Duration // of each call that begins before until
+	until time.Time
+	// troubled is set once a call was slow, or the disk was full.
+	troubled bool
+}
+
+// slowDown delays each call of a node's disk for some time. No call lasts beyond that time.
+func (n *raftNode) slowDown(delay, d time.Duration) {
+	n.c.w.Log("the disk of n%d takes %v for %v", n.id, delay, d)
+	n.slow.delay, n.slow.until = delay, n.c.w.Now.Add(d)
+}
+
+// slowDisks slows one disk down, or all of them. Some hang.
+func (d *partitions) slowDisks(r *rand.Rand) {
+	nodes, delay, length := []*raftNode{d.c.victim(r)}, 20*time.Millisecond<<r.IntN(10), upTo(r, longestFault)
+	if r.IntN(5) == 0 {
+		nodes = d.c.nodes
+	}
+	for _, n := range nodes {
+		n.slowDown(delay, length)
+	}
+}
+
+// diskDelay returns how long a call takes that begins now.
+func (n *raftNode) diskDelay() time.Duration {
+	d := max(min(n.slow.delay, n.slow.until.Sub(n.c.w.Now)), 0)
+	n.slow.troubled = n.slow.troubled || d > 0
+	return d
+}
+
+// afterDisk runs f after a slow call that clients wait for. If the disk is fast, it does nothing
+// and returns false.
+func (b *broker) afterDisk(f func()) bool {
+	d := b.n.diskDelay()
+	if d == 0 {
+		return false
+	}
+	b.waiting++
+	b.in(d, func() error {
+		b.waiting--
+		f()
+		return nil
+	})
+	return true
+}
+
+// samples returns the state of the broker's one directory.
+func (b *broker) samples() []liveness.Sample {
+	if b.replicas == nil {
+		return nil
+	}
+	s := liveness.Sample{Name: b.dir.Name, ID: b.dir.ID, Logs: true, Metadata: true, Full: b.dir.Full(), Waiting: b.waiting}
+	_, s.Ended = b.dir.Waits().Count()
+	b.n.slow.troubled = b.n.slow.troubled || s.Full
+	return []liveness.Sample{s}
+}
+
+// probe takes as long as a write and a sync.
+func (w *watching) probe(name string) {
+	b := w.b
+	b.n.c.Stats["probes"]++
+	b.in(b.n.diskDelay(), func() error {
+		b.in(b.n.diskDelay()+time.Millisecond, func() error {
+			w.machine.Probed(b.n.clock(), name, b.dir.Probe() == nil)
+			return nil
+		})
+		return nil
+	})
 }

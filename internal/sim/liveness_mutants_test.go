@@ -24,6 +24,41 @@ var livenessMutants = []struct {
 		{"cluster/liveness/judge.go", `least >= gone && !l.connected(now, false):`, `least >= gone:`},
 	}, tried((*trial).firewall)},
 
+	// Slow disks.
+	{"BypassToOneReplica", "a bypass leaves two replicas in sync", []mutant.Edit{
+		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR):`, `len(fit) >= minISR:`},
+	}, tried((*trial).slowDisk)},
+	{"BypassBelowMinISR", "a bypass leaves min.insync.replicas in sync", []mutant.Edit{
+		{"cluster/controller/impaired.go", `len(fit) >= kafka.SafeISR(minISR):`, `len(fit) >= 2:`},
+	}, tried((*trial).slowDisk)},
+	{"BypassWithoutProof", "only a disk that has proved to be faster takes over", []mutant.Edit{
+		{"cluster/liveness/disks.go", `return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)`, `return !d.Impaired`},
+	}, tried((*trial).allDisksSlow)},
+	{"BypassInSameEpoch", "a bypass begins a new leader epoch", []mutant.Edit{
+		{"cluster/controller/impaired.go", `if r != nil && r.Leader == noLeaderChange {`, `if false {`},
+	}, tried((*trial).slowDisk)},
+	{"NoRest", "a bypassed replica doesn't rejoin before its disk is well", []mutant.Edit{
+		{"partition/replica/rest.go", `rests := (was || left) &&`, `rests := was && left &&`},
+	}, tried((*trial).slowDisk)},
+	{"RestWhenNeeded", "a bypassed replica returns when its partition needs it", []mutant.Edit{
+		{"partition/replica/rest.go", ` && r.spared(p)`, ``},
+	}, tried((*trial).slowDiskNeeded)},
+	{"ImpairedIsPreferred", "an impaired directory doesn't get its leaders back", []mutant.Edit{
+		{"cluster/controller/change.go", ` || c.heart.disk(b, p).Impaired`, ``},
+	}, tried((*trial).slowDiskNeeded)},
+	{"WellAtOnce", "a directory must be well for a while", []mutant.Edit{
+		{"cluster/liveness/disks.go", `d.impaired && d.proof >= d.needed:`, `d.impaired:`},
+	}, tried((*trial).slowDisk)},
+	{"SlowLeaderAcknowledges", "a leader with an impaired directory treats acks=1 like acks=all", []mutant.Edit{
+		{"partition/replica/liveness.go", `r.impaired() || `, ``},
+	}, tried((*trial).staleLeader)},
+	{"SlowControllerStays", "an active controller with a slow disk resigns", []mutant.Edit{
+		{"cluster/liveness/disks.go", `if len(faster) > len(m.voters)/2 {`, `if false {`},
+	}, tried((*trial).slowController)},
+	{"ControllerResignsAnyway", "it stays if the other voters are slow too", []mutant.Edit{
+		{"cluster/liveness/disks.go", `if len(faster) > len(m.voters)/2 {`, `if true {`},
+	}, tried((*trial).allDisksSlow)},
+
 	// Silence and closed connections.
 	{"SilenceWaitsForSession", "the leaders of a silent broker move early", []mutant.Edit{
 		{"cluster/liveness/judge.go", `case quiet:`, `case false:`},

@@ -31,6 +31,7 @@ type OperationsConfig struct {
 	// FillEvery lets another program fill a disk for some seconds. It also gives all directories a
 	// reserve.
 	FillEvery time.Duration
+	SlowEvery time.Duration // one disk or all of them are slow for some seconds
 
 	// These select the configs that change.
 	ThrottleRate int64 // bytes per second; 0 means that no replica is ever throttled
@@ -100,6 +101,7 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("delete", o.DeleteEvery, end, d.deleteRecords)
 	d.c.inject("wipe", o.WipeEvery, end, d.wipe)
 	d.c.inject("log-error", o.LogErrorEvery, end, d.logError)
+	d.c.inject("slow", o.SlowEvery, end, d.slowDisks)
 	d.c.inject("rot", o.RotEvery, end, d.rot)
 	d.c.inject("fill", o.FillEvery, end, d.fill)
 }

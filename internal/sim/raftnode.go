@@ -37,6 +37,7 @@ type raftNode struct {
 	// canVote is set if process.roles contains controller.
 	canVote bool
 	disk    *vfs.Mem
+	slow    slowness
 	// moved is how often the node has changed its address. The old addresses still lead to it.
 	moved uint16
 	// old is set if the process knows only oldVersions. If upgraded is set, the next one knows all.

@@ -18,6 +18,7 @@ func rot(c *RaftConfig, d *DataConfig) {
 	// If all replicas are needed to commit, no source may count its records as committed.
 	d.MinISR, o.MinISR = min(d.MinISR, 2), false
 	o.Synced, o.WipeEvery, o.ReassignEvery, o.Retention, o.RotEvery = true, 0, 0, false, 300*time.Millisecond
+	o.SlowEvery = 5 * time.Second
 }
 
 // TestRot flips bits and zeroes blocks in segments. No committed record should be lost or changed,
@@ -60,6 +61,6 @@ var rotMutants = []mutant.Mutant{
 		{"partition/repair/plan.go", `return Plan{Verdict: Wait, Why: err}`, `return Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
 	}},
 	{Name: "StayOffline", Rule: "a log that the start has refused is repaired", Edits: []mutant.Edit{
-		{"partition/scrub/repairer.go", `r.stepRefused(d)`, `_ = d`},
+		{"partition/scrub/repairer.go", `r.stepRefused(d.Dir)`, `_ = d`},
 	}},
 }

@@ -33,6 +33,7 @@ type serverConn struct {
 	slots   []*slot   // requests that are not answered yet
 	holding *slot     // the newest request, if its Pending has Resume; later ones wait
 	signed  time.Time // when it last brought a sign of life
+	writing bool      // a Produce request waits for a slow disk
 	woken   bool
 	closed  bool
 }
@@ -75,11 +76,28 @@ func (s *serverConn) receive(f frame) {
 }
 
 func (s *serverConn) read() {
-	for len(s.unread) > 0 && !s.closed && s.holding == nil && (len(s.slots) == 0 || !s.k.client.n.strict[s.k.client.to]) {
-		f := s.unread[0]
-		s.unread = slices.Delete(s.unread, 0, 1)
-		s.handle(f)
+	for len(s.unread) > 0 && !s.closed && !s.writing && s.holding == nil && (len(s.slots) == 0 || !s.k.client.n.strict[s.k.client.to]) {
+		if n, ok := s.h.(*raftNode); ok && s.unread[0].key == int16(kmsg.Produce) && n.broker != nil && n.broker.afterDisk(s.written) {
+			s.writing = true
+			return
+		}
+		s.next()
 	}
+}
+
+func (s *serverConn) next() {
+	f := s.unread[0]
+	s.unread = slices.Delete(s.unread, 0, 1)
+	s.handle(f)
+}
+
+// written goes on after the wait for a slow disk.
+func (s *serverConn) written() {
+	if !s.closed {
+		s.next()
+	}
+	s.writing = false
+	s.read()
 }
 
 func (s *serverConn) handle(f frame) {

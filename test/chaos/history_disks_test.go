@@ -230,7 +230,7 @@ func (s *scene) slowDisk() string {
 		return bytes.Count(text, []byte("(DELAYED)"))
 	}
 	s.until("a delayed disk call of "+who, func() bool { return delayed() > 0 })
-	pause(time.Second + s.upTo(2*time.Second))
+	pause(2*time.Second + s.upTo(2*time.Second)) // long enough for a bypass
 	s.must(c.Process.Signal(syscall.SIGTERM))
 	_ = c.Wait() // strace detaches, and then ends with the signal
 	if n.PID() == 0 {

@@ -75,7 +75,7 @@ func TestHistory(t *testing.T) {
 		pause(time.Duration(s.rng.IntN(2000)) * time.Millisecond)
 		s.committed("copy-" + groups[s.rng.IntN(len(groups))])
 	}
-	s.await(3, time.Minute)
+	s.await(3, s.patience) // a disk that was slow or full must prove itself first
 
 	s.stop("write", "transact")
 	stopped := time.Now()
@@ -273,7 +273,7 @@ var kinds = append([]faultKind{
 		for _, n := range s.nodes {
 			s.must(n.Stop())
 			s.restart(n)
-			s.await(3, time.Minute)
+			s.await(3, s.patience)
 		}
 		return ""
 	}},

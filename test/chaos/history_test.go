@@ -86,7 +86,7 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	properties, patience := slices.Concat([]string{"min.insync.replicas=2"}, shortGroups), 5*time.Minute
 	// A JVM that shares two cores with these clients misses short deadlines.
 	if peer.Software(*brokerFlag) == peer.Highwater {
-		properties, patience = slices.Concat(properties, shortSessions, historySessions), time.Minute
+		properties, patience = slices.Concat(properties, shortSessions, historySessions), 2*time.Minute
 	}
 	s := &scene{cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}, patience: patience}
 	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.addrs()...))...)

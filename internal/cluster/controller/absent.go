@@ -47,6 +47,7 @@ func (c *Controller) Judge(s liveness.Suspects) {
 		}
 		return true
 	})
+	c.heart.setDisks(s.Disks)
 	c.periodic.judge = overdue
 }
 
@@ -76,11 +77,14 @@ func (c *Controller) unsteady(id kafka.BrokerID, now time.Time) bool {
 // been placed on it, and others may have enough replicas in sync by now.
 const judgeAgain = 500 * time.Millisecond
 
-// act ends one session if a process has ended, and otherwise goes on without the absent brokers.
+// act ends one session if a process has ended, and otherwise goes on without the absent brokers
+// and the impaired directories.
 func (c *Controller) act(now time.Time) []Record {
 	c.periodic.judge = time.Time{}
 	witnesses := map[kafka.BrokerID][]kafka.BrokerID{}
+	impaired := false
 	for b := range c.Image().Brokers() {
+		impaired = impaired || slices.ContainsFunc(c.heart.get(b.ID).disks.Dirs, hurts)
 		switch p := c.heart.get(b.ID); {
 		case p.suspect.Ended && p.session:
 			c.periodic.judge = now
@@ -90,11 +94,14 @@ func (c *Controller) act(now time.Time) []Record {
 			c.awayUntil(b.ID, now)
 		}
 	}
-	if len(witnesses) == 0 {
+	if len(witnesses) == 0 && !impaired {
 		return nil
 	}
 	records, more := c.elections(maxElections, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
-		return c.withoutAbsent(t, id, p, witnesses)
+		if r := c.withoutAbsent(t, id, p, witnesses); r != nil || !impaired {
+			return r
+		}
+		return c.withoutImpaired(t, id, p)
 	})
 	if c.periodic.judge = now.Add(judgeAgain); more {
 		c.periodic.judge = now
@@ -130,15 +137,19 @@ func (c *Controller) withoutAbsent(t *metadata.Topic, id int32, p *metadata.Part
 	return ch.build()
 }
 
-// leaderMinISR returns min.insync.replicas as a partition's leader sees it, or as this controller
-// does if that is more. Without ELR, their files and their dynamic configs may differ.
 func (c *Controller) leaderMinISR(topic string, p *metadata.Partition) int {
+	return c.minISROn(p.Leader, topic, p)
+}
+
+// minISROn returns min.insync.replicas as a broker sees it, or as this controller does if that is
+// more. Without ELR, their files and their dynamic configs may differ.
+func (c *Controller) minISROn(id kafka.BrokerID, topic string, p *metadata.Partition) int {
 	n := 0
-	if b := c.registration(p.Leader); b != nil {
+	if b := c.registration(id); b != nil {
 		n = liveness.MinISROf(b)
 	}
 	for _, r := range []metadata.Resource{
-		{Type: metadata.ResourceBroker}, {Type: metadata.ResourceBroker, Name: strconv.Itoa(int(p.Leader))}, {Type: metadata.ResourceTopic, Name: topic},
+		{Type: metadata.ResourceBroker}, {Type: metadata.ResourceBroker, Name: strconv.Itoa(int(id))}, {Type: metadata.ResourceTopic, Name: topic},
 	} {
 		if text, ok := c.Image().ConfigValue(r, minISRKey); ok {
 			if v, _, err := minISRTopicKey.ParseStored(text); err == nil {

@@ -36,7 +36,7 @@ const noLeaderChange = -2
 //  3. The leader is kept if it is still valid. Otherwise the first valid replica becomes the
 //     leader because the replicas are listed in order of preference. A replica is valid if it is
 //     in the ISR, or in the ELR when the ISR is empty, and if its broker and directory are online.
-//     Absent brokers come last (see absent.go).
+//     Absent brokers and impaired directories come last (see absent.go and impaired.go).
 //     If neither the ISR nor the ELR has a member, the last known leader may lead again, which
 //     counts as an unclean election (balanced recovery). If an unclean election was requested, any
 //     live replica may lead (see unclean.go). When a partition loses its leader, that replica
@@ -90,8 +90,9 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
-		starting: c.heart.starting, absent: c.heart.absent,
-		unclean: kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted, migrating: img.ZkMigration().Running(),
+		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).Impaired },
+		starting: c.heart.starting,
+		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted, migrating: img.ZkMigration().Running(),
 		waits: c.awaitsReports(p),
 	}
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {

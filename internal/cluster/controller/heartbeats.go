@@ -34,6 +34,7 @@ type pulse struct {
 	// suspect is the evidence against the process at the time judged. A later heartbeat clears it.
 	suspect liveness.Suspect
 	judged  time.Time
+	disks   liveness.Disks // see impaired.go
 	// disconnected is when suspect.Disconnected was set.
 	disconnected time.Time
 	// awaitedUntil is set while unclean elections wait for this broker to be unfenced.

@@ -17,6 +17,7 @@
 //   - A node that was paused, or that heard from nobody, collects its evidence again.
 //   - A leader can be replaced only if the controller and enough followers miss it. It knows that
 //     they don't while one of them has answered a request that it sent less than its silence ago.
+//   - A log directory is impaired if it is slow or full. The other brokers then probe their disks.
 //
 // A broker's silence is part of its registration, so that all nodes use the same value. A broker
 // without one, such as Kafka's, is never missed for being silent, and is no witness.
@@ -25,5 +26,5 @@
 // package and package replication decide what a verdict means for each partition.
 //
 // The package is pure. Package livenessloop drives it. Start reading at event.go, then machine.go
-// (evidence), judge.go (verdicts) and lease.go (the last rule).
+// (evidence), judge.go (verdicts), lease.go and disks.go (the last two rules).
 package liveness

@@ -47,11 +47,14 @@ type Event struct {
 	// Sent is when this node sent the ping or the metadata fetch.
 	Sent   time.Time
 	Report []byte // of a Heartbeat; see ReportOf
+	Disks  string // of a Heartbeat or a ping; see DisksOf and DisksInPing
+	// Samples has this broker's directories, in a Tick. The Machine doesn't keep the slice.
+	Samples []Sample
 }
 
 // Ready is the work for the caller after a Tick.
 type Ready struct {
-	// Ping lists the brokers to send a NewPing to, at their inter-broker listener.
+	// Ping lists the brokers to send a Machine.Ping to, at their inter-broker listener.
 	Ping []kafka.BrokerID
 	// Report, if not nil, belongs into all heartbeats from now on. One must be sent at once.
 	Report []byte
@@ -61,12 +64,23 @@ type Ready struct {
 	// silent follower, because partitions change.
 	Followers *Followers
 	Verdicts  []Verdict
+
+	// Disks is like Report; see SetDisks. Machine.Impaired must take effect before it or a ping is
+	// sent.
+	Disks []byte
+	// Probe names the directories to probe. Each result goes to Machine.Probed.
+	Probe []string
+	// Rests is set if the replicas should check whether they may still rest.
+	Rests bool
+	// Resign is set if this node should give up the leadership of the quorum.
+	Resign bool
 }
 
 // Suspects lists the brokers that the active controller has evidence against.
 type Suspects struct {
 	At      time.Time // a heartbeat after this time overrules the list
 	Brokers []Suspect
+	Disks   []Disks // empty while no directory is impaired
 }
 
 // Suspect is the state of the evidence against one broker process.
@@ -109,6 +123,10 @@ const (
 	FollowerReturned
 	Isolated
 	Reconnected
+	DiskSlow
+	DiskFull
+	DiskRecovered
+	ControllerSlow
 
 	VerdictKinds
 )
@@ -126,6 +144,10 @@ var verdicts = [VerdictKinds]struct {
 	FollowerReturned:   {"follower_returned", "follower is back", true},
 	Isolated:           {"isolated", "this broker has reached neither the controller nor its followers; writes with acks=1 wait where it could have been replaced", false},
 	Reconnected:        {"reconnected", "this broker reaches other nodes again", true},
+	DiskSlow:           {"disk_slow", "log directory is slow; partitions with enough replicas on far faster disks go on without it", false},
+	DiskFull:           {"disk_full", "log directory is full; partitions with enough replicas on disks with room go on without it", false},
+	DiskRecovered:      {"disk_recovered", "log directory is well again", true},
+	ControllerSlow:     {"controller_slow", "metadata log is slow; resigning in favor of a voter with a faster disk", false},
 }
 
 // String returns the name for metrics.

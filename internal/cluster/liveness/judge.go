@@ -8,11 +8,14 @@ import (
 )
 
 // tick sends the pings that are due, and draws all conclusions.
-func (m *Machine) tick(now time.Time) {
+func (m *Machine) tick(now time.Time, samples []Sample) {
 	if now.Sub(m.deadline) > pause {
 		m.wake(now) // signs of life may be waiting in the sockets
 	}
 	m.deadline = now.Add(forever)
+	m.expireDisks(now)
+	m.judgeDisks(now, samples)
+	m.judgeOffice(now)
 	alone, unbacked := m.alone(now), m.unbacked(now)
 	for _, l := range m.links {
 		m.ping(now, l, unbacked)
@@ -47,13 +50,15 @@ func (m *Machine) ping(now time.Time, l *link, unbacked bool) {
 		interval = overdue // the verdicts are in
 	}
 	if m.passed(now, l.pinged.Add(interval)) {
-		l.pinging, l.pinged = true, now
+		l.pinging, l.pinged, l.described = true, now, m.own.number
 		m.ready.Ping = append(m.ready.Ping, l.ID)
 	}
 }
 
 func (m *Machine) needsPing(now time.Time, l *link, unbacked bool) bool {
 	switch {
+	case m.untold(l):
+		return true
 	case l.neighbor() && (!l.closed.IsZero() || l.Silence > 0 && m.late(now, l.heard)):
 		return true
 	case l.leader && l.Silence > 0 && m.late(now, l.answered):
@@ -144,11 +149,11 @@ func (m *Machine) judgeBrokers(now time.Time, alone bool) {
 			suspects = append(suspects, s)
 		}
 	}
-	if !slices.EqualFunc(suspects, m.suspects, func(a, b Suspect) bool {
+	if m.compareDisks(now) || !slices.EqualFunc(suspects, m.suspects, func(a, b Suspect) bool {
 		return a.ID == b.ID && a.Epoch == b.Epoch && a.Disconnected == b.Disconnected && a.Absent == b.Absent && a.Ended == b.Ended && slices.Equal(a.Witnesses, b.Witnesses)
 	}) {
 		m.suspects = suspects
-		m.ready.Suspects = &Suspects{now, suspects}
+		m.ready.Suspects = &Suspects{now, suspects, m.compared}
 	}
 }
 

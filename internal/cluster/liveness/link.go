@@ -29,6 +29,9 @@ type link struct {
 	// the next process.
 	disconnected bool
 
+	disks     description // its newest one; without directories once that has expired
+	described uint32      // the number of this broker's description at the last ping
+
 	report  report  // from its heartbeats
 	finding finding // of this broker, at the last Tick
 	// The verdicts that stand.

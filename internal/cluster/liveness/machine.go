@@ -46,6 +46,7 @@ type Machine struct {
 	awake, fresh time.Time
 
 	lease
+	disks
 	unlisted []kafka.BrokerID
 	// What Ready has returned last.
 	report      report
@@ -179,7 +180,7 @@ func (m *Machine) Step(now time.Time, e Event) {
 	l := m.link(e.Node)
 	switch e.Kind {
 	case Tick:
-		m.tick(now)
+		m.tick(now, e.Samples)
 	case Closed:
 		for _, l := range m.links {
 			before := len(l.conns)
@@ -238,6 +239,7 @@ func (m *Machine) sign(now time.Time, l *link, e *Event) {
 		m.say(BrokerReturned, "broker", l.ID)
 	}
 	l.heard, l.against = now, against{}
+	m.learn(now, e.Disks)
 	switch e.Kind {
 	case Heartbeat:
 		l.use(now, e.Conn, identifies)

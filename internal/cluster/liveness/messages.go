@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -60,7 +61,7 @@ func KindOf(resp kmsg.Response) Kind {
 const PingTimeout = time.Second
 
 // NewPing returns a replica fetch without partitions, which every broker answers at once.
-func NewPing(from kafka.BrokerID, epoch kafka.BrokerEpoch) kmsg.Request {
+func NewPing(from kafka.BrokerID, epoch kafka.BrokerEpoch) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.ReplicaState.ID, req.ReplicaState.Epoch = int32(from), int32(from), int64(epoch)
 	req.MaxWaitMillis, req.SessionEpoch = 0, -1
@@ -78,13 +79,15 @@ func SetReport(req *kmsg.BrokerHeartbeatRequest, report []byte) {
 }
 
 // ReportOf returns the report in a heartbeat, or nil.
-func ReportOf(req *kmsg.BrokerHeartbeatRequest) (report []byte) {
-	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == reportTag {
-			report = value
+func ReportOf(req *kmsg.BrokerHeartbeatRequest) []byte { return tagged(&req.UnknownTags, reportTag) }
+
+func tagged(tags *kmsg.Tags, want uint32) (found []byte) {
+	tags.Each(func(tag uint32, value []byte) {
+		if tag == want {
+			found = value
 		}
 	})
-	return report
+	return found
 }
 
 // finding is why a broker misses a neighbor.
@@ -147,4 +150,95 @@ func (r report) on(b *Broker) finding {
 		}
 	}
 	return present
+}
+
+const (
+	// disksTag is the tagged field of BrokerHeartbeat that has descriptions of disks.
+	disksTag = reportTag + 1
+	// rackPrefix begins the rack of a ping that has a description. Brokers ignore a follower's rack.
+	rackPrefix = "highwater.disks:"
+)
+
+// SetDisks adds Ready.Disks to a heartbeat.
+func SetDisks(req *kmsg.BrokerHeartbeatRequest, disks []byte) {
+	if disks != nil {
+		req.UnknownTags.Set(disksTag, disks)
+	}
+}
+
+// DisksOf returns the descriptions in a heartbeat.
+func DisksOf(req *kmsg.BrokerHeartbeatRequest) string {
+	return string(tagged(&req.UnknownTags, disksTag))
+}
+
+// DisksInPing returns the description in the rack of a replica fetch.
+func DisksInPing(rack string) string {
+	if disks, ok := strings.CutPrefix(rack, rackPrefix); ok {
+		return disks
+	}
+	return ""
+}
+
+// MarkImpaired notes in a response to DescribeLogDirs that a directory is impaired.
+func MarkImpaired(d *kmsg.DescribeLogDirsResponseDir) { d.UnknownTags.Set(disksTag, []byte{1}) }
+
+// MarkedImpaired reports whether a directory has that mark.
+func MarkedImpaired(d *kmsg.DescribeLogDirsResponseDir) bool {
+	return tagged(&d.UnknownTags, disksTag) != nil
+}
+
+// A description is encoded as an int32 for the broker, an int64 for its epoch, a uint32 for the
+// number and a uint16 for the count of directories. Each of these has its id, a byte of flags, and
+// a uint32 for the lag in milliseconds.
+const (
+	descriptionSize = 18
+	diskSize        = 21
+	maxDisksSize    = 1 << 20 // thousands of brokers with a dozen directories
+)
+
+// flags lists the fields in the byte of flags, from the lowest bit.
+func (d *Disk) flags() [6]*bool {
+	return [...]*bool{&d.Logs, &d.Metadata, &d.Slow, &d.Full, &d.Impaired, &d.Probed}
+}
+
+func (d *description) appendTo(b []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(d.Broker))
+	b = binary.BigEndian.AppendUint64(b, uint64(d.Epoch))
+	b = binary.BigEndian.AppendUint32(b, d.number)
+	b = binary.BigEndian.AppendUint16(b, uint16(len(d.Dirs)))
+	for _, disk := range d.Dirs {
+		var flags byte
+		for i, set := range disk.flags() {
+			if *set {
+				flags |= 1 << i
+			}
+		}
+		b = append(append(b, disk.ID[:]...), flags)
+		b = binary.BigEndian.AppendUint32(b, uint32(min(disk.Lag.Milliseconds(), math.MaxUint32)))
+	}
+	return b
+}
+
+// decodeDescriptions stops at one that is cut off.
+func decodeDescriptions(encoded string) (all []description) {
+	if encoded == "" {
+		return nil
+	}
+	for b := []byte(encoded[:min(len(encoded), maxDisksSize)]); len(b) >= descriptionSize; {
+		d := description{number: binary.BigEndian.Uint32(b[12:])}
+		d.Broker, d.Epoch = kafka.BrokerID(binary.BigEndian.Uint32(b)), kafka.BrokerEpoch(binary.BigEndian.Uint64(b[4:]))
+		count := int(binary.BigEndian.Uint16(b[16:]))
+		if b = b[descriptionSize:]; len(b) < count*diskSize {
+			break
+		}
+		for ; count > 0; count, b = count-1, b[diskSize:] {
+			disk := Disk{ID: kafka.DirectoryID(b[:16]), Lag: time.Duration(binary.BigEndian.Uint32(b[17:])) * time.Millisecond}
+			for i, set := range disk.flags() {
+				*set = b[16]&(1<<i) != 0
+			}
+			d.Dirs = append(d.Dirs, disk)
+		}
+		all = append(all, d)
+	}
+	return all
 }

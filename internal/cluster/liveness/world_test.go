@@ -34,6 +34,7 @@ type world struct {
 	others     map[kafka.BrokerID]behavior
 	reports    map[kafka.BrokerID]report
 	unanswered []Event
+	drive      drive
 
 	pings     int
 	sent      report
@@ -113,14 +114,16 @@ func (w *world) run(d time.Duration) {
 			w.Step(w.now, e)
 			return true
 		})
-		if !w.now.Before(w.Deadline()) {
-			w.Step(w.now, Event{Kind: Tick})
+		if samples := w.drive.turn(w); !w.now.Before(w.Deadline()) {
+			w.drive.ticks++
+			w.Step(w.now, Event{Kind: Tick, Samples: samples})
 		}
 		w.take(w.Ready())
 	}
 }
 
 func (w *world) take(r Ready) {
+	w.drive.take(w, r)
 	for _, id := range r.Ping {
 		w.pings, w.unanswered = w.pings+1, append(w.unanswered, Event{Node: id, Sent: w.now})
 	}

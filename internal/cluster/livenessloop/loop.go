@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
-// Options configures a Loop. Its functions get the parts of liveness.Ready. Only Followers may
-// block.
+// Options configures a Loop. Its functions get the parts of liveness.Ready. Only Followers,
+// Rests and Resign may block.
 type Options struct {
 	ID          kafka.BrokerID
 	Incarnation kafka.UUID // in this process's registration as a broker
@@ -26,6 +26,11 @@ type Options struct {
 	Report    func([]byte)
 	Suspects  func(liveness.Suspects)
 	Followers func(liveness.Followers)
+
+	// Dirs returns the broker's directories that haven't failed.
+	Dirs          func() []Dir
+	Disks         func([]byte)
+	Rests, Resign func()
 }
 
 // Loop owns the Machine. Its methods are safe for concurrent use, except for Apply. It takes
@@ -34,6 +39,10 @@ type Loop struct {
 	opts     Options
 	topology liveness.Topology // used only by Apply
 	began    time.Time
+	// These are used only by run. following is set if a call was under way at the last tick.
+	dirs      []Dir
+	samples   []liveness.Sample
+	following bool
 
 	mu      sync.Mutex // guards machine
 	machine *liveness.Machine
@@ -41,10 +50,11 @@ type Loop struct {
 	safe     atomic.Int64
 	verdicts [liveness.VerdictKinds]atomic.Int64
 
-	wake      chan struct{}           // capacity 1: there is an earlier deadline
-	followers chan liveness.Followers // capacity 1: only the newest value matters
-	stop      chan struct{}
-	running   sync.WaitGroup
+	wake          chan struct{}           // capacity 1: there is an earlier deadline
+	followers     chan liveness.Followers // capacity 1: only the newest value matters
+	rests, resign chan struct{}           // capacity 1
+	stop          chan struct{}
+	running       sync.WaitGroup
 }
 
 // New returns a Loop that has not been started.
@@ -53,6 +63,7 @@ func New(o Options) *Loop {
 	return &Loop{
 		opts: o, began: now, machine: liveness.New(o.ID, o.Incarnation, now),
 		wake: make(chan struct{}, 1), followers: make(chan liveness.Followers, 1), stop: make(chan struct{}),
+		rests: make(chan struct{}, 1), resign: make(chan struct{}, 1),
 	}
 }
 
@@ -64,6 +75,27 @@ func (l *Loop) Start() {
 			l.opts.Followers(f)
 		}
 	})
+	l.running.Go(func() { l.serve(l.rests, l.opts.Rests) })
+	l.running.Go(func() { l.serve(l.resign, l.opts.Resign) })
+}
+
+// serve calls f after each signal, until Close.
+func (l *Loop) serve(signals <-chan struct{}, f func()) {
+	for {
+		select {
+		case <-l.stop:
+			return
+		case <-signals:
+			f()
+		}
+	}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }
 
 // Close stops the goroutines, and waits for them.
@@ -84,13 +116,20 @@ func (l *Loop) run() {
 		case <-timer.C:
 		}
 		var ready liveness.Ready
-		var epoch kafka.BrokerEpoch
+		var pings []kmsg.Request
+		l.sample()
 		l.with(func(now time.Time) {
-			l.machine.Step(now, liveness.Event{Kind: liveness.Tick})
-			ready, epoch = l.machine.Ready(), l.machine.Epoch()
+			l.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: l.samples})
+			ready = l.machine.Ready()
+			for range ready.Ping {
+				pings = append(pings, l.machine.Ping())
+			}
+			for i, d := range l.dirs {
+				d.SetImpaired(l.machine.Impaired(l.samples[i].Name))
+			}
 			timer.Reset(l.machine.Deadline().Sub(now))
 		})
-		l.deliver(&ready, epoch)
+		l.deliver(&ready, pings)
 	}
 }
 
@@ -102,14 +141,11 @@ func (l *Loop) with(f func(now time.Time)) {
 	f(now)
 	l.safe.Store(int64(l.machine.SafeUntil(now).Sub(l.began)))
 	if l.machine.Deadline().Before(before) {
-		select {
-		case l.wake <- struct{}{}:
-		default:
-		}
+		signal(l.wake)
 	}
 }
 
-func (l *Loop) deliver(r *liveness.Ready, epoch kafka.BrokerEpoch) {
+func (l *Loop) deliver(r *liveness.Ready, pings []kmsg.Request) {
 	for _, v := range r.Verdicts {
 		text, warn := v.Kind.Text()
 		level := slog.LevelInfo
@@ -119,14 +155,26 @@ func (l *Loop) deliver(r *liveness.Ready, epoch kafka.BrokerEpoch) {
 		l.verdicts[v.Kind].Add(1)
 		l.opts.Log.Log(context.Background(), level, text, append([]any{"verdict", v.Kind.String()}, v.Evidence...)...)
 	}
-	for _, id := range r.Ping {
+	for i, id := range r.Ping {
 		sent := time.Now()
-		l.opts.Ping(id, liveness.NewPing(l.opts.ID, epoch), liveness.PingTimeout, func(_ kmsg.Response, err error) {
+		l.opts.Ping(id, pings[i], liveness.PingTimeout, func(_ kmsg.Response, err error) {
 			l.Observe(liveness.Event{Kind: pingResult(err), Node: id, Sent: sent})
 		})
 	}
 	if r.Report != nil {
 		l.opts.Report(r.Report)
+	}
+	if r.Disks != nil {
+		l.opts.Disks(r.Disks)
+	}
+	for _, name := range r.Probe {
+		l.probe(name)
+	}
+	if r.Rests {
+		signal(l.rests)
+	}
+	if r.Resign {
+		signal(l.resign)
 	}
 	if r.Suspects != nil {
 		l.opts.Suspects(*r.Suspects)

@@ -25,7 +25,7 @@ func TestSlowReplicas(t *testing.T) {
 		var pings atomic.Int32
 		verdicts, disk := make(chan liveness.Followers, 10), make(chan struct{})
 		l := New(Options{
-			ID: 1, Log: slog.New(slog.DiscardHandler), Report: func([]byte) {},
+			ID: 1, Log: slog.New(slog.DiscardHandler), Report: func([]byte) {}, Dirs: func() []Dir { return nil },
 			Ping: func(_ kafka.BrokerID, _ kmsg.Request, _ time.Duration, done func(kmsg.Response, error)) {
 				pings.Add(1)
 				done(nil, syscall.ECONNREFUSED)

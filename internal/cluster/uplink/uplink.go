@@ -53,6 +53,7 @@ type Uplink struct {
 	changed chan struct{} // closed and replaced whenever state or err changes
 
 	report atomic.Pointer[[]byte] // see SetReport
+	disks  atomic.Pointer[[]byte] // see SetDisks
 
 	wake chan struct{} // capacity 1
 	stop chan struct{}
@@ -142,6 +143,9 @@ func (u *Uplink) send(q lifecycle.Request) {
 	hb.WantFence, hb.WantShutdown = q.WantFence, q.WantShutDown
 	if report := u.report.Load(); report != nil {
 		liveness.SetReport(hb, *report)
+	}
+	if disks := u.disks.Load(); disks != nil {
+		liveness.SetDisks(hb, *disks)
 	}
 	for _, d := range q.OfflineDirs {
 		hb.OfflineLogDirs = append(hb.OfflineLogDirs, d)
@@ -236,6 +240,12 @@ func (u *Uplink) Report() { u.with((*lifecycle.Broker).Report) }
 // SetReport adds a report on this broker's neighbors to all heartbeats, and sends one at once.
 func (u *Uplink) SetReport(report []byte) {
 	u.report.Store(&report)
+	u.Report()
+}
+
+// SetDisks does the same with the descriptions of disks.
+func (u *Uplink) SetDisks(disks []byte) {
+	u.disks.Store(&disks)
 	u.Report()
 }
 

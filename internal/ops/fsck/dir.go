@@ -66,6 +66,7 @@ func (d *logDir) read() error {
 		case storage.RecoveryPointsFile, storage.HighWatermarksFile, storage.StartOffsetsFile, storage.CleanerOffsetsFile:
 			d.readOffsets(name)
 		case storage.ScrubFile: // a start replaces it if it is damaged
+		case storage.ProbeFile: // the next probe removes it
 		case raftloop.BootstrapFile:
 			d.readBootstrap()
 		default:

@@ -26,6 +26,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 	m.writeVerdicts(w)
 	writeTelemetry(w, m.node.Telemetry)
 	m.writeSpace(w)
+	m.writeImpaired(w)
 	w.Idle(&m.idle)
 	if q := m.quorum.Load(); q != nil {
 		image, status := m.node.Image(), q.Status()
@@ -143,6 +144,19 @@ func (m *Monitor) writeSpace(w *ops.Writer) {
 	room(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r storage.Room) int64 { return r.Reserve })
 	room(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r storage.Room) int64 { return r.Held })
 	room(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r storage.Room) int64 { return r.Refused })
+}
+
+func (m *Monitor) writeImpaired(w *ops.Writer) {
+	f := w.Gauge("highwater_disk_impaired", "1 from when a directory is slow or full until it has proved to be well again.")
+	for _, d := range m.node.AllDirs() {
+		var n int64
+		if d.Waits().Impaired.Load() {
+			n = 1
+		}
+		if d.Err() == nil {
+			f.Int(n, w.Label("directory", d.Name))
+		}
+	}
 }
 
 func (m *Monitor) writeCertificates(w *ops.Writer) {

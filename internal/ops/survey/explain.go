@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops/safety"
@@ -163,6 +164,10 @@ func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string)
 			lines = append(lines, full)
 		} else if d.ErrorCode == 0 && d.TotalBytes > 0 && d.UsableBytes < min(d.TotalBytes/50, 1<<30) {
 			lines = append(lines, fmt.Sprintf("%s has only %s of %s free in %s.", subject, SizeText(d.UsableBytes), SizeText(d.TotalBytes), d.Dir))
+		}
+		if liveness.MarkedImpaired(&d) {
+			lines = append(lines, fmt.Sprintf("%s has a log directory that is slow or full, or was a short while ago: %s. "+
+				"Partitions that can spare it go on without it until it is well. The logger highwater.liveness has the evidence.", subject, d.Dir))
 		}
 	}
 	if d := x.probes[id].slowest; d > time.Second {

@@ -2,10 +2,10 @@
 // replica processes the responses and writes the records.
 //
 // Loop tracks the roles of all replicas and assigns each follower to a fetcher. There are
-// num.replica.fetchers fetchers per leader. A fetcher is a goroutine with its own connection and
-// its own fetch session (KIP-227). It sends a Fetch request, which the leader holds until there is
-// new data, and passes the response to the replicas. Loop.Stop stops the fetchers and waits for
-// them.
+// num.replica.fetchers fetchers per leader and log directory. A fetcher is a goroutine with its own
+// connection and its own fetch session (KIP-227). It sends a Fetch request, which the leader holds
+// until there is new data, and passes the response to the replicas. Loop.Stop stops the fetchers
+// and waits for them.
 //
 // Role changes are never delayed by a pending fetch. If a fetcher is assigned a new partition while
 // the leader is holding its request, it sends another one without waiting. A Highwater leader then

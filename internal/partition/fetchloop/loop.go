@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/transport/peer"
 )
 
@@ -48,7 +49,7 @@ type Loop struct {
 	truncations chan struct{}
 
 	mu       sync.Mutex // guards the fields below
-	count    int        // fetchers per leader
+	count    int        // fetchers per leader and log directory
 	fetchers map[fetcherID]*fetcher
 	of       map[*replica.Replica]*fetcher
 }
@@ -59,6 +60,7 @@ const maxTruncations = 8
 
 type fetcherID struct {
 	leader kafka.BrokerID
+	dir    *storage.Dir // a slow disk must not hold up the partitions on the others
 	index  int
 }
 
@@ -88,7 +90,7 @@ func (l *Loop) updateLocked(r *replica.Replica) {
 		}
 		return
 	}
-	id := fetcherID{p.Leader, int(maphash.Comparable(l.seed, r.Partition()) % uint64(l.count))}
+	id := fetcherID{p.Leader, r.Log().Dir(), int(maphash.Comparable(l.seed, r.Partition()) % uint64(l.count))}
 	f := l.fetchers[id]
 	if f == nil {
 		f = newFetcher(l, id)

@@ -123,7 +123,7 @@ func (r *Replica) logErrorLocked(err error) error {
 func (r *Replica) flushAppended(now time.Time, leader *replication.Leader, a storage.Appended, acks int16, ack *Ack) error {
 	for {
 		log := r.Log()
-		err := log.Flush(a.LastOffset + 1)
+		err := log.FlushAwaited(a.LastOffset + 1)
 		moved := false
 		err = r.step(func(s *after) error {
 			switch {

@@ -35,10 +35,10 @@ type Position struct {
 }
 
 // Position returns the position of the replica's next fetch. ok is false unless this broker follows
-// a live leader.
+// a live leader, and the replica doesn't rest.
 func (r *Replica) Position() (p Position, ok bool) {
 	ro := r.role.Load()
-	if ro.leads || ro.offline != nil || ro.leader == kafka.NoBroker {
+	if ro.leads || ro.offline != nil || ro.leader == kafka.NoBroker || r.rest.resting.Load() {
 		return p, false
 	}
 	log := r.Log()
@@ -212,7 +212,7 @@ func (r *Replica) followHighWatermarkLocked(log *storage.Log, reported kafka.Off
 }
 
 func (r *Replica) flushCopy(log *storage.Log, end kafka.Offset) error {
-	err := log.Flush(end)
+	err := log.FlushAwaited(end)
 	if err == nil || r.Log() != log {
 		return nil // or the replica has moved, and the new log was already synced
 	}

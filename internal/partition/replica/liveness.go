@@ -55,7 +55,7 @@ func (s *Set) checkLost(l *replication.Leader) error {
 }
 
 // replaceableLocked reports whether another broker may lead the partition by now, because this one
-// was cut off or paused.
+// was cut off or paused, or has reported its directory as impaired.
 func (r *Replica) replaceableLocked() bool {
-	return len(r.leader.MaximalISR()) > r.leader.SafeISR() && r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader)
+	return len(r.leader.MaximalISR()) > r.leader.SafeISR() && (r.impaired() || r.set.opts.Replaceable != nil && r.set.opts.Replaceable(r.leader))
 }

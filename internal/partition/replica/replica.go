@@ -26,6 +26,7 @@ type Replica struct {
 	role          atomic.Pointer[role]
 	highWatermark atomic.Int64
 	damage        damage
+	rest          rest
 
 	leaderThrottled, followerThrottled atomic.Bool
 

@@ -279,11 +279,15 @@ func (l *Leader) FollowerFetched(now time.Time, id kafka.BrokerID, epoch kafka.B
 
 // LowWatermark returns the smallest log start offset of the leader (start) and the followers on
 // live brokers. It returns -1 if one of those followers hasn't reported its log start offset yet.
+//
+// It leaves out a follower that the ISR can spare and that hasn't fetched since it left. That one
+// may rest because of its disk, and gets the new start before it can join.
 func (l *Leader) LowWatermark(start kafka.Offset) kafka.Offset {
 	low := start
 	for i := range l.followers {
 		f := &l.followers[i]
-		if f.StartOffset < low {
+		rests := f.fetchedAt.IsZero() && !l.inMaximalISR(f.ID) && len(l.partition.ISR) >= l.SafeISR()
+		if f.StartOffset < low && !rests {
 			if b, ok := l.opts.Cluster(f.ID); ok && !b.Fenced {
 				low = f.StartOffset
 			}

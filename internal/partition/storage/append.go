@@ -133,6 +133,8 @@ func (l *Log) nothingAppended() Appended {
 // appendLocked appends batches that already have offsets. Before the write it changes nothing,
 // except that it may roll the segment.
 func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error) {
+	l.dir.waits.Begin()
+	defer l.dir.waits.End()
 	if err := l.writableLocked(); err != nil {
 		return Appended{}, err
 	}

@@ -75,6 +75,7 @@ type Dir struct {
 
 	checkpoints checkpoints
 	scrub       scrubFile
+	waits       Waits
 	room        room
 
 	naming sync.Mutex // guards dirty; taken last

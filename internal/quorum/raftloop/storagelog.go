@@ -99,7 +99,7 @@ func (l *storageLog) Reset(now time.Time, offset kafka.Offset) error {
 	return l.removeDeleted(now)
 }
 
-func (l *storageLog) Flush() error { return l.log.Flush(l.log.EndOffset()) }
+func (l *storageLog) Flush() error { return l.log.FlushAwaited(l.log.EndOffset()) }
 
 func (l *storageLog) Read(offset kafka.Offset, maxBytes int) ([]byte, error) {
 	end := l.log.EndOffset()

@@ -1,0 +1,396 @@
+package liveness
+
+// This file finds log directories that are slow or full.
+//
+// The obvious way is to time each call. But a call that hangs never reports its time, and a paused
+// process makes every call look long. So a broker only counts the calls that clients wait for, and
+// looks at the counters during the ticks that it makes anyway. While a call is under way, it looks
+// at every step. A look that comes late is no evidence, because then the process didn't run.
+//
+// Slow only means something in comparison, and the other disks may have nothing to do: followers
+// get no records from a leader that hangs. So a broker with an impaired directory describes its
+// disks in pings to all other brokers. They probe their own, and send both descriptions with their
+// heartbeats. That also reaches a controller which the impaired broker can't find, because its
+// metadata log hangs. Package controller compares the replicas of each partition.
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// All these values are guesses.
+const (
+	// slowCall is the mean time of a call above which a directory is stalled.
+	slowCall = 50 * time.Millisecond
+	// A stalled step adds stall to a directory's score, and any other takes 1 away. It is slow from
+	// slowScore until it falls below easedScore. So a disk that hangs is slow after ten steps.
+	stall, slowScore, easedScore = 3, 30, 26
+	// linger is how long the looks go on after one has found a call under way. The next ones may
+	// fall between two slow calls.
+	linger = 4 * step
+	// lateLook is how late a look at the counters may be.
+	lateLook = step / 2
+	// farSlower is the factor between a slow disk and one that may take over.
+	farSlower = 5
+
+	// round is the interval of probes and of descriptions. Both expire after stale.
+	round = time.Second
+	stale = 3 * round
+	// An impaired directory is well after firstProof good probes. A bad one takes back setback of
+	// them. Each relapse within the time relapse doubles the number, up to longestProof.
+	firstProof, longestProof, setback = 10, 40, 3
+	relapse                           = 10 * time.Minute
+	// resignAfter lets a controller with a slow disk move its own leaders first. A resignation
+	// needs several syncs on that disk, and nothing is committed meanwhile.
+	resignAfter = 2 * time.Second
+)
+
+// Sample is the state of one of this broker's directories at a Tick.
+type Sample struct {
+	Name string
+	ID   kafka.DirectoryID
+	// Logs is set if it is in log.dirs, and Metadata if it has the metadata log.
+	Logs, Metadata bool
+	Full           bool
+	Waiting, Ended uint64 // the calls that clients wait for
+}
+
+// Disk is a broker's description of one of its directories.
+type Disk struct {
+	ID             kafka.DirectoryID
+	Logs, Metadata bool // as in Sample
+	// Slow and Full hold now. Impaired is set from then until the directory has proved to be well.
+	Slow, Full, Impaired bool
+	Probed               bool          // a recent probe has succeeded
+	Lag                  time.Duration // of a call
+}
+
+// Relieves reports whether d has proved that it can do what bad can't.
+func (d Disk) Relieves(bad Disk) bool {
+	return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)
+}
+
+// Disks describes the directories of one broker process.
+type Disks struct {
+	Broker kafka.BrokerID
+	Epoch  kafka.BrokerEpoch
+	Dirs   []Disk
+}
+
+// Of returns the directory of a replica. If the metadata doesn't name one, it is known only on a
+// broker with a single log directory.
+func (b Disks) Of(id kafka.DirectoryID) (found Disk) {
+	n := 0
+	for _, d := range b.Dirs {
+		if d.Logs && (d.ID == id || id == kafka.DirMigrating || id == kafka.DirUnassigned) {
+			found, n = d, n+1
+		}
+	}
+	if n != 1 {
+		return Disk{}
+	}
+	return found
+}
+
+func (b Disks) metadata() Disk {
+	if i := slices.IndexFunc(b.Dirs, func(d Disk) bool { return d.Metadata }); i >= 0 {
+		return b.Dirs[i]
+	}
+	return Disk{}
+}
+
+func (b Disks) impaired() bool {
+	return slices.ContainsFunc(b.Dirs, func(d Disk) bool { return d.Impaired })
+}
+
+// description is a Disks on its way. Its broker numbers them, because they travel on many paths.
+type description struct {
+	Disks
+	number uint32
+	at     time.Time // when this node made it, or first saw it
+}
+
+// dir is the evidence about one of this broker's directories.
+type dir struct {
+	Sample // the last one that was looked at
+	looked time.Time
+	busy   time.Time // the last look that found a call under way
+	score  int
+	// waited and calls are the recent sums of waiting time and of ended calls. hung is the time
+	// since the last call ended.
+	waited, hung time.Duration
+	calls        float64
+
+	slow, impaired bool
+	slowSince      time.Time
+	recovered      time.Time
+	proof, needed  int // good probes
+
+	probing         bool
+	began, answered time.Time        // the start of the last probe, and the last success
+	took            [2]time.Duration // for a call, in the last two probes
+}
+
+// disks is the part of a Machine that knows about directories.
+type disks struct {
+	dirs []*dir
+	own  description // has no directories while all disks of the cluster are well
+	// relayed is set if another broker's description has changed since the last heartbeat.
+	relayed    bool
+	compared   []Disks // what the controller has
+	comparedAt time.Time
+	resigned   time.Time
+}
+
+// Impaired reports whether a directory of this broker is slow or full, or has yet to prove that it
+// is well again.
+func (m *Machine) Impaired(name string) bool {
+	d := m.dir(name)
+	return d != nil && d.impaired
+}
+
+func (m *Machine) dir(name string) *dir {
+	if i := slices.IndexFunc(m.dirs, func(d *dir) bool { return d.Name == name }); i >= 0 {
+		return m.dirs[i]
+	}
+	return nil
+}
+
+// Probed takes the result of a probe that Ready has asked for.
+func (m *Machine) Probed(now time.Time, name string, ok bool) {
+	d := m.dir(name)
+	if d == nil || !d.probing {
+		return
+	}
+	took := now.Sub(d.began) / 2 // a write and a sync
+	d.probing, d.answered, d.took = false, time.Time{}, [2]time.Duration{took, d.took[0]}
+	if ok {
+		d.answered = now
+	}
+	if ok && took < slowCall {
+		d.proof++
+	} else {
+		d.proof = max(d.proof-setback, 0)
+	}
+	m.at(now)
+}
+
+// look takes a sample, unless the last one is too young.
+func (m *Machine) look(now time.Time, d *dir, s Sample) {
+	following := d.following()
+	if following && !m.passed(now, d.looked.Add(step)) {
+		return
+	}
+	elapsed, ended := now.Sub(d.looked), s.Ended-d.Ended
+	waited := time.Duration(s.Waiting) * elapsed
+	punctual := following && elapsed <= step+lateLook
+	// By Little's law, the mean time of a call is the time waited divided by the calls.
+	if punctual && waited > time.Duration(ended)*slowCall {
+		d.score = min(d.score+stall, slowScore)
+	} else {
+		d.score = max(d.score-1, 0)
+	}
+	switch {
+	case d.score == 0:
+		d.waited, d.calls, d.hung = 0, 0, 0
+	case punctual:
+		d.waited, d.calls, d.hung = d.waited*9/10+waited, d.calls*0.9+float64(ended), d.hung+elapsed
+	}
+	if ended > 0 || s.Waiting == 0 {
+		d.hung = 0
+	}
+	if s.Waiting > 0 {
+		d.busy = now
+	}
+	if d.Sample, d.looked = s, now; d.following() {
+		m.at(now.Add(step))
+	}
+}
+
+// following reports whether the next look is due after a step.
+func (d *dir) following() bool {
+	return d.score > 0 || !d.busy.IsZero() && d.looked.Sub(d.busy) < linger
+}
+
+// lag returns the time that a call of clients takes, or 0 if it is short.
+func (d *dir) lag() time.Duration {
+	return max(d.hung, time.Duration(float64(d.waited)/max(d.calls+float64(d.Waiting), 1)))
+}
+
+// judgeDir gives the verdicts on one directory.
+func (m *Machine) judgeDir(now time.Time, d *dir) {
+	slow := d.score >= slowScore || d.slow && d.score >= easedScore
+	if slow && !d.slow {
+		d.slowSince = now
+	}
+	d.slow = slow
+	switch {
+	case slow || d.Full:
+		if d.proof = 0; d.impaired {
+			return
+		}
+		if d.impaired = true; now.Sub(d.recovered) > relapse {
+			d.needed = 0
+		}
+		if d.needed = min(max(2*d.needed, firstProof), longestProof); d.Full {
+			m.say(DiskFull, "dir", d.Name)
+		} else {
+			m.say(DiskSlow, "dir", d.Name, "callTakes", d.lag().Round(time.Millisecond), "waitingCalls", d.Waiting)
+		}
+	case d.impaired && d.proof >= d.needed:
+		d.impaired, d.recovered = false, now
+		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.proof)
+		m.ready.Rests = true
+	}
+}
+
+// describe returns what other nodes learn about a directory.
+func (d *dir) describe(now time.Time) Disk {
+	out := Disk{
+		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow, Full: d.Full, Impaired: d.impaired,
+		Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
+	}
+	if !d.impaired { // a slow disk is judged only by what clients wait for
+		out.Lag = max(out.Lag, d.took[0], d.took[1])
+		if d.probing && now.Sub(d.began) > step {
+			out.Probed = false
+		}
+	}
+	out.Lag = out.Lag.Round(time.Millisecond)
+	return out
+}
+
+// judgeDisks looks at this broker's directories. While any broker has an impaired one, it probes
+// and describes them.
+func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
+	// Without another broker that probes, nothing could move.
+	if len(m.own.Dirs) == 0 && (m.self.Fenced || !slices.ContainsFunc(m.links, (*link).probes)) {
+		return
+	}
+	m.dirs = slices.DeleteFunc(m.dirs, func(d *dir) bool {
+		return !slices.ContainsFunc(samples, func(s Sample) bool { return s.Name == d.Name && s.ID == d.ID })
+	})
+	asked := slices.ContainsFunc(m.links, func(l *link) bool { return l.disks.impaired() })
+	for _, s := range samples {
+		d := m.dir(s.Name)
+		if d == nil {
+			d = new(dir)
+			m.dirs = append(m.dirs, d)
+		}
+		m.look(now, d, s)
+		m.judgeDir(now, d)
+		asked = asked || d.impaired
+	}
+	var all []Disk
+	for _, d := range m.dirs {
+		if !asked {
+			d.took = [2]time.Duration{}
+			continue
+		}
+		if !d.probing && !d.Full && m.passed(now, d.began.Add(round)) {
+			d.probing, d.began = true, now
+			m.ready.Probe = append(m.ready.Probe, d.Name)
+		}
+		all = append(all, d.describe(now))
+	}
+	changed := !slices.EqualFunc(all, m.own.Dirs, func(a, b Disk) bool { a.Lag = b.Lag; return a == b })
+	if changed || asked && m.passed(now, m.own.at.Add(round)) {
+		m.own = description{Disks{m.self.ID, m.self.Epoch, all}, m.own.number + 1, now}
+		m.ready.Rests = m.ready.Rests || m.own.impaired()
+		m.relayed = true
+		m.at(now.Add(round))
+	}
+	if m.relayed {
+		m.relayed, m.ready.Disks = false, m.own.appendTo(nil)
+		for _, l := range m.links {
+			if l.disks.impaired() {
+				m.ready.Disks = l.disks.appendTo(m.ready.Disks)
+			}
+		}
+	}
+}
+
+// probes reports whether a node answers a description with its own.
+func (l *link) probes() bool { return l.Silence > 0 && !l.Fenced }
+
+// untold reports whether a ping must bring a broker this one's description.
+func (m *Machine) untold(l *link) bool {
+	return l.described != m.own.number && l.probes() && m.own.impaired()
+}
+
+// Ping returns the request for one of the brokers in Ready.Ping.
+func (m *Machine) Ping() kmsg.Request {
+	req := NewPing(m.self.ID, m.self.Epoch)
+	if m.own.impaired() {
+		req.Rack = string(m.own.appendTo([]byte(rackPrefix)))
+	}
+	return req
+}
+
+// learn takes the descriptions in a ping or a heartbeat.
+func (m *Machine) learn(now time.Time, encoded string) {
+	for _, d := range decodeDescriptions(encoded) {
+		if l := m.link(d.Broker); l != nil && l.Epoch == d.Epoch && d.number > l.disks.number {
+			m.relayed = m.relayed || d.impaired() || l.disks.impaired()
+			d.at = now
+			l.disks = d
+			m.at(now)
+		}
+	}
+}
+
+// expireDisks forgets the descriptions that their brokers haven't renewed.
+func (m *Machine) expireDisks(now time.Time) {
+	for _, l := range m.links {
+		if l.disks.Dirs != nil && m.passed(now, l.disks.at.Add(stale)) {
+			l.disks.Dirs = nil
+		}
+	}
+}
+
+// compareDisks reports whether the active controller needs a new list of all descriptions. It gets
+// at most one in a step, because it then looks at every partition.
+func (m *Machine) compareDisks(now time.Time) (changed bool) {
+	var all []Disks
+	if m.active && m.own.Dirs != nil {
+		all = append(all, m.own.Disks)
+	}
+	for _, l := range m.links {
+		if l.governed && l.disks.Dirs != nil {
+			all = append(all, l.disks.Disks)
+		}
+	}
+	same := slices.EqualFunc(all, m.compared, func(a, b Disks) bool {
+		return a.Broker == b.Broker && a.Epoch == b.Epoch && slices.Equal(a.Dirs, b.Dirs)
+	})
+	if same || !m.passed(now, m.comparedAt.Add(step)) {
+		return false
+	}
+	m.compared, m.comparedAt = all, now
+	return true
+}
+
+// judgeOffice makes the active controller resign if its metadata log is slow, and a majority of the
+// voters can do without it. Every commit waits for the disk of the quorum's leader.
+func (m *Machine) judgeOffice(now time.Time) {
+	i := slices.IndexFunc(m.dirs, func(d *dir) bool { return d.Metadata && d.slow })
+	if !m.active || i < 0 || !m.passed(now, m.dirs[i].slowSince.Add(resignAfter)) || now.Sub(m.resigned) < stale {
+		return
+	}
+	own := m.own.metadata()
+	own.Full = false // the metadata log goes on in the reserve
+	var faster []kafka.BrokerID
+	for _, id := range m.voters {
+		if l := m.link(id); l != nil && l.disks.metadata().Relieves(own) {
+			faster = append(faster, id)
+		}
+	}
+	if len(faster) > len(m.voters)/2 {
+		m.resigned, m.ready.Resign = now, true
+		m.say(ControllerSlow, "dir", m.dirs[i].Name, "callTakes", own.Lag, "fasterVoters", faster)
+	}
+}

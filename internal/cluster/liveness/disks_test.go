@@ -1,0 +1,180 @@
+package liveness
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// drive is the directory of a world's broker.
+type drive struct {
+	Sample
+	// A writer makes one call after the other. Each takes call, or there is no writer if that is 0.
+	call, probe time.Duration
+	due         time.Time // the end of the writer's call
+	probed      time.Time // the end of the probe that is under way
+	probes      int
+	ticks       int
+	told        []description // by the last heartbeat
+}
+
+// turn moves the writer and the probe on, and returns the samples.
+func (d *drive) turn(w *world) []Sample {
+	if d.Waiting = 0; d.call > 0 {
+		if d.Waiting = 1; d.due.IsZero() {
+			d.due = w.now.Add(d.call)
+		}
+		for ; !d.due.After(w.now); d.due = d.due.Add(d.call) {
+			d.Ended++
+		}
+	} else {
+		d.due = time.Time{}
+	}
+	if !d.probed.IsZero() && !d.probed.After(w.now) {
+		d.probed = time.Time{}
+		w.Probed(w.now, d.Name, true)
+	}
+	return []Sample{d.Sample}
+}
+
+func (d *drive) take(w *world, r Ready) {
+	if r.Probe != nil {
+		d.probes, d.probed = d.probes+1, w.now.Add(d.probe)
+	}
+	if r.Disks != nil {
+		d.told = decodeDescriptions(string(r.Disks))
+	}
+}
+
+func TestSlowDirectory(t *testing.T) {
+	f := func(call time.Duration, want string) {
+		t.Helper()
+		w := newWorld(t, 2)
+		w.drive.call = call
+		w.expect(900*time.Millisecond, "")
+		w.expect(time.Second, want)
+		if w.expect(long, ""); (w.drive.probes > 0) != (want != "") || w.Impaired("") != (want != "") {
+			t.Errorf("calls of %v: %d probes", call, w.drive.probes)
+		}
+	}
+	f(time.Hour, "disk_slow")
+	f(700*time.Millisecond, "disk_slow")
+	f(100*time.Millisecond, "disk_slow")
+	f(20*time.Millisecond, "")
+	f(50*time.Microsecond, "") // always busy, but fast
+}
+
+func TestIdleDirectoryCostsNothing(t *testing.T) {
+	w := newWorld(t, 2)
+	w.drive.ticks = 0
+	if w.expect(long, ""); w.drive.probes > 0 || w.drive.told != nil || w.drive.ticks > int(long/(400*time.Millisecond)) {
+		t.Errorf("%+v", w.drive)
+	}
+}
+
+func TestShortStallIsNoVerdict(t *testing.T) {
+	w := newWorld(t, 2)
+	for range 10 {
+		w.drive.call = time.Hour
+		w.run(800 * time.Millisecond)
+		w.drive.call = 0
+		w.expect(3*time.Second, "")
+	}
+}
+
+// A call looks long if the process doesn't run, but then the ticks are late too.
+func TestStarvedNodeHasNoSlowDisk(t *testing.T) {
+	w := newWorld(t, 2)
+	w.drive.call = time.Hour
+	for range 100 {
+		w.now = w.now.Add(2 * step)
+		w.run(10 * time.Millisecond)
+	}
+	if slices.Contains(w.said, "disk_slow") {
+		t.Errorf("verdicts %v", w.said)
+	}
+}
+
+func TestDirectoryMustProveItself(t *testing.T) {
+	w := newWorld(t, 2)
+	for _, proof := range []time.Duration{10 * round, 20 * round, 40 * round, 40 * round} {
+		w.drive.Full = true
+		w.expect(5*time.Second, "disk_full")
+		w.drive.Full, w.drive.probe = false, 4*slowCall
+		w.expect(time.Minute, "")
+		w.drive.probe = 0
+		w.expect(proof-2*round, "")
+		w.expect(4*round, "disk_recovered")
+	}
+	probes := w.drive.probes
+	if w.expect(relapse, ""); w.drive.probes != probes || w.drive.told[0].Dirs != nil {
+		t.Errorf("after the recovery: %+v", w.drive)
+	}
+	w.drive.Full = true
+	w.expect(time.Second, "disk_full")
+	w.drive.Full = false
+	w.expect(12*round, "disk_recovered")
+}
+
+// tell lets broker 3 describe a slow disk in a ping.
+func (w *world) tell(epoch kafka.BrokerEpoch, number uint32) {
+	d := description{Disks: Disks{3, epoch, []Disk{{Logs: true, Slow: true, Impaired: true, Lag: time.Second}}}, number: number}
+	w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: DisksInPing(rackPrefix + string(d.appendTo(nil)))})
+}
+
+func TestWitnessProbesAndRelays(t *testing.T) {
+	w := newWorld(t, 2)
+	w.tell(99, 7) // another process
+	if w.run(time.Second); w.drive.probes > 0 {
+		t.Error("a description with another broker epoch counts")
+	}
+	w.tell(103, 1)
+	w.run(step)
+	if told := w.drive.told; len(told) != 2 || !told[0].Dirs[0].Relieves(told[1].Dirs[0]) || told[1].Broker != 3 {
+		t.Errorf("the heartbeat has %+v", told)
+	}
+	w.run(stale + round)
+	probes := w.drive.probes
+	w.tell(103, 1) // a repetition doesn't revive it
+	if w.run(long); w.drive.probes != probes || len(w.drive.told) != 1 || w.drive.told[0].Dirs != nil {
+		t.Errorf("after its expiry: %+v", w.drive)
+	}
+}
+
+func TestDiskOfReplica(t *testing.T) {
+	a, b, meta := Disk{ID: kafka.DirectoryID{1}, Logs: true}, Disk{ID: kafka.DirectoryID{2}, Logs: true}, Disk{ID: kafka.DirectoryID{3}, Metadata: true}
+	f := func(id kafka.DirectoryID, want Disk, dirs ...Disk) {
+		t.Helper()
+		if got := (Disks{Dirs: dirs}).Of(id); got != want {
+			t.Errorf("%v among %v: %v", id, dirs, got)
+		}
+	}
+	f(b.ID, b, a, b, meta)
+	f(kafka.DirMigrating, a, a, meta)
+	f(kafka.DirUnassigned, Disk{}, a, b)
+	f(kafka.DirLost, Disk{}, a)
+}
+
+func TestDescriptionsOnTheWire(t *testing.T) {
+	want := []description{
+		{Disks: Disks{1, 101, []Disk{{ID: kafka.DirectoryID{7}, Logs: true, Slow: true, Impaired: true, Lag: time.Minute}, {Metadata: true, Full: true, Probed: true}}}, number: 5},
+		{Disks: Disks{Broker: 2, Epoch: 102}, number: 6},
+	}
+	first := want[0].appendTo(nil)
+	req := kmsg.NewPtrBrokerHeartbeatRequest()
+	SetDisks(req, want[1].appendTo(first))
+	all := DisksOf(req)
+	if got := decodeDescriptions(all); !reflect.DeepEqual(got, want) || ReportOf(req) != nil {
+		t.Errorf("%+v", got)
+	}
+	for n := range len(all) {
+		if got := decodeDescriptions(all[:n]); len(got) != min(n/len(first), 1) {
+			t.Errorf("%d bytes: %+v", n, got)
+		}
+	}
+}

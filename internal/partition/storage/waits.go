@@ -1,0 +1,62 @@
+package storage
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Waits counts the calls to a directory that clients wait for: appends, and the syncs before an
+// acknowledgement. It needs no clock. Package liveness looks at it from time to time, and so also
+// sees a call that never returns.
+type Waits struct {
+	begun, ended atomic.Uint64
+	// Impaired is package liveness's verdict: the directory is slow or full, or was so a short
+	// while ago.
+	Impaired atomic.Bool
+}
+
+// Begin counts the start of a call.
+func (w *Waits) Begin() { w.begun.Add(1) }
+
+// End counts the end of a call.
+func (w *Waits) End() { w.ended.Add(1) }
+
+// Count returns how many calls are under way, and how many have ended.
+func (w *Waits) Count() (waiting, ended uint64) {
+	begun := w.begun.Load() // first, so that a pause between the two loads adds no waiting calls
+	ended = w.ended.Load()
+	return begun - min(begun, ended), ended
+}
+
+// Waits returns the directory's counters.
+func (d *Dir) Waits() *Waits { return &d.waits }
+
+// FlushAwaited is Flush for a sync that an acknowledgement waits for.
+func (l *Log) FlushAwaited(upTo kafka.Offset) error {
+	l.dir.waits.Begin()
+	defer l.dir.waits.End()
+	return l.Flush(upTo)
+}
+
+// ProbeFile is the file that Probe writes. Kafka ignores it.
+const ProbeFile = ".highwater-probe"
+
+// Probe writes and syncs a small file, and removes it, so that the caller can time the disk. An
+// error doesn't fail the directory. Only one call may run at a time.
+func (d *Dir) Probe() error {
+	name := d.path + "/" + ProbeFile
+	f, err := d.o.FS.Open(name, vfs.ReadWrite) // a crash may have left it
+	if isNotExist(err) {
+		f, err = d.o.FS.Create(name)
+	}
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt(make([]byte, 512), 0); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close(), d.o.FS.Remove(name))
+}

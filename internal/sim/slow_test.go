@@ -1,0 +1,130 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/record"
+)
+
+// slowed slows disks down under the other faults.
+var slowed = operated(func(_ *RaftConfig, d *DataConfig) {
+	d.Operations.SlowEvery, d.Silences = 3*time.Second, defaultSilence
+})
+
+// TestSlowDisks checks all invariants while replicas are bypassed and return.
+func TestSlowDisks(t *testing.T) {
+	sweep(t, 6, slowed, "disk_slow", "impaired replicas bypassed", "disk_recovered")
+}
+
+// bypassTime is how soon the leaders leave a slow disk.
+const bypassTime = 3 * time.Second
+
+// slowness returns the time for a call of a slow disk. The last one hangs.
+func (s *trial) slowness() time.Duration {
+	return []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, time.Hour}[s.rand.IntN(3)]
+}
+
+// keepWriting sends a broker one record after the other for a topic, whatever it answers.
+func (s *trial) keepWriting(n *raftNode, topic string) {
+	b := record.NewBuilder(record.DefaultBatchOptions(0))
+	b.Append(s.w.Now.UnixMilli(), nil, []byte("load"))
+	batch, err := b.Build()
+	s.must(err == nil, "X1", "build batch: %v", err)
+	k := &client{n: s.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
+	var write func()
+	write = func() {
+		req := &kmsg.ProduceRequest{Acks: 1, TimeoutMillis: 1000,
+			Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}
+		k.request(atMost{req, 12}, 0, time.Minute, func(kmsg.Response, error) { s.w.After(10*time.Millisecond, write) })
+	}
+	write()
+}
+
+// quick demands that acks=all is answered promptly for some time, and that a stays out.
+func (s *trial) quick(d time.Duration) {
+	for end := s.w.Now.Add(d); s.w.Now.Before(end); s.pass(300 * time.Millisecond) {
+		began := s.w.Now
+		code := max(s.writeTo(s.b, led, -1), s.writeTo(s.b, trailed, -1))
+		s.must(code == 0 && s.w.Now.Sub(began) < prompt && s.withoutA(), "L6", "acks=all gets error %d after %v", code, s.w.Now.Sub(began))
+	}
+}
+
+func (s *trial) slowDisk() {
+	s.begin()
+	s.must(s.Stats["probes"] == 0, "L6", "a healthy cluster probes its disks")
+	s.keepWriting(s.a, pair)
+	s.a.slowDown(s.slowness(), 6*time.Second)
+	s.within(bypassTime, "the move", s.withoutA)
+	s.pass(time.Second) // a leader like Kafka's first answers the fetch that waits
+	s.quick(s.a.slow.until.Sub(s.w.Now) + 8*time.Second)
+	s.must(s.partition(led).LeaderEpoch == 1 && s.partition(trailed).PartitionEpoch == 1, "L6", "the replica came and went")
+	s.unchanged(pair, paired, strict, demands)
+	s.within(15*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id && s.partition(trailed).InISR(s.a.id) })
+}
+
+// slowDiskNeeded lets another replica end. The slow one must return, but not as the leader.
+func (s *trial) slowDiskNeeded() {
+	s.begin()
+	s.keepWriting(s.a, pair)
+	s.a.slowDown(300*time.Millisecond, time.Minute)
+	s.within(bypassTime, "the move", s.withoutA)
+	s.c.crashWith(true, true)
+	s.within(5*time.Second, "the return", func() bool { return s.partition(led).InISR(s.a.id) })
+	s.pass(8 * time.Second) // longer than the interval of preferred elections
+	s.must(s.partition(led).Leader == s.b.id && s.writeTo(s.b, led, -1) == 0, "L6", "the faster replica doesn't lead")
+}
+
+// staleLeader has a slow disk, and doesn't learn that it was replaced.
+func (s *trial) staleLeader() {
+	s.begin()
+	s.keepWriting(s.a, pair)
+	s.a.slowDown(100*time.Millisecond, time.Minute)
+	s.a.broker.applying = true // no image is applied from now on
+	s.within(bypassTime, "the move", s.withoutA)
+	s.pass(prompt)
+	s.must(s.writeTo(s.a, led, 1) != 0, "L5", "the old leader acknowledges a write")
+}
+
+// slowController is a broker too, like the other voters.
+func (s *trial) slowController() {
+	s.boot()
+	s.a = s.leader()
+	s.createAll()
+	s.keepWriting(s.a, pair)
+	s.a.slowDown(s.slowness(), time.Minute)
+	s.within(bypassTime, "the move", s.withoutA)
+	s.within(bypassTime, "the resignation", func() bool { return s.leader() != nil && s.leader() != s.a })
+	s.quick(3 * time.Second)
+	s.must(s.partition(trailed).PartitionEpoch == 1, "L6", "the replica came and went")
+}
+
+// allDisksSlow has writes only for one leader, so most disks are idle.
+func (s *trial) allDisksSlow() {
+	s.boot()
+	s.a = s.leader()
+	s.createAll()
+	s.keepWriting(s.a, pair)
+	delay := s.slowness()
+	for _, n := range s.nodes {
+		n.slowDown(delay, 5*time.Second)
+	}
+	s.pass(8 * time.Second)
+	s.must(s.Stats["disk_slow"] > 0 && s.leader() == s.a, "L6", "%d disks were slow, and the controller has changed", s.Stats["disk_slow"])
+	s.allUnchanged()
+}
+
+func (s *trial) fullDisk() {
+	s.data.cfg.Operations.FillEvery = time.Hour // for the reserve
+	s.begin()
+	s.a.leave(s.a.reserve() / 2)
+	s.within(bypassTime, "the move", func() bool { return s.withoutA() && s.partition(pair).Leader == s.b.id })
+	s.pass(time.Second)
+	s.quick(3 * time.Second)
+	s.unchanged(paired, strict, demands)
+	s.a.disk.SetCapacity(0)
+	s.quick(8 * time.Second)
+	s.within(15*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id && s.partition(trailed).InISR(s.a.id) })
+}
