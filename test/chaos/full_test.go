@@ -131,6 +131,56 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
+// TestAllDisksFull takes the last byte of all three nodes. No leader can move then, and no follower
+// can be spared. A transaction and offsets must still commit.
+func TestAllDisksFull(t *testing.T) {
+	if peer.Software(*brokerFlag) != peer.Highwater || !inNetwork(t, 0) {
+		return
+	}
+	c := newClusterIn(t, newDisks(t), nil, append([]string{"min.insync.replicas=2"}, shortGroups...)...)
+	createReplicated(t, c.nodes[0].Addr(), topic, 1, 3)
+	c.await(3, time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(c.addrs()...), kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute),
+		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
+	c.must(err)
+	defer cl.Close()
+	c.must(cl.BeginTransaction())
+	c.must(cl.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr())
+
+	var fillers []*filler
+	for _, n := range c.nodes {
+		f := newFiller(t, n.Data())
+		fillers = append(fillers, f)
+		f.takeAll()
+	}
+	for _, n := range c.nodes {
+		c.until("a full directory", func() bool { return strings.Contains(n.Output(), "log directory is full") })
+	}
+	c.must(cl.EndTransaction(ctx, kgo.TryCommit))
+	if fetches := cl.PollFetches(ctx); fetches.NumRecords() != 1 {
+		t.Fatalf("read %d committed records: %v", fetches.NumRecords(), fetches.Err())
+	}
+	var offsets kadm.Offsets
+	offsets.AddOffset(topic, 0, 1, -1) // this also creates __consumer_offsets
+	c.until("a commit", func() bool { return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets) == nil })
+
+	c.must(cl.BeginTransaction())
+	sent := make(chan error, 1)
+	cl.Produce(ctx, &kgo.Record{Topic: topic}, func(_ *kgo.Record, err error) { sent <- err })
+	if pause(time.Second); len(sent) > 0 {
+		t.Fatalf("the client didn't retry until there was room: %v", <-sent)
+	}
+	for _, f := range fillers {
+		f.release()
+	}
+	c.must(<-sent)
+	c.must(cl.EndTransaction(ctx, kgo.TryCommit))
+	c.await(3, time.Minute)
+	c.each(peer.Node.Stop)
+}
+
 // createUnready creates a topic, and doesn't wait for its leader.
 func createUnready(t *testing.T, addr, name string) {
 	t.Helper()
