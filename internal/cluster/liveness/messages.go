@@ -155,7 +155,7 @@ func (r report) on(b *Broker) finding {
 const (
 	// disksTag is the tagged field of BrokerHeartbeat that has descriptions of disks.
 	disksTag = reportTag + 1
-	// rackPrefix begins the rack of a ping that has a description. Brokers ignore a follower's rack.
+	// rackPrefix begins the rack of a ping with a description. Brokers ignore a follower's rack.
 	rackPrefix = "highwater.disks:"
 )
 
