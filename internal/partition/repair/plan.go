@@ -18,6 +18,7 @@ type Replicas struct {
 
 	Start, HighWatermark kafka.Offset
 	Compacted            bool
+	Cleaned              kafka.Offset // compaction may have rewritten the batches below it
 	EpochAt              func(kafka.Offset) (kafka.LeaderEpoch, bool)
 }
 
@@ -67,8 +68,10 @@ func (r *Replicas) Plan(d Range) Plan {
 		p.Holders, p.Lost, p.Why, err = r.gather(d.Span, add)
 		return err
 	}, func(b Batch) { size += int64(len(b.Bytes)) })
-	// A compacted range is a subset of the complete one, so the same size proves that it was equal.
-	if err == nil && p.Lost == nil && (!r.Compacted || size == d.Size || d.End <= r.Start) {
+	// A range that lacks records is smaller than the complete one, unless a cleaner has rewritten
+	// it. A batch grows when it gets a delete horizon, or is compressed again.
+	sameSize := d.First >= r.Cleaned && size == d.Size
+	if err == nil && p.Lost == nil && (!r.Compacted || sameSize || d.End <= r.Start) {
 		return Plan{Verdict: Patch, Holders: p.Holders, Fill: fill}
 	}
 	var holders []kafka.BrokerID

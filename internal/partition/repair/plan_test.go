@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"testing"
@@ -120,6 +121,22 @@ func TestWrongHistory(t *testing.T) {
 		d := Range{Span: Span{10, 11}, Size: int64(len(own)), Bytes: func(int64, int) []byte { return own }}
 		if p := r.Plan(d); p.Verdict != want {
 			t.Errorf("got verdict %d (%v), want %d", p.Verdict, p.Why, want)
+		}
+	}
+}
+
+// TestSameSizeBelowCleanedOffset has a range from which compaction has removed a record, while the
+// other batch has grown by as much. The complete range would bring that record back.
+func TestSameSizeBelowCleanedOffset(t *testing.T) {
+	r := replicas(func(offset kafka.Offset) Answer {
+		theirs := batches(offset)
+		theirs[0].Body = 4
+		return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
+	})
+	d := Range{Span: Span{10, 12}, Size: 10, Bytes: func(_ int64, n int) []byte { return bytes.Repeat([]byte{7}, n) }}
+	for cleaned, want := range map[kafka.Offset]Verdict{-1: Patch, 10: Patch, 11: Replace, 12: Replace} {
+		if r.Compacted, r.Cleaned = true, cleaned; r.Plan(d).Verdict != want {
+			t.Errorf("cleaned up to %d: got verdict %d, want %d", cleaned, r.Plan(d).Verdict, want)
 		}
 	}
 }

@@ -355,7 +355,7 @@ func TestMutants(t *testing.T) {
 	add("TakeMovedBatch", "a batch must not contradict the next one", badSourceModel, "repair/answer.go", `!confirmed && next >= 0 && next <= b.Last`, `false && !confirmed && next >= 0`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
 	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `same.holds() {`, `true {`)
-	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `size == d.Size ||`, `true ||`)
+	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `sameSize ||`, `true || sameSize ||`)
 	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
 	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/mend.go", `if lowerTo(&l.cleaned, l.start.Load()) {`, `if false {`)
 	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "storage/mend.go", `w := m.out[m.at]; t.aborted {`, `w := m.out[m.at]; false {`)
