@@ -102,11 +102,24 @@ func (r *Replica) checkSnapshot(id kafka.OffsetAndEpoch, intact func() error) er
 		if err == nil {
 			return intact()
 		}
+		if !showsDamage(err) {
+			r.slog.Warn("background check could not read the metadata snapshot", "snapshot", id, "error", err)
+			if s.needed > 0 {
+				s.due = r.now.Add(snapshotRetry)
+			}
+			return nil
+		}
 		r.slog.Error("found a damaged metadata snapshot; writing a new one", "snapshot", id, "error", err)
 		r.damaged++
 		s.needed, s.due = id.Offset+1, r.now
 		return nil
 	})
+}
+
+// showsDamage reports whether an error of verifySnapshot is about the file's content. Of the
+// system's errors, only that of a bad sector is.
+func showsDamage(err error) bool {
+	return errors.Is(err, vfs.ErrUnreadable) || errors.As(err, new(*SnapshotError)) && !vfs.DiskFailed(err)
 }
 
 // uncached is a file system whose reads show what is on the disk.

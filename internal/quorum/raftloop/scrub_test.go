@@ -1,0 +1,47 @@
+package raftloop
+
+import (
+	"errors"
+	"io/fs"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// TestSnapshotCheckErrors tests which failures of the background check count as damage.
+func TestSnapshotCheckErrors(t *testing.T) {
+	f := func(kind vfs.OpKind, fault error, want bool) {
+		t.Helper()
+		fsys := deletion{voters: 1, prepare: func(n *metadataNode) error { return errors.Join(n.propose(0, 5), n.snapshot()) }}.prepared(t)
+		n, err := startMetadata(fsys, 1)
+		must(t, err)
+		met := false
+		fsys.SetFault(func(op vfs.Op) error {
+			if op.Kind == kind && strings.HasSuffix(op.Name, checkpointSuffix) {
+				met = true
+				return fault
+			}
+			return nil
+		})
+		if fault == nil {
+			must(t, fsys.FlipBit(n.r.dir+"/"+SnapshotName(n.r.snapshots[0].id), 8*70))
+		}
+		n.r.opt.ScrubInterval, n.r.cleanAt = time.Second, n.now.Add(time.Hour)
+		for range 6 {
+			n.now = n.now.Add(time.Second)
+			must(t, n.r.Step(n.now, raft.Tick{}))
+		}
+		if got := n.r.damaged > 0 || n.r.scrubbing.needed > 0; got != want || !met {
+			t.Errorf("%v: read %v, damage %v", fault, met, got)
+		}
+	}
+	f(vfs.OpOpen, vfs.ErrNoDescriptors, false)
+	f(vfs.OpOpen, fs.ErrNotExist, false)
+	f(vfs.OpRead, syscall.ENOMEM, false)
+	f(vfs.OpRead, syscall.EIO, true)
+	f(vfs.OpRead, nil, true)
+}
