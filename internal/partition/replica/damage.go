@@ -6,6 +6,7 @@ package replica
 import (
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -128,6 +129,52 @@ func (r *Replica) StepDown(holders []kafka.BrokerID, stuck bool) bool {
 	}
 	r.HandOver()
 	return true
+}
+
+// failures has the replicas that damage has taken offline. Its lock stands alone.
+type failures struct {
+	mu       sync.Mutex
+	replicas []*Replica
+}
+
+func (f *failures) add(r *Replica, why error) {
+	if errors.As(why, new(*storage.CorruptError)) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.replicas = append(f.replicas, r)
+	}
+}
+
+func (f *failures) take() (all []*Replica) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	all, f.replicas = f.replicas, nil
+	return all
+}
+
+// RefuseFailed treats the logs of replicas that damage has taken offline as if the start had
+// refused them. They can then be repaired and reopened.
+func (s *Set) RefuseFailed() {
+	for _, r := range s.failures.take() {
+		s.refuse(r)
+	}
+}
+
+func (s *Set) refuse(r *Replica) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	l, why := r.Log(), r.role.Load().offline
+	if r.Stopped() || l.Dir().Err() != nil {
+		return
+	}
+	// Recovery may cut what isn't synced, and no new broker epoch would tell the controller.
+	if _, dispensable := s.Dispensable(r.partition); !dispensable && l.RecoveryPoint() < l.EndOffset() {
+		s.failures.add(r, why)
+		return
+	}
+	s.Broken(r.partition, why)
+	s.retire(r)
+	l.Dir().Refuse(l, why)
 }
 
 // Reopenable reports whether the log that d has refused is this broker's only one of a replica. It

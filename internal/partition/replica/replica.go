@@ -306,6 +306,7 @@ func (r *Replica) failLocked(err error) {
 	answer := kerr.KafkaStorageError.With("Partition %v is offline: %v", r.partition, err)
 	r.acks.fail(answer)
 	r.deletions.fail(answer)
+	r.set.failures.add(r, err)
 	if r.set.opts.Failed != nil {
 		r.set.opts.Failed(r, err)
 	}

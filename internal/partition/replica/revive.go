@@ -185,16 +185,25 @@ func (s *Set) isBroken(tp kafka.TopicPartition) bool {
 	return s.broken[tp] != nil
 }
 
+// retire forgets a replica that has failed, so that another can take its place. Its files stay, and
+// so do the copies of its moves.
+func (s *Set) retire(r *Replica) {
+	s.leave(r)
+	r.stop(kerr.NotLeaderOrFollower)
+	s.abandonMove(r)
+	for _, c := range r.cancelled {
+		c.dir.Drop(c.log) // it is stray already
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cancelled = nil
+}
+
 // retireDir forgets the replicas and the refused logs of a failed directory.
 func (s *Set) retireDir(name string) {
 	for _, r := range s.All() {
-		if s.dirOf(r.Log()).Name != name {
-			continue
-		}
-		s.leave(r)
-		r.stop(kerr.NotLeaderOrFollower)
-		for len(r.cancelled) > 0 {
-			s.checkCancelled(r) // the original is closed, so the copy stays stray
+		if s.dirOf(r.Log()).Name == name {
+			s.retire(r)
 		}
 	}
 	for _, tp := range s.brokenPartitions() {

@@ -84,6 +84,7 @@ type Set struct {
 	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see Judge; may be nil
 
 	leaderThrottle, followerThrottle Throttle
+	failures                         failures
 
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and

@@ -65,6 +65,7 @@ func NewRepairer(o *Options) *Repairer {
 // Step first checks all suspects, because readers get damaged bytes until then. It then makes the
 // attempts that are due.
 func (r *Repairer) Step() {
+	r.o.Replicas.RefuseFailed()
 	var jobs []*job
 	for _, d := range r.o.Replicas.Dirs() {
 		if d.Err() != nil {

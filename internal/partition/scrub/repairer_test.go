@@ -400,3 +400,31 @@ func TestPassingReadError(t *testing.T) {
 		}
 	})
 }
+
+// TestFailedAfterCleanStart damages the end of a log that was closed cleanly. The start doesn't
+// read it, but the first append does, and takes the replica offline.
+func TestFailedAfterCleanStart(t *testing.T) {
+	w := newWorld(t, 6, false)
+	w.run(func() {
+		w.write(10)
+		n := w.nodes[0]
+		last := n.batches()[len(w.history)-1]
+		w.must(n.dir.Close(1))
+		n.zero(last, 0, 20)
+		n.start()
+		b := w.data(0)
+		b.SetBaseOffset(w.end())
+		b.SetPartitionLeaderEpoch(w.epoch)
+		err := n.tryAppend(b)
+		if !errors.As(err, new(*storage.CorruptError)) {
+			w.failf("the append: %v", err)
+		}
+		n.replica().Fail(err)
+		w.settle()
+		if _, err := n.replica().Producers(); err != nil {
+			w.failf("%v", err)
+		}
+		w.write(3)
+		n.verify()
+	})
+}

@@ -157,3 +157,11 @@ func (d *Dir) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log, Rec
 	}
 	return l, r, err
 }
+
+// Refuse closes a log that has met damage, and treats it as if Open had refused it for that reason.
+func (d *Dir) Refuse(l *Log, why error) {
+	_ = d.Withhold(l) // a new error takes the directory offline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refused[l.partition] = why
+}
