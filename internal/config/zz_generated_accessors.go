@@ -541,6 +541,11 @@ func (b *Broker) HighwaterQuorumAwaitAllVoters() time.Duration {
 	return millis(b.value("highwater.quorum.await.all.voters.ms").Int)
 }
 
+// HighwaterRecoveryHoldDeletions returns highwater.recovery.hold.deletions.
+func (b *Broker) HighwaterRecoveryHoldDeletions() bool {
+	return b.value("highwater.recovery.hold.deletions").Bool
+}
+
 // HighwaterRecoveryLeaderEpoch returns highwater.recovery.leader.epoch.
 func (b *Broker) HighwaterRecoveryLeaderEpoch() int {
 	return int(b.value("highwater.recovery.leader.epoch").Int)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
@@ -119,8 +120,9 @@ func (n *Node) createWorkers() {
 			}
 			n.log.Warn(msg, "partition", tp.String(), "error", err)
 		},
-		Unique: randomBytes,
-		Count:  n.monitor.Enabled(),
+		AwaitsReports: controller.AwaitsReports,
+		Unique:        randomBytes,
+		Count:         n.monitor.Enabled(),
 	})
 	b.mover = n.newMover()
 	var dirs []*storage.Dir
@@ -192,6 +194,13 @@ func (n *Node) stopLogs(context.Context) error {
 // serveClients asks the controller to unfence this broker, waits until it has done so, and then
 // starts accepting clients.
 func (n *Node) serveClients(ctx context.Context) error {
+	// A recovered quorum takes it that an unfenced broker has offered all its logs.
+	if err := awaitOutcome(ctx, "the controller has answered", func() bool { return !n.broker.replicas.Claiming() }); err != nil {
+		n.log.Warn("the recovered quorum has not accepted the logs that this broker offers", "error", err)
+	}
+	if controller.HoldsDeletions(n.Image()) {
+		n.log.Warn("retention and compaction are off since the recovery of the quorum", "fix", "check the configs; highwater doctor prints the command that confirms them")
+	}
 	n.broker.uplink.Ready()
 	if err := n.broker.uplink.Await(ctx, lifecycle.Running); err != nil {
 		return err
@@ -210,7 +219,7 @@ func (n *Node) replicaFailed(r *replica.Replica, err error) {
 	args := []any{"partition", r.Partition().String(), "error", err}
 	var corrupt *storage.CorruptError
 	if errors.As(err, &corrupt) {
-		args = append(args, "fix", "stop the node and follow the advice of highwater fsck "+r.Log().Dir().Path())
+		args = append(args, "fix", "if it is not repaired from another replica, stop the node and follow the advice of highwater fsck "+r.Log().Dir().Path())
 	}
 	n.log.Log(context.Background(), level, "replica is offline", args...)
 	n.broker.disks.Rolled(r.Log()) // wakes the check for a failed directory

@@ -324,12 +324,12 @@ func (n *Node) revive(q repair.Revive) repair.Revival {
 	return r.last[path]
 }
 
-// reviveTimeout is how long a revival waits for each reaction of the controller. It is a guess.
-const reviveTimeout = time.Minute
+// outcomeTimeout is how long a broker waits for a reaction of the controller. It is a guess.
+const outcomeTimeout = time.Minute
 
-// awaitRevival waits until a condition holds. The error says that what didn't happen.
-func awaitRevival(ctx context.Context, what string, holds func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, reviveTimeout)
+// awaitOutcome waits until a condition holds. The error says that what didn't happen.
+func awaitOutcome(ctx context.Context, what string, holds func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -354,7 +354,7 @@ func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step fu
 		if old.Err() == nil {
 			return state, errors.New("it is online")
 		}
-		if err := awaitRevival(ctx, "the calls to the failed disk have returned", func() bool { return b.disks.Released(old.Dir) }); err != nil {
+		if err := awaitOutcome(ctx, "the calls to the failed disk have returned", func() bool { return b.disks.Released(old.Dir) }); err != nil {
 			return state, err
 		}
 	}
@@ -378,7 +378,7 @@ func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step fu
 	}
 	step("waiting for the controller")
 	registered := func() bool { r := n.Image().Broker(n.id); return r != nil && slices.Contains(r.LogDirs, d.ID) }
-	if err := awaitRevival(ctx, "the controller has recorded the failure", func() bool { return !registered() }); err != nil {
+	if err := awaitOutcome(ctx, "the controller has recorded the failure", func() bool { return !registered() }); err != nil {
 		return state, err
 	}
 	homeless := b.replicas.Homeless(d)
@@ -386,7 +386,7 @@ func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step fu
 		return state, err
 	}
 	n.betweenImages(func() { b.uplink.DirRevived(d.ID) })
-	if err := awaitRevival(ctx, "the controller has registered the directory", registered); err != nil {
+	if err := awaitOutcome(ctx, "the controller has registered the directory", registered); err != nil {
 		b.uplink.DirsFailed(d.ID)
 		return state, err
 	}
@@ -410,7 +410,7 @@ func (n *Node) reportLost(ctx context.Context, keys []kafka.TopicIDPartition) er
 	for i, key := range keys {
 		n.broker.uplink.Assign(key, kafka.DirLost, func() { accepted[i].Store(true) })
 	}
-	return awaitRevival(ctx, "the controller has recorded the offline replicas", func() bool {
+	return awaitOutcome(ctx, "the controller has recorded the offline replicas", func() bool {
 		for ; next < len(keys); next++ {
 			if t := n.Image().TopicByID(keys[next].TopicID); t != nil && !accepted[next].Load() {
 				if p, _ := t.Partition(keys[next].Partition); p.HasReplica(n.id) {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -46,6 +47,13 @@ func topicConfig(c *config.Broker, image *metadata.Image, topic string) replica.
 		MaxMessageBytes:             t.MaxMessageBytes,
 		MaxDecompressedMessageBytes: t.MaxDecompressedBytes,
 		TrustCompressed:             c.HighwaterCompressionValidation() == "header",
+	}
+	if controller.HoldsDeletions(image) {
+		log.RetentionTime, log.RetentionBytes = -1, -1
+		// The coordinators need only the newest record of each key, whatever the configs were.
+		if topic != kafka.ConsumerOffsetsTopic && topic != kafka.TransactionStateTopic {
+			log.MinCompactionLag, log.MaxCompactionLag = storage.Never, storage.Never
+		}
 	}
 	if t.LogAppendTime {
 		log.TimestampType = record.LogAppendTime

@@ -35,11 +35,13 @@ func TestQuorumLoss(t *testing.T) {
 		if elr {
 			orders = [][]int{{9, 1, 0}, {1, 0, 9}, {0, 9, 1}}
 		}
-		for _, order := range orders {
+		for i, order := range orders {
 			c.run(fmt.Sprint("Order", order), func(c *cluster) {
 				c.recoverFrom(backup)
 				c.startInOrder(order...)
-				c.hasEverything()
+				if c.hasEverything(); i == 0 {
+					c.confirmsConfigs()
+				}
 			})
 		}
 		if elr {
@@ -81,7 +83,7 @@ func loseQuorum(c *cluster) (backup string) {
 	c.configure(9, combined, "highwater.metadata.backup.dir="+backups)
 	c.format(9, standalone...)
 	for id := range 2 {
-		c.configure(id, broker)
+		c.configure(id, broker, "log.retention.check.interval.ms=100")
 		c.format(id)
 	}
 	c.start(9, 0, 1)
@@ -89,6 +91,7 @@ func loseQuorum(c *cluster) (backup string) {
 	// Not even this setting lets a partition elect before all reports are there.
 	c.create("orders", "0:9:1", "--config", "unclean.leader.election.enable=true")
 	c.expect("state orders", "leader=0 isr=0,1,9")
+	c.create("moved", "0", "--config", "retention.ms=1")
 	command := "--bootstrap-server=" + c.servers
 	if c.elr {
 		command = "--bootstrap-controller=" + c.nodes[9].Controller()
@@ -99,7 +102,13 @@ func loseQuorum(c *cluster) (backup string) {
 		c.t.Fatalf("metadata-backup printed: %s", out)
 	}
 
-	// The backup knows none of these producer ids, leader epochs and topics.
+	// The backup knows none of these configs, moves, producer ids, leader epochs and topics.
+	c.tool("configs --alter --entity-type topics --entity-name moved --add-config retention.ms=-1")
+	plan := filepath.Join(c.home, "move.json")
+	c.check(os.WriteFile(plan, []byte(`{"version":1,"partitions":[{"topic":"moved","partition":0,"replicas":[1]}]}`), 0o644))
+	c.tool("reassign-partitions --execute --reassignment-json-file " + plan)
+	c.await("state moved", "leader=1 isr=1")
+	c.must("write moved kept 10")
 	c.must("write orders old 10")
 	c.stop(0)
 	c.expect("state orders", "leader=9 isr=1,9")
@@ -177,8 +186,24 @@ func (c *cluster) hasEverything() {
 	if kept, _ := filepath.Glob(filepath.Join(c.nodes[1].Data(), "late-0.*-stray")); len(kept) != 1 {
 		c.t.Errorf("the log of the topic that the backup lacks is in %v", kept)
 	}
+	c.await("state moved", "leader=1 isr=1")
 	c.until("the end of the recovery", func() (string, bool) {
 		out, ok := c.try("configs --describe --entity-type brokers --entity-default")
-		return out, ok && !strings.Contains(out, "highwater.recovery")
+		return out, ok && !strings.Contains(strings.ReplaceAll(out, "highwater.recovery.hold", ""), "highwater.recovery")
+	})
+}
+
+// confirmsConfigs checks that the outdated retention of a topic applies only after a confirmation.
+func (c *cluster) confirmsConfigs() {
+	c.t.Helper()
+	c.until("doctor asks for a confirmation", func() (string, bool) {
+		out, _ := c.try("doctor --watch 1ms")
+		return out, strings.Contains(out, "--delete-config highwater.recovery.hold.deletions")
+	})
+	c.expect("read moved 0", "kept:0-9")
+	c.tool("configs --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions")
+	c.until("the old retention", func() (string, bool) {
+		out, _ := c.try("get-offsets --topic moved --time earliest")
+		return out, strings.Contains(out, "moved:0:10")
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/ops/survey"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -96,13 +97,17 @@ func (t *quorumRecover) run() error {
 		return err
 	}
 	best, survey := t.report(copies)
+	if !survey.Complete {
+		t.Env.Println("Logs that the copy doesn't know are kept as strays. Its configs may be outdated, so Highwater's brokers apply neither retention nor compaction until you confirm them.")
+		t.Env.Println("Brokers of Apache Kafka don't wait for that: if retention was raised since, repeat that before they start.")
+		if best.Image, err = controller.HoldDeletions(best.Image); err != nil {
+			return err
+		}
+	}
 	var plan *controller.Recovered
 	if t.Has(t.lost) {
 		if plan, err = t.plan(best); err != nil {
 			return err
-		}
-		if !survey.Complete {
-			t.Env.Println("Logs that the copy doesn't know are kept as strays. But its configs apply: if retention was raised since, repeat that before brokers start.")
 		}
 		// Backups have no quorum-state, and can't be started.
 		nodes := slices.DeleteFunc(slices.Clone(copies), func(c *salvage.Copy) bool { return c.Election.Epoch < 0 })
@@ -343,6 +348,9 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *
 		t.Env.Printf(afterLost, best.Meta.ClusterID)
 	} else {
 		t.Env.Println(afterQuorumRecover)
+	}
+	if controller.HoldsDeletions(best.Image) {
+		t.Env.Println(strings.Join(survey.HoldAdvice, "\n"))
 	}
 	return nil
 }

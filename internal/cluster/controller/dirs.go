@@ -70,6 +70,8 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 					err = kerr.UnknownTopicID
 				} else if p, ok := topic.Partition(q.Partition); !ok {
 					err = kerr.UnknownTopicOrPartition
+				} else if !p.HasReplica(id) && c.awaitsReports(&p) && slices.Contains(b.LogDirs, d.ID) {
+					records = c.claim(records, topic, q.Partition, &p, id, d.ID)
 				} else if !p.HasReplica(id) {
 					err = kerr.NotLeaderOrFollower
 				} else {

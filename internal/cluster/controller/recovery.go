@@ -11,6 +11,10 @@ package controller
 // A partition stops waiting when each of its replicas that is not lost has reported its log. No
 // timeout replaces a report. Only the operator can: by calling a broker lost, or with an unclean
 // election by command.
+//
+// Replicas may have moved since the copy. A broker that has no log of a waiting partition reports
+// its replica as lost, and a broker that has one without being a replica claims it. See
+// replica/claims.go.
 
 import (
 	"errors"
@@ -32,6 +36,7 @@ import (
 // The cluster-wide configs that hold the state of a recovery.
 const (
 	recoveryEpochKey   = "highwater.recovery.leader.epoch"
+	recoveryHoldKey    = "highwater.recovery.hold.deletions"
 	recoveryLostKey    = "highwater.recovery.lost.brokers"
 	recoveryWaitingKey = "highwater.recovery.waiting.for"
 )
@@ -110,7 +115,12 @@ func Recover(img *metadata.Image, lost []kafka.BrokerID, age time.Duration) (*Re
 	for t := range img.Topics() {
 		for id, p := range t.Partitions() {
 			r := schema.NewPartitionRecord()
-			r.TopicID, r.PartitionID, r.Directories = t.ID, id, p.Directories
+			r.TopicID, r.PartitionID, r.Directories = t.ID, id, slices.Clone(p.Directories)
+			for i, dir := range r.Directories {
+				if dir == kafka.DirLost { // from now on, that means that the broker has no log
+					r.Directories[i] = kafka.DirUnassigned
+				}
+			}
 			r.Replicas, r.AddingReplicas, r.RemovingReplicas = kafka.Int32s(p.Replicas), kafka.Int32s(p.Adding), kafka.Int32s(p.Removing)
 			r.Leader, r.LeaderEpoch, r.PartitionEpoch = int32(kafka.NoBroker), int32(epoch), int32(epoch)
 			replay(r)
@@ -122,6 +132,21 @@ func Recover(img *metadata.Image, lost []kafka.BrokerID, age time.Duration) (*Re
 	replay(configRecord(clusterDefaults, recoveryWaitingKey, formatIDs(out.Awaited)).Message)
 	out.Image, _ = d.Apply()
 	return out, err
+}
+
+// HoldDeletions returns the metadata with a cluster-wide config that stops retention and
+// compaction, until an operator deletes it. It is for a copy whose configs may be outdated.
+func HoldDeletions(img *metadata.Image) (*metadata.Image, error) {
+	d := metadata.NewDelta(img)
+	err := d.Replay(img.Provenance(), configRecord(clusterDefaults, recoveryHoldKey, new("true")).Message)
+	img, _ = d.Apply()
+	return img, err
+}
+
+// HoldsDeletions reports whether the config of HoldDeletions is in force.
+func HoldsDeletions(img *metadata.Image) bool {
+	text, _ := img.ConfigValue(clusterDefaults, recoveryHoldKey)
+	return strings.EqualFold(strings.TrimSpace(text), "true")
 }
 
 // formatIDs returns the value of a config with broker IDs, or nil if there are none.
@@ -149,10 +174,10 @@ func ParseBrokerIDs(text string) (ids []kafka.BrokerID, err error) {
 	return slices.Compact(ids), nil
 }
 
-// RecoveryState describes what a recovery still needs. The zero value means that it has ended.
+// RecoveryState describes what a recovery still needs.
 type RecoveryState struct {
-	Partitions int      // how many have no leader yet
-	Orphans    int      // how many of those have only lost replicas
+	Partitions int      // how many still wait; 0 means that the recovery has ended
+	Orphans    int      // how many have no leader because no replica has a log
 	Waits      []string // for each awaited broker, its ID and the reason
 }
 
@@ -173,13 +198,26 @@ func recoveryEpoch(img *metadata.Image) (epoch kafka.LeaderEpoch, ok bool) {
 	return kafka.LeaderEpoch(n), err == nil
 }
 
-// awaitsReports reports whether a partition waits for the reports of its replicas.
-func (c *Controller) awaitsReports(p *metadata.Partition) bool {
+func (c *Controller) awaitsReports(p *metadata.Partition) bool { return AwaitsReports(c.Image(), p) }
+
+// AwaitsReports reports whether a partition waits for the reports of its replicas.
+func AwaitsReports(img *metadata.Image, p *metadata.Partition) bool {
 	if p.Leader != kafka.NoBroker {
 		return false
 	}
-	epoch, ok := recoveryEpoch(c.Image())
+	epoch, ok := recoveryEpoch(img)
 	return ok && p.LeaderEpoch == epoch
+}
+
+// claim adds a replica to a waiting partition, because its broker has a log of it.
+func (c *Controller) claim(records []Record, t *metadata.Topic, id int32, p *metadata.Partition, b kafka.BrokerID, dir kafka.DirectoryID) []Record {
+	ch := c.change(t, id, p)
+	ch.replicas, ch.adding = append(slices.Clone(p.Replicas), b), append(slices.Clone(p.Adding), b)
+	ch.moved, ch.dir = b, dir
+	if r := ch.build(); r != nil {
+		records = append(records, c.version(r))
+	}
+	return records
 }
 
 // recoverSoon makes the next Tick look at the partitions that wait.
@@ -214,6 +252,16 @@ type recoveryRound struct {
 	awaits map[kafka.BrokerID]string
 }
 
+// lacksLog reports whether a replica is known to have no log.
+func (r *recoveryRound) lacksLog(id kafka.BrokerID, p *metadata.Partition) bool {
+	return slices.Contains(r.lost, id) || p.Directory(id) == kafka.DirLost
+}
+
+// withoutLog returns the replicas that are known to have no log.
+func (r *recoveryRound) withoutLog(p *metadata.Partition) []kafka.BrokerID {
+	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id kafka.BrokerID) bool { return !r.lacksLog(id, p) })
+}
+
 func (r *recoveryRound) await(id kafka.BrokerID, format string, args ...any) {
 	if r.awaits[id] == "" {
 		r.awaits[id] = fmt.Sprintf(format, args...)
@@ -223,6 +271,9 @@ func (r *recoveryRound) await(id kafka.BrokerID, format string, args ...any) {
 // electRecovered elects the best copies of the partitions whose replicas have all reported, and
 // ends the recovery after the last one. Without a survey, it begins one if that can lead to an
 // election.
+//
+// A partition whose replicas all lack a log keeps the recovery open only while deletions are held.
+// Until the operator has confirmed the metadata, an unknown broker may still claim it.
 func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
 	img := c.Image()
 	if _, ok := recoveryEpoch(img); !ok {
@@ -236,6 +287,7 @@ func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
 	r := &recoveryRound{done: done, awaits: map[kafka.BrokerID]string{}}
 	r.lost, _ = ParseBrokerIDs(text) // with an invalid list, no broker is lost
 	var state RecoveryState
+	var orphans []Record
 	res.Records, _ = c.elections(math.MaxInt, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
 		if !c.awaitsReports(p) {
 			return nil
@@ -245,11 +297,17 @@ func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
 		if best := unclean.Best(copies); best != kafka.NoBroker {
 			ch := c.change(t, id, p)
 			ch.election, ch.waits, ch.acceptable = electUnclean, false, func(b kafka.BrokerID) bool { return b == best }
+			if gone := withoutAll(r.withoutLog(p), append(slices.Clone(p.Adding), best)); len(p.Removing) == 0 {
+				ch.removing = gone[:min(len(gone), len(p.Adding))] // the claims take their places
+			}
 			res.Compared = append(res.Compared, Comparison{key.TopicPartition, copies})
 			return ch.build()
 		}
-		if state.Partitions++; containsAll(r.lost, p.Replicas) {
-			state.Orphans++
+		if state.Partitions++; len(r.withoutLog(p)) == len(p.Replicas) {
+			// A broker creates no log for a lost replica until another one leads.
+			lost := schema.NewPartitionChangeRecord()
+			lost.TopicID, lost.PartitionID, lost.Directories = t.ID, id, slices.Repeat([]kafka.DirectoryID{kafka.DirLost}, len(p.Replicas))
+			state.Orphans, orphans = state.Orphans+1, append(orphans, c.version(lost))
 		}
 		return nil
 	})
@@ -270,6 +328,9 @@ func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
 		}
 	}
 	set(recoveryWaitingKey, formatIDs(awaited))
+	if state.Partitions == state.Orphans && !HoldsDeletions(img) && img.MetadataVersion().Facts().DirectoryAssignmentSupported {
+		res.Records, state.Partitions = append(res.Records, orphans...), 0
+	}
 	if state.Partitions == 0 {
 		set(recoveryLostKey, nil)
 		set(recoveryEpochKey, nil) // last, because the records may span batches
@@ -290,13 +351,23 @@ func (c *Controller) reports(r *recoveryRound, key unclean.Partition, p *metadat
 		switch {
 		case c.mayLead(id, p):
 			candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
-		case slices.Contains(r.lost, id):
+		case r.lacksLog(id, p):
 		case c.active(id):
 			r.await(id, "lacks the log directory of %v", key.TopicPartition)
 			complete = false
 		default:
 			r.await(id, "is not running")
 			complete = false
+		}
+	}
+	// If the replicas have moved, any broker may have the best copy. It claims that before it is
+	// unfenced.
+	if len(candidates) > 0 && (len(p.Adding) > 0 || len(withoutAll(r.withoutLog(p), r.lost)) > 0) {
+		for b := range c.Image().Brokers() {
+			if !b.Active() && !r.lacksLog(b.ID, p) {
+				r.await(b.ID, "is not running, and %v may have moved there", key.TopicPartition)
+				complete = false
+			}
 		}
 	}
 	if !complete || len(candidates) == 0 {

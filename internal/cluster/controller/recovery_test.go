@@ -33,7 +33,11 @@ func eachRecovery(t *testing.T, lost []kafka.BrokerID, test func(*recovering)) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k.c = New(k.c.opt, plan.Image, 2, k.c.NextOffset(), k.now)
+			img, err := HoldDeletions(plan.Image)
+			if err != nil {
+				t.Fatal(err)
+			}
+			k.c = New(k.c.opt, img, 2, k.c.NextOffset(), k.now)
 			test(&recovering{cluster: k, logs: map[kafka.BrokerID][]int32{}})
 		})
 	}
@@ -99,6 +103,9 @@ func TestRecoveryWaitsForAllReports(t *testing.T) {
 		k.expect(-1, "3")
 		k.logs[3] = []int32{0, 7, 7}
 		k.expect(3, "")
+		if !HoldsDeletions(k.c.Image()) || k.setDefault(recoveryHoldKey, nil) != 0 {
+			k.t.Error("deletions are not held until the operator confirms")
+		}
 		if c := entries(k.c.Image().Config(clusterDefaults)); strings.Contains(fmt.Sprint(c), "recovery") || k.state.Partitions != 0 {
 			k.t.Errorf("the recovery has not ended: %v, %+v", c, k.state)
 		}
@@ -187,4 +194,50 @@ func TestRecoverOvertakesEarlierRecovery(t *testing.T) {
 	if _, err := Recover(k.c.Image(), []kafka.BrokerID{5}, 0); err == nil {
 		t.Error("an unknown broker can be lost")
 	}
+}
+
+// The recovery ends without a partition whose replicas are all lost, once the operator has
+// confirmed the metadata. An empty broker must not lead it afterwards either.
+func TestRecoveryEndsWithoutOrphan(t *testing.T) {
+	eachRecovery(t, []kafka.BrokerID{1, 2, 3}, func(k *recovering) {
+		k.start(1, []int32{})
+		k.setDefault(recoveryHoldKey, nil)
+		k.expect(-1, "")
+		knowsDirs := k.c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported
+		if _, open := recoveryEpoch(k.c.Image()); open == knowsDirs || k.state.Orphans != 1 {
+			k.t.Errorf("open: %v, %+v", open, k.state)
+		}
+		k.start(2, []int32{})
+		k.expect(-1, "")
+		k.start(4, []int32{})
+		k.reassign([]int32{4})
+		k.do(&kmsg.ElectLeadersRequest{Version: 2, ElectionType: 1})
+		k.expect(4, "")
+		k.checkInvariants(k.t)
+	})
+}
+
+// All replicas have moved to the brokers 4 and 5 since the copy.
+func TestRecoveryOfMovedPartition(t *testing.T) {
+	eachRecovery(t, []kafka.BrokerID{3}, func(k *recovering) {
+		if !k.c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+			return
+		}
+		for _, id := range []int32{1, 2} {
+			k.start(id, []int32{})
+			k.reportDir(id, kafka.DirLost)
+		}
+		k.expect(-1, "")
+		k.register(5, 2)
+		k.start(4, []int32{0, 1})
+		k.reportDir(4, dir(4, 0))
+		k.expect(-1, "5")
+		k.reportDir(5, dir(5, 0))
+		k.start(5, []int32{0, 1, 1})
+		k.expect(5, "")
+		if p := k.partition("t", 0); fmt.Sprint(p.Replicas, p.Adding, p.Removing) != "[1 2 3 4 5] [4 5] [1 2]" {
+			k.t.Error(k.cluster.state("t", 0))
+		}
+		k.checkInvariants(k.t)
+	})
 }

@@ -90,13 +90,17 @@ func (d *Decider) logUnclean(compared []controller.Comparison, elected []kafka.T
 func (d *Decider) logRecovery(s *controller.RecoveryState) {
 	switch {
 	case s == nil:
+	case s.Partitions == 0 && s.Orphans > 0:
+		d.log.Error("the recovery of the quorum has ended, but some partitions have no log on any replica", "partitions", s.Orphans,
+			"fix", "delete their topics, or reassign them to other brokers and hold an unclean election")
 	case s.Partitions == 0:
 		d.log.Info("the recovery of the quorum is complete; every partition has had a leader")
 	case len(s.Waits) > 0:
 		d.log.Warn("the recovered quorum waits for brokers to report their logs", "partitions", s.Partitions, "reasons", strings.Join(s.Waits, "; "),
 			"fix", "start them, or add those that are lost to highwater.recovery.lost.brokers; highwater doctor prints the command")
 	case s.Orphans > 0:
-		d.log.Error("partitions have no leader, because all their replicas are lost", "partitions", s.Orphans)
+		d.log.Error("partitions have no leader, because no replica has a log of them", "partitions", s.Orphans,
+			"fix", "if they were moved to other brokers, start those; highwater doctor says more")
 	}
 }
 

@@ -7,6 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// HoldAdvice says how to end the hold that highwater quorum-recover puts on deletions.
+var HoldAdvice = []string{
+	"Retention and compaction are off, because the recovered metadata may be outdated. Check the topics' retention and cleanup.policy, and confirm them before the disks fill up:",
+	"  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions",
+}
+
 // Recovery says what a recovered quorum waits for, or returns nil. An error only means less
 // evidence.
 func (s Surveyor) Recovery() (lines []string) {
@@ -26,15 +32,18 @@ func (s Surveyor) Recovery() (lines []string) {
 	}
 	switch waiting := state["waiting.for"]; {
 	case state["leader.epoch"] == "":
-		return nil
 	case waiting == "":
-		return []string{fmt.Sprintf("The quorum was recovered. Partitions that had replicas only on the lost brokers %s have no leader.", state["lost.brokers"])}
+		lines = []string{"The quorum was recovered. Some partitions have no leader, because none of their replicas has a log. If they were moved to other brokers, start those."}
 	default:
-		return []string{
+		lines = []string{
 			fmt.Sprintf("The recovered quorum waits for the logs of these brokers: %s. Start them; the active controller's log has the reasons.", waiting),
 			"Don't hold an unclean election. If the data of one is lost, put its id in place of ID:",
 			fmt.Sprintf("  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config 'highwater.recovery.lost.brokers=[%s]'",
 				strings.TrimPrefix(state["lost.brokers"]+",ID", ",")),
 		}
 	}
+	if strings.EqualFold(state["hold.deletions"], "true") {
+		lines = append(lines, HoldAdvice...)
+	}
+	return lines
 }

@@ -430,7 +430,7 @@ func TestDeletions(t *testing.T) {
 		},
 	}
 	fixture.CompareRows(t, "operations/deletions.md", rows, "Directories of partitions")
-	headings := []string{"A log directory that returns", "Backups of the metadata", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
+	headings := []string{"A log directory that returns", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
 	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "operations/deletions.md"))); !slices.Equal(got, headings) {
 		t.Errorf("deletions.md has the tables %q. The tests here and in storage, storageloop, scrub, raftloop, salvage and node know %q", got, headings)
 	}

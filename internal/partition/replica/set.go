@@ -72,6 +72,9 @@ type Options struct {
 	Note func(msg string, partition kafka.TopicPartition, err error)
 	// Unique returns 16 random bytes for the new names of renamed directories.
 	Unique func() [16]byte
+	// AwaitsReports reports whether a recovered quorum has yet to elect a partition's first leader.
+	// Nil means never.
+	AwaitsReports func(*metadata.Image, *metadata.Partition) bool
 	// Count turns on the counters in Stats.
 	Count bool
 }
@@ -89,12 +92,13 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced, returning and starting.
+	// replaced, returning, claims and starting.
 	changing  sync.Mutex
 	preferred map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
 	replaced  []kafka.TopicPartition        // for noteReplaced
 	returning map[kafka.TopicIDPartition]probation
-	starting  bool // true while Start or Revive runs
+	claims    []kafka.TopicPartition // see claims.go
+	starting  bool                   // true while Start or Revive runs
 
 	mu     sync.RWMutex // guards the fields below, and the topics in the maps
 	byName map[string]*topic
@@ -239,6 +243,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 	defer s.changing.Unlock()
 	defer s.noteReplaced()
 	s.image.Store(image)
+	s.settleClaims()
 	for c := range changes.Topics() {
 		if c.Deleted {
 			s.mu.RLock()
@@ -281,7 +286,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.image.Store(image)
 	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
-			if why := s.strayBecause(image, l); why != nil {
+			if why := s.strayBecause(image, l); why != nil && !s.claimable(l) {
 				s.strand("partition", d, l, why)
 			}
 		}
@@ -296,6 +301,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 		}
 	}
 	s.resolveDuplicates(image)
+	s.claim()
 	s.resumeMoves(image)
 	s.starting = true
 	for t := range image.Topics() {
@@ -420,6 +426,9 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 // createLog creates a log in the directory it belongs to. If there are multiple candidates, it
 // tries the next one after a failure.
 func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID, p *metadata.Partition, c *TopicConfig) (*storage.Log, error) {
+	if err := s.checkRecovering(kafka.TopicIDPartition{TopicID: id, Partition: tp.Partition}, p); err != nil {
+		return nil, err
+	}
 	dirs, err := s.places(tp, p)
 	for _, d := range dirs {
 		var log *storage.Log

@@ -1,0 +1,90 @@
+package replica
+
+// The metadata of a recovered quorum may be older than a reassignment. The brokers that it names
+// have then deleted their logs, and others have the records. So while a partition waits for its
+// first leader, a broker reports a replica without a log as lost, instead of creating an empty log
+// that could win. And it claims a log that the metadata doesn't give it, by reporting its
+// directory. The controller then adds this broker to the replicas.
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+var errNoLog = errors.New("the quorum was recovered, and this broker has no log to report; it copies the partition once another broker leads it")
+
+func (s *Set) awaitsReports(p *metadata.Partition) bool {
+	image := s.Image()
+	return s.opts.AwaitsReports != nil && s.opts.AwaitsReports(image, p) && image.MetadataVersion().Facts().DirectoryAssignmentSupported
+}
+
+// checkRecovering returns an error if a recovery forbids an empty log. A replica that a
+// reassignment adds may have one, so that an operator can give the records up.
+func (s *Set) checkRecovering(key kafka.TopicIDPartition, p *metadata.Partition) error {
+	if !s.awaitsReports(p) || slices.Contains(p.Adding, s.opts.ID) {
+		return nil
+	}
+	if off := s.offlineDirs(); len(off) > 0 {
+		return &offlineDirError{strings.Join(off, ", ")}
+	}
+	if dir := p.Directory(s.opts.ID); dir != kafka.DirLost {
+		if s.lacks(dir) {
+			return &missingDirError{dir} // only the operator knows whether that disk is lost
+		}
+		s.opts.Assigned(key, kafka.DirLost, nil)
+	}
+	return errNoLog
+}
+
+// claimable reports whether l is the log of a waiting partition of which this broker is no replica.
+func (s *Set) claimable(l *storage.Log) bool {
+	t := s.Image().Topic(l.Partition().Topic)
+	if t == nil || t.ID != l.TopicID() {
+		return false
+	}
+	p, ok := t.Partition(l.Partition().Partition)
+	return ok && !p.HasReplica(s.opts.ID) && s.awaitsReports(&p)
+}
+
+// claim reports the claimable logs.
+func (s *Set) claim() {
+	for _, d := range s.Dirs() {
+		for _, l := range d.Logs() {
+			if tp := l.Partition(); s.claimable(l) {
+				s.claims = append(s.claims, tp)
+				s.opts.Assigned(kafka.TopicIDPartition{TopicID: l.TopicID(), Partition: tp.Partition}, d.ID, nil)
+			}
+		}
+	}
+	if len(s.claims) > 0 {
+		s.opts.Note("offering logs to the recovered quorum", s.claims[0], fmt.Errorf("its metadata places %s on other brokers", list(s.claims)))
+	}
+}
+
+// settleClaims forgets the claims that the controller has granted, and sets the logs of those aside
+// that came too late.
+func (s *Set) settleClaims() {
+	s.claims = slices.DeleteFunc(s.claims, func(tp kafka.TopicPartition) bool {
+		l := s.currentLog(tp)
+		if l == nil || s.claimable(l) {
+			return l == nil
+		}
+		if why := s.strayBecause(s.Image(), l); why != nil {
+			s.strand("partition", s.dirOf(l), l, why)
+		}
+		return true
+	})
+}
+
+// Claiming reports whether the controller has yet to answer a claim.
+func (s *Set) Claiming() bool {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	return len(s.claims) > 0
+}
