@@ -22,8 +22,9 @@ import (
 // same name. So the node refuses to start.
 //
 // Otherwise the node can fetch the metadata from the other controllers. If the log is missing, it
-// does so at once. If the log is damaged, the operator must move it away first. In both cases a
-// controller doesn't vote until it has caught up.
+// does so at once. If the log is damaged, a broker sets it aside first. On a controller the
+// operator must do that, because a majority must keep its logs. In both cases a controller doesn't
+// vote until it has caught up.
 
 var metadataPartition = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 
@@ -182,6 +183,23 @@ func (n *Node) shortened(l raftloop.Log, synced kafka.Offset) (bool, error) {
 	}
 	n.log.Warn("metadata log lacks records; fetching them from the other controllers", "reason", err)
 	return true, nil
+}
+
+// mayFetchAgain reports whether err is damage in a copy of the metadata on which no vote depends.
+func (n *Node) mayFetchAgain(err error) bool {
+	damaged := errors.As(err, new(*storage.CorruptError)) || errors.As(err, new(*raftloop.SnapshotError))
+	return damaged && !n.static.IsController && !unreadable(err) && !errors.As(err, new(*storage.VersionError))
+}
+
+// setMetadataAside renames the directory of the metadata log to …-stray.
+func (n *Node) setMetadataAside(why error) error {
+	dir := n.static.MetadataLogDir + "/" + metadataPartition.String()
+	aside := fmt.Sprintf("%s.%x-stray", dir, randomBytes())
+	if err := n.opts.FS.Rename(dir, aside); err != nil {
+		return errors.Join(why, err)
+	}
+	n.log.Error("metadata log is damaged; fetching the metadata from the controllers again. Check the disk", "error", why, "damagedLogIn", aside)
+	return n.opts.FS.SyncDir(n.static.MetadataLogDir)
 }
 
 // metadataError adds a hint to an error from opening the metadata log.

@@ -13,10 +13,12 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -211,4 +213,28 @@ func tryStart(t *testing.T, c *config.Broker, fsys vfs.FS, wait time.Duration) e
 		stop(t, n)
 	}
 	return err
+}
+
+// TestBrokerFetchesDamagedMetadata damages the synced metadata log of a node that is only a broker.
+func TestBrokerFetchesDamagedMetadata(t *testing.T) {
+	fixture.CompareRows(t, "operations/deletions.md", map[string]bool{"`__cluster_metadata-0` is renamed to `-stray`.": true}, "Damaged metadata at the start")
+	voter := formatCluster(t, 1)[0]
+	defer stop(t, start(t, voter))
+	c := configure(t, "m", "log.dirs=m/one", "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
+		"controller.quorum.voters="+voter.StaticMap()["controller.quorum.voters"])
+	fsys := vfs.NewMem()
+	meta := storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{0: 8}}
+	if err := errors.Join(fsys.MkdirAll("m/one"), storage.WriteMeta(fsys, "m/one", meta)); err != nil {
+		t.Fatal(err)
+	}
+	stop(t, startOn(t, c, fsys))
+	if err := fsys.FlipBit("m/one/__cluster_metadata-0/00000000000000000000.log", 8*70); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // the second start finds the stray
+		stop(t, startOn(t, c, fsys))
+	}
+	if entries, err := fsys.List("m/one"); err != nil || strings.Count(fmt.Sprint(entries), "-stray") != 1 {
+		t.Errorf("%v, %v", entries, err)
+	}
 }

@@ -78,7 +78,13 @@ func (n *Node) openQuorum(context.Context) error {
 		return nil, errors.New("the metadata log's directory is not open")
 	}
 	o.Lost, o.ProposesWhenActive = func() bool { return lost }, true
-	if n.quorum, err = raftloop.Open(o, time.Now()); err != nil {
+	if n.quorum, err = raftloop.Open(o, time.Now()); n.mayFetchAgain(err) {
+		if err = n.setMetadataAside(err); err == nil {
+			found.last = 0
+			n.quorum, err = raftloop.Open(o, time.Now())
+		}
+	}
+	if err != nil {
 		return n.metadataError(err)
 	}
 	id, _ := n.quorum.LatestSnapshot()
