@@ -103,6 +103,8 @@ func (s *trial) slowController() {
 
 // allDisksSlow has writes only for one leader, so most disks are idle.
 func (s *trial) allDisksSlow() {
+	// With a silence of 1 s, a follower that waits for its disk may ping too late.
+	s.data.cfg.Silences = defaultSilence
 	s.boot()
 	s.a = s.leader()
 	s.createAll()
