@@ -598,6 +598,10 @@ func (n *raftNode) crash() {
 // to eight seconds. By the time the fetch arrives, a new process with the same id may be running.
 func (n *raftNode) lastFetch(k *conn) {
 	w := n.c.w
+	if n.c.calm && w.Now.Sub(start) > n.c.cfg.Chaos+settled/2 {
+		n.doomed = false // it has led all its partitions since the fault, and now it is too late
+		return
+	}
 	r := w.Rand("last fetches")
 	k.up.hold(time.Duration(r.Int64N(int64(8 * time.Second))))
 	life := n.life
