@@ -38,6 +38,7 @@ type produceCall struct {
 	broker  *Broker
 	parts   []producePart // the partitions of all topics, in the order of the request
 	acks    replica.Acks
+	wakeups replica.Wakeups
 	pause   time.Duration // demanded by producer_byte_rate
 	kept    bool          // the records no longer point into the connection's buffer
 	pending *rpc.Pending
@@ -198,6 +199,7 @@ func (c *produceCall) produce(r *rpc.Request) *rpc.Pending {
 	for i := range c.parts {
 		c.parts[i].err = c.append(r, &c.parts[i])
 	}
+	c.wakeups.Deliver()
 	if c.acks.Outstanding() > 0 {
 		c.pending = &rpc.Pending{Deadline: r.Received.Add(time.Duration(max(c.TimeoutMs, 0)) * time.Millisecond), Finish: c.finish}
 		p := c.pending // once Seal returns false, another request may use c
@@ -240,7 +242,7 @@ func (c *produceCall) append(r *rpc.Request, p *producePart) error {
 	if c.Acks != 0 {
 		ack = c.acks.Add()
 	}
-	a, err := rep.Append(r.Received, v, replica.AppendOptions{Acks: c.Acks, Origin: record.Client, Since: kafka.NoLeaderEpoch}, ack)
+	a, err := rep.Append(r.Received, v, replica.AppendOptions{Acks: c.Acks, Origin: record.Client, Since: kafka.NoLeaderEpoch, Wakeups: &c.wakeups}, ack)
 	if err != nil {
 		if ack != nil {
 			c.acks.Drop(ack)

@@ -67,6 +67,7 @@ type fetchCall struct {
 	absent []absentPartition // last in the response, unknown IDs first, as in Kafka
 
 	throttled throttledReads
+	wakeups   replica.Wakeups
 }
 
 // absentPartition is a partition that doesn't exist in the cluster.
@@ -92,7 +93,7 @@ func (c *fetchCall) put() {
 	clear(c.open)
 	clear(c.seen)
 	clear(c.absent)
-	*c = fetchCall{open: c.open[:0], seen: c.seen[:0], absent: c.absent[:0]}
+	*c = fetchCall{open: c.open[:0], seen: c.seen[:0], absent: c.absent[:0], wakeups: c.wakeups}
 	fetchCalls.Put(c)
 }
 
@@ -110,7 +111,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	c.reader = replica.Reader{Follower: -1, FollowerEpoch: -1, Committed: req.Isolation == 1, AnyReplica: r.Version >= 11}
 	c.reader.Repairing = req.ReplicaID == debuggingReplica
 	if follower {
-		c.reader = replica.Reader{Follower: req.ReplicaID, FollowerEpoch: req.ReplicaEpoch}
+		c.reader = replica.Reader{Follower: req.ReplicaID, FollowerEpoch: req.ReplicaEpoch, Wakeups: &c.wakeups}
 	}
 	c.maxSize = min(int(req.MaxBytes), b.Limits.FetchMaxBytes)
 	c.findQuota(r)
@@ -129,7 +130,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 		return nil
 	}
 	// There is no notification when a follower becomes the preferred replica.
-	quiet := c.minSize <= 1 && !c.reader.Committed && c.near == nil
+	quiet := c.near == nil
 	n := c.look(r, r.Received, quiet)
 	if req.MaxWaitMs <= 0 || n == 0 || c.size >= c.minSize || c.urgent {
 		c.respond(r)
@@ -191,6 +192,7 @@ func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 			}
 		}
 	})
+	c.wakeups.Deliver()
 	c.tellAbsent(kerr.UnknownTopicID.Code)
 	c.tellAbsent(kerr.UnknownTopicOrPartition.Code)
 	if !valid {
@@ -248,6 +250,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		return 0, false
 	}
 	q.HighWatermark, q.LastStableOffset, q.LogStartOffset = out.HighWatermark, out.LastStableOffset, out.LogStart
+	p.Again = out.Unsettled
 	if out.Diverging {
 		q.DivergingEpoch, q.DivergingEndOffset = out.DivergingEpoch, out.DivergingEnd
 		c.urgent = true
@@ -321,6 +324,9 @@ func (c *fetchCall) find(r *rpc.Request, p *SessionPartition, quiet bool) (*repl
 	p.Found = true
 	if p.InSession() {
 		w := &replica.Watch{Notify: p.Touch, Moved: p.Mark, Log: c.reader.Follower >= 0}
+		if w.Log {
+			w.Session = &p.session.fetches
+		}
 		rep.Watch(w)
 		p.Handle, p.Quiet, p.Close = rep, quiet, w.Unwatch
 	}
@@ -404,23 +410,18 @@ type fetchWaiter struct {
 
 // wait delays the response until there may be enough data or the deadline expires.
 func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
+	if quiet && c.session.InSession() {
+		return c.waitInSession(deadline)
+	}
 	p := &rpc.Pending{Deadline: deadline}
 	w := &fetchWaiter{pending: p, reader: c.reader, minSize: c.minSize}
 	p.Finish = func(r *rpc.Request, expired bool) {
 		w.end()
-		c.session.Wake(nil)
 		c.reader.Noted = true
 		c.look(r, r.Now, quiet)
 		c.respond(r)
 	}
-	p.Abandon = func() {
-		w.end()
-		c.session.Wake(nil)
-	}
-	if quiet && c.session.InSession() {
-		c.session.Wake(p.Complete) // the session already watches its partitions
-		return p
-	}
+	p.Abandon = w.end
 	w.open = slices.Clone(c.open)
 	w.watches = make([]replica.Watch, len(w.open))
 	for i := range w.watches {
@@ -428,6 +429,36 @@ func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
 		w.open[i].replica.Watch(&w.watches[i])
 	}
 	w.check() // something may have changed between the read and the watch
+	return p
+}
+
+// waitInSession is wait for a session, which already watches its partitions.
+func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
+	p := &rpc.Pending{Deadline: deadline, Abandon: func() { c.session.Wake(nil) }}
+	look := func(r *rpc.Request) {
+		c.session.Wake(nil)
+		c.reader.Noted = true
+		c.look(r, r.Now, true)
+	}
+	if c.minSize <= 1 && !c.reader.Committed {
+		p.Finish = func(r *rpc.Request, _ bool) {
+			look(r)
+			c.respond(r)
+		}
+	} else { // a change may not be enough
+		p.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
+			if look(r); expired || c.urgent || c.size >= c.minSize || enough(c.reader, c.open, c.minSize) {
+				c.respond(r)
+				return nil
+			}
+			c.forget()
+			return c.waitInSession(deadline)
+		}
+	}
+	c.session.Wake(p.Complete)
+	if p.Resume != nil && enough(c.reader, c.open, c.minSize) {
+		p.Complete()
+	}
 	return p
 }
 
@@ -440,16 +471,19 @@ func (w *fetchWaiter) end() {
 
 // check ends the wait if there is enough data. It runs on the goroutine that changed the partition.
 func (w *fetchWaiter) check() {
-	if w.done.Load() {
-		return
+	if !w.done.Load() && enough(w.reader, w.open, w.minSize) {
+		w.pending.Complete()
 	}
+}
+
+// enough reports whether a fetch of the partitions in open need not wait any longer.
+func enough(reader replica.Reader, open []fetchWait, minSize int) bool {
 	n := 0
-	for _, o := range w.open {
-		more, enough := o.replica.Available(w.reader, o.offset, o.epoch, o.max)
-		n += more
-		if enough || n >= w.minSize {
-			w.pending.Complete()
-			return
+	for _, o := range open {
+		more, enough := o.replica.Available(reader, o.offset, o.epoch, o.max)
+		if n += more; enough || n >= minSize {
+			return true
 		}
 	}
+	return false
 }

@@ -27,6 +27,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
 )
 
@@ -104,6 +105,13 @@ type fetchSession struct {
 	active partitionList // those that Each visits
 	closed bool
 	round  time.Time // when a fetch last checked every partition
+	// again contains the quiet partitions that had Again set. retried is when they were last
+	// visited.
+	again        []*SessionPartition
+	retried      time.Time
+	replicaEpoch kafka.BrokerEpoch // of the follower, in its last request
+
+	fetches replica.Session // has its own lock
 
 	touchMu sync.Mutex // guards the fields below; appends need it, so hold it only briefly
 	touched []*SessionPartition
@@ -130,6 +138,8 @@ type SessionPartition struct {
 	Quiet bool
 	// More indicates that this fetch left out records because the response was full.
 	More bool
+	// Again makes a quiet partition be visited again soon, even without a change.
+	Again bool
 	// Close, if set, is called to remove the watch when the partition is removed from its session.
 	Close func()
 	// Handle is reserved for the handler, which uses it to store the replica.
@@ -141,6 +151,7 @@ type SessionPartition struct {
 	highWatermark  kafka.Offset // as last sent; -1 means that it must be sent again
 	logStartOffset kafka.Offset
 	all, active    links
+	again          bool // in session.again
 	touched        bool // guarded by session.touchMu
 }
 
@@ -297,27 +308,40 @@ func (s *fetchSession) takeTouched() {
 	s.touchMu.Unlock()
 }
 
-// followerRound is how often a follower's fetch checks every partition of its session, including
-// quiet ones. This keeps the follower's last caught-up time current. It also allows the follower to
-// rejoin the ISR of a partition without new records, and informs it about changes of the log start
-// offset. Kafka checks every partition in every fetch, and an idle follower fetches at this
-// interval (replica.fetch.wait.max.ms).
+// followerRound is how often a follower's fetch visits the partitions with Again. That lets it
+// rejoin the ISR of a partition without new records. Kafka checks every partition in every fetch,
+// and an idle follower fetches at this interval (replica.fetch.wait.max.ms).
 const followerRound = 500 * time.Millisecond
 
-// consumerRound is the corresponding interval for consumers. Watches notify them of nearly every
-// change, but not of a log start offset moved by retention. The value is a guess.
-const consumerRound = 30 * time.Second
+// Watches report nearly every change, but not a log start offset moved by retention. So now and
+// then a fetch visits all partitions: after followerRound or consumerRound, but no more often than
+// once in roundShare for each partition. That keeps the cost of a session constant. The values are
+// guesses.
+const (
+	consumerRound = 30 * time.Second
+	roundShare    = 20 * time.Millisecond
+)
 
-// refresh makes this fetch visit all partitions if a full round is due.
-func (s *fetchSession) refresh(now time.Time) {
+// refresh makes this fetch visit the quiet partitions that are due.
+func (s *fetchSession) refresh(now time.Time, replicaEpoch kafka.BrokerEpoch) {
+	if now.Sub(s.retried) >= followerRound {
+		for _, p := range s.again {
+			if p.again = false; p.Again && p.all.in {
+				s.active.append(p)
+			}
+		}
+		clear(s.again)
+		s.again, s.retried = s.again[:0], now
+	}
 	every := consumerRound
 	if s.follower {
 		every = followerRound
 	}
-	if now.Sub(s.round) < every {
+	// Each leader must learn a new broker epoch, because its changes of the ISR name it.
+	if now.Sub(s.round) < max(every, time.Duration(s.all.n)*roundShare) && replicaEpoch == s.replicaEpoch {
 		return
 	}
-	s.round = now
+	s.round, s.replicaEpoch = now, replicaEpoch
 	for p := s.all.first; p != nil; p = p.all.next {
 		s.active.append(p)
 	}
@@ -413,7 +437,7 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 		c.refuse(kerr.FetchSessionTopicIDError)
 	default:
 		overtaken = session.interrupt()
-		session.refresh(now)
+		session.refresh(now, req.ReplicaEpoch)
 		left = session.update(req)
 		if session.all.n == 0 { // the session has no partitions left
 			s.dropLocked(session)
@@ -432,6 +456,9 @@ func (s *Sessions) Begin(now time.Time, version int16, req *wire.FetchRequest, f
 	}
 	for _, f := range left {
 		f()
+	}
+	if follower && c.kind == incremental { // only now, so that it doesn't count for those that left
+		session.fetches.Note(req.ReplicaID, now)
 	}
 	return c
 }
@@ -574,6 +601,9 @@ func (c *FetchContext) Keep(p *SessionPartition, q *wire.FetchPartitionResponse)
 		s.active.append(p)
 	case p.Quiet && !p.More && q.ErrorCode == 0:
 		s.active.remove(p)
+		if p.Again && !p.again {
+			p.again, s.again = true, append(s.again, p)
+		}
 	}
 	return keep
 }

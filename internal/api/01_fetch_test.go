@@ -503,7 +503,7 @@ func TestFetchConcurrent(t *testing.T) {
 					req.SessionID, req.SessionEpoch = s.id, s.epoch
 				}
 				r, p := w.begin(w.Fetch, req)
-				if p != nil {
+				for p != nil {
 					done := make(chan struct{}, 2)
 					wake := func() { done <- struct{}{} }
 					p.OnDone(&wake)
@@ -513,7 +513,12 @@ func TestFetchConcurrent(t *testing.T) {
 						p.Expire() // fewer bytes may remain than the request asks for
 					}
 					r.Response = rpc.Response{}
-					p.Finish(r, false)
+					if _, expired := p.Done(); p.Resume != nil {
+						p = p.Resume(r, expired)
+					} else {
+						p.Finish(r, false)
+						p = nil
+					}
 				}
 				resp := answer(t, r, kmsg.NewPtrFetchResponse())
 				if resp.ErrorCode != 0 {

@@ -41,6 +41,7 @@ type brokerSide struct {
 	replicas *replica.Set
 	disks    *storageloop.Loop
 	mover    *storageloop.Mover
+	syncer   *storageloop.Syncer
 	alters   *alters
 	fetchers *fetchloop.Loop
 	ticks    ticker
@@ -93,6 +94,7 @@ func (n *Node) createWorkers() {
 	c := n.Config()
 	b.alters = newAlters(b.uplink)
 	b.fetchers = n.newFetchers()
+	b.syncer = storageloop.NewSyncer()
 	b.replicas = replica.NewSet(replica.Options{
 		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.ReplicaLagTimeMax(),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
@@ -108,6 +110,8 @@ func (n *Node) createWorkers() {
 		Assigned: b.uplink.Assign,
 		Moving:   func(r *replica.Replica) { b.mover.Add(r) },
 		Cordoned: n.isCordoned,
+		Sync:     b.syncer.Add,
+		Parallel: storageloop.Parallel,
 		Rolled:   func(l *storage.Log) { b.disks.Rolled(l) },
 		Removed:  func(d *storage.Dir, name string, delay time.Duration) { b.disks.RemovePartition(d, name, delay) },
 		Moved: func(tp kafka.TopicPartition, from, to string) {
@@ -186,6 +190,7 @@ func (n *Node) stopLogs(context.Context) error {
 	b.fetchers.Stop()
 	b.ticks.stop()
 	b.mover.Stop()
+	b.syncer.Stop()
 	b.alters.close()
 	b.disks.Stop()
 	return nil

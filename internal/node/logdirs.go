@@ -35,6 +35,7 @@ func (n *Node) openDirs(context.Context) error {
 		open = 1024
 	}
 	files := storage.NewFiles(n.opts.FS, open)
+	files.SetRecentBytes(4 << 20) // a second of records at a few MB/s; more speed needs larger batches
 	files.SetWait((&descriptorWait{shared: n.shared}).wait)
 	n.room = n.newRoomWatch(files)
 	n.files, n.opts.FS = files, files.FS() // for the quorum's state and snapshots too

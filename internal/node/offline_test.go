@@ -166,7 +166,7 @@ func TestOfflineLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 10 {
+	for range 100 { // more than a reader finds in the leader's memory
 		produce(10 * time.Second)
 	}
 	ts, err := adm.ListTopics(ctx, "t")
@@ -180,6 +180,11 @@ func TestOfflineLeader(t *testing.T) {
 		}
 		return nil
 	})
+	reader := client(t, nodes[0], kgo.MetadataMinAge(10*time.Millisecond), kgo.ConsumeTopics("t"))
+	defer reader.Close()
+	if err := reader.PollFetches(ctx).Err(); err != nil {
+		t.Fatal(err)
+	}
 	produce(5 * time.Second)
 	if ts, err = adm.ListTopics(ctx, "t"); err != nil || ts["t"].Partitions[0].Leader == leader {
 		t.Errorf("%+v, %v", ts["t"].Partitions[0], err)

@@ -111,7 +111,7 @@ func newBroker(n *raftNode) (*broker, error) {
 		b.incarnation[i] = byte(r.IntN(256))
 	}
 	n.incarnation = b.incarnation
-	d, err := storage.OpenDir("logs", storage.Options{FS: n.disk, Files: n.files, ProducerExpiration: 24 * time.Hour, Verification: true, Reserve: n.reserve()})
+	d, err := storage.OpenDir("logs", storage.Options{FS: n.disk, Files: n.files, SyncAllFrom: 2, ProducerExpiration: 24 * time.Hour, Verification: true, Reserve: n.reserve()})
 	if err != nil {
 		return nil, err
 	}
@@ -541,9 +541,13 @@ func (b *broker) recover() error {
 		},
 		Assigned: b.assign,
 		Moving:   func(*replica.Replica) {},
-		Rolled:   func(l *storage.Log) {},
-		Removed:  func(*storage.Dir, string, time.Duration) {},
-		Note:     func(msg string, p kafka.TopicPartition, err error) { w.Log("n%d %v: %s: %v", b.n.id, p, msg, err) },
+		Sync: func(leaders []*replica.Replica) {
+			leaders = slices.Clone(leaders)
+			b.in(syncTime+b.stall(), func() error { replica.SyncLeaders(b.n.clock, leaders); return nil })
+		},
+		Rolled:  func(l *storage.Log) {},
+		Removed: func(*storage.Dir, string, time.Duration) {},
+		Note:    func(msg string, p kafka.TopicPartition, err error) { w.Log("n%d %v: %s: %v", b.n.id, p, msg, err) },
 		Unique: func() (id [16]byte) {
 			for i := range id {
 				id[i] = byte(w.Rand("unique").IntN(256))
@@ -578,6 +582,9 @@ func (b *broker) close() error {
 	}
 	return b.dir.Close(b.lifecycle.Epoch())
 }
+
+// syncTime is how long a leader's sync takes. Followers have often confirmed the records by then.
+const syncTime = 20 * time.Millisecond
 
 // checkpoint writes the checkpoint files every five seconds. Half of the time it flushes the logs
 // first.

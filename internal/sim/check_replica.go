@@ -146,6 +146,9 @@ func (k *partitionCheck) checkShrink(b *broker, r *replica.Replica, p *progress)
 			return
 		}
 		due := l.LogEnd()
+		if k.c.data.cfg.Operations.Synced {
+			due = r.Log().RecoveryPoint()
+		}
 		for _, f := range l.Followers() {
 			mayJoin := !slices.Contains(before, f.ID) && b.n.clock().Sub(f.CaughtUp) <= k.c.data.cfg.Timeouts.Lag
 			if mayJoin || slices.Contains(p.isr, f.ID) {

@@ -349,6 +349,7 @@ func (n *raftNode) start() {
 		n.topics = metadata.NewDelta(metadata.Empty())
 	}
 	n.files = storage.NewFiles(n.disk, 200)
+	n.files.SetRecentBytes(16 << 10)
 	n.files.SetRoomWait(n.waitForRoom)
 	opt := raftloop.Options{
 		NodeID: n.id, DirectoryID: n.dir, ClusterID: clusterID, FS: n.files.FS(), MetadataLogDir: "data",

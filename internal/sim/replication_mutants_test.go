@@ -172,7 +172,11 @@ var replicationMutants = []struct {
 		{"vfs/vfs.go", `writeTmp(fsys, name, data, true)`, `writeTmp(fsys, name, data, false)`},
 	}, blackouts},
 	{"FollowerUnsynced", "with flush.messages=1, a follower syncs records before it confirms them", []mutant.Edit{
-		{"partition/replica/follow.go", `if a.MustFlush {`, `if false {`},
+		{"partition/fetchloop/copier.go", `replica.SyncCopies(c.syncs)`, ``},
+	}, blackouts},
+	{"LeaderUnsynced", "with flush.messages=1, a leader commits and acknowledges only what it has synced", []mutant.Edit{
+		{"partition/replica/append.go", `r.unsynced.acks.push(ack)`, `r.awaitCommitLocked(ack)`},
+		{"partition/replica/durable.go", `r.leader.Hold(r.Log().RecoveryPoint())`, ``},
 	}, blackouts},
 }
 

@@ -1,8 +1,8 @@
 package main
 
 // The other rows replay ready-made requests for one partition. Applications have keys, many
-// partitions, small batches and waiting consumers. This file runs such loads with franz-go, on three
-// nodes of this tree, of the last release and of Kafka.
+// partitions, small batches and waiting consumers. This file runs such loads with franz-go, on
+// three nodes of this tree, of the last release and of Kafka.
 
 import (
 	"cmp"
@@ -145,7 +145,8 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 		}
 		hosts = append(hosts, h)
 	}
-	// Neighboring loads with the same topic share it, because Kafka needs long to create a large one.
+	// Neighboring loads with the same topic share it, because Kafka needs long to create a large
+	// one.
 	for len(loads) > 0 {
 		n := 1
 		for n < len(loads) && loads[n].partitions == loads[0].partitions && loads[n].synced == loads[0].synced {

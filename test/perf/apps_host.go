@@ -150,7 +150,8 @@ func delay(dst io.WriteCloser, src io.Reader) {
 	}
 }
 
-// create creates a topic with three replicas, and waits until every partition has a leader that serves.
+// create creates a topic with three replicas, and waits until every partition has a leader that
+// serves.
 func (h *host) create(topic string, partitions int, configs map[string]*string) error {
 	ctx := context.Background()
 	if _, err := h.admin.CreateTopic(ctx, int32(partitions), 3, configs, topic); err != nil {

@@ -4,6 +4,9 @@ package main
 
 import (
 	"bytes"
+	"encoding/xml"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -119,6 +122,26 @@ func TestNullRefuses(t *testing.T) {
 	}
 	if next, size, err := nextOffset(a, "t"); err != nil || next < 3 || size < len(batch) {
 		t.Errorf("fetched up to %d, %d bytes, %v", next, size, err)
+	}
+}
+
+// TestApps runs the loads that need something special for a moment, and draws them.
+func TestApps(t *testing.T) {
+	var out bytes.Buffer
+	chart := filepath.Join(t.TempDir(), "chart.svg")
+	loads := []string{"synced", "backlog", "zones"}
+	rep, err := run(options{apps: true, short: true, kafka: "no", noOld: true, only: strings.Join(loads, ","), scale: 0.05, chart: chart, dir: t.TempDir()}, &out)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out.String())
+	}
+	drawn, err := os.ReadFile(chart)
+	if err != nil || xml.Unmarshal(drawn, new(struct{})) != nil {
+		t.Errorf("the chart is no XML: %v\n%s", err, drawn)
+	}
+	for _, name := range loads {
+		if s := rep.Apps[name]["highwater"]; len(s) != 1 || s[0].CPU == 0 || !bytes.Contains(drawn, []byte(">"+name+"<")) {
+			t.Errorf("%s was not measured or drawn:\n%s", name, out.String())
+		}
 	}
 }
 

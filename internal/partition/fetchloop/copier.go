@@ -45,6 +45,7 @@ type Copier struct {
 	req   wire.FetchRequest
 	parts []wire.FetchPartition
 	ids   []kafka.TopicID // topic ids of parts
+	syncs []*replica.Replica
 }
 
 // NewCopier returns a Copier without partitions. It ignores the options concerning connections.
@@ -113,8 +114,11 @@ func (c *Copier) Update(now time.Time, r *replica.Replica, mine bool) {
 const firstBackoff = 10 * time.Millisecond
 
 // startsRound is how often a fetcher checks whether retention has advanced the log start offset of
-// an idle partition, since the leader must be informed of such changes.
-const startsRound = time.Second
+// an idle partition. The leader needs that only to direct consumers here. So with many partitions,
+// the rounds are rarer, and cost the same per second.
+func startsRound(partitions int) time.Duration {
+	return max(time.Second, time.Duration(partitions)*10*time.Millisecond)
+}
 
 // partition is a partition copied by this fetcher.
 type partition struct {
@@ -245,7 +249,7 @@ func (c *Copier) lookAtStarts(now time.Time) {
 // without waiting because only its response contains the session id. The result is valid until the
 // next call.
 func (c *Copier) Request(now time.Time) *wire.FetchRequest {
-	looked := now.Sub(c.lastStarts) >= startsRound
+	looked := now.Sub(c.lastStarts) >= startsRound(len(c.partitions))
 	if looked {
 		c.lookAtStarts(now)
 	}
@@ -284,6 +288,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 			p.known, back.known = false, true
 		}
 	}
+	c.syncDirty()
 	for _, p := range c.dirty {
 		p.queued = false
 		at, ok := p.replica.Position()
@@ -324,6 +329,19 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	c.unanswered++
 	c.draining = false
 	return req
+}
+
+// syncDirty syncs the partitions of the next request if flush.messages demands it, because that
+// request confirms their records to the leader.
+func (c *Copier) syncDirty() {
+	for _, p := range c.dirty {
+		if !p.removed && p.replica.Log().MustFlush() {
+			c.syncs = append(c.syncs, p.replica)
+		}
+	}
+	replica.SyncCopies(c.syncs)
+	clear(c.syncs)
+	c.syncs = c.syncs[:0]
 }
 
 // noHighWatermark omits the field. As in Kafka, only the metadata quorum sends it.

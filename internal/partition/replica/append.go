@@ -6,7 +6,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -20,6 +19,8 @@ type AppendOptions struct {
 	// this broker has lost the leadership since then, the append fails with NOT_LEADER_OR_FOLLOWER,
 	// even if the broker has become leader again.
 	Since kafka.LeaderEpoch
+	// Wakeups, if not nil, collects the wake-ups for the caller to deliver.
+	Wakeups *Wakeups
 }
 
 // Append appends the batches returned by record.Validate. ack may be nil. Otherwise it is settled
@@ -27,30 +28,23 @@ type AppendOptions struct {
 // the same way as the original append. With acks=1, it waits only if this leader may have been
 // replaced: then only the followers can tell whether the records will last.
 //
-// After an error the caller must drop ack. In that case nothing was appended, unless the sync for
-// flush.messages failed or the leadership changed during it.
+// After an error the caller must drop ack. In that case nothing was appended.
 func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ack *Ack) (a storage.Appended, err error) {
 	// A follower may hold the lock for a long truncation, and the producer's connection would wait.
 	if _, err := r.serving(kafka.NoLeaderEpoch, true); err != nil {
 		return a, err
 	}
-	var leader *replication.Leader
 	rolled := false
-	err = r.step(func(s *after) error {
+	err = r.stepLater(o.Wakeups, func(s *after) error {
 		if rolled, err = r.abortOrphanLocked(s, now, v, o); err != nil {
 			return err
 		}
 		if a, err = r.appendLocked(now, v, o); err != nil {
 			return err
 		}
-		if leader = r.leader; !a.MustFlush {
-			r.appendedLocked(s, now, a, o.Acks, ack)
-		}
+		r.appendedLocked(s, now, a, o.Acks, ack)
 		return nil
 	})
-	if err == nil && a.MustFlush {
-		err = r.flushAppended(now, leader, a, o.Acks, ack)
-	}
 	if rolled || err == nil && a.Rolled {
 		r.set.opts.Rolled(r.Log())
 	}
@@ -60,20 +54,31 @@ func (r *Replica) Append(now time.Time, v *record.Validated, o AppendOptions, ac
 // appendedLocked notifies the leader of an append and makes ack wait for the high watermark.
 func (r *Replica) appendedLocked(s *after, now time.Time, a storage.Appended, acks int16, ack *Ack) {
 	end := a.LastOffset + 1
-	e := r.leader.Appended(max(end, r.leader.LogEnd()), now)
+	if a.MustFlush {
+		r.requireSyncLocked(s, end)
+	}
 	if ack != nil {
-		ack.end = end
-		switch {
-		case acks == 1 && !r.replaceableLocked():
-			ack.settle(nil)
-		case !e.Advanced && r.highWatermark.Load() >= end:
-			ack.settle(r.leader.CheckAck())
-		default:
-			r.acks.push(ack)
+		ack.end, ack.leaderOnly = end, acks == 1
+		if a.MustFlush {
+			r.unsynced.acks.push(ack)
+		} else {
+			r.awaitCommitLocked(ack)
 		}
 	}
-	r.applyLocked(s, e)
+	r.applyLocked(s, r.leader.Appended(max(end, r.leader.LogEnd()), now))
 	s.followers = s.followers || !a.Duplicate
+}
+
+// awaitCommitLocked makes an ack wait for the high watermark, if it has to.
+func (r *Replica) awaitCommitLocked(ack *Ack) {
+	switch {
+	case ack.leaderOnly && !r.replaceableLocked():
+		ack.settle(nil)
+	case r.highWatermark.Load() >= ack.end:
+		ack.settle(r.leader.CheckAck())
+	default:
+		r.acks.push(ack)
+	}
 }
 
 func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptions) (storage.Appended, error) {
@@ -84,6 +89,7 @@ func (r *Replica) appendLocked(now time.Time, v *record.Validated, o AppendOptio
 	if o.Since != kafka.NoLeaderEpoch && o.Since != ro.since {
 		return storage.Appended{}, kerr.NotLeaderOrFollower
 	}
+	r.countSessionsLocked()
 	if err := r.leader.CheckAppend(o.Acks); err != nil {
 		return storage.Appended{}, err
 	}
@@ -115,33 +121,4 @@ func (r *Replica) logErrorLocked(err error) error {
 	}
 	r.failLocked(err)
 	return r.offlineErr(r.role.Load().offline)
-}
-
-// flushAppended completes an append that must be synced first because of flush.messages. The lock
-// isn't held during the sync, so that other appends can share it. leader made the append. If it is
-// no longer the current leader, flushAppended returns NOT_LEADER_OR_FOLLOWER.
-func (r *Replica) flushAppended(now time.Time, leader *replication.Leader, a storage.Appended, acks int16, ack *Ack) error {
-	for {
-		log := r.Log()
-		err := log.FlushAwaited(a.LastOffset + 1)
-		moved := false
-		err = r.step(func(s *after) error {
-			switch {
-			case err != nil && r.Log() == log:
-				return r.logErrorLocked(err)
-			case r.leader != leader:
-				return kerr.NotLeaderOrFollower
-			case err != nil:
-				// The replica has since moved to another directory. The new log contains all
-				// records of the old one but may not have synced them.
-				moved = true
-			default:
-				r.appendedLocked(s, now, a, acks, ack)
-			}
-			return nil
-		})
-		if !moved {
-			return err
-		}
-	}
 }

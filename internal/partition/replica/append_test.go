@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -408,11 +407,14 @@ func TestDiskFails(t *testing.T) {
 			return nil
 		})
 		second := appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
+		if w.sync(); kind == vfs.OpSync {
+			_, second.err = second.ack.Result()
+		}
 		wantErr(t, what, second.err, kerr.KafkaStorageError)
 		if _, err := first.ack.Result(); !errors.Is(err, kerr.KafkaStorageError) || first.woken != 1 {
 			t.Errorf("%s: the first append got %v, woken %d", what, err, first.woken)
 		}
-		if *consumer != 1 || *follower != 1 || len(w.failed) != 1 || !errors.Is(w.failed[0], broken) {
+		if *consumer != 1 || *follower == 0 || len(w.failed) != 1 || !errors.Is(w.failed[0], broken) {
 			t.Errorf("%s: told %d and %d, failed %v", what, *consumer, *follower, w.failed)
 		}
 		w.fsys.SetFault(nil)
@@ -430,56 +432,6 @@ func TestDiskFails(t *testing.T) {
 		if len(w.failed) != 1 {
 			t.Errorf("%s: failed %d times", what, len(w.failed))
 		}
-	}
-}
-
-// With flush.messages=1, nothing is acknowledged or counted as committed before it has been synced.
-// Concurrent appends share syncs.
-func TestFlushEveryAppend(t *testing.T) {
-	w := newWorld(t)
-	w.config.Log.FlushMessages = 1
-	r := w.led()
-	s := appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
-	wantState(t, "alone", s, "ok")
-	if p := r.Log().RecoveryPoint(); p != 1 {
-		t.Errorf("recovery point %d", p)
-	}
-	var wg sync.WaitGroup
-	for range 8 {
-		wg.Go(func() {
-			for range 20 {
-				s := appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
-				if settled, err := s.ack.Result(); s.err != nil || !settled || err != nil || r.Log().RecoveryPoint() <= s.LastOffset {
-					t.Errorf("append at %d: %v, settled %v with %v, recovery point %d", s.LastOffset, s.err, settled, err, r.Log().RecoveryPoint())
-				}
-				if hw, p := r.HighWatermark(), r.Log().RecoveryPoint(); hw > p {
-					t.Errorf("high watermark %d is above the recovery point %d", hw, p)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	if r.HighWatermark() != 161 {
-		t.Errorf("high watermark %d", r.HighWatermark())
-	}
-}
-
-// An append fails if the leadership ends while it is being synced.
-func TestFlushLosesLeadership(t *testing.T) {
-	w := newWorld(t)
-	w.config.Log.FlushMessages = 1
-	r := w.led(2)
-	lost := false
-	w.fsys.SetFault(func(o vfs.Op) error {
-		if o.Kind == vfs.OpSync && !lost {
-			lost = true
-			w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
-		}
-		return nil
-	})
-	wantErr(t, "append", appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0)).err, kerr.NotLeaderOrFollower)
-	if !lost {
-		t.Error("nothing was synced")
 	}
 }
 

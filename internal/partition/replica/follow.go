@@ -7,7 +7,6 @@ package replica
 // now follows another leader.
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -94,7 +93,7 @@ type Fetched struct {
 }
 
 // AppendFetched appends the records returned by the leader for a fetch at p. It also applies the
-// leader's high watermark and log start offset.
+// leader's high watermark and log start offset. It doesn't sync; see SyncCopies.
 //
 // The error is one of these:
 //   - ErrSuperseded
@@ -162,9 +161,6 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 	if a.Rolled {
 		r.set.opts.Rolled(log)
 	}
-	if a.MustFlush { // the next fetch confirms the records to the leader, so sync them first
-		return cmp.Or(r.flushCopy(log, a.LastOffset+1), full)
-	}
 	return full
 }
 
@@ -209,14 +205,6 @@ func (r *Replica) followHighWatermarkLocked(log *storage.Log, reported kafka.Off
 	r.highWatermark.Store(hw)
 	log.SetHighWatermark(hw)
 	return true
-}
-
-func (r *Replica) flushCopy(log *storage.Log, end kafka.Offset) error {
-	err := log.FlushAwaited(end)
-	if err == nil || r.Log() != log {
-		return nil // or the replica has moved, and the new log was already synced
-	}
-	return r.step(func(*after) error { return r.logErrorLocked(err) })
 }
 
 // TruncateDiverging truncates the log after the leader has responded to a fetch at p with a

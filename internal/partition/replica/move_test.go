@@ -146,7 +146,8 @@ func (m *mover) open() error {
 		m.dirs = append(m.dirs, &Dir{Dir: d, ID: dirID(path), Name: path})
 	}
 	m.set = NewSet(Options{
-		ID: self, Dirs: m.dirs, LostDirs: m.lost, LagMax: 30 * time.Second,
+		Sync: func(leaders []*Replica) { SyncLeaders(func() time.Time { return t0 }, leaders) },
+		ID:   self, Dirs: m.dirs, LostDirs: m.lost, LagMax: 30 * time.Second,
 		Config: func(*metadata.Image, string) TopicConfig { return m.config },
 		Assigned: func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
 			m.asked = append(m.asked, asked{p, dir, accepted})

@@ -22,6 +22,8 @@ type Reader struct {
 	// follower's progress is recorded only once, when its request arrives, because its broker may
 	// have restarted before a later read.
 	Noted bool
+	// Wakeups, if not nil, collects the wake-ups for the caller to deliver.
+	Wakeups *Wakeups
 }
 
 // ReadRequest contains the parameters of a fetch for one partition.
@@ -45,6 +47,9 @@ type Read struct {
 	Diverging      bool
 	DivergingEpoch kafka.LeaderEpoch
 	DivergingEnd   kafka.Offset
+	// Unsettled indicates that the partition needs more fetches of this follower, even if neither
+	// log changes.
+	Unsettled bool
 	// Log is the log from which Records were read.
 	Log *storage.Log
 }
@@ -105,7 +110,7 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	if err != nil {
 		return err
 	}
-	if follower && !r.hasFollower(reader.Follower) {
+	if follower && !r.hasFollower(reader.Follower, out) {
 		if q.LeaderEpoch != kafka.NoLeaderEpoch {
 			// The follower has newer metadata than this leader. It backs off and retries.
 			return kerr.UnknownLeaderEpoch.With("broker %d is not a replica of %v in leader epoch %d", reader.Follower, r.partition, ro.epoch)
@@ -156,11 +161,15 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 }
 
 // hasFollower reports whether a broker is one of the partition's replicas. It returns false for
-// every broker if this one has just lost the leadership.
-func (r *Replica) hasFollower(id kafka.BrokerID) bool {
+// every broker if this one has just lost the leadership. It also sets out.Unsettled.
+func (r *Replica) hasFollower(id kafka.BrokerID, out *Read) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.leader != nil && r.leader.HasFollower(id)
+	if r.leader == nil {
+		return false
+	}
+	out.Unsettled = !r.leader.Settled(id) || r.deletions.n > 0
+	return r.leader.HasFollower(id)
 }
 
 // readFailed takes the replica offline because of a disk error during a read.
@@ -172,7 +181,7 @@ func (r *Replica) readFailed(err error) error {
 // followerFetched records a follower's progress, ignoring a fetch from an earlier leader epoch
 // because in the new epoch the follower may have to truncate its log first.
 func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader Reader, q ReadRequest, end kafka.Offset) error {
-	return r.step(func(a *after) error {
+	return r.stepLater(reader.Wakeups, func(a *after) error {
 		if r.leader == nil || r.leader.Epoch() != epoch {
 			return nil
 		}

@@ -33,8 +33,9 @@ type Replica struct {
 	mu sync.Mutex
 	// leader is nil unless this broker leads the partition. It is guarded by mu, like all fields
 	// below.
-	leader *replication.Leader
-	acks   ackQueue
+	leader   *replication.Leader
+	acks     ackQueue
+	unsynced unsynced
 	// deletions contains the DeleteRecords requests waiting until every live replica has deleted
 	// the records.
 	deletions ackQueue
@@ -166,6 +167,7 @@ func (r *Replica) Lead(now time.Time, p replication.Partition, minISR int) {
 		case ro.offline != nil:
 		case r.leader != nil && r.leader.Epoch() == p.LeaderEpoch:
 			r.applyLocked(a, r.leader.Update(p, now))
+			r.followers.moved() // one that has left the ISR must be able to join again
 		case ro.epoch > p.LeaderEpoch: // this image is older than the replica's state
 		default:
 			began = !ro.leads
@@ -203,6 +205,9 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 	r.leader = replication.NewLeader(replication.LeaderOptions{
 		ID: r.set.opts.ID, MinISR: minISR, LagMax: r.set.opts.LagMax, Cluster: r.set.broker,
 	}, p, end, hw, now)
+	if r.Log().MustFlush() {
+		r.requireSyncLocked(a, end)
+	}
 	r.applyLocked(a, r.leader.Appended(end, now)) // a sole ISR member has committed its whole log
 	return nil
 }
@@ -211,9 +216,8 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 func (r *Replica) Follow(p replication.Partition) {
 	_ = r.step(func(a *after) error {
 		if ro := r.role.Load(); ro.offline == nil {
-			r.leader = nil
 			r.role.Store(&role{leader: p.Leader, epoch: p.LeaderEpoch})
-			r.acks.fail(kerr.NotLeaderOrFollower)
+			r.resignLocked(kerr.NotLeaderOrFollower)
 			r.deletions.fail(kerr.NotLeaderOrFollower)
 		}
 		a.consumers, a.followers = true, true
@@ -281,6 +285,7 @@ func (r *Replica) Altered(now time.Time, c *replication.ISRChange, response ISRR
 			again = r.leader.AlterFailed(c, response.Err)
 		default:
 			r.applyLocked(a, r.leader.Altered(c, response.ISR, response.PartitionEpoch, response.Recovering, now))
+			r.followers.moved()
 		}
 		return nil
 	})
@@ -302,9 +307,8 @@ func (r *Replica) failLocked(err error) {
 	}
 	ro.offline, ro.leads = err, false
 	r.role.Store(&ro)
-	r.leader = nil
 	answer := kerr.KafkaStorageError.With("Partition %v is offline: %v", r.partition, err)
-	r.acks.fail(answer)
+	r.resignLocked(answer)
 	r.deletions.fail(answer)
 	r.set.failures.add(r, err)
 	if r.set.opts.Failed != nil {
@@ -319,8 +323,7 @@ func (r *Replica) stop(why error) {
 		ro := *r.role.Load()
 		ro.leads, ro.offline = false, errStopped
 		r.role.Store(&ro)
-		r.leader = nil
-		r.acks.fail(why)
+		r.resignLocked(why)
 		r.deletions.fail(kerr.UnknownTopicOrPartition)
 		a.consumers, a.followers = true, true
 		return nil

@@ -64,6 +64,11 @@ type Options struct {
 	// Rolled is called without a lock when a log has started a new segment. The previous segment
 	// should then be synced.
 	Rolled func(*storage.Log)
+	// Sync is called without a lock when leaders need a sync for flush.messages. It must not keep
+	// the slice, and must pass the leaders to SyncLeaders soon.
+	Sync func(leaders []*Replica)
+	// Parallel calls f with 0 to n-1, possibly at the same time, and waits. Nil means in turn.
+	Parallel func(n int, f func(int))
 	// Removed is called after a partition directory was renamed to …-delete. The directory must be
 	// removed after delay.
 	Removed func(d *storage.Dir, name string, delay time.Duration)

@@ -9,6 +9,7 @@ import (
 // after collects what a step leaves to be done after the lock has been released.
 type after struct {
 	consumers, followers bool // which long polls to wake
+	sync                 bool // the replica must be passed to Options.Sync
 	alter                *replication.ISRChange
 }
 
@@ -16,27 +17,41 @@ type after struct {
 // All changes to the leader's state, the log end offset and the role are made in a step. If f
 // violates an invariant, step takes this replica offline to keep the other partitions available.
 func (r *Replica) step(f func(*after) error) error {
-	a, watches, err := r.locked(f)
-	for _, w := range watches {
-		w.Notify()
+	return r.stepLater(nil, f)
+}
+
+// stepLater is like step, but leaves the wake-ups in w, unless that is nil.
+func (r *Replica) stepLater(w *Wakeups, f func(*after) error) error {
+	var own Wakeups
+	if w == nil {
+		w = &own
 	}
-	if a.alter != nil {
-		r.set.opts.Alter(r, a.alter)
+	alter, err := r.locked(w, f)
+	own.Deliver()
+	if alter != nil {
+		r.set.opts.Alter(r, alter)
 	}
 	return err
 }
 
-func (r *Replica) locked(f func(*after) error) (a after, watches []*Watch, err error) {
+func (r *Replica) locked(w *Wakeups, f func(*after) error) (*replication.ISRChange, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.role.Load().offline
-	r.after = after{}
-	err = r.guarded(&r.after, f)
-	a = r.after
-	if r.role.Load().offline != before {
-		a.consumers, a.followers = true, true
+	a := &r.after
+	*a = after{}
+	err := r.guarded(a, f)
+	failed := r.role.Load().offline != before
+	if a.followers || failed {
+		w.watches = append(w.watches, r.followers...)
 	}
-	return a, r.watchersLocked(a.consumers, a.followers), err
+	if a.consumers || failed {
+		w.watches = append(w.watches, r.consumers...)
+	}
+	if a.sync {
+		w.syncs = append(w.syncs, r)
+	}
+	return a.alter, err
 }
 
 // guarded calls f and converts a violated invariant into an error.
@@ -77,25 +92,9 @@ func (r *Replica) applyLocked(a *after, e replication.Effects) {
 	a.alter = e.Alter
 }
 
-// watchersLocked copies the list of watches to notify, allowing notifying them without holding the
-// lock. It doesn't allocate if there are none.
-func (r *Replica) watchersLocked(consumers, followers bool) []*Watch {
-	n := 0
-	if consumers {
-		n += len(r.consumers)
-	}
-	if followers {
-		n += len(r.followers)
-	}
-	if n == 0 {
-		return nil
-	}
-	watches := make([]*Watch, 0, n)
-	if consumers {
-		watches = append(watches, r.consumers...)
-	}
-	if followers {
-		watches = append(watches, r.followers...)
-	}
-	return watches
+// resignLocked ends this broker's leadership. The appends that are waiting fail with why.
+func (r *Replica) resignLocked(why error) {
+	r.leader, r.unsynced.end = nil, 0
+	r.acks.fail(why)
+	r.unsynced.acks.fail(why)
 }

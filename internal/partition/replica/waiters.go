@@ -23,10 +23,11 @@ type Ack struct {
 
 	// end is the offset that the high watermark must reach, which is one past the last record of
 	// the append. For a deletion it is the offset that the low watermark must reach.
-	end     kafka.Offset
-	err     error // written before settled is set
-	settled atomic.Bool
-	of      *Acks
+	end        kafka.Offset
+	leaderOnly bool  // acks=1
+	err        error // written before settled is set
+	settled    atomic.Bool
+	of         *Acks
 }
 
 // Reset prepares a for up to n partitions. wake is called once, when the last of them has been
@@ -86,9 +87,8 @@ func (a *Ack) settle(err error) {
 }
 
 // ackQueue contains a partition's pending appends, ordered by end offset, so the high watermark
-// always settles the front of the queue. A new append is almost always added to the back. There are
-// only two exceptions: a duplicate of an append still pending, and an append whose sync finished
-// late.
+// always settles the front of the queue. A new append is almost always added to the back. The
+// exception is a duplicate of an append still pending.
 type ackQueue struct {
 	ring []*Ack // power of two
 	head int
@@ -161,6 +161,8 @@ type Watch struct {
 	// Log is true for a follower, which reads up to the log end offset, and false for a reader that
 	// stops at the high watermark.
 	Log bool
+	// Session is set if the watch belongs to the fetch session of a follower.
+	Session *Session
 
 	replica *Replica
 	at      int // index in its watchList, -1 if in none

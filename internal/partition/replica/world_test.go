@@ -26,11 +26,12 @@ var t0 = time.UnixMilli(1_700_000_000_000)
 // world is one broker's Set on an in-memory disk. Its input consists of metadata records, and it
 // records everything the Set reports to its owner.
 type world struct {
-	t     testing.TB
-	fsys  *vfs.Mem
-	dir   *Dir
-	set   *Set
-	delta *metadata.Delta
+	unsynced []*Replica // passed to Options.Sync
+	t        testing.TB
+	fsys     *vfs.Mem
+	dir      *Dir
+	set      *Set
+	delta    *metadata.Delta
 	// config is the configuration of every topic.
 	config TopicConfig
 
@@ -71,7 +72,8 @@ func (w *world) open() {
 	}
 	w.dir = &Dir{Dir: d, ID: kafka.DirectoryID{7: 77}}
 	w.set = NewSet(Options{
-		ID: self, Dirs: []*Dir{w.dir}, LagMax: 30 * time.Second,
+		Sync: func(leaders []*Replica) { w.unsynced = append(w.unsynced, leaders...) },
+		ID:   self, Dirs: []*Dir{w.dir}, LagMax: 30 * time.Second,
 		Config: func(*metadata.Image, string) TopicConfig { return w.config },
 		Alter:  func(_ *Replica, c *replication.ISRChange) { w.note(func() { w.alters = append(w.alters, c) }) },
 		Failed: func(_ *Replica, err error) { w.note(func() { w.failed = append(w.failed, err) }) },

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -105,7 +106,8 @@ type Leader struct {
 	logEnd     kafka.Offset
 	// highWatermark is subject to I1 to I3 of the package comment.
 	highWatermark kafka.Offset
-	followers     []Progress // the other replicas, in the order of partition.Replicas
+	limit         kafka.Offset // of the high watermark; see Hold
+	followers     []Progress   // the other replicas, in the order of partition.Replicas
 	// pending is the change that the controller hasn't responded to yet, or nil (I4).
 	pending *ISRChange
 }
@@ -113,7 +115,7 @@ type Leader struct {
 // NewLeader returns the state of a partition at the start of this broker's leadership. logEnd and
 // highWatermark are the current values of the log.
 func NewLeader(opts LeaderOptions, p Partition, logEnd, highWatermark kafka.Offset, now time.Time) *Leader {
-	l := &Leader{opts: opts, epochStart: logEnd, logEnd: logEnd, highWatermark: highWatermark}
+	l := &Leader{opts: opts, epochStart: logEnd, logEnd: logEnd, highWatermark: highWatermark, limit: math.MaxInt64}
 	l.setPartition(p, now)
 	invariant.Check(highWatermark <= logEnd, "I1: high watermark %d is above the log end %d", highWatermark, logEnd)
 	return l
@@ -242,6 +244,28 @@ func (l *Leader) Appended(logEnd kafka.Offset, now time.Time) Effects {
 	}
 	l.logEnd = logEnd
 	return l.advance(now)
+}
+
+// Hold keeps the high watermark from passing limit, because the leader's records above it must be
+// synced first.
+func (l *Leader) Hold(limit kafka.Offset) { l.limit = limit }
+
+// Release ends Hold. The next call of Appended advances the high watermark.
+func (l *Leader) Release() { l.limit = math.MaxInt64 }
+
+// StillFetching records that a follower's last fetch was still valid at the given time, because a
+// request of its session has left the partition unchanged. Call it before the log grows.
+func (l *Leader) StillFetching(id kafka.BrokerID, at time.Time) {
+	if f := l.follower(id); f != nil && f.EndOffset == l.logEnd && !f.fetchedAt.IsZero() && at.After(f.fetchedAt) {
+		f.CaughtUp, f.fetchedAt, f.endAtFetch = later(f.CaughtUp, at), at, l.logEnd
+	}
+}
+
+// Settled reports whether another fetch at the same offset can change nothing that StillFetching
+// doesn't. Otherwise it may add the follower to the ISR, or advance the high watermark because
+// another follower is no longer about to join.
+func (l *Leader) Settled(id kafka.BrokerID) bool {
+	return l.highWatermark == l.logEnd && slices.Contains(l.partition.ISR, id) && !l.FetchedAt(id).IsZero()
 }
 
 // FollowerFetched records a fetch by follower id. fetchOffset is the follower's log end offset and
@@ -460,7 +484,7 @@ func (l *Leader) advance(now time.Time) Effects {
 	if l.UnderMinISR() {
 		return Effects{}
 	}
-	hw := l.logEnd
+	hw := min(l.logEnd, l.limit)
 	for i := range l.followers {
 		f := &l.followers[i]
 		if f.EndOffset < hw && (l.inMaximalISR(f.ID) || l.aboutToJoin(f, now)) {

@@ -192,10 +192,12 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.writeLocked(v, a); err != nil {
 		return Appended{}, err
 	}
-	c := l.config.Load()
+	if l.config.Load().FlushInterval != Never {
+		l.enlist()
+	}
 	return Appended{
 		FirstOffset: v.FirstOffset, LastOffset: v.LastOffset, MaxTimestamp: v.MaxTimestamp, LogAppendTime: v.LogAppendTime,
-		LogStartOffset: l.start.Load(), Rolled: rolled, MustFlush: v.LastOffset+1-l.recovery.Load() >= c.FlushMessages,
+		LogStartOffset: l.start.Load(), Rolled: rolled, MustFlush: l.MustFlush(),
 	}, nil
 }
 
@@ -212,6 +214,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	if err := l.writeBatches(f, v, a, size); err != nil {
 		return err
 	}
+	l.files.recent.add(s, size, v, a.Origin != record.Replica && a.Origin != record.RaftLeader)
 	interval := int(l.config.Load().IndexIntervalBytes)
 	s.mu.Lock()
 	pos := size
@@ -430,6 +433,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(err)
 	}
 	l.view.Store(&view{append(v.segments[:len(v.segments):len(v.segments)], n)})
+	l.enlist()
 	return true, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/vfs"
@@ -22,6 +23,9 @@ type checkpoints struct {
 	// lostUpTo is the recovery point on disk if the metadata log ended below it, and otherwise 0.
 	// It is the only sign of the loss, so the file keeps it until LowerRecoveryPoint is called.
 	lostUpTo kafka.Offset
+
+	// still is set if no high watermark has moved since the last call of highWatermarksDue.
+	still atomic.Bool
 
 	startsKnown bool // see KnowsStartOffsets
 }
@@ -180,6 +184,23 @@ func (c *checkpoints) swapLostUpTo(o kafka.Offset) (old kafka.Offset) {
 	defer c.mu.Unlock()
 	old, c.lostUpTo = c.lostUpTo, o
 	return old
+}
+
+// moved must be called after a high watermark has changed, or a log was added.
+func (c *checkpoints) moved() {
+	if c.still.Load() { // all CPUs share it, and a store would make them wait for each other
+		c.still.Store(false)
+	}
+}
+
+// highWatermarksDue reports whether that file may be outdated. The caller must then write it.
+func (c *checkpoints) highWatermarksDue() bool {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f := &c.files[highWatermarks]
+	return !c.still.Swap(true) || len(f.stale) > 0 || f.sum == [sha256.Size]byte{}
 }
 
 // write replaces one file with the offsets of d's logs. An error takes d offline.

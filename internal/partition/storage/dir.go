@@ -76,6 +76,8 @@ type Dir struct {
 	checkpoints checkpoints
 	scrub       scrubFile
 	waits       Waits
+	chores      chores
+	together    sharedSync
 	room        room
 
 	naming sync.Mutex // guards dirty; taken last
@@ -530,6 +532,8 @@ func (d *Dir) register(l *Log) error {
 	}
 	of[l.partition] = l
 	d.sorted = nil
+	d.checkpoints.moved()
+	l.enlist()
 	return nil
 }
 
@@ -685,46 +689,14 @@ func (d *Dir) allAndMetadata() (logs []*Log, metadata *Log) {
 	return logs, d.metadata
 }
 
-// FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
-// rolled.
-func (d *Dir) FlushDue(now time.Time) []*Log {
-	return d.which(func(l *Log) bool { return l.FlushDue(now) })
-}
-
-// RemovalDue returns the logs with deleted files that are past their removal delay.
-func (d *Dir) RemovalDue(now time.Time) []*Log {
-	return d.which(func(l *Log) bool { due := l.nextRemoval.Load(); return due != nil && !due.After(now) })
-}
-
 // CompactedLogs returns the logs with cleanup.policy compact.
 func (d *Dir) CompactedLogs() []*Log {
-	return d.which(func(l *Log) bool { return l.config.Load().Compact })
-}
-
-// which returns the logs for which want returns true. It is fast enough to run every second for
-// tens of thousands of logs. It prefers the sorted list because its memory accesses are more
-// sequential than those of the map.
-func (d *Dir) which(want func(l *Log) bool) []*Log {
 	var out []*Log
-	d.mu.Lock()
-	maps := []map[kafka.TopicPartition]*Log{d.logs, d.futures}
-	if d.sorted != nil {
-		maps = maps[1:]
-		for _, l := range d.sorted {
-			if want(l) {
-				out = append(out, l)
-			}
+	for _, l := range d.All() {
+		if l.config.Load().Compact {
+			out = append(out, l)
 		}
 	}
-	for _, of := range maps {
-		for _, l := range of {
-			if want(l) {
-				out = append(out, l)
-			}
-		}
-	}
-	d.mu.Unlock()
-	slices.SortFunc(out, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
 	return out
 }
 

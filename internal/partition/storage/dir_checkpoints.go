@@ -3,6 +3,7 @@ package storage
 // This file decides when a directory's checkpoints are written. Their state is in checkpoints.go.
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -17,7 +18,12 @@ func (d *Dir) CheckpointStartOffsets() error { return d.checkpoint(startOffsets)
 
 // CheckpointHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
 // mu.
-func (d *Dir) CheckpointHighWatermarks() error { return d.checkpoint(highWatermarks) }
+func (d *Dir) CheckpointHighWatermarks() error {
+	if !d.checkpoints.highWatermarksDue() {
+		return cmp.Or(d.checkPresent(), d.Err())
+	}
+	return d.checkpoint(highWatermarks)
+}
 
 // CheckpointCleanedOffsets writes cleaner-offset-checkpoint for the logs that have been cleaned.
 func (d *Dir) CheckpointCleanedOffsets() error { return d.checkpoint(cleanedOffsets) }

@@ -147,12 +147,23 @@ func (h *EpochHistory) list() []EpochStart {
 func (h *EpochHistory) toWrite(end kafka.Offset) ([]EpochStart, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.dirty || slices.Equal(below(h.entries, end), below(h.stored, end)) {
+	if h.writtenLocked(end) {
 		return nil, false
 	}
 	h.dirty = false
 	h.stored = h.entries // entries are never changed in place
 	return h.entries, true
+}
+
+// written reports whether toWrite would have nothing to write.
+func (h *EpochHistory) written(end kafka.Offset) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.writtenLocked(end)
+}
+
+func (h *EpochHistory) writtenLocked(end kafka.Offset) bool {
+	return !h.dirty || slices.Equal(below(h.entries, end), below(h.stored, end))
 }
 
 func below(entries []EpochStart, end kafka.Offset) []EpochStart {

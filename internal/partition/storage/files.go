@@ -20,6 +20,7 @@ type Files struct {
 	wait  func(err error) bool // see SetWait
 
 	roomWait func(dir string, err error, waits int) bool // see SetRoomWait
+	recent   recent
 
 	mu   sync.Mutex
 	dirs []*Dir // replaced, never modified

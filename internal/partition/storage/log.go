@@ -42,6 +42,7 @@ type Log struct {
 	failure atomic.Pointer[error]
 	// moving is set if this log is being copied to another directory.
 	moving    atomic.Bool
+	enlisted  atomic.Bool // see chores
 	lastFlush atomic.Pointer[time.Time]
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
@@ -175,6 +176,7 @@ func (l *Log) HighWatermark() kafka.Offset { return l.hw.Load() }
 // what retention may delete.
 func (l *Log) SetHighWatermark(hw kafka.Offset) {
 	l.hw.Store(hw)
+	l.dir.checkpoints.moved()
 	if !l.unreplicated.Load() {
 		return
 	}
@@ -220,7 +222,10 @@ func (l *Log) Segments() int { return len(l.view.Load().segments) }
 func (l *Log) Config() *Config { return l.config.Load() }
 
 // SetConfig changes the configuration. It may be called while the log is in use.
-func (l *Log) SetConfig(c Config) { l.config.Store(l.dir.shared(&c)) }
+func (l *Log) SetConfig(c Config) {
+	l.config.Store(l.dir.shared(&c))
+	l.enlist()
+}
 
 // Err returns the reason why the log rejects appends or nil.
 func (l *Log) Err() error {

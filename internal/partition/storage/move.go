@@ -464,6 +464,7 @@ func (l *Log) TakeOver(from *Log) error {
 	defer l.dir.mu.Unlock()
 	delete(l.dir.futures, l.partition)
 	l.dir.logs[l.partition], l.dir.sorted = l, nil
+	l.dir.checkpoints.moved()
 	return nil
 }
 

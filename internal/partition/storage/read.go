@@ -66,7 +66,10 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 	if short {
 		p = p[:int64(s.n)-off]
 	}
-	n, err := s.f.ReadAt(p, s.pos+off)
+	n, err := len(p), error(nil)
+	if !s.log.files.recent.read(s.seg, p, s.pos+off) {
+		n, err = s.f.ReadAt(p, s.pos+off)
+	}
 	switch {
 	case err != nil && err != io.EOF:
 		err = s.log.readFailed(err)

@@ -247,6 +247,7 @@ func (l *Log) setRemovalsLocked(all []removal) {
 		return
 	}
 	l.nextRemoval.Store(new(slices.MinFunc(all, func(a, b removal) int { return a.due.Compare(b.due) }).due))
+	l.enlist()
 }
 
 // RemoveDeleted removes the .deleted files that are past their delay and returns their number.

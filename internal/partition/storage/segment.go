@@ -39,6 +39,8 @@ type segment struct {
 	indexUnsynced atomic.Bool
 	// damage is the result of the last survey, or nil if that found nothing; see damage.go.
 	damage atomic.Pointer[damages]
+	// recent refers to the newest batch in memory, or is 0; see recent.go.
+	recent atomic.Uint64
 
 	// hasTxnIndex reports whether the segment has a transaction index. It is guarded by mu.
 	hasTxnIndex bool
@@ -521,6 +523,9 @@ func (x *indexes) timeFloor(timestamp int64) (e timeEntry, ok bool, err error) {
 // locate finds the first batch with a last offset at or above offset, within the first limit bytes.
 // ok is false if there is no such batch.
 func (l *Log) locate(s *segment, f vfs.File, offset kafka.Offset, limit int64) (header batchPlace, ok bool, err error) {
+	if place, ok := l.files.recent.locate(s, offset, limit); ok {
+		return place, true, nil
+	}
 	if s == l.view.Load().active() {
 		if err := l.checkEnd(s); err != nil {
 			return batchPlace{}, false, err

@@ -31,7 +31,7 @@ type unsettled struct {
 // SyncAll because there is no other way to find out whether the disk supports it. An error is a
 // disk error and takes the directory offline.
 func (d *Dir) CanSyncAll() (bool, error) {
-	if d.syncer == nil || d.linked.Load() || d.Err() != nil {
+	if !d.hasSyncer() {
 		return false, nil
 	}
 	from := d.o.SyncAllFrom

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,6 +26,8 @@ var syncingDisks = map[int64]bool{unix.EXT4_SUPER_MAGIC: true, unix.XFS_SUPER_MA
 type syncer struct {
 	dir  *os.File
 	path string // absolute, without symbolic links
+	// mountsRead is when the mounts were last found harmless. Reading them can take milliseconds.
+	mountsRead atomic.Pointer[time.Time]
 }
 
 // OpenSyncer returns a Syncer that syncs the disk of a directory with syncfs(2).
@@ -49,20 +53,23 @@ func (f *FS) OpenSyncer(dir string) (vfs.Syncer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &syncer{d, path}, nil
+	return &syncer{dir: d, path: path}, nil
 }
 
 // SyncAll syncs the file system. It returns an error if another file system is mounted below the
 // directory because that one wouldn't be synced.
 func (s *syncer) SyncAll() error {
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+	if last := s.mountsRead.Load(); last == nil || time.Since(*last) > time.Second {
+		mounts, err := os.ReadFile("/proc/self/mountinfo")
+		if err != nil {
+			return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+		}
+		if m := mountBelow(string(mounts), s.path); m != "" {
+			return fmt.Errorf("%s is another file system: %w", m, errors.ErrUnsupported)
+		}
+		s.mountsRead.Store(new(time.Now()))
 	}
-	if m := mountBelow(string(mounts), s.path); m != "" {
-		return fmt.Errorf("%s is another file system: %w", m, errors.ErrUnsupported)
-	}
-	_, err = retry(func() (int, error) { return 0, unix.Syncfs(int(s.dir.Fd())) })
+	_, err := retry(func() (int, error) { return 0, unix.Syncfs(int(s.dir.Fd())) })
 	switch {
 	case err == nil:
 		return nil
@@ -70,6 +77,31 @@ func (s *syncer) SyncAll() error {
 		return fmt.Errorf("syncfs: %w: %w", errors.ErrUnsupported, err)
 	}
 	return &fs.PathError{Op: "syncfs", Path: s.path, Err: err}
+}
+
+// backlogKB is how much unwritten data a quick SyncAll may meet: some tens of milliseconds for an
+// SSD.
+const backlogKB = 16 << 10
+
+// Backlogged reports whether SyncAll may have much to write. Linux gives that figure only for the
+// whole machine.
+func (s *syncer) Backlogged() bool {
+	meminfo, err := New("").ReadFile("/proc/meminfo", 1<<20)
+	return err != nil || backlogged(string(meminfo))
+}
+
+func backlogged(meminfo string) bool {
+	total := 0
+	for _, key := range []string{"\nDirty:", "\nWriteback:"} {
+		_, rest, _ := strings.Cut(meminfo, key)
+		value, _, _ := strings.Cut(rest, "kB")
+		kb, err := strconv.Atoi(strings.TrimSpace(value))
+		if err != nil {
+			return true
+		}
+		total += kb
+	}
+	return total > backlogKB
 }
 
 func (s *syncer) Close() error { return s.dir.Close() }

@@ -32,3 +32,15 @@ func TestAtLeast58(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogged(t *testing.T) {
+	f := func(meminfo string, want bool) {
+		t.Helper()
+		if got := backlogged(meminfo); got != want {
+			t.Errorf("%q: %v", meminfo, got)
+		}
+	}
+	f("MemTotal: 24000000 kB\nDirty:      120 kB\nWriteback:    0 kB\nWritebackTmp: 99999 kB\n", false)
+	f("MemTotal: 24000000 kB\nDirty:     9000 kB\nWriteback: 9000 kB\n", true)
+	f("MemTotal: 24000000 kB\n", true)
+}

@@ -20,6 +20,9 @@ func Options(t testing.TB, id kafka.BrokerID) replica.Options {
 	t.Helper()
 	unique := byte(0)
 	return replica.Options{
+		Sync: func(leaders []*replica.Replica) {
+			replica.SyncLeaders(func() time.Time { return time.Time{} }, leaders)
+		},
 		ID: id, Dirs: []*replica.Dir{Dir(t, vfs.NewMem(), "/d", metadatatest.Directory)}, LagMax: 30 * time.Second,
 		Config: func(*metadata.Image, string) replica.TopicConfig {
 			return replica.TopicConfig{Log: storage.DefaultConfig(), MinISR: 1}

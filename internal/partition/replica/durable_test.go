@@ -1,0 +1,114 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+// sync runs the syncs that leaders have requested so far.
+func (w *world) sync() {
+	leaders := w.unsynced
+	w.unsynced = nil
+	SyncLeaders(func() time.Time { return t0 }, leaders)
+}
+
+// appendOne appends a record, and returns its ack also with acks=1.
+func appendOne(t *testing.T, r *Replica, acks int16, b []byte) *sent {
+	t.Helper()
+	v, err := record.Validate(b, new(r.Log().Config().Validation(r.Partition(), record.Client, t0)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Release()
+	s := new(sent)
+	s.acks.Reset(1, func() {})
+	s.ack = s.acks.Add()
+	if s.Appended, err = r.Append(t0, v, AppendOptions{Acks: acks, Origin: record.Client, Since: kafka.NoLeaderEpoch}, s.ack); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// Followers copy the records while the leader syncs. Nothing counts before both have happened.
+func TestSyncBesideFollowers(t *testing.T) {
+	w := newWorld(t)
+	w.config.Log.FlushMessages = 1
+	r := w.led(2)
+	_, woken := watch(r, true)
+	all := appendOne(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
+	one := appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), 7, 0))
+	duplicate := appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), 7, 0))
+	if _, err := w.fetch(r, 2, 2); err != nil || *woken != 2 || r.HighWatermark() != 0 || len(w.unsynced) != 1 {
+		t.Fatalf("follower woken %d times, high watermark %d, %d syncs requested, %v", *woken, r.HighWatermark(), len(w.unsynced), err)
+	}
+	for _, s := range []*sent{all, one, duplicate} {
+		wantState(t, "before the sync", s, "open")
+	}
+	var late *sent
+	w.unsynced = nil
+	SyncLeaders(func() time.Time { // called when the disk has answered
+		late = appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
+		_, _ = w.fetch(r, 2, 3)
+		return t0
+	}, []*Replica{r})
+	for _, s := range []*sent{all, one, duplicate} {
+		wantState(t, "after the sync", s, "ok")
+	}
+	if wantState(t, "appended during the sync", late, "open"); r.HighWatermark() != 2 {
+		t.Errorf("high watermark %d, recovery point %d", r.HighWatermark(), r.Log().RecoveryPoint())
+	}
+	w.sync()
+	if wantState(t, "after the next sync", late, "ok"); r.HighWatermark() != 3 || len(w.unsynced) != 0 {
+		t.Errorf("high watermark %d, %d syncs requested", r.HighWatermark(), len(w.unsynced))
+	}
+	all = appendOne(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
+	w.sync()
+	wantState(t, "synced, but not copied", all, "open")
+}
+
+// An append fails if the leadership ends before its sync. A new leader syncs what it has inherited.
+func TestSyncAcrossElections(t *testing.T) {
+	w := newWorld(t)
+	w.config.Log.FlushMessages = 1
+	r := w.led(2)
+	s := appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader = 2 }))
+	if _, err := s.ack.Result(); !errors.Is(err, kerr.NotLeaderOrFollower) {
+		t.Errorf("the append got %v", err)
+	}
+	w.apply(change(1, 0, func(c *schema.PartitionChangeRecord) { c.Leader, c.ISR = self, []int32{self} }))
+	if r.HighWatermark() != 0 {
+		t.Error("an unsynced record is committed")
+	}
+	if w.sync(); r.HighWatermark() != 1 {
+		t.Error("the synced record is not committed")
+	}
+}
+
+// The wake-ups of a request wait for its last partition.
+func TestWakeups(t *testing.T) {
+	w := newWorld(t)
+	w.config.Log.FlushMessages = 1
+	r := w.led(2)
+	_, woken := watch(r, true)
+	v, err := record.Validate(batch(t, 1, t0.UnixMilli(), -1, 0), new(r.Log().Config().Validation(r.Partition(), record.Client, t0)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var later Wakeups
+	if _, err := r.Append(t0, v, AppendOptions{Origin: record.Client, Since: kafka.NoLeaderEpoch, Wakeups: &later}, nil); err != nil || *woken+len(w.unsynced) > 0 {
+		t.Fatalf("woken too early, or %v", err)
+	}
+	later.Deliver()
+	later.Deliver()
+	if *woken != 1 || !slices.Equal(w.unsynced, []*Replica{r}) {
+		t.Errorf("woken %d times, %d syncs requested", *woken, len(w.unsynced))
+	}
+}

@@ -1,0 +1,60 @@
+package replica
+
+import (
+	"sync"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Wakeups collects the long polls and syncs that the steps of one request make due. Without it, the
+// first partition would wake a fetch that leaves before the others are ready. The zero value is
+// ready to use.
+type Wakeups struct {
+	watches []*Watch
+	syncs   []*Replica
+}
+
+// Deliver notifies the watches, requests the syncs, and empties w. No lock may be held.
+func (w *Wakeups) Deliver() {
+	if len(w.syncs) > 0 {
+		w.syncs[0].set.opts.Sync(w.syncs)
+	}
+	for _, watch := range w.watches {
+		watch.Notify()
+	}
+	clear(w.watches)
+	clear(w.syncs)
+	w.watches, w.syncs = w.watches[:0], w.syncs[:0]
+}
+
+// Session records the last request of a follower's fetch session. That request leaves out the
+// partitions without changes, but it counts as a fetch of each of them.
+type Session struct {
+	mu       sync.Mutex
+	follower kafka.BrokerID
+	at       time.Time
+}
+
+// Note records a request.
+func (f *Session) Note(follower kafka.BrokerID, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.follower, f.at = follower, now
+}
+
+func (f *Session) last() (kafka.BrokerID, time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.follower, f.at
+}
+
+// countSessionsLocked tells the leader of the requests that have left this partition out. Only an
+// append can make them matter.
+func (r *Replica) countSessionsLocked() {
+	for _, w := range r.followers {
+		if w.Session != nil {
+			r.leader.StillFetching(w.Session.last())
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package storage
+
+// The background work looks for syncs and removals every second. To keep idle logs out of that, a
+// log puts itself on its directory's list whenever it may get such work.
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// chores lists the logs of a directory that may need a sync or a removal, now or later.
+type chores struct {
+	mu   sync.Mutex // taken last
+	logs []*Log
+}
+
+// enlist must be called after a change that can make hasChores true.
+func (l *Log) enlist() {
+	if l.enlisted.Load() || l.enlisted.Swap(true) {
+		return
+	}
+	c := &l.dir.chores
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.logs = append(c.logs, l)
+}
+
+func (l *Log) hasChores() bool {
+	return l.nextRemoval.Load() != nil || l.sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
+}
+
+// FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
+// rolled.
+func (d *Dir) FlushDue(now time.Time) []*Log {
+	return d.due(func(l *Log) bool { return l.FlushDue(now) })
+}
+
+// RemovalDue returns the logs with deleted files that are past their removal delay.
+func (d *Dir) RemovalDue(now time.Time) []*Log {
+	return d.due(func(l *Log) bool { due := l.nextRemoval.Load(); return due != nil && !due.After(now) })
+}
+
+// due returns the listed logs for which want returns true, in order. It drops those without chores.
+func (d *Dir) due(want func(*Log) bool) (out []*Log) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := &d.chores
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.logs = slices.DeleteFunc(c.logs, func(l *Log) bool {
+		l.enlisted.Store(false) // first, so that a concurrent change can't be missed
+		if d.logs[l.partition] != l && d.futures[l.partition] != l || !l.hasChores() {
+			return true
+		}
+		if want(l) {
+			out = append(out, l)
+		}
+		return l.enlisted.Swap(true) // a concurrent enlist is about to add it again
+	})
+	slices.SortFunc(out, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+	return out
+}

@@ -1,0 +1,122 @@
+package storage
+
+// With flush.messages=1, one Produce or one Fetch leaves records to sync in dozens of files.
+// Syncing each costs two writes and a flush of the disk's cache. One sync of the whole file system
+// shares the inodes' blocks, the journal's commit and the flush among all of them.
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// togetherFrom is the number of logs from which one sync for all has measured cheaper.
+const togetherFrom = 3
+
+// sharedSync runs one sync of a directory's file system at a time.
+type sharedSync struct {
+	begun atomic.Uint64 // syncs so far
+	// failed is set after an error. The kernel reports it only once, and not for which file, so
+	// from then on only the sync of each file can be trusted.
+	failed atomic.Bool
+
+	mu    sync.Mutex // held during a sync
+	ended uint64     // the value of begun in the last sync that has succeeded
+}
+
+// MustFlush reports whether the unsynced records have reached flush.messages.
+func (l *Log) MustFlush() bool {
+	return l.EndOffset()-l.recovery.Load() >= l.config.Load().FlushMessages
+}
+
+// FlushTogether moves the recovery points of logs of this directory to their current ends, if one
+// sync for all is cheaper. It leaves out the logs that have more to sync than the records of the
+// active segment. The caller must still Flush each log, which is free for the others.
+func (d *Dir) FlushTogether(logs []*Log) {
+	if len(logs) < min(cmp.Or(d.o.SyncAllFrom, togetherFrom), togetherFrom) || !d.hasSyncer() {
+		return
+	}
+	// The sync also waits for what other topics and programs have written.
+	if s, ok := d.syncer.(interface{ Backlogged() bool }); ok && s.Backlogged() {
+		return
+	}
+	marks := make([]writtenMark, len(logs))
+	for i, l := range logs {
+		cuts, active := l.cuts.Load(), l.view.Load().active()
+		marks[i] = writtenMark{cuts, active, active.next()}
+	}
+	if d.syncShared(logs[0], marks[0].active) {
+		for i, l := range logs {
+			l.noteSynced(marks[i])
+		}
+	}
+}
+
+// hasSyncer reports whether a sync of the file system covers all files of the directory.
+func (d *Dir) hasSyncer() bool {
+	return d.syncer != nil && !d.linked.Load() && !d.together.failed.Load() && d.Err() == nil
+}
+
+// syncShared reports whether everything that was written before the call is durable.
+func (d *Dir) syncShared(l *Log, s *segment) bool {
+	t := &d.together
+	before := t.begun.Load()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ended > before || t.failed.Load() {
+		return t.ended > before
+	}
+	this := t.begun.Add(1)
+	d.waits.Begin()
+	defer d.waits.End()
+	if d.syncer.SyncAll() != nil {
+		t.failed.Store(true)
+		return false
+	}
+	// XFS, and ext4 without a journal, can leave the last writes of that sync in the disk's cache.
+	// The sync of any file flushes it.
+	if l.syncActive(s) {
+		t.ended = this
+	}
+	return t.ended == this
+}
+
+// syncActive syncs the records of a segment, and reports whether that has succeeded.
+func (l *Log) syncActive(s *segment) bool {
+	l.flushing.Lock() // a concurrent Flush must not miss the error
+	defer l.flushing.Unlock()
+	f, err := s.log.use()
+	if err != nil {
+		return false // Flush decides what that means
+	}
+	defer s.log.release()
+	if err = f.Sync(); err != nil {
+		_ = l.fail(err) // Flush returns it
+	}
+	return err == nil
+}
+
+// writtenMark is the end of a log before a sync.
+type writtenMark struct {
+	cuts   uint64
+	active *segment
+	end    kafka.Offset
+}
+
+// noteSynced moves the recovery point to m, if a Flush would have synced nothing but its records.
+func (l *Log) noteSynced(m writtenMark) {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.view.Load().active()
+	if s != m.active || l.cuts.Load() != m.cuts || l.writableLocked() != nil || l.recovery.Load() < s.base {
+		return
+	}
+	if l.newDir.Load() || l.namesDirty.Load() || len(l.unsynced) > 0 || s.indexUnsynced.Load() || l.sealedUnsynced() || !l.epochs.written(m.end) {
+		return
+	}
+	l.recovery.Store(max(l.recovery.Load(), m.end))
+}

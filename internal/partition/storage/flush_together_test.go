@@ -1,0 +1,143 @@
+package storage
+
+import (
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// writtenLogs returns five logs, each with one synced record and one that isn't.
+func writtenLogs(t *testing.T, fsys *vfs.Mem) (d *Dir, logs []*Log) {
+	t.Helper()
+	d = newDir(t, fsys)
+	c := DefaultConfig()
+	c.SegmentBytes = 1000
+	for i := range int32(5) {
+		l, err := d.Create(kafka.TopicPartition{Topic: "t", Partition: i}, kafka.TopicID{1}, c, time.UnixMilli(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		write(t, l, 1, 10)
+		if err := l.Flush(1); err != nil {
+			t.Fatal(err)
+		}
+		write(t, l, 1, 10)
+		logs = append(logs, l)
+	}
+	return d, logs
+}
+
+func wantRecoveryPoints(t *testing.T, logs []*Log, want ...kafka.Offset) {
+	t.Helper()
+	var got []kafka.Offset
+	for _, l := range logs {
+		got = append(got, l.RecoveryPoint())
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("recovery points %v, want %v", got, want)
+	}
+}
+
+// overtaken is a Syncer after whose sync something else happens first.
+type overtaken struct {
+	vfs.Syncer
+	by func()
+}
+
+func (o overtaken) SyncAll() error {
+	defer o.by()
+	return o.Syncer.SyncAll()
+}
+
+// One sync covers the records that were there before it, unless the log has changed otherwise.
+func TestFlushTogether(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, logs := writtenLogs(t, fsys)
+	write(t, logs[1], 1, 900) // rolls
+	d.syncer = overtaken{d.syncer, func() {
+		write(t, logs[2], 1, 10)
+		if err := logs[3].TruncateTo(1, time.UnixMilli(0)); err != nil {
+			t.Error(err)
+		}
+		write(t, logs[3], 1, 10)
+	}}
+	d.FlushTogether(logs)
+	wantRecoveryPoints(t, logs, 2, 1, 2, 1, 2)
+	after := fsys.Crash(rand.New(rand.NewPCG(1, 1)))
+	if st, err := after.Stat(logs[4].view.Load().active().log.path()); err != nil || st.Size() != logs[4].Size() {
+		t.Errorf("after a power cut: %v, %v", st, err)
+	}
+}
+
+// The kernel reports a failed write to only one sync of the file system. No later one counts.
+func TestFlushTogetherAfterError(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, logs := writtenLogs(t, fsys)
+	d.o.SyncAllFrom = 1
+	fsys.SetFault(func(o vfs.Op) error {
+		if o.Kind == vfs.OpSyncAll {
+			return syscall.EIO
+		}
+		return nil
+	})
+	d.FlushTogether(logs)
+	fsys.SetFault(nil)
+	d.FlushTogether(logs)
+	wantRecoveryPoints(t, logs, 1, 1, 1, 1, 1)
+	if all, err := d.CanSyncAll(); all || err != nil {
+		t.Errorf("a stop would trust the sync of all: %v", err)
+	}
+}
+
+// The background work visits only the logs that may need it, and misses none of those.
+func TestChores(t *testing.T) {
+	d, logs := writtenLogs(t, vfs.NewMem())
+	now := time.UnixMilli(0).Add(time.Hour)
+	f := func(want ...*Log) {
+		t.Helper()
+		if got := d.FlushDue(now); !slices.Equal(got, want) || len(d.chores.logs) != len(want) {
+			t.Errorf("%d logs are due and %d listed, want %d", len(got), len(d.chores.logs), len(want))
+		}
+		for _, l := range want {
+			if err := l.FlushAt(now); err != nil {
+				t.Fatal(err)
+			}
+		}
+		now = now.Add(time.Hour)
+	}
+	f()
+	write(t, logs[1], 1, 900) // rolls
+	f(logs[1])
+	c := *logs[2].Config()
+	c.FlushInterval = time.Second
+	logs[2].SetConfig(c)
+	f(logs[2])
+	f()
+	write(t, logs[2], 1, 10)
+	f(logs[2])
+}
+
+// The checkpoint of the high watermarks visits no log while none has moved.
+func TestIdleCheckpoint(t *testing.T) {
+	d, logs := writtenLogs(t, vfs.NewMem())
+	visits := 0
+	file := &d.checkpoints.files[highWatermarks]
+	file.offset = func(l *Log) (kafka.Offset, bool) { visits++; return l.HighWatermark(), true }
+	f := func(want int) {
+		t.Helper()
+		visits = 0
+		if err := d.CheckpointHighWatermarks(); err != nil || visits != want {
+			t.Errorf("%d visits, want %d: %v", visits, want, err)
+		}
+	}
+	f(5)
+	f(0)
+	logs[0].SetHighWatermark(1)
+	f(5)
+	f(0)
+}
