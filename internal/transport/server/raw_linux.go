@@ -2,6 +2,7 @@ package server
 
 import (
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -71,7 +72,7 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 	s := &rawSocket{conn: conn, onRead: onRead, onEmpty: onEmpty, onSent: onSent}
 	s.read = func(fd uintptr) bool {
 		for {
-			n, err := unix.Read(int(fd), s.onRead())
+			n, err := transfer(unix.SYS_READ, fd, s.onRead())
 			switch err {
 			case nil:
 				s.readN = n
@@ -93,7 +94,7 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 			if s.more {
 				n, err = unix.SendmsgN(int(fd), s.out, nil, nil, unix.MSG_MORE|unix.MSG_NOSIGNAL)
 			} else {
-				n, err = unix.Write(int(fd), s.out) // cheaper
+				n, err = transfer(unix.SYS_WRITE, fd, s.out) // cheaper
 			}
 			if n > 0 && err == nil {
 				s.out = s.out[n:]
@@ -135,6 +136,22 @@ func newRawSocket(conn syscall.RawConn, onRead func() []byte, onEmpty func(), on
 		return true
 	}
 	return s
+}
+
+// transfer reads or writes a socket that doesn't block. It keeps a small call secret from Go's
+// scheduler, which would otherwise wake its monitor thread to watch the call.
+func transfer(call, fd uintptr, b []byte) (int, error) {
+	var n uintptr
+	var errno syscall.Errno
+	if len(b) <= gather {
+		n, _, errno = syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	} else {
+		n, _, errno = syscall.Syscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	}
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
 }
 
 // maxSendfile limits the size of a single call, to prevent a connection with a fast peer from
