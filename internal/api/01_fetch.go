@@ -447,6 +447,7 @@ func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
 		}
 	} else { // a change may not be enough
 		p.Resume = func(r *rpc.Request, expired bool) *rpc.Pending {
+			expired = expired || !r.Now.Before(deadline) // constant changes can forestall the timer
 			if look(r); expired || c.urgent || c.size >= c.minSize || enough(c.reader, c.open, c.minSize) {
 				c.respond(r)
 				return nil

@@ -67,6 +67,14 @@ func TestIdleFollower(t *testing.T) {
 		t.Error("the first record after a minute makes the follower lag")
 	}
 	s.end(s.begin(from{1, "a", 0, 1, 0}))
+	forget := fetchReq(s.v)
+	forget.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{TopicID: topicID(1), Partitions: []int32{2}}}
+	forget.SessionID, forget.SessionEpoch = s.id, s.epoch
+	s.edit(forget)
+	if s.end(w.begin(w.Fetch, forget)); lags(2) {
+		t.Error("a partition that has just left the session lags")
+	}
+	s.end(s.begin(from{1, "a", 2, 1, 0}))
 
 	fence := func(to int8) {
 		c := schema.NewBrokerRegistrationChangeRecord()
@@ -112,5 +120,10 @@ func TestIdleConsumer(t *testing.T) {
 	}
 	if got := s.end(r, nil); got != "1-3[x]1 1-9[y]1" {
 		t.Errorf("got %s", got)
+	}
+	r, p = s.begin(from{1, "a", 3, 1, 0}, from{1, "a", 9, 1, 0})
+	w.fill(to{1, "a", 3, nil}, "z")
+	if r.Now = r.Now.Add(time.Second); p.Resume(r, false) != nil {
+		t.Error("a change makes the fetch wait beyond its deadline")
 	}
 }

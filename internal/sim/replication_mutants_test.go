@@ -173,6 +173,7 @@ var replicationMutants = []struct {
 	}, blackouts},
 	{"FollowerUnsynced", "with flush.messages=1, a follower syncs records before it confirms them", []mutant.Edit{
 		{"partition/fetchloop/copier.go", `replica.SyncCopies(c.syncs)`, ``},
+		{"partition/fetchloop/copier.go", `p.replica.SyncedPosition()`, `p.replica.Position()`},
 	}, blackouts},
 	{"LeaderUnsynced", "with flush.messages=1, a leader commits and acknowledges only what it has synced", []mutant.Edit{
 		{"partition/replica/append.go", `r.unsynced.acks.push(ack)`, `r.awaitCommitLocked(ack)`},

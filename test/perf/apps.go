@@ -27,6 +27,7 @@ type app struct {
 	synced      bool // flush.messages=1
 	catchesUp   bool // another consumer reads old records from the disk
 	stage       stage
+	longer      int // multiplies the time of the measurement, so that it includes rare work
 }
 
 // stage says which clusters a load needs.
@@ -35,7 +36,7 @@ type stage int
 const (
 	adjacent stage = iota
 	zoned          // the nodes reach each other with a delay
-	crowded        // the topic is never deleted, and Kafka is left out because it would take too long
+	crowded        // one long round, and without Kafka, which would take too long
 )
 
 const usualLinger = 5 * time.Millisecond
@@ -48,15 +49,16 @@ var apps = []app{
 	{name: "durable", about: "common with flush.messages=1", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger, synced: true},
 	{name: "backlog", about: "common and a reader of old data", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger, catchesUp: true},
 	{name: "sparse", about: "3,000 partitions", partitions: 3000, producers: 2, groups: 1, rate: 500, size: 200, linger: usualLinger},
-	{name: "idle", about: "3,000 partitions, no records", partitions: 3000, groups: 1},
+	{name: "idle", about: "3,000 partitions, no records", partitions: 3000, groups: 1, longer: 3},
 	{name: "zones", about: "common, 2 ms between the nodes", partitions: 100, producers: 4, groups: 1, rate: 10000, size: 1024, linger: usualLinger, stage: zoned},
-	{name: "crowd", about: "30,000 partitions, no clients", partitions: 30000, stage: crowded},
+	{name: "crowd", about: "30,000 partitions, no clients", partitions: 30000, stage: crowded, longer: 25},
 }
 
 // appSample is the result of one round.
 type appSample struct {
 	CPU      float64 // of all nodes, in percent of a core
 	MB       float64 // resident memory of the largest node
+	OldMB    float64 // read from the backlog per second
 	Rate     float64 // acknowledged records per second
 	P50, P99 float64 // ms from the time when a record was due until its acknowledgement
 	ReadP99  float64 // and until a consumer had it
@@ -75,7 +77,8 @@ func (all appSamples) median() appSample {
 	}
 	return appSample{
 		CPU: of(func(s appSample) float64 { return s.CPU }), MB: of(func(s appSample) float64 { return s.MB }),
-		Rate: of(func(s appSample) float64 { return s.Rate }), P50: of(func(s appSample) float64 { return s.P50 }),
+		OldMB: of(func(s appSample) float64 { return s.OldMB }),
+		Rate:  of(func(s appSample) float64 { return s.Rate }), P50: of(func(s appSample) float64 { return s.P50 }),
 		P99: of(func(s appSample) float64 { return s.P99 }), ReadP99: of(func(s appSample) float64 { return s.ReadP99 }),
 	}
 }
@@ -152,10 +155,14 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 		for n < len(loads) && loads[n].partitions == loads[0].partitions && loads[n].synced == loads[0].synced {
 			n++
 		}
-		for round := range o.rounds {
+		rounds := o.rounds
+		if loads[0].stage == crowded {
+			rounds = 1
+		}
+		for round := range rounds {
 			for _, h := range hosts {
 				for i, a := range loads[:n] {
-					s, err := h.run(a, o.scaled(4*time.Second), o.scaled(12*time.Second), i < n-1 || a.stage == crowded)
+					s, err := h.run(a, o.scaled(4*time.Second), o.scaled(12*time.Second)*time.Duration(max(a.longer, 1)), i < n-1 || a.stage == crowded)
 					if err != nil {
 						return fmt.Errorf("%s on %s, round %d: %w", a.name, h.name, round+1, err)
 					}
@@ -189,6 +196,9 @@ func (r *report) printApps(w io.Writer) {
 			note := ""
 			if a.overloads(s) {
 				note = " overloaded"
+			}
+			if a.catchesUp {
+				note += fmt.Sprintf(" %.0f MB/s of old records", s.OldMB)
 			}
 			fmt.Fprintf(w, "%-8s %-10s %7.2f %9s %6.0f %10.0f %8.1f %8.1f %9.1f%s\n", a.name, name, s.CPU, ratio, s.MB, s.Rate, s.P50, s.P99, s.ReadP99, note)
 		}

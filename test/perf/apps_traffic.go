@@ -90,6 +90,7 @@ func (t *appRun) measure(d time.Duration) (s appSample) {
 	<-time.After(d)
 	t.measuring.Store(false)
 	after, _ := t.cost()
+	s.OldMB = float64(t.oldBytes.Load()) / 1e6 / d.Seconds()
 	s.CPU = (after - before) / time.Since(begin).Seconds() * 100
 	for _, pid := range t.pids() {
 		_, mb := cost(pid)

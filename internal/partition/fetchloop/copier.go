@@ -291,7 +291,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	c.syncDirty()
 	for _, p := range c.dirty {
 		p.queued = false
-		at, ok := p.replica.Position()
+		at, ok := p.replica.SyncedPosition()
 		follows := ok && at.Leader == c.leader
 		if p.removed || !p.retry.IsZero() || !follows {
 			if p.known {
@@ -331,8 +331,7 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 	return req
 }
 
-// syncDirty syncs the partitions of the next request if flush.messages demands it, because that
-// request confirms their records to the leader.
+// syncDirty syncs the partitions of the next request together, if flush.messages demands it.
 func (c *Copier) syncDirty() {
 	for _, p := range c.dirty {
 		if !p.removed && p.replica.Log().MustFlush() {

@@ -9,44 +9,47 @@ package replica
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// unsynced is what a leader's records wait for. It is guarded by Replica.mu.
+// unsynced is what a leader's records wait for.
 type unsynced struct {
-	end       kafka.Offset // of the newest append that must be synced, or 0
-	acks      ackQueue
-	requested bool // the replica was passed to Options.Sync, and SyncLeaders hasn't finished with it
+	// requested is set from the call of Options.Sync until that sync has ended.
+	requested atomic.Bool
+
+	// These are guarded by Replica.mu.
+	end  kafka.Offset // of the newest append that must be synced, or 0
+	acks ackQueue
 }
 
 // requireSyncLocked holds the high watermark until the log is synced up to end.
 func (r *Replica) requireSyncLocked(a *after, end kafka.Offset) {
-	u := &r.unsynced
-	u.end = max(u.end, end)
+	r.unsynced.end, a.sync = max(r.unsynced.end, end), true
 	r.leader.Hold(r.Log().RecoveryPoint())
-	a.sync, u.requested = a.sync || !u.requested, true
 }
 
 // SyncLeaders syncs the leaders that were passed to Options.Sync, and lets their records count.
 func SyncLeaders(now func() time.Time, leaders []*Replica) {
-	flush(leaders)
-	var w Wakeups
-	at := now()
-	for _, r := range leaders {
-		_ = r.stepLater(&w, func(a *after) error { r.syncedLocked(a, at); return nil })
-	}
-	w.Deliver()
+	flush(leaders, func(synced []*Replica) {
+		var w Wakeups
+		at := now()
+		for _, r := range synced {
+			r.unsynced.requested.Store(false)
+			_ = r.stepLater(&w, func(a *after) error { r.syncedLocked(a, at); return nil })
+		}
+		w.Deliver()
+	})
 }
 
 func (r *Replica) syncedLocked(a *after, now time.Time) {
-	u := &r.unsynced
-	if u.requested = false; r.leader == nil {
+	if r.leader == nil {
 		return
 	}
-	synced := r.Log().RecoveryPoint()
+	u, synced := &r.unsynced, r.Log().RecoveryPoint()
 	for u.acks.n > 0 && u.acks.ring[u.acks.head].end <= synced {
 		r.awaitCommitLocked(u.acks.pop())
 	}
@@ -59,13 +62,22 @@ func (r *Replica) syncedLocked(a *after, now time.Time) {
 	r.applyLocked(a, r.leader.Appended(r.leader.LogEnd(), now))
 }
 
-// SyncCopies syncs followers whose unsynced records have reached flush.messages. Call it before a
-// fetch reports their positions to the leader.
-func SyncCopies(followers []*Replica) { flush(followers) }
+// SyncCopies syncs followers at once, so that SyncedPosition doesn't sync one after the other.
+func SyncCopies(followers []*Replica) { flush(followers, func([]*Replica) {}) }
 
-// flush syncs the logs of replicas up to their current ends. A replica whose sync fails goes
-// offline.
-func flush(replicas []*Replica) {
+// SyncedPosition is like Position, but first syncs the records if flush.messages demands it,
+// because a fetch confirms them to the leader.
+func (r *Replica) SyncedPosition() (p Position, ok bool) {
+	for p, ok = r.Position(); ok && r.Log().MustFlush(); p, ok = r.Position() {
+		SyncCopies([]*Replica{r})
+	}
+	return p, ok
+}
+
+// flush syncs the logs of replicas up to their current ends, and passes each to done as soon as its
+// own sync has ended. A replica whose sync fails goes offline. One that moves to another directory
+// meanwhile may remain unsynced.
+func flush(replicas []*Replica, done func([]*Replica)) {
 	if len(replicas) == 0 {
 		return
 	}
@@ -73,12 +85,11 @@ func flush(replicas []*Replica) {
 		replica *Replica
 		log     *storage.Log
 		end     kafka.Offset
-		err     error
 	}
 	jobs, logs := make([]job, len(replicas)), make([]*storage.Log, len(replicas))
 	for i, r := range replicas {
 		logs[i] = r.Log()
-		jobs[i] = job{replica: r, log: logs[i], end: logs[i].EndOffset()}
+		jobs[i] = job{r, logs[i], logs[i].EndOffset()}
 	}
 	for len(logs) > 0 {
 		dir, n := logs[0].Dir(), 0
@@ -91,28 +102,31 @@ func flush(replicas []*Replica) {
 		dir.FlushTogether(logs[:n])
 		logs = logs[n:]
 	}
-	jobs = slices.DeleteFunc(jobs, func(j job) bool { return j.log.RecoveryPoint() >= j.end })
+	var covered []*Replica
+	jobs = slices.DeleteFunc(jobs, func(j job) bool {
+		if j.log.RecoveryPoint() < j.end {
+			return false
+		}
+		covered = append(covered, j.replica)
+		return true
+	})
+	done(covered)
 	parallel := replicas[0].set.opts.Parallel
 	if parallel == nil {
 		parallel = inTurn
 	}
-	parallel(len(jobs), func(i int) { jobs[i].err = jobs[i].log.FlushAwaited(jobs[i].end) })
-	for _, j := range jobs {
-		if r := j.replica; j.err != nil && !r.failSync(j.log, j.err) {
-			flush([]*Replica{r})
+	parallel(len(jobs), func(i int) {
+		r, log := jobs[i].replica, jobs[i].log
+		if err := log.FlushAwaited(jobs[i].end); err != nil {
+			_ = r.step(func(*after) error {
+				if r.Log() == log { // a move closes the old log
+					r.failLocked(err)
+				}
+				return nil
+			})
 		}
-	}
-}
-
-// failSync takes the replica offline, unless it has moved to another directory, which closes log.
-func (r *Replica) failSync(log *storage.Log, err error) (failed bool) {
-	_ = r.step(func(*after) error {
-		if failed = r.Log() == log; failed {
-			r.failLocked(err)
-		}
-		return nil
+		done([]*Replica{r})
 	})
-	return failed
 }
 
 // inTurn is the default for Options.Parallel.

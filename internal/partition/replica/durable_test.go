@@ -54,8 +54,10 @@ func TestSyncBesideFollowers(t *testing.T) {
 	var late *sent
 	w.unsynced = nil
 	SyncLeaders(func() time.Time { // called when the disk has answered
-		late = appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
-		_, _ = w.fetch(r, 2, 3)
+		if late == nil && r.Log().RecoveryPoint() > 0 {
+			late = appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
+			_, _ = w.fetch(r, 2, 3)
+		}
 		return t0
 	}, []*Replica{r})
 	for _, s := range []*sent{all, one, duplicate} {
@@ -106,9 +108,12 @@ func TestWakeups(t *testing.T) {
 	if _, err := r.Append(t0, v, AppendOptions{Origin: record.Client, Since: kafka.NoLeaderEpoch, Wakeups: &later}, nil); err != nil || *woken+len(w.unsynced) > 0 {
 		t.Fatalf("woken too early, or %v", err)
 	}
+	if appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0)); len(w.unsynced) != 1 {
+		t.Error("another request's sync waits for the first request")
+	}
 	later.Deliver()
 	later.Deliver()
-	if *woken != 1 || !slices.Equal(w.unsynced, []*Replica{r}) {
+	if *woken != 2 || !slices.Equal(w.unsynced, []*Replica{r}) {
 		t.Errorf("woken %d times, %d syncs requested", *woken, len(w.unsynced))
 	}
 }

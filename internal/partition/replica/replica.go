@@ -258,6 +258,9 @@ func (r *Replica) SetMinISR(now time.Time, n int) {
 // Tick makes the leader propose the removal of lagging followers from the ISR. Call it every
 // LagMax/2.
 func (r *Replica) Tick(now time.Time) {
+	if !r.role.Load().leads {
+		return
+	}
 	_ = r.step(func(a *after) error {
 		if r.leader != nil {
 			r.applyLocked(a, r.leader.Tick(now))
@@ -357,6 +360,9 @@ func (w *Watch) Unwatch() {
 		return
 	}
 	r.mu.Lock()
+	if w.Session != nil && r.leader != nil {
+		r.leader.StillFetching(w.Session.last())
+	}
 	if w.Log {
 		r.followers.remove(w)
 	} else {

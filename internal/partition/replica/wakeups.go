@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ type Wakeups struct {
 
 // Deliver notifies the watches, requests the syncs, and empties w. No lock may be held.
 func (w *Wakeups) Deliver() {
+	w.syncs = slices.DeleteFunc(w.syncs, func(r *Replica) bool { return r.unsynced.requested.Swap(true) })
 	if len(w.syncs) > 0 {
 		w.syncs[0].set.opts.Sync(w.syncs)
 	}

@@ -18,7 +18,10 @@ func (d *Dir) CheckpointStartOffsets() error { return d.checkpoint(startOffsets)
 
 // CheckpointHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
 // mu.
-func (d *Dir) CheckpointHighWatermarks() error {
+func (d *Dir) CheckpointHighWatermarks() error { return d.checkpoint(highWatermarks) }
+
+// CheckpointMovedHighWatermarks is for a timer. It visits no log unless a high watermark has moved.
+func (d *Dir) CheckpointMovedHighWatermarks() error {
 	if !d.checkpoints.highWatermarksDue() {
 		return cmp.Or(d.checkPresent(), d.Err())
 	}

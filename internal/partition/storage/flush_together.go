@@ -6,6 +6,8 @@ package storage
 
 import (
 	"cmp"
+	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -47,7 +49,7 @@ func (d *Dir) FlushTogether(logs []*Log) {
 		cuts, active := l.cuts.Load(), l.view.Load().active()
 		marks[i] = writtenMark{cuts, active, active.next()}
 	}
-	if d.syncShared(logs[0], marks[0].active) {
+	if d.syncShared(logs) {
 		for i, l := range logs {
 			l.noteSynced(marks[i])
 		}
@@ -60,7 +62,7 @@ func (d *Dir) hasSyncer() bool {
 }
 
 // syncShared reports whether everything that was written before the call is durable.
-func (d *Dir) syncShared(l *Log, s *segment) bool {
+func (d *Dir) syncShared(logs []*Log) bool {
 	t := &d.together
 	before := t.begun.Load()
 	t.mu.Lock()
@@ -71,22 +73,30 @@ func (d *Dir) syncShared(l *Log, s *segment) bool {
 	this := t.begun.Add(1)
 	d.waits.Begin()
 	defer d.waits.End()
-	if d.syncer.SyncAll() != nil {
-		t.failed.Store(true)
+	if err := d.syncer.SyncAll(); err != nil {
+		if !errors.Is(err, errors.ErrUnsupported) {
+			t.failed.Store(true)
+			d.note("could not sync the file system; syncing single files from now on, which is slower", "dir", d.path, "error", err)
+		}
 		return false
 	}
 	// XFS, and ext4 without a journal, can leave the last writes of that sync in the disk's cache.
-	// The sync of any file flushes it.
-	if l.syncActive(s) {
+	// The sync of any file flushes it. It also reports a failed journal, which syncfs does only
+	// since Linux 5.17.
+	if slices.ContainsFunc(logs, (*Log).syncActive) {
 		t.ended = this
 	}
 	return t.ended == this
 }
 
-// syncActive syncs the records of a segment, and reports whether that has succeeded.
-func (l *Log) syncActive(s *segment) bool {
-	l.flushing.Lock() // a concurrent Flush must not miss the error
+// syncActive syncs the records of the active segment, unless the log is busy. It reports whether
+// it has done so.
+func (l *Log) syncActive() bool {
+	if !l.flushing.TryLock() { // a concurrent Flush could miss the error
+		return false
+	}
 	defer l.flushing.Unlock()
+	s := l.view.Load().active()
 	f, err := s.log.use()
 	if err != nil {
 		return false // Flush decides what that means
@@ -107,7 +117,9 @@ type writtenMark struct {
 
 // noteSynced moves the recovery point to m, if a Flush would have synced nothing but its records.
 func (l *Log) noteSynced(m writtenMark) {
-	l.flushing.Lock()
+	if !l.flushing.TryLock() { // the other logs must not wait
+		return
+	}
 	defer l.flushing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()

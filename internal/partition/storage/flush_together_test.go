@@ -131,7 +131,7 @@ func TestIdleCheckpoint(t *testing.T) {
 	f := func(want int) {
 		t.Helper()
 		visits = 0
-		if err := d.CheckpointHighWatermarks(); err != nil || visits != want {
+		if err := d.CheckpointMovedHighWatermarks(); err != nil || visits != want {
 			t.Errorf("%d visits, want %d: %v", visits, want, err)
 		}
 	}

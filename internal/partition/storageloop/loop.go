@@ -443,7 +443,7 @@ func (d *dirLoop) checkpoint() {
 			return
 		case <-hw.C:
 			if !d.exhausted() {
-				err = d.dir.CheckpointHighWatermarks()
+				err = d.dir.CheckpointMovedHighWatermarks()
 			}
 		case <-recovery.C:
 			if !d.exhausted() {

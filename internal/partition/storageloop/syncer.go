@@ -13,6 +13,7 @@ import (
 // while it has work. The leaders that arrive during one sync share the next.
 type Syncer struct {
 	running sync.WaitGroup
+	slow    chan struct{} // has a token for each round that was left behind
 
 	mu      sync.Mutex
 	waiting map[*storage.Dir][]*replica.Replica // has an entry while the goroutine runs
@@ -21,7 +22,7 @@ type Syncer struct {
 
 // NewSyncer returns a Syncer without work.
 func NewSyncer() *Syncer {
-	return &Syncer{waiting: map[*storage.Dir][]*replica.Replica{}}
+	return &Syncer{slow: make(chan struct{}, slowRounds), waiting: map[*storage.Dir][]*replica.Replica{}}
 }
 
 // Add implements replica.Options.Sync.
@@ -36,11 +37,34 @@ func (s *Syncer) Add(leaders []*replica.Replica) {
 		others, runs := s.waiting[dir]
 		s.waiting[dir] = append(others, r)
 		if !runs {
-			s.running.Go(func() {
-				for all := s.take(dir); all != nil; all = s.take(dir) {
-					replica.SyncLeaders(time.Now, all)
-				}
-			})
+			s.running.Go(func() { s.run(dir) })
+		}
+	}
+}
+
+// One log can take long, for example with a gigabyte to sync. So the next round begins after
+// roundPatience at the latest, unless slowRounds are already left behind. The values are guesses.
+const (
+	roundPatience = 50 * time.Millisecond
+	slowRounds    = 4
+)
+
+func (s *Syncer) run(dir *storage.Dir) {
+	for leaders := s.take(dir); leaders != nil; leaders = s.take(dir) {
+		ended := make(chan struct{})
+		s.running.Go(func() {
+			replica.SyncLeaders(time.Now, leaders)
+			close(ended)
+		})
+		select {
+		case <-ended:
+			continue
+		case <-time.After(roundPatience):
+		}
+		select {
+		case <-ended:
+		case s.slow <- struct{}{}:
+			s.running.Go(func() { <-ended; <-s.slow })
 		}
 	}
 }

@@ -689,6 +689,7 @@ func (c *conn) resume() {
 		}
 		c.s.wheel.remove(&s.node)
 		c.holding = nil
+		c.tick(time.Now()) // this loop can go on for long
 		s.req.Now = c.now
 		s.req.Response = rpc.Response{Buf: s.buf[:0], Parts: s.req.Response.Parts[:0]}
 		c.enter(s, local)
