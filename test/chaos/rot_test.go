@@ -171,8 +171,9 @@ func TestLostRecords(t *testing.T) {
 		kgo.ConsumeTopics(), kgo.FetchMaxWait(100*time.Millisecond), kgo.MetadataMinAge(100*time.Millisecond))
 	c.must(err)
 	defer client.Close()
+	padding := strings.Repeat(" ", 40_000) // the leader would serve a small record from memory
 	for i := range 9 {
-		c.must(client.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint("record ", i))).FirstErr())
+		c.must(client.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint("record ", i, padding))).FirstErr())
 	}
 	for _, n := range c.nodes {
 		file := c.segmentsOf(n, topic, 0)[0]

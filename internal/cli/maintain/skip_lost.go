@@ -26,8 +26,9 @@ Each broker looks for a good copy once more, and drops only the offsets in this 
 It keeps the damaged bytes in an .aside file. Consumers then see a gap, as in a compacted topic.
 `
 
-// skipTimeout is how long a broker may take to write a segment again. The value is a guess.
-const skipTimeout = 5 * time.Minute
+// skipTimeout is how long a broker may take to write a segment again. After skipExplain, the tool
+// says what it waits for. The values are guesses.
+const skipTimeout, skipExplain = 5 * time.Minute, 10 * time.Second
 
 // RunSkipLost implements highwater skip-lost.
 func RunSkipLost(e *tool.Env) int { return runMaintenance(e, skipLostCommand) }
@@ -58,9 +59,20 @@ func skipLostCommand(m *maintenance) error {
 		return tool.Exit(1)
 	}
 	brokers := slices.Sorted(maps.Keys(lost))
+	for _, id := range brokers {
+		for _, d := range lost[id] {
+			if all := d.Together; all != (repair.Span{}) && (all.First < skip.First || all.End-1 > skip.Last) {
+				return fmt.Errorf("broker %d has more lost ranges in the same segment, and can only drop them together; run %s", id, d.SkipCommand(tp))
+			}
+		}
+	}
 	m.Env.Printf("These offsets of %v will be dropped for good:\n", tp)
 	for _, id := range brokers {
-		m.Env.Printf("  on broker %d: %s\n", id, strings.Join(lost[id], ", "))
+		var ranges []string
+		for _, d := range lost[id] {
+			ranges = append(ranges, d.Offsets())
+		}
+		m.Env.Printf("  on broker %d: %s\n", id, strings.Join(ranges, ", "))
 	}
 	if err := m.confirm(); err != nil {
 		return err
@@ -70,8 +82,15 @@ func skipLostCommand(m *maintenance) error {
 			return fmt.Errorf("broker %d: %w", id, err)
 		}
 	}
+	explained := false
 	err = m.poll(func(waited time.Duration) (bool, error) {
 		_, left, err := m.damageWithin(skip, false)
+		if !explained && waited > skipExplain {
+			explained = true
+			for _, id := range slices.Sorted(maps.Keys(left)) {
+				m.Env.Printf("Still waiting for broker %d: %s.\n", id, left[id][0].Why)
+			}
+		}
 		if err == nil && len(left) > 0 && waited > skipTimeout {
 			err = fmt.Errorf("the offsets are still damaged on %s; highwater doctor says why", namedNodes("broker", slices.Sorted(maps.Keys(left))))
 		}
@@ -108,16 +127,16 @@ func (m *maintenance) parseSkip(topic, partition, offsets *tool.Option) (s repai
 
 // damageWithin returns the damaged ranges within a skip, by broker. With onlyLost, it leaves out
 // those that another replica may have.
-func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, map[kafka.BrokerID][]string, error) {
+func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, map[kafka.BrokerID][]survey.Damage, error) {
 	view, err := m.view(false)
 	if err != nil {
 		return nil, nil, err
 	}
-	lost := map[kafka.BrokerID][]string{}
+	lost := map[kafka.BrokerID][]survey.Damage{}
 	for id, r := range view.Reports {
 		for _, d := range r.Damage() {
 			if (d.Lost || !onlyLost) && d.Partition == (kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}) && s.First <= d.First && d.Last <= s.Last {
-				lost[id] = append(lost[id], d.Offsets())
+				lost[id] = append(lost[id], d)
 			}
 		}
 	}

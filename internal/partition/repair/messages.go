@@ -19,6 +19,9 @@ type Finding struct {
 	Last  kafka.Offset `json:"last"`
 	Lost  bool         `json:"lost"` // no other replica has them either
 	Why   string       `json:"why"`  // why they aren't repaired yet; empty before the first attempt
+	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
+	// at once.
+	Together Span `json:"together,omitzero"`
 }
 
 // Offsets returns the range as in "100-119".
@@ -26,6 +29,9 @@ func (f Finding) Offsets() string { return fmt.Sprintf("%d-%d", f.First, f.Last)
 
 // SkipCommand returns the command that lets the readers of a partition skip the range.
 func (f Finding) SkipCommand(p kafka.TopicPartition) string {
+	if f.Together != (Span{}) {
+		f.First, f.Last = f.Together.First, f.Together.End-1
+	}
 	return fmt.Sprintf("highwater skip-lost --topic %s --partition %d --offsets %s", p.Topic, p.Partition, f.Offsets())
 }
 

@@ -272,6 +272,14 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 			return nil, false
 		}
 	}
+	var lost []repair.Span
+	for _, p := range plans {
+		lost = append(lost, p.Lost...)
+	}
+	var together repair.Span
+	if len(lost) > 1 {
+		together = repair.Span{First: lost[0].First, End: lost[len(lost)-1].End}
+	}
 	for i, p := range plans {
 		why := err
 		if p.Why != nil {
@@ -281,7 +289,7 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 			left = append(left, repair.Finding{First: damage[i].First, Last: damage[i].End - 1, Why: why.Error()})
 		}
 		for _, s := range p.Lost {
-			left = append(left, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why.Error()})
+			left = append(left, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why.Error(), Together: together})
 		}
 	}
 	if skip != (repair.Span{}) && len(dropped) > 0 {
