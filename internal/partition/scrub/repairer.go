@@ -324,11 +324,7 @@ func (r *Repairer) replace(j *job, others *repair.Replicas, holders []kafka.Brok
 		}
 	}
 	damage := j.log.Damage()
-	fill, from, err := others.Whole(holders, j.sealed)
-	var aside []string
-	if err == nil {
-		aside, err = j.log.Replace(j.sealed, fillOf(fill), r.o.Now())
-	}
+	from, aside, err := r.replaceFromBest(j, others, holders)
 	if errors.Is(err, storage.ErrChanged) || j.sealed > j.log.EndOffset() {
 		j.sealed = 0
 	}
@@ -337,6 +333,28 @@ func (r *Repairer) replace(j *job, others *repair.Replicas, holders []kafka.Brok
 		r.repaired(j.log, damage, []kafka.BrokerID{from}, aside, nil)
 	}
 	return err
+}
+
+// replaceFromBest tries the holders in turn. One with a gap that this log can't explain comes last.
+func (r *Repairer) replaceFromBest(j *job, others *repair.Replicas, holders []kafka.BrokerID) (from kafka.BrokerID, aside []string, err error) {
+	var answers []string
+	queue := slices.Clone(holders)
+	for i := 0; i < len(queue); i++ {
+		var fill repair.Fill
+		if fill, from, err = others.Whole(queue[i:i+1], j.sealed); err == nil {
+			aside, err = j.log.Replace(j.sealed, fillOf(fill), i >= len(holders), r.o.Now())
+			if passing(err) {
+				return from, aside, err
+			}
+			err = fmt.Errorf("copy the log of broker %d: %w", from, err)
+		}
+		if errors.Is(err, storage.ErrUnproven) {
+			queue = append(queue, from)
+		} else {
+			answers = append(answers, err.Error())
+		}
+	}
+	return kafka.NoBroker, nil, errors.New(strings.Join(answers, "; "))
 }
 
 func (r *Repairer) repaired(l *storage.Log, damage []storage.Damage, from []kafka.BrokerID, aside []string, dropped []repair.Span) {

@@ -428,3 +428,64 @@ func TestFailedAfterCleanStart(t *testing.T) {
 		n.verify()
 	})
 }
+
+// TestSourceHidesBatch has sources that pass over a batch without an error, as Kafka does if the
+// length of a segment's first batch is damaged. The log should keep what only that batch says.
+func TestSourceHidesBatch(t *testing.T) {
+	// The batch at offset 2 is damaged. The words are keys; "-" makes a tombstone.
+	const history = "early deleted a txn b late -deleted abort a b"
+	f := func(name string, hidden kafka.Offset, sources int, want string) {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 1, true)
+			w.run(func() {
+				for _, key := range strings.Fields(history) {
+					o, value := record.DefaultBatchOptions(0), []byte("value")
+					if key == "txn" {
+						o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 2, 0, 0, true
+					} else if key[0] == '-' {
+						key, value = key[1:], nil
+					}
+					builder := record.NewBuilder(o)
+					builder.Append(w.now.UnixMilli(), []byte(key), value)
+					var b record.Batch
+					b, err := builder.AppendTo(nil)
+					if w.must(err); key == "abort" {
+						b = record.MarkerBatch(0, 0, w.now.UnixMilli(), 2, 0, record.Marker{Type: record.Abort})
+					}
+					b.SetBaseOffset(w.end())
+					b.SetPartitionLeaderEpoch(0)
+					w.history = append(w.history, b)
+					for i, n := range w.nodes {
+						if i == 0 || b.BaseOffset() != 2 && (i > sources || b.BaseOffset() != hidden) {
+							n.append(b)
+						}
+					}
+				}
+				n := w.nodes[0]
+				n.sync()
+				n.flip(n.batches()[2], 40, 0)
+				n.check()
+				n.repairer.Step()
+				got := "repaired"
+				if len(n.log().Damage()) > 0 {
+					got = "refused"
+				} else if slices.ContainsFunc(slices.Collect(maps.Values(n.files(isAside))), func(b []byte) bool { return bytes.Contains(b, w.history[hidden]) }) {
+					got = "aside"
+				} else {
+					n.verify()
+				}
+				if got != want {
+					w.failf("%s, want %s", got, want)
+				}
+			})
+		})
+	}
+	f("superseded", 4, 2, "repaired")
+	f("aborted", 3, 2, "repaired")
+	f("record", 5, 2, "refused")
+	f("tombstone", 6, 2, "refused")
+	f("marker", 7, 2, "refused")
+	f("record, and a good source", 5, 1, "repaired")
+	f("before the damage", 0, 2, "aside")
+	f("before the damage, and a good source", 0, 1, "repaired")
+}

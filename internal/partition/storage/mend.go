@@ -119,7 +119,10 @@ func (l *Log) Seal(now time.Time) (kafka.Offset, error) {
 
 // Replace replaces all segments below end, a result of Seal, in one step. fill has the batches from
 // the log start offset on. Replace returns the files with the damaged bytes.
-func (l *Log) Replace(end kafka.Offset, fill Fill, now time.Time) (aside []string, err error) {
+//
+// It refuses batches that lack an intact record without a reason; see mend_gaps.go. With unproven,
+// it keeps segments aside instead of returning ErrUnproven.
+func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time) (aside []string, err error) {
 	m, err := l.beginMend(0, end)
 	if err != nil {
 		return nil, err
@@ -131,9 +134,17 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, now time.Time) (aside []strin
 	if l.Moving() { // see SetMoving
 		return nil, errors.New("the log is being moved to another directory; cancel that move")
 	}
+	gaps, err := l.newGapCheck()
+	if err != nil {
+		return nil, err
+	}
+	defer gaps.stop()
 	ps := newProducers(0)
 	err = fill(func(b record.Batch) error {
 		if err := m.add(b); err != nil {
+			return err
+		}
+		if err := gaps.add(b); err != nil {
 			return err
 		}
 		f, err := factsOf(b, 0)
@@ -148,9 +159,13 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, now time.Time) (aside []strin
 		}
 		return nil
 	})
+	if err == nil {
+		err = gaps.finish(end, fill, unproven)
+	}
 	if err != nil {
 		return nil, err
 	}
+	m.keep = gaps.keep
 	// The new batches may be less compacted than the old ones. A clean that took them for compacted
 	// would remove tombstones, but not the records that they delete.
 	if lowerTo(&l.cleaned, l.start.Load()) {
@@ -168,6 +183,7 @@ type mending struct {
 	old  []*segment
 	end  kafka.Offset // the base offset of the segment after old
 	out  []*cleanedSegment
+	keep map[*segment]bool // those of old that go into .aside files as a whole
 
 	at   int          // the segment of out that gets batches
 	next kafka.Offset // after the last batch
@@ -282,6 +298,9 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 	for _, s := range m.old {
 		if err == nil {
 			aside, err = l.keepDamaged(aside, s, s.damages())
+		}
+		if err == nil && m.keep[s] {
+			aside, err = l.keepDamaged(aside, s, []Damage{{First: s.base, To: s.size()}})
 		}
 	}
 	if err == nil {

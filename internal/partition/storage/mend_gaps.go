@@ -1,0 +1,214 @@
+package storage
+
+// A gap in another replica's compacted log may be damage. If the length of a segment's first batch
+// reaches past the end of the file, Kafka goes on to the next segment without an error. So Replace
+// compares the new batches with the intact old ones, and needs a reason for each one that is gone:
+//
+//   - a record was aborted, has no key, or is followed by another with its key;
+//   - a tombstone has no older record of its key among the new batches;
+//   - a marker has no batch of its transaction among them.
+//
+// A record may also be gone because of a tombstone in the damaged range, which has expired there.
+// Nothing can prove that. The segment with such a record is kept in an .aside file.
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// ErrUnproven is returned by Replace if only the damaged batches could explain a gap.
+var ErrUnproven = errors.New("a damaged batch here may have deleted it")
+
+// maxLacking limits the memory of a gapCheck to about 100 MB. The segments with further records
+// are kept aside without a check.
+const maxLacking = 1 << 20
+
+// gapCheck compares a log with the batches that are to replace its beginning.
+type gapCheck struct {
+	view   *view
+	start  kafka.Offset
+	damage []Damage
+	txns   *cleanedTxns
+
+	pull func() (record.Batch, error, bool)
+	stop func()
+	own  record.Batch // the next intact batch of the log, or nil
+	held kafka.Offset // the last offset of the new batches so far
+
+	lacking map[[2]uint64]lackingRecord // by the hash of the key; no later record has it so far
+	open    map[kafka.ProducerID]bool   // has a transaction in the new batches, but no marker yet
+	unknown int64                       // damaged offsets without a record in the new batches
+	keep    map[*segment]bool           // to be kept aside
+}
+
+type lackingRecord struct {
+	offset    kafka.Offset
+	tombstone bool
+}
+
+// newGapCheck returns a gapCheck. The caller must call its stop.
+func (l *Log) newGapCheck() (*gapCheck, error) {
+	g := &gapCheck{
+		view: l.view.Load(), start: l.start.Load(), damage: l.Damage(), held: kafka.NoOffset,
+		lacking: map[[2]uint64]lackingRecord{}, open: map[kafka.ProducerID]bool{}, keep: map[*segment]bool{},
+	}
+	var aborted []abortedEntry
+	for _, s := range g.view.segments {
+		entries, err := l.abortedFrom(s, s.base)
+		if err != nil {
+			return nil, err
+		}
+		aborted = append(aborted, entries...)
+	}
+	for _, d := range g.damage {
+		g.unknown += d.End - d.First
+	}
+	g.txns = newCleanedTxns(aborted)
+	g.pull, g.stop = iter.Pull2(func(yield func(record.Batch, error) bool) {
+		for _, s := range g.view.segments {
+			err := eachIntact(s, func(b record.Batch) bool { return yield(b, nil) })
+			if errors.Is(err, errEnough) {
+				return
+			} else if err != nil {
+				l.suspectFile(err)
+				yield(nil, err)
+				return
+			}
+		}
+	})
+	return g, nil
+}
+
+var errEnough = errors.New("the caller needs no more batches")
+
+// eachIntact calls f for the batches of a segment outside its known damage.
+func eachIntact(s *segment, f func(record.Batch) bool) error {
+	ds := s.damages()
+	fills := make([]Fill, len(ds))
+	for i := range fills {
+		fills[i] = func(func(record.Batch) error) error { return nil }
+	}
+	return splice(s, ds, fills, s.size(), func(b record.Batch) error {
+		if err := b.Check(); err != nil {
+			return &CorruptError{File: s.log.path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
+		}
+		if !f(b) {
+			return errEnough
+		}
+		return nil
+	}, func(int) error { return nil })
+}
+
+// add takes the next of the new batches.
+func (g *gapCheck) add(b record.Batch) error {
+	first, err := b.FirstOffset()
+	if err == nil {
+		err = g.advance(first)
+	}
+	if err != nil {
+		return err
+	}
+	if g.held = b.LastOffset(); b.Control() {
+		delete(g.open, b.ProducerID())
+	} else if b.Transactional() && b.Count() > 0 {
+		g.open[b.ProducerID()] = true
+	}
+	return g.eachKey(b, func(key [2]uint64, r *record.Record) {
+		delete(g.lacking, key)
+		for _, d := range g.damage {
+			if d.First <= r.Offset && r.Offset < d.End {
+				g.unknown--
+			}
+		}
+	})
+}
+
+// advance reads the log's own batches that end below an offset.
+func (g *gapCheck) advance(to kafka.Offset) (err error) {
+	for ; ; g.own = nil {
+		if g.own == nil {
+			if g.own, err, _ = g.pull(); g.own == nil {
+				return err
+			}
+		}
+		b := g.own
+		if b.LastOffset() >= to {
+			return nil
+		}
+		if b.Control() && b.LastOffset() > g.held && g.open[b.ProducerID()] {
+			return fmt.Errorf("it lacks the transaction marker at offset %d", b.LastOffset())
+		}
+		err = g.eachKey(b, func(key [2]uint64, r *record.Record) {
+			switch delete(g.lacking, key); {
+			case r.Offset <= g.held || r.Offset < g.start:
+			case len(g.lacking) < maxLacking:
+				g.lacking[key] = lackingRecord{r.Offset, r.Value == nil}
+			default:
+				g.keep[g.view.segments[g.view.floor(r.Offset)]] = true
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// eachKey calls f for the records of b that have a key and weren't aborted.
+func (g *gapCheck) eachKey(b record.Batch, f func(key [2]uint64, r *record.Record)) error {
+	if b.Control() || g.txns.data(b) {
+		return nil
+	}
+	r := record.NewReader(b)
+	defer r.Close()
+	for r.Next() {
+		if rec := r.Record(); rec.Key != nil {
+			h1, h2 := sipHash([2]uint64{}, rec.Key)
+			f([2]uint64{h1, h2}, rec)
+		}
+	}
+	return r.Err()
+}
+
+// finish returns an error if the new batches, which end at end, lack something. fill passes them
+// again. See Replace for unproven.
+func (g *gapCheck) finish(end kafka.Offset, fill Fill, unproven bool) error {
+	if err := g.advance(end); err != nil {
+		return err
+	}
+	g.held = math.MaxInt64 // the rest of the log stays
+	if err := g.advance(math.MaxInt64); err != nil {
+		return err
+	}
+	records, last := int64(0), kafka.NoOffset
+	for key, r := range g.lacking {
+		if !r.tombstone {
+			records, last = records+1, max(last, r.offset)
+			g.keep[g.view.segments[g.view.floor(r.offset)]] = true
+			delete(g.lacking, key)
+		}
+	}
+	switch {
+	case records == 0:
+	case records > g.unknown || last >= g.damage[len(g.damage)-1].End:
+		return fmt.Errorf("it lacks the record at offset %d, which no later one replaces", last)
+	case !unproven:
+		return fmt.Errorf("it lacks the record at offset %d; %w", last, ErrUnproven)
+	}
+	if len(g.lacking) == 0 {
+		return nil
+	}
+	g.txns = newCleanedTxns(nil) // a clean removes aborted records before any later tombstone
+	return fill(func(b record.Batch) (lacks error) {
+		err := g.eachKey(b, func(key [2]uint64, r *record.Record) {
+			if t, ok := g.lacking[key]; ok && g.start <= r.Offset && r.Offset < t.offset && r.Value != nil {
+				lacks = fmt.Errorf("it lacks the tombstone at offset %d, but has the record at offset %d", t.offset, r.Offset)
+			}
+		})
+		return errors.Join(lacks, err)
+	})
+}
