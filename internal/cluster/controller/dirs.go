@@ -140,12 +140,13 @@ func (c *Controller) directoriesOffline(records []Record, b *metadata.Broker, of
 
 // directoriesRevived handles a running broker that registers again with one more directory. It has
 // reported the replicas that return with it as lost. They may lack records, so they leave the ELRs,
-// as after an unclean shutdown. See replica/revive.go.
+// as after an unclean shutdown. And as after a restart, elections that may lose records wait for
+// them. See replica/revive.go.
 func (c *Controller) directoriesRevived(records []Record, b *metadata.Broker, dirs []kafka.DirectoryID) []Record {
 	if !slices.ContainsFunc(dirs, func(d kafka.DirectoryID) bool { return !b.HasDirectory(d) }) {
 		return records
 	}
-	return c.updateLeaders(records, leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: b.ID}, func(p *metadata.Partition) bool {
+	return c.updateLeaders(records, leaderUpdate{remove: kafka.NoBroker, add: kafka.NoBroker, unclean: b.ID, restarts: true}, func(p *metadata.Partition) bool {
 		return slices.Contains(p.ELR, b.ID) && p.Directory(b.ID) == kafka.DirLost
 	})
 }

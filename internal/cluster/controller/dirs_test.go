@@ -138,3 +138,29 @@ func TestRevivedReplicaIsNotEligible(t *testing.T) {
 	k.checkInvariants(t)
 	k.checkReplay()
 }
+
+// The directories of both replicas fail, and are revived: first that of the last leader, which has
+// lost its tail. The election should wait for the other copy, but only for a session.
+func TestElectionWaitsForRevivedReplica(t *testing.T) {
+	for want, reports := range map[kafka.BrokerID]bool{1: false, 2: true} {
+		k := &recovering{cluster: twoReplicas(t), logs: map[kafka.BrokerID][]int32{1: {0}, 2: {0, 0}}}
+		k.c.opt.CompareCopies = true
+		both := func(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = append(q.LogDirs, dir(q.BrokerID, 1)) }
+		for _, id := range []int32{2, 1} {
+			k.register(id, 1, both)
+			k.heartbeat(id, func(q *kmsg.BrokerHeartbeatRequest) { q.OfflineLogDirs = [][16]byte{dir(id, 0)} })
+		}
+		k.reportDir(1, kafka.DirLost)
+		k.register(1, 1, both)
+		k.reportDir(1, dir(1, 0))
+		k.pass(3)
+		k.reportDir(2, kafka.DirLost)
+		k.register(2, 1, both)
+		k.pass(1)
+		k.cluster.expect("t", 0, "leader=-1 epoch=1 replicas=[1 2] isr=[] last=[1]")
+		if reports {
+			k.reportDir(2, dir(2, 0))
+		}
+		k.expect(want, "")
+	}
+}

@@ -39,6 +39,8 @@ type pulse struct {
 	disconnected time.Time
 	// awaitedUntil is set while unclean elections wait for this broker to be unfenced.
 	awaitedUntil time.Time
+	// revivingUntil is set while they wait for its lost replicas, which may return with a directory.
+	revivingUntil time.Time
 	// started is when the last full wait began. It is reset when the broker is unfenced.
 	started  time.Time
 	offset   kafka.Offset // the metadata offset that the broker last reported
@@ -68,6 +70,7 @@ func (h *heartbeats) replay(at kafka.Offset, r schema.Record, now time.Time) {
 			p.started, p.awaitedUntil = old.started, old.awaitedUntil
 			if old.epoch == p.epoch { // the same process
 				p.last, p.session = old.last, old.session
+				p.revivingUntil = now.Add(h.timeout)
 			}
 		}
 		if r.Fenced {
@@ -111,11 +114,19 @@ func (h *heartbeats) starting(id kafka.BrokerID) bool {
 	return p != nil && !p.awaitedUntil.IsZero()
 }
 
+// reviving reports whether unclean elections wait for a broker to report its replica of p.
+func (h *heartbeats) reviving(id kafka.BrokerID, p *metadata.Partition) bool {
+	b := h.get(id)
+	return b != nil && !b.revivingUntil.IsZero() && p.Directory(id) == kafka.DirLost
+}
+
 // dropSlowStarts ends the waits whose time is up, and reports whether there were any.
 func (h *heartbeats) dropSlowStarts(now time.Time) (dropped bool) {
 	h.brokers.Scan(func(_ kafka.BrokerID, p *pulse) bool {
-		if !p.awaitedUntil.IsZero() && p.awaitedUntil.Before(now) {
-			p.awaitedUntil, dropped = time.Time{}, true
+		for _, until := range []*time.Time{&p.awaitedUntil, &p.revivingUntil} {
+			if !until.IsZero() && until.Before(now) {
+				*until, dropped = time.Time{}, true
+			}
 		}
 		return true
 	})

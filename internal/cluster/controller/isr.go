@@ -17,7 +17,8 @@ type leaderUpdate struct {
 	remove  kafka.BrokerID // is removed from the ISRs and can no longer lead
 	add     kafka.BrokerID // may lead, although it isn't active yet
 	unclean kafka.BrokerID // is removed from the ISRs and ELRs
-	// restarts is set if remove or unclean is registering as a new process.
+	// restarts is set if remove or unclean is registering as a new process, or with a revived
+	// directory.
 	restarts bool
 	// returning, if not nil, has the ID and the directories with which remove is registering. The
 	// image doesn't contain that registration yet.
@@ -56,7 +57,7 @@ func (c *Controller) updateLeader(records []Record, u leaderUpdate, t *metadata.
 		if b == u.remove || b == u.unclean {
 			return u.restarts
 		}
-		return b != u.add && c.heart.starting(b)
+		return b != u.add && c.heart.starting(b) || c.heart.reviving(b, p)
 	}
 	if u.returning != nil {
 		others := ch.lost

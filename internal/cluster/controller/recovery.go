@@ -89,6 +89,11 @@ func Recover(img *metadata.Image, lost []kafka.BrokerID, age time.Duration) (*Re
 			}
 		}
 	}
+	if HoldsDeletions(img) { // see reports
+		for b := range img.Brokers() {
+			holders[b.ID] = true
+		}
+	}
 	for _, id := range lost {
 		if !holders[id] && img.Broker(id) == nil {
 			return nil, fmt.Errorf("the metadata has no broker %d", id)
@@ -361,8 +366,8 @@ func (c *Controller) reports(r *recoveryRound, key unclean.Partition, p *metadat
 		}
 	}
 	// If the replicas have moved, any broker may have the best copy. It claims that before it is
-	// unfenced.
-	if len(candidates) > 0 && (len(p.Adding) > 0 || len(withoutAll(r.withoutLog(p), r.lost)) > 0) {
+	// unfenced. While the metadata is not confirmed, a stale log may hide such a move.
+	if len(candidates) > 0 && (HoldsDeletions(c.Image()) || len(p.Adding) > 0 || len(withoutAll(r.withoutLog(p), r.lost)) > 0) {
 		for b := range c.Image().Brokers() {
 			if !b.Active() && !r.lacksLog(b.ID, p) {
 				r.await(b.ID, "is not running, and %v may have moved there", key.TopicPartition)

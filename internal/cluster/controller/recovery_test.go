@@ -52,10 +52,9 @@ func (k *recovering) start(id int32, log []int32, edit ...func(*kmsg.BrokerRegis
 
 func newDisk(q *kmsg.BrokerRegistrationRequest) { q.LogDirs = [][16]byte{dir(q.BrokerID, 7)} }
 
-// expect lets ten minutes pass, and checks the leader and the brokers that are awaited.
-func (k *recovering) expect(leader kafka.BrokerID, waiting string) {
-	k.t.Helper()
-	for range 120 {
+// pass lets time pass, in steps of five seconds.
+func (k *recovering) pass(steps int) {
+	for range steps {
 		k.now = k.now.Add(5 * time.Second)
 		for id := range k.logs {
 			k.c.Heard(id, k.c.registration(id).Epoch, k.now)
@@ -70,6 +69,12 @@ func (k *recovering) expect(leader kafka.BrokerID, waiting string) {
 			}
 		}
 	}
+}
+
+// expect lets ten minutes pass, and checks the leader and the brokers that are awaited.
+func (k *recovering) expect(leader kafka.BrokerID, waiting string) {
+	k.t.Helper()
+	k.pass(120)
 	got, _ := k.c.Image().ConfigValue(clusterDefaults, recoveryWaitingKey)
 	if p := k.partition("t", 0); p.Leader != leader || got != waiting {
 		k.t.Fatalf("leader %d, waiting for %q; want %d and %q; %+v", p.Leader, got, leader, waiting, k.state)
@@ -239,5 +244,22 @@ func TestRecoveryOfMovedPartition(t *testing.T) {
 			k.t.Error(k.cluster.state("t", 0))
 		}
 		k.checkInvariants(k.t)
+	})
+}
+
+// The replica of broker 3 has moved to broker 4 since the copy. Broker 3 was down, and still has
+// its old log.
+func TestRecoveryWaitsForBrokerWithoutReplica(t *testing.T) {
+	eachRecovery(t, []kafka.BrokerID{1, 2}, func(k *recovering) {
+		k.register(4, 2)
+		if plan, err := Recover(k.c.Image(), []kafka.BrokerID{1, 2}, 0); err != nil || fmt.Sprint(plan.Awaited) != "[3 4]" {
+			k.t.Errorf("%+v, %v", plan, err)
+		}
+		k.start(3, []int32{0})
+		if k.expect(-1, "4"); k.c.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+			k.reportDir(4, dir(4, 0))
+			k.start(4, []int32{0, 1})
+			k.expect(4, "")
+		}
 	})
 }
