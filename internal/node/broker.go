@@ -200,8 +200,12 @@ func (n *Node) stopLogs(context.Context) error {
 // starts accepting clients.
 func (n *Node) serveClients(ctx context.Context) error {
 	// A recovered quorum takes it that an unfenced broker has offered all its logs.
-	if err := awaitOutcome(ctx, "the controller has answered", func() bool { return !n.broker.replicas.Claiming() }); err != nil {
-		n.log.Warn("the recovered quorum has not accepted the logs that this broker offers", "error", err)
+	for awaitOutcome(ctx, "the controller has answered", func() bool { return !n.broker.replicas.Claiming() }) != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		n.log.Warn("the recovered quorum has not accepted the logs that this broker offers; staying fenced",
+			"fix", "check that the active controller runs Highwater; an unclean election of these partitions gives the logs up")
 	}
 	if controller.HoldsDeletions(n.Image()) {
 		n.log.Warn("retention and compaction are off since the recovery of the quorum", "fix", "check the configs; highwater doctor prints the command that confirms them")

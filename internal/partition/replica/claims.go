@@ -45,14 +45,21 @@ func (s *Set) checkRecovering(key kafka.TopicIDPartition, p *metadata.Partition)
 // claimable reports whether l is the log of a waiting partition of which this broker is no replica.
 func (s *Set) claimable(l *storage.Log) bool {
 	t := s.Image().Topic(l.Partition().Topic)
-	if t == nil || t.ID != l.TopicID() {
+	return t != nil && t.ID == l.TopicID() && s.awaitsClaim(l.Partition())
+}
+
+// awaitsClaim reports whether tp is a waiting partition of which this broker is no replica.
+func (s *Set) awaitsClaim(tp kafka.TopicPartition) bool {
+	t := s.Image().Topic(tp.Topic)
+	if t == nil {
 		return false
 	}
-	p, ok := t.Partition(l.Partition().Partition)
+	p, ok := t.Partition(tp.Partition)
 	return ok && !p.HasReplica(s.opts.ID) && s.awaitsReports(&p)
 }
 
-// claim reports the claimable logs.
+// claim reports the claimable logs, also those that the start has refused. The quorum then waits
+// until they are repaired, or until an operator gives them up.
 func (s *Set) claim() {
 	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
@@ -60,6 +67,15 @@ func (s *Set) claim() {
 				s.claims = append(s.claims, tp)
 				s.opts.Assigned(kafka.TopicIDPartition{TopicID: l.TopicID(), Partition: tp.Partition}, d.ID, nil)
 			}
+		}
+	}
+	for _, tp := range s.brokenPartitions() {
+		if !s.awaitsClaim(tp) || s.currentLog(tp) != nil {
+			continue
+		}
+		if i := slices.IndexFunc(s.Dirs(), func(d *Dir) bool { _, exists := d.OfflineTopicID(tp); return exists && d.online() }); i >= 0 {
+			s.claims = append(s.claims, tp)
+			s.opts.Assigned(kafka.TopicIDPartition{TopicID: s.Image().Topic(tp.Topic).ID, Partition: tp.Partition}, s.Dirs()[i].ID, nil)
 		}
 	}
 	if len(s.claims) > 0 {
@@ -72,8 +88,11 @@ func (s *Set) claim() {
 func (s *Set) settleClaims() {
 	s.claims = slices.DeleteFunc(s.claims, func(tp kafka.TopicPartition) bool {
 		l := s.currentLog(tp)
-		if l == nil || s.claimable(l) {
-			return l == nil
+		if l == nil { // applyTopic sets a refused log aside
+			return !s.isBroken(tp) || !s.awaitsClaim(tp)
+		}
+		if s.claimable(l) {
+			return false
 		}
 		if why := s.strayBecause(s.Image(), l); why != nil {
 			s.strand("partition", s.dirOf(l), l, why)

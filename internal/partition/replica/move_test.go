@@ -37,6 +37,8 @@ type mover struct {
 	unique   byte
 	rng      *rand.Rand
 
+	awaitsReports func(*metadata.Image, *metadata.Partition) bool
+
 	moving   []*Replica
 	asked    []asked
 	notes    []string
@@ -147,7 +149,7 @@ func (m *mover) open() error {
 	}
 	m.set = NewSet(Options{
 		Sync: func(leaders []*Replica) { SyncLeaders(func() time.Time { return t0 }, leaders) },
-		ID:   self, Dirs: m.dirs, LostDirs: m.lost, LagMax: 30 * time.Second,
+		ID:   self, Dirs: m.dirs, LostDirs: m.lost, LagMax: 30 * time.Second, AwaitsReports: m.awaitsReports,
 		Config: func(*metadata.Image, string) TopicConfig { return m.config },
 		Assigned: func(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
 			m.asked = append(m.asked, asked{p, dir, accepted})

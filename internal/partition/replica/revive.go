@@ -87,18 +87,26 @@ func (s *Set) MayBeOverrated() bool {
 
 // Homeless returns the replicas that may return with d, because no online directory has them. They
 // must be reported as lost before the controller learns of d.
+//
+// It leaves out those that may be in another offline directory. They would leave the ELR, although
+// they can't take part in an election yet.
 func (s *Set) Homeless(d *Dir) (keys []kafka.TopicIDPartition) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
+	alone := !slices.ContainsFunc(s.offlineDirs(), func(name string) bool { return name != d.Name })
 	for t := range s.Image().Topics() {
 		for id, p := range t.Partitions() {
 			if !p.HasReplica(s.opts.ID) {
 				continue
 			}
 			dir := p.Directory(s.opts.ID)
-			homeless := dir != kafka.DirUnassigned && !slices.ContainsFunc(s.Dirs(), func(o *Dir) bool { return o.ID == dir && o.online() })
+			homeless := dir == d.ID || dir == kafka.DirLost || alone && dir != kafka.DirUnassigned
+			if i := slices.IndexFunc(s.Dirs(), func(o *Dir) bool { return o.ID == dir }); i >= 0 {
+				homeless = s.Dirs()[i].Name == d.Name
+			}
 			if r, _ := s.LookupID(t.ID, id); r != nil {
-				homeless = r.Log().Dir().Err() != nil
+				in := s.dirOf(r.Log())
+				homeless = !in.online() && (in.Name == d.Name || dir == d.ID)
 			} else if !homeless {
 				_, homeless = d.OfflineTopicID(kafka.TopicPartition{Topic: t.Name, Partition: id})
 			}
@@ -157,7 +165,8 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		}
 		state := recovered
 		if s.currentLog(tp) == nil && !s.isBroken(tp) {
-			if state = copied; !s.cordoned(d) {
+			earlier := s.preferred[tp] // its own disk may have been replaced before this one
+			if state = copied; !s.cordoned(d) && (earlier == nil || !earlier.online()) {
 				s.preferred[tp] = d
 			}
 		} else {

@@ -3,12 +3,14 @@ package replica
 import (
 	"errors"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // TestProbation revives a directory under a controller that leaves its replica in the ELR, as
@@ -86,4 +88,50 @@ func TestProbation(t *testing.T) {
 	f("leaves the ELR", true, state{-1, nil, []int32{self}, false}, state{-1, nil, nil, true})
 	f("last of the ISR", true, state{-1, []int32{self}, nil, true})
 	f("empty", false, state{-1, []int32{self}, nil, false}, state{8, []int32{8}, nil, false}, state{-1, nil, []int32{8}, false}, state{8, both, nil, true})
+}
+
+// TestTwoFailedDirectories replaces two disks, one after the other. Each should take only its own
+// replica out of the ELR, and get it back.
+func TestTwoFailedDirectories(t *testing.T) {
+	m := newMover(t)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for id, path := range moverPaths[1:] {
+		p := partitionRecord(1, int32(id+1), self, 8)
+		p.Leader, p.ISR, p.Directories = 8, []int32{8}, []kafka.UUID{dirID(path), dirID("/y")}
+		m.replay(p)
+	}
+	check(m.open())
+	for _, d := range m.dirs[1:] {
+		m.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
+		if d.CheckpointHighWatermarks() == nil || d.online() {
+			t.Fatal("the directory has not failed")
+		}
+		m.fsys.SetFault(nil)
+		m.set.DirFailed(d.Dir, d.Err())
+		_ = d.Abandon()
+	}
+	for i, path := range moverPaths[1:] {
+		check(errors.Join(m.fsys.RemoveAll(path), m.fsys.MkdirAll(path)))
+		opened, err := storage.OpenDir(path, storage.Options{FS: m.fsys, Files: storage.NewFiles(m.fsys, 5)})
+		check(err)
+		d := &Dir{Dir: opened, ID: kafka.DirectoryID{0: path[1], 15: 101}, Name: path}
+		homeless := m.set.Homeless(d)
+		if len(homeless) != i+1 || homeless[0].Partition != 1 {
+			t.Errorf("homeless for %s: %v", path, homeless)
+		}
+		for _, key := range homeless {
+			m.commit(change(1, key.Partition, func(c *schema.PartitionChangeRecord) { c.Directories = []kafka.UUID{kafka.DirLost, dirID("/y")} }))
+		}
+		m.set.Revive(t0, d, nil, homeless)
+	}
+	for i, path := range moverPaths[1:] {
+		if got := m.replica(int32(i + 1)).Log().Dir().Path(); got != path {
+			t.Errorf("the replica of %s is in %s", path, got)
+		}
+	}
 }

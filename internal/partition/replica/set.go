@@ -337,7 +337,9 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			}
 			tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
 			s.setAbsent(tp, nil)
-			s.strandBroken(tp, errNoReplica)
+			if !s.awaitsReports(&p) { // see claim
+				s.strandBroken(tp, errNoReplica)
+			}
 			continue
 		}
 		if r == nil {
