@@ -335,7 +335,7 @@ func (r *Repairer) replace(j *job, others *repair.Replicas, holders []kafka.Brok
 	return err
 }
 
-// replaceFromBest tries the holders in turn. One with a gap that this log can't explain comes last.
+// replaceFromBest tries the holders in turn. One with an unproven gap comes last.
 func (r *Repairer) replaceFromBest(j *job, others *repair.Replicas, holders []kafka.BrokerID) (from kafka.BrokerID, aside []string, err error) {
 	var answers []string
 	queue := slices.Clone(holders)
