@@ -264,7 +264,7 @@ type revivals struct {
 	last    map[string]repair.Revival // by the directory's path in log.dirs
 	cancel  context.CancelFunc        // of the attempt that runs, or nil
 	stopped bool
-	done    sync.WaitGroup
+	done    chan struct{} // closed when the last attempt has ended
 }
 
 func (r *revivals) set(path string, state repair.Revival) {
@@ -276,13 +276,23 @@ func (r *revivals) set(path string, state repair.Revival) {
 	}
 }
 
+// revivalPatience is how long a stop waits for a revival whose disk hangs. It is a guess.
+const revivalPatience = 10 * time.Second
+
+// stop cancels the attempt that runs. One that it leaves behind takes no directory into service.
 func (r *revivals) stop() {
 	r.mu.Lock()
-	if r.stopped = true; r.cancel != nil {
-		r.cancel()
-	}
+	r.stopped = true
+	cancel, done := r.cancel, r.done
 	r.mu.Unlock()
-	r.done.Wait()
+	if cancel == nil {
+		return
+	}
+	cancel()
+	select {
+	case <-done:
+	case <-time.After(revivalPatience):
+	}
 }
 
 // revive implements api.Broker.Revive.
@@ -312,7 +322,10 @@ func (n *Node) revive(q repair.Revive) repair.Revival {
 	}
 	ctx, cancel := context.WithCancel(n.life)
 	r.cancel, r.last[path] = cancel, repair.Revival{Step: "checking the directory"}
-	r.done.Go(func() {
+	done := make(chan struct{})
+	r.done = done
+	go func() {
+		defer close(done)
 		state, err := n.reviveDir(ctx, path, q.Replace, func(step string) { r.set(path, repair.Revival{Step: step}) })
 		if err != nil {
 			state.Error = err.Error()
@@ -321,7 +334,7 @@ func (n *Node) revive(q repair.Revive) repair.Revival {
 			n.log.Info("log directory is online again", "dir", path, "replaced", q.Replace, "recovered", state.Recovered, "copying", state.Copying, "offline", state.Offline)
 		}
 		r.set(path, state)
-	})
+	}()
 	return r.last[path]
 }
 
@@ -334,7 +347,7 @@ func awaitOutcome(ctx context.Context, what string, holds func() bool) error {
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for !holds() {
+	for ctx.Err() != nil || !holds() {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("wait until %s: %w", what, ctx.Err())

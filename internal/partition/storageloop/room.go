@@ -12,7 +12,7 @@ import (
 type RoomOptions struct {
 	Files *storage.Files // all directories that use it are watched
 	Log   *slog.Logger
-	// Returned is called after a directory has stopped being full.
+	// Returned is called after a directory has stopped being full. Calls may overlap.
 	Returned func()
 	// GiveUp reports whether a write that has waited this long for space in dir must fail.
 	GiveUp func(dir string, waited time.Duration) bool
@@ -22,8 +22,10 @@ type RoomOptions struct {
 // room again. It is not part of Loop, because a controller has none, and because the goroutines of
 // a Loop may be waiting for space.
 type RoomWatch struct {
-	o    RoomOptions
-	seen map[*storage.Dir]storage.Room // at the last check
+	o RoomOptions
+	// seen has a channel of capacity 1 for each directory, with the result of its last check. It is
+	// empty while a check runs.
+	seen map[*storage.Dir]chan storage.Room
 
 	stop chan struct{}
 	done sync.WaitGroup
@@ -42,7 +44,8 @@ func NewRoomWatch(o RoomOptions) *RoomWatch {
 
 // Start checks all directories, which creates their reserve files, and then does so once a second.
 func (w *RoomWatch) Start() {
-	w.check()
+	w.checkAll()
+	w.await(nil)
 	w.done.Go(func() {
 		t := time.NewTicker(tick)
 		defer t.Stop()
@@ -51,36 +54,71 @@ func (w *RoomWatch) Start() {
 			case <-w.stop:
 				return
 			case <-t.C:
-				w.check()
+				w.checkAll()
 			}
 		}
 	})
 }
 
+// checkPatience is how long Stop waits for a check whose disk hangs. It is a guess.
+const checkPatience = 5 * time.Second
+
 // Stop ends the checks.
 func (w *RoomWatch) Stop() {
 	close(w.stop)
 	w.done.Wait()
+	w.await(time.After(checkPatience))
 }
 
-func (w *RoomWatch) check() {
-	seen := map[*storage.Dir]storage.Room{}
-	for _, d := range w.o.Files.Dirs() {
-		was, is := w.seen[d], d.CheckRoom()
-		seen[d] = is
-		returned := is.Resumes != was.Resumes
-		if !was.Full && (is.Full || returned) {
-			w.o.Log.Warn("log directory is full and refuses records; enlarge the disk, delete a topic or lower its retention",
-				"dir", d.Path(), "freeBytes", is.Free, "reserveBytes", is.Reserve, "resumesAtBytes", is.Resume)
+// await waits until no check runs, or until late.
+func (w *RoomWatch) await(late <-chan time.Time) {
+	for _, last := range w.seen {
+		select {
+		case room := <-last:
+			last <- room
+		case <-late:
+			return
 		}
-		if returned {
-			w.o.Log.Info("log directory has room again and accepts records", "dir", d.Path(), "freeBytes", is.Free)
-			is.Full = false // if it has filled up since, the next check logs that
-			seen[d] = is
-			w.o.Returned()
+	}
+}
+
+// checkAll starts a check of each directory whose last one has ended. Each has its own goroutine,
+// so that a disk that hangs holds up no other.
+func (w *RoomWatch) checkAll() {
+	seen := map[*storage.Dir]chan storage.Room{}
+	for _, d := range w.o.Files.Dirs() {
+		last := w.seen[d]
+		if last == nil {
+			last = make(chan storage.Room, 1)
+			last <- storage.Room{}
+		}
+		seen[d] = last
+		select {
+		case was := <-last:
+			go func() { last <- w.check(d, was) }()
+		default:
 		}
 	}
 	w.seen = seen
+}
+
+func (w *RoomWatch) check(d *storage.Dir, was storage.Room) storage.Room {
+	is := d.CheckRoom()
+	returned := is.Resumes != was.Resumes
+	if !was.Full && (is.Full || returned) {
+		w.o.Log.Warn("log directory is full and refuses records; enlarge the disk, delete a topic or lower its retention",
+			"dir", d.Path(), "freeBytes", is.Free, "reserveBytes", is.Reserve, "resumesAtBytes", is.Resume)
+	}
+	if returned {
+		w.o.Log.Info("log directory has room again and accepts records", "dir", d.Path(), "freeBytes", is.Free)
+		is.Full = false // if it has filled up since, the next check logs that
+		select {
+		case <-w.stop: // Stop may have returned
+		default:
+			w.o.Returned()
+		}
+	}
+	return is
 }
 
 const (

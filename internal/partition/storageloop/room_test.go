@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -136,6 +137,9 @@ func TestWritesWaitForSpace(t *testing.T) {
 		c := newCrowded(t)
 		c.must(c.fsys.Remove("d/" + storage.ReserveFile))
 		c.leave(0)
+		// Retention must run at the next tick, before the roll. If it waited for the log's lock, the
+		// bubble's clock would stand still.
+		c.dir.CheckRoom()
 		pass(time.Second)
 		done := make(chan error, 1)
 		go func() { _, err := c.log.Seal(time.Now()); done <- err }()
@@ -147,5 +151,44 @@ func TestWritesWaitForSpace(t *testing.T) {
 		if synctest.Wait(); strings.Count(c.said.String(), "writes wait") != 1 {
 			t.Errorf("logged:\n%s", c.said.String())
 		}
+	})
+}
+
+// hangingSpace doesn't tell the space of directory a while hangs is set.
+type hangingSpace struct {
+	vfs.FS
+	hangs   atomic.Bool
+	release chan struct{}
+}
+
+func (h *hangingSpace) Space(dir string) (total, free int64, err error) {
+	if dir == "a" && h.hangs.Load() {
+		<-h.release
+	}
+	return h.FS.Space(dir)
+}
+
+func TestHangingDiskHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &crowded{t: t, fsys: vfs.NewMem()}
+		fsys := &hangingSpace{FS: c.fsys, release: make(chan struct{})}
+		defer close(fsys.release)
+		files := storage.NewFiles(fsys, 100)
+		watch := NewRoomWatch(RoomOptions{Files: files, Log: quiet, Returned: func() {}})
+		for _, name := range []string{"a", "d"} {
+			c.must(c.fsys.MkdirAll(name))
+			var err error
+			c.dir, err = storage.OpenDir(name, storage.Options{FS: fsys, Files: files, Reserve: 10_000})
+			c.must(err)
+		}
+		c.leave(100)
+		watch.Start()
+		full := c.dir.Full()
+		fsys.hangs.Store(true)
+		c.leave(1 << 20)
+		if pass(3 * time.Second); !full || c.dir.Full() {
+			t.Errorf("full before: %v; now: %+v", full, c.dir.Room())
+		}
+		watch.Stop() // it must not hang either
 	})
 }
