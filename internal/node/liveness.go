@@ -65,7 +65,10 @@ func (d watchedDir) Sample() liveness.Sample {
 	return s
 }
 
-func (d watchedDir) SetImpaired(yes bool) { d.Waits().Impaired.Store(yes) }
+func (d watchedDir) SetImpaired(impaired, outdone bool) {
+	d.Waits().Impaired.Store(impaired)
+	d.Waits().Outdone.Store(outdone)
+}
 
 func (n *Node) startLiveness(context.Context) error {
 	n.appliers[stageLiveness] = func(u *update) {

@@ -37,6 +37,7 @@ func TestDetection(t *testing.T) {
 	f("StaleLeader", (*trial).staleLeader)
 	f("FullDisk", (*trial).fullDisk)
 	f("AllDisksSlow", (*trial).allDisksSlow)
+	f("AllSlowAndPause", (*trial).allSlowAndPause)
 }
 
 // trial is a cluster of three controllers and the brokers a to d, which have the partitions.

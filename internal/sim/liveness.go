@@ -74,6 +74,7 @@ func (w *watching) tick() error {
 	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples()})
 	r := w.machine.Ready()
 	b.dir.Waits().Impaired.Store(w.machine.Impaired(b.dir.Name))
+	b.dir.Waits().Outdone.Store(w.machine.Outdone(b.dir.Name))
 	for _, v := range r.Verdicts {
 		b.n.c.w.Log("n%d: %v %v", b.n.id, v.Kind, v.Evidence)
 		b.n.c.Stats[v.Kind.String()]++

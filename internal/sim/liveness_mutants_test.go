@@ -44,8 +44,14 @@ var livenessMutants = []struct {
 		{"partition/replica/rest.go", ` && r.spared(p)`, ``},
 	}, tried((*trial).slowDiskNeeded)},
 	{"ImpairedIsPreferred", "an impaired directory doesn't get its leaders back", []mutant.Edit{
-		{"cluster/controller/change.go", ` || c.heart.disk(b, p).Impaired`, ``},
+		{"cluster/controller/change.go", ` || c.heart.disk(b, p).Outdone`, ``},
 	}, tried((*trial).slowDiskNeeded)},
+	{"RestAmongEquals", "a replica rests only if its disk is outdone", []mutant.Edit{
+		{"partition/replica/rest.go", `Waits().Outdone.Load()`, `Waits().Impaired.Load()`},
+	}, tried((*trial).allSlowAndPause)},
+	{"AbsentAmongEquals", "a slow directory gets its leaders back if all disks are slow", []mutant.Edit{
+		{"cluster/controller/change.go", `c.heart.disk(b, p).Outdone`, `c.heart.disk(b, p).Impaired`},
+	}, tried((*trial).allSlowAndPause)},
 	{"WellAtOnce", "a directory must be well for a while", []mutant.Edit{
 		{"cluster/liveness/disks.go", `d.impaired && d.proof >= d.needed:`, `d.impaired:`},
 	}, tried((*trial).slowDisk)},

@@ -24,7 +24,7 @@ const bypassTime = 3 * time.Second
 
 // slowness returns the time for a call of a slow disk. The last one hangs.
 func (s *trial) slowness() time.Duration {
-	return []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, time.Hour}[s.rand.IntN(3)]
+	return []time.Duration{200 * time.Millisecond, 700 * time.Millisecond, time.Hour}[s.rand.IntN(3)]
 }
 
 // keepWriting sends a broker one record after the other for a topic, whatever it answers.
@@ -81,7 +81,7 @@ func (s *trial) slowDiskNeeded() {
 func (s *trial) staleLeader() {
 	s.begin()
 	s.keepWriting(s.a, pair)
-	s.a.slowDown(100*time.Millisecond, time.Minute)
+	s.a.slowDown(200*time.Millisecond, time.Minute)
 	s.a.broker.applying = true // no image is applied from now on
 	s.within(bypassTime, "the move", s.withoutA)
 	s.pass(prompt)
@@ -116,6 +116,20 @@ func (s *trial) allDisksSlow() {
 	s.pass(8 * time.Second)
 	s.must(s.Stats["disk_slow"] > 0 && s.leader() == s.a, "L6", "%d disks were slow, and the controller has changed", s.Stats["disk_slow"])
 	s.allUnchanged()
+}
+
+// allSlowAndPause lets a leader pause while all disks are slow. It must return, and lead again.
+func (s *trial) allSlowAndPause() {
+	s.data.cfg.Silences = defaultSilence
+	s.begin()
+	s.keepWriting(s.a, pair)
+	for _, n := range s.nodes {
+		n.slowDown(200*time.Millisecond, time.Hour)
+	}
+	s.within(bypassTime, "the verdict", s.a.broker.dir.Waits().Impaired.Load)
+	s.a.pause(4 * time.Second)
+	s.within(5*time.Second, "the move", func() bool { return !s.partition(led).InISR(s.a.id) })
+	s.within(40*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id })
 }
 
 func (s *trial) fullDisk() {

@@ -39,7 +39,9 @@ func (h *heartbeats) disk(id kafka.BrokerID, p *metadata.Partition) liveness.Dis
 	return liveness.Disk{}
 }
 
-func hurts(d liveness.Disk) bool { return d.Slow || d.Full }
+// hurts reports whether the replicas in a directory should be bypassed. Unless it is outdone, they
+// would not rest, and would return at once.
+func hurts(d liveness.Disk) bool { return d.Outdone && (d.Slow || d.Full) }
 
 // withoutImpaired returns the record that bypasses one member of a partition's ISR, or nil.
 func (c *Controller) withoutImpaired(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {

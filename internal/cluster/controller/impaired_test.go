@@ -13,10 +13,10 @@ func TestWithoutImpaired(t *testing.T) {
 		unknown   liveness.Disk
 		fast      = liveness.Disk{Probed: true, Lag: time.Millisecond}
 		busy      = liveness.Disk{Probed: true, Lag: 300 * time.Millisecond}
-		slow      = liveness.Disk{Probed: true, Impaired: true, Slow: true, Lag: time.Second}
-		full      = liveness.Disk{Impaired: true, Full: true}
-		onTrial   = liveness.Disk{Probed: true, Impaired: true}
-		elsewhere = liveness.Disk{ID: kafka.DirectoryID{1, 2, 3}, Impaired: true, Full: true}
+		slow      = liveness.Disk{Probed: true, Impaired: true, Outdone: true, Slow: true, Lag: time.Second}
+		full      = liveness.Disk{Impaired: true, Outdone: true, Full: true}
+		onTrial   = liveness.Disk{Probed: true, Impaired: true, Outdone: true}
+		elsewhere = liveness.Disk{ID: kafka.DirectoryID{1, 2, 3}, Impaired: true, Outdone: true, Full: true}
 	)
 	f := func(minISR, want string, disks ...liveness.Disk) {
 		t.Helper()
@@ -58,6 +58,7 @@ func TestWithoutImpaired(t *testing.T) {
 	f("1", unchanged, slow, busy, busy)
 	f("1", unchanged, slow, fast, unknown)
 	f("1", unchanged, slow, fast, onTrial)
+	f("1", unchanged, liveness.Disk{Impaired: true, Slow: true, Lag: time.Second}, fast, fast) // it would not rest
 	f("1", unchanged, onTrial, fast, fast)
 	f("1", unchanged, elsewhere, fast, fast)
 }

@@ -5,13 +5,17 @@ package liveness
 // The obvious way is to time each call. But a call that hangs never reports its time, and a paused
 // process makes every call look long. So a broker only counts the calls that clients wait for, and
 // looks at the counters during the ticks that it makes anyway. While a call is under way, it looks
-// at every step. A look that comes late is no evidence, because then the process didn't run.
+// at every step. Only a call that two looks in a row have found is evidence: short calls of a
+// regular writer can meet every look. A look that comes late is no evidence either, because then
+// the process didn't run.
 //
 // Slow only means something in comparison, and the other disks may have nothing to do: followers
 // get no records from a leader that hangs. So a broker with an impaired directory describes its
 // disks in pings to all other brokers. They probe their own, and send both descriptions with their
 // heartbeats. That also reaches a controller which the impaired broker can't find, because its
-// metadata log hangs. Package controller compares the replicas of each partition.
+// metadata log hangs. They also send their own description back. With it, the impaired broker
+// decides whether its directory is outdone. Only then does package controller compare the replicas
+// of each partition, and only then do they rest.
 
 import (
 	"slices"
@@ -24,7 +28,7 @@ import (
 
 // All these values are guesses.
 const (
-	// slowCall is the mean time of a call above which a directory is stalled.
+	// slowCall is the time of a call from which a probe is bad.
 	slowCall = 50 * time.Millisecond
 	// A stalled step adds stall to a directory's score, and any other takes 1 away. It is slow from
 	// slowScore until it falls below easedScore. So a disk that hangs is slow after ten steps.
@@ -44,6 +48,9 @@ const (
 	// them. Each relapse within the time relapse doubles the number, up to longestProof.
 	firstProof, longestProof, setback = 10, 40, 3
 	relapse                           = 10 * time.Minute
+	// outdoneFor is how long the proof of a far faster disk holds. One bad probe of that disk must
+	// not end all rests.
+	outdoneFor = 10 * round
 	// resignAfter lets a controller with a slow disk move its own leaders first. A resignation
 	// needs several syncs on that disk, and nothing is committed meanwhile.
 	resignAfter = 2 * time.Second
@@ -65,8 +72,10 @@ type Disk struct {
 	Logs, Metadata bool // as in Sample
 	// Slow and Full hold now. Impaired is set from then until the directory has proved to be well.
 	Slow, Full, Impaired bool
-	Probed               bool          // a recent probe has succeeded
-	Lag                  time.Duration // of a call
+	// Outdone is set while an impaired directory is full, or another broker's disk relieves it.
+	Outdone bool
+	Probed  bool          // a recent probe has succeeded
+	Lag     time.Duration // of a call; a lower bound if the directory is slow
 }
 
 // Relieves reports whether d has proved that it can do what bad can't.
@@ -119,9 +128,10 @@ type dir struct {
 	Sample // the last one that was looked at
 	looked time.Time
 	busy   time.Time // the last look that found a call under way
+	stuck  time.Time // the last look that found a call of the look before
 	score  int
-	// waited and calls are the recent sums of waiting time and of ended calls. hung is the time
-	// since the last call ended.
+	// waited and calls are the recent sums of proven waiting time and of ended calls. hung is the
+	// time for which calls have waited, and none has ended.
 	waited, hung time.Duration
 	calls        float64
 
@@ -129,6 +139,9 @@ type dir struct {
 	slowSince      time.Time
 	recovered      time.Time
 	proof, needed  int // good probes
+
+	worst   Disk      // the last description in which it was slow or full
+	outdone time.Time // until then; see Disk.Outdone
 
 	probing         bool
 	began, answered time.Time        // the start of the last probe, and the last success
@@ -151,6 +164,12 @@ type disks struct {
 func (m *Machine) Impaired(name string) bool {
 	d := m.dir(name)
 	return d != nil && d.impaired
+}
+
+// Outdone reports whether the replicas in a directory of this broker may rest. See Disk.Outdone.
+func (m *Machine) Outdone(name string) bool {
+	d := m.dir(name)
+	return d != nil && !d.outdone.IsZero()
 }
 
 func (m *Machine) dir(name string) *dir {
@@ -186,10 +205,16 @@ func (m *Machine) look(now time.Time, d *dir, s Sample) {
 		return
 	}
 	elapsed, ended := now.Sub(d.looked), s.Ended-d.Ended
-	waited := time.Duration(s.Waiting) * elapsed
 	punctual := following && elapsed <= step+lateLook
-	// By Little's law, the mean time of a call is the time waited divided by the calls.
-	if punctual && waited > time.Duration(ended)*slowCall {
+	// At least this many calls were under way at both looks.
+	spanning := min(d.Waiting-min(ended, d.Waiting), s.Waiting)
+	waited := time.Duration(spanning) * elapsed
+	// The step in which such a call ends is stalled too, unless a new call fits into it.
+	ends := d.stuck.Equal(d.looked) && ended <= d.Waiting
+	if punctual && spanning > 0 {
+		d.stuck = now
+	}
+	if punctual && (spanning > 0 || ends) {
 		d.score = min(d.score+stall, slowScore)
 	} else {
 		d.score = max(d.score-1, 0)
@@ -242,9 +267,25 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 			m.say(DiskSlow, "dir", d.Name, "callTakes", d.lag().Round(time.Millisecond), "waitingCalls", d.Waiting)
 		}
 	case d.impaired && d.proof >= d.needed:
-		d.impaired, d.recovered = false, now
+		d.impaired, d.recovered, d.outdone = false, now, time.Time{}
 		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.proof)
 		m.ready.Rests = true
+	}
+}
+
+// compareDir decides whether an impaired directory is outdone. While it proves itself, it counts
+// as bad as it was, because its replicas may rest and then make no calls.
+func (m *Machine) compareDir(now time.Time, d *dir) {
+	if d.slow || d.Full {
+		d.worst = d.describe(now)
+	}
+	relieved := func(l *link) bool {
+		return slices.ContainsFunc(l.disks.Dirs, func(o Disk) bool { return o.Logs && o.Relieves(d.worst) })
+	}
+	if d.Full || slices.ContainsFunc(m.links, relieved) {
+		d.outdone = now.Add(outdoneFor)
+	} else if !now.Before(d.outdone) {
+		d.outdone = time.Time{}
 	}
 }
 
@@ -252,10 +293,13 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 func (d *dir) describe(now time.Time) Disk {
 	out := Disk{
 		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow, Full: d.Full, Impaired: d.impaired,
-		Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
+		Outdone: !d.outdone.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
 	}
 	if !d.impaired { // a slow disk is judged only by what clients wait for
 		out.Lag = max(out.Lag, d.took[0], d.took[1])
+		if now.Sub(d.stuck) < stale { // a probe is much less work than the calls of a busy disk
+			out.Lag = max(out.Lag, step)
+		}
 		if d.probing && now.Sub(d.began) > step {
 			out.Probed = false
 		}
@@ -282,8 +326,10 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 			m.dirs = append(m.dirs, d)
 		}
 		m.look(now, d, s)
-		m.judgeDir(now, d)
-		asked = asked || d.impaired
+		if m.judgeDir(now, d); d.impaired {
+			asked = true
+			m.compareDir(now, d)
+		}
 	}
 	var all []Disk
 	for _, d := range m.dirs {
@@ -319,13 +365,13 @@ func (l *link) probes() bool { return l.Silence > 0 && !l.Fenced }
 
 // untold reports whether a ping must bring a broker this one's description.
 func (m *Machine) untold(l *link) bool {
-	return l.described != m.own.number && l.probes() && m.own.impaired()
+	return l.described != m.own.number && l.probes() && (m.own.impaired() || l.disks.impaired())
 }
 
 // Ping returns the request for one of the brokers in Ready.Ping.
 func (m *Machine) Ping() kmsg.Request {
 	req := NewPing(m.self.ID, m.self.Epoch)
-	if m.own.impaired() {
+	if m.own.Dirs != nil {
 		req.Rack = string(m.own.appendTo([]byte(rackPrefix)))
 	}
 	return req

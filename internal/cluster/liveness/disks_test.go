@@ -57,14 +57,16 @@ func TestSlowDirectory(t *testing.T) {
 		w := newWorld(t, 2)
 		w.drive.call = call
 		w.expect(900*time.Millisecond, "")
-		w.expect(time.Second, want)
+		w.expect(1500*time.Millisecond, want)
 		if w.expect(long, ""); (w.drive.probes > 0) != (want != "") || w.Impaired("") != (want != "") {
 			t.Errorf("calls of %v: %d probes", call, w.drive.probes)
 		}
 	}
 	f(time.Hour, "disk_slow")
 	f(700*time.Millisecond, "disk_slow")
-	f(100*time.Millisecond, "disk_slow")
+	f(200*time.Millisecond, "disk_slow")
+	f(90*time.Millisecond, "")
+	f(60*time.Millisecond, "") // a sync of a healthy, busy file system
 	f(20*time.Millisecond, "")
 	f(50*time.Microsecond, "") // always busy, but fast
 }
@@ -162,7 +164,7 @@ func TestDiskOfReplica(t *testing.T) {
 
 func TestDescriptionsOnTheWire(t *testing.T) {
 	want := []description{
-		{Disks: Disks{1, 101, []Disk{{ID: kafka.DirectoryID{7}, Logs: true, Slow: true, Impaired: true, Lag: time.Minute}, {Metadata: true, Full: true, Probed: true}}}, number: 5},
+		{Disks: Disks{1, 101, []Disk{{ID: kafka.DirectoryID{7}, Logs: true, Slow: true, Impaired: true, Lag: time.Minute}, {Metadata: true, Full: true, Probed: true, Outdone: true}}}, number: 5},
 		{Disks: Disks{Broker: 2, Epoch: 102}, number: 6},
 	}
 	first := want[0].appendTo(nil)
@@ -177,4 +179,72 @@ func TestDescriptionsOnTheWire(t *testing.T) {
 			t.Errorf("%d bytes: %+v", n, got)
 		}
 	}
+}
+
+// A writer makes a short call in each step, and every look finds one under way.
+func TestRegularCallsAreNoStall(t *testing.T) {
+	w := newWorld(t, 2)
+	for n := range uint64(100) {
+		w.now = w.now.Add(step)
+		w.Step(w.now, Event{Kind: Tick, Samples: []Sample{{Waiting: 1, Ended: n}}})
+		if w.Impaired("") {
+			t.Fatalf("slow after %d calls", n)
+		}
+	}
+}
+
+func TestLagIsLowerBound(t *testing.T) {
+	for _, call := range []time.Duration{130 * time.Millisecond, 150 * time.Millisecond, 250 * time.Millisecond, time.Second} {
+		w := newWorld(t, 2)
+		w.drive.call = call
+		w.expect(5*time.Second, "disk_slow")
+		for range 50 {
+			if w.run(step); w.dirs[0].lag() > call || w.dirs[0].lag() < call/10 {
+				t.Fatalf("calls of %v have the lag %v", call, w.dirs[0].lag())
+			}
+		}
+	}
+}
+
+// The probes of a busy disk may be fast, although its clients wait as long as on the slow one.
+func TestBusyDiskRelievesNoEqual(t *testing.T) {
+	w := newWorld(t, 2)
+	for n := range uint32(10) {
+		w.tell(103, n+1)
+		w.drive.call = 250 * time.Millisecond
+		w.run(450 * time.Millisecond)
+		w.drive.call = 0
+		w.expect(2050*time.Millisecond, "")
+		if own := w.own.Dirs[0]; n > 0 && own.Relieves(Disk{Slow: true, Lag: 250 * time.Millisecond}) {
+			t.Fatalf("%+v", own)
+		}
+	}
+}
+
+func TestOutdoneOnlyByFasterDisk(t *testing.T) {
+	w := newWorld(t, 2)
+	var number uint32
+	f := func(rounds int, other Disk, want bool) {
+		t.Helper()
+		for range rounds {
+			number++
+			d := description{Disks: Disks{3, 103, []Disk{other}}, number: number}
+			w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: string(d.appendTo(nil))})
+			w.run(round)
+		}
+		if !w.Impaired("") || w.Outdone("") != want || w.drive.told[0].Dirs[0].Outdone != want {
+			t.Fatalf("beside %+v: %+v", other, w.drive.told)
+		}
+	}
+	fast, same := Disk{Logs: true, Probed: true}, Disk{Logs: true, Probed: true, Lag: 300 * time.Millisecond}
+	w.drive.call, w.drive.probe = 300*time.Millisecond, 600*time.Millisecond
+	f(5, same, false)
+	f(5, Disk{Metadata: true, Probed: true}, false)
+	f(1, fast, true)
+	w.drive.call = 0 // the replicas rest
+	f(20, fast, true)
+	f(2, same, true)
+	f(10, same, false)
+	w.drive.Full = true
+	f(1, Disk{Logs: true, Full: true, Impaired: true}, true)
 }

@@ -197,8 +197,8 @@ const (
 )
 
 // flags lists the fields in the byte of flags, from the lowest bit.
-func (d *Disk) flags() [6]*bool {
-	return [...]*bool{&d.Logs, &d.Metadata, &d.Slow, &d.Full, &d.Impaired, &d.Probed}
+func (d *Disk) flags() [7]*bool {
+	return [...]*bool{&d.Logs, &d.Metadata, &d.Slow, &d.Full, &d.Impaired, &d.Probed, &d.Outdone}
 }
 
 func (d *description) appendTo(b []byte) []byte {

@@ -12,7 +12,7 @@ import (
 type Dir interface {
 	// Sample must not wait for the disk.
 	Sample() liveness.Sample
-	SetImpaired(bool)
+	SetImpaired(impaired, outdone bool)
 	Probe() error
 }
 

@@ -125,7 +125,8 @@ func (l *Loop) run() {
 				pings = append(pings, l.machine.Ping())
 			}
 			for i, d := range l.dirs {
-				d.SetImpaired(l.machine.Impaired(l.samples[i].Name))
+				name := l.samples[i].Name
+				d.SetImpaired(l.machine.Impaired(name), l.machine.Outdone(name))
 			}
 			timer.Reset(l.machine.Deadline().Sub(now))
 		})

@@ -2,8 +2,8 @@ package replica
 
 // A replica that the controller has taken out of the ISR because its directory is slow or full
 // rests: it doesn't fetch. So it can't rejoin, no leader waits for it, and its disk has less to do.
-// That works with Kafka's leaders too. The rest ends when the directory is well, or as soon as the
-// partition can't spare the replica.
+// That works with Kafka's leaders too. The rest ends when the directory is well, when no other
+// disk is far faster, or as soon as the partition can't spare the replica.
 //
 // A rest begins only with a new leader epoch. Within an epoch, the leader may count the replica as
 // caught up, and would hold the high watermark back for replica.lag.time.max.ms.
@@ -33,7 +33,7 @@ func (s *Set) Impaired(name string) bool {
 func (r *Replica) considerRest(p *metadata.Partition) {
 	was, left := r.rest.resting.Load(), r.rest.member && p.LeaderEpoch > r.role.Load().epoch
 	r.rest.member = p.InISR(r.set.opts.ID)
-	rests := (was || left) && !r.rest.member && r.impaired() && r.spared(p)
+	rests := (was || left) && !r.rest.member && r.Log().Dir().Waits().Outdone.Load() && r.spared(p)
 	if rests != was {
 		r.rest.resting.Store(rests)
 		r.following()

@@ -395,3 +395,12 @@ func TestReserveFileWithoutAllocate(t *testing.T) {
 		t.Errorf("%d bytes, %d zeros, %v", len(b), strings.Count(string(b), "\x00"), err)
 	}
 }
+
+func TestProbeLeavesReserveFile(t *testing.T) {
+	s := newSmallDisk(t, DefaultConfig())
+	held := s.dir.Room().Held
+	s.leave(0)
+	if err := s.dir.Probe(); !vfs.NoSpace(err) || held == 0 || s.dir.Room().Held != held {
+		t.Errorf("%v; the file had %d bytes, and has %d", err, held, s.dir.Room().Held)
+	}
+}

@@ -16,6 +16,8 @@ type Waits struct {
 	// Impaired is package liveness's verdict: the directory is slow or full, or was so a short
 	// while ago.
 	Impaired atomic.Bool
+	// Outdone is set if, in addition, it is full or another broker has a far better disk.
+	Outdone atomic.Bool
 }
 
 // Begin counts the start of a call.
@@ -45,12 +47,13 @@ func (l *Log) FlushAwaited(upTo kafka.Offset) error {
 const ProbeFile = ".highwater-probe"
 
 // Probe writes and syncs a small file, and removes it, so that the caller can time the disk. An
-// error doesn't fail the directory. Only one call may run at a time.
+// error doesn't fail the directory, and takes nothing from the reserve file. Only one call may
+// run at a time.
 func (d *Dir) Probe() error {
-	name := d.path + "/" + ProbeFile
-	f, err := d.o.FS.Open(name, vfs.ReadWrite) // a crash may have left it
+	fsys, name := d.rawFS(), d.path+"/"+ProbeFile
+	f, err := fsys.Open(name, vfs.ReadWrite) // a crash may have left it
 	if isNotExist(err) {
-		f, err = d.o.FS.Create(name)
+		f, err = fsys.Create(name)
 	}
 	if err != nil {
 		return err
@@ -58,5 +61,5 @@ func (d *Dir) Probe() error {
 	if _, err = f.WriteAt(make([]byte, 512), 0); err == nil {
 		err = f.Sync()
 	}
-	return errors.Join(err, f.Close(), d.o.FS.Remove(name))
+	return errors.Join(err, f.Close(), fsys.Remove(name))
 }
