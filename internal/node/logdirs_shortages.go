@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
@@ -62,6 +64,7 @@ const roomPatience = 3 * time.Second
 
 // newRoomWatch lets disk operations wait for space, once the reserve file is used up.
 func (n *Node) newRoomWatch(files *storage.Files) *storageloop.RoomWatch {
+	var spare spareDirs
 	return storageloop.NewRoomWatch(storageloop.RoomOptions{
 		Files: files, Log: logging.Named(n.log, logging.Storage),
 		Returned: func() {
@@ -73,11 +76,35 @@ func (n *Node) newRoomWatch(files *storage.Files) *storageloop.RoomWatch {
 			if n.phase.is(stopping) || n.life.Err() != nil {
 				return true
 			}
-			// A waiting write can hold up other directories. But the node needs this one.
-			needed := dir == n.static.MetadataLogDir || len(n.static.LogDirs) == 1
-			return waited >= roomPatience && !(needed && n.phase.is(running))
+			if waited < roomPatience {
+				return false
+			}
+			// A waiting write can hold up other directories. But the node may need this one.
+			return !n.phase.is(running) || dir != n.static.MetadataLogDir && spare.take(dir, n.brokerDirs())
 		},
 	})
+}
+
+// spareDirs keeps the last online log directory from going offline for lack of space.
+type spareDirs struct {
+	mu sync.Mutex
+	// taken has the directories whose writes have given up. They may not be offline yet.
+	taken map[*replica.Dir]bool
+}
+
+// take reports whether the directory at path may go offline, because another one of dirs remains.
+func (s *spareDirs) take(path string, dirs []*replica.Dir) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.ContainsFunc(dirs, func(d *replica.Dir) bool { return d.Path() != path && d.Err() == nil && !s.taken[d] }) {
+		return false
+	}
+	taken := map[*replica.Dir]bool{} // without those that a revival has replaced
+	for _, d := range dirs {
+		taken[d] = s.taken[d] || d.Path() == path
+	}
+	s.taken = taken
+	return true
 }
 
 func (n *Node) startRoom(context.Context) error {

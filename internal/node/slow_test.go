@@ -27,6 +27,7 @@ type hangingFS struct {
 	dir      string
 	hangs    atomic.Bool
 	released chan struct{}
+	segments atomic.Int64 // writes to segments that have begun to wait
 }
 
 type hangingFile struct {
@@ -49,6 +50,9 @@ func (h *hangingFS) Create(name string) (vfs.File, error) { return h.wrap(h.FS.C
 
 func (f hangingFile) WriteAt(p []byte, off int64) (int, error) {
 	if f.fs.hangs.Load() {
+		if strings.HasSuffix(f.Name(), ".log") {
+			f.fs.segments.Add(1)
+		}
 		<-f.fs.released
 	}
 	return f.File.WriteAt(p, off)

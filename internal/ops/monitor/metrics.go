@@ -41,7 +41,7 @@ func (m *Monitor) scrape(ctx context.Context, w *ops.Writer) {
 		writeControllerMeters(w, c)
 	}
 	if b := m.broker.Load(); b != nil {
-		stats := b.Replicas.Stats()
+		stats := m.replicaStats(b.Replicas)
 		writeReplicas(w, stats, b.MinFetchRate(time.Now()))
 		m.writeTopics(w, stats)
 		writePartitions(w, stats.Partitions)

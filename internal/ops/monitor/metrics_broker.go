@@ -14,6 +14,28 @@ import (
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 
+// replicaStats waits only briefly for the locks of the replicas, because a call to a disk that
+// hangs keeps one. At most one goroutine stays behind, until that call returns.
+func (m *Monitor) replicaStats(set *replica.Set) *replica.Stats {
+	late := time.After(scrapeWait / 2)
+	select {
+	case m.counting <- struct{}{}:
+	case <-late:
+		return set.StatsNow()
+	}
+	result := make(chan *replica.Stats, 1)
+	go func() {
+		result <- set.Stats()
+		<-m.counting
+	}()
+	select {
+	case stats := <-result:
+		return stats
+	case <-late:
+		return set.StatsNow()
+	}
+}
+
 func writeReplicas(w *ops.Writer, s *replica.Stats, minFetchRate float64) {
 	var leaders, underReplicated, underMinISR, atMinISR, reassigning, lag int64
 	for i := range s.Partitions {

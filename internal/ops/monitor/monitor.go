@@ -39,6 +39,8 @@ type Monitor struct {
 	requests *meter.Requests
 	server   *ops.Server
 	idle     ops.Idle
+	// counting has capacity 1. It is taken while a goroutine of replicaStats runs.
+	counting chan struct{}
 
 	node       Sources
 	controller atomic.Pointer[controllerloop.Meters] // nil until the controller runs
@@ -108,7 +110,7 @@ func New(c *config.Broker) (*Monitor, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Monitor{id: kafka.BrokerID(c.NodeID), static: c, settings: settings}
+	m := &Monitor{id: kafka.BrokerID(c.NodeID), static: c, settings: settings, counting: make(chan struct{}, 1)}
 	if m.Enabled() {
 		m.requests = new(meter.Requests)
 	}

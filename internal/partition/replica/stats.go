@@ -119,7 +119,13 @@ type PartitionStats struct {
 }
 
 // Stats returns the current state. It holds only one lock at a time.
-func (s *Set) Stats() *Stats {
+func (s *Set) Stats() *Stats { return s.stats(true) }
+
+// StatsNow is like Stats, but it waits for no replica, whose disk may hang. For one that is locked,
+// the ISR is that of the metadata, and the lags and producers are missing.
+func (s *Set) StatsNow() *Stats { return s.stats(false) }
+
+func (s *Set) stats(wait bool) *Stats {
 	stats := &Stats{FollowerLag: map[kafka.BrokerID]int64{}}
 	var replicas [][]*Replica // of each of stats.Topics
 	n := 0
@@ -150,7 +156,7 @@ func (s *Set) Stats() *Stats {
 				continue
 			}
 			if err := r.role.Load().offline; err == nil {
-				p := r.stats(stats.FollowerLag)
+				p := r.stats(stats.FollowerLag, wait)
 				stats.Partitions = append(stats.Partitions, p)
 				stats.Topics[i].Leads = stats.Topics[i].Leads || p.Leads
 			} else if err != errStopped {
@@ -163,14 +169,22 @@ func (s *Set) Stats() *Stats {
 }
 
 // stats returns the replica's state, and raises the values in followerLag.
-func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
+func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) PartitionStats {
 	log, committed := r.Log(), r.HighWatermark()
 	p := PartitionStats{
 		TopicPartition: r.partition, LogStart: log.StartOffset(), LogEnd: log.EndOffset(), Size: log.Size(), Segments: int64(log.Segments()),
 		HighWatermark: committed, LastStableOffsetLag: committed - log.LastStableOffset(committed), Lag: -1,
 	}
-	p.Producers, p.OldestTransaction = log.CountProducers()
-	r.mu.Lock()
+	p.Producers, p.OldestTransaction = log.CountProducers(wait)
+	if wait {
+		r.mu.Lock()
+	} else if !r.mu.TryLock() {
+		if state, ok := r.state(); ok && r.role.Load().leads {
+			minISR := r.set.opts.Config(r.set.Image(), r.partition.Topic).MinISR
+			p.setLeader(len(state.Replicas), len(state.ISR), len(state.Adding), len(state.Removing), minISR)
+		}
+		return p
+	}
 	defer r.mu.Unlock()
 	if r.leader == nil {
 		if ro := r.role.Load(); r.fetchedIn != nil && r.fetchedIn.epoch == ro.epoch {
@@ -179,11 +193,7 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
 		return p
 	}
 	state := r.leader.Partition()
-	p.Leads, p.Replicas, p.InSync = true, int64(len(state.Replicas)), int64(len(state.ISR))
-	// Replicas that a reassignment is still adding are not missing.
-	p.UnderReplicated = len(state.ISR) < len(state.Replicas)-len(state.AddingReplicas)
-	p.UnderMinISR, p.AtMinISR = r.leader.UnderMinISR(), len(state.ISR) == min(r.minISR, len(state.Replicas))
-	p.Reassigning = len(state.AddingReplicas)+len(state.RemovingReplicas) > 0
+	p.setLeader(len(state.Replicas), len(state.ISR), len(state.AddingReplicas), len(state.RemovingReplicas), r.minISR)
 	for _, f := range r.leader.Followers() {
 		end := f.EndOffset
 		if end < 0 {
@@ -192,6 +202,15 @@ func (r *Replica) stats(followerLag map[kafka.BrokerID]int64) PartitionStats {
 		followerLag[f.ID] = max(followerLag[f.ID], r.leader.LogEnd()-end)
 	}
 	return p
+}
+
+// setLeader sets the fields that only a leader has.
+func (p *PartitionStats) setLeader(replicas, inSync, adding, removing, minISR int) {
+	p.Leads, p.Replicas, p.InSync = true, int64(replicas), int64(inSync)
+	// Replicas that a reassignment is still adding are not missing.
+	p.UnderReplicated = inSync < replicas-adding
+	p.UnderMinISR, p.AtMinISR = inSync < min(minISR, replicas), inSync == min(minISR, replicas)
+	p.Reassigning = adding+removing > 0
 }
 
 // InspectLeader calls f under the replica's lock if this broker leads. f must not change anything.

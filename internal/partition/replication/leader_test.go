@@ -399,3 +399,23 @@ func TestMaximalISR(t *testing.T) {
 		t.Errorf("while a follower leaves: %v", l.MaximalISR())
 	}
 }
+
+// Follower 2 has deleted the records below 5, like the leader. Follower 3 hasn't.
+func TestLowWatermark(t *testing.T) {
+	f := func(isr ids, minISR int, fetches bool, want kafka.Offset) {
+		t.Helper()
+		l := leader(t, isr, minISR, 10, 10, alive)
+		fetched(t, l, at(1), 2, 7, 10, 5, 10)
+		if fetches {
+			fetched(t, l, at(1), 3, 7, 3, 1, 10)
+		}
+		if got := l.LowWatermark(5); got != want {
+			t.Errorf("ISR %v, min.insync.replicas %d, fetches %v: %d, want %d", isr, minISR, fetches, got, want)
+		}
+	}
+	f(ids{1, 2}, 2, false, 5) // it may rest
+	f(ids{1, 2}, 2, true, 1)
+	f(ids{1, 2}, 3, false, -1)
+	f(ids{1}, 1, false, -1)
+	f(ids{1, 2, 3}, 2, false, -1)
+}

@@ -319,8 +319,13 @@ func (l *Log) Producers() []ProducerState {
 
 // CountProducers returns the number of the log's producers, and the timestamp of the last record in
 // the oldest open transaction, or -1.
-func (l *Log) CountProducers() (n, oldestTransaction int64) {
-	l.mu.Lock()
+// Unless wait is set, it returns 0 and -1 for a log that is locked.
+func (l *Log) CountProducers(wait bool) (n, oldestTransaction int64) {
+	if wait {
+		l.mu.Lock()
+	} else if !l.mu.TryLock() {
+		return 0, -1
+	}
 	defer l.mu.Unlock()
 	ps, oldestTransaction := l.producers, -1
 	if len(ps.ongoing) > 0 {
