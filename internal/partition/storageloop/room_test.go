@@ -137,8 +137,8 @@ func TestWritesWaitForSpace(t *testing.T) {
 		c := newCrowded(t)
 		c.must(c.fsys.Remove("d/" + storage.ReserveFile))
 		c.leave(0)
-		// Retention must run at the next tick, before the roll. If it waited for the log's lock, the
-		// bubble's clock would stand still.
+		// Retention must run at the next tick, before the roll. If it waited for the log's lock,
+		// the bubble's clock would stand still.
 		c.dir.CheckRoom()
 		pass(time.Second)
 		done := make(chan error, 1)
