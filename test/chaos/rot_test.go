@@ -197,7 +197,7 @@ func TestLostRecords(t *testing.T) {
 		poll()
 		return !slices.ContainsFunc(c.nodes, func(n peer.Node) bool { _, body := httpGet(n, "/metrics"); return !lost.MatchString(body) })
 	})
-	command := "highwater skip-lost --topic " + topic + " --partition 0 --offsets 4-4"
+	command := "highwater skip-lost --bootstrap-server … --topic " + topic + " --partition 0 --offsets 4-4"
 	if out, err := tool("doctor"); err == nil || strings.Count(out, command) != 3 || !strings.Contains(c.nodes[0].Output(), command) {
 		t.Fatalf("doctor or the log doesn't name the lost offsets: %v\n%s", err, out)
 	}

@@ -382,6 +382,9 @@ func (c *consoleConsumer) process(k *client.Consumer, o *consoleOptions, count *
 		most = n
 	}
 	for *count < most || most == -1 {
+		for len(k.Ready) > 0 && k.Control(k.Ready[0]) { // Receive would wait after the last marker
+			k.Ready = k.Ready[1:]
+		}
 		if len(k.Ready) == 0 {
 			c.Env.Flush()
 		}

@@ -3,6 +3,7 @@ package traffic
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
+	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -33,7 +35,8 @@ func TestMissingTopicIsNamed(t *testing.T) {
 func TestDamagedBatch(t *testing.T) {
 	v := clitest.Start(t)
 	v.Create("a")
-	if status, out := v.Run(t.Context(), RunConsoleProducer, strings.NewReader("hello\n"), "--topic", "a"); status != 0 {
+	large := "hello" + strings.Repeat(".", 40_000) // a small record would be served from memory
+	if status, out := v.Run(t.Context(), RunConsoleProducer, strings.NewReader(large), "--topic", "a"); status != 0 {
 		t.Fatal(out)
 	}
 	name := filepath.Join(v.Dir, "a-0", "00000000000000000000.log")
@@ -66,5 +69,27 @@ func TestNoOffsetReset(t *testing.T) {
 		args := []string{"--topic", "a", "--group", protocol, "--timeout-ms", "20000", "--command-property", "group.protocol=" + protocol}
 		v.Expect("NoOffsetForPartitionException: Undefined offset with no reset policy for partitions: [a-0]", RunConsoleConsumer, append(args, "--command-property", "auto.offset.reset=none")...)
 		v.Expect("total of 3 messages", RunConsoleConsumer, append(args, "--from-beginning", "--max-messages", "3")...)
+	}
+}
+
+// firstWrite calls a function when something is written.
+type firstWrite func()
+
+func (f firstWrite) Write(p []byte) (int, error) {
+	f()
+	return len(p), nil
+}
+
+// Records are printed before the consumer waits again, also if a marker follows them.
+func TestPrintsBeforeMarker(t *testing.T) {
+	v := clitest.Start(t, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
+	v.Create("a")
+	v.Expect("", RunProducerPerf, "--topic", "a", "--num-records", "3", "--record-size", "5", "--throughput", "-1", "--transactional-id", "t")
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	args := []string{"--bootstrap-server", v.Addr, "--topic", "a", "--from-beginning", "--group", "g", "--isolation-level", "read_committed"}
+	e := &tool.Env{Name: "kafka-test", Args: args, Stdout: firstWrite(cancel), Stderr: io.Discard, Context: ctx, Stoppable: func() {}}
+	if e.Run(RunConsoleConsumer); ctx.Err() != context.Canceled {
+		t.Error("nothing was printed until the consumer ended")
 	}
 }

@@ -167,7 +167,8 @@ func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string)
 		}
 		if liveness.MarkedImpaired(&d) {
 			lines = append(lines, fmt.Sprintf("%s has a log directory that is slow or full, or was a short while ago: %s. "+
-				"Partitions that can spare it go on without it until it is well. The logger highwater.liveness has the evidence.", subject, d.Dir))
+				"Partitions that can spare it go on without it until it is well. The logger highwater.liveness has the evidence. "+
+				"If the disk doesn't answer at all, stop this broker, because it may serve old metadata.", subject, d.Dir))
 		}
 	}
 	if d := x.probes[id].slowest; d > time.Second {

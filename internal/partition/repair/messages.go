@@ -32,7 +32,7 @@ func (f Finding) SkipCommand(p kafka.TopicPartition) string {
 	if f.Together != (Span{}) {
 		f.First, f.Last = f.Together.First, f.Together.End-1
 	}
-	return fmt.Sprintf("highwater skip-lost --topic %s --partition %d --offsets %s", p.Topic, p.Partition, f.Offsets())
+	return fmt.Sprintf("highwater skip-lost --bootstrap-server … --topic %s --partition %d --offsets %s", p.Topic, p.Partition, f.Offsets())
 }
 
 // The tags are far from Kafka's.

@@ -25,6 +25,7 @@ type damage struct {
 	skip     atomic.Pointer[repair.Span]
 	// lastRead has one more than the offset of the last read, for consumers and by follower.
 	lastRead [4]atomic.Int64
+	earlier  [2]atomic.Int64 // the consumers' values before that
 }
 
 // refuseDamaged converts the error for a corrupt batch into one for the reader. Readers of other
@@ -49,15 +50,26 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	return kerr.CorruptMessage.With("%v", err)
 }
 
-// noteRead notices if a reader gets the same records twice in a row. The checksums are verified by
-// the readers, and that is the only way in which they report a wrong one.
+// noteRead notices if a reader gets the same records twice in a row, or if a consumer starts over.
+// The checksums are verified by the readers, and that is the only way in which they report a wrong
+// one. A consumer may have fetched ahead twice before it met that.
 func (r *Replica) noteRead(log *storage.Log, reader Reader, offset kafka.Offset) {
 	slot := 0
 	if reader.Follower >= 0 {
 		slot = 1 + int(reader.Follower)%(len(r.damage.lastRead)-1)
 	}
-	if r.damage.lastRead[slot].Swap(offset+1) == offset+1 {
+	last := r.damage.lastRead[slot].Swap(offset+1) - 1
+	second, third := last, last
+	if slot == 0 {
+		second = r.damage.earlier[0].Swap(last+1) - 1
+		third = r.damage.earlier[1].Swap(second+1) - 1
+	}
+	switch {
+	case offset > last || log.RereadPending():
+	case offset == last:
 		log.Reread(offset)
+	default:
+		log.Reread(last, second, third)
 	}
 }
 

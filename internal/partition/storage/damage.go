@@ -210,13 +210,16 @@ func (l *Log) CheckSuspects(pace func(bytes int) error) (int, error) {
 
 // Reread notes that a reader has asked for the records at offset again, as it does if it finds them
 // damaged. Usually there is another reason, so only these records will be checked.
-func (l *Log) Reread(offset kafka.Offset) {
-	if l.reread.Swap(offset+1) == 0 {
+func (l *Log) Reread(offsets ...kafka.Offset) {
+	if l.reread.Swap(&offsets) == nil {
 		l.dir.mu.Lock()
 		defer l.dir.mu.Unlock()
 		l.dir.reread = append(l.dir.reread, l)
 	}
 }
+
+// RereadPending reports whether an earlier call of Reread still waits for its check.
+func (l *Log) RereadPending() bool { return l.reread.Load() != nil }
 
 // rereadBytes is the default size of a partition's part of a fetch.
 const rereadBytes = 1 << 20
@@ -230,12 +233,13 @@ func (d *Dir) CheckRereads(n int) {
 	d.reread = d.reread[n:]
 	d.mu.Unlock()
 	for _, l := range logs {
-		offset := l.reread.Swap(0) - 1
-		s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
-		if s.Len() > 0 && !s.intact() {
-			l.Suspect(s.seg.base)
+		for _, offset := range *l.reread.Swap(nil) {
+			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
+			if s.Len() > 0 && !s.intact() {
+				l.Suspect(s.seg.base)
+			}
+			s.Release()
 		}
-		s.Release()
 	}
 }
 

@@ -52,8 +52,8 @@ type Log struct {
 	cuts atomic.Uint64
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
-	// reread is one more than the offset of the last call of Reread, or 0 once that was checked.
-	reread atomic.Int64
+	// reread has the offsets of the last call of Reread, or is nil once they were checked.
+	reread atomic.Pointer[[]kafka.Offset]
 	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.
 	nextRemoval atomic.Pointer[time.Time]
 

@@ -271,7 +271,7 @@ func (m *mending) add(b record.Batch) error {
 
 // spareChunks is the free space, in chunks, at which a repair gives up. The batches of another
 // replica can be larger than the ones that they replace. The value is a guess.
-const spareChunks = 256
+const spareChunks = 16
 
 func (m *mending) write() error {
 	err := m.out[m.at].write(m.buf)
