@@ -39,7 +39,8 @@ type pulse struct {
 	disconnected time.Time
 	// awaitedUntil is set while unclean elections wait for this broker to be unfenced.
 	awaitedUntil time.Time
-	// revivingUntil is set while they wait for its lost replicas, which may return with a directory.
+	// revivingUntil is set while they wait for its lost replicas, which may return with a
+	// directory.
 	revivingUntil time.Time
 	// started is when the last full wait began. It is reset when the broker is unfenced.
 	started  time.Time

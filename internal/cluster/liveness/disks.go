@@ -246,10 +246,16 @@ func (d *dir) lag() time.Duration {
 	return max(d.hung, time.Duration(float64(d.waited)/max(d.calls+float64(d.Waiting), 1)))
 }
 
+// stillSlow reports whether the directory is slow, or was and fails its probes. A bypassed one has
+// too few calls of clients to show it.
+func (d *dir) stillSlow() bool {
+	return d.slow || d.impaired && d.worst.Slow && d.took[0] >= slowCall
+}
+
 // judgeDir gives the verdicts on one directory.
 func (m *Machine) judgeDir(now time.Time, d *dir) {
 	slow := d.score >= slowScore || d.slow && d.score >= easedScore
-	if slow && !d.slow {
+	if slow && !d.stillSlow() {
 		d.slowSince = now
 	}
 	d.slow = slow
@@ -423,11 +429,11 @@ func (m *Machine) compareDisks(now time.Time) (changed bool) {
 // judgeOffice makes the active controller resign if its metadata log is slow, and a majority of the
 // voters can do without it. Every commit waits for the disk of the quorum's leader.
 func (m *Machine) judgeOffice(now time.Time) {
-	i := slices.IndexFunc(m.dirs, func(d *dir) bool { return d.Metadata && d.slow })
+	i := slices.IndexFunc(m.dirs, func(d *dir) bool { return d.Metadata && d.stillSlow() })
 	if !m.active || i < 0 || !m.passed(now, m.dirs[i].slowSince.Add(resignAfter)) || now.Sub(m.resigned) < stale {
 		return
 	}
-	own := m.own.metadata()
+	own := m.dirs[i].worst
 	own.Full = false // the metadata log goes on in the reserve
 	var faster []kafka.BrokerID
 	for _, id := range m.voters {

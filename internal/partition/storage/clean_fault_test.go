@@ -101,7 +101,8 @@ func TestCompactionEveryCallFails(t *testing.T) {
 					break
 				}
 				where := fmt.Sprintf("seed %d, %v at %s (call %d)", seed, c.err, hit, n)
-				if err != nil && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), "data/d")) {
+				refused := c.err == syscall.ENOSPC && errors.Is(err, ErrFull) // an append; producers see no path
+				if err != nil && !refused && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), "data/d")) {
 					t.Fatalf("%s: the error doesn't name what failed: %v", where, err)
 				}
 				w.fsys.SetFault(nil)
