@@ -169,6 +169,7 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 					if rep.Apps[a.name] == nil {
 						rep.Apps[a.name] = map[string]appSamples{}
 					}
+					fmt.Fprintf(os.Stderr, "%s, round %d, %s: %+.1f\n", a.name, round+1, h.name, s)
 					rep.Apps[a.name][h.name] = append(rep.Apps[a.name][h.name], s)
 				}
 			}

@@ -182,7 +182,9 @@ func (h *host) prepare(a app) error {
 			return err
 		}
 	}
-	settled(h.rival)
+	if a.partitions > 1000 { // the followers are still starting
+		settled(h.rival)
+	}
 	return nil
 }
 

@@ -57,6 +57,25 @@ func directoryRows() map[string]deletion {
 		}
 	}
 	return map[string]deletion{
+		"`.highwater-probe` is written and deleted.": {
+			prepare: stopped,
+			act: func(fsys *vfs.Mem) error {
+				d, _, err := startLogs(fsys, c)
+				if err != nil {
+					return err
+				}
+				return errors.Join(d.Probe(), fsys.SyncDir("d"))
+			},
+			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
+				d, l, err := startLogs(fsys, c)
+				if err != nil || l.EndOffset() == 0 {
+					t.Fatalf("the next start: %v", err)
+				}
+				if left, _ := exists(fsys, "d/"+ProbeFile); done && left || d.Probe() != nil {
+					t.Error("the file is left, or hinders the next probe")
+				}
+			},
+		},
 		"A log directory is never created by a running node.": {
 			prepare: stopped,
 			act: func(fsys *vfs.Mem) error {
