@@ -110,11 +110,15 @@ func applications(o *options, out io.Writer) (*report, error) {
 	for _, c := range contenders {
 		rep.Rivals = append(rep.Rivals, c.name)
 	}
+	isKafka := func(c contender) bool { return c.Software == peer.Kafka }
+	ours := slices.DeleteFunc(slices.Clone(contenders), isKafka)
+	kafkas := contenders[len(ours):]
 	for _, s := range []stage{adjacent, zoned, crowded} {
 		loads := slices.DeleteFunc(slices.Clone(apps), func(a app) bool { return a.stage != s || !chosen(o.only, a.name) })
-		together := [][]contender{contenders}
-		if s == crowded { // one idle cluster would disturb the other
-			together = slices.Collect(slices.Chunk(slices.DeleteFunc(slices.Clone(contenders), func(c contender) bool { return c.Software == peer.Kafka }), 1))
+		// Three idle JVMs take a third of a core, so Kafka has its rounds after the others.
+		together := [][]contender{ours, kafkas}
+		if s == crowded { // one such cluster would disturb the other
+			together = slices.Collect(slices.Chunk(ours, 1))
 		}
 		for _, some := range together {
 			if err == nil && len(loads) > 0 {
@@ -169,7 +173,7 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 					if rep.Apps[a.name] == nil {
 						rep.Apps[a.name] = map[string]appSamples{}
 					}
-					fmt.Fprintf(os.Stderr, "%s, round %d, %s: %+.1f\n", a.name, round+1, h.name, s)
+					fmt.Fprintf(os.Stderr, "%s, round %d, %s: CPU %.1f %%, p99 %.1f ms\n", a.name, round+1, h.name, s.CPU, s.P99)
 					rep.Apps[a.name][h.name] = append(rep.Apps[a.name][h.name], s)
 				}
 			}
@@ -182,7 +186,7 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 func (o *options) scaled(d time.Duration) time.Duration { return time.Duration(float64(d) * o.scale) }
 
 func (r *report) printApps(w io.Writer) {
-	fmt.Fprintf(w, "%s; median of %d interleaved rounds\nCPU of all three nodes in %% of a core; MB of the largest; latencies in ms\n\n", r.Machine, r.Rounds)
+	fmt.Fprintf(w, "%s; median of %d rounds, interleaved except for Kafka's\nCPU of all three nodes in %% of a core; MB of the largest; latencies in ms\n\n", r.Machine, r.Rounds)
 	fmt.Fprintf(w, "%-8s %-10s %7s %9s %6s %10s %8s %8s %9s\n", "load", "", "CPU", "/release", "MB", "records/s", "ack p50", "ack p99", "read p99")
 	for _, a := range apps {
 		for _, name := range r.Rivals {
