@@ -82,3 +82,12 @@ func TestRule(t *testing.T) {
 	f(`(\d+) ms`, `{N} \1`, "5 ms, 6 ms", "{N} 5, {N} 6")
 	f(`x`, `$1`, "x", "$1")
 }
+
+// TestPaddedMemberID uses an ID of franz-go that looks like one of Java's, as one in 64 does.
+func TestPaddedMemberID(t *testing.T) {
+	for _, id := range []string{"fXyJjFb7AsybYdAA1sFpLw==", "{ID}=="} {
+		if got := lenient([]string{"g " + id + " host"}); len(got) != 1 || got[0] != "g {ID} host" {
+			t.Errorf("%s: %q", id, got)
+		}
+	}
+}

@@ -17,8 +17,9 @@ var (
 	errorLine  = regexp.MustCompile(`^\S+:\s+error:\s`)
 	javaClass  = regexp.MustCompile(`^(Exception in thread "main" )?(java|javax|org\.apache\.kafka|kafka|joptsimple|com\.fasterxml|net\.sourceforge)\.[\w.$]+(Exception|Error)(: |$)`)
 	blanks     = regexp.MustCompile(`\s+`)
-	// franz-go formats the ID of a consumer protocol member with padding, unlike Java.
-	memberID  = regexp.MustCompile(`[A-Za-z0-9_-]{22}==`)
+	// franz-go formats the ID of a consumer protocol member with padding, unlike Java. By chance
+	// the part before the padding may look like a Java ID, which a case's rules have replaced.
+	memberID  = regexp.MustCompile(`([A-Za-z0-9_-]{22}|\{ID\})==`)
 	wordBreak = regexp.MustCompile(`[\s,\[\]]+`)
 )
 
