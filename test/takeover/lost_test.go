@@ -57,6 +57,12 @@ func TestLostQuorum(t *testing.T) {
 	recover("--yes", "--controller", filepath.Join(d.homes[1].path, "server.properties"))
 
 	n := d.startTogether(t, peer.Kafka, quiet...)
+	// The copy was not provably complete, so the operator confirms the configs.
+	confirm := peer.Tool(peer.Highwater, "configs", "--bootstrap-server", n.Addr(), "--alter", "--entity-type", "brokers",
+		"--entity-default", "--delete-config", "highwater.recovery.hold.deletions")
+	if out, err := confirm.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 	want, back := expected(t, "cluster-4.4.expect"), d.ask(t, n)
 	sameRecords(t, want, back)
 	sameOffsets(t, want, back, false)
