@@ -164,8 +164,8 @@ func (h *host) create(topic string, partitions int, configs map[string]*string) 
 	})
 }
 
-// mostPartitions is the size of the largest topic that a controller creates.
-const mostPartitions = 10000
+// mostPartitions keeps a topic's creation below the controller's limit of 10,000 records.
+const mostPartitions = 5000
 
 // prepare creates the topics of a load, unless the previous load has left them.
 func (h *host) prepare(a app) error {
