@@ -241,7 +241,8 @@ type openTxns struct {
 // openBefore returns the transactions that are open before segments[i]. It reads the headers of all
 // earlier batches, because a snapshot with a valid checksum can still be wrong: Kafka writes empty
 // ones after a clean shutdown if it finds none. Snapshots only stand in for records that are
-// deleted or damaged. The next call continues from the result. The caller must hold l.flushing.
+// deleted, damaged or missing. The next call continues from the result. The caller must hold
+// l.flushing.
 func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
 	fromSnapshot := func(s *segment) (*producers, error) {
 		entries, err := l.readSnapshot(s.base)
@@ -259,9 +260,12 @@ func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
 	}
 	var damage error // of a segment that no snapshot has made up for yet
 	for ; next < i; next++ {
-		if _, err := l.replaySegment(ps, segments[next], 0, math.MaxInt64); unlessCorrupt(err) != nil {
+		r, err := l.replaySegment(ps, segments[next], 0, math.MaxInt64)
+		if unlessCorrupt(err) != nil {
 			return nil, err
-		} else if damage = cmp.Or(damage, err); damage == nil {
+		}
+		missing := !l.Compacted() && r.records < segments[next+1].base-segments[next].base
+		if damage = cmp.Or(damage, err); damage == nil && !missing {
 			continue
 		}
 		if after, err := fromSnapshot(segments[next+1]); err == nil {

@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -112,6 +114,50 @@ func TestGap(t *testing.T) {
 		if err := d.Abandon(); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// The missing segment has the commit marker of producer 8 and the first batch of producer 9. An
+// index made from the remaining batches would abort the committed record, and show 9's as committed
+// once the segment is back.
+func TestGapKeepsTransactionIndexes(t *testing.T) {
+	fsys, now := vfs.NewMem(), time.UnixMilli(1000)
+	d, l := faultLog(t, fsys, DefaultConfig())
+	data := func(id kafka.ProducerID, sequence int32) {
+		o := recordtest.Sequenced(id, sequence)
+		o.ProducerEpoch, o.Transactional = 0, true
+		appendBatch(t, l, recordtest.Batch(t, o, 1000, "v"), record.Client, 1000)
+	}
+	marker := func(id kafka.ProducerID, m record.Marker) {
+		appendBatch(t, l, record.MarkerBatch(0, 0, 1000, id, 0, m), record.Coordinator, 1000)
+	}
+	seal := func() {
+		_, err := l.Seal(now)
+		must(t, err)
+	}
+	data(8, 0)
+	seal()
+	marker(8, record.Marker{Type: record.Commit})
+	data(9, 0)
+	seal()
+	data(8, 1)
+	marker(8, record.Marker{Type: record.Abort})
+	marker(9, record.Marker{Type: record.Abort})
+	seal()
+	must(t, d.Close(1))
+	removeSegment(t, fsys, 1)
+	index := segmentName(3, txnIndexSuffix)
+	want := contents(t, fsys, "d/f-0")[index]
+
+	_, l, _ = reopen(t, fsys, DefaultConfig())
+	s, err := l.Read(0, 1<<20, true, l.EndOffset())
+	must(t, err)
+	defer s.Release()
+	if got, err := l.AbortedTxns(nil, &s); err != nil || slices.Contains(got, AbortedTxn{8, 0}) {
+		t.Errorf("the committed record 0 counts as aborted: %v, %v", got, err)
+	}
+	if got := contents(t, fsys, "d/f-0")[index]; len(want) == 0 || !bytes.Equal(got, want) {
+		t.Errorf("the index is %x, want %x", got, want)
 	}
 }
 
