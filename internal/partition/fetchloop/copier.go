@@ -127,6 +127,7 @@ type partition struct {
 	asked    replica.Position // position last sent to the leader
 	ahead    replica.Position // position after an unwritten response, or zero
 	request  int64            // number of the last request that contained it
+	since    int64            // number of the first request that contained asked
 	served   int64            // number of the last request that returned records for it
 	known    bool             // part of the leader's session
 	queued   bool             // contained in dirty
@@ -306,6 +307,9 @@ func (c *Copier) Request(now time.Time) *wire.FetchRequest {
 		if p.ahead.Offset > 0 && at.LeaderEpoch == p.asked.LeaderEpoch && at.Offset == p.asked.Offset {
 			at.Offset, at.LastEpoch = p.ahead.Offset, p.ahead.LastEpoch
 		}
+		if !p.known || at != p.asked {
+			p.since = c.requests
+		}
 		p.asked, p.request, p.known = at, c.requests, true
 		c.parts = append(c.parts, wire.FetchPartition{
 			Partition: p.id.Partition, CurrentLeaderEpoch: at.LeaderEpoch, FetchOffset: at.Offset, LastFetchedEpoch: at.LastEpoch,
@@ -391,7 +395,7 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 		for j := range t.Partitions {
 			q := &t.Partitions[j]
 			p := c.partitions[kafka.TopicIDPartition{TopicID: t.ID, Partition: q.Partition}]
-			if p == nil || !p.known || p.truncation != nil || p.request > request {
+			if p == nil || !p.known || p.truncation != nil || p.outdated(request, q) {
 				continue
 			}
 			if q.ErrorCode == kerr.OffsetOutOfRange.Code {
@@ -413,6 +417,16 @@ func (c *Copier) Answered(now time.Time, resp *wire.FetchResponse, ask Ask) erro
 		return c.repair(now, outOfRange, ask)
 	}
 	return nil
+}
+
+// outdated reports whether a later request has named the partition, whose response will replace q.
+// That response doesn't repeat a mere high watermark. So such a q counts, if the position is the
+// same.
+func (p *partition) outdated(request int64, q *wire.FetchPartitionResponse) bool {
+	if len(q.Records) == 0 && q.ErrorCode == 0 && q.DivergingEpoch == -1 && q.DivergingEndOffset == -1 {
+		return p.since > request
+	}
+	return p.request > request
 }
 
 // take passes the response for one partition to its replica.

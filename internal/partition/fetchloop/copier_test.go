@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/wire"
 )
 
@@ -74,4 +75,53 @@ func TestFetchAhead(t *testing.T) {
 	if want := [][2]int64{{0, 0}, {1, 0}, {2, 1}, {1, 1}, {2, 1}, {3, 2}, {4, 4}}; !slices.Equal(asked, want) {
 		t.Errorf("fetch offsets and log ends: got %v, want %v", asked, want)
 	}
+}
+
+// newSingle returns a Copier with one partition that has received one record.
+func newSingle(t *testing.T, flushMessages int64) *truncating {
+	f := newFollower(t, newLeader(t), nil)
+	f.loop.Stop() // only c fetches
+	c := &truncating{t: t, now: time.Now(), first: f.follow(0)}
+	config := *c.first.Log().Config()
+	config.FlushMessages = flushMessages
+	c.first.Log().SetConfig(config)
+	c.Copier = NewCopier(&f.loop.opts, 1, nil, c.later.add)
+	c.Update(c.now, c.first, true)
+	c.next()
+	c.answer(records(0, batch(t, 0, 0, "a")))
+	c.wantFetch(0, 1)
+	return c
+}
+
+// A fetch confirms records, so with flush.messages they are synced first.
+func TestSyncBeforeFetch(t *testing.T) {
+	if synced := newSingle(t, 1).first.Log().RecoveryPoint(); synced != 1 {
+		t.Errorf("synced up to %d", synced)
+	}
+}
+
+// The leader sends a high watermark only once, even if that response crosses a second request.
+func TestCrossedHighWatermark(t *testing.T) {
+	f := func(truncate bool, want int64) {
+		t.Helper()
+		c := newSingle(t, 100)
+		if truncate { // the response then says nothing about this log
+			if err := c.first.Log().TruncateTo(0, c.now); err != nil {
+				t.Fatal(err)
+			}
+			at, _ := c.first.Position()
+			if err := c.first.AppendFetched(c.now, at, replica.Fetched{Records: append(batch(t, 0, 0, "b"), batch(t, 1, 0, "c")...)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Update(c.now, c.first, true)
+		c.next()
+		q := records(0, nil)
+		q.HighWatermark = 1
+		if c.answer(q); c.first.HighWatermark() != want {
+			t.Errorf("high watermark %d, want %d", c.first.HighWatermark(), want)
+		}
+	}
+	f(false, 1)
+	f(true, 0)
 }
