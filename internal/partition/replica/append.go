@@ -76,6 +76,8 @@ func (r *Replica) awaitCommitLocked(ack *Ack) {
 		ack.settle(nil)
 	case r.highWatermark.Load() >= ack.end:
 		ack.settle(r.leader.CheckAck())
+	case r.set.checkLost(r.leader) != nil: // since the append, during its sync
+		ack.settle(kerr.NotEnoughReplicasAfterAppend)
 	default:
 		r.acks.push(ack)
 	}

@@ -117,3 +117,18 @@ func TestWakeups(t *testing.T) {
 		t.Errorf("woken %d times, %d syncs requested", *woken, len(w.unsynced))
 	}
 }
+
+// A follower that is lost during the sync ends the wait of acks=all, but not of acks=1.
+func TestFollowerLostDuringSync(t *testing.T) {
+	w := newWorld(t)
+	w.config.Log.FlushMessages = 1
+	r := w.led(2)
+	all := appendOne(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
+	one := appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
+	r.set.Judge(t0, nil, []kafka.BrokerID{2})
+	w.sync()
+	if _, err := all.ack.Result(); !errors.Is(err, kerr.NotEnoughReplicasAfterAppend) {
+		t.Errorf("acks=all got %v", err)
+	}
+	wantState(t, "acks=1", one, "ok")
+}
