@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -72,6 +73,66 @@ func TestFlushTogether(t *testing.T) {
 	if st, err := after.Stat(logs[4].view.Load().active().log.path()); err != nil || st.Size() != logs[4].Size() {
 		t.Errorf("after a power cut: %v, %v", st, err)
 	}
+}
+
+// A sync that has begun before a write doesn't cover it.
+func TestFlushTogetherAgain(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, logs := writtenLogs(t, fsys)
+	var ops []vfs.OpKind
+	fsys.SetFault(func(o vfs.Op) error {
+		if o.Kind == vfs.OpSyncAll || o.Kind == vfs.OpSync {
+			ops = append(ops, o.Kind)
+		}
+		return nil
+	})
+	d.FlushTogether(logs)
+	write(t, logs[4], 1, 10)
+	d.FlushTogether(logs)
+	// The sync of a file flushes the disk's cache.
+	if want := []vfs.OpKind{vfs.OpSyncAll, vfs.OpSync, vfs.OpSyncAll, vfs.OpSync}; !slices.Equal(ops, want) {
+		t.Errorf("syncs: %v, want %v", ops, want)
+	}
+}
+
+// The kernel reports an error to only one sync of a file, so the log must remember it.
+func TestFlushTogetherCacheError(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, logs := writtenLogs(t, fsys)
+	failed := false
+	fsys.SetFault(func(o vfs.Op) error {
+		if o.Kind == vfs.OpSync && !failed {
+			failed = true
+			return syscall.EIO
+		}
+		return nil
+	})
+	d.FlushTogether(logs)
+	if err := logs[0].Flush(2); err == nil || logs[0].RecoveryPoint() != 1 {
+		t.Errorf("recovery point %d, %v", logs[0].RecoveryPoint(), err)
+	}
+}
+
+// A new leader epoch must be in its file before its records count as synced.
+func TestFlushTogetherNewEpoch(t *testing.T) {
+	d, logs := writtenLogs(t, vfs.NewMem())
+	if err := logs[1].AssignEpoch(9, 2); err != nil {
+		t.Fatal(err)
+	}
+	o := record.DefaultBatchOptions(2)
+	o.LeaderEpoch = 9
+	builder := record.NewBuilder(o)
+	builder.Append(1000, nil, nil)
+	batch, _ := builder.Build()
+	v, err := record.Validate(batch, &record.Options{Origin: record.Replica, LeaderEpoch: 9})
+	if err == nil {
+		_, err = logs[1].AppendAsFollower(v, time.UnixMilli(0))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.FlushTogether(logs)
+	wantRecoveryPoints(t, logs, 2, 1, 2, 2, 2)
 }
 
 // The kernel reports a failed write to only one sync of the file system. No later one counts.
