@@ -181,6 +181,9 @@ func (c *fetchCall) look(r *rpc.Request, now time.Time, quiet bool) (n int) {
 		q := c.resp.Add(p.Topic, p.TopicID, p.Partition)
 		read, more := c.readThrottled(now, rep, err, p, q, left, minOne)
 		p.More = more
+		if p.Close != nil {
+			p.watch.SetRefused(q.ErrorCode != 0)
+		}
 		if read > 0 {
 			minOne = false
 			left = max(0, left-read)
@@ -328,7 +331,7 @@ func (c *fetchCall) find(r *rpc.Request, p *SessionPartition, quiet bool) (*repl
 			w.Session = &p.session.fetches
 		}
 		rep.Watch(w)
-		p.Handle, p.Quiet, p.Close = rep, quiet, w.Unwatch
+		p.Handle, p.Quiet, p.Close, p.watch = rep, quiet, w.Unwatch, w
 	}
 	return rep, nil
 }

@@ -52,7 +52,7 @@ func (s *largeSession) idle(d time.Duration) (visited int) {
 func TestIdleFollower(t *testing.T) {
 	w := newWorld(t)
 	w.topic(1, "a", manyPartitions, 1, 2)
-	s := openLargeSession(w, func(q *kmsg.FetchRequest) { q.ReplicaState.ID, q.ReplicaState.Epoch = 2, 102 })
+	s := openLargeSession(w, asFollower)
 	if n := s.idle(time.Minute); n > 0 {
 		t.Errorf("an idle fetch visits %d partitions", n)
 	}

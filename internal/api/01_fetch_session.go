@@ -148,7 +148,8 @@ type SessionPartition struct {
 	Found bool
 
 	session        *fetchSession
-	highWatermark  kafka.Offset // as last sent; -1 means that it must be sent again
+	watch          *replica.Watch // the one that Close removes
+	highWatermark  kafka.Offset   // as last sent; -1 means that it must be sent again
 	logStartOffset kafka.Offset
 	all, active    links
 	again          bool // in session.again

@@ -36,7 +36,6 @@ func (r *Replica) DeleteRecords(now time.Time, before kafka.Offset, ack *Ack) (l
 		if _, err := log.AdvanceStartOffset(before); err != nil {
 			return r.logErrorLocked(err)
 		}
-		r.consumers.moved()
 		low = r.lowWatermarkLocked()
 		ack.end = before
 		if low >= before {

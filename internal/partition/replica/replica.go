@@ -194,8 +194,6 @@ func (r *Replica) leadLocked(a *after, now time.Time, p replication.Partition, m
 	r.role.Store(&role{leads: true, leader: p.Leader, epoch: p.LeaderEpoch, epochStart: end, since: since})
 	if r.leader != nil {
 		r.applyLocked(a, r.leader.NextEpoch(p, end, now)) // pending appends continue to wait
-		r.consumers.moved()                               // long polls must see the new epoch
-		r.followers.moved()
 		return nil
 	}
 	r.minISR = minISR
@@ -360,9 +358,7 @@ func (w *Watch) Unwatch() {
 		return
 	}
 	r.mu.Lock()
-	if w.Session != nil && r.leader != nil {
-		r.leader.StillFetching(w.Session.last())
-	}
+	w.countLocked()
 	if w.Log {
 		r.followers.remove(w)
 	} else {

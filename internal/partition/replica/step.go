@@ -2,6 +2,7 @@ package replica
 
 import (
 	"github.com/highwater/highwater/internal/invariant"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replication"
 )
@@ -34,14 +35,32 @@ func (r *Replica) stepLater(w *Wakeups, f func(*after) error) error {
 	return err
 }
 
+// outline is what a fetch learns about a replica, besides its records.
+type outline struct {
+	role                 *role
+	start, highWatermark kafka.Offset
+}
+
+func (r *Replica) outline() outline {
+	return outline{r.role.Load(), r.Log().StartOffset(), r.highWatermark.Load()}
+}
+
 func (r *Replica) locked(w *Wakeups, f func(*after) error) (*replication.ISRChange, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before := r.role.Load().offline
+	before := r.outline()
 	a := &r.after
 	*a = after{}
 	err := r.guarded(a, f)
-	failed := r.role.Load().offline != before
+	now := r.outline()
+	// The caller may hang at its next partition, so fetch sessions must not depend on w.
+	if a.followers || now != before {
+		r.followers.moved()
+	}
+	if a.consumers || now != before {
+		r.consumers.moved()
+	}
+	failed := now.role.offline != before.role.offline
 	if a.followers || failed {
 		w.watches = append(w.watches, r.followers...)
 	}
@@ -81,7 +100,6 @@ func (r *Replica) applyLocked(a *after, e replication.Effects) {
 		r.highWatermark.Store(e.HighWatermark)
 		r.Log().SetHighWatermark(e.HighWatermark)
 		r.acks.settle(e.HighWatermark, r.leader.CheckAck)
-		r.followers.moved()
 		a.consumers = true
 	}
 	if r.acks.impatient && r.leader.UnderMinISR() {

@@ -154,9 +154,9 @@ func (q *ackQueue) pop() *Ack {
 // more to read, or this broker is no longer the leader. It may also be called spuriously.
 type Watch struct {
 	Notify func()
-	// Moved, if not nil, is called when the high watermark, the log start offset or the leader
-	// epoch changes. The next response should include the new value, but the change doesn't end a
-	// long poll. Moved is called with the partition's lock held, so it must only set a flag.
+	// Moved, if not nil, is called before Notify, and also when only the high watermark, the log
+	// start offset or the role changes. The next response should include the change, but it doesn't
+	// end a long poll. Moved is called with the partition's lock held, so it must only set a flag.
 	Moved func()
 	// Log is true for a follower, which reads up to the log end offset, and false for a reader that
 	// stops at the high watermark.
@@ -165,6 +165,7 @@ type Watch struct {
 	Session *Session
 
 	replica *Replica
+	refused bool
 	at      int // index in its watchList, -1 if in none
 }
 

@@ -55,8 +55,24 @@ func (f *Session) last() (kafka.BrokerID, time.Time) {
 // append can make them matter.
 func (r *Replica) countSessionsLocked() {
 	for _, w := range r.followers {
-		if w.Session != nil {
-			r.leader.StillFetching(w.Session.last())
-		}
+		w.countLocked()
 	}
+}
+
+func (w *Watch) countLocked() {
+	if leader := w.replica.leader; w.Session != nil && !w.refused && leader != nil {
+		leader.StillFetching(w.Session.last())
+	}
+}
+
+// SetRefused records whether the session's last read of the partition has failed. The requests
+// after such a read don't count as fetches. Calls must not be concurrent.
+func (w *Watch) SetRefused(refused bool) {
+	if w.Session == nil || w.refused == refused {
+		return
+	}
+	w.replica.mu.Lock()
+	defer w.replica.mu.Unlock()
+	w.countLocked()
+	w.refused = refused
 }

@@ -419,3 +419,15 @@ func TestLowWatermark(t *testing.T) {
 	f(ids{1}, 1, false, -1)
 	f(ids{1, 2, 3}, 2, false, -1)
 }
+
+// A follower's fetches matter until everything is committed, because each may advance the high
+// watermark.
+func TestSettled(t *testing.T) {
+	l := leader(t, ids{1, 2, 3}, 2, 10, 0, alive)
+	if fetched(t, l, at(1), 2, 7, 10, 0, 10); l.Settled(2) {
+		t.Error("settled below the log end")
+	}
+	if fetched(t, l, at(1), 3, 7, 10, 0, 10); !l.Settled(2) {
+		t.Error("not settled at the log end")
+	}
+}

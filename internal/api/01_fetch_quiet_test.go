@@ -1,0 +1,192 @@
+package api
+
+// A session skips its quiet partitions. These tests check that it misses no change of one.
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/schema"
+)
+
+func asFollower(q *kmsg.FetchRequest) { q.ReplicaState.ID, q.ReplicaState.Epoch = 2, 102 }
+
+// quietSession opens a session for partition 0 of topic 1, which names the present leader epoch.
+func quietSession(w *world, edit func(*kmsg.FetchRequest), offset int64) (*largeSession, *replica.Replica) {
+	rep, _ := w.set.Lookup("a", 0)
+	_, epoch := rep.Leads()
+	s := &largeSession{session{w: w, v: 18}, func(q *kmsg.FetchRequest) {
+		for i := range q.Topics {
+			q.Topics[i].Partitions[0].CurrentLeaderEpoch = int32(epoch)
+		}
+		if edit != nil {
+			edit(q)
+		}
+	}}
+	s.end(s.begin(from{1, "a", 0, offset, 0}))
+	s.end(s.begin())
+	s.want("")
+	return s, rep
+}
+
+// want checks the response to a fetch without changes.
+func (s *largeSession) want(want string) {
+	s.w.t.Helper()
+	if got := s.end(s.begin()); got != want {
+		s.w.t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The Produce has appended to one partition and hangs at the next, so it wakes nobody.
+func TestQuietBehindStalledProduce(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	s, rep := quietSession(w, asFollower, 0)
+	v, err := record.Validate(batchOf(t, "x"), new(rep.Log().Config().Validation(rep.Partition(), record.Client, w.now)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := rep.Append(w.now, v, replica.AppendOptions{Origin: record.Client, Since: -1, Wakeups: new(replica.Wakeups)}, nil); err != nil {
+		t.Fatal(err)
+	}
+	s.want("1-0[x]0")
+}
+
+// A follower's fetch has committed a record in one partition, and hangs at the next.
+func TestQuietBehindStalledFetch(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	s, rep := quietSession(w, nil, 0)
+	w.fill(to{1, "a", 0, nil}, "x")
+	stalled := replica.Reader{Follower: 2, FollowerEpoch: 102, Wakeups: new(replica.Wakeups)}
+	if err := rep.Read(w.now, stalled, replica.ReadRequest{Offset: 1, LeaderEpoch: -1, LastFetchedEpoch: -1}, new(replica.Read)); err != nil {
+		t.Fatal(err)
+	}
+	s.want("1-0[x]1")
+}
+
+// The fetch that commits a record wakes the consumers, and the next one tells the follower.
+func TestQuietAfterCommit(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	consumer, _ := quietSession(w, nil, 0)
+	follower, _ := quietSession(w, asFollower, 0)
+	_, waiting := consumer.begin()
+	w.fill(to{1, "a", 0, nil}, "x")
+	follower.want("1-0[x]0")
+	got := follower.end(follower.begin(from{1, "a", 0, 1, 0}))
+	if done, _ := waiting.Done(); !done {
+		t.Error("the consumer still waits")
+	}
+	if got += follower.end(follower.begin()); got != "1-0[]1" {
+		t.Errorf("the follower got %q", got)
+	}
+}
+
+func TestQuietFollowerBecomesLeader(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 2, 1)
+	s, _ := quietSession(w, nil, 0)
+	w.lead(1, 0, 1)
+	s.want("1-0[FENCED_LEADER_EPOCH]-1")
+}
+
+func TestQuietLogStartOnFollower(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 2, 1)
+	fetched := func(f replica.Fetched) {
+		rep, _ := w.set.Lookup("a", 0)
+		at, _ := rep.Position()
+		if err := rep.AppendFetched(w.now, at, f); err != nil {
+			t.Fatal(err)
+		}
+	}
+	batch := batchOf(t, "x")
+	clear(batch[12:16]) // the leader epoch
+	fetched(replica.Fetched{Records: batch, HighWatermark: 1})
+	s, _ := quietSession(w, nil, 1)
+	fetched(replica.Fetched{HighWatermark: 1, LogStart: 1})
+	s.want("1-0[]1")
+}
+
+// A follower isn't caught up while the leader refuses its fetches.
+func TestRefusedFetchesDontCount(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	s, rep := quietSession(w, asFollower, 0)
+	c := schema.NewPartitionChangeRecord()
+	c.TopicID, c.PartitionID, c.Leader = topicID(1), 0, 1
+	w.apply(c)
+	s.want("1-0[FENCED_LEADER_EPOCH]-1")
+	s.idle(time.Minute)
+	w.fill(to{1, "a", 0, nil}, "x")
+	if rep.Tick(w.now); len(w.alters) == 0 {
+		t.Error("the follower stays in the ISR")
+	}
+}
+
+// A follower that keeps its session, but takes no records, isn't caught up.
+func TestStuckFollowerLags(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", 1, 1, 2)
+	s, rep := quietSession(w, asFollower, 0)
+	w.fill(to{1, "a", 0, nil}, "x")
+	w.now = w.now.Add(time.Minute)
+	w.Sessions.byID[s.id].fetches.Note(2, w.now)
+	w.fill(to{1, "a", 0, nil}, "y")
+	if rep.Tick(w.now); len(w.alters) == 0 {
+		t.Error("the follower stays in the ISR")
+	}
+}
+
+// A follower that the controller has just removed joins again without a new record.
+func TestQuietFollowerJoinsAgain(t *testing.T) {
+	w := newWorld(t)
+	w.topic(1, "a", manyPartitions, 1, 2)
+	s := openLargeSession(w, asFollower)
+	s.idle(2 * time.Second)
+	rep, _ := w.set.Lookup("a", 0)
+	w.fill(to{1, "a", 0, nil}, "x")
+	w.now = w.now.Add(time.Minute)
+	rep.Tick(w.now)
+	if len(w.alters) != 1 {
+		t.Fatalf("ISR changes: %v", w.alters)
+	}
+	s.end(s.begin(from{1, "a", 0, 1, 0}))
+	s.idle(2 * time.Second)
+	rep.Altered(w.now, w.alters[0], replica.ISRResponse{ISR: []kafka.BrokerID{1}, PartitionEpoch: 1})
+	if s.idle(time.Second); len(w.alters) != 2 {
+		t.Errorf("ISR changes: %v", w.alters)
+	}
+}
+
+// A change between the look at the partitions and the wait ends that wait.
+func TestTouchBeforeWait(t *testing.T) {
+	s := newSession(1, false, true, time.Time{})
+	(&SessionPartition{session: s}).Touch()
+	woken := false
+	if (&FetchContext{session: s}).Wake(func() { woken = true }); !woken {
+		t.Error("the fetch waits")
+	}
+}
+
+// Each leader must learn that the follower's broker has restarted.
+func TestNewBrokerEpochVisitsAll(t *testing.T) {
+	now := time.UnixMilli(1)
+	s := newSession(1, true, true, now)
+	p := new(SessionPartition)
+	s.enter(p, 0)
+	s.refresh(now, 102)
+	s.active.remove(p)
+	if s.refresh(now, 102); s.active.n != 0 {
+		t.Error("the same epoch visits a quiet partition")
+	}
+	if s.refresh(now, 103); s.active.n != 1 {
+		t.Error("a new epoch skips a quiet partition")
+	}
+}
