@@ -67,7 +67,7 @@ seeds: ## 20,000 seeds of the simulator; about two hours of CPU
 mutants: ## removes one rule at a time; the simulator or the log's model must notice
 	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair -run Mutant -mutants 200
 
-rot: ## damages segments, in the simulator and under load; about 30 minutes
+rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$' -seeds 5000
 	$(long) ./internal/sim -run 'TestSlowDisks' -seeds 1000
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
