@@ -1,17 +1,27 @@
 package node
 
 import (
+	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -22,9 +32,9 @@ import (
 // same name. So the node refuses to start.
 //
 // Otherwise the node can fetch the metadata from the other controllers. If the log is missing, it
-// does so at once. If the log is damaged, a broker sets it aside first. On a controller the
-// operator must do that, because a majority must keep its logs. In both cases a controller doesn't
-// vote until it has caught up.
+// does so at once. If the log is damaged, the node sets it aside first. A controller does that only
+// if the others have a quorum without it, because a majority must keep its logs. In both cases a
+// controller doesn't vote until it has caught up.
 
 var metadataPartition = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 
@@ -72,11 +82,13 @@ func (n *Node) soleVoter() bool {
 // listsOtherControllers reports whether controller.quorum.bootstrap.servers has an address that
 // isn't this node's.
 func (s *shared) listsOtherControllers() bool {
-	c := s.static
-	return slices.ContainsFunc(c.Bootstrap, func(b config.HostPort) bool {
-		return !slices.ContainsFunc(c.AdvertisedController, func(own config.Endpoint) bool {
-			return b.Port == own.Port && (b.Host == own.Host || b.Host == s.hostName || b.Host == "localhost" || b.Host == "127.0.0.1")
-		})
+	return slices.ContainsFunc(s.static.Bootstrap, func(b config.HostPort) bool { return !s.isOwnController(b) })
+}
+
+// isOwnController reports whether b is an address of this node's controller.
+func (s *shared) isOwnController(b config.HostPort) bool {
+	return slices.ContainsFunc(s.static.AdvertisedController, func(own config.Endpoint) bool {
+		return b.Port == own.Port && (b.Host == own.Host || b.Host == s.hostName || b.Host == "localhost" || b.Host == "127.0.0.1")
 	})
 }
 
@@ -185,21 +197,220 @@ func (n *Node) shortened(l raftloop.Log, synced kafka.Offset) (bool, error) {
 	return true, nil
 }
 
-// mayFetchAgain reports whether err is damage in a copy of the metadata on which no vote depends.
-func (n *Node) mayFetchAgain(err error) bool {
+// mayFetchAgain reports whether err is damage in a copy of the metadata that the quorum doesn't
+// need. On a controller, it waits for the evidence.
+func (n *Node) mayFetchAgain(ctx context.Context, err error) bool {
 	damaged := errors.As(err, new(*storage.CorruptError)) || errors.As(err, new(*raftloop.SnapshotError))
-	return damaged && !n.static.IsController && !unreadable(err) && !errors.As(err, new(*storage.VersionError))
+	if !damaged || unreadable(err) || errors.As(err, new(*storage.VersionError)) {
+		return false
+	}
+	if !n.static.IsController {
+		return true
+	}
+	reason := n.awaitOthers(ctx)
+	if reason != nil {
+		n.log.Warn("keeping the damaged metadata log, because the quorum may need it", "reason", reason)
+	}
+	return reason == nil
+}
+
+const (
+	// electionsAwaited is for how many fetch and election timeouts the node waits for the others,
+	// which may be starting too. That is 15 s with Kafka's defaults. The value is a guess.
+	electionsAwaited = 5
+	askOthersEvery   = 100 * time.Millisecond
+)
+
+// awaitOthers returns nil once the other voters have shown that they have a quorum without this
+// node, and the same history. Otherwise it returns the reason, after a bounded wait.
+//
+// The evidence can be outdated a moment later, so it only keeps the node from giving up a copy that
+// may be needed. The votes are protected by raft/catchup.go.
+func (n *Node) awaitOthers(ctx context.Context) error {
+	c, others := n.static, n.otherControllers()
+	if len(others) == 0 {
+		return errors.New("the configuration names no other controller")
+	}
+	if len(c.Voters) == 2 {
+		// The quorum may have grown since. But with an empty log this node would believe the list,
+		// and one of two voters votes before it has caught up.
+		return errors.New("controller.quorum.voters lists two voters, and the other one alone is no majority")
+	}
+	dir := c.MetadataLogDir + "/" + metadataPartition.String()
+	own, err := raftloop.ReadQuorumState(n.opts.FS, dir)
+	if err != nil {
+		return err
+	}
+	if own.Epoch < 0 {
+		return errors.New("quorum-state is missing, so this node's epoch is unknown")
+	}
+	sample, err := raftloop.SampleBatch(n.opts.FS, dir, own.Committed)
+	if err != nil {
+		return err
+	}
+	if sample == nil {
+		return errors.New("the log has no intact batch to compare with the leader's log")
+	}
+	wait := electionsAwaited * (c.ControllerQuorumFetchTimeout() + c.ControllerQuorumElectionTimeout())
+	n.log.Warn("metadata log is damaged; asking whether the other controllers have a quorum without this one", "wait", wait)
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+
+	refetch := safety.Refetch{ID: n.id, Directory: n.identity.dirs[c.MetadataLogDir], Epoch: own.Epoch, Committed: own.Committed}
+	var verdict error // on the newest description
+	failed := make(map[raft.Node]error)
+	for i := 0; ; {
+		q, leader, err := n.askOther(ctx, others[i])
+		switch {
+		case err == nil:
+			if verdict = refetch.Add(q); verdict == nil {
+				verdict = n.compareSample(ctx, others[i], q.LeaderEpoch, sample)
+			}
+			if verdict == nil {
+				return nil
+			}
+		case ctx.Err() == nil:
+			failed[others[i]] = fmt.Errorf("%s: %w", n.peers.endpoint(others[i]), err)
+			// The bootstrap servers need not include the leader.
+			if leader.Host != "" && !slices.Contains(others, leader) {
+				others = append(others, leader)
+			}
+			i = (i + 1) % len(others)
+		}
+		select {
+		case <-time.After(askOthersEvery):
+		case <-ctx.Done():
+			reasons := []error{errors.New("found no leader")}
+			for _, to := range others {
+				reasons = append(reasons, failed[to])
+			}
+			return cmp.Or(verdict, errors.Join(reasons...))
+		}
+	}
+}
+
+// otherControllers returns the addresses from which the node would fetch the metadata if it had
+// none. It leaves the IDs out, because bootstrap servers have none.
+func (n *Node) otherControllers() (others []raft.Node) {
+	for _, v := range n.static.Voters {
+		if v.ID != n.static.NodeID {
+			others = append(others, raft.Node{Host: v.Host, Port: uint16(v.Port)})
+		}
+	}
+	for _, b := range n.static.Bootstrap {
+		if len(n.static.Voters) == 0 && !n.isOwnController(b) {
+			others = append(others, raft.Node{Host: b.Host, Port: uint16(b.Port)})
+		}
+	}
+	return others
+}
+
+// askOther returns a controller's description of the quorum if it leads this cluster. Otherwise it
+// returns an error, and the leader's address if the controller named it.
+func (n *Node) askOther(ctx context.Context, to raft.Node) (q *kmsg.DescribeQuorumResponseTopicPartition, leader raft.Node, err error) {
+	// DescribeQuorum has no cluster ID, so a Fetch comes first. It is for epoch 0, so it returns
+	// no records.
+	fetched, err := n.fetchOnce(ctx, to, kmsg.FetchRequestTopicPartition{})
+	if err != nil {
+		return nil, leader, err
+	}
+	for _, b := range fetched.Brokers {
+		if kafka.BrokerID(b.NodeID) != n.id {
+			leader = raft.Node{Host: b.Host, Port: uint16(b.Port)}
+		}
+	}
+
+	describe := kmsg.NewPtrDescribeQuorumRequest()
+	describe.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	resp, err := n.askAndWait(ctx, to, describe)
+	if err != nil {
+		return nil, leader, err
+	}
+	described := resp.(*kmsg.DescribeQuorumResponse)
+	if described.ErrorCode != 0 || len(described.Topics) != 1 || len(described.Topics[0].Partitions) != 1 {
+		return nil, leader, kerr.ForCode(cmp.Or(described.ErrorCode, kerr.UnknownServerError.Code))
+	}
+	q = &described.Topics[0].Partitions[0]
+	return q, leader, kerr.ForCode(q.ErrorCode)
+}
+
+// compareSample returns nil if the leader has a batch of this node's log. Epochs and offsets don't
+// prove that: controllers with empty disks count them again, under the same cluster ID. The damaged
+// log would then be the last copy of the old history.
+func (n *Node) compareSample(ctx context.Context, leader raft.Node, epoch int32, sample record.Batch) error {
+	offset := sample.BaseOffset()
+	fetched, err := n.fetchOnce(ctx, leader, kmsg.FetchRequestTopicPartition{CurrentLeaderEpoch: epoch,
+		FetchOffset: int64(offset), LastFetchedEpoch: int32(sample.PartitionLeaderEpoch()), PartitionMaxBytes: int32(len(sample))})
+	if err == nil {
+		err = kerr.ForCode(fetched.Topics[0].Partitions[0].ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("fetch offset %d from the leader: %w", offset, err)
+	}
+	switch p := &fetched.Topics[0].Partitions[0]; {
+	case bytes.HasPrefix(p.RecordBatches, sample):
+		return nil
+	case p.SnapshotID.EndOffset >= 0:
+		return fmt.Errorf("the leader has only a snapshot of offset %d, so the logs can't be compared", offset)
+	}
+	return fmt.Errorf("the leader doesn't have this node's batch at offset %d, so the quorum may have another history", offset)
+}
+
+// fetchOnce sends a Fetch without a replica ID, which counts for no commit. The response has one
+// partition.
+func (n *Node) fetchOnce(ctx context.Context, to raft.Node, p kmsg.FetchRequestTopicPartition) (*kmsg.FetchResponse, error) {
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.ClusterID, fetch.ReplicaID, fetch.ReplicaState.ID = &n.identity.clusterID, int32(kafka.NoBroker), int32(kafka.NoBroker)
+	fetch.MaxBytes = max(p.PartitionMaxBytes, 1)
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: kafka.ClusterMetadataTopic, TopicID: kafka.MetadataTopic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	resp, err := n.askAndWait(ctx, to, fetch)
+	if err != nil {
+		return nil, err
+	}
+	fetched := resp.(*kmsg.FetchResponse)
+	if fetched.ErrorCode != 0 || len(fetched.Topics) != 1 || len(fetched.Topics[0].Partitions) != 1 {
+		return nil, kerr.ForCode(cmp.Or(fetched.ErrorCode, kerr.UnknownServerError.Code))
+	}
+	return fetched, nil
+}
+
+func (n *Node) askAndWait(ctx context.Context, to raft.Node, req kmsg.Request) (kmsg.Response, error) {
+	var resp kmsg.Response
+	done := make(chan error, 1)
+	n.peers.send(forQuorum, to, req, n.static.ControllerQuorumRequestTimeout(), func(r kmsg.Response, err error) {
+		resp = r
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return resp, err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // setMetadataAside renames the directory of the metadata log to …-stray.
+//
+// A controller's bootstrap.checkpoint moves into that directory first. With that file and no log,
+// the node would look newly formatted after a crash, and would vote at once.
 func (n *Node) setMetadataAside(why error) error {
-	dir := n.static.MetadataLogDir + "/" + metadataPartition.String()
+	fsys, top := n.opts.FS, n.static.MetadataLogDir
+	dir := top + "/" + metadataPartition.String()
+	if n.static.IsController {
+		err := fsys.Rename(top+"/"+raftloop.BootstrapFile, dir+"/"+raftloop.BootstrapFile)
+		if err == nil || errors.Is(err, fs.ErrNotExist) { // an earlier start may not have synced it
+			err = errors.Join(fsys.SyncDir(dir), fsys.SyncDir(top))
+		}
+		if err != nil {
+			return errors.Join(why, err)
+		}
+	}
 	aside := fmt.Sprintf("%s.%x-stray", dir, randomBytes())
-	if err := n.opts.FS.Rename(dir, aside); err != nil {
+	if err := fsys.Rename(dir, aside); err != nil {
 		return errors.Join(why, err)
 	}
 	n.log.Error("metadata log is damaged; fetching the metadata from the controllers again. Check the disk", "error", why, "damagedLogIn", aside)
-	return n.opts.FS.SyncDir(n.static.MetadataLogDir)
+	return fsys.SyncDir(top)
 }
 
 // metadataError adds a hint to an error from opening the metadata log.
@@ -247,8 +458,9 @@ func (n *Node) fetchAgain() string {
 	if !n.static.IsController {
 		return fmt.Sprintf("Move away %s, and start the node again. It then fetches the metadata from the controllers.", away)
 	}
-	return fmt.Sprintf("Move away %s, and start the node again. It then fetches the metadata from the other controllers, and votes again when it has caught up. "+
-		"A majority of them must run, so do this on one controller at a time.", away)
+	return fmt.Sprintf("First start the other controllers, and try again. If most controllers are damaged or lost, or if the others don't have your topics, "+
+		"move nothing, and see highwater help quorum-recover. Otherwise do this, on one controller at a time: "+
+		"Move away %s, and start the node again. It then fetches the metadata from the other controllers, and votes again when it has caught up.", away)
 }
 
 func (n *Node) exists(name string) bool {

@@ -217,7 +217,11 @@ func tryStart(t *testing.T, c *config.Broker, fsys vfs.FS, wait time.Duration) e
 
 // TestBrokerFetchesDamagedMetadata damages the synced metadata log of a node that is only a broker.
 func TestBrokerFetchesDamagedMetadata(t *testing.T) {
-	fixture.CompareRows(t, "operations/deletions.md", map[string]bool{"`__cluster_metadata-0` is renamed to `-stray`.": true}, "Damaged metadata at the start")
+	fixture.CompareRows(t, "operations/deletions.md", map[string]bool{
+		"`__cluster_metadata-0` is renamed to `-stray`.": true,
+		// metadatalog_others_test.go tests this one.
+		"A controller renames `__cluster_metadata-0` to `-stray`, after it has moved `bootstrap.checkpoint` into it.": true,
+	}, "Damaged metadata at the start")
 	voter := formatCluster(t, 1)[0]
 	defer stop(t, start(t, voter))
 	c := configure(t, "m", "log.dirs=m/one", "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",

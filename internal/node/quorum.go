@@ -31,7 +31,26 @@ func randomUUID() kafka.UUID {
 	}
 }
 
-func (n *Node) openQuorum(context.Context) error {
+func (n *Node) openQuorum(ctx context.Context) error {
+	n.peers = newPeers(n.shared, n.security, n.opts.Dial, func(to raft.Node, sent time.Time, resp kmsg.Response, err error) {
+		n.watch.answered(to, err)
+		n.answered(liveness.KindOf(resp), to.ID, sent, err)
+	})
+	err := n.openMetadataLog()
+	if n.mayFetchAgain(ctx, err) {
+		if err = n.setMetadataAside(err); err != nil {
+			err = n.metadataError(err)
+		} else {
+			err = n.openMetadataLog() // like the next start after a crash here
+		}
+	}
+	if err != nil {
+		n.peers.close()
+	}
+	return err
+}
+
+func (n *Node) openMetadataLog() error {
 	lost, err := n.metadataLost()
 	if err != nil {
 		return err
@@ -50,10 +69,6 @@ func (n *Node) openQuorum(context.Context) error {
 			o.Endpoints[i].Host = n.hostName
 		}
 	}
-	n.peers = newPeers(n.shared, n.security, n.opts.Dial, func(to raft.Node, sent time.Time, resp kmsg.Response, err error) {
-		n.watch.answered(to, err)
-		n.answered(liveness.KindOf(resp), to.ID, sent, err)
-	})
 	found := level{from: "the metadata log in " + n.static.MetadataLogDir}
 	o.Survey, o.Admit = found.note, found.check
 	o.FS, o.Rand, o.Log, o.Peer = n.opts.FS, newRand(), logging.Named(n.log, logging.Quorum), n.peers
@@ -78,13 +93,7 @@ func (n *Node) openQuorum(context.Context) error {
 		return nil, errors.New("the metadata log's directory is not open")
 	}
 	o.Lost, o.ProposesWhenActive = func() bool { return lost }, true
-	if n.quorum, err = raftloop.Open(o, time.Now()); n.mayFetchAgain(err) {
-		if err = n.setMetadataAside(err); err == nil {
-			found.last = 0
-			n.quorum, err = raftloop.Open(o, time.Now())
-		}
-	}
-	if err != nil {
+	if n.quorum, err = raftloop.Open(o, time.Now()); err != nil {
 		return n.metadataError(err)
 	}
 	id, _ := n.quorum.LatestSnapshot()

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 )
 
 // memberDamages are ways of damaging the metadata log of one controller of three. A start must
-// print a message that names the file and the fix.
+// print a message that names the file.
 var memberDamages = []damage{
 	{name: "quorum-state is garbage", do: on("{ONE}/__cluster_metadata-0/quorum-state", garbage), says: `__cluster_metadata-0/quorum-state is corrupt`},
 	{name: "quorum-state is empty, after a kill", killed: true, do: on("{ONE}/__cluster_metadata-0/quorum-state", nothing), says: `__cluster_metadata-0/quorum-state is corrupt`},
@@ -108,8 +109,26 @@ func (c *cluster) voting(n peer.Node) {
 	}
 }
 
-// TestQuorumDamage damages the metadata log of one controller of three in several ways. It must not
-// start, and must name the fix. After that exact fix it must start, catch up, and vote again.
+// startDamaged starts a controller that must set its damaged metadata aside by itself.
+func (c *cluster) startDamaged(t *testing.T, n peer.Node, says string) {
+	t.Helper()
+	strays := func() int {
+		names, err := filepath.Glob(filepath.Join(n.Data(), "__cluster_metadata-0.*-stray"))
+		c.must(err)
+		return len(names)
+	}
+	before := strays()
+	if _, err := n.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if after := strays(); after != before+1 || !regexp.MustCompile(`fetching the metadata from the controllers again.*`+says).MatchString(n.Output()) {
+		t.Errorf("%d new strays, and the output must match %q", after-before, says)
+	}
+}
+
+// TestQuorumDamage damages the metadata log of one controller of three in several ways. It must
+// start, catch up, and vote again. Without its quorum-state it must refuse to start and name the
+// fix, and that exact fix must help.
 func TestQuorumDamage(t *testing.T) {
 	t.Parallel()
 	if peer.Software(*brokerFlag) == peer.Kafka {
@@ -143,13 +162,37 @@ func TestQuorumDamage(t *testing.T) {
 			}
 			d.do(t, n.Data(), "")
 			create(name + "-missed")
-			repair(t, n, d.says)
-			if _, err := n.Start(); err != nil {
-				t.Fatalf("the fix doesn't help: %v", err)
+			if strings.HasPrefix(d.name, "quorum-state") {
+				repair(t, n, d.says)
+				if _, err := n.Start(); err != nil {
+					t.Fatalf("the fix doesn't help: %v", err)
+				}
+			} else {
+				c.startDamaged(t, n, d.says)
 			}
 			c.voting(n)
 			if got := len(topicsOf(t, n)); got != 2*(i+1) {
 				t.Errorf("the node has %d topics, want %d", got, 2*(i+1))
+			}
+		})
+	}
+}
+
+// TestQuorumDamageBesideKafka damages a controller whose two peers run Apache Kafka.
+func TestQuorumDamageBesideKafka(t *testing.T) {
+	onlyNightly(t)
+	for _, dynamic := range []bool{false, true} {
+		t.Run(fmt.Sprint("dynamic=", dynamic), func(t *testing.T) {
+			theirs := member{software: peer.Kafka, roles: controller}
+			m := layout{members: []member{{software: peer.Highwater, roles: both}, theirs, theirs}, dynamic: dynamic}.start(t)
+			n := m.members[0]
+			createReplicated(t, n.Addr(), "kept", 1, 1)
+			m.must(n.Stop())
+			on("{ONE}/__cluster_metadata-0/*.log", flip(0.5))(t, n.Data(), "")
+			m.startDamaged(t, n, `\.log is corrupt`)
+			m.until("the controller's vote", func() bool { return strings.Contains(n.Output(), "has caught up and votes again") })
+			if got := topicsOf(t, n); len(got) != 1 {
+				t.Errorf("topics: %v", got)
 			}
 		})
 	}

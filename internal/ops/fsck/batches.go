@@ -239,7 +239,7 @@ func (e *segmentWalk) keeps() string {
 		return fmt.Sprintf("does not read the segment at startup, because the snapshot that ends at offset %d covers it.", p.newestSnapshot)
 	}
 	return fmt.Sprintf("does not start, and names the file and position. It removes nothing below offset %d of the metadata log, because that was synced and may be committed. "+
-		"A node that is only a broker sets the log aside instead, and fetches it again.", synced)
+		"A node that is only a broker sets the log aside instead, and fetches it again. So does a controller if the others have a quorum without it.", synced)
 }
 
 // frame adds a finding about a position without a complete batch.
