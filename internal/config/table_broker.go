@@ -211,7 +211,7 @@ var brokerKeys = []*Key{
 	{Name: "replica.fetch.response.max.bytes", Type: Int, Default: "10485760", Check: atLeast(0), Importance: Medium, Update: ReadOnly,
 		Effect: InForce, Doc: "Maximum total size of the response to a follower's fetch."},
 	{Name: "num.replica.fetchers", Type: Int, Default: "1", Check: atLeast(1), Update: ClusterWide,
-		Effect: InForce, Doc: "Number of concurrent fetch streams to each other broker."},
+		Effect: InForce, Doc: "Number of concurrent fetch streams to each other broker, for each log directory of this one."},
 	{Name: "replica.high.watermark.checkpoint.interval.ms", Type: Long, Default: "5000", Update: ReadOnly,
 		Effect: InForce, Doc: "Interval at which high watermarks are written to disk."},
 	{Name: "fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000", Importance: Medium, Update: ReadOnly,

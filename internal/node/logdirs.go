@@ -66,7 +66,7 @@ func (n *Node) openDirs(context.Context) error {
 		}
 	}
 	for path, err := range n.identity.lost {
-		n.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", "repair or replace the disk, and run: "+repair.ReviveCommand(n.id, absolute(path)))
+		n.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", "repair or replace the disk, and run: "+repair.ReviveCommand(n.id, absolute(path))+" --bootstrap-server …")
 	}
 	return nil
 }

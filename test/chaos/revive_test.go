@@ -83,7 +83,7 @@ func revive(t *testing.T, first member) {
 	m.expectTool(command, 1, "it is online")
 
 	unmount(top + "/repaired")
-	m.awaitTool("doctor", 1, "highwater "+command)
+	m.awaitTool("doctor", 1, "highwater "+command+" --bootstrap-server …")
 	m.expectTool(command, 1, "Is its disk mounted?")
 	for _, file := range glob(top + "/repaired/" + m.topics[0] + "-*/*.log") {
 		st, err := os.Stat(file)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/client"
@@ -98,4 +99,11 @@ func TestDoctorAdvisesOnlyOnOfflinePartitions(t *testing.T) {
 	}
 	f(kafka.NoBroker, true)
 	f(2, false)
+}
+
+func TestMetadataBackupOfUnknownNode(t *testing.T) {
+	v := clitest.Start(t)
+	if status, out := v.Run(t.Context(), RunMetadataBackup, nil, "7"); status == 0 || !strings.Contains(out, "the cluster has no broker 7") {
+		t.Errorf("status %d: %s", status, out)
+	}
 }

@@ -3,6 +3,7 @@ package maintain
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -43,6 +44,9 @@ func metadataBackupCommand(m *maintenance) error {
 	if err != nil {
 		return err
 	}
+	if err := m.checkRegistered(int32(ids[0])); err != nil {
+		return err
+	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: strconv.Itoa(int(ids[0])),
@@ -67,6 +71,21 @@ func metadataBackupCommand(m *maintenance) error {
 		}
 	}
 	return fmt.Errorf("node %d did not report a snapshot", ids[0])
+}
+
+// checkRegistered returns an error if the cluster doesn't know a node. A request for that node
+// would wait for it until the timeout.
+func (m *maintenance) checkRegistered(id int32) error {
+	cluster, err := m.Admin.DescribeCluster(!m.Admin.OnControllers)
+	switch {
+	case err != nil:
+		return fmt.Errorf("look for node %d: %w", id, err)
+	case slices.ContainsFunc(cluster.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id }):
+		return nil
+	case m.Admin.OnControllers:
+		return fmt.Errorf("the cluster has no controller %d; for a broker, use --bootstrap-server", id)
+	}
+	return fmt.Errorf("the cluster has no broker %d; for a controller, use --bootstrap-controller", id)
 }
 
 func (m *maintenance) connectToControllers(option *tool.Option) error {

@@ -159,7 +159,7 @@ func (x *Examination) absence(id kafka.BrokerID) string {
 func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string) {
 	for _, d := range x.Reports[id].Dirs {
 		if d.ErrorCode == kerr.KafkaStorageError.Code {
-			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s. Repair or replace the disk, and run: %s", subject, d.Dir, repair.ReviveCommand(id, d.Dir)))
+			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s. Repair or replace the disk, and run: %s --bootstrap-server …", subject, d.Dir, repair.ReviveCommand(id, d.Dir)))
 		} else if full := fullDir(subject, &d); full != "" {
 			lines = append(lines, full)
 		} else if d.ErrorCode == 0 && d.TotalBytes > 0 && d.UsableBytes < min(d.TotalBytes/50, 1<<30) {
