@@ -601,7 +601,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 				err = l.checkMoved(s, pos, next, &facts)
 			}
 			if err == nil && facts.LeaderEpoch > epoch {
-				err = l.checkRaised(f, pos, size, epoch, &facts)
+				err = l.checkRaised(s, f, pos, size, epoch, &facts)
 			}
 		}
 		var c *CorruptError
@@ -733,11 +733,21 @@ func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record
 // checkRaised verifies the leader epoch of a batch that has a higher one than the batch before it.
 // It is damaged if the history doesn't know it, and the following batch goes back. Recovery would
 // blame that one, and no leader could tell where a log with an unknown epoch diverges.
-func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
+func (l *opening) checkRaised(s *segment, f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
 	if known, _ := l.epochs.at(b.LastOffset); known == b.LeaderEpoch {
 		return nil
 	}
-	scan := scanHeaders(f, pos+int64(b.Size), size)
+	following, from := f, pos+int64(b.Size)
+	if i := slices.Index(l.segments, s) + 1; from == size && i < len(l.segments) {
+		next := l.segments[i]
+		file, err := next.log.use()
+		if err != nil {
+			return err
+		}
+		defer next.log.release()
+		following, from, size = file, 0, next.size()
+	}
+	scan := scanHeaders(following, from, size)
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
 	if ok && h.BaseOffset() == b.LastOffset+1 && h.PartitionLeaderEpoch() >= max(before, 0) && h.PartitionLeaderEpoch() < b.LeaderEpoch {

@@ -153,3 +153,24 @@ func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
 		t.Errorf("the epochs are %v, want %v", got, want)
 	}
 }
+
+// The checksum doesn't cover the leader epoch. If recovery took a raised one into the history, the
+// next segment would drop that entry again, and no check could find the damage afterwards.
+func TestRaisedEpochAtEndOfSegment(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	copyEpoch(t, l, 0, 3)
+	_, err := l.Seal(time.UnixMilli(1000))
+	must(t, err, l.Flush(3), d.CheckpointRecoveryPoints())
+	copyEpoch(t, l, 0, 3)
+	must(t, d.Abandon())
+	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		record.Batch(b).SetPartitionLeaderEpoch(4096)
+		return b
+	})
+	if _, l, err = startLogs(fsys, DefaultConfig()); err == nil {
+		t.Errorf("the log opens with the epochs %v", l.Epochs())
+	} else if !errors.As(err, new(*CorruptError)) {
+		t.Error(err)
+	}
+}
