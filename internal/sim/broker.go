@@ -63,8 +63,9 @@ type broker struct {
 
 	dir      *replica.Dir
 	replicas *replica.Set
-	listed   []*replica.Replica // what replicas has; nil if it has changed
-	table    *rpc.Table         // the APIs of brokerListener; nil until the broker serves
+	listed   []*replica.Replica                // what replicas has; nil if it has changed
+	table    *rpc.Table                        // the APIs of brokerListener; nil until the broker serves
+	syncing  map[*replica.Replica]kafka.Offset // the recovery points at which leaders asked for a sync
 	alters   replica.Alters
 	fetchers map[kafka.BrokerID]*fetcher
 	of       map[*replica.Replica]*fetcher
@@ -543,7 +544,19 @@ func (b *broker) recover() error {
 		Moving:   func(*replica.Replica) {},
 		Sync: func(leaders []*replica.Replica) {
 			leaders = slices.Clone(leaders)
-			b.in(syncTime+b.stall(), func() error { replica.SyncLeaders(b.n.clock, leaders); return nil })
+			if b.syncing == nil {
+				b.syncing = map[*replica.Replica]kafka.Offset{}
+			}
+			for _, r := range leaders {
+				b.syncing[r] = r.Log().RecoveryPoint()
+			}
+			b.in(syncTime+b.stall(), func() error {
+				for _, r := range leaders {
+					delete(b.syncing, r)
+				}
+				replica.SyncLeaders(b.n.clock, leaders)
+				return nil
+			})
 		},
 		Rolled:  func(l *storage.Log) {},
 		Removed: func(*storage.Dir, string, time.Duration) {},

@@ -148,6 +148,10 @@ func (k *partitionCheck) checkShrink(b *broker, r *replica.Replica, p *progress)
 		due := l.LogEnd()
 		if k.c.data.cfg.Operations.Synced {
 			due = r.Log().RecoveryPoint()
+			// Another flush may overtake the leader's sync. The end of that sync advances the rest.
+			if synced, ok := b.syncing[r]; ok {
+				due = min(due, synced)
+			}
 		}
 		for _, f := range l.Followers() {
 			mayJoin := !slices.Contains(before, f.ID) && b.n.clock().Sub(f.CaughtUp) <= k.c.data.cfg.Timeouts.Lag
