@@ -303,8 +303,12 @@ func (b *broker) checkCutOff(r *rpc.Request) func([]byte) {
 	if err != nil {
 		return nil
 	}
-	isr, remain := b.isr(rep)
-	if witnesses := slices.DeleteFunc(slices.Clone(isr), func(id kafka.BrokerID) bool { return id == b.n.id || c.node(id).silence() == 0 }); isr == nil || len(witnesses) < remain {
+	tooFewWitnesses := func() (few, leads bool) {
+		isr, remain := b.isr(rep)
+		witnesses := slices.DeleteFunc(slices.Clone(isr), func(id kafka.BrokerID) bool { return id == b.n.id || c.node(id).silence() == 0 })
+		return len(witnesses) < remain, isr != nil
+	}
+	if few, leads := tooFewWitnesses(); few || !leads {
 		return nil
 	}
 	c.Stats["writes to a leader in doubt"]++
@@ -312,6 +316,10 @@ func (b *broker) checkCutOff(r *rpc.Request) func([]byte) {
 		resp := &kmsg.ProduceResponse{Version: req.Version}
 		if resp.ReadFrom(body) != nil {
 			return // the producer reports that
+		}
+		// With flush.messages the leader decides after its sync. The ISR may have shrunk by then.
+		if few, leads := tooFewWitnesses(); few && leads && c.data.cfg.Operations.Synced {
+			return
 		}
 		if p := &resp.Topics[0].Partitions[0]; p.ErrorCode == 0 && p.BaseOffset >= rep.HighWatermark() {
 			c.w.Fail("L5", "node %d acknowledges the uncommitted offset %d of %v, although it was cut off or paused", b.n.id, p.BaseOffset, rep.Partition())
