@@ -340,7 +340,8 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	d.c.w.Log("n%d: %s at byte %d of %s", n.id, stat, at, s.name)
 	d.c.Stats[stat]++
 	d.c.inspect(func() error {
-		var errs []error
+		// Retention takes the age of a damaged segment from its file, which vfs.Mem doesn't date.
+		errs := []error{n.disk.SetModTime(s.name, n.clock())}
 		for bit := 8 * at; bit < 8*min(at+512, len(changed)); bit++ {
 			if (changed[bit/8]^s.data[bit/8])>>(bit%8)&1 != 0 {
 				errs = append(errs, n.disk.FlipBit(s.name, int64(bit)))
