@@ -73,7 +73,7 @@ var replicationMutants = []struct {
 		{"partition/fetchloop/copier.go", `follows := ok &&`, `if p.request > 0 { at.LeaderEpoch = p.asked.LeaderEpoch }; follows := ok &&`},
 	}, churning},
 	{"ResponseOfOtherOffset", "a follower drops a response for another offset than its log end", []mutant.Edit{
-		{"partition/fetchloop/copier.go", `|| p.request > request {`, `{`},
+		{"partition/fetchloop/copier.go", `|| p.outdated(request, q) {`, `{`},
 		{"partition/replica/follow.go", `if log.EndOffset() != p.Offset {
 			return ErrSuperseded
 		}
