@@ -57,14 +57,15 @@ func (d *Dir) forget(p kafka.TopicPartition) error {
 	return errors.Join(errs...)
 }
 
-// trusted returns the recovery point to checkpoint. It never lies beyond a segment with unsynced
-// indexes.
+// trusted returns the recovery point to checkpoint. It never lies beyond the end of a segment with
+// unsynced indexes, so recovery checks them. A lower value would make recovery take damage in the
+// synced records for a torn write.
 func (l *Log) trusted() kafka.Offset {
 	o := l.recovery.Load()
 	segments := l.view.Load().segments
 	for i := len(segments) - 2; i >= 0; i-- {
 		if segments[i].indexUnsynced.Load() {
-			o = min(o, segments[i].base)
+			o = min(o, segments[i+1].base)
 		} else if segments[i].base < o {
 			break
 		}

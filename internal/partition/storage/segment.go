@@ -34,7 +34,7 @@ type segment struct {
 	verified    atomic.Int64
 	checkedFrom atomic.Int64
 	// indexUnsynced is set if the segment is sealed and its index files aren't synced yet. The
-	// checkpointed recovery point never advances past the start of such a segment, ensuring that
+	// checkpointed recovery point never advances past the end of such a segment, ensuring that
 	// recovery rebuilds its indexes.
 	indexUnsynced atomic.Bool
 	// damage is the result of the last survey, or nil if that found nothing; see damage.go.

@@ -280,13 +280,13 @@ func TestRecoveryAfterCleanStop(t *testing.T) {
 	}
 }
 
-// TestTrusted verifies that the recovery point on disk doesn't advance past a segment with unsynced
-// indexes. That can happen if a segment rolls during a Flush.
+// TestTrusted verifies that the recovery point on disk doesn't advance past the end of a segment
+// with unsynced indexes.
 func TestTrusted(t *testing.T) {
 	fsys, _, d, l := shortSegments(t, 3)
 	segments := l.view.Load().segments
 	l.recovery.Store(l.EndOffset())
-	for i, want := range []kafka.Offset{0, segments[1].base, l.EndOffset()} {
+	for i, want := range []kafka.Offset{segments[1].base, segments[2].base, l.EndOffset()} {
 		if err := d.CheckpointRecoveryPoints(); err != nil {
 			t.Fatal(err)
 		}
@@ -296,6 +296,38 @@ func TestTrusted(t *testing.T) {
 		}
 		segments[i].indexUnsynced.Store(false)
 	}
+}
+
+// TestSyncedStaysSynced damages a synced batch while the indexes of its segment wait for their
+// sync. Recovery must not take it for a torn write.
+func TestSyncedStaysSynced(t *testing.T) {
+	f := func(crashes int) {
+		t.Helper()
+		fsys := vfs.NewMem()
+		d, l := faultLog(t, fsys, DefaultConfig())
+		for range 3 {
+			copyEpoch(t, l, 0, 1)
+		}
+		must(t, l.Flush(3), d.CheckpointRecoveryPoints())
+		_, err := l.Seal(time.UnixMilli(1000))
+		must(t, err)
+		for range crashes {
+			must(t, l.Flush(3), d.CheckpointRecoveryPoints(), d.Abandon())
+			d, l, _ = reopen(t, fsys, DefaultConfig())
+		}
+		must(t, d.CheckpointRecoveryPoints(), d.Abandon())
+		edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+			b[len(b)-2] ^= 1
+			return b
+		})
+		if _, l, err = startLogs(fsys, DefaultConfig()); err == nil {
+			t.Errorf("after %d crashes, the log opens and ends at %d", crashes, l.EndOffset())
+		} else if !errors.As(err, new(*CorruptError)) {
+			t.Error(err)
+		}
+	}
+	f(0) // the segment has just rolled
+	f(1) // recovery has just rebuilt its indexes
 }
 
 // TestNamesAfterKill tests the directory of a log that a process created before it was killed. The
