@@ -91,8 +91,12 @@ func (h *EpochHistory) endOffset(asked kafka.LeaderEpoch, end kafka.Offset) (kaf
 func (h *EpochHistory) at(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	if n := sort.Search(len(h.entries), func(i int) bool { return h.entries[i].Start > offset }); n > 0 {
-		return h.entries[n-1].Epoch, true
+	return epochAt(h.entries, offset)
+}
+
+func epochAt(entries []EpochStart, offset kafka.Offset) (kafka.LeaderEpoch, bool) {
+	if n := sort.Search(len(entries), func(i int) bool { return entries[i].Start > offset }); n > 0 {
+		return entries[n-1].Epoch, true
 	}
 	return kafka.NoLeaderEpoch, false
 }

@@ -592,6 +592,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		}
 		var facts record.Facts
 		if err == nil {
+			l.restoreEpoch(s, b)
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
 				err = corrupt(s.log.path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
@@ -601,7 +602,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 				err = l.checkMoved(s, pos, next, &facts)
 			}
 			if err == nil && facts.LeaderEpoch > epoch {
-				err = l.checkRaised(s, f, pos, size, epoch, &facts)
+				err = l.checkRaised(f, pos, size, epoch, &facts)
 			}
 		}
 		var c *CorruptError
@@ -730,24 +731,29 @@ func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record
 	return nil
 }
 
+// restoreEpoch gives b, a copy of a batch of s, the leader epoch that was synced with it. No
+// checksum covers that field, so below the recovery point the history takes precedence. The check
+// of s then finds the batch, as it would after a clean start.
+//
+// The metadata log's recovery point may lie above what is synced; see checkpoints.lostUpTo.
+func (l *opening) restoreEpoch(s *segment, b record.Batch) {
+	if b.Magic() < 2 || b.PartitionLeaderEpoch() == kafka.NoLeaderEpoch || b.LastOffset() >= l.recoveryPoint || !l.hasCheckpoints() {
+		return
+	}
+	if synced, ok := epochAt(l.epochs.stored, b.LastOffset()); ok && synced != b.PartitionLeaderEpoch() {
+		b.SetPartitionLeaderEpoch(synced)
+		l.dir.trouble(l.Log, s.base)
+	}
+}
+
 // checkRaised verifies the leader epoch of a batch that has a higher one than the batch before it.
 // It is damaged if the history doesn't know it, and the following batch goes back. Recovery would
 // blame that one, and no leader could tell where a log with an unknown epoch diverges.
-func (l *opening) checkRaised(s *segment, f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
+func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEpoch, b *record.Facts) error {
 	if known, _ := l.epochs.at(b.LastOffset); known == b.LeaderEpoch {
 		return nil
 	}
-	following, from := f, pos+int64(b.Size)
-	if i := slices.Index(l.segments, s) + 1; from == size && i < len(l.segments) {
-		next := l.segments[i]
-		file, err := next.log.use()
-		if err != nil {
-			return err
-		}
-		defer next.log.release()
-		following, from, size = file, 0, next.size()
-	}
-	scan := scanHeaders(following, from, size)
+	scan := scanHeaders(f, pos+int64(b.Size), size)
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
 	if ok && h.BaseOffset() == b.LastOffset+1 && h.PartitionLeaderEpoch() >= max(before, 0) && h.PartitionLeaderEpoch() < b.LeaderEpoch {

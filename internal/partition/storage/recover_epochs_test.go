@@ -154,23 +154,41 @@ func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
 	}
 }
 
-// The checksum doesn't cover the leader epoch. If recovery took a raised one into the history, the
-// next segment would drop that entry again, and no check could find the damage afterwards.
-func TestRaisedEpochAtEndOfSegment(t *testing.T) {
-	fsys := vfs.NewMem()
-	d, l := faultLog(t, fsys, DefaultConfig())
-	copyEpoch(t, l, 0, 3)
-	_, err := l.Seal(time.UnixMilli(1000))
-	must(t, err, l.Flush(3), d.CheckpointRecoveryPoints())
-	copyEpoch(t, l, 0, 3)
-	must(t, d.Abandon())
-	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
-		record.Batch(b).SetPartitionLeaderEpoch(4096)
-		return b
-	})
-	if _, l, err = startLogs(fsys, DefaultConfig()); err == nil {
-		t.Errorf("the log opens with the epochs %v", l.Epochs())
-	} else if !errors.As(err, new(*CorruptError)) {
-		t.Error(err)
+// The checksum doesn't cover the leader epoch. If recovery took a wrong one into the history, no
+// check could find the damage afterwards, and no leader could tell where the log diverges.
+func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
+	f := func(batch int, wrong kafka.LeaderEpoch, unsynced int) {
+		t.Helper()
+		fsys := vfs.NewMem()
+		d, l := faultLog(t, fsys, DefaultConfig())
+		for _, epoch := range []kafka.LeaderEpoch{3, 3, 5} {
+			copyEpoch(t, l, epoch, 3)
+		}
+		_, err := l.Seal(time.UnixMilli(1000))
+		must(t, err, l.Flush(9), d.CheckpointRecoveryPoints())
+		for range unsynced {
+			copyEpoch(t, l, 5, 3)
+		}
+		want, end := l.Epochs(), l.EndOffset()
+		must(t, d.Abandon())
+		edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+			record.Batch(b[batch*len(b)/3:]).SetPartitionLeaderEpoch(wrong)
+			return b
+		})
+		_, l, err = startLogs(fsys, DefaultConfig())
+		must(t, err)
+		if got := l.Epochs(); !slices.Equal(got, want) || l.EndOffset() != end {
+			t.Errorf("with epoch %d in batch %d, the log ends at %d and has the epochs %v, want %d and %v", wrong, batch, l.EndOffset(), got, end, want)
+		}
+		_, err = l.CheckSuspects(func(int) error { return nil })
+		if found := l.Damage(); err != nil || len(found) != 1 || found[0].First != int64(3*batch) || found[0].End != int64(3*batch+3) {
+			t.Errorf("with epoch %d in batch %d, the check finds %v (%v)", wrong, batch, found, err)
+		}
+	}
+	for batch := range 3 {
+		for _, wrong := range []kafka.LeaderEpoch{1, 4, 4096} {
+			f(batch, wrong, 0)
+			f(batch, wrong, 1)
+		}
 	}
 }
