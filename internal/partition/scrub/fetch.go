@@ -37,7 +37,7 @@ func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
 		}
 	}
 	silent := map[kafka.BrokerID]error{} // one timeout is enough for an attempt
-	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
+	fetch := func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
 		if b := image.Broker(from); b == nil || b.Fenced {
 			return repair.Answer{Err: errors.New("it is not running")}
 		}
@@ -50,15 +50,28 @@ func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
 		}
 		return answerOf(resp.(*kmsg.FetchResponse))
 	}
+	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
+		a := fetch(from, offset)
+		if !errors.Is(a.Err, kerr.OffsetOutOfRange) {
+			return a
+		}
+		// DeleteRecords can put a log's start inside a batch. That replica still has all of it.
+		if start := o.startOf(from, tp); start > offset {
+			if first := fetch(from, start); len(first.Batches) > 0 && first.Batches[0].First <= offset {
+				return first
+			}
+		}
+		return a
+	}
 	return r, nil
 }
 
-// startOf returns the log start offset of a partition's leader, or -1.
-func (o *Options) startOf(leader kafka.BrokerID, tp kafka.TopicPartition) kafka.Offset {
+// startOf returns the log start offset of another replica, or -1.
+func (o *Options) startOf(id kafka.BrokerID, tp kafka.TopicPartition) kafka.Offset {
 	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-	req.ReplicaID, p.Partition, p.Timestamp = int32(o.ID), tp.Partition, replica.EarliestTimestamp
+	req.ReplicaID, p.Partition, p.Timestamp = debuggingReplica, tp.Partition, replica.EarliestTimestamp
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	if resp, err := o.Ask(leader, req); err == nil {
+	if resp, err := o.Ask(id, req); err == nil {
 		if t := resp.(*kmsg.ListOffsetsResponse).Topics; len(t) == 1 && len(t[0].Partitions) == 1 && t[0].Partitions[0].ErrorCode == 0 {
 			return t[0].Partitions[0].Offset
 		}

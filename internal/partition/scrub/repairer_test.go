@@ -247,6 +247,28 @@ func TestRefusedBelowLeaderStart(t *testing.T) {
 	})
 }
 
+// TestSourceStartsInsideBatch damages a batch of which the other replicas have deleted the first
+// record. They still have the whole batch, so nothing is lost.
+func TestSourceStartsInsideBatch(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.write(40)
+		n := w.nodes[0]
+		all, before := n.batches(), n.files(isSegment)
+		b := all[slices.IndexFunc(all, func(b stored) bool { return b.Count() > 1 })]
+		for _, o := range w.nodes[1:] {
+			_, err := o.log().AdvanceStartOffset(b.LastOffset())
+			w.must(err)
+		}
+		n.flip(b, 40, 0)
+		w.settle()
+		n.wantFindings()
+		if !maps.EqualFunc(n.files(isSegment), before, bytes.Equal) {
+			w.failf("the segments differ from the undamaged ones")
+		}
+	})
+}
+
 // TestDiskErrors fails reads and writes during the check and the repair. The directory should stay
 // online.
 func TestDiskErrors(t *testing.T) {
