@@ -292,7 +292,10 @@ func (b *broker) isr(r *replica.Replica) (isr []kafka.BrokerID, remain int) {
 // the broker may acknowledge uncommitted records (L5).
 func (b *broker) checkCutOff(r *rpc.Request) func([]byte) {
 	c, silence := b.n.c, b.n.silence()
-	if silence == 0 || c.w.Now.Sub(b.heard) < silence && !c.w.Now.Before(b.doubt) || b.n.active && b.n.role.Voters.Len() == 1 {
+	inTouch := func() bool {
+		return silence == 0 || c.w.Now.Sub(b.heard) < silence && !c.w.Now.Before(b.doubt) || b.n.active && b.n.role.Voters.Len() == 1
+	}
+	if inTouch() {
 		return nil
 	}
 	req := &kmsg.ProduceRequest{Version: r.Version}
@@ -317,8 +320,9 @@ func (b *broker) checkCutOff(r *rpc.Request) func([]byte) {
 		if resp.ReadFrom(body) != nil {
 			return // the producer reports that
 		}
-		// With flush.messages the leader decides after its sync. The ISR may have shrunk by then.
-		if few, leads := tooFewWitnesses(); few && leads && c.data.cfg.Operations.Synced {
+		// With flush.messages the leader decides after its sync. By then the ISR may have shrunk,
+		// or the doubt may be over.
+		if few, leads := tooFewWitnesses(); leads && (few || inTouch()) && c.data.cfg.Operations.Synced {
 			return
 		}
 		if p := &resp.Topics[0].Partitions[0]; p.ErrorCode == 0 && p.BaseOffset >= rep.HighWatermark() {
