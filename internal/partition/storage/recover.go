@@ -267,32 +267,36 @@ func (l *opening) rebuildEpochs(end kafka.Offset) error {
 		if s.size() == 0 || s.base >= end {
 			continue
 		}
-		f, err := s.log.use()
-		if err != nil {
-			return err
-		}
-		scan := scanHeaders(f, 0, s.size())
-		for {
-			h, _, _, ok, serr := scan.next()
-			var c *CorruptError
-			if serr != nil && !errors.As(serr, &c) {
-				err = serr
-			}
-			if serr != nil || !ok {
-				break // recovery will find the bad batch again and truncate the log there
-			}
-			if h.BaseOffset() >= end {
-				break
-			}
-			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
-		}
-		scan.close()
-		s.log.release()
-		if err != nil {
+		if err := l.learnEpochs(s, end); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// learnEpochs adds the epochs of a segment's batches below end to the history.
+func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	scan := scanHeaders(f, 0, s.size())
+	defer scan.close()
+	for next := s.base; ; {
+		h, pos, _, ok, err := scan.next()
+		// Above the recovery point, recovery will end the log before the bad batch.
+		if errors.As(err, new(*CorruptError)) && next < l.recoveryPoint {
+			if scan.pos, ok, err = s.nextIntact(f, next, pos, s.size()); ok {
+				continue
+			}
+		}
+		if !ok || h.BaseOffset() >= end {
+			return unlessCorrupt(err)
+		}
+		l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
+		next = h.NextOffset()
+	}
 }
 
 // learnEpoch updates the history with the epoch of a batch in the log. If they contradict each

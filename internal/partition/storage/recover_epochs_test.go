@@ -192,3 +192,25 @@ func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 		}
 	}
 }
+
+// A rebuilt history must have the epochs that begin behind a damaged batch of the same segment.
+func TestEpochsRebuiltPastDamage(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	for _, epoch := range []kafka.LeaderEpoch{0, 0, 1} {
+		copyEpoch(t, l, epoch, 3)
+	}
+	_, err := l.Seal(time.UnixMilli(1000))
+	copyEpoch(t, l, 1, 3)
+	want := l.Epochs()
+	must(t, err, d.Close(1), fsys.Remove(l.path+"/"+epochsName))
+	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		clear(b[len(b)/3:][:20])
+		return b
+	})
+	_, l, err = startLogs(fsys, DefaultConfig())
+	must(t, err)
+	if got := l.Epochs(); !slices.Equal(got, want) {
+		t.Errorf("the epochs are %v, want %v", got, want)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -27,7 +28,7 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	}
 	next, from := s.end()
 	if !followed {
-		if found, err := s.batchInTail(f, st.Size()); err != nil || !found {
+		if at, _, err := s.nextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
 			return err
 		}
 	}
@@ -58,21 +59,22 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	return nil
 }
 
-// maxFalseHeaders limits the checksums that batchInTail computes, because records can contain
+// maxFalseHeaders limits the checksums that nextIntact computes, because records can contain
 // anything. The value is a guess.
 const maxFalseHeaders = 16
 
-// batchInTail reports whether an intact batch may follow the bad one. The bad one's length can't be
-// trusted, so it tries each position.
-func (s *segment) batchInTail(f vfs.File, size int64) (bool, error) {
+// nextIntact returns the position of the first intact batch after the bad one at pos, which should
+// have begun with the offset next. It returns size if there is none, and the position at which it
+// has given up if there may be one. The bad batch's length can't be trusted, so it tries each
+// position.
+func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (_ int64, found bool, _ error) {
 	pooled := chunks.Get().(*[]byte)
 	defer chunks.Put(pooled)
-	next, pos := s.end()
 	tried := 0
 	for pos++; pos+record.PeekHeader <= size; {
 		b := (*pooled)[:min(chunkSize, size-pos)]
 		if err := readFull(f, b, pos); err != nil {
-			return false, err
+			return pos, false, err
 		}
 		for ; len(b) >= record.PeekHeader; b, pos = b[1:], pos+1 {
 			if offset := int64(binary.BigEndian.Uint64(b)); offset <= next || !s.fits(offset) {
@@ -86,11 +88,11 @@ func (s *segment) batchInTail(f vfs.File, size int64) (bool, error) {
 			intact := ok && batch.Check() == nil
 			scan.close()
 			if tried++; unlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
-				return true, unlessCorrupt(err)
+				return pos, intact, unlessCorrupt(err)
 			}
 		}
 	}
-	return false, nil
+	return size, false, nil
 }
 
 // cutTail removes the tail of s from its file.
