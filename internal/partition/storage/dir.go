@@ -317,7 +317,7 @@ func (d *Dir) open(p PartitionDir, c Config, now time.Time, clean bool) (*Log, R
 	if err := d.register(l); err != nil {
 		return nil, r, err
 	}
-	if !o.clean && l.EndOffset() < o.recoveryPoint {
+	if l.EndOffset() < o.recoveryPoint {
 		// Write the lower recovery point now. Otherwise, after the next crash, batches between the
 		// new end and the old recovery point would be trusted although they were never synced.
 		if err := d.CheckpointRecoveryPoints(); err != nil {
