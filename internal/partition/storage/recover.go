@@ -543,8 +543,9 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			break
 		}
 		var facts record.Facts
+		var believed kafka.LeaderEpoch
 		if err == nil {
-			l.restoreEpoch(s, b)
+			believed = l.believedEpoch(s, b, f, pos+int64(len(b)), size, epoch)
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
 				err = corrupt(s.log.path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
@@ -577,7 +578,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.path(), err)
 		}
 		if !below { // the history was synced with this segment
-			l.learnEpoch(facts.LeaderEpoch, facts.FirstOffset, facts.LastOffset)
+			l.learnEpoch(believed, facts.FirstOffset, facts.LastOffset)
 		}
 		if facts.FirstOffset >= known {
 			if ended, ok := ps.apply(&facts); ok {

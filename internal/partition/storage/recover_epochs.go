@@ -34,19 +34,30 @@ func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size())
 	defer scan.close()
-	for next := s.base; ; {
+	// A record can contain a batch. So the batches behind damage only count if their headers lead to
+	// the end of the file.
+	var behind []EpochStart
+	for next, damaged := s.base, false; ; {
 		h, pos, _, ok, err := scan.next()
 		// Above the recovery point, recovery will end the log before the bad batch.
 		if errors.As(err, new(*CorruptError)) && next < l.recoveryPoint {
+			behind, damaged = nil, true
 			if scan.pos, ok, err = s.nextIntact(f, next, pos, s.size()); ok {
 				continue
 			}
 		}
-		if !ok || h.BaseOffset() >= end {
+		switch {
+		case !ok || !damaged && h.BaseOffset() >= end:
+			for _, e := range behind {
+				l.learnEpoch(e.Epoch, e.Start, e.Start)
+			}
 			return unlessCorrupt(err)
+		case !damaged:
+			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
+			next = h.NextOffset()
+		case h.BaseOffset() < end && (behind == nil || behind[len(behind)-1].Epoch != h.PartitionLeaderEpoch()):
+			behind = append(behind, EpochStart{h.PartitionLeaderEpoch(), h.BaseOffset()})
 		}
-		l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
-		next = h.NextOffset()
 	}
 }
 
@@ -63,19 +74,33 @@ func (l *Log) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
 	}
 }
 
-// restoreEpoch gives b, a copy of a batch of s, the leader epoch that was synced with it. No
-// checksum covers that field, so below the recovery point the history takes precedence. The check
-// of s then finds the batch, as it would after a clean start.
+// believedEpoch returns the leader epoch of b, a copy of the batch of s that ends at the position
+// to. before is the epoch of the batches before it.
+//
+// The history was synced with the batches below the recovery point. If one of them contradicts it,
+// and no neighbor does so in the same way, the history takes precedence, as in a survey. b then
+// loses its epoch, so that recovery blames no other batch for it, and s becomes a suspect.
 //
 // The metadata log's recovery point may lie above what is synced; see checkpoints.lostUpTo.
-func (l *opening) restoreEpoch(s *segment, b record.Batch) {
-	if b.Magic() < 2 || b.PartitionLeaderEpoch() == kafka.NoLeaderEpoch || b.LastOffset() >= l.recoveryPoint || !l.hasCheckpoints() {
-		return
+func (l *opening) believedEpoch(s *segment, b record.Batch, f vfs.File, to, size int64, before kafka.LeaderEpoch) kafka.LeaderEpoch {
+	own := b.PartitionLeaderEpoch()
+	contradicts := func(epoch kafka.LeaderEpoch, at kafka.Offset) bool {
+		want, ok := epochAt(l.epochs.stored, at)
+		return ok && epoch == own && want != own
 	}
-	if synced, ok := epochAt(l.epochs.stored, b.LastOffset()); ok && synced != b.PartitionLeaderEpoch() {
-		b.SetPartitionLeaderEpoch(synced)
-		l.dir.trouble(l.Log, s.base)
+	if own == kafka.NoLeaderEpoch || b.LastOffset() >= l.recoveryPoint || !l.hasCheckpoints() ||
+		!contradicts(own, b.LastOffset()) || contradicts(before, b.BaseOffset()-1) {
+		return own
 	}
+	scan := scanHeaders(f, to, size)
+	defer scan.close()
+	if h, _, _, ok, _ := scan.next(); ok && contradicts(h.PartitionLeaderEpoch(), h.LastOffset()) { // recovery meets any error again
+		return own
+	}
+	b.SetPartitionLeaderEpoch(kafka.NoLeaderEpoch)
+	l.dir.trouble(l.Log, s.base)
+	synced, _ := epochAt(l.epochs.stored, b.LastOffset())
+	return synced
 }
 
 // checkRaised verifies the leader epoch of a batch that has a higher one than the batch before it.

@@ -214,3 +214,72 @@ func TestEpochsRebuiltPastDamage(t *testing.T) {
 		t.Errorf("the epochs are %v, want %v", got, want)
 	}
 }
+
+// A record can have a batch as its value. A rebuilt history must not get its epoch from there.
+func TestEpochOfBatchInsideValue(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	copyEpoch(t, l, 1, 3)
+	copyEpoch(t, l, 2, 3)
+	at, inner := l.Size(), recordtest.Batch(t, record.DefaultBatchOptions(1000), 1000, "x")
+	record.Batch(inner).SetPartitionLeaderEpoch(0)
+	outer := recordtest.Batch(t, record.DefaultBatchOptions(6), 1000, string(inner)+string(inner))
+	record.Batch(outer).SetPartitionLeaderEpoch(2)
+	v := recordtest.Validate(t, outer, record.Options{Partition: l.Partition(), Origin: record.Replica, LeaderEpoch: 2})
+	defer v.Release()
+	_, err := l.AppendAsFollower(v, time.UnixMilli(1000))
+	must(t, err)
+	copyEpoch(t, l, 3, 3)
+	want := l.Epochs()
+	must(t, d.Close(1), fsys.Remove(l.path+"/"+epochsName))
+	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		clear(b[at:][:20])
+		return b
+	})
+	_, l, err = startLogs(fsys, DefaultConfig())
+	must(t, err)
+	if got := l.Epochs(); !slices.Equal(got, want) {
+		t.Errorf("the epochs are %v, want %v", got, want)
+	}
+}
+
+// TestWrongEpochInHistory raises an epoch in the file. Recovery must keep all records, and correct
+// the history if two batches contradict it.
+func TestWrongEpochInHistory(t *testing.T) {
+	f := func(synced []kafka.LeaderEpoch, later kafka.LeaderEpoch, want ...EpochStart) {
+		t.Helper()
+		fsys := vfs.NewMem()
+		d, l := faultLog(t, fsys, DefaultConfig())
+		for _, epoch := range synced {
+			copyEpoch(t, l, epoch, 3)
+		}
+		must(t, l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints())
+		copyEpoch(t, l, later, 3)
+		end := l.EndOffset()
+		must(t, d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, epochsName, encodeEpochs([]EpochStart{{3, 0}, {7, 3}})))
+		_, l, err := startLogs(fsys, DefaultConfig())
+		must(t, err)
+		if got := l.Epochs(); l.EndOffset() != end || !slices.Equal(got, want) {
+			t.Errorf("with %v and %d, the log ends at %d and has the epochs %v, want %d and %v", synced, later, l.EndOffset(), got, end, want)
+		}
+	}
+	f([]kafka.LeaderEpoch{3, 5, 5}, 5, EpochStart{3, 0}, EpochStart{5, 3})
+	f([]kafka.LeaderEpoch{3, 5, 5}, 6, EpochStart{3, 0}, EpochStart{5, 3}, EpochStart{6, 9})
+	f([]kafka.LeaderEpoch{3, 5}, 5, EpochStart{3, 0}, EpochStart{5, 3})
+	f([]kafka.LeaderEpoch{3, 5}, 6, EpochStart{3, 0}, EpochStart{6, 6})
+}
+
+// A clean start may find a log shorter than its recovery point. What is appended then isn't synced.
+func TestCleanStartLowersRecoveryPoint(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	copyEpoch(t, l, 3, 3)
+	_, err := l.Seal(time.UnixMilli(1000))
+	copyEpoch(t, l, 3, 30)
+	must(t, err, d.Close(1), fsys.Remove(l.path+"/"+segmentName(3, logSuffix)), fsys.Remove(l.path+"/"+segmentName(33, snapshotSuffix)))
+	_, _, err = startLogs(fsys, DefaultConfig())
+	must(t, err)
+	if b, err := fsys.ReadFile("d/"+recoveryPointsName, 1000); err != nil || string(b) != "0\n1\nf 0 3\n" {
+		t.Errorf("the checkpoint has %q (%v), want the recovery point 3", b, err)
+	}
+}
