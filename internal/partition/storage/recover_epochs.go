@@ -34,8 +34,8 @@ func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size())
 	defer scan.close()
-	// A record can contain a batch. So the batches behind damage only count if their headers lead to
-	// the end of the file.
+	// A record can contain a batch. So the batches behind damage only count if their headers lead
+	// to the end of the file.
 	var behind []EpochStart
 	for next, damaged := s.base, false; ; {
 		h, pos, _, ok, err := scan.next()

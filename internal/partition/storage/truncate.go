@@ -299,7 +299,8 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	}
 	l.producers, l.noProducers = newProducers(offset), nil
 	l.publishUnstableLocked()
-	if err := l.fs.SyncDir(l.path); err != nil {
+	l.namesDirty.Store(true)
+	if err := l.syncNamesLocked(); err != nil {
 		return err
 	}
 	// Until now, a power failure could bring back old records that were never synced.

@@ -357,6 +357,20 @@ func TestNamesAfterKill(t *testing.T) {
 	}
 }
 
+// TestStartOfNewLogSurvives empties a new log, as a follower does whose leader has deleted all
+// records. If it lost that start and were elected, the partition would use its offsets again.
+func TestStartOfNewLogSurvives(t *testing.T) {
+	fsys := vfs.NewMem()
+	_, l := faultLog(t, fsys, DefaultConfig())
+	must(t, fsys.SyncDir("."), l.TruncateFullyAndStartAt(20, -1, time.UnixMilli(1000)))
+	for seed := range uint64(8) {
+		after := fsys.Crash(rand.New(rand.NewPCG(seed, 3)))
+		if _, err := after.Stat("d/f-0/" + segmentName(20, logSuffix)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestSameNameAgain deletes a partition and creates a new one with the same name. The old
 // checkpoint entries should not apply to the new partition, even after a kill.
 func TestSameNameAgain(t *testing.T) {
