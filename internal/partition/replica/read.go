@@ -189,7 +189,7 @@ func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader
 		// It drops them when it gets the response, and must not be elected before that.
 		older := q.LastFetchedEpoch != kafka.NoLeaderEpoch && q.LastFetchedEpoch != epoch
 		if older && q.LogStart < q.Offset && q.Offset == r.Log().StartOffset() && !slices.Contains(r.leader.ISR(), reader.Follower) {
-			return nil
+			return r.leader.CheckProcess(reader.Follower, reader.FollowerEpoch)
 		}
 		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)
 		r.applyLocked(a, e)

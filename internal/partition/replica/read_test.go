@@ -420,5 +420,7 @@ func TestFollowerAtLogStartJoinsLater(t *testing.T) {
 		}
 	}
 	f(0, 0)
+	err := r.Read(t0, Reader{Follower: 2, FollowerEpoch: 1}, ReadRequest{Offset: 3, MaxBytes: 1 << 20, LeaderEpoch: 1, LastFetchedEpoch: 0}, new(Read))
+	wantErr(t, "an earlier process", err, kerr.NotLeaderOrFollower)
 	f(3, 1)
 }

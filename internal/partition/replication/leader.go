@@ -268,22 +268,30 @@ func (l *Leader) Settled(id kafka.BrokerID) bool {
 	return l.highWatermark == l.logEnd && slices.Contains(l.partition.ISR, id) && !l.FetchedAt(id).IsZero()
 }
 
+// CheckProcess rejects a fetch with an older broker epoch than the registered one, because the
+// broker has restarted since and may have lost its log (KIP-903).
+func (l *Leader) CheckProcess(id kafka.BrokerID, epoch kafka.BrokerEpoch) error {
+	if epoch != -1 {
+		if b, ok := l.opts.Cluster(id); ok && b.Epoch > epoch {
+			return kerr.NotLeaderOrFollower
+		}
+	}
+	return nil
+}
+
 // FollowerFetched records a fetch by follower id. fetchOffset is the follower's log end offset and
 // logStart its log start offset. leaderEnd is the leader's log end offset at the time when the
 // response was read.
 //
-// A fetch by a broker that is not a replica changes nothing. A fetch with an older broker epoch
-// than the registered one is rejected because the broker has restarted since and may have lost its
-// log (KIP-903).
+// A fetch by a broker that is not a replica changes nothing, and neither does one that CheckProcess
+// rejects.
 func (l *Leader) FollowerFetched(now time.Time, id kafka.BrokerID, epoch kafka.BrokerEpoch, fetchOffset, logStart, leaderEnd kafka.Offset) (Effects, error) {
 	f := l.follower(id)
 	if f == nil {
 		return Effects{}, nil
 	}
-	if epoch != -1 {
-		if b, ok := l.opts.Cluster(id); ok && b.Epoch > epoch {
-			return Effects{}, kerr.NotLeaderOrFollower
-		}
+	if err := l.CheckProcess(id, epoch); err != nil {
+		return Effects{}, err
 	}
 	switch {
 	case fetchOffset >= leaderEnd:
