@@ -394,12 +394,26 @@ func (d *partitions) needsOperator(id int32, p *metadata.Partition) string {
 		if p.Leader == kafka.NoBroker && slices.Contains(slices.Concat(p.ELR, p.LastKnownELR), m) && slices.Contains(b.dir.Refused(), tp) {
 			return "the only eligible leader was refused"
 		}
+		// Too few replicas are online to commit what the leader has, and the repair needs that.
+		if l, _ := d.stored(d.c.node(m), id); p.Leader == m && l != nil && l.HighWatermark() < l.EndOffset() && len(p.Replicas)-d.refusals(p, tp) < d.cfg.MinISR {
+			return "the leader couldn't commit the source of a repair"
+		}
 		// A crash has undone DeleteRecords on the leader, but not on its followers.
 		if p.Leader == m && slices.ContainsFunc(b.replicas.Findings(tp), func(f repair.Finding) bool { return f.Lost && f.Last < d.started[id] }) {
 			return "deleted records were lost"
 		}
 	}
 	return ""
+}
+
+// refusals counts the replicas whose logs the start has refused.
+func (d *partitions) refusals(p *metadata.Partition, tp kafka.TopicPartition) (n int) {
+	for _, m := range p.Replicas {
+		if slices.Contains(d.c.node(m).broker.dir.Refused(), tp) {
+			n++
+		}
+	}
+	return n
 }
 
 // startScrub runs the broker's check and repair, as package storageloop does.
