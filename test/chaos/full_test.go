@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -177,6 +178,32 @@ func TestAllDisksFull(t *testing.T) {
 	}
 	c.must(<-sent)
 	c.must(cl.EndTransaction(ctx, kgo.TryCommit))
+	c.await(3, time.Minute)
+	c.each(peer.Node.Stop)
+}
+
+// TestNewTopicOnFullBroker creates a topic while one node has no room for its logs. The others must
+// lead them, and that node must join when it has room.
+func TestNewTopicOnFullBroker(t *testing.T) {
+	if peer.Software(*brokerFlag) != peer.Highwater || !inNetwork(t, 0) {
+		return
+	}
+	c := newClusterIn(t, newDisks(t), nil, "min.insync.replicas=2")
+	full := c.nodes[0]
+	filler := newFiller(t, full.Data())
+	filler.takeAll()
+	c.until("a full directory", func() bool { return strings.Contains(full.Output(), "log directory is full") })
+	createReplicated(t, c.nodes[1].Addr(), topic, 3, 3)
+	c.until("a refused log", func() bool { return strings.Contains(full.Output(), "log could not be created") })
+	for p := range int32(3) {
+		c.until("a write", func() bool {
+			return slices.ContainsFunc(c.nodes[1:], func(n peer.Node) bool {
+				_, err := produce(n.Addr(), topic, p, acksAll)
+				return err == nil
+			})
+		})
+	}
+	filler.release()
 	c.await(3, time.Minute)
 	c.each(peer.Node.Stop)
 }

@@ -91,15 +91,15 @@ type Disks struct {
 }
 
 // Of returns the directory of a replica. If the metadata doesn't name one, it is known only on a
-// broker with a single log directory.
+// broker with a single log directory. If all are full, any of them will do.
 func (b Disks) Of(id kafka.DirectoryID) (found Disk) {
-	n := 0
+	n, full := 0, true
 	for _, d := range b.Dirs {
 		if d.Logs && (d.ID == id || id == kafka.DirMigrating || id == kafka.DirUnassigned) {
-			found, n = d, n+1
+			found, n, full = d, n+1, full && d.Full
 		}
 	}
-	if n != 1 {
+	if n > 1 && !full {
 		return Disk{}
 	}
 	return found

@@ -160,6 +160,10 @@ func TestDiskOfReplica(t *testing.T) {
 	f(kafka.DirMigrating, a, a, meta)
 	f(kafka.DirUnassigned, Disk{}, a, b)
 	f(kafka.DirLost, Disk{}, a)
+	a.Full = true
+	f(kafka.DirUnassigned, Disk{}, a, b)
+	b.Full = true
+	f(kafka.DirUnassigned, b, a, b, meta)
 }
 
 func TestDescriptionsOnTheWire(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // HandOver lets other replicas take over from this one, which has failed. It takes no locks.
@@ -29,6 +30,9 @@ func (s *Set) handOverAbsent(t *metadata.Topic, id int32, p *metadata.Partition)
 	s.mu.RUnlock()
 	if errors.As(why, new(*offlineDirError)) || errors.As(why, new(*missingDirError)) {
 		return // the controller knows about whole directories
+	}
+	if errors.Is(why, storage.ErrFull) {
+		return // it bypasses a full directory, and this replica stays eligible
 	}
 	// A lost replica is only created as a copy of a leader. So one broker must keep trying.
 	if broken || p.Leader == s.opts.ID && len(p.ISR) > 1 {

@@ -65,6 +65,17 @@ func TestRefusedReplicaIsCreatedLater(t *testing.T) {
 	wantState(t, "append", appendTo(t, w.get("b", 0), -1, batch(t, 1, t0.UnixMilli(), -1, 0)), "ok")
 }
 
+// A replica that is reported as lost is only created again as a copy of a leader. If all disks are
+// full, a new partition could be left without one for good.
+func TestRefusedLeaderIsNotLost(t *testing.T) {
+	w := newWorld(t)
+	fill(t, w.fsys, w.led())
+	w.assigned = nil
+	if w.apply(topicRecord(2, "b"), partitionRecord(2, 0, self, 2)); len(w.assigned) > 0 {
+		t.Errorf("reported a directory for %v", w.assigned)
+	}
+}
+
 func TestFullDirectoryGetsNoReplicas(t *testing.T) {
 	m := newMover(t)
 	if err := errors.Join(m.open(), m.writes(30)); err != nil {
