@@ -433,6 +433,28 @@ func TestRecoveryPointAtBorder(t *testing.T) {
 }
 
 // syncAll makes all existing data durable.
+// TestResumeAtDamagedTimestamp raises the timestamp of the batch at which recovery would start. The
+// time index then seems to be behind that very batch. Recovery must end, and refuse the log.
+func TestResumeAtDamagedTimestamp(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	c.IndexIntervalBytes = 1
+	d, l := faultLog(t, fsys, c)
+	var last int64
+	for now := range int64(4) {
+		last = l.Size()
+		appendBatch(t, l, recordtest.Batch(t, record.DefaultBatchOptions(0), 1000+now, "v"), record.Client, 1000)
+	}
+	must(t, l.view.Load().active().writeIndexes(), l.Flush(4), d.CheckpointRecoveryPoints(), d.Abandon())
+	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		b[last+36] ^= 1 // in the maximum timestamp
+		return b
+	})
+	fsys.SetFault(vfs.FailNth(100_000, errors.New("recovery doesn't end"), func(vfs.Op) bool { return true }))
+	if _, _, err := startLogs(fsys, c); !errors.As(err, new(*CorruptError)) {
+		t.Errorf("the start returns %v, want a corrupt file", err)
+	}
+}
+
 func syncAll(t *testing.T, fsys *vfs.Mem) {
 	t.Helper()
 	s, err := fsys.OpenSyncer(".")
