@@ -161,8 +161,8 @@ func (l *Log) soundPrefix(s *segment, idx *indexes, recoveryPoint kafka.Offset) 
 		if behind < 0 {
 			break
 		}
-		// The time index lacks timestamps after this entry, so start there. If that is no step back,
-		// the batch or the index is damaged.
+		// The time index lacks timestamps after this entry, so start there. If that is no step
+		// back, the batch or the index is damaged.
 		if behind == 0 || behind >= idx.offsets.count {
 			return at, false, nil
 		}
