@@ -142,13 +142,15 @@ func TestFirstVoterFetchesDamagedMetadata(t *testing.T) {
 	d.start()
 	defer func() { killAll(d.nodes...) }()
 	c := d.configs[0]
-	becomes(t, "3", func() string {
-		copied, err := salvage.Read(osfs.New(""), c.MetadataLogDir, time.Now())
-		if err != nil { // the node runs
-			return err.Error()
-		}
-		return fmt.Sprint(copied.Voters.Len())
-	})
+	for _, voter := range d.configs[:3] { // the others can only elect a leader if both know the set
+		becomes(t, "3", func() string {
+			copied, err := salvage.Read(osfs.New(""), voter.MetadataLogDir, time.Now())
+			if err != nil { // the node runs
+				return err.Error()
+			}
+			return fmt.Sprint(copied.Voters.Len())
+		})
+	}
 	stop(t, d.nodes[0])
 	var leader kafka.BrokerID
 	becomes(t, "true", func() string {

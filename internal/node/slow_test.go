@@ -107,13 +107,15 @@ func TestOneDirectoryHangs(t *testing.T) {
 	disk.hangs.Store(true)
 	write(hung)
 	write(1 - hung)
-	topics, err := kadm.NewClient(client(t, nodes[1])).ListTopics(ctx, "t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if p := topics["t"].Partitions; slices.Contains(p[hung].ISR, 1) || !slices.Contains(p[1-hung].ISR, 1) {
-		t.Errorf("partition %d hangs: %+v", hung, p)
-	}
+	admin := kadm.NewClient(client(t, nodes[1], kgo.MetadataMinAge(10*time.Millisecond)))
+	becomes(t, "false true", func() string { // any node may answer, and its metadata may be behind
+		topics, err := admin.ListTopics(ctx, "t")
+		if err != nil {
+			return err.Error()
+		}
+		p := topics["t"].Partitions
+		return fmt.Sprint(slices.Contains(p[hung].ISR, 1), slices.Contains(p[1-hung].ISR, 1))
+	})
 	release() // a scrape waits for the replica
 	reaches(t, nodes[:1], "highwater_disk_impaired{", "0 1")
 }
