@@ -31,9 +31,28 @@ type Batch struct {
 // read returns the usable batches of a replica from offset on, and why the one after them is not.
 // Without batches there is always an error. next is as in Answer.
 func (r *Replicas) read(id kafka.BrokerID, offset kafka.Offset) (_ []Batch, next kafka.Offset, _ error) {
-	a := r.Fetch(id, offset)
+	a := r.fetchBatch(id, offset)
 	batches, err := r.usable(id, &a, offset)
 	return batches, a.Next, err
+}
+
+// fetchBatch is like Fetch, but also finds the batch inside which DeleteRecords has put the
+// replica's log start. The replica still has all of that batch.
+func (r *Replicas) fetchBatch(id kafka.BrokerID, offset kafka.Offset) Answer {
+	a := r.Fetch(id, offset)
+	if !errors.Is(a.Err, kerr.OffsetOutOfRange) {
+		return a
+	}
+	start, err := r.StartOf(id)
+	if err != nil {
+		return Answer{Err: err}
+	}
+	if start > offset {
+		if first := r.Fetch(id, start); first.Err != nil || len(first.Batches) > 0 && first.Batches[0].First <= offset {
+			return first
+		}
+	}
+	return a
 }
 
 func (r *Replicas) usable(id kafka.BrokerID, a *Answer, offset kafka.Offset) ([]Batch, error) {

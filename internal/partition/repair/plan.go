@@ -15,6 +15,8 @@ type Replicas struct {
 	Others []kafka.BrokerID // in the order in which to ask them
 	// Fetch reads a replica's committed batches from an offset on.
 	Fetch func(from kafka.BrokerID, offset kafka.Offset) Answer
+	// StartOf returns a replica's log start offset.
+	StartOf func(kafka.BrokerID) (kafka.Offset, error)
 
 	Start, HighWatermark kafka.Offset
 	Compacted            bool

@@ -37,46 +37,45 @@ func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
 		}
 	}
 	silent := map[kafka.BrokerID]error{} // one timeout is enough for an attempt
-	fetch := func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
-		if b := image.Broker(from); b == nil || b.Fenced {
-			return repair.Answer{Err: errors.New("it is not running")}
+	ask := func(to kafka.BrokerID, req kmsg.Request) (resp kmsg.Response, _ error) {
+		if b := image.Broker(to); b == nil || b.Fenced {
+			return nil, errors.New("it is not running")
 		}
-		var resp kmsg.Response
-		if silent[from] == nil {
-			resp, silent[from] = o.Ask(from, fetchRequest(tp, t.ID, offset))
+		if silent[to] == nil {
+			resp, silent[to] = o.Ask(to, req)
 		}
-		if err := silent[from]; err != nil {
+		return resp, silent[to]
+	}
+	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
+		resp, err := ask(from, fetchRequest(tp, t.ID, offset))
+		if err != nil {
 			return repair.Answer{Err: err}
 		}
 		return answerOf(resp.(*kmsg.FetchResponse))
 	}
-	r.Fetch = func(from kafka.BrokerID, offset kafka.Offset) repair.Answer {
-		a := fetch(from, offset)
-		if !errors.Is(a.Err, kerr.OffsetOutOfRange) {
-			return a
+	r.StartOf = func(id kafka.BrokerID) (kafka.Offset, error) {
+		resp, err := ask(id, startRequest(tp))
+		if err != nil {
+			return kafka.NoOffset, err
 		}
-		// DeleteRecords can put a log's start inside a batch. That replica still has all of it.
-		if start := o.startOf(from, tp); start > offset {
-			if first := fetch(from, start); len(first.Batches) > 0 && first.Batches[0].First <= offset {
-				return first
-			}
-		}
-		return a
+		return startOf(resp.(*kmsg.ListOffsetsResponse))
 	}
 	return r, nil
 }
 
-// startOf returns the log start offset of another replica, or -1.
-func (o *Options) startOf(id kafka.BrokerID, tp kafka.TopicPartition) kafka.Offset {
+func startRequest(tp kafka.TopicPartition) *kmsg.ListOffsetsRequest {
 	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
 	req.ReplicaID, p.Partition, p.Timestamp = debuggingReplica, tp.Partition, replica.EarliestTimestamp
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	if resp, err := o.Ask(id, req); err == nil {
-		if t := resp.(*kmsg.ListOffsetsResponse).Topics; len(t) == 1 && len(t[0].Partitions) == 1 && t[0].Partitions[0].ErrorCode == 0 {
-			return t[0].Partitions[0].Offset
-		}
+	return req
+}
+
+func startOf(resp *kmsg.ListOffsetsResponse) (kafka.Offset, error) {
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return kafka.NoOffset, errors.New("its response lacks the partition")
 	}
-	return kafka.NoOffset
+	p := &resp.Topics[0].Partitions[0]
+	return p.Offset, kerr.ForCode(p.ErrorCode)
 }
 
 func fetchRequest(tp kafka.TopicPartition, id kafka.TopicID, offset kafka.Offset) *kmsg.FetchRequest {

@@ -59,7 +59,9 @@ func (r *Repairer) repairRefused(j *refusal, d *storage.Dir, p kafka.TopicPartit
 	}
 	if leader, ok := r.o.Replicas.Dispensable(p); ok {
 		// The first fetch will make it this log's start too, and no replica has older records.
-		others.Start = max(others.Start, r.o.startOf(leader, p))
+		if start, err := others.StartOf(leader); err == nil {
+			others.Start = max(others.Start, start)
+		}
 	} else if l.DropsTail {
 		return errors.New("the repair would drop records after the recovery point, which waits for another replica to lead")
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -248,7 +250,8 @@ func TestRefusedBelowLeaderStart(t *testing.T) {
 }
 
 // TestSourceStartsInsideBatch damages a batch of which the other replicas have deleted the first
-// record. They still have the whole batch, so nothing is lost.
+// record. They still have the whole batch, so nothing is lost, even while their log starts aren't
+// known.
 func TestSourceStartsInsideBatch(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.run(func() {
@@ -261,6 +264,15 @@ func TestSourceStartsInsideBatch(t *testing.T) {
 			w.must(err)
 		}
 		n.flip(b, 40, 0)
+		n.options.Ask = func(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+			if req.Key() == int16(kmsg.ListOffsets) {
+				return nil, errors.New("timeout")
+			}
+			return w.ask(to, req)
+		}
+		w.settle()
+		n.wantFindings(repair.Finding{First: b.BaseOffset(), Last: b.LastOffset()})
+		n.options.Ask = w.ask
 		w.settle()
 		n.wantFindings()
 		if !maps.EqualFunc(n.files(isSegment), before, bytes.Equal) {
