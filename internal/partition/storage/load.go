@@ -151,11 +151,8 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 			pos, err = s.idx.positionFloor(end - left)
 		}
 		s.mu.Unlock()
-		if err != nil {
-			return err
-		}
 		here := make(map[kafka.ProducerID][]batchMeta)
-		err = l.eachBatch(s, pos, func(b record.Batch) (more bool, err error) {
+		recall := func(b record.Batch) (more bool, err error) {
 			if b.BaseOffset() >= ps.end {
 				return false, nil
 			}
@@ -166,7 +163,10 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 			list := append(here[p.id], batchMeta{b.LastSequence(), int32(b.LastOffset() - b.BaseOffset()), b.LastOffset(), b.MaxTimestamp()})
 			here[p.id] = list[max(0, len(list)-maxDuplicates):]
 			return true, nil
-		})
+		}
+		if err == nil {
+			err = l.eachBatch(s, pos, recall)
+		}
 		var bad *CorruptError
 		if errors.As(err, &bad) {
 			// A corrupt old batch must not take the partition offline. The batches after it are
