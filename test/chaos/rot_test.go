@@ -5,6 +5,7 @@ package chaos
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -158,6 +159,22 @@ func TestRotWithKafka(t *testing.T) {
 	m.await(3, 2*time.Minute)
 	m.each(peer.Node.Kill)
 	m.compare()
+}
+
+// TestMissingSegments removes and empties segments of a stopped node, under load and without a
+// background check. The node should copy them from the others.
+func TestMissingSegments(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "min.insync.replicas=2", "highwater.scrub.interval.ms=0", "log.retention.check.interval.ms=500")
+	l, n := c.load(gentle, "segment.ms=200"), c.nodes[0]
+	c.until("seven segments", func() bool { return len(c.segmentsOf(n, c.topics[0], 0)) >= 7 })
+	c.must(n.Stop())
+	files := c.segmentsOf(n, c.topics[0], 0)
+	c.must(errors.Join(os.Remove(files[1]), os.Remove(files[2]), os.Truncate(files[4], 0)))
+	_, err := n.Start()
+	c.must(err)
+	c.until("two repairs", func() bool { return strings.Count(n.Output(), "repaired damaged records") == 2 })
+	l.finish()
 }
 
 // TestLostRecords damages the same batch on all replicas, without a background check. A reader's

@@ -8,6 +8,7 @@
 //   - A compacted log takes a range only if it is provably the same as the damaged one. Any other
 //     may lack a tombstone or an abort marker, or bring back a record whose tombstone is gone here.
 //   - Otherwise a compacted log is replaced from its start, with the batches of one replica.
+//   - A gap counts as damage if other replicas have all of its records; see gaps.go.
 //
 // Everything is read twice: first to decide, so that nothing is written for a repair that can't
 // succeed, and then to write. Equal results show that the replica wasn't compacted in between.

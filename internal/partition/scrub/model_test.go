@@ -24,7 +24,7 @@ var seedsFlag = flag.Uint64("seeds", 40, "how many seeds each model runs")
 // models are random histories in which every record keeps a good copy. Each returns its failure.
 var models = map[string]func(testing.TB, uint64) error{
 	"plain": plainModel, "compacted": compactedModel, "compacted bits": compactedBitsModel, "bad source": badSourceModel,
-	"compacted bad source": compactedBadSourceModel, "moved": movedModel, "start": startModel, "truncation": truncationModel,
+	"compacted bad source": compactedBadSourceModel, "moved": movedModel, "start": startModel, "truncation": truncationModel, "missing": missingModel,
 }
 
 func TestModels(t *testing.T) {
@@ -253,7 +253,8 @@ func TestPowerCuts(t *testing.T) {
 		"A repair replaces a segment.":                                                                   "patch",
 		"A repair replaces all sealed segments of a compacted log, in one step.":                         "replace",
 		"A repair replaces a segment of a log that the start has refused, and removes its offset index.": "start",
-		"A repair drops lost offsets.":                                                                   "skip",
+		"A repair fills a gap.":        "gap",
+		"A repair drops lost offsets.": "skip",
 	}
 	fixture.CompareRows(t, "operations/deletions.md", rows, "Repairs")
 	for _, kind := range rows {
@@ -279,6 +280,12 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			if b := all[len(all)-2]; kind == "start" {
 				n.zero(b, 0, 20)
 				n.crash()
+			} else if kind == "gap" {
+				for len(n.segments()) < 5 {
+					w.write(30)
+				}
+				n.whileStopped(func() { w.must(errors.Join(n.disk.Remove(n.segments()[1]), n.disk.Remove(n.segments()[1]))) })
+				n.check()
 			} else if kind == "skip" {
 				n.lose(slices.IndexFunc(w.history[1:], func(b record.Batch) bool { return !b.Transactional() }) + 1)
 			} else {
@@ -359,7 +366,7 @@ func TestMutants(t *testing.T) {
 	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
 	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/mend.go", `if lowerTo(&l.cleaned, l.start.Load()) {`, `if false {`)
 	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "storage/mend.go", `w := m.out[m.at]; t.aborted {`, `w := m.out[m.at]; false {`)
-	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "storage/mend.go", `if m.out[0].aborted, err =`, `if _, err =`)
+	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "storage/mend.go", `m.out[0].aborted, err =`, `_, err =`)
 	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "storage/mend.go", `aside, err = l.keepDamaged(aside, s, s.damages())`, `_ = s`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
@@ -372,5 +379,12 @@ func TestMutants(t *testing.T) {
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/survey.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/survey.go", `p == nil || !p.afterGap() ||`, `true ||`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
+	add("FillOldestGap", "later gaps are filled first", gapCase("tombstone in a later gap"), "storage/gaps_missing.go", `v.segments[v.floor(offset):] {`, `v.segments[v.floor(offset):][:1] {`)
+	add("FillThinned", "a gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/survey.go", `v.thinned || !b.full`, `v.thinned || false`)
+	add("PassUnansweredGap", "a gap is only passed if all replicas lack it", gapCase("before an unanswered one"), "repair/gaps.go", `if unknown != nil {`, `if false {`)
+	add("LoseGap", "a gap that can't be filled stops no reader", gapCase("only a part exists"), "scrub/gaps.go", `case repair.Patch:`, `case repair.Patch, repair.Lost:`)
+	add("FillUnknownTransaction", "a gap must not change the open transactions", gapCase("unknown transaction"), "storage/gaps_missing.go", `return ErrUnknownTransaction`, `return nil`)
+	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "storage/gaps_missing.go", `w.aborted = r.aborted`, `_ = r`)
+	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "storage/mend.go", `w.size+int64(len(b)) > limit ||`, ``)
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
 }

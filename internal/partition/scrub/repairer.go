@@ -23,7 +23,7 @@ type Repairer struct {
 	unsaved  map[*storage.Dir]bool // the last SaveScrub has failed
 }
 
-// job is the state of a log that is damaged or suspected.
+// job is the state of a log that is damaged or suspected, or has noted gaps.
 type job struct {
 	log     *storage.Log
 	replica *replica.Replica
@@ -38,6 +38,8 @@ type job struct {
 	// The first may be from before a repair.
 	unexplained int
 	cleared     time.Time
+	gapsTried   time.Time
+	gapsPause   time.Duration // after gapsTried
 }
 
 // Tick is the time between two calls of Repairer.Step.
@@ -81,6 +83,7 @@ func (r *Repairer) Step() {
 		r.save(d.Dir)
 	}
 	for _, j := range jobs {
+		r.examineGaps(j)
 		skip := j.replica.TakeSkip()
 		if len(j.known) > 0 && (skip != repair.Span{} || r.o.Now().Sub(j.tried).Abs() >= j.pause) && r.o.Sleep(0) == nil {
 			r.attempt(j, skip)
@@ -269,6 +272,10 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 		var aside []string
 		if aside, err = j.log.Patch(damage, fills, r.o.Now(), r.unpaced); err == nil {
 			r.repaired(j.log, damage, holders, aside, dropped)
+			return nil, false
+		}
+		if errors.Is(err, storage.ErrUnknownTransaction) {
+			r.keepGaps(j, repair.Span{First: damage[0].First, End: damage[len(damage)-1].End}, err)
 			return nil, false
 		}
 	}

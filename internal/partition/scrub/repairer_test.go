@@ -473,21 +473,7 @@ func TestSourceHidesBatch(t *testing.T) {
 			w := newWorld(t, 1, true)
 			w.run(func() {
 				for _, key := range strings.Fields(history) {
-					o, value := record.DefaultBatchOptions(0), []byte("value")
-					if key == "txn" {
-						o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 2, 0, 0, true
-					} else if key[0] == '-' {
-						key, value = key[1:], nil
-					}
-					builder := record.NewBuilder(o)
-					builder.Append(w.now.UnixMilli(), []byte(key), value)
-					var b record.Batch
-					b, err := builder.AppendTo(nil)
-					if w.must(err); key == "abort" {
-						b = record.MarkerBatch(0, 0, w.now.UnixMilli(), 2, 0, record.Marker{Type: record.Abort})
-					}
-					b.SetBaseOffset(w.end())
-					b.SetPartitionLeaderEpoch(0)
+					b := w.batchOf(key, nil)
 					w.history = append(w.history, b)
 					for i, n := range w.nodes {
 						if i == 0 || b.BaseOffset() != 2 && (i > sources || b.BaseOffset() != hidden) {

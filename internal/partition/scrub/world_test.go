@@ -128,6 +128,7 @@ func (n *node) start() {
 	n.must(errors.Join(err, n.dir.Begin()))
 	for _, p := range dirs {
 		if _, _, err := n.dir.Open(p, n.config, n.now); errors.As(err, new(*storage.CorruptError)) {
+			fmt.Fprintf(&n.output, "node %d refuses its log: %v\n", n.id, err)
 			set.Broken(p.Partition, err)
 		} else {
 			n.must(err)

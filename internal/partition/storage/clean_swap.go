@@ -257,7 +257,7 @@ func (l *Log) completeSwap(old []*segment, w *cleanedSegment, now time.Time) err
 	stem := l.path + "/" + segmentName(w.seg.base, "")
 	removals, err := l.renameReplaced(old, now)
 	l.mu.Lock()
-	l.forgetSegmentsLocked(old[1:], removals)
+	l.forgetSegmentsLocked(old[min(len(old), 1):], removals)
 	l.mu.Unlock()
 	if err == nil {
 		err = files[0].rename(stem + logSuffix)

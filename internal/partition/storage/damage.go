@@ -158,13 +158,13 @@ func (d *Dir) trouble(l *Log, suspects ...kafka.Offset) {
 	d.troubled[l] = slices.Compact(all)
 }
 
-// Troubled returns the open logs with damaged or suspected segments, sorted by partition.
+// Troubled returns the open logs with damage, suspects or noted gaps, sorted by partition.
 func (d *Dir) Troubled() []*Log {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var logs []*Log
 	for l, suspects := range d.troubled { // any order
-		if d.logs[l.partition] != l || len(suspects) == 0 && len(l.Damage()) == 0 {
+		if d.logs[l.partition] != l || len(suspects)+len(l.gaps)+len(l.Damage()) == 0 {
 			delete(d.troubled, l)
 		} else {
 			logs = append(logs, l)
@@ -278,7 +278,7 @@ func (l *Log) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int
 func (l *Log) InspectSegment(from kafka.Offset, now time.Time) (found []Damage, next kafka.Offset, err error) {
 	s, next, uncached := l.segmentFrom(from, now)
 	if s != nil {
-		err = l.surveyStable(s, uncached, func(int) error { return nil }, func(ds damages) { found = ds })
+		err = l.surveyStable(s, uncached, func(int) error { return nil }, func(r surveyResult) { found = r.found })
 	}
 	return found, next, err
 }
@@ -307,18 +307,21 @@ var ErrChanged = errors.New("the log changed in the meantime")
 
 // check surveys a segment, and attaches the result to it.
 func (l *Log) check(s *segment, uncached bool, pace func(int) error) error {
-	return l.surveyStable(s, uncached, pace, func(found damages) {
-		if !slices.Equal(found, s.damages()) {
-			l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
-			s.setDamages(found)
-			l.dir.trouble(l)
-		}
-	})
+	return l.surveyStable(s, uncached, pace, func(r surveyResult) { l.attachLocked(s, r) })
+}
+
+func (l *Log) attachLocked(s *segment, r surveyResult) {
+	if !slices.Equal(r.found, s.damages()) {
+		l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
+		s.setDamages(r.found)
+		l.dir.trouble(l)
+	}
+	l.noteGaps(s.base, l.view.Load().baseAfter(s), r.gaps)
 }
 
 // surveyStable surveys a segment. If the log hasn't changed since, it passes the result to
 // takeLocked.
-func (l *Log) surveyStable(s *segment, uncached bool, pace func(int) error, takeLocked func(damages)) error {
+func (l *Log) surveyStable(s *segment, uncached bool, pace func(int) error, takeLocked func(surveyResult)) error {
 	l.mu.Lock() // waits for a running truncation
 	cuts, err := l.cuts.Load(), l.closed
 	l.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 // Offsets can be missing between two segments of a log that was never compacted, because a file was
 // lost or deleted manually. A clean start doesn't detect this, because it reads only names, sizes
 // and the end of the log. As in Kafka, a consumer then continues after the gap and silently misses
-// records. To detect this, the owner calls Gaps once, in the background, and reports the result.
+// records. To detect this, the owner calls Gaps once, in the background. gaps_missing.go has the
+// way from there to a repair.
 //
 // Above the recovery point, where recovery reads the segments, a power failure can also cause such
 // a gap: the end of one segment wasn't synced yet, but the next segment was. A replica must not
@@ -20,16 +21,16 @@ import (
 // because the gap may also be due to a missing file, in which case they may contain the only copy
 // of their records. Without a recovery point nothing shows that a gap is new, so the log continues.
 
-// Gap is a range of offsets missing between two segments.
+// Gap is a range of offsets that a log lacks.
 type Gap struct {
 	First, Last kafka.Offset
-	// Before and After are the names of the .log files around the gap.
+	// Before and After are the names of the .log files around a gap between segments.
 	Before, After string
 }
 
 // Gaps returns the offset ranges missing between segments. It reads the end of each segment except
 // the newest. It returns nothing for a log that is or was compacted, because gaps are normal there.
-// It skips corrupt data, which is reported when the records are read.
+// The log notes the gaps, and a segment with a damaged end becomes a suspect.
 func (l *Log) Gaps() ([]Gap, error) {
 	if l.cleaned.Load() >= 0 || l.config.Load().Compact {
 		return nil, nil
@@ -41,12 +42,14 @@ func (l *Log) Gaps() ([]Gap, error) {
 		var c *CorruptError
 		switch {
 		case errors.As(err, &c) || isNotExist(err): // a missing file was deleted in the meantime
+			l.suspectFile(err)
 			continue
 		case err != nil:
 			return out, fmt.Errorf("look for gaps in %s: %w", l.path, err)
 		}
 		if after := segments[i+1]; next < after.base && l.start.Load() < after.base {
 			out = append(out, Gap{next, after.base - 1, s.log.path(), after.log.path()})
+			l.noteGaps(next, after.base, out[len(out)-1:])
 		}
 	}
 	return out, nil

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,6 +55,8 @@ type Log struct {
 	rewriting atomic.Bool
 	// reread has the offsets of the last call of Reread, or is nil once they were checked.
 	reread atomic.Pointer[[]kafka.Offset]
+	// gaps are the noted gaps, ascending; see gaps_missing.go. Dir.mu guards them.
+	gaps []Gap
 	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.
 	nextRemoval atomic.Pointer[time.Time]
 
@@ -96,6 +99,14 @@ type Log struct {
 type view struct{ segments []*segment }
 
 func (v *view) active() *segment { return v.segments[len(v.segments)-1] }
+
+// baseAfter returns the base offset of the segment after s, or math.MaxInt64 if there is none.
+func (v *view) baseAfter(s *segment) kafka.Offset {
+	if i := v.floor(s.base) + 1; i < len(v.segments) {
+		return v.segments[i].base
+	}
+	return math.MaxInt64
+}
 
 // floor returns the index of the segment containing offset: the last one that starts at or before
 // it, or else the first.

@@ -59,11 +59,23 @@ func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) err
 	if m.old[0] != s || !slices.Equal(s.damages(), ds) {
 		return nil, ErrChanged
 	}
-	// The markers are the same as before, and only the index knows where their transactions began.
-	if m.out[0].aborted, err = l.abortedFrom(s, s.base); err != nil {
-		return nil, err
+	limit, transactional := max(s.size(), int64(l.config.Load().SegmentBytes)), false
+	err = splice(s, ds, fills, s.size(), func(b record.Batch) error {
+		transactional = transactional || b.Transactional()
+		return m.addWithin(b, limit)
+	}, pace)
+	if err == nil {
+		err = m.write()
 	}
-	if err := splice(s, ds, fills, s.size(), m.add, pace); err != nil {
+	switch grown := len(m.out) > 1 || m.out[0].size > s.size(); {
+	case err != nil:
+	case !grown && s.missing.Load() == 0:
+		// The markers are the same, and only the index knows where their transactions began.
+		m.out[0].aborted, err = l.abortedFrom(s, s.base)
+	case transactional:
+		err = m.replayAborted()
+	}
+	if err != nil {
 		return nil, err
 	}
 	return m.commit(now)
@@ -181,8 +193,8 @@ type mending struct {
 	l    *Log
 	cuts uint64
 	old  []*segment
-	end  kafka.Offset // the base offset of the segment after old
-	out  []*cleanedSegment
+	end  kafka.Offset      // the base offset of the segment after old
+	out  []*cleanedSegment // one for each of old, and then those of addWithin
 	keep map[*segment]bool // those of old that go into .aside files as a whole
 
 	at   int          // the segment of out that gets batches
@@ -239,6 +251,22 @@ func changed(err error) error {
 		return ErrChanged
 	}
 	return err
+}
+
+// addWithin is like add for a single old segment, but begins another one instead of exceeding limit
+// bytes. The range at a segment's end can span segments whose files are gone.
+func (m *mending) addWithin(b record.Batch, limit int64) error {
+	if w := m.out[m.at]; w.size > 0 && (w.size+int64(len(b)) > limit || !w.seg.fits(b.LastOffset())) {
+		if err := m.write(); err != nil {
+			return err
+		}
+		next, err := m.l.newCleaned(m.next, m.cuts)
+		if err != nil {
+			return changed(err)
+		}
+		next.modified, m.out, m.at = w.modified, append(m.out, next), m.at+1
+	}
+	return m.add(b)
 }
 
 func (m *mending) add(b record.Batch) error {
@@ -336,6 +364,9 @@ func (l *Log) KeepDamaged(ds []Damage) (names []string, err error) {
 func (l *Log) keepDamaged(names []string, s *segment, ds []Damage) ([]string, error) {
 	dir := l.Path()
 	for _, d := range ds {
+		if d.From == d.To {
+			continue
+		}
 		write := func(w io.Writer) error { return s.copyBytes(w, d.From, d.To) }
 		sum := crc32.New(castagnoli)
 		if err := write(sum); err != nil {
@@ -375,8 +406,8 @@ func (m *mending) close() {
 	m.l.rewriting.Store(false)
 }
 
-// exchange replaces each of the old segments with the new one of the same base offset. After a
-// crash, either all of them are replaced or none.
+// exchange replaces each of the old segments with the new one of the same base offset, and adds
+// any further new ones. After a crash, either all of that is done or none.
 //
 // Recovery ignores .swap files at and above the lowest .cleaned file. So the first segment's files
 // become .swap last. It removes all segments between the lowest and the highest .swap file. So they
@@ -399,7 +430,7 @@ func (l *Log) exchange(old []*segment, out []*cleanedSegment, cuts uint64, now t
 	}
 	l.showSwapped(at, len(old), out...)
 	for i, w := range out {
-		if err := l.completeSwap(old[i:i+1], w, now); err != nil {
+		if err := l.completeSwap(old[min(i, len(old)):min(i+1, len(old))], w, now); err != nil {
 			return err
 		}
 	}

@@ -75,14 +75,15 @@ func (d *Dir) Examine(p kafka.TopicPartition, c Config, pace func(int) error) (*
 	l.start.Store(max(o.startOffset, v.segments[0].base))
 	l.hw.Store(o.highWatermark)
 	l.recovery.Store(o.recoveryPoint)
-	var found damages
+	var result surveyResult
 	if err = o.loadSmallFiles(names); err == nil {
-		found, err = l.survey(r.seg, false, pace)
+		result, err = l.survey(r.seg, false, pace)
 	}
 	if err != nil {
 		r.Close()
 		return nil, err
 	}
+	found := result.found
 	r.tail = r.seg.size()
 	if i := slices.IndexFunc(found, func(d Damage) bool { return d.End > o.recoveryPoint }); i >= 0 && found[i].First >= o.recoveryPoint {
 		found, r.tail = found[:i], found[i].From
@@ -116,9 +117,13 @@ func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() er
 		}
 	}()
 	err = r.saveFile(r.path, fresh, func(w io.Writer) error {
+		size := s.size() - r.tail
 		err := splice(s, s.damages(), fills, r.tail, func(b record.Batch) error {
 			if err := b.Check(); err != nil {
 				return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+			}
+			if size += int64(len(b)); size > math.MaxInt32 || !s.fits(b.LastOffset()) {
+				return fmt.Errorf("segments after %s are missing, and their records don't fit into it", name)
 			}
 			_, err := w.Write(b)
 			return err

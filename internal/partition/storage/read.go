@@ -130,7 +130,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if seg.base >= end {
 			break
 		}
-		if size == 0 {
+		if size == 0 && seg.damages() == nil {
 			continue
 		}
 		f, err := seg.log.use()

@@ -39,6 +39,8 @@ type segment struct {
 	indexUnsynced atomic.Bool
 	// damage is the result of the last survey, or nil if that found nothing; see damage.go.
 	damage atomic.Pointer[damages]
+	// missing is the offset after the gap that counts as damage, or 0; see gaps_missing.go.
+	missing atomic.Int64
 	// recent refers to the newest batch in memory, or is 0; see recent.go.
 	recent atomic.Uint64
 

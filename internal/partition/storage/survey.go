@@ -4,7 +4,8 @@ package storage
 //
 // The checksum covers neither a batch's offset nor its leader epoch. These are compared with the
 // neighboring batches and segments, the offset index and the leader epoch history. A gap between
-// offsets is no damage by itself: compaction leaves gaps, and followers copy them.
+// offsets is no damage by itself: compaction leaves gaps, and followers copy them. It is only
+// noted; see gaps_missing.go.
 //
 // The length isn't covered either. So after a damaged batch, the survey has to search for the next
 // one. Records can contain anything, also whole batches. Therefore a find only counts if intact
@@ -27,15 +28,23 @@ import (
 // surveyor is the state of a survey.
 type surveyor struct {
 	*window
+	surveyResult
 	l         *Log
 	s         *segment
 	end       kafka.Offset // no batch of the segment reaches it
+	sealed    bool         // end is the base offset of the next segment
 	compacted bool
 	index     map[int64]kafka.Offset // the offset index by position; nil until it is needed
 
-	next  kafka.Offset // after the last batch that counts as intact
-	last  *placed      // that batch, or nil if damage follows it
-	found damages      // the End of the last one is only set when an intact batch follows
+	next kafka.Offset // after the last batch that counts as intact
+	last *placed      // that batch, or nil if damage follows it
+}
+
+// surveyResult is what a survey has found in a segment.
+type surveyResult struct {
+	found   damages // the End of the last one is only set when an intact batch follows
+	gaps    []Gap   // between intact batches, above the log start; nil if thinned
+	thinned bool    // a cleaner may have removed records
 }
 
 // placed is a batch with the right checksum.
@@ -44,6 +53,7 @@ type placed struct {
 	first, next kafka.Offset
 	epoch       kafka.LeaderEpoch
 	legacy      bool // of magic 0 or 1, so first may be too high
+	full        bool // it is known to have a record for each of its offsets
 
 	before      kafka.Offset // the offset after the previous intact batch
 	afterDamage bool
@@ -51,11 +61,11 @@ type placed struct {
 
 func (b *placed) afterGap() bool { return b.first > b.before && !b.legacy }
 
-func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (damages, error) {
+func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (surveyResult, error) {
+	after := l.view.Load().baseAfter(s)
 	end, size := s.end()
-	segments := l.view.Load().segments
-	if i := slices.Index(segments, s); i+1 < len(segments) {
-		end = min(end, segments[i+1].base)
+	if after < math.MaxInt64 {
+		end = after
 	}
 	mode := vfs.ReadOnly
 	if uncached {
@@ -63,10 +73,11 @@ func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (damages, 
 	}
 	f, err := l.fs.Open(s.log.path(), mode)
 	if err != nil {
-		return nil, err
+		return surveyResult{}, err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	v := &surveyor{l: l, s: s, end: end, next: s.base, compacted: l.Compacted()}
+	v := &surveyor{l: l, s: s, end: end, sealed: end == after, next: s.base, compacted: l.Compacted()}
+	v.thinned = v.compacted
 	v.window = newWindow(f, size, func(n int) error {
 		switch {
 		case s.isGone():
@@ -78,7 +89,10 @@ func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (damages, 
 	})
 	defer v.close()
 	v.run()
-	return v.found, v.err
+	if v.thinned {
+		v.gaps = nil
+	}
+	return v.surveyResult, v.err
 }
 
 func (v *surveyor) run() {
@@ -97,6 +111,11 @@ func (v *surveyor) run() {
 	if v.next < v.end && v.last != nil && v.last.afterDamage {
 		v.distrustLast()
 	}
+	if v.sealed {
+		if fault := v.gapBefore(v.end); fault != "" {
+			v.add(v.size, v.size, fault)
+		}
+	}
 	if n := len(v.found); n > 0 && v.last == nil {
 		v.found[n-1].End = max(v.end, v.found[n-1].First)
 	}
@@ -104,7 +123,7 @@ func (v *surveyor) run() {
 
 // place compares a batch with its surroundings. It returns what is wrong, or accepts the batch.
 func (v *surveyor) place(b *placed) (fault string) {
-	if b.first < v.s.base || b.next <= b.first || b.next > v.end {
+	if b.first < v.s.base || b.next <= b.first || b.next > v.end || !v.s.fits(b.next-1) {
 		return fmt.Sprintf("the batch begins at offset %d, but the segment has the offsets %d to %d", b.first, v.s.base, v.end-1)
 	}
 	if b.first < v.next {
@@ -132,6 +151,10 @@ func (v *surveyor) place(b *placed) (fault string) {
 	if fault := v.checkEpoch(b); fault != "" {
 		return fault
 	}
+	v.thinned = v.thinned || !b.full
+	if fault := v.gapBefore(b.first); fault != "" {
+		return fault
+	}
 	b.before = v.next
 	if b.afterDamage = v.last == nil && len(v.found) > 0; b.afterDamage {
 		v.found[len(v.found)-1].End = max(v.firstOffset(b), v.next)
@@ -141,6 +164,25 @@ func (v *surveyor) place(b *placed) (fault string) {
 	}
 	*v.last, v.next = *b, b.next
 	return ""
+}
+
+// gapBefore notes the gap between the last batch and the offset end, if there is one. If that is
+// marked as missing, it counts the batch as damaged and returns the reason.
+func (v *surveyor) gapBefore(end kafka.Offset) (fault string) {
+	afterDamage := v.last == nil && len(v.found) > 0
+	if end <= v.next || v.thinned || afterDamage || end <= v.l.start.Load() {
+		return ""
+	}
+	if end != v.s.missing.Load() {
+		v.gaps = append(v.gaps, Gap{First: v.next, Last: end - 1})
+		v.thinned = len(v.gaps) > maxGaps
+		return ""
+	}
+	fault = fmt.Sprintf("the offsets %d to %d are missing, but another replica has them", v.next, end-1)
+	if v.last != nil {
+		v.dropLast(fault)
+	}
+	return fault
 }
 
 // checkEpoch compares a batch with the leader epoch history. If a neighbor contradicts the history
@@ -308,6 +350,7 @@ func (w *window) batch(pos int64) (b placed, fault string) {
 		return b, fmt.Sprintf("the batch of %d bytes is smaller than a header", size)
 	}
 	b = placed{pos: pos, to: pos + int64(size), first: h.BaseOffset(), next: h.NextOffset(), epoch: h.PartitionLeaderEpoch(), legacy: h.Magic() < 2}
+	b.full = !b.legacy && int64(h.Count()) == b.next-b.first
 	stored, sum := h.CRC(), uint32(0)
 	start, table := h.Checksummed()
 	for at := pos + int64(start); at < b.to && w.err == nil; {

@@ -388,8 +388,8 @@ func (d *dirLoop) tellGaps() {
 			d.o.Log.Error("could not check log for gaps", "partition", log.Partition(), "error", err)
 		}
 		for _, g := range gaps[:min(len(gaps), maxGaps)] {
-			d.o.Log.Warn("log has a gap, possibly because a file was deleted; consumers and followers will skip the missing offsets. "+
-				"If there is a backup of the file, restore it while the node is stopped", "partition", log.Partition(), "firstMissing", g.First, "lastMissing", g.Last, "after", g.Before, "before", g.After, "gaps", len(gaps))
+			d.o.Log.Warn("log has a gap, possibly because a file was deleted; readers skip the missing offsets until a repair has copied them. "+
+				"If no other replica has them, restore the file from a backup while the node is stopped", "partition", log.Partition(), "firstMissing", g.First, "lastMissing", g.Last, "after", g.Before, "before", g.After, "gaps", len(gaps))
 		}
 	}
 }

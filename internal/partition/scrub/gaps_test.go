@@ -1,0 +1,232 @@
+package scrub
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+func (n *node) segments() []string { return slices.Sorted(maps.Keys(n.files(isSegment))) }
+
+// whileStopped changes the files of a node between a clean stop and a start.
+func (n *node) whileStopped(change func()) {
+	n.must(n.dir.Close(1))
+	change()
+	n.must(n.disk.SyncDir(logPath))
+	n.start()
+}
+
+// cutFile ends a segment's file at a position in a batch.
+func (n *node) cutFile(b stored, at int) {
+	f, err := n.disk.Open(b.file, vfs.ReadWrite)
+	n.must(err)
+	n.must(errors.Join(f.Truncate(int64(b.pos+at)), f.Sync(), f.Close()))
+}
+
+// missingModel removes, empties and cuts segments of a stopped node, as a file system's repair may.
+func missingModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		n := w.nodes[0]
+		for len(n.segments()) < 7 {
+			w.write(30)
+		}
+		all, inner := n.batches(), n.segments()[1:5]
+		n.whileStopped(func() {
+			for _, i := range w.rng.Perm(len(inner))[:1+w.rng.IntN(3)] {
+				own := slices.DeleteFunc(slices.Clone(all), func(b stored) bool { return b.file != inner[i] })
+				switch kind := w.rng.IntN(5); kind {
+				case 0, 1:
+					n.cutFile(own[w.rng.IntN(len(own))], 30*kind)
+				case 2:
+					n.cutFile(own[0], 0)
+				default:
+					w.must(n.disk.Remove(inner[i]))
+				}
+			}
+		})
+		if seed%2 == 0 {
+			n.crash()
+		}
+		if n.log() == nil {
+			w.failf("the log is offline")
+		}
+		_, err := n.log().Gaps() // as after a start; no background check follows
+		w.must(err)
+		for range 8 {
+			w.now = w.now.Add(maxPause)
+			n.repairer.Step()
+		}
+		n.verify()
+		for name, b := range n.files(isSegment) {
+			if len(b) > int(n.config.SegmentBytes) {
+				w.failf("%s has grown to %d bytes", name, len(b))
+			}
+		}
+		n.crash()
+		w.write(10)
+		n.verify()
+	})
+}
+
+// TestMovedIntoGap lowers the offset of a batch after the gap that a repair has left below the log
+// start. Nothing in the log contradicts that offset.
+func TestMovedIntoGap(t *testing.T) {
+	for bit := range 3 {
+		w := newWorld(t, 1, false)
+		w.run(func() {
+			w.script("a b c d e f g h i j", "", "", "")
+			n := w.nodes[0]
+			for _, b := range n.batches()[3:7] {
+				n.flip(b, 40, 0)
+			}
+			_, err := n.log().AdvanceStartOffset(7)
+			w.must(err)
+			w.settle()
+			n.flip(n.batches()[3], 7, bit)
+			w.settle()
+			if got, err := n.consume(7); got != 7 || err != nil {
+				w.failf("a read at 7 returns %d, %v", got, err)
+			}
+		})
+	}
+}
+
+// script commits a batch for each word, and rolls at "|". A word is a key, "-" and the key of a
+// tombstone, "txn", "abort", or keys joined by "+". Each node lacks the words and keys that are
+// listed for it, as if it had copied a leader without them.
+func (w *world) script(words string, lacks ...string) {
+	for _, word := range strings.Fields(words) {
+		for i, n := range w.nodes {
+			if word == "|" {
+				_, err := n.log().Seal(w.now)
+				w.must(err)
+			} else if without := strings.Fields(lacks[i]); !slices.Contains(without, word) {
+				n.append(w.batchOf(word, without))
+			}
+		}
+		if word != "|" {
+			w.history = append(w.history, w.batchOf(word, nil))
+		}
+	}
+	for _, n := range w.nodes {
+		n.sync()
+	}
+}
+
+func (w *world) batchOf(word string, without []string) record.Batch {
+	o := record.DefaultBatchOptions(0)
+	if word == "txn" {
+		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 2, 0, 0, true
+	}
+	builder := record.NewBuilder(o)
+	for i, key := range strings.Split(word, "+") {
+		value := []byte("value")
+		if key[0] == '-' {
+			value = nil
+		}
+		if !slices.Contains(without, key) {
+			builder.AppendAt(kafka.Offset(i), w.now.UnixMilli(), []byte(strings.TrimPrefix(key, "-")), value)
+		}
+	}
+	var b record.Batch
+	b, err := builder.AppendTo(nil)
+	if w.must(err); word == "abort" {
+		b = record.MarkerBatch(0, 0, w.now.UnixMilli(), 2, 0, record.Marker{Type: record.Abort})
+	}
+	b.SetBaseOffset(w.end())
+	b.SetPartitionLeaderEpoch(0)
+	return b
+}
+
+// gapCases have logs with gaps that the first node didn't make itself. The topic may have been
+// compacted before it got its replica. "down" stops the third node.
+var gapCases = map[string]struct{ words, own, others, want string }{
+	"copied from a leader":       {"a b c d | e", "b c", "", "filled"},
+	"in the active segment":      {"a b c d", "b", "", "filled"},
+	"with a transaction":         {"a txn b abort | c", "txn", "", "filled"},
+	"one holder is enough":       {"a b c down", "b", "", "filled"},
+	"nobody has it":              {"a b c", "b", "b", "kept"},
+	"before one that nobody has": {"a b c | d e f", "b e", "e", "filled"},
+	"before an unanswered one":   {"a b c | d e down", "b e", "e", "kept"},
+	"only a part exists":         {"a b c d", "b c", "b", "warned"},
+	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e", "e", "warned"},
+	"tombstone in a thin batch":  {"a b c | d+-b+e f", "b -b", "", "warned"},
+	"unknown transaction":        {"a txn b | abort c", "txn", "", "warned"},
+}
+
+func gapCase(name string) func(testing.TB, uint64) error {
+	return func(t testing.TB, seed uint64) error {
+		c, w := gapCases[name], newWorld(t, seed, false)
+		return w.try(func() {
+			w.script(c.words, c.own, c.others, c.others)
+			w.asked = func(o *node) error {
+				return map[bool]error{true: errors.New("refused")}[o.id == 3 && strings.Contains(c.words, "down")]
+			}
+			n := w.nodes[0]
+			before := n.files(isSegment)
+			_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
+			w.must(err)
+			for range 4 {
+				w.now = w.now.Add(maxPause)
+				n.repairer.Step()
+			}
+			got := "kept"
+			switch {
+			case !maps.EqualFunc(before, n.files(isSegment), bytes.Equal):
+				got = "filled"
+				w.history = nil
+				for _, b := range w.nodes[1].batches() {
+					w.history = append(w.history, b.Batch)
+				}
+				n.verify()
+			case n.log().Damage() != nil:
+				got = "damaged"
+			case strings.Contains(w.output.String(), "level=WARN"):
+				got = "warned"
+			}
+			if got != c.want {
+				w.failf("%s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+func TestGaps(t *testing.T) {
+	for name := range gapCases {
+		if err := gapCase(name)(t, 1); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestReadersWaitAtGap reads while the repair of an emptied segment runs. No read may pass the gap.
+func TestReadersWaitAtGap(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.script("a | b c | d | e", "", "", "")
+		n, refused := w.nodes[0], false
+		b := n.batches()[1]
+		n.whileStopped(func() { n.cutFile(b, 0) })
+		w.asked = func(*node) error {
+			if got, err := n.consume(1); n.log().Damage() != nil {
+				if refused = errors.As(err, new(*storage.CorruptError)); !refused {
+					w.failf("a read at 1 returns %d, %v", got, err)
+				}
+			}
+			return nil
+		}
+		if w.settle(); !refused {
+			w.failf("the gap never counted as damage")
+		}
+		n.verify()
+	})
+}

@@ -1,0 +1,134 @@
+package storage
+
+// A log can't tell by itself whether a gap is a fault. A file may be lost, or the offset of a batch
+// may have changed. But the topic may also have been compacted before this replica copied it, or an
+// operator has skipped the offsets. So a gap is only noted, and readers pass it. It becomes damage
+// when the owner has found its records on another replica, and calls MarkMissing.
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// maxGaps is the number of gaps in a segment that faults can explain. More are the work of a
+// cleaner. The value is a guess.
+const maxGaps = 8
+
+// These errors say why a gap must stay.
+var (
+	ErrThinned            = errors.New("the log has been compacted there or later, or has an old message format")
+	ErrUnknownTransaction = errors.New("the missing records begin or end a transaction that this replica doesn't know")
+)
+
+// NotedGaps returns the gaps above the log start that surveys and Gaps have met, in ascending
+// order.
+func (l *Log) NotedGaps() []Gap {
+	l.dir.mu.Lock()
+	defer l.dir.mu.Unlock()
+	l.gaps = slices.DeleteFunc(l.gaps, func(g Gap) bool { return g.Last < l.start.Load() })
+	return slices.Clone(l.gaps)
+}
+
+// ForgetGap removes a noted gap, until its segment is surveyed again.
+func (l *Log) ForgetGap(g Gap) { l.noteGaps(g.First, g.Last+1, nil) }
+
+// noteGaps replaces the noted gaps that begin in [from, to).
+func (l *Log) noteGaps(from, to kafka.Offset, gaps []Gap) {
+	l.dir.mu.Lock()
+	l.gaps = append(slices.DeleteFunc(l.gaps, func(g Gap) bool { return from <= g.First && g.First < to }), gaps...)
+	slices.SortFunc(l.gaps, func(a, b Gap) int { return cmp.Compare(a.First, b.First) })
+	l.dir.mu.Unlock()
+	if len(gaps) > 0 {
+		l.dir.trouble(l)
+	}
+}
+
+// CheckFrom surveys the segment that contains offset, and all later ones. Unless it returns an
+// error, every offset that they lack is then damaged or in a noted gap. See CheckSegment for pace.
+func (l *Log) CheckFrom(offset kafka.Offset, pace func(int) error) error {
+	v := l.view.Load()
+	for _, s := range v.segments[v.floor(offset):] {
+		var thinned bool
+		err := l.surveyStable(s, s != v.active(), pace, func(found surveyResult) {
+			l.attachLocked(s, found)
+			thinned = found.thinned
+		})
+		if err != nil {
+			return err
+		}
+		if thinned {
+			return ErrThinned
+		}
+	}
+	return nil
+}
+
+// MarkMissing makes a noted gap count as damage. That includes its neighbors in the segment,
+// because one of them may have the wrong offset.
+func (l *Log) MarkMissing(g Gap, pace func(int) error) error {
+	v := l.view.Load()
+	s := v.segments[v.floor(g.First)]
+	s.missing.Store(g.Last + 1)
+	err := l.check(s, false, pace)
+	if err != nil {
+		s.missing.Store(0)
+	}
+	return err
+}
+
+// UnmarkMissing undoes MarkMissing, so that the gap is only noted.
+func (l *Log) UnmarkMissing(pace func(int) error) {
+	for _, s := range l.view.Load().segments {
+		if s.missing.Swap(0) != 0 && l.check(s, false, pace) != nil {
+			l.Suspect(s.base)
+		}
+	}
+}
+
+// replayAborted makes the transaction indexes of a patch that has more batches than the segment
+// had.
+//
+// If the log has copied a gap from its leader, it has never seen those batches. Its later indexes
+// and its producers are then only right if the same transactions are open at the segment's end.
+func (m *mending) replayAborted() error {
+	l := m.l
+	l.flushing.Lock()
+	v := l.view.Load()
+	ps, err := l.openBefore(v.segments, v.floor(m.old[0].base))
+	snapshot, unreadable := l.readSnapshot(m.end)
+	l.flushing.Unlock()
+	if err != nil {
+		return err
+	}
+	for _, w := range m.out {
+		w.seg.setEnd(w.seg.base, w.size)
+		r, err := l.replaySegment(ps, w.seg, 0, math.MaxInt64)
+		if err != nil {
+			return err
+		}
+		w.aborted = r.aborted
+	}
+	// Each roll writes a snapshot. Without one, the segment is from an earlier process, and
+	// checkAborted compares the later indexes with the log.
+	if m.old[0].missing.Load() != 0 && unreadable == nil && !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
+		return ErrUnknownTransaction
+	}
+	return nil
+}
+
+// sameTransactions reports whether two producer states have the same open transactions. It ignores
+// those that began below start, where batches may be gone.
+func sameTransactions(a, b []snapshotEntry, start kafka.Offset) bool {
+	within := func(some, all []snapshotEntry) bool {
+		return !slices.ContainsFunc(some, func(e snapshotEntry) bool {
+			return e.txnFirstOffset >= start && !slices.ContainsFunc(all, func(o snapshotEntry) bool {
+				return o.producerID == e.producerID && o.txnFirstOffset >= 0 && (o.txnFirstOffset == e.txnFirstOffset || o.txnFirstOffset < start)
+			})
+		})
+	}
+	return within(a, b) && within(b, a)
+}
