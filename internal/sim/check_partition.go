@@ -190,6 +190,9 @@ func (k *partitionCheck) look(b *broker) {
 		if newest && hw > p.highWatermark {
 			k.electable(id, &state)
 		}
+		if leads && p.leads == epoch && hw > p.highWatermark {
+			k.checkSynced(b, r)
+		}
 		k.checkReaders(b, r)
 		p.highWatermark = hw
 		if end < p.end {
