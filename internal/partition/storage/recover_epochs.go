@@ -5,6 +5,7 @@ package storage
 
 import (
 	"errors"
+	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
@@ -34,31 +35,20 @@ func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
 	defer s.log.release()
 	scan := scanHeaders(f, 0, s.size())
 	defer scan.close()
-	// A record can contain a batch. So the batches behind damage only count if their headers lead
-	// to the end of the file.
-	var behind []EpochStart
-	for next, damaged := s.base, false; ; {
-		h, pos, _, ok, err := scan.next()
-		// Above the recovery point, recovery will end the log before the bad batch.
-		if errors.As(err, new(*CorruptError)) && next < l.recoveryPoint {
-			behind, damaged = nil, true
-			if scan.pos, ok, err = s.nextIntact(f, next, pos, s.size()); ok {
-				continue
-			}
-		}
-		switch {
-		case !ok || !damaged && h.BaseOffset() >= end:
-			for _, e := range behind {
-				l.learnEpoch(e.Epoch, e.Start, e.Start)
-			}
-			return unlessCorrupt(err)
-		case !damaged:
+	v := surveyor{window: newWindow(f, s.size(), nil), l: l.Log, s: s, next: s.base, end: s.base + math.MaxInt32 + 1}
+	defer v.close()
+	for v.err == nil {
+		switch h, pos, _, ok, err := scan.next(); {
+		case errors.As(err, new(*CorruptError)) && v.next < l.recoveryPoint:
+			scan.pos = v.search(pos, 0)
+		case !ok || h.BaseOffset() >= end:
+			return unlessCorrupt(err) // above the recovery point, recovery ends the log there
+		default:
 			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
-			next = h.NextOffset()
-		case h.BaseOffset() < end && (behind == nil || behind[len(behind)-1].Epoch != h.PartitionLeaderEpoch()):
-			behind = append(behind, EpochStart{h.PartitionLeaderEpoch(), h.BaseOffset()})
+			v.next = h.NextOffset()
 		}
 	}
+	return v.err
 }
 
 // learnEpoch updates the history with the epoch of a batch in the log. If they contradict each

@@ -215,6 +215,28 @@ func TestEpochsRebuiltPastDamage(t *testing.T) {
 	}
 }
 
+// A rebuilt history must also have the epochs that begin between two damaged batches.
+func TestEpochsRebuiltBetweenDamage(t *testing.T) {
+	fsys, c := vfs.NewMem(), DefaultConfig()
+	c.IndexIntervalBytes = 300
+	d, l := faultLog(t, fsys, c)
+	for i := range kafka.LeaderEpoch(12) {
+		copyEpoch(t, l, i/4, 3)
+	}
+	want := l.Epochs()
+	must(t, d.Close(1), fsys.Remove(l.path+"/"+epochsName))
+	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		clear(b[len(b)/12:][:20])
+		clear(b[len(b)/12*9:][:20])
+		return b
+	})
+	_, l, err := startLogs(fsys, c)
+	must(t, err)
+	if got := l.Epochs(); !slices.Equal(got, want) {
+		t.Errorf("the epochs are %v, want %v", got, want)
+	}
+}
+
 // A record can have a batch as its value. A rebuilt history must not get its epoch from there.
 func TestEpochOfBatchInsideValue(t *testing.T) {
 	fsys := vfs.NewMem()

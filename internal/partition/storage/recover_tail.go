@@ -28,7 +28,7 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	}
 	next, from := s.end()
 	if !followed {
-		if at, _, err := s.nextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
+		if at, err := s.nextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
 			return err
 		}
 	}
@@ -67,14 +67,14 @@ const maxFalseHeaders = 16
 // have begun with the offset next. It returns size if there is none, and the position at which it
 // has given up if there may be one. The bad batch's length can't be trusted, so it tries each
 // position.
-func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (_ int64, found bool, _ error) {
+func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (int64, error) {
 	pooled := chunks.Get().(*[]byte)
 	defer chunks.Put(pooled)
 	tried := 0
 	for pos++; pos+record.PeekHeader <= size; {
 		b := (*pooled)[:min(chunkSize, size-pos)]
 		if err := readFull(f, b, pos); err != nil {
-			return pos, false, err
+			return pos, err
 		}
 		for ; len(b) >= record.PeekHeader; b, pos = b[1:], pos+1 {
 			if offset := int64(binary.BigEndian.Uint64(b)); offset <= next || !s.fits(offset) {
@@ -88,11 +88,11 @@ func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (_ 
 			intact := ok && batch.Check() == nil
 			scan.close()
 			if tried++; unlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
-				return pos, intact, unlessCorrupt(err)
+				return pos, unlessCorrupt(err)
 			}
 		}
 	}
-	return size, false, nil
+	return size, nil
 }
 
 // cutTail removes the tail of s from its file.
