@@ -38,6 +38,10 @@ func (r *Replicas) NextGap(gaps []Span) (int, error) {
 func (r *Replicas) holds(id kafka.BrokerID, gap Span) (bool, error) {
 	switch a := r.fetchBatch(id, max(gap.First, r.Start)); {
 	case errors.Is(a.Err, kerr.OffsetOutOfRange):
+		// A replica that ends before the gap may have a record, but not yet its tombstone.
+		if start, err := r.StartOf(id); err != nil || start <= max(gap.First, r.Start) {
+			return false, fmt.Errorf("broker %d has not reached offset %d", id, gap.First)
+		}
 		return false, nil
 	case a.Err != nil:
 		return false, fmt.Errorf("broker %d: %w", id, a.Err)

@@ -28,6 +28,9 @@ type Replicas struct {
 type Range struct {
 	Span
 	Size int64 // in bytes
+	// Missing is set if the range has a gap that NextGap has chosen. Tail is set if it is the end of
+	// a file, which may have been cut. No other range can have had more bytes than it has now.
+	Missing, Tail bool
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte
 }
@@ -53,6 +56,7 @@ type Plan struct {
 	Lost    []Span
 	Why     error // the replicas' answers, for Wait and Lost
 	Fill    Fill
+	Growth  int64 // how many more bytes than the range Fill has, for Patch
 }
 
 // Fill fetches the batches again, and passes them to add. If it returns an error, the caller must
@@ -61,6 +65,10 @@ type Fill func(add func(batch []byte) error) error
 
 // ErrDiffers is returned by a Fill that didn't get the same batches as the plan.
 var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
+
+// errHidesGap is for a gap that can't be filled by the rules of gaps.go, because its extent isn't
+// known.
+var errHidesGap = errors.New("the damaged range has a gap that no other replica has; when a whole replica leads, stop this node and move the partition's directory away")
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
@@ -73,8 +81,10 @@ func (r *Replicas) Plan(d Range) Plan {
 	// A range that lacks records is smaller than the complete one, unless a cleaner has rewritten
 	// it. A batch grows when it gets a delete horizon, or is compressed again.
 	sameSize := d.First >= r.Cleaned && size == d.Size
-	if err == nil && p.Lost == nil && (!r.Compacted || sameSize || d.End <= r.Start) {
-		return Plan{Verdict: Patch, Holders: p.Holders, Fill: fill}
+	complete := err == nil && p.Lost == nil
+	patch := Plan{Verdict: Patch, Holders: p.Holders, Fill: fill, Growth: size - d.Size}
+	if complete && (!r.Compacted && (size <= d.Size || d.Missing) || sameSize || d.End <= r.Start) {
+		return patch
 	}
 	var holders []kafka.BrokerID
 	var answers []error
@@ -86,6 +96,12 @@ func (r *Replicas) Plan(d Range) Plan {
 		} else if holders = append(holders, id); same.holds() {
 			return Plan{Verdict: Patch, Holders: holders, Fill: fill}
 		}
+	}
+	if complete && !r.Compacted {
+		if d.Tail {
+			return patch
+		}
+		return Plan{Verdict: Wait, Holders: p.Holders, Why: errHidesGap}
 	}
 	if r.Compacted {
 		if holders != nil {
@@ -100,7 +116,7 @@ func (r *Replicas) Plan(d Range) Plan {
 	if err == nil && p.Lost[len(p.Lost)-1].End > r.HighWatermark {
 		err = errors.New("the records are not known to be committed")
 	}
-	if err == nil {
+	if err == nil && !d.Missing {
 		err = r.blameHistory(d)
 	}
 	if err != nil {
@@ -307,14 +323,17 @@ type sameAs struct {
 	Range
 	at      int64
 	differs bool
+	moved   bool // a batch has another offset in the range
 }
 
 func (s *sameAs) add(b Batch) {
 	if s.differs = s.differs || s.at+int64(len(b.Bytes)) > s.Size; !s.differs {
 		own := s.Bytes(s.at, len(b.Bytes))
 		s.differs = own == nil || !bytes.Equal(own[b.Body-4:b.Body], b.Bytes[b.Body-4:b.Body]) && !bytes.Equal(own[b.Body:], b.Bytes[b.Body:])
+		s.moved = s.moved || !s.differs && !bytes.Equal(own[:b.Body], b.Bytes[:b.Body])
 	}
 	s.at += int64(len(b.Bytes))
 }
 
-func (s *sameAs) holds() bool { return !s.differs && s.at == s.Size }
+// holds is false for a replica with the same gap, because its batches would repair nothing.
+func (s *sameAs) holds() bool { return !s.differs && s.at == s.Size && (s.moved || !s.Missing) }

@@ -13,10 +13,10 @@ import (
 const maxGapPause = time.Minute
 
 // examineGaps makes one of a log's gaps count as damage, if the other replicas can fill it. The
-// next gap waits until the log has no damage.
+// next gap waits until the log has no damage. All wait during a move to another directory.
 func (r *Repairer) examineGaps(j *job) {
 	began := r.o.Now()
-	if len(j.log.NotedGaps()) == 0 || len(j.log.Damage()) > 0 || began.Sub(j.gapsTried).Abs() < j.gapsPause {
+	if len(j.log.NotedGaps()) == 0 || len(j.log.Damage()) > 0 || j.log.Moving() || began.Sub(j.gapsTried).Abs() < j.gapsPause {
 		return
 	}
 	err := r.markGap(j)
@@ -27,7 +27,7 @@ func (r *Repairer) examineGaps(j *job) {
 	}
 	r.o.Log.Debug("could not compare a gap with the other replicas yet", "partition", j.log.Partition(), "error", err)
 	j.gapsTried = r.o.Now()
-	j.gapsPause = max(min(2*j.gapsPause, maxGapPause), Tick, 10*j.gapsTried.Sub(began)) // it may have read much of the log
+	j.gapsPause = max(min(2*j.gapsPause, maxGapPause), Tick, min(10*j.gapsTried.Sub(began), time.Hour)) // it may have read much of the log
 }
 
 // markGap returns an error if it should be called again later.

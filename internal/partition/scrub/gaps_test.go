@@ -148,39 +148,57 @@ func (w *world) batchOf(word string, without []string) record.Batch {
 }
 
 // gapCases have logs with gaps that the first node didn't make itself. The topic may have been
-// compacted before it got its replica. "down" stops the third node.
-var gapCases = map[string]struct{ words, own, others, want string }{
-	"copied from a leader":       {"a b c d | e", "b c", "", "filled"},
-	"in the active segment":      {"a b c d", "b", "", "filled"},
-	"with a transaction":         {"a txn b abort | c", "txn", "", "filled"},
-	"one holder is enough":       {"a b c down", "b", "", "filled"},
-	"nobody has it":              {"a b c", "b", "b", "kept"},
-	"before one that nobody has": {"a b c | d e f", "b e", "e", "filled"},
-	"before an unanswered one":   {"a b c | d e down", "b e", "e", "kept"},
-	"only a part exists":         {"a b c d", "b c", "b", "warned"},
-	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e", "e", "warned"},
-	"tombstone in a thin batch":  {"a b c | d+-b+e f", "b -b", "", "warned"},
-	"unknown transaction":        {"a txn b | abort c", "txn", "", "warned"},
+// compacted before it got its replica. lacks has a list for each node. The word "down" stops the
+// third node, and "bad" is damaged on the first.
+var gapCases = map[string]struct{ words, lacks, want string }{
+	"copied from a leader":       {"a b c d | e", "b c,,", "filled"},
+	"in the active segment":      {"a b c d", "b,,", "filled"},
+	"with a transaction":         {"a txn b abort | c", "txn,,", "filled"},
+	"one holder is enough":       {"a b c down", "b,,", "filled"},
+	"nobody has it":              {"a b c", "b,b,b", "kept"},
+	"before one that nobody has": {"a b c | d e f", "b e,e,e", "filled"},
+	"before an unanswered one":   {"a b c | d e down", "b e,e,e", "kept"},
+	"the holder lags":            {"a b c | d e -b f", "b -b,e -b f,b -b", "kept"},
+	"only a part exists":         {"a b c d", "b c,b,b", "warned"},
+	"a part, and the same gap":   {"a b c | d e f g | h", "b e f,e,b e f", "warned"},
+	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e,e,e", "warned"},
+	"tombstone in a thin batch":  {"a b c | d+-b+e f", "b -b,,", "warned"},
+	"unknown transaction":        {"a txn b | abort c", "txn,,", "warned"},
+	"marker in an added segment": {"a txn b c d " + strings.Repeat("x ", 120) + "e abort f | g", "txn x,,", "warned"},
+	"damage beside it":           {"a b bad c | d+-b+e f", "b -b,,", "damaged"},
+	"damage at a segment's end":  {"a txn bad | abort c", "txn,,", "damaged"},
+	"damage, and the same gap":   {"a b bad c | d", "b,,b", "filled"},
 }
 
 func gapCase(name string) func(testing.TB, uint64) error {
 	return func(t testing.TB, seed uint64) error {
 		c, w := gapCases[name], newWorld(t, seed, false)
 		return w.try(func() {
-			w.script(c.words, c.own, c.others, c.others)
+			w.script(c.words, strings.Split(c.lacks, ",")...)
 			w.asked = func(o *node) error {
 				return map[bool]error{true: errors.New("refused")}[o.id == 3 && strings.Contains(c.words, "down")]
 			}
 			n := w.nodes[0]
+			for _, b := range n.batches() {
+				if bytes.Contains(b.Batch, []byte("bad")) {
+					n.flip(b, 40, 0)
+				}
+			}
 			before := n.files(isSegment)
-			_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
-			w.must(err)
 			for range 4 {
+				_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
+				w.must(err)
 				w.now = w.now.Add(maxPause)
 				n.repairer.Step()
 			}
 			got := "kept"
 			switch {
+			case n.log().Damage() != nil:
+				got = "damaged"
+			case strings.Contains(w.output.String(), "readers skip the gap"):
+				if got = "warned"; n.batches()[1].BaseOffset() == 1 {
+					w.failf("the first gap was filled")
+				}
 			case !maps.EqualFunc(before, n.files(isSegment), bytes.Equal):
 				got = "filled"
 				w.history = nil
@@ -188,10 +206,6 @@ func gapCase(name string) func(testing.TB, uint64) error {
 					w.history = append(w.history, b.Batch)
 				}
 				n.verify()
-			case n.log().Damage() != nil:
-				got = "damaged"
-			case strings.Contains(w.output.String(), "level=WARN"):
-				got = "warned"
 			}
 			if got != c.want {
 				w.failf("%s, want %s", got, c.want)
@@ -227,6 +241,53 @@ func TestReadersWaitAtGap(t *testing.T) {
 		if w.settle(); !refused {
 			w.failf("the gap never counted as damage")
 		}
+		n.verify()
+	})
+}
+
+// TestGapDuringMove has a copy in another directory that has passed the gap. The repair should wait
+// for the end of the move, or that would undo it.
+func TestGapDuringMove(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.script("a b c d | e", "b", "", "")
+		n := w.nodes[0]
+		w.must(n.disk.MkdirAll("/e"))
+		d, err := storage.OpenDir("/e", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100)})
+		w.must(err)
+		w.must(d.Begin())
+		d.Loaded()
+		future, err := d.CreateFuture(partition, n.log().TopicID(), [16]byte{1}, n.config, w.now)
+		n.log().SetMoving(true)
+		for done := false; !done && err == nil; {
+			_, done, _, err = future.CopyFrom(n.log(), 1<<20, nil, w.now)
+		}
+		w.must(err)
+		w.settle()
+		w.must(future.TakeOver(n.log()))
+		if gaps := future.NotedGaps(); future.Size() != n.log().Size() || len(gaps) != 1 || len(d.Troubled()) != 1 {
+			w.failf("the copy has %d of %d bytes, and the noted gaps %v", future.Size(), n.log().Size(), gaps)
+		}
+	})
+}
+
+// TestNoRoomForGap has room for the segment, but not for the missing records. The repair should
+// write nothing until there is more.
+func TestNoRoomForGap(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		large := strings.Repeat("x", 1000)
+		w.script("a "+strings.Repeat(large+" ", 200)+"b | c", large, "", "")
+		n := w.nodes[0]
+		n.disk.SetCapacity(1 << 30)
+		total, free, err := n.disk.Space("/d")
+		w.must(err)
+		n.disk.SetCapacity(total - free + 150_000)
+		if w.settle(); !strings.Contains(w.output.String(), "the repair needs 4") {
+			w.failf("the log doesn't say how much room is needed")
+		}
+		n.disk.SetCapacity(1 << 30)
+		w.settle()
 		n.verify()
 	})
 }

@@ -249,6 +249,7 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 		holders []kafka.BrokerID
 		dropped []repair.Span
 		plans   []repair.Plan
+		growth  int64
 		err     error
 	)
 	for _, d := range damage {
@@ -266,17 +267,24 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 		default:
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
 		}
-		plans = append(plans, p)
+		plans, growth = append(plans, p), growth+p.Growth
+	}
+	if err == nil {
+		err = j.log.Dir().RoomToRepair(growth)
 	}
 	if err == nil {
 		var aside []string
+		began := r.o.Now()
 		if aside, err = j.log.Patch(damage, fills, r.o.Now(), r.unpaced); err == nil {
 			r.repaired(j.log, damage, holders, aside, dropped)
 			return nil, false
 		}
-		if errors.Is(err, storage.ErrUnknownTransaction) {
+		if errors.Is(err, storage.ErrUnknownTransaction) && slices.ContainsFunc(damage, j.log.Missing) {
 			r.keepGaps(j, repair.Span{First: damage[0].First, End: damage[len(damage)-1].End}, err)
 			return nil, false
+		}
+		if !passing(err) {
+			r.restAfter(j, began)
 		}
 	}
 	var lost []repair.Span
@@ -305,8 +313,13 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 	return left, false
 }
 
+// restAfter delays the next attempt after work that may have read the whole log.
+func (r *Repairer) restAfter(j *job, began time.Time) {
+	j.pause = max(j.pause, min(2*r.o.Now().Sub(began), time.Hour))
+}
+
 func rangeOf(l *storage.Log, d storage.Damage) repair.Range {
-	return repair.Range{Span: span(d), Size: d.To - d.From, Bytes: func(at int64, n int) []byte {
+	return repair.Range{Span: span(d), Size: d.To - d.From, Missing: l.Missing(d), Tail: l.EndsSegment(d), Bytes: func(at int64, n int) []byte {
 		b := make([]byte, n)
 		if l.DamagedBytes(d, b, at) != nil {
 			return nil
@@ -321,11 +334,10 @@ func fillOf(fill repair.Fill) storage.Fill {
 
 // replace replaces all sealed segments of a compacted log with the batches of one holder.
 func (r *Repairer) replace(j *job, others *repair.Replicas, holders []kafka.BrokerID) (err error) {
-	began := r.o.Now()
-	defer func() { j.pause = max(j.pause, min(2*r.o.Now().Sub(began), time.Hour)) }() // it may have read the whole log
+	defer r.restAfter(j, r.o.Now())
 	if j.sealed == 0 {
 		// A damaged log isn't compacted, so this stays above the cleaned offset.
-		if j.sealed, err = j.log.Seal(began); err != nil {
+		if j.sealed, err = j.log.Seal(r.o.Now()); err != nil {
 			j.sealed = 0
 			return err
 		}

@@ -74,10 +74,20 @@ func (l *Log) MarkMissing(g Gap, pace func(int) error) error {
 	s := v.segments[v.floor(g.First)]
 	s.missing.Store(g.Last + 1)
 	err := l.check(s, false, pace)
+	if err == nil && l.Moving() {
+		err = ErrChanged // the copy may have passed the gap already
+	}
 	if err != nil {
-		s.missing.Store(0)
+		l.UnmarkMissing(pace)
 	}
 	return err
+}
+
+// Missing reports whether a damaged range has the gap of MarkMissing.
+func (l *Log) Missing(d Damage) bool {
+	v := l.view.Load()
+	end := v.segments[v.floor(d.Segment)].missing.Load()
+	return d.First < end && end <= d.End
 }
 
 // UnmarkMissing undoes MarkMissing, so that the gap is only noted.
@@ -91,16 +101,20 @@ func (l *Log) UnmarkMissing(pace func(int) error) {
 
 // replayAborted makes the transaction indexes of a patch that has more batches than the segment
 // had.
-//
-// If the log has copied a gap from its leader, it has never seen those batches. Its later indexes
-// and its producers are then only right if the same transactions are open at the segment's end.
 func (m *mending) replayAborted() error {
-	l := m.l
-	l.flushing.Lock()
-	v := l.view.Load()
-	ps, err := l.openBefore(v.segments, v.floor(m.old[0].base))
-	snapshot, unreadable := l.readSnapshot(m.end)
-	l.flushing.Unlock()
+	l, v := m.l, m.l.view.Load()
+	i := slices.Index(v.segments, m.old[0])
+	if i < 0 {
+		return ErrChanged
+	}
+	var ps *producers
+	var err error
+	// Each call goes on from the last one, so that syncs wait for only one segment at a time.
+	for k := 0; k <= i && unlessCorrupt(err) == nil; k++ {
+		l.flushing.Lock()
+		ps, err = l.openBefore(v.segments, k)
+		l.flushing.Unlock()
+	}
 	if err != nil {
 		return err
 	}
@@ -112,10 +126,32 @@ func (m *mending) replayAborted() error {
 		}
 		w.aborted = r.aborted
 	}
-	// Each roll writes a snapshot. Without one, the segment is from an earlier process, and
-	// checkAborted compares the later indexes with the log.
-	if m.old[0].missing.Load() != 0 && unreadable == nil && !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
-		return ErrUnknownTransaction
+	return l.checkKnown(ps, v.segments[i+1:])
+}
+
+// checkKnown verifies that later segments agree with ps, the state before them. If the log has
+// copied a gap from its leader, it has never seen those batches, and would show the aborted ones.
+// The first snapshot stands for all that follows.
+func (l *Log) checkKnown(ps *producers, later []*segment) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	for _, s := range later {
+		if snapshot, err := l.readSnapshot(s.base); err == nil {
+			if !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
+				return ErrUnknownTransaction
+			}
+			return nil
+		}
+		r, err := l.replaySegment(ps, s, 0, math.MaxInt64)
+		if err != nil {
+			return err
+		}
+		for _, e := range r.aborted {
+			listed, err := l.abortedFrom(s, e.lastOffset)
+			if err != nil || len(listed) == 0 || listed[0].lastOffset != e.lastOffset || listed[0].firstOffset > e.firstOffset {
+				return cmp.Or(err, ErrUnknownTransaction)
+			}
+		}
 	}
 	return nil
 }

@@ -32,6 +32,12 @@ func (l *Log) DamagedBytes(d Damage, p []byte, off int64) error {
 	return readSectors(f, p, d.From+off)
 }
 
+// EndsSegment reports whether a damaged range reaches the end of its file.
+func (l *Log) EndsSegment(d Damage) bool {
+	v := l.view.Load()
+	return d.To == v.segments[v.floor(d.Segment)].size()
+}
+
 // Patch replaces all damaged ranges of one segment, which must be as Damage has returned them.
 // fills has the batches for each range. Patch returns the files with the damaged bytes. See
 // CheckSegment for pace.
@@ -225,9 +231,8 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 	for _, s := range m.old {
 		size += s.size()
 	}
-	// A full disk would stop the producers of all partitions in the directory.
-	if _, free, err := l.dir.Space(); err == nil && size > free/2 {
-		return nil, l.dir.noRoom(size)
+	if err := l.dir.RoomToRepair(size); err != nil {
+		return nil, err
 	}
 	for _, s := range m.old {
 		w, err := l.newCleaned(s.base, m.cuts)
@@ -242,8 +247,13 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 	return m, nil
 }
 
-func (d *Dir) noRoom(size int64) error {
-	return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.path)
+// RoomToRepair returns an error unless a repair may write size bytes. A full disk would stop the
+// producers of all partitions in the directory.
+func (d *Dir) RoomToRepair(size int64) error {
+	if _, free, err := d.Space(); err == nil && size > free/2 {
+		return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.path)
+	}
+	return nil
 }
 
 func changed(err error) error {

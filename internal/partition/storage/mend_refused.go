@@ -103,8 +103,8 @@ func (r *RefusedLog) Close() {
 // Patch is like Log.Patch, but the log only changes when commit is called.
 func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() error, aside []string, err error) {
 	s, name := r.seg, r.seg.log.path()
-	if _, free, err := r.dir.Space(); err == nil && s.size() > free/2 {
-		return nil, nil, r.dir.noRoom(s.size())
+	if err := r.dir.RoomToRepair(s.size()); err != nil {
+		return nil, nil, err
 	}
 	modified, err := r.lastWritten(s)
 	if err != nil {

@@ -461,10 +461,13 @@ func (l *Log) TakeOver(from *Log) error {
 	}
 	l.future = false
 	l.dir.mu.Lock()
-	defer l.dir.mu.Unlock()
 	delete(l.dir.futures, l.partition)
 	l.dir.logs[l.partition], l.dir.sorted = l, nil
 	l.dir.checkpoints.moved()
+	l.dir.mu.Unlock()
+	if from != nil {
+		l.noteGaps(0, from.EndOffset(), from.NotedGaps())
+	}
 	return nil
 }
 
