@@ -170,21 +170,14 @@ type ProducerReplay struct{ ps *producers }
 
 // NewProducerReplay starts at offset with the entries of the snapshot there. snapshot may be empty.
 func NewProducerReplay(offset kafka.Offset, snapshot []ProducerEntry) *ProducerReplay {
-	ps := newProducers(offset)
-	for _, e := range snapshot {
-		p := &producer{
-			id: e.ProducerID, epoch: e.ProducerEpoch, coordinatorEpoch: e.CoordinatorEpoch, lastTimestamp: e.Timestamp,
-			txnFirstOffset: e.TxnFirstOffset,
-		}
-		if e.LastOffset >= 0 {
-			p.addBatch(batchMeta{e.LastSequence, e.OffsetDelta, e.LastOffset, e.Timestamp})
-		}
-		ps.add(p)
-		if p.txnFirstOffset >= 0 {
-			ps.ongoing = append(ps.ongoing, txn{producerID: p.id, firstOffset: p.txnFirstOffset, lastOffset: -1})
+	entries := make([]snapshotEntry, len(snapshot))
+	for i, e := range snapshot {
+		entries[i] = snapshotEntry{
+			producerID: e.ProducerID, producerEpoch: e.ProducerEpoch, lastSequence: e.LastSequence, lastOffset: e.LastOffset, offsetDelta: e.OffsetDelta,
+			timestamp: e.Timestamp, coordinatorEpoch: e.CoordinatorEpoch, txnFirstOffset: e.TxnFirstOffset,
 		}
 	}
-	return &ProducerReplay{ps}
+	return &ProducerReplay{producersFrom(entries, offset)}
 }
 
 // Apply processes the next batch, which must be complete and already verified. If the batch
