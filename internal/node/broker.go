@@ -35,6 +35,8 @@ type brokerSide struct {
 	redirect     redirect
 	revivals     revivals
 
+	short []kafka.TopicPartition // see storageloop.ShortLogs
+
 	uplink *uplink.Uplink // exists before the first image or leader arrives
 
 	// recoverLogs creates these.
@@ -63,6 +65,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	}
 	n.betweenImages(n.createWorkers)
 	image := n.Image()
+	n.distrustShort(image)
 	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
 		return topicConfig(n.Config(), image, tp.Topic).Log
 	}); err != nil {

@@ -191,7 +191,18 @@ func TestRemovedReplicaIsNotEligible(t *testing.T) {
 			return errors.Join(os.RemoveAll(dir), os.Mkdir(dir+"."+strings.Repeat("a", 32)+"-future", 0o755))
 		})
 	})
+	t.Run("no segment is left", func(t *testing.T) {
+		removeReplica(t, func(dir string) error { return os.Remove(dir + segmentZero) })
+	})
+	t.Run("the last batch is gone", func(t *testing.T) {
+		removeReplica(t, func(dir string) error {
+			b, err := os.ReadFile(dir + segmentZero)
+			return errors.Join(err, os.Truncate(dir+segmentZero, int64(len(b)/2)))
+		})
+	})
 }
+
+const segmentZero = "/00000000000000000000.log"
 
 func removeReplica(t *testing.T, remove func(dir string) error) {
 	cs := formatCluster(t, 5, "min.insync.replicas=2")
@@ -203,7 +214,8 @@ func removeReplica(t *testing.T, remove func(dir string) error) {
 	}()
 	cl := client(t, nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
 	createOn(t, cl, 1, 2)
-	err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr()
+	write := func() error { return cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr() }
+	err := errors.Join(write(), write())
 	if cl.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -214,9 +226,11 @@ func removeReplica(t *testing.T, remove func(dir string) error) {
 	}
 	nodes[1] = start(t, cs[1])
 	nodes[0] = start(t, cs[0])
-	becomes(t, "1 [1 2]", func() string {
+	becomes(t, "1 [1 2] true", func() string {
 		p, _ := nodes[0].Image().Topic("t").Partition(0)
-		return fmt.Sprint(p.Leader, p.ISR)
+		leader, _ := os.ReadFile(cs[0].LogDirs[0] + "/t-0" + segmentZero)
+		follower, _ := os.ReadFile(cs[1].LogDirs[0] + "/t-0" + segmentZero)
+		return fmt.Sprint(p.Leader, p.ISR, len(leader) > 0 && string(follower) == string(leader))
 	})
 }
 

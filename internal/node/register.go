@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 
 // createUplink prepares this broker's registration. The uplink sends nothing until registerBroker.
@@ -33,8 +34,9 @@ func (n *Node) createUplink(context.Context) error {
 	for _, d := range n.brokerDirs() {
 		dirs = append(dirs, d.Dir)
 	}
-	if previous >= 0 && storage.LacksLogs(dirs) {
-		previous = -1 // otherwise the new, empty replica would remain an eligible leader
+	n.broker.short = storageloop.ShortLogs(dirs)
+	if previous >= 0 && (len(n.broker.short) > 0 || storage.LacksLogs(dirs)) {
+		previous = -1 // otherwise a replica that lacks records would remain an eligible leader
 	}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.identity.clusterID, n.incarnation
@@ -79,6 +81,20 @@ func (n *Node) createUplink(context.Context) error {
 	n.appliers[stageHeartbeat] = n.reportApplied
 	n.appliers[stageReadback] = func(u *update) { n.broker.readback.advance(u.image.Provenance().Offset + 1) }
 	return nil
+}
+
+// distrustShort lets the short logs be recovered, so that they copy the rest from their leaders. An
+// only replica keeps its end offset instead, because an operator may still restore the file.
+func (n *Node) distrustShort(image *metadata.Image) {
+	for _, tp := range n.broker.short {
+		if t := image.Topic(tp.Topic); t != nil {
+			if p, _ := t.Partition(tp.Partition); len(p.Replicas) > 1 {
+				for _, d := range n.brokerDirs() {
+					d.Distrust(tp)
+				}
+			}
+		}
+	}
 }
 
 // registerBroker sends this broker's registration until the controller accepts it, and then waits

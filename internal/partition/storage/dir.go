@@ -42,6 +42,8 @@ type Dir struct {
 	syncer vfs.Syncer
 	clean  bool
 	epoch  kafka.BrokerEpoch
+	// distrusted has the logs to recover although clean is set; see short.go.
+	distrusted map[kafka.TopicPartition]bool
 
 	recovered atomic.Int64 // bytes that recovery has read; see RecoveredBytes
 	linked    atomic.Bool  // some file is a symbolic link and may be on another disk
@@ -271,7 +273,7 @@ func (d *Dir) Partitions() ([]PartitionDir, error) {
 // Open opens a partition's log and recovers it if the directory wasn't closed cleanly. It may be
 // called concurrently for different partitions.
 func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
-	return d.open(p, c, now, d.clean)
+	return d.open(p, c, now, d.clean && !d.distrusted[p.Partition])
 }
 
 // checkpointed returns what the checkpoints say about a log, and sets the rest in the log.

@@ -81,6 +81,9 @@ func (l *Log) lastBatchEnd(s *segment) (kafka.Offset, error) {
 // lastIndexed returns the position of the last batch in the offset index, or 0 if the index is
 // empty or unusable.
 func (l *Log) lastIndexed(s *segment) (int64, error) {
+	if s.size() <= sectorSize {
+		return 0, nil // one read has all headers
+	}
 	e := entryFile{file: l.files.file(s.path(indexSuffix)), width: offsetEntrySize}
 	defer e.file.forget(ErrClosed) //nolint:errcheck // only read
 	err := e.load(l, func(e []byte) bool { return decodeOffsetEntry(e).position != 0 })

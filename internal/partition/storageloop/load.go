@@ -43,6 +43,32 @@ func (l *Loop) Load(ctx context.Context, config func(p kafka.TopicPartition) sto
 	return errors.Join(errs...)
 }
 
+// ShortLogs returns the partitions that have lost the end of their logs since a clean shutdown.
+// Call it before Load.
+func ShortLogs(dirs []*storage.Dir) (short []kafka.TopicPartition) {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, d := range dirs {
+		if clean, _ := d.Clean(); !clean {
+			continue
+		}
+		all, _ := d.Partitions() // Load reports the error
+		for part := range slices.Chunk(all, len(all)/cleanThreads+1) {
+			wg.Go(func() {
+				for _, p := range part {
+					if d.EndsEarly(p) {
+						mu.Lock()
+						short = append(short, p.Partition)
+						mu.Unlock()
+					}
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return short
+}
+
 // opening is a partition with a log that must be opened.
 type opening struct {
 	storage.PartitionDir

@@ -1,0 +1,50 @@
+package storage
+
+// A clean start takes the end of a log from the names of its files. If the newest segment was
+// removed or cut since the stop, the replica would claim records that it lacks. Or it would lead
+// with a shorter log, and the others would truncate theirs. So the owner looks for such logs before
+// it tells the controller that its shutdown was clean.
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// EndsEarly reports whether a log that isn't open yet ends below its recovery point. It leaves
+// damage and other errors to Open and to the first use of the log. It may be called concurrently.
+func (d *Dir) EndsEarly(p PartitionDir) bool {
+	synced := d.RecoveryPoint(p.Partition)
+	if p.Kind != Current || synced <= 0 {
+		return false
+	}
+	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p.Partition, path: d.path + "/" + p.Name}
+	entries, err := l.fs.List(l.path)
+	for _, e := range slices.Backward(entries) { // names sort by offset
+		base, suffix, ok := parseSegmentName(e.Name())
+		if !ok || suffix != logSuffix {
+			continue
+		}
+		if base >= synced {
+			return false
+		}
+		s := &segment{base: base, log: l.files.file(l.path + "/" + e.Name())}
+		size, err := s.log.size()
+		if err != nil {
+			return false
+		}
+		s.setEnd(base, size)
+		end, err := l.lastBatchEnd(s)
+		_ = s.log.forget(ErrClosed) // only read
+		return err == nil && end < synced
+	}
+	return err == nil
+}
+
+// Distrust makes Open recover a log, as after a crash. Call it before the first Open.
+func (d *Dir) Distrust(p kafka.TopicPartition) {
+	if d.distrusted == nil {
+		d.distrusted = map[kafka.TopicPartition]bool{}
+	}
+	d.distrusted[p] = true
+}
