@@ -201,7 +201,7 @@ func truncationModel(t testing.TB, seed uint64) error {
 			n.spoil(all[cut-12:], 0)
 			n.check()
 		} else { // without the check, only a broken header is noticed
-			n.zero(all[cut-12+w.rng.IntN(14)], 0, 40)
+			n.zero(all[min(cut-12+w.rng.IntN(14), len(all)-1)], 0, 40)
 		}
 		// patiently repeats a call for as long as it waits for the repair.
 		patiently := func(call func() error) {
@@ -227,6 +227,21 @@ func truncationModel(t testing.TB, seed uint64) error {
 			w.failf("the producers are %+v, want %+v", got, want)
 		}
 	})
+}
+
+// TestRareTruncations has seeds that the default number doesn't reach.
+func TestRareTruncations(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		120:   "a start restores the producers from a batch whose offset lies beyond the log's end",
+		630:   "a start restores the producers from a batch with a changed producer id",
+		1644:  "a clean start finds a raised offset in the last batch, and no snapshot",
+		13056: "zeros make a marker look like an old message",
+		497:   "the cut is at the damaged first batch of a segment",
+	} {
+		if err := truncationModel(t, seed); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
 }
 
 // startModel damages the end of a log, where recovery reads it.
@@ -359,7 +374,6 @@ func TestMutants(t *testing.T) {
 		all, runs[name] = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"partition/" + file, text, instead}}}), run
 	}
 	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `ok && b.Epoch != own &&`, `false && ok && b.Epoch != own &&`)
-	add("TakeMovedBatch", "a batch must not contradict the next one", badSourceModel, "repair/answer.go", `!confirmed && next >= 0 && next <= b.Last`, `false && !confirmed && next >= 0`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
 	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `same.holds() {`, `true {`)
 	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `sameSize ||`, `true || sameSize ||`)

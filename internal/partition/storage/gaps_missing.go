@@ -119,7 +119,7 @@ func (m *mending) replayAborted() error {
 		return err
 	}
 	for _, w := range m.out {
-		w.seg.setEnd(w.seg.base, w.size)
+		w.seg.setEnd(min(m.end, w.seg.base+math.MaxInt32+1), w.size)
 		r, err := l.replaySegment(ps, w.seg, 0, math.MaxInt64)
 		if err != nil {
 			return err

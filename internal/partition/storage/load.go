@@ -239,6 +239,11 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 	return records, nil
 }
 
+// expects reports whether a batch with records is the next one of the producer, which may be nil.
+func (p *producer) expects(b record.Batch) bool {
+	return p != nil && p.epoch == b.ProducerEpoch() && p.lastSequence()+1 == b.BaseSequence() && p.transactional() == b.Transactional()
+}
+
 // replayed is what replaySegment has seen.
 type replayed struct {
 	records int64
@@ -246,7 +251,7 @@ type replayed struct {
 }
 
 // replaySegment applies the batches of a segment between pos and the offset last. It reads only
-// their headers, except for transaction markers.
+// their headers, except for transaction markers and unexpected batches.
 func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Offset) (r replayed, err error) {
 	file, err := s.log.use()
 	if err != nil {
@@ -256,31 +261,37 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 	from := ps.end
 	scan := scanHeaders(file, pos, s.size())
 	defer scan.close()
-	for {
+	for next := s.base; ; {
 		if d := s.damages().at(scan.pos); d != nil {
 			return r, d.err()
 		}
 		h, at, size, ok, err := scan.next()
+		if ok && (h.LastOffset() < next || h.LastOffset() >= s.next()) { // no checksum covers it
+			err = corrupt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.next()-1)
+		}
 		if err != nil || !ok || h.BaseOffset() >= last {
 			return r, err
 		}
+		next = h.NextOffset()
 		if h.LastOffset() < from {
 			continue
 		}
-		if r.records += int64(h.Count()); !h.HasProducerID() {
+		if r.records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
 			continue
 		}
-		if h.Control() {
-			marker := make([]byte, size)
-			if err := readFull(file, marker, at); err != nil {
+		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
+		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
+		if h.Control() || last <= s.next() && !ps.byID[h.ProducerID()].expects(h) {
+			h = make(record.Batch, size)
+			if err := readFull(file, h, at); err != nil {
 				return r, err
 			}
-			if h = record.Batch(marker); s.unverified.Load() {
-				err = h.Check()
+			if err := h.Check(); err != nil {
+				return r, corrupt(file.Name(), at, "batch at offset %d: %v", h.BaseOffset(), err)
 			}
-			if err != nil {
-				return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
-			}
+		}
+		if !h.HasProducerID() {
+			continue
 		}
 		f, err := factsOf(h, at)
 		if err != nil {

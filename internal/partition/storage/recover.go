@@ -18,7 +18,7 @@ import (
 
 // After a clean shutdown, opening a log reads only file names, sizes, the two small text files and
 // the producer snapshot at the end. The name of that snapshot is the log end offset. Whatever is
-// missing of these files, or of the indexes, is rebuilt from the log.
+// missing of these files, or of the indexes, is rebuilt from the log. See also short.go.
 //
 // After an unclean shutdown, everything above the recovery point is read (resume.go). The log is
 // truncated before the first batch that is incomplete, has a wrong checksum, or doesn't continue
@@ -289,6 +289,10 @@ func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 		return 0, err
 	}
 	end, err := l.endLocked(s, s.size())
+	if err == nil && end > named && end != l.recoveryPoint && l.listed.Load() {
+		// Nothing confirms the offset of the last batch, and no checksum covers it.
+		err = corrupt(s.log.path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
+	}
 	if err != nil {
 		s.idx = nil
 		return 0, err

@@ -21,12 +21,12 @@ func (l *Log) repairable(err error) bool {
 	return ok && path.Ext(c.File) == logSuffix && l.dir.Log(l.partition) == l
 }
 
-// checkCut returns KAFKA_STORAGE_ERROR if the batches before offset have damage that isn't known
+// checkCut returns KAFKA_STORAGE_ERROR if the batches around offset have damage that isn't known
 // yet. It leaves all other errors to the truncation.
 func (l *Log) checkCut(offset kafka.Offset) error {
 	v := l.view.Load()
 	s := v.segments[v.floor(offset)]
-	if offset <= s.base || offset >= v.active().next() {
+	if offset < s.base || offset >= v.active().next() {
 		return nil
 	}
 	f, err := s.log.use()
@@ -34,7 +34,7 @@ func (l *Log) checkCut(offset kafka.Offset) error {
 		return nil
 	}
 	defer s.log.release()
-	for _, o := range []kafka.Offset{offset - 1, offset} {
+	for _, o := range []kafka.Offset{max(offset-1, s.base), offset} {
 		if _, _, err := l.locate(s, f, o, s.size()); l.repairable(err) {
 			l.suspectFile(err)
 			return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", l.partition, err)
