@@ -165,7 +165,7 @@ func TestRotWithKafka(t *testing.T) {
 // background check. The node should copy them from the others.
 func TestMissingSegments(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "min.insync.replicas=2", "highwater.scrub.interval.ms=0", "log.retention.check.interval.ms=500")
+	c := newCluster(t, "min.insync.replicas=2", "highwater.scrub.interval.ms=0")
 	l, n := c.load(gentle, "segment.ms=200"), c.nodes[0]
 	c.until("seven segments", func() bool { return len(c.segmentsOf(n, c.topics[0], 0)) >= 7 })
 	c.must(n.Stop())

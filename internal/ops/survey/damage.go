@@ -35,6 +35,9 @@ func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
 		case d.Lost:
 			lines = append(lines, fmt.Sprintf("%s are lost: its copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
 				subject, d.Why, d.SkipCommand(d.Partition)))
+		case d.Skipped:
+			lines = append(lines, fmt.Sprintf("%s have a gap here, which readers skip. Another replica has records in it, but they can't be copied: %s. To get them: %s.",
+				subject, d.Why, repair.CopyAgain))
 		case d.Why == "":
 			lines = append(lines, subject+" are damaged here, and are being repaired.")
 		default:

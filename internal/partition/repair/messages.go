@@ -19,6 +19,8 @@ type Finding struct {
 	Last  kafka.Offset `json:"last"`
 	Lost  bool         `json:"lost"` // no other replica has them either
 	Why   string       `json:"why"`  // why they aren't repaired yet; empty before the first attempt
+	// Skipped is set for a gap that can't be filled. Readers pass it without an error.
+	Skipped bool `json:"skipped,omitzero"`
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
 	// at once.
 	Together Span `json:"together,omitzero"`

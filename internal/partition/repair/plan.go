@@ -68,7 +68,10 @@ var ErrDiffers = errors.New("the other replica's batches changed in the meantime
 
 // errHidesGap is for a gap that can't be filled by the rules of gaps.go, because its extent isn't
 // known.
-var errHidesGap = errors.New("the damaged range has a gap that no other replica has; when a whole replica leads, stop this node and move the partition's directory away")
+var errHidesGap = errors.New("the damaged range has a gap that no other replica has; " + CopyAgain)
+
+// CopyAgain is the advice for a replica that no repair can make whole.
+const CopyAgain = "when a whole replica leads, stop this node, move the partition's directory out of its log directory, and start the node"
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
@@ -116,34 +119,30 @@ func (r *Replicas) Plan(d Range) Plan {
 	if err == nil && p.Lost[len(p.Lost)-1].End > r.HighWatermark {
 		err = errors.New("the records are not known to be committed")
 	}
-	if err == nil && !d.Missing {
-		err = r.blameHistory(d)
-	}
 	if err != nil {
 		return Plan{Verdict: Wait, Why: err}
+	}
+	if id, ok := r.inOtherEpoch(p.Lost); ok && !d.Missing {
+		return Plan{Verdict: Wait, Holders: []kafka.BrokerID{id}, Why: fmt.Errorf(
+			"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", id, CopyAgain)}
 	}
 	return Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}
 }
 
-// blameHistory returns an error if a replica has exactly the bytes of d, as intact batches. The
-// records are then not lost, although they contradict this log's leader epochs.
-func (r *Replicas) blameHistory(d Range) error {
-	blind := *r
-	blind.EpochAt = func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }
-	for _, id := range r.Others {
-		var at int64
-		err := blind.copyFrom(id, d.Span, func(b Batch) error {
-			if at+int64(len(b.Bytes)) > d.Size || !bytes.Equal(d.Bytes(at, len(b.Bytes)), b.Bytes) {
-				return ErrDiffers
+// inOtherEpoch returns a replica whose batch in one of the spans contradicts this log's leader
+// epochs. Such records can't be taken, but they aren't lost.
+func (r *Replicas) inOtherEpoch(spans []Span) (kafka.BrokerID, bool) {
+	for _, s := range spans {
+		for _, id := range r.Others {
+			if slices.ContainsFunc(r.fetchBatch(id, s.First).Batches, func(b Batch) bool {
+				own, ok := r.EpochAt(b.Last)
+				return b.First < s.End && ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch
+			}) {
+				return id, true
 			}
-			at += int64(len(b.Bytes))
-			return nil
-		})
-		if err == nil && at > 0 && at == d.Size {
-			return fmt.Errorf("broker %d has the same bytes, so this replica's leader-epoch-checkpoint is wrong; remove that file while the node is stopped", id)
 		}
 	}
-	return nil
+	return kafka.NoBroker, false
 }
 
 // heldInPart returns an error unless all replicas answer that they lack both ends of s. A compacted

@@ -34,6 +34,7 @@ func replicas(answer func(offset kafka.Offset) Answer) *Replicas {
 var untrusted = map[string]Answer{
 	"PassOverDamage":  {Batches: batches(0), HighWatermark: 3, Next: -1, Damaged: true},
 	"PassOverBegun":   {Batches: batches(0), HighWatermark: 3, Next: 1},
+	"TakeMovedBatch":  {Batches: batches(2), HighWatermark: 3, Next: 1},
 	"TakeUncommitted": {Batches: batches(0, 1, 2), HighWatermark: 2, Next: -1},
 }
 
@@ -66,6 +67,7 @@ func TestMutants(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{
 		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/plan.go", `err != nil && next < s.End {`, `len(batches) == 0 {`}}},
 		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/plan.go", `len(batches) > 0 && begun >= 0 &&`, `false &&`}}},
+		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
 	}, refuses)
 }
@@ -111,17 +113,15 @@ func TestLostCompacted(t *testing.T) {
 	f("its end", func(_ kafka.BrokerID, o kafka.Offset) bool { return o >= 500 }, Wait)
 }
 
-// TestWrongHistory lets the other replica's batch contradict this log's leader epochs. It should
-// count as lost only if this log has other bytes.
+// TestWrongHistory lets the other replica's batch contradict this log's leader epochs. It must not
+// be taken, but it isn't lost either, and that replica should lead.
 func TestWrongHistory(t *testing.T) {
 	theirs := batches(10)
 	theirs[0].Epoch = 1
 	r := replicas(func(kafka.Offset) Answer { return Answer{Batches: theirs, HighWatermark: 1000, Next: -1} })
-	for want, own := range map[Verdict][]byte{Wait: theirs[0].Bytes, Lost: batches(11)[0].Bytes} {
-		d := Range{Span: Span{10, 11}, Size: int64(len(own)), Bytes: func(int64, int) []byte { return own }}
-		if p := r.Plan(d); p.Verdict != want {
-			t.Errorf("got verdict %d (%v), want %d", p.Verdict, p.Why, want)
-		}
+	d := Range{Span: Span{10, 11}, Size: 5, Bytes: func(_ int64, n int) []byte { return make([]byte, n) }}
+	if p := r.Plan(d); p.Verdict != Wait || len(p.Holders) != 1 {
+		t.Errorf("got verdict %d (%v) with the holders %v", p.Verdict, p.Why, p.Holders)
 	}
 }
 

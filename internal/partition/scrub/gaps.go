@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -65,6 +66,7 @@ func (r *Repairer) markGap(j *job) error {
 			return nil
 		}
 	}
+	j.replica.SetGap(nil)
 	return nil
 }
 
@@ -96,5 +98,8 @@ func (r *Repairer) keepGaps(j *job, gap repair.Span, why error) {
 		}
 	}
 	r.o.Log.Warn("another replica has records in a gap of this log, but they can't be copied; readers skip the gap", "partition", j.log.Partition(), "offsets", text(gap), "error", why,
-		"fix", "if the topic was never compacted, and a whole replica leads: stop this node, move "+j.log.Path()+" out of its log directory, and start it")
+		"fix", "if the topic was never compacted: "+repair.CopyAgain)
+	if !errors.Is(why, storage.ErrThinned) { // compaction explains that gap
+		j.replica.SetGap(&repair.Finding{First: gap.First, Last: gap.End - 1, Skipped: true, Why: fmt.Sprint(why)})
+	}
 }

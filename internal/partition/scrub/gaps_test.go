@@ -159,12 +159,12 @@ var gapCases = map[string]struct{ words, lacks, want string }{
 	"before one that nobody has": {"a b c | d e f", "b e,e,e", "filled"},
 	"before an unanswered one":   {"a b c | d e down", "b e,e,e", "kept"},
 	"the holder lags":            {"a b c | d e -b f", "b -b,e -b f,b -b", "kept"},
-	"only a part exists":         {"a b c d", "b c,b,b", "warned"},
-	"a part, and the same gap":   {"a b c | d e f g | h", "b e f,e,b e f", "warned"},
-	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e,e,e", "warned"},
+	"only a part exists":         {"a b c d", "b c,b,b", "reported"},
+	"a part, and the same gap":   {"a b c | d e f g | h", "b e f,e,b e f", "reported"},
+	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e,e,e", "reported"},
 	"tombstone in a thin batch":  {"a b c | d+-b+e f", "b -b,,", "warned"},
-	"unknown transaction":        {"a txn b | abort c", "txn,,", "warned"},
-	"marker in an added segment": {"a txn b c d " + strings.Repeat("x ", 120) + "e abort f | g", "txn x,,", "warned"},
+	"unknown transaction":        {"a txn b | abort c", "txn,,", "reported"},
+	"marker in an added segment": {"a txn b c d " + strings.Repeat("x ", 120) + "e abort f | g", "txn x,,", "reported"},
 	"damage beside it":           {"a b bad c | d+-b+e f", "b -b,,", "damaged"},
 	"damage at a segment's end":  {"a txn bad | abort c", "txn,,", "damaged"},
 	"damage, and the same gap":   {"a b bad c | d", "b,,b", "filled"},
@@ -198,6 +198,9 @@ func gapCase(name string) func(testing.TB, uint64) error {
 			case strings.Contains(w.output.String(), "readers skip the gap"):
 				if got = "warned"; n.batches()[1].BaseOffset() == 1 {
 					w.failf("the first gap was filled")
+				}
+				if f := n.options.Replicas.Findings(partition); len(f) == 1 && f[0].Skipped {
+					got = "reported"
 				}
 			case !maps.EqualFunc(before, n.files(isSegment), bytes.Equal):
 				got = "filled"

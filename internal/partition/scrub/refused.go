@@ -35,7 +35,8 @@ func (r *Repairer) stepRefused(d *storage.Dir) {
 		err := r.repairRefused(j, d, p, config)
 		if j.tried = r.o.Now(); !passing(err) && !j.warned && j.pause == maxPause {
 			j.warned = true
-			r.o.Log.Warn("could not repair offline log yet; retrying", "partition", p, "error", err)
+			r.o.Log.Warn("could not repair offline log yet; retrying", "partition", p, "error", err,
+				"fix", "if the others have not committed the records, and fewer than min.insync.replicas replicas are online, lower it for a moment")
 		}
 	}
 }

@@ -366,19 +366,14 @@ func (d *dirLoop) retain(now time.Time) {
 	}
 }
 
-// firstRound is the delay before the first run of retention and of the check for gaps: at most 30
-// seconds, as in Kafka (log.initial.task.delay.ms).
+// firstRound is the delay before the first run of retention: at most 30 seconds, as in Kafka
+// (log.initial.task.delay.ms).
 func (d *dirLoop) firstRound() time.Duration { return min(d.o.RetentionCheck, 30*time.Second) }
 
 // tellGaps is the goroutine that checks once, after startup, whether records are missing in the
 // middle of a log. It reads the end of every segment, which can take a while on a slow disk with
-// many segments.
+// many segments. It begins at once, because the replicas may lead soon.
 func (d *dirLoop) tellGaps() {
-	select {
-	case <-d.stop:
-		return
-	case <-time.After(d.firstRound()):
-	}
 	for _, log := range d.dir.All() {
 		if d.stopping() || d.dir.Err() != nil {
 			return

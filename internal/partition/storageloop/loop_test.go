@@ -118,6 +118,9 @@ func TestGapIsTold(t *testing.T) {
 		}
 		loop.Start()
 		loop.Start() // does nothing
+		if pass(time.Second); len(dir.Troubled()) != 1 {
+			t.Error("the gap isn't noted right after the start")
+		}
 		pass(5 * time.Minute)
 		loop.Stop()
 		want := "level=WARN msg=\"log has a gap, possibly because a file was deleted"
