@@ -27,6 +27,23 @@ func (r *Report) Damage() (all []Damage) {
 	return all
 }
 
+// lacks reports whether the broker has described its directories without a log of the partition.
+func (r *Report) lacks(p kafka.TopicPartition) bool {
+	_, stored := r.Sizes[p]
+	return len(r.Dirs) > 0 && !stored
+}
+
+// unserved returns the partitions that a broker leads without a log, also at the second sample. An
+// only replica stays the leader if its log is offline.
+func (x *Examination) unserved(id kafka.BrokerID) (names []string) {
+	for _, p := range x.Partitions {
+		if _, answered := x.probes[id].ends[1][KeyOf(p.ID)]; p.Leader == id && !answered && x.Reports[id].lacks(KeyOf(p.ID)) {
+			names = append(names, p.ID.String())
+		}
+	}
+	return names
+}
+
 // damage describes the damaged records of a broker.
 func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
 	for _, d := range x.Reports[id].Damage() {

@@ -82,7 +82,7 @@ func (x *Examination) explain(id kafka.BrokerID, lagging []safety.Partition, lis
 	lines := append(x.strain(id, "It"), x.damage(id)...)
 	var leaders []kafka.BrokerID
 	var moving, leaderless int
-	var missing []string
+	missing := x.unserved(id)
 	throttles := map[string]bool{}
 	for _, p := range lagging {
 		sizes := x.Reports[id].Sizes

@@ -94,6 +94,14 @@ func TestDoctor(t *testing.T) {
 	f(offline(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 0}: 0}), "no leader")
 	f(func(x *Examination) { x.Reports[3].Sizes = map[kafka.TopicPartition]int64{} }, "no usable copy of a-0.")
 	f(offline(map[kafka.TopicPartition]int64{}), "no leader", "no usable copy of a-0. A log may be damaged")
+	leads := func(ends map[kafka.TopicPartition]int64) func(*Examination) {
+		return func(x *Examination) {
+			x.Partitions[1].Leader, x.probes[3].ends[1] = 3, ends
+			x.Reports[3].Dirs, x.Reports[3].Sizes = dirs{{}}, map[kafka.TopicPartition]int64{{Topic: "a"}: 0}
+		}
+	}
+	f(leads(nil), "no usable copy of a-1.")
+	f(leads(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 1}: 0}), "no evidence") // it was being created
 	throttle := func(replicas string) func(*Examination) {
 		return func(x *Examination) {
 			x.Configs, x.probes[3].rates = map[string]map[string]string{"a": {client.FollowerReplicas: replicas}}, map[string]int64{client.FollowerRate: 1000}
