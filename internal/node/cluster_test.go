@@ -195,24 +195,48 @@ func TestRemovedReplicaIsNotEligible(t *testing.T) {
 		removeReplica(t, func(dir string) error { return os.Remove(dir + segmentZero) })
 	})
 	t.Run("the last batch is gone", func(t *testing.T) {
-		removeReplica(t, func(dir string) error {
-			b, err := os.ReadFile(dir + segmentZero)
-			return errors.Join(err, os.Truncate(dir+segmentZero, int64(len(b)/2)))
-		})
+		removeReplica(t, cutLastBatch)
+	})
+	t.Run("a part of the last batch is gone", func(t *testing.T) {
+		removeReplica(t, func(dir string) error { return os.Truncate(dir+segmentZero, 100) })
 	})
 }
 
 const segmentZero = "/00000000000000000000.log"
 
+func cutLastBatch(dir string) error {
+	b, err := os.ReadFile(dir + segmentZero)
+	return errors.Join(err, os.Truncate(dir+segmentZero, int64(len(b)/2)))
+}
+
 func removeReplica(t *testing.T, remove func(dir string) error) {
+	becomes(t, "1 [1 2], 136 and 136 bytes", restartPair(t, 1, remove))
+}
+
+// Without eligible leader replicas, the last member of the ISR leads whatever it has lost. It
+// should keep its end offset, so that the follower keeps its records.
+func TestShortLeaderKeepsItsEnd(t *testing.T) {
+	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
+	becomes(t, "1 [1 2], 68 and 136 bytes", restartPair(t, 0, cutLastBatch, noELR))
+}
+
+// restartPair writes two batches to the nodes 0 and 1, after some requests. It stops the follower
+// and the leader, changes the victim's replica, and starts both. The result describes the
+// partition.
+func restartPair(t *testing.T, victim int, change func(dir string) error, first ...kmsg.Request) func() string {
 	cs := formatCluster(t, 5, "min.insync.replicas=2")
 	nodes := startAll(t, cs)
-	defer func() {
+	t.Cleanup(func() {
 		for _, n := range nodes {
 			stop(t, n)
 		}
-	}()
+	})
 	cl := client(t, nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
+	for _, req := range first {
+		if _, err := cl.Request(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+	}
 	createOn(t, cl, 1, 2)
 	write := func() error { return cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr() }
 	err := errors.Join(write(), write())
@@ -221,17 +245,17 @@ func removeReplica(t *testing.T, remove func(dir string) error) {
 	}
 	stop(t, nodes[1])
 	stop(t, nodes[0])
-	if err := remove(filepath.Join(cs[1].LogDirs[0], "t-0")); err != nil {
+	if err := change(filepath.Join(cs[victim].LogDirs[0], "t-0")); err != nil {
 		t.Fatal(err)
 	}
 	nodes[1] = start(t, cs[1])
 	nodes[0] = start(t, cs[0])
-	becomes(t, "1 [1 2] true", func() string {
+	return func() string {
 		p, _ := nodes[0].Image().Topic("t").Partition(0)
 		leader, _ := os.ReadFile(cs[0].LogDirs[0] + "/t-0" + segmentZero)
 		follower, _ := os.ReadFile(cs[1].LogDirs[0] + "/t-0" + segmentZero)
-		return fmt.Sprint(p.Leader, p.ISR, len(leader) > 0 && string(follower) == string(leader))
-	})
+		return fmt.Sprintf("%v %v, %d and %d bytes", p.Leader, p.ISR, len(leader), len(follower))
+	}
 }
 
 // A stopping broker that lingers still answers after its leaders have moved.

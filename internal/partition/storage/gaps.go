@@ -26,6 +26,7 @@ type Gap struct {
 	First, Last kafka.Offset
 	// Before and After are the names of the .log files around a gap between segments.
 	Before, After string
+	Kept          string // see KeepGap
 }
 
 // Gaps returns the offset ranges missing between segments. It reads the end of each segment except
@@ -48,7 +49,7 @@ func (l *Log) Gaps() ([]Gap, error) {
 			return out, fmt.Errorf("look for gaps in %s: %w", l.path, err)
 		}
 		if after := segments[i+1]; next < after.base && l.start.Load() < after.base {
-			out = append(out, Gap{next, after.base - 1, s.log.path(), after.log.path()})
+			out = append(out, Gap{First: next, Last: after.base - 1, Before: s.log.path(), After: after.log.path()})
 			l.noteGaps(next, after.base, out[len(out)-1:])
 		}
 	}
@@ -110,7 +111,8 @@ func (l *Log) lastIndexed(s *segment) (int64, error) {
 	scan := scanHeaders(f, int64(entry.position), s.size())
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
-	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.relative) || h.LastOffset() < s.base+int64(entry.relative)) {
+	// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
+	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.relative) || h.BaseOffset() <= s.base) {
 		return 0, nil // the entry doesn't match a batch, so read from the start
 	}
 	return int64(entry.position), err

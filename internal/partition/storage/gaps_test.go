@@ -80,7 +80,7 @@ func TestGap(t *testing.T) {
 		}
 		before := logFiles(t, fsys)
 		d, l, r := reopen(t, fsys, c)
-		want := []Gap{{bases[2], bases[3] - 1, "d/f-0/" + segmentName(bases[1], logSuffix), "d/f-0/" + segmentName(bases[3], logSuffix)}}
+		want := []Gap{{First: bases[2], Last: bases[3] - 1, Before: "d/f-0/" + segmentName(bases[1], logSuffix), After: "d/f-0/" + segmentName(bases[3], logSuffix)}}
 		if got, err := l.Gaps(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: gaps %v, %v; want %v", how.name, got, err, want)
 		}

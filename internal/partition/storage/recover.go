@@ -64,6 +64,9 @@ func (l *opening) open() error {
 	switch {
 	case len(l.segments) == 0:
 	case l.clean:
+		if s := l.segments[len(l.segments)-1]; s.size() > 0 {
+			s.setEnd(s.base+math.MaxInt32+1, s.size()) // the actual end isn't known yet
+		}
 		if err = l.restoreIndexes(l.segments); err == nil {
 			end, err = l.cleanEnd(l.segments)
 		}
@@ -282,7 +285,6 @@ func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 		s.setEnd(named, s.size())
 		return named, nil
 	}
-	s.setEnd(s.base+math.MaxInt32+1, s.size())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := l.openIndexesLocked(s); err != nil {
@@ -366,7 +368,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		l.found.TruncatedBytes += cut
 		l.found.DroppedSegments = len(gone)
 		if hole {
-			missing := Gap{s.next(), gone[0].base - 1, s.log.path(), gone[0].log.path()}
+			missing := Gap{First: s.next(), Last: gone[0].base - 1, Before: s.log.path(), After: gone[0].log.path()}
 			names, err := l.setAsideLocked(gone)
 			if err != nil {
 				return 0, err

@@ -11,17 +11,21 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// EndsEarly reports whether a log that isn't open yet ends below its recovery point. It leaves
-// damage and other errors to Open and to the first use of the log. It may be called concurrently.
+// EndsEarly reports whether a log that isn't open yet ends below its recovery point, or has
+// damage among its last batches. It leaves errors of the disk to Open. It may be called
+// concurrently.
 func (d *Dir) EndsEarly(p PartitionDir) bool {
-	synced := d.RecoveryPoint(p.Partition)
-	if p.Kind != Current || synced <= 0 {
+	synced, listed := d.checkpoints.get(recoveryPoints, p.Partition)
+	if p.Kind != Current || listed && synced <= 0 {
 		return false
 	}
 	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p.Partition, path: d.path + "/" + p.Name}
 	entries, err := l.fs.List(l.path)
 	for _, e := range slices.Backward(entries) { // names sort by offset
 		base, suffix, ok := parseSegmentName(e.Name())
+		if ok && suffix == snapshotSuffix && !listed {
+			synced = max(synced, base) // a stop writes a snapshot at the end
+		}
 		if !ok || suffix != logSuffix {
 			continue
 		}
@@ -36,9 +40,9 @@ func (d *Dir) EndsEarly(p PartitionDir) bool {
 		s.setEnd(base, size)
 		end, err := l.lastBatchEnd(s)
 		_ = s.log.forget(ErrClosed) // only read
-		return err == nil && end < synced
+		return unlessCorrupt(err) == nil && end < synced
 	}
-	return err == nil
+	return err == nil && synced > 0
 }
 
 // Distrust makes Open recover a log, as after a crash. Call it before the first Open.
