@@ -28,8 +28,8 @@ type Replicas struct {
 type Range struct {
 	Span
 	Size int64 // in bytes
-	// Missing is set if the range has a gap that NextGap has chosen. Tail is set if it is the end of
-	// a file, which may have been cut. No other range can have had more bytes than it has now.
+	// Missing is set if the range has a gap that NextGap has chosen. Tail is set if it is the end
+	// of a file, which may have been cut. No other range can have had more bytes than it has now.
 	Missing, Tail bool
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte

@@ -20,9 +20,8 @@ import (
 // damage is the part of a Replica that concerns damaged records.
 type damage struct {
 	findings atomic.Pointer[[]repair.Finding]
-	gap      atomic.Pointer[repair.Finding] // see SetGap
-	hopeless atomic.Bool                    // waiting for a repair is of no use to readers
-	noted    atomic.Bool                    // a reader's error has been reported
+	hopeless atomic.Bool // waiting for a repair is of no use to readers
+	noted    atomic.Bool // a reader's error has been reported
 	skip     atomic.Pointer[repair.Span]
 	// lastRead has one more than the offset of the last read, for consumers and by follower.
 	lastRead [4]atomic.Int64
@@ -90,20 +89,20 @@ func (r *Replica) Findings() []repair.Finding {
 	return nil
 }
 
-// Findings returns the findings and the gap of a partition's replica, if this broker has one.
+// Findings returns the findings and kept gaps of a partition's replica, if this broker has one.
 func (s *Set) Findings(p kafka.TopicPartition) []repair.Finding {
 	r, err := s.Lookup(p.Topic, p.Partition)
 	if err != nil {
 		return nil
 	}
-	if gap := r.damage.gap.Load(); gap != nil && gap.Last >= r.Log().StartOffset() {
-		return append(slices.Clone(r.Findings()), *gap)
+	all := slices.Clip(r.Findings())
+	for _, g := range r.Log().NotedGaps() {
+		if g.Kept != "" {
+			all = append(all, repair.Finding{First: g.First, Last: g.Last, Skipped: true, Why: g.Kept})
+		}
 	}
-	return r.Findings()
+	return all
 }
-
-// SetGap records a gap that can't be filled although another replica has records in it, or nil.
-func (r *Replica) SetGap(gap *repair.Finding) { r.damage.gap.Store(gap) }
 
 // SetFindings records the state of the repair. hopeless is set if readers shouldn't wait for it.
 func (r *Replica) SetFindings(findings []repair.Finding, hopeless bool) {

@@ -2,7 +2,7 @@ package scrub
 
 import (
 	"errors"
-	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/partition/repair"
@@ -17,7 +17,7 @@ const maxGapPause = time.Minute
 // next gap waits until the log has no damage. All wait during a move to another directory.
 func (r *Repairer) examineGaps(j *job) {
 	began := r.o.Now()
-	if len(j.log.NotedGaps()) == 0 || len(j.log.Damage()) > 0 || j.log.Moving() || began.Sub(j.gapsTried).Abs() < j.gapsPause {
+	if len(openGaps(j.log)) == 0 || len(j.log.Damage()) > 0 || j.log.Moving() || began.Sub(j.gapsTried).Abs() < j.gapsPause {
 		return
 	}
 	err := r.markGap(j)
@@ -61,18 +61,20 @@ func (r *Repairer) markGap(j *job) error {
 		case repair.Wait:
 			j.log.UnmarkMissing(r.unpaced)
 			return p.Why
+		case repair.Replace: // compaction was turned on in the meantime
+			r.keepGaps(j, gapSpan(*gap), storage.ErrThinned)
+			return nil
 		default:
 			r.keepGaps(j, gapSpan(*gap), p.Why)
 			return nil
 		}
 	}
-	j.replica.SetGap(nil)
 	return nil
 }
 
 // nextGap returns the noted gap to fill next, or nil. It forgets those that are no fault.
 func nextGap(l *storage.Log, others *repair.Replicas) (*storage.Gap, error) {
-	gaps := l.NotedGaps()
+	gaps := openGaps(l)
 	var spans []repair.Span
 	for _, g := range gaps {
 		spans = append(spans, gapSpan(g))
@@ -87,19 +89,25 @@ func nextGap(l *storage.Log, others *repair.Replicas) (*storage.Gap, error) {
 	return &gaps[i], nil
 }
 
+// openGaps returns the noted gaps that keepGaps hasn't given up.
+func openGaps(l *storage.Log) []storage.Gap {
+	return slices.DeleteFunc(l.NotedGaps(), func(g storage.Gap) bool { return g.Kept != "" })
+}
+
 func gapSpan(g storage.Gap) repair.Span { return repair.Span{First: g.First, End: g.Last + 1} }
 
 // keepGaps gives up a gap and all earlier ones, until a check meets them again.
 func (r *Repairer) keepGaps(j *job, gap repair.Span, why error) {
 	j.log.UnmarkMissing(r.unpaced)
-	for _, g := range j.log.NotedGaps() {
-		if g.First < gap.End {
+	for _, g := range openGaps(j.log) {
+		switch {
+		case g.First >= gap.End:
+		case g.Last < gap.First, errors.Is(why, storage.ErrThinned): // these may be no fault
 			j.log.ForgetGap(g)
+		default:
+			j.log.KeepGap(g, why)
 		}
 	}
 	r.o.Log.Warn("another replica has records in a gap of this log, but they can't be copied; readers skip the gap", "partition", j.log.Partition(), "offsets", text(gap), "error", why,
 		"fix", "if the topic was never compacted: "+repair.CopyAgain)
-	if !errors.Is(why, storage.ErrThinned) { // compaction explains that gap
-		j.replica.SetGap(&repair.Finding{First: gap.First, Last: gap.End - 1, Skipped: true, Why: fmt.Sprint(why)})
-	}
 }

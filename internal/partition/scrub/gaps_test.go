@@ -164,6 +164,7 @@ var gapCases = map[string]struct{ words, lacks, want string }{
 	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e,e,e", "reported"},
 	"tombstone in a thin batch":  {"a b c | d+-b+e f", "b -b,,", "warned"},
 	"unknown transaction":        {"a txn b | abort c", "txn,,", "reported"},
+	"unknown open transaction":   {"a txn b | c", "txn,,", "reported"},
 	"marker in an added segment": {"a txn b c d " + strings.Repeat("x ", 120) + "e abort f | g", "txn x,,", "reported"},
 	"damage beside it":           {"a b bad c | d+-b+e f", "b -b,,", "damaged"},
 	"damage at a segment's end":  {"a txn bad | abort c", "txn,,", "damaged"},
@@ -292,5 +293,37 @@ func TestNoRoomForGap(t *testing.T) {
 		n.disk.SetCapacity(1 << 30)
 		w.settle()
 		n.verify()
+	})
+}
+
+// Kafka writes empty snapshots if it finds none. They say nothing about open transactions.
+func TestCutBeforeEmptySnapshot(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.script("z | a txn b c | abort d | e", "", "", "")
+		n := w.nodes[0]
+		n.whileStopped(func() {
+			empty, err := n.disk.ReadFile(logPath+"/00000000000000000001.snapshot", 1000)
+			w.must(errors.Join(err, vfs.WriteFileAtomic(n.disk, logPath, "00000000000000000005.snapshot", empty)))
+			n.cutFile(n.batches()[4], 30)
+		})
+		w.settle()
+		n.verify()
+	})
+}
+
+// A gap that must stay is reported until it is gone. The metrics only look at troubled logs.
+func TestReportOfGap(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.script("a b c d", "b c", "b", "b")
+		n := w.nodes[0]
+		if w.settle(); len(n.dir.Troubled()) != 1 {
+			w.failf("the log isn't troubled")
+		}
+		w.must(n.log().TruncateTo(1, w.now))
+		if f := n.options.Replicas.Findings(partition); f != nil {
+			w.failf("after a truncation, the findings are %+v", f)
+		}
 	})
 }

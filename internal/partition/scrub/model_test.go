@@ -397,7 +397,7 @@ func TestMutants(t *testing.T) {
 	add("FillThinned", "a gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/survey.go", `v.thinned || !b.full`, `v.thinned || false`)
 	add("PassUnansweredGap", "a gap is only passed if all replicas lack it", gapCase("before an unanswered one"), "repair/gaps.go", `if unknown != nil {`, `if false {`)
 	add("LoseGap", "a gap that can't be filled stops no reader", gapCase("only a part exists"), "scrub/gaps.go", `case repair.Patch:`, `case repair.Patch, repair.Lost:`)
-	add("FillUnknownTransaction", "a gap must not change the open transactions", gapCase("unknown transaction"), "storage/gaps_missing.go", `return ErrUnknownTransaction`, `return nil`)
+	add("FillUnknownTransaction", "a gap must not change the open transactions", gapCase("unknown transaction"), "storage/gaps_missing.go", `return l.checkKnown(ps, v.segments[i+1:], m.end)`, `return nil`)
 	add("TrustAddedSegment", "without a snapshot, the later indexes are compared", gapCase("marker in an added segment"), "storage/gaps_missing.go", `return cmp.Or(err, ErrUnknownTransaction)`, `return err`)
 	add("PassLaggingReplica", "a replica that ends before a gap says nothing about it", gapCase("the holder lags"), "repair/gaps.go", `err != nil || start <=`, `err != nil && start <=`)
 	add("CopySameGap", "a replica with the same gap is no source", gapCase("a part, and the same gap"), "repair/plan.go", `s.moved || !s.Missing`, `true`)

@@ -36,7 +36,7 @@ func (r *Repairer) stepRefused(d *storage.Dir) {
 		if j.tried = r.o.Now(); !passing(err) && !j.warned && j.pause == maxPause {
 			j.warned = true
 			r.o.Log.Warn("could not repair offline log yet; retrying", "partition", p, "error", err,
-				"fix", "if the others have not committed the records, and fewer than min.insync.replicas replicas are online, lower it for a moment")
+				"fix", "if other replicas have the records but have not committed them, lower min.insync.replicas for a moment; otherwise follow the advice in the error that took the log offline")
 		}
 	}
 }

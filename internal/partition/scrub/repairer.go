@@ -283,6 +283,9 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 			r.keepGaps(j, repair.Span{First: damage[0].First, End: damage[len(damage)-1].End}, err)
 			return nil, false
 		}
+		if errors.Is(err, storage.ErrUnknownTransaction) {
+			err = fmt.Errorf("%w; %s", err, repair.CopyAgain)
+		}
 		if !passing(err) {
 			r.restAfter(j, began)
 		}

@@ -36,6 +36,12 @@ func (l *Log) NotedGaps() []Gap {
 // ForgetGap removes a noted gap, until its segment is surveyed again.
 func (l *Log) ForgetGap(g Gap) { l.noteGaps(g.First, g.Last+1, nil) }
 
+// KeepGap records why a noted gap can't be filled, until its segment is surveyed again.
+func (l *Log) KeepGap(g Gap, why error) {
+	g.Kept = why.Error()
+	l.noteGaps(g.First, g.Last+1, []Gap{g})
+}
+
 // noteGaps replaces the noted gaps that begin in [from, to).
 func (l *Log) noteGaps(from, to kafka.Offset, gaps []Gap) {
 	l.dir.mu.Lock()
@@ -126,17 +132,17 @@ func (m *mending) replayAborted() error {
 		}
 		w.aborted = r.aborted
 	}
-	return l.checkKnown(ps, v.segments[i+1:])
+	return l.checkKnown(ps, v.segments[i+1:], m.end)
 }
 
-// checkKnown verifies that later segments agree with ps, the state before them. If the log has
+// checkKnown verifies that the later segments agree with ps, the state at end. If the log has
 // copied a gap from its leader, it has never seen those batches, and would show the aborted ones.
-// The first snapshot stands for all that follows.
-func (l *Log) checkKnown(ps *producers, later []*segment) error {
+// The first snapshot stands for all that follows, unless it is empty; see openBefore.
+func (l *Log) checkKnown(ps *producers, later []*segment, end kafka.Offset) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	for _, s := range later {
-		if snapshot, err := l.readSnapshot(s.base); err == nil {
+		if snapshot, err := l.readSnapshot(s.base); err == nil && len(snapshot) > 0 {
 			if !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
 				return ErrUnknownTransaction
 			}
@@ -152,6 +158,9 @@ func (l *Log) checkKnown(ps *producers, later []*segment) error {
 				return cmp.Or(err, ErrUnknownTransaction)
 			}
 		}
+	}
+	if len(ps.ongoing) > 0 && ps.ongoing[0].firstOffset >= l.start.Load() && ps.ongoing[0].firstOffset < l.LastStableOffset(end) {
+		return ErrUnknownTransaction // it is still open, and readers wouldn't wait for it
 	}
 	return nil
 }

@@ -139,6 +139,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 		return err
 	}
 	l.start.Store(min(l.start.Load(), end))
+	l.noteGaps(end, math.MaxInt64, nil)
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
 		return err
 	}
