@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -79,6 +80,12 @@ func (v *Node) AddBroker(id int32) *LostBroker {
 	beat.CurrentMetadataOffset = beat.BrokerEpoch + 1000
 	if resp, err = at.Request(ctx, beat); err != nil || resp.(*kmsg.BrokerHeartbeatResponse).IsFenced {
 		v.T.Fatalf("%v, %+v", err, resp)
+	}
+	// The controller answers before the node's broker has applied the change.
+	for known := v.node.Image().Broker(kafka.BrokerID(id)); known == nil || known.Fenced; known = v.node.Image().Broker(kafka.BrokerID(id)) {
+		if <-time.After(time.Millisecond); ctx.Err() != nil {
+			v.T.Fatalf("the node hasn't learned of broker %d", id)
+		}
 	}
 	return b
 }
