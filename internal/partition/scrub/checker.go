@@ -78,9 +78,11 @@ const (
 	saveEvery  = 10 * time.Second
 	// seekBytes is what opening a segment counts as, so that small ones are limited too.
 	seekBytes = 64 << 10
-	// minPause keeps the check from waking up more often than is useful.
-	minPause = 10 * time.Millisecond
 )
+
+// minPause makes the check read in bursts, because each wake-up can delay a request. With 10 ms,
+// BenchmarkScrub in test/chaos shows that in the p99 of a produce.
+const minPause = 250 * time.Millisecond
 
 // NewChecker returns a Checker that goes on where the last process has ended. The logs must be
 // open.

@@ -321,6 +321,7 @@ func TestChecker(t *testing.T) {
 	w.run(func() {
 		w.write(300)
 		n := w.nodes[0]
+		n.options.BytesPerSecond = seekBytes // so that each segment is worth a pause
 		if wait := n.checker.Step(); wait != startDelay {
 			w.failf("the first pass begins after %v", wait)
 		}
