@@ -46,13 +46,15 @@ const maxIterations = 10_000_000
 
 // The limits for a stranger are above the defaults of OpenSSL and keytool.
 const (
-	strangerIterations = 1_000_000
+	strangerIterations = 100_000
 	strangerWork       = 1 << 17 // of scrypt; times 128 bytes of memory
+	// scrypt hashes the salt once for each 32 bytes of its blocks.
+	strangerBlocks, strangerSalt = 128, 128
 )
 
 var (
 	errDecrypt = errors.New("wrong password or damaged data")
-	errCostly  = errors.New("its encryption takes too much work; encrypt it again with openssl pkcs8 -topk8")
+	errCostly  = errors.New("its encryption takes too much work; log in with a copy from openssl pkcs8 -topk8, and delete the copy afterwards, because its password is easier to guess")
 )
 
 // unsupportedError names an algorithm by its object identifier.
@@ -205,7 +207,7 @@ func (p password) deriveModern(algorithm pkix.AlgorithmIdentifier, size int) ([]
 		const maxWork = 1 << 23 // times 128 bytes of memory
 		if !decode(algorithm.Parameters.FullBytes, &params) || size == 0 || min(params.R, params.P) < 1 || params.N > maxWork/params.R/params.P {
 			return nil, errDecrypt
-		} else if p.stranger && params.N > strangerWork/params.R/params.P {
+		} else if p.stranger && (params.N > strangerWork/params.R/params.P || params.R > strangerBlocks/params.P || len(params.Salt) > strangerSalt) {
 			return nil, errCostly
 		}
 		return scrypt.Key([]byte(p.text), params.Salt, params.N, params.R, params.P, size)

@@ -158,6 +158,8 @@ func (st *store) parsePEM(text string, pass secrets) error {
 			return fmt.Errorf("a %s block is not valid base64", kind)
 		case isKey && pass.stranger && (len(st.keys) > 0 || len(der) > strangerKeyBytes):
 			return errors.New("send only one private key, of at most 8,192 bits")
+		case !isKey && pass.stranger && (len(st.certs) == strangerCerts || len(der) > strangerKeyBytes):
+			return errors.New("send only your certificate and its issuers: at most 10, of 5 KB each")
 		case isKey:
 			p := newPassword(pass.key)
 			p.stranger = pass.stranger

@@ -6,10 +6,15 @@ import (
 	"crypto/x509"
 	"errors"
 	"slices"
+
+	"github.com/highwater/highwater/internal/security/principal"
 )
 
 // strangerKeyBytes is enough for an encrypted RSA key of 8,192 bits.
 const strangerKeyBytes = 5 << 10
+
+// strangerCerts bounds the search for a chain, which may check each certificate against all others.
+const strangerCerts = maxChain
 
 // LoadUser reads a user's key and certificates from PEM text, and returns the subject. It limits
 // the work, since the user has not logged in yet.
@@ -28,7 +33,8 @@ func LoadUser(pem, keyPassword string) (user *Settings, subject string, err erro
 	if err != nil {
 		return nil, "", err
 	}
-	return user, leaf.Subject.String(), nil
+	subject, err = principal.DistinguishedName(leaf.RawSubject) // as a broker reads it
+	return user, subject, err
 }
 
 // For turns a listener's settings into those of one of its clients. The client shows the user's

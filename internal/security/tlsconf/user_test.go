@@ -28,6 +28,7 @@ func TestUserKeysAreCheap(t *testing.T) {
 	}
 	f(string(usual)+string(usual), "only one private key")
 	f(string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: make([]byte, 7000)})), "only one private key")
+	f(string(usual)+strings.Repeat(tlstest.Authority(t, "ca").CertPEM, strangerCerts), "at most 10")
 
 	marshal := func(v any) []byte {
 		der, err := asn1.Marshal(v)
@@ -45,8 +46,9 @@ func TestUserKeysAreCheap(t *testing.T) {
 	}
 	for _, scheme := range []pkix.AlgorithmIdentifier{
 		modern(algorithm([]any{block, 1 << 15, 8, 1}, 1, 3, 6, 1, 4, 1, 11591, 4, 11)), // scrypt
-		modern(algorithm([]any{block, 1_000_001}, 1, 2, 840, 113549, 1, 5, 12)),        // PBKDF2
-		algorithm([]any{block, 1_000_001}, 1, 2, 840, 113549, 1, 12, 1, 3),             // PKCS12 with 3DES
+		modern(algorithm([]any{block, 2, 1, 1 << 16}, 1, 3, 6, 1, 4, 1, 11591, 4, 11)),
+		modern(algorithm([]any{block, 100_001}, 1, 2, 840, 113549, 1, 5, 12)), // PBKDF2
+		algorithm([]any{block, 100_001}, 1, 2, 840, 113549, 1, 12, 1, 3),      // PKCS12 with 3DES
 	} {
 		f(string(pem.EncodeToMemory(&pem.Block{Type: encryptedKey, Bytes: marshal([]any{scheme, block})})), "takes too much work")
 	}
