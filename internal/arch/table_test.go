@@ -101,7 +101,7 @@ var packages = []row{
 	{"internal/ops/jolokia", live, ""},
 	{"internal/ops", live, "internal/ops/jolokia internal/transport/meter internal/security/tlsconf"},
 	{"internal/ops/survey", live, "internal/client internal/ops/safety internal/partition/repair internal/cluster/liveness"},
-	{"internal/ops/console", live, "internal/ops/survey internal/security/audit internal/mirror"},
+	{"internal/ops/console", live, "internal/ops internal/ops/survey internal/security/audit internal/mirror"},
 	{"internal/ops/logging", live, ""},
 	{"internal/ops/otlp", live, ""},
 	{"internal/ops/container", live, "internal/config"},

@@ -219,9 +219,15 @@ func TestConsoleLogin(t *testing.T) {
 	}
 	u.expect(readRecords, "", "428")
 
-	login("secret", "200")
-	setPassword("changed")
-	u.expect(readRecords, "", "428")
+	password := "secret"
+	for _, call := range [][2]string{
+		{readRecords}, {"watch/cluster"}, {"watch/groups"}, {"watch/transactions"}, {"watch/mirrors"}, {"watch/security"}, {"do", deleteTopic},
+	} {
+		login(password, "200")
+		password += "+"
+		setPassword(password)
+		u.expect(call[0], call[1], "428")
+	}
 }
 
 func TestConsoleLoginWithCertificate(t *testing.T) {

@@ -45,6 +45,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	case s.opts.Open && path != metricsPath:
 		paths := append(slices.Sorted(maps.Keys(s.opts.Probes)), metricsPath)
 		http.Error(w, "with highwater.http.open, the only paths are "+strings.Join(paths, " "), http.StatusForbidden)
+	case s.rebound(r):
+		http.Error(w, "without a password, this listener doesn't answer to that host name; use localhost or an IP address, "+
+			"or set highwater.http.users", http.StatusForbidden)
 	case !s.admits(r):
 		askForPassword(w)
 	case beans:

@@ -44,6 +44,9 @@ type Options struct {
 	Metrics func(context.Context, *Writer)
 	// Jolokia makes the MBeans among the metrics available below /jolokia.
 	Jolokia bool
+	// Hosts returns the names that a listener without users answers to, besides IP addresses,
+	// localhost and the machine's name. It may be nil.
+	Hosts func() []string
 	// Site is the console, or nil. An open listener doesn't serve it.
 	Site Site
 }

@@ -59,6 +59,12 @@ func (s *step) partition() kafka.TopicPartition {
 // act answers whether a step is safe, or carries it out. It judges the step again before a change,
 // because the cluster may have changed since the page has asked.
 func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool) (any, error) {
+	select {
+	case c.calls <- struct{}{}:
+		defer func() { <-c.calls }()
+	default:
+		return nil, refuse(http.StatusTooManyRequests, "too many requests at once; try again")
+	}
 	s := new(step)
 	if err := decode(body, s); err != nil {
 		return nil, err
@@ -66,7 +72,8 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 	a := actions[s.Action]
 	switch {
 	case change && !c.opts.Write:
-		return nil, refuse(http.StatusForbidden, "this console only reads; an administrator can set highwater.console.access=write")
+		return nil, refuse(http.StatusForbidden, "this console only reads; an administrator can set highwater.console.access=write. "+
+			"Without logins and ACLs in Kafka, all who can read records here can then delete topics")
 	case change && v.limited != "":
 		return nil, refuse(http.StatusForbidden, "%s", v.limited)
 	case change && s.Action == "lab" && c.opts.Lab != nil:

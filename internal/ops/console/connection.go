@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"maps"
@@ -15,10 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/survey"
-	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 // The special timestamps of ListOffsets, and its replica id of a consumer.
@@ -36,23 +33,12 @@ type connection struct {
 // connect returns a connection that works until ctx ends. The caller closes it.
 func (v *visitor) connect(ctx context.Context) (*connection, error) {
 	t := v.target
-	var secured *tlsconf.Settings
-	if config.UsesTLS(t.protocol) {
-		own, err := tlsconf.Load(t.security)
-		if err != nil {
-			return nil, fmt.Errorf("read the TLS settings of listener %s: %w", t.Listener, err)
-		}
-		secured = own.For(v.keys)
+	secured, err := t.settingsFor(v.keys)
+	if err != nil {
+		return nil, err
 	}
-	opts := []kgo.Opt{kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
-		host, _, _ := net.SplitHostPort(addr)
-		if direct, ok := t.direct[addr]; ok {
-			addr = direct
-		}
-		if secured == nil {
-			return new(net.Dialer).DialContext(ctx, network, addr)
-		}
-		return (&tls.Dialer{Config: secured.Client(host)}).DialContext(ctx, network, addr)
+	opts := []kgo.Opt{kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return t.dial(ctx, addr, secured, v.keys != nil && v.sasl == nil)
 	})}
 	if v.sasl != nil {
 		opts = append(opts, kgo.SASL(v.sasl))

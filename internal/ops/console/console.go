@@ -7,21 +7,20 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/ops"
 )
 
 // The limits are guesses. They bound the memory and the connections that the console can use.
 const (
 	maxStreams = 32
-	maxCalls   = 8 // logins, questions and changes in progress
+	maxCalls   = 8 // questions and changes in progress
 	maxBody    = 1 << 20
 	callTime   = 25 * time.Second
 )
@@ -62,13 +61,16 @@ type Lab interface {
 type Console struct {
 	opts     Options
 	sessions sessions
-	streams  streams
+	streams  shares // by user
+	logins   shares // those in progress, by address
+	pace     pace   // of logins
+	probe    *probe
 	calls    chan struct{} // one element for each in progress
 }
 
 // New returns a console. It starts nothing.
 func New(o Options) *Console {
-	return &Console{opts: o, streams: streams{byUser: map[string]int{}}, calls: make(chan struct{}, maxCalls)}
+	return &Console{opts: o, streams: shares{limit: maxStreams}, logins: shares{limit: maxLogins}, probe: newProbe(), calls: make(chan struct{}, maxCalls)}
 }
 
 // Owns reports whether a path belongs to the console.
@@ -93,6 +95,9 @@ func refuse(status int, format string, args ...any) error {
 // false. A Kafka login takes the place of that password.
 func (c *Console) Serve(w http.ResponseWriter, r *http.Request, admitted bool) (answered bool) {
 	t, noTarget := c.opts.Target()
+	if noTarget == nil {
+		t = c.probe.correct(r.Context(), t)
+	}
 	if !admitted && (noTarget != nil || !t.needsLogin()) {
 		return false
 	}
@@ -130,30 +135,21 @@ func statusOf(err error) int {
 	return http.StatusUnprocessableEntity // proxies would replace the text of a 502 or a 504
 }
 
-// checkHost refuses a name that another site may have pointed at this machine (DNS rebinding). With
-// TLS, the certificate prevents that.
+// checkHost refuses a name that another site may have pointed at this machine.
 func (c *Console) checkHost(r *http.Request, t *Target) error {
-	host := hostOf(r.Host)
-	names := append([]string{"localhost"}, c.opts.Hosts...)
+	names := c.opts.Hosts
 	if t != nil {
-		names = append(names, t.names...)
+		names = slices.Concat(names, t.names)
 	}
-	if _, err := netip.ParseAddr(host); err == nil || r.TLS != nil || slices.ContainsFunc(names, func(name string) bool { return hostOf(name) == host }) {
-		return nil
+	if host, known := ops.KnownHost(r, names); !known {
+		return refuse(http.StatusForbidden, "the console doesn't know the host name %.100q. If it is the name of your proxy or of this node, "+
+			"add it to highwater.console.hosts. %s", host, costOfHosts)
 	}
-	return refuse(http.StatusForbidden, "the console doesn't know the host name %.100q; add it to highwater.console.hosts", host)
+	return nil
 }
 
-// hostOf returns the name in a host, a host and a port, or a URL.
-func hostOf(s string) string {
-	if u, err := url.Parse(s); err == nil && u.Host != "" {
-		s = u.Host
-	}
-	if host, _, err := net.SplitHostPort(s); err == nil {
-		s = host
-	}
-	return strings.ToLower(strings.TrimSuffix(strings.Trim(s, "[]"), "."))
-}
+// costOfHosts follows each advice to set highwater.console.hosts.
+const costOfHosts = "Unless the proxy, Kafka's listener or the HTTP listener asks for a login, all who reach a proxy can then read records."
 
 func (c *Console) route(w http.ResponseWriter, r *http.Request, call string, t *Target) error {
 	name, isWatch := strings.CutPrefix(call, "watch/")
@@ -170,7 +166,7 @@ func (c *Console) route(w http.ResponseWriter, r *http.Request, call string, t *
 	case call == "session":
 		return reply(w, c.describeSession(v, t))
 	case call == "login":
-		return c.call(w, r, func(ctx context.Context, body []byte) (any, error) { return c.login(ctx, r, t, body) })
+		return answer(w, r, maxLoginBytes, func(ctx context.Context, body []byte) (any, error) { return c.login(ctx, r, t, body) })
 	case call == "logout":
 		c.sessions.remove(r.Header.Get(sessionHeader))
 		return reply(w, struct{}{})
@@ -183,31 +179,27 @@ func (c *Console) route(w http.ResponseWriter, r *http.Request, call string, t *
 		}
 		return c.watch(w, r, v, name, query)
 	case call == "ask" || call == "do":
-		return c.call(w, r, func(ctx context.Context, body []byte) (any, error) { return c.act(ctx, v, body, call == "do") })
+		err := answer(w, r, maxBody, func(ctx context.Context, body []byte) (any, error) { return c.act(ctx, v, body, call == "do") })
+		c.endIfRejected(r, err)
+		return err
 	}
 	return refuse(http.StatusNotFound, "unknown path")
 }
 
-// call answers a request that has a body.
-func (c *Console) call(w http.ResponseWriter, r *http.Request, work func(context.Context, []byte) (any, error)) error {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+// answer answers a request that has a body.
+func answer(w http.ResponseWriter, r *http.Request, limit int64, work func(context.Context, []byte) (any, error)) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if err != nil {
-		return refuse(http.StatusBadRequest, "read the request, which may have 1 MB at most: %v", err)
-	}
-	select {
-	case c.calls <- struct{}{}:
-		defer func() { <-c.calls }()
-	default:
-		return refuse(http.StatusTooManyRequests, "too many requests at once; try again")
+		return refuse(http.StatusBadRequest, "read the request, which may have %d KB at most: %v", limit>>10, err)
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // its end would cancel the request
 	ctx, cancel := context.WithTimeout(r.Context(), callTime)
 	defer cancel()
-	answer, err := work(ctx, body)
+	result, err := work(ctx, body)
 	if err != nil {
 		return err
 	}
-	return reply(w, answer)
+	return reply(w, result)
 }
 
 func reply(w http.ResponseWriter, v any) error {

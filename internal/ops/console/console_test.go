@@ -140,3 +140,17 @@ func TestSpanSkipsWhatItCannotRead(t *testing.T) {
 	batches[len(batches)-1]++
 	f(span{2, 9}, []byte{3}, 3, "offset 3 is damaged")
 }
+
+func TestSessionStaysWithItsListener(t *testing.T) {
+	c, r := New(Options{}), httptest.NewRequest("GET", "/", nil)
+	r.Header.Set(sessionHeader, c.sessions.add(identity{name: "user", listener: "A", protocol: "SASL_SSL"}))
+	f := func(listener, protocol string, want error) {
+		t.Helper()
+		if _, err := c.visitor(r, &Target{Listener: listener, protocol: protocol, certificate: true}); err != want {
+			t.Errorf("%s with %s: %v", listener, protocol, err)
+		}
+	}
+	f("A", "SASL_SSL", nil)
+	f("B", "SASL_SSL", errNoSession)
+	f("A", "SSL", errNoSession)
+}

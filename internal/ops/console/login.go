@@ -9,14 +9,17 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/security/audit"
@@ -36,6 +39,9 @@ type identity struct {
 	principal string // "" if only the broker knows it
 	sasl      sasl.Mechanism
 	keys      *tlsconf.Settings
+	bearer    string // the token of OAUTHBEARER
+	// listener and protocol are where the login was verified. It counts nowhere else.
+	listener, protocol string
 }
 
 // visitor is the sender of one request.
@@ -54,14 +60,15 @@ func (c *Console) visitor(r *http.Request, t *Target) (*visitor, error) {
 	switch {
 	case t.needsLogin():
 		s := c.sessions.find(r.Header.Get(sessionHeader))
-		if s == nil {
+		if s == nil || s.listener != t.Listener || s.protocol != t.protocol {
 			return nil, errNoSession
 		}
 		v.identity, v.ended = s.identity, s.ended
 	case c.opts.Guarded:
 		v.limited = "The users of the HTTP listener have no Kafka identity. Records and changes need a Kafka listener with logins."
 	case proxied(r) && len(c.opts.Hosts) == 0:
-		v.limited = "This request came through a proxy, without a Kafka identity. To trust the proxy's users, add its name to highwater.console.hosts."
+		v.limited = "This request came through a proxy, without a Kafka identity. To trust the proxy's users, add its name to highwater.console.hosts. " +
+			costOfHosts
 	}
 	return v, v.checkAddress(r)
 }
@@ -115,22 +122,21 @@ func (c *Console) describeSession(v *visitor, t *Target) sessionPage {
 
 // login lets a broker check the credentials, and returns the token of a new session.
 func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []byte) (any, error) {
-	if len(body) > maxLoginBytes {
-		return nil, refuse(http.StatusBadRequest, "a login may have 64 KB at most")
+	sender := senderOf(r)
+	if !c.logins.enter(sender, true) {
+		return nil, refuse(http.StatusTooManyRequests, "too many logins at once; try again")
 	}
+	defer c.logins.leave(sender)
+	// Wait even if the client leaves. Otherwise it could take turns without limit.
+	<-time.After(c.pace.takeTurn(time.Now()))
 	id, err := parseLogin(t, body)
 	if err != nil {
 		return nil, err
 	}
 	v := &visitor{identity: id, target: t, address: r.RemoteAddr}
-	k, err := v.connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer k.Close()
-	if _, err := k.layout([]string{}); err != nil {
-		c.opts.Log.Debug("failed login to the console", "user", audit.Quoted(id.name), "address", r.RemoteAddr, "reason", audit.Quoted(err.Error()))
-		if loginFailed(err) && id.principal != "" {
+	if err := v.verify(ctx); err != nil {
+		c.opts.Log.Debug("failed login to the console", "claimedUser", audit.Quoted(id.name), "address", r.RemoteAddr, "reason", audit.Quoted(err.Error()))
+		if rejected(err, "Sasl") && id.principal != "" {
 			return nil, refuse(http.StatusForbidden, "the user or the password is wrong for this mechanism")
 		}
 		return nil, err
@@ -138,8 +144,63 @@ func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []
 	if err := v.checkAddress(r); err != nil {
 		return nil, err
 	}
-	c.opts.Log.Info("login to the console", "user", audit.Quoted(id.name), "address", r.RemoteAddr)
-	return map[string]string{"token": c.sessions.add(id)}, nil
+	if v.bearer != "" {
+		v.nameOwner(ctx)
+	}
+	c.opts.Log.Info("login to the console", "user", audit.Quoted(v.name), "address", r.RemoteAddr)
+	return map[string]string{"token": c.sessions.add(v.identity)}, nil
+}
+
+// verify returns nil if a broker accepts the visitor's credentials.
+func (v *visitor) verify(ctx context.Context) error {
+	k, err := v.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	_, err = k.layout([]string{})
+	return err
+}
+
+// maxClaims limits the names that nameOwner tries. It is a guess.
+const maxClaims = 12
+
+// nameOwner finds the name of a valid token's user. The broker's settings decide which claim has
+// it, and no request returns it. But a broker refuses an authorization id that is another name
+// (RFC 7628). So the claims are tried in turn, the likely ones first.
+func (v *visitor) nameOwner(ctx context.Context) {
+	claims, _ := logins.ParseClaims(v.bearer) // a token that is no JWT has no names
+	likely := []string{v.target.security("sasl.oauthbearer.sub.claim.name"), "sub", "preferred_username", "email", "client_id"}
+	var tried []string
+	for _, claim := range append(likely, slices.Sorted(maps.Keys(claims))...) {
+		name, _ := claims[claim].(string)
+		name = strings.TrimSpace(name)
+		if name == "" || len(name) > 255 || strings.ContainsFunc(name, unicode.IsControl) || slices.Contains(tried, name) {
+			continue
+		}
+		named := *v
+		named.name, named.sasl = name, oauth.Auth{Zid: name, Token: v.bearer}.AsMechanism()
+		err := named.verify(ctx)
+		if err == nil {
+			*v = named
+		}
+		if tried = append(tried, name); !rejected(err, "Sasl") || len(tried) == maxClaims {
+			return
+		}
+	}
+}
+
+// rejected reports whether a login has failed in a layer, which is Sasl or Ssl.
+func rejected(err error, layer string) bool {
+	return client.Denied(err) && strings.Contains(client.JavaLine(err), layer+"AuthenticationException")
+}
+
+// endIfRejected ends a request's session if the brokers no longer accept its credentials.
+func (c *Console) endIfRejected(r *http.Request, err error) {
+	if rejected(err, "Sasl") || rejected(err, "Ssl") {
+		c.sessions.remove(r.Header.Get(sessionHeader))
+		c.probe.forget() // the listener may have changed
+	}
 }
 
 func parseLogin(t *Target, body []byte) (id identity, err error) {
@@ -147,6 +208,7 @@ func parseLogin(t *Target, body []byte) (id identity, err error) {
 	if err := decode(body, &form); err != nil {
 		return id, err
 	}
+	id.listener, id.protocol = t.Listener, t.protocol
 	if !t.needsLogin() {
 		return id, refuse(http.StatusBadRequest, "listener %s has no logins", t.Listener)
 	}
@@ -164,9 +226,7 @@ func parseLogin(t *Target, body []byte) (id identity, err error) {
 	case !slices.Contains(t.mechanisms, form.Mechanism):
 		return id, refuse(http.StatusBadRequest, "the mechanism must be one of %q", t.mechanisms)
 	case form.Mechanism == "OAUTHBEARER" && form.Token != "":
-		claims, _ := logins.ParseClaims(form.Token) // the broker judges the token
-		subject, _ := claims["sub"].(string)
-		id.name, id.principal, id.sasl = cmp.Or(subject, "a token's owner"), "", oauth.Auth{Token: form.Token}.AsMechanism()
+		id.name, id.principal, id.bearer, id.sasl = "a token's owner", "", form.Token, oauth.Auth{Token: form.Token}.AsMechanism()
 	case form.Mechanism == "OAUTHBEARER":
 		return id, refuse(http.StatusBadRequest, "enter a token")
 	case form.User == "" || form.Password == "" || len(form.User) > 255:

@@ -35,6 +35,11 @@ type Target struct {
 	direct map[string]string
 	names  []string // this node's advertised hosts
 	acls   iter.Seq[*metadata.ACL]
+
+	betweenBrokers bool
+	// guesses has all listeners to choose from, if they are another node's. This node's settings
+	// for them may be wrong.
+	guesses []*Target
 }
 
 // protocols has the names of the protocols in a broker's registration, by number.
@@ -64,14 +69,29 @@ func TargetOf(c *config.Broker, image *metadata.Image, bound func(listener strin
 	if len(candidates) == 0 {
 		return nil, fmt.Errorf("highwater.console.listener.name: broker %d advertises no listener %s", brokers[0].ID, c.HighwaterConsoleListenerName())
 	}
-	t := slices.MinFunc(candidates, func(a, b *Target) int {
+	for _, t := range candidates {
+		t.acls, t.betweenBrokers = image.ACLs(), t.Listener == c.InterBrokerListener
+		t.addBrokers(brokers, self, bound)
+	}
+	t := best(candidates)
+	if brokers[0] != self {
+		t.guesses = candidates
+	}
+	return t, nil
+}
+
+// best returns the most protected listener.
+func best(candidates []*Target) *Target {
+	return slices.MinFunc(candidates, func(a, b *Target) int {
 		// Users have their logins for the clients' listener. Without logins, all listeners give the
 		// same rights, and the one between brokers is sure to be reachable.
-		suits := func(t *Target) bool { return (t.Listener == c.InterBrokerListener) != t.needsLogin() }
+		suits := func(t *Target) bool { return t.betweenBrokers != t.needsLogin() }
 		return cmp.Or(first(a.needsLogin(), b.needsLogin()), first(suits(a), suits(b)),
 			first(len(a.mechanisms) > 0, len(b.mechanisms) > 0), first(config.UsesTLS(a.protocol), config.UsesTLS(b.protocol)))
 	})
-	t.acls = image.ACLs()
+}
+
+func (t *Target) addBrokers(brokers []*metadata.Broker, self *metadata.Broker, bound func(listener string) string) {
 	for _, b := range brokers {
 		for _, e := range b.Endpoints {
 			if b == self {
@@ -90,7 +110,6 @@ func TargetOf(c *config.Broker, image *metadata.Image, bound func(listener strin
 			}
 		}
 	}
-	return t, nil
 }
 
 // first sorts true before false.

@@ -7,11 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
-	"sync"
 	"time"
-
-	"github.com/highwater/highwater/internal/client"
 )
 
 const (
@@ -43,32 +39,6 @@ type event struct {
 	Error string `json:"error,omitempty"`
 }
 
-// streams counts the open pages.
-type streams struct {
-	mu     sync.Mutex
-	byUser map[string]int
-	total  int
-}
-
-// enter counts a page, if there is room. With logins, one user gets only a share.
-func (s *streams) enter(user string, shared bool) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.total == maxStreams || shared && s.byUser[user] == maxStreams/4 {
-		return false
-	}
-	s.total, s.byUser[user] = s.total+1, s.byUser[user]+1
-	return true
-}
-
-func (s *streams) leave(user string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.total, s.byUser[user] = s.total-1, s.byUser[user]-1; s.byUser[user] == 0 {
-		delete(s.byUser, user)
-	}
-}
-
 // watch repeats a view as server-sent events. It leaves out those that have not changed.
 func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name string, query url.Values) error {
 	if !c.streams.enter(v.name, v.target.needsLogin()) {
@@ -96,9 +66,7 @@ func (c *Console) watch(w http.ResponseWriter, r *http.Request, v *visitor, name
 		if !time.Now().Before(due) {
 			data, pause, err := read(k)
 			e := event{Data: data}
-			if loginFailed(err) {
-				c.sessions.remove(r.Header.Get(sessionHeader))
-			}
+			c.endIfRejected(r, err)
 			if ctx.Err() != nil {
 				return nil
 			} else if err != nil {
@@ -133,9 +101,4 @@ func (c *Console) open(ctx context.Context, name string, query url.Values) (view
 		return nil, refuse(http.StatusNotFound, "unknown view")
 	}
 	return views[name](query)
-}
-
-// loginFailed reports whether a broker has refused the user's password or token.
-func loginFailed(err error) bool {
-	return client.Denied(err) && strings.Contains(client.JavaLine(err), "SaslAuthenticationException")
 }

@@ -3,6 +3,7 @@ package monitor
 import (
 	"iter"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -133,13 +134,23 @@ func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err erro
 		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
 		Probes:    map[string]ops.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
 		Questions: m.questions(),
-		Metrics:   m.scrape, Jolokia: true, Site: s.Console,
+		Metrics:   m.scrape, Jolokia: true, Site: s.Console, Hosts: m.hosts,
 	})
 	if err == nil {
 		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),
 			"open", m.settings.Open)
 	}
 	return err
+}
+
+// hosts returns the names under which the node is known.
+func (m *Monitor) hosts() []string {
+	c := m.node.Config()
+	names := slices.Clone(c.HighwaterConsoleHosts())
+	for _, e := range slices.Concat(c.AdvertisedBroker, c.AdvertisedController) {
+		names = append(names, e.Host)
+	}
+	return names
 }
 
 // SetQuorum makes more sources visible to requests.

@@ -29,7 +29,7 @@ export function Login({ form }: { form: LoginForm }) {
         <p class="muted">Log in as you would with a Kafka client. Your ACLs decide what you see.</p>
         {impossible && (
           <p class="notice warn">
-            The listener only offers Kerberos, which the console can't use. An administrator can name another one in
+            The listener only offers Kerberos, which the console can't use. An administrator can name another one with logins in
             highwater.console.listener.name.
           </p>
         )}
