@@ -142,7 +142,7 @@ func (c *cluster) keepWriting(name string, acks int16) (stop func()) {
 // refuse connections. A new controller should wait for their heartbeats.
 func TestUnreachableBrokers(t *testing.T) {
 	t.Parallel()
-	released, err := peer.Released(peer.LastRelease)
+	released, err := peer.Released(peer.BeforeFailureDetection)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,8 +27,8 @@ func TestRevive(t *testing.T) {
 func TestMixedRevive(t *testing.T) {
 	onlyNightly(t)
 	t.Run("kafka", func(t *testing.T) { revive(t, member{software: peer.Kafka, roles: both}) })
-	t.Run(peer.LastRelease, func(t *testing.T) {
-		binary, err := peer.Released(peer.LastRelease)
+	t.Run(peer.BeforeFailureDetection, func(t *testing.T) {
+		binary, err := peer.Released(peer.BeforeFailureDetection)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -85,7 +85,7 @@ func TestFrozenIdleNode(t *testing.T) {
 // timeout applies. When its process ends, it should lose its leaders without that timeout.
 func TestFrozenBrokerKeepsTimeouts(t *testing.T) {
 	t.Parallel()
-	released, err := peer.Released(peer.LastRelease)
+	released, err := peer.Released(peer.BeforeFailureDetection)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,10 @@ import (
 )
 
 // LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
-const LastRelease = "e2cecd2b"
+const LastRelease = "0c244578"
+
+// BeforeFailureDetection is the last release that neither detects failures nor revives disks.
+const BeforeFailureDetection = "e2cecd2b"
 
 // Released returns the path of a binary of Highwater that is built from an earlier commit of this
 // repository. It keeps the binary in Home.

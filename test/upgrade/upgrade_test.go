@@ -32,7 +32,7 @@ type release struct {
 // TestReleases starts a node on the directories of each release. It should serve the same records,
 // offsets, topics, configs and credentials, and accept new records.
 func TestReleases(t *testing.T) {
-	for _, r := range []release{{"a36bd74", false}, {"e2cecd2b", true}} {
+	for _, r := range []release{{"a36bd74", false}, {"e2cecd2b", true}, {"0c244578", true}} {
 		t.Run(r.commit, func(t *testing.T) {
 			name := "highwater-" + r.commit
 			n := start(t, fixture.Unpack(t, name))
@@ -198,6 +198,9 @@ func (n *node) offers(t *testing.T, line []string) bool {
 	case "tool":
 		return word(n.help("help"), line[1])
 	case "option":
+		if line[1] == "e2e-latency" { // like Kafka's, it takes --help for the old, positional form
+			return word(n.help(line[1]), line[2])
+		}
 		return word(n.help(line[1], "--help"), line[2])
 	case "key":
 		return strings.Contains(string(fixture.Read(t, "../docs/config.md")), "| `"+line[1]+"` |")
