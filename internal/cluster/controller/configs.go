@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -225,8 +226,16 @@ func (c *Controller) alter(x *Context, res metadata.Resource, now *metadata.Conf
 			after[ch.name] = *ch.value
 		}
 	}
-	if err := c.validateConfigs(res, after, before); err != nil {
-		return nil, err
+	if c.validateConfigs(res, after, before) != nil {
+		rest := WithoutInherited(before, after, func(m map[string]string) error { return c.validateConfigs(res, m, nil) })
+		maps.DeleteFunc(before, func(key, _ string) bool {
+			_, stays := after[key]
+			_, checked := rest[key]
+			return stays && !checked
+		})
+		if err := c.validateConfigs(res, rest, before); err != nil {
+			return nil, err
+		}
 	}
 	return records, c.checkExists(res)
 }
@@ -279,9 +288,6 @@ func (c *Controller) validateConfigs(res metadata.Resource, after, before map[st
 			return kerr.InvalidTopicException.With("Topic name is invalid: %s", why)
 		}
 		remote := c.opt.Config != nil && c.opt.Config.RemoteLogStorageSystemEnable()
-		if c.Image().ZkMigration() != metadata.NoMigration {
-			before, after = withoutInherited(before, after, remote)
-		}
 		err = config.ValidateTopic(before, after, c.layers(), remote)
 	case metadata.ResourceBroker:
 		if res.Name == "" {

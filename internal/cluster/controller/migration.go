@@ -5,12 +5,10 @@ package controller
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -136,17 +134,4 @@ func (c *Controller) checkMode(req *kmsg.BrokerRegistrationRequest) error {
 func (c *Controller) mayFinishMigration() bool {
 	image := c.Image()
 	return !c.opt.Migrates && image.ZkMigration() == metadata.Migrating && image.NumZkBrokers() == 0 && len(slices.Collect(image.Brokers())) > 0
-}
-
-// withoutInherited returns a topic's old and new configs without those that stay as they are, and
-// that only Kafka 3 accepts. The copy has brought them, and they must not block other changes.
-func withoutInherited(before, after map[string]string, remote bool) (_, _ map[string]string) {
-	before, after = maps.Clone(before), maps.Clone(after)
-	for name, value := range before { // in any order
-		if now, kept := after[name]; kept && now == value && config.ValidateTopic(nil, map[string]string{name: value}, config.Layers{}, remote) != nil {
-			delete(before, name)
-			delete(after, name)
-		}
-	}
-	return before, after
 }

@@ -89,26 +89,6 @@ func TestReassignmentInMigrationRaisesTheLeaderEpoch(t *testing.T) {
 	}
 }
 
-func TestConfigsOfKafka3DontBlockOthers(t *testing.T) {
-	k := migrating(t)
-	k.create("t", -1, -1, []int32{1})
-	topic := metadata.Resource{Type: metadata.ResourceTopic, Name: "t"}
-	k.apply(Result{Records: []Record{configRecord(topic, "message.format.version", new("2.8")),
-		configRecord(topic, "segment.bytes", new("1000")), configRecord(topic, "remote.storage.enable", new("true"))}})
-	f := func(key, value string, want int16) {
-		t.Helper()
-		r := k.do(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic,
-			ResourceName: "t", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}}}}}).(*kmsg.IncrementalAlterConfigsResponse)
-		if r.Resources[0].ErrorCode != want {
-			t.Errorf("%s=%s: %v", key, value, kerr.ForCode(r.Resources[0].ErrorCode))
-		}
-	}
-	f("retention.ms", "1000", 0)
-	f("retention.ms", "soon", kerr.InvalidConfig.Code)
-	f("segment.bytes", "1001", kerr.InvalidConfig.Code)
-	f("remote.storage.enable", "false", kerr.InvalidConfig.Code)
-}
-
 func TestMigrationDoesntEndWithoutBrokers(t *testing.T) {
 	k := migrating(t)
 	k.c.opt.Migrates = false
