@@ -19,7 +19,6 @@ import (
 
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
@@ -40,6 +39,7 @@ type Admin struct {
 	nodes         map[int32]*kgo.Client // by id, created on first use
 	addrs         map[int32]string
 	active        int32 // id of the active controller, -1 if unknown
+	inKRaftMode   bool  // a bootstrap node was seen to be
 	// ReadCommitted makes end-offset lookups return the last stable offset.
 	ReadCommitted bool
 	// PlainTimeouts is for our own tools, whose errors need not look like the AdminClient's.
@@ -124,18 +124,6 @@ func (a *Admin) Close() {
 	}
 }
 
-// Any sends a request to one of the bootstrap nodes, and switches to the next one after an error.
-func (a *Admin) Any(call string, req kmsg.Request) (kmsg.Response, error) {
-	return a.AnyWithin(call, a.Timeout, req)
-}
-
-// AnyWithin is like Any, with another timeout.
-func (a *Admin) AnyWithin(call string, timeout time.Duration, req kmsg.Request) (kmsg.Response, error) {
-	return a.try(call, timeout, func(ctx context.Context) (kmsg.Response, error) {
-		return a.seed(ctx, req)
-	})
-}
-
 // BootstrapNodes returns the connections that Any uses.
 func (a *Admin) BootstrapNodes() []*kgo.Broker { return a.seeds }
 
@@ -166,84 +154,6 @@ func (a *Admin) seed(ctx context.Context, req kmsg.Request) (kmsg.Response, erro
 		a.next++
 	}
 	return resp, err
-}
-
-// Broker sends a request to the node with this id: a broker, or a controller in controller mode. An
-// id of -1 means any node.
-func (a *Admin) Broker(call string, id int32, timeout time.Duration, req kmsg.Request) (kmsg.Response, error) {
-	if id < 0 {
-		return a.Any(call, req)
-	}
-	return a.try(call, timeout, func(ctx context.Context) (kmsg.Response, error) {
-		b, err := a.node(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		resp, err := b.Request(ctx, req)
-		if err != nil {
-			delete(a.addrs, id) // the address may have changed
-		}
-		return resp, err
-	})
-}
-
-// Controller sends a request that changes the cluster. In controller mode it goes to the active
-// controller, otherwise to any broker, which forwards it. Brokers in ZooKeeper mode don't: if one
-// refuses, the next attempt goes to the broker that it names as the controller.
-func (a *Admin) Controller(call string, req kmsg.Request) (kmsg.Response, error) {
-	if !a.OnControllers {
-		began, refused := time.Now(), false
-		return a.try(call, a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
-			var to kmsg.Requestor = seedRequester{a}
-			if refused && a.discover(ctx) == nil && a.active >= 0 {
-				if b, err := a.node(ctx, a.active); err == nil {
-					to = b
-				}
-			}
-			resp, err := to.Request(ctx, req)
-			// The broker may have forwarded the request to a controller that has just lost
-			// leadership, so retry. If there is still no controller by the time an election should
-			// have finished, report the error to the user.
-			if refused = err == nil && notController(resp); refused && time.Since(began) < 5*time.Second {
-				return nil, notReady{fkerr.NotController.Code}
-			}
-			return resp, err
-		})
-	}
-	return a.try(call, a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
-		if a.active < 0 {
-			if err := a.discover(ctx); err != nil {
-				return nil, err
-			}
-		}
-		if a.active < 0 {
-			return nil, errNoNode
-		}
-		b, err := a.node(ctx, a.active)
-		if err != nil {
-			return nil, err
-		}
-		resp, err := b.Request(ctx, req)
-		if err == nil && schema.NotActive(resp) {
-			err = notReady{fkerr.NotController.Code}
-		}
-		if err != nil {
-			a.active = -1
-			return nil, err
-		}
-		return resp, nil
-	})
-}
-
-// notController also knows the refusals of brokers in ZooKeeper mode, which come for each topic.
-func notController(resp kmsg.Response) bool {
-	switch r := resp.(type) {
-	case *kmsg.DeleteTopicsResponse:
-		return len(r.Topics) > 0 && r.Topics[0].ErrorCode == fkerr.NotController.Code
-	case *kmsg.CreatePartitionsResponse:
-		return len(r.Topics) > 0 && r.Topics[0].ErrorCode == fkerr.NotController.Code
-	}
-	return schema.NotActive(resp)
 }
 
 // node returns a connection to the node with this id.

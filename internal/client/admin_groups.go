@@ -63,13 +63,15 @@ func (a *Admin) GroupCoordinator(call, group string, req kmsg.Request, codeOf fu
 // id.
 func (a *Admin) CoordinatorOf(call string, kind int8, key string, req kmsg.Request, codeOf func(kmsg.Response) int16) (kmsg.Response, Coordinator, error) {
 	var node Coordinator
+	finder := &anyNode{a: a}
 	resp, err := a.try(call, a.Timeout, func(ctx context.Context) (kmsg.Response, error) {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorType, find.CoordinatorKey, find.CoordinatorKeys = kind, key, []string{key}
-		found, err := find.RequestWith(ctx, seedRequester{a})
+		found, err := find.RequestWith(ctx, finder)
 		if err != nil {
 			return nil, err
 		}
+		finder.attempts = 0
 		code, text := found.ErrorCode, found.ErrorMessage
 		node = Coordinator{found.NodeID, found.Host, found.Port}
 		if len(found.Coordinators) > 0 {
@@ -84,13 +86,8 @@ func (a *Admin) CoordinatorOf(call string, kind int8, key string, req kmsg.Reque
 		if code != 0 {
 			return nil, CodeError(code, text)
 		}
-		b, err := a.node(ctx, node.ID)
+		got, err := a.send(ctx, node.ID, req)
 		if err != nil {
-			return nil, err
-		}
-		got, err := b.Request(ctx, req)
-		if err != nil {
-			delete(a.addrs, node.ID)
 			return nil, err
 		}
 		if code := codeOf(got); coordinatorMoved(code) {
@@ -281,8 +278,9 @@ func (a *Admin) GroupOffsets(id string, stable bool) (map[kafka.TopicPartition]C
 	}
 	resp := r.(*kmsg.OffsetFetchResponse)
 	out := map[kafka.TopicPartition]CommittedOffset{}
+	var unreadable error
 	add := func(topic string, partition int32, offset int64, epoch int32, code int16) {
-		if code == 0 && offset >= 0 {
+		if unreadable = cmp.Or(unreadable, OffsetError(code, nil)); code == 0 && offset >= 0 {
 			out[kafka.TopicPartition{Topic: topic, Partition: partition}] = CommittedOffset{offset, epoch}
 		}
 	}
@@ -295,7 +293,7 @@ func (a *Admin) GroupOffsets(id string, stable bool) (map[kafka.TopicPartition]C
 				add(t.Topic, p.Partition, p.Offset, p.LeaderEpoch, p.ErrorCode)
 			}
 		}
-		return out, nil
+		return out, unreadable
 	}
 	if err := CodeError(resp.ErrorCode, nil); err != nil {
 		return nil, err
@@ -305,7 +303,33 @@ func (a *Admin) GroupOffsets(id string, stable bool) (map[kafka.TopicPartition]C
 			add(t.Topic, p.Partition, p.Offset, p.LeaderEpoch, p.ErrorCode)
 		}
 	}
-	return out, nil
+	return out, unreadable
+}
+
+// OffsetError returns the error of a partition whose committed offset is unknown. To leave it out,
+// as the AdminClient does, would look as if it had none. A topic that is gone or that the user may
+// not see is no error.
+func OffsetError(code int16, text *string) error {
+	switch code {
+	case 0, kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicID.Code, kerr.TopicAuthorizationFailed.Code:
+		return nil
+	}
+	return CodeError(code, text)
+}
+
+// CheckCoordinators returns an error if a partition of a coordinators' topic has no leader. Lists
+// of groups or transactions then lack its entries, although every running broker has answered. It
+// can't find that out for a user who may not describe the topic.
+func (a *Admin) CheckCoordinators(topic string) error {
+	topics, err := a.TopicsOf("describeTopics", []kafka.TopicPartition{{Topic: topic}})
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if p.Leader < 0 {
+				return CodeError(kerr.CoordinatorNotAvailable.Code, new(fmt.Sprintf("%s-%d has no leader, so its entries are unknown. Start its brokers first.", topic, p.Partition)))
+			}
+		}
+	}
+	return err
 }
 
 // AlterGroupOffsets commits offsets for a group without members.

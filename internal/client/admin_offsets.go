@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 )
 
 // OffsetResult is the offset that ListOffsets found for a partition, or the error.
@@ -112,11 +113,14 @@ func (a *Admin) listOffsetsOnce(of []kafka.TopicPartition, timestamp int64, out 
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		r, err := a.Broker("listOffsets(api=LIST_OFFSETS)", leader, a.Timeout, req)
+		r, err := a.Leader(leader, req)
 		if err != nil {
 			for name, ids := range topics {
 				for _, p := range ids {
-					out[kafka.TopicPartition{Topic: name, Partition: p}] = OffsetResult{Err: err}
+					k := kafka.TopicPartition{Topic: name, Partition: p}
+					if out[k] = (OffsetResult{Err: err}); JavaCode(err) == kerr.NetworkException.Code {
+						again = append(again, k)
+					}
 				}
 			}
 			continue

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -73,27 +74,79 @@ func answeringBroker(t *testing.T, answer func(key int16) kmsg.Response, keys ..
 	return l.Addr().String()
 }
 
-// Brokers in ZooKeeper mode don't forward requests to their controller.
-func TestControllerAmongBrokers(t *testing.T) {
-	deleted := func(code int16) kmsg.Response {
-		return &kmsg.DeleteTopicsResponse{Topics: []kmsg.DeleteTopicsResponseTopic{{Topic: new("t"), ErrorCode: code}}}
+// twoBrokers returns a client whose bootstrap server is broker 1. That one answers only Metadata,
+// and names broker 2 as the controller. It leads t-0 until it has hung up once.
+func twoBrokers(t *testing.T, answer kmsg.Response, keys ...int16) *Admin {
+	t.Helper()
+	keys = append(keys, kmsg.Metadata.Int16(), answer.Key())
+	var ports [3]atomic.Int32
+	var leader atomic.Int32
+	leader.Store(1)
+	start := func(id int) string {
+		addr := answeringBroker(t, func(key int16) kmsg.Response {
+			switch {
+			case key == kmsg.Metadata.Int16():
+				return &kmsg.MetadataResponse{ControllerID: 2,
+					Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "127.0.0.1", Port: ports[1].Load()}, {NodeID: 2, Host: "127.0.0.1", Port: ports[2].Load()}},
+					Topics:  []kmsg.MetadataResponseTopic{{Topic: new("t"), Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: leader.Load()}}}}}
+			case id == 2:
+				return answer
+			case key == kmsg.DeleteTopics.Int16():
+				t.Error("a broker in migration mode would forward this request, and never answer")
+			}
+			leader.Store(2)
+			return nil
+		}, keys...)
+		ports[id].Store(int32(netip.MustParseAddrPort(addr).Port()))
+		return addr
 	}
-	keys := []int16{kmsg.Metadata.Int16(), kmsg.DeleteTopics.Int16()}
-	controller := netip.MustParseAddrPort(answeringBroker(t, func(int16) kmsg.Response { return deleted(0) }, keys...))
-	other := answeringBroker(t, func(key int16) kmsg.Response {
-		if key == kmsg.Metadata.Int16() {
-			return &kmsg.MetadataResponse{ControllerID: 2, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 2, Host: "127.0.0.1", Port: int32(controller.Port())}}}
+	start(2)
+	a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", start(1)}, {"request.timeout.ms", "5000"}, {"default.api.timeout.ms", "10000"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(a.Close)
+	return a
+}
+
+func TestRouting(t *testing.T) {
+	if err := twoBrokers(t, &kmsg.DeleteTopicsResponse{}).DeleteTopics([]string{"t"}); err != nil {
+		t.Errorf("to the controller in ZooKeeper mode: %v", err)
+	}
+	if _, err := twoBrokers(t, &kmsg.CreateACLsResponse{}, kmsg.DescribeQuorum.Int16()).Controller("createAcls", &kmsg.CreateACLsRequest{}); err != nil {
+		t.Errorf("to the controller in KRaft mode: %v", err)
+	}
+	if _, err := twoBrokers(t, &kmsg.DescribeConfigsResponse{}).Any("describeConfigs", &kmsg.DescribeConfigsRequest{}); err != nil {
+		t.Errorf("to any broker: %v", err)
+	}
+	tp := kafka.TopicPartition{Topic: "t"}
+	offsets := &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: 7}}}}}
+	if r := twoBrokers(t, offsets).ListOffsets([]kafka.TopicPartition{tp}, -1)[tp]; r.Offset != 7 {
+		t.Errorf("to the next leader: %+v", r)
+	}
+}
+
+// A reset would move a group to the end of a partition whose offset only could not be read.
+func TestUnreadableOffsetIsNotMissing(t *testing.T) {
+	var port atomic.Int32
+	addr := answeringBroker(t, func(key int16) kmsg.Response {
+		switch kmsg.Key(key) {
+		case kmsg.Metadata:
+			return &kmsg.MetadataResponse{Brokers: []kmsg.MetadataResponseBroker{{Host: "127.0.0.1", Port: port.Load()}}}
+		case kmsg.FindCoordinator:
+			return &kmsg.FindCoordinatorResponse{}
 		}
-		return deleted(kerr.NotController.Code)
-	}, keys...)
-	a, err := NewAdmin(t.Context(), io.Discard, []Property{{Key: "bootstrap.servers", Value: other}})
+		return &kmsg.OffsetFetchResponse{Topics: []kmsg.OffsetFetchResponseTopic{{Topic: "t",
+			Partitions: []kmsg.OffsetFetchResponseTopicPartition{{Offset: -1, ErrorCode: kerr.UnknownServerError.Code}}}}}
+	}, kmsg.Metadata.Int16(), kmsg.FindCoordinator.Int16(), kmsg.OffsetFetch.Int16())
+	port.Store(int32(netip.MustParseAddrPort(addr).Port()))
+	a, err := NewAdmin(t.Context(), io.Discard, []Property{{"bootstrap.servers", addr}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	resp, err := a.Controller("deleteTopics", &kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}})
-	if err != nil || resp.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode != 0 {
-		t.Errorf("got %+v, %v", resp, err)
+	if offsets, err := a.GroupOffsets("g", false); JavaCode(err) != kerr.UnknownServerError.Code {
+		t.Errorf("got %v, %v", offsets, err)
 	}
 }
 

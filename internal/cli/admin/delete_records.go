@@ -244,8 +244,11 @@ func deleteOnce(a *client.Admin, keys []kafka.TopicPartition, offsets map[kafka.
 			p.Partition, p.Offset = k.Partition, offsets[k]
 			req.Topics[n].Partitions = append(req.Topics[n].Partitions, p)
 		}
-		r, err := a.Broker("deleteRecords(api=DELETE_RECORDS)", leader, a.Timeout, req)
-		if err != nil {
+		r, err := a.Leader(leader, req)
+		if retriableLeader[client.JavaCode(err)] {
+			again = append(again, list...)
+			continue
+		} else if err != nil {
 			fail(list, err)
 			continue
 		}

@@ -175,7 +175,31 @@ type producerState = kmsg.DescribeProducersResponseTopicPartitionActiveProducer
 
 // partitionProducers requests the active producers of partitions from a broker or from the
 // partitions' leaders if broker is negative.
-func partitionProducers(a *client.Admin, broker int32, keys []kafka.TopicPartition) (map[kafka.TopicPartition][]producerState, error) {
+func partitionProducers(a *client.Admin, broker int32, keys []kafka.TopicPartition) (out map[kafka.TopicPartition][]producerState, err error) {
+	if broker >= 0 {
+		return askProducers(a, broker, keys)
+	}
+	err = followLeaders(a, func() error { out, err = askProducers(a, broker, keys); return err })
+	return out, err
+}
+
+// followLeaders repeats an attempt that looks up leaders, while these move or don't answer.
+func followLeaders(a *client.Admin, attempt func() error) error {
+	for deadline := time.Now().Add(a.Timeout); ; {
+		err := attempt()
+		if !retriableLeader[client.JavaCode(err)] || time.Now().After(deadline) || client.Sleep(a.Context, 100*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+func askProducers(a *client.Admin, broker int32, keys []kafka.TopicPartition) (map[kafka.TopicPartition][]producerState, error) {
+	send := a.Leader
+	if broker >= 0 {
+		send = func(id int32, req kmsg.Request) (kmsg.Response, error) {
+			return a.Broker("describeProducers", id, a.Timeout, req)
+		}
+	}
 	byBroker := map[int32][]kafka.TopicPartition{}
 	if broker >= 0 {
 		byBroker[broker] = keys
@@ -194,7 +218,7 @@ func partitionProducers(a *client.Admin, broker int32, keys []kafka.TopicPartiti
 		client.ByTopic(keys, func(topic string, partitions []int32) {
 			req.Topics = append(req.Topics, kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: partitions})
 		})
-		r, err := a.Broker("describeProducers", id, a.Timeout, req)
+		r, err := send(id, req)
 		if err != nil {
 			return nil, err
 		}
@@ -290,7 +314,10 @@ func abortTransaction(a *client.Admin, n *tool.Namespace) error {
 	}
 	// A producer without a marker yet has coordinator epoch -1, but a real coordinator's epoch is
 	// at least 0.
-	if err := abortHanging(a, k, p.ProducerID, int16(p.ProducerEpoch), max(p.CoordinatorEpoch, 0)); err != nil {
+	abort := func() error {
+		return abortHanging(a, k, p.ProducerID, int16(p.ProducerEpoch), max(p.CoordinatorEpoch, 0))
+	}
+	if err := followLeaders(a, abort); err != nil {
 		return tool.Terse(fmt.Sprintf("Failed to abort transaction AbortTransactionSpec(topicPartition=%s, producerId=%d, producerEpoch=%d, coordinatorEpoch=%d): %s%s",
 			k, p.ProducerID, p.ProducerEpoch, max(p.CoordinatorEpoch, 0), err.Error(), debugHint))
 	}
@@ -308,7 +335,7 @@ func abortHanging(a *client.Admin, k kafka.TopicPartition, producer int64, epoch
 	m.ProducerID, m.ProducerEpoch, m.CoordinatorEpoch, m.Committed = producer, epoch, coordinatorEpoch, false
 	m.Topics = []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: k.Topic, Partitions: []int32{k.Partition}}}
 	req.Markers = []kmsg.WriteTxnMarkersRequestMarker{m}
-	r, err := a.Broker("abortTransaction", leader, a.Timeout, req)
+	r, err := a.Leader(leader, req)
 	if err != nil {
 		return err
 	}
@@ -449,6 +476,9 @@ func hangingProducers(a *client.Admin, open []openTransaction) ([]openTransactio
 	slices.Sort(req.ProducerIDFilters)
 	req.ProducerIDFilters = slices.Compact(req.ProducerIDFilters)
 	listed, err := a.ListTransactions(req)
+	if err == nil { // or the user might abort a transaction that its coordinator has committed
+		err = a.CheckCoordinators("__transaction_state")
+	}
 	if err != nil {
 		return nil, tool.Tersef("Failed to list transactions for %d producers: %s%s", len(req.ProducerIDFilters), err.Error(), debugHint)
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"io"
 	"strconv"
 	"strings"
 	"testing"
@@ -58,6 +59,20 @@ func TestHangingTransaction(t *testing.T) {
 		t.Errorf("still hangs:\n%s", out)
 	}
 	v.Expect("None", RunTransactions, "describe-producers", "--topic", "a", "--partition", "0")
+}
+
+// Aborting a transaction that only seems to hang may undo a part of a committed one.
+func TestNothingHangsWithoutItsCoordinator(t *testing.T) {
+	v := clitest.Start(t, "transaction.state.log.num.partitions=2", "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=100")
+	v.CreateHalfOffline("__transaction_state")
+	a, err := client.NewAdmin(t.Context(), io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	if hanging, err := hangingProducers(a, []openTransaction{{}}); err == nil || !strings.Contains(err.Error(), "__transaction_state-1 has no leader") {
+		t.Errorf("got %v, %v", hanging, err)
+	}
 }
 
 // Where Kafka's message doesn't name the cause, a log line should.

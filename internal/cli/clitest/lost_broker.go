@@ -97,3 +97,20 @@ func (b *LostBroker) End() {
 		c.Close()
 	}
 }
+
+// CreateHalfOffline creates a topic whose partition 0 is on the node, and whose partition 1 has no
+// leader.
+func (v *Node) CreateHalfOffline(topic string) {
+	v.T.Helper()
+	lost := v.AddBroker(2)
+	v.create(kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{2}}}})
+	lost.End()
+	ctx, cancel := context.WithTimeout(v.T.Context(), time.Minute)
+	defer cancel()
+	for !v.node.Image().Broker(2).Fenced {
+		if <-time.After(time.Millisecond); ctx.Err() != nil {
+			v.T.Fatal("broker 2 was not fenced")
+		}
+	}
+}

@@ -141,20 +141,26 @@ func (v *Node) Expect(want string, run func(*tool.Env) int, args ...string) stri
 // key=value.
 func (v *Node) Create(topic string, configs ...string) {
 	v.T.Helper()
+	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}
+	for _, c := range configs {
+		key, value, _ := strings.Cut(c, "=")
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}
+	v.create(t)
+}
+
+func (v *Node) create(t kmsg.CreateTopicsRequestTopic) {
+	v.T.Helper()
 	a, err := client.NewAdmin(v.T.Context(), io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}})
 	if err != nil {
 		v.T.Fatal(err)
 	}
 	defer a.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}}
-	for _, c := range configs {
-		key, value, _ := strings.Cut(c, "=")
-		req.Topics[0].Configs = append(req.Topics[0].Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
-	}
+	req.Topics = []kmsg.CreateTopicsRequestTopic{t}
 	resp, err := a.Controller("createTopics", req)
 	if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
-		v.T.Fatalf("create %s: %v, %+v", topic, err, resp)
+		v.T.Fatalf("create %s: %v, %+v", t.Topic, err, resp)
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 
 type sharePosition = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 
-// positions returns a group's partitions. Like the AdminClient, it omits those with an error.
+// positions returns a group's partitions. Like the AdminClient, it omits those with an error, but
+// not for a reset, which would move them to the end.
 func (g *shareGroups) positions(id string) (map[kafka.TopicPartition]sharePosition, error) {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}}
 	resp, _, err := askGroup(g.admin, "listShareGroupOffsets", id, req, func(r *kmsg.DescribeShareGroupOffsetsResponse) (int16, *string) {
@@ -29,7 +30,9 @@ func (g *shareGroups) positions(id string) (map[kafka.TopicPartition]sharePositi
 	out := map[kafka.TopicPartition]sharePosition{}
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
-			if p.ErrorCode == 0 {
+			if err := client.OffsetError(p.ErrorCode, p.ErrorMessage); err != nil && g.Has(g.reset) {
+				return nil, err
+			} else if p.ErrorCode == 0 {
 				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p
 			}
 		}

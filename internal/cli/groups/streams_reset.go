@@ -245,6 +245,9 @@ func (r *streamsReset) spareOthers(topics []string) ([]string, error) {
 		return nil, nil
 	}
 	groups, err := r.admin.ListGroups(nil, nil)
+	if err == nil {
+		err = r.admin.CheckCoordinators("__consumer_offsets")
+	}
 	if err != nil {
 		return nil, client.ExecutionError(err)
 	}

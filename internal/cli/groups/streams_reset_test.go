@@ -124,6 +124,17 @@ func TestStreamsResetSparesOtherApplications(t *testing.T) {
 	f(0, "Deleting specified internal topics [app-v2-s-changelog]\nDone.", "--internal-topics", "app-v2-s-changelog")
 }
 
+// The group of another application may be in the partition that is offline.
+func TestStreamsResetNeedsAllCoordinators(t *testing.T) {
+	v := clitest.Start(t, "offsets.topic.num.partitions=2", "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=100")
+	v.Create("b-v2-s-changelog")
+	v.CreateHalfOffline("__consumer_offsets")
+	status, out := v.Run(t.Context(), RunStreamsReset, nil, "--application-id", "b") // in partition 0
+	if status == 0 || !strings.Contains(out, "__consumer_offsets-1 has no leader") || v.Image().Topic("b-v2-s-changelog") == nil {
+		t.Errorf("status %d: %s", status, out)
+	}
+}
+
 func TestStreamsResetWithStreamsProtocol(t *testing.T) {
 	v := clitest.Start(t, "offsets.topic.num.partitions=1", "group.streams.session.timeout.ms=600000", "group.streams.max.session.timeout.ms=600000")
 	for _, name := range []string{"app-r-repartition", "app-s-changelog", "foreign-changelog", "in"} {
