@@ -42,17 +42,19 @@ func (s settings) has(key string) bool {
 	return ok
 }
 
-func (c *command) settingsOf(b zktree.Broker) (settings, error) {
+// settingsOf returns all settings, and those that come from the broker's file. The copy doesn't
+// bring these to the controllers.
+func (c *command) settingsOf(b zktree.Broker) (s, inFile settings, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.ID)}}
 	resp, err := c.askBroker(b, req)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	s := settings{}
+	s, inFile = settings{}, settings{}
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 		if err := kerr.ForCode(r.ErrorCode); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, e := range r.Configs {
 			if e.Value != nil && *e.Value != "" {
@@ -60,9 +62,12 @@ func (c *command) settingsOf(b zktree.Broker) (settings, error) {
 			} else if e.IsSensitive && e.Source != kmsg.ConfigSourceDefaultConfig {
 				s[e.Name] = ""
 			}
+			if s.has(e.Name) && e.Source == kmsg.ConfigSourceStaticBrokerConfig {
+				inFile[e.Name] = s[e.Name]
+			}
 		}
 	}
-	return s, nil
+	return s, inFile, nil
 }
 
 // follows returns an error unless a broker takes the given one for the controller.

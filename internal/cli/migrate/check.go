@@ -41,7 +41,7 @@ type checker struct {
 	BrokerLines []string `json:"brokerLines,omitempty"` // for the file of each broker
 
 	version   metadata.Version // the brokers' inter.broker.protocol.version, or 0 if it is unknown
-	protocols string           // a broker's listener.security.protocol.map, or ""
+	protocols string           // all brokers' listener.security.protocol.map, or ""
 	formatted bool
 }
 
@@ -106,7 +106,7 @@ func (k *checker) checkFile() bool {
 		k.block("%v. The controllers need the settings with which the brokers connect to each other", err)
 	}
 	superUsers, _ := f.Static("super.users")
-	if everyone, _ := f.Static("allow.everyone.if.no.acl.found"); f.AuthorizerClassName() != "" && superUsers == "" && !strings.EqualFold(everyone, "true") {
+	if everyone, _ := f.Static(everyoneKey); f.AuthorizerClassName() != "" && superUsers == "" && !strings.EqualFold(everyone, "true") {
 		k.block("The controllers have no ACLs before the copy, so their authorizer would refuse every node. List the principals of the brokers and controllers in super.users")
 	}
 	if err := k.openZooKeeper(); err != nil {
@@ -204,8 +204,8 @@ func (k *checker) checkTopicConfigs(image *metadata.Image) {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(topics)) {
-		k.note("Highwater doesn't accept %s as it is set for %s, such as %s. The copy keeps it for Kafka's brokers, but it can't be set again, "+
-			"also not for a new topic. Delete it before you replace the brokers", key, tool.Many(len(topics[key]), "topic"), topics[key][0])
+		k.note("Highwater doesn't accept %s as it is set for %s, such as %s. The copy keeps it, and it blocks no other change. "+
+			"But it can't be set again, also not for a new topic. docs/operations/takeover.md says what Highwater's brokers do with it", key, tool.Many(len(topics[key]), "topic"), topics[key][0])
 	}
 }
 
@@ -224,6 +224,9 @@ func (k *checker) checkDirectory(control zktree.Control) error {
 		if image, err = bootstrapImage(dir); err != nil {
 			return err
 		}
+	case image.ZkMigration() != metadata.PreMigration && len(absentBrokers(image, control)) > 0:
+		return fmt.Errorf("the metadata log in %s has %s in KRaft mode, without a session in ZooKeeper. It may be the only copy of the cluster's present metadata, "+
+			"so keep it. If the cluster has gone back to ZooKeeper, start these brokers, and check again", dir, named(absentBrokers(image, control)))
 	case image.ZkMigration() == metadata.NoMigration:
 		return fmt.Errorf("the metadata log in %s was begun without %s; empty the directories of all controllers", dir, migrationKey)
 	case image.ZkMigration() != metadata.PreMigration:
@@ -235,6 +238,17 @@ func (k *checker) checkDirectory(control zktree.Control) error {
 			dir, v, k.version, k.version)
 	}
 	return nil
+}
+
+// absentBrokers returns the brokers that a log has in KRaft mode, and that don't run in ZooKeeper
+// mode now.
+func absentBrokers(image *metadata.Image, control zktree.Control) (ids []kafka.BrokerID) {
+	for b := range image.Brokers() {
+		if !b.MigratingZk && !control.Runs(b.ID) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
 }
 
 // bootstrapImage returns what kafka-storage has written to a directory. It may be empty.

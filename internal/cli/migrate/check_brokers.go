@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
@@ -23,7 +24,8 @@ type finding struct {
 // examined is what check has learned about one broker.
 type examined struct {
 	findings []finding
-	settings settings         // nil if they are unknown
+	settings settings // nil if they are unknown
+	inFile   settings
 	version  metadata.Version // 0 if it is unknown or unfit
 }
 
@@ -36,6 +38,7 @@ func (k *checker) checkBrokers(brokers []zktree.Broker) {
 		return
 	}
 	var order []finding
+	protocols := map[string]bool{}
 	found, versions := map[finding][]kafka.BrokerID{}, map[metadata.Version][]kafka.BrokerID{}
 	for i, e := range askAll(brokers, k.examine) {
 		for _, f := range e.findings {
@@ -47,7 +50,10 @@ func (k *checker) checkBrokers(brokers []zktree.Broker) {
 		if e.version != 0 {
 			versions[e.version] = append(versions[e.version], brokers[i].ID)
 		}
-		k.protocols = cmp.Or(k.protocols, e.settings["listener.security.protocol.map"])
+		protocols[e.settings["listener.security.protocol.map"]] = true
+	}
+	if len(protocols) == 1 { // otherwise one line for all might change a listener's security
+		k.protocols = slices.Collect(maps.Keys(protocols))[0]
 	}
 	for _, f := range order {
 		if f.blocks {
@@ -77,7 +83,7 @@ func (k *checker) examine(b zktree.Broker) (e examined) {
 	}
 	migrates, err := k.migrates(b)
 	if err == nil {
-		e.settings, err = k.settingsOf(b)
+		e.settings, e.inFile, err = k.settingsOf(b)
 	}
 	if migrates {
 		e.add(false, "%s is true already", migrationKey)
@@ -85,7 +91,8 @@ func (k *checker) examine(b zktree.Broker) (e examined) {
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		e.add(false, "the controllers may not read the settings, so these are unchecked. They need ClusterAction there, and this check DescribeConfigs. "+
-			"inter.broker.protocol.version must be 3.6 to 3.9, and the same on all brokers")
+			"inter.broker.protocol.version must be 3.6 to 3.9, and the same on all brokers. "+
+			"Copy the settings that docs/operations/migration.md lists")
 	case err != nil:
 		e.add(true, "the controller's requests to the listener %s would fail: %v", listener, err)
 	default:
@@ -116,29 +123,87 @@ func (k *checker) examineSettings(e *examined, id kafka.BrokerID) {
 	} else if class != "" && k.file.AuthorizerClassName() == "" {
 		e.add(false, "there is an authorizer, but %s has none. The controllers would not check the requests that brokers pass on", k.path)
 	}
-	// In ZooKeeper mode, the broker that is the controller applies these.
-	for _, ours := range []struct {
-		key   string
-		value any
-	}{
-		{"num.partitions", k.file.NumPartitions()}, {"default.replication.factor", k.file.DefaultReplicationFactor()},
-		{"unclean.leader.election.enable", k.file.UncleanLeaderElectionEnable()}, {"auto.leader.rebalance.enable", k.file.AutoLeaderRebalanceEnable()},
-		{"delete.topic.enable", k.file.DeleteTopicEnable()},
-	} {
-		if theirs, ok := s[ours.key]; ok && !strings.EqualFold(theirs, fmt.Sprint(ours.value)) {
-			e.add(false, "%s is %s, but from the copy on, the controllers' value %v counts. Set it in %s", ours.key, theirs, ours.value, k.path)
+	k.examineControllerSettings(e)
+	k.examineHiddenSettings(e)
+}
+
+// controllerKeys are applied by the broker that is the controller, or that gets the request. From
+// the copy on, the controllers apply their own values. The guide has the same list.
+var controllerKeys = []string{
+	"num.partitions", "default.replication.factor", "delete.topic.enable", "min.insync.replicas",
+	"unclean.leader.election.enable", "unclean.leader.election.interval.ms",
+	"auto.leader.rebalance.enable", "leader.imbalance.check.interval.seconds",
+	"delegation.token.max.lifetime.ms", "delegation.token.expiry.time.ms", "delegation.token.expiry.check.interval.ms",
+	"controller.quota.window.num", "controller.quota.window.size.seconds",
+	"ssl.principal.mapping.rules", "sasl.kerberos.principal.to.local.rules",
+}
+
+// lostKeys are like controllerKeys, but the controllers have nothing with the same name.
+var lostKeys = []struct{ key, text string }{
+	{"create.topic.policy.class.name", cannotLoad}, {"alter.config.policy.class.name", cannotLoad},
+	{"principal.builder.class", cannotLoad}, {"client.quota.callback.class", cannotLoad},
+	{"remote.log.storage.system.enable", "The controllers have no tiered storage, so from the copy on, no topic can begin to use it"},
+	{"leader.imbalance.per.broker.percentage", "From the copy on, leaders go back to their preferred brokers at any imbalance"},
+	{"zookeeper.session.timeout.ms", "From the copy on, the controllers' broker.session.timeout.ms decides when a broker has failed"},
+}
+
+const cannotLoad = "From the copy on, the controllers decide, and they cannot load it"
+
+func (k *checker) examineControllerSettings(e *examined) {
+	differs := func(key string) (ours string, _ bool) {
+		ours, given := k.file.Static(key)
+		if known := config.BrokerTable.Lookup(key); known != nil && !given {
+			ours = known.Default
+		}
+		return ours, e.inFile.has(key) && !strings.EqualFold(e.inFile[key], strings.TrimSpace(ours))
+	}
+	for _, key := range controllerKeys {
+		// The controllers' file may also have a key that the broker leaves at its default.
+		ours, other := differs(key)
+		if _, given := k.file.Static(key); other || given && e.settings.has(key) && !strings.EqualFold(e.settings[key], strings.TrimSpace(ours)) {
+			e.add(false, "%s is %s, but from the copy on, the controllers' value %v counts. Set it in %s", key, e.settings[key], ours, k.path)
 		}
 	}
-	for _, key := range []string{"create.topic.policy.class.name", "alter.config.policy.class.name"} {
-		if s.has(key) {
-			e.add(false, "%s is set. From the copy on, the controllers decide, and they cannot load it", key)
+	for _, lost := range lostKeys {
+		if _, other := differs(lost.key); other {
+			e.add(false, "%s is set. %s", lost.key, lost.text)
 		}
 	}
-	for _, key := range []string{"password.encoder.secret", "delegation.token.secret.key"} {
-		if ours, _ := k.file.Static(key); ours == "" && s.has(key) {
-			e.add(false, "%s is set. Give the controllers the same value", key)
+	var defaults []string
+	for _, key := range config.TopicTable.Keys {
+		for _, s := range key.Synonyms {
+			if _, other := differs(s.Name); other && !slices.Contains(controllerKeys, s.Name) {
+				defaults = append(defaults, s.Name+"="+e.inFile[s.Name])
+			}
 		}
+	}
+	if len(defaults) > 0 {
+		e.add(false, "the defaults for topics include %s. They stay in force, but the controllers check and report the configs of a new topic with their own. Set them in %s",
+			strings.Join(defaults, ", "), k.path)
 	}
 }
+
+// examineHiddenSettings is about the keys whose values a broker doesn't reveal.
+func (k *checker) examineHiddenSettings(e *examined) {
+	for _, pair := range [][2]string{{"password.encoder.secret", "password.encoder.secret"},
+		{"delegation.token.secret.key", "delegation.token.secret.key"}, {"delegation.token.master.key", "delegation.token.secret.key"}} {
+		if ours, _ := k.file.Static(pair[1]); e.settings.has(pair[0]) && ours == "" {
+			e.add(false, "%s is set. Give the controllers the same value, as %s", pair[0], pair[1])
+		} else if e.settings.has(pair[0]) && pair[0] != pair[1] {
+			e.add(false, "%s is set. The controllers' %s must have the same value", pair[0], pair[1])
+		}
+	}
+	for _, key := range []string{"super.users", everyoneKey} {
+		if e.settings.has(key) {
+			e.add(false, "%s is set, to a value that brokers don't reveal. From the copy on, the controllers decide who may change topics, configs and ACLs. "+
+				"Copy it from the broker's file to %s", key, k.path)
+		}
+	}
+	if ours, _ := k.file.Static(everyoneKey); strings.EqualFold(ours, "true") && e.settings.has("authorizer.class.name") && !e.settings.has(everyoneKey) {
+		e.add(false, "%s is not set, but it is true in %s. From the copy on, everybody could change what has no ACL. Use super.users instead", everyoneKey, k.path)
+	}
+}
+
+const everyoneKey = "allow.everyone.if.no.acl.found"
 
 const aclAuthorizer = "kafka.security.authorizer.AclAuthorizer"

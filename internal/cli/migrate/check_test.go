@@ -1,10 +1,14 @@
 package migrate
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
 func TestCheck(t *testing.T) {
@@ -63,8 +67,54 @@ func TestCheck(t *testing.T) {
 	f("mixed", onBroker(ibp, "3.7"), 1, "3.7-IV4 on broker 2, and 3.9-IV0 on brokers 1, 3")
 	f("disks", func(c *cluster) { c.brokers[2].settings = map[string]string{ibp: "3.6", "log.dirs": "/a,/b"} }, 1, "several log.dirs")
 	f("a default", onBroker("delete.topic.enable", "false"), 0, "On broker 2: delete.topic.enable is false, but")
+	for key, value := range map[string]string{
+		"allow.everyone.if.no.acl.found": "", "principal.builder.class": "my.Builder", "client.quota.callback.class": "my.Quotas",
+		"num.partitions": "7", "default.replication.factor": "7", "min.insync.replicas": "2", "unclean.leader.election.enable": "true",
+		"unclean.leader.election.interval.ms": "7", "auto.leader.rebalance.enable": "false", "leader.imbalance.check.interval.seconds": "7",
+		"leader.imbalance.per.broker.percentage": "7", "delegation.token.max.lifetime.ms": "7", "delegation.token.expiry.time.ms": "7",
+		"delegation.token.expiry.check.interval.ms": "7", "delegation.token.master.key": "", "controller.quota.window.num": "7",
+		"controller.quota.window.size.seconds": "7", "zookeeper.session.timeout.ms": "7", "remote.log.storage.system.enable": "true",
+		"log.retention.hours": "7", "log.cleaner.max.compaction.lag.ms": "7", "super.users": "",
+	} {
+		f(key, onBroker(key, value), 0, "On broker 2: ", key)
+	}
+	test(t, "the same values", beforeTree, func(c *cluster) {
+		for key, value := range map[string]string{"min.insync.replicas": "2", "log.retention.hours": "7", "delete.topic.enable": "false"} {
+			c.file[key], c.brokers[2].settings[key] = value, value
+		}
+		c.run("check FILE --json", 0, `"notes":[]`)
+	})
+	f("only the controllers allow everyone", func(c *cluster) {
+		c.file["allow.everyone.if.no.acl.found"], c.brokers[2].settings["authorizer.class.name"] = "true", aclAuthorizer
+	}, 0, "On broker 2: allow.everyone.if.no.acl.found is not set")
+	// One line for all would turn TLS off on a broker.
+	f("different maps", func(c *cluster) {
+		c.brokers[1].settings["listener.security.protocol.map"] = "INTERNAL:PLAINTEXT,OUTSIDE:PLAINTEXT"
+		c.brokers[2].settings["listener.security.protocol.map"] = "INTERNAL:PLAINTEXT,OUTSIDE:SSL"
+	}, 0, "listener.security.protocol.map=…,CONTROLLER:PLAINTEXT")
+	for _, state := range []metadata.ZkMigration{metadata.NoMigration, metadata.Migrating, metadata.PostMigration} {
+		test(t, "the log may be in use", beforeTree, func(c *cluster) {
+			c.beginLog(metadata.LastZkVersion, state)
+			c.append(&schema.RegisterBrokerRecord{BrokerID: 2})
+			delete(c.tree, "/brokers/ids/2")
+			if out := c.run("check FILE", 1, "may be the only copy"); strings.Contains(out, "empty the") {
+				c.t.Error(out)
+			}
+		})
+	}
 	f("a policy", onBroker("create.topic.policy.class.name", "my.Policy"), 0, "cannot load it")
 	f("generated id", onBroker("broker.id", "-1"), 0, "broker.id=2")
+
+	guide := string(fixture.Read(t, "../docs/operations/migration.md"))
+	keys := append(slices.Clone(controllerKeys), everyoneKey)
+	for _, lost := range lostKeys {
+		keys = append(keys, lost.key)
+	}
+	for _, key := range keys {
+		if !strings.Contains(guide, "`"+key+"`") {
+			t.Errorf("the guide lacks %s", key)
+		}
+	}
 
 	test(t, "json", beforeTree, func(c *cluster) {
 		c.run("check FILE --json", 0, `{"ready":true,"clusterId":"`+clusterID+`","releaseVersion":"3.9-IV0","blockers":[],"notes":[],"commands":[`)

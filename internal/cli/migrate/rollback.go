@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -145,7 +146,13 @@ func (r *rollback) askForRelease(active *answer, control zktree.Control) error {
 	case id != "" && id != control.ClusterID:
 		return fmt.Errorf("the controllers belong to the cluster %s, but ZooKeeper has the cluster %s; correct zookeeper.connect in %s", id, control.ClusterID, r.path)
 	case released(control):
-		return nil
+		// Somebody may have deleted the claim by hand.
+		left := slices.DeleteFunc(slices.Clone(s.KRaftBrokers), func(id kafka.BrokerID) bool { return control.Runs(id) || slices.Contains(s.Fenced, id) })
+		if len(left) == 0 || r.Has(r.force) {
+			return nil
+		}
+		return &outcome{Text: "ZooKeeper has the cluster back, but some brokers are still in KRaft mode: " + named(left) + ".",
+			Next: "Restart them with their files from before the migration. " + again + " If one is down for good, --force leaves it out."}
 	case slices.ContainsFunc(s.Waiting, func(w migration.Wait) bool {
 		return w.Reason == migration.ForController || w.Reason == migration.ForOtherQuorum
 	}):
@@ -206,6 +213,7 @@ func (r *rollback) toMigrationMode(brokers []kafka.BrokerID, version, next strin
 // releaseAlone removes the claim of controllers that are stopped.
 func (r *rollback) releaseAlone(q quorum, control zktree.Control, image *metadata.Image) error {
 	const stopThem = "Stop all controllers, or run this command without --controllers-stopped."
+	silent := slices.DeleteFunc(slices.Clone(q), func(a answer) bool { return !a.unreachable() || errors.Is(a.err, syscall.ECONNREFUSED) })
 	// --force gets past a proxy that accepts connections for a stopped controller.
 	if q = slices.DeleteFunc(q, func(a answer) bool { return a.unreachable() || a.response == nil && r.Has(r.force) }); len(q) > 0 {
 		return &outcome{Text: "Not all controllers are stopped: these addresses accept connections.", Details: q.lines(), Next: stopThem}
@@ -226,6 +234,14 @@ func (r *rollback) releaseAlone(q quorum, control zktree.Control, image *metadat
 		if err := r.checkNothingIsLost(control, image); err != nil {
 			return err
 		}
+	}
+	// Only a refused connection shows that a controller is stopped. The operator may know more.
+	if len(silent) > 0 && control.Controller.KRaft() && !r.Has(r.force) {
+		const unknown = "Controllers may still run behind these addresses, and have changes that ZooKeeper lacks:"
+		if r.Has(r.yes) || r.Has(r.json) {
+			return &outcome{Text: unknown, Details: silent.lines(), Next: "Make sure that they are stopped. Then run this command without --yes and --json, and answer its question."}
+		}
+		r.sayList(unknown, silent.lines())
 	}
 	nodes := zktree.MigrationPath
 	if control.Controller.KRaft() {
@@ -262,13 +278,7 @@ func (r *rollback) checkNothingIsLost(control zktree.Control, image *metadata.Im
 		r.say("%s has no copy of ZooKeeper, so the two sides cannot be compared.", r.file.MetadataLogDir)
 		return nil
 	}
-	var inKRaft []kafka.BrokerID
-	for b := range image.Brokers() {
-		if !b.MigratingZk && !control.Runs(b.ID) {
-			inKRaft = append(inKRaft, b.ID)
-		}
-	}
-	if len(inKRaft) > 0 {
+	if inKRaft := absentBrokers(image, control); len(inKRaft) > 0 {
 		return r.toMigrationMode(inKRaft, image.MetadataVersion().String(), "Start the controllers, restart these brokers one at a time, and run this command "+
 			"without --controllers-stopped. If the controllers are lost, stop these brokers, use --force, and start them in plain ZooKeeper mode.")
 	}

@@ -1,6 +1,8 @@
 package migrate
 
 import (
+	"net"
+	"os"
 	"strings"
 	"testing"
 
@@ -88,6 +90,12 @@ func TestRollbackWithControllers(t *testing.T) {
 		c.refuses(running, "brokers 2, 3", "broker.id=3", migrationKey+"=true", "zookeeper.connect=zk:2181/kafka", "inter.broker.protocol.version=3.9-IV0", "AclAuthorizer")
 		c.refuses(running+" --force", "first: broker 2.")
 	})
+	f("the claim was deleted by hand", migration.Status{Step: migration.Syncing, KRaftBrokers: []kafka.BrokerID{2}}, func(c *cluster) {
+		c.set("/controller", `{"brokerid":1,"kraftControllerEpoch":-1}`)
+		delete(c.tree, "/migration")
+		delete(c.tree, "/brokers/ids/2")
+		c.refuses(running, "still in KRaft mode: broker 2")
+	})
 	f("before the copy", migration.Status{Step: migration.Waiting}, func(c *cluster) { c.refuses(running, "Stop all controllers") })
 	f("a leader without the flag", migration.Status{Step: migration.Syncing, Waiting: []migration.Wait{{Reason: migration.ForController}}}, func(c *cluster) {
 		c.refuses(running, "cannot hand the cluster over")
@@ -119,6 +127,12 @@ func TestRollbackWithoutControllers(t *testing.T) {
 		c.refuses(stopped+" --force", "Controller 3003 at c:9093 answers")
 		c.controllers[3] = migration.Status{}
 		c.refuses(stopped, "the login was refused")
+	})
+	f("no answer is no proof", func(c *cluster) {
+		c.dialError = &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
+		c.refuses(stopped, "may still run", "c:9091")
+		c.input = "y\n"
+		c.goesBack("rollback FILE --controllers-stopped", "may still run")
 	})
 	f("one writes", func(c *cluster) {
 		c.onRead = func() { c.set("/migration", string(c.tree["/migration"].Data)) }

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -57,7 +59,8 @@ type cluster struct {
 
 	controllers  map[int]migration.Status // those that run, by last digit
 	onStatus     func()
-	unregistered bool // as at metadata.version 3.6
+	dialError    error // of the other controllers; nil means errRefused
+	unregistered bool  // as at metadata.version 3.6
 	brokers      map[int]*broker
 	security     []peer.Security
 }
@@ -182,7 +185,7 @@ func (c *cluster) control() zktree.Control {
 	return control
 }
 
-var errRefused = &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+var errRefused = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 
 func (c *cluster) Request(_ context.Context, to peer.Endpoint, req kmsg.Request) (kmsg.Response, error) {
 	c.mu.Lock()
@@ -194,7 +197,7 @@ func (c *cluster) Request(_ context.Context, to peer.Endpoint, req kmsg.Request)
 		}
 		s, runs := c.controllers[i]
 		if !runs {
-			return nil, errRefused
+			return nil, cmp.Or(c.dialError, error(errRefused))
 		} else if s.Step == "" {
 			return nil, errors.New("the login was refused")
 		}
@@ -225,7 +228,7 @@ func (c *cluster) Request(_ context.Context, to peer.Endpoint, req kmsg.Request)
 	}
 	r := kmsg.DescribeConfigsResponseResource{ErrorCode: b.code}
 	for key, value := range b.settings {
-		r.Configs = append(r.Configs, kmsg.DescribeConfigsResponseResourceConfig{Name: key, Value: &value})
+		r.Configs = append(r.Configs, kmsg.DescribeConfigsResponseResourceConfig{Name: key, Value: &value, IsSensitive: value == "", Source: kmsg.ConfigSourceStaticBrokerConfig})
 	}
 	return &kmsg.DescribeConfigsResponse{Resources: []kmsg.DescribeConfigsResponseResource{r}}, nil
 }

@@ -215,6 +215,9 @@ func (d *Driver) look() {
 		switch {
 		case err != nil:
 			d.pause(now, waitFor(ForZooKeeper, kafka.NoBroker, "%v", err))
+		case control.ClusterID != d.opt.ClusterID && copied: // the log may be the only valid copy
+			d.pause(now, waitFor(ForZooKeeper, kafka.NoBroker, "ZooKeeper has the cluster %q, but the controllers have the metadata of %q. "+
+				"Correct zookeeper.connect, and keep their directories.", control.ClusterID, d.opt.ClusterID))
 		case control.ClusterID != d.opt.ClusterID:
 			d.pause(now, waitFor(ForZooKeeper, kafka.NoBroker, "ZooKeeper has the cluster %q, but the controllers were formatted for %q. "+
 				"Correct zookeeper.connect, or format them again with ZooKeeper's id.", control.ClusterID, d.opt.ClusterID))

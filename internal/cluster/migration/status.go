@@ -122,7 +122,7 @@ func (s Status) withNext() Status {
 		s.Next = "Wait."
 	case len(s.ZkBrokers) > 0:
 		s.Next = fmt.Sprintf("Run highwater migrate verify. Then restart the brokers %s in KRaft mode, one at a time: set process.roles=broker, rename broker.id to node.id, and remove "+
-			"inter.broker.protocol.version, password.encoder.* and the zookeeper settings. If there is an authorizer, use org.apache.kafka.metadata.authorizer.StandardAuthorizer.",
+			"inter.broker.protocol.version, password.encoder.* and the zookeeper settings. Replace AclAuthorizer with org.apache.kafka.metadata.authorizer.StandardAuthorizer.",
 			strings.ReplaceAll(strings.Trim(fmt.Sprint(s.ZkBrokers), "[]"), " ", ", "))
 	default:
 		s.Next = "Run highwater migrate verify. Then restart the controllers without the zookeeper settings and password.encoder.*, one at a time. That ends the way back."
