@@ -48,6 +48,10 @@ Continue in this order. A broker with an empty disk that starts too early may be
    Repeat this until the running brokers lead all partitions of which they have a replica, and no lost broker is in their ISRs.
 3. Only then start the brokers with empty disks.`
 
+// aboutOldControllers considers that a controller may have the only copy of a partition.
+const aboutOldControllers = `Old controllers that aren't part of the new quorum must never start with their metadata. Empty the directories of one that is only a controller.
+If it is a broker too, they hold its records: move only __cluster_metadata-0 out of its log directory, and start it with process.roles=broker and without the controller's listener.`
+
 // afterLost replaces afterQuorumRecover if the new quorum elects the leaders itself.
 const afterLost = `
 Start all nodes, in any order. Format those with empty disks first, with --cluster-id %s.
@@ -152,8 +156,13 @@ func (t *quorumRecover) copies(dirs []string) ([]*salvage.Copy, error) {
 	}
 	var out []*salvage.Copy
 	for _, dir := range dirs {
-		if pid := tool.LockHolder(dir + "/" + storage.LockFile); pid != 0 {
+		switch pid, held, err := tool.Lock(dir + "/" + storage.LockFile); {
+		case err != nil && !t.Has(t.force):
+			return nil, fmt.Errorf("%s may be in use: %w. Fix this, or make sure that the node is stopped and add --force", dir, err)
+		case held && pid > 0:
 			return nil, fmt.Errorf("%s is in use by process %d: stop the node first", dir, pid)
+		case held:
+			return nil, fmt.Errorf("%s is in use by a process in another container or on another machine: stop the node first", dir)
 		}
 		c, err := salvage.Read(t.fs, dir, t.now)
 		if err != nil {
@@ -343,7 +352,7 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *
 	} else {
 		t.Env.Println("controller.quorum.voters of every node must list the new controllers.")
 	}
-	t.Env.Println("Empty the directories of old controllers that aren't part of the new quorum before you ever start them again.")
+	t.Env.Println(aboutOldControllers)
 	if plan != nil {
 		t.Env.Printf(afterLost, best.Meta.ClusterID)
 	} else {

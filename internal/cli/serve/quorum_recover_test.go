@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 )
 
 // The tool and its page must both put the election before the start of empty brokers.
@@ -24,5 +26,15 @@ func TestStepsAfterQuorumRecover(t *testing.T) {
 				t.Fatalf("%s: %q is missing or comes too early", name, step)
 			}
 		}
+	}
+}
+
+func TestUnknownLockIsNotFree(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Symlink(".lock", dir+"/.lock"); err != nil { // not even root can open it
+		t.Fatal(err)
+	}
+	if status, _, errs := tooltest.Call(t, RunQuorumRecover, dir); status == 0 || !strings.Contains(errs, "may be in use") {
+		t.Errorf("status %d: %s", status, errs)
 	}
 }

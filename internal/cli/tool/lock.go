@@ -9,14 +9,23 @@ import (
 // there is no such process or if it can't be determined. It neither takes a lock nor creates a
 // file.
 func LockHolder(name string) int {
+	pid, _, _ := Lock(name)
+	return pid
+}
+
+// Lock is like LockHolder, for callers that must be sure. The pid of a holder is 0 or negative if
+// it can't be seen from here, as in another container.
+func Lock(name string) (pid int, held bool, err error) {
 	f, err := os.Open(name)
-	if err != nil {
-		return 0
+	if os.IsNotExist(err) {
+		return 0, false, nil
+	} else if err != nil {
+		return 0, false, err
 	}
 	defer f.Close()
 	l := syscall.Flock_t{Type: syscall.F_WRLCK}
 	if err := syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &l); err != nil || l.Type == syscall.F_UNLCK {
-		return 0
+		return 0, false, err
 	}
-	return int(l.Pid)
+	return int(l.Pid), true, nil
 }

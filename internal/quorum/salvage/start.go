@@ -39,11 +39,11 @@ type Target struct {
 // partDir is the directory in which Start prepares the new log. While it exists, no node can start.
 const partDir = metadataDir + raftloop.UnfinishedSuffix
 
-// HasLog reports whether a log directory contains a metadata log, or one left by an interrupted
-// Start.
+// HasLog reports whether a log directory may contain a metadata log, or one left by an interrupted
+// Start. Read then says what is wrong with it.
 func HasLog(fsys vfs.FS, dir string) bool {
 	for _, name := range []string{metadataDir, partDir} {
-		if _, err := fsys.Stat(dir + "/" + name); err == nil {
+		if _, err := fsys.Stat(dir + "/" + name); !errors.Is(err, fs.ErrNotExist) {
 			return true
 		}
 	}
@@ -54,10 +54,14 @@ func HasLog(fsys vfs.FS, dir string) bool {
 // one replaces it. Otherwise the new one is removed.
 func settle(fsys vfs.FS, dir string) error {
 	part, log := dir+"/"+partDir, dir+"/"+metadataDir
-	if _, err := fsys.Stat(log); errors.Is(err, fs.ErrNotExist) {
-		if _, err := fsys.Stat(part + "/" + raftloop.QuorumStateFile); err == nil { // it is written last
+	_, err := fsys.Stat(log)
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err = fsys.Stat(part + "/" + raftloop.QuorumStateFile); err == nil { // it is written last
 			return fsys.Rename(part, log)
 		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err // the new log may be the only one
 	}
 	if err := fsys.RemoveAll(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
