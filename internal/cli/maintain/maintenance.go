@@ -174,6 +174,16 @@ func (m *maintenance) printReasons(v safety.Verdict) {
 	m.printList(lines)
 }
 
+func (m *maintenance) printUnchecked(v safety.Verdict) {
+	if len(v.Unchecked) > 0 {
+		m.Env.Println("Check this yourself:")
+		m.printList(v.Unchecked)
+	}
+}
+
+// continueStep is the next part of a plan that was permitted as a whole.
+const continueStep = "continue"
+
 // invalidStep returns an error if the step names something that doesn't exist.
 func invalidStep(v safety.Verdict) error {
 	for _, r := range v.Reasons {
@@ -186,6 +196,9 @@ func invalidStep(v safety.Verdict) error {
 
 // permit ends the command unless a step is safe or forced.
 func (m *maintenance) permit(step string, v safety.Verdict) error {
+	if step != continueStep {
+		m.printUnchecked(v)
+	}
 	if err := invalidStep(v); err != nil || v.Safe {
 		return err
 	}

@@ -191,7 +191,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		return nil
 	}
 	if !m.Has(m.force) {
-		if err := m.permit("continue", safety.Reassign(&v.Cluster, moves)); err != nil {
+		if err := m.permit(continueStep, safety.Reassign(&v.Cluster, moves)); err != nil {
 			return err
 		}
 	}

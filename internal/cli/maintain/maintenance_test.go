@@ -1,6 +1,8 @@
 package maintain
 
 import (
+	"io"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -53,6 +55,25 @@ func TestRestartCommand(t *testing.T) {
 	f("a;b:9092", "")
 	f("-a:9092", "")
 	f("", "")
+}
+
+// The command may return early, and the next node would then stop at the same time.
+func TestRollNeedsToSeeTheStop(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Close()
+	m := newMaintenance(&tool.Env{Context: t.Context(), Stdout: io.Discard, Stderr: io.Discard})
+	m.addChangeOptions()
+	if err := m.Parse(); err != nil {
+		t.Fatal(err)
+	}
+	v := &clusterView{&survey.View{Reports: map[kafka.BrokerID]*survey.Report{1: {Addr: l.Addr().String()}}}}
+	v.Brokers = []safety.Broker{{ID: 1, Live: true}}
+	if err := (&roller{maintenance: m, timeout: time.Minute}).restart(v, 1, "true"); err == nil || !strings.Contains(err.Error(), "was not run") {
+		t.Errorf("got %v", err)
+	}
 }
 
 // Elections leave Java producers time between their refreshes, unless that would take too long.

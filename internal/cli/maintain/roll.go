@@ -221,7 +221,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 		r.Env.Flush()
 		r.announce(v, id)
 		r.resume = fmt.Sprintf("Node %d may be down. Check that first, and start it if it doesn't run.\n%s", id, repeat)
-		if err := r.restart(id, v.address(id), commands[i]); err != nil {
+		if err := r.restart(v, id, commands[i]); err != nil {
 			return fmt.Errorf("restart node %d: %w", id, err)
 		}
 		if v, err = r.awaitSync(id); err != nil {
@@ -262,12 +262,13 @@ func (r *roller) announce(v *clusterView, id kafka.BrokerID) {
 //
 // A command may return before the node has begun to stop. The cluster would look healthy, and the
 // next node would go down at the same time. So we hold a connection, and wait until it is closed.
-func (r *roller) restart(id kafka.BrokerID, addr, command string) error {
+func (r *roller) restart(v *clusterView, id kafka.BrokerID, command string) error {
 	ctx, cancel := context.WithTimeout(r.Env.Context, r.timeout)
 	defer cancel()
-	// If the machine reboots without closing the connection, keep-alives discover that.
-	conn, err := (&net.Dialer{Timeout: admin.AnswerTimeout, KeepAlive: time.Second}).DialContext(ctx, "tcp", addr)
-	if err != nil {
+	conn, err := watch(ctx, v.address(id))
+	if b, _ := v.Broker(id); err != nil && b.Live && !r.Has(r.force) {
+		return fmt.Errorf("the command was not run, because the broker's end couldn't be seen: %w", err)
+	} else if err != nil { // a firewall often hides the controllers
 		r.Env.Errorf("Node %d can't be watched from here (%v). Trusting that the command returns only after it has stopped.", id, err)
 	} else {
 		defer conn.Close()
@@ -286,10 +287,7 @@ func (r *roller) restart(id kafka.BrokerID, addr, command string) error {
 	}
 	r.reported = time.Now()
 	return r.poll(func(waited time.Duration) (bool, error) {
-		if err := conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
-			return false, err
-		}
-		if _, err := io.Copy(io.Discard, conn); !errors.Is(err, os.ErrDeadlineExceeded) {
+		if closed(conn) {
 			return true, nil
 		}
 		// Give up before connections.max.idle.ms, by default 10 minutes, closes the connection.
@@ -299,6 +297,24 @@ func (r *roller) restart(id kafka.BrokerID, addr, command string) error {
 		r.progress("waiting: the command has ended, but node %d has not stopped yet", id)
 		return false, nil
 	})
+}
+
+// watch returns a connection that stays open for as long as a node runs.
+func watch(ctx context.Context, addr string) (net.Conn, error) {
+	// If the machine reboots without closing the connection, keep-alives discover that.
+	conn, err := (&net.Dialer{Timeout: admin.AnswerTimeout, KeepAlive: time.Second}).DialContext(ctx, "tcp", addr)
+	if err == nil && closed(conn) {
+		conn.Close()
+		return nil, fmt.Errorf("%s has closed the connection at once; it may be at a limit such as max.connections.per.ip", addr)
+	}
+	return conn, err
+}
+
+// closed waits a moment for the other side to close a connection.
+func closed(conn net.Conn) bool {
+	_ = conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond)) // if it fails, so does the read
+	_, err := io.Copy(io.Discard, conn)
+	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 func (r *roller) awaitSyncAfter(d time.Duration, restarted kafka.BrokerID) (*clusterView, error) {

@@ -119,6 +119,7 @@ func (m *maintenance) printVerdict(step string, v safety.Verdict) {
 		m.Env.Printf("No, it is not safe to %s:\n", step)
 		m.printReasons(v)
 	}
+	m.printUnchecked(v)
 	var lines []string
 	for _, r := range v.Risks {
 		var harm []string

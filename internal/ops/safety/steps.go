@@ -1,6 +1,7 @@
 package safety
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -107,6 +108,8 @@ func (t *trial) reassign(moves []Move) {
 	for _, b := range t.before.Brokers {
 		if b.Free != nil && incoming[b.ID] > *b.Free {
 			t.refuse(NoSpace, "broker %d would receive %d bytes, but has room for %d", b.ID, incoming[b.ID], *b.Free)
+		} else if b.Free == nil && b.Live && incoming[b.ID] > 0 {
+			t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d would receive %d bytes, and its free space is unknown", b.ID, incoming[b.ID]))
 		}
 	}
 }

@@ -39,6 +39,7 @@ func TestSteps(t *testing.T) {
 	f(SetMinISR(c, 3), "in sync [1 2], min.insync.replicas=3")
 	f(SetMinISR(c, 2, "a", "b"), "topic b does not exist")
 	f(Drain(c, 3), yes)
+	f(Drain(c, 3), `"unchecked":["broker 4 would receive 100 bytes, and its free space is unknown"]`)
 	f(Drain(c, 2, 3), "lower the replication factor")
 	f(move(1, 3), "brokers [3] are down or not in sync")
 	f(move(1, 1), "twice")

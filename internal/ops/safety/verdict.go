@@ -14,6 +14,8 @@ type Verdict struct {
 	Reasons []Reason `json:"reasons"` // empty if the step is safe
 	// Risks lists the nodes whose failure after the step would hurt. They don't make it unsafe.
 	Risks []Risk `json:"risks"`
+	// Unchecked names what the verdict doesn't cover, because the cluster doesn't reveal it.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 // Reason is one objection to a step.
@@ -55,6 +57,7 @@ type trial struct {
 	before, after *Cluster
 	moved         map[int]bool // the partitions that the step reassigns
 	reasons       []Reason
+	unchecked     []string
 }
 
 func newTrial(c *Cluster) *trial {
@@ -79,7 +82,7 @@ func (t *trial) verdict() Verdict {
 	for i := range t.after.Partitions {
 		t.checkPartition(i)
 	}
-	return Verdict{Safe: len(t.reasons) == 0, Reasons: t.reasons, Risks: t.risks()}
+	return Verdict{Safe: len(t.reasons) == 0, Reasons: t.reasons, Risks: t.risks(), Unchecked: t.unchecked}
 }
 
 func (t *trial) checkPartition(i int) {
