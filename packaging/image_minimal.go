@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
@@ -23,7 +24,7 @@ const (
 
 // minimalImage has no program but the binary, and therefore neither a shell nor a C library.
 var minimalImage = image{name: "highwater", suffix: "-image.tar", files: minimalFiles, settings: settings{
-	User:         "appuser",
+	User:         strconv.Itoa(appUser), // Kubernetes can't check runAsNonRoot for a name
 	Cmd:          []string{"/" + start},
 	Env:          []string{"PATH=/" + kafka + "/bin"},
 	ExposedPorts: map[string]struct{}{"9092/tcp": {}},

@@ -21,7 +21,7 @@ controllers:
   resources: {}
   nodeSelector: {}
 
-# Properties of all nodes, such as log.retention.hours: 24.
+# Properties of all nodes, such as log.retention.hours: 24. Put numbers of 16 digits or more in quotes.
 config: {}
 
 storage:
@@ -30,6 +30,10 @@ storage:
 
 resources:
   requests: {cpu: 100m, memory: 256Mi}
+
+jobs:
+  # With {}, the jobs request 10m and 64Mi, and have the limits of the nodes.
+  resources: {}
 
 racks:
   # Use a label of the pod's Kubernetes node as broker.rack. This creates a ClusterRole.
@@ -88,6 +92,8 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+# On OpenShift, the ids 1000 below are left out, so that it assigns its own. auto detects it.
+openshift: auto
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000

@@ -3,7 +3,9 @@
 package kubernetes
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -37,6 +39,33 @@ func TestTemplates(t *testing.T) {
 	f("template a", "nodes=4 controllers.count=5", true, `\"voters\":3`, `\"replicas\":3`)
 	f("template a", "config.a=$(B)", true, "$$(B)")
 	f("template a", "extraVolumeMounts[0].name=more", true, "- name: more\n      containers:")
+
+	// Argo CD runs check before anything else exists.
+	f("template a -s templates/jobs.yaml", "", true, "serviceAccountName: a-highwater-check", "activeDeadlineSeconds: 600", "activeDeadlineSeconds: 4200",
+		"action: Ignore, onPodConditions: [{type: DisruptionTarget", "backoffLimit: 6")
+	f("template a -s templates/accounts.yaml", "", true, "helm.sh/hook-weight: \"-1\"\nroleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: a-highwater-check}")
+	const assigned = `securityContext: {"fsGroupChangePolicy":"OnRootMismatch","runAsNonRoot":true,"seccompProfile"`
+	for _, file := range []string{"jobs", "nodes"} {
+		f("template a --api-versions security.openshift.io/v1 -s templates/"+file+".yaml", "", true, assigned)
+	}
+	f("template a", "openshift=true", true, assigned)
+	f("template a", "openshift=true podSecurityContext.runAsUser=1000660000", true, `"runAsUser":1000660000`)
+	f("template a --api-versions security.openshift.io/v1", "openshift=false", true, `"runAsUser":1000`)
+	f("template a", "openshift=null jobs=null podSecurityContext=null resources=null", true, "securityContext: {}")
+	f("template a -s templates/jobs.yaml", "resources.limits.memory=1Gi", true, `{"limits":{"memory":"1Gi"},"requests":{"cpu":"10m","memory":"64Mi"}}`)
+	f("template a -s templates/jobs.yaml", "jobs.resources.limits.cpu=1", true, `resources: {"limits":{"cpu":1}}`)
+
+	inFile := func(values string) string {
+		name := filepath.Join(t.TempDir(), "values.yaml")
+		if err := os.WriteFile(name, []byte(values), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return "template a -f " + name
+	}
+	f(inFile(`config: {a: "9223372036854775807", b: 9007199254740991, c: 0.5}`), "", true, `\"9223372036854775807\"`, `:9007199254740991,`, ":0.5}")
+	f(inFile("config: {log.flush.interval.messages: 9223372036854775807}"), "", false, "config.log.flush.interval.messages; put it in quotes")
+	f(inFile("controllers: {config: {a: -9007199254740993}}"), "", false, "controllers.config.a; put it in quotes")
+	f(inFile("growth: {throttle: 9223372036854775807}"), "", false, "growth.throttle; use a smaller one")
 
 	f("template a", "image.repository=", false, "set image.repository")
 	f("template a", "nodes=0", false, "schema", "nodes")

@@ -218,7 +218,7 @@ func TestImage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if image.Config.User != "appuser" {
+		if image.Config.User != "1000" {
 			t.Errorf("user %s", image.Config.User)
 		}
 		m.user, m.path = &syscall.Credential{Uid: 1000, Gid: 1000}, "/opt/kafka/bin/"

@@ -43,7 +43,15 @@ securityContext:
 
 {{- define "highwater.pod" -}}
 enableServiceLinks: false
-securityContext: {{ toJson .Values.podSecurityContext }}
+{{- $security := deepCopy (default dict .Values.podSecurityContext) }}
+{{- /* OpenShift assigns ids from the namespace's range, and refuses the image's. */}}
+{{- $openshift := toString .Values.openshift }}
+{{- if or (eq $openshift "true") (and (ne $openshift "false") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+{{- range $key := list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if eq (int (get $security $key)) 1000 }}{{ $_ := unset $security $key }}{{ end }}
+{{- end }}
+{{- end }}
+securityContext: {{ toJson $security }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
 {{- range . }}
@@ -73,5 +81,19 @@ imagePullSecrets:
 {{- end }}
 {{- if .Values.sasl.secret }}
 - {name: users, mountPath: /etc/highwater-users, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{/* Fails for a number in .value that Helm has rounded: it reads a file's numbers as floats. */}}
+{{- define "highwater.checkNumbers" -}}
+{{- if kindIs "map" .value }}
+{{- range $key, $value := .value }}{{ include "highwater.checkNumbers" (dict "path" (append $.path $key) "value" $value) }}{{ end }}
+{{- else if kindIs "slice" .value }}
+{{- range $i, $value := .value }}{{ include "highwater.checkNumbers" (dict "path" (append $.path $i) "value" $value) }}{{ end }}
+{{- else if kindIs "float64" .value }}
+{{- if or (ge .value 9007199254740992.0) (le .value -9007199254740992.0) }}
+{{- $fix := ternary "use a smaller one" "put it in quotes, or use --set-string" (has (first .path) (list "growth" "upgrade")) }}
+{{- fail (printf "Helm rounds a number as large as that of %s; %s" (join "." .path) $fix) }}
+{{- end }}
 {{- end }}
 {{- end }}

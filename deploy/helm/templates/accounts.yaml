@@ -10,25 +10,38 @@
 {{- $pods = append $pods (printf "%s-controller-%d" $cluster $id) }}
 {{- end }}
 {{- end }}
-{{- range $account := list $cluster (print $cluster "-jobs") }}
+{{- range $account := list $cluster (print $cluster "-jobs") (print $cluster "-check") }}
+{{- /* Argo CD runs check before the first installation too, so its account is a hook as well. */}}
+{{- $hook := dict }}
+{{- if eq $account (print $cluster "-check") }}
+{{- $hook = dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $account }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
+  {{- with $hook }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $account }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
+  {{- with $hook }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $cluster }}-state], verbs: [get, patch]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $cluster }}, {{ $cluster }}-controller], verbs: [get]}
   {{- if ne $account $cluster }}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
+  {{- if not $hook }}
   - {apiGroups: [""], resources: [pods], resourceNames: {{ toJson $pods }}, verbs: [delete]}
+  {{- end }}
   {{- else if $.Values.external.type }}
   - {apiGroups: [""], resources: [services], resourceNames: {{ toJson $services }}, verbs: [get]}
   {{- end }}
@@ -38,6 +51,9 @@ kind: RoleBinding
 metadata:
   name: {{ $account }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
+  {{- with $hook }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $account }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote $.Release.Namespace }}}

@@ -6,7 +6,7 @@
 {{- end }}
 {{- range $set := $sets }}
 {{- $v := $set.values }}
-{{- $top := dict "Values" $v "Release" $.Release }}
+{{- $top := dict "Values" $v "Release" $.Release "Capabilities" $.Capabilities }}
 {{- $selector := dict "matchLabels" (dict "highwater/cluster" $cluster "app.kubernetes.io/component" $set.role) | toJson }}
 ---
 apiVersion: apps/v1

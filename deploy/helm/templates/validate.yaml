@@ -3,6 +3,7 @@
 {{- if not $v.image.repository }}
 {{- fail "set image.repository to where you have pushed the image that `make image` builds" }}
 {{- end }}
+{{- range $key, $value := omit $v "global" }}{{ include "highwater.checkNumbers" (dict "path" (list $key) "value" $value) }}{{ end }}
 {{- $owned := dict "node.id" "" "broker.id" "" "process.roles" "controllers.separate" "log.dir" "storage" "log.dirs" "storage"
       "metadata.log.dir" "storage" "broker.rack" "racks" "listeners" "external" "advertised.listeners" "external"
       "listener.security.protocol.map" "tls and sasl" "inter.broker.listener.name" "" "security.inter.broker.protocol" "tls and sasl"

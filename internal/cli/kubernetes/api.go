@@ -176,6 +176,7 @@ const (
 	clusterIDKey = "cluster-id"
 	emptyPrefix  = "empty."              // and the name of a pod whose volume is empty
 	nodesKey     = "nodes"               // the number of brokers for which growth is complete
+	finishKey    = "finish"              // see finisher.began
 	minISRKey    = "min.insync.replicas" // the default that finish has set last
 )
 

@@ -19,11 +19,30 @@ const checkPatience = 2 * time.Minute
 
 // check runs before Helm changes anything. If it fails, the upgrade doesn't happen.
 func (c *command) check() error {
+	if c.nothingInstalled() {
+		c.say("Nothing is installed yet.")
+		return nil
+	}
+	if err := c.checkValues(); err != nil {
+		return err
+	}
 	if err := c.retry(checkPatience, c.checkChange); err != nil {
 		return fmt.Errorf("%w. If this was helm rollback, Helm accepts no upgrade until you roll back to the revision that helm history shows as deployed", err)
 	}
 	c.say("The upgrade may begin.")
 	return nil
+}
+
+// nothingInstalled reports whether the release is known to have neither StatefulSets nor nodes.
+// Argo CD runs check before the first installation too, when even the secrets may not exist.
+func (c *command) nothingInstalled() bool {
+	for _, name := range []string{c.Cluster, c.controllerSet()} {
+		if _, err := c.statefulSet(name); !errors.Is(err, errNotFound) {
+			return false
+		}
+	}
+	pods, err := c.pods()
+	return err == nil && !slices.ContainsFunc(pods, func(p pod) bool { _, ok := c.idOf(p.Metadata.Name); return ok })
 }
 
 // checkValues begins both jobs, because only finish runs at the first installation.
@@ -78,7 +97,7 @@ func (c *command) checkChange() error {
 		return err
 	}
 	for _, p := range pods {
-		if p.Metadata.Labels["app.kubernetes.io/component"] == "finish" && p.Status.Phase == "Running" {
+		if p.Metadata.Labels["app.kubernetes.io/component"] == "finish" && p.Status.Phase != "Succeeded" && p.Status.Phase != "Failed" {
 			return refuse("the previous upgrade is still at work, and would undo the removal; wait, or delete the job %s-finish", c.Cluster)
 		}
 	}

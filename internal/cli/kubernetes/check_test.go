@@ -41,7 +41,7 @@ func TestCheckWithoutStatefulSet(t *testing.T) {
 	w.job("check", "", "")
 	w.want(1)
 	w.job("check", "would remove the pod k-1", "")
-	w.pods = nil
+	w.pods, w.release.TLS = nil, true // as before the first sync of Argo CD, without the secret
 	w.job("check", "", "")
 }
 

@@ -1,10 +1,13 @@
 package kubernetes
 
 import (
+	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -19,12 +22,14 @@ const leaderPause = 5 * time.Second
 // makes at most one change.
 type finisher struct {
 	*command
-	restarted   []kafka.BrokerID // the nodes that have not got their leaders back yet
-	generations map[string]int64 // of the StatefulSets, when the job began
+	restarted []kafka.BrokerID               // the nodes that have not got their leaders back yet
+	deleted   map[kafka.BrokerID]bool        // the nodes that this process has restarted
+	chains    map[string][]*x509.Certificate // by a pod's name and UID
+	began     string                         // the job's UID and the StatefulSets' generations at its first step
 }
 
 func (c *command) finish() error {
-	f := &finisher{command: c, generations: map[string]int64{}}
+	f := &finisher{command: c, deleted: map[kafka.BrokerID]bool{}, chains: map[string][]*x509.Certificate{}}
 	if err := c.retry(time.Duration(c.goal.TimeoutSeconds)*time.Second, f.step); err != nil {
 		return fmt.Errorf("%w. Repeat the upgrade to continue", err)
 	}
@@ -42,6 +47,9 @@ type member struct {
 func (f *finisher) step() error {
 	members, err := f.members()
 	if err != nil {
+		return err
+	}
+	if err := f.checkCertificates(members); err != nil {
 		return err
 	}
 	// A node that doesn't run can't be harmed, and this upgrade may be its cure.
@@ -77,20 +85,21 @@ func (f *finisher) step() error {
 // members returns the pods of the nodes, the highest id first.
 func (f *finisher) members() (members []member, err error) {
 	var current []string
+	now := f.getenv("JOB_UID")
 	for _, name := range f.sets() {
 		set, err := f.statefulSet(name)
 		if err != nil {
 			return nil, err
 		}
-		// The job goes on when Helm gives up, but its goal doesn't apply to a later upgrade.
-		if first, ok := f.generations[name]; ok && first != set.Metadata.Generation {
-			return nil, refuse("the StatefulSet %s has changed since this job began", name)
-		}
-		f.generations[name] = set.Metadata.Generation
+		now += fmt.Sprint(" ", set.Metadata.Generation)
 		if set.Status.ObservedGeneration < set.Metadata.Generation {
 			return nil, fmt.Errorf("the change of the StatefulSet %s has not been noticed yet", name)
 		}
 		current = append(current, set.Status.UpdateRevision)
+	}
+	resumed, err := f.checkGenerations(now)
+	if err != nil {
+		return nil, err
 	}
 	pods, err := f.pods()
 	for _, p := range pods {
@@ -104,10 +113,35 @@ func (f *finisher) members() (members []member, err error) {
 				m.running, m.ready = s.State.Running != nil, s.Ready
 			}
 		}
-		members = append(members, m)
+		// If its machine doesn't report, the pod may well run.
+		m.running = m.running || p.Status.Phase == "Unknown"
+		if members = append(members, m); resumed && !m.outdated {
+			f.restarted = append(f.restarted, id) // the job's last pod may have ended before their elections
+		}
 	}
 	slices.SortFunc(members, func(a, b member) int { return int(b.id - a.id) })
 	return members, err
+}
+
+// checkGenerations refuses if a StatefulSet has changed. The job goes on when Helm gives up, but
+// its goal doesn't apply to a later upgrade. The state has the generations too, for the pod that
+// replaces this one after an eviction. That pod's first call returns true.
+func (f *finisher) checkGenerations(now string) (resumed bool, err error) {
+	if job := f.getenv("JOB_UID"); f.began == "" && job != "" {
+		s, err := f.readState()
+		if resumed = strings.HasPrefix(s.Data[finishKey], job+" "); resumed {
+			f.began = s.Data[finishKey]
+		} else if err == nil {
+			err = f.changeState(s, map[string]any{finishKey: now})
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	if f.began = cmp.Or(f.began, now); f.began != now {
+		return false, refuse("the StatefulSet %s has changed since this job began", strings.Join(f.sets(), " or "))
+	}
+	return resumed, nil
 }
 
 // restoreID records the id of a running cluster if the state has none.
@@ -225,7 +259,7 @@ func (f *finisher) restart(m member) error {
 		return err
 	}
 	f.say("Restarting pod %s.", m.Name)
-	f.restarted = append(f.restarted, m.id)
+	f.restarted, f.deleted[m.id] = append(f.restarted, m.id), true
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -41,6 +42,9 @@ func TestRestarts(t *testing.T) {
 	// A pod that doesn't run goes first. One that is only not ready may still vote.
 	f(3, "", "restart k-1; leaders 1; restart k-2; leaders 2; restart k-0; leaders 0", func(w *world) { w.pods[1].Status.ContainerStatuses = nil })
 	f(3, "would lose their majority", "", func(w *world) {
+		w.pods[1].Status.Phase, w.pods[1].Status.ContainerStatuses, w.cluster.Voters[2].Live = "Unknown", nil, false
+	})
+	f(3, "would lose their majority", "", func(w *world) {
 		w.pods[1].Status.ContainerStatuses[0].Ready, w.cluster.Voters[2].Live = false, false
 	})
 }
@@ -55,6 +59,23 @@ func TestLaterUpgrade(t *testing.T) {
 		w.outdate()
 	}
 	w.job("finish", "the StatefulSet k has changed since this job began", "restart k-2")
+}
+
+// A drain may evict the job's pod at any time.
+func TestEvictedJob(t *testing.T) {
+	w := newWorld(t, 3)
+	w.jobUID, w.state[minISRKey] = "first", "2"
+	w.outdate()
+	w.onRestart = func() { w.noConnection = errors.New("evicted") }
+	w.job("finish", "evicted", "restart k-2")
+	w.onRestart, w.noConnection = nil, nil
+	w.job("finish", "", "leaders 2; restart k-1; leaders 1; restart k-0; leaders 0")
+
+	w.upgrades++
+	w.outdate()
+	w.job("finish", "has changed since this job began", "")
+	w.jobUID = "second"
+	w.job("finish", "", "restart k-2; leaders 2; restart k-1; leaders 1; restart k-0; leaders 0")
 }
 
 func TestLostState(t *testing.T) {

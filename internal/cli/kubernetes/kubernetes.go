@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -64,10 +65,12 @@ type command struct {
 	getenv func(string) string
 	sleep  func(context.Context, time.Duration) error
 	// listens reports whether something accepts connections at an address.
-	listens func(address string) bool
+	listens   func(address string) bool
+	presented func(ctx context.Context, address string) ([]*x509.Certificate, error)
 }
 
-// Run returns 0 for success, and 1 for a refusal or an error.
+// Run returns 0 for success, and 1 for a refusal or an error. After a signal it returns another
+// status, so that Kubernetes starts the job's pod again.
 func (t Tool) Run(e *tool.Env) int {
 	line := tool.NewCommandLine(e)
 	err := line.Parse()
@@ -76,11 +79,14 @@ func (t Tool) Run(e *tool.Env) int {
 	}
 	if err == nil {
 		e.Stoppable()
-		c := &command{Tool: t, Env: e, root: "/", getenv: os.Getenv, sleep: client.Sleep, listens: listens}
+		c := &command{Tool: t, Env: e, root: "/", getenv: os.Getenv, sleep: client.Sleep, listens: listens, presented: presented}
 		err = c.run(line.Rest)
 	}
 	if status, ok := errors.AsType[tool.Exit](err); ok {
 		return int(status)
+	} else if err != nil && e.Context.Err() != nil {
+		e.Errorf("Interrupted: %v", err)
+		return int(e.Stopped())
 	} else if err != nil {
 		e.Errorf("highwater kubernetes: %v", err)
 		return 1
@@ -105,11 +111,11 @@ func (c *command) run(words []string) (err error) {
 	if err := decode(goalVariable, c.getenv(goalVariable), &c.goal); err != nil {
 		return err
 	}
-	if err := c.checkValues(); err != nil {
-		return err
-	}
 	if words[0] == "check" {
 		return c.check()
+	}
+	if err := c.checkValues(); err != nil {
+		return err
 	}
 	return c.finish()
 }

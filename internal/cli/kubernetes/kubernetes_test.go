@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -37,17 +38,23 @@ type world struct {
 	release release // of the upgrade
 	goal    goal
 	running bool // some controller accepts connections
+	jobUID  string
 
-	mu        sync.Mutex
-	installed release
-	replicas  int // 0 means that there is no StatefulSet
-	upgrades  int // its generation
-	onRestart func()
-	pods      []pod
-	state     map[string]string
-	version   int               // of the state
-	objects   map[string]string // the others, as JSON, by name
-	changes   []string
+	secret            map[string]string // the files of tls.secret
+	secretCertificate *x509.Certificate
+	noConnection      error
+
+	mu           sync.Mutex
+	installed    release
+	replicas     int // 0 means that there is no StatefulSet
+	upgrades     int // its generation
+	onRestart    func()
+	pods         []pod
+	state        map[string]string
+	version      int               // of the state
+	objects      map[string]string // the others, as JSON, by name
+	changes      []string
+	certificates map[string]*x509.Certificate // by pod
 
 	cluster safety.Cluster
 	leader  int32
@@ -55,7 +62,7 @@ type world struct {
 
 // newWorld returns an installed release with so many combined nodes, all up to date.
 func newWorld(t *testing.T, nodes int) *world {
-	w := &world{T: t, state: map[string]string{}, objects: map[string]string{}, replicas: nodes}
+	w := &world{T: t, state: map[string]string{}, objects: map[string]string{}, replicas: nodes, certificates: map[string]*x509.Certificate{}}
 	w.release = release{Cluster: "k", Namespace: "n", Domain: "cluster.local", ClientAuth: "none"}
 	w.want(nodes)
 	w.installed = w.release
@@ -125,7 +132,7 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		answer = map[string]any{"items": w.pods}
 	case r.Method == http.MethodDelete:
 		w.pods[slices.IndexFunc(w.pods, func(p pod) bool { return p.Metadata.Name == name })] = readyPod(name)
-		w.changes = append(w.changes, "restart "+name)
+		w.changes, w.certificates[name] = append(w.changes, "restart "+name), w.secretCertificate
 		if w.onRestart != nil {
 			w.onRestart()
 		}
@@ -151,6 +158,9 @@ func (w *world) newRoot() string {
 	w.write(root, accountDir+"/token", "sesame\n")
 	w.write(root, accountDir+"/ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: w.server.Certificate().Raw})))
 	w.write(root, configDir+"/server.properties", "")
+	for name, text := range w.secret {
+		w.write(root, tlsDir+"/"+name, text)
+	}
 	return root
 }
 
@@ -161,13 +171,21 @@ func (w *world) run(word, root, pod, want string) {
 	r, _ := json.Marshal(w.release)
 	g, _ := json.Marshal(w.goal)
 	env := map[string]string{"KUBERNETES_SERVICE_HOST": server.Hostname(), "KUBERNETES_SERVICE_PORT": server.Port(),
-		releaseVariable: string(r), goalVariable: string(g), "POD_NAME": pod, "NODE_NAME": "host", "HOST_IP": "127.0.0.1"}
+		releaseVariable: string(r), goalVariable: string(g), "JOB_UID": w.jobUID, "POD_NAME": pod, "NODE_NAME": "host", "HOST_IP": "127.0.0.1"}
 	var out strings.Builder
 	pauses := 0
 	c := &command{
-		Tool: Tool{Storage: serve.RunStorage, Connect: func(*tool.Env, []client.Property, int64) (Cluster, error) { return w, nil }},
+		Tool: Tool{Storage: serve.RunStorage, Connect: func(*tool.Env, []client.Property, int64) (Cluster, error) { return w, w.noConnection }},
 		Env:  &tool.Env{Stdout: &out, Stderr: &out, Context: w.Context()}, root: root,
 		getenv: func(name string) string { return env[name] }, listens: func(string) bool { return w.running },
+		presented: func(_ context.Context, address string) ([]*x509.Certificate, error) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if name, _, _ := strings.Cut(address, "."); w.certificates[name] != nil {
+				return []*x509.Certificate{w.certificates[name]}, nil
+			}
+			return nil, errors.New("no answer")
+		},
 		sleep: func(context.Context, time.Duration) error {
 			if pauses++; pauses > 25 {
 				return errors.New("timeout")

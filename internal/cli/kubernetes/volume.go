@@ -46,13 +46,30 @@ func (c *command) prepareVolume(id kafka.BrokerID) error {
 		c.say("Starting without a look at the ConfigMap %s.", c.stateName())
 		return nil
 	}
-	if segments, _ := filepath.Glob(c.path(logDir, "*", "*.log")); len(segments) > 0 {
-		return fmt.Errorf("%s has records but no meta.properties; restore that file, or replace the volume", logDir)
+	if err := c.checkEmpty(); err != nil {
+		return err
 	}
 	if err := c.retry(0, func() (err error) { clusterID, err = c.formatEmpty(id); return err }); err != nil {
 		return err
 	}
 	return c.retry(0, func() error { return c.recordID(clusterID) })
+}
+
+// restoreMeta is the advice for a volume whose meta.properties is missing or damaged.
+const restoreMeta = "restore that file, or replace the volume if other nodes have all of its partitions in sync"
+
+// checkEmpty returns an error if the volume has records, or if that is unknown.
+func (c *command) checkEmpty() error {
+	return filepath.WalkDir(c.path(logDir)+"/", func(name string, _ fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return fmt.Errorf("look for records on the volume: %w", err)
+		case filepath.Ext(name) == ".log" && filepath.Dir(name) != c.path(logDir):
+			return fmt.Errorf("%s has records but no meta.properties; %s", logDir, restoreMeta)
+		}
+		return nil
+	})
 }
 
 // volumeID returns the id of the cluster that the volume belongs to, or "" if it isn't formatted.
@@ -68,7 +85,7 @@ func (c *command) volumeID() (string, error) {
 			return id, nil
 		}
 	}
-	return "", fmt.Errorf("%s/meta.properties has no cluster.id; restore that file, or replace the volume", logDir)
+	return "", fmt.Errorf("%s/meta.properties has no cluster.id; %s", logDir, restoreMeta)
 }
 
 // recordID is rule 1.
