@@ -76,6 +76,10 @@ func (s *Settings) loadTrusted(get func(string) string) error {
 		s.trustStore, err = "ssl.truststore.certificates", st.parsePEM(inline, pass)
 	case path != "":
 		s.trustStore, err = "ssl.truststore.location="+path, st.read(path, pass)
+	case JavaOption(javaTrustStore) == "NONE": // Java then trusts nobody, or a store in hardware
+		s.trustStore, s.trusted = "-D"+javaTrustStore+"=NONE", newPool(nil)
+		s.unreadable = errors.New("no authority is trusted; set ssl.truststore.location")
+		return nil
 	case isFile(JavaOption(javaTrustStore)): // like Java, ignore a file that doesn't exist
 		path, pass = JavaOption(javaTrustStore), secrets{storeKey: "-D" + javaTrustStore + "Password", store: JavaOption(javaTrustStore + "Password")}
 		s.trustStore = "-D" + javaTrustStore + "=" + path

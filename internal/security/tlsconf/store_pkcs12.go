@@ -6,11 +6,13 @@ package tlsconf
 import (
 	"bytes"
 	"crypto/hmac"
-	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
+	"unicode/utf16"
 )
 
 const (
@@ -19,6 +21,7 @@ const (
 	idKeyBag        = "1.2.840.113549.1.12.10.1.1"
 	idShroudedBag   = "1.2.840.113549.1.12.10.1.2"
 	idCertBag       = "1.2.840.113549.1.12.10.1.3"
+	idFriendlyName  = "1.2.840.113549.1.9.20"
 	idLocalKeyID    = "1.2.840.113549.1.9.21"
 	idJavaTrusted   = "2.16.840.1.113894.746875.1.1"
 )
@@ -39,6 +42,30 @@ type attribute struct {
 
 func (t typed) has(id string) bool {
 	return slices.ContainsFunc(t.Attributes, func(a attribute) bool { return a.Type.String() == id })
+}
+
+// attribute returns the bytes of an attribute's first value, or "".
+func (t typed) attribute(id string) string {
+	var value asn1.RawValue
+	for _, a := range t.Attributes {
+		if a.Type.String() == id {
+			decode(a.Values.Bytes, &value) // a damaged one counts as missing
+		}
+	}
+	if value.Tag != asn1.TagBMPString {
+		return string(value.Bytes)
+	}
+	var units []uint16
+	for b := value.Bytes; len(b) >= 2; b = b[2:] {
+		units = append(units, binary.BigEndian.Uint16(b))
+	}
+	return string(utf16.Decode(units))
+}
+
+// safeBag is a key or a certificate in a store.
+type safeBag struct {
+	typed
+	first bool // in its part of the store
 }
 
 type macData struct {
@@ -63,7 +90,7 @@ func (st *store) parsePKCS12(data []byte, pass secrets) error {
 	for _, bag := range bags {
 		switch bag.Type.String() {
 		case idCertBag:
-			_, err = st.addCertBag(bag)
+			err = st.addCertBag(bag.typed)
 		case idKeyBag:
 			err = st.addKey("PRIVATE KEY", bag.Value.Bytes, p)
 		case idShroudedBag:
@@ -79,61 +106,94 @@ func (st *store) parsePKCS12(data []byte, pass secrets) error {
 	return nil
 }
 
-// addCertBag returns the certificate that it has added, or nil if it has skipped it.
-func (st *store) addCertBag(bag typed) (*x509.Certificate, error) {
+func (st *store) addCertBag(bag typed) error {
 	var cert typed
 	var der []byte
 	if !decode(bag.Value.Bytes, &cert) || !decode(cert.Value.Bytes, &der) {
-		return nil, errNoPKCS12
+		return errNoPKCS12
 	}
-	before := len(st.certs)
-	if err := st.addCert(der); err != nil || len(st.certs) == before {
-		return nil, err
-	}
-	return st.certs[before], nil
+	return st.addCert(der)
 }
 
-// addTrustedBags adds the certificates of a trust store. In a store with keys, these are all but
-// the keys' issuers, which Java doesn't trust. An issuer that was also imported as trusted has a
-// second copy, with a mark. In a store without keys, only marked certificates count.
-func (st *store) addTrustedBags(bags []typed) error {
-	hasKeys := slices.ContainsFunc(bags, func(b typed) bool { return b.Type.String() == idKeyBag || b.Type.String() == idShroudedBag })
-	var leaves, marked []*x509.Certificate
-	for _, bag := range bags {
-		if bag.Type.String() != idCertBag {
-			continue
-		}
-		switch c, err := st.addCertBag(bag); {
-		case err != nil:
+// addTrustedBags adds the certificates of a trust store. Like Java, it trusts the marked ones and
+// each key's own, but neither a key's issuers nor any others.
+func (st *store) addTrustedBags(bags []safeBag) error {
+	trusted := trustedBags(bags, idShroudedBag)
+	if len(trusted) == 0 {
+		trusted = trustedBags(bags, idKeyBag) // Java doesn't see keys without encryption
+	}
+	if len(trusted) == 0 && slices.ContainsFunc(bags, func(b safeBag) bool { return b.Type.String() == idCertBag }) {
+		return errors.New("no certificate is marked as trusted; import the authorities that you trust with keytool -importcert, " +
+			"or put only them into a PEM file")
+	}
+	for _, bag := range trusted {
+		if err := st.addCertBag(bag); err != nil {
 			return err
-		case c != nil && bag.has(idJavaTrusted):
-			marked = append(marked, c)
-		case c != nil && bag.has(idLocalKeyID):
-			leaves = append(leaves, c)
 		}
 	}
-	if !hasKeys {
-		if len(marked) == 0 && len(st.certs) > 0 {
-			return errors.New("no certificate is marked as trusted; import them with keytool -importcert, or use a PEM file")
-		}
-		st.certs = marked
-		return nil
-	}
-	if len(leaves) == 0 {
-		leaves = slices.Clone(st.certs) // any of them may belong to a key
-	}
-	var issuers []*x509.Certificate
-	for _, leaf := range leaves {
-		issuers = append(issuers, st.chain(leaf)[1:]...)
-	}
-	st.certs = slices.DeleteFunc(st.certs, func(c *x509.Certificate) bool {
-		return !slices.Contains(marked, c) && slices.ContainsFunc(issuers, c.Equal)
-	})
 	return nil
 }
 
+// label is the attributes that pair a key with its certificate. Both are optional.
+type label struct {
+	bag       typed
+	id, alias string
+}
+
+func labelOf(bag typed) label {
+	return label{bag, bag.attribute(idLocalKeyID), strings.ToLower(bag.attribute(idFriendlyName))}
+}
+
+// trustedBags returns the certificates of the entries that Java makes of the bags.
+func trustedBags(bags []safeBag, keyType string) (trusted []typed) {
+	// A store with one key needs no ids, if the certificate follows the key and begins a part.
+	const implicitID = "01"
+	var entries, unmarked []label
+	keys := 0
+	for _, bag := range bags {
+		l, isKey := labelOf(bag.typed), bag.Type.String() == keyType
+		if isKey {
+			keys++
+		}
+		if l.id == "" && keys == 1 && (isKey || bag.first) {
+			l.id = implicitID
+		}
+		switch isCert := bag.Type.String() == idCertBag; {
+		case isKey && l.id != "" || isCert && bag.has(idJavaTrusted):
+			entries = slices.DeleteFunc(entries, func(old label) bool { return l.alias != "" && old.alias == l.alias })
+			entries = append(entries, l)
+		case isCert:
+			unmarked = append(unmarked, l)
+		}
+	}
+	for _, e := range entries {
+		if e.bag.Type.String() == idCertBag {
+			trusted = append(trusted, e.bag)
+		} else if own, ok := certificateOf(e, unmarked); ok {
+			trusted = append(trusted, own)
+		}
+	}
+	return trusted
+}
+
+// certificateOf returns a key's certificate: the first with its id and alias, or else the last with
+// its id, or else the last with its alias.
+func certificateOf(key label, certs []label) (own typed, found bool) {
+	byID := false
+	for _, c := range certs {
+		sameID, sameAlias := c.id == key.id, key.alias != "" && c.alias == key.alias
+		switch {
+		case sameID && sameAlias:
+			return c.bag, true
+		case sameID || sameAlias && !byID:
+			own, found, byID = c.bag, true, sameID
+		}
+	}
+	return own, found
+}
+
 // openPKCS12 checks a store's MAC, and returns its bags and the encoding of its password.
-func openPKCS12(data []byte, pass secrets) (bags []typed, p password, err error) {
+func openPKCS12(data []byte, pass secrets) (bags []safeBag, p password, err error) {
 	var pfx struct {
 		Version int
 		Content typed
@@ -158,7 +218,9 @@ func openPKCS12(data []byte, pass secrets) (bags []typed, p password, err error)
 		if err == nil {
 			more, err = openPart(part, p)
 		}
-		bags = append(bags, more...)
+		for i, bag := range more {
+			bags = append(bags, safeBag{bag, i == 0})
+		}
 	}
 	return bags, p, err
 }

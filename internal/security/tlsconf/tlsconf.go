@@ -33,7 +33,9 @@ type Settings struct {
 // is not set and has no default.
 func Load(get func(key string) string) (*Settings, error) {
 	if class := get("ssl.engine.factory.class"); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
-		return nil, fmt.Errorf("ssl.engine.factory.class: the class %s is not supported, because Java plug-ins cannot be loaded; remove the key", class)
+		return nil, fmt.Errorf("ssl.engine.factory.class: the class %s is not supported, because Java plug-ins cannot be loaded; "+
+			"set the ssl.keystore.* and ssl.truststore.* keys, and then remove this key. The class's own checks of certificates end with that, "+
+			"and without a trust store every public authority is trusted", class)
 	}
 	for _, key := range []string{"ssl.keystore.type", "ssl.truststore.type"} {
 		if !slices.Contains([]string{"", "JKS", "PKCS12", "PEM"}, strings.ToUpper(get(key))) {
@@ -89,7 +91,10 @@ func (s *Settings) config() *tls.Config {
 }
 
 // Client returns the configuration for a connection to host.
-func (s *Settings) Client(host string) *tls.Config {
+func (s *Settings) Client(host string) *tls.Config { return s.ClientOr(host, nil) }
+
+// ClientOr is like Client, but also accepts a trusted certificate for another host, if other does.
+func (s *Settings) ClientOr(host string, other func(*x509.Certificate) bool) *tls.Config {
 	c := s.config()
 	c.ServerName = host
 	if s.insist {
@@ -99,7 +104,10 @@ func (s *Settings) Client(host string) *tls.Config {
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		err := s.verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth)
 		if err == nil && s.checkHost {
-			err = verifyHost(state.PeerCertificates[0], host)
+			leaf := state.PeerCertificates[0]
+			if err = verifyHost(leaf, host); err != nil && other != nil && other(leaf) {
+				err = nil
+			}
 		}
 		if err != nil {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}

@@ -87,6 +87,19 @@ func TestAuthorities(t *testing.T) {
 	f(tlstest.Authority(t, "root"), tlstest.OnlyFor(x509.ExtKeyUsageServerAuth), `its issuer "CN=middle" lacks`)
 }
 
+// The log gives this advice for any stranger, and it lets in all of the stranger's certificates.
+func TestAdviceToTrustAnIssuer(t *testing.T) {
+	ca, other := tlstest.Authority(t, "ca"), tlstest.Authority(t, "other")
+	broker := ca.Issue(t, "broker").File
+	f := func(trusted, name, want string) {
+		t.Helper()
+		contains(t, connect(t, []string{"keystore.location=" + broker, "truststore.certificates=" + trusted, "client.auth=required"},
+			[]string{"keystore.location=" + other.Issue(t, name).File, "truststore.certificates=" + ca.CertPEM}, "127.0.0.1"), want)
+	}
+	f(ca.CertPEM+tlstest.Authority(t, "other").CertPEM, "guest", "only if you trust every certificate from that issuer, under any name")
+	f(ca.CertPEM+other.CertPEM, "admin", "CN=admin")
+}
+
 func TestWildcards(t *testing.T) {
 	f := func(name, host string, want bool) {
 		t.Helper()
@@ -110,6 +123,8 @@ func TestJavaTrustStore(t *testing.T) {
 	server := both(unusual+"key-plain.p12", "", "client.auth=none")
 	contains(t, connect(t, server, nil, "broker"), connected)
 	contains(t, connect(t, server, []string{"truststore.location=testdata/ca.pem"}, "broker"), "unknown authority")
+	t.Setenv("KAFKA_OPTS", "-Djavax.net.ssl.trustStore=NONE")
+	contains(t, connect(t, server, nil, "broker"), "no authority is trusted")
 }
 
 // Java's option may be meant for something else. A listener that checks no certificates must start

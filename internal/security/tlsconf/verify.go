@@ -148,7 +148,7 @@ func (s *Settings) explain(chain []*x509.Certificate, use x509.ExtKeyUsage, err 
 		fix = "a client needs the extended key usage clientAuth, and a server needs serverAuth"
 		above := slices.Concat(chain[1:], s.anchorsOf(chain))
 		if i := slices.IndexFunc(above, func(c *x509.Certificate) bool { return !allows(c, use) }); i >= 0 && allows(cert, use) {
-			fix = fmt.Sprintf("its issuer %.200q lacks the extended key usage %v; reissue that without extended key usages", above[i].Subject, use)
+			fix = fmt.Sprintf("its issuer %.200q lacks the extended key usage %v; reissue that with this usage", above[i].Subject, use)
 		}
 	}
 	return fmt.Errorf("certificate %.200q: %w; %s", cert.Subject, err, fix)
@@ -173,6 +173,7 @@ func (s *Settings) fixOfUnknown(chain []*x509.Certificate) string {
 		}
 	}
 	fix := fmt.Sprintf("add its issuer %.200q to %s", chain[0].Issuer, s.trustStore)
+	fix += ", but only if you trust every certificate from that issuer, under any name" // a stranger may have sent it
 	if s.skipped != nil {
 		fix += fmt.Sprintf(" (a certificate in it was skipped: %v)", s.skipped)
 	}
@@ -197,6 +198,9 @@ func verifyHost(cert *x509.Certificate, host string) error {
 	}
 	return nil
 }
+
+// IsFor reports whether a certificate names a host or an address.
+func IsFor(cert *x509.Certificate, host string) bool { return verifyHost(cert, host) == nil }
 
 // matchesInLabel reports whether a name such as kafka-*.example.com matches a host.
 func matchesInLabel(name, host string) bool {
