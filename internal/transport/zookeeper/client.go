@@ -23,6 +23,7 @@ type Client struct {
 	alive    context.Context // ends with Close
 	stop     context.CancelFunc
 	sessions sync.WaitGroup
+	dns      resolver // for a server's names
 
 	// turn is a lock that a caller can give up waiting for. It guards the fields below.
 	turn    chan struct{}
@@ -35,7 +36,7 @@ var errClosed = errors.New("the client is closed")
 
 // New returns a client that connects on its first use.
 func New(o Options, log *slog.Logger) *Client {
-	c := &Client{options: o, log: log, turn: make(chan struct{}, 1), next: rand.IntN(1 << 16)}
+	c := &Client{options: o, log: log, dns: net.DefaultResolver, turn: make(chan struct{}, 1), next: rand.IntN(1 << 16)}
 	c.alive, c.stop = context.WithCancel(context.Background())
 	return c
 }

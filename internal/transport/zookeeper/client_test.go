@@ -104,6 +104,35 @@ func TestTLS(t *testing.T) {
 	wantError(t, f(stranger.Issue(t, "zk")), "TLS was refused", "zookeeper.ssl.truststore.location")
 }
 
+// ZooKeeper's client accepts a certificate for the server's address or for its name.
+func TestTLSNames(t *testing.T) {
+	ca := tlstest.Authority(t, "ca")
+	f := func(host, commonName string, names []string, address net.IP, want bool) {
+		t.Helper()
+		own := ca.Issue(t, commonName, func(c *x509.Certificate) {
+			if c.DNSNames, c.IPAddresses = names, nil; address != nil {
+				c.IPAddresses = []net.IP{address}
+			}
+		})
+		pair, _ := tls.X509KeyPair([]byte(own.CertPEM), []byte(own.KeyPEM))
+		s := &server{tls: &tls.Config{Certificates: []tls.Certificate{pair}}}
+		s.start(t, "")
+		_, port, _ := net.SplitHostPort(s.listener.Addr().String())
+		c := clientOf(t, "zookeeper.connect", host+":"+port, "zookeeper.ssl.client.enable", "true", "zookeeper.ssl.truststore.location", ca.File)
+		c.dns = testDNS
+		if _, err := c.Read(t.Context(), "/a"); (err == nil) != want {
+			t.Errorf("%s with a certificate for %s %v %v: %v", host, commonName, names, address, err)
+		}
+	}
+	f("localhost", "zk", nil, net.IP{127, 0, 0, 1}, true)
+	f("localhost", "127.0.0.1", nil, nil, true)
+	f("localhost", "zk", []string{"localhost"}, nil, true)
+	f("127.0.0.1", "zk", []string{"zk1.test"}, nil, true)
+	f("localhost", "zk", nil, net.IP{127, 0, 0, 2}, false)
+	f("localhost", "127.0.0.1", []string{"other.test"}, nil, false)
+	f("localhost", "zk", []string{"zk1.test"}, nil, false) // DNS can't replace a name that was given
+}
+
 func TestRefusedLogin(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "jaas")
 	if err := os.WriteFile(file, []byte(`Client { DigestLoginModule required username="kafka" password="secret"; };`), 0o600); err != nil {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -111,9 +112,9 @@ func dial(ctx context.Context, server string) (conn net.Conn, err error) {
 
 // handshake sets up TLS, opens a session and logs in.
 func (c *Client) handshake(ctx context.Context, conn *conn, server string) error {
+	id := c.identityOf(conn.Conn, server)
 	if c.options.TLS != nil {
-		host, _, _ := net.SplitHostPort(server)
-		conn.Conn = tls.Client(conn.Conn, c.options.TLS.Client(host))
+		conn.Conn = tls.Client(conn.Conn, c.options.TLS.ClientOr(id.host, func(cert *x509.Certificate) bool { return id.owns(ctx, cert) }))
 	}
 	conn.in = bufio.NewReaderSize(conn.Conn, 64<<10)
 	err := conn.open(c.options.SessionTimeout)
@@ -121,7 +122,7 @@ func (c *Client) handshake(ctx context.Context, conn *conn, server string) error
 	case err == nil && c.options.Login == nil:
 		return nil
 	case err == nil:
-		return c.login(ctx, conn, server)
+		return c.login(ctx, conn, id)
 	case tlsconf.Rejected(err):
 		return fmt.Errorf("TLS was %w: %s; check the zookeeper.ssl.* keys", errRefused, withOwnKeys(err))
 	}
@@ -129,13 +130,13 @@ func (c *Client) handshake(ctx context.Context, conn *conn, server string) error
 }
 
 // login runs the SASL exchange.
-func (c *Client) login(ctx context.Context, conn *conn, server string) error {
+func (c *Client) login(ctx context.Context, conn *conn, id identity) error {
 	mechanism := c.options.Login
 	refusal := func(cause error) error {
 		return fmt.Errorf("the login with %s was %w: %w; use the Client section of the brokers' JAAS file, "+
 			"or -Dzookeeper.sasl.client=false if they don't log in", mechanism.Name(), errRefused, cause)
 	}
-	exchange, token, err := mechanism.Authenticate(ctx, server)
+	exchange, token, err := id.authenticate(ctx, mechanism, c.options.CanonicalHost)
 	if err != nil {
 		return fmt.Errorf("log in with %s: %w", mechanism.Name(), err)
 	}

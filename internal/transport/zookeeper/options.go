@@ -31,6 +31,8 @@ type Options struct {
 	SetACL bool              // only this client's identity may change the nodes that it creates
 	TLS    *tlsconf.Settings // nil for plain text
 	Login  sasl.Mechanism    // nil for none
+	// CanonicalHost means that a server's Kerberos principal has the name of its address.
+	CanonicalHost bool
 }
 
 // keys contains Kafka's keys. Each has the system property of ZooKeeper's client that applies if
@@ -85,6 +87,7 @@ func OptionsOf(properties map[string]string) (Options, error) {
 	o.ConnectionTimeout = time.Duration(p.number("zookeeper.connection.timeout.ms", session)) * time.Millisecond
 	p.number("zookeeper.max.in.flight.requests", 1)
 	o.Servers, o.Chroot = p.connect(o.Connect)
+	o.CanonicalHost = strings.EqualFold(cmp.Or(tlsconf.JavaOption("zookeeper.sasl.client.canonicalize.hostname"), "true"), "true")
 	if p.flag("zookeeper.ssl.client.enable") {
 		o.TLS = p.tls()
 	}
@@ -180,7 +183,8 @@ func withOwnKeys(err error) string {
 func (p *parser) tls() *tlsconf.Settings {
 	for _, key := range []string{"zookeeper.ssl.crl.enable", "zookeeper.ssl.ocsp.enable"} {
 		if p.flag(key) {
-			p.fail("%s=true is not supported, because revoked certificates are not looked up; set it to false", key)
+			p.fail("%s=true is not supported, because revoked certificates are not looked up; "+
+				"set it to false, if you accept that a server with a revoked certificate is then trusted", key)
 		}
 	}
 	settings, err := tlsconf.Load(p.ssl)

@@ -29,10 +29,15 @@ func TestOptionsOf(t *testing.T) {
 	f("zookeeper.set.acl=yes is invalid", "a", "zookeeper.set.acl", "yes")
 	f("zookeeper.set.acl=true needs the brokers' identity", "a", "zookeeper.set.acl", "true")
 
+	// A refused login suggests this option. It must not leave new nodes without their ACLs.
+	t.Setenv("KAFKA_OPTS", "-Dzookeeper.sasl.client=false")
+	f("zookeeper.set.acl=true needs the brokers' identity", "a", "zookeeper.set.acl", "true")
+
 	t.Setenv("KAFKA_OPTS", "-Dzookeeper.client.secure=true")
 	f("[a:1] 18s 18s tls=true", "a:1")
 	f("[a:1] 18s 18s tls=false", "a:1", "zookeeper.ssl.client.enable", "false")
 	f("zookeeper.ssl.crl.enable=true is not supported", "a", "zookeeper.ssl.crl.enable", "true")
+	f("a server with a revoked certificate is then trusted", "a", "zookeeper.ssl.ocsp.enable", "true")
 	f("zookeeper.ssl.keystore.location=/no/ssl.jks: no such file", "a", "zookeeper.ssl.keystore.location", "/no/ssl.jks")
 	f("zookeeper.ssl.enabled.protocols must contain", "a", "zookeeper.ssl.enabled.protocols", "TLSv1")
 
