@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -33,7 +32,8 @@ type Exporter struct {
 	stopping chan struct{}
 	cancel   context.CancelFunc // ends the request in flight
 	running  sync.WaitGroup
-	warned   time.Time // belongs to the goroutine
+	// warned and remarked limit the two kinds of warnings. They belong to the goroutine.
+	warned, remarked time.Time
 
 	mu    sync.Mutex // guards the fields below
 	queue [][]byte   // oldest first
@@ -137,29 +137,39 @@ func (e *Exporter) run(ctx context.Context) {
 // send sends pushes in one request. Protobuf joins the lists of messages that follow each other.
 func (e *Exporter) send(ctx context.Context, batch [][]byte) {
 	body := slices.Concat(batch...)
-	status, err := e.post(ctx, body)
-	for attempt := 1; attempt < attempts && retriable(status) && e.pause(time.Second<<(attempt-1)); attempt++ {
-		status, err = e.post(ctx, body)
+	a := e.post(ctx, body)
+	for attempt := 1; attempt < attempts && retriable(a.status) && e.pause(max(time.Second<<(attempt-1), a.wait)); attempt++ {
+		a = e.post(ctx, body)
 	}
-	counter := &e.stats.Rejected
+	counter := &e.stats.Rejected // also after a partial success, which doesn't say whose points it was
 	switch {
-	case err == nil:
+	case a.err == nil:
 		counter = &e.stats.Exported
-	case retriable(status):
+	case retriable(a.status):
 		counter = &e.stats.Failed
-	case len(batch) > 1 && (status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge):
+	case len(batch) > 1 && (a.status == http.StatusBadRequest || a.status == http.StatusRequestEntityTooLarge):
 		// One client's bad metrics must not take those of the others along.
 		e.send(ctx, batch[:len(batch)/2])
 		e.send(ctx, batch[len(batch)/2:])
 		return
 	}
-	if err != nil && time.Since(e.warned) >= warnEvery {
+	if a.err != nil && time.Since(e.warned) >= warnEvery {
 		e.warned = time.Now()
-		e.log.Warn("dropping client metrics; check highwater.telemetry.otlp.endpoint and its headers", "host", e.to.URL.Host, "error", err)
+		e.log.Warn("dropping client metrics; check highwater.telemetry.otlp.endpoint and its headers", "host", e.to.URL.Host, "error", a.err)
+	} else if a.warning != "" && time.Since(e.remarked) >= warnEvery {
+		e.remarked = time.Now()
+		e.log.Warn("the endpoint accepts client metrics with a warning", "host", e.to.URL.Host, "warning", a.warning)
 	}
+	e.count(counter, len(batch))
+	if a.wait > 0 {
+		e.pause(a.wait) // it holds for the next batch too
+	}
+}
+
+func (e *Exporter) count(counter *int64, pushes int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	*counter += int64(len(batch))
+	*counter += int64(pushes)
 }
 
 // retriable has OTLP's rule. The status is 0 if there was no answer.
@@ -177,10 +187,10 @@ func (e *Exporter) pause(d time.Duration) bool {
 	}
 }
 
-func (e *Exporter) post(ctx context.Context, body []byte) (status int, err error) {
+func (e *Exporter) post(ctx context.Context, body []byte) answer {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.to.URL.String(), bytes.NewReader(body))
 	if err != nil {
-		return 0, errors.New("invalid URL")
+		return answer{err: errors.New("invalid URL")}
 	}
 	req.Header = e.to.Header.Clone()
 	resp, err := e.client.Do(req)
@@ -188,12 +198,8 @@ func (e *Exporter) post(ctx context.Context, body []byte) (status int, err error
 		err = withURL.Err // the URL's query may contain a key
 	}
 	if err != nil {
-		return 0, err
+		return answer{err: err}
 	}
 	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // only lets the connection be used again
-	if resp.StatusCode/100 != 2 {
-		err = errors.New("the endpoint answered " + resp.Status)
-	}
-	return resp.StatusCode, err
+	return answerOf(resp)
 }

@@ -69,6 +69,54 @@ func TestExporter(t *testing.T) {
 	f([]string{"old", large, large}, Stats{Exported: 2, Displaced: 1}, 2, always(200))
 }
 
+type roundTrip func() *http.Response
+
+func (f roundTrip) RoundTrip(*http.Request) (*http.Response, error) { return f(), nil }
+
+// The endpoint gives the first answer to the first requests, and accepts the others.
+func TestAnswers(t *testing.T) {
+	f := func(requests, status int, retryAfter, body string, want Stats, wantTimes, wantLog string) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			var times []time.Duration
+			begin := time.Now()
+			e := New(&Endpoint{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Header: http.Header{}}, slog.New(slog.NewTextHandler(&log, nil)))
+			e.client.Transport = roundTrip(func() *http.Response {
+				if times = append(times, time.Since(begin)); len(times) > requests {
+					return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}
+				}
+				return &http.Response{StatusCode: status, Header: http.Header{"Retry-After": {retryAfter}}, Body: io.NopCloser(strings.NewReader(body))}
+			})
+			e.Export([]byte("a"))
+			e.Start()
+			synctest.Wait()
+			e.Export([]byte("b"))
+			<-time.After(time.Hour)
+			e.Stop(t.Context())
+			if got := e.Stats(); got != want || fmt.Sprint(times) != wantTimes || !strings.Contains(log.String(), wantLog) {
+				t.Errorf("%d %q %q: %+v at %v; %s", status, retryAfter, body, got, times, &log)
+			}
+		})
+	}
+	both := Stats{Exported: 2}
+	f(1, 429, "30", "", both, "[0s 30s 30s]", "")
+	f(1, 503, "Sat, 01 Jan 2000 00:00:20 GMT", "", both, "[0s 20s 20s]", "")
+	f(1, 503, "99999999999999999999", "", both, "[0s 5m0s 5m0s]", "")
+	for _, useless := range []string{"", "0", "-1", "soon"} {
+		f(1, 503, useless, "", both, "[0s 1s 1s]", "")
+	}
+	f(attempts, 429, "10", "", Stats{Exported: 1, Failed: 1}, "[0s 10s 20s 30s 40s]", "dropping")
+
+	const partial = "\x0a\x07\x08\x03\x12\x03old"
+	f(1, 200, "", partial, Stats{Exported: 1, Rejected: 1}, "[0s 0s]", `rejected 3 data points: \"old\"`)
+	f(1, 200, "", "\x0a\x05\x12\x03old", both, "[0s 0s]", "old") // only a warning
+	f(1, 200, "", "OK", both, "[0s 0s]", "")
+	for n := range partial {
+		f(1, 200, "", partial[:n], both, "[0s 0s]", "")
+	}
+}
+
 func TestSilentEndpointDelaysNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(&Endpoint{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Header: http.Header{}}, slog.New(slog.DiscardHandler))
