@@ -57,6 +57,23 @@ metric.reporters=\
 ssl.truststore.password=planted-swallowed
 `
 
+// Gaps in text that everybody knows would show a password that is one of its words.
+func TestBundleHidesCommonWordsAmongTheOthers(t *testing.T) {
+	const settings = "process.roles=broker,controller\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n" +
+		"super.users=User:zelda\nlisteners=PLAINTEXT://127.0.0.1:1234\n"
+	const log = "Kafka Server started; the leader reads kafka.server\n"
+	for _, password := range []string{"kafka", "Kafka", "controller", "password", "leader", "zelda", "1234", "kafka.server", "apache.kafka"} {
+		dir := t.TempDir()
+		secrets := "ssl.key.password=" + password + "\nssl.keystore.password=unguessable\n"
+		files := bundleOf(t, tooltest.WriteIn(t, dir, "server.properties", settings+secrets),
+			"--log", tooltest.WriteIn(t, dir, "journal", log+"password="+password+" unguessable\n"))
+		if got := files["server.properties"] + files["logs/journal"]; got != settings+
+			"ssl.key.password=[hidden]\nssl.keystore.password=[hidden]\n"+log+"password=[hidden] [hidden]\n" {
+			t.Errorf("with the password %s:\n%s", password, got)
+		}
+	}
+}
+
 // bundleOf runs the tool, and returns the files of the archive.
 func bundleOf(t *testing.T, args ...string) map[string]string {
 	t.Helper()

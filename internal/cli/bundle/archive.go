@@ -73,7 +73,8 @@ func collect(ctx context.Context, parts []part, s *scrubber) []result {
 			done[i] <- err
 		}()
 	}
-	results := make([]result, len(parts))
+	results, errs := make([]result, len(parts)), make([]error, len(parts))
+	var ordinary []string
 	for i, p := range parts {
 		var err error
 		select {
@@ -87,8 +88,14 @@ func collect(ctx context.Context, parts []part, s *scrubber) []result {
 		if full {
 			err = errFull
 		}
-		results[i] = result{name: p.name, content: content}
-		if err != nil {
+		results[i], errs[i] = result{name: p.name, content: content}, err
+		if err == nil && !p.binary && !strings.HasPrefix(p.name, "logs/") { // logs and errors may quote anything
+			ordinary = append(ordinary, string(content))
+		}
+	}
+	s.forgetCommon(ordinary)
+	for i, p := range parts {
+		if content, err := results[i].content, errs[i]; err != nil {
 			results[i].gap = strings.ReplaceAll(s.scrub(err.Error()), "\n", "; ")
 			// The scrubber would not recognize half of a secret.
 			results[i].content = content[:bytes.LastIndexByte(content, '\n')+1]
