@@ -25,7 +25,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod names the first release, without its patches
+          check-latest: true
       - if: matrix.campaign == 'kubernetes'
         uses: mamba-org/setup-micromamba@v2
       - run: make setup

@@ -29,7 +29,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod names the first release, without its patches
+          check-latest: true
       - run: make setup
       - if: matrix.tier != 'system'
         run: make ${{ matrix.tier }}
