@@ -3,10 +3,12 @@ package node_test
 // These tests try every way into the HTTP listener against every kind of Kafka listener.
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/base64"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -244,6 +246,45 @@ func TestControllerFindsTheProtectedListener(t *testing.T) {
 	f := newLoginFixture(t)
 	nodes := f.start(t, "SSL", []string{"highwater.console.listener.name="}, []string{usersAuth + "required"})
 	f.check(t, nodes[0], false, false, true)
+}
+
+// A certificate for the HTTP listener is for monitoring. It is no Kafka login, and it replaces the
+// password only where the listener requires it.
+func TestCertificateOfTheHTTPListener(t *testing.T) {
+	f, ca := newLoginFixture(t), tlstest.Authority(t, "monitoring")
+	clientWith := func(p *tlstest.Pair) *tls.Config {
+		pair, err := tls.LoadX509KeyPair(p.File, p.File)
+		noError(t, err)
+		c := &tls.Config{RootCAs: x509.NewCertPool()}
+		c.RootCAs.AddCert(ca.Cert)
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+		return c
+	}
+	run := func(protocol, clientAuth, users string, metrics int, cluster string) {
+		t.Run(protocol+" "+clientAuth, func(t *testing.T) {
+			t.Parallel()
+			const own = "listener.name.http.ssl."
+			settings := []string{"highwater.http.listener=https://127.0.0.1:0", users, own + "client.auth=" + clientAuth,
+				own + "keystore.location=" + ca.Issue(t, "node").File, own + "truststore.location=" + ca.File}
+			for _, n := range f.start(t, protocol, settings, settings) {
+				u := newConsoleUser(t, n.Node)
+				u.tls = clientWith(ca.Issue(t, "scraper"))
+				u.checkRoutes("the scraper", metrics)
+				u.checkRights("the scraper", false)
+				u.expect("watch/cluster", "", cluster)
+				stranger := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: clientWith(tlstest.Authority(t, "scraper"))}}
+				if resp, err := stranger.Get("https://" + n.HTTPAddr() + "/metrics"); err == nil {
+					if resp.Body.Close(); resp.StatusCode != 401 {
+						t.Errorf("a self-signed certificate: %s", resp.Status)
+					}
+				}
+			}
+		})
+	}
+	run("PLAINTEXT", "required", "", 200, `"name":"t"`)
+	run("SASL_PLAINTEXT", "required", "", 200, "428")
+	run("PLAINTEXT", "requested", withUsers, 401, "401")
+	run("SSL", "none", withUsers, 401, "401")
 }
 
 func TestOpenListenerTakesNoLogin(t *testing.T) {

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,10 +24,11 @@ type consoleUser struct {
 	t      *testing.T
 	node   *node.Node
 	header map[string]string
+	tls    *tls.Config // nil for plain HTTP
 }
 
 func newConsoleUser(t *testing.T, n *node.Node, headers ...string) *consoleUser {
-	u := &consoleUser{t, n, map[string]string{"Highwater-Console": "none"}}
+	u := &consoleUser{t: t, node: n, header: map[string]string{"Highwater-Console": "none"}}
 	for i := 0; i < len(headers); i += 2 {
 		u.header[headers[i]] = headers[i+1]
 	}
@@ -42,8 +44,10 @@ func (u *consoleUser) send(path, body string) *http.Response {
 			req.Header.Set(name, value)
 		}
 	}
-	req.Host = u.header["Host"]
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if req.Host = u.header["Host"]; u.tls != nil {
+		req.URL.Scheme = "https"
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: u.tls}).RoundTrip(req)
 	if err != nil {
 		u.t.Fatal(err)
 	}
