@@ -30,8 +30,8 @@ func inVocabulary(word string) bool {
 	return hide(vocabulary(), strings.ToLower(word)) != vocabulary()
 }
 
-// wordLike reports whether a secret is one word, or consists of Kafka's words and numbers. Any other
-// is no coincidence, wherever it stands.
+// wordLike reports whether a secret is one word, or consists of Kafka's words and numbers. Any
+// other is no coincidence, wherever it stands.
 func wordLike(secret string) bool {
 	words := strings.FieldsFunc(secret, func(r rune) bool { return strings.ContainsRune(" ./:_-", r) })
 	return len(words) <= 4 && !slices.ContainsFunc(words, func(w string) bool {
@@ -39,8 +39,8 @@ func wordLike(secret string) bool {
 	})
 }
 
-// forgetCommon drops the secrets that are words of Kafka, or of texts that have no reason to contain
-// a secret.
+// forgetCommon drops the secrets that are words of Kafka, or of texts that have no reason to
+// contain a secret.
 func (s *scrubber) forgetCommon(texts []string) {
 	s.secrets = slices.DeleteFunc(s.secrets, func(secret string) bool {
 		return wordLike(secret) && (inVocabulary(secret) || slices.ContainsFunc(texts, func(text string) bool { return hasOpenly(text, secret) }))

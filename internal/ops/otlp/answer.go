@@ -31,7 +31,7 @@ func answerOf(resp *http.Response) answer {
 		}
 		return a
 	}
-	// ExportMetricsServiceResponse has partial_success, with rejected_data_points and error_message.
+	// The response has partial_success, with rejected_data_points and error_message.
 	_, partial := field(body, 1)
 	rejected, _ := field(partial, 1)
 	_, message := field(partial, 2)
