@@ -1,19 +1,21 @@
 package config
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 )
 
+// isMissing follows the key in the sentences of assume.
+const isMissing = " is missing; assuming "
+
 // assume fills in missing keys for which only one value makes sense and returns a sentence about
 // each. Kafka rejects files without these keys, but popular guides contain such files.
 func assume(m map[string]string) (said []string) {
 	add := func(key, value, with string) {
 		m[key] = value
-		said = append(said, fmt.Sprintf("%s is missing; assuming %s%s", key, value, with))
+		said = append(said, key+isMissing+value+with)
 	}
 	roles := splitList(m["process.roles"])
 	list, err := ParseEndpoints(m["listeners"])

@@ -30,10 +30,14 @@ func (b *Broker) authorizerRefusals() (out []*RefuseError) {
 		return nil
 	}
 	if class != StandardAuthorizer {
+		hint := "Set authorizer.class.name=" + StandardAuthorizer
+		if b.AllowEveryone() {
+			hint += " and allow.everyone.if.no.acl.found=false (true would open every resource that has no ACL yet)"
+		}
 		out = append(out, &RefuseError{
 			Key:  "authorizer.class.name",
 			Text: fmt.Sprintf("Invalid value %s for configuration authorizer.class.name: %s", class, noReporters),
-			Hint: "Set authorizer.class.name=" + StandardAuthorizer + ", and express the rules as ACLs.",
+			Hint: hint + ", and express the rules as ACLs. Don't remove the key: everyone could then do everything.",
 		})
 	}
 	for _, p := range b.SuperUsers() {

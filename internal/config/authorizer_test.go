@@ -13,7 +13,7 @@ func TestAuthorizerSettings(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := ""
-		for _, r := range b.refusals() {
+		for _, r := range b.Refusals() {
 			got += r.Key
 		}
 		if got != refusedKey || len(b.SuperUsers()) != count {

@@ -86,32 +86,46 @@ func synonyms(m map[string]string) {
 // newBroker creates a configuration from its three layers. stored is set if the dynamic configs
 // come from the metadata, so they may violate limits that were introduced later.
 func newBroker(static, cluster, node map[string]string, stored bool) (*Broker, error) {
-	b := &Broker{static: static, cluster: cluster, node: node, values: make(map[string]Value, len(BrokerTable.Keys))}
-	for _, k := range BrokerTable.Keys {
-		text, ok := b.text(k.Name)
-		if !ok {
-			if k.Required {
-				return nil, configError(k.Name, "Missing required configuration \"%s\" which has no default value.", k.Name)
-			}
-			b.values[k.Name] = k.DefaultValue()
-			continue
-		}
-		v, err := k.Parse(text)
-		if err != nil && stored && b.dynamic(k.Name) {
-			v, _, err = k.ParseStored(text)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if k.Type == Class && !knownClass(v.Str) {
-			return nil, invalid(k.Name, v.Str, "Class "+v.Str+" could not be found.")
-		}
-		b.values[k.Name] = v
-	}
-	if err := b.derive(); err != nil {
-		return nil, err
+	b, errs := parseBroker(static, cluster, node, stored)
+	if len(errs) > 0 {
+		return nil, errs[0]
 	}
 	return b, nil
+}
+
+// parseBroker returns all errors, in Kafka's order. If there are any, the configuration is only
+// good for finding more: it has defaults in place of the invalid values.
+func parseBroker(static, cluster, node map[string]string, stored bool) (*Broker, []*Error) {
+	b := &Broker{static: static, cluster: cluster, node: node, values: make(map[string]Value, len(BrokerTable.Keys))}
+	v := &validation{Broker: b}
+	for _, k := range BrokerTable.Keys {
+		value, err := b.parse(k, stored)
+		if err != nil {
+			v.fail(err)
+			value = k.DefaultValue()
+		}
+		b.values[k.Name] = value
+	}
+	v.derive()
+	return b, v.errs
+}
+
+func (b *Broker) parse(k *Key, stored bool) (Value, error) {
+	text, ok := b.text(k.Name)
+	switch {
+	case !ok && k.Required:
+		return Value{}, configError(k.Name, "Missing required configuration \"%s\" which has no default value.", k.Name)
+	case !ok:
+		return k.DefaultValue(), nil
+	}
+	v, err := k.Parse(text)
+	if err != nil && stored && b.dynamic(k.Name) {
+		v, _, err = k.ParseStored(text)
+	}
+	if err == nil && k.Type == Class && !knownClass(v.Str) {
+		err = invalid(k.Name, v.Str, "Class "+v.Str+" could not be found.")
+	}
+	return v, err
 }
 
 // text returns the effective text of a key, ignoring its default.
@@ -272,10 +286,8 @@ func (b *Broker) MaxConnectionsPerIPOverrides() map[string]int32 {
 
 // derive computes the exported fields and validates combinations of keys, in the same order as
 // Kafka.
-func (b *Broker) derive() error {
-	if err := b.checkGroups(); err != nil {
-		return err
-	}
+func (b *validation) derive() {
+	b.checkGroups()
 	b.NodeID = int32(b.number("node.id"))
 	for _, r := range b.value("process.roles").List {
 		b.IsBroker = b.IsBroker || r == "broker"
@@ -290,20 +302,16 @@ func (b *Broker) derive() error {
 		b.MetadataLogDir = b.LogDirs[0]
 	}
 	b.ControllerListenerNames = append([]string(nil), b.value("controller.listener.names").List...)
-	var verr *Error
-	if b.Voters, verr = parseVoters("controller.quorum.voters", b.value("controller.quorum.voters").List); verr != nil {
-		return verr
+	// The checks of these two keys have reported their errors.
+	b.Voters, _ = parseVoters("controller.quorum.voters", b.value("controller.quorum.voters").List)
+	b.Bootstrap, _ = parseBootstrap("controller.quorum.bootstrap.servers", b.value("controller.quorum.bootstrap.servers").List)
+	b.fail(b.checkEarly())
+	if indexOf(b.GroupCoordinatorRebalanceProtocols(), "classic") < 0 {
+		b.fail(configError("group.coordinator.rebalance.protocols", "Disabling the 'classic' protocol is not supported."))
 	}
-	if b.Bootstrap, verr = parseBootstrap("controller.quorum.bootstrap.servers", b.value("controller.quorum.bootstrap.servers").List); verr != nil {
-		return verr
-	}
-	if err := b.checkEarly(); err != nil {
-		return err
-	}
-	if _, err := b.HTTP(); err != nil {
-		return err
-	}
-	return b.validate()
+	_, err := b.HTTP()
+	b.fail(err)
+	b.validate()
 }
 
 // Unknown is a key in the file that neither Kafka nor Highwater supports.
@@ -327,9 +335,8 @@ func (b *Broker) Unknown() []Unknown {
 // prefixed reports whether k belongs to a family of keys that plug-ins, listeners or providers
 // define.
 func prefixed(k string) bool {
-	if base, ok := listenerPrefix(k); ok {
-		_, afterMechanism, _ := strings.Cut(base, ".")
-		return BrokerTable.Lookup(base) != nil || strings.HasPrefix(afterMechanism, "sasl.") && BrokerTable.Lookup(afterMechanism) != nil
+	if _, _, base := splitListenerKey(k); base != "" {
+		return BrokerTable.Lookup(base) != nil
 	}
 	for _, p := range prefixes {
 		if k == p.prefix || strings.HasSuffix(p.prefix, ".") && strings.HasPrefix(k, p.prefix) {
@@ -352,7 +359,7 @@ func hint(key string) string {
 	if h := misplaced(key); h != "" {
 		return h
 	}
-	if base, ok := listenerPrefix(key); ok {
+	if _, _, base := splitListenerKey(key); base != "" {
 		if near := nearest(base); near != "" {
 			return fmt.Sprintf("no such key; did you mean %s%s?", strings.TrimSuffix(key, base), near)
 		}
@@ -394,7 +401,7 @@ func misplaced(key string) string {
 
 // nearest returns the broker's key that is most similar to key, or "".
 func nearest(key string) string {
-	var names []string
+	names := []string{"super.users", "allow.everyone.if.no.acl.found"}
 	for _, k := range BrokerTable.Sorted() {
 		names = append(names, k.Name)
 	}

@@ -18,7 +18,7 @@ func loopback(host string) bool {
 // checkListeners finds listener addresses that are unusable from other machines.
 func (r *Report) checkListeners() {
 	b := r.node.broker
-	if b == nil {
+	if !r.node.placed {
 		return
 	}
 	bound := make(map[string]Endpoint)
@@ -138,6 +138,6 @@ func (r *Report) checklist() {
 	if temporary == "" {
 		check(true, "data in "+strings.Join(dirs, ", "), "")
 	} else {
-		check(false, "data in "+temporary, "Move the data to a directory that survives a reboot.")
+		check(false, "data in "+temporary, "Stop the node, move the data to a directory that survives a reboot, and name that in the file.")
 	}
 }

@@ -15,6 +15,8 @@
 //   - Broker (broker.go) is a node's complete configuration, with a typed method for each key
 //     that is in force. After a change to a table, go generate renews these methods. validate.go
 //     validates the configuration.
+//   - report.go explains a file for `config check`. plugins.go, losses.go and variables.go say what
+//     takes the place of a plug-in, and what is lost with a key or variable that has no effect.
 //   - describe.go and topic.go look up values and their sources.
 //   - dynamic.go defines what can be changed while a node is running.
 package config

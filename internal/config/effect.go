@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,6 +56,9 @@ func withoutEffect(set map[string]string) []Notice {
 // noEffect returns the reason why a broker's key has no effect with this value, or "" if the key
 // has an effect or the value is the default.
 func noEffect(name, text string) (why string, k *Key) {
+	if _, mechanism, base := splitListenerKey(name); mechanism == "" && cmp.Or(base, name) == "sasl.jaas.config" && trim(text) != "" {
+		return "as in Kafka, a node only reads listener.name.LISTENER.MECHANISM.sasl.jaas.config", nil
+	}
 	if k = BrokerTable.Lookup(name); k == nil {
 		k = BrokerQuotaTable.Lookup(name)
 	}
@@ -67,10 +71,14 @@ func noEffect(name, text string) (why string, k *Key) {
 		}
 		return k.Why, k
 	}
-	if base, ok := listenerPrefix(name); ok {
+	if _, _, base := splitListenerKey(name); base != "" {
 		k = BrokerTable.Lookup(base)
-		if k != nil && k.Effect == NoEffect {
+		switch {
+		case k == nil:
+		case k.Effect == NoEffect:
 			return k.Why, k
+		case k.Effect == InForce && !perListener(base):
+			return "it cannot be set for a single listener", k
 		}
 		return "", k
 	}
@@ -148,35 +156,36 @@ func (e *RefuseError) Error() string { return e.Text }
 // Refuse returns a *RefuseError if the configuration requires an unsupported feature that would be
 // unsafe to ignore.
 func (b *Broker) Refuse() error {
-	if all := b.refusals(); len(all) > 0 {
+	if all := b.Refusals(); len(all) > 0 {
 		return all[0]
 	}
 	return nil
 }
 
-func (b *Broker) refusals() (out []*RefuseError) {
+// Refusals returns all reasons for which Refuse fails.
+func (b *Broker) Refusals() (out []*RefuseError) {
 	out = append(out, b.authorizerRefusals()...)
 	if b.RemoteLogStorageSystemEnable() {
 		out = append(out, &RefuseError{
 			Key:  "remote.log.storage.system.enable",
 			Text: "Invalid value true for configuration remote.log.storage.system.enable: this version does not support tiered storage, and records that are only in remote storage could not be read",
-			Hint: "Set remote.log.storage.system.enable=false if no topic has remote.storage.enable=true.",
+			Hint: "If a topic has remote.storage.enable=true, keep this node on Kafka, and leave the key as it is. Otherwise set remote.log.storage.system.enable=false.",
 		})
 	}
 	if v := b.ReplicaSelectorClass(); v != "" && v != RackAwareReplicaSelector {
 		out = append(out, &RefuseError{
 			Key:  "replica.selector.class",
 			Text: fmt.Sprintf("Invalid value %s for configuration replica.selector.class: Java plug-ins cannot be loaded", v),
-			Hint: "Remove replica.selector.class, or set it to " + RackAwareReplicaSelector + ".",
+			Hint: "Set it to " + RackAwareReplicaSelector + ". Without the key, all consumers fetch from the leaders.",
 		})
 	}
 	for _, e := range b.Listeners {
 		const key = "principal.builder.class"
 		if v := b.Security(e.Listener, "")(key); secured(e.Protocol) && v != BrokerTable.Lookup(key).Default {
 			out = append(out, &RefuseError{
-				Key:  key,
+				Key:  b.SecurityKey(e.Listener, "", key),
 				Text: fmt.Sprintf("Invalid value %s for configuration %s of listener %s: Java plug-ins cannot be loaded", v, key, e.Listener),
-				Hint: "Remove the key. ssl.principal.mapping.rules and sasl.kerberos.principal.to.local.rules can change the names of users.",
+				Hint: InsteadOfPlugin(key, ""),
 			})
 		}
 	}

@@ -51,7 +51,7 @@ func ParseHTTP(values map[string]string) (*HTTP, error) {
 	h.Security = (&Broker{static: values}).Security("http", "")
 	h.Open = strings.EqualFold(trim(values[httpOpenKey]), "true")
 	if h.Open && len(h.Users) > 0 {
-		return nil, httpError(httpOpenKey, "an open listener asks for no password; remove either this key or "+httpUsersKey)
+		return nil, httpError(httpOpenKey, "an open listener asks for no password; remove this key, so that "+httpUsersKey+" applies")
 	}
 	// Without a trust store, a certificate from any public authority would be accepted.
 	certificates := strings.EqualFold(h.Security("ssl.client.auth"), "required") &&

@@ -14,3 +14,14 @@ const migrationKey = "zookeeper.metadata.migration.enable"
 func ofMigration(key string) bool {
 	return strings.HasPrefix(key, "zookeeper.") || strings.HasPrefix(key, "password.encoder.") || key == "inter.broker.protocol.version"
 }
+
+// InZooKeeperMode reports whether the properties are those of a broker that uses ZooKeeper.
+func InZooKeeperMode(p *Properties) bool {
+	roles, _ := p.Get("process.roles")
+	_, zooKeeper := p.Get("zookeeper.connect")
+	return zooKeeper && trim(roles) == ""
+}
+
+// MigrateFirst is the advice for a file in ZooKeeper mode.
+const MigrateFirst = "This is the configuration of a broker in ZooKeeper mode, which Kafka 4.0 removed. " +
+	"Migrate the cluster to KRaft first (see highwater migrate), then start this node with process.roles=broker on the same directories."

@@ -349,91 +349,106 @@ const (
 // Resolve replaces ${provider:path:key} and ${provider:key} in values if config.providers is set.
 // As in Kafka, a variable remains unchanged if its provider can't resolve it.
 func (p *Properties) Resolve(from Providers) error {
-	names := splitList(trim(p.values["config.providers"]))
-	if len(names) == 0 {
-		return nil
+	if errs := p.ResolveAll(from); len(errs) > 0 {
+		return errs[0]
 	}
-	get := make(map[string]func(dir, key string) (string, bool, error))
-	for _, n := range names {
-		class := trim(p.values["config.providers."+n+".class"])
-		allowed := func(param string) []string {
-			return splitList(trim(p.values["config.providers."+n+".param."+param]))
-		}
-		for _, a := range allowed("allowed.paths") {
-			if !strings.HasPrefix(a, "/") {
-				return configError("config.providers", "Path %s in config.providers.%s.param.allowed.paths is not absolute", a, n)
-			}
-		}
-		switch class {
-		case envProvider:
-			pattern := trim(p.values["config.providers."+n+".param.allowlist.pattern"])
-			re, err := regexp.Compile("^(?:" + pattern + ")$")
-			if err != nil {
-				return configError("config.providers", "Invalid value %s for configuration config.providers.%s.param.allowlist.pattern: %v", pattern, n, err)
-			}
-			get[n] = func(path, key string) (string, bool, error) {
-				if path != "" {
-					return "", false, configError("config.providers", "Path is not supported for EnvVarConfigProvider, invalid value '%s'", path)
-				}
-				if from.Env == nil || pattern != "" && !re.MatchString(key) {
-					return "", false, nil
-				}
-				v, ok := from.Env(key)
-				return v, ok, nil
-			}
-		case fileProvider:
-			paths := allowed("allowed.paths")
-			cache := make(map[string]*Properties)
-			get[n] = func(path, key string) (string, bool, error) {
-				if path == "" || from.File == nil || !pathAllowed(paths, path) {
-					return "", false, nil
-				}
-				if cache[path] == nil {
-					b, err := from.File(path)
-					if err == nil {
-						cache[path], err = ParseProperties(b)
-					}
-					if err != nil {
-						return "", false, configError("config.providers", "Could not read properties from file %s", path)
-					}
-				}
-				v, ok := cache[path].Get(key)
-				return v, ok, nil
-			}
-		case directoryProvider:
-			paths := allowed("allowed.paths")
-			get[n] = func(path, key string) (string, bool, error) {
-				if path == "" || strings.Contains(key, "/") || from.File == nil || !pathAllowed(paths, path) {
-					return "", false, nil
-				}
-				b, err := from.File(strings.TrimSuffix(path, "/") + "/" + key)
-				if err != nil {
-					return "", false, nil
-				}
-				return string(b), true, nil
-			}
-		case "":
-			return configError("config.providers", "Could not load config provider class or instantiate ConfigProvider: config.providers.%s.class is not set", n)
-		default:
-			return invalid("config.providers", class, "Could not load config provider class or instantiate ConfigProvider")
+	return nil
+}
+
+// ResolveAll is like Resolve, but resolves what it can, and returns all errors.
+func (p *Properties) ResolveAll(from Providers) (errs []*Error) {
+	get := make(map[string]provider)
+	for _, name := range splitList(trim(p.values["config.providers"])) {
+		var err error
+		if get[name], err = p.provider(name, from); err != nil {
+			errs = append(errs, err.(*Error))
 		}
 	}
 	for _, k := range p.Keys() {
 		if k == "config.providers" || strings.HasPrefix(k, "config.providers.") {
 			continue
 		}
-		v, err := expand(p.values[k], get)
-		if err != nil {
-			return err
+		if v, err := expand(p.values[k], get); err != nil {
+			errs = append(errs, err.(*Error))
+		} else {
+			p.values[k] = v
 		}
-		p.values[k] = v
 	}
-	return nil
+	return errs
+}
+
+// provider looks up the value of a variable.
+type provider func(path, key string) (value string, found bool, err error)
+
+// provider returns the provider with a name from config.providers.
+func (p *Properties) provider(n string, from Providers) (provider, error) {
+	class := trim(p.values["config.providers."+n+".class"])
+	allowed := func(param string) []string {
+		return splitList(trim(p.values["config.providers."+n+".param."+param]))
+	}
+	for _, a := range allowed("allowed.paths") {
+		if !strings.HasPrefix(a, "/") {
+			return nil, configError("config.providers", "Path %s in config.providers.%s.param.allowed.paths is not absolute", a, n)
+		}
+	}
+	switch class {
+	case envProvider:
+		pattern := trim(p.values["config.providers."+n+".param.allowlist.pattern"])
+		re, err := regexp.Compile("^(?:" + pattern + ")$")
+		if err != nil {
+			return nil, configError("config.providers", "Invalid value %s for configuration config.providers.%s.param.allowlist.pattern: %v", pattern, n, err)
+		}
+		return func(path, key string) (string, bool, error) {
+			if path != "" {
+				return "", false, configError("config.providers", "Path is not supported for EnvVarConfigProvider, invalid value '%s'", path)
+			}
+			if from.Env == nil || pattern != "" && !re.MatchString(key) {
+				return "", false, nil
+			}
+			v, ok := from.Env(key)
+			return v, ok, nil
+		}, nil
+	case fileProvider:
+		paths := allowed("allowed.paths")
+		cache := make(map[string]*Properties)
+		return func(path, key string) (string, bool, error) {
+			if path == "" || from.File == nil || !pathAllowed(paths, path) {
+				return "", false, nil
+			}
+			if cache[path] == nil {
+				b, err := from.File(path)
+				if err == nil {
+					cache[path], err = ParseProperties(b)
+				}
+				if err != nil {
+					return "", false, configError("config.providers", "Could not read properties from file %s", path)
+				}
+			}
+			v, ok := cache[path].Get(key)
+			return v, ok, nil
+		}, nil
+	case directoryProvider:
+		paths := allowed("allowed.paths")
+		return func(path, key string) (string, bool, error) {
+			if path == "" || strings.Contains(key, "/") || from.File == nil || !pathAllowed(paths, path) {
+				return "", false, nil
+			}
+			b, err := from.File(strings.TrimSuffix(path, "/") + "/" + key)
+			if err != nil {
+				return "", false, nil
+			}
+			return string(b), true, nil
+		}, nil
+	case "":
+		return nil, configError("config.providers", "Could not load config provider class or instantiate ConfigProvider: config.providers.%s.class is not set", n)
+	default:
+		return nil, invalid("config.providers", class, "Could not load config provider class or instantiate ConfigProvider")
+	}
 }
 
 // expand replaces ${provider:[path:]key} in v. The path may contain colons because the last colon
 // precedes the key.
-func expand(v string, get map[string]func(path, key string) (string, bool, error)) (string, error) {
+func expand(v string, get map[string]provider) (string, error) {
 	var out strings.Builder
 	for {
 		start := strings.Index(v, "${")

@@ -52,6 +52,7 @@ type Report struct {
 	Roles     []string    `json:"roles"`
 	Flows     []string    `json:"flows,omitempty"` // only in the report of a mirror's file
 	Keys      []ReportKey `json:"keys"`
+	Variables []Variable  `json:"variables,omitempty"` // only those without effect
 	Checklist []CheckItem `json:"checklist"`
 	Findings  []Finding   `json:"findings"`
 
@@ -70,8 +71,9 @@ type CheckItem struct {
 type lenient struct {
 	p      *Properties
 	static map[string]string
-	broker *Broker // nil if the node would not start
+	broker *Broker // without the invalid values
 	values map[string]Value
+	placed bool // none of the placementKeys has an error
 }
 
 func (l *lenient) set(key string) bool          { _, ok := l.static[key]; return ok }
@@ -97,53 +99,30 @@ func (r *Report) mistake(key, text, fix string) {
 func (r *Report) advise(key, text, fix string) {
 	r.add(Finding{LevelAdvice, key, r.node.line(key), text, fix})
 }
-func (r *Report) refuse(e *Error, fix string) {
-	r.add(Finding{LevelError, e.Key, r.node.line(e.Key), e.Text, fix})
-}
-func (r *Report) refused(key string) (found bool) {
-	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Level == LevelError && f.Key == key })
-}
 
-// Explain validates a node's properties like NewBroker, but continues after the first error.
-// Variables must already be resolved. file is only copied into the report.
+// Explain validates a node's properties with NewBroker, and then looks for further errors and for
+// mistakes. Variables must already be resolved. file is only copied into the report.
 func Explain(file string, p *Properties) *Report {
 	static := p.Map()
 	synonyms(static)
-	r := &Report{File: file, node: &lenient{p: p, static: static, values: make(map[string]Value)}, Keys: []ReportKey{}, Findings: []Finding{}, Checklist: []CheckItem{}}
-	l := r.node
-	sound := maps.Clone(static) // without invalid values, to find further errors
-	for _, k := range BrokerTable.Keys {
-		l.values[k.Name] = k.DefaultValue()
-		text, ok := static[k.Name]
-		switch {
-		case ok:
-			v, err := k.Parse(text)
-			if err == nil && k.Type == Class && !knownClass(v.Str) {
-				err = invalid(k.Name, v.Str, "Class "+v.Str+" could not be found.")
-			}
-			if err != nil {
-				r.refuse(err.(*Error), fixOf(k, text))
-				delete(sound, k.Name)
-			} else {
-				l.values[k.Name] = v
-			}
-		case k.Required:
-			r.refuse(configError(k.Name, "Missing required configuration \"%s\" which has no default value.", k.Name), "Add "+k.Name+". "+k.Doc)
-		}
-	}
+	l := &lenient{p: p, static: static, placed: true}
+	r := &Report{File: file, node: l, Keys: []ReportKey{}, Findings: []Finding{}, Checklist: []CheckItem{}}
 	var err error
-	if l.broker, err = newBroker(sound, nil, nil, false); err != nil {
-		if e := err.(*Error); !r.refused(e.Key) {
-			r.refuse(e, FixOf(e))
-		}
-	} else {
-		for _, not := range l.broker.refusals() {
-			r.add(Finding{LevelError, not.Key, l.line(not.Key), not.Text, not.Hint})
-		}
-		for _, w := range l.broker.Warnings {
-			r.mistake("", w, "")
-		}
+	if l.broker, err = NewBroker(p); err != nil {
+		r.explainErrors(err.(*Error))
 	}
+	l.values = l.broker.values
+	for _, not := range l.broker.Refusals() {
+		r.add(Finding{LevelError, not.Key, 0, not.Text, not.Hint})
+	}
+	for _, w := range l.broker.Warnings {
+		fix := ""
+		if key, _, ok := strings.Cut(w, isMissing); ok {
+			fix = "Set " + key + ". Kafka doesn't start without it."
+		}
+		r.mistake("", w, fix)
+	}
+	r.Findings = slices.Concat(r.Findings, l.broker.Losses(), l.broker.Unresolved())
 	r.NodeID = int32(l.num("node.id"))
 	r.Roles = append([]string{}, l.values["process.roles"].List...)
 	r.explainKeys()
@@ -159,12 +138,83 @@ func Explain(file string, p *Properties) *Report {
 	return r
 }
 
-// Broker returns the configuration without its invalid values, or nil if that isn't usable.
-func (r *Report) Broker() *Broker { return r.node.broker }
+// explainErrors reports the error of the start and all others, and keeps what is valid.
+func (r *Report) explainErrors(first *Error) {
+	l := r.node
+	sound := maps.Clone(l.static)
+	assume(sound)
+	var errs []*Error
+	l.broker, errs = parseBroker(sound, nil, nil, false)
+	l.placed = !misplace(errs)
+	zooKeeper := InZooKeeperMode(l.p)
+	l.broker.IsBroker = l.broker.IsBroker || zooKeeper
+	for _, e := range slices.Concat([]*Error{first}, errs) {
+		k, fix := BrokerTable.Lookup(e.Key), FixOf(e)
+		text, set := sound[e.Key]
+		switch {
+		case zooKeeper && e.Key == "process.roles":
+			fix = MigrateFirst + " Until then, keep this file as it is. The other findings are about the file that the broker gets afterwards."
+		case k == nil:
+		case k.Required && !set && zooKeeper:
+			continue
+		case k.Required && !set:
+			fix = "Add " + k.Name + ". " + k.Doc
+		case set:
+			if _, err := l.broker.parse(k, false); err != nil {
+				fix = fixOf(k, text)
+				defer delete(sound, e.Key) // later checks must not report it again
+			}
+		}
+		r.Add(Finding{LevelError, e.Key, 0, e.Text, fix})
+	}
+}
 
-// Add adds findings, and sorts all of them by level and line.
+// Broker returns the configuration without its invalid values, or nil if the file isn't a node's or
+// couldn't be parsed.
+func (r *Report) Broker() *Broker {
+	if r.node == nil {
+		return nil
+	}
+	return r.node.broker
+}
+
+// Placed reports whether the node's roles, listeners and controllers are valid.
+func (r *Report) Placed() bool { return r.node != nil && r.node.placed }
+
+// AddVariables adds the environment variables that have no effect.
+func (r *Report) AddVariables(getenv func(string) string) {
+	r.Variables = r.node.broker.VariablesWithoutEffect(getenv)
+	for _, v := range r.Variables {
+		if v.Fix != "" {
+			r.Add(Finding{Level: LevelMistake, Text: v.String() + " has no effect: " + v.Why + ".", Fix: v.Fix})
+		}
+	}
+}
+
+// Ignore marks a key as unknown.
+func (r *Report) Ignore(key string) { r.setEffect(key, "unknown", "") }
+
+func (r *Report) setEffect(key, effect, why string) {
+	if i := slices.IndexFunc(r.Keys, func(k ReportKey) bool { return k.Key == key }); i >= 0 {
+		r.Keys[i].Effect, r.Keys[i].Why = effect, why
+	}
+}
+
+// Add adds the findings that are new, and sorts all of them by level and line.
 func (r *Report) Add(findings ...Finding) {
-	r.Findings = append(r.Findings, findings...)
+	for _, f := range findings {
+		if !slices.ContainsFunc(r.Findings, func(old Finding) bool { return old.Text == f.Text }) {
+			r.add(f)
+		}
+	}
+	for i, f := range r.Findings {
+		if f.Line == 0 && r.node != nil {
+			r.Findings[i].Line = r.node.line(f.Key)
+		}
+		if f.Level == LevelError && strings.Contains(f.Key, ".class") {
+			r.setEffect(f.Key, Refused.String(), noReporters)
+		}
+	}
 	rank := map[Level]int{LevelError: 0, LevelMistake: 1, LevelUnknown: 2, LevelAdvice: 3}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		if d := rank[a.Level] - rank[b.Level]; d != 0 {
@@ -177,16 +227,15 @@ func (r *Report) Add(findings ...Finding) {
 // FixOf returns advice on how to fix an error returned by NewBroker.
 func FixOf(e *Error) string {
 	if _, name, ok := strings.Cut(e.Text, "No security protocol defined for listener "); ok {
-		return fmt.Sprintf("Give it one in listener.security.protocol.map, for example %s:PLAINTEXT.", name)
+		return fmt.Sprintf("Give it one in listener.security.protocol.map, for example %s:SASL_SSL. PLAINTEXT lets everyone in, without encryption.", name)
 	}
-	k := BrokerTable.Lookup(e.Key)
 	switch {
 	case strings.Contains(e.Text, "must be included in the set of voters"):
 		return "Add this node to controller.quorum.voters as ID@HOST:PORT, with the same line on all nodes, or correct node.id."
 	case strings.Contains(e.Text, "must not be included in the set of voters"):
 		return "Give this broker a node.id that is not in controller.quorum.voters. If it should also be a controller, set process.roles=broker,controller."
-	case k != nil && k.Type == Class && strings.HasSuffix(e.Text, "could not be found."):
-		return fmt.Sprintf("Java plug-ins can't be loaded. Remove %s, and replace what the plug-in did.", e.Key)
+	case insteadOf[e.Key] != "" && (e.Key != "config.providers" || strings.Contains(e.Text, "Could not load")):
+		return "Java plug-ins can't be loaded. " + InsteadOfPlugin(e.Key, "")
 	case e.Key != "":
 		return "Correct " + e.Key + " in the properties file, or in the --override option that sets it."
 	}
@@ -200,7 +249,7 @@ func fixOf(k *Key, text string) string {
 	case syntaxFix(text) != "":
 		return syntaxFix(text)
 	case k.Type == Class:
-		return FixOf(&Error{ConfigException, k.Name, "Class could not be found."})
+		return FixOf(&Error{Key: k.Name})
 	case k.Type == Boolean:
 		return "Use true or false."
 	case k.Check != nil:
@@ -215,11 +264,14 @@ func (r *Report) explainKeys() {
 		text, _ := r.node.p.Get(name)
 		e := ReportKey{Key: name, Line: r.node.line(name), Value: Hidden, Effect: "unknown"}
 		k := BrokerTable.Lookup(name)
-		base, prefixed := listenerPrefix(name)
-		if prefixed {
+		if _, _, base := splitListenerKey(name); base != "" {
 			k = BrokerTable.Lookup(base)
 		}
 		switch {
+		case k == nil && r.node.broker.Migrates() && ofMigration(name):
+			if e.Effect = InForce.String(); !Secret(name) {
+				e.Value = text
+			}
 		case k != nil:
 			e.Value = shownText(k, text)
 			e.Type, e.Default, e.Update, e.Doc = strings.ToLower(k.Type.String()), k.Default, k.Update.String(), k.Doc
@@ -233,8 +285,8 @@ func (r *Report) explainKeys() {
 				e.Valid = k.Check.String()
 			}
 			e.Effect, e.Why = k.Effect.String(), k.Why
-			if prefixed && k.Effect == InForce && !perListener(base) {
-				e.Effect, e.Why = NoEffect.String(), "it cannot be set for a single listener"
+			if why, _ := noEffect(name, text); why != "" {
+				e.Effect, e.Why = NoEffect.String(), why
 			}
 			if k.Deprecated {
 				e.Doc = strings.TrimSpace("Deprecated. " + e.Doc)
@@ -253,8 +305,35 @@ func (r *Report) explainKeys() {
 				e.Value = text
 			}
 		}
+		if why := r.ignored(name); why != "" {
+			e.Effect, e.Why = NoEffect.String(), why
+		}
 		r.Keys = append(r.Keys, e)
 	}
+}
+
+// ignored returns why a key that would otherwise apply has no effect in this file, or "".
+func (r *Report) ignored(name string) string {
+	b, text := r.node.broker, trim(r.node.static[name])
+	listener, mechanism, base := splitListenerKey(name)
+	k := BrokerTable.Lookup(base)
+	switch lost := b.lossOf(name).lost; {
+	case lost != "":
+		return lost
+	case name == "super.users" || name == "allow.everyone.if.no.acl.found":
+		if b.AuthorizerClassName() == "" {
+			return "without authorizer.class.name, everyone may do everything"
+		}
+	case k == nil:
+	case listener+mechanism != strings.ToLower(listener+mechanism):
+		return "the names of the listener and the mechanism must be in lower case"
+	case listener == "http" && r.node.text(httpListenerKey) != "":
+	case r.node.placed && b.Protocols[strings.ToUpper(listener)] == "":
+		return "there is no listener " + strings.ToUpper(listener)
+	case k.Type == Class && text != "" && !knownClass(text): // unless an error follows
+		return "nothing on this node uses the class"
+	}
+	return ""
 }
 
 func knownPrefix(name string) bool {
@@ -290,39 +369,84 @@ func (r *Report) checkKeys() {
 			continue
 		}
 		if at := l.p.Earlier(name); at != nil {
-			r.mistake(name, fmt.Sprintf("%s is set %d times in the file (also in line %s). The last one wins.", name, len(at)+1, joinInts(at)), "Keep only one.")
+			r.mistake(name, fmt.Sprintf("%s is set %d times in the file (also in line %s). The last one wins.", name, len(at)+1, joinInts(at)), "Remove the earlier lines.")
 		}
 		k := BrokerTable.Lookup(name)
 		switch {
 		case k == nil && !prefixed(name):
-			what := hint(name)
-			switch {
-			case strayOption(name, l.static[name]):
-				r.mistake(name, name+" is unknown and has no effect.", missingBackslash)
-			case what == "":
-				r.mistake(name, name+" is unknown and has no effect.", "Remove it, unless it belongs to a Kafka plug-in.")
-			case strings.HasPrefix(what, "no such key; did you mean "):
-				r.mistake(name, name+" is unknown and has no effect.", "Did you mean "+strings.TrimPrefix(what, "no such key; did you mean "))
-			default:
-				r.mistake(name, name+": "+what+".", "Remove it from the file.")
-			}
-		case k != nil && k.Deprecated:
-			fix := "Remove it."
-			if name == "broker.id" {
-				fix = "Use node.id instead."
-			}
-			r.advise(name, name+" is deprecated.", fix)
+			r.checkUnknown(name)
+		case k == nil || !k.Deprecated:
+		case name == "broker.id":
+			r.advise(name, name+" is deprecated.", "Use node.id instead, with the same value.")
+		case k.Effect == InForce && !sameValue(l.values[name], k.DefaultValue()):
+			r.advise(name, name+" is deprecated.", "Without it, its default applies: "+k.Default+".")
+		default:
+			r.advise(name, name+" is deprecated.", "Remove it.")
 		}
-		if base, ok := listenerPrefix(name); ok && BrokerTable.Lookup(base) != nil {
-			rest := strings.TrimPrefix(name, "listener.name.")
-			listener := rest[:strings.IndexByte(rest, '.')]
-			switch {
-			case listener != strings.ToLower(listener):
-				r.mistake(name, name+" is ignored: the listener's name must be in lower case.", "Write "+strings.Replace(name, listener, strings.ToLower(listener), 1)+".")
-			case listener == "http" && l.text(httpListenerKey) != "":
-			case l.broker != nil && l.broker.Protocols[strings.ToUpper(listener)] == "":
-				r.mistake(name, fmt.Sprintf("%s is ignored: there is no listener %s.", name, strings.ToUpper(listener)), "Correct the name, or remove the line.")
-			}
+		r.checkListenerKey(name)
+	}
+}
+
+// checkUnknown reports a key that is in no table. Removing it changes nothing here, but it may be a
+// mistyped protection, or matter to the Kafka that the user goes back to.
+func (r *Report) checkUnknown(name string) {
+	l := r.node
+	what, unknown := hint(name), name+" is unknown and has no effect."
+	meant, mistyped := strings.CutPrefix(what, "no such key; did you mean ")
+	const wayBack = "Keep it while you may go back to a Kafka that reads it, and remove it afterwards."
+	switch {
+	case l.broker.lossOf(name).lost != "", l.broker.Migrates() && ofMigration(name):
+	case InZooKeeperMode(l.p) && (ofMigration(name) || strings.HasPrefix(what, "removed in Kafka 4")):
+	case strayOption(name, l.static[name]):
+		r.mistake(name, unknown, missingBackslash)
+	case mistyped:
+		r.mistake(name, unknown, "Did you mean "+meant+deletes(meant))
+	case (name == migrationKey || name == "zookeeper.connect") && l.role("controller") && !l.role("broker"):
+		r.mistake(name, name+" has no effect, because "+migrationKey+" is not true.",
+			"To migrate from ZooKeeper, set it to true before the first start; otherwise the controllers begin an empty cluster. After a migration, remove the key.")
+	case protects(name) && (what == "" || strings.HasPrefix(what, "no such")):
+		r.mistake(name, name+" is unknown, so the protection that it asks for is not in force.", "Look up the right key in docs/config.md. If it belongs to a plug-in, replace what that did.")
+	case what == "":
+		r.mistake(name, unknown, "If a Kafka plug-in reads it, that feature is lost here. "+wayBack)
+	case strings.HasPrefix(what, "removed") || name == migrationKey:
+		r.mistake(name, name+": "+what+".", wayBack)
+	default:
+		r.mistake(name, name+": "+what+".", "Remove it from the file."+deletes(what))
+	}
+}
+
+// protects reports whether the name of a key suggests that it is about security.
+func protects(name string) bool {
+	return slices.ContainsFunc([]string{"ssl", "tls", "sasl", "auth", "acl", "super", "principal", "security"}, func(word string) bool {
+		return strings.Contains("."+strings.ToLower(name), "."+word)
+	})
+}
+
+// deletes returns a warning if a text names a key whose value decides which records are deleted.
+func deletes(text string) string {
+	if strings.Contains(text, "retention") || strings.Contains(text, "cleanup.policy") {
+		return " Check the value before you use that key: it decides what is deleted."
+	}
+	return ""
+}
+
+// checkListenerKey finds a key for a single listener that doesn't reach it.
+func (r *Report) checkListenerKey(name string) {
+	l := r.node
+	listener, mechanism, base := splitListenerKey(name)
+	k := BrokerTable.Lookup(base)
+	switch {
+	case k == nil:
+	case listener != strings.ToLower(listener):
+		r.mistake(name, name+" is ignored: the listener's name must be in lower case.", "Write "+strings.ToLower(name)+".")
+	case mechanism != strings.ToLower(mechanism):
+		r.mistake(name, name+" is ignored: the mechanism's name must be in lower case.", "Write "+strings.ToLower(name)+".")
+	case listener == "http" && l.text(httpListenerKey) != "":
+	case l.placed && l.broker.Protocols[strings.ToUpper(listener)] == "":
+		r.mistake(name, fmt.Sprintf("%s is ignored: there is no listener %s.", name, strings.ToUpper(listener)), "Correct the name. Remove the line only if it is meant for no listener of this node.")
+	case strings.HasPrefix(base, "max.connection"):
+		if _, err := k.Parse(l.static[name]); err != nil {
+			r.mistake(name, name+" is ignored, so the listener has no limit of its own: "+err.Error(), fixOf(k, l.static[name]))
 		}
 	}
 }
@@ -415,14 +539,14 @@ func (r *Report) checkConflicts() {
 			case first == "":
 				first = k
 			default:
-				r.mistake(k, fmt.Sprintf("%s is ignored, because %s is set.", l.show(k), l.show(first)), "Remove one of them.")
+				r.mistake(k, fmt.Sprintf("%s is ignored, because %s is set.", l.show(k), l.show(first)), "Remove "+k+". That changes nothing, unlike removing "+first+".")
 			}
 		}
 	}
 	above := func(isr, factor, what string) {
 		if l.num(isr) > l.num(factor) {
 			r.mistake(isr, fmt.Sprintf("%s is greater than %s, so writes with acks=all to %s would always fail.", l.show(isr), l.show(factor), what),
-				fmt.Sprintf("Raise %s, or set %s to at most %d.", factor, isr, l.num(factor)))
+				fmt.Sprintf("Raise %s. Setting %s to %d also works, but acknowledged records then have fewer copies.", factor, isr, l.num(factor)))
 		}
 	}
 	above("min.insync.replicas", "default.replication.factor", "topics with the default settings")
@@ -437,13 +561,10 @@ func (r *Report) checkConflicts() {
 	}
 	if n := l.num("log.retention.bytes"); n >= 0 && n < l.num("log.segment.bytes") {
 		r.advise("log.retention.bytes", fmt.Sprintf("%s is less than %s. Only closed segments are deleted, so a partition may keep more than that.",
-			l.show("log.retention.bytes"), l.show("log.segment.bytes")), "Lower log.segment.bytes.")
+			l.show("log.retention.bytes"), l.show("log.segment.bytes")), "Lower log.segment.bytes, if the records above the limit may be deleted.")
 	}
 	if !l.flag("log.cleaner.enable") {
-		r.mistake("log.cleaner.enable", "Without the cleaner, compacted topics grow forever, including the offsets topic.", "Remove log.cleaner.enable.")
-	}
-	if !l.role("broker") && l.set("inter.broker.listener.name") {
-		r.advise("inter.broker.listener.name", "A controller-only node has no inter-broker listener.", "Remove inter.broker.listener.name.")
+		r.mistake("log.cleaner.enable", "Without the cleaner, compacted topics grow forever, including the offsets topic.", "Remove log.cleaner.enable, if every compacted topic may lose all but the last record of each key.")
 	}
 }
 
@@ -468,7 +589,7 @@ func CheckTogether(reports []*Report) []Finding {
 	}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		if files := nodes[id]; len(files) > 1 {
-			say(LevelError, "node.id", fmt.Sprintf("node.id=%d is used by %s.", id, strings.Join(files, " and ")), "Give each node a unique id.")
+			say(LevelError, "node.id", fmt.Sprintf("node.id=%d is used by %s.", id, strings.Join(files, " and ")), "Give each node a unique id. A node that has run keeps the one in its meta.properties.")
 		}
 	}
 	if len(racks) > 0 && unracked > 0 {
@@ -494,11 +615,20 @@ func CheckTogether(reports []*Report) []Finding {
 		for _, v := range slices.Sorted(maps.Keys(values)) {
 			each = append(each, fmt.Sprintf("%q in %s", v, strings.Join(values[v], ", ")))
 		}
-		say(level, k, k+" differs: "+strings.Join(each, "; ")+".", "Use the same value on all nodes.")
+		fix := "Use the same value on all nodes."
+		switch k {
+		case "offsets.topic.num.partitions", "transaction.state.log.num.partitions":
+			fix += " If the topic exists, that is its number of partitions."
+		case "unclean.leader.election.enable":
+			fix += " Only false keeps all acknowledged records."
+		case "controller.quorum.voters":
+			fix += " If the cluster has run, that is the list with which its controllers run."
+		}
+		say(level, k, k+" differs: "+strings.Join(each, "; ")+".", fix)
 	}
 	usedBy := make(map[string]string)
 	for _, r := range reports {
-		if r.node.broker == nil {
+		if !r.node.placed {
 			continue
 		}
 		for _, e := range append(slices.Clone(r.node.broker.AdvertisedBroker), r.node.broker.AdvertisedController...) {

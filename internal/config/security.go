@@ -15,25 +15,34 @@ func UsesSASL(protocol string) bool { return strings.HasPrefix(protocol, "SASL_"
 // listener.name.LISTENER.MECHANISM. wins over one with listener.name.LISTENER., which wins over the
 // plain key. mechanism may be empty. The function reveals passwords.
 func (b *Broker) Security(listener, mechanism string) func(key string) string {
-	own := "listener.name." + strings.ToLower(listener) + "."
 	return func(key string) string {
-		names := []string{own + strings.ToLower(mechanism) + "." + key, own + key, key}
-		switch {
-		case key == "sasl.jaas.config": // Kafka's brokers ignore it without a mechanism
-			names = names[:1]
-		case key == "ssl.client.auth" && UsesSASL(b.Protocols[listener]): // KIP-684
-			names = names[:2]
-		}
-		for _, name := range names {
-			if text, ok := b.text(name); ok {
-				return trim(text)
-			}
+		if name := b.SecurityKey(listener, mechanism, key); name != "" {
+			text, _ := b.text(name)
+			return trim(text)
 		}
 		if k := BrokerTable.Lookup(key); k != nil {
 			return k.Default
 		}
 		return ""
 	}
+}
+
+// SecurityKey returns the full name under which Security finds a key, or "" if it isn't set.
+func (b *Broker) SecurityKey(listener, mechanism, key string) string {
+	own := "listener.name." + strings.ToLower(listener) + "."
+	names := []string{own + strings.ToLower(mechanism) + "." + key, own + key, key}
+	switch {
+	case key == "sasl.jaas.config": // Kafka's brokers ignore it without a mechanism
+		names = names[:1]
+	case key == "ssl.client.auth" && UsesSASL(b.Protocols[listener]): // KIP-684
+		names = names[:2]
+	}
+	for _, name := range names {
+		if b.explicit(name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // LoginsDiffer reports whether a SASL setting of a listener is different in n.

@@ -2,9 +2,33 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 )
+
+// validation collects the errors of a configuration, so that one doesn't hide the others.
+type validation struct {
+	*Broker
+	errs []*Error
+}
+
+// fail records an *Error, unless it is nil.
+func (b *validation) fail(err error) {
+	if err != nil {
+		b.errs = append(b.errs, err.(*Error))
+	}
+}
+
+// placementKeys say what a node is, where it listens and whom it talks to.
+var placementKeys = []string{"process.roles", "node.id", "broker.id", "listeners", "advertised.listeners", "listener.security.protocol.map",
+	"controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers", "inter.broker.listener.name", "security.inter.broker.protocol"}
+
+// misplace reports whether one of the errors is about a key in placementKeys. Checks that build on
+// those keys would then report problems that the file doesn't have.
+func misplace(errs []*Error) bool {
+	return slices.ContainsFunc(errs, func(e *Error) bool { return slices.Contains(placementKeys, e.Key) })
+}
 
 // pair is a rule about two keys, with Kafka's wording.
 type pair struct{ a, rule, b string }
@@ -69,37 +93,34 @@ var assignors = map[string][]string{
 }
 
 // checkGroups performs the checks of Kafka's group coordinator configuration.
-func (b *Broker) checkGroups() error {
+func (b *validation) checkGroups() {
 	for _, k := range []string{"group.consumer.assignors", "group.share.assignors", "group.streams.assignors"} {
 		for _, a := range b.value(k).List {
 			if indexOf(assignors[k], a) < 0 {
-				return invalid(k, a, "Class cannot be found")
+				b.fail(invalid(k, a, "Class cannot be found"))
 			}
 		}
 	}
 	for _, k := range []string{"offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"} {
 		if id := b.number(k); id < 0 || id > 4 {
-			return &Error{IllegalArgumentException, k, fmt.Sprintf("Unknown compression type id: %d", id)}
+			b.fail(&Error{IllegalArgumentException, k, fmt.Sprintf("Unknown compression type id: %d", id)})
 		}
 	}
 	for _, p := range groupPairs {
 		if p.rule == "" {
 			if n := len(b.value(p.a).List); n != 1 {
-				return &Error{IllegalArgumentException, p.a, fmt.Sprintf("%s must contain exactly one assignor, but found %d", p.a, n)}
+				b.fail(&Error{IllegalArgumentException, p.a, fmt.Sprintf("%s must contain exactly one assignor, but found %d", p.a, n)})
 			}
 			continue
 		}
 		x, y := b.number(p.a), b.number(p.b)
 		if p.a == "group.share.max.delivery.count.limit" {
-			if err := b.checkTags(); err != nil {
-				return err
-			}
+			b.fail(b.checkTags())
 		}
 		if p.rule == notBelow && x < y || p.rule == notAbove && x > y || p.rule == below && x >= y {
-			return &Error{IllegalArgumentException, p.a, p.a + " " + p.rule + " " + p.b}
+			b.fail(&Error{IllegalArgumentException, p.a, p.a + " " + p.rule + " " + p.b})
 		}
 	}
-	return nil
 }
 
 func (b *Broker) checkTags() error {
@@ -130,56 +151,48 @@ func (b *Broker) checkEarly() error {
 			}
 		}
 	}
-	if indexOf(b.GroupCoordinatorRebalanceProtocols(), "classic") < 0 {
-		return configError("group.coordinator.rebalance.protocols", "Disabling the 'classic' protocol is not supported.")
-	}
 	return nil
 }
 
 // validate performs KafkaConfig's checks that involve multiple keys. The order is the same as
 // Kafka's, so the first error is the same too.
-func (b *Broker) validate() error {
-	if b.number("node.id") != b.number("broker.id") {
-		return configError("node.id", "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` instead.")
+func (b *validation) validate() {
+	if !misplace(b.errs) && b.number("node.id") != b.number("broker.id") {
+		b.fail(configError("node.id", "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` instead."))
 	}
 	if b.LogRollMs() < 1 {
-		return requirement("log.roll.ms", "log.roll.ms must be greater than or equal to 1")
+		b.fail(requirement("log.roll.ms", "log.roll.ms must be greater than or equal to 1"))
 	}
 	if b.LogRollJitterMs() < 0 {
-		return requirement("log.roll.jitter.ms", "log.roll.jitter.ms must be greater than or equal to 0")
+		b.fail(requirement("log.roll.jitter.ms", "log.roll.jitter.ms must be greater than or equal to 0"))
 	}
 	if r := b.LogRetentionMs(); r < 1 && r != -1 {
-		return requirement("log.retention.ms", "log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
+		b.fail(requirement("log.retention.ms", "log.retention.ms must be unlimited (-1) or, greater than or equal to 1"))
 	}
 	if len(b.LogDirs) == 0 {
-		return requirement("log.dirs", "At least one log directory must be defined via log.dirs or log.dir.")
+		b.fail(requirement("log.dirs", "At least one log directory must be defined via log.dirs or log.dir."))
 	}
-	if err := b.validateCordoned(); err != nil {
-		return err
-	}
-	if t := b.number("log.cleaner.threads"); t == 0 || b.LogCleanerDedupeBufferSize()/t <= 1<<20 {
-		if t == 0 {
-			return &Error{"java.lang.ArithmeticException", "log.cleaner.threads", "/ by zero"}
-		}
-		return requirement("log.cleaner.dedupe.buffer.size", "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.")
+	b.fail(b.validateCordoned())
+	if t := b.number("log.cleaner.threads"); t == 0 {
+		b.fail(&Error{"java.lang.ArithmeticException", "log.cleaner.threads", "/ by zero"})
+	} else if b.LogCleanerDedupeBufferSize()/t <= 1<<20 {
+		b.fail(requirement("log.cleaner.dedupe.buffer.size", "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread."))
 	}
 	wait := b.number("replica.fetch.wait.max.ms")
 	if wait > b.number("replica.socket.timeout.ms") {
-		return requirement("replica.fetch.wait.max.ms", "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary socket timeouts")
+		b.fail(requirement("replica.fetch.wait.max.ms", "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary socket timeouts"))
 	}
 	if wait > b.number("replica.lag.time.max.ms") {
-		return requirement("replica.fetch.wait.max.ms", "replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms to prevent frequent changes in ISR")
+		b.fail(requirement("replica.fetch.wait.max.ms", "replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms to prevent frequent changes in ISR"))
 	}
-	if err := b.endpoints(); err != nil {
-		return err
+	b.fail(b.endpoints())
+	if misplace(b.errs) {
+		b.InterBrokerListener, b.InterBrokerProtocol, _ = b.interBroker()
+	} else {
+		b.fail(b.validateRoles())
+		b.fail(b.validateBrokerListeners())
 	}
-	if err := b.validateRoles(); err != nil {
-		return err
-	}
-	if err := b.validateBrokerListeners(); err != nil {
-		return err
-	}
-	return b.validateRest()
+	b.validateRest()
 }
 
 func (b *Broker) validateCordoned() error {
@@ -213,13 +226,18 @@ func (b *Broker) endpoints() error {
 	if err != nil {
 		return err
 	}
+	// After an error, keep the listeners that are valid, so that their security can be checked.
+	for _, s := range listeners {
+		e, _ := parseEndpoints([]string{s}, b.Protocols, true)
+		b.Listeners = append(b.Listeners, e...)
+	}
 	advertised := []Endpoint(nil)
 	if v := b.value("advertised.listeners"); !v.Null {
 		if advertised, err = parseEndpoints(v.List, b.Protocols, false); err != nil {
 			return err
 		}
 	}
-	if b.Listeners, err = parseEndpoints(listeners, b.Protocols, true); err != nil {
+	if _, err = parseEndpoints(listeners, b.Protocols, true); err != nil {
 		return err
 	}
 	from := advertised
@@ -405,31 +423,28 @@ func (b *Broker) interBroker() (listener, protocol string, err error) {
 	return listener, p, nil
 }
 
-func (b *Broker) validateRest() error {
+func (b *validation) validateRest() {
 	if strings.HasPrefix(b.InterBrokerProtocol, "SASL_") {
 		enabled, err := b.ForListener(b.InterBrokerListener, "sasl.enabled.mechanisms")
 		if err != nil {
-			return err
-		}
-		if indexOf(enabled.List, b.SASLMechanismInterBrokerProtocol()) < 0 {
-			return requirement("sasl.mechanism.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol must be included in sasl.enabled.mechanisms when SASL is used for inter-broker communication")
+			b.fail(err)
+		} else if indexOf(enabled.List, b.SASLMechanismInterBrokerProtocol()) < 0 {
+			b.fail(requirement("sasl.mechanism.inter.broker.protocol", "sasl.mechanism.inter.broker.protocol must be included in sasl.enabled.mechanisms when SASL is used for inter-broker communication"))
 		}
 	}
 	if q := b.QueuedMaxRequestBytes(); q > 0 && q < b.number("socket.request.max.bytes") {
-		return requirement("queued.max.request.bytes", "queued.max.request.bytes must be larger or equal to socket.request.max.bytes")
+		b.fail(requirement("queued.max.request.bytes", "queued.max.request.bytes must be larger or equal to socket.request.max.bytes"))
 	}
 	const overrides = "max.connections.per.ip.overrides"
 	hosts, limits, err := parsePairs(overrides, b.value(overrides).Text())
-	if err != nil {
-		return err
-	}
+	b.fail(err)
 	for _, h := range hosts {
 		if _, err := (&Key{Name: overrides, Type: Int}).Parse(limits[h]); err != nil {
-			return &Error{"java.lang.NumberFormatException", overrides, fmt.Sprintf("For input string: \"%s\"", limits[h])}
+			b.fail(&Error{"java.lang.NumberFormatException", overrides, fmt.Sprintf("For input string: \"%s\"", limits[h])})
 		}
 	}
 	if b.number("max.connections.per.ip") == 0 && len(hosts) == 0 {
-		return requirement("max.connections.per.ip", "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.")
+		b.fail(requirement("max.connections.per.ip", "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set."))
 	}
 	var bad []string
 	for _, h := range hosts {
@@ -438,15 +453,15 @@ func (b *Broker) validateRest() error {
 		}
 	}
 	if bad != nil {
-		return &Error{IllegalArgumentException, overrides, "max.connections.per.ip.overrides contains invalid addresses : " + strings.Join(bad, ",")}
+		b.fail(&Error{IllegalArgumentException, overrides, "max.connections.per.ip.overrides contains invalid addresses : " + strings.Join(bad, ",")})
 	}
 	if idle := b.number("connections.max.idle.ms"); idle >= 0 {
 		if d := b.number("connection.failed.authentication.delay.ms"); d >= idle {
-			return requirement("connection.failed.authentication.delay.ms", "connection.failed.authentication.delay.ms=%d should always be less than connections.max.idle.ms=%d to prevent failed authentication responses from timing out", d, idle)
+			b.fail(requirement("connection.failed.authentication.delay.ms", "connection.failed.authentication.delay.ms=%d should always be less than connections.max.idle.ms=%d to prevent failed authentication responses from timing out", d, idle))
 		}
 	}
 	if c := b.PrincipalBuilderClass(); c != "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" {
-		return requirement("principal.builder.class", "principal.builder.class must implement KafkaPrincipalSerde")
+		b.fail(requirement("principal.builder.class", "principal.builder.class must implement KafkaPrincipalSerde"))
 	}
 	if b.IsBroker && b.number("broker.heartbeat.interval.ms")*2 > b.number("broker.session.timeout.ms") {
 		h, s := b.number("broker.heartbeat.interval.ms"), b.number("broker.session.timeout.ms")
@@ -455,5 +470,4 @@ func (b *Broker) validateRest() error {
 			"If a broker doesn't send heartbeat request within broker.session.timeout.ms, it loses broker lease. "+
 			"Please increase broker.session.timeout.ms or decrease broker.heartbeat.interval.ms.", h, s))
 	}
-	return nil
 }

@@ -14,9 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/goleak"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // consoleUser calls a node's console as its pages do. The map has its headers.
@@ -152,7 +154,9 @@ func TestConsoleCanBeOff(t *testing.T) {
 
 func TestConsoleListenerMustExist(t *testing.T) {
 	for name, mistakes := range map[string]int{"plaintext": 0, "CONTROLLER": 1, "MISSING": 1} {
-		if got := node.CheckConsole(configure(t, t.TempDir(), "highwater.console.listener.name="+name)); len(got) != mistakes {
+		r := config.Explain("", config.NewProperties(configure(t, t.TempDir(), "highwater.console.listener.name="+name).StaticMap()))
+		node.Check(r, osfs.New(""), nil)
+		if got := fmt.Sprint(r.Findings); strings.Count(got, "{error highwater.console.listener.name") != mistakes {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

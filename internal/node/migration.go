@@ -29,21 +29,6 @@ type migrationSide struct {
 // change all its partitions. The value is a guess.
 const migrationTimeout = 2 * time.Minute
 
-// CheckMigration returns the mistakes in a controller's settings for the migration from ZooKeeper.
-// It opens no connection.
-func CheckMigration(c *config.Broker) (found []config.Finding) {
-	if !c.Migrates() {
-		return nil
-	}
-	if _, _, err := migrationSettings(c); err != nil {
-		found = append(found, config.Finding{Level: config.LevelMistake, Text: err.Error(), Fix: "Use the brokers' settings for ZooKeeper."})
-	}
-	for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
-		found = append(found, config.Finding{Level: config.LevelMistake, Key: key, Text: "Nothing reads " + key + ".", Fix: "Correct the key, or remove it."})
-	}
-	return found
-}
-
 func migrationSettings(c *config.Broker) (zookeeper.Options, *zktree.Passwords, error) {
 	var passwords *zktree.Passwords
 	o, err := zookeeper.OptionsOf(c.StaticMap())
@@ -51,7 +36,7 @@ func migrationSettings(c *config.Broker) (zookeeper.Options, *zktree.Passwords, 
 		passwords, err = zktree.PasswordsOf(c.StaticMap())
 	}
 	if err != nil {
-		return o, nil, &StartError{Class: config.ConfigException, Text: err.Error(), Err: err}
+		return o, nil, &StartError{Class: config.ConfigException, Text: err.Error(), Hint: "Use the brokers' settings for ZooKeeper.", Err: err}
 	}
 	passwords.Random = func(b []byte) { rand.Read(b) }
 	return o, passwords, nil

@@ -2,9 +2,7 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/api"
@@ -19,9 +17,6 @@ import (
 
 // startMonitor opens the HTTP listener. Later steps add the sources that they create.
 func (n *Node) startMonitor(context.Context) error {
-	if bad := CheckConsole(n.static); len(bad) > 0 {
-		return &StartError{Class: config.ConfigException, Text: bad[0].Text, Hint: bad[0].Fix}
-	}
 	err := n.monitor.Listen(monitor.Sources{
 		Starting: func() bool { return n.phase.is(starting) },
 		Stopping: func() bool { return n.phase.is(stopping) },
@@ -35,17 +30,6 @@ func (n *Node) startMonitor(context.Context) error {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}
 	}
 	return nil
-}
-
-// CheckConsole returns the mistakes for which a broker would refuse the console's settings.
-func CheckConsole(c *config.Broker) []config.Finding {
-	const key = "highwater.console.listener.name"
-	name := c.HighwaterConsoleListenerName()
-	if !c.IsBroker || name == "" || slices.ContainsFunc(c.AdvertisedBroker, func(e config.Endpoint) bool { return strings.EqualFold(e.Listener, name) }) {
-		return nil
-	}
-	return []config.Finding{{Level: config.LevelMistake, Key: key, Text: key + ": this broker has no listener " + name + " for clients",
-		Fix: "Name one of advertised.listeners, or remove the key."}}
 }
 
 // console returns the web console, or nil if it is turned off.
@@ -85,15 +69,6 @@ func (n *Node) startTelemetry(context.Context) error {
 
 func (n *Node) stopTelemetry(ctx context.Context) error {
 	n.telemetry.Exporter.Stop(ctx)
-	return nil
-}
-
-// CheckTelemetry returns the mistakes for which a broker would refuse its OTLP endpoint.
-func CheckTelemetry(c *config.Broker) []config.Finding {
-	_, err := otlp.EndpointOf(c)
-	if bad, ok := errors.AsType[*config.Error](err); ok {
-		return []config.Finding{{Level: config.LevelMistake, Key: bad.Key, Text: bad.Text, Fix: config.FixOf(bad)}}
-	}
 	return nil
 }
 

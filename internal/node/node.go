@@ -142,8 +142,8 @@ func (n *Node) steps() []step {
 // Start starts a node and returns once it is serving. If a step fails, Start undoes the earlier
 // steps and returns the error.
 func Start(ctx context.Context, o Options) (*Node, error) {
-	if err := refuse(o.Config); err != nil {
-		return nil, err
+	if found := validate(o.Config, o.FS); len(found) > 0 {
+		return nil, found[0].err
 	}
 	if o.Loggers == nil {
 		o.Loggers = logging.NewLoggers(slog.LevelInfo)

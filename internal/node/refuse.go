@@ -1,7 +1,6 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // StartError explains why a node could not start, in Kafka's words, and how to fix it.
@@ -26,17 +26,6 @@ type StartError struct {
 func (e *StartError) Error() string { return e.Text }
 
 func (e *StartError) Unwrap() error { return e.Err }
-
-// refuse returns an error if a valid configuration requires something that Highwater does not
-// support.
-func refuse(c *config.Broker) error {
-	err := c.Refuse()
-	var r *config.RefuseError
-	if errors.As(err, &r) {
-		return &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: err}
-	}
-	return err
-}
 
 // refuseTiered returns an error if this broker has a replica of a topic with remote storage.
 // Opening its log would cut the leader epochs to the local segments, and Kafka could then no longer
@@ -79,16 +68,24 @@ func (n *Node) refuseStoredTiered() error {
 	if !n.static.IsBroker || !slices.ContainsFunc(n.static.LogDirs, hasSigns) {
 		return nil
 	}
+	if image := storedImage(n.opts.FS, n.static); image != nil {
+		return n.refuseTiered(image)
+	}
+	return nil // opening the metadata log reports it
+}
+
+// storedImage returns the metadata on the disk, or nil if it can't be read. It changes nothing.
+func storedImage(disk vfs.FS, c *config.Broker) *metadata.Image {
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
 	var bad error
-	err := raftloop.SurveyStored(n.opts.FS, n.static.MetadataLogDir, func(value []byte) {
+	err := raftloop.SurveyStored(disk, c.MetadataLogDir, func(value []byte) {
 		if at.Offset++; bad == nil {
 			bad = delta.ReplayBytes(at, value)
 		}
 	})
 	if err != nil || bad != nil {
-		return nil // opening the metadata log reports it
+		return nil
 	}
 	image, _ := delta.Apply()
-	return n.refuseTiered(image)
+	return image
 }

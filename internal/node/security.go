@@ -62,11 +62,21 @@ func (s *security) start(context.Context) (err error) {
 		return err
 	}
 	s.toBrokers, err = s.outgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol", c.SASLMechanismInterBrokerProtocol())
-	if err != nil && !c.IsBroker && !c.Migrates() { // Kafka's controllers start without these settings
+	if err != nil && !needsBrokers(c) {
 		s.log.Info("this controller cannot connect to brokers; unclean elections will not compare the replicas", "error", err)
 		s.noBrokers, err = true, nil
 	}
 	return err
+}
+
+// needsBrokers reports whether a node can't start without its settings for connections to brokers.
+// Kafka's controllers start without them.
+func needsBrokers(c *config.Broker) bool { return c.IsBroker || c.Migrates() }
+
+// mayLackLogin reports whether a node starts despite this error in its own login, because a single
+// broker can do without one.
+func mayLackLogin(c *config.Broker, listener string, err error) bool {
+	return errors.Is(err, saslconf.ErrNoLogin) && c.IsBroker && !slices.Contains(c.ControllerListenerNames, listener)
 }
 
 // outgoing returns the security of connections to other nodes' listeners with the given name.
@@ -81,8 +91,8 @@ func (s *security) outgoing(listener, mechanismKey, mechanism string) (peer.Secu
 	}
 	if config.UsesSASL(c.Protocols[listener]) {
 		var err error
-		out.SASL, err = s.properties(c, listener, mechanism).Client()
-		if errors.Is(err, saslconf.ErrNoLogin) && c.IsBroker && !s.isControllerListener(listener) { // a single broker can do without
+		out.SASL, err = loginSettings(c, listener, mechanism).Client()
+		if mayLackLogin(c, listener, err) {
 			s.log.Warn("this broker cannot log in to brokers; replication and transactions will fail", "listener", listener, "error", err)
 			out.SASL, err = saslconf.Failing(mechanism, err), nil
 		}
@@ -93,7 +103,7 @@ func (s *security) outgoing(listener, mechanismKey, mechanism string) (peer.Secu
 	return out, nil
 }
 
-func (s *security) properties(c *config.Broker, listener, mechanism string) saslconf.Properties {
+func loginSettings(c *config.Broker, listener, mechanism string) saslconf.Properties {
 	return saslconf.Properties{Listener: listener, Mechanism: mechanism, Get: c.Security(listener, mechanism),
 		// The right to change configs must not include the right to read files or internal URLs.
 		Trusted: func(url string) bool { return slices.Contains(slices.Collect(maps.Values(c.StaticMap())), url) },
@@ -121,18 +131,30 @@ func (s *security) protect(c *config.Broker, l *server.Listener) (err error) {
 
 // mechanisms returns at least one SASL mechanism for a listener.
 func (s *security) mechanisms(c *config.Broker, listener string) (out []sasl.Mechanism, err error) {
-	names, err := c.ForListener(listener, "sasl.enabled.mechanisms")
-	if err != nil || len(names.List) == 0 {
-		return nil, cmp.Or(err, errors.New("sasl.enabled.mechanisms is empty"))
+	names, err := enabledMechanisms(c, listener)
+	if err != nil {
+		return nil, err
 	}
-	for _, name := range names.List {
-		m, err := s.properties(c, listener, name).Server(s.life, s.credentials.find, logging.Named(s.log, logging.SASL))
+	for _, name := range names {
+		m, err := loginSettings(c, listener, name).Server(s.life, s.credentials.find, logging.Named(s.log, logging.SASL))
 		if err != nil {
-			return nil, fmt.Errorf("%s in sasl.enabled.mechanisms: %w", name, err)
+			return nil, mechanismError(name, err)
 		}
 		out = append(out, m)
 	}
 	return out, nil
+}
+
+func enabledMechanisms(c *config.Broker, listener string) ([]string, error) {
+	names, err := c.ForListener(listener, "sasl.enabled.mechanisms")
+	if err != nil || len(names.List) == 0 {
+		return nil, cmp.Or(err, errors.New("sasl.enabled.mechanisms is empty"))
+	}
+	return names.List, nil
+}
+
+func mechanismError(name string, err error) error {
+	return fmt.Errorf("%s in sasl.enabled.mechanisms: %w", name, err)
 }
 
 func (s *security) storesOf(listener string) stores {
@@ -186,9 +208,20 @@ func betweenNodes(c *config.Broker, listener string) bool {
 	return betweenBrokers(c, listener) || slices.Contains(c.ControllerListenerNames, listener)
 }
 
+const engineKey = "ssl.engine.factory.class"
+
+// loadTLS is tlsconf.Load, with the advice that a server needs if it had a plug-in.
+func loadTLS(get func(string) string) (*tlsconf.Settings, error) {
+	if class := get(engineKey); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
+		return nil, &config.Error{Class: config.ConfigException, Key: engineKey, Text: fmt.Sprintf(
+			"%s: the class %s is not supported, because Java plug-ins cannot be loaded. %s", engineKey, class, config.InsteadOfPlugin(engineKey, ""))}
+	}
+	return tlsconf.Load(get)
+}
+
 func readStores(c *config.Broker, listener string) (st stores, err error) {
 	get := c.Security(listener, "")
-	if st.Settings, err = tlsconf.Load(get); err != nil {
+	if st.Settings, err = loadTLS(get); err != nil {
 		return st, err
 	}
 	if !listens(c, listener) {
@@ -236,7 +269,7 @@ func (st stores) checkNext(next stores, c *config.Broker, listener string, now t
 	}
 	switch {
 	case err != nil && next.server == nil:
-		return fmt.Errorf("this broker could not connect to the controllers: %w (if they don't ask for certificates, set %sssl.client.auth=none)", err, listenerPrefix(listener))
+		return fmt.Errorf("this broker could not connect to the controllers: %w (if they don't ask for certificates, set %sssl.client.auth=none on this broker only)", err, listenerPrefix(listener))
 	case err != nil && betweenNodes(c, listener):
 		return fmt.Errorf("nodes could not connect to each other: %w", err)
 	case err == nil && betweenBrokers(c, listener) && st.server != nil && st.CheckDates(now) == nil:

@@ -5,9 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
@@ -21,7 +26,8 @@ import (
 const configUsage = `usage: highwater config check [--json] [--strict] [--override KEY=VALUE]… FILE…
 Explains each FILE, a node's server.properties: the meaning and effect of every key, mistakes and how to fix them, and
 what a cluster needs to survive the loss of a machine. With the files of several nodes of one cluster, it also reports
-contradictions between them. It reads the stores and the JAAS file, but starts and changes nothing.
+contradictions between them. It validates as a start does, with the stores, the JAAS file and this command's
+variables, but starts and changes nothing. An error means that the node won't start.
 A FILE may also be a mirror's mm2.properties.
 A problem that may not exist on the node's own machine is marked "verify", and doesn't change the exit status.
   --json            print one JSON object
@@ -79,7 +85,7 @@ func RunConfig(e *tool.Env) int {
 		}
 		all.Files = append(all.Files, r)
 	}
-	if nodes := slices.DeleteFunc(slices.Clone(all.Files), isMirror); len(nodes) > 1 {
+	if nodes := slices.DeleteFunc(slices.Clone(all.Files), func(r *config.Report) bool { return r.Broker() == nil }); len(nodes) > 1 {
 		all.Together = append(all.Together, config.CheckTogether(nodes)...)
 		all.Together = append(all.Together, node.CheckSecurityTogether(nodes)...)
 	}
@@ -102,17 +108,16 @@ func RunConfig(e *tool.Env) int {
 
 func isMirror(r *config.Report) bool { return r.Flows != nil }
 
-// checkJAAS returns the syntax errors in a file's JAAS entries.
-func checkJAAS(p *config.Properties) (out []config.Finding) {
+// checkJAAS finds syntax errors in JAAS entries that no listener uses. The others are errors.
+func checkJAAS(r *config.Report, p *config.Properties) {
 	for _, key := range p.Keys() {
-		if text, _ := p.Get(key); strings.HasSuffix(key, ".sasl.jaas.config") && text != "" {
-			if err := saslconf.CheckEntry(text); err != nil {
-				out = append(out, config.Finding{Level: config.LevelMistake, Key: key, Line: p.Line(key),
-					Text: fmt.Sprintf("The value of %s is malformed: %v", key, err), Fix: `Use the form: LoginModule required name="value" …;`})
-			}
+		text, _ := p.Get(key)
+		reported := slices.ContainsFunc(r.Findings, func(f config.Finding) bool { return strings.Contains(f.Text, key+": line ") })
+		if err := saslconf.CheckEntry(text); strings.HasSuffix(key, ".sasl.jaas.config") && text != "" && err != nil && !reported {
+			r.Add(config.Finding{Level: config.LevelMistake, Key: key,
+				Text: fmt.Sprintf("The value of %s is malformed: %v", key, err), Fix: `Use the form: LoginModule required name="value" …;`})
 		}
 	}
-	return out
 }
 
 // explainFile explains one file. It only fails if the file can't be read; mistakes in the file
@@ -122,40 +127,78 @@ func explainFile(name string, overrides []string) (*config.Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := parseServerConfig(text, overrides)
-	if err == nil && mirror.Describes(p) {
-		_, r := mirror.Load(name, p, mirrorloop.Checker{})
-		return r, nil
+	p, unresolved, err := parseServerConfig(text, overrides)
+	if err != nil {
+		only := config.Finding{Level: config.LevelError, Text: err.Error(), Fix: "Correct the line."}
+		return &config.Report{File: name, Roles: []string{}, Keys: []config.ReportKey{}, Checklist: []config.CheckItem{}, Findings: []config.Finding{only}}, nil
 	}
-	if err == nil {
-		r := config.Explain(name, p)
-		r.Add(checkJAAS(p)...)
-		if c := r.Broker(); c != nil {
-			r.Add(node.CheckSecurity(c, osfs.New(""))...)
-			r.Add(node.CheckMigration(c)...)
-			r.Add(node.CheckTelemetry(c)...)
-			r.Add(node.CheckConsole(c)...)
-		}
-		return r, nil
-	}
-	// Either the file can't be split into keys and values, or a config provider failed. Report that
-	// as the first finding, and explain whatever was parsed.
-	var bad *config.Error
-	if !errors.As(err, &bad) {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	first := config.Finding{Level: config.LevelError, Key: bad.Key, Text: bad.Text, Fix: config.FixOf(bad)}
-	if p == nil {
-		first.Fix = "Correct the line."
-		return &config.Report{File: name, Roles: []string{}, Keys: []config.ReportKey{}, Checklist: []config.CheckItem{}, Findings: []config.Finding{first}}, nil
-	}
-	first.Line = p.Line(bad.Key)
-	r := config.Explain(name, p)
-	if mirror.Describes(p) {
+	var r *config.Report
+	if _, ofNode := p.Get("process.roles"); !ofNode && mirror.Describes(p) {
 		_, r = mirror.Load(name, p, mirrorloop.Checker{})
+	} else {
+		r = explainNode(name, p)
 	}
-	r.Findings = append([]config.Finding{first}, r.Findings...)
+	for _, bad := range unresolved {
+		r.Add(config.Finding{Level: config.LevelError, Key: bad.Key, Line: p.Line(bad.Key), Text: bad.Text, Fix: config.FixOf(bad)})
+	}
 	return r, nil
+}
+
+// explainNode takes the steps of a start, up to the first one that changes something.
+func explainNode(name string, p *config.Properties) *config.Report {
+	kept := tool.KeepKafkaDirs(p)
+	r := config.Explain(name, p)
+	for _, text := range kept {
+		r.Add(config.Finding{Level: config.LevelAdvice, Text: text})
+	}
+	c := r.Broker()
+	node.Check(r, osfs.New(""), func() []error { return append(checkHosts(c), checkLogFile(c.HighwaterServerLogFile())) })
+	checkJAAS(r, p)
+	r.AddVariables(os.Getenv)
+	return r
+}
+
+// checkHosts returns an error for each listener whose host is not this machine. It doesn't try the
+// ports, because the node or Kafka may be running.
+func checkHosts(c *config.Broker) (errs []error) {
+	all := slices.Clone(c.Listeners)
+	if h, _ := c.HTTP(); h != nil {
+		all = append(all, config.Endpoint{Listener: "HTTP", Host: h.Host})
+	}
+	for _, e := range all {
+		l, err := net.Listen("tcp", net.JoinHostPort(e.Host, "0"))
+		if err == nil {
+			err = l.Close()
+		}
+		if err != nil {
+			errs = append(errs, &node.StartError{Text: fmt.Sprintf("Listener %s: cannot bind the host %s: %v", e.Listener, e.Host, err), Hint: "Use an address of this machine."})
+		}
+	}
+	return errs
+}
+
+// checkLogFile returns the error that opening the server's log would have, without creating it.
+func checkLogFile(path string) error {
+	if path == "" {
+		return nil
+	}
+	at := path
+	info, err := os.Stat(at)
+	for errors.Is(err, fs.ErrNotExist) && filepath.Dir(at) != at { // the start creates the directories
+		at = filepath.Dir(at)
+		info, err = os.Stat(at)
+	}
+	switch {
+	case err != nil:
+	case at == path && info.IsDir():
+		err = &fs.PathError{Op: "open", Path: at, Err: unix.EISDIR}
+	default:
+		if err = unix.Access(at, unix.W_OK); err == nil {
+			return nil
+		}
+		err = &fs.PathError{Op: "open", Path: at, Err: err}
+	}
+	return logFileError(err)
 }
 
 func (c *checked) count() {
@@ -267,6 +310,12 @@ func printReport(e *tool.Env, r *config.Report) {
 		if k.Doc != "" {
 			e.Printf("      %s\n", k.Doc)
 		}
+	}
+	if len(r.Variables) > 0 {
+		e.Println("\nVariables")
+	}
+	for _, v := range r.Variables {
+		e.Printf("  %s\n      no effect: %s\n", v, v.Why)
 	}
 	if len(r.Checklist) > 0 {
 		e.Println("\nTo survive the loss of a " + loss)

@@ -11,7 +11,7 @@ import (
 )
 
 func TestConfigCheckSecurity(t *testing.T) {
-	t.Setenv("KAFKA_OPTS", "")
+	clearVariables(t)
 	dir, ca := t.TempDir(), tlstest.Authority(t, "ca")
 	const keys, jaas = "ssl.keystore.location=", "listener.name.client.plain.sasl.jaas.config="
 	base := strings.Join([]string{"process.roles=broker,controller", "node.id=1", "controller.listener.names=CONTROLLER", "controller.quorum.voters=1@h:3",
@@ -61,7 +61,7 @@ func TestConfigCheckSecurity(t *testing.T) {
 
 // TestConfigCheckQuorum checks files with which three controllers never elect a leader.
 func TestConfigCheckQuorum(t *testing.T) {
-	t.Setenv("KAFKA_OPTS", "")
+	clearVariables(t)
 	dir, ca := t.TempDir(), tlstest.Authority(t, "ca")
 	f := func(protocol, want string, lines ...string) {
 		t.Helper()
@@ -78,7 +78,7 @@ func TestConfigCheckQuorum(t *testing.T) {
 	f("SASL_PLAINTEXT", "option user_ctl", plain+`user_ctl="other";`)
 	f("SASL_PLAINTEXT", "can't use SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		`listener.name.c.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="ctl" password="pw";`)
-	f("PLAINTEXT", "add User:ANONYMOUS", acls)
+	f("PLAINTEXT", "Don't add User:ANONYMOUS", acls)
 	f("PLAINTEXT", "No mistakes", acls, "super.users=User:ANONYMOUS")
 	tls := "ssl.client.auth=required\nssl.keystore.location=" + ca.Issue(t, "node").File + "\nssl.truststore.location=" + ca.File
 	f("SSL", "Add User:CN=node", tls, acls, "super.users=User:node")
@@ -87,7 +87,7 @@ func TestConfigCheckQuorum(t *testing.T) {
 
 // TestConfigCheckQuorumTogether checks files that are right one by one. # stands for the node's id.
 func TestConfigCheckQuorumTogether(t *testing.T) {
-	t.Setenv("KAFKA_OPTS", "")
+	clearVariables(t)
 	dir := t.TempDir()
 	f := func(wantStatus int, want, first, second string) {
 		t.Helper()

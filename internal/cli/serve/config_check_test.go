@@ -16,6 +16,7 @@ var rewriteGolden = flag.Bool("rewrite", false, "write the golden files anew")
 // TestConfigCheck compares the output of `config check` with the files in testdata/config. -rewrite
 // updates these files. Review the diff before committing it.
 func TestConfigCheck(t *testing.T) {
+	clearVariables(t)
 	t.Setenv("HIGHWATER_NODE", "7")
 	dir := "testdata/config/"
 	f := func(golden string, want int, args ...string) string {

@@ -150,32 +150,56 @@ func serverConfig(file string, overrides []string) (*config.Broker, error) {
 	case err != nil:
 		return nil, err
 	}
-	p, err := parseServerConfig(b, overrides)
+	p, unresolved, err := parseServerConfig(b, overrides)
 	if err != nil {
 		return nil, err
+	}
+	if len(unresolved) > 0 {
+		return nil, unresolved[0]
 	}
 	warnings := tool.KeepKafkaDirs(p)
 	c, err := config.NewBroker(p)
 	if err == nil {
 		c.Warnings = append(c.Warnings, warnings...)
 	}
-	var bad *config.Error
-	if _, zookeeper := p.Get("zookeeper.connect"); zookeeper && errors.As(err, &bad) && bad.Key == "process.roles" {
-		return nil, &node.StartError{Class: bad.Class, Text: bad.Text, Hint: "This is the configuration of a broker in ZooKeeper mode, which Kafka 4.0 removed. " +
-			"Migrate the cluster to KRaft first (see highwater migrate), then start this node with process.roles=broker on the same directories.", Err: err}
+	if bad, ok := errors.AsType[*config.Error](err); ok && config.InZooKeeperMode(p) {
+		return nil, &node.StartError{Class: bad.Class, Text: bad.Text, Hint: config.MigrateFirst, Err: err}
 	}
 	return c, err
 }
 
 // parseServerConfig parses the contents of a node's configuration file. It applies the --override
 // values before it resolves the variables of config providers.
-func parseServerConfig(text []byte, overrides []string) (*config.Properties, error) {
-	p, err := config.ParseProperties(text)
-	if err == nil {
-		p.Override(overrides)
-		err = p.Resolve(config.Providers{Env: os.LookupEnv, File: os.ReadFile})
+func parseServerConfig(text []byte, overrides []string) (p *config.Properties, unresolved []*config.Error, err error) {
+	if p, err = config.ParseProperties(text); err != nil {
+		return nil, nil, err
 	}
-	return p, err
+	p.Override(overrides)
+	return p, p.ResolveAll(config.Providers{Env: os.LookupEnv, File: os.ReadFile}), nil
+}
+
+// logIgnored logs the keys and variables that have no effect, and what is lost with them.
+func logIgnored(log *slog.Logger, c *config.Broker) {
+	for _, u := range c.Unknown() {
+		hint := u.Hint
+		if hint == "" {
+			hint = "nothing reads it"
+		}
+		log.Warn("ignored unknown config key", "key", u.Key, "hint", hint)
+	}
+	for _, w := range c.WithoutEffect() {
+		log.Warn("config key has no effect", "key", w.Key, "value", w.Value, "reason", w.Text)
+	}
+	for _, f := range slices.Concat(c.Losses(), c.Unresolved()) {
+		log.Warn("a setting does not do what it asks for", "key", f.Key, "reason", f.Text, "fix", f.Fix)
+	}
+	for _, v := range c.VariablesWithoutEffect(os.Getenv) {
+		if v.Fix == "" {
+			log.Info("variable has no effect", "variable", v.String(), "reason", v.Why)
+		} else {
+			log.Warn("variable has no effect", "variable", v.String(), "reason", v.Why, "fix", v.Fix)
+		}
+	}
 }
 
 // runNode runs a node until it fails or is asked to stop. If started is not nil, runNode calls it
@@ -209,16 +233,7 @@ func runNode(e *tool.Env, c *config.Broker, run runOptions, started func(*node.N
 		}
 		log.Warn(w)
 	}
-	for _, u := range c.Unknown() {
-		hint := u.Hint
-		if hint == "" {
-			hint = "nothing reads it"
-		}
-		log.Warn("ignored unknown config key", "key", u.Key, "hint", hint)
-	}
-	for _, w := range c.WithoutEffect() {
-		log.Warn("config key has no effect", "key", w.Key, "value", w.Value, "reason", w.Text)
-	}
+	logIgnored(log, c)
 	o := node.Options{Config: c, FS: osfs.New(""), OpenFiles: tuneRuntime(log), Log: log, Loggers: loggers}
 	if run.network != nil {
 		o.Dial = run.network.Dialer(0)
@@ -433,8 +448,7 @@ func (o logOptions) open(e *tool.Env, c *config.Broker) (*tool.Env, func(), erro
 	}
 	f, err := logging.OpenFile(path, c.HighwaterServerLogFileMaxBytes(), c.HighwaterServerLogFiles())
 	if err != nil {
-		return nil, nil, &node.StartError{Text: "Cannot write the server's log: " + err.Error(),
-			Hint: "Make the file writable for this user, or choose another one in highwater.server.log.file.", Err: err}
+		return nil, nil, logFileError(err)
 	}
 	logged := *e
 	if daemon {
@@ -443,4 +457,9 @@ func (o logOptions) open(e *tool.Env, c *config.Broker) (*tool.Env, func(), erro
 		logged.Stdout, logged.Stderr = f.Tee(e.Stdout), f.Tee(e.Stderr)
 	}
 	return &logged, func() { _ = f.Close() }, nil // the log file is not buffered
+}
+
+func logFileError(err error) error {
+	return &node.StartError{Text: "Cannot write the server's log: " + err.Error(),
+		Hint: "Make the file writable for this user, or choose another one in highwater.server.log.file.", Err: err}
 }

@@ -37,7 +37,7 @@ var startDeviations = map[string]struct {
 		[]string{
 			"ERROR Exiting Kafka due to fatal exception",
 			"org.apache.kafka.common.config.ConfigException: Invalid value no.such.Authorizer for configuration authorizer.class.name: Java plug-ins cannot be loaded",
-			"WARN Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer, and express the rules as ACLs.",
+			"WARN Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer, and express the rules as ACLs. Don't remove the key: everyone could then do everything.",
 		},
 	},
 	"ssl-without-keystore": {

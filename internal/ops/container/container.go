@@ -72,7 +72,8 @@ func (c *Container) complete(text []byte) ([]byte, error) {
 	p := properties(given.Map())
 	if p["process.roles"] == "" && p["zookeeper.connect"] != "" {
 		return nil, errors.New("zookeeper.connect is set and process.roles is not, but this image runs only in KRaft mode. " +
-			"Remove the variable for ZooKeeper to get a single node. In Testcontainers, call withKraft")
+			"To keep the cluster's topics, migrate it first (see highwater migrate). " +
+			"For a new, empty single node, remove the variable for ZooKeeper and use an empty volume. In Testcontainers, call withKraft")
 	}
 	added := properties{}
 	if p["process.roles"] == "" || p["controller.listener.names"] == "" {

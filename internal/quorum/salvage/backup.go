@@ -62,17 +62,25 @@ func StartBackup(o BackupOptions) (*Backup, error) {
 	if o.Dir == "" {
 		return b, nil
 	}
-	for _, dir := range append([]string{o.MetadataLogDir}, o.LogDirs...) {
-		inner, err1 := filepath.Abs(o.Dir)
-		outer, err2 := filepath.Abs(dir)
-		if err1 == nil && err2 == nil && strings.HasPrefix(inner+"/", outer+"/") {
-			return nil, fmt.Errorf("%s lies in the log directory %s; choose a directory on another disk", o.Dir, dir)
-		}
+	if err := CheckBackupDir(o.Dir, append([]string{o.MetadataLogDir}, o.LogDirs...)); err != nil {
+		return nil, err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.timer = time.AfterFunc(backupCheck, func() { b.Now(nil) })
 	return b, nil
+}
+
+// CheckBackupDir returns an error if a backup in dir would be lost with one of the log directories.
+func CheckBackupDir(dir string, logDirs []string) error {
+	for _, logDir := range logDirs {
+		inner, err1 := filepath.Abs(dir)
+		outer, err2 := filepath.Abs(logDir)
+		if dir != "" && err1 == nil && err2 == nil && strings.HasPrefix(inner+"/", outer+"/") {
+			return fmt.Errorf("%s lies in the log directory %s; choose a directory on another disk", dir, logDir)
+		}
+	}
+	return nil
 }
 
 // Now writes a snapshot and its backup in the background, and then calls done with a report for the

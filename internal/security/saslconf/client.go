@@ -20,7 +20,7 @@ var ErrNoLogin = errors.New("no credentials")
 // Client returns the mechanism with which a tool or a node logs in.
 func (p Properties) Client() (franz.Mechanism, error) {
 	options, err := p.options()
-	if err := cmp.Or(err, p.checkClasses("sasl.client.callback.handler.class", "sasl.login.callback.handler.class", "sasl.login.class")); err != nil {
+	if err := cmp.Or(p.checkClasses("sasl.client.callback.handler.class", "sasl.login.callback.handler.class", "sasl.login.class"), err); err != nil {
 		return nil, err
 	}
 	auth := scram.Auth{User: options["username"], Pass: options["password"], IsToken: strings.EqualFold(options["tokenauth"], "true")}

@@ -48,6 +48,9 @@ func (p Properties) keySet(ctx context.Context, log *slog.Logger) (*keySet, erro
 	if k.from, err = p.endpoint(keysKey); err != nil {
 		return nil, err
 	}
+	if p.offline && !k.from.isFile() {
+		return k, nil
+	}
 	// The provider may be starting at the same time, and then answers with anything.
 	return k, retry(ctx, func() error { return k.fetch(ctx, time.Now()) }, func(error) bool { return !k.from.isFile() })
 }

@@ -1,6 +1,7 @@
 package saslconf
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -23,6 +24,8 @@ type Properties struct {
 	// Trusted reports whether a URL may be read although it isn't in Kafka's list of allowed URLs.
 	// nil trusts all of them.
 	Trusted func(url string) bool
+
+	offline bool // don't ask the identity provider for its keys
 }
 
 const (
@@ -64,7 +67,7 @@ func (p Properties) checkClasses(keys ...string) error {
 	for _, key := range keys {
 		name := p.Get(key)
 		if name != "" && (!strings.HasPrefix(name, kafkaPackage) || !slices.Contains(strings.Fields(builtIn[key]), p.class(key))) {
-			return fmt.Errorf("%s: the class %s is not supported, because Java plug-ins cannot be loaded; remove the key", key, name)
+			return &PluginError{key, name, p.Mechanism}
 		}
 	}
 	return nil
@@ -118,7 +121,7 @@ func (p Properties) options() (map[string]string, error) {
 		i = slices.IndexFunc(modules, func(m module) bool { return slices.Contains(passwords, m.class) })
 	}
 	if i < 0 {
-		return nil, fmt.Errorf("%s: the login module %s is not supported for the mechanism %s; use %s, or another mechanism", source, modules[0].class, p.Mechanism, wanted)
+		return nil, fmt.Errorf("%s: the login module %s is not supported for the mechanism %s; use %s, or another mechanism%s", source, modules[0].class, p.Mechanism, wanted, p.whoLogsIn())
 	}
 	return modules[i].options, nil
 }
@@ -138,15 +141,32 @@ func (p Properties) modules() (modules []module, source string, err error) {
 	}
 	names, fix := []string{"KafkaClient"}, ""
 	if p.Listener != "" {
-		names, fix = []string{"KafkaServer", strings.ToLower(p.Listener) + ".KafkaServer"}, ". Set "+p.jaasKey()+", or choose other mechanisms"
+		names, fix = []string{"KafkaServer", strings.ToLower(p.Listener) + ".KafkaServer"}, ". Set "+p.jaasKey()+", or choose other mechanisms"+p.whoLogsIn()
 	}
 	for _, name := range slices.Backward(names) {
 		if len(sections[name]) > 0 {
 			return sections[name], name + " in " + path, nil
 		}
 	}
-	return nil, "", &config.Error{Class: config.IllegalArgumentException, Key: p.jaasKey(), Text: fmt.Sprintf(
-		"Could not find a '%s' entry in the JAAS configuration. System property '%s' is %s%s", strings.Join(names, "' or '"), fileProperty, path, fix)}
+	return nil, "", noEntry{&config.Error{Class: config.IllegalArgumentException, Key: p.jaasKey(), Text: fmt.Sprintf(
+		"Could not find a '%s' entry in the JAAS configuration. System property '%s' is %s%s", strings.Join(names, "' or '"), fileProperty, path, fix)}}
+}
+
+// ErrNoEntry indicates that neither the properties nor a JAAS file have an entry for a mechanism.
+var ErrNoEntry = errors.New("no JAAS entry")
+
+// noEntry is ErrNoEntry in Kafka's words.
+type noEntry struct{ error }
+
+func (e noEntry) Unwrap() []error { return []error{e.error, ErrNoEntry} }
+
+// whoLogsIn completes the advice to use Kafka's login module on a listener, if that module by
+// itself would let in more clients than the operator expects.
+func (p Properties) whoLogsIn() string {
+	if p.Listener == "" || p.Mechanism != oauth || p.wantsSignatures() {
+		return ""
+	}
+	return ". By itself, Kafka's module accepts unsigned tokens from anyone, so also " + config.VerifyTokens
 }
 
 // fileProperty is the system property that names the JAAS file.
@@ -174,12 +194,6 @@ func kerberosLogin(options map[string]string) kerberos.Login {
 		Realm: tlsconf.JavaOption("java.security.krb5.realm"), KDC: tlsconf.JavaOption("java.security.krb5.kdc"),
 		Keytab: strings.TrimPrefix(strings.TrimPrefix(options["keyTab"], "file:"), "FILE:"), Cache: options["ticketCache"],
 	}
-}
-
-// CheckModule returns an error if the mechanism has no usable login module. It contacts nobody.
-func (p Properties) CheckModule() error {
-	_, err := p.options()
-	return err
 }
 
 // UsesPassword reports whether the mechanism is PLAIN or SCRAM.

@@ -5,10 +5,12 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/security/kerberos"
 	"github.com/highwater/highwater/internal/security/sasl"
 )
@@ -18,7 +20,7 @@ import (
 func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, log *slog.Logger) (sasl.Mechanism, error) {
 	options, err := p.options()
 	session, sessionErr := p.duration("connections.max.reauth.ms", time.Millisecond)
-	if err := cmp.Or(err, sessionErr, p.checkClasses("sasl.server.callback.handler.class")); err != nil {
+	if err := cmp.Or(p.checkClasses("sasl.server.callback.handler.class"), err, sessionErr); err != nil {
 		return sasl.Mechanism{}, err
 	}
 	m := sasl.Mechanism{Name: p.Mechanism, MaxSession: session}
@@ -40,16 +42,28 @@ func (p Properties) Server(ctx context.Context, credentials sasl.Credentials, lo
 	return m, err
 }
 
-// validator returns the check of OAUTHBEARER tokens. It requires signatures if any setting suggests
-// that the operator expects them.
+// wantsSignatures reports whether any setting suggests that the operator expects signed tokens.
+func (p Properties) wantsSignatures() bool {
+	handler := p.class("sasl.server.callback.handler.class")
+	return handler != unsignedHandler &&
+		(handler == "OAuthBearerValidatorCallbackHandler" || p.Get(keysKey) != "" || p.class("sasl.oauthbearer.jwt.validator.class") == "BrokerJwtValidator")
+}
+
+const unsignedHandler = "OAuthBearerUnsecuredValidatorCallbackHandler"
+
+// validator returns the check of OAUTHBEARER tokens.
 func (p Properties) validator(ctx context.Context, options map[string]string, log *slog.Logger) (sasl.Validator, error) {
 	if err := p.checkClasses("sasl.oauthbearer.jwt.validator.class"); err != nil {
 		return nil, err
 	}
-	handler := p.class("sasl.server.callback.handler.class")
-	signed := handler == "OAuthBearerValidatorCallbackHandler" || p.Get(keysKey) != "" || p.class("sasl.oauthbearer.jwt.validator.class") == "BrokerJwtValidator"
-	if signed && handler != "OAuthBearerUnsecuredValidatorCallbackHandler" {
+	if p.wantsSignatures() {
+		if text, fix := p.Weakness(); text != "" {
+			log.Warn("OAUTHBEARER ignores some settings", "listener", p.Listener, "reason", text, "fix", fix)
+		}
 		return p.signedTokens(ctx, log)
+	}
+	if names := strimziOptions(options); names != "" && p.class("sasl.server.callback.handler.class") != unsignedHandler {
+		return nil, fmt.Errorf("only Strimzi's plug-in reads the JAAS options %s, so anyone could log in with an unsigned token; %s", names, config.VerifyTokens)
 	}
 	log.Warn("OAUTHBEARER accepts unsigned tokens, so anyone can log in as any user; set "+keysKey+" in production", "listener", p.Listener)
 	const skewOption = "unsecuredValidatorAllowableClockSkewMs"
@@ -72,9 +86,9 @@ func (p Properties) signedTokens(ctx context.Context, log *slog.Logger) (sasl.Va
 	case p.Get(keysKey) == "":
 		return nil, errors.New("tokens cannot be verified without keys; set " + keysKey)
 	case len(v.Audiences) == 0 && !strings.EqualFold(p.Get("sasl.oauthbearer.allow.unverified.audience"), "true"):
-		return nil, errors.New("tokens for other services would be accepted; set sasl.oauthbearer.expected.audience, or sasl.oauthbearer.allow.unverified.audience=true")
+		return nil, errors.New("tokens for other services would be accepted; set sasl.oauthbearer.expected.audience (sasl.oauthbearer.allow.unverified.audience=true accepts them)")
 	case v.Issuer == "" && !strings.EqualFold(p.Get("sasl.oauthbearer.allow.unverified.issuer"), "true"):
-		return nil, errors.New("tokens from any issuer would be accepted; set sasl.oauthbearer.expected.issuer, or sasl.oauthbearer.allow.unverified.issuer=true")
+		return nil, errors.New("tokens from any issuer would be accepted; set sasl.oauthbearer.expected.issuer (sasl.oauthbearer.allow.unverified.issuer=true accepts them)")
 	}
 	keys, err := p.keySet(ctx, log)
 	if err != nil {

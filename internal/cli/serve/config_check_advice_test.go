@@ -1,0 +1,146 @@
+package serve
+
+import (
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+)
+
+// advice returns what both the refused start and `config check` say about a file.
+func (b *bench) advice(file, pattern string) []string {
+	b.t.Helper()
+	_, _, findings := b.check(file)
+	started, log := b.start(file, nil)
+	re := regexp.MustCompile(pattern)
+	if started || !re.MatchString(findings) || !re.MatchString(log) {
+		b.t.Fatalf("started: %t; want %s in\n%s\nand in\n%s", started, pattern, findings, log)
+	}
+	return re.FindStringSubmatch(log)
+}
+
+// follow adds lines to a file. They replace the earlier ones with the same keys.
+func (b *bench) follow(file string, lines ...string) {
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(file, append(text, strings.Join(lines, "\n")+"\n"...), 0o600)
+	}
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// createsTopic starts a node, and reports for each login whether it can create a topic.
+func (b *bench) createsTopic(file string, logins ...sasl.Mechanism) (created []bool) {
+	b.t.Helper()
+	started, log := b.start(file, func() {
+		c, _ := serverConfig(file, nil)
+		for i, login := range logins {
+			cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[1].Port)), kgo.SASL(login), kgo.RequestRetries(0))
+			if err != nil {
+				b.t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
+			req := kmsg.NewPtrCreateTopicsRequest()
+			req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: fmt.Sprint("t", i), NumPartitions: 1, ReplicationFactor: 1}}
+			resp, err := req.RequestWith(ctx, cl.SeedBrokers()[0])
+			created = append(created, err == nil && resp.Topics[0].ErrorCode == 0)
+			cancel()
+			cl.Close()
+		}
+	})
+	if !started {
+		b.t.Fatalf("the node doesn't start after the advice:\n%s", log)
+	}
+	return created
+}
+
+func TestAdviceKeepsTokensSigned(t *testing.T) {
+	b, encode := newBench(t), base64.RawURLEncoding.EncodeToString
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := tooltest.WriteIn(t, b.files, "keys.json", `{"keys":[{"kty":"RSA","kid":"1","e":"AQAB","n":"`+encode(key.N.Bytes())+`"}]}`)
+	claims := "." + encode(fmt.Appendf(nil, `{"sub":"admin","iss":"i","aud":"a","iat":%d,"exp":%d}`, time.Now().Unix(), time.Now().Unix()+3600))
+	unsigned, signed := encode([]byte(`{"alg":"none"}`))+claims+".", encode([]byte(`{"alg":"RS256","kid":"1"}`))+claims
+	hash := sha256.Sum256([]byte(signed))
+	signature, err := rsa.SignPKCS1v15(nil, key, crypto.SHA256, hash[:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	const prefix = onClient + "oauthbearer."
+	for _, plugin := range []string{
+		prefix + "sasl.server.callback.handler.class=io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
+		prefix + "sasl.jaas.config=" + oauthModule + `oauth.jwks.endpoint.uri="file:/keys";`,
+		prefix + "sasl.jaas.config=com.acme.TokenModule required;",
+		prefix + "sasl.jaas.config=",
+	} {
+		file := b.prepare(singleFile, plugin)
+		const name = `(sasl\.oauthbearer[\w.]+\w)`
+		said := b.advice(file, `set (sasl.server.callback.handler.class=[\w.]+), `+name+`, `+name+` and `+name+`, each with the prefix`)
+		b.follow(file, prefix+"sasl.jaas.config="+oauthModule+";", prefix+said[1])
+		b.advice(file, "cannot be verified without keys") // half of the advice opens nothing
+		b.follow(file, prefix+said[2]+"=file:"+keys, prefix+said[3]+"=i", prefix+said[4]+"=a")
+		got := b.createsTopic(file, oauth.Auth{Token: unsigned}.AsMechanism(), oauth.Auth{Token: signed + "." + encode(signature)}.AsMechanism())
+		if got[0] || !got[1] {
+			t.Errorf("%s: an unsigned and a signed token are accepted: %v", plugin, got)
+		}
+	}
+}
+
+func TestAdviceKeepsResourcesClosed(t *testing.T) {
+	b := newBench(t)
+	file := b.prepare(singleFile, "authorizer.class.name=com.acme.Ranger", "allow.everyone.if.no.acl.found=true", "super.users=User:ANONYMOUS;User:admin",
+		onClient+"plain.sasl.jaas.config="+tooltest.PlainModule+`user_ann="hunter2" user_admin="hunter2";`)
+	b.follow(file, b.advice(file, `Set (authorizer.class.name=[\w.]+) and ([\w.]+=\w+)`)[1:]...)
+	got := b.createsTopic(file, plain.Auth{User: "ann", Pass: "hunter2"}.AsMechanism(), plain.Auth{User: "admin", Pass: "hunter2"}.AsMechanism())
+	if got[0] || !got[1] {
+		t.Errorf("a user without ACLs and a super user may create a topic: %v", got)
+	}
+}
+
+func TestAdviceEndsPlaceholderPasswords(t *testing.T) {
+	b := newBench(t)
+	const handler = onClient + "plain.sasl.server.callback.handler.class="
+	file := b.prepare(singleFile, handler+"com.acme.Ldap", onClient+"plain.sasl.jaas.config="+tooltest.PlainModule+`user_admin="unused";`)
+	b.advice(file, "Delete old and placeholder users there, and add the real ones")
+	b.follow(file, onClient+"plain.sasl.jaas.config="+tooltest.PlainModule+`user_ann="hunter2";`, handler)
+	got := b.createsTopic(file, plain.Auth{User: "admin", Pass: "unused"}.AsMechanism(), plain.Auth{User: "ann", Pass: "hunter2"}.AsMechanism())
+	if got[0] || !got[1] {
+		t.Errorf("the placeholder and the real user are accepted: %v", got)
+	}
+}
+
+// Of two keys for one setting, only the ignored one can go without a change to the records.
+func TestAdviceKeepsRetentionAndDirectories(t *testing.T) {
+	b := newBench(t)
+	file := b.prepare(singleFile, "log.retention.ms=-1", "log.retention.hours=1", "log.dir={DIR}/other")
+	before, _ := serverConfig(file, nil)
+	_, _, findings := b.check(file)
+	text, _ := os.ReadFile(file)
+	removals := regexp.MustCompile(`Remove (log[\w.]+\w)`).FindAllStringSubmatch(findings, -1)
+	for _, m := range removals {
+		text = []byte(strings.ReplaceAll(string(text), "\n"+m[1]+"=", "\n#"))
+	}
+	after, err := serverConfig(tooltest.WriteIn(t, t.TempDir(), "after", string(text)), nil)
+	if err != nil || len(removals) != 2 || after.LogRetentionMs() != -1 || after.LogDirs[0] != before.LogDirs[0] {
+		t.Errorf("%v after this advice:\n%s", err, findings)
+	}
+}

@@ -1,0 +1,310 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/ops/otlp"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/salvage"
+	"github.com/highwater/highwater/internal/security/saslconf"
+	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/transport/zookeeper"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// refusal is a reason why a node doesn't start.
+type refusal struct {
+	err error
+	key string // the key in the file that causes it, or ""
+	// local is set if the cause may be in this machine's files or variables.
+	local bool
+}
+
+// validation collects the refusals of a configuration.
+type validation struct {
+	c     *config.Broker
+	found []refusal
+}
+
+// validate returns the reasons for which a node with this configuration doesn't start, as far as
+// the file, the files that it names and the variables decide. It contacts nobody and changes
+// nothing.
+//
+// The start and `config check` both call it, so a new check of a setting belongs here. A later step
+// of the start may only fail because of the data, the ports or other machines.
+func validate(c *config.Broker, disk vfs.FS) []refusal {
+	v := &validation{c: c}
+	for _, r := range c.Refusals() {
+		v.add(r.Key, &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: r})
+	}
+	v.checkSecurity()
+	v.checkOwnRights(disk)
+	v.checkPorts()
+	v.checkHTTP()
+	if c.IsBroker {
+		v.checkTimeouts()
+		_, err := otlp.EndpointOf(c)
+		v.add("", err)
+	}
+	if c.Migrates() {
+		_, _, err := migrationSettings(c)
+		v.add("", err)
+	}
+	if err := salvage.CheckBackupDir(c.HighwaterMetadataBackupDir(), allDirs(c)); err != nil {
+		v.invalid("highwater.metadata.backup.dir", err.Error(), "")
+	}
+	return v.found
+}
+
+// add records an error, unless it is nil.
+func (v *validation) add(key string, err error) { v.addLocal(key, err, false) }
+
+func (v *validation) addLocal(key string, err error, local bool) {
+	if err != nil {
+		v.found = append(v.found, refusal{err, key, local || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)})
+	}
+}
+
+func (v *validation) invalid(key, text, hint string) {
+	v.add(key, &StartError{Class: config.ConfigException, Text: key + ": " + text, Hint: hint})
+}
+
+// checkSecurity reads the stores and logins in the order of the start: first those for connections
+// to other nodes, and then those of the listeners.
+func (v *validation) checkSecurity() {
+	c := v.c
+	if len(c.ControllerListenerNames) > 0 {
+		v.checkOutgoing(c.ControllerListenerNames[0], "sasl.mechanism.controller.protocol", c.SASLMechanismControllerProtocol())
+	}
+	if needsBrokers(c) {
+		v.checkOutgoing(c.InterBrokerListener, "sasl.mechanism.inter.broker.protocol", c.SASLMechanismInterBrokerProtocol())
+	}
+	for _, e := range c.Listeners {
+		v.checkStores(e.Listener)
+		if !config.UsesSASL(e.Protocol) {
+			continue
+		}
+		names, err := enabledMechanisms(c, e.Listener)
+		_, sizeErr := c.ForListener(e.Listener, "sasl.server.max.receive.size")
+		v.addListener(e.Listener, "", err, false)
+		for _, name := range names {
+			for _, err := range loginSettings(c, e.Listener, name).CheckServer() {
+				v.addLogin(e.Listener, name, mechanismError(name, err))
+			}
+		}
+		v.addListener(e.Listener, "", sizeErr, false)
+	}
+	if len(v.found) == 0 && alone(c) {
+		if why, fix := refusesItself(c); why != "" {
+			v.add("", &StartError{Class: config.ConfigException, Text: why, Hint: fix})
+		}
+	}
+}
+
+var errNoACLs = errors.New("the metadata has no ACLs")
+
+// checkOwnRights finds a node that is alone, and whose controller would never let its broker
+// register. An ACL could allow that, so the check only fails if the metadata has none.
+func (v *validation) checkOwnRights(disk vfs.FS) {
+	c := v.c
+	// The start has better words for a directory that is not formatted.
+	if !c.IsBroker || !alone(c) || !formatted(disk, c.MetadataLogDir) || c.AuthorizerClassName() != config.StandardAuthorizer || c.AllowEveryone() {
+		return
+	}
+	user := ownUser(c)
+	if user == "" || slices.Contains(c.SuperUsers(), "User:"+user) || strings.Contains(user+strings.Join(c.SuperUsers(), ";"), "${") {
+		return
+	}
+	if image := storedImage(disk, c); image != nil {
+		for range image.ACLs() {
+			return
+		}
+	} else if _, err := disk.Stat(c.MetadataLogDir + "/" + metadataPartition.String()); !errors.Is(err, fs.ErrNotExist) {
+		return // the metadata can't be read
+	}
+	v.add("super.users", &StartError{Class: config.ConfigException, Hint: superUserAdvice(c.ControllerListenerNames[0], user), Err: errNoACLs,
+		Text: "The broker can't register with its own controller: User:" + user + " is not in super.users, and there are no ACLs."})
+}
+
+func (v *validation) checkOutgoing(listener, mechanismKey, mechanism string) {
+	v.checkStores(listener)
+	if !config.UsesSASL(v.c.Protocols[listener]) {
+		return
+	}
+	for _, err := range loginSettings(v.c, listener, mechanism).CheckClient() {
+		if !mayLackLogin(v.c, listener, err) {
+			v.addLogin(listener, mechanism, fmt.Errorf("%s=%s: %w", mechanismKey, mechanism, err))
+		}
+	}
+}
+
+func (v *validation) checkStores(listener string) {
+	if config.UsesTLS(v.c.Protocols[listener]) {
+		_, err := readStores(v.c, listener)
+		v.addListener(listener, v.engineKey(listener, err), err, hasVariable(v.c.Security(listener, "")))
+	}
+}
+
+// engineKey returns the key with the TLS plug-in if that is the cause of an error, or else "".
+func (v *validation) engineKey(listener string, err error) string {
+	if e, ok := errors.AsType[*config.Error](err); ok && e.Key == engineKey {
+		return v.c.SecurityKey(listener, "", engineKey)
+	}
+	return ""
+}
+
+// hasVariable reports whether the setting of a store contains a variable that wasn't resolved.
+func hasVariable(get func(string) string) bool {
+	return slices.ContainsFunc([]string{"keystore.location", "keystore.password", "keystore.key", "keystore.certificate.chain", "key.password",
+		"truststore.location", "truststore.password", "truststore.certificates"}, func(key string) bool { return strings.Contains(get("ssl."+key), "${") })
+}
+
+func (v *validation) addLogin(listener, mechanism string, err error) {
+	key := ""
+	if plugin, ok := errors.AsType[*saslconf.PluginError](err); ok {
+		key = v.c.SecurityKey(listener, mechanism, plugin.Key)
+	}
+	v.addListener(listener, key, err, errors.Is(err, saslconf.ErrNoEntry))
+}
+
+func (v *validation) addListener(listener, key string, err error, local bool) {
+	if err != nil {
+		v.addLocal(key, listenerError(listener, err), local)
+	}
+}
+
+// checkTimeouts finds values that Kafka's tables allow, but with which no broker can register.
+func (v *validation) checkTimeouts() {
+	check := func(key string, usable bool) {
+		if !usable {
+			v.invalid(key, "the broker's registration would time out at once", "Use a positive value, or remove the key.")
+		}
+	}
+	c := v.c
+	check("initial.broker.registration.timeout.ms", c.InitialBrokerRegistrationTimeout() > 0)
+	check("broker.session.timeout.ms", c.BrokerSessionTimeout() > 0)
+	check("controller.socket.timeout.ms", c.ControllerSocketTimeout() > 0)
+	check("socket.connection.setup.timeout.ms", c.SocketConnectionSetupTimeout() >= 0) // 0 means the default
+	check("request.timeout.ms", c.RequestTimeout() > 0 || !alone(c))                   // the controller's limit
+}
+
+// checkPorts finds addresses that can't be bound, whatever else runs on the machine.
+func (v *validation) checkPorts() {
+	all := slices.Clone(v.c.Listeners)
+	if h, _ := v.c.HTTP(); h != nil {
+		all = append(all, config.Endpoint{Listener: "highwater.http.listener", Host: h.Host, Port: h.Port})
+	}
+	for i, e := range all {
+		if e.Port < 0 || e.Port > 65535 {
+			v.invalid("listeners", fmt.Sprintf("%s has the port %d", e.Listener, e.Port), "Use a port up to 65535.")
+		}
+		for _, other := range all[:i] {
+			if e.Port != 0 && e.Port == other.Port && overlap(e.Host, other.Host) {
+				v.invalid("listeners", fmt.Sprintf("%s and %s both need the port %d", other.Listener, e.Listener, e.Port), "Give one of them another port.")
+			}
+		}
+	}
+}
+
+// overlap reports whether two hosts certainly can't listen on the same port.
+func overlap(a, b string) bool {
+	everywhere := func(host string) bool {
+		addr, _ := netip.ParseAddr(host)
+		return host == "" || addr.IsUnspecified()
+	}
+	address := strings.NewReplacer("localhost", "127.0.0.1").Replace
+	return address(a) == address(b) || runtime.GOOS == "linux" && (everywhere(a) || everywhere(b))
+}
+
+// checkHTTP checks the settings of the HTTP listener and its console.
+func (v *validation) checkHTTP() {
+	c := v.c
+	name := c.HighwaterConsoleListenerName()
+	if c.IsBroker && name != "" && !slices.ContainsFunc(c.AdvertisedBroker, func(e config.Endpoint) bool { return strings.EqualFold(e.Listener, name) }) {
+		v.invalid("highwater.console.listener.name", "this broker has no listener "+name+" for clients",
+			"Name the one of advertised.listeners whose logins the console should ask for. Without the key, it uses the most protected one.")
+	}
+	if h, _ := c.HTTP(); h != nil && h.TLS { // package config reports the error
+		if _, err := readHTTPStores(h); err != nil {
+			v.addLocal(v.engineKey("http", err), &StartError{Class: config.ConfigException, Text: "highwater.http.listener: " + err.Error(), Err: err}, hasVariable(h.Security))
+		}
+	}
+}
+
+func readHTTPStores(h *config.HTTP) (*tlsconf.Settings, error) {
+	settings, err := loadTLS(h.Security)
+	if err == nil {
+		_, err = settings.Server(h.Security("ssl.client.auth"), "DEFAULT")
+	}
+	return settings, err
+}
+
+// Check adds what a start on this machine would find to the report of a node's file: the errors of
+// validate and of the log directories, and mistakes in the security settings. machine returns the
+// caller's own errors about this machine, and is only called if the node is meant for it.
+//
+// The file may be meant for another machine, where a missing store exists. So what depends on the
+// machine is only an error if this node's directory is here.
+func Check(r *config.Report, disk vfs.FS, machine func() []error) {
+	c := r.Broker()
+	meta, err := storage.ReadMeta(disk, c.MetadataLogDir)
+	here := err == nil && int64(meta.NodeID) == int64(c.NodeID)
+	v := &validation{c: c, found: validate(c, disk)}
+	k := &securityCheck{c: c, elsewhere: err == nil && !here}
+	if r.Placed() && slices.ContainsFunc(allDirs(c), func(dir string) bool { return formatted(disk, dir) }) {
+		_, err := checkDirs(disk, c)
+		v.addLocal("", err, k.elsewhere)
+	}
+	if here && machine != nil {
+		for _, err := range machine() {
+			v.add("", err)
+		}
+	}
+	seen := map[string]bool{} // listeners often share a store
+	for _, not := range v.found {
+		f, cause := findingOf(not)
+		switch {
+		case seen[cause], !r.Placed() && f.Key == "highwater.console.listener.name":
+			continue
+		case not.local && !here, k.elsewhere && (strings.Contains(f.Text, "store.location") || errors.Is(not.err, errNoACLs)):
+			f.Level, f.Fix = config.LevelUnknown, "Repeat this check on the node's machine, with its user, directory and variables. If it says the same there, the node won't start."
+		case not.local && f.Fix == "":
+			f.Fix = "If the node has another user, directory or KAFKA_OPTS than this command, repeat the check with those."
+		}
+		seen[cause] = true
+		r.Add(f)
+	}
+	r.Add(k.run(r.Placed())...)
+	if c.Migrates() {
+		for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
+			r.Ignore(key)
+			r.Add(config.Finding{Level: config.LevelMistake, Key: key, Text: "Nothing reads " + key + ".", Fix: "If it is mistyped, the setting that it stands for is not in force. Compare it with the brokers' files."})
+		}
+	}
+}
+
+func formatted(disk vfs.FS, dir string) bool {
+	_, err := disk.Stat(dir + "/meta.properties")
+	return err == nil
+}
+
+// findingOf returns a refusal as an error for the report, and its text without the listener.
+func findingOf(not refusal) (f config.Finding, cause string) {
+	f = config.Finding{Level: config.LevelError, Key: not.key, Text: not.err.Error()}
+	cause = f.Text
+	if e, ok := errors.AsType[*StartError](not.err); ok {
+		if f.Fix = e.Hint; e.Err != nil && not.key == "" {
+			cause = e.Err.Error()
+		}
+	} else if e, ok := errors.AsType[*config.Error](not.err); ok {
+		f.Key, f.Fix = e.Key, config.FixOf(e)
+	}
+	return f, cause
+}

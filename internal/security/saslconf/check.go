@@ -1,0 +1,79 @@
+package saslconf
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/config"
+)
+
+// PluginError indicates that a key names a class that isn't built in.
+type PluginError struct{ Key, Class, Mechanism string }
+
+func (e *PluginError) Error() string {
+	return fmt.Sprintf("%s: the class %s is not supported, because Java plug-ins cannot be loaded. %s", e.Key, e.Class, config.InsteadOfPlugin(e.Key, e.Mechanism))
+}
+
+// CheckServer returns the errors of Server, except those of an identity provider. It contacts
+// nobody.
+func (p Properties) CheckServer() []error {
+	return p.check(func(p Properties) error {
+		_, err := p.Server(context.Background(), nil, slog.New(slog.DiscardHandler))
+		return err
+	})
+}
+
+// CheckClient returns the errors of Client. It contacts nobody.
+func (p Properties) CheckClient() []error {
+	return p.check(func(p Properties) error {
+		_, err := p.Client()
+		return err
+	})
+}
+
+// check calls build again without each plug-in that it refuses, to find the errors behind that.
+func (p Properties) check(build func(Properties) error) []error {
+	p.offline = true
+	err := build(p)
+	if err == nil {
+		return nil
+	}
+	plugin, ok := errors.AsType[*PluginError](err)
+	if !ok {
+		return []error{err}
+	}
+	get := p.Get
+	p.Get = func(key string) string {
+		if key == plugin.Key {
+			return ""
+		}
+		return get(key)
+	}
+	return append([]error{err}, p.check(build)...)
+}
+
+// Weakness returns how a listener checks tokens less strictly than its operator may think, and what
+// to do about it. Both are "" if there is no such thing.
+func (p Properties) Weakness() (text, fix string) {
+	options, err := p.options()
+	switch ignored := strimziOptions(options); {
+	case p.Mechanism != oauth || err != nil:
+	case !p.wantsSignatures():
+		return "OAUTHBEARER accepts unsigned tokens, so anyone can log in as any user", "In production, " + config.VerifyTokens
+	case ignored != "":
+		return "the JAAS options " + ignored + " have no effect, so the checks and user names that they ask for don't apply",
+			"Use the sasl.oauthbearer.* keys instead. They check the issuer and the audience, and take the user from sasl.oauthbearer.sub.claim.name."
+	}
+	return "", ""
+}
+
+// strimziOptions lists the names of the options that only Strimzi's handlers read.
+func strimziOptions(options map[string]string) string {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(options)), func(name string) bool { return !strings.HasPrefix(name, "oauth.") })
+	return strings.Join(names, ", ")
+}
