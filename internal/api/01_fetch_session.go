@@ -580,15 +580,16 @@ func (c *FetchContext) Wake(wake func()) {
 // hold the session's lock, as Each and Filter do.
 func (c *FetchContext) Keep(p *SessionPartition, q *wire.FetchPartitionResponse) bool {
 	bytes := q.Bytes()
-	keep := bytes > 0 || q.ErrorCode != 0 || q.PreferredReadReplica != -1 || q.DivergingEpoch != -1 || q.DivergingEndOffset != -1
+	ignored := q.ErrorCode != 0 || q.DivergingEpoch != -1 || q.DivergingEndOffset != -1
+	keep := bytes > 0 || ignored || q.PreferredReadReplica != -1
 	if p.highWatermark != q.HighWatermark {
 		p.highWatermark, keep = q.HighWatermark, true
 	}
 	if p.logStartOffset != q.LogStartOffset {
 		p.logStartOffset, keep = q.LogStartOffset, true
 	}
-	if q.ErrorCode != 0 {
-		p.highWatermark = -1 // send it again after the error has cleared
+	if ignored {
+		p.highWatermark = -1 // the client takes no offsets from this response, so send them again
 	}
 	if c.session == nil {
 		return true
@@ -600,7 +601,7 @@ func (c *FetchContext) Keep(p *SessionPartition, q *wire.FetchPartitionResponse)
 	case bytes > 0:
 		s.active.remove(p)
 		s.active.append(p)
-	case p.Quiet && !p.More && q.ErrorCode == 0:
+	case p.Quiet && !p.More && !ignored:
 		s.active.remove(p)
 		if p.Again && !p.again {
 			p.again, s.again = true, append(s.again, p)

@@ -54,6 +54,9 @@ func (a answerer) run(c *FetchContext, now time.Time) (string, *wire.FetchRespon
 			if x.PreferredReadReplica != 0 {
 				q.PreferredReadReplica = x.PreferredReadReplica
 			}
+			if x.DivergingEndOffset != 0 {
+				q.DivergingEpoch, q.DivergingEndOffset = x.DivergingEpoch, x.DivergingEndOffset
+			}
 		}
 		if !c.Keep(p, q) {
 			resp.Drop()
@@ -162,6 +165,26 @@ func TestSessionRules(t *testing.T) {
 		t.Errorf("offsets %v", offsets)
 	}
 	c.Put()
+}
+
+// A follower that must truncate ignores the high watermark and the log start of that response.
+func TestSessionRepeatsOffsetsAfterDivergence(t *testing.T) {
+	s, id := newSessions(10), int32(0)
+	f := func(req *wire.FetchRequest, q wire.FetchPartitionResponse, want string) {
+		t.Helper()
+		c := s.Begin(epoch0, 12, req, true)
+		defer c.Put()
+		got, resp := answerer{"a-0": q}.run(c, epoch0)
+		if id = resp.SessionID; got != want {
+			t.Errorf("answer %q, want %q", got, want)
+		}
+	}
+	idle := wire.FetchPartitionResponse{HighWatermark: 20, LogStartOffset: 5}
+	diverging := idle
+	diverging.DivergingEndOffset = 20
+	f(fetchOf(0, 0, "a-0"), diverging, "a-0")
+	f(fetchOf(id, 1, "a-0"), idle, "a-0")
+	f(fetchOf(id, 2), idle, "")
 }
 
 func TestSessionEpochWraps(t *testing.T) {
