@@ -119,7 +119,7 @@ func (l *Log) togetherLocked(batches []record.Facts) int {
 			if i > 0 {
 				return i
 			}
-			base, size = b.FirstOffset, 0 // the segment rolls before the first batch
+			base, size = rollBase(s.next(), b.FirstOffset, b.LastOffset), 0 // it rolls before this batch
 		}
 		size += int64(b.Size)
 	}
@@ -383,8 +383,22 @@ func (l *Log) maybeRollLocked(bytes int, first, last kafka.Offset, maxTimestamp 
 	if !roll && s.fits(last) {
 		return false, nil
 	}
-	return l.rollLocked(first, now)
+	return l.rollLocked(rollBase(s.next(), first, last), now)
 }
+
+// rollBase returns the base offset of a new segment for the offsets first to last, in a log that
+// ends at end. A gap that a follower copies belongs into the new segment. Recovery would take one
+// between two segments for a lost write, unless it is at least hugeGap.
+func rollBase(end, first, last kafka.Offset) kafka.Offset {
+	if last-end <= math.MaxInt32 {
+		return end
+	}
+	return first
+}
+
+// hugeGap is more offsets than a power failure can take from a segment, and fewer than any gap that
+// rollBase leaves between segments.
+const hugeGap = 1 << 30
 
 // rollLocked creates a new active segment that starts at base or, if larger, at the log end offset.
 // It does nothing if the active segment is empty and already starts there.
@@ -408,6 +422,11 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	// Flush that a roll requests.
 	if err := s.trim(); err != nil {
 		return false, l.fail(err)
+	}
+	if base-next >= hugeGap { // it would hide a lost write
+		if err := l.syncFile(s.log); err != nil {
+			return false, l.fail(err)
+		}
 	}
 	s.mu.Lock()
 	err := s.idx.endTimes(s.base)

@@ -232,3 +232,20 @@ func TestGapAbove(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A follower copies a gap of compaction just when it rolls, and is then killed. Recovery must not
+// take that gap for a lost write.
+func TestCopiedGapAtRoll(t *testing.T) {
+	for _, gap := range []kafka.Offset{1, 50, 1 << 32} {
+		c := DefaultConfig()
+		c.Compact, c.SegmentBytes = true, 100
+		fsys := vfs.NewMem()
+		d, l := faultLog(t, fsys, c)
+		copyEpoch(t, l, 0, 1)
+		copyAt(t, l, 1+gap, 0, 1)
+		must(t, d.Abandon())
+		if _, l, r := reopen(t, fsys, c); l.EndOffset() != 2+gap {
+			t.Errorf("gap of %d: the log ends at %d: %v", gap, l.EndOffset(), r.Notes)
+		}
+	}
+}

@@ -345,7 +345,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
 		// compacted.
 		hole := i+1 < len(segments) && cut == 0 && s.next() < segments[i+1].base && s.next() >= l.recoveryPoint &&
-			l.neverCleaned(s, segments[i+1].base) && l.contiguous(s)
+			segments[i+1].base-s.next() < hugeGap && l.neverCleaned(s, segments[i+1].base) && l.contiguous(s)
 		if cut == 0 && !hole {
 			continue
 		}
