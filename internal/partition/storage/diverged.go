@@ -56,7 +56,7 @@ func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
 	if next, err := l.checkFile(name, from); err == nil && next == l.EndOffset() {
 		return l.fs.SyncDir(dir) // the log may have been damaged since
 	}
-	return l.saveFile(dir, name, func(w io.Writer) error { return l.copyTail(w, dir, from) })
+	return l.saveFile(dir, name, func(w io.Writer) error { return l.copyTail(w, from) })
 }
 
 // saveFile creates a file atomically and durably. It reads the file again before it names it.
@@ -86,7 +86,7 @@ func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 
 // copyTail copies one segment after the other. It doesn't check the batches, because one damaged
 // batch must not cost the others.
-func (l *Log) copyTail(w io.Writer, dir string, from kafka.Offset) error {
+func (l *Log) copyTail(w io.Writer, from kafka.Offset) error {
 	v := l.view.Load()
 	segments := v.segments[max(v.floor(from), 0):]
 	var later int64
@@ -97,7 +97,7 @@ func (l *Log) copyTail(w io.Writer, dir string, from kafka.Offset) error {
 	for _, s := range segments {
 		_, size := s.end()
 		later -= size
-		if err := l.copySegment(w, dir, s, max(from, s.base), later); err != nil {
+		if err := l.copySegment(w, s, max(from, s.base), later); err != nil {
 			return err
 		}
 	}
@@ -105,7 +105,7 @@ func (l *Log) copyTail(w io.Writer, dir string, from kafka.Offset) error {
 }
 
 // copySegment copies nothing unless there is also room for the bytes of the later segments.
-func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset, later int64) error {
+func (l *Log) copySegment(w io.Writer, s *segment, from kafka.Offset, later int64) error {
 	_, size := s.end()
 	if size == 0 {
 		return nil
@@ -121,7 +121,7 @@ func (l *Log) copySegment(w io.Writer, dir string, s *segment, from kafka.Offset
 	}
 	// A full disk would stop the producers of all partitions in the directory.
 	n := size - first.pos
-	if _, free, err := l.fs.Space(dir); err == nil && n+later > max(free/2, l.dir.smallTail()) {
+	if n+later > max(l.dir.free()/2, l.dir.smallTail()) {
 		return vfs.ErrNoSpace
 	}
 	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)

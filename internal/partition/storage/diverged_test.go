@@ -86,8 +86,8 @@ func TestConcurrentTailsLeaveRoom(t *testing.T) {
 	var left atomic.Int64
 	left.Store(room)
 	var all sync.WaitGroup
+	r.dir.o.FS = slowSpace{r.dir.o.FS, &left, logs[0].Size()}
 	for _, l := range logs {
-		l.fs = slowSpace{l.fs, &left, l.Size()}
 		all.Go(func() { _, _ = l.SaveTail(0) }) // only two fit
 	}
 	all.Wait()

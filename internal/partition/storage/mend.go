@@ -250,7 +250,7 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 // RoomToRepair returns an error unless a repair may write size bytes. A full disk would stop the
 // producers of all partitions in the directory.
 func (d *Dir) RoomToRepair(size int64) error {
-	if _, free, err := d.Space(); err == nil && size > free/2 {
+	if size > d.free()/2 {
 		return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.path)
 	}
 	return nil
@@ -301,7 +301,7 @@ func (m *mending) add(b record.Batch) error {
 	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < chunkSize {
 		return nil
 	}
-	if _, free, err := m.l.dir.Space(); err == nil && free < spareChunks*chunkSize {
+	if m.l.dir.free() < spareChunks*chunkSize {
 		return fmt.Errorf("%w in %s", vfs.ErrNoSpace, m.l.dir.path)
 	}
 	return m.write()

@@ -95,6 +95,14 @@ func resumeAt(reserve int64) int64 {
 
 const unknownSpace = math.MaxInt64
 
+// free returns the free space, or unknownSpace. Some file systems report a size of 0.
+func (d *Dir) free() int64 {
+	if total, free, err := d.Space(); err == nil && total > 0 {
+		return free
+	}
+	return unknownSpace
+}
+
 // measure returns the free space and the reserve, and makes the directory full if necessary. If the
 // disk doesn't tell its size, there is no reserve, and only a failed write makes it full.
 func (d *Dir) measure() (free, reserve int64) {

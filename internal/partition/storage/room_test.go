@@ -404,3 +404,22 @@ func TestProbeLeavesReserveFile(t *testing.T) {
 		t.Errorf("%v; the file had %d bytes, and has %d", err, held, s.dir.Room().Held)
 	}
 }
+
+// sizeless is a disk that reports no size, as some with FUSE do.
+type sizeless struct{ vfs.FS }
+
+func (sizeless) Space(string) (total, free int64, err error) { return 0, 0, nil }
+
+func TestDiskWithoutSizeIsNotFull(t *testing.T) {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, DefaultConfig())
+	write(t, l, 30, 100_000)
+	must(t, d.Abandon())
+	must(t, fsys.FlipBit(l.path+"/"+segmentName(0, logSuffix), 8*1_550_000))
+	d, err := OpenDir("d", Options{FS: sizeless{fsys}, Files: NewFiles(fsys, 8)})
+	must(t, err)
+	l, _, err = d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)) // it keeps the damaged tail
+	must(t, err)
+	_, err = l.SaveTail(0)
+	must(t, errors.Join(err, d.RoomToRepair(1)))
+}
