@@ -336,13 +336,8 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 
 // positionOf returns the position of a batch in s that starts at or before offset.
 func (c *Cleaner) positionOf(s *segment, offset kafka.Offset) (int64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := c.log.openIndexesLocked(s); err != nil {
-		return 0, c.log.readFailed(err)
-	}
-	e, err := s.idx.offsetFloor(s.base, offset)
-	return int64(e.position), c.log.readFailed(err)
+	pos, err := c.log.seek(s, offset)
+	return pos, c.log.readFailed(err)
 }
 
 // mapSegment adds the keys of a segment's records, starting at the given offset. full is set if the

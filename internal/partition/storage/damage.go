@@ -92,20 +92,18 @@ func (ds damages) cut(next kafka.Offset, pos int64) (damages, int64) {
 
 // checkAround verifies the batches around an offset that the segment seems to lack. It ends before
 // the offset end. A damaged header can look like a gap, and a reader would never learn what it has
-// missed. The indexes must be loaded.
-func (s *segment) checkAround(f vfs.File, offset, end kafka.Offset, size int64) error {
+// missed.
+func (l *Log) checkAround(s *segment, f vfs.File, offset, end kafka.Offset, size int64) error {
 	if offset < s.base || s.damages() != nil {
 		return nil
 	}
-	s.mu.Lock()
-	floor, err := s.idx.offsetFloor(s.base, offset)
-	s.mu.Unlock()
+	from, err := l.seek(s, offset)
 	if err != nil {
 		return err
 	}
 	w := newWindow(f, size, nil)
 	defer w.close()
-	for pos, next, beyond := int64(floor.position), s.base, 0; pos < size && beyond < 2; {
+	for pos, next, beyond := from, s.base, 0; pos < size && beyond < 2; {
 		b, fault := w.batch(pos)
 		if fault == "" && (b.first < next || b.next > end) {
 			fault = fmt.Sprintf("the batch begins at offset %d, but only %d to %d are possible there", b.first, next, end-1)
@@ -305,9 +303,17 @@ func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment, next ka
 // otherwise changed. Nothing was done, and the caller may try again.
 var ErrChanged = errors.New("the log changed in the meantime")
 
-// check surveys a segment, and attaches the result to it.
+// check surveys a segment, and attaches the result to it. It rebuilds indexes that are wrong.
 func (l *Log) check(s *segment, uncached bool, pace func(int) error) error {
-	return l.surveyStable(s, uncached, pace, func(r surveyResult) { l.attachLocked(s, r) })
+	var wrongIndex string
+	err := l.surveyStable(s, uncached, pace, func(r surveyResult) {
+		l.attachLocked(s, r)
+		wrongIndex = r.wrongIndex
+	})
+	if wrongIndex != "" {
+		return l.rebuildIndexes(s, wrongIndex)
+	}
+	return err
 }
 
 func (l *Log) attachLocked(s *segment, r surveyResult) {

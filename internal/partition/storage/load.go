@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // factsOf returns the same facts about the batch b at pos as its validation for an append would.
@@ -217,15 +218,7 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 		if s.base >= last {
 			break
 		}
-		s.mu.Lock()
-		err := l.openIndexesLocked(s)
-		var pos int64
-		if err == nil {
-			var e offsetEntry
-			e, err = s.idx.offsetFloor(s.base, ps.end)
-			pos = int64(e.position)
-		}
-		s.mu.Unlock()
+		pos, err := l.seek(s, ps.end)
 		if err != nil {
 			return 0, err
 		}
@@ -282,12 +275,8 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
 		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
 		if h.Control() || last <= s.next() && !ps.byID[h.ProducerID()].expects(h) {
-			h = make(record.Batch, size)
-			if err := readFull(file, h, at); err != nil {
+			if h, err = readChecked(file, at, size); err != nil {
 				return r, err
-			}
-			if err := h.Check(); err != nil {
-				return r, corrupt(file.Name(), at, "batch at offset %d: %v", h.BaseOffset(), err)
 			}
 		}
 		if !h.HasProducerID() {
@@ -304,6 +293,26 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 			ps.complete(ended)
 		}
 	}
+}
+
+// readChecked reads a batch with the right checksum. Its size may be damaged, so a large batch is
+// verified before it gets memory.
+func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
+	if size > chunkSize {
+		w := newWindow(f, pos+int64(size), nil)
+		defer w.close()
+		if _, fault := w.batch(pos); fault != "" {
+			return nil, cmp.Or(w.err, corrupt(f.Name(), pos, "%s", fault))
+		}
+	}
+	b := make(record.Batch, size)
+	if err := readFull(f, b, pos); err != nil {
+		return nil, err
+	}
+	if err := b.Check(); err != nil {
+		return nil, corrupt(f.Name(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+	}
+	return b, nil
 }
 
 // dropStraySnapshotsLocked removes snapshots above the log end offset and snapshots without a

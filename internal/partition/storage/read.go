@@ -160,7 +160,7 @@ func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset
 		return Slice{}, false, damaged
 	}
 	if err == nil && (!ok || first.base > offset) && !l.Compacted() {
-		err = seg.checkAround(f, offset, next, size)
+		err = l.checkAround(seg, f, offset, next, size)
 	}
 	if err != nil || !ok {
 		return Slice{}, false, err
@@ -331,7 +331,11 @@ func (l *Log) upperBound(v *view, s *Slice) (kafka.Offset, error) {
 	}
 	switch {
 	case err == nil && n+1 < x.count:
-		return s.seg.base + int64(decodeOffsetEntry(buf[:]).relative), nil
+		e := decodeOffsetEntry(buf[:])
+		if right, err := s.seg.confirms(s.f, e); err != nil || !right || int64(e.position) < s.pos+int64(s.n) {
+			return bound, err
+		}
+		return s.seg.base + int64(e.relative), nil
 	case s.seg.gone:
 		return bound, nil // the index was removed in the meantime
 	}
@@ -398,27 +402,14 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 }
 
 func (l *Log) timestampInSegment(s *segment, timestamp int64, start kafka.Offset) (Timestamped, bool, error) {
-	s.mu.Lock()
-	err := l.openIndexesLocked(s)
+	// Start at the last index entry with a lower timestamp because all records before it are older,
+	// too. An entry with exactly this timestamp is not a safe starting point, because earlier
+	// records could have the same timestamp.
+	from, err := l.seekTime(s, timestamp-1)
 	var pos int64
 	if err == nil {
-		var e timeEntry
-		var found bool
-		// Start at the last index entry with a lower timestamp because all records before it are
-		// older, too. An entry with exactly this timestamp is not a safe starting point, because
-		// earlier records could have the same timestamp.
-		e, found, err = s.idx.timeFloor(timestamp - 1)
-		from := start
-		if found {
-			from = max(from, s.base+int64(e.relative))
-		}
-		var floor offsetEntry
-		if err == nil {
-			floor, err = s.idx.offsetFloor(s.base, from)
-			pos = int64(floor.position)
-		}
+		pos, err = l.seek(s, max(from, start))
 	}
-	s.mu.Unlock()
 	if err != nil {
 		return Timestamped{}, false, err
 	}
@@ -466,13 +457,11 @@ func (l *Log) offsetOfMaxTimestamp(v *view) (t Timestamped, ok bool, err error) 
 	if best == nil {
 		return Timestamped{}, false, nil
 	}
-	best.mu.Lock()
-	floor, err := best.idx.offsetFloor(best.base, at)
-	best.mu.Unlock()
+	pos, err := l.seek(best, at)
 	if err != nil {
 		return Timestamped{}, false, err
 	}
-	err = l.eachBatch(best, int64(floor.position), func(b record.Batch) (more bool, err error) {
+	err = l.eachBatch(best, pos, func(b record.Batch) (more bool, err error) {
 		if b.MaxTimestamp() != largest {
 			return true, nil
 		}

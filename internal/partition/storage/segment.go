@@ -91,8 +91,6 @@ type indexes struct {
 	// timesUnchecked is the position from which batches may have a timestamp above maxTimestamp, if
 	// the time index has lost entries. It is 0 if there is no such doubt.
 	timesUnchecked int64
-
-	repaired bool // rebuilt because of a bad entry; another one means that the log is corrupt
 }
 
 func packState(relativeNext, size int64) uint64 { return uint64(relativeNext)<<32 | uint64(size) }
@@ -547,19 +545,31 @@ func (l *Log) locate(s *segment, f vfs.File, offset kafka.Offset, limit int64) (
 	if s.damages().at(pos) != nil {
 		pos = 0 // the entry may have been made from damaged bytes
 	}
-	if pos >= limit {
-		return batchPlace{}, false, nil // the index is ahead of what the caller may see
+	if pos < limit {
+		header, ok, err = s.search(f, pos, s.base+int64(floor.relative), offset, limit)
+		if pos == 0 || !errors.Is(err, errWrongEntry) {
+			return header, ok, err
+		}
 	}
-	scan := s.scanIntact(f, pos, limit)
+	// The entry is wrong, or the index is ahead of what the caller may see.
+	if pos, err = l.seek(s, offset); err != nil || pos >= limit {
+		return batchPlace{}, false, err
+	}
+	return s.search(f, pos, math.MaxInt64, offset, limit)
+}
+
+// errWrongEntry says that no batch with the offset of an index entry begins at its position.
+var errWrongEntry = errors.New("the offset index has a wrong entry")
+
+// search implements locate from a position on. indexed is the offset that the index has for it, or
+// math.MaxInt64 if the position is known to be right.
+func (s *segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, limit int64) (batchPlace, bool, error) {
+	scan := s.scanIntact(f, from, limit)
 	defer scan.close()
-	for first, next := true, s.base; ; first = false {
+	for next := s.base; ; {
 		h, pos, size, ok, err := scan.next()
-		if first && pos > 0 && pos == int64(floor.position) && (err != nil || ok && h.LastOffset() > s.base+int64(floor.relative)) {
-			// The index entry points to the wrong batch or to a position where no batch starts.
-			if err := l.repairIndex(s, floor, err); err != nil {
-				return batchPlace{}, false, err
-			}
-			return l.locate(s, f, offset, limit)
+		if from > 0 && pos == from && indexed < math.MaxInt64 && (err != nil || ok && !s.matchesEntry(h, indexed)) {
+			return batchPlace{}, false, errWrongEntry
 		}
 		if err != nil || !ok {
 			return batchPlace{}, false, err
@@ -572,27 +582,6 @@ func (l *Log) locate(s *segment, f vfs.File, offset kafka.Offset, limit int64) (
 			return batchPlace{pos: pos, size: size, base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
 		}
 	}
-}
-
-// repairIndex rebuilds the indexes of a segment after the bad entry was found in them. The indexes
-// of the active segment were written by this process, so the log itself must be corrupt in that
-// case, and repairIndex returns cause.
-func (l *Log) repairIndex(s *segment, bad offsetEntry, cause error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if cause == nil {
-		cause = corrupt(s.path(indexSuffix), -1, "entry (%d, %d) does not match the batch at that position", s.base+int64(bad.relative), bad.position)
-	}
-	if s.gone || s.idx == nil || s.idx.repaired || s == l.view.Load().active() {
-		return cause
-	}
-	idx := l.newIndexes(s)
-	if err := l.rebuildIndexesLocked(s, idx); err != nil {
-		return err
-	}
-	idx.repaired = true
-	s.idx = idx
-	return nil
 }
 
 // batchPlace contains the position of a batch and the main fields of its header.

@@ -35,6 +35,7 @@ type surveyor struct {
 	sealed    bool         // end is the base offset of the next segment
 	compacted bool
 	index     map[int64]kafka.Offset // the offset index by position; nil until it is needed
+	entries   indexCheck
 
 	next kafka.Offset // after the last batch that counts as intact
 	last *placed      // that batch, or nil if damage follows it
@@ -45,6 +46,8 @@ type surveyResult struct {
 	found   damages // the End of the last one is only set when an intact batch follows
 	gaps    []Gap   // between intact batches, above the log start; nil if thinned
 	thinned bool    // a cleaner may have removed records
+	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
+	wrongIndex string
 }
 
 // placed is a batch with the right checksum.
@@ -52,8 +55,9 @@ type placed struct {
 	pos, to     int64
 	first, next kafka.Offset
 	epoch       kafka.LeaderEpoch
-	legacy      bool // of magic 0 or 1, so first may be too high
-	full        bool // it is known to have a record for each of its offsets
+	timestamp   int64 // the largest
+	legacy      bool  // of magic 0 or 1, so first may be too high
+	full        bool  // it is known to have a record for each of its offsets
 
 	before      kafka.Offset // the offset after the previous intact batch
 	afterDamage bool
@@ -77,7 +81,7 @@ func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (surveyRes
 	}
 	defer f.Close() //nolint:errcheck // only read
 	v := &surveyor{l: l, s: s, end: end, sealed: end == after, next: s.base, compacted: l.Compacted()}
-	v.thinned = v.compacted
+	v.thinned, v.entries = v.compacted, l.newIndexCheck(s)
 	v.window = newWindow(f, size, func(n int) error {
 		switch {
 		case s.isGone():
@@ -92,6 +96,9 @@ func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (surveyRes
 	if v.thinned {
 		v.gaps = nil
 	}
+	if v.found == nil {
+		v.wrongIndex = v.entries.finish(v.next)
+	}
 	return v.surveyResult, v.err
 }
 
@@ -105,6 +112,8 @@ func (v *surveyor) run() {
 		}
 		if fault != "" {
 			v.damaged(pos, b.to, fault)
+		} else {
+			v.entries.add(&b)
 		}
 		pos = b.to
 	}
@@ -350,7 +359,7 @@ func (w *window) batch(pos int64) (b placed, fault string) {
 		return b, fmt.Sprintf("the batch of %d bytes is smaller than a header", size)
 	}
 	b = placed{pos: pos, to: pos + int64(size), first: h.BaseOffset(), next: h.NextOffset(), epoch: h.PartitionLeaderEpoch(), legacy: h.Magic() < 2}
-	b.full = !b.legacy && int64(h.Count()) == b.next-b.first
+	b.full, b.timestamp = !b.legacy && int64(h.Count()) == b.next-b.first, h.MaxTimestamp()
 	stored, sum := h.CRC(), uint32(0)
 	start, table := h.Checksummed()
 	for at := pos + int64(start); at < b.to && w.err == nil; {

@@ -1,0 +1,192 @@
+package storage
+
+// No checksum covers the offset index and the time index. A wrong entry would make a reader skip
+// intact records. So a search confirms its entry with the batch there, and otherwise begins
+// earlier. A survey compares all entries with the batches, and the indexes are then rebuilt.
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// matchesEntry reports whether the batch with header h may have an index entry with this offset.
+// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
+func (s *segment) matchesEntry(h record.Batch, indexed kafka.Offset) bool {
+	return h.BaseOffset() >= s.base && h.LastOffset() <= indexed && h.LastOffsetDelta() >= 0
+}
+
+// confirms reports whether the batch at an entry's position matches the entry.
+func (s *segment) confirms(f vfs.File, e offsetEntry) (bool, error) {
+	scan := scanHeaders(f, int64(e.position), s.size())
+	defer scan.close()
+	h, _, _, ok, err := scan.next()
+	return ok && s.matchesEntry(h, s.base+int64(e.relative)), unlessCorrupt(err)
+}
+
+// seek returns the position of a batch before which all batches end below offset.
+func (l *Log) seek(s *segment, offset kafka.Offset) (int64, error) {
+	f, err := s.log.use()
+	if err != nil {
+		return 0, err
+	}
+	defer s.log.release()
+	// An append adds its entry before its batch is visible.
+	for offset = min(offset, s.next()-1); ; {
+		var e offsetEntry
+		s.mu.Lock()
+		if err = l.openIndexesLocked(s); err == nil {
+			e, err = s.idx.offsetFloor(s.base, offset)
+		}
+		s.mu.Unlock()
+		if err != nil || e.position == 0 {
+			return 0, err
+		}
+		if s.damages().at(int64(e.position)) == nil {
+			if right, err := s.confirms(f, e); right || err != nil {
+				return int64(e.position), err
+			}
+			l.dir.trouble(l, s.base)
+		}
+		offset = s.base + int64(e.relative) - 1
+	}
+}
+
+// seekTime returns an offset below which no record of the segment is newer than timestamp.
+func (l *Log) seekTime(s *segment, timestamp int64) (kafka.Offset, error) {
+	var e timeEntry
+	var found bool
+	s.mu.Lock()
+	err := l.openIndexesLocked(s)
+	if err == nil {
+		e, found, err = s.idx.timeFloor(timestamp)
+	}
+	s.mu.Unlock()
+	if err != nil || !found {
+		return s.base, err
+	}
+	offset, right := s.base+int64(e.relative), false
+	pos, err := l.seek(s, offset)
+	if err == nil {
+		err = eachHeader(s, pos, func(h record.Batch, _ int64, _ func() bool) bool {
+			right = h.LastOffset() >= offset && h.MaxTimestamp() == e.timestamp
+			return h.LastOffset() < offset
+		})
+	}
+	if right || s.damages() != nil { // the search must not fail at damage far before its result
+		return offset, err
+	}
+	l.dir.trouble(l, s.base)
+	return s.base, err
+}
+
+// indexCheck compares the index files of a segment with its batches.
+type indexCheck struct {
+	base           kafka.Offset
+	offsets, times []byte // the entries that no batch has reached yet
+	indexed        int64  // the last offset entry's relative offset
+	largest        int64  // of the timestamps so far
+	fault          string
+}
+
+// newIndexCheck reads the index files. One that is missing is rebuilt when it is needed.
+func (l *Log) newIndexCheck(s *segment) indexCheck {
+	c := indexCheck{base: s.base, indexed: -1, largest: record.NoTimestamp}
+	s.mu.Lock()
+	stale := s.idx != nil && (s.idx.offsets.stale || s.idx.times.stale)
+	s.mu.Unlock()
+	read := func(suffix string, width int) []byte {
+		b, _ := l.fs.ReadFile(s.path(suffix), math.MaxInt32)
+		n := len(b)
+		for n > 0 && b[n-1] == 0 { // Kafka preallocates its indexes
+			n--
+		}
+		return b[:min(n+width-1, len(b))/width*width]
+	}
+	if !stale {
+		c.offsets, c.times = read(indexSuffix, offsetEntrySize), read(timeIndexSuffix, timeEntrySize)
+	}
+	return c
+}
+
+// add checks the entries of the next batch.
+func (c *indexCheck) add(b *placed) {
+	last := b.next - 1 - c.base
+	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[offsetEntrySize:] {
+		e := decodeOffsetEntry(c.offsets)
+		if int64(e.position) > b.pos {
+			break
+		}
+		if int64(e.position) < b.pos || int64(e.relative) < last || int64(e.relative) <= c.indexed {
+			c.wrongOffset(e)
+		}
+		c.indexed = int64(e.relative)
+	}
+	c.largest = max(c.largest, b.timestamp)
+	for ; c.fault == "" && len(c.times) > 0; c.times = c.times[timeEntrySize:] {
+		e := decodeTimeEntry(c.times)
+		if int64(e.relative) > last {
+			break
+		}
+		if e.timestamp != c.largest {
+			c.wrongTime(e)
+		}
+	}
+}
+
+// finish returns what is wrong, or "". The batches end at the offset end. Entries beyond that may
+// belong to later appends.
+func (c *indexCheck) finish(end kafka.Offset) string {
+	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[offsetEntrySize:] {
+		if e := decodeOffsetEntry(c.offsets); c.base+int64(e.relative) < end {
+			c.wrongOffset(e)
+		}
+	}
+	for ; c.fault == "" && len(c.times) > 0; c.times = c.times[timeEntrySize:] {
+		if e := decodeTimeEntry(c.times); c.base+int64(e.relative) < end {
+			c.wrongTime(e)
+		}
+	}
+	return c.fault
+}
+
+func (c *indexCheck) wrongOffset(e offsetEntry) {
+	c.fault = fmt.Sprintf("the offset index has position %d for offset %d", e.position, c.base+int64(e.relative))
+}
+
+func (c *indexCheck) wrongTime(e timeEntry) {
+	c.fault = fmt.Sprintf("the time index has timestamp %d for offset %d", e.timestamp, c.base+int64(e.relative))
+}
+
+// rebuildIndexes replaces the indexes of a segment in which a survey has found a wrong entry.
+// Appends wait only if it is the active one.
+func (l *Log) rebuildIndexes(s *segment, why string) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	err := l.writableLocked()
+	if s == l.view.Load().active() {
+		defer l.mu.Unlock()
+	} else {
+		l.mu.Unlock()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil || s.gone {
+		return err
+	}
+	idx := l.newIndexes(s)
+	if err := l.rebuildIndexesLocked(s, idx); err != nil {
+		return err
+	}
+	if old := s.idx; old != nil {
+		idx.txnsUnsynced = old.txnsUnsynced
+		_ = old.close(ErrClosed) // the files were replaced, or are open again
+	}
+	s.idx = idx
+	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.log.path(), "reason", why)
+	return nil
+}
