@@ -38,6 +38,12 @@ type Partition struct {
 	CleanSince kafka.LeaderEpoch
 }
 
+// Incomplete reports whether a broker has reported that its replica lacks records.
+func (p *Partition) Incomplete(id kafka.BrokerID) bool {
+	_, ok := p.Directory(id).IncompleteEnd()
+	return ok
+}
+
 // Directory returns the log directory of a broker's replica, or DirMigrating if it is unknown.
 func (p *Partition) Directory(id kafka.BrokerID) kafka.DirectoryID {
 	if i := slices.Index(p.Replicas, id); i >= 0 && i < len(p.Directories) {

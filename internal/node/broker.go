@@ -35,7 +35,7 @@ type brokerSide struct {
 	redirect     redirect
 	revivals     revivals
 
-	short []kafka.TopicPartition // see storageloop.ShortLogs
+	short map[kafka.TopicPartition]bool // see storageloop.ShortLogs
 
 	uplink *uplink.Uplink // exists before the first image or leader arrives
 
@@ -99,7 +99,7 @@ func (n *Node) createWorkers() {
 	b.fetchers = n.newFetchers()
 	b.syncer = storageloop.NewSyncer()
 	b.replicas = replica.NewSet(replica.Options{
-		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.ReplicaLagTimeMax(),
+		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.ReplicaLagTimeMax(), Session: c.BrokerSessionTimeout(),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
 			return topicConfig(n.Config(), image, topic)
 		},
@@ -209,6 +209,12 @@ func (n *Node) serveClients(ctx context.Context) error {
 		}
 		n.log.Warn("the recovered quorum has not accepted the logs that this broker offers; staying fenced",
 			"fix", "check that the active controller runs Highwater; an unclean election of these partitions gives the logs up")
+	}
+	for awaitOutcome(ctx, "the controller has answered", func() bool { return !n.broker.replicas.ReportingIncomplete() }) != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		n.log.Warn("the controller has not recorded the replicas that lack records; staying fenced", "fix", "check that there is an active controller")
 	}
 	if controller.HoldsDeletions(n.Image()) {
 		n.log.Warn("retention and compaction are off since the recovery of the quorum", "fix", "check the configs; highwater doctor prints the command that confirms them")

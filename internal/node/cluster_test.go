@@ -213,11 +213,11 @@ func removeReplica(t *testing.T, remove func(dir string) error) {
 	becomes(t, "1 [1 2], 136 and 136 bytes", restartPair(t, 1, remove))
 }
 
-// Without eligible leader replicas, the last member of the ISR leads whatever it has lost. It
-// should keep its end offset, so that the follower keeps its records.
-func TestShortLeaderKeepsItsEnd(t *testing.T) {
+// Without eligible leader replicas, the last member of the ISR stays in it whatever it has lost.
+// The follower has all of its records and more, and should lead.
+func TestShortLeaderIsReplaced(t *testing.T) {
 	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
-	becomes(t, "1 [1 2], 68 and 136 bytes", restartPair(t, 0, cutLastBatch, noELR))
+	becomes(t, "2 [2 1], 136 and 136 bytes", restartPair(t, 0, cutLastBatch, noELR))
 }
 
 // restartPair writes two batches to the nodes 0 and 1, after some requests. It stops the follower

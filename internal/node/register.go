@@ -83,24 +83,26 @@ func (n *Node) createUplink(context.Context) error {
 	return nil
 }
 
-// distrustShort lets the short logs be recovered, so that they copy the rest from their leaders. A
-// replica that will lead anyway keeps its end offset instead. Its followers then keep their
-// records, and an operator may still restore the file.
+// distrustShort lets the short logs be recovered, so that they count as incomplete. Two kinds keep
+// their end offsets instead. An only replica with a damaged end would be refused as a whole. And
+// without directories in the metadata, the last member of an ISR leads anyway, and its followers
+// must keep their records.
 func (n *Node) distrustShort(image *metadata.Image) {
-	for _, tp := range n.broker.short {
+	for tp, damaged := range n.broker.short {
 		t := image.Topic(tp.Topic)
 		if t == nil {
 			continue
 		}
-		fix := "none; the replica copies the records from its leader"
-		if p, _ := t.Partition(tp.Partition); len(p.Replicas) == 1 || p.InISR(n.id) {
-			fix = "no other replica can be elected; stop the node, and restore the segment from a replica or a backup"
+		args := []any{"partition", tp}
+		p, _ := t.Partition(tp.Partition)
+		if alone := len(p.Replicas) == 1; alone && damaged || !alone && p.InISR(n.id) && !image.MetadataVersion().Facts().DirectoryAssignmentSupported {
+			args = append(args, "fix", "no other replica can be elected; stop the node, and restore the segment from a replica or a backup")
 		} else {
 			for _, d := range n.brokerDirs() {
 				d.Distrust(tp)
 			}
 		}
-		n.log.Warn("the end of a log is missing or damaged, so this broker has registered as after a crash", "partition", tp, "fix", fix)
+		n.log.Warn("the end of a log is missing or damaged, so this broker has registered as after a crash", args...)
 	}
 }
 

@@ -168,7 +168,15 @@ func (b *broker) control() {
 		o.QuorumNodes = append(o.QuorumNodes, v.Key.ID)
 	}
 	b.controlling = &controlling{b: b, beats: make(map[kafka.BrokerID]beat)}
-	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b}, Logger: b.log()})
+	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b}, Logger: b.log(), Ask: b.askBroker})
+}
+
+// askBroker sends a controller's request before or after an unclean election.
+func (b *broker) askBroker(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(time.Time, kmsg.Response, error)) {
+	n := b.n
+	n.client(to, forVerification, brokerListener).request(req, 0, timeout, func(m kmsg.Response, err error) {
+		n.perform(b.life, func() { done(n.clock(), m, err) })
+	})
 }
 
 // registerController keeps registering this controller with the active one until the metadata
@@ -390,13 +398,25 @@ func (b *broker) live() error {
 		if err := b.recover(); err != nil {
 			return err
 		}
-		b.lifecycle.Ready(b.n.clock())
+		b.ready()
 	}
 	if s := b.lifecycle.State(); s >= lifecycle.Running && s < lifecycle.ShuttingDown && b.table == nil {
 		b.n.c.w.Log("n%d serves", b.n.id)
 		b.serve()
 	}
 	return nil
+}
+
+// ready asks to be unfenced once the controller knows which replicas lack records.
+func (b *broker) ready() {
+	if !b.replicas.ReportingIncomplete() {
+		b.lifecycle.Ready(b.n.clock())
+		return
+	}
+	b.in(20*time.Millisecond, func() error {
+		b.ready()
+		return nil
+	})
 }
 
 // tell sends a registration or a heartbeat, as package uplink does.
@@ -501,6 +521,9 @@ func (b *broker) recover() error {
 		if err != nil {
 			return fmt.Errorf("open %s: %w", p.Name, err)
 		}
+		if missing := l.MissingSegments(); len(missing) > 0 {
+			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
+		}
 		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.StartOffset(), l.EndOffset(), l.HighWatermark())
 	}
 	b.dir.Loaded()
@@ -512,7 +535,7 @@ func (b *broker) recover() error {
 	b.groups = newGroups(b)
 	b.txns, b.verifier = newTxns(b)
 	b.replicas = replica.NewSet(replica.Options{
-		ID: b.n.id, Dirs: []*replica.Dir{b.dir}, LagMax: lagMax,
+		ID: b.n.id, Dirs: []*replica.Dir{b.dir}, LagMax: lagMax, Session: b.n.c.data.cfg.Timeouts.Session,
 		Config: b.n.c.data.topicConfig, Replaceable: b.replaceable,
 		Alter: func(r *replica.Replica, c *replication.ISRChange) {
 			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
@@ -579,6 +602,7 @@ func (b *broker) recover() error {
 		for _, r := range b.all() {
 			r.Tick(b.n.clock())
 		}
+		b.replicas.ReviewIncomplete(b.n.clock()) // most runs have no Repairer
 		b.in(lagMax/2, tick)
 		return nil
 	}

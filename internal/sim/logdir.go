@@ -519,13 +519,11 @@ type assignment struct {
 	dir       kafka.DirectoryID
 }
 
-// assign reports a replica's directory, as package uplink does. Only a repair needs that, because
-// each broker has one directory.
+// assign reports a replica's directory, as package uplink does.
 func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, _ func()) {
-	if b.n.c.data.cfg.Operations.RotEvery == 0 {
-		return
-	}
-	if dir == kafka.DirLost {
+	if _, incomplete := dir.IncompleteEnd(); incomplete {
+		b.n.c.Stats["incomplete replicas reported"]++
+	} else if dir == kafka.DirLost {
 		b.n.c.Stats["damaged replicas handed over"]++
 	}
 	if b.assigning = append(b.assigning, assignment{p, dir}); len(b.assigning) == 1 {

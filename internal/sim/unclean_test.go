@@ -101,13 +101,7 @@ func (d *disaster) startController() {
 	n.start()
 	b, o := n.broker, controller.OptionsOf(properties())
 	o.ClusterID, o.Incarnation, o.Rand, o.LeaderImbalanceCheckInterval = clusterID, b.incarnation, d.rand, 0
-	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b},
-		Ask: func(to kafka.BrokerID, req kmsg.Request, timeout time.Duration, done func(time.Time, kmsg.Response, error)) {
-			n.client(to, forVerification, brokerListener).request(req, 0, timeout, func(m kmsg.Response, err error) {
-				n.perform(b.life, func() { done(n.clock(), m, err) })
-			})
-		},
-	})
+	b.decider = controllerloop.NewDecider(controllerloop.Options{Controller: o, Log: metadataLog{b}, Ask: b.askBroker})
 }
 
 func (d *disaster) state() (p metadata.Partition) {

@@ -49,7 +49,7 @@ func surveyReplicas(e *tool.Env, links *client.Links, of []kafka.TopicPartition)
 			}
 			var live []unclean.Candidate
 			for _, id := range p.Replicas {
-				if u.addrs[kafka.BrokerID(id)] != "" && !slices.Contains(p.OfflineReplicas, id) {
+				if u.addrs[kafka.BrokerID(id)] != "" { // a replica that lacks records is listed as offline
 					live = append(live, unclean.Candidate{Broker: kafka.BrokerID(id)})
 				}
 			}

@@ -60,6 +60,15 @@ func (c *Controller) awayUntil(id kafka.BrokerID, now time.Time) {
 	}
 }
 
+// handedOver counts it as an absence that a leader has given up partitions, for example because no
+// follower reaches it. Otherwise each preferred election would interrupt them again.
+func (c *Controller) handedOver(id kafka.BrokerID, now time.Time) {
+	a := c.absences[id]
+	if c.awayUntil(id, now); now.Sub(a.last) > c.opt.SessionTimeout {
+		c.absences[id] = absences{c.absences[id].count + 1, now}
+	}
+}
+
 // absent reports whether a broker should get no leaders now.
 func (h *heartbeats) absent(id kafka.BrokerID) bool {
 	p := h.get(id)

@@ -28,19 +28,19 @@ const noLeaderChange = -2
 // The rules, in order:
 //  1. A reassignment is complete when every added replica is in the ISR. If it removes more
 //     replicas than it adds, all remaining replicas must be in the ISR too. The replicas being
-//     removed are then dropped from the replica list and the ISR.
+//     removed are then dropped from the replica list and the ISR, if a whole one remains there.
 //  2. With ELR: while the ISR is smaller than min.insync.replicas, a replica that leaves it becomes
 //     eligible, unless its broker went down uncleanly or it is no longer a replica. (Kafka keeps
 //     the latter.) When the ISR is large enough again, the ELR is cleared. A replica also leaves
 //     the ELR as soon as its broker may replace it with an empty one (see dirs.go).
 //  3. The leader is kept if it is still valid. Otherwise the first valid replica becomes the
 //     leader because the replicas are listed in order of preference. A replica is valid if it is
-//     in the ISR, or in the ELR when the ISR is empty, and if its broker and directory are online.
+//     in the ISR, or in the ELR when the ISR has no whole replica, and if it is online.
 //     Absent brokers and impaired directories come last (see absent.go and impaired.go).
 //     If neither the ISR nor the ELR has a member, the last known leader may lead again, which
 //     counts as an unclean election (balanced recovery). If an unclean election was requested, any
 //     live replica may lead (see unclean.go). When a partition loses its leader, that replica
-//     becomes the last known leader.
+//     becomes the last known leader. With an incomplete replica, see incomplete.go.
 //  4. The leader epoch is incremented whenever the leader changes or a replica is removed.
 type change struct {
 	topic     kafka.TopicID
@@ -65,6 +65,8 @@ type change struct {
 	choose func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
 	// succeed, if not nil, is like choose, but may replace the last known leader.
 	succeed func(live []kafka.BrokerID) (best kafka.BrokerID, wait bool)
+	// lastResort, if not nil, replaces choose and succeed because a replica is incomplete.
+	lastResort func() kafka.BrokerID
 	// starting, if not nil, reports whether an unclean election should wait for a broker.
 	starting func(kafka.BrokerID) bool
 	// absent, if not nil, reports whether a broker should become the leader only as a last resort.
@@ -98,6 +100,12 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {
 		ch.succeed = c.postpone
 	}
+	if c.opt.CompareCopies && slices.ContainsFunc(p.Replicas, p.Incomplete) {
+		ch.lastResort = func() kafka.BrokerID {
+			c.electSoon()
+			return kafka.NoBroker
+		}
+	}
 	if p.Leader == kafka.NoBroker {
 		ch.lost = func(b kafka.BrokerID) bool { return c.mayReplace(b, p) }
 	}
@@ -129,6 +137,9 @@ func (b *change) build() *schema.PartitionChangeRecord {
 			b.elrNext = without(b.elrNext, leader)
 		}
 		r.Leader = int32(leader)
+		if b.now.Incomplete(leader) && b.moved != leader {
+			b.moved, b.dir = leader, kafka.DirUnassigned // until the broker reports the real one
+		}
 	}
 	if r.Leader == noLeaderChange && !containsAll(b.replicas, b.now.Replicas) {
 		r.Leader = int32(b.now.Leader)
@@ -170,7 +181,7 @@ func (b *change) completeReassignment() {
 		return
 	}
 	isr, replicas := withoutAll(b.isr, b.removing), withoutAll(b.replicas, b.removing)
-	if len(b.removing) > 0 && (len(isr) == 0 || len(replicas) == 0) || !containsAll(isr, b.adding) {
+	if len(b.removing) > 0 && (b.allIncomplete(isr) || len(replicas) == 0) || !containsAll(isr, b.adding) {
 		return
 	}
 	if len(b.adding) < len(b.removing) && !containsAll(isr, replicas) {
@@ -200,7 +211,7 @@ func (b *change) eligible() {
 
 // valid reports whether a broker may lead without losing records.
 func (b *change) valid(id kafka.BrokerID) bool {
-	return (slices.Contains(b.isr, id) || len(b.isr) == 0 && slices.Contains(b.elrNext, id)) && b.acceptable(id)
+	return (slices.Contains(b.isr, id) || slices.Contains(b.elrNext, id) && b.allIncomplete(b.isr)) && b.acceptable(id)
 }
 
 func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
@@ -218,6 +229,13 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 		if i := slices.IndexFunc(b.replicas, fits); i >= 0 {
 			return b.replicas[i], false
 		}
+	}
+	if b.lastResort != nil {
+		if b.election != electUnclean && b.trusted() == nil && b.now.Leader == kafka.NoBroker || b.starting != nil && slices.ContainsFunc(b.replicas, b.starting) {
+			return kafka.NoBroker, false
+		}
+		leader = b.lastResort()
+		return leader, leader != kafka.NoBroker
 	}
 	last, choose := b.returningLeader(), b.succeed
 	if b.election == electUnclean {

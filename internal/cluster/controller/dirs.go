@@ -75,6 +75,9 @@ func (c *Controller) AssignReplicasToDirs(x Context, req *kmsg.AssignReplicasToD
 				} else if !p.HasReplica(id) {
 					err = kerr.NotLeaderOrFollower
 				} else {
+					if p.Leader == id && d.ID == kafka.DirLost {
+						c.handedOver(id, x.Now)
+					}
 					records = c.assignDirectory(records, topic, q.Partition, p, b, d.ID)
 				}
 				out.ErrorCode = kerr.Code(err)
@@ -106,7 +109,8 @@ func (c *Controller) assignDirectory(records []Record, t *metadata.Topic, id int
 	}
 	u := leaderUpdate{remove: b.ID, add: kafka.NoBroker, unclean: kafka.NoBroker}
 	if b.HasDirectory(dir) {
-		if after.Leader != kafka.NoBroker || p.Directory(b.ID) != kafka.DirLost {
+		// A reassignment may have waited for an incomplete replica.
+		if !p.Incomplete(b.ID) && (after.Leader != kafka.NoBroker || p.Directory(b.ID) != kafka.DirLost) {
 			return records
 		}
 		u.remove = kafka.NoBroker // the replica works again, and may be the only one that can lead

@@ -301,6 +301,7 @@ func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
 		copies := c.reports(r, key, p)
 		if best := unclean.Best(copies); best != kafka.NoBroker {
 			ch := c.change(t, id, p)
+			ch.lastResort = nil
 			ch.election, ch.waits, ch.acceptable = electUnclean, false, func(b kafka.BrokerID) bool { return b == best }
 			if gone := withoutAll(r.withoutLog(p), append(slices.Clone(p.Adding), best)); len(p.Removing) == 0 {
 				ch.removing = gone[:min(len(gone), len(p.Adding))] // the claims take their places

@@ -80,6 +80,9 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 		}
 		return unclean.Best(copies), !ok
 	}
+	if ch.lastResort != nil {
+		ch.lastResort = func() kafka.BrokerID { return c.electAmongIncomplete(b, key, ch) }
+	}
 	return ch.build()
 }
 
@@ -107,7 +110,7 @@ func (c *Controller) electByConfig(done *unclean.Survey, limit int) (res Result,
 		case p.Leader != kafka.NoBroker:
 		case c.uncleanElection(t.Name):
 			return c.elect(t, id, p, electUnclean, b)
-		case c.opt.CompareCopies && len(p.LastKnownELR) > 0:
+		case c.opt.CompareCopies && (len(p.LastKnownELR) > 0 || slices.ContainsFunc(p.Replicas, p.Incomplete)):
 			return c.elect(t, id, p, electOnline, b)
 		}
 		return nil

@@ -70,6 +70,9 @@ func (c Copy) String() string {
 	return fmt.Sprintf("broker %d: end offset %d, leader epoch %d", c.Broker, c.End, c.Epoch)
 }
 
+// MayAnswer reports whether the copy is unknown, but another survey may describe it.
+func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
+
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
 // is then older than the log.
 func (c Copy) TooNew() bool { return c.low > c.of.LeaderEpoch }
@@ -137,16 +140,27 @@ func Best(copies []Copy) kafka.BrokerID {
 
 // Supersets returns the copies that have every record of the last leader's copy, and more. A leader
 // loses records in a power cut or with its disk. led is the epoch in which it was the leader.
+func Supersets(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) []Copy {
+	found := Containing(copies, leader, led)
+	if len(found) == 0 {
+		return nil
+	}
+	own := slices.MinFunc(found, func(a, b Copy) int { return cmp.Compare(a.End, b.End) })
+	return slices.DeleteFunc(found, func(c Copy) bool { return c.End == own.End })
+}
+
+// Containing is like Supersets, but includes the leader's copy and those that end with the same
+// record.
 //
 // A higher epoch alone proves nothing: the leader may have committed its older records since.
-func Supersets(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) (found []Copy) {
+func Containing(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) (found []Copy) {
 	i := slices.IndexFunc(copies, func(c Copy) bool { return c.Broker == leader && c.Err == nil })
 	if i < 0 {
 		return nil
 	}
 	own := copies[i]
 	for _, c := range copies {
-		if c.Err == nil && c.End > own.End && (own.Epoch < 0 || c.Epoch == own.Epoch || c.Epoch == led || c.extends) {
+		if c.Err == nil && c.End >= own.End && (own.Epoch < 0 || c.Epoch == own.Epoch || c.End > own.End && (c.Epoch == led || c.extends)) {
 			found = append(found, c)
 		}
 	}

@@ -347,7 +347,8 @@ func (p *partition) finishEpochs(end kafka.Offset) {
 		// Retention truncates the history, too. The history can only contain older epochs if the
 		// process was killed between these two steps.
 		if start := max(p.segments[0].base, p.logStart); p.clean && p.epochs[0].Start < start {
-			p.findings.add(Warning, name, "leader-epochs", "removes the part of the history before the log's start.", "it begins at offset %d, but the log at %d. Unless retention has deleted the records in between, segments are missing", p.epochs[0].Start, start).at(-1, p.epochs[0].Start)
+			p.findings.add(Warning, name, "leader-epochs", "removes the part of the history before the log's start.", "it begins at offset %d, but the log at %d. Unless retention has deleted the records in between, segments are missing", p.epochs[0].Start, start).at(-1, p.epochs[0].Start).
+				Highwater = "copies the missing records from another replica, if one has them."
 		}
 	}
 	if p.epochsAbsent && p.walk.batches && p.dir.Kind != storage.Stray {

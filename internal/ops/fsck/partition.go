@@ -174,6 +174,9 @@ func (p *partition) list() bool {
 		switch {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
+		case storage.IsMissingMark(name):
+			p.findings.add(Warning, p.name(name), "missing-records", "removes the file, and may elect this replica.", "Highwater has found that this replica lacks records").
+				Highwater = "copies them from another replica, and doesn't elect this one until then."
 		case strings.HasSuffix(name, storage.DeletedSuffix):
 			deleted = append(deleted, name)
 		case strings.HasSuffix(name, storage.CleanedSuffix):

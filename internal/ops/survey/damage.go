@@ -2,8 +2,10 @@ package survey
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/ops/safety"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
@@ -52,6 +54,8 @@ func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
 		case d.Lost:
 			lines = append(lines, fmt.Sprintf("%s are lost: its copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
 				subject, d.Why, d.SkipCommand(d.Partition)))
+		case d.Missing:
+			lines = append(lines, subject+" are missing here. "+x.wayOut(d))
 		case d.Skipped:
 			lines = append(lines, fmt.Sprintf("%s have a gap here, which readers skip. Another replica has records in it, but they can't be copied: %s. To get them: %s.",
 				subject, d.Why, repair.CopyAgain))
@@ -62,4 +66,18 @@ func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// wayOut says how a replica that lacks records gets them back, or its partition a leader.
+func (x *Examination) wayOut(d Damage) string {
+	i := slices.IndexFunc(x.Partitions, func(p safety.Partition) bool { return KeyOf(p.ID) == d.Partition })
+	if i >= 0 && x.Partitions[i].Leader != kafka.NoBroker {
+		if d.Why == "" {
+			return "They are being copied from another replica."
+		}
+		return fmt.Sprintf("They are not copied from another replica yet: %s.", d.Why)
+	}
+	return fmt.Sprintf("So this replica isn't elected while another one may have them. Start all brokers of the partition. "+
+		"If one can't return, elect the best of the remaining copies, which may lose records: "+
+		"`kafka-leader-election.sh --bootstrap-server … --election-type unclean --topic %s --partition %d`.", d.Partition.Topic, d.Partition.Partition)
 }

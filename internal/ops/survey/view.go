@@ -123,8 +123,10 @@ func (v *View) merge() {
 	ids := ConvertIDs[kafka.BrokerID, int32]
 	for i, k := range client.SortedPartitions(newest) {
 		n := newest[k]
+		// A member that lacks records is listed as offline, and can't be elected.
+		isr := slices.DeleteFunc(slices.Clone(n.ISR), func(id int32) bool { return id != n.Leader && slices.Contains(n.OfflineReplicas, id) })
 		p := safety.Partition{ID: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Leader: kafka.BrokerID(n.Leader),
-			Replicas: ids(n.Replicas), ISR: ids(n.ISR), Adding: ids(v.Ongoing[k].Adding), Removing: ids(v.Ongoing[k].Removing)}
+			Replicas: ids(n.Replicas), ISR: ids(isr), Adding: ids(v.Ongoing[k].Adding), Removing: ids(v.Ongoing[k].Removing)}
 		p.Size = v.Size(p.ID, p.Leader)
 		v.Partitions, v.Index[k] = append(v.Partitions, p), i
 	}

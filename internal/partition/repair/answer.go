@@ -96,13 +96,26 @@ func (r *Replicas) refuse(id kafka.BrokerID, a *Answer, i int, offset kafka.Offs
 		return fmt.Errorf("broker %d has not committed offset %d", id, b.Last)
 	}
 	if own, ok := r.EpochAt(b.Last); ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch {
-		return lacks(id, "has leader epoch %d at offset %d, not %d", b.Epoch, b.Last, own)
+		return final{&otherEpoch{id, b, own}}
 	}
 	return nil
 }
 
 // final is an answer which shows that a replica has no good copy. Asking again won't help soon.
 type final struct{ error }
+
+func (f final) Unwrap() error { return f.error }
+
+// otherEpoch is the answer of a replica whose batch contradicts this log's leader epochs.
+type otherEpoch struct {
+	id    kafka.BrokerID
+	batch Batch
+	own   kafka.LeaderEpoch
+}
+
+func (e *otherEpoch) Error() string {
+	return fmt.Sprintf("broker %d has leader epoch %d at offset %d, not %d", e.id, e.batch.Epoch, e.batch.Last, e.own)
+}
 
 func lacks(id kafka.BrokerID, format string, args ...any) error {
 	return final{fmt.Errorf("broker %d %s", id, fmt.Sprintf(format, args...))}

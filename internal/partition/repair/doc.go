@@ -8,6 +8,8 @@
 //   - A compacted log takes a range only if it is provably the same as the damaged one. Any other
 //     may lack a tombstone or an abort marker, or bring back a record whose tombstone is gone here.
 //   - Otherwise a compacted log is replaced from its start, with the batches of one replica.
+//   - So is a log that has copied the work of another replica's cleaner.
+//   - Records are lost only if every replica has answered that it lacks them.
 //   - A gap counts as damage if other replicas have all of its records; see gaps.go.
 //
 // Everything is read twice: first to decide, so that nothing is written for a repair that can't

@@ -21,6 +21,8 @@ type Finding struct {
 	Why   string       `json:"why"`  // why they aren't repaired yet; empty before the first attempt
 	// Skipped is set for a gap that can't be filled. Readers pass it without an error.
 	Skipped bool `json:"skipped,omitzero"`
+	// Missing is set if the files with these offsets are gone. The replica then isn't elected.
+	Missing bool `json:"missing,omitzero"`
 	// Together covers the lost ranges of the segment, if it has several. They can only be skipped
 	// at once.
 	Together Span `json:"together,omitzero"`

@@ -22,6 +22,9 @@ type Replicas struct {
 	Compacted            bool
 	Cleaned              kafka.Offset // compaction may have rewritten the batches below it
 	EpochAt              func(kafka.Offset) (kafka.LeaderEpoch, bool)
+	// Thinned, if not nil, reads the log to find out whether it has copied the work of another
+	// replica's cleaner. That happens if it was created after the topic stopped being compacted.
+	Thinned func() (bool, error)
 }
 
 // Range is a damaged range of the log.
@@ -31,6 +34,8 @@ type Range struct {
 	// Missing is set if the range has a gap that NextGap has chosen. Tail is set if it is the end
 	// of a file, which may have been cut. No other range can have had more bytes than it has now.
 	Missing, Tail bool
+	// Absent is set if the range stands for whole segments that are gone.
+	Absent bool
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte
 }
@@ -75,6 +80,14 @@ const CopyAgain = "when a whole replica leads, stop this node, move the partitio
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
+	compacted := r.Compacted
+	if d.Absent && !compacted && d.End > r.Start {
+		// Its records must not come back without their tombstones.
+		var err error
+		if compacted, err = r.thinned(); err != nil {
+			return Plan{Verdict: Wait, Why: err}
+		}
+	}
 	var p Plan
 	var size int64
 	fill, err := twice(func(add func(Batch) error) (err error) {
@@ -86,63 +99,107 @@ func (r *Replicas) Plan(d Range) Plan {
 	sameSize := d.First >= r.Cleaned && size == d.Size
 	complete := err == nil && p.Lost == nil
 	patch := Plan{Verdict: Patch, Holders: p.Holders, Fill: fill, Growth: size - d.Size}
-	if complete && (!r.Compacted && (size <= d.Size || d.Missing) || sameSize || d.End <= r.Start) {
+	if complete && (!compacted && (size <= d.Size || d.Missing) || sameSize || d.End <= r.Start) {
 		return patch
 	}
-	var holders []kafka.BrokerID
-	var answers []error
-	for _, id := range r.Others {
-		same := sameAs{Range: d}
-		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
-		if err != nil {
-			answers = append(answers, err)
-		} else if holders = append(holders, id); same.holds() {
-			return Plan{Verdict: Patch, Holders: holders, Fill: fill}
-		}
-	}
-	if complete && !r.Compacted {
-		if d.Tail {
-			return patch
-		}
+	held := r.askHolders(d)
+	switch {
+	case held.same != nil:
+		return Plan{Verdict: Patch, Holders: held.holders, Fill: held.same}
+	case complete && !compacted && d.Tail:
+		return patch
+	case complete && !compacted:
 		return Plan{Verdict: Wait, Holders: p.Holders, Why: errHidesGap}
-	}
-	if r.Compacted {
-		if holders != nil {
-			return Plan{Verdict: Replace, Holders: holders}
+	case compacted && held.holders != nil:
+		return Plan{Verdict: Replace, Holders: held.holders}
+	case held.batches && !d.Missing:
+		// A holder has gaps in the range. They are no loss if a cleaner has made them.
+		if thinned, err := r.thinnedLike(held); err != nil {
+			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
+		} else if thinned {
+			return Plan{Verdict: Replace, Holders: held.holders}
 		}
-		p.Why = joined(answers)
-		if err = p.Why; allFinal(answers) {
-			err = r.heldInPart(Span{max(d.First, r.Start), d.End})
-		}
-		p.Lost, fill = []Span{{max(d.First, r.Start), d.End}}, func(func([]byte) error) error { return nil }
 	}
-	if err == nil && p.Lost[len(p.Lost)-1].End > r.HighWatermark {
-		err = errors.New("the records are not known to be committed")
+	if !allFinal(held.refusals) && (err == nil || compacted) {
+		err = joined(held.refusals)
+	} else if compacted {
+		all := Span{max(d.First, r.Start), d.End}
+		p.Lost, p.Why, fill = []Span{all}, joined(held.refusals), func(func([]byte) error) error { return nil }
+		err = r.heldInPart(all)
 	}
 	if err != nil {
-		return Plan{Verdict: Wait, Why: err}
+		return Plan{Verdict: Wait, Holders: held.holders, Why: err}
 	}
-	if id, ok := r.inOtherEpoch(p.Lost); ok && !d.Missing {
-		return Plan{Verdict: Wait, Holders: []kafka.BrokerID{id}, Why: fmt.Errorf(
-			"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", id, CopyAgain)}
-	}
-	return Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}
+	return r.confirmLost(Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}, d)
 }
 
-// inOtherEpoch returns a replica whose batch in one of the spans contradicts this log's leader
-// epochs. Such records can't be taken, but they aren't lost.
-func (r *Replicas) inOtherEpoch(spans []Span) (kafka.BrokerID, bool) {
-	for _, s := range spans {
+// holding has the answers to the question who has a whole range, with or without gaps.
+type holding struct {
+	holders  []kafka.BrokerID
+	refusals []error // of the others
+	same     Fill    // the batches that the range had, if the last holder has those
+	batches  bool    // a holder has a batch in the range
+	// cleaned is set if a holder has a batch without some of its records, or if its batches fill
+	// the range although they have gaps.
+	cleaned bool
+}
+
+func (r *Replicas) askHolders(d Range) (h holding) {
+	for _, id := range r.Others {
+		same, thin := sameAs{Range: d}, false
+		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, func(b Batch) {
+			same.add(b)
+			thin = thin || !b.Full
+		})
+		if err != nil {
+			h.refusals = append(h.refusals, err)
+			continue
+		}
+		if h.holders = append(h.holders, id); same.holds() && !d.Absent {
+			h.same = fill
+			break
+		}
+		if same.at > 0 {
+			h.batches, h.cleaned = true, h.cleaned || thin || same.at == d.Size || d.Absent
+		}
+	}
+	return h
+}
+
+func (r *Replicas) thinned() (bool, error) {
+	if r.Thinned == nil {
+		return false, nil
+	}
+	return r.Thinned()
+}
+
+// thinnedLike reports whether the holders or this log show the work of a cleaner.
+func (r *Replicas) thinnedLike(h holding) (bool, error) {
+	if h.cleaned {
+		return true, nil
+	}
+	return r.thinned()
+}
+
+// confirmLost returns p, or a plan that waits if the records may still turn up. Records that
+// contradict this log's leader epochs can't be taken, but they aren't lost.
+func (r *Replicas) confirmLost(p Plan, d Range) Plan {
+	if p.Lost[len(p.Lost)-1].End > r.HighWatermark {
+		return Plan{Verdict: Wait, Why: errors.New("the records are not known to be committed")}
+	}
+	for _, s := range p.Lost {
 		for _, id := range r.Others {
-			if slices.ContainsFunc(r.fetchBatch(id, s.First).Batches, func(b Batch) bool {
-				own, ok := r.EpochAt(b.Last)
-				return b.First < s.End && ok && b.Epoch != own && b.Epoch != kafka.NoLeaderEpoch
-			}) {
-				return id, true
+			batches, _, err := r.read(id, s.First)
+			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < s.End && !d.Missing {
+				return Plan{Verdict: Wait, Holders: []kafka.BrokerID{id}, Why: fmt.Errorf(
+					"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", id, CopyAgain)}
+			}
+			if len(batches) == 0 && !isFinal(err) {
+				return Plan{Verdict: Wait, Why: err}
 			}
 		}
 	}
-	return kafka.NoBroker, false
+	return p
 }
 
 // heldInPart returns an error unless all replicas answer that they lack both ends of s. A compacted

@@ -140,3 +140,31 @@ func TestSameSizeBelowCleanedOffset(t *testing.T) {
 		}
 	}
 }
+
+// TestFailedFetchIsNoLoss lets each fetch of a plan fail in turn, once or from then on. A plan that
+// isn't Lost with all answers must not become Lost.
+func TestFailedFetchIsNoLoss(t *testing.T) {
+	f := func(name string, change func(*Batch)) {
+		t.Helper()
+		for _, compacted := range []bool{false, true} {
+			for failing := range 40 {
+				calls := 0
+				r := replicas(func(offset kafka.Offset) Answer {
+					if calls++; calls == failing/2 || failing%2 == 1 && calls > failing/2 {
+						return Answer{Err: errors.New("timeout")}
+					}
+					theirs := batches(offset)
+					change(&theirs[0])
+					return Answer{Batches: theirs, HighWatermark: 1000, Next: -1}
+				})
+				r.Compacted = compacted
+				if r.Plan(Range{Span: Span{10, 12}, Size: 10, Bytes: func(int64, int) []byte { return nil }}).Verdict == Lost {
+					t.Errorf("%s, compacted %v: lost if fetch %d of %d fails", name, compacted, failing/2, calls)
+				}
+			}
+		}
+	}
+	f("whole", func(*Batch) {})
+	f("in another epoch", func(b *Batch) { b.Epoch = 1 })
+	f("thinned", func(b *Batch) { b.Full = false })
+}

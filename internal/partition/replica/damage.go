@@ -81,6 +81,12 @@ func (r *Replica) state() (metadata.Partition, bool) {
 	return metadata.Partition{}, false
 }
 
+// InISR reports whether the newest metadata has this replica in the ISR.
+func (r *Replica) InISR() bool {
+	p, _ := r.state()
+	return p.InISR(r.set.opts.ID)
+}
+
 // Findings returns the offsets that the replica can't serve. The caller must not modify them.
 func (r *Replica) Findings() []repair.Finding {
 	if p := r.damage.findings.Load(); p != nil {
@@ -89,13 +95,13 @@ func (r *Replica) Findings() []repair.Finding {
 	return nil
 }
 
-// Findings returns the findings and kept gaps of a partition's replica, if this broker has one.
+// Findings returns the findings, the kept gaps and the missing end of this broker's replica.
 func (s *Set) Findings(p kafka.TopicPartition) []repair.Finding {
 	r, err := s.Lookup(p.Topic, p.Partition)
 	if err != nil {
 		return nil
 	}
-	all := slices.Clip(r.Findings())
+	all := slices.Concat(r.Findings(), r.missingEnd())
 	for _, g := range r.Log().NotedGaps() {
 		if g.Kept != "" {
 			all = append(all, repair.Finding{First: g.First, Last: g.Last, Skipped: true, Why: g.Kept})

@@ -176,7 +176,7 @@ func (s *Set) AlterDir(now time.Time, p kafka.TopicPartition, path string) error
 		return kerr.KafkaStorageError.With("Partition %v is offline", p)
 	}
 	if s.onProbation(r) {
-		return kerr.ReplicaNotAvailable.With("Partition %v has not caught up since its log directory came back", p)
+		return kerr.ReplicaNotAvailable.With("Partition %v lacks records, or has not caught up since its log directory came back", p)
 	}
 	switch to := r.movesTo(); {
 	case to == d:
@@ -275,7 +275,7 @@ func (s *Set) DirFailed(failed *storage.Dir, why error) {
 // assign reports the directory of a replica to the controller, unless the metadata is already up to
 // date or the metadata version doesn't support directories. The caller must hold Set.changing.
 func (s *Set) assign(r *Replica, d *Dir, p *metadata.Partition) {
-	if s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
+	if s.reportIncomplete(r, p) || s.withholds(r, d, p) || d.ID.IsZero() || p.Directory(s.opts.ID) == d.ID || !s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported {
 		return
 	}
 	s.opts.Assigned(kafka.TopicIDPartition{TopicID: r.topicID, Partition: r.partition.Partition}, d.ID, nil)

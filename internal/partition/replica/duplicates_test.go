@@ -46,8 +46,7 @@ func TestDamagedDuplicate(t *testing.T) {
 	for _, at := range []int64{inOffset, inLength, inEpoch, inChecksum} {
 		f(flip(at, "/a"), "/a/t-0", "/b/t-0")
 	}
-	// A lost first segment looks like the work of retention.
-	f(func(m *mover) { m.must(m.fsys.Remove("/a/t-0" + firstSegment)) }, "/a/t-0", "/b/t-0-stray")
+	f(func(m *mover) { m.must(m.fsys.Remove("/a/t-0" + firstSegment)) }, "/a/t-0-stray", "/b/t-0")
 	f(func(m *mover) {
 		w, err := m.fsys.Create("/b/t-0/00000000000000000099.log.aside")
 		m.must(errors.Join(err, w.Close()))

@@ -176,7 +176,7 @@ func (s *Set) noteMissing() {
 			continue
 		}
 		first := firstOf(maps.Keys(missing))
-		s.opts.Note("partition's directory is missing, and the partition starts empty", first, fmt.Errorf("everything below offset %d of %s/%v was synced there%s: "+
+		s.opts.Note("partition's directory is missing, and the partition starts empty", first, fmt.Errorf("everything below offset %d of %s/%v was synced or committed there%s: "+
 			"if there is no other replica, stop this node and restore the directory", missing[first], d.Path(), first, andMore(len(missing))))
 	}
 }
@@ -204,7 +204,7 @@ func (s *Set) noteRenamed(image *metadata.Image) {
 		p, ok := t.Partition(r.partition.Partition)
 		d, was := s.dirOf(r.Log()), p.Directory(s.opts.ID)
 		switch {
-		case !ok, was == kafka.DirLost: // the replica had failed, and is being reported again
+		case !ok, was == kafka.DirLost, p.Incomplete(s.opts.ID): // the replica had failed, and is being reported again
 		case was == d.ID:
 			former[d]++
 		case s.lacks(was) && p.Leader == kafka.NoBroker:

@@ -43,7 +43,7 @@ func TestMissingPartitions(t *testing.T) {
 	if r := w.get("a", 1); r.Log().EndOffset() != 0 {
 		t.Errorf("a-1 ends at %d", r.Log().EndOffset())
 	}
-	if len(w.notes) != 1 || !w.noted("partition's directory is missing, and the partition starts empty: a-1: everything below offset 4 of /d/a-1 was synced there (and 1 more)") {
+	if len(w.notes) != 1 || !w.noted("partition's directory is missing, and the partition starts empty: a-1: everything below offset 4 of /d/a-1 was synced or committed there (and 1 more)") {
 		t.Errorf("notes %q", w.notes)
 	}
 	restart()

@@ -46,7 +46,9 @@ func (r *Replica) key() kafka.TopicIDPartition {
 
 // onProbation reports whether r must stay in its directory, because a move would report another.
 // The caller must hold Set.changing.
-func (s *Set) onProbation(r *Replica) bool { return s.returning[r.key()] != reported }
+func (s *Set) onProbation(r *Replica) bool {
+	return s.returning[r.key()] != reported || s.incomplete[r] != nil
+}
 
 // withholds reports whether the controller must not learn yet that r is in d. It is called for
 // each change of the partition.
@@ -64,7 +66,9 @@ func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
 			// Kafka's controller holds an election for each report, but with the old directory.
 			s.opts.Assigned(r.key(), d.ID, nil)
 		}
-		s.resumeMove(r)
+		if !s.onProbation(r) {
+			s.resumeMove(r)
+		}
 	}
 	return false
 }

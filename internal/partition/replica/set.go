@@ -34,6 +34,7 @@ type Options struct {
 	Dirs     []*Dir
 	LostDirs []string      // absolute paths of the log directories that could not be opened
 	LagMax   time.Duration // replica.lag.time.max.ms
+	Session  time.Duration // broker.session.timeout.ms
 
 	// Config returns the effective configuration of a topic in an image.
 	Config func(image *metadata.Image, topic string) TopicConfig
@@ -97,13 +98,15 @@ type Set struct {
 	// changing is held during every change to the existing replicas or their directories, whether
 	// caused by metadata, by a move between directories, or by a failed directory. Files and
 	// directories may be created while it is held. It is acquired before mu. It guards preferred,
-	// replaced, returning, claims and starting.
-	changing  sync.Mutex
-	preferred map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
-	replaced  []kafka.TopicPartition        // for noteReplaced
-	returning map[kafka.TopicIDPartition]probation
-	claims    []kafka.TopicPartition // see claims.go
-	starting  bool                   // true while Start or Revive runs
+	// replaced, returning, incomplete, lacking, claims and starting.
+	changing   sync.Mutex
+	preferred  map[kafka.TopicPartition]*Dir // where to create partitions that don't exist here yet
+	replaced   []kafka.TopicPartition        // for noteReplaced
+	returning  map[kafka.TopicIDPartition]probation
+	incomplete map[*Replica]*incomplete
+	lacking    []kafka.TopicPartition // for noteIncomplete
+	claims     []kafka.TopicPartition // see claims.go
+	starting   bool                   // true while Start or Revive runs
 
 	mu     sync.RWMutex // guards the fields below, and the topics in the maps
 	byName map[string]*topic
@@ -128,7 +131,7 @@ type topic struct {
 // NewSet returns an empty set.
 func NewSet(o Options) *Set {
 	s := &Set{opts: o, byName: make(map[string]*topic), byID: make(map[kafka.TopicID]*topic), broken: make(map[kafka.TopicPartition]error), absent: make(map[kafka.TopicPartition]error),
-		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation)}
+		preferred: make(map[kafka.TopicPartition]*Dir), returning: make(map[kafka.TopicIDPartition]probation), incomplete: make(map[*Replica]*incomplete)}
 	s.dirs.Store(&dirList{o.Dirs, o.LostDirs})
 	s.image.Store(metadata.Empty())
 	return s
@@ -317,6 +320,7 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	s.noteMissingDirs()
 	s.noteReplaced()
 	s.noteMissing()
+	s.noteIncomplete()
 	s.noteRenamed(image)
 }
 
@@ -421,6 +425,7 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	r.highWatermark.Store(log.HighWatermark())
 	r.role.Store(&role{leader: kafka.NoBroker, epoch: kafka.NoLeaderEpoch})
 	s.enter(t, r)
+	s.checkIncomplete(now, r, p)
 	if !s.onProbation(r) {
 		s.resumeMove(r)
 	}
@@ -441,7 +446,7 @@ func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID
 		var log *storage.Log
 		if log, err = d.Create(tp, id, c.Log, now); err == nil {
 			delete(s.preferred, tp)
-			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost {
+			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost && !p.Incomplete(s.opts.ID) {
 				s.replaced = append(s.replaced, tp)
 			}
 			return log, nil

@@ -14,10 +14,11 @@ import (
 const maxGapPause = time.Minute
 
 // examineGaps makes one of a log's gaps count as damage, if the other replicas can fill it. The
-// next gap waits until the log has no damage. All wait during a move to another directory.
+// next gap waits until the log has no damage. All wait during a move to another directory, and
+// while the replica is not in the ISR. A tombstone may then lie beyond its end.
 func (r *Repairer) examineGaps(j *job) {
 	began := r.o.Now()
-	if len(openGaps(j.log)) == 0 || len(j.log.Damage()) > 0 || j.log.Moving() || began.Sub(j.gapsTried).Abs() < j.gapsPause {
+	if len(openGaps(j.log)) == 0 || len(j.log.Damage()) > 0 || j.log.Moving() || !j.replica.InISR() || began.Sub(j.gapsTried).Abs() < j.gapsPause {
 		return
 	}
 	err := r.markGap(j)

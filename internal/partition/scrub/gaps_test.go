@@ -24,6 +24,13 @@ func (n *node) whileStopped(change func()) {
 	n.start()
 }
 
+// removeIndexes removes the indexes of a segment, which would show that it is missing.
+func (n *node) removeIndexes(segment string) {
+	for _, suffix := range []string{".index", ".timeindex", ".txnindex"} {
+		n.must(n.disk.RemoveAll(strings.TrimSuffix(segment, ".log") + suffix))
+	}
+}
+
 // cutFile ends a segment's file at a position in a batch.
 func (n *node) cutFile(b stored, at int) {
 	f, err := n.disk.Open(b.file, vfs.ReadWrite)
@@ -36,10 +43,11 @@ func missingModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, false)
 	return w.try(func() {
 		n := w.nodes[0]
+		w.setISR(2, 1)
 		for len(n.segments()) < 7 {
 			w.write(30)
 		}
-		all, inner := n.batches(), n.segments()[1:5]
+		all, inner := n.batches(), n.segments()[seed/2%2:5]
 		n.whileStopped(func() {
 			for _, i := range w.rng.Perm(len(inner))[:1+w.rng.IntN(3)] {
 				own := slices.DeleteFunc(slices.Clone(all), func(b stored) bool { return b.file != inner[i] })
@@ -50,6 +58,9 @@ func missingModel(t testing.TB, seed uint64) error {
 					n.cutFile(own[0], 0)
 				default:
 					w.must(n.disk.Remove(inner[i]))
+					if kind == 3 {
+						n.removeIndexes(inner[i])
+					}
 				}
 			}
 		})
@@ -104,6 +115,7 @@ func TestMovedIntoGap(t *testing.T) {
 // tombstone, "txn", "abort", or keys joined by "+". Each node lacks the words and keys that are
 // listed for it, as if it had copied a leader without them.
 func (w *world) script(words string, lacks ...string) {
+	w.setISR(2, 1)
 	for _, word := range strings.Fields(words) {
 		for i, n := range w.nodes {
 			if word == "|" {
@@ -233,7 +245,7 @@ func TestReadersWaitAtGap(t *testing.T) {
 		w.script("a | b c | d | e", "", "", "")
 		n, refused := w.nodes[0], false
 		b := n.batches()[1]
-		n.whileStopped(func() { n.cutFile(b, 0) })
+		n.whileStopped(func() { n.cutFile(b, 0); n.removeIndexes(b.file) })
 		w.asked = func(*node) error {
 			if got, err := n.consume(1); n.log().Damage() != nil {
 				if refused = errors.As(err, new(*storage.CorruptError)); !refused {
@@ -326,4 +338,44 @@ func TestReportOfGap(t *testing.T) {
 			w.failf("after a truncation, the findings are %+v", f)
 		}
 	})
+}
+
+// A replica that is still catching up may never get the tombstone of a record in its gap.
+func TestNoGapIsFilledOutsideISR(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		w.script("a b c | d", "b", "b", "")
+		w.setISR(2, 3)
+		if w.settle(); len(w.nodes[0].batches()) != 3 || w.nodes[0].options.Stats.Found.Load() > 0 {
+			w.failf("the gap was taken for damage")
+		}
+	})
+}
+
+// A replica was created after its topic stopped being compacted, and has copied the cleaner's work.
+// Damage in it is no loss while another replica has the range.
+func TestDamageInCopiedCompaction(t *testing.T) {
+	f := func(words, own, others, want string) {
+		t.Helper()
+		w := newWorld(t, 1, false)
+		w.run(func() {
+			w.script(words, own, others, others)
+			n := w.nodes[0]
+			n.zero(n.batches()[1], 0, 150)
+			w.settle()
+			got := "waits"
+			if findings := n.replica().Findings(); len(findings) > 0 && findings[0].Lost {
+				got = "lost"
+			} else if len(findings) == 0 && slices.EqualFunc(n.batches(), w.nodes[1].batches(), func(a, b stored) bool { return bytes.Equal(a.Batch, b.Batch) }) {
+				got = "repaired"
+			}
+			if got != want {
+				w.failf("%s without %q and %q: %s, want %s", words, own, others, got, want)
+			}
+		})
+	}
+	f("a b+x c+x d+x e | f", "x", "x", "repaired")
+	f("a b x c x d x e | f", "x", "x", "repaired")
+	f("a b x c y d e x g | f", "x y", "x", "repaired")
+	f("a b x c d e y+z g | f", "x", "x y", "waits") // it would lose an intact record
 }

@@ -270,6 +270,8 @@ func TestPowerCuts(t *testing.T) {
 		"A repair replaces a segment of a log that the start has refused, and removes its offset index.": "start",
 		"A repair fills a gap.":        "gap",
 		"A repair drops lost offsets.": "skip",
+		"A repair replaces the empty segment that stands for missing ones.": "missing",
+		"Missing segments are given up.":                                    "give up",
 	}
 	fixture.CompareRows(t, "operations/deletions.md", rows, "Repairs")
 	for _, kind := range rows {
@@ -295,12 +297,24 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			if b := all[len(all)-2]; kind == "start" {
 				n.zero(b, 0, 20)
 				n.crash()
-			} else if kind == "gap" {
+			} else if kind == "gap" || kind == "missing" {
 				for len(n.segments()) < 5 {
 					w.write(30)
 				}
-				n.whileStopped(func() { w.must(errors.Join(n.disk.Remove(n.segments()[1]), n.disk.Remove(n.segments()[1]))) })
+				w.setISR(2, 1)
+				n.whileStopped(func() {
+					for _, name := range n.segments()[1:3] {
+						if w.must(n.disk.Remove(name)); kind == "gap" {
+							n.removeIndexes(name)
+						}
+					}
+				})
 				n.check()
+			} else if kind == "give up" {
+				for len(n.segments()) < 3 {
+					w.write(30)
+				}
+				n.loseFirstSegment()
 			} else if kind == "skip" {
 				n.lose(slices.IndexFunc(w.history[1:], func(b record.Batch) bool { return !b.Transactional() }) + 1)
 			} else {
@@ -317,6 +331,13 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			n.disk.CutAfter(w.rng.IntN(30))
 			_ = w.try(n.start)
 			n.crash()
+			if kind == "give up" {
+				w.settle()
+				if l := n.log(); l.Incomplete() || l.EndOffset() != w.end() || n.batches()[0].BaseOffset() != w.nodes[1].log().StartOffset() {
+					w.failf("the log has the offsets %d to %d; incomplete: %v", l.StartOffset(), l.EndOffset(), l.Incomplete())
+				}
+				return
+			}
 			n.verifyAtomic(before)
 			if w.settle(); kind == "skip" && n.replica().AllowSkip(repair.Span{End: w.end()}) == nil {
 				n.repairer.Step()
@@ -331,6 +352,17 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 		}
 	}
 	return nil
+}
+
+// loseFirstSegment removes this replica's first segment, whose records the others have deleted.
+func (n *node) loseFirstSegment() {
+	first := n.segments()[0]
+	next := n.batches()[slices.IndexFunc(n.batches(), func(b stored) bool { return b.file != first })].BaseOffset()
+	for _, o := range n.nodes[1:] {
+		_, err := o.log().AdvanceStartOffset(next)
+		n.must(err)
+	}
+	n.whileStopped(func() { n.must(n.disk.Remove(first)) })
 }
 
 // lose damages a batch on all replicas, and allows this one to skip it.
@@ -355,6 +387,9 @@ func (n *node) verifyAtomic(before map[string][]byte) {
 	if n.verify(); len(n.batches()) != len(n.history) {
 		n.failf("only some segments were replaced")
 	}
+	if slices.ContainsFunc(slices.Collect(maps.Values(before)), func(b []byte) bool { return len(b) == 0 }) && strings.Contains(n.output.String(), "lack records") {
+		return // a missing segment has no bytes to keep
+	}
 	for _, kept := range n.files(isAside) {
 		if len(kept) > 0 && slices.ContainsFunc(slices.Collect(maps.Values(before)), func(b []byte) bool { return bytes.Contains(b, kept) }) {
 			return
@@ -375,7 +410,7 @@ func TestMutants(t *testing.T) {
 	}
 	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `ok && b.Epoch != own &&`, `false && ok && b.Epoch != own &&`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
-	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `same.holds() {`, `true {`)
+	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `same.holds() &&`, ``)
 	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `sameSize ||`, `true || sameSize ||`)
 	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
 	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/mend.go", `if lowerTo(&l.cleaned, l.start.Load()) {`, `if false {`)
@@ -398,10 +433,10 @@ func TestMutants(t *testing.T) {
 	add("PassUnansweredGap", "a gap is only passed if all replicas lack it", gapCase("before an unanswered one"), "repair/gaps.go", `if unknown != nil {`, `if false {`)
 	add("LoseGap", "a gap that can't be filled stops no reader", gapCase("only a part exists"), "scrub/gaps.go", `case repair.Patch:`, `case repair.Patch, repair.Lost:`)
 	add("FillUnknownTransaction", "a gap must not change the open transactions", gapCase("unknown transaction"), "storage/gaps_missing.go", `return l.checkKnown(ps, v.segments[i+1:], m.end)`, `return nil`)
-	add("TrustAddedSegment", "without a snapshot, the later indexes are compared", gapCase("marker in an added segment"), "storage/gaps_missing.go", `return cmp.Or(err, ErrUnknownTransaction)`, `return err`)
+	add("TrustAddedSegment", "without a snapshot, the later indexes are compared", gapCase("marker in an added segment"), "storage/gaps_missing.go", `cmp.Or(err, ErrUnknownTransaction)`, `err`)
 	add("PassLaggingReplica", "a replica that ends before a gap says nothing about it", gapCase("the holder lags"), "repair/gaps.go", `err != nil || start <=`, `err != nil && start <=`)
 	add("CopySameGap", "a replica with the same gap is no source", gapCase("a part, and the same gap"), "repair/plan.go", `s.moved || !s.Missing`, `true`)
-	add("FillHiddenGap", "only a marked gap or the end of a file may grow", gapCase("damage beside it"), "repair/plan.go", `if d.Tail {`, `if true {`)
+	add("FillHiddenGap", "only a marked gap or the end of a file may grow", gapCase("damage beside it"), "repair/plan.go", `&& d.Tail:`, `:`)
 	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "storage/gaps_missing.go", `w.aborted = r.aborted`, `_ = r`)
 	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "storage/mend.go", `w.size+int64(len(b)) > limit ||`, ``)
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })

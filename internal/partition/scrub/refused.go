@@ -97,6 +97,9 @@ func (r *Repairer) repairRefused(j *refusal, d *storage.Dir, p kafka.TopicPartit
 	}
 	if err == nil {
 		r.o.Log.Info("repaired log is online", "partition", p)
+		if open := d.Log(p); open != nil {
+			_, _ = open.Gaps() // it notes them; the background check meets any error again
+		}
 	} else {
 		j.pause = maxPause
 	}

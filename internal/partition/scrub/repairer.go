@@ -40,6 +40,7 @@ type job struct {
 	cleared     time.Time
 	gapsTried   time.Time
 	gapsPause   time.Duration // after gapsTried
+	thinned     *bool         // the result of isThinned, once it is known
 }
 
 // Tick is the time between two calls of Repairer.Step.
@@ -90,6 +91,7 @@ func (r *Repairer) Step() {
 			r.save(j.log.Dir())
 		}
 	}
+	r.o.Replicas.ReviewIncomplete(r.o.Now())
 	maps.DeleteFunc(r.refusals, func(_ kafka.TopicPartition, j *refusal) bool {
 		failed := j.log != nil && j.log.Dir().Err() != nil
 		if failed {
@@ -153,7 +155,7 @@ func (r *Repairer) examine(j *job) {
 		if !slices.Contains(j.known, d) {
 			r.found(j.log, d)
 		}
-		findings = append(findings, repair.Finding{First: d.First, Last: d.End - 1})
+		findings = append(findings, repair.Finding{First: d.First, Last: d.End - 1, Missing: d.Absent})
 	}
 	j.known, j.pause, j.sealed = damage, 0, 0
 	j.replica.SetFindings(findings, false)
@@ -189,6 +191,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if err != nil {
 		return
 	}
+	others.Thinned = func() (bool, error) { return r.isThinned(j) }
 	var findings []repair.Finding
 	for rest := j.known; len(rest) > 0; {
 		n := 1
@@ -252,10 +255,17 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 		growth  int64
 		err     error
 	)
+	everyone := true
+	if damage[0].Absent {
+		others, everyone = r.withoutStopped(j, others)
+	}
 	for _, d := range damage {
 		p := others.Plan(rangeOf(j.log, d))
+		if d.Absent && r.giveUp(j, d, p, everyone) {
+			return nil, false
+		}
 		r.stepDown(j, p.Holders, d.End > j.log.HighWatermark())
-		allowed := p.Verdict == repair.Lost && skip.First <= p.Lost[0].First && p.Lost[len(p.Lost)-1].End <= skip.End
+		allowed := p.Verdict == repair.Lost && (d.Absent || skip.First <= p.Lost[0].First && p.Lost[len(p.Lost)-1].End <= skip.End)
 		switch {
 		case p.Verdict == repair.Patch, allowed:
 			fills, holders, dropped = append(fills, fillOf(p.Fill)), append(holders, p.Holders...), append(dropped, p.Lost...)
@@ -304,7 +314,7 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 			why = p.Why
 		}
 		if p.Verdict != repair.Lost {
-			left = append(left, repair.Finding{First: damage[i].First, Last: damage[i].End - 1, Why: why.Error()})
+			left = append(left, repair.Finding{First: damage[i].First, Last: damage[i].End - 1, Missing: damage[i].Absent, Why: why.Error()})
 		}
 		for _, s := range p.Lost {
 			left = append(left, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why.Error(), Together: together})
@@ -316,13 +326,25 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 	return left, false
 }
 
+// isThinned implements repair.Replicas.Thinned.
+func (r *Repairer) isThinned(j *job) (bool, error) {
+	if j.thinned == nil {
+		err := j.log.CheckFrom(0, r.unpaced)
+		if err != nil && !errors.Is(err, storage.ErrThinned) {
+			return false, err
+		}
+		j.thinned = new(err != nil || len(j.log.NotedGaps()) > 0)
+	}
+	return *j.thinned, nil
+}
+
 // restAfter delays the next attempt after work that may have read the whole log.
 func (r *Repairer) restAfter(j *job, began time.Time) {
 	j.pause = max(j.pause, min(2*r.o.Now().Sub(began), time.Hour))
 }
 
 func rangeOf(l *storage.Log, d storage.Damage) repair.Range {
-	return repair.Range{Span: span(d), Size: d.To - d.From, Missing: l.Missing(d), Tail: l.EndsSegment(d), Bytes: func(at int64, n int) []byte {
+	return repair.Range{Span: span(d), Size: d.To - d.From, Missing: l.Missing(d), Tail: l.EndsSegment(d), Absent: d.Absent, Bytes: func(at int64, n int) []byte {
 		b := make([]byte, n)
 		if l.DamagedBytes(d, b, at) != nil {
 			return nil
@@ -386,6 +408,10 @@ func (r *Repairer) repaired(l *storage.Log, damage []storage.Damage, from []kafk
 	}
 	for _, s := range dropped {
 		r.o.Stats.Skipped.Add(s.End - s.First)
+	}
+	if dropped != nil && damage[0].Absent {
+		r.noteGivenUp(l, dropped...)
+		return
 	}
 	if dropped != nil {
 		r.o.Log.Warn("skipped lost records, as an operator has asked", "partition", l.Partition(), "offsets", text(dropped...), "damagedBytesIn", strings.Join(aside, ","))

@@ -80,6 +80,17 @@ func newWorld(t testing.TB, seed uint64, compact bool) *world {
 	return w
 }
 
+// setISR changes the partition's ISR. Its first member leads.
+func (w *world) setISR(isr ...int32) {
+	delta, p := metadatatest.NewDelta(w.t), metadatatest.Partition(1, 0, 1, 2, 3)
+	p.Leader, p.ISR = isr[0], isr
+	metadatatest.Replay(w.t, delta, metadatatest.Topic(1, partition.Topic), p)
+	w.image, _ = delta.Apply()
+	for _, n := range w.nodes {
+		n.options.Replicas.Apply(w.now, w.image, new(metadata.Changes))
+	}
+}
+
 func (w *world) must(err error) {
 	if err != nil {
 		panic(failure{err})
@@ -123,6 +134,7 @@ func (n *node) start() {
 	o.Config = func(*metadata.Image, string) replica.TopicConfig {
 		return replica.TopicConfig{Log: n.config, MinISR: 1}
 	}
+	o.Note = func(msg string, _ kafka.TopicPartition, err error) { fmt.Fprintln(&n.output, "node", n.id, msg, err) }
 	set := replica.NewSet(o)
 	dirs, err := n.dir.Partitions()
 	n.must(errors.Join(err, n.dir.Begin()))

@@ -109,16 +109,19 @@ func (c *checkpoints) count() int {
 	return len(c.files[recoveryPoints].kept)
 }
 
-// missing returns the recovery points of the partitions that had synced records but aren't present.
+// missing returns the partitions that had synced or committed records but aren't present, with the
+// end of those records.
 func (c *checkpoints) missing(present func(kafka.TopicPartition) bool) (out map[kafka.TopicPartition]kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for p, o := range c.files[recoveryPoints].kept { // any order
-		if o > 0 && p.Topic != kafka.ClusterMetadataTopic && !present(p) {
-			if out == nil {
-				out = map[kafka.TopicPartition]kafka.Offset{}
+	for _, kind := range []checkpointKind{recoveryPoints, highWatermarks} {
+		for p, o := range c.files[kind].kept { // any order
+			if o > out[p] && p.Topic != kafka.ClusterMetadataTopic && !present(p) {
+				if out == nil {
+					out = map[kafka.TopicPartition]kafka.Offset{}
+				}
+				out[p] = o
 			}
-			out[p] = o
 		}
 	}
 	return out

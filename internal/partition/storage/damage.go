@@ -27,6 +27,7 @@ type Damage struct {
 	Segment    kafka.Offset // the segment's base offset
 	File       string
 	Reason     string // what is wrong with its first batch
+	Absent     bool   // the range stands for missing segments; see missing.go
 }
 
 func (d *Damage) err() error {

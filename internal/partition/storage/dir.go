@@ -421,7 +421,7 @@ func LacksLogs(dirs []*Dir) bool {
 }
 
 // TakeMissing returns the partitions that are in the checkpoint but had no log at startup, with
-// their recovery points. It clears the list.
+// the end that it had. It clears the list.
 func (d *Dir) TakeMissing() map[kafka.TopicPartition]kafka.Offset {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -631,9 +631,16 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	if err := d.makeDir(l, id); err != nil {
 		return nil, err
 	}
+	d.mu.Lock()
+	had := d.missing[l.partition]
+	d.mu.Unlock()
 	l.mu.Lock()
 	l.lastFlush.Store(new(now))
 	s, err := l.newSegmentLocked(0, now)
+	if err == nil && had > 0 && l.isReplica() {
+		l.missingEnd.Store(had)
+		err = errors.Join(l.mark(had, missingEndSuffix), d.syncNames())
+	}
 	if err == nil {
 		l.view.Store(&view{[]*segment{s}})
 		l.producers = newProducers(0)

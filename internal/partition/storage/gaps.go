@@ -39,6 +39,9 @@ func (l *Log) Gaps() ([]Gap, error) {
 	segments := l.view.Load().segments
 	var out []Gap
 	for i, s := range segments[:len(segments)-1] {
+		if s.absent() {
+			continue
+		}
 		next, err := l.lastBatchEnd(s)
 		var c *CorruptError
 		switch {

@@ -139,30 +139,38 @@ func (m *mending) replayAborted() error {
 // copied a gap from its leader, it has never seen those batches, and would show the aborted ones.
 // The first snapshot stands for all that follows, unless it is empty; see openBefore.
 func (l *Log) checkKnown(ps *producers, later []*segment, end kafka.Offset) error {
-	l.flushing.Lock()
-	defer l.flushing.Unlock()
 	for _, s := range later {
-		if snapshot, err := l.readSnapshot(s.base); err == nil && len(snapshot) > 0 {
-			if !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
-				return ErrUnknownTransaction
-			}
-			return nil
-		}
-		r, err := l.replaySegment(ps, s, 0, math.MaxInt64)
-		if err != nil {
+		if decided, err := l.checkKnownIn(ps, s); decided || err != nil {
 			return err
-		}
-		for _, e := range r.aborted {
-			listed, err := l.abortedFrom(s, e.lastOffset)
-			if err != nil || len(listed) == 0 || listed[0].lastOffset != e.lastOffset || listed[0].firstOffset > e.firstOffset {
-				return cmp.Or(err, ErrUnknownTransaction)
-			}
 		}
 	}
 	if len(ps.ongoing) > 0 && ps.ongoing[0].firstOffset >= l.start.Load() && ps.ongoing[0].firstOffset < l.LastStableOffset(end) {
 		return ErrUnknownTransaction // it is still open, and readers wouldn't wait for it
 	}
 	return nil
+}
+
+// checkKnownIn implements checkKnown for one segment, so that syncs wait for only one at a time.
+func (l *Log) checkKnownIn(ps *producers, s *segment) (decided bool, _ error) {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	if snapshot, err := l.readSnapshot(s.base); err == nil && len(snapshot) > 0 {
+		if !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
+			return true, ErrUnknownTransaction
+		}
+		return true, nil
+	}
+	r, err := l.replaySegment(ps, s, 0, math.MaxInt64)
+	if err != nil {
+		return false, err
+	}
+	for _, e := range r.aborted {
+		listed, err := l.abortedFrom(s, e.lastOffset)
+		if err != nil || len(listed) == 0 || listed[0].lastOffset != e.lastOffset || listed[0].firstOffset > e.firstOffset {
+			return false, cmp.Or(err, ErrUnknownTransaction)
+		}
+	}
+	return false, nil
 }
 
 // sameTransactions reports whether two producer states have the same open transactions. It ignores

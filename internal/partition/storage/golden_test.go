@@ -557,7 +557,7 @@ func checkAfter(t *testing.T, m *vfs.Mem, want map[string]string, logs map[strin
 			continue // Kafka renamed this directory
 		}
 		for base := range contents(t, m, "1/data/"+p) {
-			if _, ok := want["1/data/"+p+"/"+base]; !ok && base != epochsName {
+			if _, ok := want["1/data/"+p+"/"+base]; !ok && base != epochsName && !IsMissingMark(base) {
 				t.Errorf("%s/%s shouldn't be there", p, base)
 			}
 		}

@@ -39,6 +39,8 @@ func (l *opening) cleanUp() ([]string, error) {
 		}
 		switch {
 		case e.IsDir():
+		case IsMissingMark(name):
+			names = append(names, name)
 		case strings.HasSuffix(name, deletedSuffix), strings.HasSuffix(name, ".tmp"):
 			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {
 				l.found.mark = &m
@@ -85,6 +87,9 @@ func (l *opening) cleanUp() ([]string, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	if names, err = l.removeIndexesOfDeleted(names, useless); err != nil {
+		return nil, err
+	}
 	if err := l.removeLeftovers(useless, incomplete, cleaned); err != nil {
 		return nil, err
 	}
@@ -95,6 +100,30 @@ func (l *opening) cleanUp() ([]string, error) {
 		return names, l.fs.SyncDir(l.path)
 	}
 	return l.finishSwaps(names, complete, low, high)
+}
+
+// removeIndexesOfDeleted removes the indexes that an interrupted deletion has left, and returns the
+// other names. They go before their .deleted segment. Otherwise that would seem to be missing.
+func (l *opening) removeIndexesOfDeleted(names, useless []string) ([]string, error) {
+	all := len(names)
+	for _, base := range namedOffsets(useless, logSuffix+deletedSuffix) {
+		index := segmentName(base, indexSuffix)
+		if slices.Contains(names, segmentName(base, logSuffix)) || slices.Contains(names, index) && slices.Contains(useless, index+deletedSuffix) {
+			continue // they belong to the segment that has replaced it
+		}
+		for _, suffix := range segmentSuffixes[1:] {
+			if i := slices.Index(names, segmentName(base, suffix)); i >= 0 {
+				if err := unlessNotExist(l.fs.Remove(l.path + "/" + names[i])); err != nil {
+					return nil, fmt.Errorf("remove leftover: %w", err)
+				}
+				names = slices.Delete(names, i, i+1)
+			}
+		}
+	}
+	if len(names) == all {
+		return names, nil
+	}
+	return names, l.fs.SyncDir(l.path)
 }
 
 // removeLeftovers removes the files of cleanUp. The .cleaned files go after the .swap files,

@@ -55,6 +55,8 @@ type Log struct {
 	rewriting atomic.Bool
 	// reread has the offsets of the last call of Reread, or is nil once they were checked.
 	reread atomic.Pointer[[]kafka.Offset]
+	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
+	missingEnd atomic.Int64
 	// gaps are the noted gaps, ascending; see gaps_missing.go. Dir.mu guards them.
 	gaps []Gap
 	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.

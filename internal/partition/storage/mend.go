@@ -355,6 +355,11 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 	l.dir.absolve(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	for _, s := range m.old {
+		if s.absent() { // its readers must go on getting the error
+			_ = l.unmark(s.base, missingSegmentSuffix)
+		}
+	}
 	_ = l.resumeProducersLocked(now) // appends get the error
 	return aside, nil
 }

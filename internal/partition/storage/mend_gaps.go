@@ -39,6 +39,10 @@ type gapCheck struct {
 	stop func()
 	own  record.Batch // the next intact batch of the log, or nil
 	held kafka.Offset // the last offset of the new batches so far
+	// records is the number of records in the last of the new batches.
+	records int32
+	// strict is set if only other replicas have compacted the log. No reason counts then.
+	strict bool
 
 	lacking map[[2]uint64]lackingRecord // by the hash of the key; no later record has it so far
 	open    map[kafka.ProducerID]bool   // has a transaction in the new batches, but no marker yet
@@ -54,7 +58,7 @@ type lackingRecord struct {
 // newGapCheck returns a gapCheck. The caller must call its stop.
 func (l *Log) newGapCheck() (*gapCheck, error) {
 	g := &gapCheck{
-		view: l.view.Load(), start: l.start.Load(), damage: l.Damage(), held: kafka.NoOffset,
+		view: l.view.Load(), start: l.start.Load(), damage: l.Damage(), held: kafka.NoOffset, strict: !l.Compacted(),
 		lacking: map[[2]uint64]lackingRecord{}, open: map[kafka.ProducerID]bool{}, keep: map[*segment]bool{},
 	}
 	var aborted []abortedEntry
@@ -113,7 +117,7 @@ func (g *gapCheck) add(b record.Batch) error {
 	if err != nil {
 		return err
 	}
-	if g.held = b.LastOffset(); b.Control() {
+	if g.held, g.records = b.LastOffset(), b.Count(); b.Control() {
 		delete(g.open, b.ProducerID())
 	} else if b.Transactional() && b.Count() > 0 {
 		g.open[b.ProducerID()] = true
@@ -139,6 +143,9 @@ func (g *gapCheck) advance(to kafka.Offset) (err error) {
 		b := g.own
 		if b.LastOffset() >= to {
 			return nil
+		}
+		if g.strict && b.LastOffset() >= g.start && b.Count() > 0 && g.held < math.MaxInt64 && (b.LastOffset() != g.held || b.Count() > g.records) {
+			return fmt.Errorf("it lacks records of the batch at offset %d, and this log isn't compacted", b.BaseOffset())
 		}
 		if b.Control() && b.LastOffset() > g.held && g.open[b.ProducerID()] {
 			return fmt.Errorf("it lacks the transaction marker at offset %d", b.LastOffset())

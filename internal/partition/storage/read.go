@@ -384,7 +384,13 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 		if s.base >= end {
 			break
 		}
-		if s.size() == 0 || i+1 < len(v.segments) && v.segments[i+1].base <= start {
+		if i+1 < len(v.segments) && v.segments[i+1].base <= start {
+			continue
+		}
+		if ds := s.damages(); len(ds) > 0 && ds[0].Absent {
+			return Timestamped{}, false, ds[0].err()
+		}
+		if s.size() == 0 {
 			continue
 		}
 		largest, err := l.largestTimestamp(s)

@@ -44,6 +44,7 @@ type opening struct {
 	*Log
 	openOptions
 	segments []*segment
+	orphans  []string // the indexes without a segment
 	found    Recovery
 }
 
@@ -57,6 +58,12 @@ func (l *opening) open() error {
 		return err
 	}
 	if err := l.loadSmallFiles(files); err != nil {
+		return err
+	}
+	if err := l.findMissingSegments(files); err != nil {
+		return err
+	}
+	if err := l.removeOrphans(); err != nil {
 		return err
 	}
 	l.start.Store(l.startOffset)
@@ -97,18 +104,25 @@ func (l *opening) open() error {
 			return err
 		}
 		l.segments = nil
-		l.epochs.clear()
 		if err := l.dropSnapshotsLocked(func(kafka.Offset) bool { return true }); err != nil {
 			return err
 		}
 	}
 	if len(l.segments) == 0 {
+		// With the old history, the segments below the new one would seem to be missing.
+		l.epochs.clear()
+		if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
+			return err
+		}
 		end = l.startOffset
 		s, err := l.newSegmentLocked(end, l.now)
 		if err != nil {
 			return err
 		}
 		l.segments = []*segment{s}
+	}
+	if err := l.markMissingEnd(files, end); err != nil {
+		return err
 	}
 	active := l.segments[len(l.segments)-1]
 	active.setEnd(end, active.size())
@@ -118,14 +132,14 @@ func (l *opening) open() error {
 	l.epochs.truncateEnd(end)
 	start := max(l.startOffset, l.segments[0].base)
 	l.start.Store(start)
-	if known := l.epochs.entries; l.clean && len(known) > 0 && known[0].Start < start {
-		// Retention normally truncates the history, too. The history can only be longer if the
-		// process was killed between these two steps.
-		l.found.note("log starts after its first leader epoch; unless retention deleted the records in between, segments are missing",
-			"epochsBegin", known[0].Start, "logBegins", start, "dir", l.path)
-	}
 	l.epochs.truncateStart(start)
 	l.hw.Store(max(start, min(l.highWatermark, end)))
+	if len(l.Damage()) > 0 {
+		l.dir.trouble(l.Log)
+	}
+	if s := l.segments[0]; s.absent() { // the log may come to start after it
+		l.hw.Store(max(l.hw.Load(), l.segments[1].base))
+	}
 	if l.clean {
 		l.recovery.Store(end)
 	} else {
@@ -194,11 +208,7 @@ func (l *opening) findSegments(names []string) error {
 			segments[i].hadIndex = true
 		}
 		if !found {
-			l.found.note("removed index without a segment", "file", l.path+"/"+name)
-			if err := l.fs.Remove(l.path + "/" + name); err != nil && !isNotExist(err) {
-				return fmt.Errorf("remove orphaned index: %w", err)
-			}
-			l.namesDirty.Store(true)
+			l.orphans = append(l.orphans, name)
 		}
 	}
 	for i := range segments[:max(len(segments)-1, 0)] {
@@ -206,6 +216,17 @@ func (l *opening) findSegments(names []string) error {
 		s.setEnd(min(segments[i+1].base, s.base+math.MaxInt32+1), s.size())
 	}
 	l.segments = segments
+	return nil
+}
+
+func (l *opening) removeOrphans() error {
+	for _, name := range l.orphans {
+		l.found.note("removed index without a segment", "file", l.path+"/"+name)
+		if err := l.fs.Remove(l.path + "/" + name); err != nil && !isNotExist(err) {
+			return fmt.Errorf("remove orphaned index: %w", err)
+		}
+		l.namesDirty.Store(true)
+	}
 	return nil
 }
 
@@ -330,6 +351,9 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	}
 	for i := first; i < len(segments); i++ {
 		s := segments[i]
+		if s.absent() {
+			continue
+		}
 		if i == len(segments)-1 && s.size() == 0 && !s.hasTxnIndex {
 			l.found.Recovered++
 			if err := l.recoverEmpty(s); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // DeletedSegment describes a deleted segment and the reason for its deletion.
@@ -33,7 +34,13 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if len(old) == 0 {
 		return nil, err
 	}
-	removals, rerr := l.renameSegments(old, now, false)
+	// With a longer history, the next start would take these segments for missing. But a full disk
+	// must not keep them.
+	var removals []removal
+	rerr := l.writeEpochs(l.path, l.EndOffset())
+	if rerr == nil || vfs.NoSpace(rerr) {
+		removals, rerr = l.renameSegments(old, now, false)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.forgetSegmentsLocked(old, removals)
@@ -220,6 +227,9 @@ func (l *Log) renameFiles(s *segment, suffixes []string, due time.Time) ([]remov
 
 // forgetSegmentsLocked updates the log's state after renameSegments.
 func (l *Log) forgetSegmentsLocked(segments []*segment, removals []removal) {
+	for _, s := range segments {
+		l.endAbsenceLocked(s)
+	}
 	l.setRemovalsLocked(append(l.removals, removals...))
 	l.snapshots = slices.DeleteFunc(slices.Clone(l.snapshots), func(o kafka.Offset) bool {
 		return len(segments) > 0 && segments[(&view{segments}).floor(o)].base == o

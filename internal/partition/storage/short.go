@@ -12,12 +12,12 @@ import (
 )
 
 // EndsEarly reports whether a log that isn't open yet ends below its recovery point, or has
-// damage among its last batches. It leaves errors of the disk to Open. It may be called
-// concurrently.
-func (d *Dir) EndsEarly(p PartitionDir) bool {
+// a damaged header among its last batches. In the second case, recovery will refuse it. EndsEarly
+// leaves errors of the disk to Open. It may be called concurrently.
+func (d *Dir) EndsEarly(p PartitionDir) (short, damaged bool) {
 	synced, listed := d.checkpoints.get(recoveryPoints, p.Partition)
 	if p.Kind != Current || listed && synced <= 0 {
-		return false
+		return false, false
 	}
 	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p.Partition, path: d.path + "/" + p.Name}
 	entries, err := l.fs.List(l.path)
@@ -30,19 +30,19 @@ func (d *Dir) EndsEarly(p PartitionDir) bool {
 			continue
 		}
 		if base >= synced {
-			return false
+			return false, false
 		}
 		s := &segment{base: base, log: l.files.file(l.path + "/" + e.Name())}
 		size, err := s.log.size()
 		if err != nil {
-			return false
+			return false, false
 		}
 		s.setEnd(base, size)
 		end, err := l.lastBatchEnd(s)
 		_ = s.log.forget(ErrClosed) // only read
-		return unlessCorrupt(err) == nil && end < synced
+		return unlessCorrupt(err) == nil && end < synced, err != nil
 	}
-	return err == nil && synced > 0
+	return err == nil && synced > 0, false
 }
 
 // Distrust makes Open recover a log, as after a crash. Call it before the first Open.

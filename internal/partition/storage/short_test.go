@@ -35,7 +35,8 @@ func TestEndsEarly(t *testing.T) {
 		d, err := OpenDir("d", Options{FS: fsys, Files: NewFiles(fsys, 8)})
 		must(t, err)
 		all, err := d.Partitions()
-		if must(t, err); d.EndsEarly(all[0]) != want {
+		must(t, err)
+		if short, _ := d.EndsEarly(all[0]); short != want {
 			t.Errorf("%s: want %v", name, want)
 		}
 	}

@@ -66,6 +66,9 @@ type placed struct {
 func (b *placed) afterGap() bool { return b.first > b.before && !b.legacy }
 
 func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (surveyResult, error) {
+	if s.absent() {
+		return surveyResult{found: s.damages()}, nil
+	}
 	after := l.view.Load().baseAfter(s)
 	end, size := s.end()
 	if after < math.MaxInt64 {

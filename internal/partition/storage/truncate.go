@@ -169,6 +169,7 @@ func (l *Log) cutSegmentLocked(s *segment, offset kafka.Offset) error {
 		return err
 	}
 	defer s.log.release()
+	l.endAbsenceLocked(s)
 	_, size := s.end()
 	next, pos := offset, size
 	place, ok, err := l.locate(s, f, offset, size)
@@ -288,16 +289,17 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	if err := l.truncateSegmentsLocked(l.view.Load().segments, now); err != nil {
 		return err
 	}
+	// With the old history, the segments below the new one would seem to be missing.
+	l.epochs.clear()
+	if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
+		return err
+	}
 	s, err := l.newSegmentLocked(offset, now)
 	if err != nil {
 		return err
 	}
 	l.view.Store(&view{[]*segment{s}})
 	l.start.Store(logStart)
-	l.epochs.clear()
-	if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
-		return err
-	}
 	l.producers, l.noProducers = newProducers(offset), nil
 	l.publishUnstableLocked()
 	l.namesDirty.Store(true)

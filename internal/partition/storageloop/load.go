@@ -44,8 +44,9 @@ func (l *Loop) Load(ctx context.Context, config func(p kafka.TopicPartition) sto
 }
 
 // ShortLogs returns the partitions that have lost the end of their logs since a clean shutdown.
-// Call it before Load.
-func ShortLogs(dirs []*storage.Dir) (short []kafka.TopicPartition) {
+// The value is true if that end is damaged. Call it before Load.
+func ShortLogs(dirs []*storage.Dir) map[kafka.TopicPartition]bool {
+	short := map[kafka.TopicPartition]bool{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, d := range dirs {
@@ -56,9 +57,9 @@ func ShortLogs(dirs []*storage.Dir) (short []kafka.TopicPartition) {
 		for part := range slices.Chunk(all, len(all)/cleanThreads+1) {
 			wg.Go(func() {
 				for _, p := range part {
-					if d.EndsEarly(p) {
+					if early, damaged := d.EndsEarly(p); early {
 						mu.Lock()
-						short = append(short, p.Partition)
+						short[p.Partition] = damaged
 						mu.Unlock()
 					}
 				}

@@ -107,8 +107,10 @@ func TestGapIsTold(t *testing.T) {
 		if len(bases) < 4 {
 			t.Fatalf("segments %v", bases)
 		}
-		if err := fsys.Remove("d/t-0/" + bases[1] + ".log"); err != nil {
-			t.Fatal(err)
+		for _, suffix := range []string{".log", ".index", ".timeindex"} { // an index would prove the loss
+			if err := fsys.Remove("d/t-0/" + bases[1] + suffix); err != nil {
+				t.Fatal(err)
+			}
 		}
 		var lines bytes.Buffer
 		dir = openDir(t, fsys, "d")

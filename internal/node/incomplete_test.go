@@ -1,0 +1,121 @@
+package node_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// bereaved is a partition of a compacted topic on the nodes 0 and 1. It has two segments with one
+// record each. Both nodes are stopped, and only node 0 is eligible.
+type bereaved struct {
+	t     *testing.T
+	cs    []*config.Broker
+	nodes []*node.Node
+	cl    *kgo.Client
+}
+
+func newBereaved(t *testing.T) *bereaved {
+	b := &bereaved{t: t, cs: formatCluster(t, 5, "log.cleanup.policy=compact")}
+	b.nodes = startAll(t, b.cs)
+	t.Cleanup(func() {
+		b.cl.Close()
+		for _, n := range b.nodes {
+			stop(t, n)
+		}
+	})
+	b.cl = client(t, b.nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
+	createOn(t, b.cl, 1, 2)
+	for i, at := range []time.Time{time.Now().AddDate(0, -1, 0), time.Now()} { // segment.ms apart
+		b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{byte(i)}, Value: []byte{}, Timestamp: at}).FirstErr())
+	}
+	stop(t, b.nodes[1])
+	stop(t, b.nodes[0])
+	return b
+}
+
+func (b *bereaved) must(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func (b *bereaved) dir(i int) string { return filepath.Join(b.cs[i].LogDirs[0], "t-0") }
+
+func (b *bereaved) remove(base int64) {
+	b.must(os.Remove(filepath.Join(b.dir(0), storage.SegmentFileName(base, ".log"))))
+}
+
+// state has the leader, and for each replica its bytes in segments and in files of saved records.
+func (b *bereaved) state() string {
+	p, _ := b.nodes[2].Image().Topic("t").Partition(0)
+	text := fmt.Sprint("leader ", p.Leader)
+	for i := range 2 {
+		sizes := map[string]int64{}
+		entries, _ := os.ReadDir(b.dir(i))
+		for _, e := range entries {
+			if info, err := e.Info(); err == nil {
+				sizes[filepath.Ext(e.Name())] += info.Size()
+			}
+		}
+		if text += fmt.Sprint(", ", sizes[".log"], "+", sizes[".diverged"]); p.Incomplete(p.Replicas[i]) {
+			text += " incomplete"
+		}
+	}
+	return text
+}
+
+// TestIncompleteLeaderWaits lets the last leader lose records and start first, twice. It should
+// wait for the follower, and copy them back.
+func TestIncompleteLeaderWaits(t *testing.T) {
+	f := func(name string, lose func(*bereaved)) {
+		t.Run(name, func(t *testing.T) {
+			b := newBereaved(t)
+			lose(b)
+			stop(t, start(t, b.cs[0]))
+			b.nodes[0] = start(t, b.cs[0])
+			if p, _ := b.nodes[0].Image().Topic("t").Partition(0); p.Leader >= 0 {
+				t.Fatalf("it leads: %s", b.state())
+			}
+			b.nodes[1] = start(t, b.cs[1])
+			becomes(t, "leader 2, 138+0, 138+0", b.state)
+		})
+	}
+	f("oldest segment", func(b *bereaved) { b.remove(0) })
+	f("newest segment", func(b *bereaved) { b.remove(1) })
+	f("directory", func(b *bereaved) { b.must(os.RemoveAll(b.dir(0))) })
+}
+
+// TestIncompleteLeaderElectedUncleanly takes the way out that doctor names. The follower returns
+// later, and must keep the records that the leader lacks.
+func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
+	f := func(name string, base int64, want string) {
+		t.Run(name, func(t *testing.T) {
+			b := newBereaved(t)
+			b.remove(base)
+			b.nodes[0] = start(t, b.cs[0])
+			becomes(t, "leader -1, 69+0 incomplete, 138+0", b.state)
+			ask[*kmsg.ElectLeadersResponse](t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
+			becomes(t, "no marks", func() string {
+				marks, _ := filepath.Glob(b.dir(0) + "/*.missing-*")
+				return "no marks" + strings.Join(marks, " ")
+			})
+			b.nodes[1] = start(t, b.cs[1])
+			b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{9}, Value: []byte{}}).FirstErr())
+			becomes(t, want, b.state)
+		})
+	}
+	f("oldest segment", 0, "leader 1, 138+0, 207+0")
+	f("newest segment", 1, "leader 1, 138+0, 138+69")
+}

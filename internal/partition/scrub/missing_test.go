@@ -1,0 +1,79 @@
+package scrub
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// removedModel removes segments of a compacted log, also the oldest one, after a stop or a crash.
+func removedModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		n := w.nodes[0]
+		for len(n.segments()) < 5 {
+			w.write(30)
+		}
+		for _, o := range w.nodes[seed%4:] {
+			o.clean()
+		}
+		w.write(60)
+		all := n.segments()
+		gone := all[w.rng.IntN(len(all)-1)]
+		if seed%2 == 0 {
+			n.whileStopped(func() { w.must(n.disk.Remove(gone)) })
+		} else {
+			w.must(errors.Join(n.disk.Remove(gone), n.disk.SyncDir(logPath)))
+		}
+		n.crash() // the start must remember what it has found
+		if l := n.log(); !l.Incomplete() || l.StartOffset() != 0 {
+			w.failf("without %s, the log starts at %d; incomplete: %v", gone, l.StartOffset(), l.Incomplete())
+		}
+		w.settle()
+		n.verify()
+		if n.crash(); n.log().Incomplete() {
+			w.failf("the log is incomplete after its repair")
+		}
+		n.verify()
+	})
+}
+
+func TestRemovedFromCompactedLog(t *testing.T) {
+	for seed := range uint64(40) {
+		if err := removedModel(t, seed); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+	}
+}
+
+// TestOldestSegmentMissing removes the first segment on some nodes. The log start may only move if
+// every replica has answered that it lacks those records.
+func TestOldestSegmentMissing(t *testing.T) {
+	f := func(name string, without int, down bool, wantStart, wantFirst kafka.Offset) {
+		t.Helper()
+		w := newWorld(t, 1, false)
+		w.run(func() {
+			w.script("a b | c", "", "", "")
+			for _, n := range w.nodes[:without] {
+				n.whileStopped(func() { w.must(n.disk.Remove(n.segments()[0])) })
+			}
+			w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[down && o.id == 3] }
+			w.settle()
+			n := w.nodes[0]
+			n.restart()
+			first, err := n.consume(n.log().StartOffset())
+			if errors.As(err, new(*storage.CorruptError)) {
+				first = kafka.NoOffset
+			}
+			if start := n.log().StartOffset(); start != wantStart || first != wantFirst {
+				w.failf("%s: the log starts at %d, and a read there finds %d (%v)", name, start, first, err)
+			}
+		})
+	}
+	f("two replicas have it", 1, false, 0, 0)
+	f("one replica has it", 2, false, 0, 0)
+	f("that one doesn't answer", 2, true, 0, kafka.NoOffset)
+	f("it was deleted everywhere", 3, false, 2, 2)
+}

@@ -1,0 +1,274 @@
+package storage
+
+// Opening a log can prove that it has lost records:
+//
+//   - It ends below its recovery point or its high watermark, or its whole directory is gone.
+//   - An index has no segment, or a segment is empty although its index is not.
+//   - The leader epoch history begins before the first segment.
+//
+// The open also removes this evidence. So it first writes an empty file as a mark, which stays
+// until the loss is repaired or accepted. Marks have the suffix .deleted. Kafka and older releases
+// therefore remove them, and can't leave one that is outdated.
+//
+// An empty segment takes the place of missing ones, and is damaged throughout. So the log start
+// offset stays where it was, readers don't skip the offsets, and a repair can copy them.
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// The marks are named after the end that the log had, and after the base offset of a segment.
+const (
+	missingEndSuffix     = ".missing-end" + deletedSuffix
+	missingSegmentSuffix = ".missing-segment" + deletedSuffix
+)
+
+// IsMissingMark reports whether a file in a log's directory says that the log lacks records.
+func IsMissingMark(name string) bool {
+	_, suffix, ok := parseSegmentName(name)
+	return ok && (suffix == missingEndSuffix || suffix == missingSegmentSuffix)
+}
+
+// Incomplete reports whether the log is known to lack records that it once had.
+func (l *Log) Incomplete() bool { return l.MissingEnd() > 0 || len(l.MissingSegments()) > 0 }
+
+// MissingEnd returns the end offset that the log once had, or 0 if it has reached that.
+func (l *Log) MissingEnd() kafka.Offset {
+	if end := l.missingEnd.Load(); end > l.EndOffset() {
+		return end
+	}
+	return 0
+}
+
+// MissingSegments returns the ranges of the missing segments above the log start offset.
+func (l *Log) MissingSegments() []Damage {
+	return slices.DeleteFunc(l.Damage(), func(d Damage) bool { return !d.Absent || d.End <= l.start.Load() })
+}
+
+// AcceptEnd forgets that the log once had a higher end offset.
+func (l *Log) AcceptEnd() error {
+	if end := l.missingEnd.Swap(0); end > 0 {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if err := errors.Join(l.unmark(end, missingEndSuffix), l.fs.SyncDir(l.path)); err != nil {
+			return l.fail(err)
+		}
+	}
+	return nil
+}
+
+// AcceptMissing gives up a missing segment, so that readers skip its offsets. If it is the first
+// one and moveStart is set, the log then starts after it.
+func (l *Log) AcceptMissing(d Damage, moveStart bool, now time.Time) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.writableLocked(); err != nil {
+		return err
+	}
+	v := l.view.Load()
+	i := v.floor(d.Segment)
+	if !slices.Contains(v.segments[i].damages(), d) {
+		return ErrChanged
+	}
+	var err error
+	if l.cuts.Add(1); i == 0 && moveStart {
+		l.advanceStartLocked(d.End)
+		l.view.Store(&view{v.segments[1:]})
+		if err = l.writeEpochs(l.path, l.EndOffset()); err == nil {
+			err = l.truncateSegmentsLocked(v.segments[:1], now)
+		}
+	}
+	l.endAbsenceLocked(v.segments[i])
+	if err = errors.Join(err, l.fs.SyncDir(l.path)); err != nil {
+		return l.fail(err)
+	}
+	return nil
+}
+
+// absent reports whether the segment stands for missing ones.
+func (s *segment) absent() bool {
+	ds := s.damages()
+	return len(ds) > 0 && ds[0].Absent
+}
+
+// endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
+func (l *Log) endAbsenceLocked(s *segment) {
+	if s.absent() {
+		s.setDamages(nil)
+		_ = l.unmark(s.base, missingSegmentSuffix) // the next start checks a mark that stays
+	}
+}
+
+func (l *Log) mark(offset kafka.Offset, suffix string) error {
+	_, err := l.sizeOrCreate(l.path + "/" + segmentName(offset, suffix))
+	if err == nil {
+		err = l.fs.SyncDir(l.path)
+	}
+	if err != nil {
+		return fmt.Errorf("mark the missing records of %v: %w", l.partition, err)
+	}
+	return nil
+}
+
+func (l *Log) unmark(offset kafka.Offset, suffix string) error {
+	l.namesDirty.Store(true)
+	return unlessNotExist(l.fs.Remove(l.path + "/" + segmentName(offset, suffix)))
+}
+
+// namedOffsets returns the offsets in the names with this suffix.
+func namedOffsets(names []string, suffix string) (offsets []kafka.Offset) {
+	for _, name := range names {
+		if offset, s, ok := parseSegmentName(name); ok && s == suffix {
+			offsets = append(offsets, offset)
+		}
+	}
+	return offsets
+}
+
+// isReplica is false for the metadata log, whose owner looks for losses, and for a move's copy.
+func (l *Log) isReplica() bool { return l.hasCheckpoints() && !l.future }
+
+// markMissingEnd compares the end of the recovered log with its checkpoints and marks.
+func (l *opening) markMissingEnd(names []string, end kafka.Offset) error {
+	marks := namedOffsets(names, missingEndSuffix)
+	had := slices.Max(append([]kafka.Offset{l.recoveryPoint, l.highWatermark}, marks...))
+	if had > end && l.isReplica() {
+		if err := l.mark(had, missingEndSuffix); err != nil {
+			return err
+		}
+		l.missingEnd.Store(had)
+	}
+	for _, o := range marks {
+		if o != l.missingEnd.Load() {
+			if err := l.unmark(o, missingEndSuffix); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// maxBatchOffsets is more offsets than a batch of an ordinary size has.
+const maxBatchOffsets = 1 << 20
+
+// findMissingSegments puts an absent segment in each place where the evidence shows one. It runs
+// before recovery, and before the orphaned indexes are removed.
+func (l *opening) findMissingSegments(names []string) error {
+	marks := namedOffsets(names, missingSegmentSuffix)
+	if l.isReplica() && len(l.segments) > 0 {
+		bases := slices.Concat(marks, l.emptiedSegments())
+		for _, name := range l.orphans {
+			base, _, _ := parseSegmentName(name)
+			bases = append(bases, base)
+		}
+		slices.Sort(bases)
+		for _, base := range slices.Compact(l.withFirstBase(bases)) {
+			if err := l.addAbsent(base, slices.Contains(marks, base)); err != nil {
+				return err
+			}
+		}
+	}
+	for _, base := range marks {
+		if !slices.ContainsFunc(l.segments, func(s *segment) bool { return s.base == base && s.absent() }) {
+			if err := l.unmark(base, missingSegmentSuffix); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// emptiedSegments returns the synced segments that are empty although their time index is not.
+func (l *opening) emptiedSegments() (bases []kafka.Offset) {
+	for _, s := range l.segments[:len(l.segments)-1] {
+		if s.size() == 0 && s.next() <= l.recoveryPoint {
+			if b, _ := l.fs.ReadFile(s.path(timeIndexSuffix), math.MaxInt32); slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
+				bases = append(bases, s.base)
+			}
+		}
+	}
+	return bases
+}
+
+// withFirstBase lets the leader epoch history decide about the ascending bases below the first
+// segment. Retention shortens the history before it deletes a segment.
+func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
+	first, history := l.segments[0].base, l.epochs.stored
+	n, _ := slices.BinarySearch(bases, first)
+	switch {
+	case len(history) == 0:
+		return bases
+	case history[0].Start >= first:
+		return bases[n:]
+	case n > 0 && bases[0] <= history[0].Start:
+		return bases
+	case l.startOffset >= history[0].Start && l.startOffset > 0: // it may lie inside a batch
+		return append([]kafka.Offset{max(l.startOffset-maxBatchOffsets, 0)}, bases...)
+	}
+	return append([]kafka.Offset{history[0].Start}, bases...)
+}
+
+// addAbsent makes an absent segment at base, unless the log doesn't lack that offset, or an absent
+// segment covers it already. Calls must ascend.
+func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
+	i := len(l.segments)
+	for i > 0 && l.segments[i-1].base >= base {
+		i--
+	}
+	exists := i < len(l.segments) && l.segments[i].base == base
+	after := l.segments[i:]
+	if exists {
+		after = after[1:]
+	}
+	if len(after) == 0 || after[0].base <= l.startOffset || exists && l.segments[i].size() > 0 {
+		return nil
+	}
+	name := l.path + "/" + segmentName(base, logSuffix)
+	if i > 0 {
+		before := l.segments[i-1]
+		end, err := l.lastBatchEnd(before)
+		if err = unlessCorrupt(err); err != nil || before.absent() && !exists {
+			return err
+		}
+		if end > base { // a restored file has these offsets
+			if exists && marked {
+				l.segments = slices.Delete(l.segments, i, i+1)
+				before.setEnd(min(l.segments[i].base, before.base+math.MaxInt32+1), before.size())
+				return l.fs.Remove(name)
+			}
+			return nil
+		}
+		before.setEnd(min(base, before.next()), before.size())
+	}
+	end := after[0].base
+	// Retention takes the age of an empty segment from its file.
+	modified, err := l.lastWritten(after[0])
+	if err == nil {
+		err = l.mark(base, missingSegmentSuffix)
+	}
+	if err == nil {
+		_, err = l.sizeOrCreate(name)
+	}
+	if err == nil {
+		err = errors.Join(l.fs.SetModTime(name, time.UnixMilli(modified)), l.fs.SyncDir(l.path))
+	}
+	if err != nil {
+		return err
+	}
+	if !exists {
+		l.segments = slices.Insert(l.segments, i, &segment{base: base, log: l.files.file(name)})
+	}
+	s := l.segments[i]
+	s.setEnd(min(end, base+math.MaxInt32+1), 0)
+	s.setDamages(damages{{First: base, End: end, Segment: base, File: name, Reason: "the segment was missing or empty at the start", Absent: true}})
+	l.found.note("segments are missing", "firstMissing", max(base, l.startOffset), "lastMissing", end-1, "dir", l.path)
+	return nil
+}
