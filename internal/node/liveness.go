@@ -30,6 +30,7 @@ func (n *Node) newLiveness() *livenessloop.Loop {
 		Followers: func(f liveness.Followers) {
 			if set := n.broker.judged.Load(); set != nil {
 				set.Judge(time.Now(), f.Silent, f.Lost)
+				set.HandOverUnreached(time.Now(), f.Unreaching, f.Since)
 			}
 		},
 		Dirs:   n.watchedDirs,

@@ -323,12 +323,21 @@ func (s *trial) proxy() {
 	}
 }
 
-// firewall rejects connections to a, which still reaches everybody.
+// firewall rejects connections to a, which still reaches everybody. It hands over, and follows.
 func (s *trial) firewall() {
 	s.boot()
 	s.create(led, "2", s.a, s.b, s.c)
+	s.create(pair, "1", s.a, s.b)
 	s.idle()
-	s.net.block(port{s.a.id, brokerListener}, time.Minute, true, errRefused)
-	s.pass(longTimeouts.Session + time.Second)
-	s.must(s.partition(led).LeaderEpoch == 0, "L6", "the leader has changed")
+	s.net.block(port{s.a.id, brokerListener}, time.Hour, true, errRefused)
+	s.pass(min(longTimeouts.Session, longTimeouts.Lag/2))
+	s.unchanged(led, pair)
+	moved := func() bool {
+		l, p := s.partition(led), s.partition(pair)
+		return l.Leader == s.b.id && len(l.ISR) == 3 && p.Leader == s.b.id && len(p.ISR) == 2
+	}
+	s.within(longTimeouts.Lag/2, "the handover", moved)
+	s.must(s.writeTo(s.b, led, -1) == 0 && !s.fenced(s.a), "L6", "the partition doesn't go on")
+	s.pass(3 * time.Minute)
+	s.must(s.partition(led).LeaderEpoch <= 9, "L6", "the leader has changed %d times", s.partition(led).LeaderEpoch)
 }

@@ -104,6 +104,7 @@ func (w *watching) tick() error {
 		b.judging = true
 		b.replicas.Judge(now, f.Silent, f.Lost)
 		b.judging = false
+		b.replicas.HandOverUnreached(now, f.Unreaching, f.Since)
 	}
 	if r.Suspects == nil {
 		return nil

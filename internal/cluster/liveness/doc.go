@@ -14,6 +14,7 @@
 //     report. It is missed after its silence, or at once if its connections have closed.
 //   - Its process has ended if, in addition, its address has refused connections for a second.
 //   - A leader may remove a follower that has sent it nothing for the follower's silence.
+//   - But if no follower fetches although they answer pings, the leader hands over instead.
 //   - A node that was paused, or that heard from nobody, collects its evidence again.
 //   - A leader can be replaced only if the controller and enough followers miss it. It knows that
 //     they don't while one of them has answered a request that it sent less than its silence ago.

@@ -101,6 +101,10 @@ type Suspect struct {
 type Followers struct {
 	Silent []kafka.BrokerID // should leave the ISRs
 	Lost   []kafka.BrokerID // have ended, and no controller is there to fence them
+	// Unreaching are silent followers that answer pings, while no follower at all fetches. The
+	// fault is then probably this broker's listener. Since is the time of the last fetch.
+	Unreaching []kafka.BrokerID
+	Since      time.Time
 }
 
 // Verdict is a change of mind, for the log and the metrics.
@@ -127,6 +131,7 @@ const (
 	DiskFull
 	DiskRecovered
 	ControllerSlow
+	Unreachable
 
 	VerdictKinds
 )
@@ -148,6 +153,7 @@ var verdicts = [VerdictKinds]struct {
 	DiskFull:           {"disk_full", "log directory is full; partitions with enough replicas on disks with room go on without it", false},
 	DiskRecovered:      {"disk_recovered", "log directory is well again", true},
 	ControllerSlow:     {"controller_slow", "metadata log is slow; resigning in favor of a voter with a faster disk", false},
+	Unreachable:        {"unreachable", "followers answer this broker, but none reaches it; check its inter-broker listener. If that lasts, it hands over its partitions", false},
 }
 
 // String returns the name for metrics.

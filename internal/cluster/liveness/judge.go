@@ -103,6 +103,7 @@ func (m *Machine) judgeNeighbors(now time.Time, alone bool) {
 // count here: a follower that can't reach its leader copies nothing, however alive it is.
 func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 	var f Followers
+	last, followers := m.lastFetch()
 	for _, l := range m.links {
 		silent := l.follower && !alone && m.silent(now, l, l.fetched)
 		// Without news from the controller, this broker may not be its leader any more.
@@ -117,17 +118,35 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 		case (l.silentFollower || l.lostFollower) && l.follower && now.Sub(l.fetched) < overdue:
 			m.say(FollowerReturned, "follower", l.ID)
 		}
-		if l.silentFollower = silent; silent {
+		unreaching := silent && now.Sub(last) >= overdue && now.Sub(l.answered) < l.Silence && l.answered.After(last)
+		if unreaching {
+			f.Unreaching, f.Since = append(f.Unreaching, l.ID), last
+		}
+		if l.silentFollower = silent; silent && (!unreaching || followers == 1) {
 			f.Silent = append(f.Silent, l.ID)
 		}
 		if l.lostFollower = lost; lost {
 			f.Lost = append(f.Lost, l.ID)
 		}
 	}
-	if !slices.Equal(f.Silent, m.followers.Silent) || !slices.Equal(f.Lost, m.followers.Lost) || f.Silent != nil && m.passed(now, m.followersAt.Add(overdue)) {
-		m.followers, m.followersAt = f, now
-		m.ready.Followers = &Followers{f.Silent, f.Lost}
+	if len(f.Unreaching) > 1 && len(m.followers.Unreaching) < 2 {
+		m.say(Unreachable, "followers", f.Unreaching, "silentFor", since(now, last))
 	}
+	changed := !slices.Equal(f.Silent, m.followers.Silent) || !slices.Equal(f.Lost, m.followers.Lost) || !slices.Equal(f.Unreaching, m.followers.Unreaching)
+	if changed || len(f.Silent)+len(f.Unreaching) > 0 && m.passed(now, m.followersAt.Add(overdue)) {
+		m.followers, m.followersAt = f, now
+		m.ready.Followers = new(f)
+	}
+}
+
+// lastFetch returns when a follower has last reached this broker, and the number of followers.
+func (m *Machine) lastFetch() (last time.Time, followers int) {
+	for _, l := range m.links {
+		if l.follower {
+			last, followers = later(last, l.fetched), followers+1
+		}
+	}
+	return last, followers
 }
 
 // judgeBrokers gives the active controller's verdicts.

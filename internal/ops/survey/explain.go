@@ -122,7 +122,7 @@ func (x *Examination) explain(id kafka.BrokerID, lagging []safety.Partition, lis
 		lines = append(lines, x.strain(leader, fmt.Sprint("Its leader, broker ", leader, ","))...)
 	}
 	if len(lines) == 0 && len(lagging) > 0 {
-		lines = append(lines, cmp.Or(x.oneLink(id, leaders), "There is no evidence for a cause. Look at the broker's log, and at the load on its disks and network."))
+		lines = append(lines, cmp.Or(x.unreachable(leaders), x.oneLink(id, leaders), "There is no evidence for a cause. Look at the broker's log, and at the load on its disks and network."))
 	}
 	if trend := x.trend(id, lagging); trend != "" {
 		lines = append(lines, trend)
@@ -175,6 +175,27 @@ func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string)
 		lines = append(lines, fmt.Sprintf("%s took %v for a trivial request: the process or the network pauses.", subject, d.Round(100*time.Millisecond)))
 	}
 	return lines
+}
+
+// unreachable recognizes a leader from which several live followers, and all that it has, lag.
+func (x *Examination) unreachable(leaders []kafka.BrokerID) string {
+	lagging := map[kafka.BrokerID]bool{}
+	for _, p := range x.Partitions {
+		if p.Leader != leaders[0] {
+			continue
+		}
+		for _, id := range p.Replicas {
+			if b, _ := x.Broker(id); id != p.Leader && slices.Contains(p.ISR, id) {
+				return ""
+			} else if id != p.Leader && b.Live && !slices.Contains(p.Adding, id) {
+				lagging[id] = true
+			}
+		}
+	}
+	if len(leaders) > 1 || len(lagging) < 2 {
+		return ""
+	}
+	return fmt.Sprintf("No follower keeps up with broker %d. Check that the other brokers can connect to its inter-broker listener.", leaders[0])
 }
 
 // oneLink recognizes a follower that lags behind one leader only, while both work with others.

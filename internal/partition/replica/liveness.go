@@ -33,6 +33,25 @@ func (s *Set) Judge(now time.Time, silent, lost []kafka.BrokerID) {
 	}
 }
 
+// HandOverUnreached hands over the partitions whose other ISR members are all among followers.
+// Those answer this broker, but no fetch has arrived since that time. It would otherwise remove
+// them from the ISRs, although they are healthy.
+//
+// It first waits for a session, because a follower that can't reach the controller either must not
+// become the leader. But it doesn't wait until they count as lagging.
+func (s *Set) HandOverUnreached(now time.Time, followers []kafka.BrokerID, since time.Time) {
+	if len(followers) == 0 || now.Sub(since) < min(s.opts.Session+time.Second, s.opts.LagMax*3/4) {
+		return
+	}
+	for _, r := range s.sorted() {
+		p, _ := r.state()
+		if p.Leader == s.opts.ID && len(p.ISR) > 1 && r.movesTo() == nil &&
+			!slices.ContainsFunc(p.ISR, func(id kafka.BrokerID) bool { return id != p.Leader && !slices.Contains(followers, id) }) {
+			r.HandOver()
+		}
+	}
+}
+
 // sorted returns the replicas in an order that the simulator can repeat.
 func (s *Set) sorted() []*Replica {
 	all := s.All()
