@@ -93,9 +93,13 @@ func RunFsck(e *tool.Env) int {
 		// The lock file is in the log directory, even if the arguments name only a partition's
 		// directory.
 		for _, dir := range []string{path, filepath.Dir(path)} {
-			if pid := tool.LockHolder(dir + "/" + storage.LockFile); pid != 0 {
+			if pid, held, _ := tool.Lock(dir + "/" + storage.LockFile); held { // the check only reads
+				holder := "another process"
+				if pid > 0 {
+					holder = fmt.Sprint("process ", pid)
+				}
 				if !p.Has(force) {
-					return fail(fmt.Errorf("process %d has %s open: stop the broker first, or use --force to check anyway, although findings may then be about files that are changing", pid, dir))
+					return fail(fmt.Errorf("%s has %s open: stop the broker first, or use --force to check anyway, although findings may then be about files that are changing", holder, dir))
 				}
 				c.Live, c.Locked[path] = true, true
 			}
