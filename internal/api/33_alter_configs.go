@@ -84,7 +84,7 @@ func (b *Broker) checkLegacy(q *kmsg.AlterConfigsRequestResource, duplicate bool
 				return err
 			}
 		}
-		return b.validBrokerConfig(props, q.ResourceName != "")
+		return b.validBrokerConfig(props, q.ResourceName)
 	case metadata.ResourceTopic, metadata.ResourceClientMetrics, metadata.ResourceGroup:
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
@@ -230,7 +231,7 @@ func (b *Broker) checkBrokerConfig(q *kmsg.IncrementalAlterConfigsRequestResourc
 			props[c.Name] = changeList(old, *c.Value, c.Op == opAppend)
 		}
 	}
-	return b.validBrokerConfig(props, q.ResourceName != "")
+	return b.validBrokerConfig(props, q.ResourceName)
 }
 
 // changeList adds the entries of change to a comma-separated list or removes them from it.
@@ -251,8 +252,14 @@ func changeList(old, change string, add bool) string {
 	return strings.Join(list, ",")
 }
 
-func (b *Broker) validBrokerConfig(props map[string]string, perBroker bool) error {
-	err := b.Config().ValidateDynamic(props, perBroker)
+func (b *Broker) validBrokerConfig(props map[string]string, name string) error {
+	perBroker := name != ""
+	validate := func(props map[string]string) error { return b.Config().ValidateDynamic(props, perBroker) }
+	err := validate(props)
+	if err != nil {
+		v := configView{image: b.Image()}
+		err = validate(controller.WithoutInherited(v.overrides(metadata.ResourceBroker, name), props, validate))
+	}
 	if err == nil && perBroker && b.CheckSecurity != nil {
 		err = b.CheckSecurity(b.Config().WithOwn(props))
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/schema"
 )
 
 // TestDynamicConfigsAreJudgedAsKafkaJudgesThem changes dynamic configs of the broker and the
@@ -64,4 +66,35 @@ func TestDynamicConfigsAreJudgedAsKafkaJudgesThem(t *testing.T) {
 	if n < 140 {
 		t.Errorf("only %d cases", n)
 	}
+}
+
+func TestInheritedBrokerConfigsDontBlockOthers(t *testing.T) {
+	c, err := config.NewBroker(config.NewProperties(map[string]string{"process.roles": "broker", "node.id": "1",
+		"controller.quorum.voters": "2@127.0.0.1:9093", "controller.listener.names": "CONTROLLER"}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	inherited := map[string]string{"log.segment.bytes": "1000", "log.message.format.version": "2.8", "auto.create.topics.enable": "false"}
+	c, _ = c.WithDynamic(inherited, inherited)
+	d := metadata.NewDelta(metadata.Empty())
+	for _, name := range []string{"", "1"} {
+		for key, value := range inherited {
+			metadatatest.Replay(t, d, &schema.ConfigRecord{ResourceType: int8(metadata.ResourceBroker), ResourceName: name, Name: key, Value: &value})
+		}
+	}
+	image, _ := d.Apply()
+	b := &Broker{ID: 1, Image: func() *metadata.Image { return image }, Config: func() *config.Broker { return c }}
+	f := func(key, value string, accepted bool) {
+		t.Helper()
+		for _, name := range []string{"", "1"} {
+			_, err := b.checkIncremental(&kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: &value}}}, false, true)
+			if (err == nil) != accepted {
+				t.Errorf("%s=%s for %q: %v", key, value, name, err)
+			}
+		}
+	}
+	f("log.retention.ms", "1000", true)
+	f("log.retention.ms", "soon", false)
+	f("log.segment.bytes", "1001", false)
 }
