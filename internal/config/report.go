@@ -324,6 +324,13 @@ func (r *Report) ignored(name string) string {
 		if b.AuthorizerClassName() == "" {
 			return "without authorizer.class.name, everyone may do everything"
 		}
+	case name == "ssl.client.auth" && text != "none":
+		uses := func(protocol string) bool {
+			return slices.ContainsFunc(b.Listeners, func(e Endpoint) bool { return e.Protocol == protocol })
+		}
+		if uses("SASL_SSL") && !uses("SSL") && r.node.text(httpListenerKey) == "" {
+			return "as in Kafka, a SASL_SSL listener asks for no certificate without listener.name.LISTENER.ssl.client.auth"
+		}
 	case k == nil:
 	case listener+mechanism != strings.ToLower(listener+mechanism):
 		return "the names of the listener and the mechanism must be in lower case"

@@ -31,7 +31,8 @@ var (
 		"javax.net.ssl.trustStore", "javax.net.ssl.trustStorePassword", "javax.net.ssl.keyStore", "javax.net.ssl.keyStorePassword",
 		"org.apache.kafka.sasl.oauthbearer.allowed.urls"}
 
-	noJVM = loss{lost: "there is no Java virtual machine"}
+	noJVM     = loss{lost: "there is no Java virtual machine"}
+	noStrimzi = loss{"Strimzi's checks of tokens don't apply", "To verify tokens, " + VerifyTokens}
 
 	// plainVariables are the variables that hold a value instead of options.
 	plainVariables = []struct {
@@ -39,6 +40,8 @@ var (
 		loss
 	}{
 		{"JMX_PORT", noJMX}, {"KAFKA_JMX_PORT", noJMX}, {"KAFKA_JMX_HOSTNAME", loss{lost: "no JMX port opens"}},
+		{"KAFKA_REST_BOOTSTRAP_SERVERS", loss{lost: "Confluent's REST proxy doesn't run beside this node"}},
+		{"OAUTH_JWKS_ENDPOINT_URI", noStrimzi}, {"OAUTH_INTROSPECTION_ENDPOINT_URI", noStrimzi},
 		{"CLASSPATH", loss{lost: noReporters}}, {"KAFKA_DEBUG", noJVM}, {"JAVA_DEBUG_PORT", noJVM}, {"DEBUG_SUSPEND_FLAG", noJVM}, {"GC_LOG_ENABLED", noJVM},
 	}
 
@@ -54,7 +57,7 @@ var (
 		{"-Dcom.sun.net.ssl.checkRevocation -Dcom.sun.security.enableCRLDP", loss{"revoked certificates are accepted", "Deny their principals with ACLs, or replace the authority." + stayOnKafka}},
 		{"-Djava.security.properties -Djava.security.manager -Djava.security.policy -Djdk.tls. -Djdk.certpath. -Dcom.redhat.fips -Dorg.bouncycastle.", noJavaSecurity},
 		{"-Dhttp.proxyHost -Dhttps.proxyHost", loss{"requests to the identity provider don't use this proxy", "Set HTTPS_PROXY or HTTP_PROXY."}},
-		{"-Doauth.", loss{"Strimzi's checks of tokens don't apply", "To verify tokens, " + VerifyTokens}},
+		{"-Doauth.", noStrimzi},
 		{"-Dlog4j -Dkafka.logs.dir", loss{lost: "log4j's files, levels and appenders don't apply; the log goes to standard output and to highwater.server.log.file"}},
 		{"-Xm -XX:MaxRAM", loss{lost: "there is no Java heap, and this doesn't limit the node's memory"}},
 		{"-D", loss{lost: "it is only read if the JAAS file refers to it"}},

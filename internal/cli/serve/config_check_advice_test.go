@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 
 // advice returns what both the refused start and `config check` say about a file.
@@ -142,5 +143,65 @@ func TestAdviceKeepsRetentionAndDirectories(t *testing.T) {
 	after, err := serverConfig(tooltest.WriteIn(t, t.TempDir(), "after", string(text)), nil)
 	if err != nil || len(removals) != 2 || after.LogRetentionMs() != -1 || after.LogDirs[0] != before.LogDirs[0] {
 		t.Errorf("%v after this advice:\n%s", err, findings)
+	}
+}
+
+// A node that is alone needs no super user if an ACL lets it register.
+func TestOwnRightsFromAnACL(t *testing.T) {
+	b := newBench(t)
+	file := b.prepare(singleFile, withACLs, "super.users=User:ANONYMOUS")
+	b.start(file, func() {
+		c, _ := serverConfig(file, nil)
+		cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[0].Port)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		req := kmsg.NewPtrCreateACLsRequest()
+		req.Creations = []kmsg.CreateACLsRequestCreation{{
+			ResourceType: kmsg.ACLResourceTypeCluster, ResourceName: "kafka-cluster", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: "User:ANONYMOUS", Host: "*", Operation: kmsg.ACLOperationClusterAction, PermissionType: kmsg.ACLPermissionTypeAllow,
+		}}
+		if resp, err := req.RequestWith(t.Context(), cl.SeedBrokers()[0]); err != nil || resp.Results[0].ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+		b.follow(file, "super.users=")
+		if _, errors, findings := b.check(file); errors > 0 {
+			t.Errorf("while the node runs:\n%s", findings)
+		}
+	})
+	if started, log := b.start(file, nil); !started {
+		t.Error(log)
+	}
+}
+
+// Without a trust store, a listener would accept the certificates of every public authority.
+func TestAdviceKeepsCertificatesChecked(t *testing.T) {
+	b := newBench(t)
+	const engine = onClient + "ssl.engine.factory.class="
+	file := b.prepare(singleFile, strings.Replace(clientTLS, "ssl.keystore", "#", 1), engine+"com.acme.Spiffe")
+	said := b.advice(file, `Set (ssl\.[\w.]+), (ssl\.[\w.]+) and (ssl\.[\w.]+) to what the plug-in enforced`)
+	b.follow(file, said[1]+"="+b.files+"/node.pem", said[2]+"="+b.files+"/ca.pem", said[3]+"=required", engine)
+	started, log := b.start(file, func() {
+		c, _ := serverConfig(file, nil)
+		for store, want := range map[string]bool{"": false, b.files + "/node.pem": true} {
+			settings, err := tlsconf.Load(func(key string) string {
+				return map[string]string{"ssl.keystore.location": store, "ssl.truststore.location": b.files + "/ca.pem"}[key]
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[1].Port)), kgo.DialTLSConfig(settings.Client("h")), kgo.RequestRetries(0))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := cl.Ping(t.Context()); (err == nil) != want {
+				t.Errorf("with the key store %q: %v", store, err)
+			}
+			cl.Close()
+		}
+	})
+	if !started {
+		t.Error(log)
 	}
 }
