@@ -118,7 +118,9 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 		case (l.silentFollower || l.lostFollower) && l.follower && now.Sub(l.fetched) < overdue:
 			m.say(FollowerReturned, "follower", l.ID)
 		}
-		unreaching := silent && now.Sub(last) >= overdue && now.Sub(l.answered) < l.Silence && l.answered.After(last)
+		// Followers that have lost this broker together fall silent one after the other.
+		together := now.Sub(last) >= overdue || last.Sub(l.fetched) < overdue
+		unreaching := silent && together && now.Sub(l.answered) < l.Silence && l.answered.After(last)
 		if unreaching {
 			f.Unreaching, f.Since = append(f.Unreaching, l.ID), last
 		}
