@@ -93,7 +93,7 @@ func (n *Node) autoCreated(name string, err error) {
 	}
 	more := []any{"topic", name, "error", err}
 	if key := replicationKeys[name]; key != "" && strings.Contains(strings.ToLower(err.Error()), "replication factor") {
-		more = append(more, "fix", "start enough brokers, or lower "+key+" on all nodes")
+		more = append(more, "fix", "start enough brokers, or lower "+key+" on all nodes; the topic keeps that factor when brokers join, so with 1 a lost disk loses its records")
 	}
 	n.log.Warn("could not create topic for clients", more...)
 }

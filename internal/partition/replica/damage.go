@@ -232,6 +232,17 @@ func (s *Set) Dispensable(p kafka.TopicPartition) (kafka.BrokerID, bool) {
 	return state.Leader, ok && s.replaceable(&state) && !slices.Contains(state.ELR, s.opts.ID)
 }
 
+// UnderMinISR returns a partition's leader, and whether its ISR is too small to commit records.
+func (s *Set) UnderMinISR(p kafka.TopicPartition) (kafka.BrokerID, bool) {
+	image := s.Image()
+	t := image.Topic(p.Topic)
+	if t == nil {
+		return kafka.NoBroker, false
+	}
+	state, _ := t.Partition(p.Partition)
+	return state.Leader, len(state.ISR) < min(s.opts.Config(image, p.Topic).MinISR, len(state.Replicas))
+}
+
 // Reopen calls mend, and then takes the log that d has refused into service. It returns
 // storage.ErrChanged instead if the log is no longer that of a replica of the topic with this id.
 func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, mend func() error) (storage.Recovery, error) {

@@ -35,10 +35,22 @@ func (r *Repairer) stepRefused(d *storage.Dir) {
 		err := r.repairRefused(j, d, p, config)
 		if j.tried = r.o.Now(); !passing(err) && !j.warned && j.pause == maxPause {
 			j.warned = true
-			r.o.Log.Warn("could not repair offline log yet; retrying", "partition", p, "error", err,
-				"fix", "if other replicas have the records but have not committed them, lower min.insync.replicas for a moment; otherwise follow the advice in the error that took the log offline")
+			r.o.Log.Warn("could not repair offline log yet; retrying", "partition", p, "error", err, "fix", r.adviceFor(p))
 		}
 	}
+}
+
+// adviceFor says what may help a refused log. A change of min.insync.replicas makes the controller
+// forget the eligible replicas, so a partition without a leader would stay offline.
+func (r *Repairer) adviceFor(tp kafka.TopicPartition) string {
+	const otherwise = "follow the advice in the error that took the log offline"
+	switch leader, starved := r.o.Replicas.UnderMinISR(tp); {
+	case leader == kafka.NoBroker:
+		return "start the partition's other brokers, and don't change min.insync.replicas while it has no leader; highwater doctor says why"
+	case starved:
+		return "the other replicas can't commit the records; lower min.insync.replicas of the topic, and restore it when all replicas are in sync. If that doesn't help, " + otherwise
+	}
+	return otherwise
 }
 
 func (r *Repairer) repairRefused(j *refusal, d *storage.Dir, p kafka.TopicPartition, config storage.Config) (err error) {

@@ -510,3 +510,19 @@ func TestSourceHidesBatch(t *testing.T) {
 	f("before the damage", 0, 2, "aside")
 	f("before the damage, and a good source", 0, 1, "repaired")
 }
+
+// A change of min.insync.replicas would keep a partition without a leader offline. And it is of no
+// use if enough replicas are in sync.
+func TestAdviceToLowerMinISR(t *testing.T) {
+	f := func(want bool, isr ...int32) {
+		t.Helper()
+		w := newWorld(t, 1, false)
+		w.setISR(isr...)
+		if got := w.nodes[0].repairer.adviceFor(partition); strings.Contains(got, "lower min.insync.replicas") != want {
+			t.Errorf("with the ISR %v: %s", isr, got)
+		}
+	}
+	f(true, 2)
+	f(false, 2, 3)
+	f(false)
+}

@@ -83,7 +83,9 @@ func newWorld(t testing.TB, seed uint64, compact bool) *world {
 // setISR changes the partition's ISR. Its first member leads.
 func (w *world) setISR(isr ...int32) {
 	delta, p := metadatatest.NewDelta(w.t), metadatatest.Partition(1, 0, 1, 2, 3)
-	p.Leader, p.ISR = isr[0], isr
+	if p.Leader, p.ISR = -1, isr; len(isr) > 0 {
+		p.Leader = isr[0]
+	}
 	metadatatest.Replay(w.t, delta, metadatatest.Topic(1, partition.Topic), p)
 	w.image, _ = delta.Apply()
 	for _, n := range w.nodes {
@@ -132,7 +134,7 @@ func (n *node) start() {
 	o := replicatest.Options(n.t, n.id)
 	o.Dirs = []*replica.Dir{{Dir: n.dir, Name: "/d", ID: metadatatest.Directory}}
 	o.Config = func(*metadata.Image, string) replica.TopicConfig {
-		return replica.TopicConfig{Log: n.config, MinISR: 1}
+		return replica.TopicConfig{Log: n.config, MinISR: 2}
 	}
 	o.Note = func(msg string, _ kafka.TopicPartition, err error) { fmt.Fprintln(&n.output, "node", n.id, msg, err) }
 	set := replica.NewSet(o)
