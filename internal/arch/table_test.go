@@ -187,7 +187,7 @@ var outside = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kadm":       {},
 	"github.com/dlclark/regexp2/v2":           {"internal/mirror"},
 	"github.com/prometheus/client_golang":     {"internal/ops"},
-	"github.com/tidwall/btree":                {"internal/metadata", "internal/security/auth", "internal/cluster/controller", "internal/coordinator"},
+	"github.com/tidwall/btree":                {"internal/metadata"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/ops"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/client", "internal/cli/traffic", "internal/cli/serve", "internal/mirror/mirrorloop"},
 	"github.com/anishathalye/porcupine":       {"internal/sim"},

@@ -87,3 +87,18 @@ func BenchmarkWrite(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkLookup finds a partition by the name and by the ID of its topic, among 10,000 topics.
+func BenchmarkLookup(b *testing.B) {
+	d := NewDelta(Empty())
+	for i, v := range record1M(b, 10_000, 10) {
+		if err := d.ReplayBytes(Provenance{Offset: int64(i)}, v); err != nil {
+			b.Fatal(err)
+		}
+	}
+	img, _ := d.Apply()
+	b.ReportAllocs()
+	for b.Loop() {
+		img.TopicByID(img.Topic("topic-005000").ID).Partition(5)
+	}
+}

@@ -31,7 +31,7 @@ const (
 
 // Judge replaces the evidence against brokers. The next Tick acts on it.
 func (c *Controller) Judge(s liveness.Suspects) {
-	c.heart.brokers.Scan(func(id kafka.BrokerID, p *pulse) bool {
+	for id, p := range c.heart.brokers { // any order
 		was := p.suspect
 		p.suspect, p.judged = liveness.Suspect{}, s.At
 		// A heartbeat that has arrived since then overrules the list.
@@ -45,8 +45,7 @@ func (c *Controller) Judge(s liveness.Suspects) {
 			c.awayUntil(id, s.At)
 			c.absences[id] = absences{c.absences[id].count + 1, s.At}
 		}
-		return true
-	})
+	}
 	c.heart.setDisks(s.Disks)
 	c.periodic.judge = overdue
 }

@@ -8,13 +8,12 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/schema"
-	"github.com/tidwall/btree"
 )
 
 // heartbeats tracks the heartbeats that this controller has received from each broker. This state
 // is not in the log, so a new controller measures every session from its own start.
 type heartbeats struct {
-	brokers btree.Map[kafka.BrokerID, *pulse]
+	brokers map[kafka.BrokerID]*pulse
 	timeout time.Duration // of a session
 }
 
@@ -54,9 +53,9 @@ type pulse struct {
 }
 
 func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time.Time) {
-	h.timeout = timeout
+	h.brokers, h.timeout = map[kafka.BrokerID]*pulse{}, timeout
 	for b := range base.Brokers() {
-		h.brokers.Set(b.ID, &pulse{last: now, epoch: b.Epoch, session: !b.Fenced, presumed: true, offset: -1, recorded: kafka.Offset(b.Epoch), shutdown: -1})
+		h.brokers[b.ID] = &pulse{last: now, epoch: b.Epoch, session: !b.Fenced, presumed: true, offset: -1, recorded: kafka.Offset(b.Epoch), shutdown: -1}
 		if b.Fenced { // its first heartbeat would show that it is starting
 			h.get(b.ID).awaitedUntil = now.Add(firstHeartbeat)
 		}
@@ -77,9 +76,9 @@ func (h *heartbeats) replay(at kafka.Offset, r schema.Record, now time.Time) {
 		if r.Fenced {
 			h.await(p, now)
 		}
-		h.brokers.Set(id, p)
+		h.brokers[id] = p
 	case *schema.UnregisterBrokerRecord:
-		h.brokers.Delete(kafka.BrokerID(r.BrokerID))
+		delete(h.brokers, kafka.BrokerID(r.BrokerID))
 	case *schema.BrokerRegistrationChangeRecord:
 		h.fenced(r.BrokerID, r.Fenced == 1)
 		if p := h.get(kafka.BrokerID(r.BrokerID)); p != nil && r.Fenced == -1 {
@@ -97,8 +96,7 @@ func (h *heartbeats) fenced(id int32, yes bool) {
 }
 
 func (h *heartbeats) get(id kafka.BrokerID) *pulse {
-	p, _ := h.brokers.Get(id)
-	return p
+	return h.brokers[id]
 }
 
 // await makes unclean elections wait for a fenced broker that is alive. A broker that keeps
@@ -123,14 +121,13 @@ func (h *heartbeats) reviving(id kafka.BrokerID, p *metadata.Partition) bool {
 
 // dropSlowStarts ends the waits whose time is up, and reports whether there were any.
 func (h *heartbeats) dropSlowStarts(now time.Time) (dropped bool) {
-	h.brokers.Scan(func(_ kafka.BrokerID, p *pulse) bool {
+	for _, p := range h.brokers { // any order
 		for _, until := range []*time.Time{&p.awaitedUntil, &p.revivingUntil} {
 			if !until.IsZero() && until.Before(now) {
 				*until, dropped = time.Time{}, true
 			}
 		}
-		return true
-	})
+	}
 	return dropped
 }
 

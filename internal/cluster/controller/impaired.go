@@ -20,10 +20,9 @@ import (
 
 // setDisks replaces the descriptions of the brokers' directories.
 func (h *heartbeats) setDisks(all []liveness.Disks) {
-	h.brokers.Scan(func(_ kafka.BrokerID, p *pulse) bool {
+	for _, p := range h.brokers { // any order
 		p.disks = liveness.Disks{}
-		return true
-	})
+	}
 	for _, d := range all {
 		if p := h.get(d.Broker); p != nil && p.epoch == d.Epoch {
 			p.disks = d
