@@ -57,6 +57,7 @@ nightly: ## all campaigns below; takes hours, and needs root
 	$(MAKE) -k -j1 $(campaigns)
 
 ## Campaigns:
+# -seed 0 draws a new seed. The tiers above use fixed ones, so that they repeat.
 long := go test -tags integration,system -count=1 -timeout 3h -v
 
 seeds: ## 20,000 seeds of the simulator; about two hours of CPU
@@ -71,42 +72,42 @@ rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./internal/sim -run 'Rot$$' -seeds 5000
 	$(long) ./internal/sim -run 'TestSlowDisks' -seeds 1000
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
-	$(long) ./test/chaos -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
+	$(long) ./test/chaos -seed 0 -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
-	$(long) ./test/chaos -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
+	$(long) ./test/chaos -seed 0 -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
-	$(long) ./test/takeover -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
+	$(long) ./test/takeover -seed 0 -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
 
 history: ## groups and transactions under 684 faults, and Kafka as a control; about an hour
-	for run in 1 2 3 4; do $(long) ./test/chaos -run 'TestHistory$$' -faults 171 || exit; done
-	$(long) ./test/chaos -run 'TestHistory$$' -faults 24 -broker kafka
+	for run in 1 2 3 4; do $(long) ./test/chaos -seed 0 -run 'TestHistory$$' -faults 171 || exit; done
+	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -faults 24 -broker kafka
 
 faults: ## the same with 22 faults of each of the 17 kinds, and one of each for Kafka; half an hour
-	for run in 1 2; do $(long) ./test/chaos -run 'TestHistory$$' -each-fault 11 || exit; done
-	$(long) ./test/chaos -run 'TestHistory$$' -each-fault 1 -broker kafka
+	for run in 1 2; do $(long) ./test/chaos -seed 0 -run 'TestHistory$$' -each-fault 11 || exit; done
+	$(long) ./test/chaos -seed 0 -run 'TestHistory$$' -each-fault 1 -broker kafka
 
 failover: ## times the answer to silent and killed nodes, next to Kafka, and how clients follow; 20 minutes
-	$(long) ./test/chaos -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
-	$(long) ./test/chaos -run 'TestSilentClients$$' -silent-clients 10
+	$(long) ./test/chaos -seed 0 -run 'TestFailover$$' -failovers 10 -kafka-failovers 3 $(ARGS)
+	$(long) ./test/chaos -seed 0 -run 'TestSilentClients$$' -silent-clients 10
 
 calm: ## no leader may change under CPU load, packet loss and short pauses; half an hour
-	$(long) ./test/chaos -run 'TestCalm$$' -calm 30m $(ARGS)
+	$(long) ./test/chaos -seed 0 -run 'TestCalm$$' -calm 30m $(ARGS)
 
 mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kafka 3.9; compaction of all its directories
-	$(long) ./test/chaos -run Mixed -mixtures
-	$(long) ./test/takeover -run Compact -compact-all
+	$(long) ./test/chaos -seed 0 -run Mixed -mixtures
+	$(long) ./test/takeover -seed 0 -run Compact -compact-all
 
 mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consumers and back; ten minutes
-	$(long) ./test/mirror -run Interchange -replacements 10
-	$(long) ./test/mirror -run Kills -kills 100
-	$(long) ./test/mirror -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
-	$(long) ./test/mirror -run Memory -parallel 1 -backlog 4096
+	$(long) ./test/mirror -seed 0 -run Interchange -replacements 10
+	$(long) ./test/mirror -seed 0 -run Kills -kills 100
+	$(long) ./test/mirror -seed 0 -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60
+	$(long) ./test/mirror -seed 0 -run Memory -parallel 1 -backlog 4096
 
 migration: ## from ZooKeeper: Kafka 3.6, the ways back, failures, 12 interruptions, and the time of the copy
 	test/peer/archive 3.6.0
-	$(long) ./test/migration -run 'TestMigration$$' -kafka 3.6.0
-	$(long) ./test/migration -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
+	$(long) ./test/migration -seed 0 -run 'TestMigration$$' -kafka 3.6.0
+	$(long) ./test/migration -seed 0 -run 'WayBack|Obstacles|Interruptions|CopyTime' -interruptions 12 -topics 5000
 
 guides: ## failures and growth next to the real Kafka; OLDER=binary upgrades from another version
 	$(long) ./test/guides -kafka -older='$(abspath $(OLDER))'

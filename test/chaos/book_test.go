@@ -26,7 +26,7 @@ import (
 
 var (
 	brokerFlag = flag.String("broker", "highwater", "who is tried: highwater or kafka")
-	seed       = flag.Uint64("seed", 0, "for the moments of the kills; 0: a new one")
+	seed       = flag.Uint64("seed", 1, "for the moments of the kills; 0: a new one")
 	serveIn    = flag.Duration("serve", 0, "how soon a started node must acknowledge a record; 0: 8s, Kafka 60s")
 )
 

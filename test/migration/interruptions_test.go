@@ -14,7 +14,7 @@ import (
 
 var (
 	interruptions = flag.Int("interruptions", 4, "how often TestInterruptions interrupts a migration")
-	seed          = flag.Uint64("seed", 0, "for the kinds and moments of the interruptions; 0: a new one")
+	seed          = flag.Uint64("seed", 1, "for the kinds and moments of the interruptions; 0: a new one")
 )
 
 // interruption is something that happens in the middle of a move.

@@ -19,7 +19,7 @@ import (
 
 var (
 	mirrorFlag = flag.String("mirror", string(peer.Highwater), "the MirrorMaker to test: highwater or kafka")
-	seed       = flag.Uint64("seed", 0, "the seed of the random choices; 0: a new one")
+	seed       = flag.Uint64("seed", 1, "the seed of the random choices; 0: a new one")
 	patience   = flag.Duration("patience", 3*time.Minute, "how long a test waits for one step")
 )
 

@@ -3,6 +3,7 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,7 +25,7 @@ import (
 )
 
 var (
-	seedFlag   = flag.Uint64("seed", 0, "of the random directories; 0: a new one")
+	seedFlag   = flag.Uint64("seed", 1, "of the random choices; 0: a new one")
 	roundsFlag = flag.Int("rounds", 1, "how many random directories, two at a time")
 )
 
@@ -325,14 +326,13 @@ func at(s stamp) int64 {
 	return -1
 }
 
+func chooseSeed() uint64 { return cmp.Or(*seedFlag, rand.Uint64()) }
+
 // TestRandom makes Kafka and Highwater write to the same directory in turn. Each turn has a random
 // load and ends with a clean stop or with a kill during the load. After every start, the node
 // should find everything that the other one acknowledged.
 func TestRandom(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	seed := chooseSeed()
 	for round := range *roundsFlag {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			t.Parallel()
