@@ -37,6 +37,9 @@ func (s *Server) rebound(r *http.Request) bool {
 	if s.opts.Open || len(s.opts.Users) > 0 || r.Host == "" { // browsers always name a host
 		return false
 	}
+	if r.URL.Path == metricsPath && fromPrometheus(r) {
+		return false
+	}
 	var names []string
 	if s.opts.Hosts != nil {
 		names = s.opts.Hosts()
@@ -46,4 +49,10 @@ func (s *Server) rebound(r *http.Request) bool {
 	}
 	_, known := KnownHost(r, names)
 	return !known
+}
+
+// fromPrometheus recognizes a scrape. A page can't imitate one: the browser sets Accept-Encoding
+// itself (the Fetch standard forbids the header), and never to gzip alone.
+func fromPrometheus(r *http.Request) bool {
+	return r.Header.Get("X-Prometheus-Scrape-Timeout-Seconds") != "" && r.Header.Get("Accept-Encoding") == "gzip"
 }

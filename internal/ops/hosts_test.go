@@ -29,3 +29,22 @@ func TestHostNames(t *testing.T) {
 	s.opts.Users = map[string]string{"a": "sesame"} // the refusal's advice
 	f("other.test", 200)
 }
+
+// Prometheus may scrape through a proxy that passes its own name on.
+func TestScrapeUnderAnyName(t *testing.T) {
+	s := &Server{opts: options(), working: make(chan struct{}, 1)}
+	f := func(path, timeout, encodings string, want int) {
+		t.Helper()
+		r, w := httptest.NewRequest("GET", "http://kafka.monitoring.svc"+path, nil), httptest.NewRecorder()
+		r.Header.Set("X-Prometheus-Scrape-Timeout-Seconds", timeout)
+		r.Header.Set("Accept-Encoding", encodings)
+		if s.handle(w, r); w.Code != want {
+			t.Errorf("%s with %q and %q: got %d, want %d", path, timeout, encodings, w.Code, want)
+		}
+	}
+	f("/metrics", "10", "gzip", 200)
+	f("/metrics", "", "gzip", 403)
+	f("/health", "10", "gzip", 403)
+	f("/metrics", "10", "gzip, deflate", 403) // a page can add the first header
+	f("/metrics", "10", "identity", 403)      // and a Range
+}
