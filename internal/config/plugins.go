@@ -18,7 +18,7 @@ const (
 	insteadOfPlainCheck = "Without it, PLAIN accepts exactly the user_NAME options of the JAAS entry. " +
 		"Delete old and placeholder users there, and add the real ones or move them to SCRAM, before you remove the key."
 	insteadOfScramCheck = "Without it, SCRAM accepts exactly the users in the cluster's metadata. " +
-		"Review them with kafka-configs --describe --entity-type users before you remove the key."
+		"Review them with kafka-configs --describe --entity-type users, and delete those that the plug-in shut out, before you remove the key."
 	insteadOfLogin = "Without it, the login uses the password or keytab of the JAAS entry. For OAUTHBEARER, set sasl.login.callback.handler.class=" +
 		oauthPackage + "OAuthBearerLoginCallbackHandler and sasl.oauthbearer.token.endpoint.url in its place."
 	insteadOfAssignor = "Name only Kafka's own assignors. Groups that used the plug-in then get other assignments."
@@ -30,7 +30,7 @@ var insteadOf = map[string]string{
 	"principal.builder.class": "Without it, users get other names, so ACLs that deny, quotas and super.users may miss them or meet others. " +
 		"Produce the same names with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules before you remove the key.",
 	"ssl.engine.factory.class": "Without it, only the ssl.* keys apply, and without a trust store every public authority is trusted. " +
-		"Set ssl.keystore.location, ssl.truststore.location and ssl.client.auth to what the plug-in enforced before you remove the key.",
+		"Set ssl.keystore.location, ssl.truststore.location and, for a listener, ssl.client.auth to what the plug-in enforced before you remove the key.",
 	"create.topic.policy.class.name": "Without it, everyone who may create a topic can choose any settings. " +
 		"Limit Create with ACLs, and set auto.create.topics.enable=false, before you remove the key.",
 	"alter.config.policy.class.name": "Without it, everyone who may alter configs can set any value, also a retention that deletes records. " +
@@ -66,11 +66,12 @@ func InsteadOfPlugin(key, mechanism string) string {
 		case strings.HasPrefix(mechanism, "SCRAM-"):
 			text = insteadOfScramCheck
 		case mechanism == "GSSAPI":
-			text = "Without it, GSSAPI accepts every principal that sasl.kerberos.principal.to.local.rules matches. Narrow the rules before you remove the key."
+			text = "Without it, GSSAPI accepts every principal that sasl.kerberos.principal.to.local.rules matches. " +
+				"Narrow the rules, and leave out DEFAULT, which matches the whole realm, before you remove the key."
 		}
 	}
-	if text == "" {
-		return ""
+	if text == "" || key == "ssl.engine.factory.class" { // a tool gets this advice too
+		return text
 	}
 	return text + stayOnKafka
 }

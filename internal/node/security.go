@@ -208,20 +208,9 @@ func betweenNodes(c *config.Broker, listener string) bool {
 	return betweenBrokers(c, listener) || slices.Contains(c.ControllerListenerNames, listener)
 }
 
-const engineKey = "ssl.engine.factory.class"
-
-// loadTLS is tlsconf.Load, with the advice that a server needs if it had a plug-in.
-func loadTLS(get func(string) string) (*tlsconf.Settings, error) {
-	if class := get(engineKey); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
-		return nil, &config.Error{Class: config.ConfigException, Key: engineKey, Text: fmt.Sprintf(
-			"%s: the class %s is not supported, because Java plug-ins cannot be loaded. %s", engineKey, class, config.InsteadOfPlugin(engineKey, ""))}
-	}
-	return tlsconf.Load(get)
-}
-
 func readStores(c *config.Broker, listener string) (st stores, err error) {
 	get := c.Security(listener, "")
-	if st.Settings, err = loadTLS(get); err != nil {
+	if st.Settings, err = tlsconf.Load(get); err != nil {
 		return st, err
 	}
 	if !listens(c, listener) {

@@ -154,8 +154,8 @@ func (v *validation) checkStores(listener string) {
 
 // engineKey returns the key with the TLS plug-in if that is the cause of an error, or else "".
 func (v *validation) engineKey(listener string, err error) string {
-	if e, ok := errors.AsType[*config.Error](err); ok && e.Key == engineKey {
-		return v.c.SecurityKey(listener, "", engineKey)
+	if e, ok := errors.AsType[*config.Error](err); ok && e.Key == tlsconf.EngineKey {
+		return v.c.SecurityKey(listener, "", e.Key)
 	}
 	return ""
 }
@@ -229,7 +229,7 @@ func (v *validation) checkHTTP() {
 	name := c.HighwaterConsoleListenerName()
 	if c.IsBroker && name != "" && !slices.ContainsFunc(c.AdvertisedBroker, func(e config.Endpoint) bool { return strings.EqualFold(e.Listener, name) }) {
 		v.invalid("highwater.console.listener.name", "this broker has no listener "+name+" for clients",
-			"Name the one of advertised.listeners whose logins the console should ask for. Without the key, it uses the most protected one.")
+			"Name one of advertised.listeners with logins, because the console asks for no others. Without the key, it uses the most protected one.")
 	}
 	if h, _ := c.HTTP(); h != nil && h.TLS { // package config reports the error
 		if _, err := readHTTPStores(h); err != nil {
@@ -239,7 +239,7 @@ func (v *validation) checkHTTP() {
 }
 
 func readHTTPStores(h *config.HTTP) (*tlsconf.Settings, error) {
-	settings, err := loadTLS(h.Security)
+	settings, err := tlsconf.Load(h.Security)
 	if err == nil {
 		_, err = settings.Server(h.Security("ssl.client.auth"), "DEFAULT")
 	}

@@ -3,9 +3,11 @@ package serve
 import (
 	"context"
 	"crypto"
+	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/base64"
 	"fmt"
 	"os"
@@ -19,9 +21,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/security/tlsconf"
+	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
 // advice returns what both the refused start and `config check` say about a file.
@@ -47,23 +51,48 @@ func (b *bench) follow(file string, lines ...string) {
 	}
 }
 
+// remove takes a key out of a file.
+func (b *bench) remove(file, key string) {
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(file, []byte(strings.ReplaceAll(string(text), "\n"+key+"=", "\n#")), 0o600)
+	}
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// ask sends a request to a running node's first listener, or with a login to its second one.
+func (b *bench) ask(file string, req kmsg.Request, login ...kgo.Opt) (kmsg.Response, error) {
+	c, _ := serverConfig(file, nil)
+	cl, err := kgo.NewClient(append(login, kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[len(login)].Port)), kgo.RequestRetries(0))...)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
+	defer cancel()
+	return cl.SeedBrokers()[0].Request(ctx, req)
+}
+
 // createsTopic starts a node, and reports for each login whether it can create a topic.
-func (b *bench) createsTopic(file string, logins ...sasl.Mechanism) (created []bool) {
+func (b *bench) createsTopic(file string, logins ...sasl.Mechanism) []bool {
+	b.t.Helper()
+	var clients []kgo.Opt
+	for _, login := range logins {
+		clients = append(clients, kgo.SASL(login))
+	}
+	return b.createsTopicAs(file, clients...)
+}
+
+func (b *bench) createsTopicAs(file string, logins ...kgo.Opt) (created []bool) {
 	b.t.Helper()
 	started, log := b.start(file, func() {
-		c, _ := serverConfig(file, nil)
 		for i, login := range logins {
-			cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[1].Port)), kgo.SASL(login), kgo.RequestRetries(0))
-			if err != nil {
-				b.t.Fatal(err)
-			}
-			ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
 			req := kmsg.NewPtrCreateTopicsRequest()
 			req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: fmt.Sprint("t", i), NumPartitions: 1, ReplicationFactor: 1}}
-			resp, err := req.RequestWith(ctx, cl.SeedBrokers()[0])
-			created = append(created, err == nil && resp.Topics[0].ErrorCode == 0)
-			cancel()
-			cl.Close()
+			resp, err := b.ask(file, req, login)
+			created = append(created, err == nil && resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode == 0)
 		}
 	})
 	if !started {
@@ -129,6 +158,62 @@ func TestAdviceEndsPlaceholderPasswords(t *testing.T) {
 	}
 }
 
+// A handler may have shut out users that are still in the metadata.
+func TestAdviceEndsForgottenScramUsers(t *testing.T) {
+	b := newBench(t)
+	const handler, sha512, iterations = onClient + "scram-sha-512.sasl.server.callback.handler.class", 2, 4096
+	file := b.prepare(singleFile)
+	alter := func(req *kmsg.AlterUserSCRAMCredentialsRequest) {
+		if resp, err := b.ask(file, req); err != nil || resp.(*kmsg.AlterUserSCRAMCredentialsResponse).Results[0].ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+	}
+	b.start(file, func() {
+		salted, _ := pbkdf2.Key(crypto.SHA512.New, "hunter2", []byte("salt"), iterations, crypto.SHA512.Size())
+		for _, name := range []string{"gone", "ann"} {
+			alter(&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+				{Name: name, Mechanism: sha512, Iterations: iterations, Salt: []byte("salt"), SaltedPassword: salted}}})
+		}
+	})
+	b.follow(file, handler+"=com.acme.Directory")
+	b.advice(file, "Review them with kafka-configs --describe --entity-type users, and delete")
+	b.remove(file, handler)
+	b.start(file, func() { // in place of the Kafka that runs until the key is removed
+		alter(&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "gone", Mechanism: sha512}}})
+	})
+	got := b.createsTopic(file, scram.Auth{User: "gone", Pass: "hunter2"}.AsSha512Mechanism(), scram.Auth{User: "ann", Pass: "hunter2"}.AsSha512Mechanism())
+	if got[0] || !got[1] {
+		t.Errorf("the deleted and the real user are accepted: %v", got)
+	}
+}
+
+// The plug-in made the user ann of the certificate CN=ann.
+func TestAdviceKeepsNamesOfUsers(t *testing.T) {
+	b, ca := newBench(t), tlstest.Authority(t, "users")
+	const builder = onClient + "principal.builder.class"
+	file := b.prepare(singleFile, clientTLS, "ssl.client.auth=required", "ssl.truststore.location="+ca.File, builder+"=com.acme.CommonName",
+		withACLs, "super.users=User:ANONYMOUS;User:ann")
+	b.follow(file, b.advice(file, `Produce the same names with (ssl[\w.]+)`)[1]+"=RULE:^CN=(.*)$/$1/")
+	b.remove(file, builder)
+	as := func(name string) kgo.Opt {
+		user := ca.Issue(t, name)
+		pair, err := tls.X509KeyPair([]byte(user.CertPEM), []byte(user.KeyPEM))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return kgo.DialTLSConfig(&tls.Config{Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true})
+	}
+	if got := b.createsTopicAs(file, as("bob"), as("ann")); got[0] || !got[1] {
+		t.Errorf("a user without ACLs and a super user may create a topic: %v", got)
+	}
+}
+
+// The console must not end up on a listener without logins, where it asks for none.
+func TestAdviceKeepsTheConsoleClosed(t *testing.T) {
+	b := newBench(t)
+	b.advice(b.prepare(singleFile, "highwater.console.listener.name=OTHER"), "Name one of advertised.listeners with logins")
+}
+
 // Of two keys for one setting, only the ignored one can go without a change to the records.
 func TestAdviceKeepsRetentionAndDirectories(t *testing.T) {
 	b := newBench(t)
@@ -180,7 +265,7 @@ func TestAdviceKeepsCertificatesChecked(t *testing.T) {
 	b := newBench(t)
 	const engine = onClient + "ssl.engine.factory.class="
 	file := b.prepare(singleFile, strings.Replace(clientTLS, "ssl.keystore", "#", 1), engine+"com.acme.Spiffe")
-	said := b.advice(file, `Set (ssl\.[\w.]+), (ssl\.[\w.]+) and (ssl\.[\w.]+) to what the plug-in enforced`)
+	said := b.advice(file, `Set (ssl\.[\w.]+), (ssl\.[\w.]+) and, for a listener, (ssl\.[\w.]+) to what the plug-in enforced`)
 	b.follow(file, said[1]+"="+b.files+"/node.pem", said[2]+"="+b.files+"/ca.pem", said[3]+"=required", engine)
 	started, log := b.start(file, func() {
 		c, _ := serverConfig(file, nil)

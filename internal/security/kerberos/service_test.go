@@ -20,6 +20,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
+
+	"github.com/highwater/highwater/internal/config"
 )
 
 // TestService issues tickets itself, to cover those that a KDC wouldn't. test/security uses a real
@@ -91,6 +93,16 @@ func TestService(t *testing.T) {
 	f(conversation("HOME", "mail/host", 0), `the ticket for "mail/host" is invalid`)
 	f(conversation("HOME", "kafka/host", -time.Hour), "clock skew")
 	f(conversation("HOME", "kafka/host", time.Hour), "check the clocks")
+
+	// This follows the advice for a callback handler that let only some of the realm's users in.
+	if advice := config.InsteadOfPlugin("sasl.server.callback.handler.class", "GSSAPI"); !strings.Contains(advice, "Narrow the rules, and leave out DEFAULT") {
+		t.Errorf("DEFAULT would let the whole realm in: %s", advice)
+	}
+	for user, want := range map[string]string{"ann": "&{User:ann false", "bob": `no rule matches "ann@HOME"`} {
+		service, err = NewService(login, []string{"RULE:[1:$1@$0](" + user + "@HOME)s/@.*//"})
+		must(err)
+		f(conversation("HOME", "kafka/host", 0), want)
+	}
 
 	login.Principal = "kafka/other@HOME"
 	if _, err := NewService(login, nil); err == nil || !strings.Contains(err.Error(), "has no key for kafka/other@HOME") {

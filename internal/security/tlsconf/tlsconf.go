@@ -8,7 +8,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/highwater/highwater/internal/config"
 )
+
+// EngineKey names a plug-in that replaces all other settings. Load refuses one.
+const EngineKey = "ssl.engine.factory.class"
 
 // Settings contains the parsed ssl.* properties. It is immutable.
 type Settings struct {
@@ -32,10 +37,9 @@ type Settings struct {
 // Load reads the properties and their stores. get must return the value of a property, or "" if it
 // is not set and has no default.
 func Load(get func(key string) string) (*Settings, error) {
-	if class := get("ssl.engine.factory.class"); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
-		return nil, fmt.Errorf("ssl.engine.factory.class: the class %s is not supported, because Java plug-ins cannot be loaded; "+
-			"set the ssl.keystore.* and ssl.truststore.* keys, and then remove this key. The class's own checks of certificates end with that, "+
-			"and without a trust store every public authority is trusted", class)
+	if class := get(EngineKey); class != "" && class != "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory" {
+		return nil, &config.Error{Class: config.ConfigException, Key: EngineKey, Text: fmt.Sprintf(
+			"%s: the class %s is not supported, because Java plug-ins cannot be loaded. %s", EngineKey, class, config.InsteadOfPlugin(EngineKey, ""))}
 	}
 	for _, key := range []string{"ssl.keystore.type", "ssl.truststore.type"} {
 		if !slices.Contains([]string{"", "JKS", "PKCS12", "PEM"}, strings.ToUpper(get(key))) {

@@ -130,6 +130,7 @@ func TestBadSettings(t *testing.T) {
 	f("must contain TLSv1.2 or TLSv1.3", "enabled.protocols=TLSv1.1")
 	f("ssl.cipher.suites has no supported suite", "enabled.protocols=TLSv1.2", "cipher.suites=TLS_AES_128_GCM_SHA256")
 	f("com.acme.Engine is not supported", "engine.factory.class=com.acme.Engine")
+	f("to what the plug-in enforced before you remove the key", "engine.factory.class=com.acme.Engine")
 }
 
 func TestTruncatedStores(t *testing.T) {
