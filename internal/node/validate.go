@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"path"
 	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/otlp"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -30,6 +32,7 @@ type refusal struct {
 // validation collects the refusals of a configuration.
 type validation struct {
 	c     *config.Broker
+	disk  vfs.FS
 	found []refusal
 }
 
@@ -40,16 +43,19 @@ type validation struct {
 // The start and `config check` both call it, so a new check of a setting belongs here. A later step
 // of the start may only fail because of the data, the ports or other machines.
 func validate(c *config.Broker, disk vfs.FS) []refusal {
-	v := &validation{c: c}
+	v := &validation{c: c, disk: disk}
 	for _, r := range c.Refusals() {
 		v.add(r.Key, &StartError{Class: config.ConfigException, Text: r.Text, Hint: r.Hint, Err: r})
 	}
 	v.checkSecurity()
-	v.checkOwnRights(disk)
+	if formatted(disk, c.MetadataLogDir) { // otherwise the start asks for that first
+		v.checkOwnRights()
+	}
 	v.checkPorts()
 	v.checkHTTP()
 	if c.IsBroker {
 		v.checkTimeouts()
+		v.checkNesting()
 		_, err := otlp.EndpointOf(c)
 		v.add("", err)
 	}
@@ -102,35 +108,55 @@ func (v *validation) checkSecurity() {
 		v.addListener(e.Listener, "", sizeErr, false)
 	}
 	if len(v.found) == 0 && alone(c) {
-		if why, fix := refusesItself(c); why != "" {
-			v.add("", &StartError{Class: config.ConfigException, Text: why, Hint: fix})
-		}
+		v.checkOwnConnection()
 	}
 }
 
-var errNoACLs = errors.New("the metadata has no ACLs")
+// checkOwnConnection finds a node that is alone, and whose broker can't connect to its controller.
+// The node applies its dynamic configs before it connects, and those may name other stores.
+func (v *validation) checkOwnConnection() {
+	why, fix := refusesItself(v.c)
+	if why == "" {
+		return
+	}
+	image := v.stored()
+	if image == nil {
+		return
+	}
+	c, _ := v.c.WithDynamic(overrides(image, metadata.ResourceBroker, ""), overrides(image, metadata.ResourceBroker, fmt.Sprint(v.c.NodeID)))
+	if still, _ := refusesItself(c); still != "" {
+		v.add("", &StartError{Class: config.ConfigException, Text: why, Hint: fix})
+	}
+}
+
+// stored returns the metadata on the disk, which is empty without a log, or nil if it is unknown.
+func (v *validation) stored() *metadata.Image {
+	if _, err := v.disk.Stat(v.c.MetadataLogDir + "/" + metadataPartition.String()); errors.Is(err, fs.ErrNotExist) {
+		return metadata.Empty()
+	}
+	return storedImage(v.disk, v.c)
+}
 
 // checkOwnRights finds a node that is alone, and whose controller would never let its broker
 // register. An ACL could allow that, so the check only fails if the metadata has none.
-func (v *validation) checkOwnRights(disk vfs.FS) {
+func (v *validation) checkOwnRights() {
 	c := v.c
-	// The start has better words for a directory that is not formatted.
-	if !c.IsBroker || !alone(c) || !formatted(disk, c.MetadataLogDir) || c.AuthorizerClassName() != config.StandardAuthorizer || c.AllowEveryone() {
+	if !c.IsBroker || !alone(c) || c.AuthorizerClassName() != config.StandardAuthorizer || c.AllowEveryone() {
 		return
 	}
 	user := ownUser(c)
 	if user == "" || slices.Contains(c.SuperUsers(), "User:"+user) || strings.Contains(user+strings.Join(c.SuperUsers(), ";"), "${") {
 		return
 	}
-	if image := storedImage(disk, c); image != nil {
-		for range image.ACLs() {
-			return
-		}
-	} else if _, err := disk.Stat(c.MetadataLogDir + "/" + metadataPartition.String()); !errors.Is(err, fs.ErrNotExist) {
-		return // the metadata can't be read
+	image := v.stored()
+	if image == nil {
+		return
 	}
-	v.add("super.users", &StartError{Class: config.ConfigException, Hint: superUserAdvice(c.ControllerListenerNames[0], user), Err: errNoACLs,
-		Text: "The broker can't register with its own controller: User:" + user + " is not in super.users, and there are no ACLs."})
+	for range image.ACLs() {
+		return
+	}
+	v.addLocal("super.users", &StartError{Class: config.ConfigException, Hint: superUserAdvice(c.ControllerListenerNames[0], user),
+		Text: "The broker can't register with its own controller: User:" + user + " is not in super.users, and there are no ACLs."}, true)
 }
 
 func (v *validation) checkOutgoing(listener, mechanismKey, mechanism string) {
@@ -195,6 +221,26 @@ func (v *validation) checkTimeouts() {
 	check("request.timeout.ms", c.RequestTimeout() > 0 || !alone(c))                   // the controller's limit
 }
 
+// checkNesting finds a directory of the node inside a log directory, where the broker would take it
+// for a partition.
+func (v *validation) checkNesting() {
+	for _, outer := range v.c.LogDirs {
+		for _, inner := range allDirs(v.c) {
+			below, nested := strings.CutPrefix(path.Clean(inner), path.Clean(outer)+"/")
+			name, _, _ := strings.Cut(below, "/")
+			if _, valid := storage.ParsePartitionDirName(name); !nested || valid {
+				continue
+			}
+			entries, _ := v.disk.List(outer)                                                                       // it may not exist yet
+			if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == name && !e.IsDir() }) { // a link is skipped
+				err := loadError(&storage.ForeignDirError{Path: outer + "/" + name, Name: name}).(*StartError)
+				err.Hint = "Move " + inner + " out of " + outer + " with its content, and name the new place in the file."
+				v.add("log.dirs", err)
+			}
+		}
+	}
+}
+
 // checkPorts finds addresses that can't be bound, whatever else runs on the machine.
 func (v *validation) checkPorts() {
 	all := slices.Clone(v.c.Listeners)
@@ -248,23 +294,26 @@ func readHTTPStores(h *config.HTTP) (*tlsconf.Settings, error) {
 
 // Check adds what a start on this machine would find to the report of a node's file: the errors of
 // validate and of the log directories, and mistakes in the security settings. machine returns the
-// caller's own errors about this machine, and is only called if the node is meant for it.
+// caller's own errors about this machine; here tells it whether the node's directory is here.
 //
 // The file may be meant for another machine, where a missing store exists. So what depends on the
 // machine is only an error if this node's directory is here.
-func Check(r *config.Report, disk vfs.FS, machine func() []error) {
+func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 	c := r.Broker()
 	meta, err := storage.ReadMeta(disk, c.MetadataLogDir)
 	here := err == nil && int64(meta.NodeID) == int64(c.NodeID)
-	v := &validation{c: c, found: validate(c, disk)}
+	v := &validation{c: c, disk: disk, found: validate(c, disk)}
 	k := &securityCheck{c: c, elsewhere: err == nil && !here}
 	if r.Placed() && slices.ContainsFunc(allDirs(c), func(dir string) bool { return formatted(disk, dir) }) {
 		_, err := checkDirs(disk, c)
 		v.addLocal("", err, k.elsewhere)
 	}
-	if here && machine != nil {
-		for _, err := range machine() {
-			v.add("", err)
+	if r.Placed() && !formatted(disk, c.MetadataLogDir) {
+		v.checkOwnRights()
+	}
+	if !k.elsewhere && machine != nil {
+		for _, err := range machine(here) {
+			v.addLocal("", err, true)
 		}
 	}
 	seen := map[string]bool{} // listeners often share a store
@@ -273,7 +322,7 @@ func Check(r *config.Report, disk vfs.FS, machine func() []error) {
 		switch {
 		case seen[cause], !r.Placed() && f.Key == "highwater.console.listener.name":
 			continue
-		case not.local && !here, k.elsewhere && (strings.Contains(f.Text, "store.location") || errors.Is(not.err, errNoACLs)):
+		case not.local && !here, k.elsewhere && strings.Contains(f.Text, "store.location"):
 			f.Level, f.Fix = config.LevelUnknown, "Repeat this check on the node's machine, with its user, directory and variables. If it says the same there, the node won't start."
 		case not.local && f.Fix == "":
 			f.Fix = "If the node has another user, directory or KAFKA_OPTS than this command, repeat the check with those."

@@ -152,7 +152,12 @@ func explainNode(name string, p *config.Properties) *config.Report {
 		r.Add(config.Finding{Level: config.LevelAdvice, Text: text})
 	}
 	c := r.Broker()
-	node.Check(r, osfs.New(""), func() []error { return append(checkHosts(c), checkLogFile(c.HighwaterServerLogFile())) })
+	node.Check(r, osfs.New(""), func(here bool) (errs []error) {
+		if here { // another machine's hosts are neither worth a look-up nor a finding
+			errs = checkHosts(c)
+		}
+		return append(errs, checkLogFile(c.HighwaterServerLogFile()))
+	})
 	checkJAAS(r, p)
 	r.AddVariables(os.Getenv)
 	return r

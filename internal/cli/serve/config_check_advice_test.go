@@ -260,6 +260,46 @@ func TestOwnRightsFromAnACL(t *testing.T) {
 	}
 }
 
+// After a dynamic change of the stores, the file may name one that has expired.
+func TestOwnCertificateFromADynamicConfig(t *testing.T) {
+	b, ca := newBench(t), tlstest.Authority(t, "nodes")
+	file := b.prepare(singleFile, controllerTLS, "ssl.truststore.location="+ca.File, "ssl.keystore.location="+ca.Issue(t, "node").File)
+	b.start(file, func() {
+		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "listener.name.controller.ssl.keystore.location", Value: &ca.Issue(t, "node").File}}}}
+		if resp, err := b.ask(file, req); err != nil || resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+	})
+	b.follow(file, "ssl.keystore.location="+ca.Issue(t, "node", tlstest.Expired).File)
+	_, errors, findings := b.check(file)
+	if started, log := b.start(file, nil); !started || errors > 0 {
+		t.Errorf("started: %t\n%s%s", started, findings, log)
+	}
+}
+
+// Formatting doesn't cure these files, but they may be meant for another machine.
+func TestCheckBeforeFormatting(t *testing.T) {
+	b := newBench(t)
+	for slip, want := range map[string]string{
+		withACLs: "verify The broker can't register with its own controller",
+		"highwater.server.log.file={FILES}/ca.pem/log": "verify Cannot write the server's log",
+	} {
+		file := b.prepare(singleFile, slip)
+		c, _ := serverConfig(file, nil)
+		if err := os.RemoveAll(c.MetadataLogDir); err != nil {
+			t.Fatal(err)
+		}
+		if _, errors, findings := b.check(file); errors > 0 || !strings.Contains(findings, want) {
+			t.Errorf("%s: want %q in\n%s", slip, want, findings)
+		}
+		if _, log := b.start(file, nil); slip == withACLs && !strings.Contains(log, "meta.properties") {
+			t.Errorf("the start should ask for the formatting first:\n%s", log)
+		}
+	}
+}
+
 // Without a trust store, a listener would accept the certificates of every public authority.
 func TestAdviceKeepsCertificatesChecked(t *testing.T) {
 	b := newBench(t)

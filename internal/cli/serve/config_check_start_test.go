@@ -358,3 +358,22 @@ func TestLossesAreNamed(t *testing.T) {
 		t.Errorf("the heap size is harmless, but has no effect:\n%s", out)
 	}
 }
+
+// A broker takes every directory in a log directory for a partition.
+func TestCheckAndStartAgreeOnNestedDirectories(t *testing.T) {
+	b := newBench(t)
+	for slip, want := range map[string]bool{
+		"metadata.log.dir={DIR}/data/metadata": false, "log.dirs={DIR}/data,{DIR}/data/disks/2": false,
+		"log.dirs={DIR}/data/records": true, "log.dirs={DIR}/data,{DIR}/data2": true,
+	} {
+		file := b.prepare(singleFile, slip)
+		if err := os.RemoveAll(filepath.Dir(file) + "/data"); err != nil {
+			t.Fatal(err)
+		}
+		tooltest.Call(t, RunStorage, "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", file)
+		_, errors, findings := b.check(file)
+		if started, log := b.start(file, nil); started != want || started == (errors > 0) {
+			t.Errorf("%s: started: %t\n%s%s", slip, started, findings, log[max(0, len(log)-500):])
+		}
+	}
+}
