@@ -123,6 +123,9 @@ func Explain(file string, p *Properties) *Report {
 		r.mistake("", w, fix)
 	}
 	r.Findings = slices.Concat(r.Findings, l.broker.Losses(), l.broker.Unresolved())
+	if l.placed {
+		r.Findings = append(r.Findings, l.broker.LostLogins()...)
+	}
 	r.NodeID = int32(l.num("node.id"))
 	r.Roles = append([]string{}, l.values["process.roles"].List...)
 	r.explainKeys()
@@ -320,6 +323,8 @@ func (r *Report) ignored(name string) string {
 	switch lost := b.lossOf(name).lost; {
 	case lost != "":
 		return lost
+	case r.node.placed && b.unusedSecurity(name).why != "":
+		return b.unusedSecurity(name).why
 	case name == "super.users" || name == "allow.everyone.if.no.acl.found":
 		if b.AuthorizerClassName() == "" {
 			return "without authorizer.class.name, everyone may do everything"
@@ -328,7 +333,7 @@ func (r *Report) ignored(name string) string {
 		uses := func(protocol string) bool {
 			return slices.ContainsFunc(b.Listeners, func(e Endpoint) bool { return e.Protocol == protocol })
 		}
-		if uses("SASL_SSL") && !uses("SSL") && r.node.text(httpListenerKey) == "" {
+		if h, _ := b.HTTP(); uses("SASL_SSL") && !uses("SSL") && (h == nil || !h.TLS) {
 			return "as in Kafka, a SASL_SSL listener asks for no certificate without listener.name.LISTENER.ssl.client.auth"
 		}
 	case k == nil:
@@ -443,7 +448,7 @@ func (r *Report) checkListenerKey(name string) {
 	listener, mechanism, base := splitListenerKey(name)
 	k := BrokerTable.Lookup(base)
 	switch {
-	case k == nil:
+	case k == nil, l.placed && l.broker.unusedSecurity(name).fix != "": // see LostLogins
 	case listener != strings.ToLower(listener):
 		r.mistake(name, name+" is ignored: the listener's name must be in lower case.", "Write "+strings.ToLower(name)+".")
 	case mechanism != strings.ToLower(mechanism):

@@ -34,7 +34,7 @@ func TestExplainEffects(t *testing.T) {
 	f := func(key, value, want string) {
 		t.Helper()
 		m := base(t, "listeners", "PLAINTEXT://:1,SASL_SSL://:2,CONTROLLER://:9093", "listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT").StaticMap()
-		m[key] = value
+		m["sasl.enabled.mechanisms"], m[key] = "PLAIN,OAUTHBEARER", value
 		for _, k := range Explain("f", NewProperties(m)).Keys {
 			if k.Key == key && k.Effect != want {
 				t.Errorf("%s: %s, want %s", key, k.Effect, want)

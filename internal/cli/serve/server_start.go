@@ -190,7 +190,7 @@ func logIgnored(log *slog.Logger, c *config.Broker) {
 	for _, w := range c.WithoutEffect() {
 		log.Warn("config key has no effect", "key", w.Key, "value", w.Value, "reason", w.Text)
 	}
-	for _, f := range slices.Concat(c.Losses(), c.Unresolved()) {
+	for _, f := range slices.Concat(c.Losses(), c.LostLogins(), c.Unresolved()) {
 		log.Warn("a setting does not do what it asks for", "key", f.Key, "reason", f.Text, "fix", f.Fix)
 	}
 	for _, v := range c.VariablesWithoutEffect(os.Getenv) {
