@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/config"
@@ -192,4 +194,77 @@ func formatAdvice(c *config.Broker) string {
 		return "`kafka-storage.sh format --standalone -t ID -c server.properties`. To join an existing cluster, use its ID, and --no-initial-controllers instead of --standalone."
 	}
 	return "`kafka-storage.sh format -t ID -c server.properties`."
+}
+
+// whoseMachine reports whether the directories of a file show that this is its node's machine, or
+// that it is another node's. Both are false if they show nothing.
+func whoseMachine(disk vfs.FS, c *config.Broker) (here, elsewhere bool) {
+	for _, dir := range allDirs(c) {
+		meta, err := storage.ReadMeta(disk, dir)
+		if dir == c.MetadataLogDir && errors.Is(err, fs.ErrPermission) {
+			return false, false // the node has another user
+		}
+		if err == nil {
+			own := int64(meta.NodeID) == int64(c.NodeID)
+			here, elsewhere = here || own, elsewhere || !own
+		}
+	}
+	return here, elsewhere && !here
+}
+
+// surveyDirs finds what openDirs would refuse, without locking or changing anything. It returns
+// the directories that the node would start without. Directories that all wait for the format
+// command are no error.
+func (v *validation) surveyDirs(elsewhere bool) (offline []config.Finding) {
+	c, before := v.c, len(v.found)
+	needed := c.IsBroker && !slices.ContainsFunc(c.LogDirs, func(dir string) bool { return fileInTheWay(v.disk, dir) == "" })
+	for _, dir := range allDirs(c) {
+		file := fileInTheWay(v.disk, dir)
+		text, fix := dir+" can't be a log directory, because "+file+" is a file", "Name a directory in log.dirs and metadata.log.dir."
+		switch {
+		case file == "":
+		case needed || dir == c.MetadataLogDir:
+			v.addLocal("", &StartError{Text: text + ".", Hint: fix}, elsewhere)
+		case !elsewhere:
+			offline = append(offline, config.Finding{Level: config.LevelMistake, Key: "log.dirs", Text: text + ". It remains offline.", Fix: fix})
+		}
+	}
+	if len(v.found) > before || !slices.ContainsFunc(allDirs(c), func(dir string) bool { return formatted(v.disk, dir) }) {
+		return offline
+	}
+	_, err := checkDirs(v.disk, c)
+	v.addLocal("", err, elsewhere)
+	for _, dir := range c.LogDirs {
+		if c.IsBroker && formatted(v.disk, dir) {
+			v.addLocal("", foreignDir(v.disk, dir), elsewhere)
+		}
+	}
+	return offline
+}
+
+// fileInTheWay returns dir, or the one of its parents, that is not a directory, or else "".
+func fileInTheWay(disk vfs.FS, dir string) string {
+	info, err := disk.Stat(dir)
+	switch parent := path.Dir(dir); {
+	case err == nil && !info.IsDir():
+		return dir
+	case err != nil && parent != dir:
+		return fileInTheWay(disk, parent)
+	}
+	return ""
+}
+
+// foreignDir returns the start's error if a log directory has a subdirectory that is no partition.
+func foreignDir(disk vfs.FS, dir string) error {
+	overlay := vfs.NewOverlay(disk)
+	d, err := storage.OpenDir(dir, storage.Options{FS: overlay, Files: storage.NewFiles(overlay, 16)})
+	if err != nil {
+		return nil // the node may have other rights
+	}
+	defer d.Abandon() //nolint:errcheck // everything is in memory
+	_, err = d.Partitions()
+	if _, foreign := errors.AsType[*storage.ForeignDirError](err); foreign {
+		return loadError(err)
+	}
+	return nil
 }

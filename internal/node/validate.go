@@ -10,11 +10,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/otlp"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
+	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/saslconf"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 	"github.com/highwater/highwater/internal/transport/zookeeper"
@@ -50,11 +55,13 @@ func validate(c *config.Broker, disk vfs.FS) []refusal {
 	v.checkSecurity()
 	if formatted(disk, c.MetadataLogDir) { // otherwise the start asks for that first
 		v.checkOwnRights()
+		v.checkOwnSCRAMUser()
 	}
 	v.checkPorts()
 	v.checkHTTP()
 	if c.IsBroker {
 		v.checkTimeouts()
+		v.checkRequestSize()
 		v.checkNesting()
 		_, err := otlp.EndpointOf(c)
 		v.add("", err)
@@ -123,10 +130,63 @@ func (v *validation) checkOwnConnection() {
 	if image == nil {
 		return
 	}
-	c, _ := v.c.WithDynamic(overrides(image, metadata.ResourceBroker, ""), overrides(image, metadata.ResourceBroker, fmt.Sprint(v.c.NodeID)))
-	if still, _ := refusesItself(c); still != "" {
+	if still, _ := refusesItself(v.withDynamic(image)); still != "" {
 		v.add("", &StartError{Class: config.ConfigException, Text: why, Hint: fix})
 	}
+}
+
+func (v *validation) withDynamic(image *metadata.Image) *config.Broker {
+	c, _ := v.c.WithDynamic(overrides(image, metadata.ResourceBroker, ""), overrides(image, metadata.ResourceBroker, fmt.Sprint(v.c.NodeID)))
+	return c
+}
+
+// checkOwnSCRAMUser finds a node that is alone, and whose broker logs in to its controller with a
+// SCRAM user or password that the metadata doesn't have.
+func (v *validation) checkOwnSCRAMUser() {
+	c, mechanism := v.c, v.c.SASLMechanismControllerProtocol()
+	m := map[string]metadata.ScramMechanism{sasl.ScramSHA256: metadata.ScramSHA256, sasl.ScramSHA512: metadata.ScramSHA512}[mechanism]
+	if m == 0 || len(v.found) > 0 || !c.IsBroker || !alone(c) || !config.UsesSASL(c.Protocols[c.ControllerListenerNames[0]]) {
+		return
+	}
+	listener, image := c.ControllerListenerNames[0], v.stored()
+	if image != nil && image.MetadataVersion() == 0 {
+		image = bootstrapImage(v.disk, c)
+	}
+	if image == nil {
+		return
+	}
+	var why string
+	for _, c := range []*config.Broker{v.withDynamic(image), c} {
+		user, password := loginSettings(c, listener, mechanism).Password()
+		switch u := image.Scram(m, user); {
+		case user == "", strings.Contains(user+password, "${"), image.DelegationToken(user) != nil:
+			return
+		case u == nil:
+			why = fmt.Sprintf("the metadata has no %s user %q", mechanism, user)
+		case !(sasl.Credential{Salt: u.Salt, StoredKey: u.StoredKey, Iterations: int(u.Iterations)}).Accepts(mechanism, password):
+			why = fmt.Sprintf("the %s user %q has another password in the metadata", mechanism, user)
+		default:
+			return
+		}
+	}
+	v.addLocal("", &StartError{Class: config.ConfigException, Text: "Listener " + listener + ": the broker can't log in to its own controller: " + why + ".",
+		Hint: "Correct the JAAS entry, or use PLAIN on this listener and in sasl.mechanism.controller.protocol. A new cluster gets its first users from kafka-storage.sh format --add-scram."}, true)
+}
+
+// bootstrapImage returns the metadata that a new cluster begins with, or nil if it can't be read.
+func bootstrapImage(disk vfs.FS, c *config.Broker) *metadata.Image {
+	records, _, _, err := raftloop.ReadBootstrap(disk, c.MetadataLogDir)
+	if err != nil {
+		return nil
+	}
+	delta := metadata.NewDelta(metadata.Empty())
+	for i, value := range records {
+		if delta.ReplayBytes(metadata.Provenance{Offset: kafka.Offset(i + 1)}, value) != nil {
+			return nil
+		}
+	}
+	image, _ := delta.Apply()
+	return image
 }
 
 // stored returns the metadata on the disk, which is empty without a log, or nil if it is unknown.
@@ -221,6 +281,21 @@ func (v *validation) checkTimeouts() {
 	check("request.timeout.ms", c.RequestTimeout() > 0 || !alone(c))                   // the controller's limit
 }
 
+// checkRequestSize finds a node that is alone, and whose controller would refuse the registration
+// of its broker as too large. It only counts the fields that every registration has.
+func (v *validation) checkRequestSize() {
+	c, req := v.c, kmsg.NewPtrBrokerRegistrationRequest()
+	for _, e := range c.AdvertisedBroker {
+		req.Listeners = append(req.Listeners, kmsg.BrokerRegistrationRequestListener{Name: e.Listener, Host: e.Host})
+	}
+	for _, f := range supportedFeatures(c.UnstableFeatureVersionsEnable()) {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name})
+	}
+	if alone(c) && c.SocketRequestMaxBytes() < len(req.AppendTo(nil)) {
+		v.invalid("socket.request.max.bytes", "the broker's registration is larger than this limit", "Remove the key, or make it larger than message.max.bytes.")
+	}
+}
+
 // checkNesting finds a directory of the node inside a log directory, where the broker would take it
 // for a partition.
 func (v *validation) checkNesting() {
@@ -300,13 +375,11 @@ func readHTTPStores(h *config.HTTP) (*tlsconf.Settings, error) {
 // machine is only an error if this node's directory is here.
 func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 	c := r.Broker()
-	meta, err := storage.ReadMeta(disk, c.MetadataLogDir)
-	here := err == nil && int64(meta.NodeID) == int64(c.NodeID)
+	here, elsewhere := whoseMachine(disk, c)
 	v := &validation{c: c, disk: disk, found: validate(c, disk)}
-	k := &securityCheck{c: c, elsewhere: err == nil && !here}
-	if r.Placed() && slices.ContainsFunc(allDirs(c), func(dir string) bool { return formatted(disk, dir) }) {
-		_, err := checkDirs(disk, c)
-		v.addLocal("", err, k.elsewhere)
+	k := &securityCheck{c: c, elsewhere: elsewhere}
+	if r.Placed() {
+		r.Add(v.surveyDirs(elsewhere)...)
 	}
 	if r.Placed() && !formatted(disk, c.MetadataLogDir) {
 		v.checkOwnRights()

@@ -241,7 +241,7 @@ const (
 var (
 	fatalSlips = []string{
 		"broker.session.timeout.ms=0", "controller.socket.timeout.ms=-1", "initial.broker.registration.timeout.ms=0", "request.timeout.ms=0", "socket.connection.setup.timeout.ms=-1",
-		"num.partitions=x", "process.roles=", "controller.listener.names=OTHER", "log.cleaner.threads=0", "group.consumer.assignors=com.acme.A",
+		"socket.request.max.bytes=10", "socket.request.max.bytes=150", "num.partitions=x", "process.roles=", "controller.listener.names=OTHER", "log.cleaner.threads=0", "group.consumer.assignors=com.acme.A",
 		"authorizer.class.name=com.acme.A", withACLs + "\nsuper.users=admin", withACLs, "remote.log.storage.system.enable=true", "replica.selector.class=com.acme.S",
 		"create.topic.policy.class.name=com.acme.P", onClient + "principal.builder.class=com.acme.B", "config.providers=v\nconfig.providers.v.class=com.acme.V",
 		onClient + "plain.sasl.server.callback.handler.class=com.acme.H", onClient + "scram-sha-512.sasl.server.callback.handler.class=com.acme.H",

@@ -111,6 +111,16 @@ func TokenCredential(mechanism, key, tokenID string) (Credential, error) {
 	return newCredential(mechanism, base64.StdEncoding.EncodeToString(TokenHMAC(key, tokenID)), salt[:])
 }
 
+// Accepts reports whether the credential was made from this password.
+func (c Credential) Accepts(mechanism, password string) bool {
+	client, err := hashOf(mechanism).NewClientUnprepped("user", password, "")
+	if err != nil {
+		return false
+	}
+	stored, err := client.GetStoredCredentialsWithError(scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations})
+	return err == nil && hmac.Equal(stored.StoredKey, c.StoredKey)
+}
+
 func newCredential(mechanism, password string, salt []byte) (Credential, error) {
 	client, err := hashOf(mechanism).NewClientUnprepped("user", password, "")
 	if err != nil {

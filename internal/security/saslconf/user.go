@@ -14,6 +14,12 @@ func (p Properties) User() (name string, listed bool) {
 	return name, p.Mechanism != "PLAIN" || options["user_"+name] == options["password"]
 }
 
+// Password returns the user and password of the JAAS entry's own login, or "" if it has none.
+func (p Properties) Password() (user, password string) {
+	options, _ := p.options() // CheckClient reports the error
+	return options["username"], options["password"]
+}
+
 // Refuses reports why a PLAIN listener with these properties refuses the login of client. It
 // returns "" if the listener accepts it, or if that is unknown. The text has no password.
 func (p Properties) Refuses(client Properties) string {
