@@ -37,7 +37,7 @@ func (p Partition) Changed(r *schema.PartitionChangeRecord) (Partition, error) {
 	// unclean election, except that a leader was there to vouch for the replica.
 	to := kafka.BrokerID(r.Leader)
 	vouched := p.Leader != kafka.NoBroker && p.Recovery == Recovered && slices.Contains(p.Adding, to) && RecoveryState(r.LeaderRecoveryState) != Recovering
-	if to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched || p.Incomplete(to) {
+	if to >= 0 && !p.InISR(to) && !slices.Contains(p.ELR, to) && !vouched || to != p.Leader && p.Incomplete(to) {
 		p.CleanSince = p.LeaderEpoch + 1
 	}
 	replicas := p.Replicas

@@ -28,7 +28,7 @@ const noLeaderChange = -2
 // The rules, in order:
 //  1. A reassignment is complete when every added replica is in the ISR. If it removes more
 //     replicas than it adds, all remaining replicas must be in the ISR too. The replicas being
-//     removed are then dropped from the replica list and the ISR, if a whole one remains there.
+//     removed are then dropped from the replica list and the ISR.
 //  2. With ELR: while the ISR is smaller than min.insync.replicas, a replica that leaves it becomes
 //     eligible, unless its broker went down uncleanly or it is no longer a replica. (Kafka keeps
 //     the latter.) When the ISR is large enough again, the ELR is cleared. A replica also leaves
@@ -55,6 +55,7 @@ type change struct {
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
 	acceptable func(kafka.BrokerID) bool
+	running    func(kafka.BrokerID) bool // registered and not fenced
 	// lost, if not nil, reports whether a broker has started without the directory of its replica.
 	// Such a replica leaves the ELR if the partition has a leader after this change.
 	lost func(kafka.BrokerID) bool
@@ -90,6 +91,7 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		topic: topic.ID, partition: id, now: p,
 		facts: img.MetadataVersion().Facts(), elr: img.ELREnabled(), minISR: c.minISR(topic.Name, p),
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
+		running:    func(b kafka.BrokerID) bool { r := c.registration(b); return r != nil && !r.Fenced },
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).Outdone },
@@ -137,9 +139,6 @@ func (b *change) build() *schema.PartitionChangeRecord {
 			b.elrNext = without(b.elrNext, leader)
 		}
 		r.Leader = int32(leader)
-		if b.now.Incomplete(leader) && b.moved != leader {
-			b.moved, b.dir = leader, kafka.DirUnassigned // until the broker reports the real one
-		}
 	}
 	if r.Leader == noLeaderChange && !containsAll(b.replicas, b.now.Replicas) {
 		r.Leader = int32(b.now.Leader)
@@ -181,7 +180,7 @@ func (b *change) completeReassignment() {
 		return
 	}
 	isr, replicas := withoutAll(b.isr, b.removing), withoutAll(b.replicas, b.removing)
-	if len(b.removing) > 0 && (b.allIncomplete(isr) || len(replicas) == 0) || !containsAll(isr, b.adding) {
+	if len(b.removing) > 0 && (len(isr) == 0 || len(replicas) == 0 || b.needsRemoved(isr)) || !containsAll(isr, b.adding) {
 		return
 	}
 	if len(b.adding) < len(b.removing) && !containsAll(isr, replicas) {
@@ -229,6 +228,9 @@ func (b *change) elect() (leader kafka.BrokerID, unclean bool) {
 		if i := slices.IndexFunc(b.replicas, fits); i >= 0 {
 			return b.replicas[i], false
 		}
+	}
+	if b.now.Incomplete(b.now.Leader) && slices.Contains(b.isr, b.now.Leader) {
+		return b.now.Leader, false // until a whole replica is in sync
 	}
 	if b.lastResort != nil {
 		if b.election != electUnclean && b.trusted() == nil && b.now.Leader == kafka.NoBroker || b.starting != nil && slices.ContainsFunc(b.replicas, b.starting) {

@@ -6,10 +6,12 @@ package controller
 // The controller then compares the copies, and considers those that contain the trusted one:
 //
 //   - The best of them leads if it is not incomplete, and reaches the end that the trusted one had.
+//     Only records of the last leader prove that, because a former one may have another tail.
 //   - Otherwise it leads once all replicas have answered, because no better one can turn up.
 //
 // An unclean election takes the best copy at once, and prefers a whole one among equals. All of
-// these elections count as unclean, so the other replicas save what they truncate.
+// these elections count as unclean, so the other replicas save what they truncate. An incomplete
+// leader stays so until it is repaired, and gives way to the first whole replica in its ISR.
 
 import (
 	"slices"
@@ -34,6 +36,12 @@ func (b *change) trusted() []kafka.BrokerID {
 
 func (b *change) allIncomplete(ids []kafka.BrokerID) bool {
 	return !slices.ContainsFunc(ids, func(id kafka.BrokerID) bool { return !b.now.Incomplete(id) })
+}
+
+// needsRemoved reports whether a reassignment must wait, because only incomplete replicas would
+// remain in sync. If one of those leads, it doesn't wait for brokers that may never return.
+func (b *change) needsRemoved(isr []kafka.BrokerID) bool {
+	return b.allIncomplete(isr) && (!slices.Contains(isr, b.now.Leader) || slices.ContainsFunc(b.removing, b.running))
 }
 
 // runningCopies returns the replicas that may lead as a last resort, the incomplete ones last.
@@ -72,6 +80,7 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 		return live[i]
 	}
 	copies, ok := c.copies(b, key, live)
+	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next survey must have it too
 	if b.next.AskSupersets(key, live[i]); !ok {
 		return kafka.NoBroker
 	}
@@ -82,7 +91,9 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 	}
 	best := unclean.Best(fit)
 	had, _ := p.Directory(live[i]).IncompleteEnd()
-	whole := slices.ContainsFunc(fit, func(k unclean.Copy) bool { return k.Broker == best && !p.Incomplete(best) && k.End >= had })
+	whole := slices.ContainsFunc(fit, func(k unclean.Copy) bool {
+		return k.Broker == best && !p.Incomplete(best) && (had == 0 || k.End >= had && k.Epoch == p.LeaderEpoch-1)
+	})
 	if whole || len(answered) == len(p.Replicas) {
 		b.compared = append(b.compared, Comparison{key.TopicPartition, copies})
 		return best

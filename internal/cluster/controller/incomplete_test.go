@@ -7,7 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -57,8 +59,8 @@ func TestIncompleteReplica(t *testing.T) {
 			if before.Leader != wantByItself || p.Leader != wantUnclean {
 				t.Errorf("%s, level %d: leader %d, and %d after an unclean election", name, level, before.Leader, p.Leader)
 			}
-			if p.CleanSince != p.LeaderEpoch || p.Incomplete(p.Leader) {
-				t.Errorf("%s, level %d: the others wouldn't save their records, or the leader is offline: %+v", name, level, p)
+			if p.CleanSince != p.LeaderEpoch {
+				t.Errorf("%s, level %d: the others wouldn't save their records: %+v", name, level, p)
 			}
 		}
 	}
@@ -81,9 +83,7 @@ func TestIncompleteMemberOfISR(t *testing.T) {
 	k.reportDir(1, kafka.IncompleteDir(0))
 	k.alterISR(2, "t", 0, 2, 1)
 	k.do(&kmsg.ElectLeadersRequest{Version: 2})
-	k.do(&kmsg.AlterPartitionAssignmentsRequest{AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
-		Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1}}},
-	}}})
+	k.reassign(1)
 	expect := func(p metadata.Partition, leader kafka.BrokerID, replicas ...kafka.BrokerID) {
 		t.Helper()
 		if p.Leader != leader || !slices.Equal(p.Replicas, replicas) {
@@ -93,4 +93,123 @@ func TestIncompleteMemberOfISR(t *testing.T) {
 	expect(k.partition("t", 0), 2, 1, 2)
 	k.reportDir(1, k.c.registration(1).LogDirs[0])
 	expect(k.partition("t", 0), 1, 1)
+}
+
+// Broker 2 led epoch 0, and has an uncommitted tail. Then 1 and 3 committed up to 10 in epoch 1.
+func TestStaleTailIsNotWhole(t *testing.T) {
+	for _, left := range []int{0, 5} {
+		k := newCluster(t, bootstrap(33))
+		k.c.opt.CompareCopies = true
+		k.run(1, 2, 3)
+		k.create("t", -1, -1, []int32{2, 1, 3})
+		for _, id := range []int32{2, 3, 1} {
+			k.gone(id)
+		}
+		k.register(1, 2)
+		k.reportDir(1, kafka.IncompleteDir(10))
+		k.heartbeat(1)
+		k.register(2, 2)
+		k.heartbeat(2)
+		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+		for res := k.apply(k.c.Tick(k.now)); res.Survey != nil; res = k.apply(res.Then()) {
+			answerLogs(k.now, res.Survey, map[kafka.BrokerID][]int32{1: make([]int32, left), 2: make([]int32, 12)})
+		}
+		if p := k.partition("t", 0); p.Leader != kafka.NoBroker {
+			t.Errorf("with %d records left, it doesn't wait for broker 3: %+v", left, p)
+		}
+	}
+}
+
+// answerEmpty answers for brokers whose logs are all empty.
+func answerEmpty(now time.Time, s *unclean.Survey) {
+	for s.Start(now, time.Minute); !s.Done(); now = now.Add(time.Millisecond) {
+		for _, q := range s.Step(now) {
+			switch req := q.Request.(type) {
+			case *kmsg.ListOffsetsRequest:
+				resp := &kmsg.ListOffsetsResponse{}
+				for _, t := range req.Topics {
+					out := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+					for _, p := range t.Partitions {
+						out.Partitions = append(out.Partitions, kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition})
+					}
+					resp.Topics = append(resp.Topics, out)
+				}
+				q.Answer(now, resp, nil)
+			case *kmsg.FetchRequest:
+				resp := &kmsg.FetchResponse{}
+				for _, t := range req.Topics {
+					out := kmsg.FetchResponseTopic{TopicID: t.TopicID}
+					for _, p := range t.Partitions {
+						out.Partitions = append(out.Partitions, kmsg.FetchResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.OffsetOutOfRange.Code})
+					}
+					resp.Topics = append(resp.Topics, out)
+				}
+				q.Answer(now, resp, nil)
+			}
+		}
+	}
+}
+
+// Two partitions wait for broker 4. Broker 3 is unfenced while the first survey runs.
+func TestSurveysOfWaitingPartitionsEnd(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.c.opt.CompareCopies = true
+	k.run(1, 2, 3, 4)
+	id := k.create("t", -1, -1, []int32{1, 2, 4}, []int32{1, 3, 4}).TopicID
+	for _, id := range []int32{4, 3, 2, 1} {
+		k.gone(id)
+	}
+	k.register(1, 2)
+	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 1, BrokerEpoch: int64(k.c.registration(1).Epoch), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
+		ID: kafka.IncompleteDir(10), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id,
+			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}, {Partition: 1}}}}}}})
+	k.heartbeat(1)
+	k.register(2, 2)
+	k.heartbeat(2)
+	k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
+	res := k.apply(k.c.Tick(k.now))
+	k.register(3, 2)
+	k.heartbeat(3)
+	n := 0
+	for ; res.Survey != nil && n < 1000; res = k.apply(res.Then()) {
+		answerEmpty(k.now, res.Survey)
+		n++
+	}
+	if n > 5 {
+		t.Errorf("%d surveys in a row, although every broker has answered each", n)
+	}
+}
+
+func (k *cluster) reassign(to ...int32) {
+	k.do(&kmsg.AlterPartitionAssignmentsRequest{AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: to}},
+	}}})
+}
+
+func TestCancellationKeepsWholeCopy(t *testing.T) {
+	k := newCluster(t, bootstrap(33))
+	k.run(1, 2, 3)
+	k.create("t", -1, -1, []int32{1})
+	k.reassign(1, 2, 3)
+	k.alterISR(1, "t", 0, 1, 2)
+	k.reportDir(1, kafka.IncompleteDir(0))
+	k.alterISR(2, "t", 0, 2, 1)
+	if k.reassign(); !slices.Contains(k.partition("t", 0).Replicas, 2) {
+		t.Errorf("the only whole replica was removed: %+v", k.partition("t", 0))
+	}
+}
+
+// Broker 1 lacks an old segment, but has the longest log and leads. Only running replicas can give
+// it that segment.
+func TestReassignmentToIncompleteLeader(t *testing.T) {
+	k, _ := stopAndReturn(t, 33, map[int32]copyOf{1: {10, 0}, 2: {9, -1}, 3: {9, -1}})
+	k.reassign(1)
+	if p := k.partition("t", 0); p.Leader != 1 || len(p.Replicas) != 3 {
+		t.Fatalf("the replicas with the segment were removed: %+v", p)
+	}
+	k.gone(2)
+	k.gone(3)
+	if k.reassign(1); len(k.partition("t", 0).Replicas) != 1 {
+		t.Errorf("lost brokers can't be removed: %+v", k.partition("t", 0))
+	}
 }

@@ -85,9 +85,9 @@ func (c *Controller) cancelReassignment(t *metadata.Topic, id int32, p *metadata
 	}
 	replicas, isr := withoutAll(p.Replicas, p.Adding), withoutAll(p.ISR, p.Adding)
 	unclean := c.uncleanElection(t.Name)
-	if len(isr) == 0 {
-		// Only replicas that were being added are in sync. One of the others must become the
-		// leader, and the records it lacks are lost.
+	if len(isr) == 0 || len(isr) < len(p.ISR) && !slices.ContainsFunc(isr, func(b kafka.BrokerID) bool { return !p.Incomplete(b) }) {
+		// Only replicas that were being added are whole and in sync. One of the others must become
+		// the leader, and the records it lacks are lost.
 		if len(replicas) == 0 {
 			return nil, kerr.InvalidReplicaAssignment.With("Invalid replica assignment: addingReplicas contains all replicas.")
 		}

@@ -88,15 +88,19 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 
 // copies returns what the last survey found. If ok is false, the next survey will ask the brokers.
 func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID) (copies []unclean.Copy, ok bool) {
-	var candidates []unclean.Candidate
-	for _, id := range live {
-		candidates = append(candidates, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
-	}
+	candidates := c.candidates(live)
 	if copies, ok = b.done.Copies(key, candidates); !ok || b.together {
 		b.next.Add(key, candidates)
 	}
 	b.waits = b.waits || !ok
 	return copies, ok
+}
+
+func (c *Controller) candidates(live []kafka.BrokerID) (all []unclean.Candidate) {
+	for _, id := range live {
+		all = append(all, unclean.Candidate{Broker: id, BrokerEpoch: c.registration(id).Epoch})
+	}
+	return all
 }
 
 // electByConfig elects leaders for the leaderless partitions whose topics permit losing records,
