@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -57,10 +56,15 @@ func (b *bereaved) remove(base int64) {
 	b.must(os.Remove(filepath.Join(b.dir(0), storage.SegmentFileName(base, ".log"))))
 }
 
-// state has the leader, and for each replica its bytes in segments and in files of saved records.
 func (b *bereaved) state() string {
 	p, _ := b.nodes[2].Image().Topic("t").Partition(0)
-	text := fmt.Sprint("leader ", p.Leader)
+	return fmt.Sprint("leader ", p.Leader, ", ", b.sizes())
+}
+
+// sizes has for each replica its bytes in segments and in files of saved records.
+func (b *bereaved) sizes() string {
+	p, _ := b.nodes[2].Image().Topic("t").Partition(0)
+	text := ""
 	for i := range 2 {
 		sizes := map[string]int64{}
 		entries, _ := os.ReadDir(b.dir(i))
@@ -73,7 +77,7 @@ func (b *bereaved) state() string {
 			text += " incomplete"
 		}
 	}
-	return text
+	return text[2:]
 }
 
 // TestIncompleteLeaderWaits lets the last leader lose records and start first, twice. It should
@@ -95,10 +99,15 @@ func TestIncompleteLeaderWaits(t *testing.T) {
 	f("oldest segment", func(b *bereaved) { b.remove(0) })
 	f("newest segment", func(b *bereaved) { b.remove(1) })
 	f("directory", func(b *bereaved) { b.must(os.RemoveAll(b.dir(0))) })
+	f("directory after the report", func(b *bereaved) {
+		b.remove(0)
+		stop(b.t, start(b.t, b.cs[0]))
+		b.must(os.RemoveAll(b.dir(0)))
+	})
 }
 
 // TestIncompleteLeaderElectedUncleanly takes the way out that doctor names. The follower returns
-// later, and must keep the records that the leader lacks.
+// later, and must keep or save the records that the leader lacks.
 func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
 	f := func(name string, base int64, want string) {
 		t.Run(name, func(t *testing.T) {
@@ -107,15 +116,15 @@ func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
 			b.nodes[0] = start(t, b.cs[0])
 			becomes(t, "leader -1, 69+0 incomplete, 138+0", b.state)
 			ask[*kmsg.ElectLeadersResponse](t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
-			becomes(t, "no marks", func() string {
-				marks, _ := filepath.Glob(b.dir(0) + "/*.missing-*")
-				return "no marks" + strings.Join(marks, " ")
-			})
+			reader := client(t, b.nodes[2], kgo.ConsumeTopics("t"), kgo.MetadataMinAge(10*time.Millisecond))
+			defer reader.Close()
+			for reader.PollFetches(t.Context()).NumRecords() == 0 { // it must not wait for the follower
+			}
 			b.nodes[1] = start(t, b.cs[1])
 			b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{9}, Value: []byte{}}).FirstErr())
-			becomes(t, want, b.state)
+			becomes(t, want, b.sizes)
 		})
 	}
-	f("oldest segment", 0, "leader 1, 138+0, 207+0")
-	f("newest segment", 1, "leader 1, 138+0, 138+69")
+	f("oldest segment", 0, "207+0, 207+0")
+	f("newest segment", 1, "138+0, 138+69")
 }

@@ -424,8 +424,9 @@ func (n *Node) metadataError(err error) error {
 	}
 	hint := n.fetchAgain()
 	if n.soleVoter() {
-		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. If there is no backup, remove the line of %s from %s. "+
-			"The node then continues with the rest of the log, and renames partitions that are not in it to -stray.", n.static.MetadataLogDir, metadataPartition, n.noOthers(), metadataPartition.Topic, n.recoveryPoints())
+		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. If there is no backup, remove the line of %s from %s, %s. "+
+			"The node then continues with the rest of the log, and renames partitions that are not in it to -stray.",
+			n.static.MetadataLogDir, metadataPartition, n.noOthers(), metadataPartition.Topic, n.recoveryPoints(), storage.LowerCount)
 	}
 	var c *storage.CorruptError
 	if errors.As(err, &c) {

@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
@@ -83,19 +84,14 @@ func (n *Node) createUplink(context.Context) error {
 	return nil
 }
 
-// distrustShort lets the short logs be recovered, so that they count as incomplete. Two kinds keep
-// their end offsets instead. An only replica with a damaged end would be refused as a whole. And
-// without directories in the metadata, the last member of an ISR leads anyway, and its followers
-// must keep their records.
+// distrustShort lets the short logs be recovered, so that they count as incomplete.
 func (n *Node) distrustShort(image *metadata.Image) {
 	for tp, damaged := range n.broker.short {
-		t := image.Topic(tp.Topic)
-		if t == nil {
+		if image.Topic(tp.Topic) == nil {
 			continue
 		}
 		args := []any{"partition", tp}
-		p, _ := t.Partition(tp.Partition)
-		if alone := len(p.Replicas) == 1; alone && damaged || !alone && p.InISR(n.id) && !image.MetadataVersion().Facts().DirectoryAssignmentSupported {
+		if replica.KeepsEnd(image, n.id, tp, damaged) {
 			args = append(args, "fix", "no other replica can be elected; stop the node, and restore the segment from a replica or a backup")
 		} else {
 			for _, d := range n.brokerDirs() {

@@ -602,7 +602,7 @@ func (b *broker) recover() error {
 		for _, r := range b.all() {
 			r.Tick(b.n.clock())
 		}
-		b.replicas.ReviewIncomplete(b.n.clock()) // most runs have no Repairer
+		b.replicas.ReviewIncomplete() // most runs have no Repairer
 		b.in(lagMax/2, tick)
 		return nil
 	}

@@ -265,6 +265,13 @@ func (h *rehearsal) load(d *replica.Dir, broken map[kafka.TopicPartition]error) 
 	if err != nil {
 		return err
 	}
+	if clean, _ := d.Clean(); clean {
+		for _, p := range all {
+			if short, damaged := d.EndsEarly(p); short && !replica.KeepsEnd(h.image, h.c.NodeID, p.Partition, damaged) {
+				d.Distrust(p.Partition)
+			}
+		}
+	}
 	var mu sync.Mutex // guards broken
 	var wg sync.WaitGroup
 	work := make(chan storage.PartitionDir)

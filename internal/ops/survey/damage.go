@@ -75,9 +75,9 @@ func (x *Examination) wayOut(d Damage) string {
 		if d.Why == "" {
 			return "They are being copied from another replica."
 		}
-		return fmt.Sprintf("They are not copied from another replica yet: %s.", d.Why)
+		return fmt.Sprintf("They are not copied from another replica yet: %s. Start all brokers of the partition, or remove lost ones with a reassignment.", d.Why)
 	}
 	return fmt.Sprintf("So this replica isn't elected while another one may have them. Start all brokers of the partition. "+
-		"If one can't return, elect the best of the remaining copies, which may lose records: "+
+		"If it still has no leader, or one can't return, elect the best of the remaining copies, which may lose records: "+
 		"`kafka-leader-election.sh --bootstrap-server … --election-type unclean --topic %s --partition %d`.", d.Partition.Topic, d.Partition.Partition)
 }

@@ -50,7 +50,7 @@ type Verdict int8
 const (
 	Wait    Verdict = iota // a replica that may have the range didn't answer
 	Patch                  // replace the range with Plan.Fill
-	Replace                // replace the log's beginning; see Replicas.Whole
+	Replace                // replace the log's beginning (Replicas.Whole), or else patch with any Fill
 	Lost                   // no replica has Plan.Lost; Plan.Fill has the rest of the range
 )
 
@@ -62,6 +62,8 @@ type Plan struct {
 	Why     error // the replicas' answers, for Wait and Lost
 	Fill    Fill
 	Growth  int64 // how many more bytes than the range Fill has, for Patch
+	// Start, if not 0, is an offset in an absent range below which no replica has anything.
+	Start kafka.Offset
 }
 
 // Fill fetches the batches again, and passes them to add. If it returns an error, the caller must
@@ -110,9 +112,15 @@ func (r *Replicas) Plan(d Range) Plan {
 		return patch
 	case complete && !compacted:
 		return Plan{Verdict: Wait, Holders: p.Holders, Why: errHidesGap}
-	case compacted && held.holders != nil:
+	case d.Absent && held.holders != nil && held.first == nil && !allFinal(held.refusals):
+		// Those may have copied the range from a leader that skipped it.
+		return Plan{Verdict: Wait, Why: joined(held.refusals)}
+	case d.Absent && held.first != nil && allFinal(held.refusals):
+		// If no replica is whole, a mixture is still better than a log without the range.
+		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first}
+	case compacted && held.holders != nil, d.Absent && held.first != nil:
 		return Plan{Verdict: Replace, Holders: held.holders}
-	case held.batches && !d.Missing:
+	case held.first != nil && !d.Missing:
 		// A holder has gaps in the range. They are no loss if a cleaner has made them.
 		if thinned, err := r.thinnedLike(held); err != nil {
 			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
@@ -128,9 +136,31 @@ func (r *Replicas) Plan(d Range) Plan {
 		err = r.heldInPart(all)
 	}
 	if err != nil {
-		return Plan{Verdict: Wait, Holders: held.holders, Why: err}
+		return Plan{Verdict: Wait, Holders: held.holders, Why: err, Start: r.commonStart(d)}
 	}
 	return r.confirmLost(Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}, d)
+}
+
+// commonStart returns the lowest log start of another replica within an absent range at this log's
+// start, if no replica has anything below it. Otherwise it returns 0.
+func (r *Replicas) commonStart(d Range) kafka.Offset {
+	if !d.Absent || d.First > r.Start {
+		return 0
+	}
+	lowest := d.End
+	for _, id := range r.Others {
+		start, err := r.StartOf(id)
+		if err != nil {
+			return 0
+		}
+		if start > r.Start {
+			lowest = min(lowest, start)
+		}
+	}
+	if lowest == d.End || r.heldInPart(Span{r.Start, lowest}) != nil {
+		return 0
+	}
+	return lowest
 }
 
 // holding has the answers to the question who has a whole range, with or without gaps.
@@ -138,13 +168,14 @@ type holding struct {
 	holders  []kafka.BrokerID
 	refusals []error // of the others
 	same     Fill    // the batches that the range had, if the last holder has those
-	batches  bool    // a holder has a batch in the range
+	first    Fill    // the batches of the first holder that has any
 	// cleaned is set if a holder has a batch without some of its records, or if its batches fill
 	// the range although they have gaps.
 	cleaned bool
 }
 
 func (r *Replicas) askHolders(d Range) (h holding) {
+	var filled []kafka.BrokerID // the holders with batches
 	for _, id := range r.Others {
 		same, thin := sameAs{Range: d}, false
 		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, func(b Batch) {
@@ -160,8 +191,14 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 			break
 		}
 		if same.at > 0 {
-			h.batches, h.cleaned = true, h.cleaned || thin || same.at == d.Size || d.Absent
+			if h.first == nil {
+				h.first = fill
+			}
+			h.cleaned, filled = h.cleaned || thin || same.at == d.Size, append(filled, id)
 		}
+	}
+	if d.Absent && filled != nil {
+		h.holders = filled
 	}
 	return h
 }
@@ -240,8 +277,15 @@ func (r *Replicas) Whole(holders []kafka.BrokerID, end kafka.Offset) (Fill, kafk
 		}
 		answers = append(answers, err)
 	}
-	return nil, kafka.NoBroker, fmt.Errorf("the log is compacted, and no replica has all of it up to offset %d: %w", end-1, joined(answers))
+	err := fmt.Errorf("the log is compacted, and no replica has all of it up to offset %d: %w", end-1, joined(answers))
+	if allFinal(answers) {
+		err = final{err}
+	}
+	return nil, kafka.NoBroker, err
 }
+
+// NotWhole reports whether an error of Whole shows that none of the holders has a whole log.
+func NotWhole(err error) bool { return isFinal(err) }
 
 // twice calls read now, and returns a Fill that calls it again and compares the results.
 func twice(read func(add func(Batch) error) error, see func(Batch)) (Fill, error) {

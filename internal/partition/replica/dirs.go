@@ -97,7 +97,7 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 	if off := s.offlineDirs(); named < 0 && len(off) > 0 && want != kafka.DirUnassigned {
 		return nil, &offlineDirError{strings.Join(off, ", ")}
 	}
-	if s.lacks(want) && !s.replaceable(p) {
+	if s.lacks(want) && !s.replaceable(p) && !p.Incomplete(s.opts.ID) {
 		return nil, &missingDirError{want}
 	}
 	if d := s.preferred[tp]; d != nil && d.online() {

@@ -22,16 +22,37 @@ import (
 // incomplete is the state of a replica that lacks records. Set.changing guards it.
 type incomplete struct {
 	dir kafka.DirectoryID // to report
-	// stuck is since when the partition has had no leader, although all of its replicas are
-	// incomplete and their brokers run.
-	stuck  time.Time
-	waived bool // it reports its real directory until the partition has a leader
+	// stuck counts the reviews since all replicas were incomplete and running, but had no leader.
+	// Only those count that have seen new metadata, at the offset seen.
+	stuck int
+	seen  kafka.Offset
 }
 
-// stuckFor is how long Highwater's controller may need to elect the best of several incomplete
-// replicas. Other controllers never do, so the replicas then let them apply their usual rules. The
-// value is a guess.
-const stuckFor = 20 * time.Second
+// stuckReviews is how long Highwater's controller may need to elect the best of several incomplete
+// replicas. Other controllers never do. The replicas then report their real directories, so that
+// the usual rules apply. The value is a guess.
+const stuckReviews = 20
+
+func (i *incomplete) waived() bool { return i.stuck >= stuckReviews }
+
+// KeepsEnd reports whether a log that has lost its end since a clean stop must be opened without
+// recovery, so that it keeps its end offset. An only replica with a damaged end would be refused as
+// a whole. And without directories in the metadata, the last member of an ISR leads anyway, and its
+// followers must keep their records. image may be nil.
+func KeepsEnd(image *metadata.Image, id kafka.BrokerID, tp kafka.TopicPartition, damaged bool) bool {
+	if image == nil {
+		return damaged
+	}
+	t := image.Topic(tp.Topic)
+	if t == nil {
+		return true
+	}
+	p, _ := t.Partition(tp.Partition)
+	if len(p.Replicas) == 1 {
+		return damaged
+	}
+	return p.InISR(id) && !image.MetadataVersion().Facts().DirectoryAssignmentSupported
+}
 
 // checkIncomplete must be called for a new replica, before its directory is reported.
 func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) {
@@ -50,7 +71,7 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 	}
 	_ = log.AcceptEnd() // errors take the directory offline
 	for _, d := range log.MissingSegments() {
-		_ = log.AcceptMissing(d, true, now)
+		_ = log.AcceptMissing(d, now)
 	}
 }
 
@@ -78,7 +99,6 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	}
 	if !log.Incomplete() {
 		delete(s.incomplete, r)
-		s.opts.Note("replica no longer lacks records that another one has", r.partition, nil)
 		if !s.onProbation(r) {
 			s.resumeMove(r)
 		}
@@ -87,13 +107,13 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	if reports && !reported {
 		s.opts.Assigned(r.key(), state.dir, nil)
 	}
-	return reports
+	return reports || p.Leader == s.opts.ID && p.Incomplete(s.opts.ID)
 }
 
 // mustReport reports whether the metadata must show a replica as incomplete. A recovered quorum
 // compares all copies by itself.
 func (s *Set) mustReport(state *incomplete, p *metadata.Partition) bool {
-	return !state.waived && p.Leader != s.opts.ID && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported && !s.awaitsReports(p)
+	return !state.waived() && p.Leader != s.opts.ID && s.Image().MetadataVersion().Facts().DirectoryAssignmentSupported && !s.awaitsReports(p)
 }
 
 // ReportingIncomplete reports whether the metadata has yet to show an incomplete replica. The
@@ -110,7 +130,7 @@ func (s *Set) ReportingIncomplete() bool {
 }
 
 // ReviewIncomplete reports the replicas that have become whole. Call it about once a second.
-func (s *Set) ReviewIncomplete(now time.Time) {
+func (s *Set) ReviewIncomplete() {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	s.noteIncomplete()
@@ -120,16 +140,18 @@ func (s *Set) ReviewIncomplete(now time.Time) {
 			delete(s.incomplete, r)
 			continue
 		}
-		state := s.incomplete[r]
-		switch {
+		state, offset, d := s.incomplete[r], s.Image().Provenance().Offset, s.dirOf(r.Log())
+		switch all := !slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return !p.Incomplete(id) }); {
 		case !s.onlyLacksLeader(&p):
-			state.stuck, state.waived = time.Time{}, false
-		case !state.stuck.IsZero(): // the others may have given up already
-			state.waived = now.Sub(state.stuck) >= stuckFor
-		case !slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool { return !p.Incomplete(id) }):
-			state.stuck = now
+			state.stuck = 0
+		case (all || state.stuck > 0) && offset != state.seen: // the others may have given up already
+			state.stuck, state.seen = state.stuck+1, offset
 		}
-		s.assign(r, s.dirOf(r.Log()), &p)
+		if state.waived() {
+			// Other controllers hold an election for each report, but with the old directory.
+			s.opts.Assigned(r.key(), d.ID, nil)
+		}
+		s.assign(r, d, &p)
 	}
 }
 

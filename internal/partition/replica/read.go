@@ -135,6 +135,13 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 			return nil
 		}
 	}
+	if reader.Repairing { // it would take a skipped segment for a gap that belongs there
+		for _, d := range log.MissingSegments() {
+			if d.First <= q.Offset && q.Offset < d.End {
+				return kerr.CorruptMessage.With("%s: %s", d.File, d.Reason)
+			}
+		}
+	}
 	limit := hw
 	switch {
 	case follower:

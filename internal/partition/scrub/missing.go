@@ -12,37 +12,37 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// withoutStopped returns the replicas to ask for a missing segment, and whether those are all. A
-// replica that lacks one leads only after an unclean election, or if no better one exists. Its
-// readers must not wait for brokers that may never return.
-func (r *Repairer) withoutStopped(j *job, others *repair.Replicas) (_ *repair.Replicas, everyone bool) {
-	if leads, _ := j.replica.Leads(); !leads {
-		return others, true
+// settleMissing does what a plan allows without copying, and reports whether the segment is gone.
+func (r *Repairer) settleMissing(j *job, others *repair.Replicas, d storage.Damage, p repair.Plan) bool {
+	// This replica leads only after an unclean election, or if no better one exists. Its readers
+	// must not wait for brokers that may never return. The repair goes on if they do.
+	leads, _ := j.replica.Leads()
+	skip := leads && slices.ContainsFunc(others.Others, r.stopped)
+	if (!skip || p.Verdict == repair.Wait) && j.log.SkipMissing(skip) && skip {
+		r.o.Log.Warn("readers skip missing records until a broker with them returns", "partition", j.log.Partition(), "offsets", text(span(d)),
+			"fix", "start the partition's other brokers, or remove lost ones with a reassignment; until then the log isn't compacted")
 	}
-	running, image := *others, r.o.Replicas.Image()
-	running.Others = slices.DeleteFunc(slices.Clone(others.Others), func(id kafka.BrokerID) bool {
-		b := image.Broker(id)
-		return b == nil || b.Fenced
-	})
-	return &running, len(running.Others) == len(others.Others)
-}
-
-// giveUp lets readers skip a missing segment of which nothing is needed or can be copied, and
-// reports whether it did. The log start moves only if everyone has answered, because followers
-// take it over.
-func (r *Repairer) giveUp(j *job, d storage.Damage, p repair.Plan, everyone bool) bool {
 	needed := repair.Span{First: max(d.First, j.log.StartOffset()), End: d.End}
 	lost := p.Verdict == repair.Lost && p.Lost[0].First <= needed.First && p.Lost[0].End == needed.End
-	if needed.First < needed.End && !lost || j.log.AcceptMissing(d, everyone, r.o.Now()) != nil {
+	switch {
+	case p.Start > 0:
+		if moved, _ := j.log.AdvanceStartOffset(p.Start); moved {
+			r.noteGivenUp(j.log, repair.Span{First: needed.First, End: p.Start})
+		}
 		return false
-	}
-	if lost && needed.First < needed.End {
-		r.o.Stats.Skipped.Add(needed.End - needed.First)
+	case needed.First < needed.End && !lost, j.log.AcceptMissing(d, r.o.Now()) != nil:
+		return false
+	case needed.First < needed.End:
 		r.noteGivenUp(j.log, needed)
 	}
 	return true
 }
 
+func (r *Repairer) stopped(id kafka.BrokerID) bool {
+	b := r.o.Replicas.Image().Broker(id)
+	return b == nil || b.Fenced
+}
+
 func (r *Repairer) noteGivenUp(l *storage.Log, lost ...repair.Span) {
-	r.o.Log.Warn("no running replica has these missing records; readers skip them", "partition", l.Partition(), "offsets", text(lost...))
+	r.o.Log.Warn("no replica has these missing records; readers skip them", "partition", l.Partition(), "offsets", text(lost...))
 }

@@ -77,3 +77,46 @@ func TestOldestSegmentMissing(t *testing.T) {
 	f("that one doesn't answer", 2, true, 0, kafka.NoOffset)
 	f("it was deleted everywhere", 3, false, 2, 2)
 }
+
+// No replica of a compacted log is whole. Each should get all that another one has.
+func TestAllLackSegments(t *testing.T) {
+	f := func(gone [3][]int, wantBatches int) {
+		t.Helper()
+		w := newWorld(t, 1, true)
+		w.run(func() {
+			w.script("a b | c d | e f | g h | i", "", "", "")
+			for i, n := range w.nodes {
+				all := n.segments()
+				n.whileStopped(func() {
+					for _, k := range gone[i] {
+						w.must(n.disk.Remove(all[k]))
+					}
+				})
+			}
+			w.settle()
+			for _, n := range w.nodes {
+				if n.log().Incomplete() || len(n.batches()) != wantBatches {
+					w.failf("without %v, node %d has %d batches, and knows of %+v", gone, n.id, len(n.batches()), n.replica().Findings())
+				}
+			}
+		})
+	}
+	f([3][]int{{0}, {1}, {2}}, 9)
+	f([3][]int{{0}, {0, 1}, {0, 1, 2}}, 7)
+}
+
+// A release that didn't shorten the history before retention was killed. That is no loss.
+func TestLongHistoryAfterKill(t *testing.T) {
+	w := newWorld(t, 1, false)
+	w.run(func() {
+		n := w.nodes[0]
+		n.config.Delete = true
+		w.script("a b | c", "", "", "")
+		first := n.segments()[0]
+		n.removeIndexes(first)
+		w.must(errors.Join(n.disk.Remove(first), n.disk.SyncDir(logPath)))
+		if n.crash(); n.log().Incomplete() || n.log().StartOffset() != 2 {
+			w.failf("the log starts at %d; incomplete: %v", n.log().StartOffset(), n.log().Incomplete())
+		}
+	})
+}

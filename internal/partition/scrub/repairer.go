@@ -91,7 +91,7 @@ func (r *Repairer) Step() {
 			r.save(j.log.Dir())
 		}
 	}
-	r.o.Replicas.ReviewIncomplete(r.o.Now())
+	r.o.Replicas.ReviewIncomplete()
 	maps.DeleteFunc(r.refusals, func(_ kafka.TopicPartition, j *refusal) bool {
 		failed := j.log != nil && j.log.Dir().Err() != nil
 		if failed {
@@ -255,13 +255,9 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 		growth  int64
 		err     error
 	)
-	everyone := true
-	if damage[0].Absent {
-		others, everyone = r.withoutStopped(j, others)
-	}
 	for _, d := range damage {
 		p := others.Plan(rangeOf(j.log, d))
-		if d.Absent && r.giveUp(j, d, p, everyone) {
+		if d.Absent && r.settleMissing(j, others, d, p) {
 			return nil, false
 		}
 		r.stepDown(j, p.Holders, d.End > j.log.HighWatermark())
@@ -272,6 +268,10 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 		case p.Verdict == repair.Replace:
 			if p.Why = r.replace(j, others, p.Holders); p.Why == nil {
 				return nil, true
+			}
+			if p.Fill != nil && errors.As(p.Why, new(noWholeCopy)) {
+				fills, holders, p.Why = append(fills, fillOf(p.Fill)), append(holders, p.Holders[0]), nil
+				break
 			}
 			fallthrough
 		default:
@@ -382,7 +382,7 @@ func (r *Repairer) replace(j *job, others *repair.Replicas, holders []kafka.Brok
 // replaceFromBest tries the holders in turn. One with an unproven gap comes last.
 func (r *Repairer) replaceFromBest(j *job, others *repair.Replicas, holders []kafka.BrokerID) (from kafka.BrokerID, aside []string, err error) {
 	var answers []string
-	queue := slices.Clone(holders)
+	queue, noneWhole := slices.Clone(holders), true
 	for i := 0; i < len(queue); i++ {
 		var fill repair.Fill
 		if fill, from, err = others.Whole(queue[i:i+1], j.sealed); err == nil {
@@ -392,14 +392,20 @@ func (r *Repairer) replaceFromBest(j *job, others *repair.Replicas, holders []ka
 			}
 			err = fmt.Errorf("copy the log of broker %d: %w", from, err)
 		}
-		if errors.Is(err, storage.ErrUnproven) {
+		if noneWhole = noneWhole && repair.NotWhole(err); errors.Is(err, storage.ErrUnproven) {
 			queue = append(queue, from)
 		} else {
 			answers = append(answers, err.Error())
 		}
 	}
-	return kafka.NoBroker, nil, errors.New(strings.Join(answers, "; "))
+	if err = errors.New(strings.Join(answers, "; ")); noneWhole {
+		err = noWholeCopy{err}
+	}
+	return kafka.NoBroker, nil, err
 }
+
+// noWholeCopy says that every holder has answered that it lacks another part of the log.
+type noWholeCopy struct{ error }
 
 func (r *Repairer) repaired(l *storage.Log, damage []storage.Damage, from []kafka.BrokerID, aside []string, dropped []repair.Span) {
 	var spans []repair.Span

@@ -381,6 +381,7 @@ func startRows() map[string]deletion {
 		base, _ := segmentOf(fsys, 20)
 		removeSegment(t, fsys, base)
 	})
+	synced := killedLog(c, func(d *Dir, l *Log) error { return errors.Join(l.Flush(30), d.CheckpointRecoveryPoints()) })
 	below := killedLog(c, func(d *Dir, l *Log) error {
 		if _, err := l.AdvanceStartOffset(25); err != nil {
 			return err
@@ -418,6 +419,34 @@ func startRows() map[string]deletion {
 			},
 			without: func(t *testing.T) {
 				unchanged(t, "below the recovery point", c, whole, func(fsys *vfs.Mem) error { return damageAt(fsys, 5) }, false)
+			},
+		},
+		"The start cuts half a batch off the end of a synced log.": {
+			prepare: both(synced, func(t *testing.T, fsys *vfs.Mem) {
+				base, _ := segmentOf(fsys, 29)
+				edit(t, fsys, "d/f-0/"+segmentName(base, logSuffix), func(b []byte) []byte { return b[:len(b)-5] })
+			}),
+			act: start(c),
+			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
+				if l, got := restarted(t, fsys, c); !slices.Equal(got, span(0, 29)) || l.MissingEnd() != 30 {
+					t.Errorf("the log has %v, and misses the end %d", got, l.MissingEnd())
+				}
+			},
+			without: func(t *testing.T) {
+				for what, last := range map[string]int{"first": 0, "last": 1} {
+					fsys := vfs.NewMem()
+					synced(t, fsys)
+					base, size := segmentOf(fsys, 29)
+					name := segmentName(base, logSuffix)
+					edit(t, fsys, "d/f-0/"+name, func(b []byte) []byte {
+						b[last*(len(b)-int(size))+9]++
+						return b
+					})
+					before := contents(t, fsys, "d/f-0")[name]
+					if err := start(c)(fsys); err == nil || !bytes.Equal(before, contents(t, fsys, "d/f-0")[name]) {
+						t.Errorf("the segment was cut for a wrong length of its %s batch (%v)", what, err)
+					}
+				}
 			},
 		},
 		"After a crash, segments behind a gap get the suffix `.aside`.": {

@@ -498,17 +498,20 @@ func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
 	return r, nil
 }
 
+// LowerCount completes the advice to remove a line from a checkpoint.
+const LowerCount = "and lower the count in the file's second line by one"
+
 // wayOut adds advice for the operator to a corruption error. For the metadata log, its owner does
 // so.
 func (l *Log) wayOut(err error, c *CorruptError, metadata bool) error {
 	var version *VersionError
 	switch {
 	case strings.HasSuffix(c.File, logSuffix) && metadata:
-		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s",
-			err, l.partition.Topic, l.dir.path, recoveryPointsName)
+		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s, %s",
+			err, l.partition.Topic, l.dir.path, recoveryPointsName, LowerCount)
 	case strings.HasSuffix(c.File, logSuffix):
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. Restore the file. Or move %s elsewhere, so that the replica is copied "+
-			"from its leader. Or remove the partition's line from %s/%s, so that the next start truncates the log", err, l.path, l.dir.path, recoveryPointsName)
+			"once another one leads. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.path, l.dir.path, recoveryPointsName, LowerCount)
 	case metadata:
 		return err
 	case errors.As(err, &version):
@@ -631,16 +634,9 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	if err := d.makeDir(l, id); err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	had := d.missing[l.partition]
-	d.mu.Unlock()
 	l.mu.Lock()
 	l.lastFlush.Store(new(now))
 	s, err := l.newSegmentLocked(0, now)
-	if err == nil && had > 0 && l.isReplica() {
-		l.missingEnd.Store(had)
-		err = errors.Join(l.mark(had, missingEndSuffix), d.syncNames())
-	}
 	if err == nil {
 		l.view.Store(&view{[]*segment{s}})
 		l.producers = newProducers(0)
@@ -648,6 +644,14 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	l.mu.Unlock()
 	if err != nil {
 		return nil, d.fail(fmt.Errorf("create log %s: %w", l.path, err))
+	}
+	d.mu.Lock()
+	had := d.missing[l.partition]
+	d.mu.Unlock()
+	if had > 0 && l.isReplica() {
+		if err := l.MarkEndMissing(had); err != nil {
+			return nil, err
+		}
 	}
 	return l, d.register(l)
 }

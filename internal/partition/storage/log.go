@@ -57,6 +57,8 @@ type Log struct {
 	reread atomic.Pointer[[]kafka.Offset]
 	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
 	missingEnd atomic.Int64
+	// skipMissing is set if readers pass missing segments; see SkipMissing.
+	skipMissing atomic.Bool
 	// gaps are the noted gaps, ascending; see gaps_missing.go. Dir.mu guards them.
 	gaps []Gap
 	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.

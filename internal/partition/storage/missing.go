@@ -51,21 +51,44 @@ func (l *Log) MissingSegments() []Damage {
 	return slices.DeleteFunc(l.Damage(), func(d Damage) bool { return !d.Absent || d.End <= l.start.Load() })
 }
 
-// AcceptEnd forgets that the log once had a higher end offset.
-func (l *Log) AcceptEnd() error {
-	if end := l.missingEnd.Swap(0); end > 0 {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if err := errors.Join(l.unmark(end, missingEndSuffix), l.fs.SyncDir(l.path)); err != nil {
-			return l.fail(err)
-		}
+// MarkEndMissing records that the log once had this end offset, unless it knows of one already.
+func (l *Log) MarkEndMissing(end kafka.Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.missingEnd.CompareAndSwap(0, end) {
+		return nil
+	}
+	if err := errors.Join(l.mark(end, missingEndSuffix), l.dir.syncNames()); err != nil {
+		return l.fail(err)
 	}
 	return nil
 }
 
+// AcceptEnd forgets that the log once had a higher end offset.
+func (l *Log) AcceptEnd() error {
+	end := l.missingEnd.Swap(0)
+	if end == 0 {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.unmark(end, missingEndSuffix)
+	if err == nil && end > l.EndOffset() { // a mark that the log has reached means nothing
+		err = l.fs.SyncDir(l.path)
+	}
+	if err != nil {
+		return l.fail(err)
+	}
+	return nil
+}
+
+// SkipMissing sets whether readers pass the missing segments, instead of getting an error. It
+// reports whether that is a change. The segments stay missing, and can be repaired.
+func (l *Log) SkipMissing(skip bool) bool { return l.skipMissing.Swap(skip) != skip }
+
 // AcceptMissing gives up a missing segment, so that readers skip its offsets. If it is the first
-// one and moveStart is set, the log then starts after it.
-func (l *Log) AcceptMissing(d Damage, moveStart bool, now time.Time) error {
+// one, the log then starts after it.
+func (l *Log) AcceptMissing(d Damage, now time.Time) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
@@ -79,7 +102,7 @@ func (l *Log) AcceptMissing(d Damage, moveStart bool, now time.Time) error {
 		return ErrChanged
 	}
 	var err error
-	if l.cuts.Add(1); i == 0 && moveStart {
+	if l.cuts.Add(1); i == 0 {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
 		if err = l.writeEpochs(l.path, l.EndOffset()); err == nil {
@@ -210,10 +233,16 @@ func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
 		return bases[n:]
 	case n > 0 && bases[0] <= history[0].Start:
 		return bases
+	case !l.clean && l.config.Load().hasRetention():
+		return bases // Highwater 0c244578 and a full disk leave the history longer until the stop
 	case l.startOffset >= history[0].Start && l.startOffset > 0: // it may lie inside a batch
 		return append([]kafka.Offset{max(l.startOffset-maxBatchOffsets, 0)}, bases...)
 	}
 	return append([]kafka.Offset{history[0].Start}, bases...)
+}
+
+func (c *Config) hasRetention() bool {
+	return c.Delete && (c.RetentionTime >= 0 || c.RetentionBytes >= 0)
 }
 
 // addAbsent makes an absent segment at base, unless the log doesn't lack that offset, or an absent

@@ -130,7 +130,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if seg.base >= end {
 			break
 		}
-		if size == 0 && seg.damages() == nil {
+		if size == 0 && (seg.damages() == nil || seg.absent() && l.skipMissing.Load()) {
 			continue
 		}
 		f, err := seg.log.use()
@@ -387,7 +387,7 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 		if i+1 < len(v.segments) && v.segments[i+1].base <= start {
 			continue
 		}
-		if ds := s.damages(); len(ds) > 0 && ds[0].Absent {
+		if ds := s.damages(); len(ds) > 0 && ds[0].Absent && !l.skipMissing.Load() {
 			return Timestamped{}, false, ds[0].err()
 		}
 		if s.size() == 0 {

@@ -589,7 +589,14 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			}
 		}
 		var c *CorruptError
-		if errors.As(err, &c) && !below && next >= l.recoveryPoint {
+		ends := errors.As(err, &c) && !below && next >= l.recoveryPoint
+		if c != nil && !ends && l.isReplica() && s == l.segments[len(l.segments)-1] {
+			var failed error
+			if ends, failed = s.cutInsideBatch(f, next, good, size); failed != nil {
+				return 0, false, fmt.Errorf("recover %s: %w", s.log.path(), failed)
+			}
+		}
+		if ends {
 			if zeros, err = onlyZeros(f, good, size); err != nil {
 				return 0, false, fmt.Errorf("recover %s: %w", s.log.path(), err)
 			}

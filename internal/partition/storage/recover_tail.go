@@ -7,6 +7,7 @@ package storage
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"io"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -57,6 +58,30 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	}
 	l.found.note("kept the damaged batch and the rest of its segment", "file", name, "bytes", n)
 	return nil
+}
+
+// cutInsideBatch reports whether the file merely ends inside the batch at pos, which should begin
+// with the offset next. The log has then lost its end, and the tail has no record that can be read.
+// A damaged length looks alike, but leaves that batch or a later one intact.
+func (s *segment) cutInsideBatch(f vfs.File, next kafka.Offset, pos, size int64) (bool, error) {
+	h := record.Batch(make([]byte, min(record.HeaderSize, size-pos)))
+	if err := readFull(f, h, pos); err != nil {
+		return false, err
+	}
+	n, whole, bad := record.PeekSize(h)
+	if bad != nil || whole && (pos+int64(n) <= size || h.BaseOffset() < next || !s.fits(h.BaseOffset())) {
+		return false, nil //nolint:nilerr // a damaged header is an answer
+	}
+	if !headerWhole(h) {
+		return true, nil
+	}
+	if at, err := s.nextIntact(f, next, pos, size); err != nil || at < size {
+		return false, err
+	}
+	start, table := h.Checksummed()
+	sum := crc32.New(table)
+	_, err := io.Copy(sum, io.NewSectionReader(f, pos+int64(start), size-pos-int64(start)))
+	return sum.Sum32() != h.CRC(), err
 }
 
 // maxFalseHeaders limits the checksums that nextIntact computes, because records can contain

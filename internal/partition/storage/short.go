@@ -12,7 +12,7 @@ import (
 )
 
 // EndsEarly reports whether a log that isn't open yet ends below its recovery point, or has
-// a damaged header among its last batches. In the second case, recovery will refuse it. EndsEarly
+// a damaged or incomplete batch among its last ones. Recovery may refuse the second kind. EndsEarly
 // leaves errors of the disk to Open. It may be called concurrently.
 func (d *Dir) EndsEarly(p PartitionDir) (short, damaged bool) {
 	synced, listed := d.checkpoints.get(recoveryPoints, p.Partition)
