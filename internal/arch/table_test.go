@@ -133,6 +133,7 @@ var packages = []row{
 
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/tree", tool, ""},
+	{"internal/testkit/wait", tool, ""},
 	{"internal/testkit/fixture", tool, "internal/testkit/tree"},
 	{"internal/testkit/mutant", tool, "internal/testkit/tree"},
 	{"internal/arch", tool, ""},
@@ -147,12 +148,12 @@ var packages = []row{
 	{"internal/config/gen", tool, ""},
 	{"internal/cli/gentables", tool, ""},
 	{"internal/cli/tool/tooltest", tool, "internal/cli/tool"},
-	{"internal/cli/clitest", tool, "internal/cli/tool/tooltest internal/cli/serve"},
+	{"internal/cli/clitest", tool, "internal/testkit/wait internal/cli/tool/tooltest internal/cli/serve"},
 	{"internal/metadata/gen", tool, ""},
 	{"highwatertest", tool, "internal/cli/serve"},
 	{"packaging", tool, ""},
 	// Black-box tests only access the node from outside.
-	{"test/peer", tool, "internal/freeport internal/testkit/tree"},
+	{"test/peer", tool, "internal/freeport internal/testkit/tree internal/testkit/wait"},
 	{"test/golden", tool, "test/peer internal/testkit/fixture"},
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},
