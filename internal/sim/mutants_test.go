@@ -243,7 +243,7 @@ var raftMutants = []quorumMutant{
 		if err := r.log.Flush(); err != nil {`, `if ready.Persist.Flush { if err := r.log.Flush(); false {`},
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
-		{"partition/storage/recover.go", `&& !below && next >= l.recoveryPoint {`, `&& !below {`},
+		{"partition/storage/recover.go", `&c) && !below && next >= l.recoveryPoint`, `&c) && !below`},
 		{"sim/raftnode.go", `l.EndOffset() < synced`, `synced < 0`}, // this would keep the voter from voting
 	}, rotting},
 

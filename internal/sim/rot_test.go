@@ -58,7 +58,7 @@ var rotMutants = []mutant.Mutant{
 		{"partition/scrub/fetch.go", `if id != o.ID && !slices.Contains(r.Others, id) {`, `if id != o.ID && r.Others == nil {`},
 	}},
 	{Name: "SkipWithoutOperator", Rule: "a range is only dropped if it is lost, and on request", Edits: []mutant.Edit{
-		{"partition/repair/plan.go", "return Plan{Verdict: Wait, Holders: held.holders, Why: err}\n\t}\n\treturn", "return Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}\n\t}\n\treturn"},
+		{"partition/repair/plan.go", `Plan{Verdict: Wait, Holders: held.holders, Why: err, Start: r.commonStart(d)}`, `Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
 	}},
 	{Name: "StayOffline", Rule: "a log that the start has refused is repaired", Edits: []mutant.Edit{
 		{"partition/scrub/repairer.go", `r.stepRefused(d.Dir)`, `_ = d`},
