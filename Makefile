@@ -60,9 +60,12 @@ nightly: ## all campaigns below; takes hours, and needs root
 # -seed 0 draws a new seed. The tiers above use fixed ones, so that they repeat.
 long := go test -tags integration,system -count=1 -timeout 3h -v
 
-seeds: ## 20,000 seeds of the simulator; about two hours of CPU
+seeds: ## 20,000 seeds of the simulator, and all of the log's models; about two hours of CPU
 	$(long) ./internal/sim -run 'TestRaft$$|TestPartitions$$|TestOperations$$' -seeds 20000
 	$(long) ./internal/sim -run 'TestDangerousSteps$$' -seeds 10000
+	$(long) ./internal/sim -run 'TestUncleanElections$$|TestEpochPerFailover$$' -seeds 500 -losses 200
+	$(long) ./internal/sim -run 'TestCompaction$$|TestDetection$$|TestLogErrors$$|TestSalvage$$|TestScenarios$$' -seeds 100
+	$(long) ./internal/partition/storage -all-seeds
 	$(long) ./internal/sim/zksim -run 'TestMigration$$' -seeds 1500
 
 mutants: ## removes one rule at a time; the simulator or the log's model must notice

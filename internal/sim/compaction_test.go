@@ -14,7 +14,7 @@ import (
 
 // TestCompaction checks invariant S7 on logs that have been through crashes, truncations and
 // transactions of several leaders.
-func TestCompaction(t *testing.T) { sweep(t, 10, compacted, "records compacted") }
+func TestCompaction(t *testing.T) { sweep(t, 4, compacted, "records compacted") }
 
 // compacted runs transactions under faults, and then compacts every replica of the committed
 // offsets. That must wait until the end, because the other checks compare replicas byte by byte.

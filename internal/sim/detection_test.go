@@ -12,7 +12,7 @@ import (
 // else should change (L6). All other invariants are checked at every step.
 func TestDetection(t *testing.T) {
 	f := func(name string, script func(*trial)) {
-		t.Run(name, func(t *testing.T) { sweep(t, 6, tried(script)) })
+		t.Run(name, func(t *testing.T) { sweep(t, 3, tried(script)) })
 	}
 	f("NoFailure", (*trial).noFailure)
 	f("SilentBroker", (*trial).silentBroker)

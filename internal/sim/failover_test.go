@@ -9,12 +9,13 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 )
 
-var losses = flag.Int("losses", 200, "how often TestEpochPerFailover loses the leader")
+var losses = flag.Int("losses", 50, "how often TestEpochPerFailover loses the leader")
 
 // TestEpochPerFailover loses the leader again and again: alternately as a process, whose
 // connections are refused, and as a machine that goes silent. Each loss should begin exactly one
 // epoch, and the return of the old leader should begin none.
 func TestEpochPerFailover(t *testing.T) {
+	t.Parallel()
 	w := NewWorld(1)
 	c := NewRaftCluster(w, RaftConfig{
 		Voters: 3, Net: NetConfig{MinDelay: 200 * time.Microsecond, MaxDelay: 2 * time.Millisecond}, ProposeEvery: 100 * time.Millisecond, RecordSize: 100,

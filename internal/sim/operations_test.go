@@ -17,7 +17,7 @@ func operated(change func(*RaftConfig, *DataConfig)) simulation {
 // TestOperations moves replicas, changes configs and deletes records under faults. No other record
 // should be lost, and every move should end.
 func TestOperations(t *testing.T) {
-	sweep(t, 60, operated(nil), "reassignments", "reassignments cancelled", "record deletions", "segments deleted", "disks wiped",
+	sweep(t, 25, operated(nil), "reassignments", "reassignments cancelled", "record deletions", "segments deleted", "disks wiped",
 		"changes of "+minISRKey, "changes of "+retentionKey, "changes of "+leaderThrottledKey, "changes of "+followerThrottledKey)
 }
 
@@ -30,5 +30,5 @@ func TestRareOperations(t *testing.T) {
 
 // TestLogErrors adds I/O errors in the partitions' logs to the faults of TestOperations.
 func TestLogErrors(t *testing.T) {
-	sweep(t, 30, operated(failing), "failed segment writes", "failed segment syncs")
+	sweep(t, 20, operated(failing), "failed segment writes", "failed segment syncs")
 }

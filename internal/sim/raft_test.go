@@ -45,7 +45,7 @@ func quorum(change func(*RaftConfig)) simulation {
 
 // TestRaft runs quorums under faults and checks the invariants K1 to K13 at every step.
 func TestRaft(t *testing.T) {
-	sweep(t, 300, quorum(nil), "elections", "resignations", "truncations", "snapshots loaded", "log starts moved", "voter sets", "pre-votes", "claims",
+	sweep(t, 100, quorum(nil), "elections", "resignations", "truncations", "snapshots loaded", "log starts moved", "voter sets", "pre-votes", "claims",
 		"voters added", "voters removed", "disks replaced", "logs lost", "caught up", "kraft.version raised",
 		"elections with mixed versions", "rolling upgrades finished", "bits flipped", "flipped bits found", "backups restored", "disk errors",
 		"bridges", "requests torn", "responses torn", "requests repeated", "drifting clocks", "clocks set forward", "clocks set back")

@@ -26,6 +26,7 @@ var dangerousSteps = flag.Uint64("dangerous-steps", 10_000, "the number of steps
 // what happens to the partitions. They are called directly, without the simulated network and
 // disks, and the quorum is judged by counting its running voters.
 func TestSafety(t *testing.T) {
+	t.Parallel()
 	node, err := config.NewBroker(config.NewProperties(map[string]string{"process.roles": "controller", "node.id": "1", "log.dirs": "data",
 		"listeners": "CONTROLLER://a:1", "controller.listener.names": "CONTROLLER", "controller.quorum.voters": "1@a:1"}))
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 //   - R2: They have every change that any survivor had, unless a later leader had overwritten it.
 //   - R3: A copy that is called complete has every committed change.
 func TestSalvage(t *testing.T) {
-	sweep(t, 100, lostQuorum(nil), "static quorums salvaged", "dynamic quorums salvaged", "best copy on an observer", "salvages that lost commits",
+	sweep(t, 50, lostQuorum(nil), "static quorums salvaged", "dynamic quorums salvaged", "best copy on an observer", "salvages that lost commits",
 		"called complete", "rightly called incomplete", "forgetful voters")
 }
 

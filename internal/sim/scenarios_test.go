@@ -15,7 +15,7 @@ import (
 // invariants are checked at every step.
 func TestScenarios(t *testing.T) {
 	f := func(name string, leastVoters int, script func(*scenario)) {
-		t.Run(name, func(t *testing.T) { sweep(t, 20, scripted(leastVoters, script)) })
+		t.Run(name, func(t *testing.T) { sweep(t, 8, scripted(leastVoters, script)) })
 	}
 	f("FirstElection", 1, func(s *scenario) { s.begin() })
 	f("LeaderFails", 3, func(s *scenario) {

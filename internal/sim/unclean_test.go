@@ -30,7 +30,7 @@ import (
 //	U4: no aborted record becomes visible, and no live transaction is aborted
 //	U5: clean failovers save nothing
 func TestUncleanElections(t *testing.T) {
-	sweep(t, 500, runDisaster, "by config", "by command", "controller restarts", "the first replica loses", "the longest log loses",
+	sweep(t, 120, runDisaster, "by config", "by command", "controller restarts", "the first replica loses", "the longest log loses",
 		"exact starts", "earlier starts", "lost markers", "live transactions", "producers that go on", "clean truncations")
 }
 
