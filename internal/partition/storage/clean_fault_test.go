@@ -78,7 +78,7 @@ func TestCompactionEveryCallFails(t *testing.T) {
 			w.cleans = 0
 			return w
 		}
-		for seed, left := uint64(0), few(4, 1); left > 0; seed++ {
+		for seed, left := uint64(0), seeds(4, 1); left > 0; seed++ {
 			if w := begin(seed); w.compact() != nil || w.cleans == 0 {
 				continue // this seed has nothing to clean
 			}

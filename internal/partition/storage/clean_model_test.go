@@ -890,11 +890,11 @@ func (w *cleanWorld) logs() map[string][]byte {
 	return all
 }
 
-// TestCompactionModel runs a hundred thousand random operations, including restarts and kills.
+// TestCompactionModel runs random operations, including restarts and kills.
 func TestCompactionModel(t *testing.T) {
 	t.Parallel()
 	cleans, removed, steps := 0, 0, 0
-	for seed := range uint64(few(350, 25)) {
+	for seed := range uint64(seeds(350, 25)) {
 		w := newCleanWorld(t, seed)
 		if err := w.open(); err != nil {
 			t.Fatal(err)
@@ -914,7 +914,7 @@ func TestCompactionModel(t *testing.T) {
 		cleans, removed, steps = cleans+w.cleans, removed+w.removed, steps+w.steps
 	}
 	t.Logf("%d steps, %d cleans, %d records removed", steps, cleans, removed)
-	if cleans < steps/100 || removed < 10*cleans || steps < few(100_000, 0) {
+	if cleans < steps/100 || removed < 10*cleans || steps < seeds(100_000, 0) {
 		t.Errorf("only %d cleans in %d steps removed %d records", cleans, steps, removed)
 	}
 }
@@ -922,7 +922,7 @@ func TestCompactionModel(t *testing.T) {
 // TestCompactionPowerCuts runs random operations with several power failures per log.
 func TestCompactionPowerCuts(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(few(500, 40)) {
+	for seed := range uint64(seeds(500, 40)) {
 		w := newCleanWorld(t, seed+1_000_000)
 		err := w.open()
 		for life := range 4 {
@@ -946,7 +946,7 @@ func TestCompactionPowerCuts(t *testing.T) {
 func TestCompactionPowerCutAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	cuts := 0
-	for seed := range uint64(few(8, 1)) {
+	for seed := range uint64(seeds(8, 1)) {
 		for cut := 0; ; cut++ {
 			w := newCleanWorld(t, seed+7_000_001)
 			err := w.open()

@@ -144,7 +144,7 @@ func TestDerivedFilesAreLost(t *testing.T) {
 // TestSomeDerivedFilesAreLost loses each file alone, and then random sets of files in random ways.
 func TestSomeDerivedFilesAreLost(t *testing.T) {
 	t.Parallel()
-	for world := range uint64(few(12, 4)) {
+	for world := range uint64(seeds(12, 4)) {
 		w := stoppedWorld(t, 4+world, world&1 != 0, world&2 != 0)
 		count := len(contents(t, w.fsys, "data/d")) + len(contents(t, w.fsys, w.log.Path()))
 		for round := 0; round < 2*count; round += few(1, 3) {
@@ -195,7 +195,7 @@ func TestStartRestoresRemovedIndexes(t *testing.T) {
 // Without log-start-offset-checkpoint, deleted records return. Compaction must not have made
 // aborted ones among them look committed.
 func TestAbortedRecordsBelowLogStart(t *testing.T) {
-	for seed := range uint64(few(12, 4)) {
+	for seed := range uint64(seeds(12, 4)) {
 		w := stoppedWorld(t, seed, false, true)
 		must(t, w.open())
 		_, err := w.log.AdvanceStartOffset(w.end / 2)
@@ -251,7 +251,7 @@ func TestRetentionWithShortTimeIndex(t *testing.T) {
 // appends, truncations, retention and compaction meet indexes that nobody has checked.
 func TestWorkAfterDerivedFilesAreLost(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(few(60, 8)) {
+	for seed := range uint64(seeds(60, 8)) {
 		w := newCleanWorld(t, seed+2_000_000)
 		must(t, w.open())
 		var lost []string

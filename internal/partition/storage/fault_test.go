@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -469,19 +470,22 @@ func TestConcurrency(t *testing.T) {
 		l.Size()
 		return nil
 	})
-	late := time.Now().Add(time.Minute)
-	// On a busy machine, it may take a while until retention runs.
-	for i := 0; i < 3000 || l.StartOffset() == 0 && time.Now().Before(late); i++ {
-		if _, err := plain(l, 200); err != nil {
-			t.Error(err)
-			break
+	failed := wait.Poll(func() error {
+		for range 3000 {
+			if _, err := plain(l, 200); err != nil {
+				return wait.Final(err)
+			}
+			l.SetHighWatermark(l.EndOffset())
 		}
-		l.SetHighWatermark(l.EndOffset())
-	}
+		if l.StartOffset() == 0 {
+			return errors.New("retention didn't run")
+		}
+		return nil
+	})
 	stop.Store(true)
 	wg.Wait()
-	if l.StartOffset() == 0 {
-		t.Error("retention didn't run")
+	if failed != nil {
+		t.Error(failed)
 	}
 	if err := d.Close(1); err != nil {
 		t.Fatal(err)

@@ -3,9 +3,11 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -498,7 +500,7 @@ func (w *world) learnProducers() {
 // and kills, but no power failures.
 func TestModel(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(few(150, 40)) {
+	for seed := range uint64(seeds(150, 40)) {
 		c := smallSegments()
 		if seed%3 == 0 {
 			c.RetentionBytes = 4000
@@ -588,11 +590,28 @@ func few(many, underPressure int) int {
 	return many
 }
 
-// TestPowerCutsFlushEveryMessage runs random operations on more than a thousand logs, with several
-// power failures each. With flush.messages=1, nothing that was acknowledged may be lost.
+// TestMain makes garbage collections rarer. Under the race detector, they accounted for half of the
+// run time.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	m.Run()
+}
+
+var allSeeds = flag.Bool("all-seeds", false, "run all seeds of the models, instead of a quarter")
+
+// seeds is like few, but returns all only with -all-seeds.
+func seeds(all, least int) int {
+	if *allSeeds {
+		return all
+	}
+	return few(max(all/4, least), least)
+}
+
+// TestPowerCutsFlushEveryMessage runs random operations on hundreds of logs, with several power
+// failures each. With flush.messages=1, nothing that was acknowledged may be lost.
 func TestPowerCutsFlushEveryMessage(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(few(1100, 100)) {
+	for seed := range uint64(seeds(1100, 100)) {
 		c := smallSegments()
 		c.FlushMessages = 1
 		if seed%4 == 0 {
@@ -606,7 +625,7 @@ func TestPowerCutsFlushEveryMessage(t *testing.T) {
 // TestPowerCuts does the same, but syncs only when the workload requests it.
 func TestPowerCuts(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(few(700, 100)) {
+	for seed := range uint64(seeds(700, 100)) {
 		c := smallSegments()
 		c.FlushMessages = int64([]int{1 << 40, 10}[seed%2])
 		if seed%4 == 0 {
