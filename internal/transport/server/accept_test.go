@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // startCombined starts the listeners of a node that is both a broker and a controller.
@@ -53,7 +55,7 @@ func TestBudgetsAreSeparate(t *testing.T) {
 	w := startCombined(t, Config{QueuedBytes: 100_000})
 	body := make([]byte, 200_000)
 	w.dialTo("BROKER").send(frame(echoKey, 0, 1, false, body)[:100_000])
-	eventually(t, "the budget is taken", func() bool { return w.budget.available.Load() < 0 })
+	wait.Until(t, "the budget is taken", func() bool { return w.budget.available.Load() < 0 })
 	c := w.dialTo("CONTROLLER")
 	c.send(frame(echoKey, 0, 1, false, body))
 	c.expect(1, string(body))
@@ -74,7 +76,7 @@ func TestDescriptorsOfSharedListener(t *testing.T) {
 		}
 		w.dialTo(listener).ping()
 		node.ping()
-		eventually(t, "the connections are within the limit", func() bool { return w.open(listener) <= most })
+		wait.Until(t, "the connections are within the limit", func() bool { return w.open(listener) <= most })
 	}
 	if n := strings.Count(w.log.String(), "raise the limit of open files"); n != 2 {
 		t.Errorf("%d warnings, want one for the broker and one for the controller", n)
@@ -93,7 +95,7 @@ func TestDescriptorsOfSeparateListeners(t *testing.T) {
 	}
 	w.dialTo("BROKERS").ping()
 	w.dialTo("BROKERS").ping()
-	eventually(t, "the clients are disconnected", func() bool { return w.open("CLIENTS") == 0 })
+	wait.Until(t, "the clients are disconnected", func() bool { return w.open("CLIENTS") == 0 })
 	first.ping()
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/highwater/highwater/internal/security/sasl"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -78,10 +79,10 @@ func TestWrapped(t *testing.T) {
 	// One client doesn't speak TLS. Another one is silent while the server stops.
 	plain := w.dial()
 	plain.send(frame(echoKey, 0, 1, false, nil))
-	eventually(t, "refused", func() bool { return w.Metrics("SSL").FailedHandshakes.Load() == 1 })
-	eventually(t, "logged", func() bool { return strings.Contains(w.log.String(), "handshake") })
+	wait.Until(t, "refused", func() bool { return w.Metrics("SSL").FailedHandshakes.Load() == 1 })
+	wait.Until(t, "logged", func() bool { return strings.Contains(w.log.String(), "handshake") })
 	silent := w.dial()
-	eventually(t, "accepted", func() bool { return w.Metrics("SSL").Accepted.Load() == 3 })
+	wait.Until(t, "accepted", func() bool { return w.Metrics("SSL").Accepted.Load() == 3 })
 	c.Close()
 	if err := w.Stop(t.Context()); err != nil {
 		t.Error(err)
@@ -132,7 +133,7 @@ func TestLogin(t *testing.T) {
 		if took := time.Since(begin); took < least {
 			t.Errorf("%s: closed after only %v", why, took)
 		}
-		eventually(t, "the log has "+why, func() bool { return strings.Contains(w.log.String(), why) })
+		wait.Until(t, "the log has "+why, func() bool { return strings.Contains(w.log.String(), why) })
 	}
 	f("it must match user_alice in the listener's sasl.jaas.config", delay, func(c *client) { c.sendPassword("guess") })
 	f("before the SASL handshake", 0, func(c *client) { c.send(frame(zeroKey, 0, 1, false, nil)) })
@@ -149,7 +150,7 @@ func TestSlowLogin(t *testing.T) {
 	slow := w.dial()
 	slow.send([]byte{0})
 	slow.closed()
-	eventually(t, "one connection is left", func() bool { return w.Metrics("SASL").Connections.Load() == 1 })
+	wait.Until(t, "one connection is left", func() bool { return w.Metrics("SASL").Connections.Load() == 1 })
 }
 
 // TestStrangersShareABudget has many clients announce the largest frame before their login
@@ -166,7 +167,7 @@ func TestStrangersShareABudget(t *testing.T) {
 	for range strangers {
 		w.dial().send([]byte{0, 8, 0, 0})
 	}
-	eventually(t, "all sizes are read", func() bool { return w.Metrics("SASL").BytesIn.Load() == 4*strangers })
+	wait.Until(t, "all sizes are read", func() bool { return w.Metrics("SASL").BytesIn.Load() == 4*strangers })
 	w.works(t)
 	if grown := heap() - before; grown > 2*loginBytes {
 		t.Errorf("the heap has grown by %d MB", grown>>20)
@@ -187,5 +188,5 @@ func TestEndlessHandshake(t *testing.T) {
 	if err := <-result; err == nil || !strings.Contains(err.Error(), "handshake is larger") {
 		t.Errorf("the handshake ended with %v", err)
 	}
-	eventually(t, "the budget is free", func() bool { return w.loginBudget.available.Load() == loginBytes })
+	wait.Until(t, "the budget is free", func() bool { return w.loginBudget.available.Load() == loginBytes })
 }

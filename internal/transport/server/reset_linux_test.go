@@ -9,12 +9,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // idle waits until the server would reset every connection that has nothing to deliver.
 func idle(t *testing.T, s *Server) {
 	t.Helper()
-	eventually(t, "the connections are idle", func() bool {
+	wait.Until(t, "the connections are idle", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for c := range s.conns {
@@ -51,7 +53,7 @@ func TestStopDeliversToSlowReaders(t *testing.T) {
 	}
 	body := strings.Repeat("x", 256<<10)
 	c.send(frame(echoKey, 0, 1, false, []byte(body)))
-	eventually(t, "the response is written", func() bool { return w.Metrics("PLAINTEXT").BytesOut.Load() > int64(len(body)) })
+	wait.Until(t, "the response is written", func() bool { return w.Metrics("PLAINTEXT").BytesOut.Load() > int64(len(body)) })
 	idle(t, w.Server)
 	// Read only after the stop. An earlier read could empty the send buffer before the close.
 	if err := w.Stop(context.Background()); err != nil {

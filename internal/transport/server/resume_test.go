@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -59,17 +60,17 @@ func TestResume(t *testing.T) {
 	c := w.dial()
 	c.send(frame(waitKey, 0, 1, false, []byte("first")), frame(holdKey, 0, 2, false, []byte("held")), frame(holdKey, 0, 3, false, []byte("wait")),
 		frame(waitKey, 0, 4, false, []byte("last")), frame(echoKey, 0, 5, false, []byte("echo")))
-	eventually(t, "the connection is held", func() bool { return h.seen("held") != nil })
+	wait.Until(t, "the connection is held", func() bool { return h.seen("held") != nil })
 	if h.seen("wait") != nil || ws.seen("last") != nil {
 		t.Error("a later request was handled")
 	}
 	h.complete(t, "held")
-	eventually(t, "the next request holds the connection", func() bool { return h.seen("wait") != nil })
+	wait.Until(t, "the next request holds the connection", func() bool { return h.seen("wait") != nil })
 	if ws.seen("last") != nil {
 		t.Error("a later request was handled")
 	}
 	h.complete(t, "wait")
-	eventually(t, "the last request is handled", func() bool { return ws.seen("last") != nil })
+	wait.Until(t, "the last request is handled", func() bool { return ws.seen("last") != nil })
 	ws.complete(t, "last")
 	h.complete(t, "wait again")
 	if got := h.order(); !slices.Equal(got, []string{"held", "wait"}) {

@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -128,18 +129,7 @@ func (w *world) dialTo(listener string) *client {
 	return &client{Conn: nc, t: w.t}
 }
 
-// eventually waits for a condition that depends on another goroutine.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(15 * time.Second); !cond(); {
-		if time.Now().After(end) {
-			t.Fatalf("it did not happen: %s", what)
-		}
-		pauseBriefly()
-	}
-}
-
-// pauseBriefly lets other goroutines run between two checks of a condition.
+// pauseBriefly paces a goroutine that makes load.
 func pauseBriefly() { <-time.After(time.Millisecond) }
 
 type client struct {
@@ -214,7 +204,7 @@ func TestEcho(t *testing.T) {
 	c.expect(9, "a")
 	c.expect(10, "b")
 	c.expect(11, "c")
-	eventually(t, "counted", func() bool { return w.Metrics("PLAINTEXT").BytesIn.Load() > 0 })
+	wait.Until(t, "counted", func() bool { return w.Metrics("PLAINTEXT").BytesIn.Load() > 0 })
 }
 
 func TestRefused(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -49,7 +50,7 @@ func TestSlowRequests(t *testing.T) {
 	}
 	logs := func(w *world, pattern string) {
 		t.Helper()
-		eventually(t, pattern, func() bool { return regexp.MustCompile(pattern).MatchString(w.log.String()) })
+		wait.Until(t, pattern, func() bool { return regexp.MustCompile(pattern).MatchString(w.log.String()) })
 	}
 	w := start(t, Config{SlowRequest: time.Nanosecond}, handlers)
 	c := w.dial()

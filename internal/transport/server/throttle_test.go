@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/quota"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -63,5 +64,5 @@ func TestMutedConnectionReturnsBudget(t *testing.T) {
 	for id := range int32(3) {
 		c.expect(id+1, "")
 	}
-	eventually(t, "the budget is free", func() bool { return w.budget.available.Load() == newBudget(budget).available.Load() })
+	wait.Until(t, "the budget is free", func() bool { return w.budget.available.Load() == newBudget(budget).available.Load() })
 }

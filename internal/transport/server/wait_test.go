@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
 
@@ -69,7 +70,7 @@ func (w *waits) seen(name string) *rpc.Pending {
 
 func (w *waits) complete(t *testing.T, name string) {
 	t.Helper()
-	eventually(t, "request "+name+" is handled", func() bool { return w.seen(name) != nil })
+	wait.Until(t, "request "+name+" is handled", func() bool { return w.seen(name) != nil })
 	w.seen(name).Complete()
 }
 
@@ -222,13 +223,13 @@ func TestMaxInFlight(t *testing.T) {
 	for i, n := range []string{"a", "b", "c", "d"} {
 		c.send(frame(waitKey, 0, int32(i), false, []byte(n)))
 	}
-	eventually(t, "two are handled", func() bool { return ws.seen("b") != nil })
+	wait.Until(t, "two are handled", func() bool { return ws.seen("b") != nil })
 	if ws.seen("c") != nil {
 		t.Error("a third one is handled")
 	}
 	ws.complete(t, "a")
 	c.expect(0, "a")
-	eventually(t, "the third is handled", func() bool { return ws.seen("c") != nil })
+	wait.Until(t, "the third is handled", func() bool { return ws.seen("c") != nil })
 	if ws.seen("d") != nil {
 		t.Error("a fourth one is handled")
 	}
@@ -245,11 +246,11 @@ func TestAbandonedWhenTheClientGoes(t *testing.T) {
 	w := start(t, Config{}, map[int16]rpc.Handler{waitKey: ws.handle})
 	c := w.dial()
 	c.send(frame(waitKey, 0, 1, false, []byte("a")))
-	eventually(t, "handled", func() bool { return ws.seen("a") != nil })
+	wait.Until(t, "handled", func() bool { return ws.seen("a") != nil })
 	c.Close()
-	eventually(t, "abandoned", func() bool { return ws.gone("a") })
+	wait.Until(t, "abandoned", func() bool { return ws.gone("a") })
 	ws.seen("a").Complete() // the connection is already closed
-	eventually(t, "gone", func() bool { return w.Metrics("PLAINTEXT").Connections.Load() == 0 })
+	wait.Until(t, "gone", func() bool { return w.Metrics("PLAINTEXT").Connections.Load() == 0 })
 }
 
 func TestNoneCloseAndFail(t *testing.T) {
@@ -305,19 +306,22 @@ func TestNoneCloseAndFail(t *testing.T) {
 // TestThrottle verifies that the response to a throttled client is sent immediately and that the
 // client's next requests have to wait.
 func TestThrottle(t *testing.T) {
-	const mute = 100 * time.Millisecond
-	slow := func(r *rpc.Request) *rpc.Pending {
-		r.Response.Throttle = mute
-		return nil
+	throttled := func(d time.Duration) *client {
+		slow := func(r *rpc.Request) *rpc.Pending {
+			r.Response.Throttle = d
+			return nil
+		}
+		return start(t, Config{}, map[int16]rpc.Handler{zeroKey: slow}).dial()
 	}
-	w := start(t, Config{}, map[int16]rpc.Handler{zeroKey: slow})
-	c := w.dial()
+	c := throttled(time.Hour)
+	c.send(frame(zeroKey, 0, 1, false, nil))
+	c.expect(1, "")
+
+	const mute = 100 * time.Millisecond
+	c = throttled(mute)
 	begun := time.Now()
 	c.send(frame(zeroKey, 0, 1, false, nil), frame(echoKey, 0, 2, false, nil))
 	c.expect(1, "")
-	if d := time.Since(begun); d > mute {
-		t.Logf("the throttled answer took %v", d)
-	}
 	c.expect(2, "")
 	if d := time.Since(begun); d < mute {
 		t.Errorf("the next was answered after %v", d)
@@ -423,7 +427,7 @@ func TestFiles(t *testing.T) {
 	if made.Load() != released.Load() {
 		t.Errorf("%d ranges, %d released", made.Load(), released.Load())
 	}
-	eventually(t, "counted", func() bool { return w.Metrics("PLAINTEXT").FileBytesOut.Load() > 0 || !canRaw })
+	wait.Until(t, "counted", func() bool { return w.Metrics("PLAINTEXT").FileBytesOut.Load() > 0 || !canRaw })
 }
 
 // TestFileCutShort truncates a file while it is being sent. The response can no longer have the
@@ -455,8 +459,8 @@ func TestFileCutShort(t *testing.T) {
 			if len(got) > 8+size/2 {
 				t.Errorf("%d bytes came", len(got))
 			}
-			eventually(t, "released", func() bool { return released.Load() == 2 })
-			eventually(t, "logged", func() bool { return strings.Contains(w.log.String(), "middle of a response") })
+			wait.Until(t, "released", func() bool { return released.Load() == 2 })
+			wait.Until(t, "logged", func() bool { return strings.Contains(w.log.String(), "middle of a response") })
 			file.Close()
 		}
 	}
@@ -484,7 +488,7 @@ func TestSlowReader(t *testing.T) {
 		}
 	}()
 	m := w.Metrics("PLAINTEXT")
-	eventually(t, "the connection is given up", func() bool { return m.ExpiredIdle.Load() == 1 && m.Connections.Load() == 0 })
+	wait.Until(t, "the connection is given up", func() bool { return m.ExpiredIdle.Load() == 1 && m.Connections.Load() == 0 })
 	if n := handled.Load(); n > 200 {
 		t.Errorf("%d requests were handled for a client that read nothing", n)
 	}
@@ -535,13 +539,13 @@ func TestGracefulStop(t *testing.T) {
 	idle.expect(1, "")
 	c.send(frame(waitKey, 0, 1, false, []byte("a")))
 	stuck.send(frame(waitKey, 0, 1, false, []byte("stuck")))
-	eventually(t, "handled", func() bool { return ws.seen("a") != nil && ws.seen("stuck") != nil })
+	wait.Until(t, "handled", func() bool { return ws.seen("a") != nil && ws.seen("stuck") != nil })
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- w.Stop(ctx) }()
 	idle.closed()
 	a, _ := w.Addr("PLAINTEXT")
-	eventually(t, "nobody is accepted", func() bool {
+	wait.Until(t, "nobody is accepted", func() bool {
 		nc, err := net.Dial("tcp", a.String())
 		if err == nil {
 			nc.Close()
@@ -580,7 +584,7 @@ func TestPerIP(t *testing.T) {
 		t.Errorf("%d rejected", n)
 	}
 	a.Close()
-	eventually(t, "gone", func() bool { return w.Metrics("PLAINTEXT").Connections.Load() == 1 })
+	wait.Until(t, "gone", func() bool { return w.Metrics("PLAINTEXT").Connections.Load() == 1 })
 	ask(w.dial())
 	w.SetLimits(Limits{PerIP: -1, PerIPOverride: map[string]int{"127.0.0.1": 3}})
 	ask(w.dial())
@@ -600,7 +604,7 @@ func TestMaxConnections(t *testing.T) {
 	oldest, second := w.dialTo("CLIENTS"), w.dialTo("CLIENTS")
 	ask(oldest)
 	ask(second)
-	eventually(t, "time passes", func() bool { ask(second); return w.youngest() > w.eldest() })
+	wait.Until(t, "time passes", func() bool { ask(second); return w.youngest() > w.eldest() })
 	waiting := w.dialTo("CLIENTS")
 	waiting.send(frame(echoKey, 0, 9, false, nil))
 	protected := w.dialTo("BROKERS")
@@ -750,7 +754,7 @@ func TestFrameSizes(t *testing.T) {
 		}
 		clients.Wait()
 		if budget > 0 {
-			eventually(t, "the budget is whole again", func() bool { return w.budget.available.Load() == budget })
+			wait.Until(t, "the budget is whole again", func() bool { return w.budget.available.Load() == budget })
 		}
 	}
 }
@@ -763,13 +767,13 @@ func TestBudget(t *testing.T) {
 	half := frame(echoKey, 0, 1, false, make([]byte, 200_000))
 	a := w.dial()
 	a.send(half[:100_000])
-	eventually(t, "taken", func() bool { return w.budget.available.Load() < 0 })
+	wait.Until(t, "taken", func() bool { return w.budget.available.Load() < 0 })
 	b := w.dial()
 	go func() { _, _ = b.Write(half) }()
 	c := w.dial()
 	c.send(frame(echoKey, 0, 2, false, []byte("small")))
 	c.expect(2, "small")
-	eventually(t, "the second waits", func() bool {
+	wait.Until(t, "the second waits", func() bool {
 		w.budget.mu.Lock()
 		defer w.budget.mu.Unlock()
 		return w.budget.waiting.Len() == 1
@@ -778,7 +782,7 @@ func TestBudget(t *testing.T) {
 	if id, body := b.answer(); id != 1 || len(body) != 200_000 {
 		t.Errorf("answer %d of %d bytes", id, len(body))
 	}
-	eventually(t, "the budget is whole again", func() bool { return w.budget.available.Load() == 100_000 })
+	wait.Until(t, "the budget is whole again", func() bool { return w.budget.available.Load() == 100_000 })
 }
 
 func TestPanicEndsTheConnectionOnly(t *testing.T) {
