@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -464,18 +465,11 @@ func TestIdleLink(t *testing.T) {
 		if _, err := ask(t, c, n.to); err != nil {
 			t.Fatal(err)
 		}
-		for end := time.Now().Add(10 * time.Second); ; {
+		wait.Until(t, "the idle link to close", func() bool {
 			c.mu.Lock()
-			left := len(c.links)
-			c.mu.Unlock()
-			if left == 0 {
-				break
-			}
-			if time.Now().After(end) {
-				t.Fatal("the link stays")
-			}
-			<-time.After(time.Millisecond)
-		}
+			defer c.mu.Unlock()
+			return len(c.links) == 0
+		})
 	}
 	if a := n.accepted.Load(); a != 3 {
 		t.Errorf("%d connections", a)
