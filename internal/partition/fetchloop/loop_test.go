@@ -7,6 +7,7 @@ package fetchloop
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -28,6 +29,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/rpc"
 )
@@ -319,20 +321,19 @@ func (f *follower) follow(partition int32) *replica.Replica {
 	return r
 }
 
-// until waits until a partition has caught up with its leader.
-func (f *follower) until(l *leader, r *replica.Replica) {
+// catchUp waits until a partition has caught up with its leader.
+func (f *follower) catchUp(l *leader, r *replica.Replica) {
 	f.t.Helper()
-	var want, got []byte
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); <-time.After(time.Millisecond) {
+	wait.For(f.t, fmt.Sprint(r.Partition(), " to catch up"), func() error {
 		l.mu.Lock()
 		x := l.logs[key{r.TopicID(), r.Partition().Partition}]
-		want = slices.Concat(x.batches...)
+		want := slices.Concat(x.batches...)
 		last := x.end
 		l.mu.Unlock()
 		if r.Log().EndOffset() != last || r.HighWatermark() != last {
-			continue
+			return fmt.Errorf("it ends at %d with high watermark %d, want %d", r.Log().EndOffset(), r.HighWatermark(), last)
 		}
-		got = make([]byte, r.Log().Size())
+		got := make([]byte, r.Log().Size())
 		if len(got) > 0 {
 			s, err := r.Log().Read(r.Log().StartOffset(), len(got), true, last)
 			if err != nil {
@@ -343,11 +344,11 @@ func (f *follower) until(l *leader, r *replica.Replica) {
 			}
 			s.Release()
 		}
-		if bytes.Equal(got, want) {
-			return
+		if !bytes.Equal(got, want) {
+			return fmt.Errorf("its %d bytes differ from the leader's %d", len(got), len(want))
 		}
-	}
-	f.t.Fatalf("%v ends at %d with high watermark %d and %d bytes, want %d bytes", r.Partition(), r.Log().EndOffset(), r.HighWatermark(), len(got), len(want))
+		return nil
+	})
 }
 
 func TestCopies(t *testing.T) {
@@ -359,14 +360,14 @@ func TestCopies(t *testing.T) {
 	one := l.logs[key{metadatatest.TopicID(1), 0}]
 	one.add(batch(t, 0, 0, "a", "b"))
 	r := f.follow(0)
-	f.until(l, r)
+	f.catchUp(l, r)
 	l.change(func() { one.add(batch(t, 2, 0, "c")) })
-	f.until(l, r)
+	f.catchUp(l, r)
 
 	// Another partition is added while the leader is holding the request.
 	second := f.follow(1)
 	l.change(func() { l.logs[key{metadatatest.TopicID(1), 1}].add(batch(t, 0, 0, "x")) })
-	f.until(l, second)
+	f.catchUp(l, second)
 	if l.sessions != 1 {
 		t.Errorf("%d sessions", l.sessions)
 	}
@@ -374,7 +375,7 @@ func TestCopies(t *testing.T) {
 	// After a lost connection, the follower should start a new session and close the old one.
 	l.drop()
 	l.change(func() { one.add(batch(t, 3, 0, "d")) })
-	f.until(l, r)
+	f.catchUp(l, r)
 	l.mu.Lock()
 	i := slices.IndexFunc(l.asked[1:], func(q *wire.FetchRequest) bool { return q.SessionEpoch == 0 })
 	if i < 0 || l.asked[i+1].SessionID != 1 || len(l.asked[i+1].Topics) != 1 || len(l.asked[i+1].Topics[0].Partitions) != 2 {
@@ -393,20 +394,20 @@ func TestAnswers(t *testing.T) {
 	one.add(batch(t, 2, 0, "c"))
 	one.add(batch(t, 3, 0, "d"))
 	r := f.follow(0)
-	f.until(l, r)
+	f.catchUp(l, r)
 
 	l.change(func() { // another leader's history, from offset 2 onward
 		one.batches = one.batches[:1]
 		one.add(batch(t, 2, 0, "other"))
 		one.diverging = &wire.FetchPartitionResponse{DivergingEpoch: 0, DivergingEndOffset: 2}
 	})
-	f.until(l, r)
+	f.catchUp(l, r)
 
 	l.change(func() { // transient errors
 		one.fail = []int16{kerr.NotLeaderOrFollower.Code, kerr.UnknownLeaderEpoch.Code, kerr.KafkaStorageError.Code, kerr.FencedLeaderEpoch.Code}
 		one.add(batch(t, 3, 0, "e"))
 	})
-	f.until(l, r)
+	f.catchUp(l, r)
 
 	l.change(func() { // a corrupt batch is fetched again
 		bad := batch(t, 4, 0, "f")
@@ -419,13 +420,13 @@ func TestAnswers(t *testing.T) {
 		t.Fatalf("a damaged batch was taken: the log ends at %d", r.Log().EndOffset())
 	}
 	l.change(func() { one.batches[len(one.batches)-1] = batch(t, 4, 0, "f") })
-	f.until(l, r)
+	f.catchUp(l, r)
 
 	l.change(func() { // retention has removed everything that the follower has
 		one.batches, one.start = nil, 100
 		one.add(batch(t, 100, 0, "z"))
 	})
-	f.until(l, r)
+	f.catchUp(l, r)
 	if r.Log().StartOffset() != 100 {
 		t.Errorf("the log starts at %d", r.Log().StartOffset())
 	}

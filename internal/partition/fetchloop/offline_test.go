@@ -18,7 +18,7 @@ func TestOfflineReplica(t *testing.T) {
 	l.logs[key{metadatatest.TopicID(1), 0}] = one
 	one.add(batch(t, 0, 0, "a"))
 	r := f.follow(0)
-	f.until(l, r)
+	f.catchUp(l, r)
 	r.Fail(errors.New("the disk is gone"))
 	l.change(func() { one.add(batch(t, 1, 0, "b")) })
 	<-time.After(500 * time.Millisecond)

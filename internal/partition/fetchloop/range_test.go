@@ -16,14 +16,14 @@ func TestOutdatedOutOfRange(t *testing.T) {
 	l.logs[key{metadatatest.TopicID(1), 0}] = one
 	one.add(batch(t, 0, 0, "a", "b"))
 	r := f.follow(0)
-	f.until(l, r)
+	f.catchUp(l, r)
 
 	l.change(func() {
 		l.asked = nil
 		one.fail = []int16{kerr.OffsetOutOfRange.Code}
 		one.add(batch(t, 2, 0, "c"))
 	})
-	f.until(l, r)
+	f.catchUp(l, r)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, req := range l.asked {
@@ -44,9 +44,9 @@ func TestLogStartInsideBatch(t *testing.T) {
 	l.logs[key{metadatatest.TopicID(1), 0}] = one
 	one.add(batch(t, 10, 0, "a", "b", "c", "d"))
 	r := f.follow(0)
-	f.until(l, r)
+	f.catchUp(l, r)
 	l.change(func() { one.add(batch(t, 14, 0, "e")) })
-	f.until(l, r)
+	f.catchUp(l, r)
 	if start := r.Log().StartOffset(); start != 12 {
 		t.Errorf("the log starts at %d, want 12", start)
 	}
