@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -74,14 +73,24 @@ func TestPlanOfLongChain(t *testing.T) {
 	chain[0].RepartitionSourceTopics[0].NumPartitions = 2
 	last := &chain[len(chain)-1]
 	last.RepartitionSourceTopics = slices.Repeat(last.RepartitionSourceTopics, 500_000)
+	last.SourceTopics = []string{"probe"}
 	topology, err := NewTopology(&kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: chain})
 	if err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
-	p, err := topology.Plan(func(string) int32 { return 0 })
-	if took := time.Since(began); err != nil || p.tasks[last.SubtopologyID] != 2 || took > 20*time.Second {
-		t.Errorf("took %v: %v", took, err)
+	// Each pass over the last subtopology's inputs asks for the probe. It exists only for the first
+	// check of the sources, because an input with a size would end the wait for the chain.
+	passes := 0
+	p, err := topology.Plan(func(topic string) int32 {
+		if topic == "probe" {
+			if passes++; passes == 1 {
+				return 1
+			}
+		}
+		return 0
+	})
+	if err != nil || p.tasks[last.SubtopologyID] != 2 || passes > 10 {
+		t.Errorf("%d passes over the inputs: %v", passes, err)
 	}
 }
 
