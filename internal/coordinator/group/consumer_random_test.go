@@ -17,6 +17,7 @@ import (
 func TestConsumerRandom(t *testing.T) {
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 848))
 			w := newWorld(t)
 			if seed%3 == 1 {
