@@ -1,16 +1,11 @@
 package clitest
 
 import (
-	"context"
 	"net"
 	"strconv"
-	"testing"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -19,7 +14,8 @@ import (
 // LostBroker is a second broker in a Node's cluster. It only participates until its topics are
 // created and never responds to clients.
 type LostBroker struct {
-	t      *testing.T
+	node   *Node
+	beat   *kmsg.BrokerHeartbeatRequest
 	listen net.Listener
 	conns  chan net.Conn
 }
@@ -27,7 +23,7 @@ type LostBroker struct {
 // AddBroker registers a broker with the controller and unfences it.
 func (v *Node) AddBroker(id int32) *LostBroker {
 	v.T.Helper()
-	b := &LostBroker{t: v.T, conns: make(chan net.Conn, 100)}
+	b := &LostBroker{node: v, conns: make(chan net.Conn, 100)}
 	var err error
 	if b.listen, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		v.T.Fatal(err)
@@ -43,13 +39,6 @@ func (v *Node) AddBroker(id int32) *LostBroker {
 		}
 	}()
 	v.T.Cleanup(b.End)
-	controller, err := kgo.NewClient(kgo.SeedBrokers(v.node.Addr("CONTROLLER")))
-	if err != nil {
-		v.T.Fatal(err)
-	}
-	defer controller.Close()
-	ctx, cancel := context.WithTimeout(v.T.Context(), 20*time.Second)
-	defer cancel()
 	_, port, err := net.SplitHostPort(b.listen.Addr().String())
 	if err != nil {
 		v.T.Fatal(err)
@@ -70,27 +59,34 @@ func (v *Node) AddBroker(id int32) *LostBroker {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f, MinSupportedVersion: lo, MaxSupportedVersion: hi})
 	}
 	req.LogDirs, req.PreviousBrokerEpoch = [][16]byte{{200, byte(id), 15: 1}}, -1
-	at := controller.SeedBrokers()[0]
-	resp, err := at.Request(ctx, req)
-	if err != nil || resp.(*kmsg.BrokerRegistrationResponse).ErrorCode != 0 {
-		v.T.Fatalf("%v, %+v", err, resp)
+	resp := v.askController(req).(*kmsg.BrokerRegistrationResponse)
+	if resp.ErrorCode != 0 {
+		v.T.Fatalf("register broker %d: %+v", id, resp)
 	}
-	beat := kmsg.NewPtrBrokerHeartbeatRequest()
-	beat.BrokerID, beat.BrokerEpoch = id, resp.(*kmsg.BrokerRegistrationResponse).BrokerEpoch
-	beat.CurrentMetadataOffset = beat.BrokerEpoch + 1000
-	if resp, err = at.Request(ctx, beat); err != nil || resp.(*kmsg.BrokerHeartbeatResponse).IsFenced {
-		v.T.Fatalf("%v, %+v", err, resp)
-	}
-	// The controller answers before the node's broker has applied the change.
-	for known := v.node.Image().Broker(kafka.BrokerID(id)); known == nil || known.Fenced; known = v.node.Image().Broker(kafka.BrokerID(id)) {
-		if <-time.After(time.Millisecond); ctx.Err() != nil {
-			v.T.Fatalf("the node hasn't learned of broker %d", id)
-		}
-	}
+	b.beat = kmsg.NewPtrBrokerHeartbeatRequest()
+	b.beat.BrokerID, b.beat.BrokerEpoch, b.beat.CurrentMetadataOffset = id, resp.BrokerEpoch, resp.BrokerEpoch+1000
+	b.setFenced(false)
 	return b
 }
 
-// End closes the broker's connections, as if its process had exited. The controller notices this.
+func (b *LostBroker) setFenced(fenced bool) {
+	b.node.T.Helper()
+	b.beat.WantFence = fenced
+	if resp := b.node.askController(b.beat).(*kmsg.BrokerHeartbeatResponse); resp.ErrorCode != 0 || resp.IsFenced != fenced {
+		b.node.T.Fatalf("heartbeat of broker %d: %+v", b.beat.BrokerID, resp)
+	}
+	b.node.Settle()
+}
+
+// Fence ends the broker and has it fenced, without waiting for its session to expire.
+func (b *LostBroker) Fence() {
+	b.node.T.Helper()
+	b.End()
+	b.setFenced(true)
+}
+
+// End closes the broker's connections, as if its process had exited. It stays unfenced until its
+// session expires.
 func (b *LostBroker) End() {
 	b.listen.Close()
 	for c := range b.conns {
@@ -105,12 +101,5 @@ func (v *Node) CreateHalfOffline(topic string) {
 	lost := v.AddBroker(2)
 	v.create(kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
 		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{2}}}})
-	lost.End()
-	ctx, cancel := context.WithTimeout(v.T.Context(), time.Minute)
-	defer cancel()
-	for !v.node.Image().Broker(2).Fenced {
-		if <-time.After(time.Millisecond); ctx.Err() != nil {
-			v.T.Fatal("broker 2 was not fenced")
-		}
-	}
+	lost.Fence()
 }

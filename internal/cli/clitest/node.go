@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/serve"
@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -46,6 +47,9 @@ controller.quorum.voters=1@127.0.0.1:%[2]d
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
+offsets.topic.num.partitions=3
+transaction.state.log.num.partitions=3
+share.coordinator.state.topic.num.partitions=3
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
@@ -97,12 +101,43 @@ func (v *Node) Stop() {
 	if v.node == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Patience)
 	defer cancel()
 	if err := v.node.Stop(ctx); err != nil {
 		v.T.Error(err)
 	}
 	v.node = nil
+}
+
+// Settle waits until the node's broker has applied all metadata that is committed. The controller
+// responds to a change before that. Each method of Node that may change the metadata calls Settle.
+func (v *Node) Settle() {
+	v.T.Helper()
+	if v.node == nil {
+		return
+	}
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	resp := v.askController(req).(*kmsg.DescribeQuorumResponse)
+	if resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		v.T.Fatalf("describe the quorum: %+v", resp)
+	}
+	end := kafka.Offset(resp.Topics[0].Partitions[0].HighWatermark)
+	wait.Until(v.T, "the broker to apply the metadata", func() bool { return v.Image().Provenance().Offset+1 >= end })
+}
+
+func (v *Node) askController(req kmsg.Request) kmsg.Response {
+	v.T.Helper()
+	c, err := kgo.NewClient(kgo.SeedBrokers(v.node.Addr("CONTROLLER")), kgo.DisableClientMetrics())
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	defer c.Close()
+	resp, err := c.SeedBrokers()[0].Request(v.T.Context(), req)
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	return resp
 }
 
 // Run runs a tool against the node and returns everything it printed.
@@ -111,6 +146,7 @@ func (v *Node) Run(ctx context.Context, run func(*tool.Env) int, stdin io.Reader
 	w := new(lockedBuffer)
 	e := &tool.Env{Name: "kafka-test", Args: append([]string{"--bootstrap-server", v.Addr}, args...), Stdin: stdin, Stdout: w, Stderr: w, Context: ctx, Stoppable: func() {}}
 	status = e.Run(run)
+	v.Settle()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return status, w.text.String()
@@ -135,6 +171,24 @@ func (v *Node) Expect(want string, run func(*tool.Env) int, args ...string) stri
 		v.T.Fatalf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
 	}
 	return out
+}
+
+// Await repeats a tool until it prints want. It is for the work that a node does in the background.
+func (v *Node) Await(want string, run func(*tool.Env) int, args ...string) (out string) {
+	v.T.Helper()
+	wait.For(v.T, fmt.Sprintf("%q to print %q", args, want), func() error {
+		if _, out = v.Run(v.T.Context(), run, strings.NewReader(""), args...); !strings.Contains(out, want) {
+			return fmt.Errorf("it printed\n%s", out)
+		}
+		return nil
+	})
+	return out
+}
+
+// Patient returns the option that lets an admin tool wait an hour for each response. If the tool
+// waits where it shouldn't, the test hangs.
+func Patient(t *testing.T) string {
+	return "--command-config=" + tooltest.WriteIn(t, t.TempDir(), "client.properties", "default.api.timeout.ms=3600000\nrequest.timeout.ms=3600000")
 }
 
 // Create creates a topic with the default numbers of partitions and replicas. configs have the form
@@ -162,6 +216,7 @@ func (v *Node) create(t kmsg.CreateTopicsRequestTopic) {
 	if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
 		v.T.Fatalf("create %s: %v, %+v", t.Topic, err, resp)
 	}
+	v.Settle()
 }
 
 // Image returns the metadata that the node has applied.

@@ -1,14 +1,11 @@
 package clitest
 
 import (
-	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
-	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 )
 
@@ -29,15 +26,5 @@ func (v SecuredNode) Until(user string, run func(*tool.Env) int, args, want stri
 	v.T.Helper()
 	file := tooltest.WriteIn(v.T, v.T.TempDir(), "client.properties",
 		"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="+tooltest.PlainModule+"username="+user+" password=p;")
-	ctx, cancel := context.WithTimeout(v.T.Context(), time.Minute)
-	defer cancel()
-	for {
-		_, out := v.Run(ctx, run, nil, append(strings.Fields(args), "--command-config", file)...)
-		if strings.Contains(out, want) {
-			return out
-		}
-		if client.Sleep(ctx, 50*time.Millisecond) != nil {
-			v.T.Fatalf("%s: want %q in:\n%s", args, want, out)
-		}
-	}
+	return v.Await(want, run, append(strings.Fields(args), "--command-config", file)...)
 }
