@@ -7,7 +7,8 @@ import (
 )
 
 func TestAPIVersionsOfUnreachableBroker(t *testing.T) {
-	v := clitest.Start(t)
+	t.Parallel()
+	v := clitest.Start(t, "broker.session.timeout.ms=3600000")
 	v.AddBroker(7).End()
 	v.Expect("(id: 7 rack: null isFenced: false) -> ERROR: org.apache.kafka.common.errors.DisconnectException", RunBrokerAPIVersions)
 }

@@ -12,6 +12,7 @@ import (
 // each broker as well as the cluster-wide default. A user's quotas and SCRAM credentials should
 // appear together, without any password.
 func TestConfigsOfEverything(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("t")
 	for _, args := range []string{

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -16,18 +15,14 @@ import (
 )
 
 // reassignWith runs the tool with a plan, checking that it succeeds and that its output contains
-// all of want.
+// all of want. The test hangs if the tool waits for a dead broker.
 func reassignWith(v *clitest.Node, action, plan string, want []string, more ...string) string {
 	v.T.Helper()
-	begin := time.Now()
-	out := v.Expect("", RunReassignPartitions, append([]string{action, "--reassignment-json-file", tooltest.WritePlan(v.T, plan)}, more...)...)
+	out := v.Expect("", RunReassignPartitions, append([]string{action, clitest.Patient(v.T), "--reassignment-json-file", tooltest.WritePlan(v.T, plan)}, more...)...)
 	for _, w := range want {
 		if !strings.Contains(out, w) {
 			v.T.Errorf("%s of %s printed\n%s\nwant %s", action, plan, out, w)
 		}
-	}
-	if took := time.Since(begin); took > 30*time.Second {
-		v.T.Errorf("%s took %v", action, took)
 	}
 	return out
 }
@@ -35,6 +30,7 @@ func reassignWith(v *clitest.Node, action, plan string, want []string, more ...s
 // TestReassignWithDeadBroker moves partitions while one of their brokers is dead. The tool should
 // not wait for that broker, but should still set, show and remove the throttles on the others.
 func TestReassignWithDeadBroker(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	first := v.AddBroker(2)
 	v.Expect("", RunTopics, "--create", "--topic", "a", "--replica-assignment", "1:2")
@@ -50,9 +46,8 @@ func TestReassignWithDeadBroker(t *testing.T) {
 		}
 		return b.String()
 	}
-	first.End()
-	for !strings.Contains(v.Expect("", RunTopics, "--describe", "--topic", "a"), "Isr: 1\t") {
-	}
+	first.Fence()
+	v.Expect("Isr: 1\t", RunTopics, "--describe", "--topic", "a")
 
 	plan := `{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1]}]}`
 	out := reassignWith(v, "--execute", plan, []string{
@@ -98,6 +93,7 @@ func TestReassignWithDeadBroker(t *testing.T) {
 
 // TestReassignBetweenDirs moves a replica to the broker's other log directory.
 func TestReassignBetweenDirs(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t, "log.dirs={DIR}/data,{DIR}/more")
 	v.Create("t")
 	v.Expect("", traffic.RunVerifiableProducer, "--topic", "t", "--max-messages", "10")
@@ -111,8 +107,7 @@ func TestReassignBetweenDirs(t *testing.T) {
 		`"log_dirs":["` + from + `"]`, "The replica-alter-dir throttle limit was set to 1000000 B/s\n",
 		"Successfully started moving log directory to " + to + " for replica t-0 with broker 1 \n",
 	}, "--replica-alter-log-dirs-throttle", "1000000")
-	for !strings.Contains(reassignWith(v, "--verify", plan, nil), "Reassignment of replica t-0-1 completed successfully.\n") {
-	}
+	v.Await("Reassignment of replica t-0-1 completed successfully.\n", RunReassignPartitions, "--verify", "--reassignment-json-file", tooltest.WritePlan(t, plan))
 	v.Expect("t:0:10\n", RunGetOffsets, "--topic", "t")
 	lost := strings.Replace(plan, `"partition":0`, `"partition":7`, 1)
 	if out := reassignWith(v, "--verify", lost, []string{"Partition t-7 is not found in any live log dir on broker 1."}); strings.Contains(out, "Clearing") {

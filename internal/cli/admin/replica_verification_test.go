@@ -10,27 +10,17 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
 // TestVerificationWarnsAboutUnreadableReplicas deletes one of two topics while the tool runs.
 func TestVerificationWarnsAboutUnreadableReplicas(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("kept")
 	v.Create("deleted")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	// The tool fails if it starts before the broker knows both topics.
-	for _, topic := range []string{"kept", "deleted"} {
-		for {
-			if _, out := v.Run(ctx, RunGetOffsets, nil, "--topic", topic); strings.Contains(out, topic+":0:0") {
-				break
-			} else if client.Sleep(ctx, 20*time.Millisecond) != nil {
-				t.Fatal(out)
-			}
-		}
-	}
 	r, w := io.Pipe()
 	go func() {
 		defer w.Close()

@@ -18,6 +18,7 @@ import (
 
 // A transaction is hanging if its coordinator doesn't know that it includes the partition.
 func TestHangingTransaction(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	v.Expect("", RunConfigs, "--alter", "--broker-defaults", "--add-config", "transaction.partition.verification.enable=false")
@@ -63,7 +64,8 @@ func TestHangingTransaction(t *testing.T) {
 
 // Aborting a transaction that only seems to hang may undo a part of a committed one.
 func TestNothingHangsWithoutItsCoordinator(t *testing.T) {
-	v := clitest.Start(t, "transaction.state.log.num.partitions=2", "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=100")
+	t.Parallel()
+	v := clitest.Start(t, "transaction.state.log.num.partitions=2")
 	v.CreateHalfOffline("__transaction_state")
 	a, err := client.NewAdmin(t.Context(), io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}})
 	if err != nil {
@@ -77,6 +79,7 @@ func TestNothingHangsWithoutItsCoordinator(t *testing.T) {
 
 // Where Kafka's message doesn't name the cause, a log line should.
 func TestHints(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	f := func(want string, tool func(*tool.Env) int, args ...string) {
 		t.Helper()
