@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,11 +16,13 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cli/traffic"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // A file of offsets should work no matter which program wrote it, and with any group and topic
 // names.
 func TestOffsetsFile(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")
@@ -43,23 +46,41 @@ func TestOffsetsFile(t *testing.T) {
 // A group that starts at the end of a topic should remember its position even if it has read
 // nothing.
 func TestIdleGroup(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "3")
-	for _, protocol := range []string{"classic", "consumer"} {
-		args := []string{"--topic", "a", "--group", protocol, "--command-property", "group.protocol=" + protocol}
-		v.Expect("total of 0 messages", traffic.RunConsoleConsumer, append(args, "--timeout-ms", "1500")...)
+	// idle runs a consumer until it times out, and expects a row in its group's description. The
+	// time may end before the consumer has joined, so each attempt has more time, and a new group.
+	idle := func(name, total, row string, args ...string) (group string) {
+		t.Helper()
+		timeout := 250
+		wait.For(t, "the commit of an idle consumer", func() error {
+			timeout = min(2*timeout, 16_000)
+			group = fmt.Sprint(name, timeout)
+			out := v.Expect("", traffic.RunConsoleConsumer, append(args, "--group", group, "--timeout-ms", fmt.Sprint(timeout))...)
+			_, described := v.Run(t.Context(), RunConsumerGroups, nil, "--describe", "--group", group)
+			if !strings.Contains(out, total) || !strings.Contains(strings.Join(strings.Fields(described), " "), group+" "+row+" ") {
+				return fmt.Errorf("want %q and %q in\n%s%s", total, row, out, described)
+			}
+			return nil
+		})
+		return group
+	}
+	for i, protocol := range []string{"classic", "consumer"} {
+		args := []string{"--topic", "a", "--command-property", "group.protocol=" + protocol}
+		group := idle(protocol, "total of 0 messages", fmt.Sprintf("a 0 %d %[1]d 0", 3+i), args...)
 		v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "1", "--value-prefix", "7")
-		v.Expect("7.0\n", traffic.RunConsoleConsumer, append(args, "--max-messages", "1")...)
+		v.Expect("7.0\n", traffic.RunConsoleConsumer, append(args, "--group", group, "--max-messages", "1")...)
 	}
 	// There should be no lag after the end of a transaction either.
 	v.Expect("", traffic.RunProducerPerf, "--topic", "b", "--num-records", "5", "--record-size", "10", "--throughput", "-1", "--transactional-id", "t")
-	v.Expect("total of 5 messages", traffic.RunConsoleConsumer, "--topic", "b", "--group", "g", "--from-beginning", "--timeout-ms", "2000")
-	v.Expect("g               b               0          6               6               0 ", RunConsumerGroups, "--describe", "--group", "g")
+	idle("g", "total of 5 messages", "b 0 6 6 0", "--topic", "b", "--from-beginning")
 }
 
 // A transaction with a failed record should not be committed.
 func TestFailedTransaction(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a", "max.message.bytes=1000")
 	status, out := v.Run(t.Context(), traffic.RunProducerPerf, nil, "--topic", "a", "--num-records", "3", "--record-size", "2000", "--throughput", "-1", "--transactional-id", "t")
@@ -73,6 +94,7 @@ func TestFailedTransaction(t *testing.T) {
 // member but no offset for another, a partition without a leader, and one whose topic was deleted.
 // Each of them should have a row, with "-" for missing values.
 func TestDescribeGroupWithHoles(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Expect("", admin.RunTopics, "--create", "--topic", "a", "--replica-assignment", "1,1")
 	v.Expect("", traffic.RunProducerPerf, "--topic", "a", "--num-records", "20", "--record-size", "10", "--throughput", "-1", "--command-property", "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner", "batch.size=0")
@@ -116,9 +138,7 @@ func TestDescribeGroupWithHoles(t *testing.T) {
 	if err != nil || resp.(*kmsg.OffsetCommitResponse).Topics[1].Partitions[0].ErrorCode != 0 {
 		t.Fatal(resp, err)
 	}
-	lost.End()
-	for !strings.Contains(v.Expect("", admin.RunTopics, "--describe", "--topic", "lost"), "Leader: none") {
-	}
+	lost.Fence()
 	out := v.Expect("", RunConsumerGroups, "--describe", "--group", "g")
 	var got []string
 	for line := range strings.Lines(out) {
@@ -135,6 +155,7 @@ func TestDescribeGroupWithHoles(t *testing.T) {
 // TestResetWithinLog resets a group's offset to positions outside of the log. The offset should be
 // clamped to the nearest end of the log, and nothing should change without --execute.
 func TestResetWithinLog(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")

@@ -24,6 +24,7 @@ var streamsTool = flag.String("streams-tool", "", "command of Kafka's kafka-stre
 // TestStreamsGroups compares the tool with the recorded output of Kafka's, for a group with tasks.
 // Lines are sorted, because Kafka's tool prints them in the order of hash tables.
 func TestStreamsGroups(t *testing.T) {
+	t.Parallel()
 	fixture.Scripts(t, "testdata/streams-groups", *streamsTool != "", func(t *testing.T) func([]string) string {
 		v := clitest.Start(t, "group.streams.initial.rebalance.delay.ms=0", "group.streams.session.timeout.ms=600000", "group.streams.max.session.timeout.ms=600000")
 		must := func(tool func(*tool.Env) int, in, args string) string {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
@@ -30,6 +29,7 @@ func TestLooksInternal(t *testing.T) {
 
 // TestStreamsReset checks which topics remain after each refusal and each reset.
 func TestStreamsReset(t *testing.T) {
+	t.Parallel()
 	v, dir := clitest.Start(t, "offsets.topic.num.partitions=1"), t.TempDir()
 	left := []string{"app-a-changelog", "app-b-repartition", "app-in-changelog", "app-mid-repartition", "app-out", "apple-a-changelog"}
 	for _, name := range left {
@@ -48,16 +48,10 @@ func TestStreamsReset(t *testing.T) {
 			t.Fatalf("%q ended with %d and printed\n%s\nwant %s", args, status, out, want)
 		}
 		left = slices.DeleteFunc(left, func(name string) bool { return name == deleted })
-		// A deletion reaches the broker's metadata a moment after its response.
-		for {
-			got, err := admin.TopicNames()
-			got = slices.DeleteFunc(got, func(name string) bool { return strings.HasPrefix(name, "__") })
-			if err == nil && slices.Equal(got, left) {
-				return
-			}
-			if !slices.Contains(got, deleted) || client.Sleep(t.Context(), time.Millisecond) != nil {
-				t.Fatalf("after %q the topics are %q, want %q: %v", args, got, left, err)
-			}
+		got, err := admin.TopicNames()
+		got = slices.DeleteFunc(got, func(name string) bool { return strings.HasPrefix(name, "__") })
+		if err != nil || !slices.Equal(got, left) {
+			t.Fatalf("after %q the topics are %q, want %q: %v", args, got, left, err)
 		}
 	}
 	committed := func(want int) {
@@ -107,6 +101,7 @@ func resets(v *clitest.Node) func(wantStatus int, want string, args ...string) {
 }
 
 func TestStreamsResetSparesOtherApplications(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t, "offsets.topic.num.partitions=1")
 	for _, name := range []string{"app-v2-s-changelog", "app-v20-changelog", "in"} {
 		v.Create(name)
@@ -126,7 +121,8 @@ func TestStreamsResetSparesOtherApplications(t *testing.T) {
 
 // The group of another application may be in the partition that is offline.
 func TestStreamsResetNeedsAllCoordinators(t *testing.T) {
-	v := clitest.Start(t, "offsets.topic.num.partitions=2", "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=100")
+	t.Parallel()
+	v := clitest.Start(t, "offsets.topic.num.partitions=2")
 	v.Create("b-v2-s-changelog")
 	v.CreateHalfOffline("__consumer_offsets")
 	status, out := v.Run(t.Context(), RunStreamsReset, nil, "--application-id", "b") // in partition 0
@@ -136,6 +132,7 @@ func TestStreamsResetNeedsAllCoordinators(t *testing.T) {
 }
 
 func TestStreamsResetWithStreamsProtocol(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t, "offsets.topic.num.partitions=1", "group.streams.session.timeout.ms=600000", "group.streams.max.session.timeout.ms=600000")
 	for _, name := range []string{"app-r-repartition", "app-s-changelog", "foreign-changelog", "in"} {
 		v.Create(name)
@@ -151,5 +148,6 @@ func TestStreamsResetWithStreamsProtocol(t *testing.T) {
 }
 
 func TestStreamsResetWithoutStreamsProtocol(t *testing.T) {
+	t.Parallel()
 	resets(clitest.Start(t, "offsets.topic.num.partitions=1", "group.coordinator.rebalance.protocols=classic,consumer"))(0, "Done.")
 }
