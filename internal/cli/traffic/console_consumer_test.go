@@ -8,15 +8,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // A consumer should name the topics that don't exist, because it waits for them indefinitely.
 func TestMissingTopicIsNamed(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t, "auto.create.topics.enable=false")
 	v.Create("there")
 	f := func(topic string, want bool) {
@@ -33,6 +34,7 @@ func TestMissingTopicIsNamed(t *testing.T) {
 // TestDamagedBatch verifies that the consumer reports the partition with the corrupt batch and
 // exits.
 func TestDamagedBatch(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	large := "hello" + strings.Repeat(".", 40_000) // a small record would be served from memory
@@ -52,7 +54,7 @@ func TestDamagedBatch(t *testing.T) {
 	if err := os.WriteFile(name, b, 0o666); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	_, out := v.Run(ctx, RunConsoleConsumer, nil, "--topic", "a", "--from-beginning")
 	if ctx.Err() != nil || !strings.Contains(out, "a-0") || !strings.Contains(out, "please seek past the record") {
@@ -62,6 +64,7 @@ func TestDamagedBatch(t *testing.T) {
 
 // TestNoOffsetReset reads with auto.offset.reset=none in a group without a commit.
 func TestNoOffsetReset(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	v.Expect("", RunVerifiableProducer, "--topic", "a", "--max-messages", "3")
@@ -82,10 +85,11 @@ func (f firstWrite) Write(p []byte) (int, error) {
 
 // Records are printed before the consumer waits again, also if a marker follows them.
 func TestPrintsBeforeMarker(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
 	v.Create("a")
 	v.Expect("", RunProducerPerf, "--topic", "a", "--num-records", "3", "--record-size", "5", "--throughput", "-1", "--transactional-id", "t")
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	args := []string{"--bootstrap-server", v.Addr, "--topic", "a", "--from-beginning", "--group", "g", "--isolation-level", "read_committed"}
 	e := &tool.Env{Name: "kafka-test", Args: args, Stdout: firstWrite(cancel), Stderr: io.Discard, Context: ctx, Stoppable: func() {}}

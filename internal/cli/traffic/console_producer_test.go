@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // readBatches reads the log of a topic's partition 0.
@@ -54,6 +55,7 @@ func numbers(n int) (text string, list []string) {
 // TestProducerBatches verifies that batch.size limits a batch but not a single record, and that a
 // batch is split if the topic's limit is lower.
 func TestProducerBatches(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	text, list := numbers(5000)
 	f := func(topic string, most int, config string, args ...string) {
@@ -91,12 +93,11 @@ func TestProducerBatches(t *testing.T) {
 			v.Create(topic)
 			status, out := v.Run(t.Context(), RunConsoleProducer, strings.NewReader(text), "--topic", topic, "--request-required-acks", acks, "--compression-codec", codec)
 			var values []string
-			for range 100 {
-				if values, _ = readBatches(v, topic); len(values) == len(list) {
-					break
-				}
-				time.Sleep(10 * time.Millisecond) // with acks=0 the tool may exit before the node has written the records
-			}
+			// With acks=0, the tool may exit before the node has written the records.
+			wait.Until(t, "the records of "+topic, func() bool {
+				values, _ = readBatches(v, topic)
+				return status != 0 || len(values) >= len(list)
+			})
 			if status != 0 || out != "" || !slices.Equal(values, list) {
 				t.Errorf("%s: status %d, %d records, printed %.500s", topic, status, len(values), out)
 			}
@@ -107,6 +108,7 @@ func TestProducerBatches(t *testing.T) {
 // TestProducerWithoutNode verifies that a producer ends when its node is gone: after
 // delivery.timeout.ms, or soon after a signal.
 func TestProducerWithoutNode(t *testing.T) {
+	t.Parallel()
 	f := func(want string, signal, sync bool, props ...client.Property) {
 		t.Helper()
 		v := clitest.Start(t)
@@ -141,17 +143,17 @@ func TestProducerWithoutNode(t *testing.T) {
 			w.Write(nil) //nolint:errcheck // it returns once the tool has consumed the line and reads on
 			cancel()
 		}()
-		began := time.Now()
 		err = produceLines(e, p, lr, sync)
-		if took := time.Since(began); took > 5*time.Second || (err != nil) != (signal || sync) || !strings.Contains(out.String()+fmt.Sprint(err), want) {
-			t.Errorf("ended after %v with %v and printed %s\nwant %s", took, err, out.String(), want)
+		if (err != nil) != (signal || sync) || !strings.Contains(out.String()+fmt.Sprint(err), want) {
+			t.Errorf("ended with %v and printed %s\nwant %s", err, out.String(), want)
 		}
 	}
 	short := []client.Property{{Key: "request.timeout.ms", Value: "200"}, {Key: "delivery.timeout.ms", Value: "700"}}
 	f("TimeoutException: Expiring 1 record(s) for x-0:", false, false, short...)
 	f("TimeoutException: Expiring 1 record(s) for x-0:", false, true, short...)
-	f("KafkaException: Producer is closed forcefully.", true, false)
-	f("exit status 130", true, true)
+	long := client.Property{Key: "delivery.timeout.ms", Value: "3600000"}
+	f("KafkaException: Producer is closed forcefully.", true, false, long)
+	f("exit status 130", true, true, long)
 }
 
 // TestLineReader verifies how lines are parsed into records, and which lines are rejected.

@@ -8,6 +8,7 @@ import (
 )
 
 func TestPrintMetrics(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	var out string

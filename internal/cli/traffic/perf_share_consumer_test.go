@@ -6,6 +6,7 @@ import (
 )
 
 func TestShareConsumerPerf(t *testing.T) {
+	t.Parallel()
 	v := startShareNode(t)
 	f := func(wantStatus int, want string, args ...string) {
 		t.Helper()

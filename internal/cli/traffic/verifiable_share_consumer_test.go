@@ -22,6 +22,7 @@ func startShareNode(t *testing.T) *clitest.Node {
 
 // TestVerifiableShareConsumer checks that the broker gets the printed acknowledgements.
 func TestVerifiableShareConsumer(t *testing.T) {
+	t.Parallel()
 	v := startShareNode(t)
 	f := func(want string, args ...string) {
 		t.Helper()
