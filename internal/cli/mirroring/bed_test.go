@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // bed has two nodes, A and B, and the file of a flow between them.
@@ -93,13 +94,13 @@ func (b *bed) start() (stop func()) {
 // await waits until a text has all parts.
 func (b *bed) await(text func() string, parts ...string) {
 	b.t.Helper()
-	deadline := time.Now().Add(2 * time.Minute)
 	for _, part := range parts {
-		for got := text(); !strings.Contains(got, part); got = text() {
-			if <-time.After(50 * time.Millisecond); time.Now().After(deadline) {
-				b.t.Fatalf("no %q in:\n%s\nThe mirror logged:\n%s", part, got, b.logged())
+		wait.For(b.t, fmt.Sprintf("%q", part), func() error {
+			if got := text(); !strings.Contains(got, part) {
+				return fmt.Errorf("got:\n%s\nThe mirror logged:\n%s", got, b.logged())
 			}
-		}
+			return nil
+		})
 	}
 }
 
@@ -183,4 +184,5 @@ func (s *side) deleteTopic(topic string) {
 	s.T.Helper()
 	_, err := s.admin.DeleteTopic(s.T.Context(), topic)
 	must(s.T, err)
+	s.Settle()
 }
