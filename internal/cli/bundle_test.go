@@ -20,10 +20,10 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cli/traffic"
-	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // Every secret and every record of TestBadNight contains "planted".
@@ -118,21 +118,24 @@ func TestBadNight(t *testing.T) {
 		_, out := v.Run(ctx, func(e *tool.Env) int { e.Args = []string{file}; return serve.RunServerStart(e) }, nil)
 		printed <- out
 	}()
-	// until repeats a step until the node's log has a text.
-	until := func(want string, step func()) {
-		t.Helper()
-		for log := []byte{}; !strings.Contains(string(log), want); log, _ = os.ReadFile(filepath.Join(dir, "server.log")) {
-			if step(); client.Sleep(ctx, 10*time.Millisecond) != nil {
-				t.Fatalf("no %s in %s", want, <-printed)
-			}
+	logged := func(want string) error {
+		select {
+		case out := <-printed:
+			return wait.Final(fmt.Errorf("the node ended: %s", out))
+		default:
 		}
+		if log, err := os.ReadFile(filepath.Join(dir, "server.log")); !strings.Contains(string(log), want) {
+			return fmt.Errorf("no %s in %s (%v)", want, log, err)
+		}
+		return nil
 	}
-	until("Kafka Server started", func() {})
+	wait.For(t, "the start", func() error { return logged("Kafka Server started") })
 	v.Create("a")
 	v.Expect("", admin.RunConfigs, "--alter", "--broker", "1", "--add-config", "listener.name.other.ssl.keystore.password=planted-dynamic,plugin.pin=planted-pin")
 	v.Expect("", admin.RunConfigs, "--alter", "--client", "slow", "--add-config", "producer_byte_rate=1000")
-	until(`"touched":"partition:a-0","client":"slow"`, func() {
+	wait.For(t, "a slow request", func() error {
 		v.Run(ctx, traffic.RunConsoleProducer, strings.NewReader(strings.Repeat("planted", 300)), "--topic", "a", "--command-property", "client.id=slow")
+		return logged(`"touched":"partition:a-0","client":"slow"`)
 	})
 	leaks := tooltest.WriteIn(t, dir, "journal", "planted-http planted-header planted-key planted jaas planted-user planted-unknown planted-variable planted-client\n"+
 		"password=planted-other\n"+pair.KeyPEM+"the end\n")

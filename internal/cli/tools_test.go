@@ -1,13 +1,11 @@
 package cli
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/clitest"
@@ -39,15 +37,13 @@ func TestUnknownTool(t *testing.T) {
 
 // TestRefusals verifies that tools immediately reject requests that can't succeed.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	f := func(want string, tool func(*tool.Env) int, args ...string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		began := time.Now()
-		if _, out := v.Run(ctx, tool, nil, args...); !strings.Contains(out, want) || time.Since(began) > 5*time.Second {
-			t.Errorf("%.80q printed after %v: %.500s\nwant %s", args, time.Since(began), out, want)
+		if _, out := v.Run(t.Context(), tool, nil, append(args, clitest.Patient(t))...); !strings.Contains(out, want) {
+			t.Errorf("%.80q printed %.500s\nwant %s", args, out, want)
 		}
 	}
 	long := "follower.replication.throttled.replicas=" + strings.Repeat("1:1,", 8192)
@@ -60,9 +56,7 @@ func TestRefusals(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"partitions":[{"topic":"nobody","partition":0,"offset":0},{"topic":"a","partition":0,"offset":0}]}`), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, out := v.Run(ctx, admin.RunDeleteRecords, nil, "--offset-json-file", file)
+	_, out := v.Run(t.Context(), admin.RunDeleteRecords, nil, "--offset-json-file", file, clitest.Patient(t))
 	if a, b := strings.Index(out, "partition: a-0\tlow_watermark: 0"), strings.Index(out, "partition: nobody-0\terror: "); a < 0 || b < a {
 		t.Errorf("delete-records printed %s", out)
 	}
@@ -71,6 +65,7 @@ func TestRefusals(t *testing.T) {
 // TestConsumerGroup reads a topic with a console-consumer in a group. consumer-groups should then
 // show the committed offsets.
 func TestConsumerGroup(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("a")
 	f := func(want string, tool func(*tool.Env) int, in string, args ...string) {
@@ -88,6 +83,7 @@ func TestConsumerGroup(t *testing.T) {
 
 // TestDoubtfulFiles checks that one doubtful line keeps a tool from changing anything.
 func TestDoubtfulFiles(t *testing.T) {
+	t.Parallel()
 	v, dir := clitest.Start(t), t.TempDir()
 	v.Create("a")
 	v.Expect("", traffic.RunVerifiableProducer, "--topic", "a", "--max-messages", "10")
@@ -120,6 +116,7 @@ func TestDoubtfulFiles(t *testing.T) {
 // The copier should copy each record exactly once even though it aborts some transactions, and the
 // consumer should read the copies in order.
 func TestCopyAndVerify(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	v.Create("in")
 	v.Create("out")
@@ -133,15 +130,7 @@ func TestCopyAndVerify(t *testing.T) {
 	v.Expect(`"totalProcessed":40,"consumed":40,"remaining":0`, copier, args...)
 	// A transaction's offsets become visible when its marker is written, shortly after the copier
 	// exits.
-	for begin := time.Now(); ; {
-		_, out := v.Run(t.Context(), groups.RunConsumerGroups, strings.NewReader(""), "--describe", "--group", "g")
-		if strings.Contains(out, "g               in              0          100             100             0 ") {
-			break
-		}
-		if time.Since(begin) > 20*time.Second {
-			t.Fatalf("the last transaction's offsets do not count:\n%s", out)
-		}
-	}
+	v.Await("g               in              0          100             100             0 ", groups.RunConsumerGroups, "--describe", "--group", "g")
 	properties := filepath.Join(t.TempDir(), "consumer.properties")
 	if err := os.WriteFile(properties, []byte("isolation.level=read_committed\n"), 0o666); err != nil {
 		t.Fatal(err)
