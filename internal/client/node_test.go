@@ -15,11 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestSilentServer verifies that the admin client tries the next bootstrap server if the first one
 // accepts connections but never responds.
 func TestSilentServer(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -37,6 +39,7 @@ func TestSilentServer(t *testing.T) {
 }
 
 func TestProducerLogsInAgain(t *testing.T) {
+	t.Parallel()
 	v := clitest.StartSecured(t)
 	p, err := client.NewProducer(io.Discard, []client.Property{{Key: "bootstrap.servers", Value: v.Addr}, {Key: "security.protocol", Value: "SASL_PLAINTEXT"},
 		{Key: "sasl.mechanism", Value: "SCRAM-SHA-256"}, {Key: "sasl.jaas.config", Value: tooltest.PlainModule + "username=late password=p;"}})
@@ -55,22 +58,15 @@ func TestProducerLogsInAgain(t *testing.T) {
 		t.Fatalf("before the user exists: %v", err)
 	}
 	v.Until("admin", admin.RunConfigs, "--alter --user late --add-config SCRAM-SHA-256=[password=p]", "Completed")
-	recovers := func() {
-		t.Helper()
-		for err := send(); err != nil; err = send() {
-			if client.Sleep(ctx, 20*time.Millisecond) != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	recovers()
+	wait.For(t, "a login", send)
 	// Now the metadata is known, so no other request logs in.
 	p.Hook().OnBrokerConnect(kgo.BrokerMetadata{}, 0, nil, fkerr.SaslAuthenticationFailed)
-	recovers()
+	wait.For(t, "another login", send)
 }
 
 // A consumer that has never found its coordinator should not keep looking when it is closed.
 func TestCloseWithoutCoordinator(t *testing.T) {
+	t.Parallel()
 	v := clitest.Start(t, "offsets.topic.replication.factor=3")
 	v.Create("a")
 	for _, protocol := range []string{"classic", "consumer"} {
