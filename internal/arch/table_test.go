@@ -134,7 +134,7 @@ var packages = []row{
 	{"internal/testkit/clocktest", tool, ""},
 	{"internal/testkit/tree", tool, ""},
 	{"internal/testkit/wait", tool, ""},
-	{"internal/testkit/fixture", tool, "internal/testkit/tree"},
+	{"internal/testkit/fixture", tool, "internal/testkit/tree internal/testkit/wait"},
 	{"internal/testkit/mutant", tool, "internal/testkit/tree"},
 	{"internal/arch", tool, ""},
 	{"internal/vfs/vfstest", tool, ""},
