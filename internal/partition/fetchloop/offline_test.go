@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/partition/wire"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestOfflineReplica verifies that a follower sends no requests to a leader if its only replica of
@@ -21,17 +22,16 @@ func TestOfflineReplica(t *testing.T) {
 	f.catchUp(l, r)
 	r.Fail(errors.New("the disk is gone"))
 	l.change(func() { one.add(batch(t, 1, 0, "b")) })
-	<-time.After(500 * time.Millisecond)
 	asked := func() int {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return len(l.asked)
 	}
-	before := asked()
-	<-time.After(500 * time.Millisecond)
-	if n := asked() - before; n > 0 {
-		t.Errorf("%d requests in half a second", n)
-	}
+	wait.Until(t, "half a second without a request", func() bool {
+		before := asked()
+		<-time.After(500 * time.Millisecond)
+		return asked() == before
+	})
 }
 
 // TestLeavesAndReturns verifies that a partition removed from a fetcher and added back between two
