@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestAdminAnswersAreKafkas sends administrative requests, valid and invalid, in every version.
@@ -20,6 +21,7 @@ import (
 // metrics and loggers. The responses should match those that Kafka gave to the same requests. All
 // settings should survive a restart.
 func TestAdminAnswersAreKafkas(t *testing.T) {
+	t.Parallel()
 	c := format(t)
 	n := start(t, c)
 	fixture.JudgeAdmin(t, n.Addr("PLAINTEXT"), n.Addr("CONTROLLER"), fixture.AdminDeviations)
@@ -39,6 +41,7 @@ func TestAdminAnswersAreKafkas(t *testing.T) {
 // TestUpgradeOfKRaftVersion starts with a node that has its voters in the configuration and moves
 // them into the metadata log with the upgrade step from Kafka's documentation.
 func TestUpgradeOfKRaftVersion(t *testing.T) {
+	t.Parallel()
 	c := format(t)
 	n := start(t, c)
 	cl := client(t, n)
@@ -73,7 +76,7 @@ func TestUpgradeOfKRaftVersion(t *testing.T) {
 		t.Errorf("level %d after a validation", level)
 	}
 	upgrade(false)
-	becomes(t, "1", func() string { return fmt.Sprint(finalized()) })
+	wait.Equal(t, "1", func() string { return fmt.Sprint(finalized()) })
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	r, err := req.RequestWith(t.Context(), cl)
@@ -127,6 +130,7 @@ func settings(n *node.Node) []string {
 // TestChangesShowAtOnce deletes topics and then, immediately after receiving the response, looks
 // them up on the same node.
 func TestChangesShowAtOnce(t *testing.T) {
+	t.Parallel()
 	n := start(t, format(t))
 	defer stop(t, n)
 	cl := client(t, n)

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,24 +8,24 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // Each change of a topic should be logged once, and not again after a restart.
 func TestTopicChangesAreLogged(t *testing.T) {
+	t.Parallel()
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
 	o := node.Options{Config: format(t), FS: osfs.New(""), Log: slog.New(slog.NewTextHandler(file, nil))}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := patient(t)
 	n, err := node.Start(ctx, o)
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +42,7 @@ func TestTopicChangesAreLogged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		until(t, ctx, line, logged(line))
+		wait.Until(t, line, logged(line))
 	}
 	_, err = adm.CreateTopics(ctx, 1, 1, nil, "a", "b")
 	f(`"created topic" topic=a`, err)
@@ -66,6 +65,7 @@ func TestTopicChangesAreLogged(t *testing.T) {
 
 // The suggested format command should work for a controller of a dynamic quorum.
 func TestFormatHint(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	at := configure(t, dir).Voters[0]
 	c := configure(t, dir, "controller.quorum.voters=", "controller.quorum.bootstrap.servers="+fmt.Sprintf("127.0.0.1:%d", at.Port))

@@ -29,6 +29,7 @@ var withACLs = []string{"authorizer.class.name=" + config.StandardAuthorizer, "a
 
 // TestACLsSurviveRestart runs a node whose own principal is not a super user.
 func TestACLsSurviveRestart(t *testing.T) {
+	t.Parallel()
 	c := format(t, withACLs...)
 	for round := range 2 {
 		n := start(t, c)

@@ -3,7 +3,6 @@ package node_test
 // These tests create topics by naming them in a request, and delete and recreate topics.
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -16,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // metadataOf sends a Metadata request for one topic in the given version. allow is the field
@@ -27,8 +28,7 @@ func metadataOf(t *testing.T, cl *kgo.Client, version int16, allow bool, topic s
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &topic
 	req.Topics = append(req.Topics, rt)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	one, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprint(cl.OptValue(kgo.SeedBrokers).([]string)[0])), kgo.MaxVersions(versionOf(3, version)))
 	if err != nil {
 		t.Fatal(err)
@@ -44,13 +44,13 @@ func metadataOf(t *testing.T, cl *kgo.Client, version int16, allow bool, topic s
 // TestAutoCreate checks the error codes, the settings that prevent auto-creation, the defaults from
 // the configuration file, and the creation of many topics at once.
 func TestAutoCreate(t *testing.T) {
+	t.Parallel()
 	n := start(t, format(t, "num.partitions=3", "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=2",
 		"transaction.state.log.replication.factor=1", "transaction.state.log.num.partitions=2", "transaction.state.log.min.isr=1"))
 	defer stop(t, n)
 	cl := client(t, n)
 	adm := kadm.NewClient(cl)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	exists := func(topic string) bool {
 		d, err := adm.ListTopics(ctx, topic)
 		if err != nil {
@@ -70,7 +70,7 @@ func TestAutoCreate(t *testing.T) {
 		if !c.creates {
 			continue
 		}
-		becomes(t, "0 3", func() string {
+		wait.Equal(t, "0 3", func() string {
 			got := metadataOf(t, cl, c.version, c.allow, name)
 			return fmt.Sprintln(got.ErrorCode, len(got.Partitions))[:3]
 		})
@@ -91,7 +91,7 @@ func TestAutoCreate(t *testing.T) {
 		wg.Go(func() { metadataOf(t, cl, 12, true, "at-once") })
 	}
 	wg.Wait()
-	becomes(t, "3", func() string { return fmt.Sprint(len(metadataOf(t, cl, 12, true, "at-once").Partitions)) })
+	wait.Equal(t, "3", func() string { return fmt.Sprint(len(metadataOf(t, cl, 12, true, "at-once").Partitions)) })
 	for range 5 {
 		got := metadataOf(t, cl, 12, true, "at-once")
 		mu.Lock()
@@ -112,7 +112,7 @@ func TestAutoCreate(t *testing.T) {
 		"__consumer_offsets":  "cleanup.policy=compact compression.type=producer segment.bytes=104857600",
 		"__transaction_state": "cleanup.policy=compact compression.type=uncompressed min.insync.replicas=1 retention.ms=-1 segment.bytes=104857600 unclean.leader.election.enable=false",
 	} {
-		becomes(t, "2", func() string { return fmt.Sprint(len(metadataOf(t, cl, 12, true, topic).Partitions)) })
+		wait.Equal(t, "2", func() string { return fmt.Sprint(len(metadataOf(t, cl, 12, true, topic).Partitions)) })
 		r, err := adm.DescribeTopicConfigs(ctx, topic)
 		if err != nil {
 			t.Fatal(err)
@@ -132,6 +132,7 @@ func TestAutoCreate(t *testing.T) {
 // TestTooFewBrokers verifies that there is no coordinator if the cluster has fewer brokers than
 // offsets.topic.replication.factor. The log should name that key, but not once per client request.
 func TestTooFewBrokers(t *testing.T) {
+	t.Parallel()
 	n, log := startLogged(t, format(t))
 	defer stop(t, n)
 	cl := client(t, n)
@@ -151,6 +152,7 @@ func TestTooFewBrokers(t *testing.T) {
 
 // TestAutoCreateForbidden verifies that nothing is created with auto.create.topics.enable=false.
 func TestAutoCreateForbidden(t *testing.T) {
+	t.Parallel()
 	n := start(t, format(t, "auto.create.topics.enable=false"))
 	defer stop(t, n)
 	cl := client(t, n)
@@ -164,10 +166,11 @@ func TestAutoCreateForbidden(t *testing.T) {
 // TestAutoCreateTooFewBrokers verifies that no topic is created if the cluster has fewer brokers
 // than default.replication.factor. The log should say why.
 func TestAutoCreateTooFewBrokers(t *testing.T) {
+	t.Parallel()
 	n, log := startLogged(t, format(t, "default.replication.factor=2"))
 	defer stop(t, n)
 	cl := client(t, n)
-	becomes(t, "1", func() string {
+	wait.Equal(t, "1", func() string {
 		if got := metadataOf(t, cl, 12, true, "t"); got.ErrorCode != fkerr.UnknownTopicOrPartition.Code {
 			t.Fatalf("code %d", got.ErrorCode)
 		}
@@ -179,20 +182,20 @@ func TestAutoCreateTooFewBrokers(t *testing.T) {
 // start at epoch 0 and offset 0, and contain nothing from the old one. A running client should be
 // able to switch to it, and a request with the old ID should get UNKNOWN_TOPIC_ID.
 func TestDeleteAndRecreate(t *testing.T) {
+	t.Parallel()
 	c := format(t, "log.segment.delete.delay.ms=100")
 	n := start(t, c)
 	defer func() { stop(t, n) }()
 	producer := client(t, n, kgo.MetadataMaxAge(time.Second), kgo.MetadataMinAge(100*time.Millisecond))
 	adm := kadm.NewClient(producer)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	seen := make(map[string]bool)
 	for round := range 3 {
 		if _, err := adm.CreateTopic(ctx, 1, 1, nil, "t"); err != nil {
 			t.Fatal(err)
 		}
 		var row kmsg.MetadataResponseTopic
-		becomes(t, "0", func() string { row = metadataOf(t, producer, 12, false, "t"); return fmt.Sprint(row.ErrorCode) })
+		wait.Equal(t, "0", func() string { row = metadataOf(t, producer, 12, false, "t"); return fmt.Sprint(row.ErrorCode) })
 		id := fmt.Sprint(row.TopicID)
 		if seen[id] || row.Partitions[0].LeaderEpoch != 0 || row.Partitions[0].Leader != 1 {
 			t.Fatalf("round %d: %+v", round, row)
@@ -230,7 +233,7 @@ func TestDeleteAndRecreate(t *testing.T) {
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.Topic, rt.TopicID = nil, row.TopicID
 		req.Topics = append(req.Topics, rt)
-		becomes(t, fmt.Sprint(fkerr.UnknownTopicID.Code), func() string {
+		wait.Equal(t, fmt.Sprint(fkerr.UnknownTopicID.Code), func() string {
 			resp, err := req.RequestWith(ctx, producer)
 			if err != nil {
 				t.Fatal(err)
@@ -244,7 +247,7 @@ func TestDeleteAndRecreate(t *testing.T) {
 		}
 		producer.PurgeTopicsFromClient("t") // otherwise franz-go never forgets a topic's ID
 	}
-	becomes(t, "", func() string {
+	wait.Equal(t, "", func() string {
 		entries, err := os.ReadDir(c.LogDirs[0])
 		if err != nil {
 			t.Fatal(err)
@@ -263,11 +266,11 @@ func TestDeleteAndRecreate(t *testing.T) {
 // while a group is reading it. The committed offsets should be gone, and the group should read the
 // new topic from its start.
 func TestRecreatedTopicWithGroup(t *testing.T) {
+	t.Parallel()
 	c := format(t, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
 	n := start(t, c)
 	defer func() { stop(t, n) }()
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	adm := kadm.NewClient(client(t, n))
 	group := client(t, n, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.DisableAutoCommit(), kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(200*time.Millisecond))
@@ -315,21 +318,21 @@ func TestRecreatedTopicWithGroup(t *testing.T) {
 		n = start(t, c)
 	}
 	adm = kadm.NewClient(client(t, n))
-	becomes(t, "10", committed)
+	wait.Equal(t, "10", committed)
 	if row := metadataOf(t, client(t, n), 12, false, "t"); row.Partitions[0].LeaderEpoch < 3 {
 		t.Errorf("leader epoch %d", row.Partitions[0].LeaderEpoch)
 	}
 	if _, err := adm.DeleteTopics(ctx, "t"); err != nil {
 		t.Fatal(err)
 	}
-	becomes(t, "none", committed)
+	wait.Equal(t, "none", committed)
 	if _, err := adm.CreateTopic(ctx, 1, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
 	group.PurgeTopicsFromClient("t") // franz-go never forgets a topic's ID by itself
 	group.AddConsumeTopics("t")
 	round("new", 3)
-	becomes(t, "3", committed)
+	wait.Equal(t, "3", committed)
 }
 
 // versionOf returns the versions of a client supporting API key only up to version v.

@@ -28,6 +28,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -51,7 +52,7 @@ controller.listener.names=CONTROLLER
 listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d
 controller.quorum.voters=%s
 log.dirs=%s/data
-`, i+1, ports[2*i], ports[2*i+1], strings.Join(voters, ","), t.TempDir()) + strings.ReplaceAll(strings.Join(more, "\n"), "{id}", fmt.Sprint(i+1))
+`, i+1, ports[2*i], ports[2*i+1], strings.Join(voters, ","), t.TempDir()) + longSilence + strings.ReplaceAll(strings.Join(more, "\n"), "{id}", fmt.Sprint(i+1))
 		p, err := config.ParseProperties([]byte(text))
 		if err != nil {
 			t.Fatal(err)
@@ -83,8 +84,7 @@ func startAll(t *testing.T, cs []*config.Broker) []*node.Node {
 
 func TestCluster(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	cs := formatCluster(t, 3, "min.insync.replicas=2", "leader.imbalance.check.interval.seconds=1")
 	nodes := startAll(t, cs)
 	var seeds []string
@@ -114,21 +114,19 @@ func TestCluster(t *testing.T) {
 	// partitions' leaders.
 	isr := func(want int) []int32 {
 		t.Helper()
-		for {
+		var leaders []int32
+		wait.Until(t, "the ISRs", func() bool {
 			ts, err := adm.ListTopics(ctx, "t")
-			if err != nil {
-				t.Fatal(err)
-			}
-			var leaders []int32
+			noError(t, err)
+			leaders = nil
 			for _, p := range ts["t"].Partitions.Sorted() {
 				if len(p.ISR) == want && p.Leader >= 0 {
 					leaders = append(leaders, p.Leader)
 				}
 			}
-			if len(leaders) == 3 {
-				return leaders
-			}
-		}
+			return len(leaders) == 3
+		})
+		return leaders
 	}
 	produce(300)
 	leaders := isr(3)
@@ -141,12 +139,7 @@ func TestCluster(t *testing.T) {
 	}
 	produce(300)
 	nodes[1] = start(t, cs[1])
-	// Node 2 should become the leader again for its preferred partitions.
-	for leaders = isr(3); !slices.Contains(leaders, 2); leaders = isr(3) {
-		if ctx.Err() != nil {
-			t.Fatalf("leaders %v", leaders)
-		}
-	}
+	wait.Until(t, "node 2 to lead again", func() bool { return slices.Contains(isr(3), 2) })
 	produce(300)
 	if got := count(t, ctx, nodes[1], 3); got != 900 {
 		t.Errorf("%d records", got)
@@ -185,6 +178,7 @@ func createOn(t *testing.T, cl *kgo.Client, replicas ...int32) {
 // TestRemovedReplicaIsNotEligible stops both replicas of a partition, and removes the files of the
 // follower. If it became the leader, the other replica would truncate all records.
 func TestRemovedReplicaIsNotEligible(t *testing.T) {
+	t.Parallel()
 	t.Run("nothing is left", func(t *testing.T) { removeReplica(t, os.RemoveAll) })
 	t.Run("only an unfinished move is left", func(t *testing.T) {
 		removeReplica(t, func(dir string) error {
@@ -210,14 +204,16 @@ func cutLastBatch(dir string) error {
 }
 
 func removeReplica(t *testing.T, remove func(dir string) error) {
-	becomes(t, "1 [1 2], 136 and 136 bytes", restartPair(t, 1, remove))
+	t.Parallel()
+	wait.Equal(t, "1 [1 2], 136 and 136 bytes", restartPair(t, 1, remove))
 }
 
 // Without eligible leader replicas, the last member of the ISR stays in it whatever it has lost.
 // The follower has all of its records and more, and should lead.
 func TestShortLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
-	becomes(t, "2 [2 1], 136 and 136 bytes", restartPair(t, 0, cutLastBatch, noELR))
+	wait.Equal(t, "2 [2 1], 136 and 136 bytes", restartPair(t, 0, cutLastBatch, noELR))
 }
 
 // restartPair writes two batches to the nodes 0 and 1, after some requests. It stops the follower
@@ -238,6 +234,7 @@ func restartPair(t *testing.T, victim int, change func(dir string) error, first 
 		}
 	}
 	createOn(t, cl, 1, 2)
+	settle(t, nodes...)
 	write := func() error { return cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr() }
 	err := errors.Join(write(), write())
 	if cl.Close(); err != nil {
@@ -260,23 +257,16 @@ func restartPair(t *testing.T, victim int, change func(dir string) error, first 
 
 // A stopping broker that lingers still answers after its leaders have moved.
 func TestLingeringStop(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	nodes := startAll(t, formatCluster(t, 3, "highwater.controlled.shutdown.linger.ms=60000"))
 	stop, hurry := context.WithCancel(ctx)
 	defer hurry()
 	addr, stopped := nodes[0].Addr("PLAINTEXT"), make(chan struct{})
-	await := func(what string, done func() bool) {
-		for !done() {
-			if <-time.After(5 * time.Millisecond); ctx.Err() != nil {
-				t.Fatal("timed out waiting until", what)
-			}
-		}
-	}
 	serving := func(b *metadata.Broker) bool { return b != nil && !b.Fenced }
-	await("two brokers know each other", func() bool { return serving(nodes[0].Image().Broker(2)) && serving(nodes[1].Image().Broker(1)) })
+	wait.Until(t, "two brokers to know each other", func() bool { return serving(nodes[0].Image().Broker(2)) && serving(nodes[1].Image().Broker(1)) })
 	go func() { _ = nodes[0].Stop(stop); close(stopped) }()
-	await("the controller has fenced the broker", func() bool { return !serving(nodes[1].Image().Broker(1)) })
+	wait.Until(t, "the fencing", func() bool { return !serving(nodes[1].Image().Broker(1)) })
 	<-time.After(500 * time.Millisecond) // longer than a stop without the key keeps its listeners
 	if conn, err := net.Dial("tcp", addr); err != nil {
 		t.Error(err)

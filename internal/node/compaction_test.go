@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -10,13 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestReadCompacted verifies that a client can read a compacted log to its end from every start
 // offset and with both isolation levels. Whole batches are missing at the ends of segments.
 func TestReadCompacted(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t, "log.cleaner.backoff.ms=50")
 	n := startOn(t, c, fsys)
 	defer stop(t, n)
@@ -60,7 +60,7 @@ func TestReadCompacted(t *testing.T) {
 			}
 		}
 	}
-	until(t, ctx, "the cleaner", func() bool { return len(read(0, kgo.ReadUncommitted())) == 4 })
+	wait.Until(t, "the cleaner", func() bool { return len(read(0, kgo.ReadUncommitted())) == 4 })
 	want := []int64{8, 9, 10, 11}
 	for from := range end {
 		for _, level := range []kgo.IsolationLevel{kgo.ReadUncommitted(), kgo.ReadCommitted()} {
@@ -77,8 +77,8 @@ func TestReadCompacted(t *testing.T) {
 // end. A fetch from any offset should return a batch that extends past it, to ensure that consumers
 // reach the end of the log.
 func TestReadCompactedTransactions(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t, "log.cleaner.backoff.ms=50", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
 	n := startOn(t, c, fsys)
 	defer stop(t, n)
@@ -107,7 +107,7 @@ func TestReadCompactedTransactions(t *testing.T) {
 	}
 	// The last marker may be written after the response to EndTxn.
 	const end int64 = 15
-	becomes(t, fmt.Sprint(end), func() string { return fmt.Sprint(listed(t, n, 7, "t", 0, -1).Offset) })
+	wait.Equal(t, fmt.Sprint(end), func() string { return fmt.Sprint(listed(t, n, 7, "t", 0, -1).Offset) })
 	// next returns the offset after the last complete batch in a fetch response.
 	next := func(offset int64) int64 {
 		p := fetchFrom(t, n, "t", 0, offset)
@@ -126,7 +126,7 @@ func TestReadCompactedTransactions(t *testing.T) {
 			rest, reached = more, batch.NextOffset()
 		}
 	}
-	until(t, ctx, "the cleaner", func() bool {
+	wait.Until(t, "the cleaner", func() bool {
 		b, _, err := record.Next(fetchFrom(t, n, "t", 0, 0).RecordBatches)
 		return err == nil && b.BaseOffset() > 0 // the first transaction's records are gone
 	})

@@ -22,6 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 const (
@@ -215,6 +216,7 @@ func (f *loginFixture) check(t *testing.T, n loggedNode, users, sasl, certificat
 }
 
 func TestEveryLoginOnEveryListener(t *testing.T) {
+	t.Parallel()
 	f := newLoginFixture(t)
 	// The controller's file disagrees with the broker's wherever that is possible.
 	run := func(protocol, broker, controller string, certificate bool) {
@@ -251,6 +253,7 @@ func TestControllerFindsTheProtectedListener(t *testing.T) {
 // A certificate for the HTTP listener is for monitoring. It is no Kafka login, and it replaces the
 // password only where the listener requires it.
 func TestCertificateOfTheHTTPListener(t *testing.T) {
+	t.Parallel()
 	f, ca := newLoginFixture(t), tlstest.Authority(t, "monitoring")
 	clientWith := func(p *tlstest.Pair) *tls.Config {
 		pair, err := tls.LoadX509KeyPair(p.File, p.File)
@@ -306,13 +309,14 @@ func TestOpenListenerTakesNoLogin(t *testing.T) {
 
 // One broker has verified the login. The one with the records would let anybody in.
 func TestEachBrokerChecksTheLogin(t *testing.T) {
+	t.Parallel()
 	f := newLoginFixture(t)
 	run := func(protocol, login, lax string) {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel()
 			nodes := f.start(t, protocol, nil, []string{usersAuth + "required", withUsers}, []string{lax})
 			u := newConsoleUser(t, nodes[1].Node)
-			becomes(t, "200", func() string { return u.login(f.logins[login].form)[:3] })
+			wait.Equal(t, "200", func() string { return u.login(f.logins[login].form)[:3] })
 			u.expect("watch/cluster", "", `"name":"t"`)
 			u.checkRights(login, false)
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -68,7 +69,7 @@ func (u *consoleUser) call(path, body string) string {
 // expect waits for an answer with this part.
 func (u *consoleUser) expect(path, body, want string) {
 	u.t.Helper()
-	becomes(u.t, want, func() string {
+	wait.Equal(u.t, want, func() string {
 		if got := u.call(path, body); !strings.Contains(got, want) {
 			return got
 		}
@@ -104,6 +105,7 @@ const (
 )
 
 func TestConsoleOnlyServesItsOwnPages(t *testing.T) {
+	t.Parallel()
 	n, _ := startWithRecord(t, "highwater.console.hosts=https://console.test:8443/kafka")
 	f := func(want string, headers ...string) {
 		t.Helper()
@@ -137,6 +139,7 @@ func TestConsoleStreamsEnd(t *testing.T) {
 }
 
 func TestConsoleKeepsRecordsFromMonitoring(t *testing.T) {
+	t.Parallel()
 	n, _ := startWithRecord(t, "highwater.http.users=scraper:secret", "highwater.console.access=write")
 	newConsoleUser(t, n).expect("watch/cluster", "", "401")
 	u := newConsoleUser(t, n, "Authorization", "Basic c2NyYXBlcjpzZWNyZXQ=")
@@ -146,6 +149,7 @@ func TestConsoleKeepsRecordsFromMonitoring(t *testing.T) {
 }
 
 func TestConsoleCanBeOff(t *testing.T) {
+	t.Parallel()
 	for setting, want := range map[string]string{"highwater.console.access=none": "404", "highwater.http.open=true": "403"} {
 		n, _ := startWithRecord(t, setting)
 		newConsoleUser(t, n).expect(readRecords, "", want)
@@ -153,6 +157,7 @@ func TestConsoleCanBeOff(t *testing.T) {
 }
 
 func TestConsoleListenerMustExist(t *testing.T) {
+	t.Parallel()
 	for name, mistakes := range map[string]int{"plaintext": 0, "CONTROLLER": 1, "MISSING": 1} {
 		r := config.Explain("", config.NewProperties(configure(t, t.TempDir(), "highwater.console.listener.name="+name).StaticMap()))
 		node.Check(r, osfs.New(""), nil)
@@ -163,6 +168,7 @@ func TestConsoleListenerMustExist(t *testing.T) {
 }
 
 func TestConsoleJudgesChanges(t *testing.T) {
+	t.Parallel()
 	n, _ := startWithRecord(t, "highwater.console.access=write")
 	newConsoleUser(t, n, "X-Forwarded-For", "192.0.2.1").expect("do", deleteTopic, "403 This request came through a proxy")
 	u := newConsoleUser(t, n)
@@ -195,6 +201,7 @@ func allow(t *testing.T, admin *kadm.Client, b *kadm.ACLBuilder) {
 }
 
 func TestConsoleLogin(t *testing.T) {
+	t.Parallel()
 	n, admin := startWithRecord(t, securedConsole(t, "SASL_PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-256", "highwater.http.users=scraper:secret",
 		"listener.name.users.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;")...)
 	setPassword := func(password string) {
@@ -207,7 +214,7 @@ func TestConsoleLogin(t *testing.T) {
 	u := newConsoleUser(t, n)
 	login := func(password, want string) {
 		t.Helper()
-		becomes(t, want, func() string {
+		wait.Equal(t, want, func() string {
 			return u.login(map[string]string{"mechanism": "SCRAM-SHA-256", "user": "reader", "password": password})[:3]
 		})
 	}
@@ -239,6 +246,7 @@ func TestConsoleLogin(t *testing.T) {
 }
 
 func TestConsoleLoginWithCertificate(t *testing.T) {
+	t.Parallel()
 	ca := tlstest.Authority(t, "ca")
 	n, admin := startWithRecord(t, securedConsole(t, "SSL", "ssl.keystore.location="+ca.Issue(t, "broker").File, "ssl.truststore.location="+ca.File, "ssl.client.auth=required")...)
 	u := newConsoleUser(t, n)

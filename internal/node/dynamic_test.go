@@ -27,6 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -59,8 +60,7 @@ func (l *logLines) count(parts ...string) (n int) {
 func startLogged(t *testing.T, c *config.Broker) (*node.Node, *logLines) {
 	t.Helper()
 	l := &logLines{t: t}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	n, err := node.Start(ctx, node.Options{Config: c, FS: osfs.New(""), Log: slog.New(slog.NewTextHandler(l, nil))})
 	if err != nil {
 		t.Fatalf("start: %v", err)
@@ -71,8 +71,7 @@ func startLogged(t *testing.T, c *config.Broker) (*node.Node, *logLines) {
 // ask sends a request to broker 1.
 func ask[T kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) T {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	// The client must know broker 1 before it can send it a request.
 	if _, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl); err != nil {
 		t.Fatal(err)
@@ -144,23 +143,6 @@ func describe(t *testing.T, cl *kgo.Client, kind kmsg.ConfigResourceType, name, 
 	return fmt.Sprintf("%s/%d %v %v", text(c.Value), c.Source, c.IsSensitive, syns)
 }
 
-// becomes waits until a value matches. A broker applies a change shortly after the controller has
-// answered.
-func becomes(t *testing.T, want string, is func() string) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(15 * time.Second); ; <-tick.C {
-		got := is()
-		if got == want {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("got  %s\nwant %s", got, want)
-		}
-	}
-}
-
 const (
 	onBroker = kmsg.ConfigResourceTypeBroker
 	onTopic  = kmsg.ConfigResourceTypeTopic
@@ -170,6 +152,7 @@ const (
 // be described, and survive a restart. Once it is deleted, the value from the next level should
 // apply instead.
 func TestDynamicBrokerConfigs(t *testing.T) {
+	t.Parallel()
 	c := format(t, "log.retention.ms=333", "num.io.threads=8")
 	n, lines := startLogged(t, c)
 	cl := client(t, n, kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -177,12 +160,12 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 		return func() string { return describe(t, cl, onBroker, "1", key) }
 	}
 	must(t, alter(t, cl, onBroker, "", false, "log.retention.ms=111", "message.max.bytes=500"))
-	becomes(t, "111/3 false [111/3 333/4 168/5]", is("log.retention.ms"))
+	wait.Equal(t, "111/3 false [111/3 333/4 168/5]", is("log.retention.ms"))
 	must(t, alter(t, cl, onBroker, "1", false, "log.retention.ms=222", "leader.replication.throttled.rate=1000", "num.io.threads=12",
 		"listener.name.plaintext.ssl.keystore.password=s3cret"))
-	becomes(t, "222/2 false [222/2 111/3 333/4 168/5]", is("log.retention.ms"))
-	becomes(t, "1000/2 false [1000/2]", is("leader.replication.throttled.rate"))
-	becomes(t, "null/2 true [null/2]", is("listener.name.plaintext.ssl.keystore.password"))
+	wait.Equal(t, "222/2 false [222/2 111/3 333/4 168/5]", is("log.retention.ms"))
+	wait.Equal(t, "1000/2 false [1000/2]", is("leader.replication.throttled.rate"))
+	wait.Equal(t, "null/2 true [null/2]", is("listener.name.plaintext.ssl.keystore.password"))
 	if lines.count("has no effect", "key=num.io.threads") != 1 || lines.count("changed dynamic config", "key=log.retention.ms", "value=222", "was=111") != 1 {
 		t.Error("the log does not show what changed")
 	}
@@ -191,8 +174,7 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 	}
 
 	// The new default should apply to topics.
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -205,29 +187,30 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 			return fmt.Sprint(err != nil)
 		}
 	}
-	becomes(t, "true", tooLarge(1000))
+	wait.Equal(t, "true", tooLarge(1000))
 	cl.Close()
 	stop(t, n)
 
 	n, _ = startLogged(t, c)
 	defer func() { stop(t, n) }()
 	cl = client(t, n, kgo.ProducerBatchCompression(kgo.NoCompression()))
-	becomes(t, "222/2 false [222/2 111/3 333/4 168/5]", is("log.retention.ms"))
-	becomes(t, "500/3 false [500/3 1048588/5]", is("message.max.bytes"))
-	becomes(t, "true", tooLarge(1000))
+	wait.Equal(t, "222/2 false [222/2 111/3 333/4 168/5]", is("log.retention.ms"))
+	wait.Equal(t, "500/3 false [500/3 1048588/5]", is("message.max.bytes"))
+	wait.Equal(t, "true", tooLarge(1000))
 	must(t, alter(t, cl, onBroker, "", false, "-message.max.bytes"))
-	becomes(t, "false", tooLarge(1000))
-	becomes(t, "1048588/5 false [1048588/5]", is("message.max.bytes"))
+	wait.Equal(t, "false", tooLarge(1000))
+	wait.Equal(t, "1048588/5 false [1048588/5]", is("message.max.bytes"))
 	must(t, alter(t, cl, onBroker, "1", false, "-log.retention.ms"))
-	becomes(t, "111/3 false [111/3 333/4 168/5]", is("log.retention.ms"))
+	wait.Equal(t, "111/3 false [111/3 333/4 168/5]", is("log.retention.ms"))
 	must(t, alter(t, cl, onBroker, "", false, "-log.retention.ms"))
-	becomes(t, "333/4 false [333/4 168/5]", is("log.retention.ms"))
-	becomes(t, "none", func() string { return describe(t, cl, onBroker, "", "log.retention.ms") })
+	wait.Equal(t, "333/4 false [333/4 168/5]", is("log.retention.ms"))
+	wait.Equal(t, "none", func() string { return describe(t, cl, onBroker, "", "log.retention.ms") })
 }
 
 // TestDynamicListenersAndLimits adds and removes a listener, with a restart in between. Changes to
 // connection limits should apply immediately.
 func TestDynamicListenersAndLimits(t *testing.T) {
+	t.Parallel()
 	c := format(t)
 	ports, err := freeport.Find(1)
 	if err != nil {
@@ -259,7 +242,7 @@ func TestDynamicListenersAndLimits(t *testing.T) {
 	}
 	must(t, alter(t, cl, onBroker, "1", false, "listeners="+listeners+",MORE://"+address,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,MORE:PLAINTEXT"))
-	becomes(t, "true", serves(address))
+	wait.Equal(t, "true", serves(address))
 	if code := alter(t, cl, onBroker, "1", false, "listeners="+listeners+",MORE://"+address,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,MORE:SSL"); code != fkerr.InvalidRequest.Code {
 		t.Errorf("a listener with TLS: %d", code)
@@ -269,11 +252,11 @@ func TestDynamicListenersAndLimits(t *testing.T) {
 	n, _ = startLogged(t, c)
 	defer func() { stop(t, n) }()
 	cl = client(t, n)
-	becomes(t, "true", serves(address))
+	wait.Equal(t, "true", serves(address))
 
 	// The next connection to this listener exceeds the limit.
 	must(t, alter(t, cl, onBroker, "1", false, "listener.name.more.max.connections=1"))
-	becomes(t, "1/2 false [1/2 2147483647/5]", func() string {
+	wait.Equal(t, "1/2 false [1/2 2147483647/5]", func() string {
 		return describe(t, cl, onBroker, "1", "listener.name.more.max.connections")
 	})
 	held, err := net.Dial("tcp", address)
@@ -281,14 +264,14 @@ func TestDynamicListenersAndLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	becomes(t, "false", serves(address))
-	becomes(t, "true", serves(n.Addr("PLAINTEXT")))
+	wait.Equal(t, "false", serves(address))
+	wait.Equal(t, "true", serves(n.Addr("PLAINTEXT")))
 	must(t, alter(t, cl, onBroker, "1", false, "-listener.name.more.max.connections"))
-	becomes(t, "true", serves(address))
+	wait.Equal(t, "true", serves(address))
 
 	must(t, alter(t, cl, onBroker, "1", false, "-listeners", "-listener.security.protocol.map"))
-	becomes(t, "false", serves(address))
-	becomes(t, "true", serves(n.Addr("PLAINTEXT")))
+	wait.Equal(t, "false", serves(address))
+	wait.Equal(t, "true", serves(n.Addr("PLAINTEXT")))
 	if lines.count("level=ERROR") != 0 {
 		t.Error("there were errors")
 	}
@@ -298,11 +281,11 @@ func TestDynamicListenersAndLimits(t *testing.T) {
 // without validateOnly, and that the node continues to serve. It also checks that the old
 // AlterConfigs request replaces all configs of a topic.
 func TestInvalidConfigsAreRefused(t *testing.T) {
+	t.Parallel()
 	n, _ := startLogged(t, format(t))
 	defer stop(t, n)
 	cl := client(t, n)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, map[string]*string{"retention.ms": kadm.StringPtr("1"), "cleanup.policy": kadm.StringPtr("compact")}, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -322,7 +305,7 @@ func TestInvalidConfigsAreRefused(t *testing.T) {
 	must(t, alter(t, cl, onTopic, "t", true, "retention.ms=9"))
 	is := func(key, want string) {
 		t.Helper()
-		becomes(t, want, func() string { return describe(t, cl, onTopic, "t", key) })
+		wait.Equal(t, want, func() string { return describe(t, cl, onTopic, "t", key) })
 	}
 	is("retention.ms", "1/1 false [1/1]")
 	is("flush.messages", "9223372036854775807/5 false [9223372036854775807/5]")
@@ -347,6 +330,7 @@ func TestInvalidConfigsAreRefused(t *testing.T) {
 // by older releases of Kafka, or by none. The node should start, serve clients and log these
 // values, and an administrator should be able to correct them.
 func TestStoredConfigsNeverStopANode(t *testing.T) {
+	t.Parallel()
 	var records []schema.Record
 	put := func(kind metadata.ResourceType, name, key, value string) {
 		records = append(records, &schema.ConfigRecord{ResourceType: int8(kind), ResourceName: name, Name: key, Value: &value})
@@ -367,8 +351,7 @@ func TestStoredConfigsNeverStopANode(t *testing.T) {
 	c := formatWith(t, records)
 	n, lines := startLogged(t, c)
 	cl := client(t, n)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -393,7 +376,7 @@ func TestStoredConfigsNeverStopANode(t *testing.T) {
 			t.Errorf("%d lines with %v", got, want)
 		}
 	}
-	becomes(t, "20000/1 false [20000/1 30000/3 1073741824/5]", func() string { return describe(t, cl, onTopic, "t", "segment.bytes") })
+	wait.Equal(t, "20000/1 false [20000/1 30000/3 1073741824/5]", func() string { return describe(t, cl, onTopic, "t", "segment.bytes") })
 	must(t, alter(t, cl, onTopic, "t", false, "segment.bytes=1048576", "-delete.retention.ms", "-cleanup.policy", "-min.insync.replicas", "-index.interval.bytes",
 		"-segment.index.bytes", "-message.format.version"))
 	must(t, alter(t, cl, onBroker, "", false, "-log.segment.bytes", "-message.max.bytes"))
@@ -411,11 +394,11 @@ func TestStoredConfigsNeverStopANode(t *testing.T) {
 // immediately. With a short expiration, a resent batch is no longer recognized as a duplicate; once
 // the default is restored, it is.
 func TestDynamicProducerExpiration(t *testing.T) {
+	t.Parallel()
 	n, _ := startLogged(t, format(t, "producer.id.expiration.check.interval.ms=20"))
 	defer stop(t, n)
 	cl := client(t, n)
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	topic, err := kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t")
 	if err != nil {
 		t.Fatal(err)
@@ -463,8 +446,8 @@ func TestDynamicProducerExpiration(t *testing.T) {
 	}
 	stays(again())
 	must(t, alter(t, cl, onBroker, "1", false, "producer.id.expiration.ms=1"))
-	becomes(t, "true", func() string { return fmt.Sprint(again() > 1) })
+	wait.Equal(t, "true", func() string { return fmt.Sprint(again() > 1) })
 	must(t, alter(t, cl, onBroker, "1", false, "-producer.id.expiration.ms"))
-	becomes(t, "86400000/5 false [86400000/5]", func() string { return describe(t, cl, onBroker, "1", "producer.id.expiration.ms") })
+	wait.Equal(t, "86400000/5 false [86400000/5]", func() string { return describe(t, cl, onBroker, "1", "producer.id.expiration.ms") })
 	stays(again())
 }

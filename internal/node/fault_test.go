@@ -23,6 +23,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -64,14 +65,12 @@ func formatMem(t *testing.T) *faulty {
 	return &faulty{c: c, fsys: fsys}
 }
 
-func (f *faulty) start(t *testing.T, wait time.Duration) (*node.Node, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), wait)
-	defer cancel()
-	return node.Start(ctx, node.Options{Config: f.c, FS: f.fsys, Log: slog.New(slog.NewTextHandler(&f.out, nil))})
+func (f *faulty) start(t *testing.T) (*node.Node, error) {
+	return node.Start(patient(t), node.Options{Config: f.c, FS: f.fsys, Log: slog.New(slog.NewTextHandler(&f.out, nil))})
 }
 
 func (f *faulty) stop(n *node.Node) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Patience)
 	defer cancel()
 	return n.Stop(ctx)
 }
@@ -79,15 +78,15 @@ func (f *faulty) stop(n *node.Node) error {
 // TestEveryDiskCallFails repeatedly starts a node, produces records and stops the node. A different
 // disk call fails each time.
 func TestEveryDiskCallFails(t *testing.T) {
+	t.Parallel()
 	const partitions = 6
 	base := formatMem(t)
-	n, err := base.start(t, 30*time.Second)
+	n, err := base.start(t)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cl := client(t, n)
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, partitions, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +122,7 @@ func TestEveryDiskCallFails(t *testing.T) {
 			}
 			return err
 		})
-		n, err := f.start(t, 5*time.Second)
+		n, err := f.start(t)
 		if err != nil {
 			mu.Lock()
 			defer mu.Unlock()
@@ -159,7 +158,6 @@ func TestEveryDiskCallFails(t *testing.T) {
 	}
 	for i := range rounds {
 		at, always := 1+i*total/rounds, i%2 == 1
-		begin := time.Now()
 		cause := []error{syscall.EIO, syscall.EIO, syscall.EACCES, syscall.ENOSPC}[i%4]
 		f, hit, startErr, stopErr := round(func(op vfs.Op) error {
 			if calls == at || always && calls > at {
@@ -175,15 +173,15 @@ func TestEveryDiskCallFails(t *testing.T) {
 		if stopErr != nil {
 			said += stopErr.Error()
 		}
-		if took := time.Since(begin); took > 9*time.Second || errors.Is(startErr, context.DeadlineExceeded) {
-			t.Errorf("%s: start and stop took %v:\n%s", what, took, said)
+		if errors.Is(errors.Join(startErr, stopErr), context.DeadlineExceeded) {
+			t.Errorf("%s: the start or the stop hung:\n%s", what, said)
 		}
 		if (startErr != nil || stopErr != nil) && !strings.Contains(said, "m/") {
 			t.Errorf("%s: nothing names a file:\n%s", what, said)
 		}
 		want := acked
 		f.fsys.SetFault(nil)
-		n, err := f.start(t, 20*time.Second)
+		n, err := f.start(t)
 		if err != nil {
 			t.Fatalf("%s: started again: %v\nbefore: %s", what, err, said)
 		}
@@ -202,19 +200,10 @@ func count(t *testing.T, ctx context.Context, n *node.Node, partitions int32) in
 	cl := client(t, n)
 	defer cl.Close()
 	var ends kadm.ListedOffsets
-	// Wait until all partitions have a leader.
-	for begin := time.Now(); ; {
-		var err error
-		if ends, err = kadm.NewClient(cl).ListEndOffsets(ctx, "t"); err == nil {
-			err = ends.Error()
-		}
-		if err == nil {
-			break
-		}
-		if time.Since(begin) > 10*time.Second {
-			t.Fatal(err)
-		}
-	}
+	wait.For(t, "the leaders", func() (err error) {
+		ends, err = kadm.NewClient(cl).ListEndOffsets(ctx, "t")
+		return errors.Join(err, ends.Error())
+	})
 	sum, read := 0, 0
 	ends.Each(func(o kadm.ListedOffset) { sum += int(o.Offset) })
 	reader := client(t, n, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // bereaved is a partition of a compacted topic on the nodes 0 and 1. It has two segments with one
@@ -35,6 +36,7 @@ func newBereaved(t *testing.T) *bereaved {
 	})
 	b.cl = client(t, b.nodes[2], kgo.MetadataMinAge(10*time.Millisecond))
 	createOn(t, b.cl, 1, 2)
+	settle(t, b.nodes...)
 	for i, at := range []time.Time{time.Now().AddDate(0, -1, 0), time.Now()} { // segment.ms apart
 		b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{byte(i)}, Value: []byte{}, Timestamp: at}).FirstErr())
 	}
@@ -83,8 +85,10 @@ func (b *bereaved) sizes() string {
 // TestIncompleteLeaderWaits lets the last leader lose records and start first, twice. It should
 // wait for the follower, and copy them back.
 func TestIncompleteLeaderWaits(t *testing.T) {
+	t.Parallel()
 	f := func(name string, lose func(*bereaved)) {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := newBereaved(t)
 			lose(b)
 			stop(t, start(t, b.cs[0]))
@@ -93,7 +97,7 @@ func TestIncompleteLeaderWaits(t *testing.T) {
 				t.Fatalf("it leads: %s", b.state())
 			}
 			b.nodes[1] = start(t, b.cs[1])
-			becomes(t, "leader 2, 138+0, 138+0", b.state)
+			wait.Equal(t, "leader 2, 138+0, 138+0", b.state)
 		})
 	}
 	f("oldest segment", func(b *bereaved) { b.remove(0) })
@@ -109,12 +113,14 @@ func TestIncompleteLeaderWaits(t *testing.T) {
 // TestIncompleteLeaderElectedUncleanly takes the way out that doctor names. The follower returns
 // later, and must keep or save the records that the leader lacks.
 func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
+	t.Parallel()
 	f := func(name string, base int64, want string) {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := newBereaved(t)
 			b.remove(base)
 			b.nodes[0] = start(t, b.cs[0])
-			becomes(t, "leader -1, 69+0 incomplete, 138+0", b.state)
+			wait.Equal(t, "leader -1, 69+0 incomplete, 138+0", b.state)
 			ask[*kmsg.ElectLeadersResponse](t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
 			reader := client(t, b.nodes[2], kgo.ConsumeTopics("t"), kgo.MetadataMinAge(10*time.Millisecond))
 			defer reader.Close()
@@ -122,7 +128,7 @@ func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
 			}
 			b.nodes[1] = start(t, b.cs[1])
 			b.must(b.cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte{9}, Value: []byte{}}).FirstErr())
-			becomes(t, want, b.sizes)
+			wait.Equal(t, want, b.sizes)
 		})
 	}
 	f("oldest segment", 0, "207+0, 207+0")

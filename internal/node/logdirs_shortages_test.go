@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"io/fs"
 	"strings"
@@ -16,11 +15,13 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // No file can be opened until the node has tried more often than closing idle files explains.
 func TestDescriptorsRunOut(t *testing.T) {
+	t.Parallel()
 	c, fsys := inMemory(t)
 	n := startOn(t, c, fsys)
 	cl := client(t, n)
@@ -65,8 +66,8 @@ func withMetadataDir(t *testing.T, more ...string) (*config.Broker, *vfs.Mem) {
 
 // Both log directories run out of space at once. One goes offline, and the last one waits.
 func TestLastLogDirWaitsForSpace(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := withMetadataDir(t, "replica.high.watermark.checkpoint.interval.ms=20", "highwater.log.dir.reserve.bytes=0")
 	n := startOn(t, c, fsys)
 	cl := client(t, n, kgo.MetadataMinAge(10*time.Millisecond))
@@ -91,7 +92,7 @@ func TestLastLogDirWaitsForSpace(t *testing.T) {
 		return nil
 	})
 	write()
-	until(t, ctx, "a wait of more than 3 s", func() bool {
+	wait.Until(t, "a wait of more than 3 s", func() bool {
 		if len(n.Failed()) > 0 {
 			t.Fatalf("the node has failed: %v", <-n.Failed())
 		}
@@ -106,8 +107,8 @@ func TestLastLogDirWaitsForSpace(t *testing.T) {
 
 // A producer's append and an offset commit hang, and hold the locks of their replicas and logs.
 func TestHangingDiskIsObservable(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := withMetadataDir(t, withHTTP, "log.dirs=/m/b", "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1")
 	disk := &hangingFS{FS: fsys, dir: "/m/b/", released: make(chan struct{})}
 	n := startOn(t, c, disk)
@@ -122,11 +123,11 @@ func TestHangingDiskIsObservable(t *testing.T) {
 	if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, ctx, "a commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
+	wait.Until(t, "a commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
 	disk.hangs.Store(true)
 	cl.Produce(ctx, &kgo.Record{Topic: "t"}, nil)
 	go func() { _ = adm.CommitAllOffsets(ctx, "g", offsets) }() // it only has to hang
-	until(t, ctx, "the writes", func() bool { return disk.segments.Load() == 2 })
+	wait.Until(t, "the writes", func() bool { return disk.segments.Load() == 2 })
 
 	if where, _ := placed(t, ctx, client(t, n)); len(where["t-0"]) != 1 {
 		t.Errorf("DescribeLogDirs has %v", where)

@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -72,22 +73,9 @@ func alterDir(t *testing.T, ctx context.Context, cl *kgo.Client, topic string, p
 	return fkerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-func until(t *testing.T, ctx context.Context, what string, f func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !f() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, ctx.Err())
-		case <-tick.C:
-		}
-	}
-}
-
 func TestMoveBetweenLogDirs(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	top := t.TempDir()
 	c := format(t, fmt.Sprintf("log.dirs=%s/a,%s/b", top, top))
 	n := start(t, c)
@@ -97,7 +85,7 @@ func TestMoveBetweenLogDirs(t *testing.T) {
 		t.Fatal(err)
 	}
 	var where map[string][]string
-	until(t, ctx, "the partitions", func() bool { where, _ = placed(t, ctx, cl); return len(where) == 4 })
+	wait.Until(t, "the partitions", func() bool { where, _ = placed(t, ctx, cl); return len(where) == 4 })
 	count := map[string]int{}
 	for p := range 4 {
 		dirs := where[fmt.Sprintf("t-%d", p)]
@@ -154,7 +142,7 @@ func TestMoveBetweenLogDirs(t *testing.T) {
 		t.Fatal(err)
 	}
 	produce(cl, 20)
-	until(t, ctx, "t-0 to arrive", func() bool {
+	wait.Until(t, "t-0 to arrive", func() bool {
 		where, _ := placed(t, ctx, cl)
 		return slices.Equal(where["t-0"], []string{to})
 	})
@@ -192,13 +180,13 @@ func TestMoveBetweenLogDirs(t *testing.T) {
 // TestLogDirFailureIsToldOnce verifies that a disk failure is logged only once, even if it affects
 // many partitions.
 func TestLogDirFailureIsToldOnce(t *testing.T) {
+	t.Parallel()
 	f := formatMem(t)
-	n, err := f.start(t, 30*time.Second)
+	n, err := f.start(t)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	cl := client(t, n, kgo.RecordRetries(1), kgo.UnknownTopicRetries(1))
 	if _, err := kadm.NewClient(cl).CreateTopic(ctx, 8, 1, nil, "t"); err != nil {
 		t.Fatal(err)
@@ -218,7 +206,7 @@ func TestLogDirFailureIsToldOnce(t *testing.T) {
 		cl.Produce(ctx, &kgo.Record{Topic: "t", Partition: p, Value: []byte("x")}, nil)
 	}
 	const logged = "log directory failed and its partitions are offline; repair or replace the disk, and run highwater revive-dir\" dir=m/two partitions=4 error="
-	until(t, ctx, "the directory's failure", func() bool { return strings.Contains(f.out.String(), logged) })
+	wait.Until(t, "the directory's failure", func() bool { return strings.Contains(f.out.String(), logged) })
 	f.fsys.SetFault(nil)
 	cl.Close()
 	if err := f.stop(n); err != nil {
@@ -241,8 +229,7 @@ func inMemory(t *testing.T, more ...string) (*config.Broker, *vfs.Mem) {
 
 func startOn(t *testing.T, c *config.Broker, fsys vfs.FS) *node.Node {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	n, err := node.Start(ctx, node.Options{Config: c, FS: fsys, OpenFiles: 100, Log: slog.New(slog.NewTextHandler(testWriter{t}, nil))})
 	if err != nil {
 		t.Fatalf("start: %v", err)
@@ -256,8 +243,8 @@ func startOn(t *testing.T, c *config.Broker, fsys vfs.FS) *node.Node {
 // again, a restart should find everything. If the metadata log directory fails, the node should
 // exit.
 func TestLogDirFails(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t)
 	n := startOn(t, c, fsys)
 	cl := client(t, n, kgo.MetadataMinAge(10*time.Millisecond), kgo.RecordRetries(1), kgo.UnknownTopicRetries(1))
@@ -266,18 +253,16 @@ func TestLogDirFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	var where map[string][]string
-	until(t, ctx, "the partitions", func() bool { where, _ = placed(t, ctx, cl); return len(where) == 2 })
+	wait.Until(t, "the partitions", func() bool { where, _ = placed(t, ctx, cl); return len(where) == 2 })
 	lies := map[string]int32{where["t-0"][0]: 0, where["t-1"][0]: 1}
 	if len(lies) != 2 {
 		t.Fatalf("%v", where)
 	}
-	write := func(partition int32) error {
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		defer cancel()
+	write := func(ctx context.Context, partition int32) error {
 		return cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: partition, Value: []byte("x")}).FirstErr()
 	}
 	for range 3 {
-		if err := errors.Join(write(0), write(1)); err != nil {
+		if err := errors.Join(write(ctx, 0), write(ctx, 1)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -287,10 +272,12 @@ func TestLogDirFails(t *testing.T) {
 		}
 		return nil
 	})
-	if err := write(lies["b"]); err == nil {
+	briefly, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if err := write(briefly, lies["b"]); err == nil {
 		t.Error("a record was accepted by a disk that refuses everything")
 	}
-	until(t, ctx, "the controller to take the leader away", func() bool {
+	wait.Until(t, "the controller to take the leader away", func() bool {
 		m, err := adm.Metadata(ctx, "t")
 		if err != nil {
 			t.Fatal(err)
@@ -298,7 +285,7 @@ func TestLogDirFails(t *testing.T) {
 		p := m.Topics["t"].Partitions[lies["b"]]
 		return p.Leader == -1 && slices.Equal(p.OfflineReplicas, []int32{1})
 	})
-	if err := write(lies["a"]); err != nil {
+	if err := write(ctx, lies["a"]); err != nil {
 		t.Errorf("the other directory: %v", err)
 	}
 	where, offline := placed(t, ctx, cl)
@@ -311,7 +298,7 @@ func TestLogDirFails(t *testing.T) {
 	if _, err := adm.CreateTopic(ctx, 2, 1, nil, "u"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, ctx, "new partitions", func() bool {
+	wait.Until(t, "new partitions", func() bool {
 		where, _ := placed(t, ctx, cl)
 		return slices.Equal(where["u-0"], []string{"a"}) && slices.Equal(where["u-1"], []string{"a"})
 	})
@@ -344,7 +331,7 @@ func TestLogDirFails(t *testing.T) {
 	n = startOn(t, c, fsys)
 	cl = client(t, n)
 	adm = kadm.NewClient(cl)
-	until(t, ctx, "a leader again", func() bool { return write(lies["b"]) == nil })
+	wait.Until(t, "a leader again", func() bool { return write(ctx, lies["b"]) == nil })
 	ends, err := adm.ListEndOffsets(ctx, "t")
 	if err != nil {
 		t.Fatal(err)
@@ -360,7 +347,9 @@ func TestLogDirFails(t *testing.T) {
 		}
 		return nil
 	})
-	_ = write(lies["a"])
+	briefly, cancel = context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	_ = write(briefly, lies["a"])
 	select {
 	case err := <-n.Failed():
 		if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "/m/a") {
@@ -382,6 +371,7 @@ func TestLogDirFails(t *testing.T) {
 // TestLogDirsGetIDs starts a node on directories without IDs, as created by older releases of
 // Kafka. They should get IDs at the first start, and keep them.
 func TestLogDirsGetIDs(t *testing.T) {
+	t.Parallel()
 	c, fsys := inMemory(t)
 	for _, d := range c.LogDirs {
 		m, err := storage.ReadMeta(fsys, d)

@@ -1,10 +1,8 @@
 package node_test
 
 import (
-	"context"
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -28,22 +27,17 @@ func startWithLogger(t *testing.T, c *config.Broker, logger string) (*node.Node,
 }
 
 func TestFetchersLogger(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	t.Parallel()
 	configs := formatCluster(t, 3, "highwater.quorum.await.all.voters.ms=0", "controlled.shutdown.enable=false",
 		"highwater.failure.detection.enable=false", "broker.session.timeout.ms=600000")
 	others := startAll(t, configs[:2])
 	leader := others[1]
 	follower, out := startWithLogger(t, configs[2], "kafka.server.ReplicaFetcherManager")
-	defer func() {
-		cancel() // without a majority, there is nothing to wait for
-		for _, n := range append(others, follower) {
-			_ = n.Stop(ctx)
-		}
-	}()
+	defer killAll(others[0], follower)
 	createOn(t, client(t, follower), 2, 3)
+	settle(t, follower, leader)
 	stop(t, leader)
-	until(t, ctx, "a line of the fetchers", func() bool { return out.count("DEBUG could not", "(highwater.fetchloop)") > 0 })
+	wait.Until(t, "a line of the fetchers", func() bool { return out.count("DEBUG could not", "(highwater.fetchloop)") > 0 })
 	if n := out.count("DEBUG", "(highwater.node)"); n > 0 {
 		t.Errorf("the fetchers' logger turned on %d lines of highwater.node", n)
 	}
@@ -51,8 +45,8 @@ func TestFetchersLogger(t *testing.T) {
 
 // The shards log when they have loaded records, so this test writes some and restarts the node.
 func TestCoordinatorsLoggers(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c := format(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1",
 		"transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
 	const groups = "org.apache.kafka.coordinator.group.GroupCoordinatorService"
@@ -61,8 +55,8 @@ func TestCoordinatorsLoggers(t *testing.T) {
 	createOn(t, cl, 1)
 	var offsets kadm.Offsets
 	offsets.AddOffset("t", 0, 0, -1)
-	until(t, ctx, "a commit", func() bool { return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets) == nil })
-	until(t, ctx, "a producer ID", func() bool {
+	wait.Until(t, "a commit", func() bool { return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets) == nil })
+	wait.Until(t, "a producer ID", func() bool {
 		req := &kmsg.InitProducerIDRequest{TransactionalID: new("x"), TransactionTimeoutMillis: 60000, ProducerID: -1, ProducerEpoch: -1}
 		resp, err := req.RequestWith(ctx, cl)
 		return err == nil && resp.ErrorCode == 0
@@ -77,7 +71,7 @@ func TestCoordinatorsLoggers(t *testing.T) {
 		t.Helper()
 		n, out := startWithLogger(t, c, logger)
 		defer stop(t, n)
-		until(t, ctx, logger, func() bool { return out.count("loaded coordinator", topic, "(highwater.coordloop)") > 0 })
+		wait.Until(t, logger, func() bool { return out.count("loaded coordinator", topic, "(highwater.coordloop)") > 0 })
 	}
 	f(groups, "__consumer_offsets")
 	f("kafka.coordinator.transaction.TransactionCoordinator", "__transaction_state")

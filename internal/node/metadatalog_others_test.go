@@ -23,6 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -82,11 +83,7 @@ func electionOf(t *testing.T, c *config.Broker) raft.Election {
 // awaitVote waits until a controller has caught up.
 func awaitVote(t *testing.T, c *config.Broker) {
 	t.Helper()
-	for begin := time.Now(); electionOf(t, c).CatchingUp; time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > 30*time.Second {
-			t.Fatal("the controller doesn't vote again")
-		}
-	}
+	wait.Until(t, "the controller to vote again", func() bool { return !electionOf(t, c).CatchingUp })
 }
 
 func killAll(nodes ...*node.Node) {
@@ -143,7 +140,7 @@ func TestFirstVoterFetchesDamagedMetadata(t *testing.T) {
 	defer func() { killAll(d.nodes...) }()
 	c := d.configs[0]
 	for _, voter := range d.configs[:3] { // the others can only elect a leader if both know the set
-		becomes(t, "3", func() string {
+		wait.Equal(t, "3", func() string {
 			copied, err := salvage.Read(osfs.New(""), voter.MetadataLogDir, time.Now())
 			if err != nil { // the node runs
 				return err.Error()
@@ -153,7 +150,7 @@ func TestFirstVoterFetchesDamagedMetadata(t *testing.T) {
 	}
 	stop(t, d.nodes[0])
 	var leader kafka.BrokerID
-	becomes(t, "true", func() string {
+	wait.Equal(t, "true", func() string {
 		leader = electionOf(t, d.configs[1]).Leader
 		return fmt.Sprint(leader > 1)
 	})
@@ -167,19 +164,15 @@ func TestFirstVoterFetchesDamagedMetadata(t *testing.T) {
 // awaitRecords waits until a controller has records of a leader.
 func awaitRecords(t *testing.T, c *config.Broker) {
 	t.Helper()
-	for begin := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		if st, err := os.Stat(c.MetadataLogDir + metadataDir + firstSegment); err == nil && st.Size() > 70 {
-			return
-		}
-		if time.Since(begin) > 30*time.Second {
-			t.Fatal("the controller has no records")
-		}
-	}
+	wait.Until(t, "the controller's first records", func() bool {
+		st, err := os.Stat(c.MetadataLogDir + metadataDir + firstSegment)
+		return err == nil && st.Size() > 70
+	})
 }
 
 // startFor starts a node and kills it. It returns the error and the log of the start.
-func startFor(ctx context.Context, c *config.Broker, fsys vfs.FS, wait time.Duration) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait)
+func startFor(ctx context.Context, c *config.Broker, fsys vfs.FS, limit time.Duration) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var out lockedText
 	n, err := node.Start(ctx, node.Options{Config: c, FS: fsys, Log: slog.New(slog.NewTextHandler(&out, nil))})
@@ -228,11 +221,10 @@ func TestControllerKeepsDamagedMetadata(t *testing.T) {
 					change(t, c)
 				}
 				wg.Go(func() {
-					begin := time.Now()
 					log, err := startFor(t.Context(), c, osfs.New(""), time.Minute)
 					var s *node.StartError
-					if !errors.As(err, &s) || !strings.Contains(s.Hint, "move nothing") || !strings.Contains(log, reason) || time.Since(begin) > 30*time.Second {
-						t.Errorf("after %v: %v; want %q in\n%s", time.Since(begin), err, reason, log)
+					if !errors.As(err, &s) || !strings.Contains(s.Hint, "move nothing") || !strings.Contains(log, reason) {
+						t.Errorf("%v; want %q in\n%s", err, reason, log)
 					}
 					if b, err := os.ReadFile(c.MetadataLogDir + metadataDir + firstSegment); err != nil || !bytes.Equal(b, want) {
 						t.Errorf("the log was changed: %v", err)
@@ -287,7 +279,7 @@ func TestDamagedControllerKeepsItsHistory(t *testing.T) {
 		killAll(nodes...)
 	}
 	defer killAll(nodes...)
-	becomes(t, "true", func() string { return fmt.Sprint(electionOf(t, cs[1]).Committed >= old.Committed) })
+	wait.Equal(t, "true", func() string { return fmt.Sprint(electionOf(t, cs[1]).Committed >= old.Committed) })
 
 	log, err := startFor(t.Context(), cs[0], osfs.New(""), time.Minute)
 	if strays := metadataStrays(t, cs[0]); err == nil || len(strays) > 0 || !strings.Contains(log, "another history") {

@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -26,6 +27,7 @@ import (
 // old one. If the node is the only voter, it must not start. If there are other voters, it must
 // wait for their metadata.
 func TestMetadataLost(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name, voters, checkpoint, partition string
 		says, hint                          string // parts of the error; "" if the node may start
@@ -38,15 +40,15 @@ func TestMetadataLost(t *testing.T) {
 		// A new metadata log is allowed here because the disk may have been replaced.
 		{"partitions, a broker alone", "", "", "t-0", "", ""},
 	} {
-		c, wait := configure(t, "m", "log.dirs=m/one,m/two"), 20*time.Second
+		c, limit := configure(t, "m", "log.dirs=m/one,m/two"), wait.Patience
 		if test.voters != "" {
 			c = configure(t, "m", "log.dirs=m/one,m/two", "controller.quorum.voters="+c.StaticMap()["controller.quorum.voters"]+test.voters)
-			wait = 200 * time.Millisecond // the others don't run
+			limit = 200 * time.Millisecond // the others don't run
 		}
 		if strings.Contains(test.name, "a broker") {
 			own, _, _ := strings.Cut(c.StaticMap()["listeners"], ",")
 			c = configure(t, "m", "log.dirs=m/one,m/two", "process.roles=broker", "listeners="+own, "controller.quorum.voters=2@127.0.0.1:1")
-			wait = 200 * time.Millisecond // there is no quorum to wait for
+			limit = 200 * time.Millisecond // there is no quorum to wait for
 		}
 		fsys := vfs.NewMem()
 		formatOn(t, fsys, c)
@@ -60,7 +62,7 @@ func TestMetadataLost(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		err := tryStart(t, c, fsys, wait)
+		err := tryStart(t, c, fsys, limit)
 		var s *node.StartError
 		if test.says == "" {
 			if errors.As(err, &s) {
@@ -81,6 +83,7 @@ func TestMetadataLost(t *testing.T) {
 // one of a dynamic quorum. With the checkpoint from the format command, it could create an empty
 // cluster. So it should not start, even if the bootstrap servers seem to name another controller.
 func TestFirstVoterLosesLog(t *testing.T) {
+	t.Parallel()
 	c := configure(t, "m", "log.dirs=m/one", "controller.quorum.voters=", "controller.quorum.bootstrap.servers=an-alias:9093")
 	fsys := vfs.NewMem()
 	formatOn(t, fsys, c)
@@ -96,7 +99,7 @@ func TestFirstVoterLosesLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	var s *node.StartError
-	if err := tryStart(t, c, fsys, 20*time.Second); !errors.As(err, &s) || !strings.Contains(s.Hint, "formatted as the only controller") {
+	if err := tryStart(t, c, fsys, wait.Patience); !errors.As(err, &s) || !strings.Contains(s.Hint, "formatted as the only controller") {
 		t.Errorf("the start: %v, %+v", err, s)
 	}
 }
@@ -105,6 +108,7 @@ func TestFirstVoterLosesLog(t *testing.T) {
 // written by Kafka. A start would truncate the log there and set all partitions aside. The only
 // controller should therefore refuse to start, and should not change the log.
 func TestMetadataDamaged(t *testing.T) {
+	t.Parallel()
 	c := configure(t, "m", "log.dirs=m/one")
 	fsys := vfs.NewMem()
 	formatOn(t, fsys, c)
@@ -117,7 +121,7 @@ func TestMetadataDamaged(t *testing.T) {
 		t.Fatal(err)
 	}
 	var s *node.StartError
-	if err := tryStart(t, c, fsys, 20*time.Second); !errors.As(err, &s) || !strings.Contains(s.Text, "no topic is left in it") {
+	if err := tryStart(t, c, fsys, wait.Patience); !errors.As(err, &s) || !strings.Contains(s.Text, "no topic is left in it") {
 		t.Errorf("the start: %v", err)
 	}
 	if b, err := fsys.ReadFile(name, 100); err != nil || string(b) != content {
@@ -130,10 +134,11 @@ func TestMetadataDamaged(t *testing.T) {
 // snapshot, even though one is due after every batch: a snapshot would hide the fault, and
 // subsequent starts would continue from an incorrect state.
 func TestUnreadableMetadata(t *testing.T) {
+	t.Parallel()
 	c := configure(t, "m", "log.dirs=m/one", "metadata.log.max.record.bytes.between.snapshots=1")
 	fsys := vfs.NewMem()
 	formatOn(t, fsys, c)
-	if err := tryStart(t, c, fsys, 20*time.Second); err != nil {
+	if err := tryStart(t, c, fsys, wait.Patience); err != nil {
 		t.Fatal(err)
 	}
 	const partition = "m/one/__cluster_metadata-0"
@@ -170,7 +175,7 @@ func TestUnreadableMetadata(t *testing.T) {
 	}
 	want := fmt.Sprintf("offset %d", o.BaseOffset+1)
 	for range 2 { // the second start must find the same fault, not a snapshot that hides it
-		if err := tryStart(t, c, fsys, 20*time.Second); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "PartitionRecord") {
+		if err := tryStart(t, c, fsys, wait.Patience); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "PartitionRecord") {
 			t.Errorf("the start: %v; want %s", err, want)
 		}
 		entries, err := fsys.List(partition)
@@ -204,9 +209,9 @@ func lastSegment(t *testing.T, fsys *vfs.Mem, partition string) (name string, da
 }
 
 // tryStart starts and stops a node. It gives up after wait because some nodes have no quorum.
-func tryStart(t *testing.T, c *config.Broker, fsys vfs.FS, wait time.Duration) error {
+func tryStart(t *testing.T, c *config.Broker, fsys vfs.FS, limit time.Duration) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	n, err := node.Start(ctx, node.Options{Config: c, FS: fsys, OpenFiles: 100, Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
@@ -217,6 +222,7 @@ func tryStart(t *testing.T, c *config.Broker, fsys vfs.FS, wait time.Duration) e
 
 // TestBrokerFetchesDamagedMetadata damages the synced metadata log of a node that is only a broker.
 func TestBrokerFetchesDamagedMetadata(t *testing.T) {
+	t.Parallel()
 	fixture.CompareRows(t, "operations/deletions.md", map[string]bool{
 		"`__cluster_metadata-0` is renamed to `-stray`.": true,
 		// metadatalog_others_test.go tests this one.

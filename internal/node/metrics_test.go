@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -74,7 +75,7 @@ func largest(scraped, part string) (most float64) {
 
 func reaches(t *testing.T, nodes []*node.Node, part, want string) {
 	t.Helper()
-	becomes(t, part+": "+want, func() string { return part + ": " + values(scrape(nodes...), part) })
+	wait.Equal(t, part+": "+want, func() string { return part + ": " + values(scrape(nodes...), part) })
 }
 
 // checkNames compares the names, types and labels of a scrape with Kafka's MBeans.
@@ -163,6 +164,7 @@ func checkBeans(t *testing.T, n *node.Node) {
 // TestReadyOnceQuorumExists starts a broker. It should be live, but not ready before its
 // controller has started.
 func TestReadyOnceQuorumExists(t *testing.T) {
+	t.Parallel()
 	ports, err := freeport.Find(1)
 	if err != nil {
 		t.Fatal(err)
@@ -174,15 +176,15 @@ func TestReadyOnceQuorumExists(t *testing.T) {
 	var starting sync.WaitGroup
 	defer starting.Wait()
 	starting.Go(func() { d.nodes[1] = start(t, broker) })
-	becomes(t, `503 {"ok":false,"problems":["the node has no contact with an active controller"]}`, func() string { return get(address, "/readyz") })
-	becomes(t, `200 {"ok":true}`, func() string { return get(address, "/livez") })
-	becomes(t, "0", func() string { return values(get(address, "/metrics")[4:], "highwater_ready") })
+	wait.Equal(t, `503 {"ok":false,"problems":["the node has no contact with an active controller"]}`, func() string { return get(address, "/readyz") })
+	wait.Equal(t, `200 {"ok":true}`, func() string { return get(address, "/livez") })
+	wait.Equal(t, "0", func() string { return values(get(address, "/metrics")[4:], "highwater_ready") })
 	d.nodes[0] = start(t, d.configs[0])
 	starting.Wait()
 	for _, n := range d.nodes {
 		defer stop(t, n)
-		becomes(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/readyz") })
-		becomes(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/health?strict") })
+		wait.Equal(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/readyz") })
+		wait.Equal(t, `200 {"ok":true}`, func() string { return get(n.HTTPAddr(), "/health?strict") })
 		checkNames(t, scrape(n))
 		checkBeans(t, n)
 	}
@@ -195,6 +197,7 @@ func TestReadyOnceQuorumExists(t *testing.T) {
 }
 
 func TestHTTPPasswordsStaySecret(t *testing.T) {
+	t.Parallel()
 	n, log := startLogged(t, format(t, withHTTP, "highwater.http.users=a:sesame"))
 	defer stop(t, n)
 	cl := client(t, n)
@@ -209,6 +212,7 @@ func TestHTTPPasswordsStaySecret(t *testing.T) {
 }
 
 func TestMetricsShowThrottling(t *testing.T) {
+	t.Parallel()
 	limit := &schema.ClientQuotaRecord{Key: "producer_byte_rate", Value: 1}
 	limit.Entity = []schema.ClientQuotaRecordEntityData{{EntityType: "user"}}
 	n := start(t, formatWith(t, []schema.Record{limit}, withHTTP, "quota.window.num=100"))
@@ -232,8 +236,8 @@ func TestMetricsShowThrottling(t *testing.T) {
 }
 
 func TestMetricsShowTransactions(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	n := start(t, format(t, withHTTP, "transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1",
 		"transaction.state.log.min.isr=1", "compression.type=gzip"))
 	defer stop(t, n)
@@ -264,8 +268,8 @@ func TestMetricsShowTransactions(t *testing.T) {
 
 // TestMetrics checks the mistakes that operators have found in Kafka's metrics and its exporters.
 func TestMetrics(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	nodes := startAll(t, formatCluster(t, 3, withHTTP, "offsets.topic.num.partitions=1", "auto.create.topics.enable=false", "broker.session.timeout.ms=120000"))
 	for _, n := range nodes {
 		defer stop(t, n)
@@ -278,7 +282,7 @@ func TestMetrics(t *testing.T) {
 	everywhere := func(t *testing.T, topic string, exists bool) {
 		t.Helper()
 		for _, n := range nodes {
-			until(t, ctx, "metadata of "+topic, func() bool { return (n.Image().Topic(topic) != nil) == exists })
+			wait.Until(t, "metadata of "+topic, func() bool { return (n.Image().Topic(topic) != nil) == exists })
 		}
 	}
 	create := func(t *testing.T, topic string, partitions ...[]int32) {
@@ -375,7 +379,7 @@ func TestMetrics(t *testing.T) {
 			`_responsesendtimems{request="Produce",quantile="0.999"}`, "_connection_creation_rate", "_connection_close_rate",
 			"_connection_close_total", `_connections_software{clientSoftwareName="kgo"`, "highwater_disk_free_bytes",
 		} {
-			until(t, ctx, part, func() bool { return largest(scrape(nodes...), part) > 0 })
+			wait.Until(t, part, func() bool { return largest(scrape(nodes...), part) > 0 })
 		}
 	})
 
@@ -385,7 +389,7 @@ func TestMetrics(t *testing.T) {
 		p.FetchOffset = 100
 		req.Version, req.MinBytes, req.MaxWaitMillis = 11, 1, 100
 		req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-		until(t, ctx, "remote time", func() bool {
+		wait.Until(t, "remote time", func() bool {
 			exchange(t, nodes[0], req, kmsg.NewPtrFetchResponse())
 			ms, _ := strconv.ParseFloat(values(scrape(nodes[0]), `_remotetimems{request="FetchConsumer",quantile="0.99"}`), 64)
 			return ms > 80
@@ -420,7 +424,7 @@ func TestMetrics(t *testing.T) {
 				}
 			}
 		}
-		until(t, ctx, "commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
+		wait.Until(t, "commit", func() bool { return adm.CommitAllOffsets(ctx, "g", offsets) == nil })
 		reaches(t, nodes, `kafka_consumergroup_lag{consumergroup="g",topic="read"`, "3 2 1 0")
 		reaches(t, nodes, `kafka_consumergroup_lag_sum{consumergroup="g",topic="read"}`, "6")
 		for _, n := range nodes {

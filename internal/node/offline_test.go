@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -19,14 +18,14 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // clusterInMemory starts nodes with in-memory disks.
 func clusterInMemory(t *testing.T, cs []*config.Broker) ([]*node.Node, []*vfs.Mem) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	nodes, disks := make([]*node.Node, len(cs)), make([]*vfs.Mem, len(cs))
 	var starting sync.WaitGroup
 	for i, c := range cs {
@@ -64,8 +63,8 @@ func clusterInMemory(t *testing.T, cs []*config.Broker) ([]*node.Node, []*vfs.Me
 // TestFailedDirMovesLeaders makes one of a node's two log directories fail. Other nodes should take
 // over the partitions in it, and the node should remain the leader of those in its other directory.
 func TestFailedDirMovesLeaders(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	top := t.TempDir()
 	nodes, disks := clusterInMemory(t, formatCluster(t, 3, fmt.Sprintf("log.dirs=%s/a,%s/b", top, top)))
 	cl := client(t, nodes[0], kgo.MetadataMinAge(10*time.Millisecond), kgo.DisableIdempotentWrite())
@@ -110,7 +109,7 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 			}
 		}
 	}
-	until(t, ctx, "the directories", func() bool {
+	wait.Until(t, "the directories", func() bool {
 		for _, p := range nodes[0].Image().Topic(topic).Partitions() {
 			if p.Directory(1).IsReserved() {
 				return false
@@ -125,7 +124,7 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 		return nil
 	})
 	write()
-	until(t, ctx, "the leaders", func() bool {
+	wait.Until(t, "the leaders", func() bool {
 		for p, leader := range leaders() {
 			if leader < 0 || leader == 1 && !want[p] {
 				return false
@@ -148,8 +147,8 @@ func TestFailedDirMovesLeaders(t *testing.T) {
 // TestOfflineLeader verifies that another replica becomes leader when the leader's log fails but
 // its directory does not.
 func TestOfflineLeader(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	nodes, disks := clusterInMemory(t, formatCluster(t, 3, "min.insync.replicas=2"))
 	// An idempotent producer would retry forever.
 	cl := client(t, nodes[0], kgo.MetadataMinAge(10*time.Millisecond), kgo.DisableIdempotentWrite())
@@ -158,16 +157,15 @@ func TestOfflineLeader(t *testing.T) {
 	if _, err := adm.CreateTopic(ctx, 1, 3, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
-	produce := func(wait time.Duration) {
+	settle(t, nodes...)
+	produce := func() {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(ctx, wait)
-		defer cancel()
 		if err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: make([]byte, 100)}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 100 { // more than a reader finds in the leader's memory
-		produce(10 * time.Second)
+		produce()
 	}
 	ts, err := adm.ListTopics(ctx, "t")
 	if err != nil {
@@ -185,7 +183,8 @@ func TestOfflineLeader(t *testing.T) {
 	if err := reader.PollFetches(ctx).Err(); err != nil {
 		t.Fatal(err)
 	}
-	produce(5 * time.Second)
+	produce()
+	settle(t, nodes...)
 	if ts, err = adm.ListTopics(ctx, "t"); err != nil || ts["t"].Partitions[0].Leader == leader {
 		t.Errorf("%+v, %v", ts["t"].Partitions[0], err)
 	}

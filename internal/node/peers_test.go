@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // names is a DNS server in this process, which uses it for all lookups until the test ends.
@@ -87,7 +88,7 @@ func (s *names) startLate(t *testing.T, cs []*config.Broker, times int, names ..
 		defer close(started)
 		nodes = startAll(t, cs)
 	}()
-	becomes(t, "", func() string {
+	wait.Equal(t, "", func() string {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, n := range names {

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -27,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -83,7 +83,7 @@ controller.listener.names=CONTROLLER
 listeners=%s://127.0.0.1:%d
 controller.quorum.bootstrap.servers=%s
 log.dirs=%s/data
-%s`, role, id, listener, port, strings.Join(bootstrap, ","), d.t.TempDir(), strings.Join(more, "\n")))
+%s`, role, id, listener, port, strings.Join(bootstrap, ","), d.t.TempDir(), longSilence+strings.Join(more, "\n")))
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -158,8 +158,7 @@ func (d *dynamicCluster) allLive() {
 // cluster should accept changes after each step.
 func TestControllersAreReplaced(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	ctx, cancel := context.WithTimeout(t.Context(), 120*time.Second)
-	defer cancel()
+	ctx := patient(t)
 	d := newDynamicCluster(t, 4, 3)
 	d.start()
 	cl := client(t, d.nodes[4], kgo.MetadataMinAge(10*time.Millisecond))
@@ -187,7 +186,7 @@ func TestControllersAreReplaced(t *testing.T) {
 	// given. The leader remembers observers for some minutes after they have left.
 	expect := func(voters []string, observers ...string) {
 		t.Helper()
-		becomes(t, fmt.Sprint(voters, observers), func() string {
+		wait.Equal(t, fmt.Sprint(voters, observers), func() string {
 			v, o, _ := quorum()
 			return fmt.Sprint(v, slices.DeleteFunc(slices.Clone(observers), func(x string) bool { return !slices.Contains(o, x) }))
 		})
@@ -198,7 +197,7 @@ func TestControllersAreReplaced(t *testing.T) {
 	change := func(req kmsg.Request, want error) {
 		t.Helper()
 		var got error
-		becomes(t, "answered", func() string {
+		wait.Equal(t, "answered", func() string {
 			var r kmsg.Response
 			if r, got = cl.Request(ctx, req); got != nil {
 				return "answered"
@@ -245,7 +244,7 @@ func TestControllersAreReplaced(t *testing.T) {
 
 	awaitLeader := func() (leader int) {
 		t.Helper()
-		becomes(t, "true", func() string {
+		wait.Equal(t, "true", func() string {
 			_, _, leader = quorum()
 			return fmt.Sprint(leader > 0)
 		})
@@ -311,6 +310,7 @@ func TestControllersAreReplaced(t *testing.T) {
 // TestVotersManageThemselves lets a controller join a quorum on its own, and then moves it to
 // another port. The quorum should record the new address, and refuse the broker as a voter.
 func TestVotersManageThemselves(t *testing.T) {
+	t.Parallel()
 	d := newDynamicCluster(t, 3, 2)
 	reconfigure := func(id, port int) {
 		d.configs[id-1] = d.configure(id, port, "controller.quorum.auto.join.enable=true", "log.dirs="+d.configs[id-1].LogDirs[0])
@@ -331,7 +331,7 @@ func TestVotersManageThemselves(t *testing.T) {
 		}
 		return fmt.Sprint(ports)
 	}
-	becomes(t, fmt.Sprint(d.ports[:3]), voterPorts)
+	wait.Equal(t, fmt.Sprint(d.ports[:3]), voterPorts)
 
 	free, err := freeport.Find(1)
 	if err != nil {
@@ -340,9 +340,9 @@ func TestVotersManageThemselves(t *testing.T) {
 	stop(t, d.nodes[2])
 	reconfigure(3, free[0])
 	d.nodes[2] = start(t, d.configs[2])
-	becomes(t, fmt.Sprint([]int{d.ports[0], d.ports[1], free[0]}), voterPorts)
+	wait.Equal(t, fmt.Sprint([]int{d.ports[0], d.ports[1], free[0]}), voterPorts)
 
-	becomes(t, fkerr.InvalidRequest.Error(), func() string {
+	wait.Equal(t, fkerr.InvalidRequest.Error(), func() string {
 		req := kmsg.NewPtrAddRaftVoterRequest()
 		req.VoterID, req.VoterDirectoryID, req.TimeoutMillis = 4, directoryOf(4, 'a'), 30_000
 		req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "127.0.0.1", Port: uint16(d.ports[3])}}

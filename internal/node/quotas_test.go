@@ -5,11 +5,14 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // Quotas take effect while the node runs, survive a restart, and end when they are removed. They
 // are so small that the speed of the machine doesn't matter.
 func TestQuotas(t *testing.T) {
+	t.Parallel()
 	c := format(t)
 	n := start(t, c)
 	defer func() { stop(t, n) }()
@@ -36,7 +39,7 @@ func TestQuotas(t *testing.T) {
 	}
 	create("a", false)
 	set("controller_mutation_rate", false)
-	becomes(t, "89 true", func() string { return create("b", true) })
+	wait.Equal(t, "89 true", func() string { return create("b", true) })
 	if got := fmt.Sprint([]string{grow(), remove(5), remove(4), create("__consumer_offsets", true)}); got != "[89 true 89 true 0 true 0 false]" {
 		t.Errorf("error codes and throttles: %s", got)
 	}
@@ -47,7 +50,7 @@ func TestQuotas(t *testing.T) {
 	set("request_percentage", false)
 	stop(t, n)
 	n = start(t, c)
-	becomes(t, "1000", throttleTime)
+	wait.Equal(t, "1000", throttleTime)
 	set("request_percentage", true)
-	becomes(t, "0", throttleTime)
+	wait.Equal(t, "0", throttleTime)
 }

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -25,8 +24,8 @@ func (f *fetchedFrom) OnBrokerWrite(b kgo.BrokerMetadata, key int16, _ int, _, _
 // TestConsumerReadsInItsRack verifies that a consumer fetches from the follower in its rack, and
 // receives new records there while it is waiting.
 func TestConsumerReadsInItsRack(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	cs := formatCluster(t, 3, "broker.rack=rack{id}", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector", "replica.fetch.wait.max.ms=50")
 	nodes := startAll(t, cs)
 	defer func() {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // frames sends requests over one connection. All have a null client ID.
@@ -57,6 +58,7 @@ func read(c net.Conn) (correlation int32, body []byte, err error) {
 // partition rejects the records, the node closes the connection instead. Otherwise the client would
 // not notice that the leader has moved.
 func TestProduceWithoutAcks(t *testing.T) {
+	t.Parallel()
 	n := start(t, format(t))
 	defer stop(t, n)
 	topic, err := kadm.NewClient(client(t, n)).CreateTopic(t.Context(), 1, 1, nil, "t")
@@ -75,7 +77,7 @@ func TestProduceWithoutAcks(t *testing.T) {
 		q.Topics = append(q.Topics, rt)
 		return q
 	}
-	becomes(t, "written", func() string {
+	wait.Equal(t, "written", func() string {
 		if _, _, err := read(frames(t, address, produce(9, 0, 0), kmsg.NewPtrApiVersionsRequest())); err != nil {
 			return err.Error() // the broker isn't the leader of the new partition yet
 		}
@@ -111,6 +113,7 @@ func TestProduceWithoutAcks(t *testing.T) {
 // TestIncompleteHeaders sends frames that end within the request header. The node should close the
 // connection and continue to serve other clients.
 func TestIncompleteHeaders(t *testing.T) {
+	t.Parallel()
 	n := start(t, format(t))
 	defer stop(t, n)
 	header := kmsg.NewRequestFormatter(kmsg.FormatterClientID("client")).AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 1)[4:]

@@ -17,6 +17,7 @@ import (
 
 // Kafka has moved records of two topics to remote storage.
 func TestTieredTopicsAreRefused(t *testing.T) {
+	t.Parallel()
 	// f starts a node after removing some files. Everything with the prefix must stay as it is.
 	f := func(prefix string, remove ...string) {
 		t.Helper()

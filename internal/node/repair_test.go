@@ -14,11 +14,13 @@ import (
 
 	"github.com/highwater/highwater/internal/ops/fsck"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // A follower loses files while it is stopped, and gets what it lacks from its leader.
 func TestRepairFromLeader(t *testing.T) {
+	t.Parallel()
 	cs := formatCluster(t, 3)
 	nodes := startAll(t, cs)
 	defer func() {
@@ -35,6 +37,7 @@ func TestRepairFromLeader(t *testing.T) {
 	cl := client(t, nodes[0], kgo.MetadataMinAge(10*time.Millisecond))
 	defer cl.Close()
 	createOn(t, cl, 1, 2)
+	settle(t, nodes...)
 	inSync := func() string {
 		p, _ := nodes[0].Image().Topic("t").Partition(0)
 		return fmt.Sprint(p.Leader, p.ISR)
@@ -52,7 +55,7 @@ func TestRepairFromLeader(t *testing.T) {
 
 	// The segment has lost synced bytes. Follow the advice of fsck, and move the partition away.
 	stop(t, nodes[1])
-	becomes(t, "1 [1]", inSync)
+	wait.Equal(t, "1 [1]", inSync)
 	want := read(dir, segment)
 	check(os.Truncate(filepath.Join(dir, segment), int64(len(want)-7)))
 	report, err := (&fsck.Check{FS: osfs.New(""), Paths: []string{dir}, Workers: 1, NodeID: 2, Complete: true, MetadataDir: dir}).Run()
@@ -62,7 +65,7 @@ func TestRepairFromLeader(t *testing.T) {
 	}
 	check(os.Rename(dir+"/t-0", t.TempDir()+"/t-0"))
 	nodes[1] = start(t, cs[1])
-	becomes(t, "1 [1 2]", inSync)
+	wait.Equal(t, "1 [1 2]", inSync)
 	if read(dir, segment) != want {
 		t.Error("the replica differs from what it was")
 	}
@@ -72,14 +75,14 @@ func TestRepairFromLeader(t *testing.T) {
 	remove.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 2}}}}
 	must(t, ask[*kmsg.DeleteRecordsResponse](t, cl, remove).Topics[0].Partitions[0].ErrorCode)
 	stop(t, nodes[1])
-	becomes(t, "1 [1]", inSync)
+	wait.Equal(t, "1 [1]", inSync)
 	check(os.Remove(filepath.Join(dir, storage.StartOffsetsFile)))
 	var lines *logLines
 	nodes[1], lines = startLogged(t, cs[1])
 	if lines.count("log start offsets are missing") != 1 {
 		t.Error("no warning")
 	}
-	becomes(t, "1 [1 2]", inSync)
+	wait.Equal(t, "1 [1 2]", inSync)
 	for range 2 { // the second fetch shows that the follower has handled a response
 		check(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	}

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
 	"io/fs"
 	"slices"
@@ -17,16 +16,17 @@ import (
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // TestReviveDir lets /m/b of a single node fail three times, and brings it back in each way.
 func TestReviveDir(t *testing.T) {
+	t.Parallel()
 	fixture.CompareRows(t, "operations/deletions.md", map[string]bool{
 		"A running node formats an offline log directory.": true, "A log in it is renamed to `-stray`.": true,
 	}, "A log directory that returns")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	ctx := patient(t)
 	c, fsys := inMemory(t, "replica.high.watermark.checkpoint.interval.ms=20")
 	n := startOn(t, c, fsys)
 	cl := client(t, n, kgo.MetadataMinAge(10*time.Millisecond))
@@ -40,7 +40,7 @@ func TestReviveDir(t *testing.T) {
 	revive := func(dir string, replace bool) (state repair.Revival) {
 		t.Helper()
 		q := repair.Revive{Dir: dir, Replace: replace}
-		until(t, ctx, "the revival", func() bool {
+		wait.Until(t, "the revival", func() bool {
 			resp, err := q.Request().RequestWith(ctx, cl.Broker(1))
 			check(err)
 			state, q.Poll = repair.RevivalOf(resp)
@@ -65,7 +65,7 @@ func TestReviveDir(t *testing.T) {
 	written := int64(0)
 	write := func() {
 		t.Helper()
-		until(t, ctx, "all leaders", func() bool { return leaders() == 4 })
+		wait.Until(t, "all leaders", func() bool { return leaders() == 4 })
 		for p := range int32(4) {
 			r, err := cl.ProduceSync(ctx, &kgo.Record{Topic: "t", Partition: p}).First()
 			if check(err); r.Offset != written {
@@ -86,7 +86,7 @@ func TestReviveDir(t *testing.T) {
 		t.Helper()
 		check(fsys.Rename("/m/b", "/m/away"))
 		check(fsys.Mkdir("/m/b"))
-		until(t, ctx, "the failure", func() bool { return leaders() == 2 })
+		wait.Until(t, "the failure", func() bool { return leaders() == 2 })
 	}
 	for _, name := range []string{"t", "gone"} {
 		_, err := kadm.NewClient(cl).CreateTopic(ctx, 4, 1, nil, name)

@@ -7,10 +7,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestSafeOverHTTP asks controller 1 and broker 2, which has the only replica of a partition.
 func TestSafeOverHTTP(t *testing.T) {
+	t.Parallel()
 	d := newDynamicCluster(t, 1, 1, withHTTP)
 	d.start()
 	defer stop(t, d.nodes[0])
@@ -27,7 +30,7 @@ func TestSafeOverHTTP(t *testing.T) {
 				}
 				return got
 			}
-			asked.Go(func() { t.Run(path, func(t *testing.T) { becomes(t, want, ask) }) })
+			asked.Go(func() { t.Run(path, func(t *testing.T) { wait.Equal(t, want, ask) }) })
 		}
 	}
 	f("stop?broker=2", "200", `"safe":true`)
@@ -53,6 +56,7 @@ func TestSafeOverHTTP(t *testing.T) {
 
 // TestSafeWithOwnMinISR lets the leader need one in-sync replica, and its follower two.
 func TestSafeWithOwnMinISR(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, formatCluster(t, 3, withHTTP, "min.insync.replicas=2"))
 	for _, n := range nodes {
 		defer stop(t, n)
@@ -60,6 +64,7 @@ func TestSafeWithOwnMinISR(t *testing.T) {
 	cl := client(t, nodes[0])
 	defer cl.Close()
 	createOn(t, cl, 1, 2)
+	settle(t, nodes...)
 	noELR := &kmsg.UpdateFeaturesRequest{TimeoutMillis: 10000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "eligible.leader.replicas.version", UpgradeType: 2}}}
 	if resp, err := noELR.RequestWith(t.Context(), cl); err != nil || resp.ErrorCode != 0 {
 		t.Fatal(resp, err)
@@ -69,7 +74,7 @@ func TestSafeWithOwnMinISR(t *testing.T) {
 	}
 	f := func(broker, want string) {
 		t.Helper()
-		becomes(t, want, func() string {
+		wait.Equal(t, want, func() string {
 			got := get(nodes[0].HTTPAddr(), "/safe/stop?broker="+broker)
 			if strings.Contains(got, want) {
 				return want
@@ -83,11 +88,12 @@ func TestSafeWithOwnMinISR(t *testing.T) {
 
 // TestSafeWithSilentBroker asks while a broker is gone, but not yet fenced.
 func TestSafeWithSilentBroker(t *testing.T) {
+	t.Parallel()
 	d := newDynamicCluster(t, 1, 1, withHTTP, "highwater.failure.detection.enable=false", "controlled.shutdown.enable=false", "broker.session.timeout.ms=600000")
 	d.start()
 	defer stop(t, d.nodes[0])
 	stop(t, d.nodes[1])
-	becomes(t, "no", func() string {
+	wait.Equal(t, "no", func() string {
 		got := get(d.nodes[0].HTTPAddr(), "/safe/min-isr?value=1")
 		if strings.HasPrefix(got, "200") {
 			t.Fatal(got)

@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
@@ -18,13 +17,14 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestCertificateRotation moves a running cluster to another authority. In the end, a node that
 // trusts only the new one must be able to replicate with a node that was never restarted.
 func TestCertificateRotation(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	oldCA, newCA := tlstest.Authority(t, "old"), tlstest.Authority(t, "new")
 	first, second, admin := oldCA.Issue(t, "broker"), newCA.Issue(t, "broker"), newCA.Issue(t, "admin")
 	keys, trust := first.File, oldCA.File
@@ -51,7 +51,7 @@ func TestCertificateRotation(t *testing.T) {
 	cl := client(t, nodes[0], kgo.DialTLSConfig(conf), kgo.MetadataMinAge(10*time.Millisecond))
 	defer cl.Close()
 	allBrokers := func() {
-		becomes(t, "3 <nil>", func() string {
+		wait.Equal(t, "3 <nil>", func() string {
 			brokers, err := kadm.NewClient(cl).ListBrokers(ctx)
 			return fmt.Sprint(len(brokers), err)
 		})
@@ -87,7 +87,7 @@ func TestCertificateRotation(t *testing.T) {
 		if r, err := kadm.NewClient(cl).AlterBrokerConfigs(ctx, change, int32(i+1)); err != nil || r[0].Err != nil {
 			t.Fatal(r, err)
 		}
-		becomes(t, "new new", func() string { return issuer(i, "PLAINTEXT") + " " + issuer(i, "CONTROLLER") })
+		wait.Equal(t, "new new", func() string { return issuer(i, "PLAINTEXT") + " " + issuer(i, "CONTROLLER") })
 	}
 
 	stop(t, nodes[2])
@@ -106,6 +106,7 @@ func TestCertificateRotation(t *testing.T) {
 
 // TestDynamicLogins replaces the only user of a broker that has no login for itself.
 func TestDynamicLogins(t *testing.T) {
+	t.Parallel()
 	const entry = "listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required "
 	c := format(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", entry+`user_ann="hunter2";`)
@@ -117,7 +118,7 @@ func TestDynamicLogins(t *testing.T) {
 		t.Errorf("an incomplete entry: error code %d", code)
 	}
 	must(t, alter(t, as("ann"), onBroker, "1", false, entry+`user_bob="hunter2";`))
-	becomes(t, "1 0", func() string { return fmt.Sprint(log.count("at the next start"), log.count("hunter2")) })
+	wait.Equal(t, "1 0", func() string { return fmt.Sprint(log.count("at the next start"), log.count("hunter2")) })
 	stop(t, n)
 	n = start(t, c)
 	defer stop(t, n)
@@ -128,6 +129,7 @@ func TestDynamicLogins(t *testing.T) {
 
 // TestTokenLogin logs in with a delegation token until its owner expires it.
 func TestTokenLogin(t *testing.T) {
+	t.Parallel()
 	const listener, module = "listener.name.plaintext.", ".sasl.jaas.config=org.apache.kafka.common.security."
 	n := start(t, format(t, "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN", "delegation.token.secret.key=key",
@@ -148,20 +150,21 @@ func TestTokenLogin(t *testing.T) {
 		}
 		return fmt.Sprint(err)
 	}
-	becomes(t, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", createAnother)
+	wait.Equal(t, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", createAnother)
 	if _, err := owner.ExpireDelegationToken(t.Context(), token.HMAC, -time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
-	becomes(t, "SASL_AUTHENTICATION_FAILED", createAnother)
+	wait.Equal(t, "SASL_AUTHENTICATION_FAILED", createAnother)
 }
 
 func TestCertificateExpiryMetric(t *testing.T) {
+	t.Parallel()
 	ca := tlstest.Authority(t, "ca")
 	pair := ca.Issue(t, "node")
 	n := start(t, format(t, withHTTP, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
 		"ssl.keystore.location="+pair.File, "ssl.truststore.location="+ca.File))
 	defer stop(t, n)
-	becomes(t, fmt.Sprint(pair.Cert.NotAfter.Unix()), func() string {
+	wait.Equal(t, fmt.Sprint(pair.Cert.NotAfter.Unix()), func() string {
 		return values(scrape(n), `highwater_certificate_expiry_timestamp_seconds{listener="CONTROLLER"}`)
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -62,8 +63,7 @@ func (f hangingFile) WriteAt(p []byte, off int64) (int, error) {
 // leave the ISR. The one in the other directory has the same leader, and should go on.
 func TestOneDirectoryHangs(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	ctx := patient(t)
 	home := t.TempDir()
 	cs := formatCluster(t, 3, withHTTP, fmt.Sprintf("log.dirs=%s/{id}a,%s/{id}b", home, home), "replica.lag.time.max.ms=600000")
 	disk := &hangingFS{FS: osfs.New(""), dir: cs[0].LogDirs[1], released: make(chan struct{})}
@@ -108,7 +108,7 @@ func TestOneDirectoryHangs(t *testing.T) {
 	write(hung)
 	write(1 - hung)
 	admin := kadm.NewClient(client(t, nodes[1], kgo.MetadataMinAge(10*time.Millisecond)))
-	becomes(t, "false true", func() string { // any node may answer, and its metadata may be behind
+	wait.Equal(t, "false true", func() string { // any node may answer, and its metadata may be behind
 		topics, err := admin.ListTopics(ctx, "t")
 		if err != nil {
 			return err.Error()

@@ -19,6 +19,7 @@ import (
 
 // TestTelemetry follows a client's metrics to an OTLP endpoint.
 func TestTelemetry(t *testing.T) {
+	t.Parallel()
 	received := make(chan string, 10)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

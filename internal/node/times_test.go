@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // exchange sends a request to a node, in the version set in the request, and decodes the response.
@@ -60,8 +60,8 @@ func fetchFrom(t *testing.T, n *node.Node, topic string, partition int32, offset
 // TestOffsetsByTime looks up records by timestamp. The result should not depend on batches, codecs
 // and segments, and should be the same after a restart and after a power cut.
 func TestOffsetsByTime(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t)
 	for _, dir := range []string{"/", "/m", "/m/a", "/m/b"} { // formatting doesn't sync these
 		if err := fsys.SyncDir(dir); err != nil {
@@ -96,7 +96,7 @@ func TestOffsetsByTime(t *testing.T) {
 		req := kmsg.NewPtrProduceRequest()
 		req.Version, req.Acks, req.TimeoutMillis = 9, -1, 10_000
 		req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}}}
-		until(t, ctx, "a leader", func() bool {
+		wait.Until(t, "a leader", func() bool {
 			got := exchange(t, n, req, kmsg.NewPtrProduceResponse()).Topics[0].Partitions[0].ErrorCode
 			if got != 0 && got != kerr.UnknownTopicOrPartition.Code && got != kerr.NotLeaderOrFollower.Code {
 				t.Fatalf("produce: %v", kerr.ForCode(got))
@@ -173,8 +173,8 @@ func TestOffsetsByTime(t *testing.T) {
 
 // TestExpiredPartition checks a partition's responses after retention has removed all its records.
 func TestExpiredPartition(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t, "log.retention.check.interval.ms=20")
 	n := startOn(t, c, fsys)
 	defer func() { stop(t, n) }()
@@ -189,7 +189,7 @@ func TestExpiredPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, ctx, "retention", func() bool { return listed(t, n, 7, "t", 0, -2).Offset == 10 })
+	wait.Until(t, "retention", func() bool { return listed(t, n, 7, "t", 0, -2).Offset == 10 })
 	for _, when := range []string{"at first", "after a restart"} {
 		if first, end := listed(t, n, 7, "t", 0, -2), listed(t, n, 7, "t", 0, -1); first.Offset != 10 || end.Offset != 10 {
 			t.Errorf("%s: the log has %d to %d", when, first.Offset, end.Offset)

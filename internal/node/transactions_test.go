@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"testing"
@@ -19,8 +18,8 @@ import (
 // partition that is still being added should not affect the others. Old clients add their
 // partitions themselves.
 func TestParallelTransaction(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1", "transaction.state.log.num.partitions=1")
 	n := startOn(t, c, fsys)
 	defer stop(t, n)
@@ -79,6 +78,7 @@ func TestParallelTransaction(t *testing.T) {
 // TestProducerIDs requests many producer IDs from two brokers. No ID should be handed out twice,
 // not even after a restart of the whole cluster.
 func TestProducerIDs(t *testing.T) {
+	t.Parallel()
 	cs := formatCluster(t, 2)
 	seen := map[int64]bool{}
 	for round := range 2 {

@@ -1,21 +1,22 @@
 package node_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // TestUnregister unregisters a live broker. As in Kafka, the broker keeps running, and so does the
 // controller in the same process. After a restart, the broker should be registered again and have
 // its records.
 func TestUnregister(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
+	t.Parallel()
+	ctx := patient(t)
 	c, fsys := inMemory(t)
 	n := startOn(t, c, fsys)
 	cl := client(t, n, kgo.MetadataMinAge(10*time.Millisecond))
@@ -31,10 +32,10 @@ func TestUnregister(t *testing.T) {
 		t.Fatalf("unregister: %v %+v", err, r)
 	}
 	cl.Close()
-	until(t, ctx, "the image without the broker", func() bool { return n.Image().Broker(1) == nil })
+	wait.Until(t, "the image without the broker", func() bool { return n.Image().Broker(1) == nil })
 	// The controller now rejects several heartbeats. It should continue to write records.
 	was := n.Image().Provenance().Offset
-	until(t, ctx, "more records", func() bool { return n.Image().Provenance().Offset > was+3 })
+	wait.Until(t, "more records", func() bool { return n.Image().Provenance().Offset > was+3 })
 	select {
 	case err := <-n.Failed():
 		t.Fatalf("the node ends: %v", err)

@@ -11,12 +11,14 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // TestUpgradeRegistersLogDirs raises metadata.version from a level without log directories. The
 // running broker should register its directory, and keep its epoch.
 func TestUpgradeRegistersLogDirs(t *testing.T) {
+	t.Parallel()
 	c := format(t, "broker.heartbeat.interval.ms=100")
 	oldest, err := schema.AppendFrame(nil, &schema.FeatureLevelRecord{Name: metadata.MetadataVersionFeature, FeatureLevel: int16(metadata.MinVersion)}, 0)
 	if err == nil {
@@ -34,7 +36,7 @@ func TestUpgradeRegistersLogDirs(t *testing.T) {
 		b := n.Image().Broker(1)
 		return fmt.Sprint(len(b.LogDirs), b.Epoch, b.Fenced)
 	}
-	becomes(t, fmt.Sprint(0, epoch, false), registration)
+	wait.Equal(t, fmt.Sprint(0, epoch, false), registration)
 
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{
@@ -43,5 +45,5 @@ func TestUpgradeRegistersLogDirs(t *testing.T) {
 	if r, err := req.RequestWith(t.Context(), cl); err != nil || r.ErrorCode != 0 {
 		t.Fatalf("upgrade: %v, %+v", err, r)
 	}
-	becomes(t, fmt.Sprint(1, epoch, false), registration)
+	wait.Equal(t, fmt.Sprint(1, epoch, false), registration)
 }
