@@ -134,3 +134,30 @@ func TestIncompleteLeaderElectedUncleanly(t *testing.T) {
 	f("oldest segment", 0, "207+0, 207+0")
 	f("newest segment", 1, "138+0, 138+69")
 }
+
+// TestHolderIsLostForGood follows the advice for a broker that has the missing segment and never
+// returns. Until then, a new replica must not copy the gap.
+func TestHolderIsLostForGood(t *testing.T) {
+	t.Parallel()
+	b := newBereaved(t)
+	b.remove(0)
+	b.nodes[0] = start(t, b.cs[0])
+	wait.Equal(t, "leader -1, 69+0 incomplete, 138+0", b.state)
+	ask[*kmsg.ElectLeadersResponse](t, b.cl, &kmsg.ElectLeadersRequest{ElectionType: 1, TimeoutMillis: 10000})
+	reader := client(t, b.nodes[2], kgo.ConsumeTopics("t"), kgo.MetadataMinAge(10*time.Millisecond))
+	wait.Until(t, "a record", func() bool { return reader.PollFetches(t.Context()).NumRecords() > 0 })
+	reader.Close()
+	ask[*kmsg.AlterPartitionAssignmentsResponse](t, b.cl, &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 10000, AllowReplicationFactorChange: true,
+		Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1, 3}}}}}})
+	replicas := func() string {
+		p, _ := b.nodes[2].Image().Topic("t").Partition(0)
+		return fmt.Sprint(p.Replicas, p.ISR, p.Incomplete(1))
+	}
+	wait.Equal(t, "[1 3 2] [1] true", replicas)
+	<-time.After(time.Second) // enough to copy one record
+	if got := replicas(); got != "[1 3 2] [1] true" {
+		t.Fatalf("it didn't wait for broker 2: %s", got)
+	}
+	ask[*kmsg.UnregisterBrokerResponse](t, b.cl, &kmsg.UnregisterBrokerRequest{BrokerID: 2})
+	wait.Equal(t, "[1 3] [1 3] false", replicas)
+}

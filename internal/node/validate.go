@@ -303,7 +303,7 @@ func (v *validation) checkNesting() {
 		for _, inner := range allDirs(v.c) {
 			below, nested := strings.CutPrefix(path.Clean(inner), path.Clean(outer)+"/")
 			name, _, _ := strings.Cut(below, "/")
-			if _, valid := storage.ParsePartitionDirName(name); !nested || valid {
+			if _, valid := storage.ParsePartitionDirName(name); !nested || valid || name == "lost+found" {
 				continue
 			}
 			entries, _ := v.disk.List(outer)                                                                       // it may not exist yet

@@ -364,7 +364,7 @@ func TestCheckAndStartAgreeOnNestedDirectories(t *testing.T) {
 	b := newBench(t)
 	for slip, want := range map[string]bool{
 		"metadata.log.dir={DIR}/data/metadata": false, "log.dirs={DIR}/data,{DIR}/data/disks/2": false,
-		"log.dirs={DIR}/data/records": true, "log.dirs={DIR}/data,{DIR}/data2": true,
+		"log.dirs={DIR}/data/records": true, "log.dirs={DIR}/data,{DIR}/data2": true, "metadata.log.dir={DIR}/data/lost+found": true,
 	} {
 		file := b.prepare(singleFile, slip)
 		if err := os.RemoveAll(filepath.Dir(file) + "/data"); err != nil {

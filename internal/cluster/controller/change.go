@@ -55,7 +55,6 @@ type change struct {
 	// acceptable reports whether a broker's replica may lead, which requires that the broker is
 	// active and the replica's directory is online.
 	acceptable func(kafka.BrokerID) bool
-	running    func(kafka.BrokerID) bool // registered and not fenced
 	// lost, if not nil, reports whether a broker has started without the directory of its replica.
 	// Such a replica leaves the ELR if the partition has a leader after this change.
 	lost func(kafka.BrokerID) bool
@@ -91,7 +90,6 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		topic: topic.ID, partition: id, now: p,
 		facts: img.MetadataVersion().Facts(), elr: img.ELREnabled(), minISR: c.minISR(topic.Name, p),
 		acceptable: func(b kafka.BrokerID) bool { return c.mayLead(b, p) },
-		running:    func(b kafka.BrokerID) bool { r := c.registration(b); return r != nil && !r.Fenced },
 		defaultDir: c.defaultDir,
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).Outdone },
@@ -180,7 +178,7 @@ func (b *change) completeReassignment() {
 		return
 	}
 	isr, replicas := withoutAll(b.isr, b.removing), withoutAll(b.replicas, b.removing)
-	if len(b.removing) > 0 && (len(isr) == 0 || len(replicas) == 0 || b.needsRemoved(isr)) || !containsAll(isr, b.adding) {
+	if len(b.removing) > 0 && (b.allIncomplete(isr) || len(replicas) == 0) || !containsAll(isr, b.adding) {
 		return
 	}
 	if len(b.adding) < len(b.removing) && !containsAll(isr, replicas) {

@@ -38,12 +38,6 @@ func (b *change) allIncomplete(ids []kafka.BrokerID) bool {
 	return !slices.ContainsFunc(ids, func(id kafka.BrokerID) bool { return !b.now.Incomplete(id) })
 }
 
-// needsRemoved reports whether a reassignment must wait, because only incomplete replicas would
-// remain in sync. If one of those leads, it doesn't wait for brokers that may never return.
-func (b *change) needsRemoved(isr []kafka.BrokerID) bool {
-	return b.allIncomplete(isr) && (!slices.Contains(isr, b.now.Leader) || slices.ContainsFunc(b.removing, b.running))
-}
-
 // runningCopies returns the replicas that may lead as a last resort, the incomplete ones last.
 func (c *Controller) runningCopies(p *metadata.Partition) []kafka.BrokerID {
 	var whole, incomplete []kafka.BrokerID

@@ -199,8 +199,8 @@ func TestCancellationKeepsWholeCopy(t *testing.T) {
 	}
 }
 
-// Broker 1 lacks an old segment, but has the longest log and leads. Only running replicas can give
-// it that segment.
+// Broker 1 lacks an old segment, but has the longest log and leads. The others must stay until it
+// has that segment or has given it up, also while they restart.
 func TestReassignmentToIncompleteLeader(t *testing.T) {
 	k, _ := stopAndReturn(t, 33, map[int32]copyOf{1: {10, 0}, 2: {9, -1}, 3: {9, -1}})
 	k.reassign(1)
@@ -209,7 +209,10 @@ func TestReassignmentToIncompleteLeader(t *testing.T) {
 	}
 	k.gone(2)
 	k.gone(3)
-	if k.reassign(1); len(k.partition("t", 0).Replicas) != 1 {
-		t.Errorf("lost brokers can't be removed: %+v", k.partition("t", 0))
+	if k.reassign(1); len(k.partition("t", 0).Replicas) != 3 {
+		t.Fatalf("stopped replicas with the segment were removed: %+v", k.partition("t", 0))
+	}
+	if k.reportDir(1, k.c.registration(1).LogDirs[0]); len(k.partition("t", 0).Replicas) != 1 {
+		t.Errorf("the reassignment doesn't end: %+v", k.partition("t", 0))
 	}
 }

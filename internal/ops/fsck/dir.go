@@ -57,7 +57,7 @@ func (d *logDir) read() error {
 			d.state.Files++
 		}
 		switch name {
-		case storage.LockFile, storage.ReserveFile:
+		case storage.LockFile, storage.ReserveFile, storage.HistoriesFile:
 		case storage.MetaFile:
 			d.missing = false
 			d.readMeta()

@@ -75,7 +75,7 @@ func (x *Examination) wayOut(d Damage) string {
 		if d.Why == "" {
 			return "They are being copied from another replica."
 		}
-		return fmt.Sprintf("They are not copied from another replica yet: %s. Start all brokers of the partition, or remove lost ones with a reassignment.", d.Why)
+		return fmt.Sprintf("They are not copied from another replica yet: %s. To go on: %s.", d.Why, repair.ReturnOrRetire)
 	}
 	return fmt.Sprintf("So this replica isn't elected while another one may have them. Start all brokers of the partition. "+
 		"If it still has no leader, or one can't return, elect the best of the remaining copies, which may lose records: "+

@@ -80,6 +80,9 @@ var errHidesGap = errors.New("the damaged range has a gap that no other replica 
 // CopyAgain is the advice for a replica that no repair can make whole.
 const CopyAgain = "when a whole replica leads, stop this node, move the partition's directory out of its log directory, and start the node"
 
+// ReturnOrRetire is the advice for missing records that a stopped broker may have.
+const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
+
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
 	compacted := r.Compacted

@@ -15,8 +15,9 @@ import (
 
 // HandOver lets other replicas take over from this one, which has failed. It takes no locks.
 func (r *Replica) HandOver() {
-	if t := r.set.Image().TopicByID(r.topicID); t != nil && r.Log().Dir().Err() == nil {
-		if p, ok := t.Partition(r.partition.Partition); ok {
+	if t := r.set.Image().TopicByID(r.topicID); t != nil {
+		// The controller handles a failed directory, except for its incomplete replicas.
+		if p, ok := t.Partition(r.partition.Partition); ok && (r.Log().Dir().Err() == nil || p.Incomplete(r.set.opts.ID)) {
 			r.set.reportLost(t, r.partition.Partition, &p)
 		}
 	}

@@ -98,6 +98,12 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 		_ = log.AcceptEnd() // an error takes the directory offline
 	}
 	if !log.Incomplete() {
+		if p.Leader == kafka.NoBroker && reports {
+			if reported {
+				return false // ReviewIncomplete comes back
+			}
+			s.opts.Assigned(r.key(), s.dirOf(log).ID, nil) // again, as in ReviewIncomplete
+		}
 		delete(s.incomplete, r)
 		if !s.onProbation(r) {
 			s.resumeMove(r)

@@ -135,13 +135,6 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 			return nil
 		}
 	}
-	if reader.Repairing { // it would take a skipped segment for a gap that belongs there
-		for _, d := range log.MissingSegments() {
-			if d.First <= q.Offset && q.Offset < d.End {
-				return kerr.CorruptMessage.With("%s: %s", d.File, d.Reason)
-			}
-		}
-	}
 	limit := hw
 	switch {
 	case follower:
@@ -149,7 +142,12 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	case reader.Committed:
 		limit = out.LastStableOffset
 	}
-	if out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit); err != nil {
+	if follower || reader.Repairing {
+		out.Records, err = log.ReadToCopy(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
+	} else {
+		out.Records, err = log.Read(q.Offset, q.MaxBytes, q.MinOneBatch, limit)
+	}
+	if err != nil {
 		return err
 	}
 	if !reader.Noted && out.Records.Len() > 0 {

@@ -32,7 +32,8 @@ func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
 	p, _ := t.Partition(tp.Partition)
 	r := &repair.Replicas{Start: l.StartOffset(), HighWatermark: l.HighWatermark(), Compacted: l.Compacted(), Cleaned: l.CleanedTo(), EpochAt: l.EpochAt}
 	for _, id := range slices.Concat(p.ISR, p.Replicas) {
-		if id != o.ID && !slices.Contains(r.Others, id) {
+		retired := image.Broker(id) == nil && slices.Contains(p.Removing, id) // by two commands
+		if id != o.ID && !retired && !slices.Contains(r.Others, id) {
 			r.Others = append(r.Others, id)
 		}
 	}

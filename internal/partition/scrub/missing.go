@@ -12,16 +12,20 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// settleMissing does what a plan allows without copying, and reports whether the segment is gone.
-func (r *Repairer) settleMissing(j *job, others *repair.Replicas, d storage.Damage, p repair.Plan) bool {
-	// This replica leads only after an unclean election, or if no better one exists. Its readers
-	// must not wait for brokers that may never return. The repair goes on if they do.
+// skipWhileStopped lets consumers pass the missing segments that an attempt has left. This replica
+// leads only after an unclean election, or if no better one exists. Its readers must not wait for
+// brokers that may never return. The repair goes on if they do.
+func (r *Repairer) skipWhileStopped(j *job, others *repair.Replicas) {
 	leads, _ := j.replica.Leads()
-	skip := leads && slices.ContainsFunc(others.Others, r.stopped)
-	if (!skip || p.Verdict == repair.Wait) && j.log.SkipMissing(skip) && skip {
-		r.o.Log.Warn("readers skip missing records until a broker with them returns", "partition", j.log.Partition(), "offsets", text(span(d)),
-			"fix", "start the partition's other brokers, or remove lost ones with a reassignment; until then the log isn't compacted")
+	missing := j.log.MissingSegments()
+	if skip := leads && len(missing) > 0 && slices.ContainsFunc(others.Others, r.stopped); j.log.SkipMissing(skip) && skip {
+		r.o.Log.Warn("consumers skip missing records until a broker with them returns; followers wait for them", "partition", j.log.Partition(),
+			"offsets", text(span(missing[0])), "fix", repair.ReturnOrRetire)
 	}
+}
+
+// settleMissing does what a plan allows without copying, and reports whether the segment is gone.
+func (r *Repairer) settleMissing(j *job, d storage.Damage, p repair.Plan) bool {
 	needed := repair.Span{First: max(d.First, j.log.StartOffset()), End: d.End}
 	lost := p.Verdict == repair.Lost && p.Lost[0].First <= needed.First && p.Lost[0].End == needed.End
 	switch {

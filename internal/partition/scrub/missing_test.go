@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -107,16 +109,47 @@ func TestAllLackSegments(t *testing.T) {
 
 // A release that didn't shorten the history before retention was killed. That is no loss.
 func TestLongHistoryAfterKill(t *testing.T) {
-	w := newWorld(t, 1, false)
+	f := func(olderRelease bool, wantStart kafka.Offset) {
+		t.Helper()
+		w := newWorld(t, 1, false)
+		w.run(func() {
+			n := w.nodes[0]
+			n.config.Delete = true
+			w.script("a b | c", "", "", "")
+			first := n.segments()[0]
+			n.removeIndexes(first)
+			if olderRelease {
+				w.must(n.disk.Remove("/d/" + storage.HistoriesFile))
+			}
+			w.must(errors.Join(n.disk.Remove(first), n.disk.SyncDir(logPath), n.disk.SyncDir("/d")))
+			for range 2 {
+				if n.crash(); n.log().Incomplete() == olderRelease || n.log().StartOffset() != wantStart {
+					w.failf("the log starts at %d, want %d; incomplete: %v", n.log().StartOffset(), wantStart, n.log().Incomplete())
+				}
+				w.must(n.disk.SyncDir("/d"))
+			}
+		})
+	}
+	f(true, 2)
+	f(false, 0)
+}
+
+// Only consumers may pass a missing segment. A replica would copy the gap, and count as whole.
+func TestReplicasDontSkipMissing(t *testing.T) {
+	w := newWorld(t, 1, true)
 	w.run(func() {
 		n := w.nodes[0]
-		n.config.Delete = true
-		w.script("a b | c", "", "", "")
-		first := n.segments()[0]
-		n.removeIndexes(first)
-		w.must(errors.Join(n.disk.Remove(first), n.disk.SyncDir(logPath)))
-		if n.crash(); n.log().Incomplete() || n.log().StartOffset() != 2 {
-			w.failf("the log starts at %d; incomplete: %v", n.log().StartOffset(), n.log().Incomplete())
+		w.script("a b | c d | e", "", "", "")
+		n.whileStopped(func() { w.must(n.disk.Remove(n.segments()[1])) })
+		n.log().SkipMissing(true)
+		if first, err := n.consume(2); first != 4 {
+			w.failf("a consumer finds offset %d (%v)", first, err)
+		}
+		var out replica.Read
+		err := n.replica().Read(n.now, replica.Reader{Follower: -1, AnyReplica: true, Repairing: true},
+			replica.ReadRequest{Offset: 2, MaxBytes: 1000, LeaderEpoch: -1, LastFetchedEpoch: -1}, &out)
+		if !errors.Is(err, kerr.CorruptMessage) {
+			w.failf("a repair gets %d bytes (%v)", out.Records.Len(), err)
 		}
 	})
 }

@@ -207,6 +207,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	if r.o.Sleep(0) != nil {
 		return
 	}
+	r.skipWhileStopped(j, others)
 	lost, reread := 0, r.o.Now().Sub(j.reread).Abs() >= rereadPause
 	for _, f := range findings {
 		if f.Lost {
@@ -257,7 +258,7 @@ func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []stora
 	)
 	for _, d := range damage {
 		p := others.Plan(rangeOf(j.log, d))
-		if d.Absent && r.settleMissing(j, others, d, p) {
+		if d.Absent && r.settleMissing(j, d, p) {
 			return nil, false
 		}
 		r.stepDown(j, p.Holders, d.End > j.log.HighWatermark())

@@ -42,6 +42,10 @@ type Dir struct {
 	syncer vfs.Syncer
 	clean  bool
 	epoch  kafka.BrokerEpoch
+	// shortHistories is set if the last process has stopped cleanly, or left HistoriesFile.
+	// longHistory is set once this process can't keep that file's promise.
+	shortHistories bool
+	longHistory    atomic.Bool
 	// distrusted has the logs to recover although clean is set; see short.go.
 	distrusted map[kafka.TopicPartition]bool
 
@@ -137,6 +141,8 @@ func (d *Dir) readSmallFiles() error {
 	}
 	_, err = d.o.FS.Stat(d.path + "/" + metaName)
 	d.formatted = err == nil
+	_, err = d.o.FS.Stat(d.path + "/" + HistoriesFile)
+	d.shortHistories = d.clean || err == nil
 	d.dirty = !d.clean
 	return nil
 }
@@ -390,6 +396,7 @@ func (d *Dir) Loaded() {
 		return open || refused
 	})
 	d.checkpoints.prune(d.stateOf)
+	d.promiseShortHistories()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.listed, d.missing = nil, missing
@@ -862,6 +869,7 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 		errs = append(errs, d.checkpoint(kind))
 	}
 	if errors.Join(errs...) == nil && d.Doubt() == nil {
+		_ = d.o.FS.Remove(d.path + "/" + HistoriesFile) // another program may run here next
 		if err := vfs.WriteFileAtomic(d.o.FS, d.path, cleanShutdownName, encodeCleanShutdown(epoch)); err != nil {
 			errs = append(errs, fmt.Errorf("write the clean-shutdown mark of %s: %w", d.path, err))
 		}

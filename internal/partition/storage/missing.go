@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // The marks are named after the end that the log had, and after the base offset of a segment.
@@ -82,7 +83,7 @@ func (l *Log) AcceptEnd() error {
 	return nil
 }
 
-// SkipMissing sets whether readers pass the missing segments, instead of getting an error. It
+// SkipMissing sets whether consumers pass the missing segments, instead of getting an error. It
 // reports whether that is a change. The segments stay missing, and can be repaired.
 func (l *Log) SkipMissing(skip bool) bool { return l.skipMissing.Swap(skip) != skip }
 
@@ -233,16 +234,37 @@ func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
 		return bases[n:]
 	case n > 0 && bases[0] <= history[0].Start:
 		return bases
-	case !l.clean && l.config.Load().hasRetention():
-		return bases // Highwater 0c244578 and a full disk leave the history longer until the stop
+	case !l.dir.shortHistories && l.config.Load().Delete:
+		return bases
 	case l.startOffset >= history[0].Start && l.startOffset > 0: // it may lie inside a batch
 		return append([]kafka.Offset{max(l.startOffset-maxBatchOffsets, 0)}, bases...)
 	}
 	return append([]kafka.Offset{history[0].Start}, bases...)
 }
 
-func (c *Config) hasRetention() bool {
-	return c.Delete && (c.RetentionTime >= 0 || c.RetentionBytes >= 0)
+// HistoriesFile is an empty file in a log directory. It exists while the process shortens each
+// leader epoch history before it deletes segments. Highwater 0c244578 does that only when it stops,
+// so a long history proves nothing after its crash.
+const HistoriesFile = ".highwater-short-histories"
+
+// promiseShortHistories creates HistoriesFile. Without it, the next start only has less evidence.
+func (d *Dir) promiseShortHistories() {
+	if d.Err() == nil && !d.longHistory.Load() {
+		if f, err := d.o.FS.Create(d.path + "/" + HistoriesFile); err == nil {
+			_ = f.Close() // it is empty
+		}
+	}
+}
+
+// shortenHistory writes the leader epoch history after the log start has moved. A full disk must
+// not keep segments from being deleted, so it only ends the promise of HistoriesFile.
+func (l *Log) shortenHistory() error {
+	err := l.writeEpochs(l.path, l.EndOffset())
+	if !vfs.NoSpace(err) {
+		return err
+	}
+	l.dir.longHistory.Store(true)
+	return errors.Join(unlessNotExist(l.fs.Remove(l.dir.path+"/"+HistoriesFile)), l.fs.SyncDir(l.dir.path))
 }
 
 // addAbsent makes an absent segment at base, unless the log doesn't lack that offset, or an absent

@@ -97,9 +97,19 @@ func (s *Slice) Release() {
 // Reads don't wait for appends. The data they return was complete before the call because bytes
 // below the high watermark never change.
 func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	return l.readCurrent(offset, maxBytes, minOneBatch, end, l.skipMissing.Load())
+}
+
+// ReadToCopy is Read for another replica. It never skips missing segments, because that replica
+// would take the gap for one that belongs there.
+func (l *Log) ReadToCopy(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+	return l.readCurrent(offset, maxBytes, minOneBatch, end, false)
+}
+
+func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
 	for {
 		v := l.view.Load()
-		s, err := l.read(v, offset, maxBytes, minOneBatch, end)
+		s, err := l.read(v, offset, maxBytes, minOneBatch, end, skipMissing)
 		if err != nil && isNotExist(err) && l.view.Load() != v {
 			continue // retention removed the segment in the meantime
 		}
@@ -111,7 +121,7 @@ func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafk
 	}
 }
 
-func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
+func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
 	if start := l.start.Load(); offset < start {
 		return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments starting from offset: %d.", offset, l.partition, start)
 	}
@@ -130,7 +140,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if seg.base >= end {
 			break
 		}
-		if size == 0 && (seg.damages() == nil || seg.absent() && l.skipMissing.Load()) {
+		if size == 0 && (seg.damages() == nil || seg.absent() && skipMissing) {
 			continue
 		}
 		f, err := seg.log.use()

@@ -132,7 +132,12 @@ func (l *opening) open() error {
 	l.epochs.truncateEnd(end)
 	start := max(l.startOffset, l.segments[0].base)
 	l.start.Store(start)
-	l.epochs.truncateStart(start)
+	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].base
+	if l.epochs.truncateStart(start); longer && l.isReplica() {
+		if err := l.shortenHistory(); err != nil {
+			return err
+		}
+	}
 	l.hw.Store(max(start, min(l.highWatermark, end)))
 	if len(l.Damage()) > 0 {
 		l.dir.trouble(l.Log)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // DeletedSegment describes a deleted segment and the reason for its deletion.
@@ -34,11 +33,9 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if len(old) == 0 {
 		return nil, err
 	}
-	// With a longer history, the next start would take these segments for missing. But a full disk
-	// must not keep them.
 	var removals []removal
-	rerr := l.writeEpochs(l.path, l.EndOffset())
-	if rerr == nil || vfs.NoSpace(rerr) {
+	rerr := l.shortenHistory() // or the next start would take these segments for missing
+	if rerr == nil {
 		removals, rerr = l.renameSegments(old, now, false)
 	}
 	l.mu.Lock()
