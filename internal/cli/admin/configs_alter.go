@@ -90,7 +90,7 @@ var resourceTypes = map[string]kmsg.ConfigResourceType{
 // resourceNode returns the id of the broker to query about a resource. Only the broker itself knows
 // its own configuration; for other resources, any broker will do (-1).
 func (t *configsTool) resourceNode(kind, name string) int32 {
-	if kind != entityBrokers && kind != entityBrokerLoggers || name == "" || t.admin.OnControllers && kind == entityBrokers {
+	if kind != entityBrokers && kind != entityBrokerLoggers || name == "" {
 		return -1
 	}
 	id, err := strconv.ParseInt(name, 10, 32)
@@ -121,7 +121,8 @@ func (t *configsTool) alterResource(kind, name string, add []client.Property, de
 	const call = "incrementalAlterConfigs"
 	var r kmsg.Response
 	var err error
-	if node := t.resourceNode(kind, name); node >= 0 {
+	// Among controllers, only the active one can store a change.
+	if node := t.resourceNode(kind, name); node >= 0 && (!t.admin.OnControllers || kind != entityBrokers) {
 		r, err = t.admin.Broker(call, node, alterTimeout, req)
 	} else {
 		r, err = t.admin.Controller(call, req)
