@@ -55,7 +55,7 @@ var rotMutants = []mutant.Mutant{
 		{"partition/scrub/checker.go", `age >= 0 && age < c.o.Interval {`, `!p.Began.IsZero() { return time.Hour } else if false {`},
 	}},
 	{Name: "AskOnlyOneReplica", Rule: "a repair asks all other replicas", Edits: []mutant.Edit{
-		{"partition/scrub/fetch.go", `if id != o.ID && !slices.Contains(r.Others, id) {`, `if id != o.ID && r.Others == nil {`},
+		{"partition/scrub/fetch.go", `&& !slices.Contains(r.Others, id) {`, `&& r.Others == nil {`},
 	}},
 	{Name: "SkipWithoutOperator", Rule: "a range is only dropped if it is lost, and on request", Edits: []mutant.Edit{
 		{"partition/repair/plan.go", `Plan{Verdict: Wait, Holders: held.holders, Why: err, Start: r.commonStart(d)}`, `Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
