@@ -3,9 +3,10 @@
 // itself.
 //
 // A Node is a formatted combined node on 127.0.0.1 with its own directory. Start, Stop and Kill may
-// be called repeatedly. Tools is a warm JVM that runs Kafka's own tools and our single-file Java
-// clients. The script install in this directory downloads Kafka's jars from the Maven registry into
-// the user's cache directory. The scripts kafka and cluster provide the same functions on the
+// be called repeatedly. A Cluster starts, stops and freezes several nodes of a test together, and
+// waits for their metadata. Tools is a warm JVM that runs Kafka's own tools and our single-file
+// Java clients. The script install in this directory downloads Kafka's jars from the Maven registry
+// into the user's cache directory. The scripts kafka and cluster provide the same functions on the
 // command line.
 //
 // Start reading at Node in peer.go. The package's goroutines only wait for processes, and end with

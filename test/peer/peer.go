@@ -101,14 +101,7 @@ func New(t testing.TB, o Options) Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := n.Kill(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			t.Logf("%s node %d printed:\n%s", n.Software(), n.ID(), tail(n.Output(), 4000))
-		}
-	})
+	Adopt(t, n)
 	return n
 }
 

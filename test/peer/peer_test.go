@@ -31,6 +31,8 @@ func TestKafka(t *testing.T) {
 	if r := tools.Must(t, "topics", "", "--bootstrap-server", n.Addr(), "--list"); strings.TrimSpace(r.Stdout) != "life" {
 		t.Fatalf("list topics after a restart: %+v", r)
 	}
+	createThrough(t, n, "settled")
+	settlesOn(t, ClusterOf(t, n), "settled")
 	if r := tools.Must(t, "topics", "", "--nonsense"); r.Exit != 1 || !strings.Contains(r.Stderr, "nonsense") {
 		t.Fatalf("a wrong option: %+v", r)
 	}

@@ -1,0 +1,155 @@
+package peer
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// Cluster is a set of nodes in a test. Its methods end the test if they fail. Those that take nodes
+// act on all of them at the same time, because a node may need the others for its quorum. Without
+// arguments, they act on the whole cluster.
+type Cluster struct {
+	Nodes []Node
+
+	t           testing.TB
+	mu          sync.Mutex
+	unreachable map[int]bool // by node ID; guarded by mu
+}
+
+// NewCluster formats nodes as CreateCluster does, and adopts them. It doesn't start them.
+func NewCluster(t testing.TB, n int, o Options) *Cluster {
+	t.Helper()
+	if o.Home == "" {
+		o.Home = t.TempDir()
+	}
+	nodes, err := CreateCluster(n, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Adopt(t, nodes...)
+}
+
+// Adopt returns a cluster of nodes that are killed at the end of the test. If the test has failed,
+// the end of their output is logged.
+func Adopt(t testing.TB, nodes ...Node) *Cluster {
+	t.Cleanup(func() {
+		for _, n := range nodes {
+			if err := n.Kill(); err != nil {
+				t.Error(err)
+			}
+			if t.Failed() {
+				t.Logf("%s node %d at %s printed:\n%s", n.Software(), n.ID(), n.Addr(), tail(n.Output(), 4000))
+			}
+		}
+	})
+	return ClusterOf(t, nodes...)
+}
+
+// ClusterOf returns a cluster of nodes that something else kills at the end of the test.
+func ClusterOf(t testing.TB, nodes ...Node) *Cluster {
+	return &Cluster{Nodes: nodes, t: t, unreachable: map[int]bool{}}
+}
+
+// Addrs returns the address of each node's listener PLAINTEXT.
+func (c *Cluster) Addrs() (addrs []string) {
+	for _, n := range c.Nodes {
+		addrs = append(addrs, n.Addr())
+	}
+	return addrs
+}
+
+// Each calls do for each node, and waits for all calls.
+func (c *Cluster) Each(do func(Node) error, nodes ...Node) {
+	c.t.Helper()
+	if len(nodes) == 0 {
+		nodes = c.Nodes
+	}
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() { errs[i] = do(n) })
+	}
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// Start starts nodes, and waits until they respond.
+func (c *Cluster) Start(nodes ...Node) {
+	c.t.Helper()
+	c.Each(func(n Node) error { _, err := n.Start(); return err }, nodes...)
+}
+
+// Stop stops nodes with SIGTERM.
+func (c *Cluster) Stop(nodes ...Node) {
+	c.t.Helper()
+	c.Each(Node.Stop, nodes...)
+}
+
+// Kill ends nodes with SIGKILL.
+func (c *Cluster) Kill(nodes ...Node) {
+	c.t.Helper()
+	c.Each(Node.Kill, nodes...)
+}
+
+// Freeze sends SIGSTOP to nodes, and waits until all of their threads stand still. They count as
+// unreachable from then on.
+func (c *Cluster) Freeze(nodes ...Node) {
+	c.t.Helper()
+	c.Each(func(n Node) error {
+		c.SetReachable(n, false)
+		pid, err := signal(n, syscall.SIGSTOP)
+		if err != nil {
+			return err
+		}
+		for {
+			if _, err := syscall.Wait4(pid, nil, syscall.WUNTRACED, nil); !errors.Is(err, syscall.EINTR) {
+				return err
+			}
+		}
+	}, nodes...)
+}
+
+// Thaw lets frozen nodes go on.
+func (c *Cluster) Thaw(nodes ...Node) {
+	c.t.Helper()
+	c.Each(func(n Node) error {
+		_, err := signal(n, syscall.SIGCONT)
+		c.SetReachable(n, true)
+		return err
+	}, nodes...)
+}
+
+func signal(n Node, s syscall.Signal) (pid int, err error) {
+	if pid = n.PID(); pid == 0 { // the signal would go to the test's own process group
+		return 0, fmt.Errorf("%s node %d has exited", n.Software(), n.ID())
+	}
+	return pid, syscall.Kill(pid, s)
+}
+
+// SetReachable records whether a node can take part, for example after a test has cut its network.
+func (c *Cluster) SetReachable(n Node, reachable bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unreachable[n.ID()] = !reachable
+}
+
+// IsLive reports whether a node runs and is reachable.
+func (c *Cluster) IsLive(n Node) bool {
+	if n.PID() == 0 {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.unreachable[n.ID()]
+}
+
+// Live returns the nodes that run and are reachable.
+func (c *Cluster) Live() []Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return !c.IsLive(n) })
+}
