@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -149,16 +149,14 @@ func background(t *testing.T, argv []string, addr string) (stop func() string) {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- c.Wait() }()
-	for begin := time.Now(); !peer.Answers(addr); pause(10 * time.Millisecond) {
+	wait.Until(t, "the node to serve", func() bool {
 		select {
 		case err := <-ended:
 			t.Fatalf("the node ended: %v\n%s", err, out.String())
 		default:
 		}
-		if time.Since(begin) > time.Minute {
-			t.Fatal("the node does not serve")
-		}
-	}
+		return peer.Answers(addr)
+	})
 	return func() string {
 		if err := c.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Error(err)

@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -68,7 +69,7 @@ func (l *ledger) change(rng *rand.Rand, q kmsg.Request, version int16, after map
 	var a kmsg.Response
 	var err error
 	for range 100 { // more than enough, unless all nodes are down
-		a, err = call(l.c.nodes[rng.IntN(len(l.c.nodes))].Addr(), q, version)
+		a, err = call(l.c.Nodes[rng.IntN(len(l.c.Nodes))].Addr(), q, version)
 		var refused *net.OpError
 		if !errors.As(err, &refused) || refused.Op != "dial" {
 			break
@@ -368,7 +369,7 @@ func states(addr string, led bool) (map[string]string, error) {
 // have the directory of its partition, and no other partitions may have one.
 func (l *ledger) faults() (out []string) {
 	var first map[string]string
-	for _, n := range l.c.nodes {
+	for _, n := range l.c.Nodes {
 		now, err := states(n.Addr(), true)
 		if err != nil {
 			return []string{fmt.Sprintf("node %d: %v", n.ID(), err)}
@@ -403,14 +404,14 @@ func (l *ledger) faults() (out []string) {
 func (l *ledger) missingDirs() (out []string) {
 	all := kmsg.NewPtrMetadataRequest()
 	all.Topics = nil
-	a, err := call(l.c.nodes[0].Addr(), all, 12)
+	a, err := call(l.c.Nodes[0].Addr(), all, 12)
 	if err != nil {
 		return []string{err.Error()}
 	}
 	for _, t := range a.(*kmsg.MetadataResponse).Topics {
 		for _, p := range t.Partitions {
 			for _, id := range p.Replicas {
-				dir := filepath.Join(l.c.nodes[id-1].Data(), fmt.Sprintf("%s-%d", *t.Topic, p.Partition))
+				dir := filepath.Join(l.c.Nodes[id-1].Data(), fmt.Sprintf("%s-%d", *t.Topic, p.Partition))
 				if _, err := os.Stat(dir); err != nil {
 					out = append(out, err.Error())
 				}
@@ -423,15 +424,14 @@ func (l *ledger) missingDirs() (out []string) {
 // verify waits until there are no faults. Reassignments may need some time.
 func (l *ledger) verify(when string) {
 	l.c.t.Helper()
-	for begin := time.Now(); ; pause(50 * time.Millisecond) {
-		faults := l.faults()
-		if len(faults) == 0 {
-			return
+	err := wait.Poll(func() error {
+		if faults := l.faults(); len(faults) > 0 {
+			return fmt.Errorf("%d faults:\n%s", len(faults), strings.Join(faults[:min(len(faults), 10)], "\n"))
 		}
-		if time.Since(begin) > time.Minute {
-			l.c.t.Errorf("%s: %d faults:\n%s", when, len(faults), strings.Join(faults[:min(len(faults), 10)], "\n"))
-			return
-		}
+		return nil
+	})
+	if err != nil {
+		l.c.t.Errorf("%s: %v", when, err)
 	}
 }
 
@@ -443,8 +443,8 @@ func TestAdminKill(t *testing.T) {
 	rounds := cmp.Or(*adminKills, 12)
 	c := newCluster(t)
 	l := newLedger(c)
-	createReplicated(t, c.nodes[0].Addr(), topic, 1, 3)
-	c.await(3, 20*time.Second) // all brokers are registered
+	createReplicated(t, c.Nodes[0].Addr(), topic, 1, 3)
+	c.await(3) // all brokers are registered
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	for worker := range 8 {
@@ -470,12 +470,8 @@ func TestAdminKill(t *testing.T) {
 		})
 	}
 	progress := func(when string) time.Duration {
-		begin := time.Now()
-		for before := l.acked.Load(); l.acked.Load() < before+20; pause(time.Millisecond) {
-			if time.Since(begin) > time.Minute {
-				t.Fatalf("%s: %d changes were acknowledged within a minute", when, l.acked.Load()-before)
-			}
-		}
+		begin, want := time.Now(), l.acked.Load()+20
+		wait.Until(t, "20 changes "+when, func() bool { return l.acked.Load() >= want })
 		return time.Since(begin)
 	}
 	progress("after the start")
@@ -483,12 +479,12 @@ func TestAdminKill(t *testing.T) {
 	kills, active := 0, 0
 	for kills < rounds {
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
-		victims := []peer.Node{c.nodes[rng.IntN(3)]}
+		victims := []peer.Node{c.Nodes[rng.IntN(3)]}
 		leader := c.activeController()
 		if leader != nil && rng.IntN(2) == 0 {
 			victims[0] = leader
 		}
-		if other := c.nodes[rng.IntN(3)]; rng.IntN(4) == 0 && other != victims[0] {
+		if other := c.Nodes[rng.IntN(3)]; rng.IntN(4) == 0 && other != victims[0] {
 			victims = append(victims, other) // without a majority, all changes in progress fail
 		}
 		for _, v := range victims {
@@ -522,11 +518,11 @@ func TestAdminKill(t *testing.T) {
 	t.Logf("%d kills, %d of the active controller; %d changes of %d objects acknowledged; %d objects whose last change got an error: %v; next 20 changes after a start: %s",
 		kills, active, l.acked.Load(), len(l.may), unknown, l.errs, spread(resumed))
 	l.verify("after the last kill")
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if err := n.Kill(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.startAll()
+	c.Start()
 	l.verify("after all nodes were killed")
 }

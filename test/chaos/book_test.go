@@ -21,14 +21,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
 var (
 	brokerFlag = flag.String("broker", "highwater", "who is tried: highwater or kafka")
 	seed       = flag.Uint64("seed", 1, "for the moments of the kills; 0: a new one")
-	serveIn    = flag.Duration("serve", 0, "how soon a started node must acknowledge a record; 0: 8s, Kafka 60s")
+	serveIn    = flag.Duration("serve", 0, "how soon a started node must acknowledge a record; 0: no limit")
+	timed      = flag.Bool("timed", false, "fail if a stop, a refusal or a recovery takes longer than its goal; needs a quiet machine")
 )
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if peer.Software(*brokerFlag) == peer.Kafka {
+		wait.Patience = 5 * time.Minute // three JVMs share the machine with the clients
+	}
+	m.Run()
+}
 
 const (
 	topic      = "chaos"
@@ -285,20 +295,9 @@ func createReplicated(t *testing.T, addr, name string, n int32, replicas int16, 
 	}
 }
 
-// acknowledges writes one record to the topic probe and retries until the node acknowledges it or
-// the deadline has passed.
-func acknowledges(addr string, deadline time.Time) error {
-	var err error
-	for time.Now().Before(deadline) {
-		if _, err = produce(addr, "probe", 0, acksAll); err == nil {
-			return nil
-		}
-		pause(2 * time.Millisecond)
-	}
-	if err == nil {
-		err = errors.New("no time left")
-	}
-	return err
+// acknowledges writes one record to the topic probe, and retries until the node acknowledges it.
+func acknowledges(addr string) error {
+	return wait.Poll(func() error { _, err := produce(addr, "probe", 0, acksAll); return err })
 }
 
 // probe returns a batch with one record.
@@ -326,8 +325,9 @@ func ends(t *testing.T, topic string, addrs ...string) []int64 {
 		qt.Partitions = append(qt.Partitions, x)
 	}
 	q.Topics = append(q.Topics, qt)
-	for end := time.Now().Add(20 * time.Second); ; pause(5 * time.Millisecond) {
-		out := slices.Repeat([]int64{-1}, partitions)
+	var out []int64
+	wait.For(t, "the log ends of "+topic, func() error {
+		out = slices.Repeat([]int64{-1}, partitions)
 		var err error
 		for _, addr := range addrs {
 			a, failed := call(addr, q, 4)
@@ -341,13 +341,12 @@ func ends(t *testing.T, topic string, addrs ...string) []int64 {
 				}
 			}
 		}
-		if !slices.Contains(out, -1) {
-			return out
+		if slices.Contains(out, -1) {
+			return errors.Join(fmt.Errorf("they are %v", out), err)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("log ends %v: %v", out, err)
-		}
-	}
+		return nil
+	})
+	return out
 }
 
 func crc(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }

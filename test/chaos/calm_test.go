@@ -39,9 +39,9 @@ func TestCalm(t *testing.T) {
 	m := layout{members: append(ourMembers(3, both), ourMembers(1, broker)...), places: places(4), properties: strings.Fields(*calmProperties)}.startServing(t)
 	m.topics = []string{"idle", "acks-all", "acks-one"}
 	for _, name := range m.topics {
-		createReplicated(t, m.nodes[0].Addr(), name, partitions, 3, "min.insync.replicas=2")
+		createReplicated(t, m.Nodes[0].Addr(), name, partitions, 3, "min.insync.replicas=2")
 	}
-	m.await(3, time.Minute)
+	m.await(3)
 	firstEpoch := m.state().LeaderEpoch
 
 	ctx, cancel := context.WithTimeout(t.Context(), *calmFor)
@@ -60,19 +60,19 @@ func TestCalm(t *testing.T) {
 	var pauses []time.Duration
 	for begin := time.Now(); ctx.Err() == nil; pause(time.Duration(200+rng.IntN(1800)) * time.Millisecond) {
 		quiet.Store(time.Since(begin)/(10*time.Second)%3 == 1)
-		n := m.nodes[rng.IntN(len(m.nodes))]
+		n := m.Nodes[rng.IntN(len(m.Nodes))]
 		frozen := time.Now()
-		m.freeze(n)
+		m.Freeze(n)
 		pause(time.Duration(min(rng.IntN(600), 500))*time.Millisecond - time.Since(frozen))
-		m.thaw(n)
+		m.Thaw(n)
 		pauses = append(pauses, time.Since(frozen))
 	}
 	wg.Wait()
 	m.must(filter(""))
-	m.await(3, time.Minute)
+	m.await(3)
 
 	verdicts := 0
-	for _, n := range m.nodes {
+	for _, n := range m.Nodes {
 		for line := range strings.Lines(n.Output()) {
 			if strings.Contains(line, "highwater.liveness") {
 				verdicts++
@@ -109,7 +109,7 @@ func spin(ctx context.Context, t *testing.T) {
 // trickle writes up to 100 records a second to each partition of a topic until ctx ends, except
 // while quiet is set.
 func (c *cluster) trickle(ctx context.Context, quiet *atomic.Bool, name string, opts ...kgo.Opt) {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(c.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))...)
 	if err != nil {
 		c.t.Error(err)
 		return

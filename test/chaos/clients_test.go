@@ -23,16 +23,16 @@ func TestClients(t *testing.T) {
 	var took, caughtUp []time.Duration
 	for round := range rounds {
 		pause(time.Duration(rng.IntN(500)) * time.Millisecond)
-		node := c.nodes[rng.IntN(3)]
+		node := c.Nodes[rng.IntN(3)]
 		if err := node.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		took = append(took, l.progress("after a kill", time.Minute))
+		took = append(took, l.progress("after a kill"))
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
 		if _, err := node.Start(); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
-		caughtUp = append(caughtUp, c.await(3, 30*time.Second))
+		caughtUp = append(caughtUp, c.await(3))
 	}
 	t.Logf("%d kills; until every client wrote to every partition again: %s; back in sync: %s", rounds, spread(took), spread(caughtUp))
 	l.finish()

@@ -5,13 +5,14 @@ package chaos
 import (
 	"context"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/test/peer"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 var clusterRounds = flag.Int("cluster-rounds", 0, "how often a node of three is killed; 0: 12 times")
@@ -32,8 +33,8 @@ func TestClusterKill(t *testing.T) {
 	t.Logf("seed %d, %d rounds", s, n)
 	rng := rand.New(rand.NewPCG(s, 0))
 	c := newCluster(t, "min.insync.replicas=2")
-	createReplicated(t, c.nodes[0].Addr(), topic, partitions, 3, "segment.bytes=1048576")
-	c.await(3, 20*time.Second)
+	createReplicated(t, c.Nodes[0].Addr(), topic, partitions, 3, "segment.bytes=1048576")
+	c.await(3)
 
 	b := newBook(topic)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -41,37 +42,32 @@ func TestClusterKill(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range int32(steady) {
 		wg.Go(func() {
-			if err := b.producer(ctx, c.addrs(), i, impatient()...); err != nil {
+			if err := b.producer(ctx, c.Addrs(), i, impatient()...); err != nil {
 				b.fail(err)
 			}
 		})
 	}
 	var took, caughtUp []time.Duration
 	for round := range n {
-		for before, end := b.acked.Load(), time.Now().Add(30*time.Second); b.acked.Load() < before+int64(100+rng.IntN(1000)); pause(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("round %d: %d records acknowledged in 30 s", round, b.acked.Load()-before)
-			}
-		}
+		want := b.acked.Load() + int64(100+rng.IntN(1000))
+		wait.Until(t, fmt.Sprint("acknowledgements in round ", round), func() bool { return b.acked.Load() >= want })
 		node, led := c.leader(rng)
 		if err := node.Kill(); err != nil {
 			t.Fatal(err)
 		}
 		killed := time.Now()
-		for end := killed.Add(30 * time.Second); ; pause(5 * time.Millisecond) {
-			if d, ok := b.failover(killed, led); ok {
+		wait.Until(t, fmt.Sprintf("an acknowledgement in round %d, after node %d was killed", round, node.ID()), func() bool {
+			d, ok := b.failover(killed, led)
+			if ok {
 				took = append(took, d)
-				break
 			}
-			if time.Now().After(end) {
-				t.Fatalf("round %d: nothing was acknowledged for 30 s after node %d was killed", round, node.ID())
-			}
-		}
+			return ok
+		})
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
 		if _, err := node.Start(); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
-		caughtUp = append(caughtUp, c.await(3, 30*time.Second))
+		caughtUp = append(caughtUp, c.await(3))
 	}
 	cancel()
 	done := make(chan struct{})
@@ -86,7 +82,7 @@ func TestClusterKill(t *testing.T) {
 	slices.Sort(caughtUp)
 	t.Logf("%d records acknowledged; the next write after a kill: median %v, worst %v; back in sync: median %v, worst %v", len(b.acks),
 		took[len(took)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond), caughtUp[len(caughtUp)/2].Round(time.Millisecond), caughtUp[len(caughtUp)-1].Round(time.Millisecond))
-	b.verify(t, c.addrs()...)
-	c.each(peer.Node.Stop)
+	b.verify(t, c.Addrs()...)
+	c.Stop()
 	c.compare()
 }

@@ -4,7 +4,6 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -12,21 +11,20 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
 // cluster is three nodes, each of which is both a broker and a controller.
 type cluster struct {
+	*peer.Cluster
 	t      *testing.T
-	nodes  []peer.Node
 	topics []string
-	paused map[int]bool // IDs of the nodes that are frozen or count as unreachable
 }
 
 func newCluster(t *testing.T, properties ...string) *cluster {
@@ -41,100 +39,19 @@ func newClusterAt(t *testing.T, places []peer.Place, properties ...string) *clus
 
 func newClusterIn(t *testing.T, home string, places []peer.Place, properties ...string) *cluster {
 	t.Helper()
-	nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Software(*brokerFlag), Home: home, Properties: properties, Places: places})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cluster{t: t, nodes: nodes, topics: []string{topic}, paused: map[int]bool{}}
-	t.Cleanup(func() {
-		for _, n := range nodes {
-			if err := n.Kill(); err != nil {
-				t.Error(err)
-			}
-			if t.Failed() {
-				t.Logf("node %d printed:\n%s", n.ID(), last(n.Output(), 4000))
-			}
-		}
-	})
-	c.startAll()
+	o := peer.Options{Software: peer.Software(*brokerFlag), Home: home, Properties: properties, Places: places}
+	c := &cluster{Cluster: peer.NewCluster(t, 3, o), t: t, topics: []string{topic}}
+	c.Start()
 	return c
 }
 
 func last(s string, n int) string { return s[max(len(s)-n, 0):] }
-
-func (c *cluster) startAll() { c.each(func(n peer.Node) error { _, err := n.Start(); return err }) }
-
-func (c *cluster) each(do func(peer.Node) error) {
-	c.t.Helper()
-	errs := make([]error, len(c.nodes))
-	var wg sync.WaitGroup
-	for i, n := range c.nodes {
-		wg.Go(func() { errs[i] = do(n) })
-	}
-	wg.Wait()
-	for i, err := range errs {
-		if err != nil {
-			c.t.Fatalf("node %d: %v", c.nodes[i].ID(), err)
-		}
-	}
-}
 
 func (c *cluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-}
-
-// until waits for a condition, which may take long on a machine with many JVMs.
-func (c *cluster) until(what string, ok func() bool) {
-	c.t.Helper()
-	for end := time.Now().Add(3 * time.Minute); !ok(); pause(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			c.t.Fatalf("waited in vain for %s", what)
-		}
-	}
-}
-
-// freeze sends SIGSTOP to nodes, and waits until all of their threads stand still.
-func (c *cluster) freeze(nodes ...peer.Node) {
-	c.t.Helper()
-	for _, n := range nodes {
-		c.signal(n, syscall.SIGSTOP)
-		c.paused[n.ID()] = true
-	}
-	for _, n := range nodes {
-		err := error(syscall.EINTR)
-		for errors.Is(err, syscall.EINTR) {
-			_, err = syscall.Wait4(n.PID(), nil, syscall.WUNTRACED, nil)
-		}
-		c.must(err)
-	}
-}
-
-// thaw lets frozen nodes go on.
-func (c *cluster) thaw(nodes ...peer.Node) {
-	c.t.Helper()
-	for _, n := range nodes {
-		c.signal(n, syscall.SIGCONT)
-		delete(c.paused, n.ID())
-	}
-}
-
-func (c *cluster) signal(n peer.Node, s syscall.Signal) {
-	c.t.Helper()
-	pid := n.PID()
-	if pid == 0 { // the signal would go to the test's own process group
-		c.t.Fatalf("node %d has exited", n.ID())
-	}
-	c.must(syscall.Kill(pid, s))
-}
-
-func (c *cluster) addrs() (out []string) {
-	for _, n := range c.nodes {
-		out = append(out, n.Addr())
-	}
-	return out
 }
 
 // view requests the topics' metadata from one node.
@@ -150,14 +67,9 @@ func (c *cluster) view(n peer.Node) (*kmsg.MetadataResponse, error) {
 	return a.(*kmsg.MetadataResponse), nil
 }
 
-// serving returns the nodes that are running and not paused.
-func (c *cluster) serving() []peer.Node {
-	return slices.DeleteFunc(slices.Clone(c.nodes), func(n peer.Node) bool { return n.PID() == 0 || c.paused[n.ID()] })
-}
-
 // describe requests the topics' metadata from any node.
 func (c *cluster) describe() (m *kmsg.MetadataResponse, err error) {
-	for _, n := range c.serving() {
+	for _, n := range c.Live() {
 		if m, err = c.view(n); err == nil {
 			return m, nil
 		}
@@ -167,46 +79,37 @@ func (c *cluster) describe() (m *kmsg.MetadataResponse, err error) {
 
 // await waits until every partition has the given number of in-sync replicas, and all nodes agree
 // on this and on the partition's leader.
-func (c *cluster) await(isr int, limit time.Duration) time.Duration {
+func (c *cluster) await(isr int) time.Duration {
 	c.t.Helper()
-	begin := time.Now()
-	for ; ; pause(5 * time.Millisecond) {
-		problem := c.disagreement(isr)
-		if problem == "" {
-			return time.Since(begin)
-		}
-		if time.Since(begin) > limit {
-			c.t.Fatalf("no %d replicas in sync after %v: %s", isr, limit, problem)
-		}
-	}
+	return wait.For(c.t, fmt.Sprint(isr, " replicas in sync"), func() error { return c.disagreement(isr) })
 }
 
-func (c *cluster) disagreement(isr int) string {
+func (c *cluster) disagreement(isr int) error {
 	leaders := map[string][2]int32{}
-	for _, n := range c.serving() {
+	for _, n := range c.Live() {
 		m, err := c.view(n)
 		if err != nil {
-			return fmt.Sprintf("node %d: %v", n.ID(), err)
+			return fmt.Errorf("node %d: %w", n.ID(), err)
 		}
 		for _, t := range m.Topics {
 			if t.ErrorCode != 0 || len(t.Partitions) == 0 {
-				return fmt.Sprintf("node %d doesn't know %s: error code %d", n.ID(), *t.Topic, t.ErrorCode)
+				return fmt.Errorf("node %d doesn't know %s: error code %d", n.ID(), *t.Topic, t.ErrorCode)
 			}
 			for _, p := range t.Partitions {
 				name, leader := fmt.Sprintf("%s-%d", *t.Topic, p.Partition), [2]int32{p.Leader, p.LeaderEpoch}
 				if before, ok := leaders[name]; len(p.ISR) != isr || p.Leader < 0 || ok && before != leader {
-					return fmt.Sprintf("node %d says that %s has leader %d in epoch %d and ISR %v", n.ID(), name, p.Leader, p.LeaderEpoch, p.ISR)
+					return fmt.Errorf("node %d says that %s has leader %d in epoch %d and ISR %v", n.ID(), name, p.Leader, p.LeaderEpoch, p.ISR)
 				}
 				leaders[name] = leader
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
 // activeController returns the leader of the metadata quorum, or nil if there is none.
 func (c *cluster) activeController() peer.Node {
-	for _, n := range c.serving() {
+	for _, n := range c.Live() {
 		q := kmsg.NewPtrDescribeQuorumRequest()
 		q.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 		a, err := call(n.Controller(), q, 1)
@@ -214,7 +117,7 @@ func (c *cluster) activeController() peer.Node {
 			continue
 		}
 		if r := a.(*kmsg.DescribeQuorumResponse); r.ErrorCode == 0 && r.Topics[0].Partitions[0].ErrorCode == 0 {
-			return c.nodes[r.Topics[0].Partitions[0].LeaderID-1]
+			return c.Nodes[r.Topics[0].Partitions[0].LeaderID-1]
 		}
 	}
 	return nil
@@ -236,24 +139,24 @@ func (c *cluster) load(kinds []kind, configs ...string) *load {
 	c.topics = nil
 	for _, k := range kinds {
 		b := newBook(topic + "-" + k.name)
-		createReplicated(c.t, c.nodes[0].Addr(), b.topic, partitions, 3, configs...)
+		createReplicated(c.t, c.Nodes[0].Addr(), b.topic, partitions, 3, configs...)
 		c.topics, l.books = append(c.topics, b.topic), append(l.books, b)
 	}
-	c.await(3, 30*time.Second)
+	c.await(3)
 	for i, k := range kinds {
 		l.wait.Go(func() {
-			if err := k.load(ctx, l.books[i], c.addrs()); err != nil {
+			if err := k.load(ctx, l.books[i], c.Addrs()); err != nil {
 				l.books[i].fail(err)
 			}
 		})
 	}
-	l.progress("at first", time.Minute)
+	l.progress("at first")
 	return l
 }
 
 // progress waits until each client has received one more acknowledgement in each partition and
-// returns how long that took.
-func (l *load) progress(when string, limit time.Duration) time.Duration {
+// returns how long that took, to the millisecond.
+func (l *load) progress(when string) time.Duration {
 	l.c.t.Helper()
 	begin := time.Now()
 	for _, b := range l.books {
@@ -263,9 +166,9 @@ func (l *load) progress(when string, limit time.Duration) time.Duration {
 		}
 		for p := range before {
 			for ; b.counts[p].Load() == before[p]; pause(time.Millisecond) {
-				if time.Since(begin) > limit {
+				if time.Since(begin) > wait.Patience {
 					b.report(l.c.t)
-					l.c.t.Fatalf("%s: nothing was acknowledged in %s-%d for %v", when, b.topic, p, limit)
+					l.c.t.Fatalf("%s: nothing was acknowledged in %s-%d for %v", when, b.topic, p, wait.Patience)
 				}
 			}
 		}
@@ -277,7 +180,7 @@ func (l *load) progress(when string, limit time.Duration) time.Duration {
 func (l *load) finish() {
 	l.c.t.Helper()
 	l.end()
-	l.c.each(peer.Node.Stop)
+	l.c.Stop()
 	l.c.compare()
 }
 
@@ -295,8 +198,17 @@ func (l *load) end() {
 	}
 	for _, b := range l.books {
 		b.report(t)
-		b.verify(t, l.c.addrs()...)
+		b.verify(t, l.c.Addrs()...)
 		t.Logf("%s: %d records acknowledged, %d read meanwhile, slowest acknowledgement %v", b.topic, len(b.acks), len(b.reads), b.slowest.Round(time.Millisecond))
+	}
+}
+
+// checkGoal fails the test if something took too long, but only with -timed. On a busy machine,
+// a duration says nothing about the node.
+func checkGoal(t *testing.T, what string, took, goal time.Duration) {
+	t.Helper()
+	if *timed && took > goal {
+		t.Errorf("%s took %v, and the goal is %v", what, took, goal)
 	}
 }
 
@@ -323,7 +235,7 @@ func (c *cluster) leader(rng *rand.Rand) (peer.Node, []int32) {
 			led = append(led, p.Partition)
 		}
 	}
-	return c.nodes[id-1], led
+	return c.Nodes[id-1], led
 }
 
 // failover returns the time from a kill to the first acknowledgement by a new leader. It counts
@@ -351,7 +263,7 @@ func (c *cluster) compare() {
 	for _, name := range c.topics {
 		for p := range partitions {
 			var first []byte
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				files, err := filepath.Glob(filepath.Join(n.Data(), fmt.Sprintf("%s-%d", name, p), "*.log"))
 				if err != nil || len(files) == 0 {
 					c.t.Fatalf("node %d, %s-%d: %v %v", n.ID(), name, p, files, err)

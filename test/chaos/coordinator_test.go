@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -26,7 +27,7 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 	// ask uses a new client each time because an old one may be waiting for the killed node.
 	ask := func(do func(*kadm.Client)) {
 		var alive []string
-		for _, n := range c.serving() {
+		for _, n := range c.Live() {
 			alive = append(alive, n.Addr())
 		}
 		client, err := kgo.NewClient(kgo.SeedBrokers(alive...))
@@ -39,7 +40,7 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 
 	// Find a group with a coordinator that is not the leader of the topic.
 	group, coordinator := "", int32(0)
-	for i := 0; coordinator == 0 || coordinator == int32(c.nodes[0].ID()); i++ {
+	for i := 0; coordinator == 0 || coordinator == int32(c.Nodes[0].ID()); i++ {
 		group = fmt.Sprint("group-", i)
 		ask(func(admin *kadm.Client) {
 			if at := admin.FindGroupCoordinators(t.Context(), group)[group]; at.Err == nil {
@@ -55,9 +56,9 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	servers := strings.Join(c.addrs(), ",")
+	servers := strings.Join(c.Addrs(), ",")
 	run := func(args ...string) []string { return append([]string{binary}, args...) }
-	if out, err := command(t.Context(), run("topics", "--bootstrap-server", servers, "--create", "--topic", "elsewhere", "--replica-assignment", fmt.Sprint(c.nodes[0].ID()))).CombinedOutput(); err != nil {
+	if out, err := command(t.Context(), run("topics", "--bootstrap-server", servers, "--create", "--topic", "elsewhere", "--replica-assignment", fmt.Sprint(c.Nodes[0].ID()))).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	tool := command(t.Context(), run("console-consumer", "--bootstrap-server", servers, "--topic", "elsewhere", "--group", group, "--command-property", "group.protocol=consumer"))
@@ -80,16 +81,8 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 		})
 		return n
 	}
-	await := func(what string, ok func() bool) {
-		t.Helper()
-		for end := time.Now().Add(30 * time.Second); !ok(); pause(50 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("%s: the group has %d members", what, members())
-			}
-		}
-	}
-	await("the consumer joins", func() bool { return members() == 1 })
-	for _, n := range c.nodes {
+	wait.Equal(t, 1, members)
+	for _, n := range c.Nodes {
 		if int32(n.ID()) == coordinator {
 			if err := n.Kill(); err != nil {
 				t.Fatal(err)
@@ -97,9 +90,9 @@ func TestConsoleConsumerFindsCoordinator(t *testing.T) {
 		}
 	}
 	// The new coordinator loads the member from the log and removes it after the session timeout.
-	await("another node coordinates", func() bool { return members() >= 0 })
+	wait.Until(t, "another coordinator", func() bool { return members() >= 0 })
 	pause(5 * time.Second)
-	await("the consumer stays a member", func() bool { return members() == 1 })
+	wait.Equal(t, 1, members) // the consumer stays a member
 	stop()
 	if n := strings.Count(said.String(), "could not be established"); n > 3 {
 		t.Errorf("the consumer tried %d times to reach the dead node:\n%s", n, said.String())

@@ -3,6 +3,7 @@
 package chaos
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -89,9 +91,9 @@ func describeQuorum(n peer.Node) (p kmsg.DescribeQuorumResponseTopicPartition, o
 // voting waits until the leader counts a controller as a voter that has everything.
 func (c *cluster) voting(n peer.Node) {
 	c.t.Helper()
-	for begin := time.Now(); ; pause(10 * time.Millisecond) {
+	wait.For(c.t, fmt.Sprintf("node %d to take part in the quorum", n.ID()), func() error {
 		state := "there is no leader"
-		for _, leader := range c.serving() {
+		for _, leader := range c.Live() {
 			p, ok := describeQuorum(leader)
 			if !ok {
 				continue
@@ -99,14 +101,12 @@ func (c *cluster) voting(n peer.Node) {
 			state = fmt.Sprintf("high watermark %d, voters %+v", p.HighWatermark, p.CurrentVoters)
 			for _, v := range p.CurrentVoters {
 				if int(v.ReplicaID) == n.ID() && p.HighWatermark > 0 && v.LogEndOffset >= p.HighWatermark {
-					return
+					return nil
 				}
 			}
 		}
-		if time.Since(begin) > 30*time.Second {
-			c.t.Fatalf("node %d does not take part in the quorum: %s", n.ID(), state)
-		}
-	}
+		return errors.New(state)
+	})
 }
 
 // startDamaged starts a controller that must set its damaged metadata aside by itself.
@@ -138,21 +138,17 @@ func TestQuorumDamage(t *testing.T) {
 	c := newCluster(t, "metadata.log.max.record.bytes.between.snapshots=2000")
 	for i, d := range memberDamages {
 		t.Run(d.name, func(t *testing.T) {
-			n := c.nodes[i%3]
+			n := c.Nodes[i%3]
 			name := fmt.Sprintf("t-%d", i)
 			create := func(name string) {
-				createReplicated(t, c.nodes[(i+1)%3].Addr(), name, 1, 2)
+				createReplicated(t, c.Nodes[(i+1)%3].Addr(), name, 1, 2)
 			}
 			create(name)
 			snapshots := filepath.Join(n.Data(), "__cluster_metadata-0", "*.checkpoint")
-			for begin := time.Now(); ; pause(10 * time.Millisecond) {
-				if files, err := filepath.Glob(snapshots); err != nil || len(files) > 1 {
-					break
-				}
-				if time.Since(begin) > 20*time.Second {
-					t.Fatal("there is no snapshot")
-				}
-			}
+			wait.Until(t, "a snapshot", func() bool {
+				files, err := filepath.Glob(snapshots)
+				return err != nil || len(files) > 1
+			})
 			end := n.Stop
 			if d.killed {
 				end = n.Kill
@@ -190,7 +186,7 @@ func TestQuorumDamageBesideKafka(t *testing.T) {
 			m.must(n.Stop())
 			on("{ONE}/__cluster_metadata-0/*.log", flip(0.5))(t, n.Data(), "")
 			m.startDamaged(t, n, `\.log is corrupt`)
-			m.until("the controller's vote", func() bool { return strings.Contains(n.Output(), "has caught up and votes again") })
+			wait.Until(m.t, "the controller's vote", func() bool { return strings.Contains(n.Output(), "has caught up and votes again") })
 			if got := topicsOf(t, n); len(got) != 1 {
 				t.Errorf("topics: %v", got)
 			}
@@ -208,7 +204,7 @@ func TestQuorumDamageLosesNothing(t *testing.T) {
 		return
 	}
 	c := newCluster(t)
-	has, damaged, lags := c.nodes[0], c.nodes[1], c.nodes[2]
+	has, damaged, lags := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	do := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -237,7 +233,7 @@ func TestQuorumDamageLosesNothing(t *testing.T) {
 	}
 	do(<-started)
 	do(<-started)
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		c.voting(n)
 		if got := topicsOf(t, n); len(got) != 1 {
 			t.Errorf("node %d has the topics %v", n.ID(), got)

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	batches "github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -328,11 +328,11 @@ func TestDamage(t *testing.T) {
 					t.Errorf("t-%d has %d records, want %d", p, got[p], want)
 				}
 			}
-			if err := acknowledges(n.Addr(), time.Now().Add(10*time.Second)); err != nil {
+			if err := acknowledges(n.Addr()); err != nil {
 				t.Error(err)
 			}
-			for begin := time.Now(); d.is == gapped && !regexp.MustCompile(d.says).MatchString(n.Output()) && time.Since(begin) < 20*time.Second; {
-				pause(20 * time.Millisecond) // the node searches for gaps in the background
+			if d.is == gapped { // the node searches for gaps in the background
+				wait.Until(t, "the output "+d.says, func() bool { return regexp.MustCompile(d.says).MatchString(n.Output()) })
 			}
 			if after := kept(t, one+"/t-0"); d.is == gapped && after != bad {
 				t.Errorf("files changed:\n%s", diff(bad, after))

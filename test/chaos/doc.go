@@ -8,7 +8,8 @@
 //	go test -tags system ./test/chaos -run Failover -failovers=3 -failures=zone -v
 //
 // The tests that mount disks or cut networks need root, and have the tag system. -broker=kafka runs
-// a test against the real Kafka, to check the test. The Makefile has the flags for long runs.
+// a test against the real Kafka, to check the test. Durations are only logged, unless -timed or a
+// test's own flag asks for a limit. The Makefile has the flags for long runs.
 //
 // Start reading at TestKill, for clusters at TestClusterKill, and for groups and transactions at
 // TestHistory. The producers' goroutines finish before the log is read back.

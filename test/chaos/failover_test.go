@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -142,14 +143,14 @@ func startForFailover(t *testing.T, software peer.Software, zones bool) *mixture
 		}
 	}
 	m := layout{members: members, places: places(len(members))}.startServing(t)
-	createReplicated(t, m.nodes[0].Addr(), topic, int32(2*len(m.nodes)), 3, "min.insync.replicas=2")
+	createReplicated(t, m.Nodes[0].Addr(), topic, int32(2*len(m.Nodes)), 3, "min.insync.replicas=2")
 	m.topics = []string{topic}
 	return m
 }
 
 // measure runs the trials of one method.
 func (o outage) measure(m *mixture, rng *rand.Rand, method string, trials int) (rows []timing) {
-	software := m.nodes[0].Software()
+	software := m.Nodes[0].Software()
 	took := make([]map[bool][]time.Duration, len(o.goals)) // by goal, and by whether the active controller was hit
 	for g := range took {
 		took[g] = map[bool][]time.Duration{}
@@ -183,10 +184,10 @@ type trial struct {
 
 // newTrial waits until the cluster is whole, writes to it for a random time, and chooses a zone.
 func newTrial(m *mixture, rng *rand.Rand, active bool) *trial {
-	x := &trial{mixture: m, partitions: m.awaitPreferred(), alive: m.nodes}
+	x := &trial{mixture: m, partitions: m.awaitPreferred(), alive: m.Nodes}
 	// The random part covers the longest period: that of the heartbeats in Kafka, and of the
 	// fetches in Highwater.
-	period := map[peer.Software]time.Duration{peer.Kafka: 2 * time.Second, peer.Highwater: 500 * time.Millisecond}[m.nodes[0].Software()]
+	period := map[peer.Software]time.Duration{peer.Kafka: 2 * time.Second, peer.Highwater: 500 * time.Millisecond}[m.Nodes[0].Software()]
 	for end := time.Now().Add(time.Second + time.Duration(rng.Int64N(int64(period)))); time.Now().Before(end); pause(10 * time.Millisecond) {
 		x.timeAll((*trial).takesWrite, time.Now())
 	}
@@ -204,23 +205,23 @@ func newTrial(m *mixture, rng *rand.Rand, active bool) *trial {
 func (m *mixture) awaitPreferred() (out []kmsg.MetadataResponseTopicPartition) {
 	m.t.Helper()
 	begin := time.Now().UnixMilli()
-	m.until("all nodes to fetch metadata", func() bool {
+	wait.Until(m.t, "all nodes to fetch metadata", func() bool {
 		q := m.state()
 		fetched := slices.DeleteFunc(slices.Concat(q.CurrentVoters, q.Observers), func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 			return r.LastFetchTimestamp < begin
 		})
 		return len(fetched) >= len(m.members)
 	})
-	m.until("the preferred leaders", func() bool {
-		m.await(3, 2*time.Minute)
+	wait.Until(m.t, "the preferred leaders", func() bool {
+		m.await(3)
 		v, err := m.describe()
 		m.must(err)
 		out = v.Topics[0].Partitions
 		if !slices.ContainsFunc(out, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader != p.Replicas[0] }) {
-			return m.disagreement(3) == ""
+			return m.disagreement(3) == nil
 		}
 		// The next look at the leaders shows whether this worked.
-		_, _ = call(m.nodes[0].Addr(), kmsg.NewPtrElectLeadersRequest(), 1)
+		_, _ = call(m.Nodes[0].Addr(), kmsg.NewPtrElectLeadersRequest(), 1)
 		return false
 	})
 	return out
@@ -228,21 +229,21 @@ func (m *mixture) awaitPreferred() (out []kmsg.MetadataResponseTopicPartition) {
 
 // run causes the failure, returns the time until each goal was reached, and ends the failure.
 func (x *trial) run(method string, goals []goal) []time.Duration {
-	x.alive = except(x.nodes, x.victims...)
+	x.alive = except(x.Nodes, x.victims...)
 	undo := func() { x.must(apply()) }
 	begin := time.Now()
 	switch method {
 	case "stop":
-		x.freeze(x.victims...)
-		undo = func() { x.thaw(x.victims...) }
+		x.Freeze(x.victims...)
+		undo = func() { x.Thaw(x.victims...) }
 	case "drop":
 		x.must(apply(between(x.victims, except(x.members, x.victims...))...))
 	case "cut": // between the two nodes that aren't the active controller
 		x.must(apply(between(x.victims, except(x.alive, x.controller))...))
-		x.alive = x.nodes
+		x.alive = x.Nodes
 	case "kill":
 		x.must(x.victims[0].Kill())
-		undo = func() { x.start(x.victims...) }
+		undo = func() { x.Start(x.victims...) }
 	}
 	took := make([]time.Duration, len(goals))
 	var wg sync.WaitGroup
@@ -280,13 +281,13 @@ func (x *trial) leaderAt(n peer.Node, partition int32) peer.Node {
 	}
 	for _, p := range v.Topics[0].Partitions {
 		if p.Partition == partition && x.isAlive(p.Leader) {
-			return x.nodes[p.Leader-1]
+			return x.Nodes[p.Leader-1]
 		}
 	}
 	return nil
 }
 
-func (x *trial) isAlive(id int32) bool { return id > 0 && slices.Contains(x.alive, x.nodes[id-1]) }
+func (x *trial) isAlive(id int32) bool { return id > 0 && slices.Contains(x.alive, x.Nodes[id-1]) }
 
 // takesWrite reports whether the partition's leader acknowledges a write with acks=all.
 func (x *trial) takesWrite(p kmsg.MetadataResponseTopicPartition) bool {

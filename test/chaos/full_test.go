@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -30,7 +31,7 @@ func TestFullDisk(t *testing.T) {
 	home := t.TempDir()
 	newDisk(t, filepath.Join(home, "data"), 64<<20)
 	n := peer.Started(t, peer.Options{Software: peer.Highwater, Home: home, Properties: shortGroups})
-	c := &cluster{t: t, nodes: []peer.Node{n}}
+	c := &cluster{Cluster: peer.ClusterOf(t, n), t: t}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	connect := func(opts ...kgo.Opt) *kgo.Client {
@@ -60,7 +61,7 @@ func TestFullDisk(t *testing.T) {
 		t.Helper()
 		var offsets kadm.Offsets
 		offsets.AddOffset("kept", 0, offset, -1)
-		c.until("a commit", func() bool { return admin.CommitAllOffsets(ctx, "g", offsets) == nil })
+		wait.Until(c.t, "a commit", func() bool { return admin.CommitAllOffsets(ctx, "g", offsets) == nil })
 		fetched, err := admin.FetchOffsets(ctx, "g")
 		if o, _ := fetched.Lookup("kept", 0); err != nil || o.At != offset {
 			t.Fatalf("committed %d, fetched %d: %v", offset, o.At, err)
@@ -74,7 +75,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	for _, name := range []string{"large", "kept", "spare", "transacted"} {
 		createReplicated(t, n.Addr(), name, 1, 1)
-		c.until("a first record", func() bool { return write(name) == nil })
+		wait.Until(c.t, "a first record", func() bool { return write(name) == nil })
 	}
 	transactor := connect(kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute))
 	c.must(transactor.BeginTransaction())
@@ -95,8 +96,8 @@ func TestFullDisk(t *testing.T) {
 	}
 	_, err := admin.DeleteTopic(ctx, "large")
 	c.must(err)
-	c.until("a write after the deletion", func() bool { return write("kept") == nil })
-	c.until("the line about it", func() bool { return strings.Contains(n.Output(), "has room again") })
+	wait.Until(c.t, "a write after the deletion", func() bool { return write("kept") == nil })
+	wait.Until(c.t, "the line about it", func() bool { return strings.Contains(n.Output(), "has room again") })
 	if got := strings.Count(n.Output(), "log directory is full"); got != 1 {
 		t.Errorf("the node has said %d times that it is full", got)
 	}
@@ -112,10 +113,10 @@ func TestFullDisk(t *testing.T) {
 		func() { createUnready(t, n.Addr(), "late") },
 		func() { c.must(n.Stop()) },
 		func() { _, err := os.Stat(filepath.Join(n.Data(), ".kafka_cleanshutdown")); c.must(err) },
-		c.startAll,
+		func() { c.Start() },
 		func() { commit(3) },
 		func() { c.must(n.Kill()) },
-		c.startAll,
+		func() { c.Start() },
 		func() { read("kept", 2) },
 		func() { commit(4) },
 		refused,
@@ -125,7 +126,7 @@ func TestFullDisk(t *testing.T) {
 		step()
 	}
 	filler.release()
-	c.until("a write to the topic that was created meanwhile", func() bool { return write("late") == nil })
+	wait.Until(c.t, "a write to the topic that was created meanwhile", func() bool { return write("late") == nil })
 	c.must(n.Stop())
 	if out, err := peer.Tool(peer.Highwater, "fsck", n.Data()).CombinedOutput(); err != nil || strings.Contains(string(out), "unknown-file") {
 		t.Errorf("fsck: %v\n%s", err, out)
@@ -139,11 +140,11 @@ func TestAllDisksFull(t *testing.T) {
 		return
 	}
 	c := newClusterIn(t, newDisks(t), nil, append([]string{"min.insync.replicas=2"}, shortGroups...)...)
-	createReplicated(t, c.nodes[0].Addr(), topic, 1, 3)
-	c.await(3, time.Minute)
+	createReplicated(t, c.Nodes[0].Addr(), topic, 1, 3)
+	c.await(3)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(c.addrs()...), kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute),
+	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(c.Addrs()...), kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute),
 		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	c.must(err)
 	defer cl.Close()
@@ -151,13 +152,13 @@ func TestAllDisksFull(t *testing.T) {
 	c.must(cl.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr())
 
 	var fillers []*filler
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		f := newFiller(t, n.Data())
 		fillers = append(fillers, f)
 		f.takeAll()
 	}
-	for _, n := range c.nodes {
-		c.until("a full directory", func() bool { return strings.Contains(n.Output(), "log directory is full") })
+	for _, n := range c.Nodes {
+		wait.Until(c.t, "a full directory", func() bool { return strings.Contains(n.Output(), "log directory is full") })
 	}
 	c.must(cl.EndTransaction(ctx, kgo.TryCommit))
 	if fetches := cl.PollFetches(ctx); fetches.NumRecords() != 1 {
@@ -165,7 +166,7 @@ func TestAllDisksFull(t *testing.T) {
 	}
 	var offsets kadm.Offsets
 	offsets.AddOffset(topic, 0, 1, -1) // this also creates __consumer_offsets
-	c.until("a commit", func() bool { return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets) == nil })
+	wait.Until(c.t, "a commit", func() bool { return kadm.NewClient(cl).CommitAllOffsets(ctx, "g", offsets) == nil })
 
 	c.must(cl.BeginTransaction())
 	sent := make(chan error, 1)
@@ -178,8 +179,8 @@ func TestAllDisksFull(t *testing.T) {
 	}
 	c.must(<-sent)
 	c.must(cl.EndTransaction(ctx, kgo.TryCommit))
-	c.await(3, time.Minute)
-	c.each(peer.Node.Stop)
+	c.await(3)
+	c.Stop()
 }
 
 // TestNewTopicOnFullBroker creates a topic while one node has no room for its logs. The others must
@@ -189,23 +190,23 @@ func TestNewTopicOnFullBroker(t *testing.T) {
 		return
 	}
 	c := newClusterIn(t, newDisks(t), nil, "min.insync.replicas=2")
-	full := c.nodes[0]
+	full := c.Nodes[0]
 	filler := newFiller(t, full.Data())
 	filler.takeAll()
-	c.until("a full directory", func() bool { return strings.Contains(full.Output(), "log directory is full") })
-	createReplicated(t, c.nodes[1].Addr(), topic, 3, 3)
-	c.until("a refused log", func() bool { return strings.Contains(full.Output(), "log could not be created") })
+	wait.Until(c.t, "a full directory", func() bool { return strings.Contains(full.Output(), "log directory is full") })
+	createReplicated(t, c.Nodes[1].Addr(), topic, 3, 3)
+	wait.Until(c.t, "a refused log", func() bool { return strings.Contains(full.Output(), "log could not be created") })
 	for p := range int32(3) {
-		c.until("a write", func() bool {
-			return slices.ContainsFunc(c.nodes[1:], func(n peer.Node) bool {
+		wait.Until(c.t, "a write", func() bool {
+			return slices.ContainsFunc(c.Nodes[1:], func(n peer.Node) bool {
 				_, err := produce(n.Addr(), topic, p, acksAll)
 				return err == nil
 			})
 		})
 	}
 	filler.release()
-	c.await(3, time.Minute)
-	c.each(peer.Node.Stop)
+	c.await(3)
+	c.Stop()
 }
 
 // createUnready creates a topic, and doesn't wait for its leader.

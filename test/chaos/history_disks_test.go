@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -74,16 +75,6 @@ func (s *scene) ownDisk(n peer.Node) {
 	}
 }
 
-// until waits for a condition.
-func (s *scene) until(what string, met func() bool) {
-	s.t.Helper()
-	for begin := time.Now(); !met(); pause(20 * time.Millisecond) {
-		if time.Since(begin) > s.patience {
-			s.t.Fatalf("waited %v for %s", s.patience, what)
-		}
-	}
-}
-
 // segments returns the paths of a node's segment files.
 func (s *scene) segments(n peer.Node) []string {
 	files, err := filepath.Glob(filepath.Join(n.Data(), "*", "*.log"))
@@ -110,11 +101,11 @@ func (s *scene) powerCut() string {
 		// over.
 		all := *s.cluster
 		all.topics = slices.Concat(s.topics, coordinatorTopics)
-		all.await(3, s.patience)
+		all.await(3)
 		n, who := s.victim()
 		s.ownDisk(n)
 		size := s.logBytes(n)
-		s.until("new records on "+who, func() bool { return s.logBytes(n) != size })
+		wait.Until(s.t, "new records on "+who, func() bool { return s.logBytes(n) != size })
 
 		s.must(syscall.Kill(n.PID(), syscall.SIGSTOP))
 		size = s.logBytes(n)
@@ -183,7 +174,7 @@ func (s *scene) fullDisk() string {
 	before := len(n.Output())
 	said := func(text string) bool { return strings.Contains(strings.ToLower(n.Output()[before:]), text) }
 	f := newFiller(s.t, n.Data())
-	s.until("a failed write of "+who, func() bool {
+	wait.Until(s.t, "a failed write of "+who, func() bool {
 		f.takeAll()
 		return said("log directory is full") || said(unix.ENOSPC.Error())
 	})
@@ -198,7 +189,7 @@ func (s *scene) fullDisk() string {
 		f.takeAll()
 	}
 	f.release()
-	s.until("room on "+who, func() bool {
+	wait.Until(s.t, "room on "+who, func() bool {
 		select {
 		case <-n.Exited():
 			s.t.Fatalf("%s ended on a full disk:\n%s", who, last(n.Output(), 4000))
@@ -229,7 +220,7 @@ func (s *scene) slowDisk() string {
 		text, _ := os.ReadFile(trace) // strace may not have created it yet
 		return bytes.Count(text, []byte("(DELAYED)"))
 	}
-	s.until("a delayed disk call of "+who, func() bool { return delayed() > 0 })
+	wait.Until(s.t, "a delayed disk call of "+who, func() bool { return delayed() > 0 })
 	pause(2*time.Second + s.upTo(2*time.Second)) // long enough for a bypass
 	s.must(c.Process.Signal(syscall.SIGTERM))
 	_ = c.Wait() // strace detaches, and then ends with the signal

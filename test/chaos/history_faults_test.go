@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/highwater/highwater/internal/testkit/history"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -41,10 +42,10 @@ func TestHistory(t *testing.T) {
 		topics = append(topics, "out-"+name)
 	}
 	for _, name := range topics {
-		createReplicated(t, s.nodes[0].Addr(), name, partitions, 3, "segment.bytes=1048576")
+		createReplicated(t, s.Nodes[0].Addr(), name, partitions, 3, "segment.bytes=1048576")
 	}
 	s.topics = topics
-	s.await(3, time.Minute)
+	s.await(3)
 
 	s.start(job{Role: "write", Name: "writer-1", To: "in"})
 	s.start(job{Role: "write", Name: "writer-2", To: "in"})
@@ -75,7 +76,7 @@ func TestHistory(t *testing.T) {
 		pause(time.Duration(s.rng.IntN(2000)) * time.Millisecond)
 		s.committed("copy-" + groups[s.rng.IntN(len(groups))])
 	}
-	s.await(3, s.patience) // a disk that was slow or full must prove itself first
+	s.await(3) // a disk that was slow or full must prove itself first
 
 	s.stop("write", "transact")
 	stopped := time.Now()
@@ -112,7 +113,7 @@ func TestHistory(t *testing.T) {
 	for _, k := range kinds {
 		t.Logf("%4d %s", happened[k.name], k.name)
 	}
-	s.each(peer.Node.Stop)
+	s.Stop()
 	s.compare()
 }
 
@@ -129,9 +130,9 @@ func (s *scene) coordinator() (peer.Node, string) {
 		found = s.admin.FindGroupCoordinators(ctx, name)
 	}
 	if c, ok := found[name]; ok && c.Err == nil && c.NodeID > 0 {
-		return s.nodes[c.NodeID-1], "the coordinator of " + name
+		return s.Nodes[c.NodeID-1], "the coordinator of " + name
 	}
-	return s.nodes[s.rng.IntN(3)], "without a known coordinator"
+	return s.Nodes[s.rng.IntN(3)], "without a known coordinator"
 }
 
 // victim returns a random node, or one with a special role.
@@ -145,14 +146,14 @@ func (s *scene) victim() (peer.Node, string) {
 		n, why := s.coordinator()
 		return n, fmt.Sprintf("node %d, %s", n.ID(), why)
 	}
-	n := s.nodes[s.rng.IntN(3)]
+	n := s.Nodes[s.rng.IntN(3)]
 	return n, fmt.Sprintf("node %d", n.ID())
 }
 
 // byRole returns the active controller, if there is one, and then the others in random order.
 func (s *scene) byRole() []peer.Node {
 	a, b, c := shuffled(s.rng)
-	nodes := []peer.Node{s.nodes[a-1], s.nodes[b-1], s.nodes[c-1]}
+	nodes := []peer.Node{s.Nodes[a-1], s.Nodes[b-1], s.Nodes[c-1]}
 	if n := s.activeController(); n != nil {
 		return append([]peer.Node{n}, except(nodes, n)...)
 	}
@@ -166,10 +167,10 @@ func (s *scene) upTo(limit time.Duration) time.Duration {
 
 // pauseNode pauses a node's process and calls during before resuming it.
 func (s *scene) pauseNode(n peer.Node, d time.Duration, during func()) {
-	s.freeze(n)
+	s.Freeze(n)
 	pause(d)
 	during()
-	s.thaw(n)
+	s.Thaw(n)
 }
 
 // restart starts a node that was killed or stopped. With Kafka, the clients are paused until then,
@@ -235,7 +236,7 @@ var kinds = append([]faultKind{
 	// Two nodes must agree without the paused one, and one of the two has just been restarted.
 	{"pause of a node, kill of another", 1, func(s *scene) string {
 		n, who := s.victim()
-		other := s.nodes[n.ID()%3]
+		other := s.Nodes[n.ID()%3]
 		s.pauseNode(n, s.upTo(2*time.Second), func() {
 			s.must(other.Kill())
 			pause(s.upTo(time.Second))
@@ -261,7 +262,7 @@ var kinds = append([]faultKind{
 	}},
 	{"isolation of a node", 1, func(s *scene) string {
 		n, who := s.victim()
-		return who + " " + s.cut(between([]peer.Node{n}, except(s.nodes, n)))
+		return who + " " + s.cut(between([]peer.Node{n}, except(s.Nodes, n)))
 	}},
 	{"election of the preferred leaders", 1, func(s *scene) string {
 		ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
@@ -270,10 +271,10 @@ var kinds = append([]faultKind{
 		return fmt.Sprintf("error %v", err)
 	}},
 	{"restart of all nodes in turn", 1, func(s *scene) string {
-		for _, n := range s.nodes {
+		for _, n := range s.Nodes {
 			s.must(n.Stop())
 			s.restart(n)
-			s.await(3, s.patience)
+			s.await(3)
 		}
 		return ""
 	}},
@@ -332,22 +333,15 @@ func (s *scene) reassign() string {
 	for _, replicas := range [][]int32{to[:2], {to[1], to[0], to[2]}} {
 		var moves kadm.AlterPartitionAssignmentsReq
 		moves.Assign(topic, partition, replicas)
-		deadline := time.Now().Add(s.patience)
-		for {
+		wait.For(s.t, fmt.Sprintf("the move of %s-%d to %v", topic, partition, replicas), func() error {
 			ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
+			defer cancel()
 			a, err := s.admin.AlterPartitionAssignments(ctx, moves)
-			cancel()
-			if err == nil {
-				err = a.Error()
+			if err != nil {
+				return err
 			}
-			if err == nil {
-				break
-			}
-			if time.Now().After(deadline) {
-				s.t.Fatalf("move %s-%d to %v: %v", topic, partition, replicas, err)
-			}
-			pause(100 * time.Millisecond)
-		}
+			return a.Error()
+		})
 		pause(s.upTo(time.Second)) // an incomplete reassignment may get the next target
 	}
 	return fmt.Sprintf("%s-%d by way of %v", topic, partition, to[:2])

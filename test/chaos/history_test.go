@@ -29,6 +29,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/history"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -72,8 +73,6 @@ type scene struct {
 	direct  *kgo.Client // the client of admin, for requests to one node
 	clients map[string]*process
 	started int // numbers the client processes
-	// patience is how long a group or transaction may take once all nodes are running.
-	patience time.Duration
 
 	mu         sync.Mutex // guards the fields below
 	recording  history.Recording
@@ -83,13 +82,13 @@ type scene struct {
 
 func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 	t.Helper()
-	properties, patience := slices.Concat([]string{"min.insync.replicas=2"}, shortGroups), 5*time.Minute
+	properties := slices.Concat([]string{"min.insync.replicas=2"}, shortGroups)
 	// A JVM that shares two cores with these clients misses short deadlines.
 	if peer.Software(*brokerFlag) == peer.Highwater {
-		properties, patience = slices.Concat(properties, shortSessions, historySessions), 2*time.Minute
+		properties = slices.Concat(properties, shortSessions, historySessions)
 	}
-	s := &scene{cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}, patience: patience}
-	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.addrs()...))...)
+	s := &scene{cluster: newClusterIn(t, newDisks(t), places, properties...), rng: rng, clients: map[string]*process{}, complaints: map[string]int{}}
+	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.Addrs()...))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +111,7 @@ func newScene(t *testing.T, rng *rand.Rand, places []peer.Place) *scene {
 func (s *scene) start(j job) {
 	s.t.Helper()
 	s.started++
-	j.Client, j.Addrs, j.Seed = s.started, s.addrs(), s.rng.Uint64()
+	j.Client, j.Addrs, j.Seed = s.started, s.Addrs(), s.rng.Uint64()
 	text, err := json.Marshal(j)
 	if err != nil {
 		s.t.Fatal(err)
@@ -204,7 +203,7 @@ func (s *scene) kill(p *process) {
 // stop asks clients to finish their work and waits until they have exited.
 func (s *scene) stop(roles ...string) {
 	s.t.Helper()
-	late := time.After(s.patience)
+	late := time.After(wait.Patience)
 	for _, p := range s.clients {
 		if slices.Contains(roles, p.Role) {
 			p.stdin.Close()
@@ -257,7 +256,7 @@ func (s *scene) keep(dir string) error {
 		lines = append(append(lines, line...), '\n')
 	}
 	errs := []error{os.WriteFile(filepath.Join(dir, "history.jsonl"), lines, 0o644)}
-	for _, n := range s.nodes {
+	for _, n := range s.Nodes {
 		out, err := exec.Command("cp", "-r", n.Home(), filepath.Join(dir, fmt.Sprintf("node-%d", n.ID()))).CombinedOutput()
 		if err != nil {
 			err = fmt.Errorf("%w: %s", err, out)
@@ -271,10 +270,10 @@ func (s *scene) keep(dir string) error {
 // returns the offset after the last record of each partition.
 func (s *scene) readBack(topic string) map[int32]int64 {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), s.patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Patience)
 	defer cancel()
 	ends := map[int32]int64{}
-	for ; ; pause(20 * time.Millisecond) {
+	err := wait.Poll(func() error {
 		stable, err := s.admin.ListCommittedOffsets(ctx, topic)
 		all, err2 := s.admin.ListEndOffsets(ctx, topic)
 		err = errors.Join(err, err2, stable.Error(), all.Error())
@@ -285,13 +284,14 @@ func (s *scene) readBack(topic string) map[int32]int64 {
 				open++
 			}
 		})
-		if err == nil && open == 0 && len(ends) == partitions {
-			break
+		if err != nil || open > 0 || len(ends) != partitions {
+			return errors.Join(err, fmt.Errorf("%s has open transactions in %d partitions:\n%v\n%v", topic, open, stable, all))
 		}
-		if ctx.Err() != nil {
-			s.report()
-			s.t.Fatalf("%s has open transactions in %d partitions after %v: %v\n%v\n%v", topic, open, s.patience, err, stable, all)
-		}
+		return nil
+	})
+	if err != nil {
+		s.report()
+		s.t.Fatal(err)
 	}
 	from := map[int32]kgo.Offset{}
 	s.started++
@@ -300,7 +300,7 @@ func (s *scene) readBack(topic string) map[int32]int64 {
 		from[p] = kgo.NewOffset().At(0)
 		assign.Records = append(assign.Records, history.Record{Partition: history.Partition{Topic: topic, Partition: p}})
 	}
-	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.addrs()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+	cl, err := kgo.NewClient(append(impatient(), kgo.SeedBrokers(s.Addrs()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
 	if err != nil {
 		s.t.Fatal(err)
@@ -362,7 +362,7 @@ func (s *scene) committed(group string) map[int32]int64 {
 
 // agreedCoordinator returns a group's coordinator if all nodes name the same one.
 func (s *scene) agreedCoordinator(ctx context.Context, group string) (id int32, agreed bool) {
-	for i, n := range s.nodes {
+	for i, n := range s.Nodes {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKeys = []string{group}
 		resp, err := req.RequestWith(ctx, s.direct.Broker(n.ID()))
@@ -398,7 +398,7 @@ func (s *scene) stableOffsets(ctx context.Context, node int32, group string) (_ 
 // awaitCommitted waits until a group has committed these offsets.
 func (s *scene) awaitCommitted(group string, want map[int32]int64) {
 	s.t.Helper()
-	for begin := time.Now(); ; pause(200 * time.Millisecond) {
+	behind := wait.Poll(func() error {
 		got := s.committed(group)
 		if got == nil { // the members may be busy
 			ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Second)
@@ -407,22 +407,19 @@ func (s *scene) awaitCommitted(group string, want map[int32]int64) {
 			got = map[int32]int64{}
 			answer.Each(func(o kadm.OffsetResponse) { got[o.Partition] = o.At })
 		}
-		behind := 0
 		for p, offset := range want {
 			if got[p] < offset {
-				behind++
+				return fmt.Errorf("it has committed %v of %v", got, want)
 			}
 		}
-		if behind == 0 {
-			return
-		}
-		if time.Since(begin) > s.patience {
-			ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
-			defer cancel()
-			groups, err := s.admin.DescribeGroups(ctx, group)
-			newer, err2 := s.admin.DescribeConsumerGroups(ctx, group)
-			s.report()
-			s.t.Fatalf("group %s committed %v of %v after %v\n%+v %v\n%+v %v", group, got, want, s.patience, groups, err, newer, err2)
-		}
+		return nil
+	})
+	if behind != nil {
+		ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
+		defer cancel()
+		groups, err := s.admin.DescribeGroups(ctx, group)
+		newer, err2 := s.admin.DescribeConsumerGroups(ctx, group)
+		s.report()
+		s.t.Fatalf("group %s: %v\n%+v %v\n%+v %v", group, behind, groups, err, newer, err2)
 	}
 }

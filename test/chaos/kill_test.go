@@ -5,11 +5,13 @@ package chaos
 import (
 	"context"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -19,15 +21,13 @@ var rounds = flag.Int("rounds", 0, "how often the node is killed; 0: 25 times, K
 // the end it reads back the log and does so again after a clean stop.
 func TestKill(t *testing.T) {
 	software := peer.Software(*brokerFlag)
-	n, limit := 25, 8*time.Second // it must not wait 9 s for its old session to expire
+	// A node that waited for its old session to expire would never serve in this test.
+	n, properties := 25, []string{"broker.session.timeout.ms=3600000"}
 	if software == peer.Kafka {
-		n, limit = 3, time.Minute
+		n, properties = 3, nil
 	}
 	if *rounds > 0 {
 		n = *rounds
-	}
-	if *serveIn > 0 {
-		limit = *serveIn
 	}
 	s := *seed
 	if s == 0 {
@@ -35,7 +35,7 @@ func TestKill(t *testing.T) {
 	}
 	t.Logf("seed %d, %d rounds", s, n)
 	rng := rand.New(rand.NewPCG(s, 0))
-	node := peer.Started(t, peer.Options{Software: software})
+	node := peer.Started(t, peer.Options{Software: software, Properties: properties})
 	// Segments are small to make them roll frequently.
 	create(t, node.Addr(), topic, partitions, "segment.bytes=1048576")
 	create(t, node.Addr(), "probe", 1)
@@ -60,11 +60,7 @@ func TestKill(t *testing.T) {
 		run(ctx, int32(steady+round))
 		before := b.acked.Load()
 		more := int64(50 + rng.IntN(2000))
-		for end := time.Now().Add(30 * time.Second); b.acked.Load() < before+more; pause(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("round %d: %d records acknowledged in 30 s, want %d", round, b.acked.Load()-before, more)
-			}
-		}
+		wait.Until(t, fmt.Sprint("acknowledgements in round ", round), func() bool { return b.acked.Load() >= before+more })
 		pause(time.Duration(rng.IntN(5000)) * time.Microsecond)
 		if rng.IntN(3) == 0 {
 			cancel() // the new producer must finish while the node is down
@@ -76,13 +72,14 @@ func TestKill(t *testing.T) {
 		if _, err := node.Start(); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
-		if err := acknowledges(node.Addr(), begin.Add(limit)); err != nil {
-			t.Errorf("round %d: the node does not serve within %v of its start: %v", round, limit, err)
-			if err := acknowledges(node.Addr(), begin.Add(time.Minute)); err != nil {
-				t.Fatalf("round %d: nor within a minute: %v", round, err)
-			}
+		if err := acknowledges(node.Addr()); err != nil {
+			t.Fatalf("round %d: the node does not serve: %v", round, err)
 		}
-		worst = max(worst, time.Since(begin))
+		took := time.Since(begin)
+		if *serveIn > 0 && took > *serveIn {
+			t.Errorf("round %d: the node serves %v after its start, and the limit is %v", round, took, *serveIn)
+		}
+		worst = max(worst, took)
 		cancel()
 	}
 	cancelAll()

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -70,11 +71,12 @@ func TestLabEndsEarly(t *testing.T) {
 			}
 			frozen := d.await(`kill -STOP (\d+)`)
 			awaitStates := func(what string, holds func(map[string]string) bool) {
-				for end := time.Now().Add(30 * time.Second); !holds(processStates(d.cmd.Process.Pid)); pause(10 * time.Millisecond) {
-					if time.Now().After(end) {
-						t.Fatalf("waited for %s; the processes are %v\n%s", what, processStates(d.cmd.Process.Pid), d.printed())
+				wait.For(t, what, func() error {
+					if states := processStates(d.cmd.Process.Pid); !holds(states) {
+						return fmt.Errorf("the processes are %v\n%s", states, d.printed())
 					}
-				}
+					return nil
+				})
 			}
 			awaitStates("a frozen node", func(states map[string]string) bool { return states[frozen] == "T" })
 			if err := d.cmd.Process.Signal(signal); err != nil {
@@ -128,13 +130,15 @@ func (d *devCluster) printed() string {
 // await waits for output that matches the pattern and returns the first group.
 func (d *devCluster) await(pattern string) string {
 	d.t.Helper()
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); pause(10 * time.Millisecond) {
-		if m := regexp.MustCompile(pattern).FindStringSubmatch(d.printed()); m != nil {
-			return m[len(m)-1]
+	var m []string
+	wait.For(d.t, fmt.Sprintf("the tool to print %q", pattern), func() error {
+		out := d.printed()
+		if m = regexp.MustCompile(pattern).FindStringSubmatch(out); m == nil {
+			return fmt.Errorf("it printed:\n%s", out)
 		}
-	}
-	d.t.Fatalf("the tool did not print %q:\n%s", pattern, d.printed())
-	return ""
+		return nil
+	})
+	return m[len(m)-1]
 }
 
 func startDev(t *testing.T) *devCluster {
@@ -156,25 +160,14 @@ func startDev(t *testing.T) *devCluster {
 	return d
 }
 
-// stoppedCleanly fails the test unless every node shuts down cleanly within limit.
-func (d *devCluster) stoppedCleanly(limit time.Duration) {
-	d.t.Helper()
-	var missing []string
-	for end := time.Now().Add(limit); ; pause(10 * time.Millisecond) {
-		missing = nil
-		for id := 1; id <= 3; id++ {
-			name := filepath.Join(d.dir, fmt.Sprintf("node-%d", id), "data", ".kafka_cleanshutdown")
-			if _, err := os.Stat(name); err != nil {
-				missing = append(missing, name)
-			}
-		}
-		if len(missing) == 0 {
-			return
-		}
-		if time.Now().After(end) {
-			d.t.Fatalf("not stopped cleanly: there is no %s\n%s", strings.Join(missing, ", "), d.printed())
+// stoppedCleanly returns an error unless every node has shut down cleanly.
+func (d *devCluster) stoppedCleanly() error {
+	for id := 1; id <= 3; id++ {
+		if _, err := os.Stat(filepath.Join(d.dir, fmt.Sprintf("node-%d", id), "data", ".kafka_cleanshutdown")); err != nil {
+			return fmt.Errorf("node %d has not stopped cleanly: %w\n%s", id, err, d.printed())
 		}
 	}
+	return nil
 }
 
 // TestDevNodes kills a node of `highwater dev --nodes 3` with the command that dev prints, restarts
@@ -200,7 +193,9 @@ func TestDevNodes(t *testing.T) {
 		t.Errorf("after Ctrl-C: %v\n%s", err, d.printed())
 	}
 	d.await("All nodes have stopped")
-	d.stoppedCleanly(0)
+	if err := d.stoppedCleanly(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestDevKilled kills `highwater dev --nodes 3` itself. Its nodes should detect this and stop
@@ -211,5 +206,5 @@ func TestDevKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = d.cmd.Wait() // returns an error because the process was killed
-	d.stoppedCleanly(30 * time.Second)
+	wait.For(t, "the nodes to stop", d.stoppedCleanly)
 }

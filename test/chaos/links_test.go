@@ -31,9 +31,9 @@ func TestBrokenLink(t *testing.T) {
 	m.assign("first", 2, 1, 2, 3)
 	m.assign("second", 2, 2, 1, 3)
 	m.assign("third", 2, 3, 1, 2)
-	m.must(apply(between(m.nodes[:1], m.nodes[1:2])...))
+	m.must(apply(between(m.Nodes[:1], m.Nodes[1:2])...))
 	m.awaitISR("first", 1, 3)
-	m.expectWrites(silence, m.nodes[0], "first", acksOne, acksAll)
+	m.expectWrites(silence, m.Nodes[0], "first", acksOne, acksAll)
 	m.expectFirstLeader([]int32{1, 3}, "first")
 	m.expectFirstLeader([]int32{2, 3}, "second")
 	m.expectFirstLeader([]int32{1, 2, 3}, "third")
@@ -52,9 +52,9 @@ func TestUnheardBroker(t *testing.T) {
 	m := startLinked(t)
 	m.assign("led", 2, 1, 2, 3)
 	m.assign("followed", 2, 2, 1, 3)
-	m.must(apply(between(m.nodes[:1], m.members[3:])...))
+	m.must(apply(between(m.Nodes[:1], m.members[3:])...))
 	pause(2 * silence) // without traffic
-	m.expectWrites(2*silence, m.nodes[0], "led", acksOne, acksAll)
+	m.expectWrites(2*silence, m.Nodes[0], "led", acksOne, acksAll)
 	m.expectFirstLeader([]int32{1, 2, 3}, m.topics...)
 	m.expectNoFencing()
 }
@@ -68,7 +68,7 @@ func TestIsolatedLeader(t *testing.T) {
 		return
 	}
 	m := startLinked(t)
-	old := m.nodes[0]
+	old := m.Nodes[0]
 	m.assign("pair", 1, 1, 2)
 	f := func(name string, frozen bool) {
 		m.assign(name, 1, 1, 2, 3)
@@ -77,16 +77,16 @@ func TestIsolatedLeader(t *testing.T) {
 		defer c.Close()
 		m.expectWrites(100*time.Millisecond, old, name, acksOne)
 		if frozen {
-			m.freeze(old)
+			m.Freeze(old)
 		}
 		m.must(apply(between(m.members[:1], m.members[1:])...))
-		m.paused[old.ID()] = true
+		m.SetReachable(old, false)
 		m.awaitISR(name, 2, 3)
 		q := probeRequest(name, 0, acksOne, 100*time.Millisecond)
 		for i := range 5 {
 			m.must(sendRequest(c, q, produceVersion))
 			if frozen && i == 0 {
-				m.thaw(old)
+				m.Thaw(old)
 			}
 			if _, err := produced(readResponse(c, q)); !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.RequestTimedOut) {
 				t.Fatalf("%s: the replaced leader answered write %d with the error %v", name, i, err)
@@ -94,7 +94,7 @@ func TestIsolatedLeader(t *testing.T) {
 		}
 		m.expectWrites(100*time.Millisecond, old, "pair", acksOne)
 		m.must(apply())
-		clear(m.paused)
+		m.SetReachable(old, true)
 		m.awaitISR(name, 1, 2, 3)
 	}
 	f("running", false)
@@ -113,7 +113,7 @@ func TestRejectedFollower(t *testing.T) {
 	l := layout{members: ourMembers(3, both), properties: endlessSessions, places: places(3)}
 	m := l.startServing(t)
 	active := m.active()
-	others := except(m.nodes, active)
+	others := except(m.Nodes, active)
 	leader, follower := others[0], others[1]
 	host, port, err := net.SplitHostPort(follower.Addr())
 	m.must(err)

@@ -17,9 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/quorum/salvage"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 	"github.com/highwater/highwater/test/peer"
 )
@@ -74,7 +76,7 @@ func (g *growth) finish() {
 // copies saves what quorum-recover needs of each node's directory, and returns the new places.
 func (c *cluster) copies(dir string) (out []string) {
 	c.t.Helper()
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		to := filepath.Join(dir, fmt.Sprint(n.ID()))
 		if err := os.MkdirAll(to, 0o755); err != nil {
 			c.t.Fatal(err)
@@ -180,46 +182,38 @@ type recovery struct {
 
 func lostQuorum(t *testing.T, rng *rand.Rand) (out recovery) {
 	c := newCluster(t, "metadata.log.max.record.bytes.between.snapshots="+fmt.Sprint(5000+rng.IntN(100_000)))
-	createReplicated(t, c.nodes[0].Addr(), topic, 1, 3)
-	c.await(3, 20*time.Second)
+	createReplicated(t, c.Nodes[0].Addr(), topic, 1, 3)
+	c.await(3)
 	g := grow(c, rng)
 	grown := func(n int64) {
-		for begin, before := time.Now(), g.acked.Load(); g.acked.Load() < before+n; pause(time.Millisecond) {
-			if time.Since(begin) > 30*time.Second {
-				t.Fatalf("%d changes were acknowledged in 30 s", g.acked.Load()-before)
-			}
-		}
-	}
-	kill := func(n peer.Node) {
-		if err := n.Kill(); err != nil {
-			t.Fatal(err)
-		}
+		want := g.acked.Load() + n
+		wait.Until(t, "more changes", func() bool { return g.acked.Load() >= want })
 	}
 	grown(int64(50 + rng.IntN(150)))
 	order := rng.Perm(3)
-	left := c.nodes[order[0]]
+	left := c.Nodes[order[0]]
 	var had map[string]string // what clients have seen on the third node
 	if rng.IntN(2) == 0 {
 		// The third node goes down first, so it lacks changes.
-		kill(left)
+		c.Kill(left)
 		grown(int64(1 + rng.IntN(50)))
-		kill(c.nodes[order[1]])
-		kill(c.nodes[order[2]])
+		c.Kill(c.Nodes[order[1]])
+		c.Kill(c.Nodes[order[2]])
 	} else {
-		kill(c.nodes[order[1]])
+		c.Kill(c.Nodes[order[1]])
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
-		kill(c.nodes[order[2]])
+		c.Kill(c.Nodes[order[2]])
 		var err error
 		if had, err = states(left.Addr(), false); err != nil {
 			t.Fatal(err)
 		}
-		kill(left)
+		c.Kill(left)
 	}
 	g.finish()
 	out.proven, out.unproven = g.proofs(c.copies(t.TempDir()))
 	held := metadataFiles(t, left)
 	for _, i := range order[1:] {
-		if err := os.RemoveAll(c.nodes[i].Data()); err != nil {
+		if err := os.RemoveAll(c.Nodes[i].Data()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -237,19 +231,15 @@ func lostQuorum(t *testing.T, rng *rand.Rand) (out recovery) {
 	if _, err := left.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for {
+	wait.For(t, "the new quorum to create a topic", func() error {
 		a, err := call(left.Addr(), peer.CreateTopics(peer.NewTopic("after", 1, 1)), 4)
-		if err == nil && a.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode == 0 {
-			break
+		if err != nil {
+			return err
 		}
-		if time.Since(begin) > time.Minute {
-			t.Fatalf("the new quorum creates no topic: %v %+v", err, a)
-		}
-		pause(5 * time.Millisecond)
-	}
-	if out.served = time.Since(begin); out.served > 10*time.Second {
-		t.Errorf("the new quorum serves after %v", out.served)
-	}
+		return kerr.ErrorForCode(a.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
+	})
+	out.served = time.Since(begin)
+	checkGoal(t, "the recovery", out.served, 10*time.Second)
 
 	m := mayMiss.FindSubmatch(said)
 	if m == nil {

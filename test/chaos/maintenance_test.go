@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -78,7 +79,7 @@ func (r *toolRun) interrupt() {
 // operate starts a tool that knows only the first node.
 func (c *cluster) operate(line string, more ...string) *toolRun {
 	words := strings.Fields(line)
-	return startTool(c.t, words[0], slices.Concat(words[1:], more, []string{"--bootstrap-server", c.nodes[0].Addr()})...)
+	return startTool(c.t, words[0], slices.Concat(words[1:], more, []string{"--bootstrap-server", c.Nodes[0].Addr()})...)
 }
 
 func (r *toolRun) ends(status int, texts ...string) bool {
@@ -96,11 +97,7 @@ func (c *cluster) expectTool(line string, status int, texts ...string) {
 // awaitTool repeats a tool whose answer may rightly differ while a node is slow.
 func (c *cluster) awaitTool(line string, status int, texts ...string) {
 	c.t.Helper()
-	for end := time.Now().Add(time.Minute); !c.operate(line).ends(status, texts...); pause(time.Second) {
-		if time.Now().After(end) {
-			c.t.Fatalf("%s: want status %d and %q", line, status, texts)
-		}
-	}
+	wait.Until(c.t, fmt.Sprintf("status %d and %q from %s", status, texts, line), func() bool { return c.operate(line).ends(status, texts...) })
 }
 
 func (c *cluster) fill(name string, records int) {
@@ -111,7 +108,7 @@ func (c *cluster) fill(name string, records int) {
 // placement counts the replicas and the leaders of each node.
 func (c *cluster) placement() string {
 	c.t.Helper()
-	c.await(2, time.Minute)
+	c.await(2)
 	m, err := c.describe()
 	if err != nil {
 		c.t.Fatal(err)
@@ -132,7 +129,7 @@ func (c *cluster) placement() string {
 func TestMaintenanceMoves(t *testing.T) {
 	c := newCluster(t, "broker.heartbeat.interval.ms=200", "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1")
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2,2:3,3:1,1:3,2:1,3:2", 0)
-	c.await(2, time.Minute)
+	c.await(2)
 	c.fill(topic, 2000)
 	c.awaitTool("safe drain 3", 0, "Yes, it is safe to drain broker 3.")
 	c.expectTool("drain 9 --yes", 2, "node 9 is not a broker")
@@ -148,15 +145,12 @@ func TestMaintenanceMoves(t *testing.T) {
 	first.wait()
 	c.awaitTool("drain 3 --yes", 0, "No replicas are left on broker 3.")
 	for _, kind := range []string{"topics", "brokers"} {
-		for end := time.Now().Add(time.Minute); ; pause(time.Second) {
-			if r := c.operate("configs --describe --entity-type " + kind); r.ends(0) && !strings.Contains(r.output, "throttled") {
-				break
-			} else if time.Now().After(end) {
-				t.Fatal("a throttle remains")
-			}
-		}
+		wait.Until(t, "the end of the throttles on "+kind, func() bool {
+			r := c.operate("configs --describe --entity-type " + kind)
+			return r.ends(0) && !strings.Contains(r.output, "throttled")
+		})
 	}
-	createReplicated(t, c.nodes[0].Addr(), "later", 6, 2)
+	createReplicated(t, c.Nodes[0].Addr(), "later", 6, 2)
 	c.topics = append(c.topics, "later")
 	if got := c.placement(); !strings.HasPrefix(got, "[12 12 0]") {
 		t.Fatalf("replicas and leaders after the drain: %s", got)
@@ -172,7 +166,7 @@ func TestMaintenanceMoves(t *testing.T) {
 	}
 
 	// A dead broker can be drained, too.
-	if err := c.nodes[2].Kill(); err != nil {
+	if err := c.Nodes[2].Kill(); err != nil {
 		t.Fatal(err)
 	}
 	c.expectTool("drain 3 --yes", 0, "Broker 3 is down", "No replicas are left on broker 3.")
@@ -190,7 +184,7 @@ func TestMaintenanceRoll(t *testing.T) {
 	c.awaitTool("safe stop 1", 0, "Yes, it is safe to stop node 1.", "without node 2, the controllers would lose their majority")
 
 	c.roll(0, func(node int) {
-		m, err := c.view(c.nodes[node])
+		m, err := c.view(c.Nodes[node])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -209,7 +203,7 @@ func TestMaintenanceRoll(t *testing.T) {
 	}
 	changes.interrupt()
 
-	if err := c.nodes[2].Kill(); err != nil {
+	if err := c.Nodes[2].Kill(); err != nil {
 		t.Fatal(err)
 	}
 	safe, minISR, roll := c.operate("safe stop 2"), c.operate("safe min-isr 3 --json"), c.operate("roll --yes --restart", "false {id}")
@@ -225,7 +219,7 @@ func TestMaintenanceRoll(t *testing.T) {
 func TestMaintenanceOwnMinISR(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2")
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2", 0)
-	if r := startTool(t, "features", "--bootstrap-server", c.nodes[0].Addr(), "disable", "--feature", "eligible.leader.replicas.version"); !r.ends(0) {
+	if r := startTool(t, "features", "--bootstrap-server", c.Nodes[0].Addr(), "disable", "--feature", "eligible.leader.replicas.version"); !r.ends(0) {
 		t.Fatal(r.output)
 	}
 	c.awaitTool("configs --alter --broker 1 --add-config min.insync.replicas=1", 0)
@@ -237,10 +231,10 @@ func TestMaintenanceOwnMinISR(t *testing.T) {
 func TestMaintenanceVerification(t *testing.T) {
 	c := newCluster(t)
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2:3", 0)
-	c.await(3, time.Minute)
+	c.await(3)
 	c.fill(topic, 100)
 	verify := func() string {
-		r := startTool(t, "replica-verification", "--broker-list", c.nodes[0].Addr(), "--time", "-2", "--report-interval-ms", "0", "--max-wait-ms", "50")
+		r := startTool(t, "replica-verification", "--broker-list", c.Nodes[0].Addr(), "--time", "-2", "--report-interval-ms", "0", "--max-wait-ms", "50")
 		r.await("max lag is 0 for partition " + topic + "-0 at offset 100 among 1 partitions")
 		r.interrupt()
 		return r.output
@@ -248,7 +242,7 @@ func TestMaintenanceVerification(t *testing.T) {
 	if strings.Contains(verify(), "unmatched") {
 		t.Error("equal replicas don't match")
 	}
-	f, err := os.OpenFile(filepath.Join(c.nodes[2].Data(), topic+"-0", "00000000000000000000.log"), os.O_WRONLY, 0)
+	f, err := os.OpenFile(filepath.Join(c.Nodes[2].Data(), topic+"-0", "00000000000000000000.log"), os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,10 +259,10 @@ func TestMaintenanceVerification(t *testing.T) {
 func TestMaintenanceDryRollElectsNobody(t *testing.T) {
 	c := newCluster(t, "auto.leader.rebalance.enable=false")
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2:3", 0)
-	if err := c.nodes[0].Stop(); err != nil {
+	if err := c.Nodes[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.nodes[0].Start(); err != nil {
+	if _, err := c.Nodes[0].Start(); err != nil {
 		t.Fatal(err)
 	}
 	c.awaitTool("doctor", 0, "All replicas and controllers are in sync.")

@@ -4,8 +4,8 @@ package chaos
 
 import (
 	"errors"
+	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -26,12 +26,12 @@ func TestMajorityLost(t *testing.T) {
 	)
 	rng := random(t)
 	c := newCluster(t, "min.insync.replicas=2")
-	createReplicated(t, c.nodes[0].Addr(), "probe", partitions, 3)
+	createReplicated(t, c.Nodes[0].Addr(), "probe", partitions, 3)
 	l := c.load([]kind{fast}, "segment.bytes=4194304")
 	var refused, unavailable, resumed []time.Duration
 	for range 3 {
 		left := rng.IntN(3)
-		for i, n := range c.nodes {
+		for i, n := range c.Nodes {
 			if i != left {
 				if err := n.Kill(); err != nil {
 					t.Fatal(err)
@@ -50,12 +50,13 @@ func TestMajorityLost(t *testing.T) {
 				defer mu.Unlock()
 				*took = append(*took, d)
 				var known *kerr.Error
-				if !errors.As(err, &known) || d > limit {
+				if !errors.As(err, &known) {
 					t.Errorf("%s with one node of three: %v after %v", what, err, d)
 				}
+				checkGoal(t, "the refusal to "+what, d, limit)
 			})
 		}
-		addr := c.nodes[left].Addr()
+		addr := c.Nodes[left].Addr()
 		for p := range int32(partitions) {
 			try("produce", produceLimit, &refused, func() error {
 				q := kmsg.NewPtrProduceRequest()
@@ -77,20 +78,18 @@ func TestMajorityLost(t *testing.T) {
 		})
 		wg.Wait()
 		begin := time.Now()
-		if _, err := c.nodes[(left+1)%3].Start(); err != nil {
+		if _, err := c.Nodes[(left+1)%3].Start(); err != nil {
 			t.Fatal(err)
 		}
-		l.progress("after the second node came back", time.Minute)
+		l.progress("after the second node came back")
 		resumed = append(resumed, time.Since(begin))
-		if _, err := c.nodes[(left+2)%3].Start(); err != nil {
+		if _, err := c.Nodes[(left+2)%3].Start(); err != nil {
 			t.Fatal(err)
 		}
-		c.await(3, time.Minute)
+		c.await(3)
 	}
 	t.Logf("an error for a producer: %s; for a new topic: %s; written to every partition after the start of a second node: %s", spread(refused), spread(unavailable), spread(resumed))
-	if worst := resumed[len(resumed)-1]; worst > resumeLimit {
-		t.Errorf("it took %v until writes went on", worst)
-	}
+	checkGoal(t, "the slowest recovery", slices.Max(resumed), resumeLimit)
 	l.finish()
 }
 
@@ -104,23 +103,14 @@ func TestAllKilled(t *testing.T) {
 	var resumed []time.Duration
 	for range 5 {
 		pause(300 * time.Millisecond)
-		for _, n := range c.nodes {
-			if err := syscall.Kill(n.PID(), syscall.SIGKILL); err != nil {
-				t.Fatal(err)
-			}
-		}
-		for _, n := range c.nodes {
-			<-n.Exited()
-		}
+		c.Kill()
 		begin := time.Now()
-		c.startAll()
-		l.progress("after all were killed", time.Minute)
+		c.Start()
+		l.progress("after all were killed")
 		resumed = append(resumed, time.Since(begin))
-		c.await(3, time.Minute)
+		c.await(3)
 	}
 	t.Logf("written to every partition after the start of all: %s", spread(resumed))
-	if worst := resumed[len(resumed)-1]; worst > limit {
-		t.Errorf("it took %v until writes went on", worst)
-	}
+	checkGoal(t, "the slowest recovery", slices.Max(resumed), limit)
 	l.finish()
 }

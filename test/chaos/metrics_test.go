@@ -11,10 +11,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -43,9 +43,9 @@ func httpGet(n peer.Node, path string) (status int, body string) {
 func (c *cluster) awaitHTTP(what string, want int) {
 	c.t.Helper()
 	sample := regexp.MustCompile(`(?m)^kafka\w+_` + regexp.QuoteMeta(what) + ` (\d+)$`)
-	for begin := time.Now(); ; pause(20 * time.Millisecond) {
+	wait.For(c.t, what, func() error {
 		sum, problem := 0, ""
-		for _, n := range c.serving() {
+		for _, n := range c.Live() {
 			if strings.HasPrefix(what, "/") {
 				if status, body := httpGet(n, what); status != want {
 					problem = fmt.Sprint(status, " ", body)
@@ -61,13 +61,11 @@ func (c *cluster) awaitHTTP(what string, want int) {
 				sum += v
 			}
 		}
-		if problem == "" && sum == want {
-			return
+		if problem != "" || sum != want {
+			return fmt.Errorf("got %s, want %d", cmp.Or(problem, strconv.Itoa(sum)), want)
 		}
-		if time.Since(begin) > time.Minute {
-			c.t.Fatalf("%s: got %s, want %d", what, cmp.Or(problem, strconv.Itoa(sum)), want)
-		}
-	}
+		return nil
+	})
 }
 
 // TestMetricsFollowKill kills a node. The metrics and health checks of the others should show the
@@ -78,19 +76,19 @@ func TestMetricsFollowKill(t *testing.T) {
 	}
 	c := newCluster(t, "highwater.http.listener=http://:0", "min.insync.replicas=2")
 	c.awaitHTTP("activebrokercount", 3*3)
-	a, b, victim := int32(c.nodes[0].ID()), int32(c.nodes[1].ID()), int32(c.nodes[2].ID())
+	a, b, victim := int32(c.Nodes[0].ID()), int32(c.Nodes[1].ID()), int32(c.Nodes[2].ID())
 	create := func(name string, replicas ...int32) {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: -1, ReplicationFactor: -1,
 			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}}}
-		if _, err := call(c.nodes[0].Addr(), req, 7); err != nil {
+		if _, err := call(c.Nodes[0].Addr(), req, 7); err != nil {
 			t.Log(err) // the topic may have been created anyway
 		}
 		c.topics = []string{name}
-		c.await(len(replicas), time.Minute)
+		c.await(len(replicas))
 	}
 	create("three", a, b, victim)
-	asked := &cluster{t: t, nodes: c.nodes[:1]} // each answer takes a second
+	asked := &cluster{Cluster: peer.ClusterOf(t, c.Nodes[0]), t: t} // each answer takes a second
 	asked.awaitHTTP(fmt.Sprint("/safe/stop?broker=", a), 200)
 	create("two", b, victim)
 	create("one", victim)
@@ -106,10 +104,10 @@ func TestMetricsFollowKill(t *testing.T) {
 	}
 	healthy()
 
-	if err := c.nodes[2].Kill(); err != nil {
+	if err := c.Nodes[2].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if status, body := httpGet(c.nodes[0], fmt.Sprint("/safe/stop?broker=", a)); status != 503 || !strings.Contains(body, "no-quorum") {
+	if status, body := httpGet(c.Nodes[0], fmt.Sprint("/safe/stop?broker=", a)); status != 503 || !strings.Contains(body, "no-quorum") {
 		t.Errorf("stopping a second node right after the kill: %d %s", status, body)
 	}
 	c.awaitHTTP("underreplicatedpartitions", 2)
@@ -121,7 +119,7 @@ func TestMetricsFollowKill(t *testing.T) {
 	c.awaitHTTP("/health", 503)
 	c.awaitHTTP("/readyz", 200)
 
-	if _, err := c.nodes[2].Start(); err != nil {
+	if _, err := c.Nodes[2].Start(); err != nil {
 		t.Fatal(err)
 	}
 	healthy()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -42,10 +43,10 @@ func TestMixedQuorum(t *testing.T) {
 			if err := n.Kill(); err != nil {
 				t.Fatal(err)
 			}
-			m.until("another leader", func() bool { q := m.quorum(); return q != nil && q.LeaderID != 3 })
+			wait.Until(m.t, "another leader", func() bool { q := m.quorum(); return q != nil && q.LeaderID != 3 })
 			m.works(l, 2, "after a kill")
-			m.start(n)
-			m.await(3, 2*time.Minute)
+			m.Start(n)
+			m.await(3)
 			m.works(l, 3, "at the end")
 			m.finish(l)
 		})
@@ -66,24 +67,24 @@ func TestMixedControllers(t *testing.T) {
 	if err := active.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	m.until("another leader", func() bool { q := m.quorum(); return q != nil && int(q.LeaderID) != active.ID() })
+	wait.Until(m.t, "another leader", func() bool { q := m.quorum(); return q != nil && int(q.LeaderID) != active.ID() })
 	m.works(l, 3, "after the death of a controller")
-	m.start(active)
+	m.Start(active)
 	for _, n := range m.members[3:] {
 		if err := n.Kill(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	l.progress("without controllers", time.Minute)
-	m.start(m.members[3:]...)
+	l.progress("without controllers")
+	m.Start(m.members[3:]...)
 	m.works(l, 3, "after the return of the controllers")
-	if err := m.nodes[0].Kill(); err != nil {
+	if err := m.Nodes[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	m.await(2, 2*time.Minute)
+	m.await(2)
 	m.works(l, 2, "after the death of a broker")
-	m.start(m.nodes[0])
-	m.await(3, 2*time.Minute)
+	m.Start(m.Nodes[0])
+	m.await(3)
 	m.works(l, 3, "at the end")
 	m.finish(l)
 }
@@ -94,14 +95,14 @@ func TestMixedBrokers(t *testing.T) {
 	m := newMixture(t, false, member{software: peer.Kafka, roles: both}, member{software: peer.Kafka, roles: broker}, member{software: peer.Highwater, roles: broker})
 	l := m.load(gentle)
 	m.works(l, 3, "at first")
-	for _, n := range m.nodes[1:] {
+	for _, n := range m.Nodes[1:] {
 		if err := n.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		m.await(2, 2*time.Minute)
+		m.await(2)
 		m.works(l, 2, "without node "+n.Home()[strings.LastIndexByte(n.Home(), '/')+1:])
-		m.start(n)
-		m.await(3, 2*time.Minute)
+		m.Start(n)
+		m.await(3)
 	}
 	m.works(l, 3, "at the end")
 	m.finish(l)
@@ -142,18 +143,18 @@ func TestMixedVoters(t *testing.T) {
 			add := func() {
 				t.Helper()
 				quorumTool("--command-config", n.Config(), "add-controller")
-				m.until("four voters", func() bool { return voters() == 4 })
+				wait.Until(m.t, "four voters", func() bool { return voters() == 4 })
 			}
 			remove := func() {
 				t.Helper()
 				quorumTool("remove-controller", "--controller-id", "4", "--controller-directory-id", property(t, filepath.Join(n.Data(), "meta.properties"), "directory.id"))
-				m.until("three voters", func() bool { return voters() == 3 })
+				wait.Until(m.t, "three voters", func() bool { return voters() == 3 })
 			}
 			add()
 			m.lead(4)
 			m.works(l, 3, "the new controller leads")
 			remove()
-			m.until("another leader", func() bool { q := m.quorum(); return q != nil && q.LeaderID != 4 })
+			wait.Until(m.t, "another leader", func() bool { q := m.quorum(); return q != nil && q.LeaderID != 4 })
 			m.works(l, 3, "without it")
 			if err := n.Stop(); err != nil {
 				t.Fatal(err)
@@ -164,7 +165,7 @@ func TestMixedVoters(t *testing.T) {
 			if out, err := peer.Tool(joining, "storage", "format", "-t", peer.DefaultClusterID, "-c", n.Config(), "--no-initial-controllers").CombinedOutput(); err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
-			m.start(n)
+			m.Start(n)
 			add()
 			m.works(l, 3, "with an empty disk")
 			m.finish(l)
@@ -186,7 +187,7 @@ func TestMixedUpgrade(t *testing.T) {
 		m.lead(leader)
 		// Voters of both kinds tell a new leader their versions after a few seconds.
 		for tries := 1; ; tries++ {
-			out, err := peer.Tool(peer.Kafka, "features", "--bootstrap-server", m.nodes[0].Addr(), "upgrade", "--feature", "kraft.version=1").CombinedOutput()
+			out, err := peer.Tool(peer.Kafka, "features", "--bootstrap-server", m.Nodes[0].Addr(), "upgrade", "--feature", "kraft.version=1").CombinedOutput()
 			if err == nil {
 				break
 			}
@@ -215,7 +216,7 @@ func TestMixedUpgrade(t *testing.T) {
 			text = strings.Replace(text, "controller.quorum.voters=", "#", 1)
 		}
 		m.restart(n.ID(), func() { write(t, n.Config(), text) })
-		m.await(3, 2*time.Minute)
+		m.await(3)
 	}
 	m.works(l, 3, "with new properties")
 	m.finish(l)
@@ -235,9 +236,9 @@ func TestMixedTakeOver(t *testing.T) {
 		}
 		m.complaints(m.members[2])
 		m.members[2] = sameHome(t, m.members[2], s, "")
-		m.nodes[2] = m.members[2]
-		m.start(m.members[2])
-		m.await(3, 2*time.Minute)
+		m.Nodes[2] = m.members[2]
+		m.Start(m.members[2])
+		m.await(3)
 		m.lead(3)
 		m.works(l, 3, string(s)+" leads")
 	}

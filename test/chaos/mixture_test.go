@@ -16,11 +16,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/kafka"
 	batches "github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -74,7 +76,7 @@ type layout struct {
 // start formats the members and starts them.
 func (l layout) start(t *testing.T) *mixture {
 	t.Helper()
-	m := &mixture{cluster: &cluster{t: t, paused: map[int]bool{}}, controllers: map[int]bool{}}
+	m := &mixture{cluster: &cluster{Cluster: peer.ClusterOf(t), t: t}, controllers: map[int]bool{}}
 	ports, err := freeport.Find(2 * len(l.members))
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +123,7 @@ func (l layout) start(t *testing.T) *mixture {
 		}
 		m.members = append(m.members, n)
 		if e.Broker != 0 {
-			m.nodes = append(m.nodes, n)
+			m.Nodes = append(m.Nodes, n)
 		}
 	}
 	common := []string{"controller.quorum.voters=" + strings.Join(voters, ","), "controller.listener.names=CONTROLLER",
@@ -143,38 +145,14 @@ func (l layout) start(t *testing.T) *mixture {
 			t.Fatalf("format node %d: %v\n%s", n.ID(), err, out)
 		}
 	}
-	t.Cleanup(func() {
-		for _, n := range m.members {
-			if err := n.Kill(); err != nil {
-				t.Error(err)
-			}
-			if t.Failed() {
-				t.Logf("%s node %d printed:\n%s", n.Software(), n.ID(), last(n.Output(), 6000))
-			}
-		}
-	})
-	m.start(m.members...)
+	peer.Adopt(t, m.members...).Start()
 	return m
-}
-
-// start starts nodes that can serve only together.
-func (m *mixture) start(nodes ...peer.Node) {
-	m.t.Helper()
-	failed := make(chan error, len(nodes))
-	for _, n := range nodes {
-		go func() { _, err := n.Start(); failed <- err }()
-	}
-	for range nodes {
-		if err := <-failed; err != nil {
-			m.t.Fatal(err)
-		}
-	}
 }
 
 // quorum returns the quorum's state according to its leader, or nil if there is none.
 func (m *mixture) quorum() *kmsg.DescribeQuorumResponseTopicPartition {
 	for _, n := range m.members {
-		if n.PID() == 0 || m.paused[n.ID()] || !m.controllers[n.ID()] {
+		if !m.IsLive(n) || !m.controllers[n.ID()] {
 			continue
 		}
 		q := kmsg.NewPtrDescribeQuorumRequest()
@@ -200,8 +178,8 @@ func (m *mixture) lead(id int) {
 			return
 		}
 		m.replaceLeader(leader, id)
-		if len(m.nodes) == 3 {
-			m.await(3, 2*time.Minute)
+		if len(m.Nodes) == 3 {
+			m.await(3)
 		}
 	}
 	m.t.Fatalf("node %d never became the leader", id)
@@ -214,7 +192,7 @@ func (m *mixture) replaceLeader(leader, favorite int) {
 	rival := m.members[slices.IndexFunc(m.members, func(n peer.Node) bool { return m.controllers[n.ID()] && n.ID() != leader && n.ID() != favorite })]
 	m.stop(rival)
 	end := m.committed()
-	m.until("a commit without the rival", func() bool { return m.committed() > end+1 })
+	wait.Until(m.t, "a commit without the rival", func() bool { return m.committed() > end+1 })
 	if len(m.state().CurrentVoters) <= 3 {
 		m.stop(m.members[leader-1])
 	} else {
@@ -226,14 +204,14 @@ func (m *mixture) replaceLeader(leader, favorite int) {
 			m.t.Fatal(err)
 		}
 	}
-	m.start(rival)
-	m.start(m.members[leader-1])
+	m.Start(rival)
+	m.Start(m.members[leader-1])
 }
 
 // state waits for a leader, and returns the quorum's state according to it.
 func (m *mixture) state() (q *kmsg.DescribeQuorumResponseTopicPartition) {
 	m.t.Helper()
-	m.until("a leader", func() bool { q = m.quorum(); return q != nil && q.HighWatermark > 0 })
+	wait.Until(m.t, "a leader", func() bool { q = m.quorum(); return q != nil && q.HighWatermark > 0 })
 	return q
 }
 
@@ -252,30 +230,30 @@ func (m *mixture) restart(id int, down func()) {
 	m.t.Helper()
 	n := m.members[id-1]
 	m.stop(n)
-	m.until("another leader", func() bool { q := m.quorum(); return q != nil && int(q.LeaderID) != id })
+	wait.Until(m.t, "another leader", func() bool { q := m.quorum(); return q != nil && int(q.LeaderID) != id })
 	down()
-	m.start(n)
+	m.Start(n)
 }
 
 // works changes the metadata through every broker. All brokers must then agree on the result.
 func (m *mixture) works(l *load, isr int, when string) {
 	m.t.Helper()
-	for _, n := range m.serving() {
+	for _, n := range m.Live() {
 		name := strings.ReplaceAll(fmt.Sprintf("%s-%d", when, n.ID()), " ", "-")
 		request := func(q kmsg.Request, version int16, code func(kmsg.Response) int16) {
 			m.t.Helper()
-			var problem string
-			for end := time.Now().Add(time.Minute); time.Now().Before(end); pause(100 * time.Millisecond) {
+			attempts := 0
+			wait.For(m.t, fmt.Sprintf("%T through node %d, %s", q, n.ID(), when), func() error {
+				attempts++
 				a, err := call(n.Addr(), q, version)
-				if err == nil && (code(a) == 0 || problem != "" && code(a) == 36) { // TOPIC_ALREADY_EXISTS after a timeout
-					return
+				if err != nil {
+					return err
 				}
-				problem = fmt.Sprint(err)
-				if err == nil {
-					problem = fmt.Sprint("error code ", code(a))
+				if attempts > 1 && code(a) == kerr.TopicAlreadyExists.Code { // after a timeout
+					return nil
 				}
-			}
-			m.t.Fatalf("%s: %T through node %d: %s", when, q, n.ID(), problem)
+				return kerr.ErrorForCode(code(a))
+			})
 		}
 		request(peer.CreateTopics(peer.NewTopic(name, partitions, 3)), 4, func(a kmsg.Response) int16 { return a.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode })
 		q := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -284,8 +262,8 @@ func (m *mixture) works(l *load, isr int, when string) {
 		request(q, 0, func(a kmsg.Response) int16 { return a.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode })
 		m.topics = append(m.topics, name)
 	}
-	m.await(isr, 2*time.Minute)
-	l.progress(when, time.Minute)
+	m.await(isr)
+	l.progress(when)
 }
 
 // logStart returns the start of the first segment of a node's metadata log.
@@ -309,12 +287,12 @@ func (m *mixture) snapshotFrom(leader, id int) {
 	var end int64
 	m.restart(id, func() {
 		end = m.committed() + 1 // the node may have one more record
-		m.until("the leader to delete its metadata log", func() bool {
+		wait.Until(m.t, "the leader to delete its metadata log", func() bool {
 			q := m.quorum()
 			return q != nil && m.logStart(int(q.LeaderID)) > end
 		})
 	})
-	m.await(3, 2*time.Minute)
+	m.await(3)
 	if start := m.logStart(id); start <= end {
 		m.t.Errorf("the metadata log of node %d starts at %d, although the leader's log has deleted everything below %d", id, start, end)
 	}
@@ -361,7 +339,7 @@ func (m *mixture) complaints(n peer.Node) {
 func (m *mixture) finish(l *load) {
 	m.t.Helper()
 	l.end()
-	m.await(3, 2*time.Minute)
+	m.await(3)
 	committed := m.committed()
 	for _, n := range m.members {
 		m.complaints(n)

@@ -186,14 +186,14 @@ func cutNetwork(t *testing.T, rounds int, shortest, longest time.Duration, prope
 		if err := errors.Join(err, apply()); err != nil {
 			t.Fatal(err)
 		}
-		took := l.progress("after a cut", time.Minute)
-		resumed, caughtUp = append(resumed, took), append(caughtUp, c.await(3, time.Minute))
+		took := l.progress("after a cut")
+		resumed, caughtUp = append(resumed, took), append(caughtUp, c.await(3))
 		if took > 2*time.Second {
 			t.Logf("after %v of %v the next write took %v", length.Round(time.Millisecond), cuts, took.Round(time.Millisecond))
 		}
 		pause(time.Duration(rng.IntN(300)) * time.Millisecond)
 	}
-	fenced := fencings(t, c.nodes[0])
+	fenced := fencings(t, c.Nodes[0])
 	t.Logf("%d cuts of %v to %v; written to every partition after the end: %s; back in sync: %s; %d fencings", rounds, shortest, longest, spread(resumed), spread(caughtUp), fenced)
 	l.finish()
 	return fenced

@@ -25,9 +25,9 @@ func TestPauses(t *testing.T) {
 	c := newCluster(t, properties...)
 	l := c.load([]kind{fast}, "segment.bytes=4194304")
 	var resumed, caughtUp []time.Duration
-	fenced := fencings(t, c.nodes[0])
+	fenced := fencings(t, c.Nodes[0])
 	for round := range rounds {
-		node := c.nodes[rng.IntN(3)]
+		node := c.Nodes[rng.IntN(3)]
 		if round%2 == 0 {
 			if a := c.activeController(); a != nil {
 				node = a
@@ -35,13 +35,13 @@ func TestPauses(t *testing.T) {
 		}
 		active := node == c.activeController()
 		length := shortest + time.Duration(rng.Int64N(int64(longest-shortest)))
-		c.freeze(node)
+		c.Freeze(node)
 		pause(length)
-		c.thaw(node)
-		resumed = append(resumed, l.progress("after a pause", time.Minute))
-		caughtUp = append(caughtUp, c.await(3, time.Minute))
+		c.Thaw(node)
+		resumed = append(resumed, l.progress("after a pause"))
+		caughtUp = append(caughtUp, c.await(3))
 		before := fenced
-		fenced = fencings(t, c.nodes[0])
+		fenced = fencings(t, c.Nodes[0])
 		t.Logf("node %d, active controller %v, stood still for %v: %d fencings", node.ID(), active, length.Round(time.Millisecond), fenced-before)
 		if fenced-before > 1 {
 			t.Errorf("more brokers were fenced than the one that stood still")

@@ -28,6 +28,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -334,7 +335,7 @@ func afterCut(t *testing.T, node peer.Node, p *promise, number int) (lost int) {
 	adm := kadm.NewClient(cl)
 	topics := []string{"synced", "lazy", "compact", "preallocated"}
 	var starts, ends kadm.ListedOffsets
-	for {
+	err = wait.Poll(func() (err error) {
 		if starts, err = adm.ListStartOffsets(ctx, topics...); err == nil {
 			err = starts.Error()
 		}
@@ -344,14 +345,14 @@ func afterCut(t *testing.T, node peer.Node, p *promise, number int) (lost int) {
 		if err == nil {
 			err = ends.Error()
 		}
-		if err == nil {
-			break
+		if err != nil && ctx.Err() != nil {
+			return wait.Final(err)
 		}
-		if ctx.Err() != nil {
-			fail("not all partitions have a leader: %v", err)
-			return 0
-		}
-		pause(5 * time.Millisecond)
+		return err
+	})
+	if err != nil {
+		fail("not all partitions have a leader: %v", err)
+		return 0
 	}
 	from := map[string]map[int32]kgo.Offset{}
 	left := 0
@@ -415,7 +416,7 @@ func afterCut(t *testing.T, node peer.Node, p *promise, number int) (lost int) {
 			fail("compact: key %d has version %d, but %d was acknowledged and synced", key, newest[key], version)
 		}
 	}
-	if err := acknowledges(node.Addr(), time.Now().Add(10*time.Second)); err != nil {
+	if err := acknowledges(node.Addr()); err != nil {
 		fail("no record is taken: %v", err)
 	}
 	for _, word := range []string{"panic", "goroutine "} {

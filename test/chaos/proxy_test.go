@@ -96,7 +96,7 @@ func TestProxyRestart(t *testing.T) {
 			pause(2 * silence)
 			stopOne()
 			stopAll()
-			m.await(3, time.Minute)
+			m.await(3)
 			m.expectNoFencing()
 			if !proxied(4, "CONTROLLER") {
 				m.expectFirstLeader([]int32{1, 2, 3}, "one", "all")
@@ -118,7 +118,7 @@ func (c *cluster) keepWriting(name string, acks int16) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := 0; ctx.Err() == nil; pause(5 * time.Millisecond) {
-			if offset, err := produce(c.nodes[i%len(c.nodes)].Addr(), name, 0, acks); err == nil {
+			if offset, err := produce(c.Nodes[i%len(c.Nodes)].Addr(), name, 0, acks); err == nil {
 				offsets = append(offsets, offset)
 			} else {
 				i++
@@ -166,10 +166,10 @@ func TestUnreachableBrokers(t *testing.T) {
 			t.Fatalf("brokers were fenced %d times after the active controller was %s", n, how)
 		}
 		m.must(old.Kill())
-		delete(m.paused, old.ID())
-		m.start(old)
+		m.SetReachable(old, true)
+		m.Start(old)
 	}
-	f("frozen", func(n peer.Node) error { m.freeze(n); return nil })
+	f("frozen", func(n peer.Node) error { m.Freeze(n); return nil })
 	f("stopped", peer.Node.Stop)
 	f("killed", peer.Node.Kill)
 	m.expectFirstLeader([]int32{1}, "current")

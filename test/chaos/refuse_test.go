@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/test/peer"
 )
@@ -45,7 +44,7 @@ func TestRefuse(t *testing.T) {
 	software := peer.Software(*brokerFlag)
 	n := peer.Started(t, peer.Options{Software: software})
 	create(t, n.Addr(), "probe", 1)
-	if err := acknowledges(n.Addr(), time.Now().Add(30*time.Second)); err != nil {
+	if err := acknowledges(n.Addr()); err != nil {
 		t.Fatal(err)
 	}
 	own, err := os.ReadFile(n.Config())
@@ -63,7 +62,7 @@ func TestRefuse(t *testing.T) {
 		text := strings.NewReplacer(port(n.Addr()), "0", port(n.Controller()), "19").Replace(string(own))
 		out, status := attempt(t, software, n.Home(), text+"advertised.listeners=PLAINTEXT://127.0.0.1:9\n")
 		check(t, software, out, status, refused{says: `(?i)lock`, ours: regexp.QuoteMeta(n.Data())})
-		if err := acknowledges(n.Addr(), time.Now().Add(10*time.Second)); err != nil {
+		if err := acknowledges(n.Addr()); err != nil {
 			t.Errorf("the first process no longer serves: %v", err)
 		}
 	})
@@ -111,7 +110,7 @@ func TestRefuse(t *testing.T) {
 	if _, err := n.Start(); err != nil {
 		t.Fatalf("the node no longer starts: %v", err)
 	}
-	if err := acknowledges(n.Addr(), time.Now().Add(30*time.Second)); err != nil {
+	if err := acknowledges(n.Addr()); err != nil {
 		t.Fatal(err)
 	}
 	want := int64(3)

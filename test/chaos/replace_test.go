@@ -32,13 +32,13 @@ func replaceKafka(t *testing.T, version string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, nodes: nodes}
+	c := &cluster{Cluster: peer.ClusterOf(t, nodes...), t: t}
 	for i, n := range nodes { // Open stops these nodes at the end of the test
 		nodes[i] = sameHome(t, n, peer.Kafka, version)
 	}
-	c.startAll()
-	createReplicated(t, c.nodes[0].Addr(), topic, partitions, 3)
-	c.await(3, time.Minute)
+	c.Start()
+	createReplicated(t, c.Nodes[0].Addr(), topic, partitions, 3)
+	c.await(3)
 
 	b := newBook(topic)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -46,7 +46,7 @@ func replaceKafka(t *testing.T, version string) {
 	var wg sync.WaitGroup
 	for i := range int32(steady) {
 		wg.Go(func() {
-			if err := b.producer(ctx, c.addrs(), i); err != nil {
+			if err := b.producer(ctx, c.Addrs(), i); err != nil {
 				b.mu.Lock()
 				b.errs = append(b.errs, err)
 				b.mu.Unlock()
@@ -55,22 +55,22 @@ func replaceKafka(t *testing.T, version string) {
 	}
 	progress := func(when string) {
 		t.Helper()
-		(&load{c: c, books: []*book{b}}).progress(when, time.Minute)
+		(&load{c: c, books: []*book{b}}).progress(when)
 	}
 	progress("at first")
 	var steps []string
 	marks := []time.Time{time.Now()}
 	replace := func(i int, by peer.Software) {
 		t.Helper()
-		if err := c.nodes[i].Stop(); err != nil {
+		if err := c.Nodes[i].Stop(); err != nil {
 			t.Fatal(err)
 		}
-		c.nodes[i] = sameHome(t, c.nodes[i], by, version)
-		took, err := c.nodes[i].Start()
+		c.Nodes[i] = sameHome(t, c.Nodes[i], by, version)
+		took, err := c.Nodes[i].Start()
 		if err != nil {
 			t.Fatalf("node %d as %s: %v", i+1, by, err)
 		}
-		inSync := c.await(3, time.Minute)
+		inSync := c.await(3)
 		progress(fmt.Sprintf("with node %d as %s", i+1, by))
 		marks = append(marks, time.Now())
 		steps = append(steps, fmt.Sprintf("node %d is %s: serves after %v, in sync %v later", i+1, by, took.Round(time.Millisecond), inSync.Round(time.Millisecond)))
@@ -90,8 +90,8 @@ func replaceKafka(t *testing.T, version string) {
 		t.Logf("%s; writes to a partition paused for at most %v", steps[i], longest)
 	}
 	t.Logf("%d records acknowledged", len(b.acks))
-	b.verify(t, c.addrs()...)
-	c.each(peer.Node.Stop)
+	b.verify(t, c.Addrs()...)
+	c.Stop()
 	c.compare()
 }
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -20,11 +20,11 @@ func TestReturningLeader(t *testing.T) {
 			m := newMixture(t, false, ours, ours, ours, member{software: peer.Highwater, roles: controller})
 			m.awaitTool("topics --create --topic orders --replica-assignment 1:2 --config min.insync.replicas=2", 0)
 			m.topics = []string{"orders"}
-			m.await(2, time.Minute)
+			m.await(2)
 			m.fill("orders", 100)
 			state := func(brokers int, leader int32) {
 				t.Helper()
-				m.until("the expected brokers and leader", func() bool {
+				wait.Until(m.t, "the expected brokers and leader", func() bool {
 					v, err := m.view(m.members[2])
 					return err == nil && len(v.Brokers) == brokers && v.Topics[0].Partitions[0].Leader == leader
 				})
@@ -38,9 +38,9 @@ func TestReturningLeader(t *testing.T) {
 			if err := spoil(filepath.Join(m.members[0].Data(), "orders-0")); err != nil {
 				t.Fatal(err)
 			}
-			m.start(m.members[order[0]])
+			m.Start(m.members[order[0]])
 			state(2, -1)
-			m.start(m.members[order[1]])
+			m.Start(m.members[order[1]])
 			state(3, 2)
 			m.awaitTool("configs --alter --topic orders --add-config min.insync.replicas=1", 0)
 			m.awaitTool("get-offsets --topic orders", 0, "orders:0:100")

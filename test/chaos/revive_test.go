@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -43,11 +44,11 @@ func revive(t *testing.T, first member) {
 	m := newMixture(t, false, first,
 		member{software: peer.Highwater, roles: broker, properties: []string{"log.dirs=" + top + "/a," + dir, "replica.high.watermark.checkpoint.interval.ms=100"}},
 		member{software: peer.Highwater, roles: broker})
-	victim, command := m.nodes[1], "revive-dir --broker 2 --dir "+dir
+	victim, command := m.Nodes[1], "revive-dir --broker 2 --dir "+dir
 	l := m.load(gentle)
 	// Each directory of each broker gets a partition without another replica.
-	createReplicated(t, m.nodes[0].Addr(), "single", 6, 1)
-	client, err := kgo.NewClient(kgo.SeedBrokers(m.addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond),
+	createReplicated(t, m.Nodes[0].Addr(), "single", 6, 1)
+	client, err := kgo.NewClient(kgo.SeedBrokers(m.Addrs()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.DisableIdempotentWrite(), kgo.RecordDeliveryTimeout(time.Minute))
 	m.must(err)
 	defer client.Close()
@@ -68,16 +69,16 @@ func revive(t *testing.T, first member) {
 	unmount := func(to string) {
 		m.must(os.Rename(dir, to))
 		m.must(os.Mkdir(dir, 0o755))
-		m.until("the release of the directory", func() bool {
+		wait.Until(m.t, "the release of the directory", func() bool {
 			return !slices.ContainsFunc(glob(fmt.Sprintf("/proc/%d/fd/*", victim.PID())), func(fd string) bool {
 				name, _ := os.Readlink(fd) // it may be closed by now
 				return strings.HasPrefix(name, to)
 			})
 		})
-		l.progress("without the directory", time.Minute)
+		l.progress("without the directory")
 	}
 	if first.software == peer.Kafka || first.binary != "" {
-		m.expectTool("revive-dir --broker 1 --dir "+m.nodes[0].Data(), 1, "runs Apache Kafka or an older Highwater")
+		m.expectTool("revive-dir --broker 1 --dir "+m.Nodes[0].Data(), 1, "runs Apache Kafka or an older Highwater")
 	}
 	m.expectTool("revive-dir --broker 9 --dir "+dir, 2, "no running broker 9")
 	m.expectTool(command, 1, "it is online")
@@ -94,19 +95,19 @@ func revive(t *testing.T, first member) {
 	m.must(os.Rename(top+"/repaired", dir))
 	m.expectTool(command, 0, "is online on broker 2", "from their leaders: 0.")
 	writeSingles(1)
-	m.await(3, 2*time.Minute)
-	l.progress("with the repaired directory", time.Minute)
+	m.await(3)
+	l.progress("with the repaired directory")
 
 	unmount(top + "/broken")
 	m.expectTool(command+" --replace", 0, "Replicas recovered: 0.", "its only copy is not in the directory")
-	m.await(3, 2*time.Minute)
+	m.await(3)
 	if len(glob(dir+"/"+m.topics[0]+"-*")) == 0 || len(glob(top+"/[ab]/single-*")) != 1 {
 		t.Errorf("the broker has %v", glob(top+"/[ab]/*-*"))
 	}
-	l.progress("with the new directory", time.Minute)
+	l.progress("with the new directory")
 	l.end()
-	m.await(3, 2*time.Minute)
-	m.each(peer.Node.Kill)
+	m.await(3)
+	m.Kill()
 	m.must(os.MkdirAll(victim.Data(), 0o755))
 	for _, log := range glob(top + "/[ab]/" + m.topics[0] + "-*") {
 		m.must(os.Symlink(log, filepath.Join(victim.Data(), filepath.Base(log))))

@@ -37,7 +37,7 @@ func TestRollingRestart(t *testing.T) {
 		c.roll(*rollPause, mark)
 		pause(*rollPause)
 	}
-	l.progress("after the restarts", time.Minute)
+	l.progress("after the restarts")
 	mark(0)
 	l.finish()
 	t.Logf("the hypervisor withheld %v of CPU time in %v", stolen[len(stolen)-1]-stolen[0], stops[len(stops)-1].Sub(stops[0]).Round(time.Second))
@@ -106,13 +106,13 @@ func (c *cluster) roll(between time.Duration, before func(node int)) {
 		for id, ok := roll.next("please restart "); ok; id, ok = roll.next("please restart ") {
 			i := int(id[0] - '1')
 			before(i)
-			if err := c.nodes[i].Stop(); err != nil {
+			if err := c.Nodes[i].Stop(); err != nil {
 				c.t.Fatal(err)
 			}
-			if n := c.nodes[i]; n.Software() == peer.Highwater && !strings.Contains(n.Output(), "linger=1.2s") {
+			if n := c.Nodes[i]; n.Software() == peer.Highwater && !strings.Contains(n.Output(), "linger=1.2s") {
 				c.t.Errorf("node %d has not kept its connections open for the roll", i+1)
 			}
-			if _, err := c.nodes[i].Start(); err != nil {
+			if _, err := c.Nodes[i].Start(); err != nil {
 				c.t.Fatal(err)
 			}
 			restarted = append(restarted, i)

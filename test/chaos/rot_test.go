@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	batches "github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -68,7 +69,7 @@ func (c *cluster) segmentsOf(n peer.Node, topic string, partition int) []string 
 func (c *cluster) rot(rng *rand.Rand, victims []peer.Node, spare int) (spots []spot) {
 	c.t.Helper()
 	p, size := rng.IntN(partitions), 0
-	committed := ends(c.t, c.topics[0], c.addrs()...)[p]
+	committed := ends(c.t, c.topics[0], c.Addrs()...)[p]
 	for i, n := range victims {
 		var places []spot // of the batches
 		for _, file := range c.segmentsOf(n, c.topics[0], p) {
@@ -119,7 +120,7 @@ func (c *cluster) killDuringRepair(s spot) (hit bool) {
 func (c *cluster) rotRounds(l *load, nodes []peer.Node) {
 	rng, damaged, hits := random(c.t), 0, 0
 	for round := 0; round < *rotRounds; {
-		l.progress("before the damage", time.Minute)
+		l.progress("before the damage")
 		victims := slices.Clone(nodes)
 		rng.Shuffle(len(victims), func(i, j int) { victims[i], victims[j] = victims[j], victims[i] })
 		// After a kill, a follower may copy a batch again. It can't notice a wrong offset or epoch.
@@ -132,9 +133,9 @@ func (c *cluster) rotRounds(l *load, nodes []peer.Node) {
 			hits++
 		}
 		for _, s := range spots {
-			c.until(fmt.Sprintf("the repair of byte %d of %s", s.at, s.file), s.repaired)
+			wait.Until(c.t, fmt.Sprintf("the repair of byte %d of %s", s.at, s.file), s.repaired)
 		}
-		c.await(3, 2*time.Minute)
+		c.await(3)
 	}
 	c.t.Logf("%d rounds, %d damaged places, %d kills while a new segment was being written", *rotRounds, damaged, hits)
 }
@@ -144,7 +145,7 @@ func TestRot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, append([]string{"min.insync.replicas=2"}, quickScrub...)...)
 	l := c.load(gentle, "segment.bytes=1048576")
-	c.rotRounds(l, c.nodes)
+	c.rotRounds(l, c.Nodes)
 	l.finish()
 }
 
@@ -154,10 +155,10 @@ func TestRotWithKafka(t *testing.T) {
 	m := newMixture(t, false, member{software: peer.Kafka, roles: both}, member{software: peer.Kafka, roles: broker},
 		member{software: peer.Highwater, roles: broker, properties: quickScrub})
 	l := m.load(gentle, "segment.bytes=1048576")
-	m.rotRounds(l, m.nodes[2:])
+	m.rotRounds(l, m.Nodes[2:])
 	l.end()
-	m.await(3, 2*time.Minute)
-	m.each(peer.Node.Kill)
+	m.await(3)
+	m.Kill()
 	m.compare()
 }
 
@@ -166,14 +167,14 @@ func TestRotWithKafka(t *testing.T) {
 func TestMissingSegments(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "min.insync.replicas=2", "highwater.scrub.interval.ms=0")
-	l, n := c.load(gentle, "segment.ms=200"), c.nodes[0]
-	c.until("seven segments", func() bool { return len(c.segmentsOf(n, c.topics[0], 0)) >= 7 })
+	l, n := c.load(gentle, "segment.ms=200"), c.Nodes[0]
+	wait.Until(c.t, "seven segments", func() bool { return len(c.segmentsOf(n, c.topics[0], 0)) >= 7 })
 	c.must(n.Stop())
 	files := c.segmentsOf(n, c.topics[0], 0)
 	c.must(errors.Join(os.Remove(files[1]), os.Remove(files[2]), os.Truncate(files[4], 0)))
 	_, err := n.Start()
 	c.must(err)
-	c.until("two repairs", func() bool { return strings.Count(n.Output(), "repaired damaged records") == 2 })
+	wait.Until(c.t, "two repairs", func() bool { return strings.Count(n.Output(), "repaired damaged records") == 2 })
 	l.finish()
 }
 
@@ -182,9 +183,9 @@ func TestMissingSegments(t *testing.T) {
 func TestLostRecords(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "highwater.scrub.interval.ms=0", "highwater.http.listener=http://127.0.0.1:0")
-	createReplicated(t, c.nodes[0].Addr(), topic, 1, 3)
-	c.await(3, time.Minute)
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.addrs()...), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	createReplicated(t, c.Nodes[0].Addr(), topic, 1, 3)
+	c.await(3)
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ConsumeTopics(), kgo.FetchMaxWait(100*time.Millisecond), kgo.MetadataMinAge(100*time.Millisecond))
 	c.must(err)
 	defer client.Close()
@@ -192,7 +193,7 @@ func TestLostRecords(t *testing.T) {
 	for i := range 9 {
 		c.must(client.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprint("record ", i, padding))).FirstErr())
 	}
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		file := c.segmentsOf(n, topic, 0)[0]
 		data, err := os.ReadFile(file)
 		c.must(err)
@@ -206,16 +207,16 @@ func TestLostRecords(t *testing.T) {
 		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { read = append(read, r.Offset) })
 	}
 	tool := func(name string, args ...string) (string, error) {
-		out, err := peer.Tool(peer.Highwater, name, append(args, "--bootstrap-server", c.nodes[0].Addr())...).CombinedOutput()
+		out, err := peer.Tool(peer.Highwater, name, append(args, "--bootstrap-server", c.Nodes[0].Addr())...).CombinedOutput()
 		return string(out), err
 	}
 	lost := regexp.MustCompile(`(?m)^highwater_partition_lost_offsets\{.*offsets="4-4"\} 1$`)
-	c.until("the loss to be known everywhere", func() bool {
+	wait.Until(c.t, "the loss to be known everywhere", func() bool {
 		poll()
-		return !slices.ContainsFunc(c.nodes, func(n peer.Node) bool { _, body := httpGet(n, "/metrics"); return !lost.MatchString(body) })
+		return !slices.ContainsFunc(c.Nodes, func(n peer.Node) bool { _, body := httpGet(n, "/metrics"); return !lost.MatchString(body) })
 	})
 	command := "highwater skip-lost --bootstrap-server … --topic " + topic + " --partition 0 --offsets 4-4"
-	if out, err := tool("doctor"); err == nil || strings.Count(out, command) != 3 || !strings.Contains(c.nodes[0].Output(), command) {
+	if out, err := tool("doctor"); err == nil || strings.Count(out, command) != 3 || !strings.Contains(c.Nodes[0].Output(), command) {
 		t.Fatalf("doctor or the log doesn't name the lost offsets: %v\n%s", err, out)
 	}
 	if out, err := tool("skip-lost", "--topic", topic, "--partition", "0", "--offsets", "5-8", "--yes"); err == nil || !strings.Contains(out, "Nothing was changed") {
@@ -224,7 +225,7 @@ func TestLostRecords(t *testing.T) {
 	if out, err := tool("skip-lost", "--topic", topic, "--partition", "0", "--offsets", "0-8", "--yes"); err != nil {
 		t.Fatalf("skip-lost: %v\n%s", err, out)
 	}
-	c.until("the reader to go on", func() bool { poll(); return len(read) >= 8 })
+	wait.Until(c.t, "the reader to go on", func() bool { poll(); return len(read) >= 8 })
 	if want := []int64{0, 1, 2, 3, 5, 6, 7, 8}; !slices.Equal(read, want) {
 		t.Errorf("read the offsets %v, want %v", read, want)
 	}
@@ -237,19 +238,16 @@ func TestLostRecords(t *testing.T) {
 // should replace both, and start again afterwards.
 func TestMetadataRot(t *testing.T) {
 	t.Parallel()
-	nodes, err := peer.CreateCluster(1, peer.Options{Software: peer.Highwater, Home: t.TempDir(), Properties: quickScrub})
-	c := &cluster{t: t, nodes: nodes, topics: []string{topic}}
-	c.must(err)
-	n := nodes[0]
-	t.Cleanup(func() { c.must(n.Kill()) })
-	c.startAll()
+	c := &cluster{Cluster: peer.NewCluster(t, 1, peer.Options{Software: peer.Highwater, Properties: quickScrub}), t: t, topics: []string{topic}}
+	n := c.Nodes[0]
+	c.Start()
 	create(t, n.Addr(), topic, 1)
 	for _, pattern := range []string{"*.log", "*.checkpoint"} {
 		files, err := filepath.Glob(filepath.Join(n.Data(), "__cluster_metadata-0", pattern))
 		c.must(err)
 		before := strings.Count(n.Output(), "replaced damaged metadata")
 		c.spoil(n, files[0], 70, func(b []byte) { b[0] ^= 1 })
-		c.until("the repair of "+files[0], func() bool { return strings.Count(n.Output(), "replaced damaged metadata") > before })
+		wait.Until(c.t, "the repair of "+files[0], func() bool { return strings.Count(n.Output(), "replaced damaged metadata") > before })
 		if _, err := os.Stat(files[0]); err == nil {
 			t.Errorf("%s is still there", files[0])
 		}
@@ -258,6 +256,6 @@ func TestMetadataRot(t *testing.T) {
 		t.Errorf("the damaged records are in %v", aside)
 	}
 	c.must(n.Kill())
-	c.startAll()
-	c.await(1, time.Minute)
+	c.Start()
+	c.await(1)
 }

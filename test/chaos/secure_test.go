@@ -26,7 +26,7 @@ func TestSecureRunningCluster(t *testing.T) {
 	}
 	roll := func(change func(i int) []string) {
 		t.Helper()
-		for i, n := range c.nodes {
+		for i, n := range c.Nodes {
 			old, err := os.ReadFile(n.Config())
 			if err != nil {
 				t.Fatal(err)
@@ -35,21 +35,21 @@ func TestSecureRunningCluster(t *testing.T) {
 			if err := n.Stop(); err != nil {
 				t.Fatal(err)
 			}
-			l.progress("after a stop", time.Minute)
+			l.progress("after a stop")
 			if _, err := n.Start(); err != nil {
 				t.Fatal(err)
 			}
-			c.await(3, time.Minute)
+			c.await(3)
 		}
 	}
 	listeners := func(i int) string {
-		return fmt.Sprintf("listeners=PLAINTEXT://%s,SECURE://127.0.0.1:%d,QUORUM://127.0.0.1:%d", c.nodes[i].Addr(), ports[i], ports[3+i])
+		return fmt.Sprintf("listeners=PLAINTEXT://%s,SECURE://127.0.0.1:%d,QUORUM://127.0.0.1:%d", c.Nodes[i].Addr(), ports[i], ports[3+i])
 	}
 	ca := tlstest.Authority(t, "authority")
 	const login = `.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="p" user_node="p";`
 	roll(func(i int) []string {
 		return []string{
-			listeners(i) + ",CONTROLLER://" + c.nodes[i].Controller(), "advertised." + listeners(i), "controller.listener.names=CONTROLLER,QUORUM",
+			listeners(i) + ",CONTROLLER://" + c.Nodes[i].Controller(), "advertised." + listeners(i), "controller.listener.names=CONTROLLER,QUORUM",
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SASL_SSL,QUORUM:SASL_SSL",
 			"ssl.keystore.location=" + ca.Issue(t, "node").File, "ssl.truststore.location=" + ca.File, "connections.max.reauth.ms=2000",
 			"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
@@ -62,11 +62,11 @@ func TestSecureRunningCluster(t *testing.T) {
 	})
 	roll(func(i int) []string { return []string{listeners(i), "controller.listener.names=QUORUM"} })
 	pause(5 * time.Second)
-	l.progress("after two sessions", time.Minute)
+	l.progress("after two sessions")
 	// Without renewals, every connection would have expired twice. A stalled machine may cause a
 	// few expirations too.
 	expired := 0
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		expired += strings.Count(n.Output(), "must reauthenticate in time")
 	}
 	if t.Logf("%d sessions expired", expired); expired > 3 {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -40,16 +41,16 @@ func newWorkers(t *testing.T, configs string) *workers {
 		{"configs", "--alter", "--group", "workers", "--add-config", "share.auto.offset.reset=earliest," + configs},
 		{"topics", "--create", "--topic", topic, "--replica-assignment", "1:2:3,2:3:1,3:1:2", "--config", "min.insync.replicas=2"},
 	} {
-		if out, err := peer.Tool(peer.Highwater, args[0], append(args[1:], "--bootstrap-server", c.nodes[0].Addr())...).CombinedOutput(); err != nil {
+		if out, err := peer.Tool(peer.Highwater, args[0], append(args[1:], "--bootstrap-server", c.Nodes[0].Addr())...).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	c.await(3, time.Minute)
+	c.await(3)
 	return &workers{cluster: c, ctx: ctx}
 }
 
 func (w *workers) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(w.addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(w.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.FetchMaxWait(50*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
 	if err != nil {
 		w.t.Fatal(err)
@@ -83,7 +84,7 @@ func (w *workers) poll(cl *kgo.Client) []*kgo.Record {
 func TestShareGroupKill(t *testing.T) {
 	w, r := newWorkers(t, "share.delivery.count.limit=10"), rand.New(rand.NewPCG(1, 2))
 	accepted, confirmed := map[string]bool{}, map[string]bool{}
-	for _, victim := range w.nodes {
+	for _, victim := range w.Nodes {
 		w.produce(600)
 		earlier := maps.Clone(confirmed)
 		var failed atomic.Bool
@@ -117,18 +118,20 @@ func TestShareGroupKill(t *testing.T) {
 		}
 		member.Close()
 		w.topics = []string{topic, "__consumer_offsets", "__share_group_state"}
-		w.await(3, time.Minute)
+		w.await(3)
 	}
 	if len(confirmed) < w.produced/2 {
 		t.Errorf("only %d of %d acknowledgements were confirmed", len(confirmed), w.produced)
 	}
-	for admin, pruned := kadm.NewClient(w.client()), false; !pruned; pause(10 * time.Millisecond) {
+	admin := kadm.NewClient(w.client())
+	wait.Until(t, "the state to be pruned", func() (pruned bool) {
 		starts, err := admin.ListStartOffsets(w.ctx, "__share_group_state")
-		starts.Each(func(o kadm.ListedOffset) { pruned = pruned || o.Offset > 0 })
 		if w.ctx.Err() != nil {
 			t.Fatalf("the state was never pruned: %v", err)
 		}
-	}
+		starts.Each(func(o kadm.ListedOffset) { pruned = pruned || o.Offset > 0 })
+		return pruned
+	})
 }
 
 // TestDeadLetterQueue tests both ways into a dead letter queue that doesn't exist yet.

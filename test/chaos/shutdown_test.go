@@ -5,6 +5,7 @@ package chaos
 import (
 	"context"
 	"flag"
+	"slices"
 	"testing"
 	"time"
 
@@ -20,10 +21,10 @@ var (
 )
 
 // TestControlledShutdown stops a node that leads 1,000 partitions. It prints how long that takes,
-// and how long producers wait. The node must not wait 9 s for its session to expire.
+// and how long producers wait. With -timed, the node must not wait 9 s for its session to expire.
 func TestControlledShutdown(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2")
-	a, err := call(c.nodes[0].Addr(), peer.CreateTopics(peer.NewTopic("many", 3000, 3)), 4)
+	a, err := call(c.Nodes[0].Addr(), peer.CreateTopics(peer.NewTopic("many", 3000, 3)), 4)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +32,7 @@ func TestControlledShutdown(t *testing.T) {
 		t.Fatalf("create topic: code %d", code)
 	}
 	c.topics = []string{"many"}
-	c.await(3, time.Minute)
+	c.await(3)
 	// The client sleeps once after each refusal, even if that names the new leader.
 	l := c.load([]kind{{"fast", func(ctx context.Context, b *book, addrs []string) error {
 		return b.producer(ctx, addrs, 0, append(impatient(), kgo.RetryBackoffFn(func(int) time.Duration { return *retryBackoff }))...)
@@ -48,7 +49,7 @@ func TestControlledShutdown(t *testing.T) {
 	slowest()
 	var stopped, paused, usual []time.Duration
 	for range *shutdownRounds {
-		for _, n := range c.nodes {
+		for _, n := range c.Nodes {
 			pause(time.Second)
 			usual = append(usual, slowest())
 			begin := time.Now()
@@ -56,18 +57,16 @@ func TestControlledShutdown(t *testing.T) {
 				t.Fatal(err)
 			}
 			stopped = append(stopped, time.Since(begin))
-			l.progress("after a stop", time.Minute)
+			l.progress("after a stop")
 			paused = append(paused, slowest())
 			if _, err := n.Start(); err != nil {
 				t.Fatal(err)
 			}
-			c.await(3, time.Minute)
+			c.await(3)
 			slowest()
 		}
 	}
 	t.Logf("a stop with 1,000 leaders: %s; slowest acknowledgement meanwhile: %s; in a second before: %s", spread(stopped), spread(paused), spread(usual))
-	if worst := stopped[len(stopped)-1]; worst > 8*time.Second {
-		t.Errorf("a stop took %v", worst)
-	}
+	checkGoal(t, "the slowest stop", slices.Max(stopped), 8*time.Second)
 	l.finish()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -24,7 +25,7 @@ func TestFrozenBroker(t *testing.T) {
 	m.assign("pair-followed", 1, 2, 1)
 	m.assign("strict-led", 3, 1, 2, 3)
 	m.assign("strict-followed", 3, 2, 1, 3)
-	frozen := m.nodes[0]
+	frozen := m.Nodes[0]
 	var conns []net.Conn
 	for range 10 {
 		c, err := net.Dial("tcp", frozen.Addr())
@@ -34,7 +35,7 @@ func TestFrozenBroker(t *testing.T) {
 	}
 	m.expectWrites(100*time.Millisecond, frozen, "led", acksOne)
 
-	m.freeze(frozen)
+	m.Freeze(frozen)
 	m.awaitWrite("followed")
 	m.awaitISR("led", 2, 3)
 	m.awaitWrite("led")
@@ -48,7 +49,7 @@ func TestFrozenBroker(t *testing.T) {
 	for _, c := range conns {
 		m.must(sendRequest(c, q, produceVersion))
 	}
-	m.thaw(frozen)
+	m.Thaw(frozen)
 	for _, c := range conns {
 		if _, err := produced(readResponse(c, q)); !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.RequestTimedOut) {
 			t.Errorf("the replaced leader answered a write with acks=1 with the error %v", err)
@@ -70,13 +71,13 @@ func TestFrozenIdleNode(t *testing.T) {
 		m.assign(name+"-led", 2, id, a, b)
 		m.assign(name+"-followed", 2, a, id, b)
 		pause(silence / 2)
-		m.freeze(frozen)
+		m.Freeze(frozen)
 		m.awaitISR(name+"-led", a, b)
 		m.awaitISR(name+"-followed", a, b)
-		m.thaw(frozen)
-		m.await(3, time.Minute)
+		m.Thaw(frozen)
+		m.await(3)
 	}
-	f("voter", m.nodes[m.active().ID()%3])
+	f("voter", m.Nodes[m.active().ID()%3])
 	f("active", m.active())
 	m.expectNoFencing()
 }
@@ -97,10 +98,10 @@ func TestFrozenBrokerKeepsTimeouts(t *testing.T) {
 			m := l.startServing(t)
 			m.assign("led", 2, 1, 2, 3)
 			m.assign("followed", 2, 2, 1, 3)
-			m.freeze(m.nodes[0])
+			m.Freeze(m.Nodes[0])
 			pause(3 * silence)
 			m.expectFirstLeader([]int32{1, 2, 3}, "led", "followed")
-			m.must(m.nodes[0].Kill())
+			m.must(m.Nodes[0].Kill())
 			m.awaitISR("led", 2, 3)
 			m.awaitWrite("led")
 			m.awaitWrite("followed")
@@ -117,17 +118,17 @@ func TestControllerLost(t *testing.T) {
 	m := brokersAndController().startServing(t)
 	m.assign("led", 2, 1, 2, 3)
 	lost := m.members[3]
-	m.freeze(lost)
-	m.expectWrites(2*silence, m.nodes[0], "led", acksOne, acksAll)
-	m.thaw(lost)
-	m.expectWrites(silence/2, m.nodes[0], "led", acksOne, acksAll)
+	m.Freeze(lost)
+	m.expectWrites(2*silence, m.Nodes[0], "led", acksOne, acksAll)
+	m.Thaw(lost)
+	m.expectWrites(silence/2, m.Nodes[0], "led", acksOne, acksAll)
 	m.expectNoFencing()
 	m.must(lost.Kill())
-	m.expectWrites(silence, m.nodes[0], "led", acksOne, acksAll)
+	m.expectWrites(silence, m.Nodes[0], "led", acksOne, acksAll)
 
 	// One follower that hears the leader is enough, so acks=1 doesn't wait for the other.
-	m.freeze(m.nodes[2])
+	m.Freeze(m.Nodes[2])
 	pause(3 * silence / 2)
-	m.until("a write with acks=1", func() bool { _, err := produce(m.nodes[0].Addr(), "led", 0, acksOne); return err == nil })
+	wait.Until(m.t, "a write with acks=1", func() bool { _, err := produce(m.Nodes[0].Addr(), "led", 0, acksOne); return err == nil })
 	m.expectFirstLeader([]int32{1, 2, 3}, "led")
 }

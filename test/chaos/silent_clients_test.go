@@ -92,7 +92,7 @@ func followSilence(t *testing.T, rng *rand.Rand, pairs []clientPair, fault strin
 		t.Fatal("there is no active controller")
 	}
 	if !active {
-		victim = c.nodes[victim.ID()%3]
+		victim = c.Nodes[victim.ID()%3]
 	}
 	c.coordinateAt(victim)
 	c.topics = nil
@@ -106,7 +106,7 @@ func followSilence(t *testing.T, rng *rand.Rand, pairs []clientPair, fault strin
 		}
 		libraries[p.library][name] = p
 	}
-	c.await(3, 30*time.Second)
+	c.await(3)
 
 	j := &journal{}
 	ctx, stop := context.WithCancel(t.Context())
@@ -114,13 +114,13 @@ func followSilence(t *testing.T, rng *rand.Rand, pairs []clientPair, fault strin
 	defer wg.Wait()
 	defer stop()
 	for library, its := range libraries {
-		wg.Go(func() { j.fail(runPairs(ctx, library, its, c.addrs(), j)) })
+		wg.Go(func() { j.fail(runPairs(ctx, library, its, c.Addrs(), j)) })
 	}
 	_, err := j.await(c.topics)
 	c.must(err)
 	pause(time.Duration(rng.IntN(3000)) * time.Millisecond) // anywhere between two heartbeats
 	if fault == "frozen" {
-		c.freeze(victim)
+		c.Freeze(victim)
 	} else {
 		// These rules are in the node's namespace, so that they apply to the clients' packets too.
 		enter := places(3)[victim.ID()-1].Exec

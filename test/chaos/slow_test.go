@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -25,7 +26,7 @@ func (c *cluster) delayDisk(n peer.Node, delay time.Duration) (end func()) {
 		"-e", "trace="+calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()))
 	cmd.Stderr = os.Stderr
 	c.must(cmd.Start())
-	c.until("a delayed call", func() bool {
+	wait.Until(c.t, "a delayed call", func() bool {
 		text, _ := os.ReadFile(trace) // strace may not have created it yet
 		return strings.Contains(string(text), "write") || strings.Contains(string(text), "sync")
 	})
@@ -37,7 +38,7 @@ func (c *cluster) delayDisk(n peer.Node, delay time.Duration) (end func()) {
 
 // roles returns how many partitions a node leads and is in sync with, as another node sees it.
 func (c *cluster) roles(n peer.Node) (leads, inSync int) {
-	m, err := c.view(except(c.nodes, n)[0])
+	m, err := c.view(except(c.Nodes, n)[0])
 	c.must(err)
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
@@ -59,17 +60,17 @@ func TestSlowDisk(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2", "leader.imbalance.check.interval.seconds=1")
 	l := c.load([]kind{fast})
 	var n peer.Node
-	c.until("an active controller", func() bool { n = c.activeController(); return n != nil })
-	c.until("the preferred leaders", func() bool { leads, _ := c.roles(n); return leads == partitions/3 })
+	wait.Until(c.t, "an active controller", func() bool { n = c.activeController(); return n != nil })
+	wait.Until(c.t, "the preferred leaders", func() bool { leads, _ := c.roles(n); return leads == partitions/3 })
 
 	end, begin := c.delayDisk(n, 200*time.Millisecond), time.Now()
-	c.until("the bypass", func() bool { leads, inSync := c.roles(n); return leads+inSync == 0 })
+	wait.Until(c.t, "the bypass", func() bool { leads, inSync := c.roles(n); return leads+inSync == 0 })
 	t.Logf("the leaders had moved after %v", time.Since(begin).Round(time.Millisecond))
-	c.until("another active controller", func() bool { return strings.Contains(n.Output(), "resigned as active controller") })
+	wait.Until(c.t, "another active controller", func() bool { return strings.Contains(n.Output(), "resigned as active controller") })
 	t.Logf("the controller had resigned after %v", time.Since(begin).Round(time.Millisecond))
-	l.progress("without the slow disk", time.Minute)
-	c.until("doctor's finding", func() bool {
-		out, _ := peer.Tool(peer.Highwater, "doctor", "--bootstrap-server", c.nodes[0].Addr()).CombinedOutput() // it fails if it finds something
+	l.progress("without the slow disk")
+	wait.Until(c.t, "doctor's finding", func() bool {
+		out, _ := peer.Tool(peer.Highwater, "doctor", "--bootstrap-server", c.Nodes[0].Addr()).CombinedOutput() // it fails if it finds something
 		return strings.Contains(string(out), "slow or full, or was a short while ago: "+n.Data())
 	})
 	if leads, inSync := c.roles(n); leads+inSync > 0 {
@@ -78,7 +79,7 @@ func TestSlowDisk(t *testing.T) {
 
 	end()
 	begin = time.Now()
-	c.until("the return", func() bool { leads, inSync := c.roles(n); return leads == partitions/3 && inSync == partitions })
+	wait.Until(c.t, "the return", func() bool { leads, inSync := c.roles(n); return leads == partitions/3 && inSync == partitions })
 	t.Logf("the leaders had returned %v after the disk was fast again", time.Since(begin).Round(time.Millisecond))
 	l.finish()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -35,10 +36,10 @@ func brokersAndController() layout {
 func (l layout) startServing(t *testing.T) *mixture {
 	t.Helper()
 	m := l.start(t)
-	m.until("all brokers", func() bool {
-		return !slices.ContainsFunc(m.nodes, func(n peer.Node) bool {
+	wait.Until(m.t, "all brokers", func() bool {
+		return !slices.ContainsFunc(m.Nodes, func(n peer.Node) bool {
 			v, err := m.view(n)
-			return err != nil || len(v.Brokers) != len(m.nodes)
+			return err != nil || len(v.Brokers) != len(m.Nodes)
 		})
 	})
 	return m
@@ -55,7 +56,7 @@ func (c *cluster) assign(name string, minISR int, replicas ...int32) {
 	c.t.Helper()
 	x := peer.NewTopic(name, -1, -1, fmt.Sprint("min.insync.replicas=", minISR))
 	x.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
-	a, err := call(c.nodes[0].Addr(), peer.CreateTopics(x), 4)
+	a, err := call(c.Nodes[0].Addr(), peer.CreateTopics(x), 4)
 	c.must(err)
 	c.must(kerr.ErrorForCode(a.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode))
 	c.topics = append(c.topics, name)
@@ -65,7 +66,7 @@ func (c *cluster) assign(name string, minISR int, replicas ...int32) {
 
 // standing returns what the serving brokers say about a topic, and whether they agree.
 func (c *cluster) standing(name string) (s standing, agreed bool) {
-	for i, n := range c.serving() {
+	for i, n := range c.Live() {
 		v, err := c.view(n)
 		if err != nil {
 			return s, false
@@ -85,18 +86,17 @@ func (c *cluster) standing(name string) (s standing, agreed bool) {
 }
 
 // awaitISR waits until the serving brokers agree that a topic has this ISR, and a leader in it.
-func (c *cluster) awaitISR(name string, isr ...int32) standing {
+func (c *cluster) awaitISR(name string, isr ...int32) (s standing) {
 	c.t.Helper()
 	isr = slices.Sorted(slices.Values(isr))
-	for end := time.Now().Add(time.Minute); ; pause(10 * time.Millisecond) {
-		s, agreed := c.standing(name)
-		if agreed && slices.Equal(s.isr, isr) && slices.Contains(isr, s.leader) {
-			return s
+	wait.For(c.t, fmt.Sprintf("the ISR %v of %s", isr, name), func() error {
+		var agreed bool
+		if s, agreed = c.standing(name); !agreed || !slices.Equal(s.isr, isr) || !slices.Contains(isr, s.leader) {
+			return fmt.Errorf("it has leader %d and ISR %v", s.leader, s.isr)
 		}
-		if time.Now().After(end) {
-			c.t.Fatalf("%s has leader %d and ISR %v, want ISR %v", name, s.leader, s.isr, isr)
-		}
-	}
+		return nil
+	})
+	return s
 }
 
 // expectFirstLeader checks that the topics never had another leader, and have this ISR.
@@ -127,13 +127,13 @@ func (m *mixture) active() peer.Node {
 // offset.
 func (c *cluster) awaitWrite(name string) (offset int64) {
 	c.t.Helper()
-	c.until("a write to "+name, func() bool {
+	wait.Until(c.t, "a write to "+name, func() bool {
 		s, agreed := c.standing(name)
 		if !agreed || s.leader < 0 {
 			return false
 		}
 		var err error
-		offset, err = produce(c.nodes[s.leader-1].Addr(), name, 0, acksAll)
+		offset, err = produce(c.Nodes[s.leader-1].Addr(), name, 0, acksAll)
 		return err == nil
 	})
 	return offset

@@ -3,12 +3,15 @@
 package chaos
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -16,26 +19,19 @@ import (
 // throttle is so low that the move would take hours, so a slow machine can't fail the test.
 func TestThrottledMove(t *testing.T) {
 	software := peer.Software(*brokerFlag)
-	nodes, err := peer.CreateCluster(3, peer.Options{Software: software, Home: t.TempDir(), Properties: []string{"replica.fetch.max.bytes=20000"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, added := &cluster{t: t, nodes: nodes[:2], topics: []string{"orders"}}, &cluster{t: t, nodes: nodes[2:]}
-	t.Cleanup(func() { (&cluster{t: t, nodes: nodes}).each(peer.Node.Kill) })
+	nodes := peer.NewCluster(t, 3, peer.Options{Software: software, Properties: []string{"replica.fetch.max.bytes=20000"}}).Nodes
+	c := &cluster{Cluster: peer.ClusterOf(t, nodes[:2]...), t: t, topics: []string{"orders"}}
 	// until repeats a command until it succeeds with the wanted output. Brokers learn of changes at
 	// different moments, and the controller may be changing.
 	until := func(n peer.Node, want func(string) bool, command string, more ...string) {
 		t.Helper()
 		args := append(strings.Fields(command+" --bootstrap-server "+n.Addr()), more...)
-		for end := time.Now().Add(time.Minute); ; pause(50 * time.Millisecond) {
-			out, err := peer.Tool(software, args[0], args[1:]...).CombinedOutput()
-			if err == nil && want(string(out)) {
-				return
+		wait.For(t, command, func() error {
+			if out, err := peer.Tool(software, args[0], args[1:]...).CombinedOutput(); err != nil || !want(string(out)) {
+				return errors.Join(err, fmt.Errorf("it printed:\n%s", out))
 			}
-			if time.Now().After(end) {
-				t.Fatalf("%s: %v\n%s\nthe new node printed:\n%s", command, err, out, last(nodes[2].Output(), 4000))
-			}
-		}
+			return nil
+		})
 	}
 	has := func(text string) func(string) bool {
 		return func(out string) bool { return strings.Contains(out, text) }
@@ -60,19 +56,19 @@ func TestThrottledMove(t *testing.T) {
 		}
 	}
 
-	c.startAll()
+	c.Start()
 	until(nodes[0], has(""), "topics --create --if-not-exists --topic orders --replica-assignment 1:2")
-	c.await(2, time.Minute)
+	c.await(2)
 	produce()
-	added.startAll()
-	c.nodes = nodes
+	c.Start(nodes[2])
+	c.Nodes = nodes
 	until(nodes[0], has(nodes[2].Addr()), "broker-api-versions")
 	reassign("--execute --additional --throttle 10", "Successfully started")
 	throttles(has("replication.throttled"))
 	produce() // broker 2 is in sync, so it isn't held back
 
-	c.each(peer.Node.Stop)
-	c.startAll()
+	c.Stop()
+	c.Start()
 	pause(500 * time.Millisecond) // enough to finish the move if the throttle were lost
 	reassign("--verify", "is still in progress")
 

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -57,7 +58,7 @@ func TestUncleanElection(t *testing.T) {
 		tool("topics", "--bootstrap-server", stable.Addr(), "--create", "--if-not-exists", "--topic", name, "--replica-assignment", replicas, "--config", "min.insync.replicas=1")
 	}
 	m.topics = []string{"orders"}
-	m.await(3, time.Minute)
+	m.await(3)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -82,22 +83,22 @@ func TestUncleanElection(t *testing.T) {
 	plain, transactional := client(), client(kgo.TransactionalID("x"), kgo.TransactionTimeout(10*time.Minute))
 	send(plain, "everywhere")
 	must(m.members[1].Kill())
-	m.await(2, time.Minute)
+	m.await(2)
 	must(transactional.BeginTransaction())
 	send(transactional, "unmarked")
 	send(plain, "kept")
 	must(m.members[2].Kill())
-	m.await(1, time.Minute)
+	m.await(1)
 	must(transactional.EndTransaction(ctx, kgo.TryCommit))
-	m.until("the marker", func() bool {
+	wait.Until(m.t, "the marker", func() bool {
 		a, err := call(stable.Addr(), &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"x"}}, 0)
 		return err == nil && a.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].State == "CompleteCommit"
 	})
 	send(plain, "lost")
 	must(old.Kill())
-	m.start(m.members[1:3]...)
-	m.until("two candidates and no leader", func() bool {
-		return !slices.ContainsFunc(m.serving(), func(n peer.Node) bool {
+	m.Start(m.members[1:3]...)
+	wait.Until(m.t, "two candidates and no leader", func() bool {
+		return !slices.ContainsFunc(m.Live(), func(n peer.Node) bool {
 			v, err := m.view(n)
 			return err != nil || len(v.Brokers) != 3 || len(v.Topics[0].Partitions) == 0 || v.Topics[0].Partitions[0].Leader >= 0
 		})
@@ -111,17 +112,17 @@ func TestUncleanElection(t *testing.T) {
 	contains(report, "broker 3 leads", "broker 3: end offset 3, leader epoch 1", "from offset 3 on", "brokers [1]", "transaction from offset 1")
 	read("everywhere", "kept")
 
-	m.start(old)
-	m.await(3, time.Minute)
+	m.Start(old)
+	m.await(3)
 	must(old.Stop())
 	contains(old.Output(), "lacks offsets 3 to 4")
 	const name = "00000000000000000003.to-4.epoch-1.diverged"
 	out, _ = tool("fsck", old.Data())
 	contains(out, name, "saved before it truncated")
 	if *uncleanWithKafka {
-		m.nodes[0] = sameHome(t, old, peer.Kafka, "")
-		m.start(m.nodes[0])
-		m.await(3, time.Minute)
+		m.Nodes[0] = sameHome(t, old, peer.Kafka, "")
+		m.Start(m.Nodes[0])
+		m.await(3)
 	}
 	out, report = tool("dump-log", "--print-data-log", "--files", filepath.Join(old.Data(), "orders-0", name))
 	contains(out, "endTxnMarker: COMMIT", "payload: lost")
