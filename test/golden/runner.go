@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // Runner runs cases, one at a time. Its fields must be set before the first case.
@@ -191,21 +193,16 @@ func (r *Runner) setup(ctx context.Context, s []string) error {
 		if err != nil {
 			return err
 		}
-		for end := time.Now().Add(90 * time.Second); ; {
+		return wait.Poll(func() error {
 			_, out, errs, err := r.call(ctx, s[2], s[3:], nil, time.Minute)
 			if err != nil {
-				return err
+				return wait.Final(err)
 			}
-			if re.MatchString(out) {
-				return nil
-			}
-			if time.Now().After(end) {
+			if !re.MatchString(out) {
 				return fmt.Errorf("never matched %q: %q\n%s%s", s[1], s[2:], out, errs)
 			}
-			if err := pause(ctx, time.Second/2); err != nil {
-				return err
-			}
-		}
+			return nil
+		})
 	}
 	tool, may := strings.CutPrefix(s[0], "-")
 	argv := s[1:]

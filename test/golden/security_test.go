@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/test/peer"
 )
 
 // TestSecurityTools replays the cases of acls and delegation-tokens against one Highwater node.
@@ -24,24 +25,19 @@ func TestSecurityTools(t *testing.T) {
 	}
 	addr := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
 	how := command(t)
-	c := &Cluster{dir: t.TempDir(), kafka: how("storage")[0]}
-	c.nodes[0].broker = addr(0)
-	if err := os.Mkdir(filepath.Dir(c.config(1)), 0o777); err != nil {
+	dir, binary := t.TempDir(), how("storage")[0]
+	config := filepath.Join(dir, "server.properties")
+	if err := os.WriteFile(config, fmt.Appendf(nil, securedNode, addr(0), addr(1), addr(2), dir), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(c.config(1), fmt.Appendf(nil, securedNode, addr(0), addr(1), addr(2), c.dir), 0o666); err != nil {
-		t.Fatal(err)
-	}
-	format := exec.Command(c.kafka, "storage", "format", "-t", clusterID, "-c", c.config(1), "-S", "SCRAM-SHA-256=[name=alice,password=alice-secret]")
+	format := exec.Command(binary, "storage", "format", "-t", clusterID, "-c", config, "-S", "SCRAM-SHA-256=[name=alice,password=alice-secret]")
 	if out, err := format.CombinedOutput(); err != nil {
 		t.Fatalf("format: %v\n%s", err, out)
 	}
-	defer c.Close()
-	if err := c.Control("start", 1); err != nil {
-		t.Fatal(err)
-	}
+	node := peer.Existing{Software: peer.Highwater, ID: 1, Home: dir, Broker: ports[0], Controller: ports[2], Command: []string{binary, "server-start", config}}
+	peer.Adopt(t, peer.Open(t, node)).Start()
 	for _, tool := range []string{"acls", "delegation-tokens"} {
-		r := &Runner{Command: how, Dir: c.dir, Brokers: []string{addr(0)}, SASL: []string{addr(1)}, Controllers: []string{addr(2)}}
+		r := &Runner{Command: how, Dir: dir, Brokers: []string{addr(0)}, SASL: []string{addr(1)}, Controllers: []string{addr(2)}}
 		report(t, tool, replayAll(t.Context(), t, r, tool))
 	}
 }

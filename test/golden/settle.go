@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // A change is acknowledged when it is committed, and each broker applies it a little later. Kafka's
@@ -18,6 +19,9 @@ import (
 //
 // To prevent that, the runner commits a marker and waits until every running broker shows it. The
 // marker is a growing number in the config of a topic that no case uses.
+//
+// peer.Cluster.Settle would return too soon. Kafka's brokers update their metadata cache before
+// their ACLs and quotas, and the marker's commit leaves them time for those.
 const (
 	markerTopic = "warm"
 	markerKey   = "retention.ms"
@@ -32,38 +36,29 @@ type marker struct {
 	last int64
 }
 
-// Settle waits until all running brokers have applied the changes that were committed so far.
-func (c *Cluster) Settle(ctx context.Context) error {
+// awaitMarker waits until all running brokers have applied the changes that were committed so far.
+func (c *Cluster) awaitMarker(ctx context.Context) error {
 	var running []*kgo.Broker
 	for i, b := range c.marker.client.SeedBrokers() {
-		if c.nodes[i].command != nil {
+		if c.IsLive(c.Nodes[i]) {
 			running = append(running, b)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, wait.Patience)
 	defer cancel()
 	var written int64
-	if err := repeat(ctx, func() (err error) {
+	if err := wait.Poll(func() (err error) {
 		written, err = c.marker.write(ctx, running[0])
 		return err
 	}); err != nil {
 		return fmt.Errorf("write a marker: %w", err)
 	}
 	for _, b := range running {
-		if err := repeat(ctx, func() error { return checkMarker(ctx, b, written) }); err != nil {
+		if err := wait.Poll(func() error { return checkMarker(ctx, b, written) }); err != nil {
 			return fmt.Errorf("wait for a marker: %w", err)
 		}
 	}
 	return nil
-}
-
-// repeat calls try until it succeeds or ctx ends, and returns its last error.
-func repeat(ctx context.Context, try func() error) error {
-	for {
-		if err := try(); err == nil || pause(ctx, 5*time.Millisecond) != nil {
-			return err
-		}
-	}
 }
 
 func (m *marker) write(ctx context.Context, b *kgo.Broker) (int64, error) {

@@ -146,18 +146,7 @@ func TestTools(t *testing.T) {
 		if _, err := exec.LookPath("java"); err != nil {
 			t.Fatal("no java in PATH: install a JDK 17 and Maven, or run make setup")
 		}
-		c, err := NewCluster(t.Context(), dir, fixture.Path("golden/cluster"), tree.Path("test/peer/kafka"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			if err := c.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
+		c := StartCluster(t, dir, fixture.Path("golden/cluster"))
 		fresh = func() *Runner { return c.Runner(how, dir) }
 	}
 	data, plain := fixture.Unpack(t, "single-4.4"), fresh
