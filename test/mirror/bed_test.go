@@ -14,14 +14,19 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
 var (
 	mirrorFlag = flag.String("mirror", string(peer.Highwater), "the MirrorMaker to test: highwater or kafka")
 	seed       = flag.Uint64("seed", 1, "the seed of the random choices; 0: a new one")
-	patience   = flag.Duration("patience", 3*time.Minute, "how long a test waits for one step")
 )
+
+func TestMain(m *testing.M) {
+	flag.DurationVar(&wait.Patience, "patience", wait.Patience, "how long a test waits for one step")
+	m.Run()
+}
 
 // mode is the guarantee that a mirror gives.
 type mode string
@@ -75,13 +80,13 @@ func newBed(t *testing.T, m mode, size int, lines ...string) *bed {
 // bedOf starts two clusters. The file enables the flow A->B, and ends with the given lines.
 func bedOf(a, b *cluster, m mode, lines ...string) *bed {
 	a.t.Helper()
-	start(a.t, slices.Concat(a.nodes, b.nodes)...)
+	peer.ClusterOf(a.t, slices.Concat(a.Nodes, b.Nodes)...).Start()
 	file := []string{
-		"clusters=A,B", "A.bootstrap.servers=" + strings.Join(a.addrs(), ","), "B.bootstrap.servers=" + strings.Join(b.addrs(), ","),
+		"clusters=A,B", "A.bootstrap.servers=" + strings.Join(a.Addrs(), ","), "B.bootstrap.servers=" + strings.Join(b.Addrs(), ","),
 		"A->B.enabled=true", "sync.group.offsets.enabled=true", fmt.Sprint("offset.lag.max=", lagMax),
 	}
 	for _, prefix := range []string{"", "offset-syncs.topic.", "checkpoints.topic.", "heartbeats.topic.", "config.storage.", "offset.storage.", "status.storage."} {
-		file = append(file, fmt.Sprint(prefix, "replication.factor=", len(b.nodes)))
+		file = append(file, fmt.Sprint(prefix, "replication.factor=", len(b.Nodes)))
 	}
 	if m == exactlyOnce {
 		file = append(file, "dedicated.mode.enable.internal.rest=true", "listeners=http://"+freeAddr(a.t),
@@ -111,7 +116,7 @@ func (b *bed) run(software peer.Software, args ...string) peer.Node {
 	command := peer.Tool(software, "mirror-maker", args...)
 	must(b.t, command.Err)
 	process := peer.Open(b.t, peer.Existing{Software: software, Home: b.t.TempDir(), Command: command.Args})
-	start(b.t, process)
+	peer.ClusterOf(b.t, process).Start()
 	m := &mirrorProcess{Node: process}
 	b.t.Cleanup(func() {
 		if !m.ended && m.PID() == 0 {
@@ -132,20 +137,6 @@ type mirrorProcess struct {
 
 func (m *mirrorProcess) Stop() error { m.ended = m.PID() != 0; return m.Node.Stop() }
 func (m *mirrorProcess) Kill() error { m.ended = m.PID() != 0; return m.Node.Kill() }
-
-// await waits until check returns nil, and returns how long that took.
-func await(t *testing.T, what string, check func() error) time.Duration {
-	t.Helper()
-	begin := time.Now()
-	for err := check(); err != nil; err = check() {
-		waited := time.Since(begin)
-		if waited > *patience {
-			t.Fatalf("waited in vain for %s: %v", what, err)
-		}
-		pause(min(20*time.Millisecond+waited/10, time.Second))
-	}
-	return time.Since(begin)
-}
 
 func pause(d time.Duration) { <-time.After(d) }
 

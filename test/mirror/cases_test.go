@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -84,7 +85,7 @@ func TestNoCircles(t *testing.T) {
 			want = append(want, fmt.Sprintf(name, other.alias))
 		}
 		slices.Sort(want)
-		await(t, "the topics of "+c.alias, func() error {
+		wait.For(t, "the topics of "+c.alias, func() error {
 			topics, err := c.topics()
 			return errors.Join(err, differ("topics", want, slices.Sorted(maps.Keys(topics))))
 		})
@@ -96,7 +97,7 @@ func TestNoCircles(t *testing.T) {
 func awaitRefreshes(b *bed) {
 	b.t.Helper()
 	for n := range *refreshes {
-		await(b.t, "a copied heartbeat", func() error {
+		wait.For(b.t, "a copied heartbeat", func() error {
 			if copied := len(b.b.mustRecords("A.heartbeats")); copied <= n {
 				return fmt.Errorf("there are %d", copied)
 			}
@@ -158,7 +159,7 @@ func TestHoles(t *testing.T) {
 		b.a.write(table...)
 		b.a.produce("compacted", 1, "begins a new segment")
 		b.a.alterTopic("compacted", "cleanup.policy=compact")
-		await(t, "compaction", func() error { return differ("records", len(keys)+1, len(b.a.mustRecords("compacted"))) })
+		wait.For(t, "compaction", func() error { return differ("records", len(keys)+1, len(b.a.mustRecords("compacted"))) })
 		first := b.a.mustRecords("compacted")[0].Offset // a group before it gets no checkpoint
 		for g := range groups {
 			b.a.mustCommit(fmt.Sprint("group-", g), "markers", rng.Int64N(records+records/batch))
@@ -170,7 +171,7 @@ func TestHoles(t *testing.T) {
 			l := b.link(b.a, topic, b.b, "A."+topic)
 			l.verify()
 			for g := range groups {
-				await(t, "a close translation", func() error {
+				wait.For(t, "a close translation", func() error {
 					checkpoints, _ := l.verifyOffsets(fmt.Sprint("group-", g))
 					if len(checkpoints) == 0 {
 						return errors.New("there is no checkpoint")

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,14 +16,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
 // cluster is one side of a mirror.
 type cluster struct {
+	*peer.Cluster
 	t      *testing.T
 	alias  string
-	nodes  []peer.Node
 	client *kgo.Client
 	admin  *kadm.Client
 }
@@ -38,17 +38,8 @@ func newCluster(t *testing.T, alias string, software peer.Software, size int, pr
 		"auto.create.topics.enable=false", "offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 		"group.min.session.timeout.ms=1000", fmt.Sprint("min.insync.replicas=", min(size, 2)),
 	}, properties...)
-	nodes, err := peer.CreateCluster(size, peer.Options{Software: software, Home: t.TempDir(), ClusterID: clusterIDs[alias], Properties: properties})
-	must(t, err)
-	t.Cleanup(func() {
-		for _, n := range nodes {
-			must(t, n.Kill())
-			if t.Failed() {
-				t.Logf("node %d of %s printed:\n%s", n.ID(), alias, last(n.Output(), 1500))
-			}
-		}
-	})
-	c := &cluster{t: t, alias: alias, nodes: nodes}
+	c := &cluster{Cluster: peer.NewCluster(t, size, peer.Options{Software: software, ClusterID: clusterIDs[alias], Properties: properties}), t: t, alias: alias}
+	var err error
 	c.client, err = c.newClient()
 	must(t, err)
 	t.Cleanup(c.client.Close)
@@ -56,43 +47,24 @@ func newCluster(t *testing.T, alias string, software peer.Software, size int, pr
 	return c
 }
 
-// start starts the nodes side by side, because each needs the others for its quorum.
-func start(t *testing.T, nodes ...peer.Node) {
-	t.Helper()
-	errs := make([]error, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() { _, errs[i] = n.Start() })
-	}
-	wg.Wait()
-	must(t, errors.Join(errs...))
-}
-
-func (c *cluster) addrs() (out []string) {
-	for _, n := range c.nodes {
-		out = append(out, n.Addr())
-	}
-	return out
-}
-
 // newClient returns a client that notices changes of the cluster quickly.
 func (c *cluster) newClient(more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.addrs()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
 	}, more...)...)
 }
 
 func (c *cluster) createTopic(name string, partitions int32, configs ...string) {
 	c.t.Helper()
-	await(c.t, "the creation of "+name, func() error {
-		a, err := peer.CreateTopics(peer.NewTopic(name, partitions, int16(len(c.nodes)), configs...)).RequestWith(c.t.Context(), c.client)
+	wait.For(c.t, "the creation of "+name, func() error {
+		a, err := peer.CreateTopics(peer.NewTopic(name, partitions, int16(len(c.Nodes)), configs...)).RequestWith(c.t.Context(), c.client)
 		if err != nil {
 			return err
 		}
 		return kerr.ErrorForCode(a.Topics[0].ErrorCode)
 	})
-	await(c.t, "the leaders of "+name, func() error { _, err := c.records(name); return err })
+	wait.For(c.t, "the leaders of "+name, func() error { _, err := c.records(name); return err })
 }
 
 // alterTopic sets a config given as KEY=VALUE, or deletes one given as KEY.
@@ -106,12 +78,14 @@ func (c *cluster) alterTopic(name, config string) {
 	a, err := c.admin.AlterTopicConfigs(c.t.Context(), []kadm.AlterConfig{change}, name)
 	must(c.t, err)
 	must(c.t, a[0].Err)
+	c.Settle()
 }
 
 func (c *cluster) growTopic(name string, partitions int) {
 	c.t.Helper()
 	a, err := c.admin.UpdatePartitions(c.t.Context(), partitions, name)
 	must(c.t, errors.Join(err, a.Error()))
+	c.Settle()
 }
 
 // produce writes n records with the keys key-0, key-1, … and values that begin with prefix.
@@ -152,7 +126,7 @@ func (c *cluster) commit(group, topic string, offsets ...int64) error {
 
 func (c *cluster) mustCommit(group, topic string, offsets ...int64) {
 	c.t.Helper()
-	await(c.t, "a commit of "+group, func() error { return c.commit(group, topic, offsets...) })
+	wait.For(c.t, "a commit of "+group, func() error { return c.commit(group, topic, offsets...) })
 }
 
 // aclFormat is an ACL as the recordings have it.
@@ -222,7 +196,7 @@ func (c *cluster) topics() (map[string]topicShape, error) {
 // awaitMembers waits until a group has n members and is not in a rebalance.
 func (c *cluster) awaitMembers(group string, n int) {
 	c.t.Helper()
-	await(c.t, fmt.Sprintf("%d members of %s", n, group), func() error {
+	wait.For(c.t, fmt.Sprintf("%d members of %s", n, group), func() error {
 		described, err := c.admin.DescribeGroups(c.t.Context(), group)
 		if g := described[group]; err == nil && (len(g.Members) != n || g.State != "Stable" && g.State != "Empty") {
 			return fmt.Errorf("it has %d members in the state %q (error: %v)", len(g.Members), g.State, g.Err)
@@ -234,8 +208,8 @@ func (c *cluster) awaitMembers(group string, n int) {
 // awaitReplicas waits until every node says that all replicas are in sync.
 func (c *cluster) awaitReplicas() {
 	c.t.Helper()
-	await(c.t, "all replicas of "+c.alias, func() error {
-		for _, n := range c.nodes {
+	wait.For(c.t, "all replicas of "+c.alias, func() error {
+		for _, n := range c.Nodes {
 			a, err := kmsg.NewPtrMetadataRequest().RequestWith(c.t.Context(), c.client.Broker(n.ID()))
 			if err != nil {
 				c.client.ForceMetadataRefresh() // the client forgets a node while it is fenced
@@ -321,6 +295,6 @@ func (c *cluster) records(topic string) (out []*kgo.Record, err error) {
 
 func (c *cluster) mustRecords(topic string) (out []*kgo.Record) {
 	c.t.Helper()
-	await(c.t, "the records of "+topic, func() (err error) { out, err = c.records(topic); return err })
+	wait.For(c.t, "the records of "+topic, func() (err error) { out, err = c.records(topic); return err })
 	return out
 }

@@ -11,10 +11,10 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -47,21 +47,21 @@ func TestKills(t *testing.T) {
 				kill("the kill of a mirror", mirrors[i])
 				mirrors[i] = b.startMirror()
 			} else {
-				node := c.nodes[rng.IntN(3)]
+				node := c.Nodes[rng.IntN(3)]
 				kill("the kill of a broker of "+c.alias, node)
-				start(t, node)
+				c.Start(node)
 				c.awaitReplicas()
 			}
 			if round%5 == 4 {
 				b.b.awaitMembers(workers, 2)
 				l.awaitProgress()
-				frozen := mirrors[rng.IntN(2)]
-				signal(t, frozen, syscall.SIGSTOP)
+				frozen := peer.ClusterOf(t, mirrors[rng.IntN(2)])
+				frozen.Freeze()
 				begin := time.Now()
 				b.b.awaitMembers(workers, 1)
 				l.awaitProgress()
 				took["the freeze of a mirror"] = append(took["the freeze of a mirror"], time.Since(begin))
-				signal(t, frozen, syscall.SIGCONT)
+				frozen.Thaw()
 				b.b.awaitMembers(workers, 2)
 			}
 		}
@@ -72,15 +72,6 @@ func TestKills(t *testing.T) {
 			t.Logf("from %s until new records are in the copy: %s", kind, spread(took[kind]))
 		}
 	})
-}
-
-func signal(t *testing.T, n peer.Node, s syscall.Signal) {
-	t.Helper()
-	pid := n.PID()
-	if pid == 0 { // the signal would go to the test's own process group
-		t.Fatal("the process has exited")
-	}
-	must(t, syscall.Kill(pid, s))
 }
 
 // TestSharing checks that three processes share the partitions, and that the others take over from
@@ -110,7 +101,7 @@ func TestSharing(t *testing.T) {
 func awaitShares(b *bed, l *link, listeners []string) {
 	b.t.Helper()
 	b.b.awaitMembers(workers, len(listeners))
-	await(b.t, "an owner for each partition", func() error {
+	wait.For(b.t, "an owner for each partition", func() error {
 		var before [][partitions]float64
 		for _, listener := range listeners {
 			before = append(before, recordCounts(b.t, listener))
@@ -139,7 +130,7 @@ var partitionLabel = regexp.MustCompile(`partition="(\d+)"`)
 func recordCounts(t *testing.T, listener string) (counts [partitions]float64) {
 	t.Helper()
 	var metrics []byte
-	await(t, "the metrics", func() error {
+	wait.For(t, "the metrics", func() error {
 		a, err := http.Get(listener + "/metrics")
 		if err != nil {
 			return err

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // link is a topic and its copy, as far as the test has read them.
@@ -54,7 +56,7 @@ func (s *side) update() error {
 // now reads to the end and returns the entries. Later reads don't change the result.
 func (s *side) now() map[int32][]entry {
 	s.cluster.t.Helper()
-	await(s.cluster.t, "the end of "+s.topic, s.update)
+	wait.For(s.cluster.t, "the end of "+s.topic, s.update)
 	return maps.Clone(s.entries)
 }
 
@@ -82,7 +84,7 @@ func content(r *kgo.Record) string {
 func (l *link) awaitCopy() time.Duration {
 	l.t.Helper()
 	source := l.source.now()
-	return await(l.t, "the copy of "+l.source.topic, func() error {
+	return wait.For(l.t, "the copy of "+l.source.topic, func() error {
 		err := l.copy.update()
 		for _, entries := range source {
 			if e := entries[len(entries)-1]; !l.copy.has[e.content] {
@@ -98,7 +100,7 @@ func (l *link) awaitCopy() time.Duration {
 func (l *link) awaitProgress() time.Duration {
 	l.t.Helper()
 	before := l.source.now()
-	return await(l.t, "new records in the source", func() error {
+	return wait.For(l.t, "new records in the source", func() error {
 		err := l.source.update()
 		for p := range int32(partitions) {
 			if len(l.source.entries[p]) == len(before[p]) {
@@ -112,7 +114,7 @@ func (l *link) awaitProgress() time.Duration {
 // verify waits for the copy of a topic that nobody writes to, and compares the two.
 func (l *link) verify() {
 	l.t.Helper()
-	await(l.t, "the end of all transactions in "+l.source.topic, func() error {
+	wait.For(l.t, "the end of all transactions in "+l.source.topic, func() error {
 		ends, err := l.source.cluster.admin.ListEndOffsets(l.t.Context(), l.source.topic)
 		err = errors.Join(err, ends.Error(), l.source.update())
 		for p, end := range ends[l.source.topic] {

@@ -39,8 +39,8 @@ func repeat(t *testing.T, every time.Duration, step func()) (stop func()) {
 var serial atomic.Int64
 
 // someRecords returns up to eight records for orders. No two records have the same key.
-func someRecords() (out []*kgo.Record) {
-	for range 1 + rand.IntN(8) {
+func someRecords(rng *rand.Rand) (out []*kgo.Record) {
+	for range 1 + rng.IntN(8) {
 		n := serial.Add(1)
 		r := &kgo.Record{Topic: orders, Key: fmt.Append(nil, n), Headers: []kgo.RecordHeader{{Key: "n", Value: fmt.Append(nil, n)}}}
 		if n%10 != 0 {
@@ -75,16 +75,19 @@ func (c *cluster) load() (stop func()) {
 			}
 		})
 	}
-	stopPlain := producer(func(p *kgo.Client) error { return p.ProduceSync(ctx, someRecords()...).FirstErr() })
-	stopTransactions := producer(func(p *kgo.Client) error { return transact(ctx, p, rand.IntN(4) > 0, someRecords()...) },
-		kgo.TransactionalID("load"), kgo.TransactionTimeout(10*time.Second))
+	plain := random(c.t)
+	transactional := rand.New(rand.NewPCG(plain.Uint64(), 0)) // each goroutine needs its own source
+	stopPlain := producer(func(p *kgo.Client) error { return p.ProduceSync(ctx, someRecords(plain)...).FirstErr() })
+	stopTransactions := producer(func(p *kgo.Client) error {
+		return transact(ctx, p, transactional.IntN(4) > 0, someRecords(transactional)...)
+	}, kgo.TransactionalID("load"), kgo.TransactionTimeout(10*time.Second))
 	return func() { stopPlain(); stopTransactions() }
 }
 
 // follow commits offsets of orders for readers, ten times a second. They grow by random steps of at
 // most maxStep, so they point at all kinds of records and markers, and often at the end.
 func (c *cluster) follow(maxStep int64) (stop func()) {
-	offsets := make([]int64, partitions)
+	offsets, rng := make([]int64, partitions), random(c.t)
 	c.mustCommit(readers, orders, offsets...)
 	return repeat(c.t, 100*time.Millisecond, func() {
 		ends, err := c.admin.ListCommittedOffsets(c.t.Context(), orders)
@@ -93,7 +96,7 @@ func (c *cluster) follow(maxStep int64) (stop func()) {
 		}
 		for p, at := range offsets {
 			if end, ok := ends.Lookup(orders, int32(p)); ok && end.Err == nil && end.Offset > at {
-				offsets[p] += 1 + rand.Int64N(min(end.Offset-at, maxStep))
+				offsets[p] += 1 + rng.Int64N(min(end.Offset-at, maxStep))
 			}
 		}
 		c.commit(readers, orders, offsets...) // if it fails, the next one makes up for it

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -32,7 +33,7 @@ func TestMemory(t *testing.T) {
 		mirror := b.startMirror()
 		b.a.produce(orders, 100, "before")
 		l.awaitCopy()
-		must(t, b.b.nodes[0].Kill())
+		must(t, b.b.Nodes[0].Kill())
 
 		value := make([]byte, 16<<10)
 		rand.NewChaCha8([32]byte{}).Read(value[:len(value)/10])
@@ -48,7 +49,7 @@ func TestMemory(t *testing.T) {
 				must(t, producer.ProduceSync(t.Context(), records...).FirstErr())
 			}
 		}
-		await(t, "the mirror to stop reading", func() error {
+		wait.For(t, "the mirror to stop reading", func() error {
 			before := procValue(t, mirror, "io", "rchar:")
 			pause(time.Second)
 			if n := procValue(t, mirror, "io", "rchar:") - before; n > 1<<20 {
@@ -58,7 +59,7 @@ func TestMemory(t *testing.T) {
 		})
 		down := procValue(t, mirror, "status", "VmHWM:") >> 10
 
-		start(t, b.b.nodes...)
+		b.b.Start()
 		l.verify()
 		peak := procValue(t, mirror, "status", "VmHWM:") >> 10
 		t.Logf("with a backlog of %d MiB, the mirror had at most %d MiB while the target was down, and %d MiB afterwards", *backlog, down, peak)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -178,7 +179,7 @@ func (a *application) consume(stay int, c *cluster, topics []*side) (stop func()
 	return func() int {
 		t.Helper()
 		stopPolls()
-		await(t, "the last commit of "+a.group, func() error { return client.CommitUncommittedOffsets(t.Context()) })
+		wait.For(t, "the last commit of "+a.group, func() error { return client.CommitUncommittedOffsets(t.Context()) })
 		leave()
 		return twice
 	}
@@ -189,7 +190,7 @@ func (a *application) awaitEnd(topics []*side) {
 	for _, s := range topics {
 		t, log := s.cluster.t, s.now()
 		t.Helper()
-		await(t, a.group+" to read "+s.topic, func() error {
+		wait.For(t, a.group+" to read "+s.topic, func() error {
 			offsets, err := s.cluster.admin.FetchOffsets(t.Context(), a.group)
 			for p, entries := range log {
 				if o, _ := offsets.Lookup(s.topic, p); err == nil && below(entries, o.At) < len(entries) {

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // translation says that a group at upstream in the source may go on at downstream in the copy.
@@ -48,7 +50,7 @@ func (l *link) checkpoints(group string) (out []translation) {
 func (l *link) awaitCheckpoint(group string) {
 	l.t.Helper()
 	before := len(l.checkpoints(group))
-	await(l.t, "a checkpoint of "+group, func() error {
+	wait.For(l.t, "a checkpoint of "+group, func() error {
 		if len(l.checkpoints(group)) == before {
 			return fmt.Errorf("there are still %d", before)
 		}
@@ -82,7 +84,7 @@ func (s *side) commits(group string) (out []commit) {
 func (l *link) verifyOffsets(group string) (checkpoints, synced []translation) {
 	l.t.Helper()
 	var downstream []commit
-	await(l.t, "offsets of "+group+" on the target", func() error {
+	wait.For(l.t, "offsets of "+group+" on the target", func() error {
 		if downstream = l.copy.commits(group); len(downstream) == 0 {
 			return errors.New("there are none")
 		}

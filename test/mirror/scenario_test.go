@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -35,7 +36,7 @@ func TestScenario(t *testing.T) {
 			dir := "mirror/" + name + "/"
 			b := bedOf(newCluster(t, "A", peer.Highwater, 1, authorizer...), newCluster(t, "B", peer.Highwater, 1, authorizer...), m)
 			b.lines = slices.Concat([]string{string(fixture.Read(t, dir+"mm2.properties"))}, quick,
-				[]string{"A.bootstrap.servers=" + b.a.addrs()[0], "B.bootstrap.servers=" + b.b.addrs()[0]})
+				[]string{"A.bootstrap.servers=" + b.a.Addrs()[0], "B.bootstrap.servers=" + b.b.Addrs()[0]})
 			if m == exactlyOnce {
 				b.lines = append(b.lines, "listeners=http://"+freeAddr(t))
 			}
@@ -44,7 +45,7 @@ func TestScenario(t *testing.T) {
 				prefix = ""
 			}
 			mirror := playScenario(b, prefix)
-			await(t, "clusters like the recorded ones", func() error {
+			wait.For(t, "clusters like the recorded ones", func() error {
 				return errors.Join(compareCluster(b.a, dir), compareCluster(b.b, dir), compareInternal(b.a, dir), compareInternal(b.b, dir))
 			})
 			must(t, mirror.Stop())
@@ -154,7 +155,7 @@ func oddRecords(topic string) []*kgo.Record {
 
 func (c *cluster) awaitTopic(name string, want topicShape) {
 	c.t.Helper()
-	await(c.t, "the topic "+name, func() error {
+	wait.For(c.t, "the topic "+name, func() error {
 		topics, err := c.topics()
 		return errors.Join(err, differ(name, want, topics[name]))
 	})
@@ -162,7 +163,7 @@ func (c *cluster) awaitTopic(name string, want topicShape) {
 
 func (c *cluster) awaitACL(want string) {
 	c.t.Helper()
-	await(c.t, want, func() error {
+	wait.For(c.t, want, func() error {
 		acls, err := c.acls()
 		if err == nil && !slices.Contains(acls, want) {
 			return fmt.Errorf("the ACLs are %q", acls)

@@ -47,7 +47,7 @@ func TestSecureClusters(t *testing.T) {
 		"A.ssl.truststore.type=PEM", "A.ssl.truststore.location="+ca.File,
 		"B.bootstrap.servers="+targetAddr, "B.security.protocol=SASL_PLAINTEXT", "B.sasl.mechanism=SCRAM-SHA-256",
 		"B."+scram+` username="mirror" password="mirror-secret";`)
-	out, err := peer.Tool(peer.Highwater, "configs", "--bootstrap-server", target.addrs()[0], "--alter", "--entity-type", "users",
+	out, err := peer.Tool(peer.Highwater, "configs", "--bootstrap-server", target.Addrs()[0], "--alter", "--entity-type", "users",
 		"--entity-name", "mirror", "--add-config", "SCRAM-SHA-256=[password=mirror-secret]").CombinedOutput()
 	if err != nil {
 		t.Fatalf("configs: %v\n%s", err, out)
@@ -80,7 +80,7 @@ func TestSecureClusters(t *testing.T) {
 // address. The test's own clients keep using PLAINTEXT.
 func (c *cluster) addListener(protocol string, properties ...string) string {
 	c.t.Helper()
-	n, addr := c.nodes[0], freeAddr(c.t)
+	n, addr := c.Nodes[0], freeAddr(c.t)
 	listeners := fmt.Sprintf("listeners=PLAINTEXT://%s,SECURE://%s", n.Addr(), addr)
 	properties = append(properties, listeners+",CONTROLLER://"+n.Controller(), "advertised."+listeners,
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:"+protocol)
