@@ -4,7 +4,6 @@ package guides
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -12,8 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/highwater/highwater/internal/freeport"
@@ -169,54 +166,25 @@ func (c *cluster) addVoter(id int, properties ...string) {
 	c.format(id)
 }
 
-// each does something to nodes at the same time.
-func (c *cluster) each(ids []int, do func(peer.Node) error) {
-	c.t.Helper()
-	errs := make([]error, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() { errs[i] = do(c.nodes[id]) })
+// some returns the current processes of some nodes.
+func (c *cluster) some(ids []int) *peer.Cluster {
+	var nodes []peer.Node
+	for _, id := range ids {
+		nodes = append(nodes, c.nodes[id].Node)
 	}
-	wg.Wait()
-	c.check(errors.Join(errs...))
+	return peer.ClusterOf(c.t, nodes...)
 }
 
 // start starts those of the nodes that don't run.
 func (c *cluster) start(ids ...int) {
 	c.t.Helper()
-	c.each(ids, func(n peer.Node) (err error) {
-		if n.PID() == 0 {
-			_, err = n.Start()
-		}
-		return err
-	})
+	c.some(slices.DeleteFunc(slices.Clone(ids), func(id int) bool { return c.nodes[id].PID() != 0 })).Start()
 }
 
-func (c *cluster) kill(ids ...int) { c.each(ids, peer.Node.Kill) }
-func (c *cluster) stop(ids ...int) { c.each(ids, peer.Node.Stop) }
-
-// pause returns when the processes stand still.
-func (c *cluster) pause(ids ...int) {
-	c.each(ids, func(n peer.Node) error {
-		if err := signal(n, syscall.SIGSTOP); err != nil {
-			return err
-		}
-		_, err := syscall.Wait4(n.PID(), nil, syscall.WUNTRACED, nil)
-		return err
-	})
-}
-
-func (c *cluster) resume(ids ...int) {
-	c.each(ids, func(n peer.Node) error { return signal(n, syscall.SIGCONT) })
-}
-
-func signal(n peer.Node, s syscall.Signal) error {
-	pid := n.PID()
-	if pid == 0 { // kill(0) would reach the test's own process group
-		return fmt.Errorf("node %d has exited", n.ID())
-	}
-	return syscall.Kill(pid, s)
-}
+func (c *cluster) kill(ids ...int)   { c.some(ids).Kill() }
+func (c *cluster) stop(ids ...int)   { c.some(ids).Stop() }
+func (c *cluster) pause(ids ...int)  { c.some(ids).Freeze() }
+func (c *cluster) resume(ids ...int) { c.some(ids).Thaw() }
 
 // exec runs a tool once.
 func (c *cluster) exec(s peer.Software, tool string, args ...string) (output string, ok bool) {

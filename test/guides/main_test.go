@@ -12,18 +12,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
-var (
-	withKafka = flag.Bool("kafka", false, "also run each scenario on Apache Kafka, and compare")
-	patience  = flag.Duration("patience", 2*time.Minute, "how long to wait for each expectation")
-)
+var withKafka = flag.Bool("kafka", false, "also run each scenario on Apache Kafka, and compare")
 
 // jvm runs java/Client.java and Kafka's tools.
 var jvm *peer.Tools
 
 func TestMain(m *testing.M) {
+	flag.DurationVar(&wait.Patience, "patience", wait.Patience, "how long to wait for each expectation")
 	var err error
 	if jvm, err = peer.StartTools("java/Client.java", "java/Load.java"); err != nil {
 		log.Fatal(err)
@@ -94,19 +93,16 @@ func (c *cluster) must(command string) {
 }
 
 // until repeats an attempt until it succeeds, and returns its last result.
-func (c *cluster) until(what string, attempt func() (string, bool)) string {
+func (c *cluster) until(what string, attempt func() (string, bool)) (got string) {
 	c.t.Helper()
-	end := time.Now().Add(*patience)
-	for wait := 10 * time.Millisecond; ; wait = min(wait*3/2, 500*time.Millisecond) {
-		got, ok := attempt()
-		if ok {
-			return got
+	wait.For(c.t, what, func() error {
+		var ok bool
+		if got, ok = attempt(); !ok {
+			return fmt.Errorf("still got: %s", got)
 		}
-		if time.Now().After(end) {
-			c.t.Fatalf("%s: after %v, still got: %s", what, *patience, got)
-		}
-		<-time.After(wait)
-	}
+		return nil
+	})
+	return got
 }
 
 // await repeats a command until its whole answer matches a regular expression. It is for answers
