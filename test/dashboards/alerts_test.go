@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -108,7 +109,7 @@ func TestAlerts(t *testing.T) {
 		"replica.fetch.max.bytes=1", "group.initial.rebalance.delay.ms=0", "highwater.log.dir.reserve.bytes=1048576",
 	}}, "")
 	p, cl := startPrometheus(t, c.http), c.client()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()
 	c.create(cl, "orders", []int32{1, 2})
 	c.create(cl, "throttled", []int32{1, 2, 3}, "leader.replication.throttled.replicas=*")
@@ -144,13 +145,13 @@ func TestAlerts(t *testing.T) {
 	must(t, produce(ctx, transactional, "orders", 1))
 	must(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, diskBytes/100*91), 0o644))
 	// Broker 3 returns, but only gets one of these batches in each window of the quota.
-	run(t, peer.Tool(peer.Highwater, "configs", "--bootstrap-server", c.nodes[0].Addr(), "--alter", "--entity-type", "brokers", "--entity-name", "1",
+	run(t, peer.Tool(peer.Highwater, "configs", "--bootstrap-server", c.Nodes[0].Addr(), "--alter", "--entity-type", "brokers", "--entity-name", "1",
 		"--add-config", "leader.replication.throttled.rate=1"))
-	must(t, c.nodes[2].Stop())
+	c.Stop(c.Nodes[2])
 	for range 100 {
 		must(t, produce(ctx, cl, "throttled", 1))
 	}
-	_, err := c.nodes[2].Start()
+	_, err := c.Nodes[2].Start()
 	must(t, err)
 	p.awaitAlert("HighwaterDiskAlmostFull", "on "+c.http[0]+" has only")
 	must(t, os.Remove(filepath.Join(disk, "ballast")))
@@ -160,8 +161,8 @@ func TestAlerts(t *testing.T) {
 	p.awaitAlert("HighwaterBrokerLagging", "Broker 3 of kafka is out of sync in 1 partitions")
 
 	t.Log("two of three controllers are gone")
-	must(t, c.nodes[1].Kill())
-	must(t, c.nodes[2].Kill())
+	must(t, c.Nodes[1].Kill())
+	must(t, c.Nodes[2].Kill())
 	p.awaitAlert("HighwaterQuorumLost", "kafka has no active controller")
 	p.awaitAlert("HighwaterNodeDown", c.http[1])
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -78,7 +79,7 @@ func measure(t *testing.T, software peer.Software, agent string) map[string]floa
 	c.create(cl, "small", []int32{1}, "max.message.bytes=150")
 	transactional, plain := c.client(kgo.TransactionalID("t")), c.client(kgo.DisableIdempotentWrite())
 	var id kadm.TopicID
-	eventually(t, func() error {
+	wait.For(t, "the topic's ID", func() error {
 		topics, err := kadm.NewClient(cl).ListTopics(ctx, "single")
 		id = topics["single"].ID
 		return cmp.Or(err, topics["single"].Err)
@@ -105,7 +106,7 @@ func measure(t *testing.T, software peer.Software, agent string) map[string]floa
 		}
 	}
 	<-time.After(2 * time.Second) // for the last markers
-	defer func() { must(t, errors.Join(c.nodes[0].Kill(), c.nodes[1].Kill())) }()
+	defer func() { must(t, errors.Join(c.Nodes[0].Kill(), c.Nodes[1].Kill())) }()
 	return c.counters()
 }
 
@@ -199,7 +200,7 @@ func TestScrapeTime(t *testing.T) {
 		cpu := (value("process_cpu_seconds_total") - before) / (scrapes + 1) // value scrapes, too
 		t.Logf("%s, %s: %.1f MB; fastest %v, median %v, slowest %v; %.0f ms of CPU", what, encoding, float64(size)/1e6, times[0], times[scrapes/2], times[scrapes-1], 1000*cpu)
 	}
-	eventually(t, func() error {
+	wait.For(t, "the leaders", func() error {
 		if n := value("kafka_server_replicamanager_leadercount"); int(n) < len(offsets)*100 {
 			return fmt.Errorf("the node leads %v partitions", n)
 		}
@@ -207,7 +208,7 @@ func TestScrapeTime(t *testing.T) {
 	})
 	report("no group", "identity")
 	report("no group", "gzip")
-	eventually(t, func() error { return admin.CommitAllOffsets(t.Context(), "readers", offsets) })
+	wait.For(t, "a commit", func() error { return admin.CommitAllOffsets(t.Context(), "readers", offsets) })
 	report("one group", "identity")
 	report("one group", "gzip")
 }

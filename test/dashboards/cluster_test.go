@@ -16,17 +16,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
-// patience limits each wait. It is only reached if the test fails.
-const patience = 3 * time.Minute
-
 // cluster is a running cluster whose nodes all serve /jolokia.
 type cluster struct {
-	t     *testing.T
-	nodes []peer.Node
-	http  []string // host:port of each node
+	*peer.Cluster
+	t    *testing.T
+	http []string // host:port of each node
 }
 
 // startCluster starts n nodes. agent is the path of Jolokia's jar, which only Kafka needs.
@@ -37,7 +35,8 @@ func startCluster(t *testing.T, n int, o peer.Options, agent string) *cluster {
 	must(t, err)
 	ports, err := freeport.Find(n)
 	must(t, err)
-	c, started := &cluster{t: t}, make(chan error)
+	c := &cluster{t: t}
+	var nodes []peer.Node
 	port := func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
 	for i, f := range formatted {
 		c.http = append(c.http, fmt.Sprint("127.0.0.1:", ports[i]))
@@ -48,27 +47,17 @@ func startCluster(t *testing.T, n int, o peer.Options, agent string) *cluster {
 		properties, err := os.ReadFile(f.Config())
 		must(t, err)
 		must(t, os.WriteFile(f.Config(), fmt.Appendf(properties, "\nhighwater.http.listener=http://%s\n", c.http[i]), 0o644))
-		c.nodes = append(c.nodes, peer.Open(t, e))
+		nodes = append(nodes, peer.Open(t, e))
 	}
-	for _, node := range c.nodes {
-		go func() {
-			_, err := node.Start()
-			started <- err
-		}()
-	}
-	for range n {
-		if failed := <-started; failed != nil {
-			err = failed
-		}
-	}
-	must(t, err)
+	c.Cluster = peer.Adopt(t, nodes...)
+	c.Start()
 	return c
 }
 
 func (c *cluster) client(options ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.nodes[0].Addr()), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
+		kgo.SeedBrokers(c.Nodes[0].Addr()), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0), kgo.DisableClientMetrics(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.WithContext(c.t.Context()), // or Close would wait for brokers that the test has killed
 	}, options...)...)
@@ -82,7 +71,7 @@ func (c *cluster) create(cl *kgo.Client, name string, replicas []int32, configs 
 	c.t.Helper()
 	topic := peer.NewTopic(name, -1, -1, configs...)
 	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
-	eventually(c.t, func() error {
+	wait.For(c.t, "the creation of "+name, func() error {
 		resp, err := peer.CreateTopics(topic).RequestWith(c.t.Context(), cl)
 		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code {
 			return err
@@ -105,21 +94,7 @@ func (c *cluster) commit(cl *kgo.Client, group, topic string, offset int64) {
 	c.t.Helper()
 	var offsets kadm.Offsets
 	offsets.AddOffset(topic, 0, offset, -1)
-	eventually(c.t, func() error { return kadm.NewClient(cl).CommitAllOffsets(c.t.Context(), group, offsets) })
-}
-
-// eventually repeats f until it succeeds.
-func eventually(t *testing.T, f func() error) {
-	t.Helper()
-	for start := time.Now(); ; <-time.After(200 * time.Millisecond) {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Since(start) > patience {
-			t.Fatal(err)
-		}
-	}
+	wait.For(c.t, "a commit of "+group, func() error { return kadm.NewClient(cl).CommitAllOffsets(c.t.Context(), group, offsets) })
 }
 
 func must(t *testing.T, err error) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // minute is what a minute in the rules becomes in the test. The shortest range, of five minutes,
@@ -88,7 +89,7 @@ func (p *prometheus) get(path string, data any) error {
 // awaitData waits until an expression has a value that is a number.
 func (p *prometheus) awaitData(expression string) {
 	p.t.Helper()
-	eventually(p.t, func() error {
+	wait.For(p.t, expression, func() error {
 		var data struct{ Result []struct{ Value [2]any } }
 		err := p.get("query?query="+url.QueryEscape(expression), &data)
 		for _, r := range data.Result {
@@ -112,7 +113,7 @@ type rule struct {
 func (p *prometheus) rules() (all []rule) {
 	p.t.Helper()
 	var data struct{ Groups []struct{ Rules []rule } }
-	eventually(p.t, func() error { return p.get("rules", &data) })
+	wait.For(p.t, "the rules", func() error { return p.get("rules", &data) })
 	for _, g := range data.Groups {
 		all = append(all, g.Rules...)
 	}
@@ -122,7 +123,7 @@ func (p *prometheus) rules() (all []rule) {
 // awaitAlert waits until an alert fires with a summary that contains a text.
 func (p *prometheus) awaitAlert(name, summary string) {
 	p.t.Helper()
-	eventually(p.t, func() error {
+	wait.For(p.t, "an alert", func() error {
 		var others []string
 		for _, r := range p.rules() {
 			for _, a := range r.Alerts {
@@ -140,7 +141,7 @@ func (p *prometheus) awaitAlert(name, summary string) {
 // at once, because a scrape may time out on a busy machine.
 func (p *prometheus) awaitCalm() {
 	p.t.Helper()
-	eventually(p.t, func() error {
+	wait.For(p.t, "the end of all alerts", func() error {
 		for _, r := range p.rules() {
 			if r.Health != "ok" || len(r.Alerts) > 0 {
 				return fmt.Errorf("%s is %s %s, with the alerts %v", r.Name, r.Health, r.LastError, r.Alerts)
