@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -51,7 +52,7 @@ func TestFewDescriptors(t *testing.T) {
 		must(t, err)
 		defer c.Close()
 	}
-	eventually(t, "the warning", func() bool { return strings.Contains(n.Output(), "raise the limit of open files") })
+	wait.Until(t, "the warning", func() bool { return strings.Contains(n.Output(), "raise the limit of open files") })
 	produce(more)
 	if out := n.Output(); strings.Contains(out, "too many open files") {
 		t.Error("the node ran out of descriptors")

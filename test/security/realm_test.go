@@ -22,6 +22,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 func must(t *testing.T, err error) {
@@ -48,17 +49,6 @@ func run(t *testing.T, c *exec.Cmd) string {
 	return string(out)
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); !ok(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 // startKDC runs a KDC for the realm TEST and sets the environment for it. It returns a keytab with
 // the principals alice and kafka/localhost.
 func startKDC(t *testing.T) (keytab string) {
@@ -80,7 +70,7 @@ func startKDC(t *testing.T) (keytab string) {
 	kdc.Cancel = func() error { return kdc.Process.Signal(syscall.SIGTERM) }
 	must(t, kdc.Start())
 	t.Cleanup(func() { _ = kdc.Wait() })
-	eventually(t, "the KDC", func() bool {
+	wait.Until(t, "the KDC", func() bool {
 		c, err := net.Dial("tcp", addr)
 		return err == nil && c.Close() == nil
 	})

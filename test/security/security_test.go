@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -28,10 +29,10 @@ const (
 // cluster has one node of Highwater and one of Kafka, with the same settings. The controllers use
 // SSL with client certificates, and the brokers use SASL_SSL with GSSAPI.
 type cluster struct {
+	*peer.Cluster
 	ca               *tlstest.Pair
 	keytab, provider string
-	common           []string // properties of nodes and clients
-	nodes            [2]peer.Node
+	common           []string  // properties of nodes and clients
 	addrs            [2]string // the SASL_SSL listeners
 }
 
@@ -43,7 +44,7 @@ func startCluster(t *testing.T) *cluster {
 		"sasl.kerberos.service.name=kafka", "sasl.oauthbearer.token.endpoint.url=" + c.provider + "/token"}
 	ports, err := freeport.Find(6)
 	must(t, err)
-	started := make(chan error, len(c.nodes))
+	var nodes []peer.Node
 	for i, software := range []peer.Software{peer.Highwater, peer.Kafka} {
 		own, home := ports[3*i:], t.TempDir()
 		c.addrs[i] = fmt.Sprint("localhost:", own[2])
@@ -65,17 +66,10 @@ func startCluster(t *testing.T) *cluster {
 		n := peer.Open(t, peer.Existing{Software: software, ID: i + 1, Home: home, Broker: own[0], Controller: own[1]})
 		run(t, peer.Tool(peer.Highwater, "storage", "format", "-t", peer.DefaultClusterID, "-c", n.Config(),
 			"--add-scram", "SCRAM-SHA-256=[name=alice,password=alice-secret]", "--add-scram", "SCRAM-SHA-512=[name=alice,password=alice-secret]"))
-		t.Cleanup(func() {
-			if out := n.Output(); t.Failed() {
-				t.Logf("%s printed:\n%s", software, out[max(len(out)-5000, 0):])
-			}
-		})
-		c.nodes[i] = n
-		go func() { _, err := n.Start(); started <- err }()
+		nodes = append(nodes, n)
 	}
-	for range c.nodes {
-		must(t, <-started)
-	}
+	c.Cluster = peer.Adopt(t, nodes...)
+	c.Start()
 	return c
 }
 
@@ -134,8 +128,8 @@ func TestSecuredCluster(t *testing.T) {
 			if logged == "" {
 				return
 			}
-			eventually(t, logged, func() bool {
-				return slices.ContainsFunc(strings.Split(c.nodes[0].Output(), "\n"), func(line string) bool {
+			wait.Until(t, logged, func() bool {
+				return slices.ContainsFunc(strings.Split(c.Nodes[0].Output(), "\n"), func(line string) bool {
 					return strings.Contains(line, "listener=SECURE") && strings.Contains(line, logged)
 				})
 			})
@@ -146,7 +140,7 @@ func TestSecuredCluster(t *testing.T) {
 	refused("wrong client secret", c.client(t, "OAUTHBEARER", oauthLogin, oauthModule+`clientId="alice" clientSecret="x";`), "HTTP status 401", "")
 	refused("foreign authority", c.client(t, "PLAIN", plainModule+alice, "ssl.truststore.location="+tlstest.Authority(t, "other").File),
 		"SSL handshake failed", "the client rejected the certificate")
-	if strings.Contains(c.nodes[0].Output(), "-secret") {
+	if strings.Contains(c.Nodes[0].Output(), "-secret") {
 		t.Error("the log contains a password")
 	}
 }

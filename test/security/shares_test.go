@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -71,7 +72,7 @@ func TestSecuredShareGroup(t *testing.T) {
 		t.Errorf("the dead letter is %q", letter.Value)
 	}
 	noLag := regexp.MustCompile(`(?m)^workers\s+jobs\s.*\s0\s*$`)
-	eventually(t, "a lag of 0", func() bool {
+	wait.Until(t, "a lag of 0", func() bool {
 		out, _ := v.try(password("alice"), "share-groups", "--describe", "--group", "workers")
 		return noLag.MatchString(out)
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -85,7 +86,7 @@ func (v *vault) addUser(name string) (check func()) {
 	}
 	return func() {
 		for _, login := range []string{password(name), fmt.Sprintf(`username=%q password=%q tokenauth="true";`, token[1], token[2])} {
-			eventually(v.T, fmt.Sprintf("%s to show only one topic to %s", v.Software, login), func() bool {
+			wait.Until(v.T, fmt.Sprintf("%s to show only one topic to %s", v.Software, login), func() bool {
 				out, _ := v.try(login, "topics", "--list")
 				return out == name+"\n"
 			})
@@ -122,7 +123,7 @@ func TestBadCertificates(t *testing.T) {
 		if err == nil || !strings.Contains(string(out), "SSL handshake failed") {
 			t.Errorf("the tool: %v\n%s", err, out)
 		}
-		eventually(t, want, func() bool {
+		wait.Until(t, want, func() bool {
 			return slices.ContainsFunc(strings.Split(n.Output(), "\n"), func(line string) bool {
 				return strings.Contains(line, "listener=CONTROLLER") && strings.Contains(line, want)
 			})
