@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -162,7 +163,7 @@ func (d *directory) overwrite(t *testing.T, n peer.Node, was *answers) *overwrit
 		return rec
 	}
 	// A segment in format 0 has no timestamps. It rolls one second after it was loaded.
-	tick := time.NewTicker(50 * time.Millisecond)
+	tick := time.NewTicker(50 * time.Millisecond) // each attempt writes a record
 	defer tick.Stop()
 	for p := range w.parts {
 		for started := time.Now(); ; <-tick.C {
@@ -209,9 +210,7 @@ func (d *directory) begins(r *kgo.Record) bool {
 // partition.
 func (d *directory) awaitCleaned(t *testing.T, active map[string]int64) {
 	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for begin := time.Now(); ; <-tick.C {
+	wait.For(t, "the cleaner", func() error {
 		left := map[string]int64{}
 		for name, o := range active {
 			left[name] = o
@@ -232,13 +231,11 @@ func (d *directory) awaitCleaned(t *testing.T, active map[string]int64) {
 				}
 			}
 		}
-		if len(left) == 0 {
-			return
+		if len(left) > 0 {
+			return fmt.Errorf("not compacted up to their newest segment: %v", left)
 		}
-		if time.Since(begin) > loadTimeout {
-			t.Fatalf("not compacted up to their newest segment: %v", left)
-		}
-	}
+		return nil
+	})
 }
 
 // compacted checks that the compacted topics contain the newest record of each key, no record that

@@ -180,21 +180,13 @@ func TestForecastNumbers(t *testing.T) {
 	if _, err := h.node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	tick, limit := time.NewTicker(50*time.Millisecond), time.After(time.Minute)
-	defer tick.Stop()
 	for name, f := range files {
 		if !slices.ContainsFunc(says.Findings, func(x finding) bool {
 			return filepath.Base(x.File) == name && strings.Contains(x.Kafka, f.kafka)
 		}) {
 			t.Errorf("%s: fsck does not predict that Kafka %s", name, f.kafka)
 		}
-		for !strings.Contains(h.node.Output(), f.says) {
-			select {
-			case <-tick.C:
-			case <-limit:
-				t.Fatalf("%s: Kafka does not print %q:\n%s", name, f.says, h.node.Output())
-			}
-		}
+		h.said(t, f.says)
 	}
 	if err := h.node.Kill(); err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -84,8 +85,8 @@ type changes struct {
 // partitions, and the others are two quotas of a user.
 func (c *changes) change(ctx context.Context, t *testing.T, addrs []string) {
 	const workers = 5
-	var wait sync.WaitGroup
-	defer wait.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for worker := range workers {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...))
 		if err != nil {
@@ -93,7 +94,7 @@ func (c *changes) change(ctx context.Context, t *testing.T, addrs []string) {
 			return
 		}
 		admin := kadm.NewClient(cl)
-		wait.Go(func() {
+		wg.Go(func() {
 			defer cl.Close()
 			tick := time.NewTicker(time.Second * workers / 50)
 			defer tick.Stop()
@@ -174,42 +175,22 @@ func TestLostKafkaQuorum(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for left := max(*lostQuorums, 1); left > 0; left -= 3 {
-		nodes, err := peer.CreateCluster(3, peer.Options{Software: peer.Kafka, Home: t.TempDir(), Properties: append(slices.Clone(quiet),
+		cluster := peer.NewCluster(t, 3, peer.Options{Software: peer.Kafka, Properties: append(slices.Clone(quiet),
 			fmt.Sprintf("metadata.log.max.record.bytes.between.snapshots=%d", 5000+rng.IntN(100_000)))})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			for _, n := range nodes {
-				n.Kill()
-			}
-		})
-		started := make(chan error, len(nodes))
-		var addrs []string
-		for _, n := range nodes {
-			addrs = append(addrs, n.Addr())
-			go func() { _, err := n.Start(); started <- err }()
-		}
-		for range nodes {
-			if err := <-started; err != nil {
-				t.Fatal(err)
-			}
-		}
+		cluster.Start()
+		nodes, addrs := cluster.Nodes, cluster.Addrs()
 		c := &changes{acked: map[string]time.Time{}}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		done := make(chan struct{})
 		go func() { c.change(ctx, t, addrs); close(done) }()
 		grown := func(n int) {
-			for before := c.count(); c.count() < before+n && ctx.Err() == nil; {
-				<-time.After(time.Millisecond)
-			}
+			before := c.count()
+			wait.Until(t, "more changes", func() bool { return c.count() >= before+n || ctx.Err() != nil })
 		}
 		grown(100 + rng.IntN(200))
 		order := rng.Perm(3)
 		for i, at := range order {
-			if err := nodes[at].Kill(); err != nil {
-				t.Fatal(err)
-			}
+			cluster.Kill(nodes[at])
 			if i == 0 {
 				grown(1 + rng.IntN(50)) // the first one lacks changes
 			}

@@ -4,14 +4,15 @@ package takeover
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -226,12 +227,12 @@ func (h *home) member(t *testing.T) {
 // said waits until the node has logged the text.
 func (h *home) said(t *testing.T, text string) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !strings.Contains(h.node.Output(), text); {
-		if time.Now().After(end) {
-			t.Fatalf("node %d did not say %q:\n%s", h.id, text, tail(h.node.Output(), 3000))
+	wait.For(t, fmt.Sprintf("node %d to say %q", h.id, text), func() error {
+		if out := h.node.Output(); !strings.Contains(out, text) {
+			return fmt.Errorf("it printed:\n%s", tail(out, 3000))
 		}
-		<-time.After(20 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // startTogether runs all nodes of a quorum, none of which can serve until the others are running,
@@ -244,15 +245,7 @@ func (d *directory) startTogether(t *testing.T, s peer.Software, more ...string)
 		h.open(t, s, "", more...)
 		nodes = append(nodes, h.node)
 	}
-	failed := make(chan error, len(nodes))
-	for _, n := range nodes {
-		go func() { _, err := n.Start(); failed <- err }()
-	}
-	for range nodes {
-		if err := <-failed; err != nil {
-			t.Fatal(err)
-		}
-	}
+	peer.ClusterOf(t, nodes...).Start()
 	return nodes[0]
 }
 
