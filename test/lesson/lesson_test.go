@@ -13,15 +13,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
-
-// patience limits how long the cluster may take to reach the state that the page shows.
-const patience = time.Minute
 
 var (
 	console = regexp.MustCompile("(?s)```console\n(.*?)```")
@@ -47,15 +44,17 @@ func TestLesson(t *testing.T) {
 				fmt.Fprintln(c.keyboard)
 				continue
 			}
-			for end := time.Now().Add(patience); ; <-time.After(100 * time.Millisecond) {
+			wait.For(t, "the page's output", func() error {
 				got := c.run(t, command)
 				if matches(got, want) {
-					break
+					return nil
 				}
-				if changes.MatchString(command) || time.Now().After(end) {
-					t.Fatalf("$ %s\n%s\nThe page says:\n%s", command, got, want)
+				err := fmt.Errorf("\n$ %s\n%s\nThe page says:\n%s", command, got, want)
+				if changes.MatchString(command) {
+					return wait.Final(err)
 				}
-			}
+				return err
+			})
 		}
 	}
 	if steps == 0 {
