@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -120,7 +121,7 @@ func prepare(t *testing.T, n peer.Node, w *world) {
 	create.Version = 7
 	must[*kmsg.CreateTopicsResponse](t, n.Addr(), create)
 	for kind, key := range []string{"g", "x", "g:AAAAAAAAAAAAAAAAAAAAAQ:0"} {
-		eventually(t, "a coordinator", func() bool {
+		wait.Until(t, "a coordinator", func() bool {
 			find := &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: int8(kind), CoordinatorKeys: []string{key}}
 			return must[*kmsg.FindCoordinatorResponse](t, n.Addr(), find).Coordinators[0].ErrorCode == 0
 		})
@@ -242,22 +243,13 @@ func (c *tally) check(t *testing.T) {
 	}
 }
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(hang); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
-}
-
 // loaded waits until every shard of every coordinator answers, and returns the names of the share
 // groups and the transactional ids. These don't expire during the test.
 func loaded(t *testing.T, n peer.Node) (names []string) {
 	t.Helper()
 	for i := range 30 { // enough keys to reach each partition
 		key := fmt.Sprint("probe", i)
-		eventually(t, "the coordinators of "+key, func() bool {
+		wait.Until(t, "the coordinators of "+key, func() bool {
 			group := must[*kmsg.OffsetFetchResponse](t, n.Addr(), &kmsg.OffsetFetchRequest{Version: 7, Group: key})
 			txn := must[*kmsg.DescribeTransactionsResponse](t, n.Addr(), &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{key}})
 			share := must[*kmsg.ReadShareGroupStateSummaryResponse](t, n.Addr(), &kmsg.ReadShareGroupStateSummaryRequest{GroupID: key,
