@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -162,26 +163,21 @@ func (b *bed) logf(format string, args ...any) {
 // pause sleeps. These tests wait for other processes, and act at random moments.
 func pause(d time.Duration) { <-time.After(d) }
 
-// patience limits every wait. It is long because JVMs start slowly on a busy machine.
-const patience = 3 * time.Minute
-
 // until repeats a check until it passes. It gives up early if a node has exited by itself.
 func (b *bed) until(what string, check func() error) {
 	b.t.Helper()
-	for begin := time.Now(); ; pause(min(20*time.Millisecond+time.Since(begin)/10, time.Second)) {
+	wait.For(b.t, what, func() error {
 		err := check()
 		if err == nil {
-			return
+			return nil
 		}
 		for _, n := range slices.Concat(b.brokers, b.controllers, []*node{b.zk.node}) {
 			if n.wanted && !n.runs() {
-				b.t.Fatalf("%s has exited during the wait for %s: %v", n.name, what, err)
+				return wait.Final(fmt.Errorf("%s has exited: %w", n.name, err))
 			}
 		}
-		if time.Since(begin) > patience {
-			b.t.Fatalf("waited in vain for %s: %v", what, err)
-		}
-	}
+		return err
+	})
 }
 
 // unless returns an error unless a condition holds.
@@ -245,7 +241,7 @@ func (b *bed) launchBroker(n *node, m mode, more ...string) {
 	}
 	if m != zkMode {
 		lines = append(lines, b.quorum()...)
-		lines = append(lines, fmt.Sprint("initial.broker.registration.timeout.ms=", patience.Milliseconds()))
+		lines = append(lines, fmt.Sprint("initial.broker.registration.timeout.ms=", wait.Patience.Milliseconds()))
 	}
 	if m == migrating {
 		lines = append(lines, migrationFlag)

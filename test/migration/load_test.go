@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/testkit/history"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // The topic of the load.
@@ -101,7 +102,7 @@ func (b *bed) lostNothing() {
 	b.t.Helper()
 	l := b.load
 	l.stop()
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(b.t.Context(), wait.Patience)
 	defer cancel()
 	b.must(l.client.Flush(ctx))
 	l.mu.Lock()

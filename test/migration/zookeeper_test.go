@@ -18,6 +18,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -51,7 +52,7 @@ func (b *bed) newZooKeeper(n *node) {
 	}
 	z.properties = []string{
 		"zookeeper.connect=" + n.main, fmt.Sprint("zookeeper.session.timeout.ms=", b.session.Milliseconds()),
-		fmt.Sprint("zookeeper.connection.timeout.ms=", patience.Milliseconds()), "password.encoder.secret=" + passwordSecret,
+		fmt.Sprint("zookeeper.connection.timeout.ms=", wait.Patience.Milliseconds()), "password.encoder.secret=" + passwordSecret,
 	}
 	b.write(filepath.Join(n.home, "server.jaas"), "Server {", digestModule, `user_kafka="right";`, "};")
 	if b.secure {
@@ -221,7 +222,7 @@ func (z *zooKeeper) awaitClaim() {
 // watch returns as soon as a check passes, which it repeats after each change of a node.
 func (z *zooKeeper) watch(path string, check func() error) {
 	z.b.t.Helper()
-	for limit := time.After(patience); ; {
+	for limit := time.After(wait.Patience); ; {
 		_, _, changed, err := z.conn.ExistsW(z.chroot + path)
 		z.b.must(err)
 		if err = check(); err == nil {
