@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -73,15 +73,12 @@ func (d *dirScene) alter(topic string, partition int32, dir string) func() kmsg.
 // lies waits until a replica is in the given directory and has no copy in another one.
 func (d *dirScene) lies(topic string, partition int32, dir string) {
 	d.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	var in []string
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); <-tick.C {
+	wait.For(d.t, fmt.Sprintf("%s-%d in %s", topic, partition, dir), func() error {
 		a, err := d.conn(false).call(kmsg.NewPtrDescribeLogDirsRequest(), 4)
 		if err != nil {
 			d.t.Fatal(err)
 		}
-		in = nil
+		var in []string
 		for _, rd := range a.(*kmsg.DescribeLogDirsResponse).Dirs {
 			for _, t := range rd.Topics {
 				for _, p := range t.Partitions {
@@ -91,11 +88,11 @@ func (d *dirScene) lies(topic string, partition int32, dir string) {
 				}
 			}
 		}
-		if len(in) == 1 && in[0] == dir {
-			return
+		if len(in) != 1 || in[0] != dir {
+			return fmt.Errorf("it is in %v", in)
 		}
-	}
-	d.t.Fatalf("%s-%d lies in %v, not in %s", topic, partition, in, dir)
+		return nil
+	})
 }
 
 // move moves a replica and waits until the move is complete, ignoring the error codes in the
@@ -278,16 +275,11 @@ func TestLogDirs(t *testing.T) {
 // await waits until a DescribeLogDirs response satisfies f.
 func (d *dirScene) await(what string, f func(*kmsg.DescribeLogDirsResponse) bool) {
 	d.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); <-tick.C {
+	wait.Until(d.t, what, func() bool {
 		a, err := d.conn(false).call(kmsg.NewPtrDescribeLogDirsRequest(), 5)
 		if err != nil {
 			d.t.Fatal(err)
 		}
-		if f(a.(*kmsg.DescribeLogDirsResponse)) {
-			return
-		}
-	}
-	d.t.Fatalf("waited in vain for %s", what)
+		return f(a.(*kmsg.DescribeLogDirsResponse))
+	})
 }

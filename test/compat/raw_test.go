@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // rawConn sends one request at a time to a broker, in exactly the requested version.
@@ -73,9 +75,7 @@ func (c *rawConn) exchange(frame []byte) ([]byte, error) {
 // waitForLeaders waits until Metadata shows a leader for every partition of a topic.
 func waitForLeaders(t *testing.T, c *rawConn, topic string) {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); <-tick.C {
+	wait.Until(t, "the leaders of "+topic, func() bool {
 		m := kmsg.NewPtrMetadataRequest()
 		mt := kmsg.NewMetadataRequestTopic()
 		mt.Topic = &topic
@@ -89,9 +89,6 @@ func waitForLeaders(t *testing.T, c *rawConn, topic string) {
 		for _, p := range r.Partitions {
 			ready = ready && p.ErrorCode == 0 && p.Leader >= 0
 		}
-		if ready {
-			return
-		}
-	}
-	t.Fatalf("topic %s has no leaders", topic)
+		return ready
+	})
 }

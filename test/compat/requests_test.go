@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/test/peer"
 )
 
@@ -356,18 +357,14 @@ func (s *scene) barrier(n int) {
 		s.t.Fatal(err)
 	}
 	get := describe("", resource(topicType, "barrier", "retention.ms")).build(s, 4)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); <-tick.C {
+	wait.Until(s.t, "the metadata to reach the broker", func() bool {
 		a, err := s.conn(false).call(get, 4)
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		if r := a.(*kmsg.DescribeConfigsResponse).Resources; len(r) == 1 && len(r[0].Configs) == 1 && *r[0].Configs[0].Value == value {
-			return
-		}
-	}
-	s.t.Fatal("metadata do not reach the broker")
+		r := a.(*kmsg.DescribeConfigsResponse).Resources
+		return len(r) == 1 && len(r[0].Configs) == 1 && *r[0].Configs[0].Value == value
+	})
 }
 
 // TestRequests sends valid and invalid requests in every version, and compares the responses with
