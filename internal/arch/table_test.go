@@ -170,7 +170,7 @@ var packages = []row{
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
 	{"test/kubernetes", tool, "internal/testkit/tree internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},
-	{"test/containers", tool, "internal/testkit/tree"},
+	{"test/containers", tool, "internal/testkit/tree internal/testkit/wait"},
 	{"test/perf", tool, "test/peer"},
 	{"test/perf/null", tool, ""},
 	{"test/peer/vectors/kmsgcheck", tool, ""},

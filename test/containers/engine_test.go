@@ -5,6 +5,7 @@ package containers
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 var campaign = flag.Bool("campaign", false, "also run Testcontainers and three nodes, and build for both architectures")
@@ -35,6 +37,7 @@ const (
 // TestMain prepares all that needs the network, and then runs the tests again beside an engine.
 func TestMain(m *testing.M) {
 	flag.Parse()
+	wait.Patience = patience
 	step := prepare
 	if os.Getenv(archiveVariable) != "" {
 		step = load
@@ -112,11 +115,17 @@ func logs(t *testing.T, id string) string {
 // await waits until done returns true. It fails as soon as the container has ended.
 func await(t *testing.T, id, what string, done func() bool) {
 	t.Helper()
-	tick, deadline := time.Tick(200*time.Millisecond), time.Now().Add(patience)
-	for !done() {
-		if inspect(t, id, ".State.Running") != "true" || (<-tick).After(deadline) {
-			t.Fatalf("the container is not %s: %s\n%s", what, inspect(t, id, "json .State"), logs(t, id))
+	err := wait.Poll(func() error {
+		if done() {
+			return nil
 		}
+		if inspect(t, id, ".State.Running") != "true" {
+			return wait.Final(errors.New("it has ended"))
+		}
+		return errors.New("it still runs")
+	})
+	if err != nil {
+		t.Fatalf("the container is not %s: %v: %s\n%s", what, err, inspect(t, id, "json .State"), logs(t, id))
 	}
 }
 
