@@ -168,7 +168,7 @@ var packages = []row{
 	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/freeport internal/security/tlsconf/tlstest"},
 	{"test/migration", tool, "test/peer"},
 	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
-	{"test/kubernetes", tool, "internal/testkit/tree internal/security/tlsconf/tlstest"},
+	{"test/kubernetes", tool, "internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},
 	{"test/containers", tool, "internal/testkit/tree internal/testkit/wait"},
 	{"test/perf", tool, "test/peer"},

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 var withCluster = flag.Bool("cluster", false, "start a Kubernetes, and run all tests instead of only TestTemplates")
@@ -185,21 +186,12 @@ func (b *bed) tool(command string) string { b.Helper(); return b.kubectl(b.toolA
 // await repeats kubectl until it succeeds and prints want.
 func (b *bed) await(want string, args ...string) {
 	b.Helper()
-	var out string
-	b.eventually(func() bool {
-		var err error
-		out, err = b.try("", "kubectl", args...)
-		return err == nil && strings.Contains(out, want)
-	}, func() string { return fmt.Sprintf("kubectl %v: want %q, got\n%s", args, want, out) })
-}
-
-func (b *bed) eventually(done func() bool, problem func() string) {
-	b.Helper()
-	for deadline, tick := time.Now().Add(3*time.Minute), time.Tick(500*time.Millisecond); !done(); <-tick {
-		if time.Now().After(deadline) {
-			b.Fatal(problem())
+	wait.For(b.T, fmt.Sprint("kubectl ", args), func() error {
+		if out, err := b.try("", "kubectl", args...); err != nil || !strings.Contains(out, want) {
+			return errors.Join(err, fmt.Errorf("want %q, got\n%s", want, out))
 		}
-	}
+		return nil
+	})
 }
 
 // loseVolume gives a pod a new, empty volume.
