@@ -227,7 +227,7 @@ var damages = []damage{
 	{name: "partition.metadata is garbage", do: on("{ONE}/t-0/partition.metadata", garbage), is: offline, says: `t-0/partition\.metadata is corrupt.*move the file elsewhere, so that the next start writes a new one`},
 	{name: "partition.metadata of a later Kafka", do: on("{ONE}/t-0/partition.metadata", replaced("version: 0", "version: 3")), is: offline, says: `t-0/partition\.metadata is corrupt: unknown version "3".*Start that version`},
 	{name: "partition.metadata is missing", do: on("{ONE}/t-0/partition.metadata", gone), is: served, says: `Loaded`},
-	{name: "a partition's directory is missing", do: on("{ONE}/t-0", nil), is: anew, says: `WARN partition's directory is missing.*partition=t-0 .*everything below offset \d+ of \S*one/t-0 was synced there: .*restore the directory`},
+	{name: "a partition's directory is missing", do: on("{ONE}/t-0", nil), is: anew, says: `WARN partition's directory is missing.*partition=t-0 .*everything below offset \d+ of \S*one/t-0 was synced or committed there: .*restore the directory`},
 	{name: "the leader epochs are garbage", do: on("{ONE}/t-0/leader-epoch-checkpoint", garbage), is: served, says: `t-0/leader-epoch-checkpoint is corrupt`},
 	{name: "an index is garbage", do: on("{ONE}/t-0/00000000000000000000.index", garbage), is: served, says: `Loaded`},
 	{name: "an index is missing", do: on("{ONE}/t-0/00000000000000000000.index", gone), is: served, says: `Loaded`},
@@ -240,7 +240,7 @@ var damages = []damage{
 	{name: "garbage after the newest segment, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return append(b, garbage(nil)...) }), is: served, says: `truncating log `},
 	{name: "a segment in the middle is missing", do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},
 	{name: "a segment in the middle is missing, after a kill", killed: true, do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},
-	{name: "the first segment is missing", do: without("{ONE}/t-0/00000000000000000000.*"), is: gapped, says: `WARN.*segments are missing partition=t-0 epochsBegin=0 logBegins=52 dir=\S+/one/t-0`},
+	{name: "the first segment is missing", do: without("{ONE}/t-0/00000000000000000000.*"), is: gapped, says: `WARN.*segments are missing partition=t-0 firstMissing=0 lastMissing=51 dir=\S+/one/t-0`},
 	{name: "the newest segment is missing", do: on("{ONE}/t-0/*.log", gone), is: offline, says: `t-0/00000000000000000052\.log is corrupt .* a later segment may be missing`},
 }
 
