@@ -241,7 +241,7 @@ var damages = []damage{
 	{name: "a segment in the middle is missing", do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},
 	{name: "a segment in the middle is missing, after a kill", killed: true, do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},
 	{name: "the first segment is missing", do: without("{ONE}/t-0/00000000000000000000.*"), is: gapped, says: `WARN.*segments are missing partition=t-0 firstMissing=0 lastMissing=51 dir=\S+/one/t-0`},
-	{name: "the newest segment is missing", do: on("{ONE}/t-0/*.log", gone), is: offline, says: `t-0/00000000000000000052\.log is corrupt .* a later segment may be missing`},
+	{name: "the newest segment is missing", do: on("{ONE}/t-0/*.log", gone), is: fewer, says: `WARN log ends before records that were synced.*partition=t-0 end=104 syncedTo=130 (?s:.*)WARN the only replica lacks records.*partition=t-0`},
 }
 
 // TestDamage tests every kind of damage on a copy of a node's directories.
