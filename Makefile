@@ -81,7 +81,7 @@ rot: ## damages segments, in the simulator and under load; about an hour
 	$(long) ./test/chaos -seed 0 -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
 chaos: ## kills, pauses, network cuts and lost quorums; about an hour
-	$(long) ./test/chaos -seed 0 -run 'Kill|Clients|Pauses|Cuts|LostQuorum' \
+	$(long) ./test/chaos -seed 0 -timed -run 'Kill|Clients|Pauses|Cuts|LostQuorum|MajorityLost|ControlledShutdown' \
 		-serve 1s -rounds 200 -client-rounds 300 -admin-kills 100 -pauses 50 -network-cuts 50 -lost-quorums 30
 	$(long) ./test/takeover -seed 0 -run 'LostKafkaQuorum|Forecast' -lost-quorums 20 -damages 100
 

@@ -21,9 +21,9 @@ var (
 )
 
 // TestControlledShutdown stops a node that leads 1,000 partitions. It prints how long that takes,
-// and how long producers wait. With -timed, the node must not wait 9 s for its session to expire.
+// and how long producers wait. Its session lasts an hour, so nothing can wait for that to expire.
 func TestControlledShutdown(t *testing.T) {
-	c := newCluster(t, "min.insync.replicas=2")
+	c := newCluster(t, "min.insync.replicas=2", "broker.session.timeout.ms=3600000")
 	a, err := call(c.Nodes[0].Addr(), peer.CreateTopics(peer.NewTopic("many", 3000, 3)), 4)
 	if err != nil {
 		t.Fatal(err)
