@@ -263,11 +263,14 @@ func (n *Node) awaitOthers(ctx context.Context) error {
 		q, leader, err := n.askOther(ctx, others[i])
 		switch {
 		case err == nil:
-			if verdict = refetch.Add(q); verdict == nil {
-				verdict = n.compareSample(ctx, others[i], q.LeaderEpoch, sample)
+			if err = refetch.Add(q); err == nil {
+				err = n.compareSample(ctx, others[i], q.LeaderEpoch, sample)
 			}
-			if verdict == nil {
+			if err == nil {
 				return nil
+			}
+			if ctx.Err() == nil || verdict == nil { // the end of the wait says less
+				verdict = err
 			}
 		case ctx.Err() == nil:
 			failed[others[i]] = fmt.Errorf("%s: %w", n.peers.endpoint(others[i]), err)
