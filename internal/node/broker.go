@@ -33,7 +33,6 @@ type brokerSide struct {
 	creation     autoCreation
 	readback     readback
 	redirect     redirect
-	revivals     revivals
 
 	short map[kafka.TopicPartition]bool // see storageloop.ShortLogs
 
@@ -72,7 +71,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 		return loadError(err)
 	}
 	n.betweenImages(n.startReplicas)
-	n.releaseDirs = n.closeLogs
+	n.dirs.release = func() error { return n.dirs.closeLogs(b) }
 	b.disks.Start()
 	b.disks.StartScrub(storageloop.ScrubOptions{
 		ID: n.id, Replicas: b.replicas, Interval: n.static.HighwaterScrubInterval(), BytesPerSecond: n.static.HighwaterScrubBytesPerSecond(), Send: n.askReplica,
@@ -99,7 +98,7 @@ func (n *Node) createWorkers() {
 	b.fetchers = n.newFetchers()
 	b.syncer = storageloop.NewSyncer()
 	b.replicas = replica.NewSet(replica.Options{
-		ID: n.id, Dirs: n.brokerDirs(), LostDirs: n.lostDirs(), LagMax: c.ReplicaLagTimeMax(), Session: c.BrokerSessionTimeout(),
+		ID: n.id, Dirs: n.dirs.forPartitions(), LostDirs: n.dirs.lost(), LagMax: c.ReplicaLagTimeMax(), Session: c.BrokerSessionTimeout(),
 		Config: func(image *metadata.Image, topic string) replica.TopicConfig {
 			return topicConfig(n.Config(), image, topic)
 		},
@@ -112,7 +111,7 @@ func (n *Node) createWorkers() {
 		Failed:   n.replicaFailed,
 		Assigned: b.uplink.Assign,
 		Moving:   func(r *replica.Replica) { b.mover.Add(r) },
-		Cordoned: n.isCordoned,
+		Cordoned: n.dirs.isCordoned,
 		Sync:     b.syncer.Add,
 		Parallel: storageloop.Parallel,
 		Rolled:   func(l *storage.Log) { b.disks.Rolled(l) },
@@ -133,7 +132,7 @@ func (n *Node) createWorkers() {
 	})
 	b.mover = n.newMover()
 	var dirs []*storage.Dir
-	for _, d := range n.brokerDirs() {
+	for _, d := range n.dirs.forPartitions() {
 		dirs = append(dirs, d.Dir)
 	}
 	b.disks = storageloop.New(storageloop.Options{
@@ -146,7 +145,7 @@ func (n *Node) createWorkers() {
 		ProducerExpirationCheck: c.ProducerIDExpirationCheckInterval(),
 		DeletedPartitionDelay:   c.LogSegmentDeleteDelay(),
 		Cleaner:                 cleanerOptions(c),
-		DirFailed:               n.dirFailed,
+		DirFailed:               n.offline.dirFailed,
 		PartitionFailed: func(_ *storage.Dir, p kafka.TopicPartition, err error) {
 			b.replicas.Broken(p, err) // storageloop has logged the error already
 		},
@@ -188,7 +187,7 @@ func (n *Node) newFetchers() *fetchloop.Loop {
 
 func (n *Node) stopLogs(context.Context) error {
 	b := n.broker
-	b.revivals.stop()
+	n.offline.revivals.stop()
 	b.coordinators.stop()
 	b.fetchers.Stop()
 	b.ticks.stop()
@@ -249,7 +248,7 @@ func (n *Node) brokerAPI() *api.Broker {
 	b := n.broker
 	c := n.static
 	return &api.Broker{
-		ID: n.id, ClusterID: n.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
+		ID: n.id, ClusterID: n.dirs.identity.clusterID, Replicas: func() *replica.Set { return b.replicas },
 		Image: n.Image, Config: n.Config, CheckSecurity: n.security.check,
 		Ask:                  n.ask,
 		AfterMetadata:        n.afterMetadata,
@@ -262,10 +261,10 @@ func (n *Node) brokerAPI() *api.Broker {
 		Observe:              n.observer(),
 		Unlisted:             n.liveness.Unlisted,
 		Loggers:              n.opts.Loggers,
-		BackUp:               n.backUp,
-		Revive:               n.revive,
+		BackUp:               n.backup.now,
+		Revive:               n.offline.revive,
 		Quotas:               n.quotas,
-		OutOfFiles:           n.outOfFiles,
+		OutOfFiles:           n.dirs.outOfFiles,
 		Random:               mathrand.IntN,
 		Sessions:             api.NewSessions(c.MaxIncrementalFetchSessionCacheSlots(), newRand()),
 		Limits: api.Limits{

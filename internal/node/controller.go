@@ -42,7 +42,7 @@ func (n *Node) startController(context.Context) error {
 		n.log.Debug("read the first checkpoint", "file", source, "records", len(records))
 	}
 	o := controller.OptionsOf(n.static)
-	o.ClusterID, o.Rand, o.Incarnation = n.identity.clusterID, newRand(), n.incarnation
+	o.ClusterID, o.Rand, o.Incarnation = n.dirs.identity.clusterID, newRand(), n.incarnation
 	o.KRaftVersion = func() int16 { return n.quorum.Status().KRaftVersion }
 	o.CheckKRaftVersion = n.quorum.CheckKRaftVersion
 	for _, v := range n.static.Voters {
@@ -79,7 +79,7 @@ func (n *Node) leadController(l raftloop.LeaderChange) {
 // controllerAPI returns the dependencies of the handlers of controller listeners.
 func (n *Node) controllerAPI() *api.Controller {
 	return &api.Controller{
-		ID: n.id, ClusterID: n.identity.clusterID, Image: n.Image, Config: n.Config,
+		ID: n.id, ClusterID: n.dirs.identity.clusterID, Image: n.Image, Config: n.Config,
 		Decide: func(req kmsg.Request, x controller.Context, deadline time.Time, done func(kmsg.Response, error)) {
 			n.control.loop.Decide(req, x, deadline, n.migration.watchRegistration(req, done))
 		},
@@ -93,7 +93,7 @@ func (n *Node) controllerAPI() *api.Controller {
 		Quotas:         n.quotas,
 		Observe:        n.observer(),
 		Loggers:        n.opts.Loggers,
-		BackUp:         n.backUp,
+		BackUp:         n.backup.now,
 		RequestTimeout: n.static.RequestTimeout(),
 	}
 }

@@ -56,7 +56,7 @@ func (n *Node) applyConfigs(u *update) {
 	n.config.Store(c)
 	n.security.reload(c)
 	n.server.SetLimits(connectionLimits(c))
-	for _, d := range n.dirs {
+	for _, d := range n.dirs.list {
 		d.SetProducerExpiration(c.ProducerIDExpiration())
 		d.SetVerification(c.TransactionPartitionVerificationEnable())
 	}

@@ -111,7 +111,7 @@ func (n *Node) listener(e config.Endpoint) server.Listener {
 		return t
 	}
 	versions := func(compare bool) *api.APIVersions {
-		return &api.APIVersions{ClusterID: n.identity.clusterID, NodeID: n.id, Compare: compare, Features: n.features}
+		return &api.APIVersions{ClusterID: n.dirs.identity.clusterID, NodeID: n.id, Compare: compare, Features: n.features}
 	}
 	l := server.Listener{Name: e.Listener, Host: e.Host, Port: e.Port, Controller: n.isControllerListener(e.Listener), Protected: e.Listener == n.static.InterBrokerListener}
 	if l.Controller {

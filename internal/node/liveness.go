@@ -45,7 +45,7 @@ func (n *Node) watchedDirs() (dirs []livenessloop.Dir) {
 	if n.broker == nil || n.broker.judged.Load() == nil {
 		return nil
 	}
-	for _, d := range n.openedDirs() {
+	for _, d := range n.dirs.all() {
 		if d.Err() == nil {
 			dirs = append(dirs, watchedDir{d, n.static})
 		}

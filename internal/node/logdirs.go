@@ -21,122 +21,150 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
+// logDirs has the log directories of a node, including that of the metadata log.
+type logDirs struct {
+	*shared
+	fs        vfs.FS
+	files     *storage.Files
+	openFiles int // the limit of files
+	room      *storageloop.RoomWatch
+	// release unlocks the directories. It depends on how far the start has come: abandon, then
+	// leave, then closeLogs.
+	release func() error
+
+	// Once the node runs, a change of list or of the maps in identity needs Node.applyMu and mu.
+	mu       sync.RWMutex
+	list     []*replica.Dir
+	identity identity
+}
+
 // openDirs checks and locks every log directory.
 func (n *Node) openDirs(context.Context) error {
 	var err error
-	if n.identity, err = checkDirs(n.opts.FS, n.static); err != nil {
+	if n.dirs.identity, err = checkDirs(n.opts.FS, n.static); err != nil {
 		return err
 	}
 	if err := n.refuseStoredTiered(); err != nil {
 		return err
 	}
-	open := n.opts.OpenFiles
-	if open <= 0 {
-		open = 1024
+	err = n.dirs.open(func() {
+		if n.broker != nil {
+			n.broker.replicas.RoomReturned(time.Now())
+		}
+	})
+	n.opts.FS = n.dirs.fs // the quorum's state and snapshots wait for space and descriptors too
+	return err
+}
+
+func (l *logDirs) open(roomReturned func()) error {
+	if l.openFiles <= 0 {
+		l.openFiles = 1024
 	}
-	files := storage.NewFiles(n.opts.FS, open)
+	files := storage.NewFiles(l.fs, l.openFiles)
 	files.SetRecentBytes(4 << 20) // a second of records at a few MB/s; more speed needs larger batches
-	files.SetWait((&descriptorWait{shared: n.shared}).wait)
-	n.room = n.newRoomWatch(files)
-	n.files, n.opts.FS = files, files.FS() // for the quorum's state and snapshots too
-	for _, path := range allDirs(n.static) {
-		if n.identity.lost[path] != nil {
+	files.SetWait((&descriptorWait{shared: l.shared}).wait)
+	l.room = l.newRoomWatch(files, roomReturned)
+	l.files, l.fs = files, files.FS()
+	for _, path := range allDirs(l.static) {
+		if l.identity.lost[path] != nil {
 			continue
 		}
-		d, err := n.openDir(path)
-		if unreadable(err) && path != n.static.MetadataLogDir {
-			n.identity.lost[path] = err
+		d, err := l.openDir(path)
+		if unreadable(err) && path != l.static.MetadataLogDir {
+			l.identity.lost[path] = err
 			continue
 		}
 		if err != nil {
-			return errors.Join(dirError(path, err), n.abandonDirs())
+			return errors.Join(dirError(path, err), l.abandon())
 		}
-		n.dirs = append(n.dirs, &replica.Dir{Dir: d, ID: n.identity.dirs[path], Name: absolute(path)})
+		l.list = append(l.list, &replica.Dir{Dir: d, ID: l.identity.dirs[path], Name: absolute(path)})
 	}
-	n.releaseDirs = n.abandonDirs
-	n.outOfFiles = func() bool { return files.Open() > open } // idle files are closed at the limit
-	if n.static.IsBroker && len(n.brokerDirs()) == 0 {
-		return errors.Join(noDirError(n.identity.lost), n.abandonDirs())
+	l.release = l.abandon
+	if l.static.IsBroker && len(l.forPartitions()) == 0 {
+		return errors.Join(noDirError(l.identity.lost), l.abandon())
 	}
-	for _, d := range n.brokerDirs() {
+	for _, d := range l.forPartitions() {
 		// A foreign directory among the partitions aborts the start, so look for one before
 		// anything is written.
-		if _, err := d.Partitions(); err != nil && n.static.IsBroker {
-			return errors.Join(loadError(err), n.abandonDirs())
+		if _, err := d.Partitions(); err != nil && l.static.IsBroker {
+			return errors.Join(loadError(err), l.abandon())
 		}
 	}
-	for path, err := range n.identity.lost {
-		n.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", "repair or replace the disk, and run: "+repair.ReviveCommand(n.id, absolute(path))+" --bootstrap-server …")
+	for path, err := range l.identity.lost {
+		l.log.Error("could not read log directory; it remains offline", "dir", path, "error", err, "fix", "repair or replace the disk, and run: "+repair.ReviveCommand(l.id, absolute(path))+" --bootstrap-server …")
 	}
 	return nil
 }
 
-func (n *Node) openDir(path string) (*storage.Dir, error) {
-	c := n.Config()
+// outOfFiles implements api.Broker.OutOfFiles. Idle files are closed at the limit.
+func (l *logDirs) outOfFiles() bool { return l.files.Open() > l.openFiles }
+
+func (l *logDirs) openDir(path string) (*storage.Dir, error) {
+	c := l.Config()
 	d, err := storage.OpenDir(path, storage.Options{
-		FS: n.opts.FS, Files: n.files, Rand: newRand(), ProducerExpiration: c.ProducerIDExpiration(),
+		FS: l.fs, Files: l.files, Rand: newRand(), ProducerExpiration: c.ProducerIDExpiration(),
 		Verification: c.TransactionPartitionVerificationEnable(), Reserve: c.HighwaterLogDirReserveBytes(),
 	})
 	if err != nil {
 		return nil, err
 	}
 	for _, note := range d.TakeNotes() {
-		n.log.Warn(note.Text, append([]any{"dir", path}, note.Args...)...)
+		l.log.Warn(note.Text, append([]any{"dir", path}, note.Args...)...)
 	}
 	return d, nil
 }
 
-func (n *Node) closeDirs(context.Context) error { return n.releaseDirs() }
+func (l *logDirs) close(context.Context) error { return l.release() }
 
-// abandonDirs releases the log directories as they are, without marking a clean shutdown.
-func (n *Node) abandonDirs() error {
+// abandon releases the log directories as they are, without marking a clean shutdown.
+func (l *logDirs) abandon() error {
 	var errs []error
-	for _, d := range n.dirs {
+	for _, d := range l.list {
 		errs = append(errs, d.Abandon())
 	}
 	return errors.Join(errs...)
 }
 
-// leaveDirs releases the log directories of a broker that may have registered, but has not
+// leave releases the log directories of a broker that may have registered, but has not
 // recovered its logs.
-func (n *Node) leaveDirs() error {
-	_, epoch := n.broker.uplink.State()
+func (l *logDirs) leave(b *brokerSide) error {
+	_, epoch := b.uplink.State()
 	var errs []error
-	for _, d := range n.dirs {
+	for _, d := range l.list {
 		errs = append(errs, d.Leave(epoch))
 	}
 	return errors.Join(errs...)
 }
 
 // closeLogs closes the recovered logs, marks a clean shutdown, and releases the log directories.
-func (n *Node) closeLogs() error {
-	_, epoch := n.broker.uplink.State()
-	if r := n.broker.replicas; r.MayHaveLostUnreported() || r.MayBeOverrated() || context.Cause(n.life) == errKilled {
+func (l *logDirs) closeLogs(b *brokerSide) error {
+	_, epoch := b.uplink.State()
+	if r := b.replicas; r.MayHaveLostUnreported() || r.MayBeOverrated() || context.Cause(l.life) == errKilled {
 		epoch = -1 // the logs are clean, but the next registration doesn't claim a clean shutdown
 	}
-	err := n.broker.disks.Close(epoch)
-	for _, d := range n.dirs {
+	err := b.disks.Close(epoch)
+	for _, d := range l.list {
 		// This is the separate metadata log directory. Its log is already closed.
-		if !slices.Contains(n.brokerDirs(), d) {
+		if !slices.Contains(l.forPartitions(), d) {
 			err = errors.Join(err, d.Abandon())
 		}
 	}
 	return err
 }
 
-// openedDirs returns the directories that could be opened. The caller must not modify the slice.
-func (n *Node) openedDirs() []*replica.Dir {
-	n.dirsMu.RLock()
-	defer n.dirsMu.RUnlock()
-	return n.dirs
+// all returns the directories that could be opened. The caller must not modify the slice.
+func (l *logDirs) all() []*replica.Dir {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.list
 }
 
-// brokerDirs returns the open log directories that may contain partitions. It omits a metadata log
+// forPartitions returns the open log directories that may contain partitions. It omits a metadata log
 // directory that is not in log.dirs.
-func (n *Node) brokerDirs() []*replica.Dir {
+func (l *logDirs) forPartitions() []*replica.Dir {
 	var out []*replica.Dir
-	for _, path := range n.static.LogDirs {
-		for _, d := range n.openedDirs() {
+	for _, path := range l.static.LogDirs {
+		for _, d := range l.all() {
 			if d.Path() == path {
 				out = append(out, d)
 			}
@@ -145,13 +173,13 @@ func (n *Node) brokerDirs() []*replica.Dir {
 	return out
 }
 
-// lostDirs returns the absolute paths of the log directories that could not be opened.
-func (n *Node) lostDirs() []string {
-	n.dirsMu.RLock()
-	defer n.dirsMu.RUnlock()
+// lost returns the absolute paths of the log directories that could not be opened.
+func (l *logDirs) lost() []string {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
 	var out []string
-	for _, path := range n.static.LogDirs {
-		if n.identity.lost[path] != nil {
+	for _, path := range l.static.LogDirs {
+		if l.identity.lost[path] != nil {
 			out = append(out, absolute(path))
 		}
 	}
@@ -179,11 +207,11 @@ func noDirError(lost map[string]error) error {
 	}
 }
 
-// nameDirs assigns an ID to each log directory that lacks one because it was created by Kafka
+// assignIDs assigns an ID to each log directory that lacks one because it was created by Kafka
 // before 3.7. Later versions of Kafka do the same. It must run before anything needs the IDs, and
 // after every check that may abort the start without changing the disk.
-func (n *Node) nameDirs() error {
-	for _, d := range n.dirs {
+func (l *logDirs) assignIDs() error {
+	for _, d := range l.list {
 		if !d.ID.IsZero() {
 			continue
 		}
@@ -192,11 +220,11 @@ func (n *Node) nameDirs() error {
 			return fmt.Errorf("read meta.properties of %s: %w", d.Path(), err)
 		}
 		m.DirectoryID = randomUUID()
-		if err := storage.WriteMeta(n.opts.FS, d.Path(), m); err != nil {
+		if err := storage.WriteMeta(l.fs, d.Path(), m); err != nil {
 			return fmt.Errorf("write meta.properties of %s: %w", d.Path(), err)
 		}
-		d.ID, n.identity.dirs[d.Path()] = m.DirectoryID, m.DirectoryID
-		n.log.Info("assigned ID to log directory", "dir", d.Path(), "directoryId", m.DirectoryID.String())
+		d.ID, l.identity.dirs[d.Path()] = m.DirectoryID, m.DirectoryID
+		l.log.Info("assigned ID to log directory", "dir", d.Path(), "directoryId", m.DirectoryID.String())
 	}
 	return nil
 }
@@ -210,40 +238,25 @@ func absolute(path string) string {
 }
 
 // isCordoned reports whether the log directory with this absolute path accepts no new replicas.
-func (n *Node) isCordoned(path string) bool {
-	return slices.ContainsFunc(n.Config().CordonedLogDirs, func(d string) bool { return absolute(d) == path })
+func (l *logDirs) isCordoned(path string) bool {
+	return slices.ContainsFunc(l.Config().CordonedLogDirs, func(d string) bool { return absolute(d) == path })
 }
 
-// dirFailed takes the replicas in a log directory offline and informs the controller. If the
-// directory contains the metadata log, or no other directory is left, the node shuts down.
-func (n *Node) dirFailed(failed *storage.Dir, err error) {
-	dirs := n.brokerDirs()
-	online := slices.ContainsFunc(dirs, func(d *replica.Dir) bool { return d.Dir.Err() == nil })
-	switch {
-	case failed.Path() == n.static.MetadataLogDir:
-		n.fail(fmt.Errorf("shutting down because the metadata log's directory %s failed: %w", failed.Path(), err))
-		return
-	case !online:
-		n.fail(fmt.Errorf("shutting down because all log directories failed, %s last: %w", failed.Path(), err))
-		return
+// cordoned returns the IDs of the directories in cordoned.log.dirs. It returns nil if the cluster's
+// metadata.version does not support cordoning.
+func (l *logDirs) cordoned() []kafka.DirectoryID {
+	if !l.Image().MetadataVersion().Facts().CordonedLogDirsSupported {
+		return nil
 	}
-	for _, d := range dirs {
-		switch {
-		case d.Dir != failed:
-		case d.ID.IsZero():
-			n.fail(fmt.Errorf("shutting down because log directory %s failed, and the controller can't be informed because the directory has no ID: %w", failed.Path(), err))
-			return
-		default:
-			n.broker.uplink.DirsFailed(d.ID)
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	ids := []kafka.DirectoryID{}
+	for _, path := range l.Config().CordonedLogDirs {
+		if id := l.identity.dirs[path]; !id.IsZero() {
+			ids = append(ids, id)
 		}
 	}
-	n.broker.replicas.DirFailed(failed, err)
-	for _, l := range failed.All() { // those without a replica
-		failed.Drop(l)
-	}
-	if err := failed.Abandon(); err != nil { // so that the disk can be unmounted
-		n.log.Warn("could not unlock failed log directory", "dir", failed.Path(), "error", err)
-	}
+	return ids
 }
 
 // newMover returns the mover, which copies replicas between log directories.
@@ -256,6 +269,48 @@ func (n *Node) newMover() *storageloop.Mover {
 		Threads: threads,
 		Rate:    func() int64 { return n.Config().ReplicaAlterLogDirsIOMaxBytesPerSecond() },
 	})
+}
+
+// offlineDirs takes a broker's log directories out of service, and back into it.
+type offlineDirs struct {
+	*shared
+	dirs          *logDirs
+	broker        *brokerSide
+	fail          func(error) // ends the node
+	betweenImages func(func())
+	revivals      revivals
+}
+
+// dirFailed takes the replicas in a log directory offline and informs the controller. If the
+// directory contains the metadata log, or no other directory is left, the node shuts down.
+func (o *offlineDirs) dirFailed(failed *storage.Dir, err error) {
+	dirs := o.dirs.forPartitions()
+	online := slices.ContainsFunc(dirs, func(d *replica.Dir) bool { return d.Dir.Err() == nil })
+	switch {
+	case failed.Path() == o.static.MetadataLogDir:
+		o.fail(fmt.Errorf("shutting down because the metadata log's directory %s failed: %w", failed.Path(), err))
+		return
+	case !online:
+		o.fail(fmt.Errorf("shutting down because all log directories failed, %s last: %w", failed.Path(), err))
+		return
+	}
+	for _, d := range dirs {
+		switch {
+		case d.Dir != failed:
+		case d.ID.IsZero():
+			o.fail(fmt.Errorf("shutting down because log directory %s failed, and the controller can't be informed because the directory has no ID: %w", failed.Path(), err))
+			return
+		default:
+			o.broker.uplink.DirsFailed(d.ID)
+		}
+	}
+	o.broker.replicas.DirFailed(failed, err)
+	for _, l := range failed.All() { // those without a replica
+		failed.Drop(l)
+	}
+	if err := failed.Abandon(); err != nil { // so that the disk can be unmounted
+		o.log.Warn("could not unlock failed log directory", "dir", failed.Path(), "error", err)
+	}
 }
 
 // revivals has the attempts of highwater revive-dir. One runs at a time.
@@ -296,16 +351,16 @@ func (r *revivals) stop() {
 }
 
 // revive implements api.Broker.Revive.
-func (n *Node) revive(q repair.Revive) repair.Revival {
+func (o *offlineDirs) revive(q repair.Revive) repair.Revival {
 	var names []string
-	for _, path := range n.static.LogDirs {
+	for _, path := range o.static.LogDirs {
 		names = append(names, absolute(path))
 	}
 	i := slices.Index(names, filepath.Clean(q.Dir))
 	if i < 0 {
 		return repair.Revival{Error: "it is not in log.dirs, which has " + strings.Join(names, ", ")}
 	}
-	path, r := n.static.LogDirs[i], &n.broker.revivals
+	path, r := o.static.LogDirs[i], &o.revivals
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch last, tried := r.last[path]; {
@@ -313,25 +368,25 @@ func (n *Node) revive(q repair.Revive) repair.Revival {
 		return last
 	case q.Poll:
 		return repair.Revival{Error: "the broker was restarted meanwhile; run highwater doctor"}
-	case r.stopped || !n.phase.is(running):
+	case r.stopped || !o.phase.is(running):
 		return repair.Revival{Error: "the broker is starting or stopping"}
 	case r.cancel != nil:
 		return repair.Revival{Error: "the broker is reviving another directory; try again after that"}
 	case r.last == nil:
 		r.last = map[string]repair.Revival{}
 	}
-	ctx, cancel := context.WithCancel(n.life)
+	ctx, cancel := context.WithCancel(o.life)
 	r.cancel, r.last[path] = cancel, repair.Revival{Step: "checking the directory"}
 	done := make(chan struct{})
 	r.done = done
 	go func() {
 		defer close(done)
-		state, err := n.reviveDir(ctx, path, q.Replace, func(step string) { r.set(path, repair.Revival{Step: step}) })
+		state, err := o.reviveDir(ctx, path, q.Replace, func(step string) { r.set(path, repair.Revival{Step: step}) })
 		if err != nil {
 			state.Error = err.Error()
-			n.log.Warn("could not revive log directory", "dir", path, "error", err)
+			o.log.Warn("could not revive log directory", "dir", path, "error", err)
 		} else {
-			n.log.Info("log directory is online again", "dir", path, "replaced", q.Replace, "recovered", state.Recovered, "copying", state.Copying, "offline", state.Offline)
+			o.log.Info("log directory is online again", "dir", path, "replaced", q.Replace, "recovered", state.Recovered, "copying", state.Copying, "offline", state.Offline)
 		}
 		r.set(path, state)
 	}()
@@ -359,9 +414,9 @@ func awaitOutcome(ctx context.Context, what string, holds func() bool) error {
 
 // reviveDir takes an offline directory into service. replica/revive.go explains the steps. After an
 // error, the directory is offline and released as before.
-func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step func(string)) (state repair.Revival, err error) {
-	b := n.broker
-	for _, old := range n.brokerDirs() {
+func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, step func(string)) (state repair.Revival, err error) {
+	b := o.broker
+	for _, old := range o.dirs.forPartitions() {
 		if old.Path() != path {
 			continue
 		}
@@ -372,10 +427,10 @@ func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step fu
 			return state, err
 		}
 	}
-	if v := n.Image().MetadataVersion(); !v.Facts().DirectoryAssignmentSupported {
+	if v := o.Image().MetadataVersion(); !v.Facts().DirectoryAssignmentSupported {
 		return state, fmt.Errorf("with metadata.version %v, the controller knows no directories; restart the broker", v)
 	}
-	d, err := n.openRevived(path, replace)
+	d, err := o.openRevived(path, replace)
 	if err != nil {
 		return state, err
 	}
@@ -385,33 +440,33 @@ func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step fu
 		}
 	}()
 	step("recovering the logs")
-	image := n.Image()
-	logs, err := b.disks.Recover(ctx, d.Dir, func(tp kafka.TopicPartition) storage.Config { return topicConfig(n.Config(), image, tp.Topic).Log })
+	image := o.Image()
+	logs, err := b.disks.Recover(ctx, d.Dir, func(tp kafka.TopicPartition) storage.Config { return topicConfig(o.Config(), image, tp.Topic).Log })
 	if err != nil {
 		return state, stillBroken(err)
 	}
 	step("waiting for the controller")
-	registered := func() bool { r := n.Image().Broker(n.id); return r != nil && slices.Contains(r.LogDirs, d.ID) }
+	registered := func() bool { r := o.Image().Broker(o.id); return r != nil && slices.Contains(r.LogDirs, d.ID) }
 	if err := awaitOutcome(ctx, "the controller has recorded the failure", func() bool { return !registered() }); err != nil {
 		return state, err
 	}
 	homeless := b.replicas.Homeless(d)
-	if err := n.reportLost(ctx, homeless); err != nil {
+	if err := o.reportLost(ctx, homeless); err != nil {
 		return state, err
 	}
-	n.betweenImages(func() { b.uplink.DirRevived(d.ID) })
+	o.betweenImages(func() { b.uplink.DirRevived(d.ID) })
 	if err := awaitOutcome(ctx, "the controller has registered the directory", registered); err != nil {
 		b.uplink.DirsFailed(d.ID)
 		return state, err
 	}
-	n.betweenImages(func() {
-		n.dirsMu.Lock()
-		n.dirs = append(slices.DeleteFunc(slices.Clone(n.dirs), func(o *replica.Dir) bool { return o.Path() == path }), d)
-		n.identity.dirs[path] = d.ID
-		delete(n.identity.lost, path)
-		n.dirsMu.Unlock()
-		d.SetProducerExpiration(n.Config().ProducerIDExpiration())
-		d.SetVerification(n.Config().TransactionPartitionVerificationEnable())
+	o.betweenImages(func() {
+		o.dirs.mu.Lock()
+		o.dirs.list = append(slices.DeleteFunc(slices.Clone(o.dirs.list), func(old *replica.Dir) bool { return old.Path() == path }), d)
+		o.dirs.identity.dirs[path] = d.ID
+		delete(o.dirs.identity.lost, path)
+		o.dirs.mu.Unlock()
+		d.SetProducerExpiration(o.Config().ProducerIDExpiration())
+		d.SetVerification(o.Config().TransactionPartitionVerificationEnable())
 		state = b.replicas.Revive(time.Now(), d, logs.Refused, homeless)
 		b.disks.Adopt(logs)
 	})
@@ -419,15 +474,15 @@ func (n *Node) reviveDir(ctx context.Context, path string, replace bool, step fu
 }
 
 // reportLost waits until the controller has committed that these replicas are lost.
-func (n *Node) reportLost(ctx context.Context, keys []kafka.TopicIDPartition) error {
+func (o *offlineDirs) reportLost(ctx context.Context, keys []kafka.TopicIDPartition) error {
 	accepted, next := make([]atomic.Bool, len(keys)), 0
 	for i, key := range keys {
-		n.broker.uplink.Assign(key, kafka.DirLost, func() { accepted[i].Store(true) })
+		o.broker.uplink.Assign(key, kafka.DirLost, func() { accepted[i].Store(true) })
 	}
 	return awaitOutcome(ctx, "the controller has recorded the offline replicas", func() bool {
 		for ; next < len(keys); next++ {
-			if t := n.Image().TopicByID(keys[next].TopicID); t != nil && !accepted[next].Load() {
-				if p, _ := t.Partition(keys[next].Partition); p.HasReplica(n.id) {
+			if t := o.Image().TopicByID(keys[next].TopicID); t != nil && !accepted[next].Load() {
+				if p, _ := t.Partition(keys[next].Partition); p.HasReplica(o.id) {
 					return false
 				}
 			}
@@ -439,12 +494,12 @@ func (n *Node) reportLost(ctx context.Context, keys []kafka.TopicIDPartition) er
 func stillBroken(err error) error { return fmt.Errorf("it still doesn't work: %w", err) }
 
 // openRevived checks and locks a directory that returns, and formats it if it is a replacement.
-func (n *Node) openRevived(path string, replace bool) (*replica.Dir, error) {
-	m, err := n.checkRevived(path, replace)
+func (o *offlineDirs) openRevived(path string, replace bool) (*replica.Dir, error) {
+	m, err := o.checkRevived(path, replace)
 	if err != nil {
 		return nil, err
 	}
-	d, err := n.openDir(path)
+	d, err := o.dirs.openDir(path)
 	if errors.Is(err, vfs.ErrLocked) {
 		return nil, fmt.Errorf("another process has locked %s/.lock", path)
 	} else if err != nil {
@@ -452,10 +507,10 @@ func (n *Node) openRevived(path string, replace bool) (*replica.Dir, error) {
 	}
 	if m.DirectoryID.IsZero() {
 		m.DirectoryID = randomUUID()
-		if err := errors.Join(storage.WriteMeta(n.opts.FS, path, m), d.Abandon()); err != nil {
+		if err := errors.Join(storage.WriteMeta(o.dirs.fs, path, m), d.Abandon()); err != nil {
 			return nil, stillBroken(err)
 		}
-		return n.openRevived(path, replace) // only a formatted Dir notices that it has vanished
+		return o.openRevived(path, replace) // only a formatted Dir notices that it has vanished
 	}
 	if err := d.Probe(); err != nil {
 		return nil, errors.Join(stillBroken(err), d.Abandon())
@@ -465,35 +520,35 @@ func (n *Node) openRevived(path string, replace bool) (*replica.Dir, error) {
 
 // checkRevived returns the meta.properties of a directory that may return. Its directory ID is zero
 // if the file must be written. checkRevived changes nothing.
-func (n *Node) checkRevived(path string, replace bool) (m storage.Meta, err error) {
-	entries, err := n.opts.FS.List(path)
+func (o *offlineDirs) checkRevived(path string, replace bool) (m storage.Meta, err error) {
+	entries, err := o.dirs.fs.List(path)
 	if err != nil {
 		return m, stillBroken(err)
 	}
 	used := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != "lost+found" })
-	m, err = storage.ReadMeta(n.opts.FS, path)
+	m, err = storage.ReadMeta(o.dirs.fs, path)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && used >= 0:
 		return m, fmt.Errorf("it contains %s, but no meta.properties; restore that file, or empty the directory and add --replace", entries[used].Name())
 	case missing && !replace:
 		return m, errors.New("it has no meta.properties. Is its disk mounted? If it is a new disk, add --replace")
 	case missing:
-		return storage.Meta{Version: 1, ClusterID: n.identity.clusterID, NodeID: n.id}, nil
+		return storage.Meta{Version: 1, ClusterID: o.dirs.identity.clusterID, NodeID: o.id}, nil
 	case err != nil:
 		return m, stillBroken(err)
-	case m.ClusterID != n.identity.clusterID:
-		return m, fmt.Errorf("it belongs to cluster %s, and this is cluster %s", m.ClusterID, n.identity.clusterID)
-	case m.NodeID != n.id:
+	case m.ClusterID != o.dirs.identity.clusterID:
+		return m, fmt.Errorf("it belongs to cluster %s, and this is cluster %s", m.ClusterID, o.dirs.identity.clusterID)
+	case m.NodeID != o.id:
 		return m, fmt.Errorf("it belongs to node %d", m.NodeID)
 	case m.DirectoryID.IsReserved() && !m.DirectoryID.IsZero():
 		return m, fmt.Errorf("its meta.properties has the reserved directory.id %v", m.DirectoryID)
 	}
-	for other, id := range n.identity.dirs { // only a revival changes the map
+	for other, id := range o.dirs.identity.dirs { // only a revival changes the map
 		if other != path && id == m.DirectoryID {
 			return m, fmt.Errorf("it has the directory.id of %s; is the wrong disk mounted?", other)
 		}
 	}
-	switch id, known := n.identity.dirs[path]; {
+	switch id, known := o.dirs.identity.dirs[path]; {
 	case !known || id == m.DirectoryID:
 	case used >= 0:
 		return m, fmt.Errorf("it has partitions, but not the directory.id %v of the directory that failed; mount that one or an empty one", id)

@@ -63,24 +63,20 @@ func (w *descriptorWait) next(now time.Time) (first, again bool) {
 const roomPatience = 3 * time.Second
 
 // newRoomWatch lets disk operations wait for space, once the reserve file is used up.
-func (n *Node) newRoomWatch(files *storage.Files) *storageloop.RoomWatch {
+func (l *logDirs) newRoomWatch(files *storage.Files, returned func()) *storageloop.RoomWatch {
 	var spare spareDirs
 	return storageloop.NewRoomWatch(storageloop.RoomOptions{
-		Files: files, Log: logging.Named(n.log, logging.Storage),
-		Returned: func() {
-			if n.broker != nil {
-				n.broker.replicas.RoomReturned(time.Now())
-			}
-		},
+		Files: files, Log: logging.Named(l.log, logging.Storage),
+		Returned: returned,
 		GiveUp: func(dir string, waited time.Duration) bool {
-			if n.phase.is(stopping) || n.life.Err() != nil {
+			if l.phase.is(stopping) || l.life.Err() != nil {
 				return true
 			}
 			if waited < roomPatience {
 				return false
 			}
 			// A waiting write can hold up other directories. But the node may need this one.
-			return !n.phase.is(running) || dir != n.static.MetadataLogDir && spare.take(dir, n.brokerDirs())
+			return !l.phase.is(running) || dir != l.static.MetadataLogDir && spare.take(dir, l.forPartitions())
 		},
 	})
 }
@@ -107,12 +103,12 @@ func (s *spareDirs) take(path string, dirs []*replica.Dir) bool {
 	return true
 }
 
-func (n *Node) startRoom(context.Context) error {
-	n.room.Start()
+func (l *logDirs) startRoom(context.Context) error {
+	l.room.Start()
 	return nil
 }
 
-func (n *Node) stopRoom(context.Context) error {
-	n.room.Stop()
+func (l *logDirs) stopRoom(context.Context) error {
+	l.room.Stop()
 	return nil
 }

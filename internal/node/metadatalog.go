@@ -36,6 +36,13 @@ import (
 // if the others have a quorum without it, because a majority must keep its logs. In both cases a
 // controller doesn't vote until it has caught up.
 
+// metadataLog is the node's copy of the metadata log, until it is open.
+type metadataLog struct {
+	*shared
+	dirs  *logDirs
+	peers *peers
+}
+
 var metadataPartition = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 
 // metadataPlace returns an error if the metadata log is in another directory of this node than the
@@ -68,15 +75,15 @@ func metadataPlace(fsys vfs.FS, c *config.Broker) error {
 // checkpoint alone, so it counts as the only voter, even if others have joined later. Without the
 // checkpoint, a node can't lead. It then counts as the only voter if the configuration names no
 // other controller to fetch from.
-func (n *Node) soleVoter() bool {
-	c := n.static
+func (m *metadataLog) soleVoter() bool {
+	c := m.static
 	if len(c.Voters) > 0 {
 		return c.IsController && len(c.Voters) == 1 && c.Voters[0].ID == c.NodeID
 	}
-	if first := raftloop.FirstVoters(n.opts.FS, n.static.MetadataLogDir); first.Len() > 0 {
-		return c.IsController && first.Only(n.id)
+	if first := raftloop.FirstVoters(m.dirs.fs, m.static.MetadataLogDir); first.Len() > 0 {
+		return c.IsController && first.Only(m.id)
 	}
-	return c.IsController && !n.listsOtherControllers()
+	return c.IsController && !m.listsOtherControllers()
 }
 
 // listsOtherControllers reports whether controller.quorum.bootstrap.servers has an address that
@@ -99,13 +106,13 @@ func (s *shared) isOwnController(b config.HostPort) bool {
 //
 // A log written by Kafka has no recovery point, so opening it truncates it at the first damaged
 // batch. If no topics remain after that, the log counts as lost too.
-func (n *Node) metadataLost() (bool, error) {
-	dir := n.static.MetadataLogDir + "/" + metadataPartition.String()
-	entries, err := n.opts.FS.List(dir)
+func (m *metadataLog) metadataLost() (bool, error) {
+	dir := m.static.MetadataLogDir + "/" + metadataPartition.String()
+	entries, err := m.dirs.fs.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, accessError(fmt.Errorf("list %s: %w", dir, err))
 	}
-	records, formatted := false, n.exists(n.static.MetadataLogDir+"/"+raftloop.BootstrapFile)
+	records, formatted := false, m.exists(m.static.MetadataLogDir+"/"+raftloop.BootstrapFile)
 	for _, e := range entries {
 		if id, ok := raftloop.ParseSnapshotName(e.Name()); ok {
 			if id.Offset > 0 {
@@ -116,16 +123,16 @@ func (n *Node) metadataLost() (bool, error) {
 		if !strings.HasSuffix(e.Name(), ".log") {
 			continue
 		}
-		st, err := n.opts.FS.Stat(dir + "/" + e.Name())
+		st, err := m.dirs.fs.Stat(dir + "/" + e.Name())
 		records = records || err != nil || st.Size() > 0
 	}
 	missing := ""
-	for _, d := range n.dirs {
-		if d.Path() == n.static.MetadataLogDir && d.RecoveryPoint(metadataPartition) > 0 {
+	for _, d := range m.dirs.list {
+		if d.Path() == m.static.MetadataLogDir && d.RecoveryPoint(metadataPartition) > 0 {
 			if records {
 				return false, nil // opening the log will reveal its contents
 			}
-			return true, n.lostError(fmt.Errorf("%s has no records, but everything below offset %d was synced there", dir, d.RecoveryPoint(metadataPartition)))
+			return true, m.lostError(fmt.Errorf("%s has no records, but everything below offset %d was synced there", dir, d.RecoveryPoint(metadataPartition)))
 		}
 		// The error can be ignored because foreign directories were rejected earlier.
 		if parts, err := d.Partitions(); err == nil && missing == "" {
@@ -138,78 +145,78 @@ func (n *Node) metadataLost() (bool, error) {
 		}
 	}
 	switch {
-	case !n.soleVoter():
-		if records || formatted || !n.static.IsController {
+	case !m.soleVoter():
+		if records || formatted || !m.static.IsController {
 			return false, nil
 		}
-		return true, n.lostError(fmt.Errorf("%s has neither records nor the checkpoint that the format command writes", dir))
+		return true, m.lostError(fmt.Errorf("%s has neither records nor the checkpoint that the format command writes", dir))
 	case missing == "":
 		return false, nil
 	case !records:
-		return true, n.lostError(fmt.Errorf("%s has no records, but there are partitions, such as %s, that no other controller can know about", dir, missing))
-	case !raftloop.NamesTopics(n.opts.FS, n.static.MetadataLogDir):
-		return true, n.lostError(fmt.Errorf("%s is damaged, and no topic is left in it, but there are partitions, such as %s, that no other controller can know about", dir, missing))
+		return true, m.lostError(fmt.Errorf("%s has no records, but there are partitions, such as %s, that no other controller can know about", dir, missing))
+	case !raftloop.NamesTopics(m.dirs.fs, m.static.MetadataLogDir):
+		return true, m.lostError(fmt.Errorf("%s is damaged, and no topic is left in it, but there are partitions, such as %s, that no other controller can know about", dir, missing))
 	}
 	return false, nil
 }
 
 // lostError returns the error for a lost metadata log, or nil if other controllers have the
 // metadata.
-func (n *Node) lostError(err error) error {
-	if !n.soleVoter() {
-		n.log.Warn("metadata log is lost; fetching the metadata from the other controllers", "reason", err)
+func (m *metadataLog) lostError(err error) error {
+	if !m.soleVoter() {
+		m.log.Warn("metadata log is lost; fetching the metadata from the other controllers", "reason", err)
 		return nil
 	}
 	hint := fmt.Sprintf("Restore it from a backup, because %s. To start a new cluster instead, move away %s and the directories of the partitions. Nothing was changed.",
-		n.noOthers(), n.recoveryPoints())
+		m.noOthers(), m.recoveryPoints())
 	return &StartError{Text: err.Error(), Hint: hint, Err: err}
 }
 
 // noOthers says why this node can't fetch the metadata from another controller.
-func (n *Node) noOthers() string {
+func (m *metadataLog) noOthers() string {
 	switch {
-	case len(n.static.Voters) > 0:
+	case len(m.static.Voters) > 0:
 		return "no other controller has the metadata"
-	case raftloop.FirstVoters(n.opts.FS, n.static.MetadataLogDir).Len() > 0:
+	case raftloop.FirstVoters(m.dirs.fs, m.static.MetadataLogDir).Len() > 0:
 		return fmt.Sprintf("this node was formatted as the only controller (if others have joined since, move away %s/%v instead, and start the node again: it then fetches the metadata from them)",
-			n.static.MetadataLogDir, metadataPartition)
+			m.static.MetadataLogDir, metadataPartition)
 	}
 	return "controller.quorum.bootstrap.servers names no other controller that could have the metadata"
 }
 
 // recoveryPoints returns the name of the checkpoint file with the metadata log's recovery point.
-func (n *Node) recoveryPoints() string {
-	return n.static.MetadataLogDir + "/recovery-point-offset-checkpoint"
+func (m *metadataLog) recoveryPoints() string {
+	return m.static.MetadataLogDir + "/recovery-point-offset-checkpoint"
 }
 
 // shortened reports whether the metadata log ends before the offset up to which it was synced. If
 // no other controller has the metadata, the result is an error.
-func (n *Node) shortened(l raftloop.Log, synced kafka.Offset) (bool, error) {
+func (m *metadataLog) shortened(l raftloop.Log, synced kafka.Offset) (bool, error) {
 	if l.EndOffset() >= synced {
 		return false, nil
 	}
 	err := fmt.Errorf("the log in %s/%v ends at offset %d, but everything below %d was synced: a file is missing or truncated",
-		n.static.MetadataLogDir, metadataPartition, l.EndOffset(), synced)
-	if n.soleVoter() {
-		return true, n.metadataError(err)
+		m.static.MetadataLogDir, metadataPartition, l.EndOffset(), synced)
+	if m.soleVoter() {
+		return true, m.metadataError(err)
 	}
-	n.log.Warn("metadata log lacks records; fetching them from the other controllers", "reason", err)
+	m.log.Warn("metadata log lacks records; fetching them from the other controllers", "reason", err)
 	return true, nil
 }
 
 // mayFetchAgain reports whether err is damage in a copy of the metadata that the quorum doesn't
 // need. On a controller, it waits for the evidence.
-func (n *Node) mayFetchAgain(ctx context.Context, err error) bool {
+func (m *metadataLog) mayFetchAgain(ctx context.Context, err error) bool {
 	damaged := errors.As(err, new(*storage.CorruptError)) || errors.As(err, new(*raftloop.SnapshotError))
 	if !damaged || unreadable(err) || errors.As(err, new(*storage.VersionError)) {
 		return false
 	}
-	if !n.static.IsController {
+	if !m.static.IsController {
 		return true
 	}
-	reason := n.awaitOthers(ctx)
+	reason := m.awaitOthers(ctx)
 	if reason != nil {
-		n.log.Warn("keeping the damaged metadata log, because the quorum may need it", "reason", reason)
+		m.log.Warn("keeping the damaged metadata log, because the quorum may need it", "reason", reason)
 	}
 	return reason == nil
 }
@@ -226,8 +233,8 @@ const (
 //
 // The evidence can be outdated a moment later, so it only keeps the node from giving up a copy that
 // may be needed. The votes are protected by raft/catchup.go.
-func (n *Node) awaitOthers(ctx context.Context) error {
-	c, others := n.static, n.otherControllers()
+func (m *metadataLog) awaitOthers(ctx context.Context) error {
+	c, others := m.static, m.otherControllers()
 	if len(others) == 0 {
 		return errors.New("the configuration names no other controller")
 	}
@@ -237,14 +244,14 @@ func (n *Node) awaitOthers(ctx context.Context) error {
 		return errors.New("controller.quorum.voters lists two voters, and the other one alone is no majority")
 	}
 	dir := c.MetadataLogDir + "/" + metadataPartition.String()
-	own, err := raftloop.ReadQuorumState(n.opts.FS, dir)
+	own, err := raftloop.ReadQuorumState(m.dirs.fs, dir)
 	if err != nil {
 		return err
 	}
 	if own.Epoch < 0 {
 		return errors.New("quorum-state is missing, so this node's epoch is unknown")
 	}
-	sample, err := raftloop.SampleBatch(n.opts.FS, dir, own.Committed)
+	sample, err := raftloop.SampleBatch(m.dirs.fs, dir, own.Committed)
 	if err != nil {
 		return err
 	}
@@ -252,19 +259,19 @@ func (n *Node) awaitOthers(ctx context.Context) error {
 		return errors.New("the log has no intact batch to compare with the leader's log")
 	}
 	wait := electionsAwaited * (c.ControllerQuorumFetchTimeout() + c.ControllerQuorumElectionTimeout())
-	n.log.Warn("metadata log is damaged; asking whether the other controllers have a quorum without this one", "wait", wait)
+	m.log.Warn("metadata log is damaged; asking whether the other controllers have a quorum without this one", "wait", wait)
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 
-	refetch := safety.Refetch{ID: n.id, Directory: n.identity.dirs[c.MetadataLogDir], Epoch: own.Epoch, Committed: own.Committed}
+	refetch := safety.Refetch{ID: m.id, Directory: m.dirs.identity.dirs[c.MetadataLogDir], Epoch: own.Epoch, Committed: own.Committed}
 	var verdict error // on the newest description
 	failed := make(map[raft.Node]error)
 	for i := 0; ; {
-		q, leader, err := n.askOther(ctx, others[i])
+		q, leader, err := m.askOther(ctx, others[i])
 		switch {
 		case err == nil:
 			if err = refetch.Add(q); err == nil {
-				err = n.compareSample(ctx, others[i], q.LeaderEpoch, sample)
+				err = m.compareSample(ctx, others[i], q.LeaderEpoch, sample)
 			}
 			if err == nil {
 				return nil
@@ -273,7 +280,7 @@ func (n *Node) awaitOthers(ctx context.Context) error {
 				verdict = err
 			}
 		case ctx.Err() == nil:
-			failed[others[i]] = fmt.Errorf("%s: %w", n.peers.endpoint(others[i]), err)
+			failed[others[i]] = fmt.Errorf("%s: %w", m.peers.endpoint(others[i]), err)
 			// The bootstrap servers need not include the leader.
 			if leader.Host != "" && !slices.Contains(others, leader) {
 				others = append(others, leader)
@@ -294,14 +301,14 @@ func (n *Node) awaitOthers(ctx context.Context) error {
 
 // otherControllers returns the addresses from which the node would fetch the metadata if it had
 // none. It leaves the IDs out, because bootstrap servers have none.
-func (n *Node) otherControllers() (others []raft.Node) {
-	for _, v := range n.static.Voters {
-		if v.ID != n.static.NodeID {
+func (m *metadataLog) otherControllers() (others []raft.Node) {
+	for _, v := range m.static.Voters {
+		if v.ID != m.static.NodeID {
 			others = append(others, raft.Node{Host: v.Host, Port: uint16(v.Port)})
 		}
 	}
-	for _, b := range n.static.Bootstrap {
-		if len(n.static.Voters) == 0 && !n.isOwnController(b) {
+	for _, b := range m.static.Bootstrap {
+		if len(m.static.Voters) == 0 && !m.isOwnController(b) {
 			others = append(others, raft.Node{Host: b.Host, Port: uint16(b.Port)})
 		}
 	}
@@ -310,22 +317,22 @@ func (n *Node) otherControllers() (others []raft.Node) {
 
 // askOther returns a controller's description of the quorum if it leads this cluster. Otherwise it
 // returns an error, and the leader's address if the controller named it.
-func (n *Node) askOther(ctx context.Context, to raft.Node) (q *kmsg.DescribeQuorumResponseTopicPartition, leader raft.Node, err error) {
+func (m *metadataLog) askOther(ctx context.Context, to raft.Node) (q *kmsg.DescribeQuorumResponseTopicPartition, leader raft.Node, err error) {
 	// DescribeQuorum has no cluster ID, so a Fetch comes first. It is for epoch 0, so it returns
 	// no records.
-	fetched, err := n.fetchOnce(ctx, to, kmsg.FetchRequestTopicPartition{})
+	fetched, err := m.fetchOnce(ctx, to, kmsg.FetchRequestTopicPartition{})
 	if err != nil {
 		return nil, leader, err
 	}
 	for _, b := range fetched.Brokers {
-		if kafka.BrokerID(b.NodeID) != n.id {
+		if kafka.BrokerID(b.NodeID) != m.id {
 			leader = raft.Node{Host: b.Host, Port: uint16(b.Port)}
 		}
 	}
 
 	describe := kmsg.NewPtrDescribeQuorumRequest()
 	describe.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
-	resp, err := n.askAndWait(ctx, to, describe)
+	resp, err := m.askAndWait(ctx, to, describe)
 	if err != nil {
 		return nil, leader, err
 	}
@@ -340,9 +347,9 @@ func (n *Node) askOther(ctx context.Context, to raft.Node) (q *kmsg.DescribeQuor
 // compareSample returns nil if the leader has a batch of this node's log. Epochs and offsets don't
 // prove that: controllers with empty disks count them again, under the same cluster ID. The damaged
 // log would then be the last copy of the old history.
-func (n *Node) compareSample(ctx context.Context, leader raft.Node, epoch int32, sample record.Batch) error {
+func (m *metadataLog) compareSample(ctx context.Context, leader raft.Node, epoch int32, sample record.Batch) error {
 	offset := sample.BaseOffset()
-	fetched, err := n.fetchOnce(ctx, leader, kmsg.FetchRequestTopicPartition{CurrentLeaderEpoch: epoch,
+	fetched, err := m.fetchOnce(ctx, leader, kmsg.FetchRequestTopicPartition{CurrentLeaderEpoch: epoch,
 		FetchOffset: int64(offset), LastFetchedEpoch: int32(sample.PartitionLeaderEpoch()), PartitionMaxBytes: int32(len(sample))})
 	if err == nil {
 		err = kerr.ForCode(fetched.Topics[0].Partitions[0].ErrorCode)
@@ -361,12 +368,12 @@ func (n *Node) compareSample(ctx context.Context, leader raft.Node, epoch int32,
 
 // fetchOnce sends a Fetch without a replica ID, which counts for no commit. The response has one
 // partition.
-func (n *Node) fetchOnce(ctx context.Context, to raft.Node, p kmsg.FetchRequestTopicPartition) (*kmsg.FetchResponse, error) {
+func (m *metadataLog) fetchOnce(ctx context.Context, to raft.Node, p kmsg.FetchRequestTopicPartition) (*kmsg.FetchResponse, error) {
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.ClusterID, fetch.ReplicaID, fetch.ReplicaState.ID = &n.identity.clusterID, int32(kafka.NoBroker), int32(kafka.NoBroker)
+	fetch.ClusterID, fetch.ReplicaID, fetch.ReplicaState.ID = &m.dirs.identity.clusterID, int32(kafka.NoBroker), int32(kafka.NoBroker)
 	fetch.MaxBytes = max(p.PartitionMaxBytes, 1)
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: kafka.ClusterMetadataTopic, TopicID: kafka.MetadataTopic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
-	resp, err := n.askAndWait(ctx, to, fetch)
+	resp, err := m.askAndWait(ctx, to, fetch)
 	if err != nil {
 		return nil, err
 	}
@@ -377,10 +384,10 @@ func (n *Node) fetchOnce(ctx context.Context, to raft.Node, p kmsg.FetchRequestT
 	return fetched, nil
 }
 
-func (n *Node) askAndWait(ctx context.Context, to raft.Node, req kmsg.Request) (kmsg.Response, error) {
+func (m *metadataLog) askAndWait(ctx context.Context, to raft.Node, req kmsg.Request) (kmsg.Response, error) {
 	var resp kmsg.Response
 	done := make(chan error, 1)
-	n.peers.send(forQuorum, to, req, n.static.ControllerQuorumRequestTimeout(), func(r kmsg.Response, err error) {
+	m.peers.send(forQuorum, to, req, m.static.ControllerQuorumRequestTimeout(), func(r kmsg.Response, err error) {
 		resp = r
 		done <- err
 	})
@@ -396,10 +403,10 @@ func (n *Node) askAndWait(ctx context.Context, to raft.Node, req kmsg.Request) (
 //
 // A controller's bootstrap.checkpoint moves into that directory first. With that file and no log,
 // the node would look newly formatted after a crash, and would vote at once.
-func (n *Node) setMetadataAside(why error) error {
-	fsys, top := n.opts.FS, n.static.MetadataLogDir
+func (m *metadataLog) setMetadataAside(why error) error {
+	fsys, top := m.dirs.fs, m.static.MetadataLogDir
 	dir := top + "/" + metadataPartition.String()
-	if n.static.IsController {
+	if m.static.IsController {
 		err := fsys.Rename(top+"/"+raftloop.BootstrapFile, dir+"/"+raftloop.BootstrapFile)
 		if err == nil || errors.Is(err, fs.ErrNotExist) { // an earlier start may not have synced it
 			err = errors.Join(fsys.SyncDir(dir), fsys.SyncDir(top))
@@ -412,12 +419,12 @@ func (n *Node) setMetadataAside(why error) error {
 	if err := fsys.Rename(dir, aside); err != nil {
 		return errors.Join(why, err)
 	}
-	n.log.Error("metadata log is damaged; fetching the metadata from the controllers again. Check the disk", "error", why, "damagedLogIn", aside)
+	m.log.Error("metadata log is damaged; fetching the metadata from the controllers again. Check the disk", "error", why, "damagedLogIn", aside)
 	return fsys.SyncDir(top)
 }
 
 // metadataError adds a hint to an error from opening the metadata log.
-func (n *Node) metadataError(err error) error {
+func (m *metadataLog) metadataError(err error) error {
 	var s *StartError
 	switch {
 	case err == nil || errors.As(err, &s):
@@ -425,23 +432,23 @@ func (n *Node) metadataError(err error) error {
 	case unreadable(err):
 		return accessError(err)
 	}
-	hint := n.fetchAgain()
-	if n.soleVoter() {
+	hint := m.fetchAgain()
+	if m.soleVoter() {
 		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. If there is no backup, remove the line of %s from %s, %s. "+
 			"The node then continues with the rest of the log, and renames partitions that are not in it to -stray.",
-			n.static.MetadataLogDir, metadataPartition, n.noOthers(), metadataPartition.Topic, n.recoveryPoints(), storage.LowerCount)
+			m.static.MetadataLogDir, metadataPartition, m.noOthers(), metadataPartition.Topic, m.recoveryPoints(), storage.LowerCount)
 	}
 	var c *storage.CorruptError
 	if errors.As(err, &c) {
 		switch base := path.Base(c.File); {
 		case base == "partition.metadata":
 			hint = fmt.Sprintf("Move %s away. The node writes a new one.", c.File)
-		case base == raftloop.QuorumStateFile && n.soleVoter():
+		case base == raftloop.QuorumStateFile && m.soleVoter():
 			hint = fmt.Sprintf("Move %s away. The node writes a new one. It can't have voted for another node, because it is the only voter.", c.File)
 		}
 	}
 	var snapshot *raftloop.SnapshotError
-	if errors.As(err, &snapshot) && n.soleVoter() {
+	if errors.As(err, &snapshot) && m.soleVoter() {
 		hint = fmt.Sprintf("Restore %s from a backup. Or move it away: the node doesn't need it if the log goes back far enough, or if there is an older snapshot.", snapshot.File)
 	}
 	var version *storage.VersionError
@@ -454,12 +461,12 @@ func (n *Node) metadataError(err error) error {
 // fetchAgain returns the hint for a node whose metadata other controllers have. It doesn't mention
 // a backup: with an old log or an old quorum-state, a controller would forget what it has
 // acknowledged and for whom it has voted.
-func (n *Node) fetchAgain() string {
-	away := n.static.MetadataLogDir + "/" + metadataPartition.String()
-	if old := n.static.MetadataLogDir + "/" + raftloop.BootstrapFile; n.exists(old) {
+func (m *metadataLog) fetchAgain() string {
+	away := m.static.MetadataLogDir + "/" + metadataPartition.String()
+	if old := m.static.MetadataLogDir + "/" + raftloop.BootstrapFile; m.exists(old) {
 		away += " and " + old
 	}
-	if !n.static.IsController {
+	if !m.static.IsController {
 		return fmt.Sprintf("Move away %s, and start the node again. It then fetches the metadata from the controllers.", away)
 	}
 	return fmt.Sprintf("First start the other controllers, and try again. If most controllers are damaged or lost, or if the others don't have your topics, "+
@@ -467,7 +474,7 @@ func (n *Node) fetchAgain() string {
 		"Move away %s, and start the node again. It then fetches the metadata from the other controllers, and votes again when it has caught up.", away)
 }
 
-func (n *Node) exists(name string) bool {
-	_, err := n.opts.FS.Stat(name)
+func (m *metadataLog) exists(name string) bool {
+	_, err := m.dirs.fs.Stat(name)
 	return err == nil
 }

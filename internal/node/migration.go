@@ -53,7 +53,7 @@ func (n *Node) startMigration(context.Context) error {
 	}
 	client := zookeeper.New(o, log)
 	loop := migrationloop.Start(migrationloop.Options{
-		Driver: migration.Options{NodeID: n.id, ClusterID: n.identity.clusterID, Listener: n.static.InterBrokerListener, Passwords: passwords, Voters: n.voterIDs},
+		Driver: migration.Options{NodeID: n.id, ClusterID: n.dirs.identity.clusterID, Listener: n.static.InterBrokerListener, Passwords: passwords, Voters: n.voterIDs},
 		Controller: func(epoch kafka.LeaderEpoch, job *migration.Job, done func(migration.Outcome)) {
 			n.control.loop.Migrate(epoch, job, done)
 		},

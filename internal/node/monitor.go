@@ -24,7 +24,7 @@ func (n *Node) startMonitor(context.Context) error {
 		Config:   n.Config, Image: n.Image,
 		MinISR:   func(image *metadata.Image, topic string) int { return topicConfig(n.Config(), image, topic).MinISR },
 		Verdicts: n.liveness.Verdicts, Server: n.server, Quotas: n.quotas, Certificates: n.security.expiries,
-		Dirs: n.brokerDirs, LostDirs: n.lostDirs, AllDirs: n.openedDirs, Telemetry: n.telemetry, Console: n.console(),
+		Dirs: n.dirs.forPartitions, LostDirs: n.dirs.lost, AllDirs: n.dirs.all, Telemetry: n.telemetry.Telemetry, Console: n.console(),
 	}, n.descriptors().http, n.log)
 	if err != nil {
 		return &StartError{Class: config.ConfigException, Text: fmt.Sprintf("highwater.http.listener: %v", err), Err: err}
@@ -49,16 +49,21 @@ func (n *Node) console() ops.Site {
 
 func (n *Node) stopMonitor(context.Context) error { return n.monitor.Close() }
 
-// startTelemetry creates the parts that pass on the metrics of clients. The listeners need them.
-func (n *Node) startTelemetry(context.Context) error {
-	endpoint, err := otlp.EndpointOf(n.static)
+// clientMetrics has the parts that pass on the metrics of clients. The listeners need them.
+type clientMetrics struct {
+	*shared
+	monitor.Telemetry
+}
+
+func (m *clientMetrics) start(context.Context) error {
+	endpoint, err := otlp.EndpointOf(m.static)
 	if err != nil {
 		return err
 	}
-	log := logging.Named(n.log, logging.Telemetry)
+	log := logging.Named(m.log, logging.Telemetry)
 	exporter := otlp.New(endpoint, log)
-	n.telemetry = monitor.Telemetry{Exporter: exporter, Handlers: api.NewTelemetry(api.TelemetryOptions{
-		ID: n.id, MaxBytes: n.static.TelemetryMaxBytes(), Image: n.Image, NewID: randomUUID, Export: exporter.Export,
+	m.Telemetry = monitor.Telemetry{Exporter: exporter, Handlers: api.NewTelemetry(api.TelemetryOptions{
+		ID: m.id, MaxBytes: m.static.TelemetryMaxBytes(), Image: m.Image, NewID: randomUUID, Export: exporter.Export,
 		Ignored: func(err error) {
 			log.Warn("ignoring a subscription to client metrics; change it with kafka-client-metrics", "error", err)
 		},
@@ -67,8 +72,8 @@ func (n *Node) startTelemetry(context.Context) error {
 	return nil
 }
 
-func (n *Node) stopTelemetry(ctx context.Context) error {
-	n.telemetry.Exporter.Stop(ctx)
+func (m *clientMetrics) stop(ctx context.Context) error {
+	m.Exporter.Stop(ctx)
 	return nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/api"
@@ -16,11 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
-	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
-	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
-	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/transport/peer"
 	"github.com/highwater/highwater/internal/transport/server"
 	"github.com/highwater/highwater/internal/vfs"
@@ -49,17 +44,13 @@ func FilesOf(limit int) int { return min(max(limit/2, 1), 16384) }
 // Node is a running broker, controller or both. Each start step fills in more of its fields.
 type Node struct {
 	*shared
-	opts     Options
-	identity identity
+	opts Options
 	// incarnation identifies this process. Both roles register with it, so that the controller
 	// recognizes the broker in its own process.
 	incarnation kafka.UUID
 
-	// Once the node runs, a change of dirs or of the maps in identity needs applyMu and dirsMu.
-	dirsMu     sync.RWMutex
-	dirs       []*replica.Dir
-	room       *storageloop.RoomWatch
-	files      *storage.Files
+	dirs       *logDirs
+	offline    *offlineDirs // nil without the broker role
 	quorum     *raftloop.Loop
 	ownEnd     kafka.Offset // the end of the metadata snapshot that the node had at its start
 	peers      *peers
@@ -67,20 +58,15 @@ type Node struct {
 	authorizer *authorizer
 	quotas     *api.Quotas
 	loader     *loader
-	backup     atomic.Pointer[salvage.Backup] // nil until the node follows the metadata
+	backup     backup
 	watch      controllerWatch
 	liveness   *livenessloop.Loop
 	monitor    *monitor.Monitor
-	telemetry  monitor.Telemetry
+	telemetry  clientMetrics
 	server     *server.Server
 	control    *controllerSide // nil without the controller role
 	migration  *migrationSide  // nil unless this controller migrates from ZooKeeper
 	broker     *brokerSide     // nil without the broker role
-
-	outOfFiles func() bool // see api.Broker.OutOfFiles
-	// releaseDirs unlocks the directories. It depends on how far the start has come: abandonDirs,
-	// then leaveDirs, then closeLogs.
-	releaseDirs func() error
 
 	applyMu sync.Mutex // held while an image is applied
 	// appliers holds the stages whose parts exist. Once the loader runs, it is guarded by applyMu.
@@ -106,10 +92,10 @@ type step struct {
 func (n *Node) steps() []step {
 	var s []step
 	add := func(name string, start, stop func(context.Context) error) { s = append(s, step{name, start, stop}) }
-	add("lock log directories", n.openDirs, n.closeDirs)
+	add("lock log directories", n.openDirs, n.dirs.close)
 	add("load credentials", n.security.start, nil)
 	if n.static.IsBroker && n.static.HighwaterTelemetryOtlpEndpoint() != "" {
-		add("export client metrics", n.startTelemetry, n.stopTelemetry)
+		add("export client metrics", n.telemetry.start, n.telemetry.stop)
 	}
 	// Bind before writing anything to leave the disk unchanged in case of a port conflict.
 	add("bind listeners", n.bind, n.unbind)
@@ -128,14 +114,14 @@ func (n *Node) steps() []step {
 		add("watch other nodes", n.startLiveness, n.stopLiveness)
 	}
 	add("follow metadata", n.startMetadata, n.stopMetadata)
-	add("back up metadata", n.startBackup, n.stopBackup)
+	add("back up metadata", n.startBackup, n.backup.stop)
 	if n.static.IsBroker {
 		add("register broker", n.registerBroker, n.unregisterBroker)
 		add("recover logs", n.recoverLogs, n.stopLogs)
 		add("serve brokers' listeners", n.serveClients, n.shutDown)
 	}
 	// This comes last, so that a start that is refused leaves no reserve file.
-	add("watch free space", n.startRoom, n.stopRoom)
+	add("watch free space", n.dirs.startRoom, n.dirs.stopRoom)
 	return s
 }
 
@@ -149,7 +135,8 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		o.Loggers = logging.NewLoggers(slog.LevelInfo)
 	}
 	n := &Node{shared: newShared(o.Config, logging.Named(o.Log, logging.Node)), opts: o, incarnation: randomUUID(), failed: make(chan error, 1)}
-	n.watch.shared, n.security = n.shared, newSecurity(n.shared)
+	n.watch.shared, n.telemetry.shared, n.security = n.shared, n.shared, newSecurity(n.shared)
+	n.dirs = &logDirs{shared: n.shared, fs: o.FS, openFiles: o.OpenFiles}
 	var err error
 	if n.monitor, err = monitor.New(o.Config); err != nil {
 		return nil, err
@@ -157,6 +144,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	n.authorizer = newAuthorizer(n.shared, func() kafka.Offset { return n.quorum.Status().Current })
 	if o.Config.IsBroker {
 		n.broker = &brokerSide{coordinators: newCoordinators(n), redirect: redirect{shared: n.shared, authorize: n.authorizer.forHandlers()}}
+		n.offline = &offlineDirs{shared: n.shared, dirs: n.dirs, broker: n.broker, fail: n.fail, betweenImages: n.betweenImages}
 	}
 	n.quotas, n.liveness = newQuotas(o.Config), n.newLiveness()
 	// A failure aborts the start, even while a later step waits for the controller or for metadata.

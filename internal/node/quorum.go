@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,52 +37,60 @@ func (n *Node) openQuorum(ctx context.Context) error {
 		n.watch.answered(to, err)
 		n.answered(liveness.KindOf(resp), to.ID, sent, err)
 	})
-	err := n.openMetadataLog()
-	if n.mayFetchAgain(ctx, err) {
-		if err = n.setMetadataAside(err); err != nil {
-			err = n.metadataError(err)
-		} else {
-			err = n.openMetadataLog() // like the next start after a crash here
-		}
-	}
-	if err != nil {
+	m := &metadataLog{shared: n.shared, dirs: n.dirs, peers: n.peers}
+	var err error
+	if n.quorum, err = m.open(ctx); err != nil {
 		n.peers.close()
+		return err
 	}
-	return err
+	id, _ := n.quorum.LatestSnapshot()
+	n.ownEnd = id.Offset
+	return nil
 }
 
-func (n *Node) openMetadataLog() error {
-	lost, err := n.metadataLost()
-	if err != nil {
-		return err
+func (m *metadataLog) open(ctx context.Context) (*raftloop.Loop, error) {
+	quorum, err := m.openOnce()
+	if !m.mayFetchAgain(ctx, err) {
+		return quorum, err
 	}
-	if n.static.IsController {
-		if err := checkBootstrap(n.opts.FS, n.static.MetadataLogDir); err != nil {
-			return n.metadataError(err)
+	if err := m.setMetadataAside(err); err != nil {
+		return nil, m.metadataError(err)
+	}
+	return m.openOnce() // like the next start after a crash here
+}
+
+func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
+	lost, err := m.metadataLost()
+	if err != nil {
+		return nil, err
+	}
+	if m.static.IsController {
+		if err := checkBootstrap(m.dirs.fs, m.static.MetadataLogDir); err != nil {
+			return nil, m.metadataError(err)
 		}
 	}
-	if err := n.nameDirs(); err != nil {
-		return err
+	if err := m.dirs.assignIDs(); err != nil {
+		return nil, err
 	}
-	o := quorumOptions(n.static, n.identity)
+	o := quorumOptions(m.static, m.dirs.identity)
 	for i := range o.Endpoints {
 		if o.Endpoints[i].Host == "" {
-			o.Endpoints[i].Host = n.hostName
+			o.Endpoints[i].Host = m.hostName
 		}
 	}
-	found := level{from: "the metadata log in " + n.static.MetadataLogDir}
+	found := level{from: "the metadata log in " + m.static.MetadataLogDir}
 	o.Survey, o.Admit = found.note, found.check
-	o.FS, o.Rand, o.Log, o.Peer = n.opts.FS, newRand(), logging.Named(n.log, logging.Quorum), n.peers
+	o.FS, o.Rand, o.Log, o.Peer = m.dirs.fs, newRand(), logging.Named(m.log, logging.Quorum), m.peers
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
-		for _, d := range n.dirs {
-			if d.Path() == n.static.MetadataLogDir {
+		for _, d := range m.dirs.list {
+			if d.Path() == m.static.MetadataLogDir {
 				synced := d.RecoveryPoint(metadataPartition)
 				l, notes, err := raftloop.OpenStorageLog(d.Dir, &o, recoveryPoint, time.Now())
 				for _, note := range notes {
-					n.log.Warn(note.Text, append([]any{"partition", metadataPartition}, note.Args...)...)
+					m.log.Warn(note.Text, append([]any{"partition", metadataPartition}, note.Args...)...)
 				}
 				if err == nil {
-					short, err := n.shortened(l, synced)
+					short, err := m.shortened(l, synced)
 					if err != nil {
 						return nil, errors.Join(err, l.Close())
 					}
@@ -93,12 +102,8 @@ func (n *Node) openMetadataLog() error {
 		return nil, errors.New("the metadata log's directory is not open")
 	}
 	o.Lost, o.ProposesWhenActive = func() bool { return lost }, true
-	if n.quorum, err = raftloop.Open(o, time.Now()); err != nil {
-		return n.metadataError(err)
-	}
-	id, _ := n.quorum.LatestSnapshot()
-	n.ownEnd = id.Offset
-	return nil
+	quorum, err := raftloop.Open(o, time.Now())
+	return quorum, m.metadataError(err)
 }
 
 func (n *Node) closeQuorum(ctx context.Context) error {
@@ -128,7 +133,7 @@ func (n *Node) startMetadata(context.Context) error {
 		migration.SyncTimes, migration.WriteTimes = &m.SyncTimes, &m.WriteTimes
 	}
 	n.monitor.SetQuorum(monitor.Quorum{
-		Directory: n.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
+		Directory: n.dirs.identity.dirs[n.static.MetadataLogDir], Status: n.quorum.Status, Leads: n.watch.leads,
 		AskController: n.askController, Elections: n.loader.elections.total, Migration: migration,
 		Meters: &n.quorum.Meters, Traffic: &n.peers.clients[forQuorum].Traffic,
 		BrokerState: func() lifecycle.State {
@@ -182,18 +187,23 @@ func (n *Node) startBackup(context.Context) error {
 	if err != nil {
 		return &StartError{Class: config.ConfigException, Text: "highwater.metadata.backup.dir: " + err.Error(), Err: err}
 	}
-	n.backup.Store(b)
+	n.backup.running.Store(b)
 	return nil
 }
 
-func (n *Node) stopBackup(ctx context.Context) error {
-	n.backup.Load().Close(ctx)
+// backup is the backup of the metadata. Requests may ask for it before it has started.
+type backup struct {
+	running atomic.Pointer[salvage.Backup]
+}
+
+func (k *backup) stop(ctx context.Context) error {
+	k.running.Load().Close(ctx)
 	return nil
 }
 
-// backUp implements api.BackUp.
-func (n *Node) backUp(done func(report string, err error)) {
-	if b := n.backup.Load(); b != nil {
+// now implements api.BackUp.
+func (k *backup) now(done func(report string, err error)) {
+	if b := k.running.Load(); b != nil {
 		b.Now(done)
 	} else {
 		done("", salvage.ErrNotReady)

@@ -23,7 +23,7 @@ import (
 func (n *Node) createUplink(context.Context) error {
 	c := n.static
 	previous := kafka.BrokerEpoch(-1)
-	for i, d := range n.dirs {
+	for i, d := range n.dirs.list {
 		clean, epoch := d.Clean()
 		if !clean || i > 0 && epoch != previous {
 			previous = -1
@@ -32,7 +32,7 @@ func (n *Node) createUplink(context.Context) error {
 		previous = epoch
 	}
 	var dirs []*storage.Dir
-	for _, d := range n.brokerDirs() {
+	for _, d := range n.dirs.forPartitions() {
 		dirs = append(dirs, d.Dir)
 	}
 	n.broker.short = storageloop.ShortLogs(dirs)
@@ -40,7 +40,7 @@ func (n *Node) createUplink(context.Context) error {
 		previous = -1 // otherwise a replica that lacks records would remain an eligible leader
 	}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.identity.clusterID, n.incarnation
+	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.dirs.identity.clusterID, n.incarnation
 	req.PreviousBrokerEpoch = int64(previous)
 	if rack := c.BrokerRack(); rack != "" {
 		req.Rack = &rack
@@ -61,7 +61,7 @@ func (n *Node) createUplink(context.Context) error {
 		liveness.Promise(req, silence, c.MinInsyncReplicas())
 	}
 	for _, path := range c.LogDirs {
-		if id := n.identity.dirs[path]; !id.IsZero() {
+		if id := n.dirs.identity.dirs[path]; !id.IsZero() {
 			req.LogDirs = append(req.LogDirs, id)
 		}
 	}
@@ -76,7 +76,7 @@ func (n *Node) createUplink(context.Context) error {
 		},
 		RequestTimeout: c.ControllerSocketTimeout(),
 		Controller:     n.askController,
-		Cordoned:       n.cordoned,
+		Cordoned:       n.dirs.cordoned,
 		Log:            logging.Named(n.log, logging.Uplink),
 	})
 	n.appliers[stageHeartbeat] = n.reportApplied
@@ -94,7 +94,7 @@ func (n *Node) distrustShort(image *metadata.Image) {
 		if replica.KeepsEnd(image, n.id, tp, damaged) {
 			args = append(args, "fix", "no other replica can be elected; stop the node, and restore the segment from a replica or a backup")
 		} else {
-			for _, d := range n.brokerDirs() {
+			for _, d := range n.dirs.forPartitions() {
 				d.Distrust(tp)
 			}
 		}
@@ -107,30 +107,13 @@ func (n *Node) distrustShort(image *metadata.Image) {
 func (n *Node) registerBroker(ctx context.Context) error {
 	u := n.broker.uplink
 	u.Start()
-	n.releaseDirs = n.leaveDirs
+	n.dirs.release = func() error { return n.dirs.leave(n.broker) }
 	go n.watchUplink()
 	if err := u.Await(ctx, lifecycle.Recovery); err != nil {
 		u.Close() // otherwise this broker could still register while the node is stopping
 		return err
 	}
 	return nil
-}
-
-// cordoned returns the IDs of the directories in cordoned.log.dirs. It returns nil if the cluster's
-// metadata.version does not support cordoning.
-func (n *Node) cordoned() []kafka.DirectoryID {
-	if !n.Image().MetadataVersion().Facts().CordonedLogDirsSupported {
-		return nil
-	}
-	n.dirsMu.RLock()
-	defer n.dirsMu.RUnlock()
-	ids := []kafka.DirectoryID{}
-	for _, path := range n.Config().CordonedLogDirs {
-		if id := n.identity.dirs[path]; !id.IsZero() {
-			ids = append(ids, id)
-		}
-	}
-	return ids
 }
 
 // watchUplink shuts the node down when the broker can't continue.
