@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
@@ -34,7 +35,7 @@ type brokerSide struct {
 	readback     readback
 	redirect     redirect
 
-	short map[kafka.TopicPartition]bool // see storageloop.ShortLogs
+	found logdirs.Start // until the logs are recovered
 
 	uplink *uplink.Uplink // exists before the first image or leader arrives
 
@@ -64,7 +65,8 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	}
 	n.betweenImages(n.createWorkers)
 	image := n.Image()
-	n.distrustShort(image)
+	b.found.DistrustShort(image, n.id, n.log.Warn)
+	b.found = logdirs.Start{}
 	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
 		return topicConfig(n.Config(), image, tp.Topic).Log
 	}); err != nil {
@@ -131,12 +133,8 @@ func (n *Node) createWorkers() {
 		Count:         n.monitor.Enabled(),
 	})
 	b.mover = n.newMover()
-	var dirs []*storage.Dir
-	for _, d := range n.dirs.forPartitions() {
-		dirs = append(dirs, d.Dir)
-	}
 	b.disks = storageloop.New(storageloop.Options{
-		Dirs: dirs, Log: logging.Named(n.log, logging.Storage),
+		Dirs: storageDirs(n.dirs.forPartitions()), Log: logging.Named(n.log, logging.Storage),
 		RecoveryThreads:         c.NumRecoveryThreadsPerDataDir(),
 		RetentionCheck:          c.LogRetentionCheckInterval(),
 		RecoveryPointCheckpoint: c.LogFlushOffsetCheckpointInterval(),

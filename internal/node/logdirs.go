@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -139,8 +139,8 @@ func (l *logDirs) leave(b *brokerSide) error {
 // closeLogs closes the recovered logs, marks a clean shutdown, and releases the log directories.
 func (l *logDirs) closeLogs(b *brokerSide) error {
 	_, epoch := b.uplink.State()
-	if r := b.replicas; r.MayHaveLostUnreported() || r.MayBeOverrated() || context.Cause(l.life) == errKilled {
-		epoch = -1 // the logs are clean, but the next registration doesn't claim a clean shutdown
+	if epoch = logdirs.StopEpoch(b.replicas, epoch); context.Cause(l.life) == errKilled {
+		epoch = logdirs.Unclean
 	}
 	err := b.disks.Close(epoch)
 	for _, d := range l.list {
@@ -159,8 +159,8 @@ func (l *logDirs) all() []*replica.Dir {
 	return l.list
 }
 
-// forPartitions returns the open log directories that may contain partitions. It omits a metadata log
-// directory that is not in log.dirs.
+// forPartitions returns the open log directories that may contain partitions. It omits a metadata
+// log directory that is not in log.dirs.
 func (l *logDirs) forPartitions() []*replica.Dir {
 	var out []*replica.Dir
 	for _, path := range l.static.LogDirs {
@@ -171,6 +171,24 @@ func (l *logDirs) forPartitions() []*replica.Dir {
 		}
 	}
 	return out
+}
+
+func storageDirs(dirs []*replica.Dir) (out []*storage.Dir) {
+	for _, d := range dirs {
+		out = append(out, d.Dir)
+	}
+	return out
+}
+
+// put adds a revived directory, in the place of the one with its path. It runs between images.
+func (l *logDirs) put(d *replica.Dir) {
+	d.SetProducerExpiration(l.Config().ProducerIDExpiration())
+	d.SetVerification(l.Config().TransactionPartitionVerificationEnable())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.list = append(slices.DeleteFunc(slices.Clone(l.list), func(old *replica.Dir) bool { return old.Path() == d.Path() }), d)
+	l.identity.dirs[d.Path()] = d.ID
+	delete(l.identity.lost, d.Path())
 }
 
 // lost returns the absolute paths of the log directories that could not be opened.
@@ -284,29 +302,9 @@ type offlineDirs struct {
 // dirFailed takes the replicas in a log directory offline and informs the controller. If the
 // directory contains the metadata log, or no other directory is left, the node shuts down.
 func (o *offlineDirs) dirFailed(failed *storage.Dir, err error) {
-	dirs := o.dirs.forPartitions()
-	online := slices.ContainsFunc(dirs, func(d *replica.Dir) bool { return d.Dir.Err() == nil })
-	switch {
-	case failed.Path() == o.static.MetadataLogDir:
-		o.fail(fmt.Errorf("shutting down because the metadata log's directory %s failed: %w", failed.Path(), err))
+	if fatal := logdirs.Fail(o.broker.replicas, failed, err, o.static.MetadataLogDir, o.broker.uplink.DirsFailed); fatal != nil {
+		o.fail(fatal)
 		return
-	case !online:
-		o.fail(fmt.Errorf("shutting down because all log directories failed, %s last: %w", failed.Path(), err))
-		return
-	}
-	for _, d := range dirs {
-		switch {
-		case d.Dir != failed:
-		case d.ID.IsZero():
-			o.fail(fmt.Errorf("shutting down because log directory %s failed, and the controller can't be informed because the directory has no ID: %w", failed.Path(), err))
-			return
-		default:
-			o.broker.uplink.DirsFailed(d.ID)
-		}
-	}
-	o.broker.replicas.DirFailed(failed, err)
-	for _, l := range failed.All() { // those without a replica
-		failed.Drop(l)
 	}
 	if err := failed.Abandon(); err != nil { // so that the disk can be unmounted
 		o.log.Warn("could not unlock failed log directory", "dir", failed.Path(), "error", err)
@@ -412,151 +410,32 @@ func awaitOutcome(ctx context.Context, what string, holds func() bool) error {
 	return nil
 }
 
-// reviveDir takes an offline directory into service. replica/revive.go explains the steps. After an
-// error, the directory is offline and released as before.
-func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, step func(string)) (state repair.Revival, err error) {
+// reviveDir runs a logdirs.Revival.
+func (o *offlineDirs) reviveDir(ctx context.Context, path string, replace bool, step func(string)) (repair.Revival, error) {
 	b := o.broker
-	for _, old := range o.dirs.forPartitions() {
-		if old.Path() != path {
-			continue
-		}
-		if old.Err() == nil {
-			return state, errors.New("it is online")
-		}
-		if err := awaitOutcome(ctx, "the calls to the failed disk have returned", func() bool { return b.disks.Released(old.Dir) }); err != nil {
-			return state, err
-		}
-	}
-	if v := o.Image().MetadataVersion(); !v.Facts().DirectoryAssignmentSupported {
-		return state, fmt.Errorf("with metadata.version %v, the controller knows no directories; restart the broker", v)
-	}
-	d, err := o.openRevived(path, replace)
-	if err != nil {
-		return state, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, d.Abandon())
-		}
-	}()
-	step("recovering the logs")
-	image := o.Image()
-	logs, err := b.disks.Recover(ctx, d.Dir, func(tp kafka.TopicPartition) storage.Config { return topicConfig(o.Config(), image, tp.Topic).Log })
-	if err != nil {
-		return state, stillBroken(err)
-	}
-	step("waiting for the controller")
-	registered := func() bool { r := o.Image().Broker(o.id); return r != nil && slices.Contains(r.LogDirs, d.ID) }
-	if err := awaitOutcome(ctx, "the controller has recorded the failure", func() bool { return !registered() }); err != nil {
-		return state, err
-	}
-	homeless := b.replicas.Homeless(d)
-	if err := o.reportLost(ctx, homeless); err != nil {
-		return state, err
-	}
-	o.betweenImages(func() { b.uplink.DirRevived(d.ID) })
-	if err := awaitOutcome(ctx, "the controller has registered the directory", registered); err != nil {
-		b.uplink.DirsFailed(d.ID)
-		return state, err
-	}
-	o.betweenImages(func() {
-		o.dirs.mu.Lock()
-		o.dirs.list = append(slices.DeleteFunc(slices.Clone(o.dirs.list), func(old *replica.Dir) bool { return old.Path() == path }), d)
-		o.dirs.identity.dirs[path] = d.ID
-		delete(o.dirs.identity.lost, path)
-		o.dirs.mu.Unlock()
-		d.SetProducerExpiration(o.Config().ProducerIDExpiration())
-		d.SetVerification(o.Config().TransactionPartitionVerificationEnable())
-		state = b.replicas.Revive(time.Now(), d, logs.Refused, homeless)
-		b.disks.Adopt(logs)
-	})
-	return state, nil
-}
-
-// reportLost waits until the controller has committed that these replicas are lost.
-func (o *offlineDirs) reportLost(ctx context.Context, keys []kafka.TopicIDPartition) error {
-	accepted, next := make([]atomic.Bool, len(keys)), 0
-	for i, key := range keys {
-		o.broker.uplink.Assign(key, kafka.DirLost, func() { accepted[i].Store(true) })
-	}
-	return awaitOutcome(ctx, "the controller has recorded the offline replicas", func() bool {
-		for ; next < len(keys); next++ {
-			if t := o.Image().TopicByID(keys[next].TopicID); t != nil && !accepted[next].Load() {
-				if p, _ := t.Partition(keys[next].Partition); p.HasReplica(o.id) {
-					return false
-				}
+	var logs *storageloop.Recovered
+	r := logdirs.Revival{
+		Path: path, Name: absolute(path), Replace: replace,
+		ID: o.id, ClusterID: o.dirs.identity.clusterID, FS: o.dirs.fs, Replicas: b.replicas, Image: o.Image, NewID: randomUUID,
+		Known: o.dirs.identity.dirs, // only a revival changes the map
+		Step:  step, Released: b.disks.Released, Open: o.dirs.openDir, Assign: b.uplink.Assign, Unregister: b.uplink.DirsFailed,
+		Register: func(id kafka.DirectoryID) { o.betweenImages(func() { b.uplink.DirRevived(id) }) },
+		Await:    func(what string, holds func() bool) error { return awaitOutcome(ctx, what, holds) },
+		Recover: func(d *storage.Dir) (_ map[kafka.TopicPartition]error, err error) {
+			image := o.Image()
+			logs, err = b.disks.Recover(ctx, d, func(tp kafka.TopicPartition) storage.Config { return topicConfig(o.Config(), image, tp.Topic).Log })
+			if err != nil {
+				return nil, err
 			}
-		}
-		return true
-	})
-}
-
-func stillBroken(err error) error { return fmt.Errorf("it still doesn't work: %w", err) }
-
-// openRevived checks and locks a directory that returns, and formats it if it is a replacement.
-func (o *offlineDirs) openRevived(path string, replace bool) (*replica.Dir, error) {
-	m, err := o.checkRevived(path, replace)
-	if err != nil {
-		return nil, err
+			return logs.Refused, nil
+		},
+		Adopt: func(d *replica.Dir, startReplicas func(time.Time)) {
+			o.betweenImages(func() {
+				o.dirs.put(d)
+				startReplicas(time.Now())
+				b.disks.Adopt(logs)
+			})
+		},
 	}
-	d, err := o.dirs.openDir(path)
-	if errors.Is(err, vfs.ErrLocked) {
-		return nil, fmt.Errorf("another process has locked %s/.lock", path)
-	} else if err != nil {
-		return nil, stillBroken(err)
-	}
-	if m.DirectoryID.IsZero() {
-		m.DirectoryID = randomUUID()
-		if err := errors.Join(storage.WriteMeta(o.dirs.fs, path, m), d.Abandon()); err != nil {
-			return nil, stillBroken(err)
-		}
-		return o.openRevived(path, replace) // only a formatted Dir notices that it has vanished
-	}
-	if err := d.Probe(); err != nil {
-		return nil, errors.Join(stillBroken(err), d.Abandon())
-	}
-	return &replica.Dir{Dir: d, ID: m.DirectoryID, Name: absolute(path)}, nil
-}
-
-// checkRevived returns the meta.properties of a directory that may return. Its directory ID is zero
-// if the file must be written. checkRevived changes nothing.
-func (o *offlineDirs) checkRevived(path string, replace bool) (m storage.Meta, err error) {
-	entries, err := o.dirs.fs.List(path)
-	if err != nil {
-		return m, stillBroken(err)
-	}
-	used := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != "lost+found" })
-	m, err = storage.ReadMeta(o.dirs.fs, path)
-	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case missing && used >= 0:
-		return m, fmt.Errorf("it contains %s, but no meta.properties; restore that file, or empty the directory and add --replace", entries[used].Name())
-	case missing && !replace:
-		return m, errors.New("it has no meta.properties. Is its disk mounted? If it is a new disk, add --replace")
-	case missing:
-		return storage.Meta{Version: 1, ClusterID: o.dirs.identity.clusterID, NodeID: o.id}, nil
-	case err != nil:
-		return m, stillBroken(err)
-	case m.ClusterID != o.dirs.identity.clusterID:
-		return m, fmt.Errorf("it belongs to cluster %s, and this is cluster %s", m.ClusterID, o.dirs.identity.clusterID)
-	case m.NodeID != o.id:
-		return m, fmt.Errorf("it belongs to node %d", m.NodeID)
-	case m.DirectoryID.IsReserved() && !m.DirectoryID.IsZero():
-		return m, fmt.Errorf("its meta.properties has the reserved directory.id %v", m.DirectoryID)
-	}
-	for other, id := range o.dirs.identity.dirs { // only a revival changes the map
-		if other != path && id == m.DirectoryID {
-			return m, fmt.Errorf("it has the directory.id of %s; is the wrong disk mounted?", other)
-		}
-	}
-	switch id, known := o.dirs.identity.dirs[path]; {
-	case !known || id == m.DirectoryID:
-	case used >= 0:
-		return m, fmt.Errorf("it has partitions, but not the directory.id %v of the directory that failed; mount that one or an empty one", id)
-	case !replace:
-		return m, fmt.Errorf("it is empty, and doesn't have the directory.id %v of the directory that failed. If it is a new disk, add --replace", id)
-	}
-	if replace && used >= 0 {
-		return m, fmt.Errorf("it contains %s, so it is no new disk; leave out --replace", entries[used].Name())
-	}
-	return m, nil
+	return r.Run()
 }

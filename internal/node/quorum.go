@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -37,9 +39,8 @@ func (n *Node) openQuorum(ctx context.Context) error {
 		n.watch.answered(to, err)
 		n.answered(liveness.KindOf(resp), to.ID, sent, err)
 	})
-	m := &metadataLog{shared: n.shared, dirs: n.dirs, peers: n.peers}
 	var err error
-	if n.quorum, err = m.open(ctx); err != nil {
+	if n.quorum, err = newMetadataLog(n.dirs, n.peers).open(ctx); err != nil {
 		n.peers.close()
 		return err
 	}
@@ -53,16 +54,24 @@ func (m *metadataLog) open(ctx context.Context) (*raftloop.Loop, error) {
 	if !m.mayFetchAgain(ctx, err) {
 		return quorum, err
 	}
-	if err := m.setMetadataAside(err); err != nil {
-		return nil, m.metadataError(err)
+	aside, failed := m.files.SetAside(m.static.IsController, randomBytes())
+	if aside != "" {
+		m.log.Error("metadata log is damaged; fetching the metadata from the controllers again. Check the disk", "error", err, "damagedLogIn", aside)
+	}
+	if failed != nil {
+		return nil, m.metadataError(errors.Join(err, failed))
 	}
 	return m.openOnce() // like the next start after a crash here
 }
 
 func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
-	lost, err := m.metadataLost()
+	dirs := storageDirs(m.dirs.list)
+	// The start has ended earlier if this directory couldn't be opened.
+	dir := dirs[slices.IndexFunc(dirs, func(d *storage.Dir) bool { return d.Path() == m.static.MetadataLogDir })]
+	synced := dir.RecoveryPoint(metadataPartition)
+	lost, err := m.rules.Lost(synced, dirs)
 	if err != nil {
-		return nil, err
+		return nil, m.lostError(err)
 	}
 	if m.static.IsController {
 		if err := checkBootstrap(m.dirs.fs, m.static.MetadataLogDir); err != nil {
@@ -82,24 +91,19 @@ func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
 	o.Survey, o.Admit = found.note, found.check
 	o.FS, o.Rand, o.Log, o.Peer = m.dirs.fs, newRand(), logging.Named(m.log, logging.Quorum), m.peers
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
-		for _, d := range m.dirs.list {
-			if d.Path() == m.static.MetadataLogDir {
-				synced := d.RecoveryPoint(metadataPartition)
-				l, notes, err := raftloop.OpenStorageLog(d.Dir, &o, recoveryPoint, time.Now())
-				for _, note := range notes {
-					m.log.Warn(note.Text, append([]any{"partition", metadataPartition}, note.Args...)...)
-				}
-				if err == nil {
-					short, err := m.shortened(l, synced)
-					if err != nil {
-						return nil, errors.Join(err, l.Close())
-					}
-					lost = lost || short
-				}
-				return l, err
-			}
+		l, notes, err := raftloop.OpenStorageLog(dir, &o, recoveryPoint, time.Now())
+		for _, note := range notes {
+			m.log.Warn(note.Text, append([]any{"partition", metadataPartition}, note.Args...)...)
 		}
-		return nil, errors.New("the metadata log's directory is not open")
+		if err != nil {
+			return nil, err
+		}
+		short, err := m.rules.Shortened(l.EndOffset(), synced)
+		if err != nil {
+			return nil, errors.Join(m.metadataError(err), l.Close())
+		}
+		lost = lost || short
+		return l, nil
 	}
 	o.Lost, o.ProposesWhenActive = func() bool { return lost }, true
 	quorum, err := raftloop.Open(o, time.Now())

@@ -11,37 +11,20 @@ import (
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/cluster/uplink"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/ops/logging"
-	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 )
 
 // createUplink prepares this broker's registration. The uplink sends nothing until registerBroker.
 func (n *Node) createUplink(context.Context) error {
 	c := n.static
-	previous := kafka.BrokerEpoch(-1)
-	for i, d := range n.dirs.list {
-		clean, epoch := d.Clean()
-		if !clean || i > 0 && epoch != previous {
-			previous = -1
-			break
-		}
-		previous = epoch
-	}
-	var dirs []*storage.Dir
-	for _, d := range n.dirs.forPartitions() {
-		dirs = append(dirs, d.Dir)
-	}
-	n.broker.short = storageloop.ShortLogs(dirs)
-	if previous >= 0 && (len(n.broker.short) > 0 || storage.LacksLogs(dirs)) {
-		previous = -1 // otherwise a replica that lacks records would remain an eligible leader
-	}
+	dirs := storageDirs(n.dirs.forPartitions())
+	n.broker.found = logdirs.Start{All: n.dirs.all(), Dirs: dirs, Short: storageloop.ShortLogs(dirs)}
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.BrokerID, req.ClusterID, req.IncarnationID = int32(n.id), n.dirs.identity.clusterID, n.incarnation
-	req.PreviousBrokerEpoch = int64(previous)
+	req.PreviousBrokerEpoch = int64(n.broker.found.PreviousEpoch())
 	if rack := c.BrokerRack(); rack != "" {
 		req.Rack = &rack
 	}
@@ -82,24 +65,6 @@ func (n *Node) createUplink(context.Context) error {
 	n.appliers[stageHeartbeat] = n.reportApplied
 	n.appliers[stageReadback] = func(u *update) { n.broker.readback.advance(u.image.Provenance().Offset + 1) }
 	return nil
-}
-
-// distrustShort lets the short logs be recovered, so that they count as incomplete.
-func (n *Node) distrustShort(image *metadata.Image) {
-	for tp, damaged := range n.broker.short {
-		if image.Topic(tp.Topic) == nil {
-			continue
-		}
-		args := []any{"partition", tp}
-		if replica.KeepsEnd(image, n.id, tp, damaged) {
-			args = append(args, "fix", "no other replica can be elected; stop the node, and restore the segment from a replica or a backup")
-		} else {
-			for _, d := range n.dirs.forPartitions() {
-				d.Distrust(tp)
-			}
-		}
-		n.log.Warn("the end of a log is missing or damaged, so this broker has registered as after a crash", args...)
-	}
 }
 
 // registerBroker sends this broker's registration until the controller accepts it, and then waits

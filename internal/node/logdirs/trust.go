@@ -1,0 +1,92 @@
+package logdirs
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// Unclean takes the place of a broker epoch if a shutdown must count as a crash.
+const Unclean kafka.BrokerEpoch = -1
+
+// Start is what a broker finds on its disks before it registers.
+type Start struct {
+	All   []*replica.Dir                // including a separate directory of the metadata log
+	Dirs  []*storage.Dir                // those for partitions
+	Short map[kafka.TopicPartition]bool // see storageloop.ShortLogs
+}
+
+// PreviousEpoch returns the broker epoch of the last shutdown, if that was clean and no records
+// have vanished since. The controller then keeps the replicas as eligible leaders.
+func (s *Start) PreviousEpoch() kafka.BrokerEpoch {
+	previous := Unclean
+	for i, d := range s.All {
+		clean, epoch := d.Clean()
+		if !clean || i > 0 && epoch != previous {
+			return Unclean
+		}
+		previous = epoch
+	}
+	if previous < 0 || len(s.Short) > 0 || storage.LacksLogs(s.Dirs) {
+		return Unclean
+	}
+	return previous
+}
+
+// DistrustShort lets the short logs be recovered, so that they count as incomplete. Call it before
+// the logs are opened.
+func (s *Start) DistrustShort(image *metadata.Image, id kafka.BrokerID, warn func(msg string, args ...any)) {
+	for tp, damaged := range s.Short { // in any order
+		if image.Topic(tp.Topic) == nil {
+			continue
+		}
+		args := []any{"partition", tp}
+		if replica.KeepsEnd(image, id, tp, damaged) {
+			args = append(args, "fix", "no other replica can be elected; stop the node, and restore the segment from a replica or a backup")
+		} else {
+			for _, d := range s.Dirs {
+				d.Distrust(tp)
+			}
+		}
+		warn("the end of a log is missing or damaged, so this broker has registered as after a crash", args...)
+	}
+}
+
+// StopEpoch returns the epoch for the clean-shutdown marks. With Unclean the logs need no recovery,
+// but the next registration doesn't claim a clean shutdown.
+func StopEpoch(replicas *replica.Set, epoch kafka.BrokerEpoch) kafka.BrokerEpoch {
+	if replicas.MayHaveLostUnreported() || replicas.MayBeOverrated() {
+		return Unclean
+	}
+	return epoch
+}
+
+// Fail reports a failed directory to the controller, and takes its replicas offline. The caller
+// must then abandon it. Fail returns an error instead if the node can't go on without it.
+func Fail(replicas *replica.Set, failed *storage.Dir, why error, metadataDir string, report func(...kafka.DirectoryID)) error {
+	dirs := replicas.Dirs()
+	switch online := slices.ContainsFunc(dirs, func(d *replica.Dir) bool { return d.Err() == nil }); {
+	case failed.Path() == metadataDir:
+		return fmt.Errorf("shutting down because the metadata log's directory %s failed: %w", failed.Path(), why)
+	case !online:
+		return fmt.Errorf("shutting down because all log directories failed, %s last: %w", failed.Path(), why)
+	}
+	for _, d := range dirs {
+		switch {
+		case d.Dir != failed:
+		case d.ID.IsZero():
+			return fmt.Errorf("shutting down because log directory %s failed, and the controller can't be informed because the directory has no ID: %w", failed.Path(), why)
+		default:
+			report(d.ID)
+		}
+	}
+	replicas.DirFailed(failed, why)
+	for _, l := range failed.All() { // those without a replica
+		failed.Drop(l)
+	}
+	return nil
+}
