@@ -414,7 +414,7 @@ func TestMutants(t *testing.T) {
 	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `sameSize ||`, `true || sameSize ||`)
 	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
 	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/mend.go", `if lowerTo(&l.cleaned, l.start.Load()) {`, `if false {`)
-	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "storage/mend.go", `w := m.out[m.at]; t.aborted {`, `w := m.out[m.at]; false {`)
+	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "storage/mend.go", `w.aborted = append(w.aborted, e)`, `_, _ = w, e`)
 	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "storage/mend.go", `m.out[0].aborted, err =`, `_, err =`)
 	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "storage/mend.go", `aside, err = l.keepDamaged(aside, s, s.damages())`, `_ = s`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {

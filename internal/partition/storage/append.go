@@ -177,7 +177,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 			}
 		}
 		if b.Transactional && !b.Control {
-			if err := l.checkVerifiedLocked(b, a.Origin); err != nil {
+			if err := l.verifying.check(l.producers, l.partition, b, a.Origin, l.dir.verify.Load()); err != nil {
 				return Appended{}, err
 			}
 		}
@@ -233,11 +233,11 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		l.epochs.assign(b.LeaderEpoch, b.FirstOffset)
 		if b.Transactional {
 			transactions = true
-			l.endVerificationLocked(b)
+			l.verifying.end(b)
 		}
-		if ended, ok := l.producers.apply(b); ok {
-			if err := l.endTxnLocked(s, ended); err != nil {
-				return err
+		if e, ok := l.producers.apply(b); ok {
+			if err := l.addAborted(s, e); err != nil {
+				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.path(), err))
 			}
 		}
 	}
@@ -246,20 +246,6 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		l.publishUnstableLocked()
 	}
 	s.setEnd(v.LastOffset+1, size+int64(len(v.Bytes)))
-	return nil
-}
-
-// endTxnLocked records that a marker in segment s has ended a transaction. Aborted transactions are
-// added to the transaction index.
-func (l *Log) endTxnLocked(s *segment, t txn) error {
-	lso := l.producers.lastStableAt(t)
-	l.producers.complete(t)
-	if !t.aborted {
-		return nil
-	}
-	if err := l.addAborted(s, abortedEntry{t.producerID, t.firstOffset, t.lastOffset, lso}); err != nil {
-		return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.path(), err))
-	}
 	return nil
 }
 

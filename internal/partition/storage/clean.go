@@ -471,25 +471,10 @@ func (c *Cleaner) keepRecord(offset kafka.Offset, key []byte, tombstone bool) bo
 	return !ok || c.now < horizon
 }
 
-// lastOfProducer identifies an active producer's last entry in the log: a data batch with this last
-// offset or, if the offset is -1, a marker with this epoch.
-type lastOfProducer struct {
-	offset kafka.Offset
-	epoch  kafka.ProducerEpoch
-}
-
 func (l *Log) lastOfProducers() map[kafka.ProducerID]lastOfProducer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := make(map[kafka.ProducerID]lastOfProducer, len(l.producers.byID))
-	for id, p := range l.producers.byID {
-		e := lastOfProducer{-1, p.epoch}
-		if p.n > 0 {
-			e.offset = p.batches[p.n-1].lastOffset
-		}
-		out[id] = e
-	}
-	return out
+	return l.producers.lasts()
 }
 
 // cleanGroup writes the segment that replaces a group and swaps it in.

@@ -144,7 +144,7 @@ func (l *Log) checkKnown(ps *producers, later []*segment, end kafka.Offset) erro
 			return err
 		}
 	}
-	if len(ps.ongoing) > 0 && ps.ongoing[0].firstOffset >= l.start.Load() && ps.ongoing[0].firstOffset < l.LastStableOffset(end) {
+	if len(ps.Ongoing()) > 0 && ps.Ongoing()[0].firstOffset >= l.start.Load() && ps.Ongoing()[0].firstOffset < l.LastStableOffset(end) {
 		return ErrUnknownTransaction // it is still open, and readers wouldn't wait for it
 	}
 	return nil

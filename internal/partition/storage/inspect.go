@@ -191,25 +191,21 @@ func (r *ProducerReplay) Apply(b record.Batch) (aborted AbortedIndexEntry, ok bo
 	if err != nil {
 		return aborted, false, fmt.Errorf("control batch at offset %d: %w", b.BaseOffset(), err)
 	}
-	ended, ok := r.ps.apply(&f)
-	if !ok {
-		return aborted, false, nil
-	}
-	aborted = AbortedIndexEntry{ended.producerID, ended.firstOffset, ended.lastOffset, r.ps.lastStableAt(ended)}
-	r.ps.complete(ended)
+	e, ok := r.ps.apply(&f)
+	aborted = AbortedIndexEntry{e.producerID, e.firstOffset, e.lastOffset, e.lastStableOffset}
 	r.ps.replicated(b.LastOffset() + 1) // drop transactions that have ended
-	return aborted, ended.aborted, nil
+	return aborted, ok, nil
 }
 
 // Len returns the number of producers.
-func (r *ProducerReplay) Len() int { return len(r.ps.byID) }
+func (r *ProducerReplay) Len() int { return r.ps.Len() }
 
 // Open returns the number of open transactions.
-func (r *ProducerReplay) Open() int { return len(r.ps.ongoing) }
+func (r *ProducerReplay) Open() int { return len(r.ps.Ongoing()) }
 
 // Entry returns the snapshot entry of a producer.
 func (r *ProducerReplay) Entry(id kafka.ProducerID) (ProducerEntry, bool) {
-	p := r.ps.byID[id]
+	p := r.ps.get(id)
 	if p == nil {
 		return ProducerEntry{}, false
 	}

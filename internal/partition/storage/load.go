@@ -11,36 +11,6 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// factsOf returns the same facts about the batch b at pos as its validation for an append would.
-// For a control batch it also reads the marker.
-func factsOf(b record.Batch, pos int64) (record.Facts, error) {
-	f := record.Facts{
-		Pos: int(pos), Size: len(b), FirstOffset: b.BaseOffset(), LastOffset: b.LastOffset(), LeaderEpoch: b.PartitionLeaderEpoch(),
-		Count: b.Count(), MaxTimestamp: b.MaxTimestamp(), ProducerID: b.ProducerID(), ProducerEpoch: b.ProducerEpoch(),
-		BaseSequence: b.BaseSequence(), LastSequence: b.LastSequence(), Transactional: b.Transactional(), Control: b.Control(),
-		Marker: record.UnknownControl,
-	}
-	if !f.Control || !b.HasProducerID() {
-		return f, nil
-	}
-	r := record.NewReader(b)
-	defer r.Close()
-	if !r.Next() {
-		return f, r.Err() // the cleaner has left an empty batch
-	}
-	rec := r.Record()
-	t, err := record.ParseControlKey(rec.Key)
-	if err != nil || t != record.Abort && t != record.Commit {
-		return f, err
-	}
-	m, err := record.ParseMarker(rec.Key, rec.Value)
-	if err != nil {
-		return f, err
-	}
-	f.Marker, f.MarkerEpoch, f.MarkerTime = m.Type, m.CoordinatorEpoch, rec.Timestamp
-	return f, nil
-}
-
 // loadProducersLocked restores the producer state at offset last from the newest valid snapshot and
 // the batches after it, and then writes a snapshot there. Without any snapshot it reads the whole
 // log, because the files may have been removed.
@@ -104,7 +74,7 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 	}
 	from := ps.end
 	records, err := l.replayProducersLocked(ps, segments, last)
-	if err == nil && records < last-from && len(ps.ongoing) > 0 && ps.ongoing[0].firstOffset < from {
+	if err == nil && records < last-from && len(ps.Ongoing()) > 0 && ps.Ongoing()[0].firstOffset < from {
 		// The records after the snapshot were compacted. That may have removed the marker of a
 		// transaction that is open in the snapshot. The log alone has no such transaction.
 		ps = newProducers(low)
@@ -129,10 +99,10 @@ const recallWindow = 8 << 20
 // has rolled in between. Kafka has this problem, and some clients then write the batch twice under
 // a new epoch.
 func (l *Log) recallBatches(ps *producers, segments []*segment) error {
-	if len(ps.byID) == 0 {
+	if ps.Len() == 0 {
 		return nil
 	}
-	earlier := make(map[kafka.ProducerID][]batchMeta)
+	recall := ps.recall()
 	left := int64(recallWindow)
 	for i := len(segments) - 1; i >= 0 && left > 0; i-- {
 		s := segments[i]
@@ -152,21 +122,8 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 			pos, err = s.idx.positionFloor(end - left)
 		}
 		s.mu.Unlock()
-		here := make(map[kafka.ProducerID][]batchMeta)
-		recall := func(b record.Batch) (more bool, err error) {
-			if b.BaseOffset() >= ps.end {
-				return false, nil
-			}
-			p := ps.byID[b.ProducerID()]
-			if p == nil || p.n == 0 || b.Control() || b.ProducerEpoch() != p.epoch || b.LastOffset() >= p.batches[0].lastOffset {
-				return true, nil
-			}
-			list := append(here[p.id], batchMeta{b.LastSequence(), int32(b.LastOffset() - b.BaseOffset()), b.LastOffset(), b.MaxTimestamp()})
-			here[p.id] = list[max(0, len(list)-maxDuplicates):]
-			return true, nil
-		}
 		if err == nil {
-			err = l.eachBatch(s, pos, recall)
+			err = l.eachBatch(s, pos, func(b record.Batch) (bool, error) { return recall.add(b), nil })
 		}
 		var bad *CorruptError
 		if errors.As(err, &bad) {
@@ -177,19 +134,10 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 		if err != nil {
 			return err
 		}
-		for id, list := range here {
-			earlier[id] = append(list, earlier[id]...)
-		}
+		recall.endSegment()
 		left -= end - pos
 	}
-	for id, list := range earlier {
-		p := ps.byID[id]
-		list = append(list, p.batches[:p.n]...)
-		p.n = 0
-		for _, m := range list[max(0, len(list)-maxDuplicates):] {
-			p.addBatch(m)
-		}
-	}
+	recall.finish()
 	return nil
 }
 
@@ -232,11 +180,6 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 	return records, nil
 }
 
-// expects reports whether a batch with records is the next one of the producer, which may be nil.
-func (p *producer) expects(b record.Batch) bool {
-	return p != nil && p.epoch == b.ProducerEpoch() && p.lastSequence()+1 == b.BaseSequence() && p.transactional() == b.Transactional()
-}
-
 // replayed is what replaySegment has seen.
 type replayed struct {
 	records int64
@@ -274,7 +217,7 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 		}
 		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
 		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
-		if h.Control() || last <= s.next() && !ps.byID[h.ProducerID()].expects(h) {
+		if h.Control() || last <= s.next() && !ps.get(h.ProducerID()).expects(h) {
 			if h, err = readChecked(file, at, size); err != nil {
 				return r, err
 			}
@@ -286,11 +229,8 @@ func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Off
 		if err != nil {
 			return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
 		}
-		if ended, ok := ps.apply(&f); ok {
-			if ended.aborted {
-				r.aborted = append(r.aborted, abortedEntry{ended.producerID, ended.firstOffset, ended.lastOffset, ps.lastStableAt(ended)})
-			}
-			ps.complete(ended)
+		if e, ok := ps.apply(&f); ok {
+			r.aborted = append(r.aborted, e)
 		}
 	}
 }

@@ -78,18 +78,15 @@ type Log struct {
 	producers *producers
 	// noProducers is the damage that keeps producers from being loaded; see truncate_damaged.go.
 	noProducers error
-	// verifying contains the producers whose transactions are being verified; see verify.go. guards
-	// counts the verifications.
-	verifying map[kafka.ProducerID]*verification
-	guards    Guard
-	snapshots []kafka.Offset // offsets of the existing producer snapshots, ascending
-	unsynced  []kafka.Offset // offsets of the snapshots that aren't synced
-	created   time.Time      // of the active segment
-	jitter    time.Duration  // how much earlier than segment.ms the active segment rolls
-	removals  []removal
-	closed    error
-	unsettled *unsettled // see CloseUnsynced
-	future    bool       // the replica is moving into this directory
+	verifying   verifications
+	snapshots   []kafka.Offset // offsets of the existing producer snapshots, ascending
+	unsynced    []kafka.Offset // offsets of the snapshots that aren't synced
+	created     time.Time      // of the active segment
+	jitter      time.Duration  // how much earlier than segment.ms the active segment rolls
+	removals    []removal
+	closed      error
+	unsettled   *unsettled // see CloseUnsynced
+	future      bool       // the replica is moving into this directory
 
 	// listed is set if the log is known to have a line in the checkpoint of the recovery points.
 	listed atomic.Bool
@@ -208,7 +205,7 @@ func (l *Log) publishUnstableLocked() {
 		first = max(first, l.start.Load())
 	}
 	l.unstable.Store(first)
-	l.unreplicated.Store(len(l.producers.unreplicated) > 0)
+	l.unreplicated.Store(len(l.producers.Unreplicated()) > 0)
 }
 
 // LastStableOffset returns the end of the range that a read_committed consumer may read if the high
@@ -311,23 +308,13 @@ func (l *Log) EpochAt(offset kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
 // Epochs returns the leader epoch history in ascending order.
 func (l *Log) Epochs() []EpochStart { return l.epochs.list() }
 
-// ProducerState describes a producer for DescribeProducers.
-type ProducerState struct {
-	ProducerID            kafka.ProducerID
-	ProducerEpoch         kafka.ProducerEpoch
-	LastSequence          int32 // -1 if no batch is known
-	LastTimestamp         int64
-	CoordinatorEpoch      int32
-	CurrentTxnFirstOffset kafka.Offset // -1 if no transaction is open
-}
-
 // Producers returns the state of the log's producers, sorted by id.
 func (l *Log) Producers() []ProducerState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var out []ProducerState
 	for _, p := range l.producers.sorted() {
-		out = append(out, ProducerState{p.id, p.epoch, p.lastSequence(), p.lastTimestamp, p.coordinatorEpoch, p.txnFirstOffset})
+		out = append(out, p.describe())
 	}
 	return out
 }
@@ -342,13 +329,7 @@ func (l *Log) CountProducers(wait bool) (n, oldestTransaction int64) {
 		return 0, -1
 	}
 	defer l.mu.Unlock()
-	ps, oldestTransaction := l.producers, -1
-	if len(ps.ongoing) > 0 {
-		if p := ps.byID[ps.ongoing[0].producerID]; p != nil {
-			oldestTransaction = p.lastTimestamp
-		}
-	}
-	return int64(len(ps.byID)), oldestTransaction
+	return int64(l.producers.Len()), l.producers.oldestTransaction()
 }
 
 // ExpireProducers drops the state of producers that have no open transaction and haven't written
@@ -357,10 +338,10 @@ func (l *Log) ExpireProducers(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_ = l.resumeProducersLocked(now) // retention may have removed the damage
-	if len(l.producers.byID) > 0 {
+	if l.producers.Len() > 0 {
 		l.producers.expire(now, l.dir.producerExpiration())
 	}
-	l.expireVerificationsLocked(now, l.dir.producerExpiration())
+	l.verifying.expire(now, l.dir.producerExpiration())
 }
 
 // RecoveryPoint returns the offset below which everything is durable.

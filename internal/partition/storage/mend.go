@@ -169,11 +169,9 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 		if err != nil {
 			return err
 		}
-		if t, ok := ps.apply(&f); ok {
-			if w := m.out[m.at]; t.aborted {
-				w.aborted = append(w.aborted, abortedEntry{t.producerID, t.firstOffset, t.lastOffset, ps.lastStableAt(t)})
-			}
-			ps.complete(t)
+		if e, ok := ps.apply(&f); ok {
+			w := m.out[m.at]
+			w.aborted = append(w.aborted, e)
 		}
 		return nil
 	})

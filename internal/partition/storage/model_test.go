@@ -389,9 +389,7 @@ func (w *world) compareProducers() error {
 		if e, ok := epochs.latest(); !ok || f.LeaderEpoch > e.Epoch {
 			epochs.assign(f.LeaderEpoch, f.FirstOffset)
 		}
-		if ended, ok := ps.apply(&f); ok {
-			ps.complete(ended)
-		}
+		ps.apply(&f)
 	}
 	if w.trimmed {
 		return nil

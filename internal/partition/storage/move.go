@@ -290,8 +290,10 @@ func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
 		return err
 	}
 	l.SetHighWatermark(offset)
-	ps := from.producersBelow(offset)
-	if len(ps.byID) == 0 {
+	from.mu.Lock()
+	ps := from.producers.below(offset)
+	from.mu.Unlock()
+	if ps.Len() == 0 {
 		return nil
 	}
 	l.mu.Lock()
@@ -305,22 +307,6 @@ func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
 		return l.fail(err)
 	}
 	return nil
-}
-
-// producersBelow returns copies of the producers that have no batch at or above offset and no open
-// transaction.
-func (l *Log) producersBelow(offset kafka.Offset) *producers {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ps := newProducers(offset)
-	ps.snapshot = -1
-	for _, p := range l.producers.byID {
-		if p.n > 0 && p.batches[p.n-1].lastOffset < offset && p.txnFirstOffset < 0 {
-			q := *p
-			ps.add(&q)
-		}
-	}
-	return ps
 }
 
 // commonEnd returns the offset up to which two logs are identical. a and b are their leader epochs,
@@ -482,12 +468,12 @@ func (l *Log) inheritLocked(from *Log) error {
 	ps := from.producers.clone()
 	// l may have a snapshot at this offset written without these producers.
 	ps.snapshot = -1
-	if len(ps.byID) == 0 {
+	if ps.Len() == 0 {
 		ps.snapshot = ps.end
 	}
 	l.producers = ps
 	l.publishUnstableLocked()
-	if len(ps.byID) > 0 || from.recovery.Load() > l.recovery.Load() {
+	if ps.Len() > 0 || from.recovery.Load() > l.recovery.Load() {
 		if err := l.finishLocked(); err != nil {
 			return err
 		}
@@ -529,14 +515,4 @@ func (h *EpochHistory) inherit(entries []EpochStart) {
 	if !slices.Equal(h.entries, entries) {
 		h.entries, h.dirty = entries, true
 	}
-}
-
-// clone returns a deep copy.
-func (ps *producers) clone() *producers {
-	c := &producers{ongoing: slices.Clone(ps.ongoing), unreplicated: slices.Clone(ps.unreplicated), end: ps.end, snapshot: ps.snapshot}
-	for _, p := range ps.byID {
-		q := *p
-		c.add(&q)
-	}
-	return c
 }

@@ -232,9 +232,9 @@ func TestTruncationRemembersBatches(t *testing.T) {
 	if err := l.TruncateTo(10, time.UnixMilli(0)); err != nil {
 		t.Fatal(err)
 	}
-	p := l.producers.byID[7]
+	p := l.producers.get(7)
 	var got []kafka.Offset
-	for _, b := range p.batches[:p.n] {
+	for _, b := range p.Batches() {
 		got = append(got, b.lastOffset)
 	}
 	if !slices.Equal(got, []kafka.Offset{5, 6, 7, 8, 9}) {

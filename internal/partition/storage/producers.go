@@ -49,6 +49,7 @@ type producer struct {
 // max.in.flight.requests.per.connection for idempotent producers. Kafka uses the same constant.
 const maxDuplicates = 5
 
+// batchMeta describes a batch of a producer.
 type batchMeta struct {
 	lastSequence int32
 	delta        int32 // last offset - first offset
@@ -56,6 +57,7 @@ type batchMeta struct {
 	timestamp    int64
 }
 
+// txn is a transaction.
 type txn struct {
 	producerID  kafka.ProducerID
 	firstOffset kafka.Offset
@@ -63,6 +65,7 @@ type txn struct {
 	aborted     bool
 }
 
+// newProducers returns the state of a log that is empty below start.
 func newProducers(start kafka.Offset) *producers {
 	return &producers{end: start, snapshot: start}
 }
@@ -76,6 +79,7 @@ func (ps *producers) add(p *producer) {
 	ps.byID[p.id] = p
 }
 
+// firstSequence returns the first record's sequence number.
 func (b *batchMeta) firstSequence() int32 {
 	// This is equivalent to Kafka's DefaultRecordBatch.decrementSequence.
 	if b.lastSequence < b.delta {
@@ -84,8 +88,10 @@ func (b *batchMeta) firstSequence() int32 {
 	return b.lastSequence - b.delta
 }
 
+// firstOffset returns the first record's offset.
 func (b *batchMeta) firstOffset() kafka.Offset { return b.lastOffset - int64(b.delta) }
 
+// lastSequence returns the last sequence number, or -1 if no batch is known.
 func (p *producer) lastSequence() int32 {
 	if p.n == 0 {
 		return kafka.NoSequence
@@ -195,9 +201,20 @@ func (p *producer) checkMarker(b *record.Facts, tv int16, tp kafka.TopicPartitio
 	return nil
 }
 
-// apply updates the state after a batch was appended. If the batch ends a transaction, apply
-// returns that transaction.
-func (ps *producers) apply(b *record.Facts) (ended txn, ok bool) {
+// apply updates the state after a batch was appended. If the batch aborts a transaction, it returns
+// the entry for the transaction index.
+func (ps *producers) apply(b *record.Facts) (_ abortedEntry, aborted bool) {
+	t, ok := ps.update(b)
+	if !ok {
+		return abortedEntry{}, false
+	}
+	e := abortedEntry{t.producerID, t.firstOffset, t.lastOffset, ps.lastStableAt(t)}
+	ps.complete(t)
+	return e, t.aborted
+}
+
+// update updates the batch's producer. If the batch ends a transaction, it returns that.
+func (ps *producers) update(b *record.Facts) (ended txn, ok bool) {
 	defer func() { ps.end = b.LastOffset + 1 }()
 	emptied := b.Control && b.Marker == record.UnknownControl
 	if b.ProducerID <= kafka.NoProducerID || emptied && b.Count > 0 {
@@ -314,6 +331,7 @@ func (ps *producers) sorted() []*producer {
 	return out
 }
 
+// entries returns the content of a snapshot, sorted by id.
 func (ps *producers) entries() []snapshotEntry {
 	all := ps.sorted()
 	out := make([]snapshotEntry, len(all))
@@ -350,4 +368,38 @@ func producersFrom(entries []snapshotEntry, offset kafka.Offset) *producers {
 	}
 	slices.SortFunc(ps.ongoing, func(a, b txn) int { return cmp.Compare(a.firstOffset, b.firstOffset) })
 	return ps
+}
+
+// expects reports whether a batch with records is the next one of the producer, which may be nil.
+func (p *producer) expects(b record.Batch) bool {
+	return p != nil && p.epoch == b.ProducerEpoch() && p.lastSequence()+1 == b.BaseSequence() && p.transactional() == b.Transactional()
+}
+
+// clone returns a deep copy.
+func (ps *producers) clone() *producers {
+	c := &producers{ongoing: slices.Clone(ps.ongoing), unreplicated: slices.Clone(ps.unreplicated), end: ps.end, snapshot: ps.snapshot}
+	for _, p := range ps.byID {
+		q := *p
+		c.add(&q)
+	}
+	return c
+}
+
+// below returns copies of the producers that have no batch at or above offset and no open
+// transaction.
+func (ps *producers) below(offset kafka.Offset) *producers {
+	c := &producers{end: offset, snapshot: -1}
+	for _, p := range ps.byID {
+		if p.n > 0 && p.batches[p.n-1].lastOffset < offset && p.txnFirstOffset < 0 {
+			q := *p
+			c.add(&q)
+		}
+	}
+	return c
+}
+
+// unknownProducers stands in for a state at end that can't be loaded. It is never due for a
+// snapshot, and counts no record as stable.
+func unknownProducers(end kafka.Offset) *producers {
+	return &producers{end: end, snapshot: math.MaxInt64, ongoing: []txn{{producerID: kafka.NoProducerID, lastOffset: -1}}}
 }

@@ -623,11 +623,8 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			l.learnEpoch(believed, facts.FirstOffset, facts.LastOffset)
 		}
 		if facts.FirstOffset >= known {
-			if ended, ok := ps.apply(&facts); ok {
-				if ended.aborted {
-					aborted = append(aborted, abortedEntry{ended.producerID, ended.firstOffset, ended.lastOffset, ps.lastStableAt(ended)})
-				}
-				ps.complete(ended)
+			if e, ok := ps.apply(&facts); ok {
+				aborted = append(aborted, e)
 			}
 		}
 		next, good, epoch = facts.LastOffset+1, pos+int64(len(b)), max(epoch, facts.LeaderEpoch)

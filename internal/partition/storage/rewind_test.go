@@ -54,7 +54,7 @@ func (r *rewindLog) restart() {
 
 // write appends a producer's next batch. If end is set, it ends the transaction or the epoch.
 func (r *rewindLog) write(id kafka.ProducerID, size int, end bool) {
-	p := r.want.byID[id]
+	p := r.want.get(id)
 	if p == nil {
 		p = &producer{txnFirstOffset: -1}
 	}
@@ -77,13 +77,7 @@ func (r *rewindLog) write(id kafka.ProducerID, size int, end bool) {
 		r.t.Fatal(err)
 	}
 	r.batches = append(r.batches, v.Batches[0])
-	r.apply(v.Batches[0])
-}
-
-func (r *rewindLog) apply(f record.Facts) {
-	if ended, ok := r.want.apply(&f); ok {
-		r.want.complete(ended)
-	}
+	r.want.apply(&v.Batches[0])
 }
 
 // truncate removes n batches, compares the producers, and returns the number of reads.
@@ -96,7 +90,7 @@ func (r *rewindLog) truncate(n int) (reads int) {
 	}
 	r.batches, r.want = r.batches[:keep], newProducers(0)
 	for _, f := range r.batches {
-		r.apply(f)
+		r.want.apply(&f)
 	}
 	r.fsys.SetFault(func(op vfs.Op) error {
 		if op.Kind == vfs.OpRead {
@@ -109,20 +103,21 @@ func (r *rewindLog) truncate(n int) (reads int) {
 		r.t.Fatal(err)
 	}
 	got := r.log.producers
-	if a, b := fmt.Sprintf("%+v %+v", got.entries(), got.ongoing), fmt.Sprintf("%+v %+v", r.want.entries(), r.want.ongoing); a != b {
+	if a, b := fmt.Sprintf("%+v %+v", got.entries(), got.Ongoing()), fmt.Sprintf("%+v %+v", r.want.entries(), r.want.Ongoing()); a != b {
 		r.t.Fatalf("truncated to %d\nproducers %s\nwant      %s", end, a, b)
 	}
-	for _, t := range got.unreplicated {
-		if !slices.Contains(r.want.unreplicated, t) {
+	for _, t := range got.Unreplicated() {
+		if !slices.Contains(r.want.Unreplicated(), t) {
 			r.t.Fatalf("truncated to %d: the transaction %+v has not ended", end, t)
 		}
 	}
 	// A snapshot doesn't preserve the timestamp of a batch that a marker follows.
 	same := func(a, b batchMeta) bool { return a.lastSequence == b.lastSequence && a.lastOffset == b.lastOffset }
-	for id, want := range r.want.byID {
-		p := got.byID[id]
-		if removed[id] > 0 && p.n < min(want.n, maxDuplicates-removed[id]) || p.n > want.n || !slices.EqualFunc(p.batches[:p.n], want.batches[want.n-p.n:want.n], same) {
-			r.t.Fatalf("truncated to %d: producer %d has the batches %v, want %v", end, id, p.batches[:p.n], want.batches[:want.n])
+	for _, want := range r.want.sorted() {
+		id := want.id
+		p := got.get(id)
+		if removed[id] > 0 && len(p.Batches()) < min(len(want.Batches()), maxDuplicates-removed[id]) || len(p.Batches()) > len(want.Batches()) || !slices.EqualFunc(p.Batches(), want.Batches()[len(want.Batches())-len(p.Batches()):], same) {
+			r.t.Fatalf("truncated to %d: producer %d has the batches %v, want %v", end, id, p.Batches(), want.Batches())
 		}
 	}
 	if snapshots := r.log.snapshots; len(snapshots) == 0 || snapshots[len(snapshots)-1] != end {

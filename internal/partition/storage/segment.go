@@ -673,3 +673,11 @@ func (x *indexes) age(now time.Time, newest int64, created time.Time) time.Durat
 	}
 	return now.Sub(created)
 }
+
+// positionFloor returns the position of an indexed batch at or below position, or 0. The indexes
+// must be loaded.
+func (s *segment) positionFloor(position int64) (int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.idx.positionFloor(position)
+}

@@ -1,13 +1,7 @@
 package storage
 
-// A truncation reads batches: to find the cut, and to restore the producers. A damaged leader hands
-// over and then truncates, so meeting damage there is usual. If that failed the log, it couldn't be
-// repaired before a restart. Instead the truncation waits for the survey, and appends wait for the
-// repair.
-
 import (
 	"errors"
-	"math"
 	"path"
 	"time"
 
@@ -51,9 +45,7 @@ func (l *Log) suspendProducersLocked(err error) error {
 		return err
 	}
 	l.suspectFile(err)
-	l.noProducers, l.producers = err, newProducers(l.EndOffset())
-	l.producers.snapshot = math.MaxInt64
-	l.producers.ongoing = []txn{{producerID: kafka.NoProducerID, lastOffset: -1}}
+	l.noProducers, l.producers = err, unknownProducers(l.EndOffset())
 	l.publishUnstableLocked()
 	return nil
 }

@@ -213,8 +213,7 @@ func checkProducers(t *testing.T, l *Log, f *finalState) {
 		p := got[i]
 		g := fmt.Sprint(p.id, p.epoch, p.coordinatorEpoch, p.lastTimestamp, p.txnFirstOffset)
 		want := fmt.Sprint(w.ProducerID, w.Epoch, w.CoordinatorEpoch, w.LastTimestamp, w.CurrentTxnFirstOffset)
-		for j := range p.n {
-			b := &p.batches[j]
+		for _, b := range p.Batches() {
 			g += fmt.Sprint(" ", b.firstSequence(), b.lastSequence, b.firstOffset(), b.lastOffset, b.timestamp)
 		}
 		for _, b := range w.Batches {

@@ -133,7 +133,7 @@ func TestVerificationRaises(t *testing.T) {
 	v.end(3, 2)
 	v.begin(3, 0, true)
 	v.ExpireProducers(v.now.Add(2 * time.Hour))
-	if len(v.verifying) != 0 {
+	if v.verifying.Len() != 0 {
 		t.Error("a verification without an append is never forgotten")
 	}
 }
