@@ -62,7 +62,7 @@ type watchedDir struct {
 func (d watchedDir) Sample() liveness.Sample {
 	s := liveness.Sample{Name: d.Name, ID: d.ID, Logs: slices.Contains(d.static.LogDirs, d.Path()), Metadata: d.Path() == d.static.MetadataLogDir}
 	s.Waiting, s.Ended = d.Waits().Count()
-	s.Full = s.Logs && d.Full()
+	s.Full = s.Logs && d.Space().Full()
 	return s
 }
 
@@ -128,3 +128,5 @@ func (n *Node) ping(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, 
 		client.Knock(all, timeout, func(err error) { done(nil, cmp.Or(err, errListens)) })
 	}
 }
+
+func (d watchedDir) Probe() error { return d.Space().Probe() }

@@ -195,7 +195,7 @@ func (b *broker) samples() []liveness.Sample {
 	if b.replicas == nil {
 		return nil
 	}
-	s := liveness.Sample{Name: b.dir.Name, ID: b.dir.ID, Logs: true, Metadata: true, Full: b.dir.Full(), Waiting: b.waiting}
+	s := liveness.Sample{Name: b.dir.Name, ID: b.dir.ID, Logs: true, Metadata: true, Full: b.dir.Space().Full(), Waiting: b.waiting}
 	_, s.Ended = b.dir.Waits().Count()
 	b.n.slow.troubled = b.n.slow.troubled || s.Full
 	return []liveness.Sample{s}
@@ -207,7 +207,7 @@ func (w *watching) probe(name string) {
 	b.n.c.Stats["probes"]++
 	b.in(b.n.diskDelay(), func() error {
 		b.in(b.n.diskDelay()+time.Millisecond, func() error {
-			w.machine.Probed(b.n.clock(), name, b.dir.Probe() == nil)
+			w.machine.Probed(b.n.clock(), name, b.dir.Space().Probe() == nil)
 			return nil
 		})
 		return nil

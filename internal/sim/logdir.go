@@ -188,8 +188,8 @@ func (b *broker) checkRoom() error {
 		if err := d.Err(); vfs.NoSpace(err) {
 			return err
 		}
-		was := d.Room()
-		if is := d.CheckRoom(); is.Resumes == was.Resumes {
+		was := d.Space().Usage()
+		if is := d.Space().Check(); is.Resumes == was.Resumes {
 			continue
 		}
 		b.n.c.Stats["full directories resumed"]++

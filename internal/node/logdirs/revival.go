@@ -136,7 +136,7 @@ func (r *Revival) open() (*replica.Dir, error) {
 		}
 		return r.open() // only a formatted Dir notices that it has vanished
 	}
-	if err := d.Probe(); err != nil {
+	if err := d.Space().Probe(); err != nil {
 		return nil, errors.Join(stillBroken(err), d.Abandon())
 	}
 	return &replica.Dir{Dir: d, ID: m.DirectoryID, Name: r.Name}, nil

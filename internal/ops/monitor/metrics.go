@@ -120,10 +120,10 @@ func (m *Monitor) writeSpace(w *ops.Writer) {
 		if d.Err() != nil {
 			continue
 		}
-		if size, free, err := d.Space(); err == nil {
+		if size, free, err := d.Space().Stat(); err == nil {
 			label := w.Label("directory", d.Name)
 			f.Int(free, label)
-			labels, sizes, rooms = append(labels, label), append(sizes, size), append(rooms, d.Room())
+			labels, sizes, rooms = append(labels, label), append(sizes, size), append(rooms, d.Space().Usage())
 		}
 	}
 	f = w.Gauge("highwater_disk_size_bytes", "Size of the disk of a log directory, or of the metadata log.")

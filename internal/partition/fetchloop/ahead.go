@@ -25,7 +25,7 @@ type unwritten struct {
 // postpone reports whether a response can wait for fetchAhead, and keeps it if so.
 func (c *Copier) postpone(p *partition, q *wire.FetchPartitionResponse) bool {
 	if p.asked.Offset >= q.HighWatermark || q.ErrorCode != 0 || q.DivergingEndOffset != -1 || p.queued || p.replica.FollowerThrottle() != nil ||
-		p.replica.Log().Dir().Full() {
+		p.replica.Log().Dir().Space().Full() {
 		return false
 	}
 	next := p.asked

@@ -116,7 +116,7 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		out = slices.DeleteFunc(out, s.cordoned)
 		count := make(map[*Dir]int, len(out))
 		for _, d := range out {
-			if count[d] = d.Count(); d.Full() {
+			if count[d] = d.Count(); d.Space().Full() {
 				count[d] += math.MaxInt32 // after all that have room
 			}
 		}
@@ -228,8 +228,8 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		e := LogDir{Name: d.Name, Offline: !d.online()}
 		if !e.Offline {
 			e.Cordoned = s.cordoned(d)
-			e.Total, e.Usable, e.Err = d.Space()
-			e.Room = d.Room()
+			e.Total, e.Usable, e.Err = d.Space().Stat()
+			e.Room = d.Space().Usage()
 			for _, l := range d.Logs() {
 				if want(l.Partition()) {
 					e.Logs = append(e.Logs, LogInfo{l.Partition(), l.Size(), max(l.HighWatermark()-l.EndOffset(), 0), false})

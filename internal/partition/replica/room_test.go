@@ -20,8 +20,8 @@ func fill(t *testing.T, fsys *vfs.Mem, r *Replica) {
 	t.Helper()
 	fsys.SetCapacity(1)
 	wantErr(t, "append", appendTo(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0)).err, kerr.KafkaStorageError)
-	if !r.Log().Dir().Full() || r.role.Load().offline != nil {
-		t.Fatalf("full %v, offline %v", r.Log().Dir().Full(), r.role.Load().offline)
+	if !r.Log().Dir().Space().Full() || r.role.Load().offline != nil {
+		t.Fatalf("full %v, offline %v", r.Log().Dir().Space().Full(), r.role.Load().offline)
 	}
 }
 
@@ -49,7 +49,7 @@ func TestFullFollowerCopiesOnlyForMarkers(t *testing.T) {
 	f(Fetched{Records: data(2), HighWatermark: 2, LogStart: 1}, storage.ErrFull, 2, 2, 1)
 	f(Fetched{Records: marked, HighWatermark: 4, LogStart: 1}, storage.ErrFull, 2, 2, 1) // nobody waits for this replica
 	f(Fetched{Records: marked, HighWatermark: 2, LogStart: 1}, nil, 4, 2, 1)
-	w.dir.CheckRoom()
+	w.dir.Space().Check()
 	f(Fetched{Records: data(4), HighWatermark: 5, LogStart: 1}, nil, 5, 5, 1)
 }
 
@@ -60,7 +60,7 @@ func TestRefusedReplicaIsCreatedLater(t *testing.T) {
 	_, err := w.set.Lookup("b", 0)
 	wantErr(t, "lookup", err, kerr.KafkaStorageError)
 	w.fsys.SetCapacity(0)
-	w.dir.CheckRoom()
+	w.dir.Space().Check()
 	w.set.RoomReturned(t0)
 	wantState(t, "append", appendTo(t, w.get("b", 0), -1, batch(t, 1, t0.UnixMilli(), -1, 0)), "ok")
 }

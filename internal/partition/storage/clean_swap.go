@@ -59,8 +59,8 @@ func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error
 	if err := l.removeCleanedLocked(base); err != nil {
 		return nil, l.fail(err)
 	}
-	if !l.dir.canSpare(newLogBytes) {
-		return nil, l.dir.errReserved()
+	if !l.dir.space.canSpare(newLogBytes) {
+		return nil, l.dir.space.errReserved()
 	}
 	x, _, err := l.files.create(l.path + "/" + segmentName(base, logSuffix) + cleanedSuffix)
 	if err != nil {
@@ -128,7 +128,7 @@ func (w *cleanedSegment) write(p []byte) error {
 		return w.l.writeFailed(err)
 	}
 	defer w.seg.log.release()
-	if _, err := (expendable{f, w.l.dir}).WriteAt(p, w.size-w.pending); err != nil {
+	if _, err := w.l.dir.space.writeExpendable(f, p, w.size-w.pending); err != nil {
 		return w.l.writeFailed(fmt.Errorf("write %s: %w", f.Name(), err))
 	}
 	w.pending = 0

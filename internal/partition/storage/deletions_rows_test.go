@@ -64,14 +64,14 @@ func directoryRows() map[string]deletion {
 				if err != nil {
 					return err
 				}
-				return errors.Join(d.Probe(), fsys.SyncDir("d"))
+				return errors.Join(d.Space().Probe(), fsys.SyncDir("d"))
 			},
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
 				d, l, err := startLogs(fsys, c)
 				if err != nil || l.EndOffset() == 0 {
 					t.Fatalf("the next start: %v", err)
 				}
-				if left, _ := exists(fsys, "d/"+ProbeFile); done && left || d.Probe() != nil {
+				if left, _ := exists(fsys, "d/"+ProbeFile); done && left || d.Space().Probe() != nil {
 					t.Error("the file is left, or hinders the next probe")
 				}
 			},

@@ -28,8 +28,8 @@ type Options struct {
 	// SyncAllFrom is the number of logs that must need a sync on close before CanSyncAll prefers a
 	// single sync for all of them. 0 means 64.
 	SyncAllFrom int
-	// Reserve is the free space below which the directory is full; see room.go. -1 derives it from
-	// the size of the disk.
+	// Reserve is the free space below which the directory is full; see package disk. -1 derives it
+	// from the size of the disk.
 	Reserve int64
 }
 
@@ -84,7 +84,7 @@ type Dir struct {
 	waits       Waits
 	chores      chores
 	together    sharedSync
-	room        room
+	space       *room
 
 	naming sync.Mutex // guards dirty; taken last
 	dirty  bool       // a partition directory was created since the last sync of the names
@@ -95,9 +95,7 @@ type Dir struct {
 // OpenDir locks a log directory and reads its small files. It fails with vfs.ErrLocked if another
 // process holds the lock. The clean-shutdown mark is kept until Begin.
 func OpenDir(path string, o Options) (*Dir, error) {
-	if _, ok := o.FS.(sparing); !ok {
-		o.FS = sparing{o.FS, o.Files}
-	}
+	o.FS = o.Files.wrap(o.FS)
 	lock, err := o.FS.Lock(path + "/" + lockName)
 	if err != nil {
 		return nil, fmt.Errorf("lock log directory %s: %w", path, err)
@@ -106,6 +104,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
 		refused: map[kafka.TopicPartition]error{},
 	}
+	d.space = o.Files.newSpace(o.FS, path, o.Reserve, d)
 	d.SetProducerExpiration(o.ProducerExpiration)
 	d.SetVerification(o.Verification)
 	if d.syncer, err = o.FS.OpenSyncer(path); err != nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -115,13 +114,15 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		return nil, errors.Join(err, d.release())
 	}
 	d.logs = make(map[kafka.TopicPartition]*Log, d.checkpoints.count())
-	d.openRoom()
+	d.space.open()
+	o.Files.add(d)
 	return d, nil
 }
 
 // release unlocks the directory.
 func (d *Dir) release() error {
-	d.closeRoom()
+	d.o.Files.remove(d)
+	d.space.close()
 	if d.syncer != nil {
 		_ = d.syncer.Close() // nothing is written through it, so the error doesn't matter
 	}
@@ -185,8 +186,8 @@ func (d *Dir) RecoveryPoint(p kafka.TopicPartition) kafka.Offset {
 	return point
 }
 
-// Space returns the total size and the free space of the disk, in bytes.
-func (d *Dir) Space() (total, free int64, err error) { return d.o.FS.Space(d.path) }
+// Space returns the state of the directory's free space.
+func (d *Dir) Space() *room { return d.space }
 
 // Clean reports whether the previous process shut this directory down cleanly, and the broker epoch
 // of that process (-1 if unknown).

@@ -66,7 +66,7 @@ func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 		return err
 	}
 	written, read := crc32.New(castagnoli), crc32.New(castagnoli)
-	if err = write(io.MultiWriter(io.NewOffsetWriter(saved{f, l.dir}, 0), written)); err == nil {
+	if err = write(io.MultiWriter(io.NewOffsetWriter(l.dir.space.saving(f), 0), written)); err == nil {
 		err = f.Sync()
 	}
 	if err == nil {
@@ -121,7 +121,7 @@ func (l *Log) copySegment(w io.Writer, s *segment, from kafka.Offset, later int6
 	}
 	// A full disk would stop the producers of all partitions in the directory.
 	n := size - first.pos
-	if n+later > max(l.dir.free()/2, l.dir.smallTail()) {
+	if n+later > max(l.dir.space.Free()/2, l.dir.space.smallTail()) {
 		return vfs.ErrNoSpace
 	}
 	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)

@@ -86,7 +86,7 @@ func TestConcurrentTailsLeaveRoom(t *testing.T) {
 	var left atomic.Int64
 	left.Store(room)
 	var all sync.WaitGroup
-	r.dir.o.FS = slowSpace{r.dir.o.FS, &left, logs[0].Size()}
+	replaceSpace(r.dir, slowSpace{r.dir.o.FS, &left, logs[0].Size()}, 0)
 	for _, l := range logs {
 		all.Go(func() { _, _ = l.SaveTail(0) }) // only two fit
 	}

@@ -248,7 +248,7 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 // RoomToRepair returns an error unless a repair may write size bytes. A full disk would stop the
 // producers of all partitions in the directory.
 func (d *Dir) RoomToRepair(size int64) error {
-	if size > d.free()/2 {
+	if size > d.space.Free()/2 {
 		return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.path)
 	}
 	return nil
@@ -299,7 +299,7 @@ func (m *mending) add(b record.Batch) error {
 	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < chunkSize {
 		return nil
 	}
-	if m.l.dir.free() < spareChunks*chunkSize {
+	if m.l.dir.space.Free() < spareChunks*chunkSize {
 		return fmt.Errorf("%w in %s", vfs.ErrNoSpace, m.l.dir.path)
 	}
 	return m.write()

@@ -53,8 +53,8 @@ type recentBatch struct {
 	at     int64  // the number of its first byte in the ring, or -1
 }
 
-// SetRecentBytes sets the memory for the newest appends. Call it before the cache is used.
-func (c *Files) SetRecentBytes(n int) { c.recent.size = n / recentRings }
+// setBytes sets the memory to use. Call it before the first append.
+func (c *recent) setBytes(n int) { c.size = n / recentRings }
 
 // chain returns the ring of a segment and the number of its newest batch, which is 0 if it has
 // none.

@@ -32,7 +32,7 @@ func newSmallDisk(t *testing.T, c Config) *smallDisk {
 	must(t, s.fsys.MkdirAll("d"), s.fsys.SyncDir(""))
 	s.open()
 	s.log = s.create(faultPartition, c)
-	s.dir.CheckRoom()
+	s.dir.Space().Check()
 	return s
 }
 
@@ -41,6 +41,13 @@ func (s *smallDisk) open() {
 	s.dir, err = OpenDir("d", Options{FS: s.fsys, Files: NewFiles(s.fsys, 64), ProducerExpiration: time.Hour, Reserve: testReserve})
 	must(s.t, err)
 	must(s.t, s.dir.Begin())
+}
+
+// replaceSpace gives an open directory another reserve, or another way to measure its disk.
+func replaceSpace(d *Dir, fsys vfs.FS, reserve int64) {
+	d.space.close()
+	d.space = d.o.Files.newSpace(fsys, d.path, reserve, d)
+	d.space.open()
 }
 
 func (s *smallDisk) reopen(c Config) {
@@ -72,8 +79,8 @@ func (s *smallDisk) append(l *Log, b []byte, origin record.Origin) (Appended, er
 
 func (s *smallDisk) refused(what string, err error) {
 	s.t.Helper()
-	if !errors.Is(err, ErrFull) || kerr.Code(err) != kerr.KafkaStorageError.Code || !s.dir.Full() || s.log.Err() != nil || s.dir.Err() != nil {
-		s.t.Fatalf("%s: %v; full %v, log %v, directory %v", what, err, s.dir.Full(), s.log.Err(), s.dir.Err())
+	if !errors.Is(err, ErrFull) || kerr.Code(err) != kerr.KafkaStorageError.Code || !s.dir.Space().Full() || s.log.Err() != nil || s.dir.Err() != nil {
+		s.t.Fatalf("%s: %v; full %v, log %v, directory %v", what, err, s.dir.Space().Full(), s.log.Err(), s.dir.Err())
 	}
 }
 
@@ -81,16 +88,7 @@ func abortMarker(base kafka.Offset) record.Batch {
 	return record.MarkerBatch(base, 1, 1000, 9, 0, record.Marker{Type: record.Abort, CoordinatorEpoch: 1})
 }
 
-func TestDefaultReserve(t *testing.T) {
-	d := &Dir{o: Options{Reserve: -1}}
-	for total, want := range map[int64]int64{16 << 20: 4 << 20, 64 << 20: 8 << 20, 1 << 30: 32 << 20, 14 << 30: 448 << 20, 10 << 40: 1 << 30} {
-		if got := d.reserveOf(total); got != want || total > 256<<20 && resumeAt(got) >= total/20 {
-			t.Errorf("a disk of %d bytes: reserve %d, want %d; resumes at %d", total, got, want, resumeAt(got))
-		}
-	}
-}
-
-// TestProducersStopAtTheReserve appends without any call of CheckRoom, like a very fast producer.
+// TestProducersStopAtTheReserve appends without any call of Check, like a very fast producer.
 func TestProducersStopAtTheReserve(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
 	first := func() record.Batch { return recordtest.Batch(t, recordtest.Sequenced(7, 0), 1000, "x") }
@@ -99,8 +97,8 @@ func TestProducersStopAtTheReserve(t *testing.T) {
 		_, err = plain(s.log, 1000)
 	}
 	s.refused("append", err)
-	if _, free, _ := s.dir.Space(); free < testReserve*7/8 || free > testReserve || s.dir.Room().Held != testReserve/2 {
-		t.Errorf("%d bytes are free, and %d held", free, s.dir.Room().Held)
+	if _, free, _ := s.dir.Space().Stat(); free < testReserve*7/8 || free > testReserve || s.dir.Space().Usage().Held != testReserve/2 {
+		t.Errorf("%d bytes are free, and %d held", free, s.dir.Space().Usage().Held)
 	}
 	if a, err := s.append(s.log, first(), record.Client); err != nil || !a.Duplicate {
 		t.Errorf("a repeated batch: %+v, %v", a, err)
@@ -113,7 +111,7 @@ func TestProducersStopAtTheReserve(t *testing.T) {
 		full bool
 	}{{testReserve + 1000, true}, {testReserve * 3 / 2, false}, {testReserve + 1000, false}, {testReserve - 1, true}} {
 		s.leave(c.free)
-		r := s.dir.CheckRoom()
+		r := s.dir.Space().Check()
 		if _, err := plain(s.log, 10); r.Full != c.full || (err != nil) != c.full {
 			t.Errorf("with %d free bytes: %+v, %v", c.free, r, err)
 		}
@@ -128,11 +126,11 @@ func TestPartialAppendIsTakenBack(t *testing.T) {
 	s.leave(500)
 	_, err = plain(s.log, 1000)
 	s.refused("append", err)
-	if st, _ := s.fsys.Stat("d/f-0/" + segmentName(0, logSuffix)); st.Size() != s.log.Size() || s.dir.Room().Held != testReserve/2 {
-		t.Errorf("the file has %d bytes, the log %d; %+v", st.Size(), s.log.Size(), s.dir.Room())
+	if st, _ := s.fsys.Stat("d/f-0/" + segmentName(0, logSuffix)); st.Size() != s.log.Size() || s.dir.Space().Usage().Held != testReserve/2 {
+		t.Errorf("the file has %d bytes, the log %d; %+v", st.Size(), s.log.Size(), s.dir.Space().Usage())
 	}
 	s.leave(1 << 20)
-	s.dir.CheckRoom()
+	s.dir.Space().Check()
 	_, err = plain(s.log, 10)
 	must(t, err, s.dir.Close(1))
 	if s.reopen(DefaultConfig()); len(consume(t, s.log, s.log.EndOffset(), 1<<20)) != 2 {
@@ -184,11 +182,11 @@ func TestWorkGoesOnWithoutSpace(t *testing.T) {
 
 	s.leave(0)
 	s.reopen(c)
-	if clean, _ := s.dir.Clean(); !clean || !s.dir.Full() || s.log.EndOffset() != 15 {
-		t.Errorf("after a start: clean %v, %+v, end %d", clean, s.dir.Room(), s.log.EndOffset())
+	if clean, _ := s.dir.Clean(); !clean || !s.dir.Space().Full() || s.log.EndOffset() != 15 {
+		t.Errorf("after a start: clean %v, %+v, end %d", clean, s.dir.Space().Usage(), s.log.EndOffset())
 	}
 	s.leave(1 << 20)
-	if r := s.dir.CheckRoom(); r.Full || r.Held != testReserve/2 {
+	if r := s.dir.Space().Check(); r.Full || r.Held != testReserve/2 {
 		t.Errorf("with space: %+v", r)
 	}
 }
@@ -196,10 +194,10 @@ func TestWorkGoesOnWithoutSpace(t *testing.T) {
 // TestCatchingUpSparesTheReserve copies an internal topic to a full directory.
 func TestCatchingUpSparesTheReserve(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
-	s.dir.o.Reserve = 8 * copySlack
+	replaceSpace(s.dir, s.fsys, 8 * copySlack)
 	l := s.create(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}, DefaultConfig())
 	s.leave(20 * copySlack)
-	s.dir.CheckRoom()
+	s.dir.Space().Check()
 	fetch := func(size int) error {
 		o := record.DefaultBatchOptions(l.EndOffset())
 		o.LeaderEpoch = 1
@@ -210,7 +208,7 @@ func TestCatchingUpSparesTheReserve(t *testing.T) {
 		return err
 	}
 	s.leave(6*copySlack - 1)
-	s.dir.CheckRoom()
+	s.dir.Space().Check()
 	must(t, fetch(copySlack))
 	s.refused("a large fetch", fetch(copySlack))
 	s.leave(0)
@@ -230,14 +228,14 @@ func TestEveryCallLacksSpace(t *testing.T) {
 		var patient *Dir // the model opens the directory again from time to time
 		w.fsys.SetFault(vfs.FailNth(n, []error{syscall.ENOSPC, syscall.EDQUOT}[n%2], func(op vfs.Op) bool {
 			sync := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpSyncAll
-			return w.dir == patient && !patient.room.closed && op.Kind.Changes() && !sync && !strings.Contains(op.Name, ReserveFile)
+			return w.dir == patient && !patient.space.Closed() && op.Kind.Changes() && !sync && !strings.Contains(op.Name, ReserveFile)
 		}))
 		var err error
 		for i := 0; err == nil && i < 25; i++ {
 			patient = w.dir
 			patient.o.Files.SetRoomWait(func(string, error, int) bool { waits++; return true })
 			err = w.step()
-			w.dir.CheckRoom()
+			w.dir.Space().Check()
 		}
 		if err != nil && !errors.Is(err, ErrFull) || w.dir.Err() != nil {
 			t.Fatalf("call %d: %v; directory: %v", n, err, w.dir.Err())
@@ -313,10 +311,10 @@ func TestQuotaKeepsTheDirectoryFull(t *testing.T) {
 		return nil
 	})
 	_, err := plain(s.log, 10)
-	s.dir.CheckRoom()
+	s.dir.Space().Check()
 	s.refused("append", err)
 	s.fsys.SetFault(nil)
-	if r := s.dir.CheckRoom(); r.Full || r.Resumes != 1 || r.Refused != 1 {
+	if r := s.dir.Space().Check(); r.Full || r.Resumes != 1 || r.Refused != 1 {
 		t.Errorf("without the quota: %+v", r)
 	}
 }
@@ -345,7 +343,7 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 	for done := false; !done && err == nil; {
 		_, done, _, err = future.CopyFrom(s.log, 10_000, nil, time.UnixMilli(1000))
 	}
-	if r := target.dir.CheckRoom(); !errors.Is(err, ErrFull) || r.Full {
+	if r := target.dir.Space().Check(); !errors.Is(err, ErrFull) || r.Full {
 		t.Errorf("move: %v; %+v", err, r)
 	}
 
@@ -356,7 +354,7 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 	}{{testReserve + 18_000, false, false}, {testReserve/2 + 18_000, false, true}, {testReserve - 1, true, true}} {
 		s.leave(c.free)
 		_, err := clean(t, s.log, time.UnixMilli(2000), nil)
-		if r := s.dir.Room(); (err == nil) != c.cleans || err != nil && !vfs.NoSpace(err) || r.Full != c.full || r.Held != testReserve/2 || s.dir.Err() != nil {
+		if r := s.dir.Space().Usage(); (err == nil) != c.cleans || err != nil && !vfs.NoSpace(err) || r.Full != c.full || r.Held != testReserve/2 || s.dir.Err() != nil {
 			t.Errorf("clean with %d free bytes: %v; %+v", c.free, err, r)
 		}
 	}
@@ -365,10 +363,10 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 // TestReserveFileOnACrowdedDisk has a disk without room for the whole file.
 func TestReserveFileOnACrowdedDisk(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
-	s.dir.o.Reserve = 8 << 20
+	replaceSpace(s.dir, s.fsys, 8 << 20)
 	s.leave(1<<20 - testReserve/2)
 	for range 3 {
-		if r := s.dir.CheckRoom(); r.Held != 512<<10 || r.Free != 512<<10 {
+		if r := s.dir.Space().Check(); r.Held != 512<<10 || r.Free != 512<<10 {
 			t.Errorf("%+v", r)
 		}
 	}
@@ -398,10 +396,10 @@ func TestReserveFileWithoutAllocate(t *testing.T) {
 
 func TestProbeLeavesReserveFile(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
-	held := s.dir.Room().Held
+	held := s.dir.Space().Usage().Held
 	s.leave(0)
-	if err := s.dir.Probe(); !vfs.NoSpace(err) || held == 0 || s.dir.Room().Held != held {
-		t.Errorf("%v; the file had %d bytes, and has %d", err, held, s.dir.Room().Held)
+	if err := s.dir.Space().Probe(); !vfs.NoSpace(err) || held == 0 || s.dir.Space().Usage().Held != held {
+		t.Errorf("%v; the file had %d bytes, and has %d", err, held, s.dir.Space().Usage().Held)
 	}
 }
 

@@ -1,11 +1,9 @@
 package storage
 
 import (
-	"errors"
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Waits counts the calls to a directory that clients wait for: appends, and the syncs before an
@@ -41,25 +39,4 @@ func (l *Log) FlushAwaited(upTo kafka.Offset) error {
 	l.dir.waits.Begin()
 	defer l.dir.waits.End()
 	return l.Flush(upTo)
-}
-
-// ProbeFile is the file that Probe writes. Kafka ignores it.
-const ProbeFile = ".highwater-probe"
-
-// Probe writes and syncs a small file, and removes it, so that the caller can time the disk. An
-// error doesn't fail the directory, and takes nothing from the reserve file. Only one call may
-// run at a time.
-func (d *Dir) Probe() error {
-	fsys, name := d.rawFS(), d.path+"/"+ProbeFile
-	f, err := fsys.Open(name, vfs.ReadWrite) // a crash may have left it
-	if isNotExist(err) {
-		f, err = fsys.Create(name)
-	}
-	if err != nil {
-		return err
-	}
-	if _, err = f.WriteAt(make([]byte, 512), 0); err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close(), fsys.Remove(name))
 }

@@ -328,7 +328,7 @@ func (d *dirLoop) keep() {
 			return
 		}
 		now := time.Now()
-		full := d.dir.Full()
+		full := d.dir.Space().Full()
 		if !now.Before(retention) || full && now.Sub(retained) >= fullRetentionCheck {
 			retained, retention = now, now.Add(d.o.RetentionCheck)
 			d.retain(now)

@@ -103,7 +103,7 @@ func (w *RoomWatch) checkAll() {
 }
 
 func (w *RoomWatch) check(d *storage.Dir, was storage.Room) storage.Room {
-	is := d.CheckRoom()
+	is := d.Space().Check()
 	returned := is.Resumes != was.Resumes
 	if !was.Full && (is.Full || returned) {
 		w.o.Log.Warn("log directory is full and refuses records; enlarge the disk, delete a topic or lower its retention",
@@ -156,6 +156,6 @@ const (
 
 // exhausted reports whether the disk is too full for checkpoints that can wait.
 func (d *dirLoop) exhausted() bool {
-	r := d.dir.Room()
+	r := d.dir.Space().Usage()
 	return r.Full && r.Free < checkpointRoom
 }

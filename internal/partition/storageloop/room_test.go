@@ -77,8 +77,8 @@ func (c *crowded) freesOnlyWhenFull(dir, name string) {
 	}
 	c.leave(0)
 	pass(10 * time.Second)
-	if got := names(c.t, c.fsys, dir); strings.Contains(got, name) || c.dir.Full() || c.returned != 1 {
-		c.t.Errorf("%s has %s; %+v", dir, got, c.dir.Room())
+	if got := names(c.t, c.fsys, dir); strings.Contains(got, name) || c.dir.Space().Full() || c.returned != 1 {
+		c.t.Errorf("%s has %s; %+v", dir, got, c.dir.Space().Usage())
 	}
 	if said := c.said.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "is full") || !strings.Contains(said, "has room again") {
 		c.t.Errorf("logged:\n%s", said)
@@ -121,7 +121,7 @@ func TestFullDiskDeletions(t *testing.T) {
 			}
 			c.leave(1 << 20)
 			if pass(time.Second); len(text(c.t, c.fsys, "d/"+storage.ReserveFile)) != 5000 {
-				c.t.Errorf("it was not restored: %+v", c.dir.Room())
+				c.t.Errorf("it was not restored: %+v", c.dir.Space().Usage())
 			}
 		},
 	}
@@ -139,7 +139,7 @@ func TestWritesWaitForSpace(t *testing.T) {
 		c.leave(0)
 		// Retention must run at the next tick, before the roll. If it waited for the log's lock,
 		// the bubble's clock would stand still.
-		c.dir.CheckRoom()
+		c.dir.Space().Check()
 		pass(time.Second)
 		done := make(chan error, 1)
 		go func() { _, err := c.log.Seal(time.Now()); done <- err }()
@@ -183,11 +183,11 @@ func TestHangingDiskHoldsUpNoOther(t *testing.T) {
 		}
 		c.leave(100)
 		watch.Start()
-		full := c.dir.Full()
+		full := c.dir.Space().Full()
 		fsys.hangs.Store(true)
 		c.leave(1 << 20)
-		if pass(3 * time.Second); !full || c.dir.Full() {
-			t.Errorf("full before: %v; now: %+v", full, c.dir.Room())
+		if pass(3 * time.Second); !full || c.dir.Space().Full() {
+			t.Errorf("full before: %v; now: %+v", full, c.dir.Space().Usage())
 		}
 		watch.Stop() // it must not hang either
 	})

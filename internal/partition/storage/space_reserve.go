@@ -19,7 +19,7 @@ const (
 	// piece is how much the reserve file gives up beyond the size of a failed write. It is small,
 	// because the program that has filled the disk may take the rest. The value is a guess.
 	piece = 32 << 10
-	// maxProbe limits the space that probe takes for a moment.
+	// maxProbe limits the space that canHold takes for a moment.
 	maxProbe = 4 << 20
 )
 
@@ -30,57 +30,60 @@ func reserveFileSize(reserve int64, logs int) int64 {
 }
 
 // rawFS returns the file system without the retries of sparing.
-func (d *Dir) rawFS() vfs.FS { return d.o.FS.(sparing).FS }
+func (s *room) rawFS() vfs.FS { return s.fs.(sparing).FS }
 
-// openRoom finds the reserve file of the previous process. It changes nothing on the disk.
-func (d *Dir) openRoom() {
-	if d.o.Reserve != 0 {
-		d.measure()
+// open finds the reserve file of the previous process. It changes nothing on the disk.
+func (s *room) open() {
+	if s.configured != 0 {
+		s.measure()
 	}
-	if st, err := d.o.FS.Stat(d.path + "/" + ReserveFile); err == nil {
-		d.room.held.Store(vfs.Allocated(st))
+	if st, err := s.fs.Stat(s.path + "/" + ReserveFile); err == nil {
+		s.held.Store(vfs.Allocated(st))
 	}
-	d.o.Files.add(d)
+	s.cache.add(s)
 }
 
-func (d *Dir) closeRoom() {
-	d.o.Files.remove(d)
-	d.room.mu.Lock()
-	defer d.room.mu.Unlock()
-	d.room.closed = true
+// close leaves the reserve file to the next process.
+func (s *room) close() {
+	s.cache.remove(s)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
 }
+
+// Closed reports whether Close was called. It must not run concurrently with that.
+func (s *room) Closed() bool { return s.closed }
 
 // restoreReserveFile makes the file hold between want and most bytes, and reports whether it tried
 // to change it. It leaves as much space free as it takes. After an error, a later call retries.
-func (d *Dir) restoreReserveFile(want, most, free int64) bool {
-	r := &d.room
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	name, held := d.path+"/"+ReserveFile, r.held.Load()
+func (s *room) restoreReserveFile(want, most, free int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	name, held := s.path+"/"+ReserveFile, s.held.Load()
 	if held > 0 {
 		// An operator who needs space may have removed it.
-		if st, err := d.rawFS().Stat(name); err == nil || isNotExist(err) {
+		if st, err := s.rawFS().Stat(name); err == nil || isNotExist(err) {
 			if held = 0; err == nil {
-				held = min(st.Size(), r.held.Load())
+				held = min(st.Size(), s.held.Load())
 			}
-			r.held.Store(held)
+			s.held.Store(held)
 		}
 	}
 	if free < 2*(want-held) {
 		want = min(want, (held+free)/2/piece*piece)
 	}
 	switch {
-	case r.closed:
+	case s.closed:
 		return false
 	case held > most:
-		return d.shrinkLocked(most)
+		return s.shrinkLocked(most)
 	case held >= want:
 		return false
 	}
-	if holdSpace(d.rawFS(), name, held, want) == nil {
-		r.held.Store(want)
+	if holdSpace(s.rawFS(), name, held, want) == nil {
+		s.held.Store(want)
 	} else {
-		d.shrinkLocked(held)
+		s.shrinkLocked(held)
 	}
 	return true
 }
@@ -115,8 +118,8 @@ func holdSpace(fsys vfs.FS, name string, from, size int64) error {
 
 // shrinkLocked gives up all but size bytes of the reserve file, and reports whether it could. An
 // empty file is removed, because the disk may lack inodes.
-func (d *Dir) shrinkLocked(size int64) bool {
-	fsys, name := d.rawFS(), d.path+"/"+ReserveFile
+func (s *room) shrinkLocked(size int64) bool {
+	fsys, name := s.rawFS(), s.path+"/"+ReserveFile
 	var err error
 	if size > 0 {
 		var f vfs.File
@@ -131,66 +134,64 @@ func (d *Dir) shrinkLocked(size int64) bool {
 		size, err = 0, unlessNotExist(fsys.Remove(name))
 	}
 	if err == nil {
-		d.room.held.Store(size)
+		s.held.Store(size)
 	}
 	return err == nil
 }
 
 // giveUp frees space for a write of n bytes that has already been repeated try times. It reports
 // whether there was any to free. With keepHalf, it leaves half of the file to other writes.
-func (d *Dir) giveUp(n, try int, keepHalf bool) bool {
+func (s *room) giveUp(n, try int, keepHalf bool) bool {
 	var keep int64
 	if keepHalf {
-		keep = reserveFileSize(d.room.reserve.Load(), 0) / 2
+		keep = reserveFileSize(s.reserve.Load(), 0) / 2
 	}
-	r := &d.room
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	held := r.held.Load()
-	if r.closed || held <= keep {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	held := s.held.Load()
+	if s.closed || held <= keep {
 		return false
 	}
 	step := max(min(piece, held/16), 1)
-	return d.shrinkLocked(max(held-int64(n)-step<<min(try, 30), keep))
+	return s.shrinkLocked(max(held-int64(n)-step<<min(try, 30), keep))
 }
 
-// probe reports whether a new file can take size bytes. The free space doesn't tell, if a quota or
-// the number of inodes is the limit.
-func (d *Dir) probe(size int64) bool {
-	r := &d.room
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
+// canHold reports whether a new file can take size bytes. The free space doesn't tell, if a quota
+// or the number of inodes is the limit.
+func (s *room) canHold(size int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
 		return false
 	}
-	name := d.path + "/" + ReserveFile + ".tmp"
-	err := holdSpace(d.rawFS(), name, 0, size)
-	return errors.Join(err, d.rawFS().Remove(name)) == nil
+	name := s.path + "/" + ReserveFile + ".tmp"
+	err := holdSpace(s.rawFS(), name, 0, size)
+	return errors.Join(err, s.rawFS().Remove(name)) == nil
 }
 
 // SetRoomWait sets the function that is called when a write needs space and the reserve file of dir
 // is used up. It should block briefly, and report whether to try again. waits counts the earlier
 // calls for the same write. Call SetRoomWait before the cache is used.
-func (c *Files) SetRoomWait(wait func(dir string, err error, waits int) bool) { c.roomWait = wait }
+func (c *cache) SetRoomWait(wait func(dir string, err error, waits int) bool) { c.roomWait = wait }
 
 // withRoom calls f, which writes n bytes to the file name, until it no longer fails for lack of
 // space. err is the result of a first call.
-func (c *Files) withRoom(err error, name string, n int, f func() error) error {
+func (c *cache) withRoom(err error, name string, n int, f func() error) error {
 	if !vfs.NoSpace(err) {
 		return err
 	}
-	d := c.dirOf(name)
-	if d == nil {
+	s := c.spaceOf(name)
+	if s == nil {
 		return err
 	}
 	for try, waits := 0, 0; vfs.NoSpace(err); err = f() {
-		d.room.full.Store(true)
+		s.full.Store(true)
 		switch {
-		case d.Err() != nil:
+		case s.dir.Err() != nil:
 			return err
-		case d.giveUp(n, try, false):
+		case s.giveUp(n, try, false):
 			try++
-		case c.roomWait != nil && c.roomWait(d.path, err, waits):
+		case c.roomWait != nil && c.roomWait(s.path, err, waits):
 			waits++
 		default:
 			return err
@@ -199,33 +200,28 @@ func (c *Files) withRoom(err error, name string, n int, f func() error) error {
 	return err
 }
 
-// Dirs returns the open directories that use the cache. The caller must not modify the slice.
-func (c *Files) Dirs() []*Dir {
+func (c *cache) add(s *room) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dirs
+	c.spaces = append(slices.Clip(c.spaces), s)
 }
 
-func (c *Files) add(d *Dir) {
+func (c *cache) remove(s *room) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dirs = append(slices.Clip(c.dirs), d)
+	c.spaces = slices.DeleteFunc(slices.Clone(c.spaces), func(other *room) bool { return other == s })
 }
 
-func (c *Files) remove(d *Dir) {
+// spaceOf returns the space of the open directory that contains a file, or nil.
+func (c *cache) spaceOf(name string) *room {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dirs = slices.DeleteFunc(slices.Clone(c.dirs), func(other *Dir) bool { return other == d })
-}
-
-// dirOf returns the open directory that contains a file, or nil.
-func (c *Files) dirOf(name string) *Dir {
-	dirs := c.Dirs()
+	spaces := c.spaces
+	c.mu.Unlock()
 	for name = path.Clean(name); name != "." && name != "/"; {
 		name = path.Dir(name)
-		for _, d := range slices.Backward(dirs) {
-			if path.Clean(d.path) == name {
-				return d
+		for _, s := range slices.Backward(spaces) {
+			if path.Clean(s.path) == name {
+				return s
 			}
 		}
 	}
@@ -249,7 +245,7 @@ func (s sparing) Remove(name string) error {
 // sparingFile is a writable file of sparing. It repeats a write that failed for lack of space.
 type sparingFile struct {
 	vfs.File
-	files *Files
+	files *cache
 	name  string
 }
 
@@ -276,4 +272,25 @@ func writeOnce(f vfs.File, p []byte, off int64) (int, error) {
 		return writeOnce(f.File, p, off)
 	}
 	return f.WriteAt(p, off)
+}
+
+// ProbeFile is the file that Probe writes. Kafka ignores it.
+const ProbeFile = ".highwater-probe"
+
+// Probe writes and syncs a small file, and removes it, so that the caller can time the disk. An
+// error doesn't fail the directory, and takes nothing from the reserve file. Only one call may
+// run at a time.
+func (s *room) Probe() error {
+	fsys, name := s.rawFS(), s.path+"/"+ProbeFile
+	f, err := fsys.Open(name, vfs.ReadWrite) // a crash may have left it
+	if isNotExist(err) {
+		f, err = fsys.Create(name)
+	}
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt(make([]byte, 512), 0); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close(), fsys.Remove(name))
 }

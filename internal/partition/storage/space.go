@@ -1,0 +1,221 @@
+package storage
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// room is the state of a directory's free space.
+type room struct {
+	cache      *cache
+	fs         vfs.FS
+	path       string
+	configured int64 // the reserve, or -1
+	dir        Directory
+
+	// full is set by any writer, but only Check clears it.
+	full atomic.Bool
+	// credit is the number of bytes that may be appended before the free space is measured again.
+	credit        atomic.Int64
+	free, reserve atomic.Int64 // as last measured
+	held          atomic.Int64 // size of the reserve file; changed under mu
+	refused       atomic.Int64 // appends
+	resumes       atomic.Int64
+
+	mu     sync.Mutex // held while the reserve file changes; no other lock is taken after it
+	closed bool       // the directory is unlocked, so the file belongs to another process
+}
+
+// Directory is the log directory whose space is managed.
+type Directory interface {
+	Err() error // why it is offline, or nil
+	Count() int // of its logs
+}
+
+// newSpace returns the space of the directory at path. A reserve of -1 is derived from the size of
+// the disk.
+func (c *cache) newSpace(fsys vfs.FS, path string, reserve int64, dir Directory) *room {
+	return &room{cache: c, fs: c.wrap(fsys), path: path, configured: reserve, dir: dir}
+}
+
+// Room describes the free space of a directory. Sizes are in bytes.
+type Room struct {
+	Full    bool
+	Free    int64 // on the disk, when it was last measured
+	Reserve int64 // with less free space, the directory becomes full
+	Resume  int64 // with this much, it accepts records again
+	Held    int64 // in the reserve file
+	Refused int64 // number of appends refused since the directory was opened
+	Resumes int64 // how often it has stopped being full
+}
+
+// Full reports whether the directory refuses producers' records because its disk lacks space.
+func (s *room) Full() bool { return s.full.Load() }
+
+// setFull sets the state. A writer calls it when the disk has refused a write.
+func (s *room) setFull(full bool) { s.full.Store(full) }
+
+// countRefusal counts an append that was refused.
+func (s *room) countRefusal() { s.refused.Add(1) }
+
+// Stat returns the total size and the free space of the disk, in bytes.
+func (s *room) Stat() (total, free int64, err error) { return s.fs.Space(s.path) }
+
+// Usage returns what is known about the free space. It doesn't access the disk.
+func (s *room) Usage() Room {
+	reserve := s.reserve.Load()
+	return Room{
+		Full: s.full.Load(), Free: s.free.Load(), Reserve: reserve, Resume: resumeAt(reserve),
+		Held: s.held.Load(), Refused: s.refused.Load(), Resumes: s.resumes.Load(),
+	}
+}
+
+// reserveOf returns the reserve for a disk of total bytes. The default and resumeAt stay below 5 %
+// of any disk above 256 MiB, so a machine that is merely well filled still works.
+func (s *room) reserveOf(total int64) int64 {
+	if s.configured >= 0 {
+		return s.configured
+	}
+	return min(max(total/32, 8<<20), total/4, 1<<30)
+}
+
+// resumeAt returns the free space that ends the full state. Without the margin, the state would
+// change with every deleted file.
+func resumeAt(reserve int64) int64 {
+	if reserve == 0 {
+		return 1 << 20
+	}
+	return reserve + min(reserve/2, 1<<30)
+}
+
+const unknownSpace = math.MaxInt64
+
+// Free returns the free space, or unknownSpace. Some file systems report a size of 0.
+func (s *room) Free() int64 {
+	if total, free, err := s.Stat(); err == nil && total > 0 {
+		return free
+	}
+	return unknownSpace
+}
+
+// measure returns the free space and the reserve, and makes the directory full if necessary. If the
+// disk doesn't tell its size, there is no reserve, and only a failed write makes it full.
+func (s *room) measure() (free, reserve int64) {
+	total, free, err := s.Stat()
+	if err != nil || total <= 0 {
+		s.credit.Store(math.MaxInt64)
+		return unknownSpace, 0
+	}
+	reserve = s.reserveOf(total)
+	s.free.Store(free)
+	s.reserve.Store(reserve)
+	if free < reserve {
+		s.full.Store(true)
+	}
+	// Other directories may share the disk, so don't count on all of the space.
+	s.credit.Store(min(max((free-reserve)/2, reserve/16), reserve/2))
+	return free, reserve
+}
+
+// spend accounts for n bytes that are about to be written, and reports whether the directory is
+// full. A fast producer could use up the reserve between two calls of Check.
+func (s *room) spend(n int) (full bool) {
+	if s.configured != 0 && !s.Full() && s.credit.Add(-int64(n)) < 0 {
+		s.measure()
+	}
+	return s.Full()
+}
+
+// canSpare reports whether n bytes may be used for something that can wait.
+func (s *room) canSpare(n int) bool {
+	if s.configured == 0 && !s.Full() {
+		return true
+	}
+	free, floor := s.measure()
+	if s.Full() {
+		floor /= 2
+	}
+	return free-int64(n) >= floor
+}
+
+// Check measures the free space, restores the reserve file, and ends the full state if there is
+// enough space again. Call it about once a second.
+func (s *room) Check() Room {
+	if s.dir.Err() != nil {
+		return s.Usage()
+	}
+	free, reserve := s.measure()
+	want := reserveFileSize(reserve, s.dir.Count())
+	if free != unknownSpace && s.restoreReserveFile(want, reserve/2, free) {
+		free, reserve = s.measure()
+	}
+	if s.Full() && free >= resumeAt(reserve) && s.canHold(min(resumeAt(reserve)-reserve, maxProbe)) {
+		s.full.Store(false)
+		s.resumes.Add(1)
+	}
+	return s.Usage()
+}
+
+// writeVital is like f.WriteAt, but it takes only half of the reserve file, and doesn't wait.
+func (s *room) writeVital(f vfs.File, p []byte, off int64) (int, error) {
+	n, err := writeOnce(f, p, off)
+	for try := 0; vfs.NoSpace(err) && s.giveUp(len(p), try, true); try++ {
+		n, err = writeOnce(f, p, off)
+	}
+	return n, err
+}
+
+// Expendable returns f for writing a large file that can also be written later. A write that would
+// take the reserve fails with vfs.ErrNoSpace. f should come from the FS of a cache.
+func Expendable(f vfs.File) vfs.File {
+	if x, ok := f.(*sparingFile); ok {
+		if s := x.files.spaceOf(x.name); s != nil {
+			return expendable{f, s}
+		}
+	}
+	return f
+}
+
+type expendable struct {
+	vfs.File
+	space *room
+}
+
+func (f expendable) WriteAt(p []byte, off int64) (int, error) {
+	if !f.space.canSpare(len(p)) {
+		return 0, f.space.errReserved()
+	}
+	return writeOnce(f.File, p, off)
+}
+
+// saved is a file for records that are about to be cut off. There is no second chance to write it,
+// so a small one is vital.
+type saved expendable
+
+func (f saved) WriteAt(p []byte, off int64) (int, error) {
+	if off+int64(len(p)) <= f.space.smallTail() {
+		return f.space.writeVital(f.File, p, off)
+	}
+	return expendable(f).WriteAt(p, off)
+}
+
+// saving returns f for writing records that are about to be cut off.
+func (s *room) saving(f vfs.File) io.WriterAt { return saved{f, s} }
+
+// writeExpendable is like f.WriteAt, but fails instead of taking the reserve.
+func (s *room) writeExpendable(f vfs.File, p []byte, off int64) (int, error) {
+	return expendable{f, s}.WriteAt(p, off)
+}
+
+// smallTail returns the size up to which saved records are vital.
+func (s *room) smallTail() int64 { return reserveFileSize(s.reserve.Load(), 0) / 4 }
+
+// errReserved returns the error for a write that canSpare has refused.
+func (s *room) errReserved() error {
+	return fmt.Errorf("%w: the free space of %s is reserved", vfs.ErrNoSpace, s.path)
+}
