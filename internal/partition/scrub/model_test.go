@@ -438,6 +438,6 @@ func TestMutants(t *testing.T) {
 	add("CopySameGap", "a replica with the same gap is no source", gapCase("a part, and the same gap"), "repair/plan.go", `s.moved || !s.Missing`, `true`)
 	add("FillHiddenGap", "only a marked gap or the end of a file may grow", gapCase("damage beside it"), "repair/plan.go", `&& d.Tail:`, `:`)
 	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "storage/gaps_missing.go", `w.aborted = r.aborted`, `_ = r`)
-	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "storage/mend.go", `w.size+int64(len(b)) > limit ||`, ``)
+	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "storage/mend.go", `w.Size()+int64(len(b)) > limit ||`, ``)
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
 }

@@ -1,17 +1,6 @@
 package storage
 
-// A segment without aborted transactions has no transaction index. So an index that was removed, or
-// cut between two entries, looks like a segment in which nothing happened. Consumers with
-// read_committed would get aborted records, and compaction would keep them in place of committed
-// ones. Only the log can tell, and reading all logs would make the start far too slow.
-//
-// Therefore the indexes that a process finds at its start are checked when they are used. Before a
-// range of offsets is first served with read_committed or compacted, checkAborted reads the headers
-// of its batches, and goes on to the markers of their transactions. If an index contradicts a
-// marker, it is rebuilt. Batches that this process appended need no check.
-
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -20,7 +9,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // checkedRanges remembers for which offsets the transaction indexes are known to be complete.
@@ -182,27 +170,12 @@ func (l *Log) compareMarker(r *logBatches, first kafka.Offset) (ends, right bool
 	if f.Marker == record.UnknownControl {
 		return false, true, nil
 	}
-	entries, err := l.abortedFrom(r.seg, f.LastOffset)
+	entries, err := r.seg.abortedFrom(f.LastOffset)
 	listed := len(entries) > 0 && entries[0].lastOffset == f.LastOffset
 	if f.Marker == record.Abort {
 		return true, listed && entries[0].producerID == f.ProducerID && entries[0].firstOffset <= first, err
 	}
 	return true, !listed, err
-}
-
-// abortedFrom returns the entries of a segment's transaction index with markers at or above offset.
-// The caller needs no lock to read them, because an entry never changes.
-func (l *Log) abortedFrom(s *segment, offset kafka.Offset) ([]abortedEntry, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.hasTxnIndex {
-		return nil, nil
-	}
-	if err := l.openIndexesLocked(s); err != nil {
-		return nil, err
-	}
-	i, _ := slices.BinarySearchFunc(s.idx.aborted, offset, func(e abortedEntry, o kafka.Offset) int { return cmp.Compare(e.lastOffset, o) })
-	return s.idx.aborted[i:], nil
 }
 
 // repairAborted rebuilds the transaction indexes of those segments that are still in the log.
@@ -260,7 +233,7 @@ func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
 	}
 	var damage error // of a segment that no snapshot has made up for yet
 	for ; next < i; next++ {
-		r, err := l.replaySegment(ps, segments[next], 0, math.MaxInt64)
+		r, err := segments[next].replay(ps, 0, math.MaxInt64)
 		if unlessCorrupt(err) != nil {
 			return nil, err
 		}
@@ -291,11 +264,14 @@ func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (cha
 		if err != nil {
 			return changed, err
 		}
-		r, err := l.replaySegment(ps, s, 0, math.MaxInt64)
+		r, err := s.replay(ps, 0, math.MaxInt64)
 		if err != nil {
 			return changed, err
 		}
-		differs, err := l.replaceAborted(s, r.aborted)
+		differs, err := s.replaceAborted(r.aborted)
+		if err != nil && differs {
+			err = l.fail(err)
+		}
 		if err != nil {
 			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.path(), err)
 		}
@@ -306,41 +282,10 @@ func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (cha
 	return changed, nil
 }
 
-// replaceAborted replaces a segment's transaction index atomically and durably, if it differs.
-// There is no file if there are no entries.
-func (l *Log) replaceAborted(s *segment, aborted []abortedEntry) (differs bool, err error) {
-	name, content := s.path(txnIndexSuffix), encodeAborted(aborted)
-	old, err := l.fs.ReadFile(name, math.MaxInt32)
-	if err != nil && !isNotExist(err) || bytes.Equal(old, content) {
-		return false, unlessNotExist(err)
-	}
-	if len(content) > 0 {
-		err = vfs.WriteFileAtomic(l.fs, l.path, segmentName(s.base, txnIndexSuffix), content)
-	} else if err = l.fs.Remove(name); err == nil {
-		err = l.fs.SyncDir(l.path)
-	}
-	if err != nil {
-		return false, l.fail(err) // the open file may no longer be the one with the name
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hasTxnIndex = len(content) > 0
-	if x := s.idx; x != nil {
-		if x.txns != nil {
-			_ = x.txns.forget(ErrClosed) // nobody needs the content
-		}
-		x.txns, x.aborted, x.txnsUnsynced = nil, aborted, false
-		if s.hasTxnIndex {
-			x.txns = l.files.file(name)
-		}
-	}
-	return true, nil
-}
-
 // restoreIndexes rebuilds all indexes of the segments that have no offset index, as Kafka does. The
 // transaction indexes come first, because Kafka trusts them once the offset index is there.
 func (l *opening) restoreIndexes(segments []*segment) error {
-	lacks := func(s *segment) bool { return !s.hadIndex && s.size() > 0 }
+	lacks := func(s *segment) bool { return !s.HadIndex() && s.size() > 0 }
 	if !slices.ContainsFunc(segments, lacks) {
 		return nil
 	}
@@ -350,9 +295,7 @@ func (l *opening) restoreIndexes(segments []*segment) error {
 	for _, s := range segments {
 		if err == nil && lacks(s) {
 			n++
-			s.mu.Lock()
-			err = l.openIndexesLocked(s)
-			s.mu.Unlock()
+			_, err = s.Summary() // rebuilds the other indexes
 		}
 	}
 	if err != nil {
@@ -372,7 +315,7 @@ func (l *Log) collectAborted(v *view, from, to kafka.Offset) ([]abortedEntry, er
 	}
 	var out []abortedEntry
 	for _, s := range v.segments[v.floor(from):] {
-		aborted, err := l.abortedFrom(s, 0)
+		aborted, err := s.abortedFrom(0)
 		if err != nil {
 			return nil, l.readFailed(err)
 		}

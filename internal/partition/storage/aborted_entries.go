@@ -58,7 +58,7 @@ func (c *entryCheck) take(offset kafka.Offset) error {
 		if len(c.rest) == 0 {
 			var err error
 			c.seg, c.segments = c.segments[0], c.segments[1:]
-			if c.rest, err = c.batches.log.abortedFrom(c.seg, c.batches.from); unlessCorrupt(err) != nil {
+			if c.rest, err = c.seg.abortedFrom(c.batches.from); unlessCorrupt(err) != nil {
 				return err
 			}
 			continue

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -214,19 +213,9 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	if err := l.writeBatches(f, v, a, size); err != nil {
 		return err
 	}
-	l.files.recent.add(s, size, v, a.Origin != record.Replica && a.Origin != record.RaftLeader)
-	interval := int(l.config.Load().IndexIntervalBytes)
-	s.mu.Lock()
-	pos := size
-	for i := range v.Batches {
-		b := &v.Batches[i]
-		if err := s.idx.add(s.base, pos, b.Size, b.LastOffset, b.MaxTimestamp, interval); err != nil {
-			s.mu.Unlock()
-			return l.fail(fmt.Errorf("append to the index of %s: %w", f.Name(), err))
-		}
-		pos += int64(b.Size)
+	if err := s.index(size, v, a.Origin != record.Replica && a.Origin != record.RaftLeader); err != nil {
+		return l.fail(fmt.Errorf("append to the index of %s: %w", f.Name(), err))
 	}
-	s.mu.Unlock()
 	transactions := false
 	for i := range v.Batches {
 		b := &v.Batches[i]
@@ -236,7 +225,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 			l.verifying.end(b)
 		}
 		if e, ok := l.producers.apply(b); ok {
-			if err := l.addAborted(s, e); err != nil {
+			if err := s.addAborted(e); err != nil {
 				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.path(), err))
 			}
 		}
@@ -249,110 +238,15 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	return nil
 }
 
-func (l *Log) addAborted(s *segment, e abortedEntry) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return l.addAbortedLocked(s, e)
-}
-
-func (l *Log) addAbortedLocked(s *segment, entries ...abortedEntry) error {
-	x := s.idx
-	if x.txns == nil {
-		txns, _, err := l.files.create(s.path(txnIndexSuffix))
-		if err != nil {
-			return err
-		}
-		txns.release()
-		x.txns, s.hasTxnIndex = txns, true
-		l.namesDirty.Store(true)
-	}
-	f, err := x.txns.use()
-	if err != nil {
-		return err
-	}
-	defer x.txns.release()
-	if _, err := f.WriteAt(encodeAborted(entries), int64(len(x.aborted))*abortedEntrySize); err != nil {
-		return err
-	}
-	x.aborted = append(x.aborted, entries...) // readers use only the length that they saw
-	x.txnsUnsynced = true
-	return nil
-}
-
 // activateLocked prepares the active segment for appends. It loads the indexes and checks that the
 // file ends with the log's last known batch. This happens once after startup, and only for
 // partitions written to.
 func (l *Log) activateLocked() error {
 	s := l.view.Load().active()
-	if err := l.checkEnd(s); err != nil {
+	if err := s.checkEnd(); err != nil {
 		return l.fail(fmt.Errorf("open segment %s: %w", s.log.path(), err))
 	}
 	return nil
-}
-
-// checkEnd loads the indexes of s, reads the batches after the last index entry, and checks that
-// they end where the log expects. This also finds timestamps newer than the last time index entry.
-func (l *Log) checkEnd(s *segment) error {
-	if s.checked.Load() {
-		return nil
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.checked.Load() {
-		return nil
-	}
-	if err := l.openIndexesLocked(s); err != nil {
-		return err
-	}
-	next, size := s.end()
-	end, err := l.endLocked(s, size)
-	var c *CorruptError
-	if errors.As(err, &c) || err == nil && end != next {
-		// Perhaps only the index is wrong. Rebuild it and try again.
-		idx := l.newIndexes(s)
-		if err := l.rebuildIndexesLocked(s, idx); err != nil {
-			return err
-		}
-		s.idx = idx
-		end, err = l.endLocked(s, size)
-	}
-	if err != nil {
-		return err
-	}
-	if end != next {
-		return corrupt(s.log.path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
-	}
-	s.checked.Store(true)
-	return nil
-}
-
-// endLocked returns the next offset after the batches in the first size bytes of s. The indexes of
-// s must be loaded.
-func (l *Log) endLocked(s *segment, size int64) (kafka.Offset, error) {
-	f, err := s.log.use()
-	if err != nil {
-		return 0, err
-	}
-	defer s.log.release()
-	end := s.base
-	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.position), size)
-	defer scan.close()
-	for {
-		h, pos, _, ok, err := scan.next()
-		if err != nil || !ok {
-			if d := scan.skip.at(size - 1); d != nil {
-				end = d.End
-			}
-			return end, err
-		}
-		if h.LastOffset() < end || !s.fits(h.LastOffset()) {
-			return 0, corrupt(s.log.path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
-		}
-		if t := h.MaxTimestamp(); t > s.idx.maxTimestamp {
-			s.idx.maxTimestamp, s.idx.maxTimestampOffset = t, h.LastOffset()
-		}
-		end = h.NextOffset()
-	}
 }
 
 // maybeRollLocked starts a new segment if the active one is old enough or the new batches don't fit
@@ -361,11 +255,13 @@ func (l *Log) maybeRollLocked(bytes int, first, last kafka.Offset, maxTimestamp 
 	s := l.view.Load().active()
 	c := l.config.Load()
 	size := s.size()
-	s.mu.Lock()
-	roll := size > int64(c.SegmentBytes)-int64(bytes) ||
-		size > 0 && s.idx.age(now, maxTimestamp, l.created) > c.segmentAge()-l.jitter ||
-		s.idx.full(c.SegmentIndexBytes)
-	s.mu.Unlock()
+	oldest, full := s.rollState(c.SegmentIndexBytes)
+	// The records' timestamps take precedence, so that a replayed log rolls at the same offsets.
+	age := Millis(maxTimestamp - oldest)
+	if oldest < 0 {
+		age = now.Sub(l.created)
+	}
+	roll := size > int64(c.SegmentBytes)-int64(bytes) || size > 0 && age > c.segmentAge()-l.jitter || full
 	if !roll && s.fits(last) {
 		return false, nil
 	}
@@ -410,22 +306,11 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(err)
 	}
 	if base-next >= hugeGap { // it would hide a lost write
-		if err := l.syncFile(s.log); err != nil {
+		if err := s.log.sync(); err != nil {
 			return false, l.fail(err)
 		}
 	}
-	s.mu.Lock()
-	err := s.idx.endTimes(s.base)
-	if err == nil {
-		err = s.idx.offsets.write()
-	}
-	if err == nil {
-		err = s.idx.times.write()
-	}
-	s.idx.offsets.cool()
-	s.idx.times.cool()
-	s.mu.Unlock()
-	if err != nil {
+	if err := s.seal(); err != nil {
 		return false, l.fail(fmt.Errorf("close the indexes of %s: %w", s.log.path(), err))
 	}
 	s.indexUnsynced.Store(true)
@@ -465,27 +350,14 @@ func (l *Log) syncNamesLocked() error {
 
 // newSegmentLocked creates the files of an empty segment.
 func (l *Log) newSegmentLocked(base kafka.Offset, now time.Time) (*segment, error) {
-	name := l.path + "/" + segmentName(base, logSuffix)
-	x, f, err := l.files.create(name)
-	if err != nil {
-		return nil, fmt.Errorf("create segment: %w", err)
-	}
-	s := &segment{base: base, log: x}
-	s.setEnd(base, 0)
+	var preallocate int32
 	if c := l.config.Load(); c.Preallocate {
-		err = s.preallocate(f, c.SegmentBytes)
+		preallocate = c.SegmentBytes
 	}
-	x.release()
+	s, err := createSegment(l.owner(), l.path, base, preallocate)
 	if err != nil {
-		return nil, fmt.Errorf("preallocate segment %s: %w", name, err)
+		return nil, err
 	}
-	idx := l.newIndexes(s)
-	if err := l.resetIndexFiles(idx); err != nil {
-		return nil, fmt.Errorf("create indexes of segment %s: %w", name, err)
-	}
-	s.idx = idx
-	l.namesDirty.Store(true)
-	s.checked.Store(true)
 	l.created, l.jitter = now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	return s, nil
 }

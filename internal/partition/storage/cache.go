@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"strings"
 	"sync"
@@ -378,4 +379,17 @@ func (x *file) size() (int64, error) {
 		return 0, err
 	}
 	return st.Size(), nil
+}
+
+// sync syncs the file.
+func (x *file) sync() error {
+	f, err := x.use()
+	if err != nil {
+		return err
+	}
+	defer x.release()
+	if err := f.Sync(); err != nil {
+		return fmt.Errorf("sync %s: %w", f.Name(), err)
+	}
+	return nil
 }

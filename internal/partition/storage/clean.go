@@ -336,7 +336,7 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 
 // positionOf returns the position of a batch in s that starts at or before offset.
 func (c *Cleaner) positionOf(s *segment, offset kafka.Offset) (int64, error) {
-	pos, err := c.log.seek(s, offset)
+	pos, err := s.seek(offset)
 	return pos, c.log.readFailed(err)
 }
 
@@ -415,12 +415,8 @@ func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos 
 func (l *Log) groupSegments(segments []*segment, uncleanable kafka.Offset) ([][]*segment, error) {
 	type sizes struct{ log, index, times int64 }
 	of := func(s *segment) (sizes, error) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if err := l.openIndexesLocked(s); err != nil {
-			return sizes{}, l.readFailed(err)
-		}
-		return sizes{s.size(), int64(s.idx.offsets.count) * offsetEntrySize, int64(s.idx.times.count) * timeEntrySize}, nil
+		x, err := s.Summary()
+		return sizes{s.size(), x.OffsetIndexBytes, x.TimeIndexBytes}, l.readFailed(err)
 	}
 	maxBytes, maxIndex := int64(l.config.Load().SegmentBytes), int64(l.config.Load().SegmentIndexBytes)
 	var groups [][]*segment
@@ -484,7 +480,7 @@ func (c *Cleaner) cleanGroup(group []*segment) error {
 	if err != nil {
 		return err
 	}
-	defer w.close()
+	defer l.closeWriter(w)
 	for _, s := range group {
 		modified, err := l.modified(s)
 		if err != nil {

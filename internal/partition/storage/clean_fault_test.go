@@ -1,10 +1,7 @@
 package storage
 
-// These tests inject disk errors while a log is compacted. Afterwards the log should either be
-// correct or refuse to continue with an error that names a file. Readers should never receive
-// incorrect data, and all acknowledged records should still be there after a restart.
-
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -195,7 +192,7 @@ func (w *cleanWorld) checkIndexes() error {
 		aborts := map[kafka.Offset]bool{}
 		newest := record.NoTimestamp
 		pos := uint32(0)
-		err := w.log.eachBatch(s, 0, func(b record.Batch) (bool, error) {
+		err := s.eachBatch(0, func(b record.Batch) (bool, error) {
 			newest = max(newest, b.MaxTimestamp())
 			last := uint32(b.LastOffset() - s.base)
 			ends[pos], times[last] = last, newest
@@ -215,37 +212,30 @@ func (w *cleanWorld) checkIndexes() error {
 			}
 			return true, nil
 		})
-		s.mu.Lock()
-		if err == nil {
-			err = w.log.openIndexesLocked(s)
+		offsetEntries, timeEntries, indexErr := s.IndexEntries()
+		aborted, abortedErr := s.abortedFrom(0)
+		if err := cmp.Or(err, indexErr, abortedErr); err != nil {
+			return err
 		}
-		for i := 0; err == nil && i < s.idx.offsets.count; i++ {
-			var raw entry
-			if raw, err = s.idx.offsets.at(i); err == nil {
-				if e := decodeOffsetEntry(raw[:]); ends[e.position] != e.relative {
-					err = fmt.Errorf("segment %d: entry %d of the offset index is %+v, and there the batch ends at %d", s.base, i, e, ends[e.position])
-				}
+		for i, e := range offsetEntries {
+			if ends[e.position] != e.relative {
+				return fmt.Errorf("segment %d: entry %d of the offset index is %+v, and there the batch ends at %d", s.base, i, e, ends[e.position])
 			}
 		}
-		for i := 0; err == nil && i < s.idx.times.count; i++ {
-			var raw entry
-			if raw, err = s.idx.times.at(i); err == nil {
-				if e := decodeTimeEntry(raw[:]); times[e.relative] != e.timestamp {
-					err = fmt.Errorf("segment %d: entry %d of the time index is %+v, and up to there the newest is %d", s.base, i, e, times[e.relative])
-				}
+		for i, e := range timeEntries {
+			if times[e.relative] != e.timestamp {
+				return fmt.Errorf("segment %d: entry %d of the time index is %+v, and up to there the newest is %d", s.base, i, e, times[e.relative])
 			}
 		}
-		if err == nil {
-			for _, e := range s.idx.aborted {
-				delete(aborts, e.lastOffset)
-			}
-			for o := range aborts {
-				if o >= w.log.StartOffset() && !w.trimmed {
-					err = fmt.Errorf("segment %d: the transaction index doesn't have the one that was aborted at %d", s.base, o)
-				}
+		for _, e := range aborted {
+			delete(aborts, e.lastOffset)
+		}
+		for o := range aborts {
+			if o >= w.log.StartOffset() && !w.trimmed {
+				err = fmt.Errorf("segment %d: the transaction index doesn't have the one that was aborted at %d", s.base, o)
 			}
 		}
-		s.mu.Unlock()
+
 		if err != nil {
 			return err
 		}

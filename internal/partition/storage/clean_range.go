@@ -42,23 +42,6 @@ func (l *Log) CleanedTo() kafka.Offset { return l.cleaned.Load() }
 // is written later.
 func (l *Log) SetCleanedTo(offset kafka.Offset) { l.cleaned.Store(offset) }
 
-// between returns the segments containing offsets in [from, to). The first one may begin below
-// from.
-func (v *view) between(from, to kafka.Offset) []*segment {
-	if from >= to {
-		return nil
-	}
-	i := v.floor(from)
-	n := i
-	for n < len(v.segments) && v.segments[n].base < to {
-		n++
-	}
-	return v.segments[i:n:n]
-}
-
-// sealedFrom returns the sealed segments, starting with the one containing from.
-func (v *view) sealedFrom(from kafka.Offset) []*segment { return v.between(from, v.active().base) }
-
 // raiseCleaned raises the cleaned offset from old to the log start. If a truncation may be running,
 // it leaves that to a later call, because the log may then end before its current start.
 func (l *Log) raiseCleaned(old kafka.Offset) {
@@ -102,7 +85,7 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 	limit := min(l.LastStableOffset(l.hw.Load()), v.active().base)
 	if lag := c.MinCompactionLag; lag > 0 {
 		for _, s := range v.sealedFrom(r.FirstDirty) {
-			newest, err := l.largestTimestamp(s)
+			newest, err := s.largestTimestamp()
 			if err != nil {
 				return r, err
 			}
@@ -134,14 +117,12 @@ func (l *Log) overdue(v *view, c *Config, now time.Time, r *CleanRange) error {
 	}
 	oldest := int64(math.MaxInt64)
 	for _, s := range v.sealedFrom(r.FirstDirty) {
-		s.mu.Lock()
-		err := l.openIndexesLocked(s)
-		if err == nil && s.idx.hasFirst && s.idx.firstTimestamp > 0 {
-			oldest = min(oldest, s.idx.firstTimestamp)
-		}
-		s.mu.Unlock()
+		x, err := s.Summary()
 		if err != nil {
 			return err
+		}
+		if x.FirstTimestamp > 0 {
+			oldest = min(oldest, x.FirstTimestamp)
 		}
 	}
 	if until := now.UnixMilli() - max(c.MaxCompactionLag, 0).Milliseconds(); oldest < until {

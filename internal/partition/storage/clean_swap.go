@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -29,22 +27,6 @@ import (
 // The directory is synced between the steps because any subset of the unsynced renames may survive
 // a power failure.
 
-// cleanedSegment is a segment being written by a cleaner.
-type cleanedSegment struct {
-	l        *Log
-	seg      *segment
-	idx      *indexes
-	aborted  []abortedEntry
-	size     int64
-	pending  int64 // the part of size that hasn't been written yet
-	interval int
-	modified int64 // ms; modification time of the last of the old segments
-	shown    bool  // visible to readers in the list of segments
-}
-
-// segmentSuffixes are the suffixes of a segment's files, with the .log first.
-var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix}
-
 // newCleaned creates the files of a segment that starts at base. It fails if the log has been
 // truncated since cuts was read.
 func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error) {
@@ -62,26 +44,7 @@ func (l *Log) newCleaned(base kafka.Offset, cuts uint64) (*cleanedSegment, error
 	if !l.dir.space.canSpare(newLogBytes) {
 		return nil, l.dir.space.errReserved()
 	}
-	x, _, err := l.files.create(l.path + "/" + segmentName(base, logSuffix) + cleanedSuffix)
-	if err != nil {
-		return nil, l.writeFailed(fmt.Errorf("create cleaned segment: %w", err))
-	}
-	// Keep the file in use until close, to prevent the cache from closing its descriptor during the
-	// write.
-	s := &segment{base: base, log: x}
-	w := &cleanedSegment{l: l, seg: s, interval: int(l.config.Load().IndexIntervalBytes)}
-	w.idx = l.newIndexes(s)
-	for _, e := range []*entryFile{&w.idx.offsets, &w.idx.times} {
-		f, _, err := l.files.create(e.file.path() + cleanedSuffix)
-		if err != nil {
-			x.release()
-			_ = x.forget(ErrClosed) // nobody needs the content
-			return nil, l.writeFailed(fmt.Errorf("create indexes of cleaned segment: %w", err))
-		}
-		f.release()
-		e.file = f
-	}
-	return w, nil
+	return newWriter(l.owner(), l.path, base, l.dir.space, l.writeFailed)
 }
 
 // writeFailed marks the log as failed after an error while writing a cleaned segment, unless the
@@ -105,109 +68,11 @@ func (l *Log) removeCleanedLocked(base kafka.Offset) error {
 	return nil
 }
 
-// add adds the next batch to the indexes. write writes its bytes later.
-func (w *cleanedSegment) add(r record.Filtered) error {
-	s := w.seg
-	if !s.fits(r.LastOffset) || w.size+int64(r.Size) > math.MaxInt32 {
-		return corrupt(s.log.path(), w.size, "offset %d doesn't fit a segment of %d bytes that begins at %d", r.LastOffset, w.size, s.base)
-	}
-	if err := w.idx.add(s.base, w.size, r.Size, r.LastOffset, r.MaxTimestamp, w.interval); err != nil {
-		return w.l.writeFailed(fmt.Errorf("append to the index of %s: %w", s.log.path(), err))
-	}
-	w.size += int64(r.Size)
-	w.pending += int64(r.Size)
-	return nil
-}
-
-func (w *cleanedSegment) write(p []byte) error {
-	if len(p) == 0 {
-		return nil
-	}
-	f, err := w.seg.log.use()
-	if err != nil {
-		return w.l.writeFailed(err)
-	}
-	defer w.seg.log.release()
-	if _, err := w.l.dir.space.writeExpendable(f, p, w.size-w.pending); err != nil {
-		return w.l.writeFailed(fmt.Errorf("write %s: %w", f.Name(), err))
-	}
-	w.pending = 0
-	return nil
-}
-
-// finish writes and syncs the files, and reads the .log again to check it. It also copies the
-// modification time of the old files because it is the only timestamp of records that have none.
-func (w *cleanedSegment) finish() error {
-	l, s, x := w.l, w.seg, w.idx
-	err := x.endTimes(s.base)
-	if err == nil {
-		err = x.offsets.write()
-	}
-	if err == nil {
-		err = x.times.write()
-	}
-	if err == nil {
-		err = w.writeAborted()
-	}
-	if err == nil {
-		err = l.syncFile(s.log)
-	}
-	for _, f := range w.files()[1:] {
-		if err == nil {
-			err = l.syncFile(f)
-		}
-	}
-	if err == nil {
-		_, err = l.checkFile(s.log.path(), s.base)
-	}
-	if err == nil {
-		err = l.fs.SetModTime(s.log.path(), time.UnixMilli(w.modified))
-	}
-	if err != nil {
-		return l.writeFailed(fmt.Errorf("finish cleaned segment %s: %w", s.log.path(), err))
-	}
-	x.offsets.cool()
-	x.times.cool()
-	return nil
-}
-
-// writeAborted creates the transaction index if it has any entries.
-func (w *cleanedSegment) writeAborted() error {
-	if len(w.aborted) == 0 {
-		return nil
-	}
-	s, x := w.seg, w.idx
-	txns, f, err := w.l.files.create(s.path(txnIndexSuffix) + cleanedSuffix)
-	if err != nil {
-		return err
-	}
-	defer txns.release()
-	if _, err := f.WriteAt(encodeAborted(w.aborted), 0); err != nil {
-		return err
-	}
-	x.txns, x.aborted, s.hasTxnIndex = txns, w.aborted, true
-	return nil
-}
-
-// files returns the segment's files, with the .log first.
-func (w *cleanedSegment) files() []*file {
-	all := []*file{w.seg.log, w.idx.offsets.file, w.idx.times.file}
-	if w.idx.txns != nil {
-		all = append(all, w.idx.txns)
-	}
-	return all
-}
-
-// close ends the write, removing the segment's files unless it has become part of the log. If that
-// fails, the next attempt or the next start removes them.
-func (w *cleanedSegment) close() {
-	l := w.l
-	w.seg.log.release()
-	if w.shown {
+// closeWriter ends the write, removing the segment's files unless it has become part of the log. If
+// that fails, the next attempt or the next start removes them.
+func (l *Log) closeWriter(w *cleanedSegment) {
+	if w.close() {
 		return
-	}
-	for _, f := range w.files() {
-		_ = f.forget(ErrClosed)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -336,11 +201,7 @@ func (l *Log) showSwapped(at, n int, fresh ...*cleanedSegment) {
 	}
 	segments = append(segments, v.segments[at+n:]...)
 	for i, w := range fresh {
-		s := w.seg
-		s.idx = w.idx
-		s.setEnd(min(segments[at+i+1].base, s.base+math.MaxInt32+1), w.size)
-		s.checked.Store(true)
-		w.shown = true
+		w.show(segments[at+i+1].base)
 	}
 	l.view.Store(&view{segments})
 }
@@ -352,9 +213,9 @@ func (l *Log) renameReplaced(old []*segment, now time.Time) ([]removal, error) {
 	var out []removal
 	for _, suffixes := range [][]string{segmentSuffixes[:1], segmentSuffixes[1:]} {
 		for i, s := range old {
-			removals, err := l.renameFiles(s, suffixes, due)
+			removals, err := s.renameFiles(suffixes, due)
 			if out = append(out, removals...); err == nil && len(suffixes) > 1 && i > 0 {
-				removals, err = l.renameFiles(s, []string{snapshotSuffix}, due)
+				removals, err = s.renameFiles([]string{snapshotSuffix}, due)
 				out = append(out, removals...)
 			}
 			if err != nil {

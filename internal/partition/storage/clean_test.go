@@ -222,7 +222,7 @@ func TestCleanLegacyTombstones(t *testing.T) {
 			}
 			var out []kafka.Offset
 			for _, s := range l.view.Load().segments {
-				err := l.eachBatch(s, 0, func(b record.Batch) (bool, error) {
+				err := s.eachBatch(0, func(b record.Batch) (bool, error) {
 					for r, err := range b.All() {
 						if err != nil {
 							return false, err
@@ -302,7 +302,7 @@ func TestReplacedTwice(t *testing.T) {
 			if l.view.Load().segments[0] == second {
 				t.Fatal("the first segment wasn't replaced again")
 			}
-			for _, x := range []*file{first.log, first.idx.offsets.file, first.idx.times.file} {
+			for _, x := range first.files() {
 				f, err := x.use()
 				if err == nil {
 					b := make([]byte, len(was))
@@ -493,7 +493,7 @@ func TestCleanDropsLoneMarkers(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range l.view.Load().segments {
-			err := l.eachBatch(s, 0, func(b record.Batch) (bool, error) {
+			err := s.eachBatch(0, func(b record.Batch) (bool, error) {
 				if b.Control() && b.Count() > 0 {
 					at = append(at, b.BaseOffset())
 				}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Holds reports whether l contains every batch of other, which means that other can be deleted
@@ -132,7 +131,7 @@ func (r *logBatches) open(s *segment) error {
 	}
 	size, pos := s.size(), int64(0)
 	if r.from > s.base {
-		first, ok, err := r.log.locate(s, f, r.from, size)
+		first, ok, err := s.locate(f, r.from, size)
 		if err != nil {
 			s.log.release()
 			return err
@@ -186,35 +185,6 @@ func (r *logBatches) close() {
 		r.scan.close()
 		r.seg.log.release()
 		r.seg = nil
-	}
-}
-
-// checkFile verifies the checksums of all batches in a file of the log's directory. It returns the
-// offset after the last batch, or base if there is none.
-func (l *Log) checkFile(name string, base kafka.Offset) (next kafka.Offset, err error) {
-	f, err := l.fs.Open(name, vfs.ReadOnly)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close() //nolint:errcheck // only read
-	size, err := f.Size()
-	if err != nil {
-		return 0, err
-	}
-	scan := scanBatches(f, 0, size)
-	defer scan.close()
-	for next = base; ; {
-		b, pos, ok, err := scan.next()
-		if err != nil || !ok {
-			return next, err
-		}
-		if err := b.Check(); err != nil {
-			return next, corrupt(name, pos, "%v", err)
-		}
-		if b.LastOffset() < next || b.LastOffset()-base > math.MaxInt32 {
-			return next, corrupt(name, pos, "offset %d after %d in a segment that begins at %d", b.LastOffset(), next-1, base)
-		}
-		next = b.NextOffset()
 	}
 }
 

@@ -1,123 +1,13 @@
 package storage
 
-// Bytes on a disk can change. A log learns of that in three steps:
-//
-//  1. Something casts doubt on a segment: a read or a clean fails, or a reader asks for the same
-//     records twice. That only adds the segment to a list, because the caller must not wait.
-//  2. CheckSuspects surveys the segment (survey.go). CheckSegment does so without any doubt.
-//  3. The damaged ranges are attached to the segment. Readers get an error for those offsets, and
-//     are served all others. The log isn't compacted until Patch or Replace has mended it.
-
 import (
-	"cmp"
 	"errors"
-	"fmt"
 	"path"
 	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/vfs"
 )
-
-// Damage is a range of a segment file in which no batch can be trusted.
-type Damage struct {
-	First, End kafka.Offset // the offsets between the intact batches around it
-	From, To   int64        // positions in the file
-	Segment    kafka.Offset // the segment's base offset
-	File       string
-	Reason     string // what is wrong with its first batch
-	Absent     bool   // the range stands for missing segments; see missing.go
-}
-
-func (d *Damage) err() error {
-	return &CorruptError{File: d.File, Position: d.From, Reason: d.Reason, known: true}
-}
-
-// damages are the damaged ranges of a segment, in ascending order.
-type damages []Damage
-
-func (s *segment) damages() damages {
-	if p := s.damage.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
-
-func (s *segment) setDamages(ds damages) {
-	if len(ds) == 0 {
-		s.damage.Store(nil)
-	} else {
-		s.damage.Store(&ds)
-	}
-}
-
-// at returns the range that contains a position, or nil.
-func (ds damages) at(pos int64) *Damage {
-	for i := range ds {
-		if ds[i].From <= pos && pos < ds[i].To {
-			return &ds[i]
-		}
-	}
-	return nil
-}
-
-// limit returns the position at which a read from offset must end. It returns an error if the
-// offset itself is damaged.
-func (ds damages) limit(offset kafka.Offset, size int64) (int64, error) {
-	for i := range ds {
-		switch d := &ds[i]; {
-		case offset < d.First:
-			return min(d.From, size), nil
-		case offset < d.End:
-			return 0, d.err()
-		}
-	}
-	return size, nil
-}
-
-// cut returns what remains if the segment is truncated before the intact batch at pos, so that it
-// ends at the offset next. The offsets below next stay in the log even if they are damaged, because
-// they may be committed. It also returns the position at which the file must end.
-func (ds damages) cut(next kafka.Offset, pos int64) (damages, int64) {
-	var kept damages
-	for _, d := range ds {
-		if d.First >= next {
-			return kept, min(pos, d.From)
-		}
-		d.End = min(d.End, next)
-		kept = append(kept, d)
-	}
-	return kept, pos
-}
-
-// checkAround verifies the batches around an offset that the segment seems to lack. It ends before
-// the offset end. A damaged header can look like a gap, and a reader would never learn what it has
-// missed.
-func (l *Log) checkAround(s *segment, f vfs.File, offset, end kafka.Offset, size int64) error {
-	if offset < s.base || s.damages() != nil {
-		return nil
-	}
-	from, err := l.seek(s, offset)
-	if err != nil {
-		return err
-	}
-	w := newWindow(f, size, nil)
-	defer w.close()
-	for pos, next, beyond := from, s.base, 0; pos < size && beyond < 2; {
-		b, fault := w.batch(pos)
-		if fault == "" && (b.first < next || b.next > end) {
-			fault = fmt.Sprintf("the batch begins at offset %d, but only %d to %d are possible there", b.first, next, end-1)
-		}
-		if fault != "" {
-			return cmp.Or(w.err, corrupt(s.log.path(), pos, "%s", fault))
-		}
-		if pos, next = b.to, b.next; next > offset {
-			beyond++
-		}
-	}
-	return nil
-}
 
 // Damage returns the damaged ranges that are known, in ascending order.
 func (l *Log) Damage() []Damage {
@@ -296,7 +186,7 @@ func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment, next ka
 		return nil, kafka.NoOffset, false
 	}
 	// Appends would have to wait for a read that bypasses the cache.
-	written, err := l.lastWritten(s)
+	written, err := s.lastWritten()
 	return s, kafka.NoOffset, err != nil || now.Sub(time.UnixMilli(written)).Abs() >= liveFor
 }
 

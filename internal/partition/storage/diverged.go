@@ -53,7 +53,7 @@ func (l *Log) MayHaveSavedRecords() bool {
 }
 
 func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
-	if next, err := l.checkFile(name, from); err == nil && next == l.EndOffset() {
+	if next, err := checkFile(l.fs, name, from); err == nil && next == l.EndOffset() {
 		return l.fs.SyncDir(dir) // the log may have been damaged since
 	}
 	return l.saveFile(dir, name, func(w io.Writer) error { return l.copyTail(w, from) })
@@ -115,7 +115,7 @@ func (l *Log) copySegment(w io.Writer, s *segment, from kafka.Offset, later int6
 		return err
 	}
 	defer s.log.release()
-	first, ok, err := l.locate(s, f, from, size)
+	first, ok, err := s.locate(f, from, size)
 	if err != nil || !ok {
 		return err
 	}

@@ -116,13 +116,13 @@ func (l *Log) sealedUnsynced() bool {
 // active, which may be nil.
 func (l *Log) syncSegments(path string, segments []*segment, active *segment, snapshots []kafka.Offset) error {
 	for _, s := range segments {
-		err := l.syncFile(s.log)
+		err := s.log.sync()
 		switch {
 		case err != nil:
 		case s != active:
-			err = l.syncIndexes(s)
+			err = s.syncIndexes()
 		default:
-			err = l.syncTxnIndex(s)
+			err = s.syncTxnIndex()
 		}
 		if err != nil && !(isNotExist(err) && s.isGone()) {
 			return err
@@ -159,69 +159,6 @@ func (l *Log) syncNewDir(path string) error {
 		return err
 	}
 	return l.dir.syncNames()
-}
-
-// writeIndexes writes the buffered index entries.
-func (s *segment) writeIndexes() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.writeIndexesLocked()
-}
-
-func (s *segment) writeIndexesLocked() error {
-	x := s.idx
-	if x == nil { // never loaded, so unchanged
-		return nil
-	}
-	err := x.offsets.write()
-	if err == nil {
-		err = x.times.write()
-	}
-	if err != nil {
-		return fmt.Errorf("write the indexes of %s: %w", s.log.path(), err)
-	}
-	return nil
-}
-
-// syncIndexes writes the buffered index entries and syncs the indexes. It also syncs indexes that
-// this process hasn't used, because the previous process may have truncated them.
-func (l *Log) syncIndexes(s *segment) error {
-	s.mu.Lock()
-	err := l.openIndexesLocked(s)
-	if err == nil {
-		err = s.writeIndexesLocked()
-	}
-	x := s.idx
-	if err != nil {
-		s.mu.Unlock()
-		return err
-	}
-	files := []*file{x.offsets.file, x.times.file}
-	if x.txns != nil {
-		files = append(files, x.txns)
-	}
-	x.txnsUnsynced = false
-	s.mu.Unlock()
-	for _, f := range files {
-		if err := l.syncFile(f); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// syncTxnIndex syncs the transaction index if something was appended to it.
-func (l *Log) syncTxnIndex(s *segment) error {
-	s.mu.Lock()
-	var txns *file
-	if s.idx != nil && s.idx.txnsUnsynced {
-		txns, s.idx.txnsUnsynced = s.idx.txns, false
-	}
-	s.mu.Unlock()
-	if txns == nil {
-		return nil
-	}
-	return l.syncFile(txns)
 }
 
 // syncSnapshot syncs a producer snapshot. It does nothing if the snapshot has already been removed.
@@ -360,16 +297,7 @@ func (l *Log) settleLocked() ([]*segment, error) {
 	v := l.view.Load()
 	s := v.active()
 	end := s.next()
-	trimmed := s.preallocated
-	if err := s.trim(); err != nil {
-		return nil, err
-	}
-	s.mu.Lock()
-	var err error
-	if s.idx != nil {
-		err = s.idx.endTimes(s.base)
-	}
-	s.mu.Unlock()
+	trimmed, err := s.settle()
 	if err != nil {
 		return nil, err
 	}
@@ -392,25 +320,12 @@ func (l *Log) settled(segments []*segment) {
 	l.recovery.Store(max(l.recovery.Load(), l.EndOffset()))
 }
 
-// dirty reports whether the indexes of the active segment may have unsynced entries.
-func (s *segment) dirty() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.idx != nil && s.checked.Load() && s.size() > 0
-}
-
-func (s *segment) isGone() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.gone
-}
-
 // shutLocked closes the files. Later uses fail with reason.
 func (l *Log) shutLocked(reason error) error {
 	l.closed = reason
 	var errs []error
 	for _, s := range l.view.Load().segments {
-		errs = append(errs, l.closeSegment(s, reason))
+		errs = append(errs, s.close(reason))
 	}
 	for _, r := range l.removals {
 		if r.x != nil {
@@ -418,14 +333,4 @@ func (l *Log) shutLocked(reason error) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func (l *Log) closeSegment(s *segment, reason error) error {
-	err := s.log.forget(reason)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.idx != nil {
-		err = errors.Join(err, s.idx.close(reason))
-	}
-	return err
 }

@@ -42,7 +42,7 @@ func (l *Log) Gaps() ([]Gap, error) {
 		if s.absent() {
 			continue
 		}
-		next, err := l.lastBatchEnd(s)
+		next, err := s.lastBatchEnd()
 		var c *CorruptError
 		switch {
 		case errors.As(err, &c) || isNotExist(err): // a missing file was deleted in the meantime
@@ -57,68 +57,6 @@ func (l *Log) Gaps() ([]Gap, error) {
 		}
 	}
 	return out, nil
-}
-
-// lastBatchEnd returns the offset after the last batch of a sealed segment. It doesn't load the
-// indexes, because Gaps calls it for many segments.
-func (l *Log) lastBatchEnd(s *segment) (kafka.Offset, error) {
-	from, err := l.lastIndexed(s)
-	if err != nil {
-		return 0, err
-	}
-	f, err := s.log.use()
-	if err != nil {
-		return 0, err
-	}
-	defer s.log.release()
-	scan := scanHeaders(f, from, s.size())
-	defer scan.close()
-	for next := s.base; ; {
-		h, _, _, ok, err := scan.next()
-		if err != nil || !ok {
-			return next, err
-		}
-		next = h.NextOffset()
-	}
-}
-
-// lastIndexed returns the position of the last batch in the offset index, or 0 if the index is
-// empty or unusable.
-func (l *Log) lastIndexed(s *segment) (int64, error) {
-	if s.size() <= sectorSize {
-		return 0, nil // one read has all headers
-	}
-	e := entryFile{file: l.files.file(s.path(indexSuffix)), width: offsetEntrySize}
-	defer e.file.forget(ErrClosed) //nolint:errcheck // only read
-	err := e.load(l, func(e []byte) bool { return decodeOffsetEntry(e).position != 0 })
-	var c *CorruptError
-	if errors.As(err, &c) || isNotExist(err) || err == nil && e.count == 0 {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	last, err := e.at(e.count - 1)
-	if err != nil {
-		return 0, err
-	}
-	entry := decodeOffsetEntry(last[:])
-	if int64(entry.position) >= s.size() {
-		return 0, nil
-	}
-	f, err := s.log.use()
-	if err != nil {
-		return 0, err
-	}
-	defer s.log.release()
-	scan := scanHeaders(f, int64(entry.position), s.size())
-	defer scan.close()
-	h, _, _, ok, err := scan.next()
-	// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
-	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.relative) || h.BaseOffset() <= s.base) {
-		return 0, nil // the entry doesn't match a batch, so read from the start
-	}
-	return int64(entry.position), err
 }
 
 // setAsideLocked removes segments after a gap or a corrupt batch from the log. It starts with the
@@ -144,7 +82,7 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 				return names, fmt.Errorf("set segment %d of %v aside: %w", s.base, l.partition, err)
 			}
 		}
-		s.gone = true
+		s.markGone()
 		if err := s.log.forget(ErrClosed); err != nil {
 			return names, err
 		}

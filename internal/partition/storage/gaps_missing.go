@@ -125,8 +125,8 @@ func (m *mending) replayAborted() error {
 		return err
 	}
 	for _, w := range m.out {
-		w.seg.setEnd(min(m.end, w.seg.base+math.MaxInt32+1), w.size)
-		r, err := l.replaySegment(ps, w.seg, 0, math.MaxInt64)
+		w.seg.setEnd(min(m.end, w.seg.base+math.MaxInt32+1), w.Size())
+		r, err := w.seg.replay(ps, 0, math.MaxInt64)
 		if err != nil {
 			return err
 		}
@@ -160,12 +160,12 @@ func (l *Log) checkKnownIn(ps *producers, s *segment) (decided bool, _ error) {
 		}
 		return true, nil
 	}
-	r, err := l.replaySegment(ps, s, 0, math.MaxInt64)
+	r, err := s.replay(ps, 0, math.MaxInt64)
 	if err != nil {
 		return false, err
 	}
 	for _, e := range r.aborted {
-		listed, err := l.abortedFrom(s, e.lastOffset)
+		listed, err := s.abortedFrom(e.lastOffset)
 		if err != nil || len(listed) == 0 || listed[0].lastOffset != e.lastOffset || listed[0].firstOffset > e.firstOffset {
 			return false, cmp.Or(err, ErrUnknownTransaction)
 		}

@@ -165,7 +165,7 @@ func (l *opening) checkSwaps(swaps []string) (low, high kafka.Offset, err error)
 			continue
 		}
 		low = min(low, base)
-		next, err := l.checkFile(l.path+"/"+name, base)
+		next, err := checkFile(l.fs, l.path+"/"+name, base)
 		if err == nil {
 			err = l.checkSwapEnd(base, next)
 		}

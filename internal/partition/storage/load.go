@@ -8,7 +8,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // loadProducersLocked restores the producer state at offset last from the newest valid snapshot and
@@ -109,21 +108,9 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 		if s.base >= ps.end {
 			continue
 		}
-		end := s.size()
-		s.mu.Lock()
-		err := l.openIndexesLocked(s)
-		var pos int64
-		if err == nil && s.next() > ps.end {
-			var e offsetEntry
-			e, err = s.idx.offsetFloor(s.base, ps.end)
-			end = int64(e.position)
-		}
-		if err == nil && end > left {
-			pos, err = s.idx.positionFloor(end - left)
-		}
-		s.mu.Unlock()
+		pos, end, err := s.rangeBefore(ps.end, left)
 		if err == nil {
-			err = l.eachBatch(s, pos, func(b record.Batch) (bool, error) { return recall.add(b), nil })
+			err = s.eachBatch(pos, func(b record.Batch) (bool, error) { return recall.add(b), nil })
 		}
 		var bad *CorruptError
 		if errors.As(err, &bad) {
@@ -166,11 +153,11 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 		if s.base >= last {
 			break
 		}
-		pos, err := l.seek(s, ps.end)
+		pos, err := s.seek(ps.end)
 		if err != nil {
 			return 0, err
 		}
-		r, err := l.replaySegment(ps, s, pos, last)
+		r, err := s.replay(ps, pos, last)
 		if err != nil {
 			return 0, err
 		}
@@ -178,81 +165,6 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 		ps.end = max(ps.end, min(s.next(), last))
 	}
 	return records, nil
-}
-
-// replayed is what replaySegment has seen.
-type replayed struct {
-	records int64
-	aborted []abortedEntry
-}
-
-// replaySegment applies the batches of a segment between pos and the offset last. It reads only
-// their headers, except for transaction markers and unexpected batches.
-func (l *Log) replaySegment(ps *producers, s *segment, pos int64, last kafka.Offset) (r replayed, err error) {
-	file, err := s.log.use()
-	if err != nil {
-		return r, err
-	}
-	defer s.log.release()
-	from := ps.end
-	scan := scanHeaders(file, pos, s.size())
-	defer scan.close()
-	for next := s.base; ; {
-		if d := s.damages().at(scan.pos); d != nil {
-			return r, d.err()
-		}
-		h, at, size, ok, err := scan.next()
-		if ok && (h.LastOffset() < next || h.LastOffset() >= s.next()) { // no checksum covers it
-			err = corrupt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.next()-1)
-		}
-		if err != nil || !ok || h.BaseOffset() >= last {
-			return r, err
-		}
-		next = h.NextOffset()
-		if h.LastOffset() < from {
-			continue
-		}
-		if r.records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
-			continue
-		}
-		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
-		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
-		if h.Control() || last <= s.next() && !ps.get(h.ProducerID()).expects(h) {
-			if h, err = readChecked(file, at, size); err != nil {
-				return r, err
-			}
-		}
-		if !h.HasProducerID() {
-			continue
-		}
-		f, err := factsOf(h, at)
-		if err != nil {
-			return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
-		}
-		if e, ok := ps.apply(&f); ok {
-			r.aborted = append(r.aborted, e)
-		}
-	}
-}
-
-// readChecked reads a batch with the right checksum. Its size may be damaged, so a large batch is
-// verified before it gets memory.
-func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
-	if size > chunkSize {
-		w := newWindow(f, pos+int64(size), nil)
-		defer w.close()
-		if _, fault := w.batch(pos); fault != "" {
-			return nil, cmp.Or(w.err, corrupt(f.Name(), pos, "%s", fault))
-		}
-	}
-	b := make(record.Batch, size)
-	if err := readFull(f, b, pos); err != nil {
-		return nil, err
-	}
-	if err := b.Check(); err != nil {
-		return nil, corrupt(f.Name(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
-	}
-	return b, nil
 }
 
 // dropStraySnapshotsLocked removes snapshots above the log end offset and snapshots without a
@@ -302,4 +214,26 @@ func (r *Recovery) note(text string, args ...any) {
 type Note struct {
 	Text string
 	Args []any
+}
+
+// rebuildIndexes replaces the indexes of a segment in which a survey has found a wrong entry.
+// Appends wait only if it is the active one.
+func (l *Log) rebuildIndexes(s *segment, why string) error {
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	l.mu.Lock()
+	err := l.writableLocked()
+	if s == l.view.Load().active() {
+		defer l.mu.Unlock()
+	} else {
+		l.mu.Unlock()
+	}
+	if err != nil {
+		return err
+	}
+	if rebuilt, err := s.rebuildIndexes(); !rebuilt {
+		return err
+	}
+	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.log.path(), "reason", why)
+	return nil
 }

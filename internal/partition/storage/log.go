@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -94,41 +93,6 @@ type Log struct {
 	// flushing serializes calls to Flush, so a call that had to wait often finds its work already
 	// done. Truncations hold it as well. Lock it before mu.
 	flushing sync.Mutex
-}
-
-// view is an immutable snapshot of the list of segments, for readers.
-type view struct{ segments []*segment }
-
-func (v *view) active() *segment { return v.segments[len(v.segments)-1] }
-
-// baseAfter returns the base offset of the segment after s, or math.MaxInt64 if there is none.
-func (v *view) baseAfter(s *segment) kafka.Offset {
-	if i := v.floor(s.base) + 1; i < len(v.segments) {
-		return v.segments[i].base
-	}
-	return math.MaxInt64
-}
-
-// floor returns the index of the segment containing offset: the last one that starts at or before
-// it, or else the first.
-func (v *view) floor(offset kafka.Offset) int {
-	lo, hi := 0, len(v.segments)
-	for hi-lo > 1 {
-		mid := int(uint(lo+hi) >> 1)
-		if v.segments[mid].base <= offset {
-			lo = mid
-		} else {
-			hi = mid
-		}
-	}
-	return lo
-}
-
-// removal is a file scheduled for removal.
-type removal struct {
-	name string
-	due  time.Time
-	x    *file // nil if it was never opened
 }
 
 // Partition returns the topic name and partition number, as derived from the directory name.

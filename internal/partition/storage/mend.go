@@ -73,11 +73,11 @@ func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) err
 	if err == nil {
 		err = m.write()
 	}
-	switch grown := len(m.out) > 1 || m.out[0].size > s.size(); {
+	switch grown := len(m.out) > 1 || m.out[0].Size() > s.size(); {
 	case err != nil:
 	case !grown && s.missing.Load() == 0:
 		// The markers are the same, and only the index knows where their transactions began.
-		m.out[0].aborted, err = l.abortedFrom(s, s.base)
+		m.out[0].aborted, err = s.abortedFrom(s.base)
 	case transactional:
 		err = m.replayAborted()
 	}
@@ -127,7 +127,7 @@ func (l *Log) Seal(now time.Time) (kafka.Offset, error) {
 	defer l.mu.Unlock()
 	err := l.writableLocked()
 	if err == nil {
-		err = l.checkEnd(l.view.Load().active())
+		err = l.view.Load().active().checkEnd()
 	}
 	if err == nil {
 		_, err = l.rollLocked(l.EndOffset(), now)
@@ -264,7 +264,7 @@ func changed(err error) error {
 // addWithin is like add for a single old segment, but begins another one instead of exceeding limit
 // bytes. The range at a segment's end can span segments whose files are gone.
 func (m *mending) addWithin(b record.Batch, limit int64) error {
-	if w := m.out[m.at]; w.size > 0 && (w.size+int64(len(b)) > limit || !w.seg.fits(b.LastOffset())) {
+	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > limit || !w.seg.fits(b.LastOffset())) {
 		if err := m.write(); err != nil {
 			return err
 		}
@@ -395,26 +395,9 @@ func (l *Log) keepDamaged(names []string, s *segment, ds []Damage) ([]string, er
 	return names, nil
 }
 
-// copyBytes copies a range of the segment's file, whatever it contains.
-func (s *segment) copyBytes(out io.Writer, from, to int64) error {
-	f, err := s.log.use()
-	if err != nil {
-		return err
-	}
-	defer s.log.release()
-	w := newWindow(f, to, nil)
-	defer w.close()
-	for ; from < to && w.err == nil; from += chunkSize {
-		if _, err := out.Write(w.read(from, chunkSize)); err != nil {
-			return err
-		}
-	}
-	return w.err
-}
-
 func (m *mending) close() {
 	for _, w := range m.out {
-		w.close()
+		m.l.closeWriter(w)
 	}
 	m.l.rewriting.Store(false)
 }

@@ -63,7 +63,7 @@ func (l *Log) newGapCheck() (*gapCheck, error) {
 	}
 	var aborted []abortedEntry
 	for _, s := range g.view.segments {
-		entries, err := l.abortedFrom(s, s.base)
+		entries, err := s.abortedFrom(s.base)
 		if err != nil {
 			return nil, err
 		}

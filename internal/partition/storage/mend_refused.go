@@ -106,7 +106,7 @@ func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() er
 	if err := r.dir.RoomToRepair(s.size()); err != nil {
 		return nil, nil, err
 	}
-	modified, err := r.lastWritten(s)
+	modified, err := s.lastWritten()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -117,12 +117,6 @@ func (l *Log) AcceptMissing(d Damage, now time.Time) error {
 	return nil
 }
 
-// absent reports whether the segment stands for missing ones.
-func (s *segment) absent() bool {
-	ds := s.damages()
-	return len(ds) > 0 && ds[0].Absent
-}
-
 // endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
 func (l *Log) endAbsenceLocked(s *segment) {
 	if s.absent() {
@@ -132,7 +126,7 @@ func (l *Log) endAbsenceLocked(s *segment) {
 }
 
 func (l *Log) mark(offset kafka.Offset, suffix string) error {
-	_, err := l.sizeOrCreate(l.path + "/" + segmentName(offset, suffix))
+	_, err := sizeOrCreate(l.owner(), l.path+"/"+segmentName(offset, suffix))
 	if err == nil {
 		err = l.fs.SyncDir(l.path)
 	}
@@ -285,7 +279,7 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	name := l.path + "/" + segmentName(base, logSuffix)
 	if i > 0 {
 		before := l.segments[i-1]
-		end, err := l.lastBatchEnd(before)
+		end, err := before.lastBatchEnd()
 		if err = unlessCorrupt(err); err != nil || before.absent() && !exists {
 			return err
 		}
@@ -301,12 +295,12 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	}
 	end := after[0].base
 	// Retention takes the age of an empty segment from its file.
-	modified, err := l.lastWritten(after[0])
+	modified, err := after[0].lastWritten()
 	if err == nil {
 		err = l.mark(base, missingSegmentSuffix)
 	}
 	if err == nil {
-		_, err = l.sizeOrCreate(name)
+		_, err = sizeOrCreate(l.owner(), name)
 	}
 	if err == nil {
 		err = errors.Join(l.fs.SetModTime(name, time.UnixMilli(modified)), l.fs.SyncDir(l.path))
@@ -315,7 +309,7 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 		return err
 	}
 	if !exists {
-		l.segments = slices.Insert(l.segments, i, &segment{base: base, log: l.files.file(name)})
+		l.segments = slices.Insert(l.segments, i, newSegment(l.owner(), base, name))
 	}
 	s := l.segments[i]
 	s.setEnd(min(end, base+math.MaxInt32+1), 0)

@@ -488,16 +488,9 @@ func (l *Log) renamedLocked(to string) {
 	from := l.path
 	l.path = to
 	for _, s := range l.view.Load().segments {
-		s.log.moved(from, to)
-		s.mu.Lock()
-		if s.idx != nil {
-			for _, x := range []*file{s.idx.offsets.file, s.idx.times.file, s.idx.txns} {
-				if x != nil {
-					x.moved(from, to)
-				}
-			}
+		for _, x := range s.files() {
+			x.moved(from, to)
 		}
-		s.mu.Unlock()
 	}
 	for i := range l.removals {
 		r := &l.removals[i]

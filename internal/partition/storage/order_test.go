@@ -187,7 +187,7 @@ func TestShortenedIndexIsSynced(t *testing.T) {
 	c.IndexIntervalBytes = 0
 	_, l := faultLog(t, fsys, c)
 	write(t, l, 20, 100)
-	if err := l.syncIndexes(l.view.Load().active()); err != nil {
+	if err := l.view.Load().active().syncIndexes(); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.TruncateTo(10, time.UnixMilli(0)); err != nil {
@@ -287,7 +287,7 @@ func TestBadMarkerFarBelow(t *testing.T) {
 	for l.Size() < size+recallWindow+1<<20 {
 		write(t, l, 1, 200_000)
 	}
-	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), l.syncIndexes(l.view.Load().active()), d.Abandon()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), l.view.Load().active().syncIndexes(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	// Damage the coordinator's epoch in the marker.

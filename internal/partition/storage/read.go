@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 	"io"
 
@@ -163,14 +162,14 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 // readSegment searches one segment for offset. The segment has size bytes and ends before next. ok
 // is false if it doesn't contain offset.
 func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
-	first, ok, err := l.locate(seg, f, offset, size)
+	first, ok, err := seg.locate(f, offset, size)
 	// locate passes over damage. So look at that afterwards, in case it has only just been found.
 	limit, damaged := seg.damages().limit(max(offset, seg.base), size)
 	if damaged != nil {
 		return Slice{}, false, damaged
 	}
 	if err == nil && (!ok || first.base > offset) && !l.Compacted() {
-		err = l.checkAround(seg, f, offset, next, size)
+		err = seg.checkAround(f, offset, next, size)
 	}
 	if err != nil || !ok {
 		return Slice{}, false, err
@@ -178,7 +177,7 @@ func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset
 	if end < next {
 		// Return only batches entirely below end. If the high watermark is inside a batch, that
 		// batch isn't visible to readers.
-		stop, ok, err := l.locate(seg, f, end, size)
+		stop, ok, err := seg.locate(f, end, size)
 		if err != nil {
 			return Slice{}, false, err
 		}
@@ -194,76 +193,12 @@ func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset
 	}
 	s := Slice{log: l, view: v, seg: seg, f: f, pos: first.pos, offset: offset, first: first.base, FirstEntryIncomplete: maxBytes < first.size}
 	s.n = int(min(limit-first.pos, int64(max(maxBytes, 0))))
-	if seg.unverified.Load() {
-		n, err := verify(seg, f, s.pos, s.pos+int64(s.n), size)
-		if err != nil {
-			return Slice{}, false, err
-		}
-		s.n = int(n)
+	n, err := seg.verify(f, s.pos, s.pos+int64(s.n), size)
+	if err != nil {
+		return Slice{}, false, err
 	}
+	s.n = int(n)
 	return s, true, nil
-}
-
-// verify checks batches that haven't been verified since an unclean start and returns the number of
-// valid bytes after from, or an error if the first batch is corrupt.
-func verify(seg *segment, f vfs.File, from, to, size int64) (int64, error) {
-	end := min(to, seg.checkedFrom.Load())
-	if from >= end {
-		return to - from, nil
-	}
-	n, err := verifyUpTo(seg, f, from, end, size)
-	if err == nil && from+n >= end {
-		n = to - from
-	}
-	return n, err
-}
-
-func verifyUpTo(seg *segment, f vfs.File, from, to, size int64) (int64, error) {
-	done := seg.verified.Load()
-	pos := from
-	if from <= done {
-		if to <= done {
-			return to - from, nil
-		}
-		pos = done
-	}
-	scan := scanBatches(f, pos, size)
-	defer scan.close()
-	good := pos // end of the valid batches
-	for good < to {
-		b, at, ok, err := scan.next()
-		if err == nil && !ok {
-			break
-		}
-		if err == nil {
-			if cerr := b.Check(); cerr != nil {
-				err = corrupt(f.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), cerr)
-			}
-		}
-		if err != nil {
-			var c *CorruptError
-			if at > from && errors.As(err, &c) {
-				to = at // return the valid batches before it; the next read returns the error
-				break
-			}
-			return 0, err
-		}
-		good = scan.pos
-	}
-	// There may be several concurrent readers. Advance the mark only if everything below it was
-	// checked.
-	if from <= done {
-		for {
-			old := seg.verified.Load()
-			if good <= old || seg.verified.CompareAndSwap(old, good) {
-				break
-			}
-		}
-		if seg.verified.Load() >= min(size, seg.checkedFrom.Load()) {
-			seg.unverified.Store(false)
-		}
-	}
-	return to - from, nil
 }
 
 // AbortedTxn is a transaction that a read_committed consumer must skip.
@@ -296,7 +231,7 @@ func (l *Log) abortedTxns(dst []AbortedTxn, s *Slice, v *view) ([]AbortedTxn, er
 	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.
 	for seg, i := s.seg, v.floor(s.seg.base); ; i++ {
-		aborted, err := l.abortedFrom(seg, s.offset)
+		aborted, err := seg.abortedFrom(s.offset)
 		if err != nil {
 			return dst, err
 		}
@@ -328,36 +263,7 @@ func (l *Log) upperBound(v *view, s *Slice) (kafka.Offset, error) {
 			break
 		}
 	}
-	s.seg.mu.Lock()
-	defer s.seg.mu.Unlock()
-	if err := l.openIndexesLocked(s.seg); err != nil {
-		return 0, err
-	}
-	x := &s.seg.idx.offsets
-	_, n, err := x.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).position) < s.pos+int64(s.n) })
-	var buf entry
-	if err == nil && n+1 < x.count {
-		buf, err = x.at(n + 1)
-	}
-	switch {
-	case err == nil && n+1 < x.count:
-		e := decodeOffsetEntry(buf[:])
-		if right, err := s.seg.confirms(s.f, e); err != nil || !right || int64(e.position) < s.pos+int64(s.n) {
-			return bound, err
-		}
-		return s.seg.base + int64(e.relative), nil
-	case s.seg.gone:
-		return bound, nil // the index was removed in the meantime
-	}
-	return bound, err
-}
-
-// Timestamped is the result of a search by timestamp: a record's offset, timestamp in ms, and
-// leader epoch.
-type Timestamped struct {
-	Offset    kafka.Offset
-	Timestamp int64             // -1 if there is none
-	Epoch     kafka.LeaderEpoch // -1 if unknown
+	return s.seg.offsetAfter(s.f, s.pos+int64(s.n), bound)
 }
 
 // Earliest implements ListOffsets with timestamp -2.
@@ -403,42 +309,18 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 		if s.size() == 0 {
 			continue
 		}
-		largest, err := l.largestTimestamp(s)
+		largest, err := s.largestTimestamp()
 		if err != nil {
 			return Timestamped{}, false, err
 		}
 		if largest < timestamp {
 			continue
 		}
-		if t, ok, err = l.timestampInSegment(s, timestamp, start); ok || err != nil {
+		if t, ok, err = s.findTimestamp(timestamp, start); ok || err != nil {
 			return t, ok && t.Offset < end, err
 		}
 	}
 	return Timestamped{}, false, nil
-}
-
-func (l *Log) timestampInSegment(s *segment, timestamp int64, start kafka.Offset) (Timestamped, bool, error) {
-	// Start at the last index entry with a lower timestamp because all records before it are older,
-	// too. An entry with exactly this timestamp is not a safe starting point, because earlier
-	// records could have the same timestamp.
-	from, err := l.seekTime(s, timestamp-1)
-	var pos int64
-	if err == nil {
-		pos, err = l.seek(s, max(from, start))
-	}
-	if err != nil {
-		return Timestamped{}, false, err
-	}
-	var out Timestamped
-	found := false
-	err = l.eachBatch(s, pos, func(b record.Batch) (more bool, err error) {
-		if b.MaxTimestamp() < timestamp || b.LastOffset() < start {
-			return true, nil
-		}
-		out, found, err = findRecord(b, func(r *record.Record) bool { return r.Timestamp >= timestamp && r.Offset >= start })
-		return !found, err
-	})
-	return out, found, err
 }
 
 // OffsetOfMaxTimestamp returns the first record with the largest timestamp. ok is false if there is
@@ -461,70 +343,19 @@ func (l *Log) offsetOfMaxTimestamp(v *view) (t Timestamped, ok bool, err error) 
 		if s.size() == 0 {
 			continue
 		}
-		if _, err := l.largestTimestamp(s); err != nil {
+		if _, err := s.largestTimestamp(); err != nil {
 			return Timestamped{}, false, err
 		}
-		s.mu.Lock()
-		if s.idx.maxTimestamp > largest {
-			best, largest, at = s, s.idx.maxTimestamp, s.idx.maxTimestampOffset
+		x, err := s.Summary()
+		if err != nil {
+			return Timestamped{}, false, err
 		}
-		s.mu.Unlock()
+		if x.MaxTimestamp > largest {
+			best, largest, at = s, x.MaxTimestamp, x.MaxTimestampOffset
+		}
 	}
 	if best == nil {
 		return Timestamped{}, false, nil
 	}
-	pos, err := l.seek(best, at)
-	if err != nil {
-		return Timestamped{}, false, err
-	}
-	err = l.eachBatch(best, pos, func(b record.Batch) (more bool, err error) {
-		if b.MaxTimestamp() != largest {
-			return true, nil
-		}
-		t, ok, err = findRecord(b, func(r *record.Record) bool { return r.Timestamp == largest })
-		return !ok, err
-	})
-	return t, ok, err
-}
-
-// eachBatch calls f for the complete batches of a segment from pos onward, until f returns false.
-func (l *Log) eachBatch(s *segment, pos int64, f func(b record.Batch) (more bool, err error)) error {
-	file, err := s.log.use()
-	if err != nil {
-		return err
-	}
-	defer s.log.release()
-	scan := scanBatches(file, pos, s.size())
-	defer scan.close()
-	for {
-		if d := s.damages().at(scan.pos); d != nil {
-			return d.err()
-		}
-		b, at, ok, err := scan.next()
-		if err != nil || !ok {
-			return err
-		}
-		if s.unverified.Load() {
-			if err := b.Check(); err != nil {
-				err = corrupt(file.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), err)
-				l.blame(err)
-				return err
-			}
-		}
-		if more, err := f(b); err != nil || !more {
-			return err
-		}
-	}
-}
-
-// findRecord returns the first record of a batch for which want returns true.
-func findRecord(b record.Batch, want func(r *record.Record) bool) (Timestamped, bool, error) {
-	r := record.NewReader(b)
-	defer r.Close()
-	for r.Next() {
-		if rec := r.Record(); want(rec) {
-			return Timestamped{rec.Offset, rec.Timestamp, b.PartitionLeaderEpoch()}, true, nil
-		}
-	}
-	return Timestamped{}, false, r.Err()
+	return best.findExactly(largest, at)
 }

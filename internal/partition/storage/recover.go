@@ -191,7 +191,7 @@ func (l *opening) findSegments(names []string) error {
 			if st.Size() > math.MaxInt32 {
 				return corrupt(l.path+"/"+name, -1, "its size of %d bytes exceeds the maximum of a segment, %d", st.Size(), math.MaxInt32)
 			}
-			s := &segment{base: base, log: l.files.file(l.path + "/" + name)}
+			s := newSegment(l.owner(), base, l.path+"/"+name)
 			s.setEnd(base, st.Size())
 			segments = append(segments, s)
 		case snapshotSuffix:
@@ -205,14 +205,9 @@ func (l *opening) findSegments(names []string) error {
 		if !ok || suffix != indexSuffix && suffix != timeIndexSuffix && suffix != txnIndexSuffix {
 			continue
 		}
-		i, found := find(base)
-		if found && suffix == txnIndexSuffix {
-			segments[i].hasTxnIndex = true
-		}
-		if found && suffix == indexSuffix {
-			segments[i].hadIndex = true
-		}
-		if !found {
+		if i, found := find(base); found {
+			segments[i].found(suffix)
+		} else {
 			l.orphans = append(l.orphans, name)
 		}
 	}
@@ -294,7 +289,7 @@ func (l *opening) loadSmallFiles(names []string) error {
 // gone, and the newest one may be older, so cleanEnd reads the last batches.
 func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 	for _, s := range segments {
-		if err := l.checkTxnIndex(s); err != nil {
+		if err := s.checkTxnIndex(); err != nil {
 			return 0, err
 		}
 	}
@@ -311,24 +306,13 @@ func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 		s.setEnd(named, s.size())
 		return named, nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := l.openIndexesLocked(s); err != nil {
-		return 0, err
-	}
-	end, err := l.endLocked(s, s.size())
-	if err == nil && end > named && end != l.recoveryPoint && l.listed.Load() {
-		// Nothing confirms the offset of the last batch, and no checksum covers it.
-		err = corrupt(s.log.path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
-	}
-	if err != nil {
-		s.idx = nil
-		return 0, err
-	}
-	s.checked.Store(end >= named) // otherwise records are missing, and checkEnd reports that
-	end = max(end, named)
-	s.setEnd(end, s.size())
-	return end, nil
+	return s.findEnd(named, func(end kafka.Offset) error {
+		if end > named && end != l.recoveryPoint && l.listed.Load() {
+			// Nothing confirms the offset of the last batch, and no checksum covers it.
+			return corrupt(s.log.path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
+		}
+		return nil
+	})
 }
 
 // recoverSegments recovers the segments starting at the recovery point and drops those after the
@@ -340,14 +324,13 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	// well.
 	first := (&view{segments}).floor(l.recoveryPoint - 1)
 	for _, s := range segments[:first] {
-		s.checkedFrom.Store(math.MaxInt64)
-		s.unverified.Store(true)
+		s.verifyBelow(math.MaxInt64)
 	}
 	if err := l.restoreIndexes(segments[:first]); err != nil {
 		return 0, err
 	}
 	for i, s := range segments[:first] {
-		if err := l.checkTxnIndex(s); err != nil {
+		if err := s.checkTxnIndex(); err != nil {
 			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
 			if _, _, err := l.recoverSegment(i, true); err != nil {
 				return 0, err
@@ -359,9 +342,9 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		if s.absent() {
 			continue
 		}
-		if i == len(segments)-1 && s.size() == 0 && !s.hasTxnIndex {
+		if i == len(segments)-1 && s.size() == 0 && !s.HasTxnIndex() {
 			l.found.Recovered++
-			if err := l.recoverEmpty(s); err != nil {
+			if err := s.recoverEmpty(); err != nil {
 				return 0, fmt.Errorf("recover %s: %w", s.log.path(), err)
 			}
 			break
@@ -374,7 +357,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
 		// compacted.
 		hole := i+1 < len(segments) && cut == 0 && s.next() < segments[i+1].base && s.next() >= l.recoveryPoint &&
-			segments[i+1].base-s.next() < hugeGap && l.neverCleaned(s, segments[i+1].base) && l.contiguous(s)
+			segments[i+1].base-s.next() < hugeGap && l.neverCleaned(s, segments[i+1].base) && s.contiguous()
 		if cut == 0 && !hole {
 			continue
 		}
@@ -431,24 +414,6 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	return l.segments[len(l.segments)-1].next(), nil
 }
 
-// recoverEmpty recovers an empty last segment without reading it. On a node with many partitions,
-// most have one. Its indexes must be empty as well, which they usually are, and are loaded on first
-// use, as after a clean shutdown.
-func (l *Log) recoverEmpty(s *segment) error {
-	for _, suffix := range [...]string{indexSuffix, timeIndexSuffix} {
-		name := s.path(suffix)
-		size, err := l.sizeOrCreate(name)
-		if err == nil && size > 0 {
-			err = l.emptyFile(name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	s.indexUnsynced.Store(true) // the truncation may not be durable yet
-	return nil
-}
-
 // neverCleaned reports whether the segment s, which ends before next, was never changed by a
 // cleaner. Kafka's cleaner writes its checkpoint only after it has swapped segments in. If it was
 // interrupted before that, the old segments still exist as .deleted.
@@ -464,45 +429,6 @@ func (l *opening) neverCleaned(s *segment, next kafka.Offset) bool {
 		return true
 	}
 	return s.base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.base && o < next })
-}
-
-// contiguous reports whether the segment's batches have no gaps, starting from its base offset.
-// That proves that it was never compacted.
-func (l *Log) contiguous(s *segment) bool {
-	f, err := s.log.use()
-	if err != nil {
-		return false
-	}
-	defer s.log.release()
-	scan := scanHeaders(f, 0, s.size())
-	defer scan.close()
-	for next := s.base; ; {
-		h, _, _, ok, err := scan.next()
-		if err != nil || ok && h.BaseOffset() != next {
-			return false
-		}
-		if !ok {
-			return true
-		}
-		next = h.NextOffset()
-	}
-}
-
-// checkTxnIndex verifies the transaction index, if there is one. Only recovery can rebuild a
-// corrupt one.
-func (l *Log) checkTxnIndex(s *segment) error {
-	if !s.hasTxnIndex {
-		return nil
-	}
-	name := s.path(txnIndexSuffix)
-	b, err := l.fs.ReadFile(name, math.MaxInt32)
-	if err != nil {
-		return err
-	}
-	if _, err := decodeAborted(b, s.base); err != nil {
-		return corrupt(name, -1, "%v", err)
-	}
-	return nil
 }
 
 // recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. If
@@ -546,9 +472,7 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 		l.whole = whole
 		return cut + again, zeros && again == 0, err
 	}
-	s.checkedFrom.Store(from.pos)
-	s.unverified.Store(from.pos > 0)
-	s.checked.Store(true)
+	s.recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
 	l.producers = from.ps
 	return cut, zeros, l.takeSnapshotLocked()
@@ -556,9 +480,6 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 
 // recoverFrom implements recoverSegment, starting at from.
 func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut int64, zeros bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.idx = from.idx
 	f, err := s.log.use()
 	if err != nil {
 		return 0, false, fmt.Errorf("recover segment: %w", err)
@@ -567,7 +488,6 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 	size := s.size()
 	ps, aborted, known := from.ps, from.aborted, from.ps.end
 	next, good, epoch := from.next, from.pos, kafka.NoLeaderEpoch
-	interval := int(l.config.Load().IndexIntervalBytes)
 	scan := scanBatches(f, from.pos, size)
 	defer scan.close()
 	reported := from.pos // the part that l.dir.recovered already includes
@@ -616,7 +536,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if err != nil {
 			return 0, false, fmt.Errorf("recover %s: %w", s.log.path(), err)
 		}
-		if err := s.idx.add(s.base, pos, len(b), facts.LastOffset, facts.MaxTimestamp, interval); err != nil {
+		if err := from.idx.add(pos, &facts); err != nil {
 			return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.path(), err)
 		}
 		if !below { // the history was synced with this segment
@@ -635,43 +555,10 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 	}
 	s.setEnd(next, good)
 	cut = size - good
-	if err := s.idx.endTimes(s.base); err != nil {
+	if err := from.idx.finish(aborted, below || l.recoveryPoint > s.base); err != nil {
 		return 0, false, err
 	}
-	if below {
-		err = errors.Join(s.idx.offsets.replace(l.fs), s.idx.times.replace(l.fs))
-	} else {
-		err = errors.Join(s.idx.offsets.write(), s.idx.times.write())
-		s.indexUnsynced.Store(true)
-	}
-	if err != nil {
-		return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.path(), err)
-	}
-	// Write the transaction index last. If a corrupt one caused this recovery, it will cause the
-	// next one, too, until the recovery is complete. If the next start may trust the index, it is
-	// replaced atomically.
-	if err := l.writeAborted(s, aborted, below || l.recoveryPoint > s.base); err != nil {
-		return 0, false, fmt.Errorf("recover the transaction index of %s: %w", s.log.path(), err)
-	}
 	return cut, zeros, nil
-}
-
-// onlyZeros reports whether a preallocated file contains only zeros between two positions. It stops
-// at the first page with other data.
-func onlyZeros(f vfs.File, from, to int64) (bool, error) {
-	page := pages.Get().(*[4096]byte)
-	defer pages.Put(page)
-	for from < to {
-		b := page[:min(int64(len(page)), to-from)]
-		if err := readFull(f, b, from); err != nil {
-			return false, err
-		}
-		if len(bytes.Trim(b, "\x00")) > 0 {
-			return false, nil
-		}
-		from += int64(len(b))
-	}
-	return true, nil
 }
 
 // checkBatch verifies the checksum of a batch during recovery and that its offsets and leader epoch
@@ -721,30 +608,4 @@ func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record
 		return corrupt(s.log.path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
 	}
 	return nil
-}
-
-// writeAborted replaces a segment's transaction index. There is no file if there are no entries.
-func (l *Log) writeAborted(s *segment, aborted []abortedEntry, atomically bool) error {
-	if atomically && len(aborted) > 0 {
-		if err := vfs.WriteFileAtomic(l.fs, l.path, segmentName(s.base, txnIndexSuffix), encodeAborted(aborted)); err != nil {
-			return err
-		}
-		s.hasTxnIndex = true
-		return l.loadTxnIndexLocked(s, s.idx)
-	}
-	if s.idx.txns != nil && slices.Equal(aborted, s.idx.aborted) {
-		return nil
-	}
-	s.idx.txns, s.idx.aborted = nil, nil
-	if s.hasTxnIndex {
-		if err := l.fs.Remove(s.path(txnIndexSuffix)); err != nil && !isNotExist(err) {
-			return err
-		}
-		s.hasTxnIndex = false
-		l.namesDirty.Store(true)
-	}
-	if len(aborted) == 0 {
-		return nil
-	}
-	return l.addAbortedLocked(s, aborted...)
 }

@@ -131,7 +131,7 @@ func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point ka
 	}
 	grow(base + 250)
 	// Write the buffered entries.
-	if err := l.syncIndexes(l.view.Load().active()); err != nil {
+	if err := l.view.Load().active().syncIndexes(); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Abandon(); err != nil {
@@ -153,10 +153,7 @@ func appendBatch(t *testing.T, l *Log, b record.Batch, origin record.Origin, now
 func learned(t *testing.T, l *Log) string {
 	t.Helper()
 	s := l.view.Load().active()
-	x := s.idx
-	return fmt.Sprintf("%d bytes to %d; newest %d at %d, first %d %v, last entries %+v %+v, %d since; aborted %v; producers %+v, unstable %d; epochs %v",
-		s.size(), s.next(), x.maxTimestamp, x.maxTimestampOffset, x.firstTimestamp, x.hasFirst, x.lastOffsetEntry, x.lastTimeEntry, x.bytesSinceEntry,
-		x.aborted, l.producers.entries(), l.producers.firstUnstable(), l.Epochs())
+	return fmt.Sprintf("%s; producers %+v, unstable %d; epochs %v", s.Describe(), l.producers.entries(), l.producers.firstUnstable(), l.Epochs())
 }
 
 // TestResume damages files of a segment that is mostly below the recovery point. Recovery should
@@ -364,7 +361,7 @@ func TestResumeLeavesUnread(t *testing.T) {
 	fsys := vfs.NewMem()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 100, 500)
-	if err := errors.Join(l.Flush(100), d.CheckpointRecoveryPoints(), l.syncIndexes(l.view.Load().active())); err != nil {
+	if err := errors.Join(l.Flush(100), d.CheckpointRecoveryPoints(), l.view.Load().active().syncIndexes()); err != nil {
 		t.Fatal(err)
 	}
 	write(t, l, 20, 500)
@@ -604,34 +601,6 @@ func abortedTxn(t *testing.T, l *Log, n int) {
 		appendBatch(t, l, batch, record.Client, int64(1000+i))
 	}
 	appendBatch(t, l, record.MarkerBatch(0, 0, 5000, 9, 0, record.Marker{Type: record.Abort, CoordinatorEpoch: 1}), record.Coordinator, 5000)
-}
-
-// TestSound counts the entries of an index too long for a single read.
-func TestSound(t *testing.T) {
-	fsys := vfs.NewMem()
-	const entries = 100_000
-	b := make([]byte, 0, entries*offsetEntrySize)
-	for i := range uint32(entries) {
-		b = offsetEntry{i + 1, i + 1}.append(b)
-	}
-	f, err := fsys.Create("index")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt(b, 0); err != nil {
-		t.Fatal(err)
-	}
-	for _, limit := range []int{0, 1, 40_000, entries} {
-		e := entryFile{file: NewFiles(fsys, 1).file("index"), width: offsetEntrySize}
-		next := uint32(0)
-		n, err := e.sound(func(b []byte) bool {
-			next++
-			return decodeOffsetEntry(b) == offsetEntry{next, next} && next <= uint32(limit)
-		})
-		if err != nil || n != limit {
-			t.Errorf("%d of %d entries are sound, %v", n, limit, err)
-		}
-	}
 }
 
 // TestShortSegmentBelowRecoveryPoint removes the last batches of a segment in the middle. They were

@@ -58,7 +58,7 @@ func (l *Log) learnAges(now time.Time) {
 		if s.size() == 0 || s.next() > l.hw.Load() {
 			return
 		}
-		if t, err := l.largestTimestamp(s); err != nil || Millis(now.UnixMilli()-t) <= c.RetentionTime {
+		if t, err := s.largestTimestamp(); err != nil || Millis(now.UnixMilli()-t) <= c.RetentionTime {
 			return
 		}
 	}
@@ -85,11 +85,11 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment, deleted []Delete
 			return over >= 0, nil
 		}},
 		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment, _ kafka.Offset) (bool, error) {
-			t, err := l.largestTimestamp(s)
+			t, err := s.largestTimestamp()
 			var damaged *CorruptError
 			if errors.As(err, &damaged) {
 				// An unreadable segment must not keep all later ones on disk forever.
-				t, err = l.lastWritten(s)
+				t, err = s.lastWritten()
 			}
 			return err == nil && Millis(now.UnixMilli()-t) > c.RetentionTime, err
 		}},
@@ -170,17 +170,17 @@ func (l *Log) renameSegments(segments []*segment, now time.Time, newestFirst boo
 		if newestFirst {
 			s = segments[len(segments)-1-i]
 		}
-		removals, err := l.renameFiles(s, segmentSuffixes[:1], due)
+		removals, err := s.renameFiles(segmentSuffixes[:1], due)
 		out = append(out, removals...)
 		if err == nil {
 			err = l.fs.SyncDir(l.path)
 		}
 		if err == nil {
-			removals, err = l.renameFiles(s, segmentSuffixes[1:], due)
+			removals, err = s.renameFiles(segmentSuffixes[1:], due)
 			out = append(out, removals...)
 		}
 		if err == nil {
-			removals, err = l.renameFiles(s, []string{snapshotSuffix}, due)
+			removals, err = s.renameFiles([]string{snapshotSuffix}, due)
 			out = append(out, removals...)
 		}
 		if err != nil {
@@ -188,38 +188,6 @@ func (l *Log) renameSegments(segments []*segment, now time.Time, newestFirst boo
 		}
 	}
 	return out, l.fs.SyncDir(l.path)
-}
-
-// renameFiles adds the suffix .deleted to some of a segment's files. Files other than the .log may
-// be missing.
-func (l *Log) renameFiles(s *segment, suffixes []string, due time.Time) ([]removal, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.gone = true
-	files := map[string]*file{logSuffix: s.log}
-	if s.idx != nil {
-		files[indexSuffix], files[timeIndexSuffix], files[txnIndexSuffix] = s.idx.offsets.file, s.idx.times.file, s.idx.txns
-	}
-	var out []removal
-	stem := l.path + "/" + segmentName(s.base, "")
-	for _, suffix := range suffixes {
-		name := stem + suffix
-		var err error
-		x := files[suffix]
-		if x != nil {
-			err = x.rename(name + deletedSuffix)
-		} else {
-			err = l.fs.Rename(name, name+deletedSuffix)
-		}
-		if isNotExist(err) && suffix != logSuffix {
-			continue
-		}
-		if err != nil {
-			return out, err
-		}
-		out = append(out, removal{name + deletedSuffix, due, x})
-	}
-	return out, nil
 }
 
 // forgetSegmentsLocked updates the log's state after renameSegments.

@@ -26,7 +26,7 @@ func (l *Log) tailWritersLocked(offset kafka.Offset) (tailWriters, error) {
 		return nil, err
 	}
 	defer s.log.release()
-	first, ok, err := l.locate(s, f, offset, s.size())
+	first, ok, err := s.locate(f, offset, s.size())
 	if err != nil || !ok || first.pos == 0 || s.size()-first.pos > lastRewindWindow {
 		return nil, unlessCorrupt(err)
 	}
@@ -61,7 +61,7 @@ func (l *Log) restoreProducersLocked(writers tailWriters, end kafka.Offset, now 
 		pos, err := s.positionFloor(s.size() - window)
 		if err == nil {
 			recent = newProducers(s.base)
-			_, err = l.replaySegment(recent, s, pos, end)
+			_, err = s.replay(recent, pos, end)
 		}
 		more = pos > 0 && window < lastRewindWindow
 		window *= 8

@@ -32,13 +32,13 @@ func (d *Dir) EndsEarly(p PartitionDir) (short, damaged bool) {
 		if base >= synced {
 			return false, false
 		}
-		s := &segment{base: base, log: l.files.file(l.path + "/" + e.Name())}
+		s := newSegment(l.owner(), base, l.path+"/"+e.Name())
 		size, err := s.log.size()
 		if err != nil {
 			return false, false
 		}
 		s.setEnd(base, size)
-		end, err := l.lastBatchEnd(s)
+		end, err := s.lastBatchEnd()
 		_ = s.log.forget(ErrClosed) // only read
 		return unlessCorrupt(err) == nil && end < synced, err != nil
 	}

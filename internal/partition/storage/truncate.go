@@ -8,7 +8,6 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/record"
 )
 
 // TruncateTo removes all records from offset onward. If offset is inside a batch, the whole batch
@@ -125,10 +124,10 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.truncateSegmentsLocked(gone, now); err != nil {
 		return err
 	}
+	l.endAbsenceLocked(s)
 	// If the next segment was compacted, this one may end before the next one's base offset.
-	// cutSegmentLocked determines the actual end.
-	s.checked.Store(true)
-	if err := l.cutSegmentLocked(s, offset); err != nil {
+	// Truncate determines the actual end.
+	if err := s.truncate(offset); err != nil {
 		return err
 	}
 	if len(gone) > 0 || s.size() == 0 {
@@ -160,103 +159,6 @@ func (l *Log) truncateSegmentsLocked(segments []*segment, now time.Time) error {
 		return err
 	}
 	return l.removeNowLocked(segments)
-}
-
-// cutSegmentLocked truncates a segment before the batch containing offset.
-func (l *Log) cutSegmentLocked(s *segment, offset kafka.Offset) error {
-	f, err := s.log.use()
-	if err != nil {
-		return err
-	}
-	defer s.log.release()
-	l.endAbsenceLocked(s)
-	_, size := s.end()
-	next, pos := offset, size
-	place, ok, err := l.locate(s, f, offset, size)
-	if err != nil {
-		return err
-	}
-	if ok {
-		pos, next = place.pos, min(offset, place.base)
-	}
-	damaged, pos := s.damages().cut(next, pos)
-	s.setDamages(damaged)
-	s.setEnd(next, pos)
-	if pos < size {
-		s.preallocated = false
-		if err := f.Truncate(pos); err != nil {
-			return err
-		}
-		// Without this sync, a power failure could restore the old batches after new ones.
-		if err := f.Sync(); err != nil {
-			return err
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	x := s.idx
-	if err := x.cut(s.base, next, pos); err != nil {
-		return err
-	}
-	if x.txns != nil {
-		n := len(x.aborted)
-		for n > 0 && x.aborted[n-1].lastOffset >= next {
-			n--
-		}
-		if n < len(x.aborted) {
-			t, err := x.txns.use()
-			if err != nil {
-				return err
-			}
-			err = t.Truncate(int64(n) * abortedEntrySize)
-			x.txns.release()
-			if err != nil {
-				return err
-			}
-			x.aborted = x.aborted[:n:n]
-		}
-	}
-	if pos == 0 {
-		x.hasFirst, x.firstTimestamp = false, record.NoTimestamp
-	}
-	x.maxTimestamp, x.maxTimestampOffset = x.lastTimeEntry.timestamp, s.base+int64(x.lastTimeEntry.relative)
-	s.checked.Store(true)
-	// Otherwise a power failure after the next Flush could restore the old index entries.
-	s.indexUnsynced.Store(true)
-	// This also finds timestamps after the last index entry.
-	if next, err = l.endLocked(s, pos); err != nil {
-		return err
-	}
-	s.setEnd(next, pos)
-	return nil
-}
-
-// cut drops index entries at or above the offset next or the position pos.
-func (x *indexes) cut(base, next kafka.Offset, pos int64) error {
-	buf, n, err := x.offsets.find(func(b []byte) bool {
-		e := decodeOffsetEntry(b)
-		return base+int64(e.relative) < next && int64(e.position) < pos
-	})
-	if err != nil {
-		return err
-	}
-	x.lastOffsetEntry = offsetEntry{}
-	if n >= 0 {
-		x.lastOffsetEntry = decodeOffsetEntry(buf[:])
-	}
-	if err := x.offsets.truncate(n + 1); err != nil {
-		return err
-	}
-	buf, n, err = x.times.find(func(b []byte) bool { return base+int64(decodeTimeEntry(b).relative) < next })
-	if err != nil {
-		return err
-	}
-	x.lastTimeEntry = timeEntry{timestamp: record.NoTimestamp}
-	if n >= 0 {
-		x.lastTimeEntry = decodeTimeEntry(buf[:])
-	}
-	x.bytesSinceEntry = 0
-	return x.times.truncate(n + 1)
 }
 
 // TruncateFullyAndStartAt empties the log and sets the offset of its next record. The log start

@@ -29,7 +29,7 @@ func (l *Log) checkCut(offset kafka.Offset) error {
 	}
 	defer s.log.release()
 	for _, o := range []kafka.Offset{max(offset-1, s.base), offset} {
-		if _, _, err := l.locate(s, f, o, s.size()); l.repairable(err) {
+		if _, _, err := s.locate(f, o, s.size()); l.repairable(err) {
 			l.suspectFile(err)
 			return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", l.partition, err)
 		}

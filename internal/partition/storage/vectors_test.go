@@ -225,7 +225,9 @@ func checkProducers(t *testing.T, l *Log, f *finalState) {
 	}
 	var aborted []abortedEntry
 	for _, s := range l.view.Load().segments {
-		aborted = append(aborted, s.idx.aborted...)
+		entries, err := s.abortedFrom(0)
+		must(t, err)
+		aborted = append(aborted, entries...)
 	}
 	want := []abortedEntry{}
 	for _, a := range f.AbortedTxns {

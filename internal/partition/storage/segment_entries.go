@@ -228,3 +228,86 @@ func readFull(f io.ReaderAt, p []byte, off int64) error {
 	}
 	return err
 }
+
+// load determines the number of entries in an existing index file. If Kafka crashes, its
+// preallocated index has trailing zeros, and the index of __cluster_metadata always has them. set
+// returns false for such an empty entry.
+func (e *entryFile) load(set func(entry []byte) bool) error {
+	size, err := e.file.size()
+	if err != nil {
+		return err
+	}
+	if size%int64(e.width) != 0 {
+		return corrupt(e.file.path(), -1, "size %d is not a multiple of %d", size, e.width)
+	}
+	n := int(size / int64(e.width))
+	if n == 0 {
+		return nil
+	}
+	f, err := e.file.use()
+	if err != nil {
+		return err
+	}
+	defer e.file.release()
+	var buf [timeEntrySize]byte
+	if err := readFull(f, buf[:e.width], int64(n-1)*int64(e.width)); err != nil {
+		return err
+	}
+	if !set(buf[:e.width]) && (n > 1 || e.width == offsetEntrySize) {
+		lo, hi := 0, n-1
+		for lo < hi {
+			mid := int(uint(lo+hi) >> 1)
+			if err := readFull(f, buf[:e.width], int64(mid)*int64(e.width)); err != nil {
+				return err
+			}
+			if set(buf[:e.width]) {
+				lo = mid + 1
+			} else {
+				hi = mid
+			}
+		}
+		n = lo
+	}
+	e.count, e.stored = n, n
+	return nil
+}
+
+// sound returns the length of the valid prefix of an index file, in entries. It stops at the first
+// entry for which good returns false and doesn't modify e.
+func (e *entryFile) sound(good func(entry []byte) bool) (n int, err error) {
+	f, err := e.file.use()
+	if err != nil {
+		return 0, err
+	}
+	defer e.file.release()
+	pooled := chunks.Get().(*[]byte)
+	defer chunks.Put(pooled)
+	buf := (*pooled)[:len(*pooled)/e.width*e.width]
+	for off := int64(0); ; {
+		m, err := f.ReadAt(buf, off)
+		if err != nil && err != io.EOF {
+			return 0, err
+		}
+		for b := buf[:m]; len(b) >= e.width; b = b[e.width:] {
+			if !good(b[:e.width]) {
+				return n, nil
+			}
+			n++
+		}
+		if m < len(buf) {
+			return n, nil
+		}
+		off += int64(m)
+	}
+}
+
+// shorten truncates the file to its first n entries.
+func (e *entryFile) shorten(n int) error {
+	e.count, e.stored, e.tail = n, n, nil
+	f, err := e.file.use()
+	if err != nil {
+		return err
+	}
+	defer e.file.release()
+	return f.Truncate(int64(n) * int64(e.width))
+}

@@ -1,12 +1,9 @@
 package storage
 
-// No checksum covers the offset index and the time index. A wrong entry would make a reader skip
-// intact records. So a search confirms its entry with the batch there, and otherwise begins
-// earlier. A survey compares all entries with the batches, and the indexes are then rebuilt.
-
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
@@ -28,7 +25,7 @@ func (s *segment) confirms(f vfs.File, e offsetEntry) (bool, error) {
 }
 
 // seek returns the position of a batch before which all batches end below offset.
-func (l *Log) seek(s *segment, offset kafka.Offset) (int64, error) {
+func (s *segment) seek(offset kafka.Offset) (int64, error) {
 	f, err := s.log.use()
 	if err != nil {
 		return 0, err
@@ -38,7 +35,7 @@ func (l *Log) seek(s *segment, offset kafka.Offset) (int64, error) {
 	for offset = min(offset, s.next()-1); ; {
 		var e offsetEntry
 		s.mu.Lock()
-		if err = l.openIndexesLocked(s); err == nil {
+		if err = s.openIndexesLocked(); err == nil {
 			e, err = s.idx.offsetFloor(s.base, offset)
 		}
 		s.mu.Unlock()
@@ -49,18 +46,18 @@ func (l *Log) seek(s *segment, offset kafka.Offset) (int64, error) {
 			if right, err := s.confirms(f, e); right || err != nil {
 				return int64(e.position), err
 			}
-			l.dir.trouble(l, s.base)
+			s.owner.Suspect(s.base)
 		}
 		offset = s.base + int64(e.relative) - 1
 	}
 }
 
 // seekTime returns an offset below which no record of the segment is newer than timestamp.
-func (l *Log) seekTime(s *segment, timestamp int64) (kafka.Offset, error) {
+func (s *segment) seekTime(timestamp int64) (kafka.Offset, error) {
 	var e timeEntry
 	var found bool
 	s.mu.Lock()
-	err := l.openIndexesLocked(s)
+	err := s.openIndexesLocked()
 	if err == nil {
 		e, found, err = s.idx.timeFloor(timestamp)
 	}
@@ -69,7 +66,7 @@ func (l *Log) seekTime(s *segment, timestamp int64) (kafka.Offset, error) {
 		return s.base, err
 	}
 	offset, right := s.base+int64(e.relative), false
-	pos, err := l.seek(s, offset)
+	pos, err := s.seek(offset)
 	if err == nil {
 		err = eachHeader(s, pos, func(h record.Batch, _ int64, _ func() bool) bool {
 			right = h.LastOffset() >= offset && h.MaxTimestamp() == e.timestamp
@@ -79,7 +76,7 @@ func (l *Log) seekTime(s *segment, timestamp int64) (kafka.Offset, error) {
 	if right || s.damages() != nil { // the search must not fail at damage far before its result
 		return offset, err
 	}
-	l.dir.trouble(l, s.base)
+	s.owner.Suspect(s.base)
 	return s.base, err
 }
 
@@ -93,13 +90,13 @@ type indexCheck struct {
 }
 
 // newIndexCheck reads the index files. One that is missing is rebuilt when it is needed.
-func (l *Log) newIndexCheck(s *segment) indexCheck {
+func (s *segment) newIndexCheck() indexCheck {
 	c := indexCheck{base: s.base, indexed: -1, largest: record.NoTimestamp}
 	s.mu.Lock()
 	stale := s.idx != nil && (s.idx.offsets.stale || s.idx.times.stale)
 	s.mu.Unlock()
 	read := func(suffix string, width int) []byte {
-		b, _ := l.fs.ReadFile(s.path(suffix), math.MaxInt32)
+		b, _ := s.owner.FS().ReadFile(s.path(suffix), math.MaxInt32)
 		n := len(b)
 		for n > 0 && b[n-1] == 0 { // Kafka preallocates its indexes
 			n--
@@ -161,32 +158,40 @@ func (c *indexCheck) wrongTime(e timeEntry) {
 	c.fault = fmt.Sprintf("the time index has timestamp %d for offset %d", e.timestamp, c.base+int64(e.relative))
 }
 
-// rebuildIndexes replaces the indexes of a segment in which a survey has found a wrong entry.
-// Appends wait only if it is the active one.
-func (l *Log) rebuildIndexes(s *segment, why string) error {
-	l.flushing.Lock()
-	defer l.flushing.Unlock()
-	l.mu.Lock()
-	err := l.writableLocked()
-	if s == l.view.Load().active() {
-		defer l.mu.Unlock()
-	} else {
-		l.mu.Unlock()
+// indexedPositions returns the offset index by position, as far as it can be read. It checks
+// nothing.
+func (s *segment) indexedPositions() map[int64]kafka.Offset {
+	b, _ := s.owner.FS().ReadFile(s.path(indexSuffix), math.MaxInt32) // the survey works without it
+	b = b[:len(b)/offsetEntrySize*offsetEntrySize]
+	s.mu.Lock()
+	if x := s.idx; x != nil {
+		b = append(b, x.offsets.tail...)
 	}
+	s.mu.Unlock()
+	index := map[int64]kafka.Offset{}
+	for raw := range slices.Chunk(b, offsetEntrySize) {
+		if e := decodeOffsetEntry(raw); e.position > 0 {
+			index[int64(e.position)] = s.base + int64(e.relative)
+		}
+	}
+	return index
+}
+
+// rebuildIndexes replaces the offset index and the time index, unless the segment is gone.
+func (s *segment) rebuildIndexes() (rebuilt bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err != nil || s.gone {
-		return err
+	if s.gone {
+		return false, nil
 	}
-	idx := l.newIndexes(s)
-	if err := l.rebuildIndexesLocked(s, idx); err != nil {
-		return err
+	idx := s.newIndexes()
+	if err := s.rebuildIndexesLocked(idx); err != nil {
+		return false, err
 	}
 	if old := s.idx; old != nil {
 		idx.txnsUnsynced = old.txnsUnsynced
 		_ = old.close(ErrClosed) // the files were replaced, or are open again
 	}
 	s.idx = idx
-	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.log.path(), "reason", why)
-	return nil
+	return true, nil
 }

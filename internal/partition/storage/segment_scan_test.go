@@ -1,19 +1,22 @@
 package storage
 
 import (
+	"bytes"
+	"io"
+	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/vfs"
+	"github.com/highwater/highwater/internal/record/recordtest"
 )
 
 // counted counts the bytes read from a file.
 type counted struct {
-	vfs.File
+	io.ReaderAt
 	read int64
 }
 
 func (c *counted) ReadAt(b []byte, at int64) (int, error) {
-	n, err := c.File.ReadAt(b, at)
+	n, err := c.ReaderAt.ReadAt(b, at)
 	c.read += int64(n)
 	return n, err
 }
@@ -22,15 +25,9 @@ func (c *counted) ReadAt(b []byte, at int64) (int, error) {
 // the read buffer.
 func TestScanReadsOnce(t *testing.T) {
 	for _, size := range []int{1000, 100_000, chunkSize, 700_000} {
-		fsys := vfs.NewMem()
-		_, l := faultLog(t, fsys, DefaultConfig())
-		write(t, l, 7, size)
-		f, err := fsys.Open("d/f-0/00000000000000000000.log", vfs.ReadOnly)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := &counted{File: f}
-		scan := scanBatches(c, 0, l.Size())
+		data := bytes.Repeat(recordtest.Batch(t, recordtest.Sequenced(7, 0), 1000, strings.Repeat("v", size)), 7)
+		c := &counted{ReaderAt: bytes.NewReader(data)}
+		scan := scanBatches(Named(c, "memory"), 0, int64(len(data)))
 		batches := 0
 		for {
 			_, _, ok, err := scan.next()
@@ -43,9 +40,8 @@ func TestScanReadsOnce(t *testing.T) {
 			batches++
 		}
 		scan.close()
-		if batches != 7 || c.read != l.Size() {
-			t.Errorf("batches of %d bytes: %d of 7, %d bytes of %d were read", size, batches, c.read, l.Size())
+		if batches != 7 || c.read != int64(len(data)) {
+			t.Errorf("batches of %d bytes: %d of 7, %d bytes of %d were read", size, batches, c.read, int64(len(data)))
 		}
-		f.Close()
 	}
 }

@@ -2,17 +2,35 @@ package storage
 
 import (
 	"io"
+	"math"
 	"sync"
 
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
+
+// Source has the bytes of a .log. An open file is one, but they need not be on a local disk.
+type Source interface {
+	io.ReaderAt
+	Name() string // for errors
+}
+
+// Named makes a Source of any reader.
+func Named(r io.ReaderAt, name string) Source { return named{r, name} }
+
+type named struct {
+	io.ReaderAt
+	name string
+}
+
+func (n named) Name() string { return n.name }
 
 // headerScan reads the batch headers of a segment from a given position onward and reads one page
 // at a time, which is enough near the end of an index interval. Use scanHeaders to create one; the
 // zero value isn't valid.
 type headerScan struct {
-	f     vfs.File
+	f     io.ReaderAt
 	name  string
 	pos   int64 // position of the next batch
 	limit int64 // end of the range to read
@@ -22,17 +40,19 @@ type headerScan struct {
 	from, end int64 // range of the file that is in page
 }
 
-func scanHeaders(f vfs.File, pos, limit int64) headerScan {
+// scanHeaders reads the headers between two positions. The caller must close the result.
+func scanHeaders(f Source, pos, limit int64) headerScan {
 	return headerScan{f: f, name: f.Name(), pos: pos, limit: limit, page: pages.Get().(*[4096]byte)}
 }
 
 // scanIntact is like scanHeaders, but leaves out the ranges that are known to be damaged.
-func (s *segment) scanIntact(f vfs.File, pos, limit int64) headerScan {
+func (s *segment) scanIntact(f Source, pos, limit int64) headerScan {
 	scan := scanHeaders(f, pos, limit)
 	scan.skip = s.damages()
 	return scan
 }
 
+// close frees the buffer.
 func (s *headerScan) close() {
 	pages.Put(s.page)
 	s.page = nil
@@ -88,7 +108,7 @@ func headerWhole(b []byte) bool {
 // batchScan reads complete batches. It is used by recovery and other code that reads entire
 // segments.
 type batchScan struct {
-	f     vfs.File
+	f     io.ReaderAt
 	name  string
 	pos   int64
 	limit int64
@@ -104,11 +124,13 @@ const chunkSize = 256 << 10
 
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkSize); return &b }}
 
-func scanBatches(f vfs.File, pos, limit int64) *batchScan {
+// scanBatches reads the batches between two positions. The caller must close the result.
+func scanBatches(f Source, pos, limit int64) *batchScan {
 	p := chunks.Get().(*[]byte)
 	return &batchScan{f: f, name: f.Name(), pos: pos, limit: limit, buf: *p, pooled: p}
 }
 
+// close frees the buffer.
 func (s *batchScan) close() {
 	if s.pooled != nil {
 		chunks.Put(s.pooled)
@@ -180,4 +202,33 @@ func (s *batchScan) fill(need int) error {
 	}
 	s.end += int64(m)
 	return nil
+}
+
+// checkFile verifies the checksums of all batches in a file of the log's directory. It returns the
+// offset after the last batch, or base if there is none.
+func checkFile(fsys vfs.FS, name string, base kafka.Offset) (next kafka.Offset, err error) {
+	f, err := fsys.Open(name, vfs.ReadOnly)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close() //nolint:errcheck // only read
+	size, err := f.Size()
+	if err != nil {
+		return 0, err
+	}
+	scan := scanBatches(f, 0, size)
+	defer scan.close()
+	for next = base; ; {
+		b, pos, ok, err := scan.next()
+		if err != nil || !ok {
+			return next, err
+		}
+		if err := b.Check(); err != nil {
+			return next, corrupt(name, pos, "%v", err)
+		}
+		if b.LastOffset() < next || b.LastOffset()-base > math.MaxInt32 {
+			return next, corrupt(name, pos, "offset %d after %d in a segment that begins at %d", b.LastOffset(), next-1, base)
+		}
+		next = b.NextOffset()
+	}
 }

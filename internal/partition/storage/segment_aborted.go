@@ -1,0 +1,156 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// HasTxnIndex reports whether the segment has a transaction index.
+func (s *segment) HasTxnIndex() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasTxnIndex
+}
+
+// abortedFrom returns the entries of a segment's transaction index with markers at or above offset.
+// The caller needs no lock to read them, because an entry never changes.
+func (s *segment) abortedFrom(offset kafka.Offset) ([]abortedEntry, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.hasTxnIndex {
+		return nil, nil
+	}
+	if err := s.openIndexesLocked(); err != nil {
+		return nil, err
+	}
+	i, _ := slices.BinarySearchFunc(s.idx.aborted, offset, func(e abortedEntry, o kafka.Offset) int { return cmp.Compare(e.lastOffset, o) })
+	return s.idx.aborted[i:], nil
+}
+
+// addAborted appends an entry to the transaction index.
+func (s *segment) addAborted(e abortedEntry) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.addAbortedLocked(e)
+}
+
+func (s *segment) addAbortedLocked(entries ...abortedEntry) error {
+	x := s.idx
+	if x.txns == nil {
+		txns, _, err := s.owner.Files().create(s.path(txnIndexSuffix))
+		if err != nil {
+			return err
+		}
+		txns.release()
+		x.txns, s.hasTxnIndex = txns, true
+		s.owner.NamesChanged()
+	}
+	f, err := x.txns.use()
+	if err != nil {
+		return err
+	}
+	defer x.txns.release()
+	if _, err := f.WriteAt(encodeAborted(entries), int64(len(x.aborted))*abortedEntrySize); err != nil {
+		return err
+	}
+	x.aborted = append(x.aborted, entries...) // readers use only the length that they saw
+	x.txnsUnsynced = true
+	return nil
+}
+
+func (s *segment) loadTxnIndexLocked(idx *indexes) error {
+	if !s.hasTxnIndex {
+		return nil
+	}
+	name := s.path(txnIndexSuffix)
+	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	if idx.aborted, err = decodeAborted(b, s.base); err != nil {
+		return corrupt(name, -1, "%v", err)
+	}
+	idx.txns = s.owner.Files().file(name)
+	return nil
+}
+
+// checkTxnIndex verifies the transaction index, if there is one. Only recovery can rebuild a
+// corrupt one.
+func (s *segment) checkTxnIndex() error {
+	if !s.hasTxnIndex {
+		return nil
+	}
+	name := s.path(txnIndexSuffix)
+	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	if _, err := decodeAborted(b, s.base); err != nil {
+		return corrupt(name, -1, "%v", err)
+	}
+	return nil
+}
+
+// replaceAborted replaces a segment's transaction index atomically and durably, if it differs.
+// There is no file if there are no entries. After an error with differs set, the open file may no
+// longer be the one with the name, so the log must fail.
+func (s *segment) replaceAborted(aborted []abortedEntry) (differs bool, err error) {
+	name, content := s.path(txnIndexSuffix), encodeAborted(aborted)
+	old, err := s.owner.FS().ReadFile(name, math.MaxInt32)
+	if err != nil && !isNotExist(err) || bytes.Equal(old, content) {
+		return false, unlessNotExist(err)
+	}
+	if len(content) > 0 {
+		err = vfs.WriteFileAtomic(s.owner.FS(), s.dir(), segmentName(s.base, txnIndexSuffix), content)
+	} else if err = s.owner.FS().Remove(name); err == nil {
+		err = s.owner.FS().SyncDir(s.dir())
+	}
+	if err != nil {
+		return true, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasTxnIndex = len(content) > 0
+	if x := s.idx; x != nil {
+		if x.txns != nil {
+			_ = x.txns.forget(ErrClosed) // nobody needs the content
+		}
+		x.txns, x.aborted, x.txnsUnsynced = nil, aborted, false
+		if s.hasTxnIndex {
+			x.txns = s.owner.Files().file(name)
+		}
+	}
+	return true, nil
+}
+
+// writeAbortedLocked replaces a segment's transaction index. There is no file if there are no
+// entries.
+func (s *segment) writeAbortedLocked(aborted []abortedEntry, atomically bool) error {
+	if atomically && len(aborted) > 0 {
+		if err := vfs.WriteFileAtomic(s.owner.FS(), s.dir(), segmentName(s.base, txnIndexSuffix), encodeAborted(aborted)); err != nil {
+			return err
+		}
+		s.hasTxnIndex = true
+		return s.loadTxnIndexLocked(s.idx)
+	}
+	if s.idx.txns != nil && slices.Equal(aborted, s.idx.aborted) {
+		return nil
+	}
+	s.idx.txns, s.idx.aborted = nil, nil
+	if s.hasTxnIndex {
+		if err := s.owner.FS().Remove(s.path(txnIndexSuffix)); err != nil && !isNotExist(err) {
+			return err
+		}
+		s.hasTxnIndex = false
+		s.owner.NamesChanged()
+	}
+	if len(aborted) == 0 {
+		return nil
+	}
+	return s.addAbortedLocked(aborted...)
+}

@@ -1,0 +1,281 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// createSegment creates the files of an empty segment in dir. preallocate is the size of its file,
+// or 0.
+func createSegment(o Owner, dir string, base kafka.Offset, preallocate int32) (*segment, error) {
+	name := dir + "/" + segmentName(base, logSuffix)
+	x, f, err := o.Files().create(name)
+	if err != nil {
+		return nil, fmt.Errorf("create segment: %w", err)
+	}
+	s := &segment{owner: o, base: base, log: x}
+	s.setEnd(base, 0)
+	if preallocate > 0 {
+		err = s.preallocate(f, preallocate)
+	}
+	x.release()
+	if err != nil {
+		return nil, fmt.Errorf("preallocate segment %s: %w", name, err)
+	}
+	idx := s.newIndexes()
+	if err := s.resetIndexFiles(idx); err != nil {
+		return nil, fmt.Errorf("create indexes of segment %s: %w", name, err)
+	}
+	s.idx = idx
+	s.owner.NamesChanged()
+	s.checked.Store(true)
+	return s, nil
+}
+
+// index adds batches that were written at pos to the indexes. Those of a leader also stay in memory
+// for a while. checkEnd must have succeeded.
+func (s *segment) index(pos int64, v *record.Validated, leads bool) error {
+	s.owner.Recent().add(s, pos, v, leads)
+	interval := s.owner.IndexInterval()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range v.Batches {
+		b := &v.Batches[i]
+		if err := s.idx.add(s.base, pos, b.Size, b.LastOffset, b.MaxTimestamp, interval); err != nil {
+			return err
+		}
+		pos += int64(b.Size)
+	}
+	return nil
+}
+
+// rollState returns the largest timestamp of the active segment's first batch, or -1, and whether
+// an index is full.
+func (s *segment) rollState(maxIndexBytes int32) (firstTimestamp int64, full bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.idx.firstTimestamp, s.idx.full(maxIndexBytes)
+}
+
+// seal completes and writes the indexes when the log rolls.
+func (s *segment) seal() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.idx.endTimes(s.base)
+	if err == nil {
+		err = s.idx.offsets.write()
+	}
+	if err == nil {
+		err = s.idx.times.write()
+	}
+	s.idx.offsets.cool()
+	s.idx.times.cool()
+	return err
+}
+
+// settle completes the active segment when the log closes. It reports whether it has shortened the
+// file.
+func (s *segment) settle() (trimmed bool, err error) {
+	trimmed = s.preallocated
+	if err := s.trim(); err != nil {
+		return false, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.idx != nil {
+		err = s.idx.endTimes(s.base)
+	}
+	return trimmed, err
+}
+
+// checkEnd loads the indexes of s, reads the batches after the last index entry, and checks that
+// they end where the log expects. This also finds timestamps newer than the last time index entry.
+func (s *segment) checkEnd() error {
+	if s.checked.Load() {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.checked.Load() {
+		return nil
+	}
+	if err := s.openIndexesLocked(); err != nil {
+		return err
+	}
+	next, size := s.end()
+	end, err := s.endLocked(size)
+	var c *CorruptError
+	if errors.As(err, &c) || err == nil && end != next {
+		// Perhaps only the index is wrong. Rebuild it and try again.
+		idx := s.newIndexes()
+		if err := s.rebuildIndexesLocked(idx); err != nil {
+			return err
+		}
+		s.idx = idx
+		end, err = s.endLocked(size)
+	}
+	if err != nil {
+		return err
+	}
+	if end != next {
+		return corrupt(s.log.path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
+	}
+	s.checked.Store(true)
+	return nil
+}
+
+// endLocked returns the next offset after the batches in the first size bytes of s. The indexes of
+// s must be loaded.
+func (s *segment) endLocked(size int64) (kafka.Offset, error) {
+	f, err := s.log.use()
+	if err != nil {
+		return 0, err
+	}
+	defer s.log.release()
+	end := s.base
+	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.position), size)
+	defer scan.close()
+	for {
+		h, pos, _, ok, err := scan.next()
+		if err != nil || !ok {
+			if d := scan.skip.at(size - 1); d != nil {
+				end = d.End
+			}
+			return end, err
+		}
+		if h.LastOffset() < end || !s.fits(h.LastOffset()) {
+			return 0, corrupt(s.log.path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
+		}
+		if t := h.MaxTimestamp(); t > s.idx.maxTimestamp {
+			s.idx.maxTimestamp, s.idx.maxTimestampOffset = t, h.LastOffset()
+		}
+		end = h.NextOffset()
+	}
+}
+
+// preallocate extends the file of a new segment to its maximum size. As in Kafka, this changes only
+// the file size and doesn't reserve disk blocks.
+func (s *segment) preallocate(f vfs.File, size int32) error {
+	s.preallocated = true
+	return f.Truncate(int64(size))
+}
+
+// trim truncates a preallocated file to its content. Until the file is synced, a power failure may
+// restore the zeros.
+func (s *segment) trim() error {
+	if !s.preallocated {
+		return nil
+	}
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	if err := f.Truncate(s.size()); err != nil {
+		return fmt.Errorf("trim %s: %w", f.Name(), err)
+	}
+	s.preallocated = false
+	return nil
+}
+
+// truncate truncates a segment before the batch containing offset.
+func (s *segment) truncate(offset kafka.Offset) error {
+	s.checked.Store(true) // its end is found below
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+
+	_, size := s.end()
+	next, pos := offset, size
+	place, ok, err := s.locate(f, offset, size)
+	if err != nil {
+		return err
+	}
+	if ok {
+		pos, next = place.pos, min(offset, place.base)
+	}
+	damaged, pos := s.damages().cut(next, pos)
+	s.setDamages(damaged)
+	s.setEnd(next, pos)
+	if pos < size {
+		s.preallocated = false
+		if err := f.Truncate(pos); err != nil {
+			return err
+		}
+		// Without this sync, a power failure could restore the old batches after new ones.
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := s.idx
+	if err := x.cut(s.base, next, pos); err != nil {
+		return err
+	}
+	if x.txns != nil {
+		n := len(x.aborted)
+		for n > 0 && x.aborted[n-1].lastOffset >= next {
+			n--
+		}
+		if n < len(x.aborted) {
+			t, err := x.txns.use()
+			if err != nil {
+				return err
+			}
+			err = t.Truncate(int64(n) * abortedEntrySize)
+			x.txns.release()
+			if err != nil {
+				return err
+			}
+			x.aborted = x.aborted[:n:n]
+		}
+	}
+	if pos == 0 {
+		x.hasFirst, x.firstTimestamp = false, record.NoTimestamp
+	}
+	x.maxTimestamp, x.maxTimestampOffset = x.lastTimeEntry.timestamp, s.base+int64(x.lastTimeEntry.relative)
+	s.checked.Store(true)
+	// Otherwise a power failure after the next Flush could restore the old index entries.
+	s.indexUnsynced.Store(true)
+	// This also finds timestamps after the last index entry.
+	if next, err = s.endLocked(pos); err != nil {
+		return err
+	}
+	s.setEnd(next, pos)
+	return nil
+}
+
+// cut drops index entries at or above the offset next or the position pos.
+func (x *indexes) cut(base, next kafka.Offset, pos int64) error {
+	buf, n, err := x.offsets.find(func(b []byte) bool {
+		e := decodeOffsetEntry(b)
+		return base+int64(e.relative) < next && int64(e.position) < pos
+	})
+	if err != nil {
+		return err
+	}
+	x.lastOffsetEntry = offsetEntry{}
+	if n >= 0 {
+		x.lastOffsetEntry = decodeOffsetEntry(buf[:])
+	}
+	if err := x.offsets.truncate(n + 1); err != nil {
+		return err
+	}
+	buf, n, err = x.times.find(func(b []byte) bool { return base+int64(decodeTimeEntry(b).relative) < next })
+	if err != nil {
+		return err
+	}
+	x.lastTimeEntry = timeEntry{timestamp: record.NoTimestamp}
+	if n >= 0 {
+		x.lastTimeEntry = decodeTimeEntry(buf[:])
+	}
+	x.bytesSinceEntry = 0
+	return x.times.truncate(n + 1)
+}

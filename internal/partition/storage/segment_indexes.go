@@ -1,0 +1,308 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// indexes contains everything belonging to a segment except its .log.
+type indexes struct {
+	offsets entryFile
+	times   entryFile
+
+	// aborted is the content of the transaction index. txns is its file, or nil if it doesn't
+	// exist.
+	txns    *file
+	aborted []abortedEntry
+	// txnsUnsynced is set if the file has unsynced entries. Recovery trusts the entries below the
+	// recovery point.
+	txnsUnsynced bool
+
+	// bytesSinceEntry is the number of bytes added since the last entry of the offset index.
+	bytesSinceEntry int
+	// maxTimestamp is the largest timestamp in the segment. maxTimestampOffset is the last offset
+	// of the first batch with that timestamp.
+	maxTimestamp       int64
+	maxTimestampOffset kafka.Offset
+	// firstTimestamp is the largest timestamp of the first batch, from which the segment's age is
+	// computed. It is NoTimestamp if that batch has none. hasFirst is false for an empty segment.
+	firstTimestamp int64
+	hasFirst       bool
+
+	lastOffsetEntry offsetEntry
+	lastTimeEntry   timeEntry
+	// timesUnchecked is the position from which batches may have a timestamp above maxTimestamp, if
+	// the time index has lost entries. It is 0 if there is no such doubt.
+	timesUnchecked int64
+}
+
+// openIndexesLocked loads idx if necessary. The caller must hold s.mu.
+func (s *segment) openIndexesLocked() error {
+	if s.idx != nil {
+		return nil
+	}
+	if s.gone {
+		return fs.ErrNotExist
+	}
+	idx := s.newIndexes()
+	err := s.loadIndexesLocked(idx)
+	var c *CorruptError
+	if errors.As(err, &c) || isNotExist(err) {
+		// Both indexes can be rebuilt from the log.
+		idx = s.newIndexes()
+		err = s.rebuildIndexesLocked(idx)
+	}
+	if err == nil {
+		s.idx = idx
+	}
+	return err
+}
+
+func (s *segment) newIndexes() *indexes {
+	idx := &indexes{maxTimestamp: record.NoTimestamp, maxTimestampOffset: s.base, firstTimestamp: record.NoTimestamp}
+	idx.lastTimeEntry.timestamp = record.NoTimestamp
+	idx.offsets = entryFile{file: s.owner.Files().file(s.path(indexSuffix)), width: offsetEntrySize}
+	idx.times = entryFile{file: s.owner.Files().file(s.path(timeIndexSuffix)), width: timeEntrySize}
+	return idx
+}
+
+// close closes the index files. Later uses fail with err.
+func (x *indexes) close(err error) error {
+	errs := []error{x.offsets.file.forget(err), x.times.file.forget(err)}
+	if x.txns != nil {
+		errs = append(errs, x.txns.forget(err))
+	}
+	return errors.Join(errs...)
+}
+
+// loadIndexesLocked finds the end of each index, and the first and the largest timestamp of the
+// segment.
+func (s *segment) loadIndexesLocked(idx *indexes) error {
+	size := s.size()
+	err := idx.offsets.load(func(e []byte) bool { return decodeOffsetEntry(e).position != 0 })
+	if err != nil {
+		return err
+	}
+	if err := idx.times.load(func(e []byte) bool { return decodeTimeEntry(e) != timeEntry{} }); err != nil {
+		return err
+	}
+	if n := idx.offsets.count; n > 0 {
+		buf, err := idx.offsets.at(n - 1)
+		if err != nil {
+			return err
+		}
+		e := decodeOffsetEntry(buf[:])
+		if int64(e.position) >= size || e.relative > math.MaxInt32 || s.base+int64(e.relative) >= s.next() {
+			return corrupt(idx.offsets.file.path(), int64(n-1)*offsetEntrySize, "last entry (%d, %d) is not in the segment", s.base+int64(e.relative), e.position)
+		}
+		idx.lastOffsetEntry = e
+	}
+	if n := idx.times.count; n > 0 {
+		buf, err := idx.times.at(n - 1)
+		if err != nil {
+			return err
+		}
+		e := decodeTimeEntry(buf[:])
+		if e.relative > math.MaxInt32 || s.base+int64(e.relative) >= s.next() || e.timestamp < 0 {
+			return corrupt(idx.times.file.path(), int64(n-1)*timeEntrySize, "last entry (%d, %d) is not in the segment", e.timestamp, s.base+int64(e.relative))
+		}
+		idx.lastTimeEntry = e
+		idx.maxTimestamp, idx.maxTimestampOffset = e.timestamp, s.base+int64(e.relative)
+	}
+	if size > 0 {
+		if err := s.checkIndexEndsLocked(idx); err != nil {
+			return err
+		}
+		if err := s.firstTimestampLocked(idx); err != nil {
+			return err
+		}
+	}
+	return s.loadTxnIndexLocked(idx)
+}
+
+const (
+	// maxUnindexed is how many bytes beyond index.interval.bytes may follow the last entry of an
+	// offset index. Older versions of Kafka wrote one entry for a whole fetch. It is a guess.
+	maxUnindexed = 4 << 20
+	// timesWindow is how many bytes beyond index.interval.bytes are checked after the last entry of
+	// a time index when it is loaded. The value is a guess.
+	timesWindow = 64 << 10
+)
+
+// checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. It reads the
+// batch headers from the last entry of the time index on, which is usually near the end. If it
+// isn't, the rest is left to checkTimes, because fetches and appends are waiting.
+func (s *segment) checkIndexEndsLocked(idx *indexes) error {
+	from, err := idx.offsetFloor(s.base, idx.maxTimestampOffset)
+	if err != nil {
+		return err
+	}
+	interval, tail := int64(s.owner.IndexInterval()), int64(idx.lastOffsetEntry.position)
+	var short error
+	err = eachHeader(s, int64(from.position), func(h record.Batch, pos int64, intact func() bool) bool {
+		if (h.MaxTimestamp() > idx.maxTimestamp || pos > tail+interval+maxUnindexed) && intact() {
+			short = corrupt(s.log.path(), pos, "the indexes end before this batch")
+		} else if pos < tail && pos > int64(from.position)+interval+timesWindow {
+			idx.timesUnchecked = pos
+		}
+		return short == nil && idx.timesUnchecked == 0
+	})
+	return cmp.Or(err, short)
+}
+
+func (s *segment) firstTimestampLocked(idx *indexes) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	scan := s.scanIntact(f, 0, s.size())
+	defer scan.close()
+	h, _, _, ok, err := scan.next()
+	if err == nil && ok {
+		idx.firstTimestamp, idx.hasFirst = h.MaxTimestamp(), true
+	}
+	return err
+}
+
+// rebuildIndexesLocked rebuilds both indexes from the log, replacing them atomically because the
+// next start may trust them. It can't rebuild the transaction index, because that requires the
+// producer state. If the transaction index is corrupt, it returns an error, and the log must be
+// recovered.
+func (s *segment) rebuildIndexesLocked(idx *indexes) error {
+	if err := s.loadTxnIndexLocked(idx); err != nil {
+		return err
+	}
+	idx.offsets.hold, idx.times.hold = true, true
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	scan := s.scanIntact(f, 0, s.size())
+	defer scan.close()
+	for {
+		h, pos, size, ok, err := scan.next()
+		if err != nil {
+			return err
+		}
+		if !ok {
+			break
+		}
+		if !s.fits(h.LastOffset()) {
+			return corrupt(s.log.path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.base)
+		}
+		if err := idx.add(s.base, pos, size, h.LastOffset(), h.MaxTimestamp(), s.owner.IndexInterval()); err != nil {
+			return err
+		}
+	}
+	if err := idx.endTimes(s.base); err != nil {
+		return err
+	}
+	if err := idx.offsets.replace(s.owner.FS()); err != nil {
+		return err
+	}
+	return idx.times.replace(s.owner.FS())
+}
+
+// resetIndexFiles empties both indexes, creating their files if necessary. Old content is
+// overwritten later.
+func (s *segment) resetIndexFiles(idx *indexes) error {
+	for _, e := range []*entryFile{&idx.offsets, &idx.times} {
+		size, err := sizeOrCreate(s.owner, e.file.path())
+		if err != nil {
+			return err
+		}
+		e.count, e.stored, e.tail, e.stale = 0, 0, nil, size > 0
+	}
+	return nil
+}
+
+// add updates the indexes for a new batch at pos.
+func (x *indexes) add(base kafka.Offset, pos int64, size int, lastOffset kafka.Offset, maxTimestamp int64, interval int) error {
+	if maxTimestamp > x.maxTimestamp {
+		x.maxTimestamp, x.maxTimestampOffset = maxTimestamp, lastOffset
+	}
+	if !x.hasFirst {
+		x.hasFirst, x.firstTimestamp = true, maxTimestamp
+	}
+	if x.bytesSinceEntry > interval {
+		e := offsetEntry{uint32(lastOffset - base), uint32(pos)}
+		var buf [offsetEntrySize]byte
+		if err := x.offsets.append(e.append(buf[:0])); err != nil {
+			return err
+		}
+		x.lastOffsetEntry = e
+		if err := x.addTime(base); err != nil {
+			return err
+		}
+		x.bytesSinceEntry = 0
+	}
+	x.bytesSinceEntry += size
+	return nil
+}
+
+// addTime adds an entry to the time index if the largest timestamp has increased since the last
+// entry.
+func (x *indexes) addTime(base kafka.Offset) error {
+	if x.maxTimestamp <= x.lastTimeEntry.timestamp {
+		return nil
+	}
+	e := timeEntry{x.maxTimestamp, uint32(x.maxTimestampOffset - base)}
+	var buf [timeEntrySize]byte
+	if err := x.times.append(e.append(buf[:0])); err != nil {
+		return err
+	}
+	x.lastTimeEntry = e
+	return nil
+}
+
+// endTimes adds the final entry to the time index when the segment rolls or closes, unless the
+// segment is empty.
+func (x *indexes) endTimes(base kafka.Offset) error {
+	if x.maxTimestamp == record.NoTimestamp {
+		return nil
+	}
+	return x.addTime(base)
+}
+
+// full reports whether an index is full. The time index must have space for its final entry.
+func (x *indexes) full(maxBytes int32) bool {
+	return int32(x.offsets.count) >= maxBytes/offsetEntrySize || int32(x.times.count) >= maxBytes/timeEntrySize-1
+}
+
+// offsetFloor returns the last entry of the offset index at or below offset. A search for offset
+// can start at its position.
+func (x *indexes) offsetFloor(base, offset kafka.Offset) (offsetEntry, error) {
+	want := offset - base
+	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).relative) <= want })
+	if i < 0 || err != nil {
+		return offsetEntry{}, err
+	}
+	return decodeOffsetEntry(buf[:]), nil
+}
+
+// positionFloor returns the position of the last indexed batch that starts at or below position, or
+// 0 if there is none.
+func (x *indexes) positionFloor(position int64) (int64, error) {
+	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).position) <= position })
+	if i < 0 || err != nil {
+		return 0, err
+	}
+	return int64(decodeOffsetEntry(buf[:]).position), nil
+}
+
+// timeFloor returns the last entry of the time index at or below timestamp. ok is false if there is
+// none.
+func (x *indexes) timeFloor(timestamp int64) (e timeEntry, ok bool, err error) {
+	buf, i, err := x.times.find(func(e []byte) bool { return decodeTimeEntry(e).timestamp <= timestamp })
+	if i < 0 || err != nil {
+		return timeEntry{}, false, err
+	}
+	return decodeTimeEntry(buf[:]), true, nil
+}

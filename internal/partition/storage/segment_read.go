@@ -1,0 +1,332 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// locate finds the first batch with a last offset at or above offset, within the first limit bytes.
+// ok is false if there is no such batch.
+func (s *segment) locate(f vfs.File, offset kafka.Offset, limit int64) (header batchPlace, ok bool, err error) {
+	if place, ok := s.owner.Recent().locate(s, offset, limit); ok {
+		return place, true, nil
+	}
+	if s == s.owner.Active() {
+		if err := s.checkEnd(); err != nil {
+			return batchPlace{}, false, err
+		}
+	}
+	s.mu.Lock()
+	err = s.openIndexesLocked()
+	var floor offsetEntry
+	if err == nil {
+		floor, err = s.idx.offsetFloor(s.base, offset)
+	}
+	s.mu.Unlock()
+	if err != nil {
+		return batchPlace{}, false, err
+	}
+	pos := int64(floor.position)
+	if s.damages().at(pos) != nil {
+		pos = 0 // the entry may have been made from damaged bytes
+	}
+	if pos < limit {
+		header, ok, err = s.search(f, pos, s.base+int64(floor.relative), offset, limit)
+		if pos == 0 || !errors.Is(err, errWrongEntry) {
+			return header, ok, err
+		}
+	}
+	// The entry is wrong, or the index is ahead of what the caller may see.
+	if pos, err = s.seek(offset); err != nil || pos >= limit {
+		return batchPlace{}, false, err
+	}
+	return s.search(f, pos, math.MaxInt64, offset, limit)
+}
+
+// errWrongEntry says that no batch with the offset of an index entry begins at its position.
+var errWrongEntry = errors.New("the offset index has a wrong entry")
+
+// search implements locate from a position on. indexed is the offset that the index has for it, or
+// math.MaxInt64 if the position is known to be right.
+func (s *segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, limit int64) (batchPlace, bool, error) {
+	scan := s.scanIntact(f, from, limit)
+	defer scan.close()
+	for next := s.base; ; {
+		h, pos, size, ok, err := scan.next()
+		if from > 0 && pos == from && indexed < math.MaxInt64 && (err != nil || ok && !s.matchesEntry(h, indexed)) {
+			return batchPlace{}, false, errWrongEntry
+		}
+		if err != nil || !ok {
+			return batchPlace{}, false, err
+		}
+		if h.LastOffset() < next || h.LastOffsetDelta() < 0 { // it would be passed over without a trace
+			return batchPlace{}, false, corrupt(scan.name, pos, "the batch has the offsets %d to %d, but must reach %d", h.BaseOffset(), h.LastOffset(), next)
+		}
+		next = h.NextOffset()
+		if h.LastOffset() >= offset {
+			return batchPlace{pos: pos, size: size, base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
+		}
+	}
+}
+
+// batchPlace contains the position of a batch and the main fields of its header.
+type batchPlace struct {
+	pos        int64
+	size       int
+	base, last kafka.Offset
+	epoch      kafka.LeaderEpoch
+}
+
+// eachHeader calls visit with the batch headers of a segment from pos on, until it returns false or
+// a header is damaged. intact reads the whole batch, and reports whether its checksum is right.
+func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, intact func() bool) bool) error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	scan := s.scanIntact(f, pos, s.size())
+	defer scan.close()
+	var size int
+	intact := func() bool {
+		b := make(record.Batch, size)
+		err = readFull(f, b, pos)
+		return err == nil && b.Check() == nil
+	}
+	for more := true; more && err == nil; {
+		var h record.Batch
+		h, pos, size, more, err = scan.next()
+		more = more && visit(h, pos, intact)
+	}
+	return unlessCorrupt(err)
+}
+
+// eachBatch calls f for the complete batches of a segment from pos onward, until f returns false.
+func (s *segment) eachBatch(pos int64, f func(b record.Batch) (more bool, err error)) error {
+	file, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	scan := scanBatches(file, pos, s.size())
+	defer scan.close()
+	for {
+		if d := s.damages().at(scan.pos); d != nil {
+			return d.err()
+		}
+		b, at, ok, err := scan.next()
+		if err != nil || !ok {
+			return err
+		}
+		if s.unverified.Load() {
+			if err := b.Check(); err != nil {
+				err = corrupt(file.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), err)
+				s.owner.Blame(err)
+				return err
+			}
+		}
+		if more, err := f(b); err != nil || !more {
+			return err
+		}
+	}
+}
+
+// readChecked reads a batch with the right checksum. Its size may be damaged, so a large batch is
+// verified before it gets memory.
+func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
+	if size > chunkSize {
+		w := newWindow(f, pos+int64(size), nil)
+		defer w.close()
+		if _, fault := w.batch(pos); fault != "" {
+			return nil, cmp.Or(w.err, corrupt(f.Name(), pos, "%s", fault))
+		}
+	}
+	b := make(record.Batch, size)
+	if err := readFull(f, b, pos); err != nil {
+		return nil, err
+	}
+	if err := b.Check(); err != nil {
+		return nil, corrupt(f.Name(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+	}
+	return b, nil
+}
+
+// verify checks batches that haven't been verified since an unclean start and returns the number of
+// valid bytes after from, or an error if the first batch is corrupt.
+func (s *segment) verify(f vfs.File, from, to, size int64) (int64, error) {
+	end := min(to, s.checkedFrom.Load())
+	if !s.unverified.Load() || from >= end {
+		return to - from, nil
+	}
+	n, err := s.verifyUpTo(f, from, end, size)
+	if err == nil && from+n >= end {
+		n = to - from
+	}
+	return n, err
+}
+
+func (s *segment) verifyUpTo(f vfs.File, from, to, size int64) (int64, error) {
+	done := s.verified.Load()
+	pos := from
+	if from <= done {
+		if to <= done {
+			return to - from, nil
+		}
+		pos = done
+	}
+	scan := scanBatches(f, pos, size)
+	defer scan.close()
+	good := pos // end of the valid batches
+	for good < to {
+		b, at, ok, err := scan.next()
+		if err == nil && !ok {
+			break
+		}
+		if err == nil {
+			if cerr := b.Check(); cerr != nil {
+				err = corrupt(f.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), cerr)
+			}
+		}
+		if err != nil {
+			var c *CorruptError
+			if at > from && errors.As(err, &c) {
+				to = at // return the valid batches before it; the next read returns the error
+				break
+			}
+			return 0, err
+		}
+		good = scan.pos
+	}
+	// There may be several concurrent readers. Advance the mark only if everything below it was
+	// checked.
+	if from <= done {
+		for {
+			old := s.verified.Load()
+			if good <= old || s.verified.CompareAndSwap(old, good) {
+				break
+			}
+		}
+		if s.verified.Load() >= min(size, s.checkedFrom.Load()) {
+			s.unverified.Store(false)
+		}
+	}
+	return to - from, nil
+}
+
+// verifyBelow makes readers verify the batches below a position, because recovery hasn't read them.
+func (s *segment) verifyBelow(pos int64) {
+	s.checkedFrom.Store(pos)
+	s.unverified.Store(pos > 0)
+}
+
+// offsetAfter returns an offset above all records before the position end, or bound if the index
+// has none.
+func (s *segment) offsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.Offset, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.openIndexesLocked(); err != nil {
+		return 0, err
+	}
+	x := &s.idx.offsets
+	_, n, err := x.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).position) < end })
+	var buf entry
+	if err == nil && n+1 < x.count {
+		buf, err = x.at(n + 1)
+	}
+	switch {
+	case err == nil && n+1 < x.count:
+		e := decodeOffsetEntry(buf[:])
+		if right, err := s.confirms(f, e); err != nil || !right || int64(e.position) < end {
+			return bound, err
+		}
+		return s.base + int64(e.relative), nil
+	case s.gone:
+		return bound, nil // the index was removed in the meantime
+	}
+	return bound, err
+}
+
+// rangeBefore returns the positions of about n bytes of batches before offset.
+func (s *segment) rangeBefore(offset kafka.Offset, n int64) (pos, end int64, err error) {
+	end = s.size()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err = s.openIndexesLocked()
+	if err == nil && s.next() > offset {
+		var e offsetEntry
+		e, err = s.idx.offsetFloor(s.base, offset)
+		end = int64(e.position)
+	}
+	if err == nil && end > n {
+		pos, err = s.idx.positionFloor(end - n)
+	}
+	return pos, end, err
+}
+
+// positionFloor returns the position of an indexed batch at or below position, or 0. The indexes
+// must be loaded.
+func (s *segment) positionFloor(position int64) (int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.idx.positionFloor(position)
+}
+
+// replayed is what replay has seen.
+type replayed struct {
+	records int64
+	aborted []abortedEntry
+}
+
+// replay applies the batches of a segment between pos and the offset last. It reads only
+// their headers, except for transaction markers and unexpected batches.
+func (s *segment) replay(ps *producers, pos int64, last kafka.Offset) (r replayed, err error) {
+	file, err := s.log.use()
+	if err != nil {
+		return r, err
+	}
+	defer s.log.release()
+	from := ps.end
+	scan := scanHeaders(file, pos, s.size())
+	defer scan.close()
+	for next := s.base; ; {
+		if d := s.damages().at(scan.pos); d != nil {
+			return r, d.err()
+		}
+		h, at, size, ok, err := scan.next()
+		if ok && (h.LastOffset() < next || h.LastOffset() >= s.next()) { // no checksum covers it
+			err = corrupt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.next()-1)
+		}
+		if err != nil || !ok || h.BaseOffset() >= last {
+			return r, err
+		}
+		next = h.NextOffset()
+		if h.LastOffset() < from {
+			continue
+		}
+		if r.records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
+			continue
+		}
+		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
+		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
+		if h.Control() || last <= s.next() && !ps.get(h.ProducerID()).expects(h) {
+			if h, err = readChecked(file, at, size); err != nil {
+				return r, err
+			}
+		}
+		if !h.HasProducerID() {
+			continue
+		}
+		f, err := factsOf(h, at)
+		if err != nil {
+			return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
+		}
+		if e, ok := ps.apply(&f); ok {
+			r.aborted = append(r.aborted, e)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package storage
+
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Summary is what the indexes know about a whole segment. Timestamps are in ms, or -1.
+type Summary struct {
+	FirstTimestamp                   int64        // the largest of the first batch
+	MaxTimestamp                     int64        // may be too low before largestTimestamp was called
+	MaxTimestampOffset               kafka.Offset // the last offset of the first batch with it
+	OffsetIndexBytes, TimeIndexBytes int64
+}
+
+// Summary loads the indexes, or rebuilds them, and returns their summary.
+func (s *segment) Summary() (Summary, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.openIndexesLocked(); err != nil {
+		return Summary{}, err
+	}
+	x := s.idx
+	return Summary{x.firstTimestamp, x.maxTimestamp, x.maxTimestampOffset, int64(x.offsets.count) * offsetEntrySize, int64(x.times.count) * timeEntrySize}, nil
+}
+
+// Loaded reports whether the indexes are in memory.
+func (s *segment) Loaded() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.idx != nil
+}
+
+// Describe returns the state of a loaded segment as text, so that two ways to reach it can be
+// compared.
+func (s *segment) Describe() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := s.idx
+	return fmt.Sprintf("%d bytes to %d; newest %d at %d, first %d %v, last entries %+v %+v, %d since; aborted %v",
+		s.size(), s.next(), x.maxTimestamp, x.maxTimestampOffset, x.firstTimestamp, x.hasFirst, x.lastOffsetEntry, x.lastTimeEntry, x.bytesSinceEntry, x.aborted)
+}
+
+// IndexEntries returns copies of all entries of both indexes. It reads them one by one.
+func (s *segment) IndexEntries() (offsets []offsetEntry, times []timeEntry, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var raw entry
+	err = s.openIndexesLocked()
+	for i := 0; err == nil && i < s.idx.offsets.count; i++ {
+		raw, err = s.idx.offsets.at(i)
+		offsets = append(offsets, decodeOffsetEntry(raw[:]))
+	}
+	for i := 0; err == nil && i < s.idx.times.count; i++ {
+		raw, err = s.idx.times.at(i)
+		times = append(times, decodeTimeEntry(raw[:]))
+	}
+	return offsets, times, err
+}

@@ -1,0 +1,194 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// lastBatchEnd returns the offset after the last batch of a sealed segment. It doesn't load the
+// indexes, because Gaps calls it for many segments.
+func (s *segment) lastBatchEnd() (kafka.Offset, error) {
+	from, err := s.lastIndexed()
+	if err != nil {
+		return 0, err
+	}
+	f, err := s.log.use()
+	if err != nil {
+		return 0, err
+	}
+	defer s.log.release()
+	scan := scanHeaders(f, from, s.size())
+	defer scan.close()
+	for next := s.base; ; {
+		h, _, _, ok, err := scan.next()
+		if err != nil || !ok {
+			return next, err
+		}
+		next = h.NextOffset()
+	}
+}
+
+// lastIndexed returns the position of the last batch in the offset index, or 0 if the index is
+// empty or unusable.
+func (s *segment) lastIndexed() (int64, error) {
+	if s.size() <= sectorSize {
+		return 0, nil // one read has all headers
+	}
+	e := entryFile{file: s.owner.Files().file(s.path(indexSuffix)), width: offsetEntrySize}
+	defer e.file.forget(ErrClosed) //nolint:errcheck // only read
+	err := e.load(func(e []byte) bool { return decodeOffsetEntry(e).position != 0 })
+	var c *CorruptError
+	if errors.As(err, &c) || isNotExist(err) || err == nil && e.count == 0 {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	last, err := e.at(e.count - 1)
+	if err != nil {
+		return 0, err
+	}
+	entry := decodeOffsetEntry(last[:])
+	if int64(entry.position) >= s.size() {
+		return 0, nil
+	}
+	f, err := s.log.use()
+	if err != nil {
+		return 0, err
+	}
+	defer s.log.release()
+	scan := scanHeaders(f, int64(entry.position), s.size())
+	defer scan.close()
+	h, _, _, ok, err := scan.next()
+	// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
+	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.relative) || h.BaseOffset() <= s.base) {
+		return 0, nil // the entry doesn't match a batch, so read from the start
+	}
+	return int64(entry.position), err
+}
+
+// contiguous reports whether the segment's batches have no gaps, starting from its base offset.
+// That proves that it was never compacted.
+func (s *segment) contiguous() bool {
+	f, err := s.log.use()
+	if err != nil {
+		return false
+	}
+	defer s.log.release()
+	scan := scanHeaders(f, 0, s.size())
+	defer scan.close()
+	for next := s.base; ; {
+		h, _, _, ok, err := scan.next()
+		if err != nil || ok && h.BaseOffset() != next {
+			return false
+		}
+		if !ok {
+			return true
+		}
+		next = h.NextOffset()
+	}
+}
+
+// onlyZeros reports whether a preallocated file contains only zeros between two positions. It stops
+// at the first page with other data.
+func onlyZeros(f vfs.File, from, to int64) (bool, error) {
+	page := pages.Get().(*[4096]byte)
+	defer pages.Put(page)
+	for from < to {
+		b := page[:min(int64(len(page)), to-from)]
+		if err := readFull(f, b, from); err != nil {
+			return false, err
+		}
+		if len(bytes.Trim(b, "\x00")) > 0 {
+			return false, nil
+		}
+		from += int64(len(b))
+	}
+	return true, nil
+}
+
+// cutInsideBatch reports whether the file merely ends inside the batch at pos, which should begin
+// with the offset next. The log has then lost its end, and the tail has no record that can be read.
+// A damaged length looks alike, but leaves that batch or a later one intact.
+func (s *segment) cutInsideBatch(f vfs.File, next kafka.Offset, pos, size int64) (bool, error) {
+	h := record.Batch(make([]byte, min(record.HeaderSize, size-pos)))
+	if err := readFull(f, h, pos); err != nil {
+		return false, err
+	}
+	n, whole, bad := record.PeekSize(h)
+	if bad != nil || whole && (pos+int64(n) <= size || h.BaseOffset() < next || !s.fits(h.BaseOffset())) {
+		return false, nil //nolint:nilerr // a damaged header is an answer
+	}
+	if !headerWhole(h) {
+		return true, nil
+	}
+	if at, err := s.nextIntact(f, next, pos, size); err != nil || at < size {
+		return false, err
+	}
+	start, table := h.Checksummed()
+	sum := crc32.New(table)
+	_, err := io.Copy(sum, io.NewSectionReader(f, pos+int64(start), size-pos-int64(start)))
+	return sum.Sum32() != h.CRC(), err
+}
+
+// maxFalseHeaders limits the checksums that nextIntact computes, because records can contain
+// anything. The value is a guess.
+const maxFalseHeaders = 16
+
+// nextIntact returns the position of the first intact batch after the bad one at pos, which should
+// have begun with the offset next. It returns size if there is none, and the position at which it
+// has given up if there may be one. The bad batch's length can't be trusted, so it tries each
+// position.
+func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (int64, error) {
+	pooled := chunks.Get().(*[]byte)
+	defer chunks.Put(pooled)
+	tried := 0
+	for pos++; pos+record.PeekHeader <= size; {
+		b := (*pooled)[:min(chunkSize, size-pos)]
+		if err := readFull(f, b, pos); err != nil {
+			return pos, err
+		}
+		for ; len(b) >= record.PeekHeader; b, pos = b[1:], pos+1 {
+			if offset := int64(binary.BigEndian.Uint64(b)); offset <= next || !s.fits(offset) {
+				continue
+			}
+			if n, _, err := record.PeekSize(b); err != nil || pos+int64(n) > size {
+				continue
+			}
+			scan := scanBatches(f, pos, size)
+			batch, _, ok, err := scan.next()
+			intact := ok && batch.Check() == nil
+			scan.close()
+			if tried++; unlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
+				return pos, unlessCorrupt(err)
+			}
+		}
+	}
+	return size, nil
+}
+
+// cutTail removes the tail of s from its file.
+func (s *segment) cutTail() error {
+	f, err := s.log.use()
+	if err != nil {
+		return err
+	}
+	defer s.log.release()
+	if err = f.Truncate(s.size()); err == nil {
+		// Without this sync, newly appended bytes could complete the bad batch after another power
+		// failure.
+		err = f.Sync()
+	}
+	if err != nil {
+		return fmt.Errorf("truncate %s: %w", s.log.path(), err)
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package storage
+
+import (
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// Timestamped is the result of a search by timestamp: a record's offset, timestamp in ms, and
+// leader epoch.
+type Timestamped struct {
+	Offset    kafka.Offset
+	Timestamp int64             // -1 if there is none
+	Epoch     kafka.LeaderEpoch // -1 if unknown
+}
+
+// findTimestamp returns the first record from the offset start on that is not older than timestamp.
+func (s *segment) findTimestamp(timestamp int64, start kafka.Offset) (Timestamped, bool, error) {
+	// Start at the last index entry with a lower timestamp because all records before it are older,
+	// too. An entry with exactly this timestamp is not a safe starting point, because earlier
+	// records could have the same timestamp.
+	from, err := s.seekTime(timestamp - 1)
+	var pos int64
+	if err == nil {
+		pos, err = s.seek(max(from, start))
+	}
+	if err != nil {
+		return Timestamped{}, false, err
+	}
+	var out Timestamped
+	found := false
+	err = s.eachBatch(pos, func(b record.Batch) (more bool, err error) {
+		if b.MaxTimestamp() < timestamp || b.LastOffset() < start {
+			return true, nil
+		}
+		out, found, err = findRecord(b, func(r *record.Record) bool { return r.Timestamp >= timestamp && r.Offset >= start })
+		return !found, err
+	})
+	return out, found, err
+}
+
+// findRecord returns the first record of a batch for which want returns true.
+func findRecord(b record.Batch, want func(r *record.Record) bool) (Timestamped, bool, error) {
+	r := record.NewReader(b)
+	defer r.Close()
+	for r.Next() {
+		if rec := r.Record(); want(rec) {
+			return Timestamped{rec.Offset, rec.Timestamp, b.PartitionLeaderEpoch()}, true, nil
+		}
+	}
+	return Timestamped{}, false, r.Err()
+}
+
+// largestTimestamp returns the segment's largest timestamp. If its records have no timestamps, it
+// returns the modification time of the file.
+func (s *segment) largestTimestamp() (int64, error) {
+	if s == s.owner.Active() {
+		// After startup, the active segment may have timestamps that are not in its index yet.
+		if err := s.checkEnd(); err != nil {
+			return 0, err
+		}
+	}
+	if err := s.checkTimes(); err != nil {
+		return 0, err
+	}
+	s.mu.Lock()
+	err := s.openIndexesLocked()
+	var t int64
+	if err == nil {
+		t = s.idx.maxTimestamp
+	}
+	s.mu.Unlock()
+	if err != nil || t >= 0 {
+		return t, err
+	}
+	return s.lastWritten()
+}
+
+// lastWritten returns the modification time of a segment's file, in ms. It serves as the timestamp
+// of records that have none.
+func (s *segment) lastWritten() (int64, error) {
+	st, err := s.owner.FS().Stat(s.log.path())
+	if err != nil {
+		return 0, err
+	}
+	return st.ModTime().UnixMilli(), nil
+}
+
+// checkTimes reads the batch headers that checkIndexEndsLocked has left, and corrects the segment's
+// largest timestamp. Retention could otherwise take the segment for older than it is.
+func (s *segment) checkTimes() error {
+	s.mu.Lock()
+	err := s.openIndexesLocked()
+	x, cuts := s.idx, s.owner.Truncations()
+	if err != nil || x.timesUnchecked == 0 {
+		s.mu.Unlock()
+		return err
+	}
+	from, largest, at := x.timesUnchecked, x.maxTimestamp, x.maxTimestampOffset
+	s.mu.Unlock()
+	err = eachHeader(s, from, func(h record.Batch, _ int64, intact func() bool) bool {
+		if h.MaxTimestamp() > largest && intact() {
+			largest, at = h.MaxTimestamp(), h.LastOffset()
+		}
+		return true
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil || s.owner.Truncations() != cuts {
+		return err
+	}
+	if x.timesUnchecked = 0; largest > x.maxTimestamp {
+		x.maxTimestamp, x.maxTimestampOffset = largest, at
+	}
+	return nil
+}
+
+// findExactly returns the first record with this timestamp, from about the offset at on.
+func (s *segment) findExactly(timestamp int64, at kafka.Offset) (t Timestamped, ok bool, err error) {
+	pos, err := s.seek(at)
+	if err != nil {
+		return Timestamped{}, false, err
+	}
+	err = s.eachBatch(pos, func(b record.Batch) (more bool, err error) {
+		if b.MaxTimestamp() != timestamp {
+			return true, nil
+		}
+		t, ok, err = findRecord(b, func(r *record.Record) bool { return r.Timestamp == timestamp })
+		return !ok, err
+	})
+	return t, ok, err
+}

@@ -1,0 +1,68 @@
+package storage
+
+import (
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// view is an immutable snapshot of the list of segments, for readers.
+type view struct{ segments []*segment }
+
+func (v *view) active() *segment { return v.segments[len(v.segments)-1] }
+
+// baseAfter returns the base offset of the segment after s, or math.MaxInt64 if there is none.
+func (v *view) baseAfter(s *segment) kafka.Offset {
+	if i := v.floor(s.base) + 1; i < len(v.segments) {
+		return v.segments[i].base
+	}
+	return math.MaxInt64
+}
+
+// floor returns the index of the segment containing offset: the last one that starts at or before
+// it, or else the first.
+func (v *view) floor(offset kafka.Offset) int {
+	lo, hi := 0, len(v.segments)
+	for hi-lo > 1 {
+		mid := int(uint(lo+hi) >> 1)
+		if v.segments[mid].base <= offset {
+			lo = mid
+		} else {
+			hi = mid
+		}
+	}
+	return lo
+}
+
+// between returns the segments containing offsets in [from, to). The first one may begin below
+// from.
+func (v *view) between(from, to kafka.Offset) []*segment {
+	if from >= to {
+		return nil
+	}
+	i := v.floor(from)
+	n := i
+	for n < len(v.segments) && v.segments[n].base < to {
+		n++
+	}
+	return v.segments[i:n:n]
+}
+
+// sealedFrom returns the sealed segments, starting with the one containing from.
+func (v *view) sealedFrom(from kafka.Offset) []*segment { return v.between(from, v.active().base) }
+
+// segmentOwner is the log as its segments see it.
+type segmentOwner struct{ l *Log }
+
+func (l *Log) owner() Owner { return segmentOwner{l} }
+
+func (o segmentOwner) FS() vfs.FS                { return o.l.fs }
+func (o segmentOwner) Files() *cache             { return o.l.files.cache }
+func (o segmentOwner) Recent() *recent           { return &o.l.files.recent }
+func (o segmentOwner) IndexInterval() int        { return int(o.l.config.Load().IndexIntervalBytes) }
+func (o segmentOwner) Active() *segment          { return o.l.view.Load().active() }
+func (o segmentOwner) Truncations() uint64       { return o.l.cuts.Load() }
+func (o segmentOwner) NamesChanged()             { o.l.namesDirty.Store(true) }
+func (o segmentOwner) Suspect(base kafka.Offset) { o.l.dir.trouble(o.l, base) }
+func (o segmentOwner) Blame(err error)           { o.l.blame(err) }
