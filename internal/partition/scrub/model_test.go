@@ -421,8 +421,8 @@ func TestMutants(t *testing.T) {
 		w := newWorld(t, seed, false)
 		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
 	}, "scrub/repairer.go", `case p.Verdict == repair.Patch, allowed:`, `case p.Verdict == repair.Patch, allowed, p.Verdict == repair.Lost:`)
-	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("replace"), "storage/mend.go", `if err := l.markComplete(out[1:]); err != nil {`,
-		`if err := errors.Join(l.markComplete(out[:1]), l.markComplete(out[1:])); err != nil {`)
+	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("replace"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
+		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("replace"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
 	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/survey.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)

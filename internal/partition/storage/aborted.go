@@ -305,28 +305,3 @@ func (l *opening) restoreIndexes(segments []*segment) error {
 	l.found.note("rebuilt missing indexes", "segments", n, "dir", l.path)
 	return nil
 }
-
-// collectAborted returns the aborted transactions overlapping [from, to). v contains the log's
-// segments. Unlike Kafka, it includes those below the log start offset, because their records
-// return if the checkpoint of that offset is lost.
-func (l *Log) collectAborted(v *view, from, to kafka.Offset) ([]abortedEntry, error) {
-	if err := l.checkAborted(from, to); err != nil {
-		return nil, l.readFailed(err)
-	}
-	var out []abortedEntry
-	for _, s := range v.segments[v.floor(from):] {
-		aborted, err := s.abortedFrom(0)
-		if err != nil {
-			return nil, l.readFailed(err)
-		}
-		for _, e := range aborted {
-			if e.firstOffset < to {
-				out = append(out, e)
-			}
-			if e.lastStableOffset >= to {
-				return out, nil
-			}
-		}
-	}
-	return out, nil
-}

@@ -16,7 +16,7 @@ import (
 // start of the log, group by group, and drops every record for which the map contains a later
 // offset. A group is a run of adjacent segments that fit into a single segment. The new segment is
 // written next to the old ones with the suffix .cleaned, without holding a lock. Finally,
-// replaceSegments (clean_swap.go) puts it in their place.
+// storage.Rewrite puts it in their place.
 //
 // The cleaner removes:
 //
@@ -62,7 +62,7 @@ type Cleaner struct {
 // cleaning is the state of the clean in progress.
 type cleaning struct {
 	log         *Log
-	cuts        uint64 // l.cuts at the start of the clean
+	rewrite     *Rewrite
 	began       time.Time
 	now         int64        // began, as a timestamp
 	uncleanable kafka.Offset // the end of what may be cleaned
@@ -114,85 +114,60 @@ func (c *Cleaner) Release() {
 //   - After ErrCleaningAborted or vfs.ErrNoSpace the caller may retry later.
 func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error) {
 	stats := CleanStats{EndOffset: r.FirstDirty}
-	// CleanRange has read cuts before this call of Moving, so a move that starts in between aborts
-	// this clean. Otherwise the copy would contain records that should be gone according to the
-	// log's cleaned offset.
-	cuts, first := r.cuts, l.view.Load().segments[0].base
-	if l.Moving() || l.cuts.Load() != cuts {
+
+	rw, err := l.BeginClean(r)
+	if err != nil {
 		return stats, ErrCleaningAborted
 	}
-	if len(l.Damage()) > 0 || !l.rewriting.CompareAndSwap(false, true) {
-		return stats, ErrCleaningAborted
-	}
-	defer l.rewriting.Store(false)
-	c.cleaning = cleaning{log: l, cuts: cuts, began: now, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
+	defer rw.Close()
+	c.cleaning = cleaning{log: l, rewrite: rw, began: now, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
 	c.paced = 0
 	end, err := c.clean(r.FirstDirty)
 	stats, c.cleaning = c.stats, cleaning{}
+	if err == nil {
+		stats.EndOffset, err = end, rw.SetCleanedTo(end)
+	}
 	switch {
-	case err == nil:
-		stats.EndOffset = end
-		err = l.setCleaned(end, cuts)
-	case errors.Is(err, ErrCleaningAborted), errors.Is(err, ErrFailed), vfs.NoSpace(err):
-	case errors.Is(err, vfs.ErrNoDescriptors):
-		err = fmt.Errorf("%w: %w", ErrCleaningAborted, err)
-	case l.cuts.Load() != cuts, errors.Is(err, ErrClosed), l.isClosed(), isNotExist(err) && l.view.Load().segments[0].base > first:
-		// The clean failed because the log changed while it ran.
+	case errors.Is(err, ErrChanged):
+		err = ErrCleaningAborted
+	case err == nil, errors.Is(err, ErrCleaningAborted), errors.Is(err, ErrFailed), vfs.NoSpace(err):
+	case errors.Is(err, vfs.ErrNoDescriptors), rw.Overtaken(err):
 		err = fmt.Errorf("%w: %w", ErrCleaningAborted, err)
 	default:
-		l.suspectFile(err)
+		rw.Suspect(err)
 	}
 	return stats, err
-}
-
-// setCleaned advances the boundary between the clean and the dirty section to offset, unless the
-// log has been truncated since.
-func (l *Log) setCleaned(offset kafka.Offset, cuts uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed != nil || l.cuts.Load() != cuts {
-		return ErrCleaningAborted
-	}
-	l.cleaned.Store(offset)
-	return nil
-}
-
-func (l *Log) isClosed() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.closed != nil
 }
 
 // clean starts cleaning at the given offset and returns the offset where the next clean starts.
 func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	l := c.log
-	v := l.view.Load()
-	if c.uncleanable > v.active().base {
+	if c.uncleanable > c.rewrite.SealedEnd() {
 		return 0, fmt.Errorf("%w: the range to clean reaches into the active segment", ErrCleaningAborted)
 	}
 	if from >= c.uncleanable {
 		return from, nil
 	}
-	if err := c.fillMap(v, from, c.uncleanable); err != nil {
+	if err := c.fillMap(from, c.uncleanable); err != nil {
 		return 0, err
 	}
 	end := c.keys.latest + 1
 	if end <= from {
-		return 0, fmt.Errorf("clean %v: the offset map has no room for a single record", l.partition)
+		return 0, fmt.Errorf("clean %v: the offset map has no room for a single record", l.Partition())
 	}
 	c.stats.Utilization = c.keys.utilization(c.slots)
 	var err error
-	if c.tombFrom, err = c.legacyHorizon(v, from); err != nil {
+	if c.tombFrom, err = c.legacyHorizon(from); err != nil {
 		return 0, err
 	}
-	segments := v.between(math.MinInt64, end)
-	groups, err := l.groupSegments(segments, c.uncleanable)
+	segments := c.rewrite.Segments(math.MinInt64, end)
+	groups, err := c.groupSegments(segments, c.uncleanable)
 	if err != nil {
 		return 0, err
 	}
 	// Choose the producers' last batches before the sync. Batches that arrive later may still be
 	// lost in a crash, which would make these the last ones again.
-	c.producers = l.lastOfProducers()
+	c.producers = c.rewrite.LastOfProducers()
 	// Records are removed because of later ones: newer records with the same key, or markers that
 	// decided their transactions. Those may be in the active segment, and a power failure must not
 	// lose them after the clean. The Flush also moves the recovery point on disk past everything
@@ -201,15 +176,15 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	if err := l.Flush(l.EndOffset()); err != nil {
 		return 0, err
 	}
-	if err := l.dir.CheckpointRecoveryPoints(); err != nil {
+	if err := l.Dir().CheckpointRecoveryPoints(); err != nil {
 		return 0, err
 	}
 	// Batches below the log start offset are cleaned less carefully: their keys aren't in the map.
 	// Therefore the log must not start there again after a crash.
-	if err := l.dir.CheckpointStartOffsets(); err != nil {
+	if err := l.Dir().CheckpointStartOffsets(); err != nil {
 		return 0, err
 	}
-	aborted, err := l.collectAborted(v, segments[0].base, v.segments[len(segments)].base)
+	aborted, err := c.rewrite.Aborted(segments[0].base, c.rewrite.EndOf(segments[len(segments)-1]))
 	if err != nil {
 		return 0, err
 	}
@@ -224,22 +199,13 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 
 // legacyHorizon returns a timestamp in ms. Tombstones of magic 0 and 1 are removed if their segment
 // was last modified before it because those formats can't store a delete horizon.
-func (c *Cleaner) legacyHorizon(v *view, firstDirty kafka.Offset) (int64, error) {
-	clean := v.between(math.MinInt64, firstDirty)
+func (c *Cleaner) legacyHorizon(firstDirty kafka.Offset) (int64, error) {
+	clean := c.rewrite.Segments(math.MinInt64, firstDirty)
 	if len(clean) == 0 {
 		return 0, nil
 	}
-	t, err := c.log.modified(clean[len(clean)-1])
-	return t - c.log.config.Load().DeleteRetention.Milliseconds(), err
-}
-
-// modified returns the modification time of a segment's file, in ms.
-func (l *Log) modified(s *segment) (int64, error) {
-	st, err := l.fs.Stat(s.log.path())
-	if err != nil {
-		return 0, l.readFailed(err)
-	}
-	return st.ModTime().UnixMilli(), nil
+	t, err := c.rewrite.Modified(clean[len(clean)-1])
+	return t - c.log.Config().DeleteRetention.Milliseconds(), err
 }
 
 // pace reports bytes that were read or written to CleanerOptions.Pace.
@@ -264,10 +230,9 @@ func (c *Cleaner) paceNow() error {
 
 // fillMap records the latest offset of each key in the dirty section. If the map fills up, it
 // stops, and the map covers only the offsets before that point.
-func (c *Cleaner) fillMap(v *view, from, to kafka.Offset) error {
-	l := c.log
-	dirty := v.between(from, to)
-	aborted, err := l.collectAborted(v, from, to)
+func (c *Cleaner) fillMap(from, to kafka.Offset) error {
+	dirty := c.rewrite.Segments(from, to)
+	aborted, err := c.rewrite.Aborted(from, to)
 	if err != nil {
 		return err
 	}
@@ -308,7 +273,7 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 		}
 		f, err := s.log.use()
 		if err != nil {
-			return 0, c.log.readFailed(err)
+			return 0, c.rewrite.ReadFailed(err)
 		}
 		scan := scanHeaders(f, pos, s.size())
 		for {
@@ -328,7 +293,7 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 		scan.close()
 		s.log.release()
 		if err != nil {
-			return 0, c.log.readFailed(err)
+			return 0, c.rewrite.ReadFailed(err)
 		}
 	}
 	return n, nil
@@ -337,7 +302,7 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 // positionOf returns the position of a batch in s that starts at or before offset.
 func (c *Cleaner) positionOf(s *segment, offset kafka.Offset) (int64, error) {
 	pos, err := s.seek(offset)
-	return pos, c.log.readFailed(err)
+	return pos, c.rewrite.ReadFailed(err)
 }
 
 // mapSegment adds the keys of a segment's records, starting at the given offset. full is set if the
@@ -388,7 +353,7 @@ func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Off
 func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos int64) (more bool, err error)) error {
 	file, err := s.log.use()
 	if err != nil {
-		return c.log.readFailed(err)
+		return c.rewrite.ReadFailed(err)
 	}
 	defer s.log.release()
 	scan := scanBatches(file, pos, s.size())
@@ -396,7 +361,7 @@ func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos 
 	for {
 		b, at, ok, err := scan.next()
 		if err != nil || !ok {
-			return c.log.readFailed(err)
+			return c.rewrite.ReadFailed(err)
 		}
 		if err := b.Check(); err != nil {
 			return corrupt(file.Name(), at, "%v", err)
@@ -412,13 +377,13 @@ func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos 
 
 // groupSegments groups adjacent segments that fit into one segment, as Kafka does. Otherwise
 // repeated cleans would leave ever smaller segments.
-func (l *Log) groupSegments(segments []*segment, uncleanable kafka.Offset) ([][]*segment, error) {
+func (c *Cleaner) groupSegments(segments []*segment, uncleanable kafka.Offset) ([][]*segment, error) {
 	type sizes struct{ log, index, times int64 }
 	of := func(s *segment) (sizes, error) {
 		x, err := s.Summary()
-		return sizes{s.size(), x.OffsetIndexBytes, x.TimeIndexBytes}, l.readFailed(err)
+		return sizes{s.size(), x.OffsetIndexBytes, x.TimeIndexBytes}, c.rewrite.ReadFailed(err)
 	}
-	maxBytes, maxIndex := int64(l.config.Load().SegmentBytes), int64(l.config.Load().SegmentIndexBytes)
+	maxBytes, maxIndex := int64(c.log.Config().SegmentBytes), int64(c.log.Config().SegmentIndexBytes)
 	var groups [][]*segment
 	var sum sizes
 	for i, s := range segments {
@@ -467,22 +432,15 @@ func (c *Cleaner) keepRecord(offset kafka.Offset, key []byte, tombstone bool) bo
 	return !ok || c.now < horizon
 }
 
-func (l *Log) lastOfProducers() map[kafka.ProducerID]lastOfProducer {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.producers.lasts()
-}
-
 // cleanGroup writes the segment that replaces a group and swaps it in.
 func (c *Cleaner) cleanGroup(group []*segment) error {
-	l := c.log
-	w, err := l.newCleaned(group[0].base, c.cuts)
+	w, err := c.rewrite.NewSegment(group[0].base)
 	if err != nil {
 		return err
 	}
-	defer l.closeWriter(w)
+
 	for _, s := range group {
-		modified, err := l.modified(s)
+		modified, err := c.rewrite.Modified(s)
 		if err != nil {
 			return err
 		}
@@ -506,14 +464,14 @@ func (c *Cleaner) cleanGroup(group []*segment) error {
 		return err
 	}
 	c.stats.Segments++
-	return l.replaceSegments(group, w, c.cuts, c.began)
+	return c.rewrite.Swap(group, []*cleanedSegment{w}, c.began)
 }
 
 // cleanBatch writes the retained part of a batch.
 func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos int64) error {
 	o := record.FilterOptions{
-		DeleteHorizon:  c.now + c.log.config.Load().DeleteRetention.Milliseconds(),
-		MaxRecordBytes: int(c.log.config.Load().MaxDecompressedMessageBytes),
+		DeleteHorizon:  c.now + c.log.Config().DeleteRetention.Milliseconds(),
+		MaxRecordBytes: int(c.log.Config().MaxDecompressedMessageBytes),
 	}
 	if b.Control() {
 		facts, err := factsOf(b, pos)

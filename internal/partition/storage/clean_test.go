@@ -413,11 +413,14 @@ func TestCleanOversized(t *testing.T) {
 // Records that are appended later should be treated as dirty.
 func TestTruncatedWhileCleaned(t *testing.T) {
 	_, l := keyed(t, vfs.NewMem(), 6)
-	cuts, end := l.cuts.Load(), l.EndOffset()
+	rw, err := l.BeginRewrite()
+	must(t, err)
+	defer rw.Close()
+	end := l.EndOffset()
 	if err := l.TruncateTo(end-4, cleanNow); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.setCleaned(end, cuts); !errors.Is(err, ErrCleaningAborted) || l.CleanedTo() > end-4 {
+	if err := rw.SetCleanedTo(end); !errors.Is(err, ErrChanged) || l.CleanedTo() > end-4 {
 		t.Errorf("%v, cleaned to %d of %d", err, l.CleanedTo(), l.EndOffset())
 	}
 }
@@ -448,7 +451,7 @@ func TestCleanKeepsModTime(t *testing.T) {
 			replaced++
 		}
 	}
-	got, err := l.modified(first)
+	got, err := first.lastWritten()
 	if want := cleanNow.Add(time.Duration(replaced-1) * time.Minute).UnixMilli(); err != nil || replaced < 2 || got != want {
 		t.Errorf("in place of %d segments: changed at %d, want %d, %v", replaced, got, want, err)
 	}

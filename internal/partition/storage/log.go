@@ -310,3 +310,9 @@ func (l *Log) ExpireProducers(now time.Time) {
 
 // RecoveryPoint returns the offset below which everything is durable.
 func (l *Log) RecoveryPoint() kafka.Offset { return l.recovery.Load() }
+
+func (l *Log) isClosed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.closed != nil
+}

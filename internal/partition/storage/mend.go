@@ -1,7 +1,7 @@
 package storage
 
 // A damaged segment is never changed in place. Patch and Replace write new segments with the same
-// base offsets, and put them into the log in the steps of a cleaner (clean_swap.go). So a start of
+// base offsets, and put them into the log in the steps of a cleaner (rewrite.go). So a start of
 // Kafka or Highwater completes or undoes an interrupted repair. Before that, the damaged bytes are
 // copied to a synced .aside file.
 
@@ -195,7 +195,7 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 // mending writes a new segment for each of some adjacent sealed segments.
 type mending struct {
 	l    *Log
-	cuts uint64
+	rw   *Rewrite
 	old  []*segment
 	end  kafka.Offset      // the base offset of the segment after old
 	out  []*cleanedSegment // one for each of old, and then those of addWithin
@@ -208,23 +208,20 @@ type mending struct {
 
 // beginMend begins to replace the segments with offsets in [from, to).
 func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
-	if !l.rewriting.CompareAndSwap(false, true) {
-		return nil, ErrChanged // a clean is still running
+	rw, err := l.BeginRewrite()
+	if err != nil {
+		return nil, err
 	}
-	m := &mending{l: l}
+	m := &mending{l: l, rw: rw}
 	defer func() {
 		if err != nil {
 			m.close()
 		}
 	}()
-	l.mu.Lock() // waits for a running truncation
-	v := l.view.Load()
-	m.cuts = l.cuts.Load()
-	l.mu.Unlock()
-	if m.old = v.between(from, to); len(m.old) == 0 || m.old[len(m.old)-1] == v.active() {
+	if m.old = rw.Segments(from, to); len(m.old) == 0 || m.old[len(m.old)-1].base == rw.SealedEnd() {
 		return nil, ErrChanged
 	}
-	m.next, m.end = m.old[0].base, v.segments[v.floor(from)+len(m.old)].base
+	m.next, m.end = m.old[0].base, rw.EndOf(m.old[len(m.old)-1])
 	var size int64
 	for _, s := range m.old {
 		size += s.size()
@@ -233,12 +230,12 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 		return nil, err
 	}
 	for _, s := range m.old {
-		w, err := l.newCleaned(s.base, m.cuts)
+		w, err := rw.NewSegment(s.base)
 		if err != nil {
-			return nil, changed(err)
+			return nil, err
 		}
 		m.out = append(m.out, w)
-		if w.modified, err = l.modified(s); err != nil {
+		if w.modified, err = rw.Modified(s); err != nil {
 			return nil, err
 		}
 	}
@@ -254,13 +251,6 @@ func (d *Dir) RoomToRepair(size int64) error {
 	return nil
 }
 
-func changed(err error) error {
-	if errors.Is(err, ErrCleaningAborted) {
-		return ErrChanged
-	}
-	return err
-}
-
 // addWithin is like add for a single old segment, but begins another one instead of exceeding limit
 // bytes. The range at a segment's end can span segments whose files are gone.
 func (m *mending) addWithin(b record.Batch, limit int64) error {
@@ -268,9 +258,9 @@ func (m *mending) addWithin(b record.Batch, limit int64) error {
 		if err := m.write(); err != nil {
 			return err
 		}
-		next, err := m.l.newCleaned(m.next, m.cuts)
+		next, err := m.rw.NewSegment(m.next)
 		if err != nil {
-			return changed(err)
+			return err
 		}
 		next.modified, m.out, m.at = w.modified, append(m.out, next), m.at+1
 	}
@@ -340,10 +330,10 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 		}
 	}
 	if err == nil {
-		err = l.exchange(m.old, m.out, m.cuts, now)
+		err = m.rw.Swap(m.old, m.out, now)
 	}
 	if err != nil {
-		return nil, changed(err)
+		return nil, err
 	}
 	// Checks of the transaction indexes have stopped at the damage, or were misled by it.
 	l.cuts.Add(1)
@@ -395,43 +385,7 @@ func (l *Log) keepDamaged(names []string, s *segment, ds []Damage) ([]string, er
 	return names, nil
 }
 
-func (m *mending) close() {
-	for _, w := range m.out {
-		m.l.closeWriter(w)
-	}
-	m.l.rewriting.Store(false)
-}
-
-// exchange replaces each of the old segments with the new one of the same base offset, and adds
-// any further new ones. After a crash, either all of that is done or none.
-//
-// Recovery ignores .swap files at and above the lowest .cleaned file. So the first segment's files
-// become .swap last. It removes all segments between the lowest and the highest .swap file. So they
-// get their final names in ascending order.
-func (l *Log) exchange(old []*segment, out []*cleanedSegment, cuts uint64, now time.Time) error {
-	l.flushing.Lock()
-	defer l.flushing.Unlock()
-	at, err := l.prepareSwap(old, cuts)
-	if err != nil {
-		return err
-	}
-	if err := l.fs.SyncDir(l.path); err != nil {
-		return l.writeFailed(fmt.Errorf("sync directory %s: %w", l.path, err))
-	}
-	if err := l.markComplete(out[1:]); err != nil {
-		return err
-	}
-	if err := l.markComplete(out[:1]); err != nil {
-		return err
-	}
-	l.showSwapped(at, len(old), out...)
-	for i, w := range out {
-		if err := l.completeSwap(old[min(i, len(old)):min(i+1, len(old))], w, now); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (m *mending) close() { m.rw.Close() }
 
 // absolve withdraws the Doubt that a read of l has caused, once no damage of l is left.
 func (d *Dir) absolve(l *Log) {

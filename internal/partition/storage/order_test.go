@@ -66,7 +66,7 @@ func TestDeletionOrder(t *testing.T) {
 }
 
 // TestSwapOrder verifies the steps in which a cleaned segment replaces others. They are described
-// in clean_swap.go.
+// in rewrite.go.
 func TestSwapOrder(t *testing.T) {
 	fsys := vfs.NewMem()
 	_, l := keyed(t, fsys, 6)

@@ -249,3 +249,33 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 	}
 	return len(ripe), nil
 }
+
+// removeNowLocked immediately removes files scheduled for removal if a segment is about to get the
+// same names. Readers with an open descriptor can continue. A reader that opens the file by name
+// must not get the wrong one.
+func (l *Log) removeNowLocked(segments []*segment) error {
+	if len(l.removals) == 0 {
+		return nil
+	}
+	names := make(map[string]bool, 5*len(segments))
+	for _, s := range segments {
+		for _, suffix := range [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix} {
+			names[l.path+"/"+segmentName(s.base, suffix)+deletedSuffix] = true
+		}
+	}
+	var kept []removal
+	for _, r := range l.removals {
+		if !names[r.name] {
+			kept = append(kept, r)
+			continue
+		}
+		if r.x != nil {
+			_ = r.x.forget(fs.ErrNotExist)
+		}
+		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
+			return l.fail(fmt.Errorf("remove %s: %w", r.name, err))
+		}
+	}
+	l.setRemovalsLocked(kept)
+	return nil
+}

@@ -371,9 +371,11 @@ func TestCleanEndsDuringTruncation(t *testing.T) {
 	l, err := newDir(t, fsys).Create(faultPartition, kafka.TopicID{1}, DefaultConfig(), time.UnixMilli(0))
 	must(t, err)
 	numbered(t, l, 20)
-	cuts := l.cuts.Load()
+	rw, err := l.BeginRewrite()
+	must(t, err)
+	defer rw.Close()
 	fsys.call = func() {
-		if err := l.setCleaned(15, cuts); !errors.Is(err, ErrCleaningAborted) {
+		if err := rw.SetCleanedTo(15); !errors.Is(err, ErrChanged) {
 			t.Errorf("%v; a checkpoint could now say that the log is cleaned to %d", err, l.CleanedTo())
 		}
 	}

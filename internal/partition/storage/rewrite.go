@@ -1,0 +1,286 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// A segment written by a clean or a repair enters the log in the same steps as in Kafka. Recovery
+// can complete or undo each of them, both in Kafka and here (leftovers.go):
+//
+//  1. The new files are written with the suffix .cleaned, and the files and their names are synced.
+//     After a crash they are removed.
+//  2. They are renamed to .swap. While any of them is still named .cleaned, a crash undoes the
+//     replacement. Afterwards, recovery completes it.
+//  3. Readers switch to the new segment. The old files are renamed to .deleted, each .log first. An
+//     index without a log is removed at the next start, but a log without its transaction index
+//     would expose aborted records.
+//  4. The .swap files are renamed to their final names, the .log first. While it is still named
+//     .swap, recovery removes the files it replaces.
+//
+// The directory is synced between the steps because any subset of the unsynced renames may survive
+// a power failure.
+
+// Rewrite replaces sealed segments of a log. There is no other way to do that. A log has one at a
+// time, which one goroutine uses. Appends and reads go on. After a truncation, new damage or the
+// start of a move, the methods that would change the log return ErrChanged.
+type Rewrite struct {
+	log  *Log
+	cuts uint64            // of the log, at the beginning
+	view *view             // likewise
+	open []*cleanedSegment // not swapped in yet
+}
+
+// BeginRewrite returns ErrChanged if another Rewrite is open. The caller must close the result.
+func (l *Log) BeginRewrite() (*Rewrite, error) {
+	if !l.rewriting.CompareAndSwap(false, true) {
+		return nil, ErrChanged
+	}
+	l.mu.Lock() // waits for a running truncation
+	defer l.mu.Unlock()
+	return &Rewrite{log: l, cuts: l.cuts.Load(), view: l.view.Load()}, nil
+}
+
+// Close removes the new segments that weren't swapped in, and allows the next Rewrite.
+func (r *Rewrite) Close() {
+	for _, w := range r.open {
+		r.closeWriter(w)
+	}
+	r.open = nil
+	r.log.rewriting.Store(false)
+}
+
+// Segments returns the segments that had the offsets [from, to) at the beginning. The caller only
+// reads them.
+func (r *Rewrite) Segments(from, to kafka.Offset) []*segment { return r.view.between(from, to) }
+
+// SealedEnd returns the base offset of the segment that was active. Only earlier ones can be
+// replaced.
+func (r *Rewrite) SealedEnd() kafka.Offset { return r.view.active().base }
+
+// EndOf returns the base offset of the segment after a sealed one.
+func (r *Rewrite) EndOf(s *segment) kafka.Offset { return r.view.baseAfter(s) }
+
+// ReadFailed must get each error from reading a segment, and returns the one for the caller. An
+// error of the disk fails the log.
+func (r *Rewrite) ReadFailed(err error) error { return r.log.readFailed(err) }
+
+// Modified returns the modification time of a segment's file, in ms.
+func (r *Rewrite) Modified(s *segment) (int64, error) {
+	t, err := s.lastWritten()
+	return t, r.log.readFailed(err)
+}
+
+// NewSegment creates the files of a segment that starts at base. The caller fills and finishes it,
+// and then passes it to Swap.
+func (r *Rewrite) NewSegment(base kafka.Offset) (*cleanedSegment, error) {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.writableLocked(); err != nil {
+		return nil, err
+	}
+	if l.cuts.Load() != r.cuts {
+		return nil, ErrChanged
+	}
+	if err := r.removeCleanedLocked(base); err != nil {
+		return nil, l.fail(err)
+	}
+	if !l.dir.space.canSpare(newLogBytes) {
+		return nil, l.dir.space.errReserved()
+	}
+	w, err := newWriter(l.owner(), l.path, base, l.dir.space, r.writeFailed)
+	if err == nil {
+		r.open = append(r.open, w)
+	}
+	return w, err
+}
+
+// writeFailed marks the log as failed after an error while writing a cleaned segment, unless the
+// disk is full, the process has run out of file descriptors, or the new segment is damaged. In
+// those cases the existing data is still intact, and a clean may even free up space.
+func (r *Rewrite) writeFailed(err error) error {
+	if unlessCorrupt(err) == nil || vfs.NoSpace(err) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
+		return err
+	}
+	return r.log.fail(err)
+}
+
+// removeCleanedLocked removes the .cleaned files left by an earlier attempt.
+func (r *Rewrite) removeCleanedLocked(base kafka.Offset) error {
+	for _, suffix := range segmentSuffixes {
+		name := r.log.path + "/" + segmentName(base, suffix) + cleanedSuffix
+		if err := r.log.fs.Remove(name); err != nil && !isNotExist(err) {
+			return fmt.Errorf("remove %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// closeWriter ends the write, removing the segment's files unless it has become part of the log. If
+// that fails, the next attempt or the next start removes them.
+func (r *Rewrite) closeWriter(w *cleanedSegment) {
+	l := r.log
+	if w.close() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed == nil && l.Err() == nil {
+		_ = r.removeCleanedLocked(w.seg.base)
+	}
+}
+
+// Swap replaces adjacent old segments with finished new ones, which ascend from the same base
+// offset. After a crash, either all of that is done or none. The log is unchanged after ErrChanged,
+// and after any error before the first rename.
+//
+// Recovery ignores .swap files at and above the lowest .cleaned file. So the first segment's files
+// become .swap last. It removes all segments between the lowest and the highest .swap file. So they
+// get their final names in ascending order.
+func (r *Rewrite) Swap(old []*segment, out []*cleanedSegment, now time.Time) error {
+	l := r.log
+	l.flushing.Lock()
+	defer l.flushing.Unlock()
+	at, err := r.prepareSwap(old)
+	if err != nil {
+		return err
+	}
+	if err := l.fs.SyncDir(l.path); err != nil {
+		return r.writeFailed(fmt.Errorf("sync directory %s: %w", l.path, err))
+	}
+	if err := r.markComplete(out[1:]); err != nil {
+		return err
+	}
+	if err := r.markComplete(out[:1]); err != nil {
+		return err
+	}
+	r.showSwapped(at, len(old), out...)
+	for i, w := range out {
+		n := 0
+		for n < len(old) && (i+1 == len(out) || old[n].base < out[i+1].seg.base) {
+			n++
+		}
+		if err := r.completeSwap(old[:n], w, now); err != nil {
+			return err
+		}
+		old = old[n:]
+		w.close()
+		r.open = slices.DeleteFunc(r.open, func(o *cleanedSegment) bool { return o == w })
+	}
+	return nil
+}
+
+// markComplete is step 2.
+func (r *Rewrite) markComplete(segments []*cleanedSegment) error {
+	l := r.log
+	if len(segments) == 0 {
+		return nil
+	}
+	for _, w := range segments {
+		for i, f := range w.files() {
+			if err := f.rename(l.path + "/" + segmentName(w.seg.base, segmentSuffixes[i]) + swapSuffix); err != nil {
+				return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.seg.base, l.partition, err))
+			}
+		}
+	}
+	if err := l.fs.SyncDir(l.path); err != nil {
+		return l.fail(fmt.Errorf("sync directory %s: %w", l.path, err))
+	}
+	return nil
+}
+
+// completeSwap does the renames of steps 3 and 4.
+func (r *Rewrite) completeSwap(old []*segment, w *cleanedSegment, now time.Time) error {
+	l := r.log
+	files, suffixes := w.files(), segmentSuffixes
+	stem := l.path + "/" + segmentName(w.seg.base, "")
+	removals, err := r.renameReplaced(old, w.seg.base, now)
+	if len(old) > 0 && old[0].base == w.seg.base {
+		old = old[1:] // its producer snapshot stays
+	}
+	l.mu.Lock()
+	l.forgetSegmentsLocked(old, removals)
+	l.mu.Unlock()
+	if err == nil {
+		err = files[0].rename(stem + logSuffix)
+	}
+	if err == nil {
+		err = l.fs.SyncDir(l.path)
+	}
+	for i, f := range files[1:] {
+		if err == nil {
+			err = f.rename(stem + suffixes[i+1])
+		}
+	}
+	if err == nil {
+		err = l.fs.SyncDir(l.path)
+	}
+	if err != nil {
+		return l.fail(fmt.Errorf("swap cleaned segment %d into %v: %w", w.seg.base, l.partition, err))
+	}
+	return nil
+}
+
+// prepareSwap returns the position of old in the list of segments. The caller holds flushing, so
+// the list can only change by new segments at the end.
+func (r *Rewrite) prepareSwap(old []*segment) (at int, err error) {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.writableLocked(); err != nil {
+		return 0, err
+	}
+	segments := l.view.Load().segments
+	at = slices.Index(segments, old[0])
+	if l.cuts.Load() != r.cuts || at < 0 || at+len(old) >= len(segments) || !slices.Equal(segments[at:at+len(old)], old) {
+		return 0, ErrChanged
+	}
+	return at, l.removeNowLocked(old)
+}
+
+// showSwapped makes new segments visible to readers, in place of n old ones.
+func (r *Rewrite) showSwapped(at, n int, fresh ...*cleanedSegment) {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	v := l.view.Load()
+	segments := v.segments[:at:at]
+	for _, w := range fresh {
+		segments = append(segments, w.seg)
+	}
+	segments = append(segments, v.segments[at+n:]...)
+	for i, w := range fresh {
+		w.show(segments[at+i+1].base)
+	}
+	l.view.Store(&view{segments})
+}
+
+// renameReplaced adds the suffix .deleted to the files of replaced segments. The producer snapshot
+// at base is kept because it is also valid for the new segment.
+func (r *Rewrite) renameReplaced(old []*segment, base kafka.Offset, now time.Time) ([]removal, error) {
+	l := r.log
+	due := now.Add(l.config.Load().FileDeleteDelay)
+	var out []removal
+	for _, suffixes := range [][]string{segmentSuffixes[:1], segmentSuffixes[1:]} {
+		for _, s := range old {
+			removals, err := s.renameFiles(suffixes, due)
+			if out = append(out, removals...); err == nil && len(suffixes) > 1 && s.base != base {
+				removals, err = s.renameFiles([]string{snapshotSuffix}, due)
+				out = append(out, removals...)
+			}
+			if err != nil {
+				return out, fmt.Errorf("delete segment %d of %v: %w", s.base, l.partition, err)
+			}
+		}
+		if err := l.fs.SyncDir(l.path); err != nil {
+			return out, fmt.Errorf("sync directory %s: %w", l.path, err)
+		}
+	}
+	return out, nil
+}

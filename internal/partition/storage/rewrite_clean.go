@@ -1,0 +1,77 @@
+package storage
+
+import (
+	"errors"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// This file has what a cleaner needs of a Rewrite, beyond new segments.
+
+// BeginClean is like BeginRewrite, but also returns ErrChanged if dirty is outdated, or the log is
+// damaged or moving.
+func (l *Log) BeginClean(dirty CleanRange) (*Rewrite, error) {
+	// CleanRange has read cuts before this call of Moving, so a move that starts in between aborts
+	// this clean. Otherwise the copy would contain records that should be gone according to the
+	// log's cleaned offset.
+	if l.Moving() || l.cuts.Load() != dirty.cuts || len(l.Damage()) > 0 || !l.rewriting.CompareAndSwap(false, true) {
+		return nil, ErrChanged
+	}
+	return &Rewrite{log: l, cuts: dirty.cuts, view: l.view.Load()}, nil
+}
+
+// Overtaken reports whether a change of the log since the beginning explains err.
+func (r *Rewrite) Overtaken(err error) bool {
+	l := r.log
+	return l.cuts.Load() != r.cuts || errors.Is(err, ErrClosed) || l.isClosed() || isNotExist(err) && l.view.Load().segments[0].base > r.view.segments[0].base
+}
+
+// Suspect has a segment checked if err says that it is corrupt.
+func (r *Rewrite) Suspect(err error) { r.log.suspectFile(err) }
+
+// Aborted returns the aborted transactions overlapping [from, to).  Unlike Kafka, it includes those
+// below the log start offset, because their records return if the checkpoint of that offset is
+// lost.
+func (r *Rewrite) Aborted(from, to kafka.Offset) ([]abortedEntry, error) {
+	l := r.log
+	if err := l.checkAborted(from, to); err != nil {
+		return nil, l.readFailed(err)
+	}
+	var out []abortedEntry
+	for _, s := range r.view.segments[r.view.floor(from):] {
+		aborted, err := s.abortedFrom(0)
+		if err != nil {
+			return nil, l.readFailed(err)
+		}
+		for _, e := range aborted {
+			if e.firstOffset < to {
+				out = append(out, e)
+			}
+			if e.lastStableOffset >= to {
+				return out, nil
+			}
+		}
+	}
+	return out, nil
+}
+
+// LastOfProducers returns the last entry of each active producer.
+func (r *Rewrite) LastOfProducers() map[kafka.ProducerID]lastOfProducer {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.lasts()
+}
+
+// SetCleanedTo advances the boundary between the clean and the dirty section to offset, unless the
+// log has been truncated since.
+func (r *Rewrite) SetCleanedTo(offset kafka.Offset) error {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed != nil || l.cuts.Load() != r.cuts {
+		return ErrChanged
+	}
+	l.cleaned.Store(offset)
+	return nil
+}
