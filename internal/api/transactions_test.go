@@ -82,7 +82,7 @@ func newBank(t *testing.T) *bank {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rep.Log().Dir().SetVerification(true)
+	rep.Log().Dir().Settings().SetVerification(true)
 	return b
 }
 

@@ -57,8 +57,8 @@ func (n *Node) applyConfigs(u *update) {
 	n.security.reload(c)
 	n.server.SetLimits(connectionLimits(c))
 	for _, d := range n.dirs.list {
-		d.SetProducerExpiration(c.ProducerIDExpiration())
-		d.SetVerification(c.TransactionPartitionVerificationEnable())
+		d.Settings().SetProducerExpiration(c.ProducerIDExpiration())
+		d.Settings().SetVerification(c.TransactionPartitionVerificationEnable())
 	}
 }
 

@@ -182,8 +182,8 @@ func storageDirs(dirs []*replica.Dir) (out []*storage.Dir) {
 
 // put adds a revived directory, in the place of the one with its path. It runs between images.
 func (l *logDirs) put(d *replica.Dir) {
-	d.SetProducerExpiration(l.Config().ProducerIDExpiration())
-	d.SetVerification(l.Config().TransactionPartitionVerificationEnable())
+	d.Settings().SetProducerExpiration(l.Config().ProducerIDExpiration())
+	d.Settings().SetVerification(l.Config().TransactionPartitionVerificationEnable())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.list = append(slices.DeleteFunc(slices.Clone(l.list), func(old *replica.Dir) bool { return old.Path() == d.Path() }), d)

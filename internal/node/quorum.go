@@ -68,7 +68,7 @@ func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
 	dirs := storageDirs(m.dirs.list)
 	// The start has ended earlier if this directory couldn't be opened.
 	dir := dirs[slices.IndexFunc(dirs, func(d *storage.Dir) bool { return d.Path() == m.static.MetadataLogDir })]
-	synced := dir.RecoveryPoint(metadataPartition)
+	synced := dir.Checkpoints().RecoveryPoint(metadataPartition)
 	lost, err := m.rules.Lost(synced, dirs)
 	if err != nil {
 		return nil, m.lostError(err)

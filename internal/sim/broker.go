@@ -637,7 +637,7 @@ func (b *broker) checkpoint() error {
 			}
 		}
 	}
-	return errors.Join(b.dir.CheckpointRecoveryPoints(), b.dir.CheckpointHighWatermarks())
+	return errors.Join(b.dir.Checkpoints().WriteRecoveryPoints(), b.dir.Checkpoints().WriteHighWatermarks())
 }
 
 // all lists the replicas in a fixed order.

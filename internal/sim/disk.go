@@ -92,7 +92,7 @@ func (c *RaftCluster) rot(r *rand.Rand) {
 	}
 	c.inspect(func() error {
 		// Above the recovery point, damage looks like a write that a power failure interrupted.
-		if err := n.logDir.CheckpointRecoveryPoints(); err != nil {
+		if err := n.logDir.Checkpoints().WriteRecoveryPoints(); err != nil {
 			return err
 		}
 		files, err := readTree(n.disk, metadataDir)
@@ -177,7 +177,7 @@ func (c *RaftCluster) backUp(r *rand.Rand) {
 		case n.role.LogEnd > end:
 			// A voter recognizes a backup by the recovery point, which is outside of dir. If that
 			// is restored too, the voter breaks its promises, and no quorum is safe from that.
-			c.inspect(n.logDir.CheckpointRecoveryPoints)
+			c.inspect(n.logDir.Checkpoints().WriteRecoveryPoints)
 			c.excuse(n)
 		default:
 			return

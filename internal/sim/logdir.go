@@ -284,7 +284,7 @@ func (d *partitions) rot(r *rand.Rand) {
 				return err
 			}
 		}
-		return errors.Join(l.Flush(l.EndOffset()), n.broker.dir.CheckpointRecoveryPoints())
+		return errors.Join(l.Flush(l.EndOffset()), n.broker.dir.Checkpoints().WriteRecoveryPoints())
 	})
 	_, segments := d.stored(n, id)
 	if len(segments) < 2 {

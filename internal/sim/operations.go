@@ -285,7 +285,7 @@ func (b *broker) maintain() {
 			errs = append(errs, err)
 		}
 		if b.n.c.w.Rand("retention").IntN(5) == 0 {
-			errs = append(errs, b.dir.CheckpointStartOffsets())
+			errs = append(errs, b.dir.Checkpoints().WriteStartOffsets())
 		}
 		return errors.Join(errs...)
 	})

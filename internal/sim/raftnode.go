@@ -459,7 +459,7 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 		return nil, err
 	}
 	n.logDir = d
-	synced := d.RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
+	synced := d.Checkpoints().RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 	l, _, err := raftloop.OpenStorageLog(d, &raftloop.Options{FS: n.disk, MetadataLogSegmentBytes: n.c.cfg.SegmentBytes}, recoveryPoint, n.clock())
 	n.short = err == nil && l.EndOffset() < synced // as in package node
 	if n.short && n.rotten {

@@ -175,7 +175,7 @@ func (h *rehearsal) metadata() error {
 	}
 	dir := h.dirs[i]
 	tp := kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
-	synced := dir.RecoveryPoint(tp)
+	synced := dir.Checkpoints().RecoveryPoint(tp)
 	o := raftloop.Options{NodeID: h.c.NodeID, DirectoryID: dir.ID, FS: h.fs, MetadataLogDir: dir.Path(), Rand: rand.New(rand.NewPCG(1, 1))}
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 		l, _, err := raftloop.OpenStorageLog(dir.Dir, &o, recoveryPoint, time.Now())

@@ -22,7 +22,7 @@ func TestDamagedBatch(t *testing.T) {
 			t.Fatal(s.err)
 		}
 	}
-	if err := errors.Join(r.Log().Flush(32), w.dir.CheckpointRecoveryPoints(), w.dir.CheckpointHighWatermarks(), w.dir.Abandon()); err != nil {
+	if err := errors.Join(r.Log().Flush(32), w.dir.Checkpoints().WriteRecoveryPoints(), w.dir.Checkpoints().WriteHighWatermarks(), w.dir.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.fsys.FlipBit("/d/a-0/00000000000000000000.log", 100*8); err != nil {

@@ -99,7 +99,7 @@ func flush(replicas []*Replica, done func([]*Replica)) {
 				n++
 			}
 		}
-		dir.FlushTogether(logs[:n])
+		dir.Syncer().FlushTogether(logs[:n])
 		logs = logs[n:]
 	}
 	var covered []*Replica

@@ -205,7 +205,7 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 	from := s.dirOf(old)
 	s.deleteDir(from, old)
 	for _, d := range []*Dir{from, m.dir} {
-		err := errors.Join(d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+		err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 		if err != nil && d.online() {
 			s.opts.Note("checkpoints could not be written after a move between log directories", r.partition, err)
 		}

@@ -661,7 +661,7 @@ func TestMoveDirFails(t *testing.T) {
 		m.finish()
 		for _, d := range m.dirs {
 			if d.Name == failing {
-				_ = d.CheckpointHighWatermarks() // detects the failure if nothing else has
+				_ = d.Checkpoints().WriteHighWatermarks() // detects the failure if nothing else has
 				m.set.DirFailed(d.Dir, errors.New("input/output error"))
 			}
 		}
@@ -891,7 +891,7 @@ func (m *mover) life() error {
 		if err := m.deleteRecords(m.start + 4); err != nil {
 			return err
 		}
-		if err := m.replica(0).Log().Dir().CheckpointStartOffsets(); err != nil {
+		if err := m.replica(0).Log().Dir().Checkpoints().WriteStartOffsets(); err != nil {
 			return err
 		}
 		m.kept = m.start

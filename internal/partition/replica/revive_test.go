@@ -108,7 +108,7 @@ func TestTwoFailedDirectories(t *testing.T) {
 	check(m.open())
 	for _, d := range m.dirs[1:] {
 		m.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
-		if d.CheckpointHighWatermarks() == nil || d.online() {
+		if d.Checkpoints().WriteHighWatermarks() == nil || d.online() {
 			t.Fatal("the directory has not failed")
 		}
 		m.fsys.SetFault(nil)

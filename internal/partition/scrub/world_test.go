@@ -272,7 +272,7 @@ func (n *node) tryAppend(b record.Batch) error {
 }
 
 func (n *node) sync() {
-	n.must(errors.Join(n.log().Flush(n.log().EndOffset()), n.dir.CheckpointRecoveryPoints(), n.dir.CheckpointHighWatermarks()))
+	n.must(errors.Join(n.log().Flush(n.log().EndOffset()), n.dir.Checkpoints().WriteRecoveryPoints(), n.dir.Checkpoints().WriteHighWatermarks()))
 }
 
 // clean compacts the log once its tombstones and markers are due, unless it is damaged.
@@ -285,7 +285,7 @@ func (n *node) clean() {
 	n.must(err)
 	if r, err := n.log().CleanRange(n.now); err == nil {
 		if _, err := cleaner.Clean(n.log(), r, n.now); err == nil {
-			n.must(n.dir.CheckpointCleanedOffsets())
+			n.must(n.dir.Checkpoints().WriteCleanedOffsets())
 		}
 	}
 }

@@ -11,8 +11,10 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// checkedRanges remembers for which offsets the transaction indexes are known to be complete.
-type checkedRanges struct {
+// txnIndexCheck checks a log's transaction indexes, and remembers for which offsets they are known
+// to be complete.
+type txnIndexCheck struct {
+	log *Log
 	// inherited is the log end offset when the log was opened. It never changes afterwards.
 	inherited kafka.Offset
 	// replayed is the last result of openBefore, or nil. Log.flushing guards it.
@@ -28,7 +30,7 @@ type offsetRange struct{ first, end kafka.Offset }
 const maxCheckedRanges = 32
 
 // skip returns the first offset from offset on that isn't checked.
-func (c *checkedRanges) skip(offset kafka.Offset) kafka.Offset {
+func (c *txnIndexCheck) skip(offset kafka.Offset) kafka.Offset {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range c.ranges {
@@ -39,7 +41,7 @@ func (c *checkedRanges) skip(offset kafka.Offset) kafka.Offset {
 	return offset
 }
 
-func (c *checkedRanges) add(n offsetRange) {
+func (c *txnIndexCheck) add(n offsetRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ranges = slices.DeleteFunc(c.ranges, func(r offsetRange) bool {
@@ -60,18 +62,19 @@ func (c *checkedRanges) add(n offsetRange) {
 // checkAborted makes sure that the transaction indexes list every aborted transaction with a batch
 // in [from, to), below the last stable offset. It reads the current segments. Those that compaction
 // has replaced were checked before that. The caller must not hold the log's locks.
-func (l *Log) checkAborted(from, to kafka.Offset) error {
-	stable := l.LastStableOffset(l.checkedTxns.inherited)
+func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
+	l := c.log
+	stable := l.LastStableOffset(c.inherited)
 	if to = min(to, stable); from >= to {
 		return nil
 	}
-	if from = l.checkedTxns.skip(from); from >= to {
+	if from = c.skip(from); from >= to {
 		return nil
 	}
 	cuts, v := l.cuts.Load(), l.view.Load()
-	end, wrong, err := l.compareMarkers(v, from, to, stable)
+	end, wrong, err := c.compareMarkers(v, from, to, stable)
 	if isNotExist(err) && l.view.Load() != v {
-		return l.checkAborted(from, to) // a segment was removed in the meantime
+		return c.checkAborted(from, to) // a segment was removed in the meantime
 	}
 	if err != nil {
 		if unlessCorrupt(err) != nil {
@@ -81,12 +84,12 @@ func (l *Log) checkAborted(from, to kafka.Offset) error {
 		end = to
 	}
 	if len(wrong) > 0 {
-		if err := l.repairAborted(wrong); err != nil {
+		if err := c.repairAborted(wrong); err != nil {
 			return err
 		}
 	}
 	if l.cuts.Load() == cuts { // a truncation can look like damage
-		l.checkedTxns.add(offsetRange{from, end})
+		c.add(offsetRange{from, end})
 	}
 	return nil
 }
@@ -94,8 +97,8 @@ func (l *Log) checkAborted(from, to kafka.Offset) error {
 // compareMarkers compares the transaction indexes with the markers of the transactions that have a
 // batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
 // may differ. The transaction that begins at stable may have no marker.
-func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
-	r := l.batchesIn(v, from)
+func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
+	r := c.log.batchesIn(v, from)
 	defer r.close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
 	var begun []txn                             // in order; those that have ended leave from the front
@@ -103,8 +106,8 @@ func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.
 	entries := newEntryCheck(r, wrong)
 	for {
 		b, err := r.next()
-		if err != nil || b == nil || b.BaseOffset() >= l.checkedTxns.inherited {
-			return l.checkedTxns.inherited, wrong, err // this process writes all later markers
+		if err != nil || b == nil || b.BaseOffset() >= c.inherited {
+			return c.inherited, wrong, err // this process writes all later markers
 		}
 		for len(begun) > 0 {
 			if first, ok := open[begun[0].producerID]; ok && first == begun[0].firstOffset {
@@ -133,7 +136,7 @@ func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.
 			open[id] = b.BaseOffset()
 			begun = append(begun, txn{producerID: id, firstOffset: b.BaseOffset()})
 		case b.Control() && known:
-			ends, right, err := l.compareMarker(r, first)
+			ends, right, err := r.compareMarker(first)
 			if err != nil {
 				return end, wrong, err
 			}
@@ -155,7 +158,7 @@ func (l *Log) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.
 
 // compareMarker compares the current batch of r, a control batch, with its segment's transaction
 // index. Its producer has a transaction with a batch at the offset first.
-func (l *Log) compareMarker(r *logBatches, first kafka.Offset) (ends, right bool, err error) {
+func (r *logBatches) compareMarker(first kafka.Offset) (ends, right bool, err error) {
 	b, err := r.whole()
 	if err != nil {
 		return false, false, err
@@ -180,21 +183,22 @@ func (l *Log) compareMarker(r *logBatches, first kafka.Offset) (ends, right bool
 
 // repairAborted rebuilds the transaction indexes of those segments that are still in the log.
 // Appends wait only if the active segment is among them.
-func (l *Log) repairAborted(wrong map[*segment]bool) error {
+func (c *txnIndexCheck) repairAborted(wrong map[*segment]bool) error {
+	l := c.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if l.isClosed() {
 		return ErrClosed
 	}
 	v := l.view.Load()
-	changed, err := l.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment) bool { return wrong[s] })
+	changed, err := c.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment) bool { return wrong[s] })
 	if err == nil && wrong[v.active()] {
-		_, err = l.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
+		_, err = c.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
 		if err == nil {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			var more []string
-			more, err = l.rebuildAborted(l.view.Load().segments, func(s *segment) bool { return s == v.active() })
+			more, err = c.rebuildAborted(l.view.Load().segments, func(s *segment) bool { return s == v.active() })
 			changed = append(changed, more...)
 		}
 	}
@@ -216,9 +220,10 @@ type openTxns struct {
 // ones after a clean shutdown if it finds none. Snapshots only stand in for records that are
 // deleted, damaged or missing. The next call continues from the result. The caller must hold
 // l.flushing.
-func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
+func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producers, error) {
+	l := c.log
 	fromSnapshot := func(s *segment) (*producers, error) {
-		entries, err := l.readSnapshot(s.base)
+		entries, err := l.snapshots.read(s.base)
 		return producersFrom(entries, s.base), err
 	}
 	ps, err := fromSnapshot(segments[0])
@@ -226,7 +231,7 @@ func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
 		return nil, err
 	}
 	next, cuts := 0, l.cuts.Load()
-	if known := l.checkedTxns.replayed; known != nil && known.cuts == cuts {
+	if known := c.replayed; known != nil && known.cuts == cuts {
 		if j := (&view{segments}).floor(known.base); j <= i && segments[j].base == known.base {
 			ps, next = producersFrom(known.entries, known.base), j
 		}
@@ -249,18 +254,18 @@ func (l *Log) openBefore(segments []*segment, i int) (*producers, error) {
 		return nil, damage
 	}
 	open := slices.DeleteFunc(ps.entries(), func(e snapshotEntry) bool { return e.txnFirstOffset < 0 })
-	l.checkedTxns.replayed = &openTxns{cuts, segments[i].base, slices.Clone(open)}
+	c.replayed = &openTxns{cuts, segments[i].base, slices.Clone(open)}
 	return ps, nil
 }
 
 // rebuildAborted rebuilds the transaction index of each wanted segment, and returns the files that
 // have changed.
-func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (changed []string, err error) {
+func (c *txnIndexCheck) rebuildAborted(segments []*segment, want func(*segment) bool) (changed []string, err error) {
 	for i, s := range segments {
 		if !want(s) {
 			continue
 		}
-		ps, err := l.openBefore(segments, i)
+		ps, err := c.openBefore(segments, i)
 		if err != nil {
 			return changed, err
 		}
@@ -270,7 +275,7 @@ func (l *Log) rebuildAborted(segments []*segment, want func(*segment) bool) (cha
 		}
 		differs, err := s.replaceAborted(r.aborted)
 		if err != nil && differs {
-			err = l.fail(err)
+			err = c.log.fail(err)
 		}
 		if err != nil {
 			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.path(), err)
@@ -289,7 +294,7 @@ func (l *opening) restoreIndexes(segments []*segment) error {
 	if !slices.ContainsFunc(segments, lacks) {
 		return nil
 	}
-	_, err := l.rebuildAborted(segments, lacks)
+	_, err := l.checkedTxns.rebuildAborted(segments, lacks)
 	l.checkedTxns.replayed = nil // recovery may still remove segments
 	n := 0
 	for _, s := range segments {

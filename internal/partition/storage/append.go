@@ -176,7 +176,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 			}
 		}
 		if b.Transactional && !b.Control {
-			if err := l.verifying.check(l.producers, l.partition, b, a.Origin, l.dir.verify.Load()); err != nil {
+			if err := l.verifying.check(l.producers, l.partition, b, a.Origin, l.dir.settings.verify.Load()); err != nil {
 				return Appended{}, err
 			}
 		}
@@ -296,7 +296,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(err)
 	}
 	if !l.listed.Load() { // see neverCleaned
-		if err := l.dir.CheckpointRecoveryPoints(); err != nil {
+		if err := l.dir.checkpoints.WriteRecoveryPoints(); err != nil {
 			return false, l.fail(err)
 		}
 	}
@@ -315,7 +315,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	}
 	s.indexUnsynced.Store(true)
 	l.producers.end = max(l.producers.end, base)
-	if err := l.takeSnapshotLocked(); err != nil {
+	if err := l.snapshots.takeLocked(); err != nil {
 		return false, l.fail(err)
 	}
 	n, err := l.newSegmentLocked(base, now)

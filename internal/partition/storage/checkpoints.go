@@ -12,9 +12,11 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// checkpoints contains the checkpoint files of a log directory. Each lists one offset per
+// Checkpoints contains the checkpoint files of a log directory. Each lists one offset per
 // partition, by name. The metadata log has only a recovery point.
-type checkpoints struct {
+type Checkpoints struct {
+	dir *Dir
+
 	writing sync.Mutex // lets one write run at a time; taken after a Log's locks
 	// mu guards kept and stale of each file, and lostUpTo. It is taken after writing and before the
 	// Dir's mu, and never held during I/O.
@@ -29,6 +31,9 @@ type checkpoints struct {
 
 	startsKnown bool // see KnowsStartOffsets
 }
+
+// Checkpoints returns the directory's checkpoint files.
+func (d *Dir) Checkpoints() *Checkpoints { return &d.checkpoints }
 
 // checkpointKind identifies a file. If several files are written, this is their order.
 type checkpointKind int
@@ -56,7 +61,7 @@ type checkpointFile struct {
 }
 
 // read reads the files when the directory is opened. note receives messages for the server log.
-func (c *checkpoints) read(fsys vfs.FS, dir string, note func(text string, args ...any)) error {
+func (c *Checkpoints) read(fsys vfs.FS, dir string, note func(text string, args ...any)) error {
 	c.files = [...]checkpointFile{
 		recoveryPoints: {name: recoveryPointsName, offset: func(l *Log) (kafka.Offset, bool) { return l.trusted(), true }},
 		startOffsets: {name: startOffsetsName, offset: func(l *Log) (kafka.Offset, bool) {
@@ -95,7 +100,7 @@ func (c *checkpoints) read(fsys vfs.FS, dir string, note func(text string, args 
 }
 
 // get returns the offset of a partition whose log isn't open yet, or 0 if it has no line.
-func (c *checkpoints) get(kind checkpointKind, p kafka.TopicPartition) (_ kafka.Offset, listed bool) {
+func (c *Checkpoints) get(kind checkpointKind, p kafka.TopicPartition) (_ kafka.Offset, listed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o, listed := c.files[kind].kept[p]
@@ -103,7 +108,7 @@ func (c *checkpoints) get(kind checkpointKind, p kafka.TopicPartition) (_ kafka.
 }
 
 // count returns the number of logs to expect. Call it before they are opened.
-func (c *checkpoints) count() int {
+func (c *Checkpoints) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.files[recoveryPoints].kept)
@@ -111,7 +116,7 @@ func (c *checkpoints) count() int {
 
 // missing returns the partitions that had synced or committed records but aren't present, with the
 // end of those records.
-func (c *checkpoints) missing(present func(kafka.TopicPartition) bool) (out map[kafka.TopicPartition]kafka.Offset) {
+func (c *Checkpoints) missing(present func(kafka.TopicPartition) bool) (out map[kafka.TopicPartition]kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, kind := range []checkpointKind{recoveryPoints, highWatermarks} {
@@ -128,7 +133,7 @@ func (c *checkpoints) missing(present func(kafka.TopicPartition) bool) (out map[
 }
 
 // prune drops the lines read at startup, except those of the metadata log and of refused logs.
-func (c *checkpoints) prune(state func(kafka.TopicPartition) (open, refused bool)) {
+func (c *Checkpoints) prune(state func(kafka.TopicPartition) (open, refused bool)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind := range checkpointKinds {
@@ -145,7 +150,7 @@ func (c *checkpoints) prune(state func(kafka.TopicPartition) (open, refused bool
 }
 
 // keep preserves the offsets of a log. Call it before the log leaves the directory's list.
-func (c *checkpoints) keep(l *Log) {
+func (c *Checkpoints) keep(l *Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind := range checkpointKinds {
@@ -158,7 +163,7 @@ func (c *checkpoints) keep(l *Log) {
 
 // markStale notes that the files may still list a log. Call it after the log has left the
 // directory's list.
-func (c *checkpoints) markStale(l *Log) {
+func (c *Checkpoints) markStale(l *Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind := range checkpointKinds {
@@ -169,7 +174,7 @@ func (c *checkpoints) markStale(l *Log) {
 }
 
 // forget drops a partition's lines, and reports whether a file may still contain one.
-func (c *checkpoints) forget(p kafka.TopicPartition) (onDisk bool) {
+func (c *Checkpoints) forget(p kafka.TopicPartition) (onDisk bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kind := range checkpointKinds {
@@ -182,7 +187,7 @@ func (c *checkpoints) forget(p kafka.TopicPartition) (onDisk bool) {
 }
 
 // swapLostUpTo sets lostUpTo and returns its old value.
-func (c *checkpoints) swapLostUpTo(o kafka.Offset) (old kafka.Offset) {
+func (c *Checkpoints) swapLostUpTo(o kafka.Offset) (old kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old, c.lostUpTo = c.lostUpTo, o
@@ -190,14 +195,14 @@ func (c *checkpoints) swapLostUpTo(o kafka.Offset) (old kafka.Offset) {
 }
 
 // moved must be called after a high watermark has changed, or a log was added.
-func (c *checkpoints) moved() {
+func (c *Checkpoints) moved() {
 	if c.still.Load() { // all CPUs share it, and a store would make them wait for each other
 		c.still.Store(false)
 	}
 }
 
 // highWatermarksDue reports whether that file may be outdated. The caller must then write it.
-func (c *checkpoints) highWatermarksDue() bool {
+func (c *Checkpoints) highWatermarksDue() bool {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	c.mu.Lock()
@@ -206,8 +211,10 @@ func (c *checkpoints) highWatermarksDue() bool {
 	return !c.still.Swap(true) || len(f.stale) > 0 || f.sum == [sha256.Size]byte{}
 }
 
-// write replaces one file with the offsets of d's logs. An error takes d offline.
-func (c *checkpoints) write(kind checkpointKind, d *Dir) error {
+// replace replaces one file with the offsets of the open logs. An error takes the directory
+// offline.
+func (c *Checkpoints) replace(kind checkpointKind) error {
+	d := c.dir
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	if err := d.Err(); err != nil {

@@ -41,14 +41,14 @@ func checkpointedLog(t *testing.T, fsys *vfs.Mem) (*Dir, *Log) {
 	l.SetHighWatermark(50)
 	l.SetCleanedTo(45)
 	_, err := l.AdvanceStartOffset(40)
-	must(t, err, l.Flush(50), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+	must(t, err, l.Flush(50), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 	return d, l
 }
 
 // The checkpoint files are written at different times. None of them may apply the offset of a
 // deleted log to a new one with the same name.
 func TestNewLogInheritsNoCheckpoint(t *testing.T) {
-	writers := []func(*Dir) error{(*Dir).CheckpointRecoveryPoints, (*Dir).CheckpointStartOffsets, (*Dir).CheckpointHighWatermarks, (*Dir).CheckpointCleanedOffsets}
+	writers := []func(*Checkpoints) error{(*Checkpoints).WriteRecoveryPoints, (*Checkpoints).WriteStartOffsets, (*Checkpoints).WriteHighWatermarks, (*Checkpoints).WriteCleanedOffsets}
 	for _, restart := range []bool{false, true} {
 		for written := range 1 << len(writers) {
 			fsys := vfs.NewMem()
@@ -62,7 +62,7 @@ func TestNewLogInheritsNoCheckpoint(t *testing.T) {
 			}
 			for i, write := range writers {
 				if written&(1<<i) != 0 {
-					must(t, write(d))
+					must(t, write(d.Checkpoints()))
 				}
 			}
 			l, err = d.Create(faultPartition, kafka.TopicID{2}, DefaultConfig(), time.UnixMilli(0))

@@ -9,11 +9,16 @@ import (
 	"time"
 )
 
-// chores lists the logs of a directory that may need a sync or a removal, now or later.
-type chores struct {
+// Chores lists the logs of a directory that may need a sync or a removal, now or later.
+type Chores struct {
+	dir *Dir
+
 	mu   sync.Mutex // taken last
 	logs []*Log
 }
+
+// Chores returns the list of the logs with background work.
+func (d *Dir) Chores() *Chores { return &d.chores }
 
 // enlist must be called after a change that can make hasChores true.
 func (l *Log) enlist() {
@@ -27,25 +32,25 @@ func (l *Log) enlist() {
 }
 
 func (l *Log) hasChores() bool {
-	return l.nextRemoval.Load() != nil || l.sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
+	return l.removals.next.Load() != nil || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
 }
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
 // rolled.
-func (d *Dir) FlushDue(now time.Time) []*Log {
-	return d.due(func(l *Log) bool { return l.FlushDue(now) })
+func (c *Chores) FlushDue(now time.Time) []*Log {
+	return c.due(func(l *Log) bool { return l.FlushDue(now) })
 }
 
 // RemovalDue returns the logs with deleted files that are past their removal delay.
-func (d *Dir) RemovalDue(now time.Time) []*Log {
-	return d.due(func(l *Log) bool { due := l.nextRemoval.Load(); return due != nil && !due.After(now) })
+func (c *Chores) RemovalDue(now time.Time) []*Log {
+	return c.due(func(l *Log) bool { due := l.removals.next.Load(); return due != nil && !due.After(now) })
 }
 
 // due returns the listed logs for which want returns true, in order. It drops those without chores.
-func (d *Dir) due(want func(*Log) bool) (out []*Log) {
+func (c *Chores) due(want func(*Log) bool) (out []*Log) {
+	d := c.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c := &d.chores
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.logs = slices.DeleteFunc(c.logs, func(l *Log) bool {

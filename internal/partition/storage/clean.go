@@ -176,12 +176,12 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	if err := l.Flush(l.EndOffset()); err != nil {
 		return 0, err
 	}
-	if err := l.Dir().CheckpointRecoveryPoints(); err != nil {
+	if err := l.Dir().Checkpoints().WriteRecoveryPoints(); err != nil {
 		return 0, err
 	}
 	// Batches below the log start offset are cleaned less carefully: their keys aren't in the map.
 	// Therefore the log must not start there again after a crash.
-	if err := l.Dir().CheckpointStartOffsets(); err != nil {
+	if err := l.Dir().Checkpoints().WriteStartOffsets(); err != nil {
 		return 0, err
 	}
 	aborted, err := c.rewrite.Aborted(segments[0].base, c.rewrite.EndOf(segments[len(segments)-1]))

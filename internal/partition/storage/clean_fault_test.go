@@ -29,7 +29,7 @@ func (w *cleanWorld) compact() error {
 		if err := w.clean(); err != nil {
 			return fmt.Errorf("clean: %w", err)
 		}
-		if err := w.dir.CheckpointCleanedOffsets(); err != nil {
+		if err := w.dir.Checkpoints().WriteCleanedOffsets(); err != nil {
 			return err
 		}
 		w.now = w.now.Add(2 * w.config.FileDeleteDelay)

@@ -149,7 +149,7 @@ func (w *cleanWorld) step() error {
 	case n < 138:
 		return w.flush()
 	case n < 142:
-		return errors.Join(w.dir.CheckpointRecoveryPoints(), w.dir.CheckpointStartOffsets(), w.dir.CheckpointHighWatermarks())
+		return errors.Join(w.dir.Checkpoints().WriteRecoveryPoints(), w.dir.Checkpoints().WriteStartOffsets(), w.dir.Checkpoints().WriteHighWatermarks())
 	case n < 146:
 		w.epoch++
 		return w.log.AssignEpoch(w.epoch, w.log.EndOffset())
@@ -828,7 +828,7 @@ func (w *cleanWorld) compareProducers() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ps := newProducers(0)
-	if _, err := l.replayProducersLocked(ps, l.view.Load().segments, l.EndOffset()); err != nil {
+	if _, err := l.view.Load().replayProducers(ps, l.EndOffset()); err != nil {
 		return err
 	}
 	ps.replicated(l.EndOffset())

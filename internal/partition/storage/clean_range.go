@@ -106,12 +106,13 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 	for _, s := range v.between(min(r.FirstDirty, r.FirstUncleanable), r.FirstUncleanable) {
 		r.CleanableBytes += s.size()
 	}
-	return r, l.overdue(v, c, now, &r)
+	err := r.setOverdue(v, c, now)
+	return r, err
 }
 
-// overdue sets r.Overdue. It reads the first batch of each dirty segment because
+// setOverdue sets r.Overdue. It reads the first batch of each dirty segment because
 // max.compaction.lag.ms counts from the oldest of them.
-func (l *Log) overdue(v *view, c *Config, now time.Time, r *CleanRange) error {
+func (r *CleanRange) setOverdue(v *view, c *Config, now time.Time) error {
 	if c.MaxCompactionLag == Never {
 		return nil
 	}

@@ -118,7 +118,7 @@ func TestTruncationMakesDirty(t *testing.T) {
 	if err != nil || l.CleanedTo() != s.EndOffset || s.EndOffset < 20 {
 		t.Fatal(s, err)
 	}
-	if err := d.CheckpointCleanedOffsets(); err != nil {
+	if err := d.Checkpoints().WriteCleanedOffsets(); err != nil {
 		t.Fatal(err)
 	}
 	l.SetHighWatermark(10)

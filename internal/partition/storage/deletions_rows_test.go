@@ -36,7 +36,7 @@ func directoryRows() map[string]deletion {
 			return errors.New("a log was created in a directory that is gone")
 		}
 		note(err)
-		note(d.CheckpointHighWatermarks())
+		note(d.Checkpoints().WriteHighWatermarks())
 		note(d.Close(1))
 		for _, err := range errs {
 			if errors.Is(err, vfs.ErrPowerCut) {
@@ -127,7 +127,7 @@ func directoryRows() map[string]deletion {
 				if _, err := d.Create(kafka.TopicPartition{Topic: "other"}, kafka.TopicID{2}, c, time.UnixMilli(0)); err != nil {
 					t.Fatal(err)
 				}
-				if err := errors.Join(fsys.RemoveAll("d/f-0"), d.CheckpointHighWatermarks(), d.Err()); err != nil {
+				if err := errors.Join(fsys.RemoveAll("d/f-0"), d.Checkpoints().WriteHighWatermarks(), d.Err()); err != nil {
 					t.Errorf("one of two logs is gone: %v", err)
 				}
 			},
@@ -174,7 +174,7 @@ func directoryRows() map[string]deletion {
 			prepare: killedLog(c, func(d *Dir, l *Log) error {
 				_, err := l.AdvanceStartOffset(5)
 				l.SetCleanedTo(6)
-				return errors.Join(err, d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+				return errors.Join(err, d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 			}),
 			act: func(fsys *vfs.Mem) error {
 				d, l, err := startLogs(fsys, c)
@@ -186,7 +186,7 @@ func directoryRows() map[string]deletion {
 					return err
 				}
 				l.SetCleanedTo(10)
-				return errors.Join(l.Flush(30), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+				return errors.Join(l.Flush(30), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 			},
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
 				for name, offsets := range map[string][2]kafka.Offset{recoveryPointsName: {12, 30}, startOffsetsName: {5, 9}, highWatermarksName: {30, 29}, cleanerOffsetsName: {6, 10}} {
@@ -215,7 +215,7 @@ func directoryRows() map[string]deletion {
 						t.Fatal(err)
 					}
 					d.Loaded()
-					if err := d.CheckpointRecoveryPoints(); err != nil {
+					if err := d.Checkpoints().WriteRecoveryPoints(); err != nil {
 						t.Fatal(err)
 					}
 					b, err := fsys.ReadFile("d/"+recoveryPointsName, 1000)
@@ -255,7 +255,7 @@ func runningRows() map[string]deletion {
 				if _, err := l.RemoveDeleted(time.UnixMilli(1000)); err != nil {
 					return err
 				}
-				return d.CheckpointStartOffsets()
+				return d.Checkpoints().WriteStartOffsets()
 			}),
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
 				l, got := restarted(t, fsys, c)
@@ -296,7 +296,7 @@ func runningRows() map[string]deletion {
 					return err
 				}
 				_, err = l.RemoveDeleted(time.UnixMilli(2000))
-				return errors.Join(err, d.CheckpointCleanedOffsets())
+				return errors.Join(err, d.Checkpoints().WriteCleanedOffsets())
 			}),
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
 				l, got := restarted(t, fsys, compacted)
@@ -381,12 +381,12 @@ func startRows() map[string]deletion {
 		base, _ := segmentOf(fsys, 20)
 		removeSegment(t, fsys, base)
 	})
-	synced := killedLog(c, func(d *Dir, l *Log) error { return errors.Join(l.Flush(30), d.CheckpointRecoveryPoints()) })
+	synced := killedLog(c, func(d *Dir, l *Log) error { return errors.Join(l.Flush(30), d.Checkpoints().WriteRecoveryPoints()) })
 	below := killedLog(c, func(d *Dir, l *Log) error {
 		if _, err := l.AdvanceStartOffset(25); err != nil {
 			return err
 		}
-		return d.CheckpointStartOffsets()
+		return d.Checkpoints().WriteStartOffsets()
 	})
 	// leftovers adds files that are obsolete according to their names.
 	leftovers := both(whole, func(t *testing.T, fsys *vfs.Mem) {
@@ -465,7 +465,7 @@ func startRows() map[string]deletion {
 					removeSegment(t, fsys, base)
 					return nil
 				}, false)
-				cleaned := killedLog(compacted, func(d *Dir, l *Log) error { l.SetCleanedTo(24); return d.CheckpointCleanedOffsets() })
+				cleaned := killedLog(compacted, func(d *Dir, l *Log) error { l.SetCleanedTo(24); return d.Checkpoints().WriteCleanedOffsets() })
 				fsys := vfs.NewMem()
 				both(cleaned, func(t *testing.T, fsys *vfs.Mem) {
 					base, _ := segmentOf(fsys, 20)

@@ -102,7 +102,7 @@ func killedLog(c Config, then ...func(d *Dir, l *Log) error) func(t *testing.T, 
 		t.Helper()
 		d, l := faultLog(t, fsys, c)
 		numbered(t, l, 12)
-		if err := errors.Join(l.Flush(12), d.CheckpointRecoveryPoints()); err != nil {
+		if err := errors.Join(l.Flush(12), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 		numbered(t, l, 18)

@@ -62,9 +62,9 @@ func stoppedWorld(t *testing.T, seed uint64, compacted, clean bool) *cleanWorld 
 			w.epoch++
 			must(t, w.log.AssignEpoch(w.epoch, w.log.EndOffset()))
 		case i%25 == 24 && compacted:
-			must(t, w.clean(), w.dir.CheckpointCleanedOffsets())
+			must(t, w.clean(), w.dir.Checkpoints().WriteCleanedOffsets())
 		case i == 60:
-			must(t, w.flush(), w.dir.CheckpointRecoveryPoints(), w.dir.CheckpointHighWatermarks())
+			must(t, w.flush(), w.dir.Checkpoints().WriteRecoveryPoints(), w.dir.Checkpoints().WriteHighWatermarks())
 		case i == 68: // leaves a snapshot inside the last segment
 			must(t, w.dir.Close(1), w.open())
 		}
@@ -219,7 +219,7 @@ func TestTransactionIndexIsCheckedOnce(t *testing.T) {
 	if n := reads(func() { must(t, w.open()) }); n > 0 {
 		t.Errorf("the start reads the segments %d times", n)
 	}
-	check := func() { must(t, w.log.checkAborted(0, w.end)) }
+	check := func() { must(t, w.log.checkedTxns.checkAborted(0, w.end)) }
 	if first, second := reads(check), reads(check); first == 0 || second > 0 {
 		t.Errorf("%d reads, and then %d", first, second)
 	}

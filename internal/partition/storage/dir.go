@@ -35,13 +35,11 @@ type Options struct {
 
 // Dir is one log directory, locked by this process, with its open logs.
 type Dir struct {
-	path string
-	o    Options
-	lock vfs.Unlocker
-	// syncer is nil if the disk can't be synced as a whole; see CanSyncAll.
-	syncer vfs.Syncer
-	clean  bool
-	epoch  kafka.BrokerEpoch
+	path  string
+	o     Options
+	lock  vfs.Unlocker
+	clean bool
+	epoch kafka.BrokerEpoch
 	// shortHistories is set if the last process has stopped cleanly, or left HistoriesFile.
 	// longHistory is set once this process can't keep that file's promise.
 	shortHistories bool
@@ -50,7 +48,6 @@ type Dir struct {
 	distrusted map[kafka.TopicPartition]bool
 
 	recovered atomic.Int64 // bytes that recovery has read; see RecoveredBytes
-	linked    atomic.Bool  // some file is a symbolic link and may be on another disk
 
 	// saving lets one SaveTail run at a time, so that its check of the free space holds. It is
 	// taken before a Log's locks.
@@ -75,15 +72,13 @@ type Dir struct {
 	closed   bool
 	begun    bool // Begin was called
 
-	config     atomic.Pointer[Config] // configuration that a log received last; see shared
-	expiration atomic.Int64           // of producers, a time.Duration
-	verify     atomic.Bool            // see SetVerification
+	settings Settings
 
-	checkpoints checkpoints
+	checkpoints Checkpoints
 	scrub       scrubFile
 	waits       Waits
-	chores      chores
-	together    sharedSync
+	chores      Chores
+	syncer      Syncer
 	space       *room
 
 	naming sync.Mutex // guards dirty; taken last
@@ -104,10 +99,11 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
 		refused: map[kafka.TopicPartition]error{},
 	}
+	d.checkpoints.dir, d.chores.dir, d.syncer.dir = d, d, d
 	d.space = o.Files.newSpace(o.FS, path, o.Reserve, d)
-	d.SetProducerExpiration(o.ProducerExpiration)
-	d.SetVerification(o.Verification)
-	if d.syncer, err = o.FS.OpenSyncer(path); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	d.settings.SetProducerExpiration(o.ProducerExpiration)
+	d.settings.SetVerification(o.Verification)
+	if d.syncer.fs, err = o.FS.OpenSyncer(path); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return nil, errors.Join(fmt.Errorf("open log directory %s: %w", path, err), lock.Unlock())
 	}
 	if err := d.readSmallFiles(); err != nil {
@@ -123,8 +119,8 @@ func OpenDir(path string, o Options) (*Dir, error) {
 func (d *Dir) release() error {
 	d.o.Files.remove(d)
 	d.space.close()
-	if d.syncer != nil {
-		_ = d.syncer.Close() // nothing is written through it, so the error doesn't matter
+	if d.syncer.fs != nil {
+		_ = d.syncer.fs.Close() // nothing is written through it, so the error doesn't matter
 	}
 	return d.lock.Unlock()
 }
@@ -172,19 +168,8 @@ func (d *Dir) note(text string, args ...any) {
 	}
 }
 
-// KnowsStartOffsets reports whether OpenDir found a complete log-start-offset-checkpoint. Without
-// it, each log starts at its first segment. No other file can tell which records were deleted.
-func (d *Dir) KnowsStartOffsets() bool { return d.checkpoints.startsKnown }
-
 // Meta reads meta.properties.
 func (d *Dir) Meta() (Meta, error) { return ReadMeta(d.o.FS, d.path) }
-
-// RecoveryPoint returns the checkpointed recovery point of a partition whose log isn't open yet, or
-// 0 if there is none.
-func (d *Dir) RecoveryPoint(p kafka.TopicPartition) kafka.Offset {
-	point, _ := d.checkpoints.get(recoveryPoints, p)
-	return point
-}
 
 // Space returns the state of the directory's free space.
 func (d *Dir) Space() *room { return d.space }
@@ -283,23 +268,10 @@ func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, err
 	return d.open(p, c, now, d.clean && !d.distrusted[p.Partition])
 }
 
-// checkpointed returns what the checkpoints say about a log, and sets the rest in the log.
-func (d *Dir) checkpointed(l *Log) (o openOptions) {
-	point, listed := d.checkpoints.get(recoveryPoints, l.partition)
-	o.recoveryPoint = point
-	l.listed.Store(listed)
-	o.startOffset, _ = d.checkpoints.get(startOffsets, l.partition)
-	o.highWatermark, _ = d.checkpoints.get(highWatermarks, l.partition)
-	if cleaned, ok := d.checkpoints.get(cleanedOffsets, l.partition); ok {
-		l.cleaned.Store(max(cleaned, 0))
-	}
-	return o
-}
-
 func (d *Dir) open(p PartitionDir, c Config, now time.Time, clean bool) (*Log, Recovery, error) {
 	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
 	l.future = p.Kind == Future
-	o := d.checkpointed(l)
+	o := d.checkpoints.restore(l)
 	o.clean, o.now, o.entries = clean, now, p.entries
 	listed := l.listed.Load()
 	r, err := d.load(l, o)
@@ -329,12 +301,12 @@ func (d *Dir) open(p PartitionDir, c Config, now time.Time, clean bool) (*Log, R
 	if l.EndOffset() < o.recoveryPoint {
 		// Write the lower recovery point now. Otherwise, after the next crash, batches between the
 		// new end and the old recovery point would be trusted although they were never synced.
-		if err := d.CheckpointRecoveryPoints(); err != nil {
+		if err := d.checkpoints.WriteRecoveryPoints(); err != nil {
 			return nil, r, err
 		}
 	}
 	if r.mark != nil {
-		if err := errors.Join(d.CheckpointStartOffsets(), d.CheckpointHighWatermarks()); err != nil {
+		if err := errors.Join(d.checkpoints.WriteStartOffsets(), d.checkpoints.WriteHighWatermarks()); err != nil {
 			return nil, r, err
 		}
 		if err := l.unmarkTruncation(r.mark); err != nil {
@@ -344,7 +316,7 @@ func (d *Dir) open(p PartitionDir, c Config, now time.Time, clean bool) (*Log, R
 	if end := l.EndOffset(); l.cleaned.Load() > end && (l.Size() == 0 || r.mark != nil) {
 		// The process ended while it emptied the log. The next records must not count as compacted.
 		l.cleaned.Store(end)
-		if err := d.CheckpointCleanedOffsets(); err != nil {
+		if err := d.checkpoints.WriteCleanedOffsets(); err != nil {
 			return nil, r, err
 		}
 	}
@@ -367,7 +339,7 @@ func (d *Dir) Survey(p *PartitionDir) int64 {
 	if len(entries) <= surveyed {
 		p.entries = entries
 	}
-	point := d.RecoveryPoint(p.Partition)
+	point := d.checkpoints.RecoveryPoint(p.Partition)
 	var total int64
 	for i := len(entries) - 1; i >= 0; i-- { // names sort by offset
 		base, suffix, ok := parseSegmentName(entries[i].Name())
@@ -468,19 +440,11 @@ func (l *Log) blame(err error) {
 
 func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p, path: path}
-	l.config.Store(d.shared(&c))
+	l.checkedTxns.log, l.snapshots.log, l.removals.log = l, l, l
+	l.config.Store(d.settings.shared(&c))
 	l.unstable.Store(-1)
 	l.cleaned.Store(-1)
 	return l
-}
-
-// shared returns a shared copy of a configuration because many logs have the same one.
-func (d *Dir) shared(c *Config) *Config {
-	if last := d.config.Load(); last != nil && *last == *c {
-		return last
-	}
-	d.config.Store(c)
-	return c
 }
 
 func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
@@ -492,7 +456,7 @@ func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
 	r := opening.found
 	var c *CorruptError
 	if errors.As(err, &c) {
-		err = l.wayOut(err, c, o.whole)
+		err = opening.wayOut(err, c)
 	}
 	if err != nil {
 		return r, fmt.Errorf("open log %s: %w", l.path, err)
@@ -511,16 +475,16 @@ const LowerCount = "and lower the count in the file's second line by one"
 
 // wayOut adds advice for the operator to a corruption error. For the metadata log, its owner does
 // so.
-func (l *Log) wayOut(err error, c *CorruptError, metadata bool) error {
+func (l *opening) wayOut(err error, c *CorruptError) error {
 	var version *VersionError
 	switch {
-	case strings.HasSuffix(c.File, logSuffix) && metadata:
+	case strings.HasSuffix(c.File, logSuffix) && l.whole:
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s, %s",
 			err, l.partition.Topic, l.dir.path, recoveryPointsName, LowerCount)
 	case strings.HasSuffix(c.File, logSuffix):
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. Restore the file. Or move %s elsewhere, so that the replica is copied "+
 			"once another one leads. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.path, l.dir.path, recoveryPointsName, LowerCount)
-	case metadata:
+	case l.whole:
 		return err
 	case errors.As(err, &version):
 		return fmt.Errorf("%w. A later version wrote the file. Start that version", err)
@@ -554,7 +518,7 @@ func (d *Dir) register(l *Log) error {
 // always recovers it from the start and truncates it at the first bad batch, wherever that is. Here
 // the log has a recovery point: the given one or the checkpoint's, whichever is larger. Everything
 // below it was synced and may be committed, so it must not be truncated. The owner closes the log
-// and calls CheckpointRecoveryPoints to save the recovery point.
+// and calls WriteRecoveryPoints to save the recovery point.
 func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recoveryPoint, logStart kafka.Offset, now time.Time) (*Log, Recovery, error) {
 	path := d.path + "/" + p.String()
 	l := d.newLog(p, path, c)
@@ -564,7 +528,7 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 			return nil, Recovery{}, err
 		}
 	}
-	synced := d.RecoveryPoint(p)
+	synced := d.checkpoints.RecoveryPoint(p)
 	r, err := d.load(l, openOptions{recoveryPoint: max(recoveryPoint, synced), startOffset: logStart, now: now, whole: true})
 	if err == nil && l.topicID.IsZero() {
 		err = l.SetTopicID(id)
@@ -826,12 +790,6 @@ func (d *Dir) NotifyFailure(f func()) {
 	d.onFail = f
 }
 
-func (d *Dir) producerExpiration() time.Duration { return time.Duration(d.expiration.Load()) }
-
-// SetProducerExpiration changes how long the state of idle producers is kept. It takes effect at
-// the next check.
-func (d *Dir) SetProducerExpiration(t time.Duration) { d.expiration.Store(int64(t)) }
-
 func (d *Dir) randomJitter(upTo time.Duration) time.Duration {
 	if d.o.Rand == nil || upTo <= 0 {
 		return 0
@@ -844,7 +802,7 @@ func (d *Dir) randomJitter(upTo time.Duration) time.Duration {
 // Close closes the open logs, writes the checkpoints and unlocks the directory. If nothing failed
 // and there is no Doubt, it also writes the clean-shutdown mark with the broker's epoch.
 func (d *Dir) Close(epoch kafka.BrokerEpoch) error {
-	return d.finish(epoch, d.closeAll)
+	return d.finish(epoch, d.syncer.closeAll)
 }
 
 // Finish is like Close, for a caller that has already closed all logs itself, several at a time.
@@ -867,7 +825,7 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 			errs = append(errs, err)
 			break
 		}
-		errs = append(errs, d.checkpoint(kind))
+		errs = append(errs, d.checkpoints.write(kind))
 	}
 	if errors.Join(errs...) == nil && d.Doubt() == nil {
 		_ = d.o.FS.Remove(d.path + "/" + HistoriesFile) // another program may run here next

@@ -9,35 +9,35 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// CheckpointRecoveryPoints writes recovery-point-offset-checkpoint.
-func (d *Dir) CheckpointRecoveryPoints() error { return d.checkpoint(recoveryPoints) }
+// WriteRecoveryPoints writes recovery-point-offset-checkpoint.
+func (c *Checkpoints) WriteRecoveryPoints() error { return c.write(recoveryPoints) }
 
-// CheckpointStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that
+// WriteStartOffsets writes log-start-offset-checkpoint. It contains only start offsets that
 // differ from the first segment's base offset.
-func (d *Dir) CheckpointStartOffsets() error { return d.checkpoint(startOffsets) }
+func (c *Checkpoints) WriteStartOffsets() error { return c.write(startOffsets) }
 
-// CheckpointHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
+// WriteHighWatermarks writes replication-offset-checkpoint. The caller must not hold any log's
 // mu.
-func (d *Dir) CheckpointHighWatermarks() error { return d.checkpoint(highWatermarks) }
+func (c *Checkpoints) WriteHighWatermarks() error { return c.write(highWatermarks) }
 
-// CheckpointMovedHighWatermarks is for a timer. It visits no log unless a high watermark has moved.
-func (d *Dir) CheckpointMovedHighWatermarks() error {
-	if !d.checkpoints.highWatermarksDue() {
-		return cmp.Or(d.checkPresent(), d.Err())
+// WriteMovedHighWatermarks is for a timer. It visits no log unless a high watermark has moved.
+func (c *Checkpoints) WriteMovedHighWatermarks() error {
+	if !c.highWatermarksDue() {
+		return cmp.Or(c.dir.checkPresent(), c.dir.Err())
 	}
-	return d.checkpoint(highWatermarks)
+	return c.write(highWatermarks)
 }
 
-// CheckpointCleanedOffsets writes cleaner-offset-checkpoint for the logs that have been cleaned.
-func (d *Dir) CheckpointCleanedOffsets() error { return d.checkpoint(cleanedOffsets) }
+// WriteCleanedOffsets writes cleaner-offset-checkpoint for the logs that have been cleaned.
+func (c *Checkpoints) WriteCleanedOffsets() error { return c.write(cleanedOffsets) }
 
-func (d *Dir) checkpoint(kind checkpointKind) error {
+func (c *Checkpoints) write(kind checkpointKind) error {
 	if kind == highWatermarks { // a timer writes them often
-		if err := d.checkPresent(); err != nil {
+		if err := c.dir.checkPresent(); err != nil {
 			return err
 		}
 	}
-	return d.checkpoints.write(kind, d)
+	return c.replace(kind)
 }
 
 // forget removes the checkpoint entries of an earlier log with the same name, to prevent them from
@@ -52,7 +52,7 @@ func (d *Dir) forget(p kafka.TopicPartition) error {
 	}
 	var errs []error
 	for kind := range checkpointKinds {
-		errs = append(errs, d.checkpoint(kind))
+		errs = append(errs, d.checkpoints.write(kind))
 	}
 	return errors.Join(errs...)
 }
@@ -94,8 +94,32 @@ func (l *Log) checkpointLowered(changeLocked func() error) error {
 	l.mu.Unlock()
 	for kind := range checkpointKinds {
 		if err == nil && after[kind] < before[kind] {
-			err = l.dir.checkpoint(kind)
+			err = l.dir.checkpoints.write(kind)
 		}
 	}
 	return err
+}
+
+// KnowsStartOffsets reports whether OpenDir found a complete log-start-offset-checkpoint. Without
+// it, each log starts at its first segment. No other file can tell which records were deleted.
+func (c *Checkpoints) KnowsStartOffsets() bool { return c.startsKnown }
+
+// RecoveryPoint returns the checkpointed recovery point of a partition whose log isn't open yet, or
+// 0 if there is none.
+func (c *Checkpoints) RecoveryPoint(p kafka.TopicPartition) kafka.Offset {
+	point, _ := c.get(recoveryPoints, p)
+	return point
+}
+
+// restore returns what the checkpoints say about a log, and sets the rest in the log.
+func (c *Checkpoints) restore(l *Log) (o openOptions) {
+	point, listed := c.get(recoveryPoints, l.partition)
+	o.recoveryPoint = point
+	l.listed.Store(listed)
+	o.startOffset, _ = c.get(startOffsets, l.partition)
+	o.highWatermark, _ = c.get(highWatermarks, l.partition)
+	if cleaned, ok := c.get(cleanedOffsets, l.partition); ok {
+		l.cleaned.Store(max(cleaned, 0))
+	}
+	return o
 }

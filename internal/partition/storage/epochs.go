@@ -1,11 +1,13 @@
 package storage
 
 import (
+	"fmt"
 	"slices"
 	"sort"
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // EpochStart is one entry of the leader epoch history: an epoch and its first offset.
@@ -182,4 +184,26 @@ func (h *EpochHistory) markDirty() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.dirty, h.stored = true, nil
+}
+
+// write durably updates leader-epoch-checkpoint if necessary. end is the log end offset.
+func (h *EpochHistory) write(fsys vfs.FS, path string, end kafka.Offset) error {
+	entries, ok := h.toWrite(end)
+	if !ok {
+		return nil
+	}
+	if err := vfs.WriteFileAtomic(fsys, path, epochsName, encodeEpochs(entries)); err != nil {
+		h.markDirty()
+		return fmt.Errorf("write %s: %w", path+"/"+epochsName, err)
+	}
+	return nil
+}
+
+// inherit replaces the history with entries.
+func (h *EpochHistory) inherit(entries []EpochStart) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !slices.Equal(h.entries, entries) {
+		h.entries, h.dirty = entries, true
+	}
 }

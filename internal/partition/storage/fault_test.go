@@ -100,7 +100,7 @@ func TestWriteFaults(t *testing.T) {
 			if !errors.Is(d.Err(), c.err) {
 				t.Errorf("directory: %v", d.Err())
 			}
-			if err := d.CheckpointRecoveryPoints(); err == nil {
+			if err := d.Checkpoints().WriteRecoveryPoints(); err == nil {
 				t.Error("a checkpoint of an offline directory was written")
 			}
 			// The existing records should still be served.
@@ -147,7 +147,7 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), d.Abandon()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	// Damage the third batch of the first segment.
@@ -457,7 +457,9 @@ func TestConcurrency(t *testing.T) {
 		}
 		return err
 	})
-	run(func() error { return errors.Join(d.CheckpointRecoveryPoints(), d.CheckpointHighWatermarks()) })
+	run(func() error {
+		return errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteHighWatermarks())
+	})
 	run(func() error {
 		if _, _, err := l.OffsetForTimestamp(1000, l.HighWatermark()); err != nil {
 			return err

@@ -64,7 +64,7 @@ func TestNoDescriptors(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := errors.Join(d.CheckpointRecoveryPoints(), d.CheckpointHighWatermarks()); err != nil {
+		if err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteHighWatermarks()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,10 +1,8 @@
 package storage
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -21,12 +19,12 @@ import (
 // point (resume.go). However, an index that was truncated is synced once because its old entries
 // must not reappear.
 func (l *Log) Flush(upTo kafka.Offset) error {
-	if upTo <= l.recovery.Load() && !l.sealedUnsynced() {
+	if upTo <= l.recovery.Load() && !l.view.Load().sealedUnsynced() {
 		return l.Err()
 	}
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if upTo <= l.recovery.Load() && !l.sealedUnsynced() {
+	if upTo <= l.recovery.Load() && !l.view.Load().sealedUnsynced() {
 		return l.Err()
 	}
 	l.mu.Lock()
@@ -36,9 +34,9 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 	}
 	v := l.view.Load()
 	active := v.active()
-	end, path, snapshots := active.next(), l.path, l.unsynced
-	segments := l.unsyncedSegments(v)
-	l.unsynced = nil
+	end, path, snapshots := active.next(), l.path, l.snapshots.unsynced
+	segments := v.unsynced(l.recovery.Load())
+	l.snapshots.unsynced = nil
 	log := active // the segment that only needs its .log synced
 	if active.indexUnsynced.Swap(false) {
 		log = nil
@@ -48,7 +46,7 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
-		l.unsynced = append(snapshots, l.unsynced...)
+		l.snapshots.unsynced = append(snapshots, l.snapshots.unsynced...)
 		if l.closed != nil {
 			return l.closed // the directory was deleted concurrently
 		}
@@ -69,11 +67,10 @@ func (l *Log) FlushAt(now time.Time) error {
 	return l.Flush(l.EndOffset())
 }
 
-// unsyncedSegments returns the segments with data above the recovery point, and the sealed ones
+// unsynced returns the segments with data above the recovery point, and the sealed ones
 // with unsynced indexes.
-func (l *Log) unsyncedSegments(v *view) []*segment {
+func (v *view) unsynced(recovery kafka.Offset) []*segment {
 	var out []*segment
-	recovery := l.recovery.Load()
 	for i, s := range v.segments {
 		end := v.active().next()
 		if i < len(v.segments)-1 {
@@ -89,7 +86,7 @@ func (l *Log) unsyncedSegments(v *view) []*segment {
 // FlushDue reports whether the log needs a Flush, either because a segment has rolled or because
 // flush.ms has passed and there is something to sync.
 func (l *Log) FlushDue(now time.Time) bool {
-	if l.sealedUnsynced() {
+	if l.view.Load().sealedUnsynced() {
 		return true
 	}
 	interval := l.config.Load().FlushInterval
@@ -101,8 +98,7 @@ func (l *Log) FlushDue(now time.Time) bool {
 }
 
 // sealedUnsynced reports whether a segment has rolled since the last Flush.
-func (l *Log) sealedUnsynced() bool {
-	v := l.view.Load()
+func (v *view) sealedUnsynced() bool {
 	// Flush syncs all of them, so any unsynced one is near the end.
 	for i := len(v.segments) - 2; i >= 0 && i >= len(v.segments)-3; i-- {
 		if v.segments[i].indexUnsynced.Load() {
@@ -129,7 +125,7 @@ func (l *Log) syncSegments(path string, segments []*segment, active *segment, sn
 		}
 	}
 	for _, o := range snapshots {
-		if err := l.syncSnapshot(path, o); err != nil {
+		if err := l.snapshots.sync(path, o); err != nil {
 			return err
 		}
 	}
@@ -145,7 +141,7 @@ func (l *Log) syncSegments(path string, segments []*segment, active *segment, sn
 			return fmt.Errorf("sync directory %s: %w", path, err)
 		}
 	}
-	return l.writeEpochs(path, l.EndOffset())
+	return l.epochs.write(l.fs, path, l.EndOffset())
 }
 
 // syncNewDir makes the directory name and the topic id of a new log durable.
@@ -159,95 +155,6 @@ func (l *Log) syncNewDir(path string) error {
 		return err
 	}
 	return l.dir.syncNames()
-}
-
-// syncSnapshot syncs a producer snapshot. It does nothing if the snapshot has already been removed.
-func (l *Log) syncSnapshot(path string, offset kafka.Offset) error {
-	f, err := l.fs.Open(path+"/"+segmentName(offset, snapshotSuffix), vfs.ReadWrite)
-	if isNotExist(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
-
-// writeEpochs durably updates leader-epoch-checkpoint if necessary. end is the log end offset.
-func (l *Log) writeEpochs(path string, end kafka.Offset) error {
-	entries, ok := l.epochs.toWrite(end)
-	if !ok {
-		return nil
-	}
-	if err := vfs.WriteFileAtomic(l.fs, path, epochsName, encodeEpochs(entries)); err != nil {
-		l.epochs.markDirty()
-		return fmt.Errorf("write %s: %w", path+"/"+epochsName, err)
-	}
-	return nil
-}
-
-// takeSnapshotLocked writes a producer snapshot at l.producers.end if that has advanced since the
-// last one. It doesn't sync the file. If a crash leaves a partial file, its checksum doesn't match
-// and recovery ignores it.
-func (l *Log) takeSnapshotLocked() error {
-	ps := l.producers
-	if ps.end <= ps.snapshot {
-		return nil
-	}
-	name, content := l.path+"/"+segmentName(ps.end, snapshotSuffix), encodeSnapshot(ps.entries())
-	i, found := slices.BinarySearch(l.snapshots, ps.end)
-	if found {
-		b, err := l.fs.ReadFile(name, maxSnapshotSize)
-		found = err == nil && bytes.Equal(b, content)
-	}
-	if !found {
-		if err := l.writeSnapshot(name, content); err != nil {
-			return err
-		}
-	}
-	ps.snapshot = ps.end
-	if i == len(l.snapshots) || l.snapshots[i] != ps.end {
-		l.snapshots = slices.Insert(l.snapshots, i, ps.end)
-	}
-	l.unsynced = append(l.unsynced, ps.end)
-	l.namesDirty.Store(true)
-	return nil
-}
-
-// writeSnapshot writes a file, replacing any old one of the same name.
-func (l *Log) writeSnapshot(name string, content []byte) error {
-	if err := l.fs.Remove(name); err != nil && !isNotExist(err) {
-		return fmt.Errorf("replace producer snapshot: %w", err)
-	}
-	f, err := l.fs.Create(name)
-	if err != nil {
-		return fmt.Errorf("create producer snapshot: %w", err)
-	}
-	_, err = f.WriteAt(content, 0)
-	if err = errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write producer snapshot %s: %w", name, err)
-	}
-	return nil
-}
-
-// dropSnapshotsLocked removes the producer snapshots for which drop returns true.
-func (l *Log) dropSnapshotsLocked(drop func(o kafka.Offset) bool) error {
-	if !slices.ContainsFunc(l.snapshots, drop) {
-		return nil
-	}
-	kept := l.snapshots[:0:0]
-	for _, o := range l.snapshots {
-		if !drop(o) {
-			kept = append(kept, o)
-			continue
-		}
-		if err := l.fs.Remove(l.path + "/" + segmentName(o, snapshotSuffix)); err != nil && !isNotExist(err) {
-			return fmt.Errorf("remove producer snapshot: %w", err)
-		}
-		l.namesDirty.Store(true)
-	}
-	l.snapshots = kept
-	return nil
 }
 
 // Close writes the producer snapshot and the buffered index entries, syncs everything and closes
@@ -283,10 +190,10 @@ func (l *Log) finishLocked() error {
 	if err != nil {
 		return err
 	}
-	if err := l.syncSegments(l.path, segments, nil, l.unsynced); err != nil {
+	if err := l.syncSegments(l.path, segments, nil, l.snapshots.unsynced); err != nil {
 		return err
 	}
-	l.unsynced = nil
+	l.snapshots.unsynced = nil
 	l.settled(segments)
 	return nil
 }
@@ -302,10 +209,10 @@ func (l *Log) settleLocked() ([]*segment, error) {
 		return nil, err
 	}
 	l.producers.end = max(l.producers.end, end)
-	if err := l.takeSnapshotLocked(); err != nil {
+	if err := l.snapshots.takeLocked(); err != nil {
 		return nil, err
 	}
-	segments := l.unsyncedSegments(v)
+	segments := v.unsynced(l.recovery.Load())
 	if (s.dirty() || trimmed) && (len(segments) == 0 || segments[len(segments)-1] != s) {
 		segments = append(segments, s)
 	}
@@ -327,7 +234,7 @@ func (l *Log) shutLocked(reason error) error {
 	for _, s := range l.view.Load().segments {
 		errs = append(errs, s.close(reason))
 	}
-	for _, r := range l.removals {
+	for _, r := range l.removals.files {
 		if r.x != nil {
 			_ = r.x.forget(reason) // the file is deleted
 		}

@@ -1,9 +1,5 @@
 package storage
 
-// With flush.messages=1, one Produce or one Fetch leaves records to sync in dozens of files.
-// Syncing each costs two writes and a flush of the disk's cache. One sync of the whole file system
-// shares the inodes' blocks, the journal's commit and the flush among all of them.
-
 import (
 	"cmp"
 	"errors"
@@ -12,13 +8,18 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // togetherFrom is the number of logs from which one sync for all has measured cheaper.
 const togetherFrom = 3
 
-// sharedSync runs one sync of a directory's file system at a time.
-type sharedSync struct {
+// Syncer runs one sync of a directory's file system at a time.
+type Syncer struct {
+	dir    *Dir
+	fs     vfs.Syncer  // nil if the disk can't be synced as a whole
+	linked atomic.Bool // some file is a symbolic link and may be on another disk
+
 	begun atomic.Uint64 // syncs so far
 	// failed is set after an error. The kernel reports it only once, and not for which file, so
 	// from then on only the sync of each file can be trusted.
@@ -28,6 +29,9 @@ type sharedSync struct {
 	ended uint64     // the value of begun in the last sync that has succeeded
 }
 
+// Syncer returns the part that syncs many logs at once.
+func (d *Dir) Syncer() *Syncer { return &d.syncer }
+
 // MustFlush reports whether the unsynced records have reached flush.messages.
 func (l *Log) MustFlush() bool {
 	return l.EndOffset()-l.recovery.Load() >= l.config.Load().FlushMessages
@@ -36,12 +40,12 @@ func (l *Log) MustFlush() bool {
 // FlushTogether moves the recovery points of logs of this directory to their current ends, if one
 // sync for all is cheaper. It leaves out the logs that have more to sync than the records of the
 // active segment. The caller must still Flush each log, which is free for the others.
-func (d *Dir) FlushTogether(logs []*Log) {
-	if len(logs) < min(cmp.Or(d.o.SyncAllFrom, togetherFrom), togetherFrom) || !d.hasSyncer() {
+func (y *Syncer) FlushTogether(logs []*Log) {
+	if len(logs) < min(cmp.Or(y.dir.o.SyncAllFrom, togetherFrom), togetherFrom) || !y.usable() {
 		return
 	}
 	// The sync also waits for what other topics and programs have written.
-	if s, ok := d.syncer.(interface{ Backlogged() bool }); ok && s.Backlogged() {
+	if s, ok := y.fs.(interface{ Backlogged() bool }); ok && s.Backlogged() {
 		return
 	}
 	marks := make([]writtenMark, len(logs))
@@ -49,33 +53,33 @@ func (d *Dir) FlushTogether(logs []*Log) {
 		cuts, active := l.cuts.Load(), l.view.Load().active()
 		marks[i] = writtenMark{cuts, active, active.next()}
 	}
-	if d.syncShared(logs) {
+	if y.syncShared(logs) {
 		for i, l := range logs {
 			l.noteSynced(marks[i])
 		}
 	}
 }
 
-// hasSyncer reports whether a sync of the file system covers all files of the directory.
-func (d *Dir) hasSyncer() bool {
-	return d.syncer != nil && !d.linked.Load() && !d.together.failed.Load() && d.Err() == nil
+// usable reports whether a sync of the file system covers all files of the directory.
+func (y *Syncer) usable() bool {
+	return y.fs != nil && !y.linked.Load() && !y.failed.Load() && y.dir.Err() == nil
 }
 
 // syncShared reports whether everything that was written before the call is durable.
-func (d *Dir) syncShared(logs []*Log) bool {
-	t := &d.together
-	before := t.begun.Load()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ended > before || t.failed.Load() {
-		return t.ended > before
+func (y *Syncer) syncShared(logs []*Log) bool {
+	d := y.dir
+	before := y.begun.Load()
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	if y.ended > before || y.failed.Load() {
+		return y.ended > before
 	}
-	this := t.begun.Add(1)
+	this := y.begun.Add(1)
 	d.waits.Begin()
 	defer d.waits.End()
-	if err := d.syncer.SyncAll(); err != nil {
+	if err := y.fs.SyncAll(); err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) {
-			t.failed.Store(true)
+			y.failed.Store(true)
 			d.note("could not sync the file system; syncing single files from now on, which is slower", "dir", d.path, "error", err)
 		}
 		return false
@@ -84,9 +88,9 @@ func (d *Dir) syncShared(logs []*Log) bool {
 	// The sync of any file flushes it. It also reports a failed journal, which syncfs does only
 	// since Linux 5.17.
 	if slices.ContainsFunc(logs, (*Log).syncActive) {
-		t.ended = this
+		y.ended = this
 	}
-	return t.ended == this
+	return y.ended == this
 }
 
 // syncActive syncs the records of the active segment, unless the log is busy. It reports whether
@@ -127,7 +131,7 @@ func (l *Log) noteSynced(m writtenMark) {
 	if s != m.active || l.cuts.Load() != m.cuts || l.writableLocked() != nil || l.recovery.Load() < s.base {
 		return
 	}
-	if l.newDir.Load() || l.namesDirty.Load() || len(l.unsynced) > 0 || s.indexUnsynced.Load() || l.sealedUnsynced() || !l.epochs.written(m.end) {
+	if l.newDir.Load() || l.namesDirty.Load() || len(l.snapshots.unsynced) > 0 || s.indexUnsynced.Load() || l.view.Load().sealedUnsynced() || !l.epochs.written(m.end) {
 		return
 	}
 	l.recovery.Store(max(l.recovery.Load(), m.end))

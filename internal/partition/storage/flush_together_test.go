@@ -60,14 +60,14 @@ func TestFlushTogether(t *testing.T) {
 	fsys := vfs.NewMem()
 	d, logs := writtenLogs(t, fsys)
 	write(t, logs[1], 1, 900) // rolls
-	d.syncer = overtaken{d.syncer, func() {
+	d.syncer.fs = overtaken{d.syncer.fs, func() {
 		write(t, logs[2], 1, 10)
 		if err := logs[3].TruncateTo(1, time.UnixMilli(0)); err != nil {
 			t.Error(err)
 		}
 		write(t, logs[3], 1, 10)
 	}}
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	wantRecoveryPoints(t, logs, 2, 1, 2, 1, 2)
 	after := fsys.Crash(rand.New(rand.NewPCG(1, 1)))
 	if st, err := after.Stat(logs[4].view.Load().active().log.path()); err != nil || st.Size() != logs[4].Size() {
@@ -86,9 +86,9 @@ func TestFlushTogetherAgain(t *testing.T) {
 		}
 		return nil
 	})
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	write(t, logs[4], 1, 10)
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	// The sync of a file flushes the disk's cache.
 	if want := []vfs.OpKind{vfs.OpSyncAll, vfs.OpSync, vfs.OpSyncAll, vfs.OpSync}; !slices.Equal(ops, want) {
 		t.Errorf("syncs: %v, want %v", ops, want)
@@ -107,7 +107,7 @@ func TestFlushTogetherCacheError(t *testing.T) {
 		}
 		return nil
 	})
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	if err := logs[0].Flush(2); err == nil || logs[0].RecoveryPoint() != 1 {
 		t.Errorf("recovery point %d, %v", logs[0].RecoveryPoint(), err)
 	}
@@ -131,7 +131,7 @@ func TestFlushTogetherNewEpoch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	wantRecoveryPoints(t, logs, 2, 1, 2, 2, 2)
 }
 
@@ -146,11 +146,11 @@ func TestFlushTogetherAfterError(t *testing.T) {
 		}
 		return nil
 	})
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	fsys.SetFault(nil)
-	d.FlushTogether(logs)
+	d.Syncer().FlushTogether(logs)
 	wantRecoveryPoints(t, logs, 1, 1, 1, 1, 1)
-	if all, err := d.CanSyncAll(); all || err != nil {
+	if all, err := d.Syncer().CanSyncAll(); all || err != nil {
 		t.Errorf("a stop would trust the sync of all: %v", err)
 	}
 }
@@ -161,7 +161,7 @@ func TestChores(t *testing.T) {
 	now := time.UnixMilli(0).Add(time.Hour)
 	f := func(want ...*Log) {
 		t.Helper()
-		if got := d.FlushDue(now); !slices.Equal(got, want) || len(d.chores.logs) != len(want) {
+		if got := d.Chores().FlushDue(now); !slices.Equal(got, want) || len(d.chores.logs) != len(want) {
 			t.Errorf("%d logs are due and %d listed, want %d", len(got), len(d.chores.logs), len(want))
 		}
 		for _, l := range want {
@@ -192,7 +192,7 @@ func TestIdleCheckpoint(t *testing.T) {
 	f := func(want int) {
 		t.Helper()
 		visits = 0
-		if err := d.CheckpointMovedHighWatermarks(); err != nil || visits != want {
+		if err := d.Checkpoints().WriteMovedHighWatermarks(); err != nil || visits != want {
 			t.Errorf("%d visits, want %d: %v", visits, want, err)
 		}
 	}

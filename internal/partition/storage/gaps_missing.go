@@ -118,7 +118,7 @@ func (m *mending) replayAborted() error {
 	// Each call goes on from the last one, so that syncs wait for only one segment at a time.
 	for k := 0; k <= i && unlessCorrupt(err) == nil; k++ {
 		l.flushing.Lock()
-		ps, err = l.openBefore(v.segments, k)
+		ps, err = l.checkedTxns.openBefore(v.segments, k)
 		l.flushing.Unlock()
 	}
 	if err != nil {
@@ -154,7 +154,7 @@ func (l *Log) checkKnown(ps *producers, later []*segment, end kafka.Offset) erro
 func (l *Log) checkKnownIn(ps *producers, s *segment) (decided bool, _ error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if snapshot, err := l.readSnapshot(s.base); err == nil && len(snapshot) > 0 {
+	if snapshot, err := l.snapshots.read(s.base); err == nil && len(snapshot) > 0 {
 		if !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
 			return true, ErrUnknownTransaction
 		}

@@ -65,7 +65,7 @@ func TestGap(t *testing.T) {
 			t.Fatalf("%s: gaps of a whole log: %v, %v", how.name, got, err)
 		}
 		end := l.EndOffset()
-		err := errors.Join(l.Flush(end), d.CheckpointRecoveryPoints())
+		err := errors.Join(l.Flush(end), d.Checkpoints().WriteRecoveryPoints())
 		if how.clean {
 			err = errors.Join(err, d.Close(-1))
 		} else {

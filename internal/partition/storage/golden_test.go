@@ -398,7 +398,7 @@ func TestGoldenClean(t *testing.T) {
 				}
 			}
 			for name, l := range logs {
-				if s := l.view.Load().active(); s.Loaded() && s.size() > 0 && len(l.snapshots) > 0 {
+				if s := l.view.Load().active(); s.Loaded() && s.size() > 0 && len(l.snapshots.offsets) > 0 {
 					t.Errorf("%s was read at a clean start", name)
 				}
 			}

@@ -26,7 +26,7 @@ func TestWrongIndexEntry(t *testing.T) {
 			if err != nil || s.Len() == 0 || s.first != o {
 				t.Fatalf("a read at %d finds %d bytes at %d (%v)", o, s.Len(), s.first, err)
 			}
-			if upper, err := l.upperBound(s.view, &s); err != nil || upper <= o {
+			if upper, err := s.upperBound(s.view); err != nil || upper <= o {
 				t.Fatalf("the transactions for a read at %d end at %d (%v)", o, upper, err)
 			}
 			s.Release()

@@ -31,7 +31,7 @@ func (l *opening) cleanUp() ([]string, error) {
 	for _, e := range entries {
 		name := e.Name()
 		if e.Type()&fs.ModeSymlink != 0 {
-			l.dir.linked.Store(true)
+			l.dir.syncer.linked.Store(true)
 		}
 		base, suffix, ok := parseSegmentName(name)
 		if ok && (suffix == logSuffix+deletedSuffix || suffix == logSuffix+swapSuffix) {

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -14,7 +13,7 @@ import (
 // the batches after it, and then writes a snapshot there. Without any snapshot it reads the whole
 // log, because the files may have been removed.
 func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, r *Recovery) error {
-	if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o > last }); err != nil {
+	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o > last }); err != nil {
 		return err
 	}
 	ps, err := l.producersAtLocked(l.view.Load().segments, last, now, !clean, r)
@@ -24,7 +23,7 @@ func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, 
 	l.producers, l.noProducers = ps, nil
 	ps.replicated(l.hw.Load())
 	l.publishUnstableLocked()
-	return l.takeSnapshotLocked()
+	return l.snapshots.takeLocked()
 }
 
 // producersAtLocked returns the producer state at offset last, based on the segments and snapshots
@@ -37,26 +36,26 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 	if len(segments) > 0 {
 		low = segments[0].base
 	}
-	if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o < low }); err != nil {
+	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o < low }); err != nil {
 		return nil, err
 	}
-	ps := newProducers(low)
+	v, ps := &view{segments}, newProducers(low)
 	ps.snapshot = max(low, min(l.start.Load(), last))
 	for {
-		n, found := slices.BinarySearch(l.snapshots, last)
+		n, found := slices.BinarySearch(l.snapshots.offsets, last)
 		if found {
 			n++
 		}
 		if n == 0 {
 			break
 		}
-		newest := l.snapshots[n-1]
-		entries, err := l.readSnapshot(newest)
+		newest := l.snapshots.offsets[n-1]
+		entries, err := l.snapshots.read(newest)
 		if err == nil {
 			ps = producersFrom(entries, newest)
-			ps.expire(now, l.dir.producerExpiration())
+			ps.expire(now, l.dir.settings.producerExpiration())
 			if recall {
-				if err := l.recallBatches(ps, segments); err != nil {
+				if err := v.recallBatches(ps); err != nil {
 					return nil, err
 				}
 			}
@@ -67,17 +66,17 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 			return nil, err
 		}
 		r.note("could not use producer snapshot; rebuilding producer state from older snapshots and the log", "error", err)
-		if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o == newest }); err != nil {
+		if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o == newest }); err != nil {
 			return nil, err
 		}
 	}
 	from := ps.end
-	records, err := l.replayProducersLocked(ps, segments, last)
+	records, err := v.replayProducers(ps, last)
 	if err == nil && records < last-from && len(ps.Ongoing()) > 0 && ps.Ongoing()[0].firstOffset < from {
 		// The records after the snapshot were compacted. That may have removed the marker of a
 		// transaction that is open in the snapshot. The log alone has no such transaction.
 		ps = newProducers(low)
-		_, err = l.replayProducersLocked(ps, segments, last)
+		_, err = v.replayProducers(ps, last)
 	}
 	if err != nil {
 		return nil, err
@@ -97,14 +96,14 @@ const recallWindow = 8 << 20
 // would get OUT_OF_ORDER_SEQUENCE_NUMBER for a batch that is already in the log whenever a segment
 // has rolled in between. Kafka has this problem, and some clients then write the batch twice under
 // a new epoch.
-func (l *Log) recallBatches(ps *producers, segments []*segment) error {
+func (v *view) recallBatches(ps *producers) error {
 	if ps.Len() == 0 {
 		return nil
 	}
 	recall := ps.recall()
 	left := int64(recallWindow)
-	for i := len(segments) - 1; i >= 0 && left > 0; i-- {
-		s := segments[i]
+	for i := len(v.segments) - 1; i >= 0 && left > 0; i-- {
+		s := v.segments[i]
 		if s.base >= ps.end {
 			continue
 		}
@@ -128,28 +127,13 @@ func (l *Log) recallBatches(ps *producers, segments []*segment) error {
 	return nil
 }
 
-// readSnapshot reads a producer snapshot.
-func (l *Log) readSnapshot(offset kafka.Offset) ([]snapshotEntry, error) {
-	name := l.path + "/" + segmentName(offset, snapshotSuffix)
-	b, err := l.fs.ReadFile(name, maxSnapshotSize)
-	if err != nil {
-		return nil, err
-	}
-	entries, err := decodeSnapshot(b)
-	if err != nil {
-		return nil, corrupt(name, -1, "%v", err)
-	}
-	return entries, nil
-}
-
-// replayProducersLocked applies the batches from ps.end to last, and returns the number of their
+// replayProducers applies the batches from ps.end to last, and returns the number of their
 // records.
-func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kafka.Offset) (records int64, err error) {
-	if len(segments) == 0 || ps.end >= last {
+func (v *view) replayProducers(ps *producers, last kafka.Offset) (records int64, err error) {
+	if len(v.segments) == 0 || ps.end >= last {
 		return 0, nil
 	}
-	v := &view{segments}
-	for _, s := range segments[v.floor(ps.end):] {
+	for _, s := range v.segments[v.floor(ps.end):] {
 		if s.base >= last {
 			break
 		}
@@ -165,26 +149,6 @@ func (l *Log) replayProducersLocked(ps *producers, segments []*segment, last kaf
 		ps.end = max(ps.end, min(s.next(), last))
 	}
 	return records, nil
-}
-
-// dropStraySnapshotsLocked removes snapshots above the log end offset and snapshots without a
-// segment. It keeps the newest one if it is above the last segment's base offset because the last
-// clean shutdown wrote it.
-func (l *Log) dropStraySnapshotsLocked(segments []*segment, end kafka.Offset) error {
-	if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
-		return err
-	}
-	if len(segments) == 0 || len(l.snapshots) == 0 {
-		return nil
-	}
-	newest := l.snapshots[len(l.snapshots)-1]
-	return l.dropSnapshotsLocked(func(o kafka.Offset) bool {
-		if o == newest && o > segments[len(segments)-1].base {
-			return false
-		}
-		_, found := slices.BinarySearchFunc(segments, o, func(s *segment, o kafka.Offset) int { return cmp.Compare(s.base, o) })
-		return !found
-	})
 }
 
 // Recovery describes what happened when a log was opened. Notes are for the server log, in order.

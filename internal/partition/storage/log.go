@@ -60,13 +60,11 @@ type Log struct {
 	skipMissing atomic.Bool
 	// gaps are the noted gaps, ascending; see gaps_missing.go. Dir.mu guards them.
 	gaps []Gap
-	// nextRemoval is the time when the first entry of removals is due, or nil if there is none.
-	nextRemoval atomic.Pointer[time.Time]
 
 	epochs EpochHistory
 	copied copyCheck // of a future log
 	// checkedTxns are the offsets for which the transaction indexes were checked; see aborted.go.
-	checkedTxns checkedRanges
+	checkedTxns txnIndexCheck
 
 	// mu is the writer's lock. It guards all fields below, and changes to the fields above. An
 	// append holds it during its buffered write, but it is never held during a sync, except when a
@@ -78,11 +76,10 @@ type Log struct {
 	// noProducers is the damage that keeps producers from being loaded; see truncate_damaged.go.
 	noProducers error
 	verifying   verifications
-	snapshots   []kafka.Offset // offsets of the existing producer snapshots, ascending
-	unsynced    []kafka.Offset // offsets of the snapshots that aren't synced
-	created     time.Time      // of the active segment
-	jitter      time.Duration  // how much earlier than segment.ms the active segment rolls
-	removals    []removal
+	snapshots   snapshotFiles
+	created     time.Time     // of the active segment
+	jitter      time.Duration // how much earlier than segment.ms the active segment rolls
+	removals    pendingRemovals
 	closed      error
 	unsettled   *unsettled // see CloseUnsynced
 	future      bool       // the replica is moving into this directory
@@ -199,7 +196,7 @@ func (l *Log) Config() *Config { return l.config.Load() }
 
 // SetConfig changes the configuration. It may be called while the log is in use.
 func (l *Log) SetConfig(c Config) {
-	l.config.Store(l.dir.shared(&c))
+	l.config.Store(l.dir.settings.shared(&c))
 	l.enlist()
 }
 
@@ -303,9 +300,9 @@ func (l *Log) ExpireProducers(now time.Time) {
 	defer l.mu.Unlock()
 	_ = l.resumeProducersLocked(now) // retention may have removed the damage
 	if l.producers.Len() > 0 {
-		l.producers.expire(now, l.dir.producerExpiration())
+		l.producers.expire(now, l.dir.settings.producerExpiration())
 	}
-	l.verifying.expire(now, l.dir.producerExpiration())
+	l.verifying.expire(now, l.dir.settings.producerExpiration())
 }
 
 // RecoveryPoint returns the offset below which everything is durable.

@@ -46,7 +46,7 @@ func TestGapOfEarlierCompaction(t *testing.T) {
 			cleaner, err := NewCleaner(CleanerOptions{DedupeBytes: 1 << 20, LoadFactor: 0.9})
 			must(t, err)
 			_, err = cleaner.Clean(l, r, time.UnixMilli(2000))
-			must(t, err, d.CheckpointCleanedOffsets())
+			must(t, err, d.Checkpoints().WriteCleanedOffsets())
 			_, err = l.RemoveDeleted(time.UnixMilli(2000))
 			size := l.Size()
 			must(t, err, d.Abandon())
@@ -59,7 +59,7 @@ func TestGapOfEarlierCompaction(t *testing.T) {
 					t.Errorf("%v %s, start %d: the log ends at %d: %v", files, loss.name, start, l.EndOffset(), found.Notes)
 					break
 				}
-				must(t, d.CheckpointRecoveryPoints(), d.Abandon())
+				must(t, d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
 			}
 		}
 	}

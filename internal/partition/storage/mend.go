@@ -185,7 +185,7 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 	// The new batches may be less compacted than the old ones. A clean that took them for compacted
 	// would remove tombstones, but not the records that they delete.
 	if lowerTo(&l.cleaned, l.start.Load()) {
-		if err := l.dir.CheckpointCleanedOffsets(); err != nil {
+		if err := l.dir.checkpoints.WriteCleanedOffsets(); err != nil {
 			return nil, err
 		}
 	}
@@ -319,7 +319,7 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 	}
 	// Recovery must not take a gap for a loss, and the log must not start before its first batch.
 	if err == nil {
-		err = errors.Join(l.dir.CheckpointRecoveryPoints(), l.dir.CheckpointStartOffsets())
+		err = errors.Join(l.dir.checkpoints.WriteRecoveryPoints(), l.dir.checkpoints.WriteStartOffsets())
 	}
 	for _, s := range m.old {
 		if err == nil {

@@ -52,7 +52,7 @@ func (d *Dir) Examine(p kafka.TopicPartition, c Config, pace func(int) error) (*
 		return nil, ErrChanged
 	}
 	l := d.newLog(p, d.path+"/"+p.String(), c)
-	o := opening{Log: l, openOptions: d.checkpointed(l)}
+	o := opening{Log: l, openOptions: d.checkpoints.restore(l)}
 	entries, err := l.fs.List(l.path)
 	var names []string
 	for _, e := range entries {

@@ -106,7 +106,7 @@ func (l *Log) AcceptMissing(d Damage, now time.Time) error {
 	if l.cuts.Add(1); i == 0 {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
-		if err = l.writeEpochs(l.path, l.EndOffset()); err == nil {
+		if err = l.epochs.write(l.fs, l.path, l.EndOffset()); err == nil {
 			err = l.truncateSegmentsLocked(v.segments[:1], now)
 		}
 	}
@@ -253,7 +253,7 @@ func (d *Dir) promiseShortHistories() {
 // shortenHistory writes the leader epoch history after the log start has moved. A full disk must
 // not keep segments from being deleted, so it only ends the promise of HistoriesFile.
 func (l *Log) shortenHistory() error {
-	err := l.writeEpochs(l.path, l.EndOffset())
+	err := l.epochs.write(l.fs, l.path, l.EndOffset())
 	if !vfs.NoSpace(err) {
 		return err
 	}

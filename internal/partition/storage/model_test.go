@@ -120,9 +120,9 @@ func (w *world) step() error {
 	case n < 70:
 		return w.flush()
 	case n < 73:
-		return w.dir.CheckpointRecoveryPoints()
+		return w.dir.Checkpoints().WriteRecoveryPoints()
 	case n < 75:
-		return errors.Join(w.dir.CheckpointStartOffsets(), w.dir.CheckpointHighWatermarks())
+		return errors.Join(w.dir.Checkpoints().WriteStartOffsets(), w.dir.Checkpoints().WriteHighWatermarks())
 	case n < 80:
 		w.epoch++
 		return w.log.AssignEpoch(w.epoch, w.log.EndOffset())

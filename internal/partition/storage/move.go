@@ -303,7 +303,7 @@ func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
 	}
 	l.producers = ps
 	l.publishUnstableLocked()
-	if err := l.takeSnapshotLocked(); err != nil {
+	if err := l.snapshots.takeLocked(); err != nil {
 		return l.fail(err)
 	}
 	return nil
@@ -397,7 +397,7 @@ func (l *Log) PrepareTakeOver() error {
 	if err := l.Flush(l.EndOffset()); err != nil {
 		return err
 	}
-	return errors.Join(l.dir.CheckpointRecoveryPoints(), l.dir.CheckpointStartOffsets(), l.dir.CheckpointHighWatermarks())
+	return errors.Join(l.dir.checkpoints.WriteRecoveryPoints(), l.dir.checkpoints.WriteStartOffsets(), l.dir.checkpoints.WriteHighWatermarks())
 }
 
 // TakeOver replaces the partition's log with the future log l, and durably renames its directory.
@@ -477,10 +477,10 @@ func (l *Log) inheritLocked(from *Log) error {
 		if err := l.finishLocked(); err != nil {
 			return err
 		}
-	} else if err := l.writeEpochs(l.path, l.view.Load().active().next()); err != nil {
+	} else if err := l.epochs.write(l.fs, l.path, l.view.Load().active().next()); err != nil {
 		return err
 	}
-	return l.dir.CheckpointStartOffsets()
+	return l.dir.checkpoints.WriteStartOffsets()
 }
 
 // renamedLocked updates all paths after the log's directory was renamed.
@@ -492,20 +492,11 @@ func (l *Log) renamedLocked(to string) {
 			x.moved(from, to)
 		}
 	}
-	for i := range l.removals {
-		r := &l.removals[i]
+	for i := range l.removals.files {
+		r := &l.removals.files[i]
 		r.name = to + "/" + path.Base(r.name)
 		if r.x != nil {
 			r.x.moved(from, to)
 		}
-	}
-}
-
-// inherit replaces the history with entries.
-func (h *EpochHistory) inherit(entries []EpochStart) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !slices.Equal(h.entries, entries) {
-		h.entries, h.dirty = entries, true
 	}
 }

@@ -63,8 +63,8 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 		}
 		return err
 	}
-	recoveryPoints := func(d *Dir, _ *Log) error { return d.CheckpointRecoveryPoints() }
-	highWatermarks := func(d *Dir, _ *Log) error { return d.CheckpointHighWatermarks() }
+	recoveryPoints := func(d *Dir, _ *Log) error { return d.Checkpoints().WriteRecoveryPoints() }
+	highWatermarks := func(d *Dir, _ *Log) error { return d.Checkpoints().WriteHighWatermarks() }
 	gone := &fs.PathError{Op: "open", Err: syscall.ENOENT}
 	for _, c := range []struct {
 		name    string

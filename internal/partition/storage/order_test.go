@@ -223,7 +223,7 @@ func TestTruncationRemembersBatches(t *testing.T) {
 	for _, n := range []int{9, 4} {
 		sequenced(t, l, n)
 		l.mu.Lock()
-		err := l.takeSnapshotLocked()
+		err := l.snapshots.takeLocked()
 		l.mu.Unlock()
 		if err != nil {
 			t.Fatal(err)
@@ -249,7 +249,7 @@ func TestKillDuringTruncationReportsNoLoss(t *testing.T) {
 		fsys := vfs.NewMem()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		sequenced(t, l, 9)
-		if err := errors.Join(l.Flush(9), d.CheckpointRecoveryPoints()); err != nil {
+		if err := errors.Join(l.Flush(9), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 		last := fsys.Ops() + n
@@ -277,7 +277,7 @@ func TestBadMarkerFarBelow(t *testing.T) {
 	d, l := faultLog(t, fsys, DefaultConfig())
 	sequenced(t, l, 1)
 	l.mu.Lock()
-	err := l.takeSnapshotLocked()
+	err := l.snapshots.takeLocked()
 	l.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)
@@ -287,7 +287,7 @@ func TestBadMarkerFarBelow(t *testing.T) {
 	for l.Size() < size+recallWindow+1<<20 {
 		write(t, l, 1, 200_000)
 	}
-	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), l.view.Load().active().syncIndexes(), d.Abandon()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().syncIndexes(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	// Damage the coordinator's epoch in the marker.

@@ -214,19 +214,19 @@ func (l *Log) AbortedTxns(dst []AbortedTxn, s *Slice) ([]AbortedTxn, error) {
 	if s.seg == nil {
 		return dst, nil
 	}
-	out, err := l.abortedTxns(dst, s, s.view)
+	out, err := s.abortedTxns(dst, s.view)
 	if v := l.view.Load(); isNotExist(err) && v != s.view {
-		out, err = l.abortedTxns(dst, s, v) // retention has removed a segment
+		out, err = s.abortedTxns(dst, v) // retention has removed a segment
 	}
 	return out, l.readFailed(err)
 }
 
-func (l *Log) abortedTxns(dst []AbortedTxn, s *Slice, v *view) ([]AbortedTxn, error) {
-	upper, err := l.upperBound(v, s)
+func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
+	upper, err := s.upperBound(v)
 	if err != nil {
 		return dst, err
 	}
-	if err := l.checkAborted(s.offset, upper); err != nil {
+	if err := s.log.checkedTxns.checkAborted(s.offset, upper); err != nil {
 		return dst, err
 	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.
@@ -255,7 +255,7 @@ func (l *Log) abortedTxns(dst []AbortedTxn, s *Slice, v *view) ([]AbortedTxn, er
 
 // upperBound returns an offset above all records in s. It may be too high because the exact value
 // would require reading the batches.
-func (l *Log) upperBound(v *view, s *Slice) (kafka.Offset, error) {
+func (s *Slice) upperBound(v *view) (kafka.Offset, error) {
 	bound := v.active().next()
 	for i := v.floor(s.seg.base); i < len(v.segments); i++ {
 		if v.segments[i].base > s.seg.base {
@@ -328,7 +328,7 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 func (l *Log) OffsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
 	for {
 		v := l.view.Load()
-		t, ok, err = l.offsetOfMaxTimestamp(v)
+		t, ok, err = v.offsetOfMaxTimestamp()
 		if !isNotExist(err) || l.view.Load() == v {
 			l.suspectFile(err)
 			return t, ok, l.readFailed(err)
@@ -336,7 +336,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
 	}
 }
 
-func (l *Log) offsetOfMaxTimestamp(v *view) (t Timestamped, ok bool, err error) {
+func (v *view) offsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
 	var best *segment
 	largest, at := record.NoTimestamp, kafka.Offset(0)
 	for _, s := range v.segments {

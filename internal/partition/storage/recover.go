@@ -104,14 +104,14 @@ func (l *opening) open() error {
 			return err
 		}
 		l.segments = nil
-		if err := l.dropSnapshotsLocked(func(kafka.Offset) bool { return true }); err != nil {
+		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {
 			return err
 		}
 	}
 	if len(l.segments) == 0 {
 		// With the old history, the segments below the new one would seem to be missing.
 		l.epochs.clear()
-		if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
+		if err := l.epochs.write(l.fs, l.path, math.MaxInt64); err != nil {
 			return err
 		}
 		end = l.startOffset
@@ -150,7 +150,7 @@ func (l *opening) open() error {
 	} else {
 		l.recovery.Store(min(l.recoveryPoint, end))
 	}
-	if err := l.dropStraySnapshotsLocked(l.segments, end); err != nil {
+	if err := l.snapshots.dropStraysLocked(l.segments, end); err != nil {
 		return err
 	}
 	if err := l.loadProducersLocked(end, l.now, l.clean, &l.found); err != nil {
@@ -159,8 +159,8 @@ func (l *opening) open() error {
 	if !l.clean {
 		// Snapshots below the recovery point were synced before it advanced past them. The others
 		// may not be synced.
-		i, _ := slices.BinarySearch(l.snapshots, l.recoveryPoint)
-		l.unsynced = slices.Clone(l.snapshots[i:])
+		i, _ := slices.BinarySearch(l.snapshots.offsets, l.recoveryPoint)
+		l.snapshots.unsynced = slices.Clone(l.snapshots.offsets[i:])
 	}
 	return nil
 }
@@ -195,11 +195,11 @@ func (l *opening) findSegments(names []string) error {
 			s.setEnd(base, st.Size())
 			segments = append(segments, s)
 		case snapshotSuffix:
-			l.snapshots = append(l.snapshots, base)
+			l.snapshots.offsets = append(l.snapshots.offsets, base)
 		}
 	}
 	slices.SortFunc(segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
-	slices.Sort(l.snapshots)
+	slices.Sort(l.snapshots.offsets)
 	for _, name := range names {
 		base, suffix, ok := parseSegmentName(name)
 		if !ok || suffix != indexSuffix && suffix != timeIndexSuffix && suffix != txnIndexSuffix {
@@ -299,8 +299,8 @@ func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 		return s.base, nil
 	}
 	named := s.base
-	if n := len(l.snapshots); n > 0 && l.snapshots[n-1] > s.base && s.fits(l.snapshots[n-1]-1) {
-		named = l.snapshots[n-1]
+	if n := len(l.snapshots.offsets); n > 0 && l.snapshots.offsets[n-1] > s.base && s.fits(l.snapshots.offsets[n-1]-1) {
+		named = l.snapshots.offsets[n-1]
 	}
 	if named > s.base && named == l.recoveryPoint {
 		s.setEnd(named, s.size())
@@ -475,7 +475,7 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 	s.recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
 	l.producers = from.ps
-	return cut, zeros, l.takeSnapshotLocked()
+	return cut, zeros, l.snapshots.takeLocked()
 }
 
 // recoverFrom implements recoverSegment, starting at from.

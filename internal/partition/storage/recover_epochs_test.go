@@ -24,7 +24,7 @@ func TestEpochsOfRecordsThatReturn(t *testing.T) {
 	if _, e := l.AdvanceStartOffset(12); errors.Join(err, e) != nil {
 		t.Fatal(err, e)
 	}
-	if err := errors.Join(d.CheckpointRecoveryPoints(), d.Abandon()); err != nil {
+	if err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	if err := vfs.WriteFileAtomic(fsys, path, epochsName, encodeEpochs(l.epochs.entries)); err != nil {
@@ -78,7 +78,7 @@ func TestStaleEpochInFile(t *testing.T) {
 		d, l := faultLog(t, fsys, DefaultConfig())
 		copyEpoch(t, l, 0, 12)
 		copyEpoch(t, l, 1, 12)
-		if err := errors.Join(l.Flush(24), d.CheckpointRecoveryPoints()); err != nil {
+		if err := errors.Join(l.Flush(24), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 		for _, b := range batches {
@@ -142,7 +142,7 @@ func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
 	l.SetHighWatermark(l.EndOffset())
 	_, err := l.AdvanceStartOffset(25)
 	want := l.Epochs()
-	if err := errors.Join(err, l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.Abandon(),
+	if err := errors.Join(err, l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Abandon(),
 		vfs.WriteFileAtomic(fsys, l.path, segmentName(0, txnIndexSuffix), []byte("damaged"))); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 			copyEpoch(t, l, epoch, 3)
 		}
 		_, err := l.Seal(time.UnixMilli(1000))
-		must(t, err, l.Flush(9), d.CheckpointRecoveryPoints())
+		must(t, err, l.Flush(9), d.Checkpoints().WriteRecoveryPoints())
 		for range unsynced {
 			copyEpoch(t, l, 5, 3)
 		}
@@ -275,7 +275,7 @@ func TestWrongEpochInHistory(t *testing.T) {
 		for _, epoch := range synced {
 			copyEpoch(t, l, epoch, 3)
 		}
-		must(t, l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints())
+		must(t, l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints())
 		copyEpoch(t, l, later, 3)
 		end := l.EndOffset()
 		must(t, d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, epochsName, encodeEpochs([]EpochStart{{3, 0}, {7, 3}})))

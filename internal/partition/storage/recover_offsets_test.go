@@ -21,7 +21,7 @@ func TestDamagedHeaderKeepsSyncedBatches(t *testing.T) {
 			for range batches {
 				copyAt(t, l, l.EndOffset()+gap, 1, 2)
 			}
-			must(t, errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), d.Abandon()))
+			must(t, errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()))
 			b, err := fsys.ReadFile(name, 1<<20)
 			must(t, err)
 			batch, at := bit/(uncovered*8), bit%(uncovered*8)

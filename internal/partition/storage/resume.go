@@ -66,12 +66,12 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	// the same state without it. Therefore use it only if there is also a valid snapshot at the
 	// start of the segment, or if the segment starts at offset 0.
 	last, based := at.base, s.base == 0
-	for i := len(l.snapshots) - 1; i >= 0 && l.snapshots[i] >= s.base; i-- {
-		offset := l.snapshots[i]
+	for i := len(l.snapshots.offsets) - 1; i >= 0 && l.snapshots.offsets[i] >= s.base; i-- {
+		offset := l.snapshots.offsets[i]
 		if offset > l.recoveryPoint {
 			continue
 		}
-		_, err := l.readSnapshot(offset)
+		_, err := l.snapshots.read(offset)
 		switch {
 		case offset == s.base && err != nil:
 			return from, false, nil
@@ -83,7 +83,7 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	}
 	if !based {
 		last = at.base
-		if err := l.dropSnapshotsLocked(func(offset kafka.Offset) bool { return offset > s.base }); err != nil {
+		if err := l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > s.base }); err != nil {
 			return from, false, err
 		}
 	}

@@ -111,20 +111,20 @@ func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point ka
 	grow(base + 103)
 	middle = l.EndOffset()
 	l.mu.Lock()
-	err := l.takeSnapshotLocked() // as in a clean shutdown
+	err := l.snapshots.takeLocked() // as in a clean shutdown
 	l.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)
 	}
 	grow(base + 200)
-	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 		t.Fatal(err)
 	}
 	point = l.EndOffset()
 	grow(base + 240)
 	l.mu.Lock()
 	// This snapshot is above the recovery point, so it can't be trusted at startup.
-	err = l.takeSnapshotLocked()
+	err = l.snapshots.takeLocked()
 	l.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)
@@ -361,7 +361,7 @@ func TestResumeLeavesUnread(t *testing.T) {
 	fsys := vfs.NewMem()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 100, 500)
-	if err := errors.Join(l.Flush(100), d.CheckpointRecoveryPoints(), l.view.Load().active().syncIndexes()); err != nil {
+	if err := errors.Join(l.Flush(100), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().syncIndexes()); err != nil {
 		t.Fatal(err)
 	}
 	write(t, l, 20, 500)
@@ -418,7 +418,7 @@ func TestRecoveryPointAtBorder(t *testing.T) {
 		t.Errorf("the time index is %x, was %x", got, want)
 	}
 	// The recovery point may advance only after the rebuilt index is durable.
-	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 		t.Fatal(err)
 	}
 	for seed := range uint64(8) {
@@ -441,7 +441,7 @@ func TestResumeAtDamagedTimestamp(t *testing.T) {
 		last = l.Size()
 		appendBatch(t, l, recordtest.Batch(t, record.DefaultBatchOptions(0), 1000+now, "v"), record.Client, 1000)
 	}
-	must(t, l.view.Load().active().writeIndexes(), l.Flush(4), d.CheckpointRecoveryPoints(), d.Abandon())
+	must(t, l.view.Load().active().writeIndexes(), l.Flush(4), d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
 	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
 		b[last+36] ^= 1 // in the maximum timestamp
 		return b
@@ -566,7 +566,7 @@ func TestRebuildTrustedSegment(t *testing.T) {
 	c.SegmentBytes = int32(l.Size())
 	l.SetConfig(c)
 	write(t, l, 3, 100)
-	if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints(), d.Abandon()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	want := contents(t, fsys, "d/f-0")
@@ -630,7 +630,7 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 		fsys := vfs.NewMem()
 		d, l := faultLog(t, fsys, DefaultConfig())
 		write(t, l, 10, 100)
-		if err := errors.Join(l.Flush(l.EndOffset()), d.CheckpointRecoveryPoints()); err != nil {
+		if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 		write(t, l, 3, 100)
@@ -736,7 +736,7 @@ func TestTornTail(t *testing.T) {
 			write(t, l, 1, 300)
 			v := l.view.Load()
 			end, active := l.EndOffset(), v.active()
-			if err := errors.Join(l.Flush(v.segments[2].base), d.CheckpointRecoveryPoints()); err != nil {
+			if err := errors.Join(l.Flush(v.segments[2].base), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 				t.Fatal(err)
 			}
 			file := active.path(logSuffix)

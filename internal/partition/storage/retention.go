@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"time"
 
@@ -146,7 +145,7 @@ func (l *Log) detachWhileLocked(due func(s *segment, next kafka.Offset) (bool, e
 		}
 		v = l.view.Load()
 	}
-	if err := l.removeNowLocked(v.segments[:n]); err != nil {
+	if err := l.removals.removeNowLocked(v.segments[:n]); err != nil {
 		return nil, err
 	}
 	// Readers check the log start offset, so advance it before the segments disappear.
@@ -195,8 +194,8 @@ func (l *Log) forgetSegmentsLocked(segments []*segment, removals []removal) {
 	for _, s := range segments {
 		l.endAbsenceLocked(s)
 	}
-	l.setRemovalsLocked(append(l.removals, removals...))
-	l.snapshots = slices.DeleteFunc(slices.Clone(l.snapshots), func(o kafka.Offset) bool {
+	l.removals.setLocked(append(l.removals.files, removals...))
+	l.snapshots.offsets = slices.DeleteFunc(slices.Clone(l.snapshots.offsets), func(o kafka.Offset) bool {
 		return len(segments) > 0 && segments[(&view{segments}).floor(o)].base == o
 	})
 }
@@ -207,75 +206,10 @@ func (l *Log) removeSegmentsLocked(segments []*segment, now time.Time) error {
 	if len(segments) == 0 {
 		return nil
 	}
-	if err := l.removeNowLocked(segments); err != nil {
+	if err := l.removals.removeNowLocked(segments); err != nil {
 		return err
 	}
 	removals, err := l.renameSegments(segments, now, true)
 	l.forgetSegmentsLocked(segments, removals)
 	return err
-}
-
-func (l *Log) setRemovalsLocked(all []removal) {
-	l.removals = all
-	if len(all) == 0 {
-		l.nextRemoval.Store(nil)
-		return
-	}
-	l.nextRemoval.Store(new(slices.MinFunc(all, func(a, b removal) int { return a.due.Compare(b.due) }).due))
-	l.enlist()
-}
-
-// RemoveDeleted removes the .deleted files that are past their delay and returns their number.
-func (l *Log) RemoveDeleted(now time.Time) (int, error) {
-	l.mu.Lock()
-	var ripe []removal
-	kept := l.removals[:0:0]
-	for _, r := range l.removals {
-		if l.closed == nil && !r.due.After(now) {
-			ripe = append(ripe, r)
-		} else {
-			kept = append(kept, r)
-		}
-	}
-	l.setRemovalsLocked(kept)
-	l.mu.Unlock()
-	for _, r := range ripe {
-		if r.x != nil {
-			_ = r.x.forget(fs.ErrNotExist) // a late reader then retries with the current segments
-		}
-		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
-			return 0, l.fail(fmt.Errorf("remove %s: %w", r.name, err))
-		}
-	}
-	return len(ripe), nil
-}
-
-// removeNowLocked immediately removes files scheduled for removal if a segment is about to get the
-// same names. Readers with an open descriptor can continue. A reader that opens the file by name
-// must not get the wrong one.
-func (l *Log) removeNowLocked(segments []*segment) error {
-	if len(l.removals) == 0 {
-		return nil
-	}
-	names := make(map[string]bool, 5*len(segments))
-	for _, s := range segments {
-		for _, suffix := range [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix} {
-			names[l.path+"/"+segmentName(s.base, suffix)+deletedSuffix] = true
-		}
-	}
-	var kept []removal
-	for _, r := range l.removals {
-		if !names[r.name] {
-			kept = append(kept, r)
-			continue
-		}
-		if r.x != nil {
-			_ = r.x.forget(fs.ErrNotExist)
-		}
-		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
-			return l.fail(fmt.Errorf("remove %s: %w", r.name, err))
-		}
-	}
-	l.setRemovalsLocked(kept)
-	return nil
 }

@@ -73,10 +73,10 @@ func (l *Log) restoreProducersLocked(writers tailWriters, end kafka.Offset, now 
 	if !rewound {
 		return l.suspendProducersLocked(l.loadProducersLocked(end, now, false, nil))
 	}
-	if err := l.dropSnapshotsLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
+	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
 		return err
 	}
 
 	l.publishUnstableLocked()
-	return l.takeSnapshotLocked()
+	return l.snapshots.takeLocked()
 }

@@ -120,7 +120,7 @@ func (r *rewindLog) truncate(n int) (reads int) {
 			r.t.Fatalf("truncated to %d: producer %d has the batches %v, want %v", end, id, p.Batches(), want.Batches())
 		}
 	}
-	if snapshots := r.log.snapshots; len(snapshots) == 0 || snapshots[len(snapshots)-1] != end {
+	if snapshots := r.log.snapshots.offsets; len(snapshots) == 0 || snapshots[len(snapshots)-1] != end {
 		r.t.Fatalf("truncated to %d: snapshots %v", end, snapshots)
 	}
 	return reads

@@ -241,7 +241,7 @@ func (r *Rewrite) prepareSwap(old []*segment) (at int, err error) {
 	if l.cuts.Load() != r.cuts || at < 0 || at+len(old) >= len(segments) || !slices.Equal(segments[at:at+len(old)], old) {
 		return 0, ErrChanged
 	}
-	return at, l.removeNowLocked(old)
+	return at, l.removals.removeNowLocked(old)
 }
 
 // showSwapped makes new segments visible to readers, in place of n old ones.

@@ -34,7 +34,7 @@ func (r *Rewrite) Suspect(err error) { r.log.suspectFile(err) }
 // lost.
 func (r *Rewrite) Aborted(from, to kafka.Offset) ([]abortedEntry, error) {
 	l := r.log
-	if err := l.checkAborted(from, to); err != nil {
+	if err := l.checkedTxns.checkAborted(from, to); err != nil {
 		return nil, l.readFailed(err)
 	}
 	var out []abortedEntry

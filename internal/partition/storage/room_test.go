@@ -152,7 +152,7 @@ func TestWorkGoesOnWithoutSpace(t *testing.T) {
 		return err
 	}
 	for i, step := range []func() error{
-		s.dir.CheckpointHighWatermarks,
+		s.dir.Checkpoints().WriteHighWatermarks,
 		func() error {
 			offsets = s.create(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}, c)
 			return nil

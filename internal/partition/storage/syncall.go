@@ -30,8 +30,9 @@ type unsettled struct {
 // CanSyncAll reports whether the logs should be closed with CloseUnsynced and SyncClosed. It tries
 // SyncAll because there is no other way to find out whether the disk supports it. An error is a
 // disk error and takes the directory offline.
-func (d *Dir) CanSyncAll() (bool, error) {
-	if !d.hasSyncer() {
+func (y *Syncer) CanSyncAll() (bool, error) {
+	d := y.dir
+	if !y.usable() {
 		return false, nil
 	}
 	from := d.o.SyncAllFrom
@@ -47,7 +48,7 @@ func (d *Dir) CanSyncAll() (bool, error) {
 	if waiting < from {
 		return false, nil
 	}
-	err := d.syncer.SyncAll()
+	err := y.fs.SyncAll()
 	if errors.Is(err, errors.ErrUnsupported) {
 		return false, nil
 	}
@@ -59,7 +60,7 @@ func (d *Dir) CanSyncAll() (bool, error) {
 
 // wantsSync estimates whether Close would have anything to sync.
 func (l *Log) wantsSync() bool {
-	return l.newDir.Load() || l.namesDirty.Load() || l.EndOffset() > l.recovery.Load() || l.sealedUnsynced() || l.view.Load().active().indexUnsynced.Load()
+	return l.newDir.Load() || l.namesDirty.Load() || l.EndOffset() > l.recovery.Load() || l.view.Load().sealedUnsynced() || l.view.Load().active().indexUnsynced.Load()
 }
 
 // CloseUnsynced is like Close, but doesn't sync. The log isn't considered clean until SyncClosed.
@@ -91,7 +92,8 @@ func (l *Log) writeAllLocked() (*unsettled, error) {
 }
 
 // SyncClosed syncs the logs closed by CloseUnsynced. An error takes the directory offline.
-func (d *Dir) SyncClosed() error {
+func (y *Syncer) SyncClosed() error {
+	d := y.dir
 	var waiting []*Log
 	renames := false
 	for _, l := range d.All() {
@@ -102,9 +104,9 @@ func (d *Dir) SyncClosed() error {
 		}
 		l.mu.Unlock()
 	}
-	err := d.syncer.SyncAll()
+	err := y.fs.SyncAll()
 	if err == nil && renames {
-		err = d.finishEpochs(waiting)
+		err = y.finishEpochs(waiting)
 	}
 	if err != nil {
 		return d.fail(fmt.Errorf("sync log directory %s: %w", d.path, err))
@@ -112,7 +114,7 @@ func (d *Dir) SyncClosed() error {
 	for _, l := range waiting {
 		l.mu.Lock()
 		l.settled(l.unsettled.segments)
-		l.unsettled, l.unsynced = nil, nil
+		l.unsettled, l.snapshots.unsynced = nil, nil
 		l.mu.Unlock()
 		l.newDir.Store(false)
 		l.namesDirty.Store(false)
@@ -122,7 +124,7 @@ func (d *Dir) SyncClosed() error {
 
 // finishEpochs renames the new leader epoch files, which have been written and synced, to their
 // final names.
-func (d *Dir) finishEpochs(logs []*Log) error {
+func (y *Syncer) finishEpochs(logs []*Log) error {
 	for _, l := range logs {
 		l.mu.Lock()
 		path, epochs := l.path, l.unsettled.epochs
@@ -130,18 +132,18 @@ func (d *Dir) finishEpochs(logs []*Log) error {
 		if !epochs {
 			continue
 		}
-		if err := vfs.FinishAtomic(d.o.FS, path+"/"+epochsName); err != nil {
+		if err := vfs.FinishAtomic(y.dir.o.FS, path+"/"+epochsName); err != nil {
 			return err
 		}
 	}
-	return d.syncer.SyncAll()
+	return y.fs.SyncAll()
 }
 
 // closeAll closes the logs one at a time.
-func (d *Dir) closeAll(logs []*Log) error {
-	all, err := d.CanSyncAll()
+func (y *Syncer) closeAll(logs []*Log) error {
+	all, err := y.CanSyncAll()
 	if err != nil {
-		d.shut() // after a failed sync, a successful one would prove nothing
+		y.dir.shut() // after a failed sync, a successful one would prove nothing
 		return err
 	}
 	var errs []error
@@ -153,7 +155,7 @@ func (d *Dir) closeAll(logs []*Log) error {
 		}
 	}
 	if all {
-		errs = append(errs, d.SyncClosed())
+		errs = append(errs, y.SyncClosed())
 	}
 	return errors.Join(errs...)
 }

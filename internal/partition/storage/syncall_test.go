@@ -139,7 +139,7 @@ func TestSyncAllUnsupported(t *testing.T) {
 		"unsupported": func(fsys *vfs.Mem, _ *Dir) {
 			fsys.SetFault(vfs.FailNth(1, errors.ErrUnsupported, func(op vfs.Op) bool { return op.Kind == vfs.OpSyncAll }))
 		},
-		"linked": func(_ *vfs.Mem, d *Dir) { d.linked.Store(true) },
+		"linked": func(_ *vfs.Mem, d *Dir) { d.syncer.linked.Store(true) },
 		"few":    func(_ *vfs.Mem, d *Dir) { d.o.SyncAllFrom = 9 },
 	} {
 		fsys, d := syncAllWorld(t)

@@ -100,7 +100,7 @@ func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
 	if lost := !l.hasCheckpoints() && l.dir.checkpoints.swapLostUpTo(0) > 0; !lost && !lowered {
 		return nil
 	}
-	return l.dir.CheckpointRecoveryPoints()
+	return l.dir.checkpoints.WriteRecoveryPoints()
 }
 
 func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
@@ -149,7 +149,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 // continue with an older epoch, and after a crash Kafka's recovery would trust the file.
 func (l *Log) truncateEpochs(end kafka.Offset) error {
 	l.epochs.truncateEnd(end)
-	return l.writeEpochs(l.path, math.MaxInt64)
+	return l.epochs.write(l.fs, l.path, math.MaxInt64)
 }
 
 // truncateSegmentsLocked removes segments immediately, ignoring file.delete.delay.ms. If their
@@ -158,7 +158,7 @@ func (l *Log) truncateSegmentsLocked(segments []*segment, now time.Time) error {
 	if err := l.removeSegmentsLocked(segments, now); err != nil {
 		return err
 	}
-	return l.removeNowLocked(segments)
+	return l.removals.removeNowLocked(segments)
 }
 
 // TruncateFullyAndStartAt empties the log and sets the offset of its next record. The log start
@@ -179,8 +179,8 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error {
 	l.cuts.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
-	if len(l.snapshots) > 0 {
-		if err := l.dropSnapshotsLocked(func(kafka.Offset) bool { return true }); err != nil {
+	if len(l.snapshots.offsets) > 0 {
+		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {
 			return err
 		}
 		if err := l.fs.SyncDir(l.path); err != nil {
@@ -193,7 +193,7 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	}
 	// With the old history, the segments below the new one would seem to be missing.
 	l.epochs.clear()
-	if err := l.writeEpochs(l.path, math.MaxInt64); err != nil {
+	if err := l.epochs.write(l.fs, l.path, math.MaxInt64); err != nil {
 		return err
 	}
 	s, err := l.newSegmentLocked(offset, now)

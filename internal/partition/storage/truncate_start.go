@@ -39,7 +39,7 @@ func (l *Log) markTruncation(offset kafka.Offset) (*truncationMark, error) {
 	if m.start == 0 || !l.hasCheckpoints() || offset >= l.EndOffset() || offset >= m.start && l.hasBatchWithin(m.start, offset) {
 		return nil, nil
 	}
-	if err := l.dir.CheckpointStartOffsets(); err != nil {
+	if err := l.dir.checkpoints.WriteStartOffsets(); err != nil {
 		return nil, err
 	}
 	f, err := l.fs.Create(l.path + "/" + m.name())

@@ -105,7 +105,7 @@ func TestCheckpointWhileLogIsEmptied(t *testing.T) {
 	copySingles(t, l, 1, 250)
 	var crashed []*vfs.Mem
 	fsys.call = func() {
-		must(t, d.CheckpointRecoveryPoints())
+		must(t, d.Checkpoints().WriteRecoveryPoints())
 		for seed := range uint64(20) {
 			crashed = append(crashed, mem.Crash(rand.New(rand.NewPCG(seed, 0))))
 		}
@@ -179,7 +179,7 @@ func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 		copySingles(t, l, 1, 50)
 		l.SetHighWatermark(50)
 		_, err = l.AdvanceStartOffset(40)
-		must(t, err, d.CheckpointStartOffsets())
+		must(t, err, d.Checkpoints().WriteStartOffsets())
 
 		// Each checkpoint is written to a temporary file, which is then renamed.
 		var check func()
@@ -205,7 +205,7 @@ func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 		copySingles(t, l, 2, 30)
 		l.SetHighWatermark(30)
 		_, err = l.AdvanceStartOffset(25)
-		must(t, err, d.CheckpointStartOffsets())
+		must(t, err, d.Checkpoints().WriteStartOffsets())
 		got, err := fsys.ReadFile(d.path+"/"+startOffsetsName, 1<<20)
 		must(t, err)
 		if want := encodeOffsets([]checkpointEntry{{faultPartition, 25}}); !bytes.Equal(got, want) {
@@ -264,7 +264,7 @@ func TestCleanerKeepsLoweredOffset(t *testing.T) {
 		l.SetHighWatermark(50)
 		l.SetCleanedTo(45)
 		_, err = l.AdvanceStartOffset(40)
-		must(t, err, l.Flush(50), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets())
+		must(t, err, l.Flush(50), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 		old := l
 		fsys.call = func() { _, _ = old.CleanRange(time.UnixMilli(1000)) }
 		l, done = killAfter(t, mem, l, n, func() error { return l.TruncateTo(20, time.UnixMilli(1000)) })
@@ -282,7 +282,7 @@ func TestOpenDuringCheckpoint(t *testing.T) {
 	must(t, err)
 	copySingles(t, b, 1, 10)
 	b.SetCleanedTo(7)
-	must(t, d.CheckpointCleanedOffsets(), d.Abandon())
+	must(t, d.Checkpoints().WriteCleanedOffsets(), d.Abandon())
 	d = newDir(t, fsys)
 	ps, err := d.Partitions()
 	must(t, err)
@@ -293,7 +293,7 @@ func TestOpenDuringCheckpoint(t *testing.T) {
 		must(t, err)
 		return l.cleaned.Load(), true
 	}
-	must(t, d.CheckpointCleanedOffsets())
+	must(t, d.Checkpoints().WriteCleanedOffsets())
 	got, err := fsys.ReadFile(d.path+"/"+cleanerOffsetsName, 1<<20)
 	must(t, err)
 	if !strings.Contains(string(got), ps[1].Partition.Topic+" ") {
@@ -330,7 +330,7 @@ func TestKillLeavesNoDeletedRecords(t *testing.T) {
 			}
 			l.SetHighWatermark(50)
 			_, err := l.AdvanceStartOffset(start)
-			must(t, err, l.Flush(50), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks())
+			must(t, err, l.Flush(50), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks())
 			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(offset, time.UnixMilli(1000)) })
 			first, end := l.StartOffset(), l.EndOffset()
 			if first < end && first != start || first == end && (end > offset || end < wantEnd) || done && end != wantEnd {

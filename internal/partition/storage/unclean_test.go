@@ -28,13 +28,13 @@ var killedLogs = map[string]func(t *testing.T, d *Dir, l *Log){
 	},
 	"a batch below the recovery point": func(t *testing.T, d *Dir, l *Log) {
 		sequenced(t, l, 1)
-		if err := errors.Join(l.Flush(1), d.CheckpointRecoveryPoints()); err != nil {
+		if err := errors.Join(l.Flush(1), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 	},
 	"several segments": func(t *testing.T, d *Dir, l *Log) {
 		sequenced(t, l, 20)
-		if err := errors.Join(l.Flush(12), d.CheckpointRecoveryPoints()); err != nil {
+		if err := errors.Join(l.Flush(12), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 			t.Fatal(err)
 		}
 		if n := len(l.view.Load().segments); n < 4 {
@@ -42,7 +42,7 @@ var killedLogs = map[string]func(t *testing.T, d *Dir, l *Log){
 		}
 	},
 	"emptied by a leader that begins at 1000": func(t *testing.T, d *Dir, l *Log) {
-		if err := errors.Join(l.TruncateFullyAndStartAt(1000, 1000, time.UnixMilli(0)), d.CheckpointStartOffsets()); err != nil {
+		if err := errors.Join(l.TruncateFullyAndStartAt(1000, 1000, time.UnixMilli(0)), d.Checkpoints().WriteStartOffsets()); err != nil {
 			t.Fatal(err)
 		}
 	},
@@ -56,7 +56,7 @@ var killedLogs = map[string]func(t *testing.T, d *Dir, l *Log){
 		if err == nil {
 			_, err = l.RemoveDeleted(time.UnixMilli(1 << 40))
 		}
-		if err = errors.Join(err, d.CheckpointStartOffsets()); err != nil || l.Size() > 0 {
+		if err = errors.Join(err, d.Checkpoints().WriteStartOffsets()); err != nil || l.Size() > 0 {
 			t.Fatal(err, l.Size())
 		}
 	},
@@ -287,7 +287,7 @@ func TestTrusted(t *testing.T) {
 	segments := l.view.Load().segments
 	l.recovery.Store(l.EndOffset())
 	for i, want := range []kafka.Offset{segments[1].base, segments[2].base, l.EndOffset()} {
-		if err := d.CheckpointRecoveryPoints(); err != nil {
+		if err := d.Checkpoints().WriteRecoveryPoints(); err != nil {
 			t.Fatal(err)
 		}
 		b, err := fsys.ReadFile("d/"+recoveryPointsName, 1000)
@@ -308,14 +308,14 @@ func TestSyncedStaysSynced(t *testing.T) {
 		for range 3 {
 			copyEpoch(t, l, 0, 1)
 		}
-		must(t, l.Flush(3), d.CheckpointRecoveryPoints())
+		must(t, l.Flush(3), d.Checkpoints().WriteRecoveryPoints())
 		_, err := l.Seal(time.UnixMilli(1000))
 		must(t, err)
 		for range crashes {
-			must(t, l.Flush(3), d.CheckpointRecoveryPoints(), d.Abandon())
+			must(t, l.Flush(3), d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
 			d, l, _ = reopen(t, fsys, DefaultConfig())
 		}
-		must(t, d.CheckpointRecoveryPoints(), d.Abandon())
+		must(t, d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
 		edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
 			b[len(b)-2] ^= 1
 			return b
@@ -383,7 +383,7 @@ func TestSameNameAgain(t *testing.T) {
 	}
 	l.SetCleanedTo(7)
 	checkpoints := []string{recoveryPointsName, startOffsetsName, highWatermarksName, cleanerOffsetsName}
-	if err := errors.Join(l.Flush(10), d.CheckpointRecoveryPoints(), d.CheckpointStartOffsets(), d.CheckpointHighWatermarks(), d.CheckpointCleanedOffsets()); err != nil {
+	if err := errors.Join(l.Flush(10), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets()); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range checkpoints {
@@ -422,7 +422,7 @@ func TestSnapshotAtNewEnd(t *testing.T) {
 		size = l.Size()
 		sequenced(t, l, 5)
 		l.mu.Lock()
-		err := l.takeSnapshotLocked()
+		err := l.snapshots.takeLocked()
 		l.mu.Unlock()
 		if err != nil {
 			t.Fatal(err)
@@ -433,8 +433,8 @@ func TestSnapshotAtNewEnd(t *testing.T) {
 	}
 	edit(t, fsys, "d/f-0/"+segmentName(0, logSuffix), func(b []byte) []byte { return b[:size] })
 	_, l, _, ops := surveyedOpen(t, fsys, DefaultConfig())
-	if l.EndOffset() != 5 || !slices.Equal(l.snapshots, []kafka.Offset{5}) {
-		t.Errorf("the log ends at %d, snapshots %v", l.EndOffset(), l.snapshots)
+	if l.EndOffset() != 5 || !slices.Equal(l.snapshots.offsets, []kafka.Offset{5}) {
+		t.Errorf("the log ends at %d, snapshots %v", l.EndOffset(), l.snapshots.offsets)
 	}
 	for _, op := range ops {
 		if op.Kind.Changes() && op.Name == "d/f-0/"+segmentName(5, snapshotSuffix) {

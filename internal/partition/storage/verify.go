@@ -7,9 +7,6 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// SetVerification changes whether the first batch of a transaction must be verified.
-func (d *Dir) SetVerification(on bool) { d.verify.Store(on) }
-
 // BeginVerification must be called before asking the coordinator whether a producer's transaction
 // includes this partition. sequence is the first sequence number of the batch. raises is set if the
 // producer epoch increases with each transaction (transaction.version 2).

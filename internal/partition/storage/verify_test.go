@@ -29,7 +29,7 @@ func newVerifying(t *testing.T) *verifying {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.SetVerification(true)
+	d.Settings().SetVerification(true)
 	now := time.UnixMilli(1_700_000_000_000)
 	l, err := d.Create(kafka.TopicPartition{Topic: "t"}, kafka.TopicID{1}, DefaultConfig(), now)
 	if err != nil {

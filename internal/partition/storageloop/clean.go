@@ -224,7 +224,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *storage.Cleaner, backoff time.Dur
 	began := time.Now()
 	stats, err := cleaner.Clean(log, r, began)
 	if err == nil {
-		err = log.Dir().CheckpointCleanedOffsets()
+		err = log.Dir().Checkpoints().WriteCleanedOffsets()
 	}
 	took := time.Since(began)
 	c := &l.clean

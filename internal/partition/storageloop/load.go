@@ -123,13 +123,13 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 		return err
 	}
 	d.dir.Loaded()
-	if !d.dir.KnowsStartOffsets() {
+	if !d.dir.Checkpoints().KnowsStartOffsets() {
 		if len(work) > 0 {
 			d.o.Log.Warn("log start offsets are missing or damaged, so deleted records may be readable again. Followers take the start from their leader. "+
 				"Where this node leads, repeat the deletions with kafka-delete-records", "file", d.dir.Path()+"/"+storage.StartOffsetsFile)
 		}
 		// A new directory gets the file now, so that its absence always means a loss.
-		_ = d.dir.CheckpointStartOffsets() // an error takes the directory offline
+		_ = d.dir.Checkpoints().WriteStartOffsets() // an error takes the directory offline
 	}
 	if left := p.notes.Load() - maxNotes; left > 0 {
 		d.o.Log.Warn("log recovery reported more partitions than listed here", "dir", d.dir.Path(), "omitted", left)

@@ -181,7 +181,7 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 	if offline {
 		return d.dir.Abandon() // the failure was already reported
 	}
-	all, failed := d.dir.CanSyncAll()
+	all, failed := d.dir.Syncer().CanSyncAll()
 	if failed != nil {
 		return errors.Join(failed, d.dir.Abandon())
 	}
@@ -209,7 +209,7 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 	close(work)
 	wg.Wait()
 	if all {
-		failed = errors.Join(failed, d.dir.SyncClosed())
+		failed = errors.Join(failed, d.dir.Syncer().SyncClosed())
 	}
 	if err := d.dir.Doubt(); err != nil && failed == nil {
 		d.o.Log.Warn("not marking shutdown as clean; the next start will check all logs", "dir", d.dir.Path(), "error", err)
@@ -299,7 +299,7 @@ func (d *dirLoop) sync() {
 			return
 		}
 		now := time.Now()
-		for _, log := range d.dir.FlushDue(now) {
+		for _, log := range d.dir.Chores().FlushDue(now) {
 			if d.stopping() {
 				return
 			}
@@ -394,7 +394,7 @@ const maxGaps = 10
 
 // removeDue removes the deleted segments and partitions that are past their delay.
 func (d *dirLoop) removeDue(now time.Time) {
-	for _, log := range d.dir.RemovalDue(now) {
+	for _, log := range d.dir.Chores().RemovalDue(now) {
 		if _, err := log.RemoveDeleted(now); err != nil && !errors.Is(err, storage.ErrClosed) {
 			d.o.Log.Error("could not remove deleted segment", "partition", log.Partition(), "error", err)
 		}
@@ -438,14 +438,14 @@ func (d *dirLoop) checkpoint() {
 			return
 		case <-hw.C:
 			if !d.exhausted() {
-				err = d.dir.CheckpointMovedHighWatermarks()
+				err = d.dir.Checkpoints().WriteMovedHighWatermarks()
 			}
 		case <-recovery.C:
 			if !d.exhausted() {
-				err = d.dir.CheckpointRecoveryPoints()
+				err = d.dir.Checkpoints().WriteRecoveryPoints()
 			}
 		case <-start.C:
-			err = d.dir.CheckpointStartOffsets()
+			err = d.dir.Checkpoints().WriteStartOffsets()
 		}
 		if err != nil {
 			return // the directory is offline; sync reports it

@@ -115,7 +115,7 @@ func TestFullDiskDeletions(t *testing.T) {
 		"`.highwater-reserve` is shortened or removed.": func(c *crowded) {
 			c.leave(0)
 			c.log.SetHighWatermark(59)
-			c.must(c.dir.CheckpointHighWatermarks())
+			c.must(c.dir.Checkpoints().WriteHighWatermarks())
 			if n := len(text(c.t, c.fsys, "d/"+storage.ReserveFile)); n >= 5000 {
 				c.t.Errorf("it has %d bytes", n)
 			}

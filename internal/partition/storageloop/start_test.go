@@ -222,7 +222,7 @@ func TestLoadFailures(t *testing.T) {
 				appendTo(t, future, -1, -1)
 			}
 			created(t, dirs[1], "other", 3)
-			if err := errors.Join(future.Flush(3), dirs[0].CheckpointRecoveryPoints(), dirs[0].Abandon(), dirs[1].Abandon()); err != nil {
+			if err := errors.Join(future.Flush(3), dirs[0].Checkpoints().WriteRecoveryPoints(), dirs[0].Abandon(), dirs[1].Abandon()); err != nil {
 				t.Fatal(err)
 			}
 			if c.damage != nil {

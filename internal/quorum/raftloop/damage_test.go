@@ -72,7 +72,7 @@ func syncedLog(t *testing.T) (*vfs.Mem, Log, func(*vfs.Mem) (Log, kafka.Offset))
 		if dir, err = storage.OpenDir("data", storage.Options{FS: disk, Files: storage.NewFiles(disk, 16)}); err != nil {
 			t.Fatal(err)
 		}
-		synced := dir.RecoveryPoint(metadataPartition)
+		synced := dir.Checkpoints().RecoveryPoint(metadataPartition)
 		log, _, err := OpenStorageLog(dir, &Options{FS: disk}, 0, l.now)
 		if err != nil {
 			t.Fatal(err)
@@ -84,7 +84,7 @@ func syncedLog(t *testing.T) (*vfs.Mem, Log, func(*vfs.Mem) (Log, kafka.Offset))
 		t.Fatal(err)
 	}
 	log, _ := open(disk)
-	if err := errors.Join(log.Append(l.now, append(l.batch(0, 2, 1), l.batch(2, 2, 1)...)), log.Flush(), dir.CheckpointRecoveryPoints()); err != nil {
+	if err := errors.Join(log.Append(l.now, append(l.batch(0, 2, 1), l.batch(2, 2, 1)...)), log.Flush(), dir.Checkpoints().WriteRecoveryPoints()); err != nil {
 		t.Fatal(err)
 	}
 	return disk, log, open

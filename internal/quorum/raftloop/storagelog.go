@@ -154,5 +154,5 @@ func (l *storageLog) Close() error {
 	if err := l.log.Close(); err != nil {
 		return err
 	}
-	return l.log.Dir().CheckpointRecoveryPoints()
+	return l.log.Dir().Checkpoints().WriteRecoveryPoints()
 }

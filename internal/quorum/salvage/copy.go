@@ -58,7 +58,7 @@ func Read(base vfs.FS, dir string, now time.Time) (c *Copy, err error) {
 	}
 	defer d.Abandon() //nolint:errcheck // everything is in memory
 
-	synced := d.RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
+	synced := d.Checkpoints().RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 	delta := metadata.NewDelta(metadata.Empty())
 	var replay error
 	var log raftloop.Log

@@ -1,0 +1,83 @@
+package storage
+
+import (
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// pendingRemovals are the .deleted files of a log that wait for file.delete.delay.ms.
+type pendingRemovals struct {
+	log   *Log
+	files []removal // guarded by Log.mu
+	// next is the time when the first of them is due, or nil if there is none.
+	next atomic.Pointer[time.Time]
+}
+
+func (p *pendingRemovals) setLocked(all []removal) {
+	p.files = all
+	if len(all) == 0 {
+		p.next.Store(nil)
+		return
+	}
+	p.next.Store(new(slices.MinFunc(all, func(a, b removal) int { return a.due.Compare(b.due) }).due))
+	p.log.enlist()
+}
+
+// removeNowLocked immediately removes files scheduled for removal if a segment is about to get the
+// same names. Readers with an open descriptor can continue. A reader that opens the file by name
+// must not get the wrong one.
+func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
+	l := p.log
+	if len(p.files) == 0 {
+		return nil
+	}
+	names := make(map[string]bool, 5*len(segments))
+	for _, s := range segments {
+		for _, suffix := range [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix} {
+			names[l.path+"/"+segmentName(s.base, suffix)+deletedSuffix] = true
+		}
+	}
+	var kept []removal
+	for _, r := range p.files {
+		if !names[r.name] {
+			kept = append(kept, r)
+			continue
+		}
+		if r.x != nil {
+			_ = r.x.forget(fs.ErrNotExist)
+		}
+		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
+			return l.fail(fmt.Errorf("remove %s: %w", r.name, err))
+		}
+	}
+	p.setLocked(kept)
+	return nil
+}
+
+// RemoveDeleted removes the .deleted files that are past their delay and returns their number.
+func (l *Log) RemoveDeleted(now time.Time) (int, error) {
+	l.mu.Lock()
+	var ripe []removal
+	kept := l.removals.files[:0:0]
+	for _, r := range l.removals.files {
+		if l.closed == nil && !r.due.After(now) {
+			ripe = append(ripe, r)
+		} else {
+			kept = append(kept, r)
+		}
+	}
+	l.removals.setLocked(kept)
+	l.mu.Unlock()
+	for _, r := range ripe {
+		if r.x != nil {
+			_ = r.x.forget(fs.ErrNotExist) // a late reader then retries with the current segments
+		}
+		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
+			return 0, l.fail(fmt.Errorf("remove %s: %w", r.name, err))
+		}
+	}
+	return len(ripe), nil
+}

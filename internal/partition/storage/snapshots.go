@@ -1,0 +1,131 @@
+package storage
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// snapshotFiles are the producer snapshots in a log's directory. Log.mu guards the lists.
+type snapshotFiles struct {
+	log      *Log
+	offsets  []kafka.Offset // of the existing files, ascending
+	unsynced []kafka.Offset // of those that aren't synced
+}
+
+// takeLocked writes a producer snapshot at l.producers.end if that has advanced since the
+// last one. It doesn't sync the file. If a crash leaves a partial file, its checksum doesn't match
+// and recovery ignores it.
+func (p *snapshotFiles) takeLocked() error {
+	l := p.log
+	ps := l.producers
+	if ps.end <= ps.snapshot {
+		return nil
+	}
+	name, content := l.path+"/"+segmentName(ps.end, snapshotSuffix), encodeSnapshot(ps.entries())
+	i, found := slices.BinarySearch(p.offsets, ps.end)
+	if found {
+		b, err := l.fs.ReadFile(name, maxSnapshotSize)
+		found = err == nil && bytes.Equal(b, content)
+	}
+	if !found {
+		if err := p.write(name, content); err != nil {
+			return err
+		}
+	}
+	ps.snapshot = ps.end
+	if i == len(p.offsets) || p.offsets[i] != ps.end {
+		p.offsets = slices.Insert(p.offsets, i, ps.end)
+	}
+	p.unsynced = append(p.unsynced, ps.end)
+	l.namesDirty.Store(true)
+	return nil
+}
+
+// write writes a file, replacing any old one of the same name.
+func (p *snapshotFiles) write(name string, content []byte) error {
+	if err := p.log.fs.Remove(name); err != nil && !isNotExist(err) {
+		return fmt.Errorf("replace producer snapshot: %w", err)
+	}
+	f, err := p.log.fs.Create(name)
+	if err != nil {
+		return fmt.Errorf("create producer snapshot: %w", err)
+	}
+	_, err = f.WriteAt(content, 0)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("write producer snapshot %s: %w", name, err)
+	}
+	return nil
+}
+
+// read reads a producer snapshot.
+func (p *snapshotFiles) read(offset kafka.Offset) ([]snapshotEntry, error) {
+	name := p.log.path + "/" + segmentName(offset, snapshotSuffix)
+	b, err := p.log.fs.ReadFile(name, maxSnapshotSize)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := decodeSnapshot(b)
+	if err != nil {
+		return nil, corrupt(name, -1, "%v", err)
+	}
+	return entries, nil
+}
+
+// sync syncs a producer snapshot. It does nothing if the snapshot has already been removed.
+func (p *snapshotFiles) sync(path string, offset kafka.Offset) error {
+	f, err := p.log.fs.Open(path+"/"+segmentName(offset, snapshotSuffix), vfs.ReadWrite)
+	if isNotExist(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// dropLocked removes the producer snapshots for which drop returns true.
+func (p *snapshotFiles) dropLocked(drop func(o kafka.Offset) bool) error {
+	l := p.log
+	if !slices.ContainsFunc(p.offsets, drop) {
+		return nil
+	}
+	kept := p.offsets[:0:0]
+	for _, o := range p.offsets {
+		if !drop(o) {
+			kept = append(kept, o)
+			continue
+		}
+		if err := l.fs.Remove(l.path + "/" + segmentName(o, snapshotSuffix)); err != nil && !isNotExist(err) {
+			return fmt.Errorf("remove producer snapshot: %w", err)
+		}
+		l.namesDirty.Store(true)
+	}
+	p.offsets = kept
+	return nil
+}
+
+// dropStraysLocked removes snapshots above the log end offset and snapshots without a
+// segment. It keeps the newest one if it is above the last segment's base offset because the last
+// clean shutdown wrote it.
+func (p *snapshotFiles) dropStraysLocked(segments []*segment, end kafka.Offset) error {
+	if err := p.dropLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
+		return err
+	}
+	if len(segments) == 0 || len(p.offsets) == 0 {
+		return nil
+	}
+	newest := p.offsets[len(p.offsets)-1]
+	return p.dropLocked(func(o kafka.Offset) bool {
+		if o == newest && o > segments[len(segments)-1].base {
+			return false
+		}
+		_, found := slices.BinarySearchFunc(segments, o, func(s *segment, o kafka.Offset) int { return cmp.Compare(s.base, o) })
+		return !found
+	})
+}
