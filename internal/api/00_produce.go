@@ -262,7 +262,7 @@ func (p *producePart) refused(err error) error {
 	switch kerr.Code(err) {
 	case kerr.CorruptMessage.Code, kerr.UnknownTopicOrPartition.Code, kerr.NotLeaderOrFollower.Code, kerr.MessageTooLarge.Code, kerr.RecordListTooLarge.Code, kerr.KafkaStorageError.Code:
 	default:
-		p.LogStartOffset = p.replica.Log().StartOffset()
+		p.LogStartOffset = p.replica.Log().LogStartOffset()
 		p.replica.Count(replica.FailedProduces, 1) // Kafka makes the same exceptions here
 	}
 	return err

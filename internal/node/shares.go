@@ -74,7 +74,7 @@ func (n *Node) pruneShareState(partition int32, s *share.Shard) {
 		return
 	}
 	r, err := n.broker.replicas.Lookup(kafka.ShareGroupStateTopic, partition)
-	if err == nil && before > r.Log().StartOffset() {
+	if err == nil && before > r.Log().LogStartOffset() {
 		var followers replica.Acks // nobody waits for them
 		followers.Reset(1, func() {})
 		_, err = r.DeleteRecords(time.Now(), before, followers.Add())

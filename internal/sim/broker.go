@@ -524,7 +524,7 @@ func (b *broker) recover() error {
 		if missing := l.MissingSegments(); len(missing) > 0 {
 			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
 		}
-		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.StartOffset(), l.EndOffset(), l.HighWatermark())
+		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.LogStartOffset(), l.EndOffset(), l.HighWatermark())
 	}
 	b.dir.Loaded()
 	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag

@@ -170,7 +170,7 @@ func (k *partitionCheck) look(b *broker) {
 		id := r.Partition().Partition
 		hw := r.HighWatermark()
 		if hw > p.highWatermark {
-			k.compare(b, r, max(p.highWatermark, r.Log().StartOffset(), k.c.data.rotBelow[rotPlace{b.n.id, id}]), hw)
+			k.compare(b, r, max(p.highWatermark, r.Log().LogStartOffset(), k.c.data.rotBelow[rotPlace{b.n.id, id}]), hw)
 			k.checkSlowReader(b, r, p.highWatermark)
 		}
 		k.checkOffsets(b, r)
@@ -274,7 +274,7 @@ func (k *partitionCheck) batches(b *broker, r *replica.Replica, from, to kafka.O
 		for from < to {
 			s, err := r.Log().Read(from, 1<<20, true, to)
 			if err != nil || s.Len() == 0 {
-				k.c.w.Fail("S", "node %d cannot read %v at %d, its log is %d..%d: %v", b.n.id, r.Partition(), from, r.Log().StartOffset(), r.Log().EndOffset(), err)
+				k.c.w.Fail("S", "node %d cannot read %v at %d, its log is %d..%d: %v", b.n.id, r.Partition(), from, r.Log().LogStartOffset(), r.Log().EndOffset(), err)
 				return
 			}
 			buf := make([]byte, s.Len())
@@ -381,7 +381,7 @@ func (k *partitionCheck) converged(partitions int) {
 				k.c.w.Fail("D18", "partition %d: the log of node %d ends at %d with high watermark %d, committed are %d", id, m, end, r.HighWatermark(), k.end(id))
 				continue
 			}
-			start := r.Log().StartOffset()
+			start := r.Log().LogStartOffset()
 			all := k.read(b, r, start, k.end(id))
 			kept := slices.DeleteFunc(slices.Clone(k.committed[id]), func(e written) bool { return e.last < start })
 			k.checkEpochs(b, r, all)

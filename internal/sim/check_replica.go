@@ -37,7 +37,7 @@ func (k *partitionCheck) checkState(id int32, p *metadata.Partition) {
 // checkOffsets checks the order of a replica's offsets (D9), and that only committed records are
 // deleted, on request (D14).
 func (k *partitionCheck) checkOffsets(b *broker, r *replica.Replica) {
-	start, hw, end := r.Log().StartOffset(), r.HighWatermark(), r.Log().EndOffset()
+	start, hw, end := r.Log().LogStartOffset(), r.HighWatermark(), r.Log().EndOffset()
 	// An I/O error may interrupt a change of these offsets. That replica then serves nothing.
 	if (start > hw || hw > end) && online(r) {
 		k.c.w.Fail("D9", "node %d: %v starts at %d, has high watermark %d and ends at %d", b.n.id, r.Partition(), start, hw, end)

@@ -257,16 +257,16 @@ func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []s
 		next, end := s.base, min(s.end, l.HighWatermark())
 		for rest := s.data; next < end; {
 			var b record.Batch
-			if b, rest, _ = record.Next(rest); b == nil || b.Check() != nil || b.BaseOffset() < next || b.BaseOffset() > max(next, l.StartOffset()) {
+			if b, rest, _ = record.Next(rest); b == nil || b.Check() != nil || b.BaseOffset() < next || b.BaseOffset() > max(next, l.LocalStartOffset()) {
 				break
 			}
-			if j := find(d.committed[id], b.BaseOffset()); b.LastOffset() >= l.StartOffset() &&
+			if j := find(d.committed[id], b.BaseOffset()); b.LastOffset() >= l.LocalStartOffset() &&
 				(j < 0 || d.committed[id][j].entry != (entry{b.BaseOffset(), b.LastOffset(), b.PartitionLeaderEpoch(), sumOf(b)})) {
 				break
 			}
 			next = b.NextOffset()
 		}
-		s.whole = next >= end || end <= l.StartOffset()
+		s.whole = next >= end || end <= l.LocalStartOffset()
 	}
 	return l, segments
 }
@@ -291,7 +291,7 @@ func (d *partitions) rot(r *rand.Rand) {
 		return
 	}
 	s := segments[max(len(segments)-2-r.IntN(2)*r.IntN(len(segments)), 0)]
-	if len(s.data) == 0 || s.end > l.HighWatermark() || !slices.ContainsFunc(d.c.nodes, func(o *raftNode) bool { return o != n && d.holds(o, id, s, l.StartOffset()) }) {
+	if len(s.data) == 0 || s.end > l.HighWatermark() || !slices.ContainsFunc(d.c.nodes, func(o *raftNode) bool { return o != n && d.holds(o, id, s, l.LocalStartOffset()) }) {
 		return
 	}
 	if d.rotBelow == nil {
@@ -308,7 +308,7 @@ func (d *partitions) rot(r *rand.Rand) {
 // started with it.
 func (d *partitions) holds(n *raftNode, id int32, s storedSegment, start kafka.Offset) bool {
 	l, segments := d.stored(n, id)
-	if l == nil || l.HighWatermark() < s.end || l.StartOffset() > max(start, s.base) {
+	if l == nil || l.HighWatermark() < s.end || l.LocalStartOffset() > max(start, s.base) {
 		return false
 	}
 	for i, o := range segments {

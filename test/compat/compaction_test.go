@@ -177,7 +177,7 @@ func (h *history) grow(round int) string {
 	if !h.plain {
 		limit = h.cleaned // see the field plain
 	}
-	if start := h.log.StartOffset(); round > 0 && h.rng.IntN(4) == 0 && limit > start {
+	if start := h.log.LogStartOffset(); round > 0 && h.rng.IntN(4) == 0 && limit > start {
 		_, err := h.log.AdvanceStartOffset(start + h.rng.Int64N(limit-start))
 		must(h.t, err)
 	}
@@ -200,7 +200,7 @@ func (h *history) grow(round int) string {
 	properties := fmt.Sprintf("internal.segment.bytes=%d\nindex.interval.bytes=%d\nsegment.index.bytes=%d\nsegment.ms=%d\ncleanup.policy=%s\ndelete.retention.ms=%d\nmin.compaction.lag.ms=%d\nretention.ms=-1\n",
 		c.SegmentBytes, c.IndexIntervalBytes, c.SegmentIndexBytes, c.SegmentAge.Milliseconds(), policy, c.DeleteRetention.Milliseconds(), c.MinCompactionLag.Milliseconds())
 	must(h.t, os.WriteFile(theirs+".properties", []byte(properties), 0o644))
-	return fmt.Sprintf("%s %d %d %d %d", theirs, h.now.UnixMilli(), h.cleaned, h.log.StartOffset(), h.slots*24)
+	return fmt.Sprintf("%s %d %d %d %d", theirs, h.now.UnixMilli(), h.cleaned, h.log.LogStartOffset(), h.slots*24)
 }
 
 func (h *history) append() {
@@ -374,7 +374,7 @@ func (h *history) compact(line string) error {
 	// When Kafka opens a log, it deletes the producer snapshots below the log start offset.
 	maps.DeleteFunc(ours, func(name string, _ content) bool {
 		base, err := strconv.ParseInt(strings.TrimSuffix(name, ".snapshot"), 10, 64)
-		return err == nil && base <= h.log.StartOffset()
+		return err == nil && base <= h.log.LogStartOffset()
 	})
 	return sameFiles(ours, h.kafkas())
 }

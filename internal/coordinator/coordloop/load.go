@@ -54,7 +54,7 @@ func (r *Runner[S]) load(now time.Time, log *storage.Log) (done bool, err error)
 		return true, nil
 	}
 	s, err := log.Read(r.next, r.opts.LoadBytes, true, end)
-	if errors.Is(err, kerr.OffsetOutOfRange) && r.next < log.StartOffset() {
+	if errors.Is(err, kerr.OffsetOutOfRange) && r.next < log.LogStartOffset() {
 		r.Reset() // retention has deleted the start of the log in the meantime
 		return false, nil
 	}

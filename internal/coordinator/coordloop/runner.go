@@ -125,7 +125,7 @@ func NewRunner[S coordinator.Shard](o *Options[S], at *replica.Replica, since ka
 // Reset discards the shard's state so that it can be loaded again.
 func (r *Runner[S]) Reset() {
 	r.shard = r.opts.New(r.at.Partition().Partition, r.since)
-	r.next = r.at.Log().StartOffset()
+	r.next = r.at.Log().LogStartOffset()
 }
 
 // Start enables the loaded shard to process operations.

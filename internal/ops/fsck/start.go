@@ -308,7 +308,7 @@ func (h *rehearsal) add(tp kafka.TopicPartition, l *storage.Log, err error) {
 	if err != nil {
 		s.Offline = err.Error()
 	} else {
-		s.Dir, s.StartOffset, s.EndOffset = l.Dir().Path(), l.StartOffset(), l.EndOffset()
+		s.Dir, s.StartOffset, s.EndOffset = l.Dir().Path(), l.LogStartOffset(), l.EndOffset()
 	}
 	h.out.Partitions = append(h.out.Partitions, s)
 }

@@ -239,7 +239,7 @@ func (c *Copier) failed(now time.Time, p *partition, err error) {
 func (c *Copier) lookAtStarts(now time.Time) {
 	c.lastStarts = now
 	for _, p := range c.partitions {
-		if p.known && p.replica.Log().StartOffset() != p.asked.LogStart {
+		if p.known && p.replica.Log().LogStartOffset() != p.asked.LogStart {
 			c.queue(p)
 		}
 	}
@@ -447,7 +447,7 @@ func (c *Copier) take(now time.Time, p *partition, q *wire.FetchPartitionRespons
 		if err == nil {
 			c.charge(now, p, q)
 		}
-		if len(q.Records) > 0 || p.replica.Log().StartOffset() != p.asked.LogStart {
+		if len(q.Records) > 0 || p.replica.Log().LogStartOffset() != p.asked.LogStart {
 			c.queue(p)
 		}
 	}

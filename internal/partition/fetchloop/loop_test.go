@@ -335,7 +335,7 @@ func (f *follower) catchUp(l *leader, r *replica.Replica) {
 		}
 		got := make([]byte, r.Log().Size())
 		if len(got) > 0 {
-			s, err := r.Log().Read(r.Log().StartOffset(), len(got), true, last)
+			s, err := r.Log().Read(r.Log().LogStartOffset(), len(got), true, last)
 			if err != nil {
 				f.t.Fatal(err)
 			}
@@ -427,7 +427,7 @@ func TestAnswers(t *testing.T) {
 		one.add(batch(t, 100, 0, "z"))
 	})
 	f.catchUp(l, r)
-	if r.Log().StartOffset() != 100 {
-		t.Errorf("the log starts at %d", r.Log().StartOffset())
+	if r.Log().LogStartOffset() != 100 {
+		t.Errorf("the log starts at %d", r.Log().LogStartOffset())
 	}
 }

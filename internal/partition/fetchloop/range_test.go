@@ -47,7 +47,7 @@ func TestLogStartInsideBatch(t *testing.T) {
 	f.catchUp(l, r)
 	l.change(func() { one.add(batch(t, 14, 0, "e")) })
 	f.catchUp(l, r)
-	if start := r.Log().StartOffset(); start != 12 {
+	if start := r.Log().LogStartOffset(); start != 12 {
 		t.Errorf("the log starts at %d, want 12", start)
 	}
 }

@@ -64,9 +64,9 @@ func (r *Replica) LowWatermark() (kafka.Offset, error) {
 // lowWatermarkLocked also takes into account the copy made by a move to another directory because
 // the copy will replace this log.
 func (r *Replica) lowWatermarkLocked() kafka.Offset {
-	low := r.leader.LowWatermark(r.Log().StartOffset())
+	low := r.leader.LowWatermark(r.Log().LogStartOffset())
 	if r.move != nil {
-		low = min(low, r.move.log.StartOffset())
+		low = min(low, r.move.log.LogStartOffset())
 	}
 	return low
 }

@@ -14,7 +14,7 @@ import (
 // may need this replica to accept writes again.
 func (r *Replica) saveTail(p Position, offset kafka.Offset) {
 	log := r.Log()
-	offset = max(offset, log.StartOffset())
+	offset = max(offset, log.LocalStartOffset())
 	if !r.isAt(p) || offset >= p.Offset || !r.mayBeCommitted(log, offset) {
 		return
 	}

@@ -73,9 +73,9 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 			switch {
 			case c.log.MayHaveSavedRecords():
 				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, storage.AsideSuffix))
-			case c.log.StartOffset() < min(keep.log.StartOffset(), c.log.EndOffset()):
+			case c.log.LocalStartOffset() < min(keep.log.LocalStartOffset(), c.log.EndOffset()):
 				// They were deleted on purpose, or the log that stays has lost its first segments.
-				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.StartOffset()))
+				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.LocalStartOffset()))
 			case keep.dir.ID == directory && !directory.IsReserved():
 				s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", tp, why)
 				s.deleteDir(c.dir, c.log)

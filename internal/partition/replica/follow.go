@@ -41,7 +41,7 @@ func (r *Replica) Position() (p Position, ok bool) {
 		return p, false
 	}
 	log := r.Log()
-	p = Position{Leader: ro.leader, LeaderEpoch: ro.epoch, LastEpoch: kafka.NoLeaderEpoch, LogStart: log.StartOffset()}
+	p = Position{Leader: ro.leader, LeaderEpoch: ro.epoch, LastEpoch: kafka.NoLeaderEpoch, LogStart: log.LogStartOffset()}
 	if e, ok := log.LatestEpoch(); ok {
 		p.LastEpoch = e
 	}
@@ -148,7 +148,7 @@ func (r *Replica) AppendFetched(now time.Time, p Position, f Fetched) error {
 		}
 		r.lag, r.fetchedIn = max(f.HighWatermark-log.EndOffset(), 0), r.role.Load()
 		s.consumers = r.followHighWatermarkLocked(log, f.HighWatermark)
-		if start := min(f.LogStart, r.highWatermark.Load()); start > log.StartOffset() {
+		if start := min(f.LogStart, r.highWatermark.Load()); start > log.LogStartOffset() {
 			if _, err := log.AdvanceStartOffset(start); err != nil {
 				return r.logErrorLocked(err)
 			}
@@ -198,7 +198,7 @@ func appendCopy(now time.Time, log *storage.Log, v *record.Validated) (storage.A
 // followHighWatermarkLocked applies the high watermark reported by the leader. It may decrease
 // because a new leader can be behind the previous one, and the log can be truncated below it.
 func (r *Replica) followHighWatermarkLocked(log *storage.Log, reported kafka.Offset) (moved bool) {
-	hw := replication.FollowerHighWatermark(reported, log.StartOffset(), log.EndOffset())
+	hw := replication.FollowerHighWatermark(reported, log.LogStartOffset(), log.EndOffset())
 	if hw == r.highWatermark.Load() && hw == log.HighWatermark() { // a truncation lowers the log's
 		return false
 	}

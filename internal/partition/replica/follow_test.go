@@ -61,8 +61,8 @@ func TestUncommittedRecordsBelowLeadersStart(t *testing.T) {
 		if err := r.AppendFetched(t0, at, Fetched{HighWatermark: 3, LogStart: leaderStart}); err != nil {
 			t.Fatal(err)
 		}
-		if log := r.Log(); log.Size() != wantBatches*size || log.StartOffset() != leaderStart || log.EndOffset() != 3 || r.HighWatermark() != 3 {
-			t.Errorf("%d bytes, offsets %d to %d, high watermark %d", log.Size(), log.StartOffset(), log.EndOffset(), r.HighWatermark())
+		if log := r.Log(); log.Size() != wantBatches*size || log.LogStartOffset() != leaderStart || log.EndOffset() != 3 || r.HighWatermark() != 3 {
+			t.Errorf("%d bytes, offsets %d to %d, high watermark %d", log.Size(), log.LogStartOffset(), log.EndOffset(), r.HighWatermark())
 		}
 	}
 	f(false, false, 3, 0)
@@ -125,7 +125,7 @@ func TestHighWatermarkInsideFirstBatch(t *testing.T) {
 	records := batch(t, 10, t0.UnixMilli(), -1, 0)
 	binary.BigEndian.PutUint64(records, 40)
 	binary.BigEndian.PutUint32(records[12:], uint32(at.LeaderEpoch))
-	if err := r.AppendFetched(t0, at, Fetched{Records: records, HighWatermark: 45, LogStart: 45}); err != nil || r.Log().StartOffset() != 45 {
-		t.Errorf("the log starts at %d, want 45: %v", r.Log().StartOffset(), err)
+	if err := r.AppendFetched(t0, at, Fetched{Records: records, HighWatermark: 45, LogStart: 45}); err != nil || r.Log().LogStartOffset() != 45 {
+		t.Errorf("the log starts at %d, want 45: %v", r.Log().LogStartOffset(), err)
 	}
 }

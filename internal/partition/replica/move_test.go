@@ -283,7 +283,7 @@ func (m *mover) check(all bool) error {
 		return fmt.Errorf("%w; notes %q", err, m.notes)
 	}
 	l := r.Log()
-	end, start := l.EndOffset(), l.StartOffset()
+	end, start := l.EndOffset(), l.LogStartOffset()
 	switch {
 	case end > int64(len(m.values)) || end < m.durable || all && end != int64(len(m.values)):
 		return fmt.Errorf("the log ends at %d; %d records were written, %d synced", end, len(m.values), m.durable)
@@ -827,7 +827,7 @@ func movePowerCuts(t *testing.T, version metadata.Version) {
 				t.Fatalf("%s: %v; notes %q, directories %q", at, err, m.notes, m.names())
 			}
 			m.values = m.values[:m.replica(0).Log().EndOffset()]
-			m.floor = m.replica(0).Log().StartOffset()
+			m.floor = m.replica(0).Log().LogStartOffset()
 			var current []string
 			for _, n := range m.names() {
 				if strings.HasSuffix(n, "/t-0") {

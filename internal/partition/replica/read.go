@@ -76,7 +76,7 @@ func (r *Replica) ReadReplica(offset kafka.Offset, epoch kafka.LeaderEpoch, near
 
 // describe sets the offsets of a log.
 func (out *Read) describe(log *storage.Log, hw kafka.Offset) {
-	out.Log, out.HighWatermark, out.LogStart = log, hw, log.StartOffset()
+	out.Log, out.HighWatermark, out.LogStart = log, hw, log.LogStartOffset()
 	out.LastStableOffset = log.LastStableOffset(hw)
 }
 
@@ -193,7 +193,7 @@ func (r *Replica) followerFetched(now time.Time, epoch kafka.LeaderEpoch, reader
 		// The follower's last records may have diverged, and this log can't compare them any more.
 		// It drops them when it gets the response, and must not be elected before that.
 		older := q.LastFetchedEpoch != kafka.NoLeaderEpoch && q.LastFetchedEpoch != epoch
-		if older && q.LogStart < q.Offset && q.Offset == r.Log().StartOffset() && !slices.Contains(r.leader.ISR(), reader.Follower) {
+		if older && q.LogStart < q.Offset && q.Offset == r.Log().LogStartOffset() && !slices.Contains(r.leader.ISR(), reader.Follower) {
 			return r.leader.CheckProcess(reader.Follower, reader.FollowerEpoch)
 		}
 		e, err := r.leader.FollowerFetched(now, reader.Follower, reader.FollowerEpoch, q.Offset, q.LogStart, end)

@@ -42,8 +42,8 @@ func TestFullFollowerCopiesOnlyForMarkers(t *testing.T) {
 	f := func(fetched Fetched, want error, end, highWatermark, start kafka.Offset) {
 		t.Helper()
 		at, _ := r.Position()
-		if err := r.AppendFetched(t0, at, fetched); !errors.Is(err, want) || r.Log().EndOffset() != end || r.HighWatermark() != highWatermark || r.Log().StartOffset() != start {
-			t.Errorf("%v; offsets %d to %d, high watermark %d", err, r.Log().StartOffset(), r.Log().EndOffset(), r.HighWatermark())
+		if err := r.AppendFetched(t0, at, fetched); !errors.Is(err, want) || r.Log().EndOffset() != end || r.HighWatermark() != highWatermark || r.Log().LogStartOffset() != start {
+			t.Errorf("%v; offsets %d to %d, high watermark %d", err, r.Log().LogStartOffset(), r.Log().EndOffset(), r.HighWatermark())
 		}
 	}
 	f(Fetched{Records: data(2), HighWatermark: 2, LogStart: 1}, storage.ErrFull, 2, 2, 1)

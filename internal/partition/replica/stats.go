@@ -172,7 +172,7 @@ func (s *Set) stats(wait bool) *Stats {
 func (r *Replica) stats(followerLag map[kafka.BrokerID]int64, wait bool) PartitionStats {
 	log, committed := r.Log(), r.HighWatermark()
 	p := PartitionStats{
-		TopicPartition: r.partition, LogStart: log.StartOffset(), LogEnd: log.EndOffset(), Size: log.Size(), Segments: int64(log.Segments()),
+		TopicPartition: r.partition, LogStart: log.LogStartOffset(), LogEnd: log.EndOffset(), Size: log.Size(), Segments: int64(log.Segments()),
 		HighWatermark: committed, LastStableOffsetLag: committed - log.LastStableOffset(committed), Lag: -1,
 	}
 	p.Producers, p.OldestTransaction = log.CountProducers(wait)

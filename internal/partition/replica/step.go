@@ -42,7 +42,7 @@ type outline struct {
 }
 
 func (r *Replica) outline() outline {
-	return outline{r.role.Load(), r.Log().StartOffset(), r.highWatermark.Load()}
+	return outline{r.role.Load(), r.Log().LogStartOffset(), r.highWatermark.Load()}
 }
 
 func (r *Replica) locked(w *Wakeups, f func(*after) error) (*replication.ISRChange, error) {

@@ -30,7 +30,7 @@ func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
 		return nil, errors.New("the metadata has no such partition")
 	}
 	p, _ := t.Partition(tp.Partition)
-	r := &repair.Replicas{Start: l.StartOffset(), HighWatermark: l.HighWatermark(), Compacted: l.Compacted(), Cleaned: l.CleanedTo(), EpochAt: l.EpochAt}
+	r := &repair.Replicas{Start: l.LocalStartOffset(), HighWatermark: l.HighWatermark(), Compacted: l.Compacted(), Cleaned: l.CleanedTo(), EpochAt: l.EpochAt}
 	for _, id := range slices.Concat(p.ISR, p.Replicas) {
 		retired := image.Broker(id) == nil && slices.Contains(p.Removing, id) // by two commands
 		if id != o.ID && !retired && !slices.Contains(r.Others, id) {

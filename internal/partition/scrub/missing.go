@@ -26,7 +26,7 @@ func (r *Repairer) skipWhileStopped(j *job, others *repair.Replicas) {
 
 // settleMissing does what a plan allows without copying, and reports whether the segment is gone.
 func (r *Repairer) settleMissing(j *job, d storage.Damage, p repair.Plan) bool {
-	needed := repair.Span{First: max(d.First, j.log.StartOffset()), End: d.End}
+	needed := repair.Span{First: max(d.First, j.log.LocalStartOffset()), End: d.End}
 	lost := p.Verdict == repair.Lost && p.Lost[0].First <= needed.First && p.Lost[0].End == needed.End
 	switch {
 	case p.Start > 0:

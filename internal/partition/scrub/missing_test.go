@@ -30,8 +30,8 @@ func removedModel(t testing.TB, seed uint64) error {
 			w.must(errors.Join(n.disk.Remove(gone), n.disk.SyncDir(logPath)))
 		}
 		n.crash() // the start must remember what it has found
-		if l := n.log(); !l.Incomplete() || l.StartOffset() != 0 {
-			w.failf("without %s, the log starts at %d; incomplete: %v", gone, l.StartOffset(), l.Incomplete())
+		if l := n.log(); !l.Incomplete() || l.LogStartOffset() != 0 {
+			w.failf("without %s, the log starts at %d; incomplete: %v", gone, l.LogStartOffset(), l.Incomplete())
 		}
 		w.settle()
 		n.verify()
@@ -65,11 +65,11 @@ func TestOldestSegmentMissing(t *testing.T) {
 			w.settle()
 			n := w.nodes[0]
 			n.restart()
-			first, err := n.consume(n.log().StartOffset())
+			first, err := n.consume(n.log().LogStartOffset())
 			if errors.As(err, new(*storage.CorruptError)) {
 				first = kafka.NoOffset
 			}
-			if start := n.log().StartOffset(); start != wantStart || first != wantFirst {
+			if start := n.log().LogStartOffset(); start != wantStart || first != wantFirst {
 				w.failf("%s: the log starts at %d, and a read there finds %d (%v)", name, start, first, err)
 			}
 		})
@@ -123,8 +123,8 @@ func TestLongHistoryAfterKill(t *testing.T) {
 			}
 			w.must(errors.Join(n.disk.Remove(first), n.disk.SyncDir(logPath), n.disk.SyncDir("/d")))
 			for range 2 {
-				if n.crash(); n.log().Incomplete() == olderRelease || n.log().StartOffset() != wantStart {
-					w.failf("the log starts at %d, want %d; incomplete: %v", n.log().StartOffset(), wantStart, n.log().Incomplete())
+				if n.crash(); n.log().Incomplete() == olderRelease || n.log().LogStartOffset() != wantStart {
+					w.failf("the log starts at %d, want %d; incomplete: %v", n.log().LogStartOffset(), wantStart, n.log().Incomplete())
 				}
 				w.must(n.disk.SyncDir("/d"))
 			}

@@ -333,8 +333,8 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			n.crash()
 			if kind == "give up" {
 				w.settle()
-				if l := n.log(); l.Incomplete() || l.EndOffset() != w.end() || n.batches()[0].BaseOffset() != w.nodes[1].log().StartOffset() {
-					w.failf("the log has the offsets %d to %d; incomplete: %v", l.StartOffset(), l.EndOffset(), l.Incomplete())
+				if l := n.log(); l.Incomplete() || l.EndOffset() != w.end() || n.batches()[0].BaseOffset() != w.nodes[1].log().LogStartOffset() {
+					w.failf("the log has the offsets %d to %d; incomplete: %v", l.LogStartOffset(), l.EndOffset(), l.Incomplete())
 				}
 				return
 			}

@@ -187,7 +187,7 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 		}
 	}
 	if req.Key() == int16(kmsg.ListOffsets) {
-		start := kmsg.ListOffsetsResponseTopicPartition{Offset: n.log().StartOffset()}
+		start := kmsg.ListOffsetsResponseTopicPartition{Offset: n.log().LogStartOffset()}
 		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{start}}}}, nil
 	}
 	p := kmsg.FetchResponseTopicPartition{ErrorCode: kerr.KafkaStorageError.Code}

@@ -70,7 +70,7 @@ func TestNewLogInheritsNoCheckpoint(t *testing.T) {
 			copySingles(t, l, 0, 10)
 			must(t, l.Flush(10), d.Abandon())
 			l = openAgain(t, fsys)
-			if got, want := [...]kafka.Offset{l.StartOffset(), l.HighWatermark(), l.recovery.Load(), l.cleaned.Load(), l.EndOffset()}, [...]kafka.Offset{0, 0, 0, -1, 10}; got != want {
+			if got, want := [...]kafka.Offset{l.LogStartOffset(), l.HighWatermark(), l.recovery.Load(), l.cleaned.Load(), l.EndOffset()}, [...]kafka.Offset{0, 0, 0, -1, 10}; got != want {
 				t.Errorf("restart %v, files %04b: start, high watermark, recovery point, cleaned offset and end are %v, want %v", restart, written, got, want)
 			}
 		}
@@ -88,8 +88,8 @@ func TestTruncationLowersCheckpoints(t *testing.T) {
 		copySingles(t, l, 2, end)
 		must(t, l.Flush(end), d.Abandon())
 		l = openAgain(t, fsys)
-		if l.StartOffset() != wantStart || l.HighWatermark() != wantHW || l.EndOffset() != end {
-			t.Errorf("the log has %d..%d and the high watermark %d, want %d..%d and %d", l.StartOffset(), l.EndOffset(), l.HighWatermark(), wantStart, end, wantHW)
+		if l.LogStartOffset() != wantStart || l.HighWatermark() != wantHW || l.EndOffset() != end {
+			t.Errorf("the log has %d..%d and the high watermark %d, want %d..%d and %d", l.LogStartOffset(), l.EndOffset(), l.HighWatermark(), wantStart, end, wantHW)
 		}
 	}
 	to := func(offset kafka.Offset) func(*Log) error {

@@ -231,7 +231,7 @@ func (w *cleanWorld) checkIndexes() error {
 			delete(aborts, e.lastOffset)
 		}
 		for o := range aborts {
-			if o >= w.log.StartOffset() && !w.trimmed {
+			if o >= w.log.LogStartOffset() && !w.trimmed {
 				err = fmt.Errorf("segment %d: the transaction index doesn't have the one that was aborted at %d", s.base, o)
 			}
 		}

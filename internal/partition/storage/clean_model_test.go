@@ -284,7 +284,7 @@ func (w *cleanWorld) flush() error {
 }
 
 func (w *cleanWorld) advanceStart() error {
-	start, hw := w.log.StartOffset(), w.log.HighWatermark()
+	start, hw := w.log.LogStartOffset(), w.log.HighWatermark()
 	if hw <= start || w.rng.IntN(3) > 0 {
 		return nil
 	}
@@ -296,8 +296,8 @@ func (w *cleanWorld) advanceStart() error {
 
 func (w *cleanWorld) retain() error {
 	_, err := w.log.DeleteOldSegments(w.now)
-	w.trimmed = w.trimmed || w.log.StartOffset() > 0
-	w.start = max(w.start, w.log.StartOffset())
+	w.trimmed = w.trimmed || w.log.LogStartOffset() > 0
+	w.start = max(w.start, w.log.LogStartOffset())
 	if err == nil {
 		_, err = w.log.RemoveDeleted(w.now)
 	}
@@ -308,7 +308,7 @@ func (w *cleanWorld) retain() error {
 func (w *cleanWorld) truncate() error {
 	var at []kafka.Offset
 	for _, c := range w.cuts {
-		if c >= max(w.log.HighWatermark(), w.log.StartOffset()) && c < w.end {
+		if c >= max(w.log.HighWatermark(), w.log.LogStartOffset()) && c < w.end {
 			at = append(at, c)
 		}
 	}
@@ -382,7 +382,7 @@ func (w *cleanWorld) restart() error {
 	if err := w.open(); err != nil {
 		return err
 	}
-	w.start = min(w.start, w.log.StartOffset())
+	w.start = min(w.start, w.log.LogStartOffset())
 	w.learn()
 	return w.verify(false)
 }
@@ -448,7 +448,7 @@ func (w *cleanWorld) clean() error {
 	if err != nil {
 		return err
 	}
-	if ended && !ends && r.FirstUncleanable > w.log.StartOffset() {
+	if ended && !ends && r.FirstUncleanable > w.log.LogStartOffset() {
 		return fmt.Errorf("the last batch below %d, the end of what was cleaned, is gone", r.FirstUncleanable)
 	}
 	w.durable = max(w.durable, r.FirstUncleanable)
@@ -462,7 +462,7 @@ func (w *cleanWorld) clean() error {
 // batchEnds reports whether a batch ends at an offset. It can't find batches below the log start
 // offset, because Read doesn't return them.
 func (w *cleanWorld) batchEnds(at kafka.Offset) (found bool, err error) {
-	if at <= w.log.StartOffset() {
+	if at <= w.log.LogStartOffset() {
 		return false, nil
 	}
 	err = w.eachBatch(func(b record.Batch) error {
@@ -487,7 +487,7 @@ func (w *cleanWorld) hold() error {
 	if len(w.held) > 3 {
 		w.release()
 	}
-	start, end := w.log.StartOffset(), w.log.LastStableOffset(w.log.HighWatermark())
+	start, end := w.log.LogStartOffset(), w.log.LastStableOffset(w.log.HighWatermark())
 	if end <= start {
 		return nil
 	}
@@ -538,7 +538,7 @@ func (w *cleanWorld) checkHeld() error {
 
 // eachBatch reads the log in fetches of random size and calls f for each batch.
 func (w *cleanWorld) eachBatch(f func(b record.Batch) error) error {
-	for offset := w.log.StartOffset(); offset < w.log.EndOffset(); {
+	for offset := w.log.LogStartOffset(); offset < w.log.EndOffset(); {
 		s, err := w.log.Read(offset, 1+w.rng.IntN(2000), true, w.log.EndOffset())
 		if err != nil {
 			return fmt.Errorf("read at %d: %w", offset, err)
@@ -581,7 +581,7 @@ func (w *cleanWorld) eachBatch(f func(b record.Batch) error) error {
 // fetch response lists as aborted.
 func (w *cleanWorld) consume(end kafka.Offset) ([]kafka.Offset, error) {
 	var out []kafka.Offset
-	for offset := w.log.StartOffset(); offset < end; {
+	for offset := w.log.LogStartOffset(); offset < end; {
 		s, err := w.log.Read(offset, 1+w.rng.IntN(3000), true, end)
 		if err != nil {
 			return nil, err
@@ -650,7 +650,7 @@ func (w *cleanWorld) verify(lost bool) error {
 	if end < w.durable {
 		return fmt.Errorf("end offset %d, but everything below %d was synced", end, w.durable)
 	}
-	if start := w.log.StartOffset(); start > max(w.start, 0) || !lost && start != w.start {
+	if start := w.log.LogStartOffset(); start > max(w.start, 0) || !lost && start != w.start {
 		return fmt.Errorf("start offset %d, want %d", start, w.start)
 	}
 	if lost && w.before != nil && end > w.lowest {
@@ -683,7 +683,7 @@ func (w *cleanWorld) verify(lost bool) error {
 
 func (w *cleanWorld) read() (map[kafka.Offset]bool, error) {
 	present := map[kafka.Offset]bool{}
-	start, next := w.log.StartOffset(), kafka.Offset(0)
+	start, next := w.log.LogStartOffset(), kafka.Offset(0)
 	err := w.eachBatch(func(b record.Batch) error {
 		if b.BaseOffset() < next {
 			return fmt.Errorf("batch at %d after offset %d", b.BaseOffset(), next-1)
@@ -723,7 +723,7 @@ func (w *cleanWorld) compareRecords(present map[kafka.Offset]bool) error {
 		}
 	}
 	for _, r := range w.records {
-		if r.offset < w.log.StartOffset() {
+		if r.offset < w.log.LogStartOffset() {
 			continue
 		}
 		gone := !present[r.offset]
@@ -758,7 +758,7 @@ func (w *cleanWorld) compareRecords(present map[kafka.Offset]bool) error {
 func (w *cleanWorld) compareCommitted(present map[kafka.Offset]bool) error {
 	stable := w.end
 	for _, r := range w.records {
-		if r.fate == undecided && r.offset >= w.log.StartOffset() {
+		if r.fate == undecided && r.offset >= w.log.LogStartOffset() {
 			stable = r.offset
 			break
 		}
@@ -777,13 +777,13 @@ func (w *cleanWorld) compareCommitted(present map[kafka.Offset]bool) error {
 			want = append(want, r.offset)
 		}
 	}
-	got = slices.DeleteFunc(got, func(o kafka.Offset) bool { return o < w.log.StartOffset() })
+	got = slices.DeleteFunc(got, func(o kafka.Offset) bool { return o < w.log.LogStartOffset() })
 	if w.trimmed {
 		// If a transaction began below the log start offset, the log no longer shows that it was
 		// aborted.
 		known := map[int]bool{}
 		for _, r := range w.records {
-			known[r.txn] = known[r.txn] || r.offset < w.log.StartOffset()
+			known[r.txn] = known[r.txn] || r.offset < w.log.LogStartOffset()
 		}
 		drop := func(o kafka.Offset) bool {
 			i, _ := slices.BinarySearchFunc(w.records, o, func(m cleanRecord, o kafka.Offset) int { return int(m.offset - o) })
@@ -857,7 +857,7 @@ func (w *cleanWorld) crash() error {
 	if err := w.verify(true); err != nil {
 		return err
 	}
-	w.durable, w.start = w.log.EndOffset(), w.log.StartOffset()
+	w.durable, w.start = w.log.EndOffset(), w.log.LogStartOffset()
 	if err := w.checkIndexes(); err != nil {
 		return err
 	}

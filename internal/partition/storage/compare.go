@@ -17,7 +17,7 @@ import (
 // doesn't copy deleted records. However, the two logs must share at least one batch unless other is
 // empty. Holds reads all of l. See compare for when two batches count as the same.
 func (l *Log) Holds(other *Log) (bool, error) {
-	start := l.StartOffset()
+	start := l.LocalStartOffset()
 	c, err := l.compare(other, start, math.MaxInt64, math.MaxInt64)
 	return err == nil && c.lacks == nil && (c.next > start || other.Size() == 0), err
 }
@@ -33,9 +33,9 @@ func (l *Log) CheckAgainstCopy(copied *Log, from kafka.Offset) (next kafka.Offse
 		end = min(end, commonEnd(epochs, end, l.Epochs(), end))
 	}
 	l.mu.Unlock()
-	from = max(from, l.StartOffset())
+	from = max(from, l.LocalStartOffset())
 	c, err := l.compare(copied, from, end, checkBytes)
-	if l.cuts.Load()+copied.cuts.Load() != cuts || l.StartOffset() > from {
+	if l.cuts.Load()+copied.cuts.Load() != cuts || l.LocalStartOffset() > from {
 		return from, false, nil // the comparison ran during a truncation or a deletion
 	}
 	return c.next, c.done, cmp.Or(err, c.lacks, l.Err())

@@ -114,7 +114,7 @@ func directoryRows() map[string]deletion {
 				}
 				// The record written at the end is not a numbered one.
 				_, l, err := startLogs(fsys, c)
-				if err != nil || l.StartOffset() != 0 || l.EndOffset() < 30 {
+				if err != nil || l.LogStartOffset() != 0 || l.EndOffset() < 30 {
 					t.Fatalf("the log is %v: %v", l, err)
 				}
 				if _, err := fsys.Stat("d/new-0"); err == nil {
@@ -150,7 +150,7 @@ func directoryRows() map[string]deletion {
 				if err != nil || l.EndOffset() < 30 {
 					t.Fatalf("the log is %v: %v", l, err)
 				}
-				for o := l.StartOffset(); o < l.EndOffset(); o++ {
+				for o := l.LogStartOffset(); o < l.EndOffset(); o++ {
 					s, err := l.Read(o, 1, true, l.EndOffset())
 					if err != nil || s.Len() == 0 {
 						t.Fatalf("read at %d of %d: %v", o, l.EndOffset(), err)
@@ -259,7 +259,7 @@ func runningRows() map[string]deletion {
 			}),
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
 				l, got := restarted(t, fsys, c)
-				if from := l.StartOffset(); from > 17 || done && from == 0 || !slices.Equal(got, span(from, 30)) {
+				if from := l.LogStartOffset(); from > 17 || done && from == 0 || !slices.Equal(got, span(from, 30)) {
 					t.Errorf("the log begins at %d and has %v", from, got)
 				}
 			},
@@ -486,8 +486,8 @@ func startRows() map[string]deletion {
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
-				if l, got := restarted(t, fsys, c); len(got) > 0 || l.StartOffset() != 25 || l.EndOffset() != 25 {
-					t.Errorf("the log has offsets %d to %d, and records %v", l.StartOffset(), l.EndOffset(), got)
+				if l, got := restarted(t, fsys, c); len(got) > 0 || l.LogStartOffset() != 25 || l.EndOffset() != 25 {
+					t.Errorf("the log has offsets %d to %d, and records %v", l.LogStartOffset(), l.EndOffset(), got)
 				}
 			},
 			without: func(t *testing.T) { unchanged(t, "the log ends above its start", c, below, nil, false) },

@@ -165,7 +165,7 @@ func offsetsOf(t *testing.T, l *Log) (out []kafka.Offset) {
 	t.Helper()
 	end := l.EndOffset()
 	l.SetHighWatermark(end)
-	for next := l.StartOffset(); next < end; {
+	for next := l.LogStartOffset(); next < end; {
 		s, err := l.Read(next, 1, true, end)
 		if err != nil {
 			t.Fatalf("read at %d: %v", next, err)

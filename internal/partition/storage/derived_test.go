@@ -301,7 +301,7 @@ func (w *cleanWorld) restartWithLosses(t *testing.T) (lost []string, err error) 
 	if err := w.open(); err != nil {
 		return lost, err
 	}
-	w.start = min(w.start, w.log.StartOffset())
+	w.start = min(w.start, w.log.LogStartOffset())
 	w.learn()
 	return lost, nil
 }

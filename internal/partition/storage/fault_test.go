@@ -420,7 +420,7 @@ func TestConcurrency(t *testing.T) {
 		run(func() error {
 			s, err := l.Read(offset, 3000, true, l.HighWatermark())
 			if errors.Is(err, kerr.OffsetOutOfRange) {
-				offset = l.StartOffset()
+				offset = l.LogStartOffset()
 				return nil
 			}
 			if err != nil {
@@ -479,7 +479,7 @@ func TestConcurrency(t *testing.T) {
 			}
 			l.SetHighWatermark(l.EndOffset())
 		}
-		if l.StartOffset() == 0 {
+		if l.LogStartOffset() == 0 {
 			return errors.New("retention didn't run")
 		}
 		return nil

@@ -49,7 +49,7 @@ func TestNoDescriptors(t *testing.T) {
 				t.Fatal(err)
 			}
 			l.SetHighWatermark(l.EndOffset())
-			s, err := l.Read(l.StartOffset(), 1000, true, l.EndOffset())
+			s, err := l.Read(l.LogStartOffset(), 1000, true, l.EndOffset())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -84,8 +84,8 @@ func TestGap(t *testing.T) {
 		if got, err := l.Gaps(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: gaps %v, %v; want %v", how.name, got, err, want)
 		}
-		if l.StartOffset() != 0 || l.EndOffset() != end || r.DroppedSegments > 0 {
-			t.Errorf("%s: offsets %d to %d, want 0 to %d: %v", how.name, l.StartOffset(), l.EndOffset(), end, r.Notes)
+		if l.LogStartOffset() != 0 || l.EndOffset() != end || r.DroppedSegments > 0 {
+			t.Errorf("%s: offsets %d to %d, want 0 to %d: %v", how.name, l.LogStartOffset(), l.EndOffset(), end, r.Notes)
 		}
 		for o := range end {
 			s, err := l.Read(o, 1, true, end)

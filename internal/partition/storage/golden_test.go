@@ -215,7 +215,7 @@ func checkOffsets(t *testing.T, name string, logs map[string]*Log) {
 		if strings.HasPrefix(w.T, "__") {
 			continue // Kafka wrote to its internal topics during these requests
 		}
-		if got, want := fmt.Sprint(l.StartOffset()), first(w.Earliest); got != want {
+		if got, want := fmt.Sprint(l.LogStartOffset()), first(w.Earliest); got != want {
 			t.Errorf("%v: earliest %s, want %s", tp, got, want)
 		}
 		if got, want := fmt.Sprint(end), first(w.Latest); got != want {
@@ -224,7 +224,7 @@ func checkOffsets(t *testing.T, name string, logs map[string]*Log) {
 		if got, want := fmt.Sprint(l.LastStableOffset(end)), first(w.LastStable); got != want {
 			t.Errorf("%v: last stable %s, want %s", tp, got, want)
 		}
-		if got, want := triple(l.Earliest(), true), fmt.Sprint(w.Earliest); got != want && end > l.StartOffset() {
+		if got, want := triple(l.Earliest(), true), fmt.Sprint(w.Earliest); got != want && end > l.LogStartOffset() {
 			t.Errorf("%v: earliest %s, want %s", tp, got, want)
 		}
 		ts, ok, err := l.OffsetOfMaxTimestamp()
@@ -308,7 +308,7 @@ func checkRecords(t *testing.T, name string, logs map[string]*Log) {
 func consume(t testing.TB, l *Log, end kafka.Offset, max int) []string {
 	t.Helper()
 	var out []string
-	for offset := l.StartOffset(); offset < end; {
+	for offset := l.LogStartOffset(); offset < end; {
 		s, err := l.Read(offset, max, true, end)
 		if err != nil {
 			t.Fatalf("%v at %d: %v", l.Partition(), offset, err)

@@ -37,8 +37,8 @@ func TestLogBelowItsStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l.StartOffset() != 25 || l.EndOffset() != 25 || l.Size() != 0 || !strings.Contains(fmt.Sprint(r.Notes), "the log ends before its start offset") {
-		t.Errorf("the log has offsets %d to %d and %d bytes; notes %q", l.StartOffset(), l.EndOffset(), l.Size(), r.Notes)
+	if l.LogStartOffset() != 25 || l.EndOffset() != 25 || l.Size() != 0 || !strings.Contains(fmt.Sprint(r.Notes), "the log ends before its start offset") {
+		t.Errorf("the log has offsets %d to %d and %d bytes; notes %q", l.LogStartOffset(), l.EndOffset(), l.Size(), r.Notes)
 	}
 }
 

@@ -133,9 +133,13 @@ func (l *Log) SetTopicID(id kafka.TopicID) error {
 	return nil
 }
 
-// StartOffset returns the log start offset, the first offset that a client may read. It may be
+// LogStartOffset returns the log start offset, the first offset that a client may read. It may be
 // inside a batch.
-func (l *Log) StartOffset() kafka.Offset { return l.start.Load() }
+func (l *Log) LogStartOffset() kafka.Offset { return l.start.Load() }
+
+// LocalStartOffset returns the first offset that can be read from this disk. Use it for work on the
+// files. It equals LogStartOffset, because all segments are local.
+func (l *Log) LocalStartOffset() kafka.Offset { return l.start.Load() }
 
 // EndOffset returns the log end offset, the offset of the next record.
 func (l *Log) EndOffset() kafka.Offset { return l.view.Load().active().next() }

@@ -130,8 +130,8 @@ func (w *world) step() error {
 		return w.advanceStart()
 	case n < 87:
 		_, err := w.log.DeleteOldSegments(w.now)
-		w.trimmed = w.trimmed || w.log.StartOffset() > 0
-		w.start = max(w.start, w.log.StartOffset())
+		w.trimmed = w.trimmed || w.log.LogStartOffset() > 0
+		w.start = max(w.start, w.log.LogStartOffset())
 		if err == nil {
 			_, err = w.log.RemoveDeleted(w.now)
 		}
@@ -238,7 +238,7 @@ func (w *world) flush() error {
 }
 
 func (w *world) advanceStart() error {
-	start, hw := w.log.StartOffset(), w.log.HighWatermark()
+	start, hw := w.log.LogStartOffset(), w.log.HighWatermark()
 	if hw <= start {
 		return nil
 	}
@@ -256,7 +256,7 @@ func (w *world) truncate() error {
 	}
 	var ends []kafka.Offset
 	for _, b := range w.batches {
-		if b.first >= w.log.StartOffset() {
+		if b.first >= w.log.LogStartOffset() {
 			ends = append(ends, b.first)
 		}
 	}
@@ -292,7 +292,7 @@ func (w *world) verify(lost bool) error {
 	if end < w.durable {
 		return fmt.Errorf("end offset %d, but everything below %d was synced", end, w.durable)
 	}
-	if start := w.log.StartOffset(); start > max(w.start, 0) || !lost && start != w.start {
+	if start := w.log.LogStartOffset(); start > max(w.start, 0) || !lost && start != w.start {
 		return fmt.Errorf("start offset %d, want %d", start, w.start)
 	}
 	err := w.compare(w.batches, end)
@@ -315,7 +315,7 @@ func (w *world) verify(lost bool) error {
 // compare reads the log in small fetches. It must find exactly the batches of the model, from the
 // log start offset to end.
 func (w *world) compare(want []modelBatch, end kafka.Offset) error {
-	offset := w.log.StartOffset()
+	offset := w.log.LogStartOffset()
 	for _, m := range want {
 		if m.last < offset || m.last >= end {
 			continue
@@ -332,7 +332,7 @@ func (w *world) compare(want []modelBatch, end kafka.Offset) error {
 		}
 		offset = m.last + 1
 	}
-	if offset != end && end > w.log.StartOffset() {
+	if offset != end && end > w.log.LogStartOffset() {
 		return fmt.Errorf("the model ends at %d, the log at %d", offset, end)
 	}
 	s, err := w.log.Read(end, 100, true, end+1)
@@ -357,7 +357,7 @@ func (w *world) compareTimes() error {
 				return err
 			}
 			t := Timestamped{r.Offset, r.Timestamp, m.raw.PartitionLeaderEpoch()}
-			if !found && r.Offset >= w.log.StartOffset() && r.Timestamp >= at {
+			if !found && r.Offset >= w.log.LogStartOffset() && r.Timestamp >= at {
 				want, found = t, true
 			}
 			if m.last >= w.log.view.Load().segments[0].base && (!some || r.Timestamp > newest.Timestamp) {
@@ -462,7 +462,7 @@ func (w *world) afterRecovery() error {
 	if e, ok := w.log.LatestEpoch(); ok {
 		w.epoch = max(w.epoch, e)
 	}
-	w.start = w.log.StartOffset()
+	w.start = w.log.LogStartOffset()
 	return nil
 }
 
@@ -516,7 +516,7 @@ func TestModel(t *testing.T) {
 				// Kill the process. The operating system keeps the written data.
 				if err = w.dir.Abandon(); err == nil {
 					if err = w.open(); err == nil {
-						w.start = min(w.start, w.log.StartOffset())
+						w.start = min(w.start, w.log.LogStartOffset())
 						w.learnProducers()
 						err = w.verify(false)
 					}

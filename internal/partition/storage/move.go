@@ -173,7 +173,7 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 		switch {
 		case from.cuts.Load() != cuts:
 			return 0, false, buf, nil // from was truncated, so the batches may not continue l
-		case err != nil && next < from.StartOffset():
+		case err != nil && next < from.LocalStartOffset():
 			return 0, false, buf, nil // the next call starts l again
 		case err != nil:
 		case s.Len() == 0: // compaction has removed everything up to the end
@@ -186,7 +186,7 @@ func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, 
 		}
 	}
 	l.SetHighWatermark(max(l.HighWatermark(), min(from.HighWatermark(), l.EndOffset())))
-	if start := min(from.StartOffset(), l.HighWatermark()); start > l.StartOffset() {
+	if start := min(from.LogStartOffset(), l.HighWatermark()); start > l.LogStartOffset() {
 		if _, err := l.AdvanceStartOffset(start); err != nil {
 			return n, false, buf, err
 		}
@@ -222,13 +222,13 @@ func (l *Log) checkCopy(from *Log, cuts uint64, now time.Time) (done bool, err e
 	if own := l.cuts.Load(); own != k.cuts {
 		k.next, k.cuts = 0, own
 	}
-	start := max(k.next, from.StartOffset())
+	start := max(k.next, from.LocalStartOffset())
 	c, err := l.compare(from, start, l.EndOffset(), checkBytes)
 	if err == nil && c.lacks != nil {
 		err = from.checkBatchAt(c.next) // a damaged original must not replace its intact copy
 	}
 	switch {
-	case from.cuts.Load() != cuts, from.StartOffset() > start:
+	case from.cuts.Load() != cuts, from.LocalStartOffset() > start:
 		return false, nil // the comparison ran during a truncation or a deletion
 	case err != nil:
 		return false, err
@@ -239,7 +239,7 @@ func (l *Log) checkCopy(from *Log, cuts uint64, now time.Time) (done bool, err e
 		return false, l.fail(corrupt(l.Path(), -1, "each copy of %s differs from it: %v", from.Path(), c.lacks))
 	}
 	k.restarts++
-	return false, l.startAt(from, from.StartOffset(), now)
+	return false, l.startAt(from, from.LocalStartOffset(), now)
 }
 
 // checkBatchAt verifies the checksum of the first batch that ends at or after offset.
@@ -262,8 +262,8 @@ func (l *Log) checkBatchAt(offset kafka.Offset) error {
 // align makes l a prefix of from. If they have nothing in common, l restarts at the start offset of
 // from.
 func (l *Log) align(from *Log, now time.Time) error {
-	start, end := from.StartOffset(), from.EndOffset()
-	if l.StartOffset() > start { // from was truncated below its start
+	start, end := from.LocalStartOffset(), from.EndOffset()
+	if l.LocalStartOffset() > start { // from was truncated below its start
 		return l.startAt(from, start, now)
 	}
 	next := l.EndOffset()
@@ -273,7 +273,7 @@ func (l *Log) align(from *Log, now time.Time) error {
 			to = min(to, commonEnd(l.Epochs(), next, from.Epochs(), end))
 		}
 	}
-	if to < next && to > l.StartOffset() && to >= start {
+	if to < next && to > l.LocalStartOffset() && to >= start {
 		return l.TruncateTo(to, now)
 	}
 	if to < next || next < start {

@@ -89,9 +89,9 @@ func (s *Slice) Release() {
 // Read returns the records for a fetch at offset: the batch containing offset and the subsequent
 // batches below end. It returns at most maxBytes. As in Kafka, the last batch may be truncated. If
 // minOneBatch is set, the first batch is complete even if it is larger. An empty Slice means that
-// there is nothing below end yet. The error is OFFSET_OUT_OF_RANGE if offset is below StartOffset
-// or above EndOffset, and a *CorruptError if the batch there failed its check. The caller must
-// release the Slice.
+// there is nothing below end yet. The error is OFFSET_OUT_OF_RANGE if offset is below
+// LogStartOffset or above EndOffset, and a *CorruptError if the batch there failed its check. The
+// caller must release the Slice.
 //
 // Reads don't wait for appends. The data they return was complete before the call because bytes
 // below the high watermark never change.
@@ -121,8 +121,8 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 }
 
 func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset, skipMissing bool) (Slice, error) {
-	if start := l.start.Load(); offset < start {
-		return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments starting from offset: %d.", offset, l.partition, start)
+	if start := l.LocalStartOffset(); offset < start {
+		return l.readBelowLocalStart(offset, start)
 	}
 	if next := v.active().next(); offset > next {
 		return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments upto %d.", offset, l.partition, next)
@@ -157,6 +157,12 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		// Compaction may have removed everything at or after offset from this segment.
 	}
 	return Slice{}, nil
+}
+
+// readBelowLocalStart answers every read below start, the local start offset. No segment is stored
+// elsewhere, so the records are gone.
+func (l *Log) readBelowLocalStart(offset, start kafka.Offset) (Slice, error) {
+	return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments starting from offset: %d.", offset, l.partition, start)
 }
 
 // readSegment searches one segment for offset. The segment has size bytes and ends before next. ok

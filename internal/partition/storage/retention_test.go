@@ -27,7 +27,7 @@ func TestRetentionBelowHighWatermark(t *testing.T) {
 		if _, err := l.DeleteOldSegments(late); err != nil {
 			t.Fatal(err)
 		}
-		start := l.StartOffset()
+		start := l.LogStartOffset()
 		if start > hw {
 			t.Fatalf("the log begins at %d, above the high watermark %d", start, hw)
 		}
@@ -35,8 +35,8 @@ func TestRetentionBelowHighWatermark(t *testing.T) {
 			t.Errorf("segment %d to %d lies below the high watermark %d and is still there", first.base, first.next(), hw)
 		}
 	}
-	if l.StartOffset() != end || l.EndOffset() != end || l.Size() != 0 || len(l.view.Load().segments) != 1 {
-		t.Errorf("the log has offsets %d to %d and %d bytes in %d segments, want an empty one at %d", l.StartOffset(), l.EndOffset(), l.Size(), len(l.view.Load().segments), end)
+	if l.LogStartOffset() != end || l.EndOffset() != end || l.Size() != 0 || len(l.view.Load().segments) != 1 {
+		t.Errorf("the log has offsets %d to %d and %d bytes in %d segments, want an empty one at %d", l.LogStartOffset(), l.EndOffset(), l.Size(), len(l.view.Load().segments), end)
 	}
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
@@ -101,8 +101,8 @@ func TestRetentionOfFutureRecords(t *testing.T) {
 		if deleted, err := l.DeleteOldSegments(now.Add(time.Hour)); len(deleted) != 1 || deleted[0].Reason != by || err != nil {
 			t.Errorf("by %s: %v, %v", by, deleted, err)
 		}
-		if l.StartOffset() != 4 || l.EndOffset() != 4 {
-			t.Errorf("by %s: the log has offsets %d to %d", by, l.StartOffset(), l.EndOffset())
+		if l.LogStartOffset() != 4 || l.EndOffset() != 4 {
+			t.Errorf("by %s: the log has offsets %d to %d", by, l.LogStartOffset(), l.EndOffset())
 		}
 		if err := d.Abandon(); err != nil {
 			t.Fatal(err)

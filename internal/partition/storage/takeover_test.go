@@ -85,7 +85,7 @@ func takeOver(t *testing.T, batches int) {
 		t.Fatal(err)
 	}
 	state := func(l *Log) string {
-		return fmt.Sprintf("[%d, %d) producers %+v epochs %v", l.StartOffset(), l.EndOffset(), l.producers.entries(), l.Epochs())
+		return fmt.Sprintf("[%d, %d) producers %+v epochs %v", l.LogStartOffset(), l.EndOffset(), l.producers.entries(), l.Epochs())
 	}
 	want := state(l)
 	if got := state(copied); got != want || len(l.producers.entries()) != 1 {

@@ -35,7 +35,7 @@ func parseTruncationMark(name string) (m truncationMark, ok bool) {
 // markTruncation writes the mark if a truncation to offset may end below the log start offset.
 // Otherwise it returns nil. The caller holds flushing.
 func (l *Log) markTruncation(offset kafka.Offset) (*truncationMark, error) {
-	m := &truncationMark{offset, l.StartOffset()}
+	m := &truncationMark{offset, l.LogStartOffset()}
 	if m.start == 0 || !l.hasCheckpoints() || offset >= l.EndOffset() || offset >= m.start && l.hasBatchWithin(m.start, offset) {
 		return nil, nil
 	}

@@ -152,7 +152,7 @@ func TestKillDuringTruncationBelowStart(t *testing.T) {
 			if end := l.EndOffset(); end > 20 && end != 50 || l.CleanedTo() > end {
 				t.Errorf("killed after %d operations, the log ends at %d and is cleaned to %d", n, end, l.CleanedTo())
 			}
-			if start, hw := l.StartOffset(), l.HighWatermark(); start < 40 && hw > start {
+			if start, hw := l.LogStartOffset(), l.HighWatermark(); start < 40 && hw > start {
 				t.Errorf("killed after %d operations, the deleted records %d..%d are committed again", n, start, hw)
 			}
 		}
@@ -228,8 +228,8 @@ func TestSourceOfEmptyCopyIsTruncated(t *testing.T) {
 	must(t, from.TruncateTo(20, time.UnixMilli(1000)))
 	copySingles(t, from, 3, 60)
 	copyAll(t, l, from)
-	if l.StartOffset() != 20 || l.EndOffset() != 60 {
-		t.Errorf("the copy has %d..%d, want 20..60", l.StartOffset(), l.EndOffset())
+	if l.LogStartOffset() != 20 || l.EndOffset() != 60 {
+		t.Errorf("the copy has %d..%d, want 20..60", l.LogStartOffset(), l.EndOffset())
 	}
 }
 
@@ -247,8 +247,8 @@ func TestCopyEndsBeforeSourceStart(t *testing.T) {
 	_, err := from.AdvanceStartOffset(15)
 	must(t, err)
 	copyAll(t, l, from) // it truncates the copy to 17, which then ends at 10
-	if l.StartOffset() != 15 || l.EndOffset() != 30 {
-		t.Errorf("the copy has %d..%d, want 15..30", l.StartOffset(), l.EndOffset())
+	if l.LogStartOffset() != 15 || l.EndOffset() != 30 {
+		t.Errorf("the copy has %d..%d, want 15..30", l.LogStartOffset(), l.EndOffset())
 	}
 }
 
@@ -332,13 +332,13 @@ func TestKillLeavesNoDeletedRecords(t *testing.T) {
 			_, err := l.AdvanceStartOffset(start)
 			must(t, err, l.Flush(50), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks())
 			l, done = killAfter(t, fsys, l, n, func() error { return l.TruncateTo(offset, time.UnixMilli(1000)) })
-			first, end := l.StartOffset(), l.EndOffset()
+			first, end := l.LogStartOffset(), l.EndOffset()
 			if first < end && first != start || first == end && (end > offset || end < wantEnd) || done && end != wantEnd {
 				t.Fatalf("start %d, truncated to %d, killed after %d operations: offsets %d to %d", start, offset, n, first, end)
 			}
 			must(t, l.dir.Abandon())
-			if l = openAgain(t, fsys); l.StartOffset() != first || l.EndOffset() != end {
-				t.Fatalf("offsets %d to %d, and after another kill %d to %d", first, end, l.StartOffset(), l.EndOffset())
+			if l = openAgain(t, fsys); l.LogStartOffset() != first || l.EndOffset() != end {
+				t.Fatalf("offsets %d to %d, and after another kill %d to %d", first, end, l.LogStartOffset(), l.EndOffset())
 			}
 		}
 	}

@@ -407,8 +407,8 @@ func TestSameNameAgain(t *testing.T) {
 			t.Errorf("%s: %q %v", name, b, err)
 		}
 	}
-	if _, l, r := reopen(t, fsys, DefaultConfig()); l.EndOffset() != 3 || l.StartOffset() != 0 || l.RecoveryPoint() != 0 || l.CleanedTo() != -1 || len(r.Notes) > 0 {
-		t.Errorf("the log is [%d, %d), recovery point %d, cleaned to %d; %v", l.StartOffset(), l.EndOffset(), l.RecoveryPoint(), l.CleanedTo(), r.Notes)
+	if _, l, r := reopen(t, fsys, DefaultConfig()); l.EndOffset() != 3 || l.LogStartOffset() != 0 || l.RecoveryPoint() != 0 || l.CleanedTo() != -1 || len(r.Notes) > 0 {
+		t.Errorf("the log is [%d, %d), recovery point %d, cleaned to %d; %v", l.LogStartOffset(), l.EndOffset(), l.RecoveryPoint(), l.CleanedTo(), r.Notes)
 	}
 }
 

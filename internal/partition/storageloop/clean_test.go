@@ -340,9 +340,9 @@ func TestCleansUnderLoad(t *testing.T) {
 			})
 			for range 2 {
 				load.Go(func() {
-					for offset := l.StartOffset(); l.EndOffset() < 6000; time.Sleep(3 * time.Millisecond) {
+					for offset := l.LogStartOffset(); l.EndOffset() < 6000; time.Sleep(3 * time.Millisecond) {
 						if offset = readOn(t, l, offset, nil); offset >= l.EndOffset()-4 {
-							offset = l.StartOffset()
+							offset = l.LogStartOffset()
 						}
 					}
 				})
@@ -357,7 +357,7 @@ func TestCleansUnderLoad(t *testing.T) {
 		for _, l := range logs {
 			newest := map[string]int64{}
 			records := 0
-			for offset := l.StartOffset(); offset < l.EndOffset(); {
+			for offset := l.LogStartOffset(); offset < l.EndOffset(); {
 				offset = readOn(t, l, offset, func(r *record.Record) {
 					newest[string(r.Key)] = r.Offset
 					records++

@@ -182,8 +182,8 @@ func TestBackground(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		if log.StartOffset() == 0 || !strings.Contains(names(t, fsys, "d/t-0"), ".log.deleted") {
-			t.Errorf("start %d, files %s after a retention check", log.StartOffset(), names(t, fsys, "d/t-0"))
+		if log.LogStartOffset() == 0 || !strings.Contains(names(t, fsys, "d/t-0"), ".log.deleted") {
+			t.Errorf("start %d, files %s after a retention check", log.LogStartOffset(), names(t, fsys, "d/t-0"))
 		}
 		if !strings.Contains(names(t, fsys, "d"), "gone-1.ab000000000000000000000000000000-delete") {
 			t.Errorf("partitions %s before the delay", names(t, fsys, "d"))

@@ -97,8 +97,8 @@ func TestFullDiskDeletions(t *testing.T) {
 			_, err := c.log.AdvanceStartOffset(57)
 			c.must(err)
 			c.freesOnlyWhenFull("d/t-0", "00000000000000000000.log")
-			if c.log.StartOffset() != 57 || c.log.EndOffset() != 60 {
-				c.t.Errorf("offsets %d to %d", c.log.StartOffset(), c.log.EndOffset())
+			if c.log.LogStartOffset() != 57 || c.log.EndOffset() != 60 {
+				c.t.Errorf("offsets %d to %d", c.log.LogStartOffset(), c.log.EndOffset())
 			}
 		},
 		"The end of a segment is cut off.": func(c *crowded) {

@@ -522,7 +522,7 @@ func TestRounds(t *testing.T) {
 				sequence++
 			}
 			pass(time.Until(began.Add(after)))
-			return l.StartOffset()
+			return l.LogStartOffset()
 		}
 		var starts []kafka.Offset
 		for _, after := range []time.Duration{29 * time.Second, 32 * time.Second, 5*time.Minute + 28*time.Second, 5*time.Minute + 33*time.Second, 10*time.Minute + 27*time.Second, 10*time.Minute + 35*time.Second} {

@@ -40,7 +40,7 @@ func OpenStorageLog(dir *storage.Dir, opt *Options, recoveryPoint kafka.Offset, 
 	return &storageLog{log: log}, r.Notes, nil
 }
 
-func (l *storageLog) StartOffset() kafka.Offset { return l.log.StartOffset() }
+func (l *storageLog) StartOffset() kafka.Offset { return l.log.LogStartOffset() }
 func (l *storageLog) EndOffset() kafka.Offset   { return l.log.EndOffset() }
 func (l *storageLog) Storage() *storage.Log     { return l.log }
 func (l *storageLog) Size() int64               { return l.log.Size() }

@@ -30,7 +30,7 @@ func consumer(committed bool) replica.Reader {
 
 // next is delivery.Partition.Next, limited to the offsets in the log.
 func (p *Partition) next(f *Fetch) (from kafka.Offset, length int64) {
-	logStart := p.at.Log().StartOffset()
+	logStart := p.at.Log().LogStartOffset()
 	p.step(func(time.Time) {
 		p.state.DropBelow(logStart)
 		from, length = p.state.Next(f.Rules, f.MaxRecords)
