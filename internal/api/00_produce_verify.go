@@ -1,13 +1,5 @@
 package api
 
-// Transaction verification (KIP-890). A partition accepts the first batch of a transaction only if
-// the transaction coordinator confirms that the partition is part of that transaction; package
-// storage explains why. For new clients (Produce version 12), the same request also adds the
-// partition to the transaction.
-//
-// The coordinator's response must arrive before the append. Until then, the connection handles no
-// other requests, because the producer's next batch must not overtake this one.
-
 import (
 	"errors"
 	"slices"
@@ -17,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
@@ -52,7 +45,7 @@ type verifiedPart struct {
 	partition kafka.TopicPartition
 	index     int // in produceCall.parts
 	log       *storage.Log
-	guard     storage.Guard
+	guard     producer.Guard
 }
 
 // verify contacts the coordinator if a request starts a transaction in any partition, or returns

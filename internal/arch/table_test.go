@@ -53,7 +53,9 @@ var packages = []row{
 	{"internal/transport/zookeeper", live, "internal/transport/znode internal/security/saslconf"},
 	{"internal/transport/peer", live, "internal/transport/rpc internal/schema internal/security/tlsconf"},
 
-	{"internal/partition/storage", deterministic, "internal/record"},
+	{"internal/partition/logfile", deterministic, ""},
+	{"internal/partition/producer", deterministic, "internal/record internal/partition/logfile"},
+	{"internal/partition/storage", deterministic, "internal/partition/producer"},
 	{"internal/partition/replication", pure, "internal/schema"},
 	{"internal/partition/repair", pure, "internal/schema"},
 	{"internal/quorum/raft", pure, "internal/schema"},

@@ -21,6 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/ops/logging"
 	"github.com/highwater/highwater/internal/ops/monitor"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -232,7 +233,7 @@ func (n *Node) replicaFailed(r *replica.Replica, err error) {
 		level = slog.LevelDebug
 	}
 	args := []any{"partition", r.Partition().String(), "error", err}
-	var corrupt *storage.CorruptError
+	var corrupt *logfile.CorruptError
 	if errors.As(err, &corrupt) {
 		args = append(args, "fix", "if it is not repaired from another replica, stop the node and follow the advice of highwater fsck "+r.Log().Dir().Path())
 	}

@@ -1,9 +1,5 @@
 package node_test
 
-// This test runs a cluster of three nodes in this process. Records should reach every replica. A
-// node that leaves should hand over its partitions and should catch up on the records it missed
-// when it returns.
-
 import (
 	"context"
 	"errors"
@@ -27,7 +23,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -62,8 +58,8 @@ log.dirs=%s/data
 			t.Fatal(err)
 		}
 		formatOn(t, osfs.New(""), c)
-		meta := storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 9, 1: byte(i)}}
-		if err := storage.WriteMeta(osfs.New(""), c.LogDirs[0], meta); err != nil {
+		meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 9, 1: byte(i)}}
+		if err := logfile.WriteMeta(osfs.New(""), c.LogDirs[0], meta); err != nil {
 			t.Fatal(err)
 		}
 		out = append(out, c)

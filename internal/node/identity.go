@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -31,7 +32,7 @@ func checkDirs(fsys vfs.FS, c *config.Broker) (identity, error) {
 	var missing []string
 	for _, dir := range allDirs(c) {
 		name := dir + "/meta.properties"
-		m, err := storage.ReadMeta(fsys, dir)
+		m, err := logfile.ReadMeta(fsys, dir)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			missing = append(missing, dir)
@@ -109,7 +110,7 @@ func checkDirs(fsys vfs.FS, c *config.Broker) (identity, error) {
 // should contain.
 func metaError(fsys vfs.FS, c *config.Broker, dir string, err error) error {
 	e := &StartError{Text: err.Error(), Err: err}
-	var version *storage.VersionError
+	var version *logfile.VersionError
 	if errors.As(err, &version) {
 		e.Hint = "A later version wrote the file. Start that version. Nothing was changed."
 		return e
@@ -117,7 +118,7 @@ func metaError(fsys vfs.FS, c *config.Broker, dir string, err error) error {
 	cluster := "that of the cluster's other nodes"
 	var others []string
 	for _, other := range allDirs(c) {
-		if m, err := storage.ReadMeta(fsys, other); err == nil && m.ClusterID != "" {
+		if m, err := logfile.ReadMeta(fsys, other); err == nil && m.ClusterID != "" {
 			cluster = m.ClusterID
 			if !m.DirectoryID.IsZero() {
 				others = append(others, m.DirectoryID.String())
@@ -200,7 +201,7 @@ func formatAdvice(c *config.Broker) string {
 // that it is another node's. Both are false if they show nothing.
 func whoseMachine(disk vfs.FS, c *config.Broker) (here, elsewhere bool) {
 	for _, dir := range allDirs(c) {
-		meta, err := storage.ReadMeta(disk, dir)
+		meta, err := logfile.ReadMeta(disk, dir)
 		if dir == c.MetadataLogDir && errors.Is(err, fs.ErrPermission) {
 			return false, false // the node has another user
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -55,7 +55,7 @@ func (b *bereaved) must(err error) {
 func (b *bereaved) dir(i int) string { return filepath.Join(b.cs[i].LogDirs[0], "t-0") }
 
 func (b *bereaved) remove(base int64) {
-	b.must(os.Remove(filepath.Join(b.dir(0), storage.SegmentFileName(base, ".log"))))
+	b.must(os.Remove(filepath.Join(b.dir(0), logfile.SegmentName(base, ".log"))))
 }
 
 func (b *bereaved) state() string {

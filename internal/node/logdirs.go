@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node/logdirs"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -238,7 +239,7 @@ func (l *logDirs) assignIDs() error {
 			return fmt.Errorf("read meta.properties of %s: %w", d.Path(), err)
 		}
 		m.DirectoryID = randomUUID()
-		if err := storage.WriteMeta(l.fs, d.Path(), m); err != nil {
+		if err := logfile.WriteMeta(l.fs, d.Path(), m); err != nil {
 			return fmt.Errorf("write meta.properties of %s: %w", d.Path(), err)
 		}
 		d.ID, l.identity.dirs[d.Path()] = m.DirectoryID, m.DirectoryID

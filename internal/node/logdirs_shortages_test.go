@@ -14,7 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -56,9 +56,9 @@ func TestDescriptorsRunOut(t *testing.T) {
 func withMetadataDir(t *testing.T, more ...string) (*config.Broker, *vfs.Mem) {
 	t.Helper()
 	c, fsys := inMemory(t, append(more, "metadata.log.dir=/m/meta")...)
-	meta, err := storage.ReadMeta(fsys, "/m/b")
+	meta, err := logfile.ReadMeta(fsys, "/m/b")
 	meta.DirectoryID = kafka.UUID{0: 99}
-	if err := errors.Join(err, fsys.MkdirAll("/m/meta"), storage.WriteMeta(fsys, "/m/meta", meta)); err != nil {
+	if err := errors.Join(err, fsys.MkdirAll("/m/meta"), logfile.WriteMeta(fsys, "/m/meta", meta)); err != nil {
 		t.Fatal(err)
 	}
 	return c, fsys

@@ -1,9 +1,5 @@
 package node_test
 
-// These tests run a node with two log directories. Replicas move between the directories while
-// clients write to them and the node restarts. One directory fails, at startup or later, while the
-// other one continues to serve.
-
 import (
 	"context"
 	"errors"
@@ -25,7 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -374,12 +370,12 @@ func TestLogDirsGetIDs(t *testing.T) {
 	t.Parallel()
 	c, fsys := inMemory(t)
 	for _, d := range c.LogDirs {
-		m, err := storage.ReadMeta(fsys, d)
+		m, err := logfile.ReadMeta(fsys, d)
 		if err != nil {
 			t.Fatal(err)
 		}
 		m.DirectoryID = kafka.DirectoryID{}
-		if err := storage.WriteMeta(fsys, d, m); err != nil {
+		if err := logfile.WriteMeta(fsys, d, m); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -388,7 +384,7 @@ func TestLogDirsGetIDs(t *testing.T) {
 		n := startOn(t, c, fsys)
 		var ids []kafka.DirectoryID
 		for _, d := range c.LogDirs {
-			m, err := storage.ReadMeta(fsys, d)
+			m, err := logfile.ReadMeta(fsys, d)
 			if err != nil {
 				t.Fatal(err)
 			}

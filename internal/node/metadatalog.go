@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node/metalog"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -175,7 +176,7 @@ func (m *metadataLog) metadataError(err error) error {
 			"The node then continues with the rest of the log, and renames partitions that are not in it to -stray.",
 			m.static.MetadataLogDir, metadataPartition, m.noOthers(), metadataPartition.Topic, m.recoveryPoints(), storage.LowerCount)
 	}
-	var c *storage.CorruptError
+	var c *logfile.CorruptError
 	if errors.As(err, &c) {
 		switch base := path.Base(c.File); {
 		case base == "partition.metadata":
@@ -188,7 +189,7 @@ func (m *metadataLog) metadataError(err error) error {
 	if errors.As(err, &snapshot) && m.rules.SoleVoter() {
 		hint = fmt.Sprintf("Restore %s from a backup. Or move it away: the node doesn't need it if the log goes back far enough, or if there is an older snapshot.", snapshot.File)
 	}
-	var version *storage.VersionError
+	var version *logfile.VersionError
 	if errors.As(err, &version) {
 		hint = "A later version wrote the file. Start that version."
 	}

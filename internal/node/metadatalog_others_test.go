@@ -18,7 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -251,10 +251,10 @@ func TestControllerKeepsDamagedMetadata(t *testing.T) {
 		noError(t, os.Remove(c.MetadataLogDir+metadataDir+"/"+raftloop.QuorumStateFile))
 	}, "quorum-state is missing")
 	f("another cluster", 1, 0, func(t *testing.T, c *config.Broker) {
-		m, err := storage.ReadMeta(osfs.New(""), c.MetadataLogDir)
+		m, err := logfile.ReadMeta(osfs.New(""), c.MetadataLogDir)
 		noError(t, err)
 		m.ClusterID = "node-test-cluster-BBBA"
-		noError(t, storage.WriteMeta(osfs.New(""), c.MetadataLogDir, m))
+		noError(t, logfile.WriteMeta(osfs.New(""), c.MetadataLogDir, m))
 	}, "INCONSISTENT_CLUSTER_ID")
 }
 
@@ -269,11 +269,11 @@ func TestDamagedControllerKeepsItsHistory(t *testing.T) {
 	damageMetadata(t, cs[0], firstSegment)
 	old := electionOf(t, cs[0])
 	for _, c := range cs[1:] {
-		meta, err := storage.ReadMeta(osfs.New(""), c.MetadataLogDir)
+		meta, err := logfile.ReadMeta(osfs.New(""), c.MetadataLogDir)
 		noError(t, err)
 		noError(t, os.RemoveAll(c.MetadataLogDir))
 		formatOn(t, osfs.New(""), c)
-		noError(t, storage.WriteMeta(osfs.New(""), c.MetadataLogDir, meta))
+		noError(t, logfile.WriteMeta(osfs.New(""), c.MetadataLogDir, meta))
 	}
 	for nodes = startAll(t, cs[1:]); electionOf(t, cs[1]).Epoch < old.Epoch; nodes = startAll(t, cs[1:]) {
 		killAll(nodes...)

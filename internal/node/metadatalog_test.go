@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
@@ -233,8 +233,8 @@ func TestBrokerFetchesDamagedMetadata(t *testing.T) {
 	c := configure(t, "m", "log.dirs=m/one", "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
 		"controller.quorum.voters="+voter.StaticMap()["controller.quorum.voters"])
 	fsys := vfs.NewMem()
-	meta := storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{0: 8}}
-	if err := errors.Join(fsys.MkdirAll("m/one"), storage.WriteMeta(fsys, "m/one", meta)); err != nil {
+	meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{0: 8}}
+	if err := errors.Join(fsys.MkdirAll("m/one"), logfile.WriteMeta(fsys, "m/one", meta)); err != nil {
 		t.Fatal(err)
 	}
 	stop(t, startOn(t, c, fsys))

@@ -1,9 +1,5 @@
 package node_test
 
-// These tests run a complete node in this process, with a real disk and real sockets, and access it
-// through franz-go. They start with an empty directory, create topics, write records, provoke
-// errors, and restart the node, which should find everything again.
-
 import (
 	"bytes"
 	"context"
@@ -28,7 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/wait"
@@ -61,7 +57,7 @@ func formatOn(t testing.TB, fsys vfs.FS, c *config.Broker, extra ...schema.Recor
 		if err := fsys.MkdirAll(d); err != nil {
 			t.Fatal(err)
 		}
-		if err := storage.WriteMeta(fsys, d, storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 1, DirectoryID: kafka.UUID{0: 9, 15: byte(i)}}); err != nil {
+		if err := logfile.WriteMeta(fsys, d, logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 1, DirectoryID: kafka.UUID{0: 9, 15: byte(i)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -294,7 +290,7 @@ func TestRefusedStarts(t *testing.T) {
 	if e := fail(c); !strings.Contains(e.Text, l.Addr().String()) || !strings.Contains(e.Hint, "PLAINTEXT") {
 		t.Errorf("port in use: %q, %q", e.Text, e.Hint)
 	}
-	if err := storage.WriteMeta(osfs.New(""), c.LogDirs[0], storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{9}}); err != nil {
+	if err := logfile.WriteMeta(osfs.New(""), c.LogDirs[0], logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: 2, DirectoryID: kafka.UUID{9}}); err != nil {
 		t.Fatal(err)
 	}
 	if e := fail(c); !strings.Contains(e.Text, "Stored node id 2") || !strings.Contains(e.Text, "meta.properties") {
@@ -304,7 +300,7 @@ func TestRefusedStarts(t *testing.T) {
 	if err := os.MkdirAll(zookeeper.LogDirs[0], 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.WriteMeta(osfs.New(""), zookeeper.LogDirs[0], storage.Meta{ClusterID: "node-test-cluster-AAAA", NodeID: 1}); err != nil {
+	if err := logfile.WriteMeta(osfs.New(""), zookeeper.LogDirs[0], logfile.Meta{ClusterID: "node-test-cluster-AAAA", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if e := fail(zookeeper); !strings.Contains(e.Text, "ZooKeeper mode") || !strings.Contains(e.Hint, "Migrate the cluster to KRaft") {

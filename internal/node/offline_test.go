@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -32,8 +32,8 @@ func clusterInMemory(t *testing.T, cs []*config.Broker) ([]*node.Node, []*vfs.Me
 		disks[i] = vfs.NewMem()
 		formatOn(t, disks[i], c)
 		for j, d := range c.LogDirs {
-			meta := storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 9, 1: byte(i), 15: byte(j)}}
-			if err := storage.WriteMeta(disks[i], d, meta); err != nil {
+			meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 9, 1: byte(i), 15: byte(j)}}
+			if err := logfile.WriteMeta(disks[i], d, meta); err != nil {
 				t.Fatal(err)
 			}
 		}

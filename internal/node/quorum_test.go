@@ -22,7 +22,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
@@ -107,7 +107,7 @@ func (d *dynamicCluster) format(c *config.Broker, disk byte, voters raft.VoterSe
 	log := dir + "/__cluster_metadata-0"
 	err := fsys.MkdirAll(log)
 	if err == nil {
-		err = storage.WriteMeta(fsys, dir, storage.Meta{Version: 1, ClusterID: dynamicClusterID, NodeID: kafka.BrokerID(c.NodeID), DirectoryID: directoryOf(int(c.NodeID), disk)})
+		err = logfile.WriteMeta(fsys, dir, logfile.Meta{Version: 1, ClusterID: dynamicClusterID, NodeID: kafka.BrokerID(c.NodeID), DirectoryID: directoryOf(int(c.NodeID), disk)})
 	}
 	if err == nil && c.IsController {
 		var records [][]byte

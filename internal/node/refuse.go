@@ -7,7 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -60,7 +60,7 @@ func (n *Node) refuseTiered(image *metadata.Image) error {
 // storage. The check of the current metadata follows in any case, before the logs are opened.
 func (n *Node) refuseStoredTiered() error {
 	hasSigns := func(dir string) bool {
-		return slices.ContainsFunc([]string{storage.RemoteIndexCacheDir, "__remote_log_metadata-0"}, func(name string) bool {
+		return slices.ContainsFunc([]string{logfile.RemoteIndexCacheDir, "__remote_log_metadata-0"}, func(name string) bool {
 			_, err := n.opts.FS.Stat(dir + "/" + name)
 			return err == nil
 		})

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/ops/fsck"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -46,7 +46,7 @@ func TestRepairFromLeader(t *testing.T) {
 		check(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	}
 	dir := cs[1].LogDirs[0]
-	segment := "t-0/" + storage.SegmentFileName(0, ".log")
+	segment := "t-0/" + logfile.SegmentName(0, ".log")
 	read := func(dir, name string) string {
 		b, err := os.ReadFile(filepath.Join(dir, name))
 		check(err)
@@ -76,7 +76,7 @@ func TestRepairFromLeader(t *testing.T) {
 	must(t, ask[*kmsg.DeleteRecordsResponse](t, cl, remove).Topics[0].Partitions[0].ErrorCode)
 	stop(t, nodes[1])
 	wait.Equal(t, "1 [1]", inSync)
-	check(os.Remove(filepath.Join(dir, storage.StartOffsetsFile)))
+	check(os.Remove(filepath.Join(dir, logfile.StartOffsetsFile)))
 	var lines *logLines
 	nodes[1], lines = startLogged(t, cs[1])
 	if lines.count("log start offsets are missing") != 1 {
@@ -88,7 +88,7 @@ func TestRepairFromLeader(t *testing.T) {
 	}
 	stop(t, nodes[1])
 	nodes = slices.Delete(nodes, 1, 2)
-	if got := read(dir, storage.StartOffsetsFile); got != "0\n1\nt 0 2\n" {
+	if got := read(dir, logfile.StartOffsetsFile); got != "0\n1\nt 0 2\n" {
 		t.Errorf("the follower's log start offsets: %q", got)
 	}
 }

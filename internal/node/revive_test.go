@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
@@ -95,9 +95,9 @@ func TestReviveDir(t *testing.T) {
 	write()
 	refused("/m/c", false, "not in log.dirs, which has /m/a, /m/b")
 	refused("/m/b/", false, "it is online")
-	own, err := storage.ReadMeta(fsys, "/m/b")
+	own, err := logfile.ReadMeta(fsys, "/m/b")
 	check(err)
-	other, err := storage.ReadMeta(fsys, "/m/a")
+	other, err := logfile.ReadMeta(fsys, "/m/a")
 	check(err)
 
 	// The disk is unmounted, and the wrong ones are mounted.
@@ -105,15 +105,15 @@ func TestReviveDir(t *testing.T) {
 	_, err = kadm.NewClient(cl).DeleteTopic(ctx, "gone")
 	check(err)
 	refused("/m/b", false, "Is its disk mounted?")
-	for want, edit := range map[string]func(*storage.Meta){
-		"belongs to cluster x":  func(m *storage.Meta) { m.ClusterID = "x" },
-		"belongs to node 7":     func(m *storage.Meta) { m.NodeID = 7 },
-		"directory.id of /m/a":  func(m *storage.Meta) { m.DirectoryID = other.DirectoryID },
-		"it is empty, and does": func(m *storage.Meta) { m.DirectoryID = kafka.UUID{0: 77} },
+	for want, edit := range map[string]func(*logfile.Meta){
+		"belongs to cluster x":  func(m *logfile.Meta) { m.ClusterID = "x" },
+		"belongs to node 7":     func(m *logfile.Meta) { m.NodeID = 7 },
+		"directory.id of /m/a":  func(m *logfile.Meta) { m.DirectoryID = other.DirectoryID },
+		"it is empty, and does": func(m *logfile.Meta) { m.DirectoryID = kafka.UUID{0: 77} },
 	} {
 		m := own
 		edit(&m)
-		check(storage.WriteMeta(fsys, "/m/b", m))
+		check(logfile.WriteMeta(fsys, "/m/b", m))
 		refused("/m/b", false, want)
 	}
 	check(fsys.RemoveAll("/m/b"))
@@ -151,7 +151,7 @@ func TestReviveDir(t *testing.T) {
 	if got := revive("/m/b", true); got.Error != "" || got.Offline != 2 || !strings.Contains(got.Waiting[0], "its only copy is not in the directory") {
 		t.Fatalf("%+v", got)
 	}
-	fresh, err := storage.ReadMeta(fsys, "/m/b")
+	fresh, err := logfile.ReadMeta(fsys, "/m/b")
 	check(err)
 	if where, offline := placed(t, ctx, cl); len(where) != 2 || offline != nil || leaders() != 2 || fresh.DirectoryID == own.DirectoryID {
 		t.Errorf("logs %v, offline %v, %d leaders, %+v", where, offline, leaders(), fresh)

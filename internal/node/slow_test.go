@@ -16,7 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -70,8 +70,8 @@ func TestOneDirectoryHangs(t *testing.T) {
 	nodes := make([]*node.Node, len(cs))
 	var wg sync.WaitGroup
 	for i, c := range cs {
-		meta := storage.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 8, 1: byte(i)}}
-		if err := storage.WriteMeta(disk, c.LogDirs[1], meta); err != nil {
+		meta := logfile.Meta{Version: 1, ClusterID: "node-test-cluster-AAAA", NodeID: kafka.BrokerID(i + 1), DirectoryID: kafka.UUID{0: 8, 1: byte(i)}}
+		if err := logfile.WriteMeta(disk, c.LogDirs[1], meta); err != nil {
 			t.Fatal(err)
 		}
 		wg.Go(func() { nodes[i] = startOn(t, c, disk) })

@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/ops/otlp"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -303,7 +304,7 @@ func (v *validation) checkNesting() {
 		for _, inner := range allDirs(v.c) {
 			below, nested := strings.CutPrefix(path.Clean(inner), path.Clean(outer)+"/")
 			name, _, _ := strings.Cut(below, "/")
-			if _, valid := storage.ParsePartitionDirName(name); !nested || valid || name == "lost+found" {
+			if _, valid := logfile.ParseDirName(name); !nested || valid || name == "lost+found" {
 				continue
 			}
 			entries, _ := v.disk.List(outer)                                                                       // it may not exist yet

@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -503,7 +504,7 @@ func (b *broker) recover() error {
 	}
 	refused := map[kafka.TopicPartition]error{}
 	for _, p := range ps {
-		if p.Kind != storage.Current {
+		if p.Kind != logfile.Current {
 			continue
 		}
 		l, _, err := b.dir.Open(p, b.n.c.data.topic.Log, b.n.clock())

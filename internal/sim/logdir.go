@@ -1,8 +1,5 @@
 package sim
 
-// This file contains the errors and the damage of a broker's log directory, the repair of that
-// damage, and the checks of its files.
-
 import (
 	"errors"
 	"iter"
@@ -18,6 +15,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/scrub"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -220,7 +218,7 @@ type rotPlace struct {
 
 // rotten reports whether rot explains an error.
 func (d *partitions) rotten(id kafka.BrokerID, p kafka.TopicPartition, err error) bool {
-	return errors.As(err, new(*storage.CorruptError)) && p.Topic == topicName && d.rotBelow[rotPlace{id, p.Partition}] > 0
+	return errors.As(err, new(*logfile.CorruptError)) && p.Topic == topicName && d.rotBelow[rotPlace{id, p.Partition}] > 0
 }
 
 // storedSegment is a segment as it is on a disk.

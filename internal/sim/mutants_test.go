@@ -37,7 +37,7 @@ func TestMutants(t *testing.T) {
 		add(m.Name, m.Rule, m.Edits, rotted)
 	}
 	add("CleanAborted", "the cleaner knows which transactions were aborted", []mutant.Edit{
-		{"partition/storage/clean_txns.go", `return &cleanedTxns{aborted: aborted,`, `return &cleanedTxns{aborted: nil,`},
+		{"partition/producer/outcomes.go", `return &Outcomes{aborted: aborted,`, `return &Outcomes{aborted: nil,`},
 	}, compacted)
 	// Random faults rarely bring these situations about.
 	add("CheckQuorumCountsSelf", "a leader that is being removed needs a majority of the other voters to remain the leader", []mutant.Edit{
@@ -342,17 +342,17 @@ var dataMutants = []struct {
 		{"partition/replication/leader.go", `ok && b.Epoch > epoch {`, `ok && b.Epoch > epoch && false {`},
 	}, producersOnly},
 	{"ExpireByDataTime", "a producer expires by the time of its markers, not of its records", []mutant.Edit{
-		{"partition/storage/append.go", `if e, ok := l.producers.apply(b); ok {`,
-			`if p := l.producers.get(b.ProducerID); b.Control && p != nil { b.MarkerTime = p.lastTimestamp }; if e, ok := l.producers.apply(b); ok {`},
+		{"partition/storage/append.go", `if e, ok := l.producers.Apply(b); ok {`,
+			`if p := l.producers.Get(b.ProducerID); b.Control && p != nil { b.MarkerTime = p.LastTimestamp }; if e, ok := l.producers.Apply(b); ok {`},
 	}, func(d *DataConfig) { txns(d, 2); d.Late, d.Age = 0.3, 48*time.Hour }},
 	{"RememberOneBatch", "a leader recognizes the last five batches of a producer when they come again", []mutant.Edit{
-		{"partition/storage/producers.go", `m.lastSequence == b.LastSequence &&`, `i == p.n-1 && m.lastSequence == b.LastSequence &&`},
+		{"partition/producer/state.go", `m.LastSequence == b.LastSequence &&`, `i == p.n-1 && m.LastSequence == b.LastSequence &&`},
 	}, func(d *DataConfig) { d.Idempotent = 2 }},
 	{"Unverified", "a partition takes part in a transaction only if the coordinator says so", []mutant.Edit{
 		{"api/00_produce_verify.go", `codes := codesOf(&v.answer)`, `if v.question.VerifyOnly { return errs }; codes := codesOf(&v.answer)`},
 	}, func(d *DataConfig) { txns(d, 1); d.Late = 0.3 }},
 	{"StaleConsent", "the end of a transaction makes the coordinator's consent void", []mutant.Edit{
-		{"partition/storage/producers_verify.go", `!(b.Control && v.raises && v.epoch == b.ProducerEpoch)`, `!b.Control`},
+		{"partition/producer/verify.go", `!(b.Control && v.raises && v.epoch == b.ProducerEpoch)`, `!b.Control`},
 	}, func(d *DataConfig) { txns(d, 1); d.Late = 0.6 }},
 	{"AbortKeepsEpoch", "the producer of a transaction that took too long is fenced", []mutant.Edit{
 		{"coordinator/txn/end.go", `if v := s.version(); v >= 2 {`, `if v := s.version(); false {`},

@@ -163,7 +163,7 @@ var replicationMutants = []struct {
 		{"cluster/lifecycle/broker.go", `return b.state >= Recovery && b.registered && b.metadataEnd >= kafka.Offset(b.epoch)`, `return true`},
 	}, blackouts},
 	{"KeepCleanMark", "a starting broker removes the clean-shutdown mark", []mutant.Edit{
-		{"partition/storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + cleanShutdownName)`, `var err error`},
+		{"partition/storage/dir.go", `err := d.o.FS.Remove(d.path + "/" + logfile.CleanShutdownFile)`, `var err error`},
 	}, func(c *RaftConfig, d *DataConfig) {
 		wiping(c, d)
 		d.Operations.WipeEvery, c.StopEvery = 0, 2*time.Second

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/vfs"
@@ -113,7 +113,7 @@ func (s *scenario) must(err error) {
 // readCopies reads the disks of all nodes that have metadata.
 func (s *scenario) readCopies() (copies []*salvage.Copy) {
 	for _, n := range s.nodes {
-		s.must(storage.WriteMetaDated(n.disk, "data", storage.Meta{Version: 1, ClusterID: clusterID, NodeID: n.id, DirectoryID: n.dir}, s.w.Now))
+		s.must(logfile.WriteMetaDated(n.disk, "data", logfile.Meta{Version: 1, ClusterID: clusterID, NodeID: n.id, DirectoryID: n.dir}, s.w.Now))
 		c, err := salvage.Read(n.disk, "data", n.clock())
 		if !errors.Is(err, salvage.ErrNone) {
 			s.must(err)

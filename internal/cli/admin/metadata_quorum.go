@@ -15,7 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -217,7 +217,7 @@ func readNewVoter(props []client.Property) (*newVoter, error) {
 		}
 		dir, _, _ = strings.Cut(dirs, ",")
 	}
-	meta, err := storage.ReadMeta(osfs.New(""), dir)
+	meta, err := logfile.ReadMeta(osfs.New(""), dir)
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, tool.Terse("Unable to read meta.properties from " + dir)

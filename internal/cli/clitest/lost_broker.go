@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -47,7 +47,7 @@ func (v *Node) AddBroker(id int32) *LostBroker {
 	if err != nil {
 		v.T.Fatal(err)
 	}
-	meta, err := storage.ReadMeta(osfs.New(""), v.Dir)
+	meta, err := logfile.ReadMeta(osfs.New(""), v.Dir)
 	if err != nil {
 		v.T.Fatal(err)
 	}

@@ -25,7 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -81,9 +81,9 @@ func Start(t *testing.T, settings ...string) *Node {
 		t.Fatal(err)
 	}
 	for i, d := range c.LogDirs[1:] {
-		meta, err := storage.ReadMeta(osfs.New(""), c.LogDirs[0])
+		meta, err := logfile.ReadMeta(osfs.New(""), c.LogDirs[0])
 		meta.DirectoryID = kafka.UUID{0: 7, 15: byte(i)}
-		if err = errors.Join(err, os.Mkdir(d, 0o755), storage.WriteMeta(osfs.New(""), d, meta)); err != nil {
+		if err = errors.Join(err, os.Mkdir(d, 0o755), logfile.WriteMeta(osfs.New(""), d, meta)); err != nil {
 			t.Fatal(err)
 		}
 	}

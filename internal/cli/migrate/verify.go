@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cluster/migration/zktree"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -95,7 +95,7 @@ func (c *command) existingImage() (*metadata.Image, error) {
 
 // checkLocalCluster returns an error if the file's directory is formatted for another cluster.
 func (c *command) checkLocalCluster(control zktree.Control) error {
-	meta, err := storage.ReadMeta(osfs.New(""), c.file.MetadataLogDir)
+	meta, err := logfile.ReadMeta(osfs.New(""), c.file.MetadataLogDir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil

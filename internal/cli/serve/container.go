@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/ops/container"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -136,7 +136,7 @@ func formatContainer(e *tool.Env, c *container.Container, file string, check boo
 	stored := ""
 	if node, err := storageConfig(file); err == nil { // RunStorage reports the error
 		for _, dir := range storageDirs(node) {
-			if m, err := storage.ReadMeta(osfs.New(""), dir); err == nil {
+			if m, err := logfile.ReadMeta(osfs.New(""), dir); err == nil {
 				stored = m.ClusterID
 			}
 			if w := ownerWarning(filepath.Join(dir, ".lock")); w != "" {

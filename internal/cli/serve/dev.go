@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -204,7 +204,7 @@ group.initial.rebalance.delay.ms=0
 // started without its data, nobody would notice the loss.
 func dataThere(dir string) error {
 	data := filepath.Join(dir, "data")
-	_, err := storage.ReadMeta(osfs.New(""), data)
+	_, err := logfile.ReadMeta(osfs.New(""), data)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s has a server.properties, but its data is gone: there is no %s. Restore the data, or remove the directory to start with an empty node: rm -r %s",
 			dir, filepath.Join(data, "meta.properties"), shellWord(dir))

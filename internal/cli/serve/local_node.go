@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -50,7 +50,7 @@ func localCluster(dir string, ports []int) ([]*localNode, error) {
 		v := &localNode{id: i + 1, dir: filepath.Join(dir, fmt.Sprintf("node-%d", i+1)), port: ports[i], controller: ports[n+i]}
 		nodes = append(nodes, v)
 		voters = append(voters, fmt.Sprintf("%d@127.0.0.1:%d", v.id, v.controller))
-		m, err := storage.ReadMeta(osfs.New(""), filepath.Join(v.dir, "data"))
+		m, err := logfile.ReadMeta(osfs.New(""), filepath.Join(v.dir, "data"))
 		switch {
 		case err == nil && clusterID == "":
 			clusterID = m.ClusterID // new nodes join the existing cluster

@@ -20,7 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/ops/survey"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/salvage"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -156,7 +156,7 @@ func (t *quorumRecover) copies(dirs []string) ([]*salvage.Copy, error) {
 	}
 	var out []*salvage.Copy
 	for _, dir := range dirs {
-		switch pid, held, err := tool.Lock(dir + "/" + storage.LockFile); {
+		switch pid, held, err := tool.Lock(dir + "/" + logfile.LockFile); {
 		case err != nil && !t.Has(t.force):
 			return nil, fmt.Errorf("%s may be in use: %w. Fix this, or make sure that the node is stopped and add --force", dir, err)
 		case held && pid > 0:
@@ -264,7 +264,7 @@ func (t *quorumRecover) plan(best *salvage.Copy) (*controller.Recovered, error) 
 // write creates the directories of the new controllers. plan is nil without --lost.
 func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *controller.Recovered, targets []*config.Broker) error {
 	var voters raft.VoterSet
-	metas := make([]storage.Meta, len(targets))
+	metas := make([]logfile.Meta, len(targets))
 	for i, c := range targets {
 		switch {
 		case best.KRaft == 0 && len(c.Voters) == 0:
@@ -366,11 +366,11 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *
 
 // identity returns the meta.properties for a controller's metadata log directory. The directory
 // gets a new id unless it contains partitions because the old quorum identifies a voter by this id.
-func (t *quorumRecover) identity(c *config.Broker, best *salvage.Copy) (storage.Meta, error) {
-	m, err := storage.ReadMeta(t.fs, c.MetadataLogDir)
+func (t *quorumRecover) identity(c *config.Broker, best *salvage.Copy) (logfile.Meta, error) {
+	m, err := logfile.ReadMeta(t.fs, c.MetadataLogDir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		m = storage.Meta{Version: 1, ClusterID: best.Meta.ClusterID, NodeID: kafka.BrokerID(c.NodeID)}
+		m = logfile.Meta{Version: 1, ClusterID: best.Meta.ClusterID, NodeID: kafka.BrokerID(c.NodeID)}
 	case err != nil:
 		return m, err
 	case m.ClusterID != best.Meta.ClusterID:
@@ -386,9 +386,9 @@ func (t *quorumRecover) identity(c *config.Broker, best *salvage.Copy) (storage.
 
 // format writes a directory's meta.properties if it doesn't have one or if it is the metadata log's
 // directory.
-func (t *quorumRecover) format(dir string, m storage.Meta, metadataDir string) error {
+func (t *quorumRecover) format(dir string, m logfile.Meta, metadataDir string) error {
 	if dir != metadataDir {
-		if _, err := storage.ReadMeta(t.fs, dir); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := logfile.ReadMeta(t.fs, dir); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		var err error
@@ -399,7 +399,7 @@ func (t *quorumRecover) format(dir string, m storage.Meta, metadataDir string) e
 	if err := t.fs.MkdirAll(dir); err != nil {
 		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
-	return storage.WriteMetaDated(t.fs, dir, m, t.now)
+	return logfile.WriteMetaDated(t.fs, dir, m, t.now)
 }
 
 // owner is the user and group that owned a directory before root wrote to it.

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
@@ -155,7 +155,7 @@ func (f *storageFormatter) effectiveFeatures() (kraft int16, err error) {
 func (f *storageFormatter) format(records []schema.Record, kraft int16) error {
 	var empty, there, unreadable []string
 	for _, dir := range f.dirs {
-		m, err := storage.ReadMeta(f.fs, dir)
+		m, err := logfile.ReadMeta(f.fs, dir)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			empty = append(empty, dir)
@@ -206,8 +206,8 @@ func (f *storageFormatter) format(records []schema.Record, kraft int16) error {
 				return err
 			}
 		}
-		m := storage.Meta{Version: 1, ClusterID: f.clusterID, NodeID: kafka.BrokerID(f.nodeID), DirectoryID: id}
-		if err := storage.WriteMetaDated(f.fs, dir, m, f.now); err != nil {
+		m := logfile.Meta{Version: 1, ClusterID: f.clusterID, NodeID: kafka.BrokerID(f.nodeID), DirectoryID: id}
+		if err := logfile.WriteMetaDated(f.fs, dir, m, f.now); err != nil {
 			return &client.JavaError{Class: "java.lang.RuntimeException", Text: fmt.Sprintf("Error while writing meta.properties file %s: %v", dir, err)}
 		}
 	}

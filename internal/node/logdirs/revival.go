@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -131,7 +132,7 @@ func (r *Revival) open() (*replica.Dir, error) {
 	}
 	if m.DirectoryID.IsZero() {
 		m.DirectoryID = r.NewID()
-		if err := errors.Join(storage.WriteMeta(r.FS, r.Path, m), d.Abandon()); err != nil {
+		if err := errors.Join(logfile.WriteMeta(r.FS, r.Path, m), d.Abandon()); err != nil {
 			return nil, stillBroken(err)
 		}
 		return r.open() // only a formatted Dir notices that it has vanished
@@ -144,20 +145,20 @@ func (r *Revival) open() (*replica.Dir, error) {
 
 // check returns the meta.properties of a directory that may return. Its directory ID is zero
 // if the file must be written. check changes nothing.
-func (r *Revival) check() (m storage.Meta, err error) {
+func (r *Revival) check() (m logfile.Meta, err error) {
 	entries, err := r.FS.List(r.Path)
 	if err != nil {
 		return m, stillBroken(err)
 	}
 	used := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != "lost+found" })
-	m, err = storage.ReadMeta(r.FS, r.Path)
+	m, err = logfile.ReadMeta(r.FS, r.Path)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && used >= 0:
 		return m, fmt.Errorf("it contains %s, but no meta.properties; restore that file, or empty the directory and add --replace", entries[used].Name())
 	case missing && !r.Replace:
 		return m, errors.New("it has no meta.properties. Is its disk mounted? If it is a new disk, add --replace")
 	case missing:
-		return storage.Meta{Version: 1, ClusterID: r.ClusterID, NodeID: r.ID}, nil
+		return logfile.Meta{Version: 1, ClusterID: r.ClusterID, NodeID: r.ID}, nil
 	case err != nil:
 		return m, stillBroken(err)
 	case m.ClusterID != r.ClusterID:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
@@ -115,7 +116,7 @@ func anyPartition(dirs []*storage.Dir) string {
 			continue // a broker has rejected foreign directories earlier
 		}
 		for _, p := range parts {
-			if p.Kind == storage.Current {
+			if p.Kind == logfile.Current {
 				return d.Path() + "/" + p.Name
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
@@ -66,10 +67,10 @@ func (p *patient) restore(from, to string) {
 // addDir adds a log directory. Its meta.properties is that of the first one, with these changes.
 func (p *patient) addDir(changes ...string) {
 	p.dirs = append(p.dirs, adviceSecond)
-	p.restore(adviceDir+"/"+storage.MetaFile, adviceSecond+"/"+storage.MetaFile)
+	p.restore(adviceDir+"/"+logfile.MetaFile, adviceSecond+"/"+logfile.MetaFile)
 	for _, c := range changes {
 		key, _, _ := strings.Cut(c, "=")
-		p.replace(adviceSecond+"/"+storage.MetaFile, key+"=.*", c)
+		p.replace(adviceSecond+"/"+logfile.MetaFile, key+"=.*", c)
 	}
 }
 
@@ -114,12 +115,12 @@ func repairs() []repair {
 	const (
 		txn      = adviceDir + "/txn-0"
 		segment  = txn + "/00000000000000000005"
-		meta     = adviceDir + "/" + storage.MetaFile
+		meta     = adviceDir + "/" + logfile.MetaFile
 		quorum   = adviceDir + "/" + metadataDir
-		clean    = adviceDir + "/" + storage.CleanShutdownFile
-		points   = adviceDir + "/" + storage.RecoveryPointsFile
-		starts   = adviceDir + "/" + storage.StartOffsetsFile
-		marks    = adviceDir + "/" + storage.HighWatermarksFile
+		clean    = adviceDir + "/" + logfile.CleanShutdownFile
+		points   = adviceDir + "/" + logfile.RecoveryPointsFile
+		starts   = adviceDir + "/" + logfile.StartOffsetsFile
+		marks    = adviceDir + "/" + logfile.HighWatermarksFile
 		secondID = "directory.id=AQIDBAUGBwgJCgsMDQ4PEA"
 	)
 	type step = func(p *patient)
@@ -149,13 +150,13 @@ func repairs() []repair {
 		{"remove the segment's ", put(segment+".index", "\x7f\x01\x01\x01\x7f\x01\x01\x01"), noIndex},
 		{"The next start rebuilds both", put(segment+".timeindex", ""), noIndex},
 		{"recovers the segment and its transaction index", remove(segment + ".txnindex"), noIndex},
-		{"recovers the segment and its transaction index", cut(segment+".txnindex", storage.TxnIndexEntrySize), noIndex},
+		{"recovers the segment and its transaction index", cut(segment+".txnindex", logfile.AbortedEntrySize), noIndex},
 		{"recovers the segment and its transaction index", func(p *patient) { p.edit(segment+".txnindex", func(b []byte) []byte { b[17]++; return b }) }, noIndex},
 		{"restores the state from the log", func(p *patient) {
 			entries, err := p.fs.List(txn)
 			p.must(err)
 			for _, e := range entries {
-				if strings.HasSuffix(e.Name(), storage.SnapshotSuffix) {
+				if strings.HasSuffix(e.Name(), logfile.SnapshotSuffix) {
 					p.remove(txn + "/" + e.Name())
 				}
 			}
@@ -171,11 +172,11 @@ func repairs() []repair {
 		{"remove the file while the broker is stopped.", put(points, "x"), remove(points)},
 		{"remove the file while the broker is stopped.", put(marks, "x"), remove(marks)},
 		{"delete the records that return", put(starts, "x"), remove(starts)},
-		{"remove this file and the clean-shutdown mark", put(txn+"/"+storage.EpochsFile, "0\n1\nx y\n"), remove(txn+"/"+storage.EpochsFile, clean)},
-		{"write a new file with two lines", put(txn+"/"+storage.PartitionMetadataFile, "x"), func(p *patient) {
-			id, err := storage.ParsePartitionMetadata(fixture.Archive(p.t, adviceArchive)[txn+"/"+storage.PartitionMetadataFile])
+		{"remove this file and the clean-shutdown mark", put(txn+"/"+logfile.EpochsFile, "0\n1\nx y\n"), remove(txn+"/"+logfile.EpochsFile, clean)},
+		{"write a new file with two lines", put(txn+"/"+logfile.PartitionMetadataFile, "x"), func(p *patient) {
+			id, err := logfile.DecodePartitionMetadata(fixture.Archive(p.t, adviceArchive)[txn+"/"+logfile.PartitionMetadataFile])
 			p.must(err)
-			p.put(txn+"/"+storage.PartitionMetadataFile, "version: 0\ntopic_id: "+id.String()+"\n")
+			p.put(txn+"/"+logfile.PartitionMetadataFile, "version: 0\ntopic_id: "+id.String()+"\n")
 		}},
 		{"Correct log.dirs or node.id", func(p *patient) { p.id = 2 }, func(p *patient) { p.id = 1 }},
 		{"one of them is a copy", addDir(), dropDir},

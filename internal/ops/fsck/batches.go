@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -20,11 +20,11 @@ func (p *partition) segment(i int) {
 		err = p.scan.open(f)
 	}
 	if err == nil {
-		err = p.offsets.open(p.fs, s.offsetIndex, storage.OffsetIndexEntrySize)
+		err = p.offsets.open(p.fs, s.offsetIndex, logfile.OffsetEntrySize)
 		defer p.offsets.close()
 	}
 	if err == nil {
-		err = p.times.open(p.fs, s.timeIndex, storage.TimeIndexEntrySize)
+		err = p.times.open(p.fs, s.timeIndex, logfile.TimeEntrySize)
 		defer p.times.close()
 	}
 	if err != nil {
@@ -120,7 +120,7 @@ func (p *partition) closeCut() {
 	if n := p.forecast.DroppedSegments; n > 0 {
 		text += fmt.Sprintf(", and %s after it", plural(n, "segment"))
 		if w.cut.Highwater == "" {
-			w.cut.Highwater = "truncates this segment too, but keeps the segments after it as " + storage.AsideSuffix + " files."
+			w.cut.Highwater = "truncates this segment too, but keeps the segments after it as " + logfile.AsideSuffix + " files."
 		}
 	}
 	w.cut.Kafka = text + "."
@@ -138,7 +138,7 @@ type segmentWalk struct {
 	limit kafka.Offset // base offset of the next segment
 	most  int64        // largest timestamp
 
-	aborted []storage.AbortedIndexEntry // the transactions aborted by markers in the segment
+	aborted []logfile.AbortedEntry // the transactions aborted by markers in the segment
 	// previous maps the last offsets of aborted to the producer's marker before, if there is one.
 	previous map[kafka.Offset]kafka.Offset
 	// markers maps the last offsets of the transaction index's entries to the producer of the
@@ -298,13 +298,13 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 func (e *segmentWalk) adviseOnEnd(f *Finding, damage string) {
 	p := e.p
 	if p.walk.next >= p.synced() {
-		f.WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start recovers the log and removes " + damage + "."
+		f.WayOut = "remove " + logfile.CleanShutdownFile + " while the broker is stopped. Then the next start recovers the log and removes " + damage + "."
 		return
 	}
 	f.Highwater = fmt.Sprintf("takes the partition offline when it finds the damage, usually at the first write. It removes nothing below the recovery point %d, because it was synced.", p.synced())
 	f.WayOut = fmt.Sprintf("while the broker is stopped, restore the file. Or, if another broker leads the partition, move %s elsewhere, so that the replica is copied. "+
 		"Or give up the records from offset %d on: remove both %s and the partition's line in %s, and lower the count in that file's second line by one. Then the next start truncates the log.",
-		p.path, p.walk.next, storage.CleanShutdownFile, storage.RecoveryPointsFile)
+		p.path, p.walk.next, logfile.CleanShutdownFile, logfile.RecoveryPointsFile)
 }
 
 // findEnd determines where the log ends for Kafka if f is about a last segment that it doesn't
@@ -325,7 +325,8 @@ func (e *segmentWalk) findEnd(f *Finding) error {
 		if err != nil {
 			return err
 		}
-		relative, position = storage.ParseOffsetIndexEntry(b)
+		entry := logfile.DecodeOffsetEntry(b)
+		relative, position = entry.Relative, entry.Position
 	}
 	p.kafkasEnd = e.s.base
 	for pos := int64(position); pos+record.PeekHeader < p.scan.size; {
@@ -494,7 +495,7 @@ func (e *segmentWalk) producers(b record.Batch, pos int64) {
 	if p.meta || w.noProducers {
 		return
 	}
-	aborted, ok, err := w.producers.Apply(b)
+	aborted, ok, err := w.producers.Replay(b)
 	if err != nil {
 		e.defect("control-record", pos, true, b, "%v", err)
 		return
@@ -545,6 +546,6 @@ func (e *segmentWalk) gap(first kafka.Offset, between bool) {
 		f.Text = fmt.Sprintf("the offsets %d to %d are missing before it; if the topic was never compacted, records are lost", w.next, first-1)
 	}
 	if p.unflushed(e.i) && p.recoveryPoint >= 0 {
-		f.Highwater = "attributes a gap after the recovery point to a power failure if the topic is not compacted. The log then ends before the gap, and the segments after it are kept as " + storage.AsideSuffix + " files."
+		f.Highwater = "attributes a gap after the recovery point to a power failure if the topic is not compacted. The log then ends before the gap, and the segments after it are kept as " + logfile.AsideSuffix + " files."
 	}
 }

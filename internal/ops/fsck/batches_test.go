@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -25,11 +25,11 @@ func TestGap(t *testing.T) {
 	}{{true, false, ""}, {false, true, "kept as .aside files"}, {false, false, ""}} {
 		m := unpack(t, "single-4.4", dir)
 		if c.recoveryPoint {
-			putFile(t, m, "1/data/"+storage.RecoveryPointsFile, []byte("0\n1\nsteps 0 0\n"))
+			putFile(t, m, "1/data/"+logfile.RecoveryPointsFile, []byte("0\n1\nsteps 0 0\n"))
 		}
 		putFile(t, m, "1/data/meta.properties", files["1/data/meta.properties"])
 		if c.clean {
-			putFile(t, m, "1/data/"+storage.CleanShutdownFile, files["1/data/"+storage.CleanShutdownFile])
+			putFile(t, m, "1/data/"+logfile.CleanShutdownFile, files["1/data/"+logfile.CleanShutdownFile])
 		}
 		entries, err := m.List(dir)
 		if err != nil {
@@ -49,7 +49,7 @@ func TestGap(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		missing, _, _ := storage.ParseSegmentFileName(bases[1] + ".log")
+		missing, _, _ := logfile.ParseSegmentName(bases[1] + ".log")
 		r := runCheck(t, m, dir)
 		if !slices.ContainsFunc(r.Findings, func(f *Finding) bool {
 			return f.File == dir+"/"+bases[2]+".log" && f.Check == "gap" && f.Severity == Warning && f.Offset == missing &&
@@ -171,7 +171,7 @@ func TestEndOfDamagedLog(t *testing.T) {
 		t.Helper()
 		m := unpack(t, "3.9.2-single", dir)
 		putFile(t, m, "1/data/meta.properties", files["1/data/meta.properties"])
-		putFile(t, m, "1/data/"+storage.CleanShutdownFile, nil)
+		putFile(t, m, "1/data/"+logfile.CleanShutdownFile, nil)
 		putFile(t, m, segment+".log", log)
 		putFile(t, m, segment+".index", index)
 		if got := runCheck(t, m, dir).partition("txn-0").EndOffset; got != want {
@@ -197,13 +197,13 @@ func TestTornEndAfterCleanShutdown(t *testing.T) {
 		t.Helper()
 		m := unpack(t, "3.9.2-single", dir)
 		putFile(t, m, "1/data/meta.properties", files["1/data/meta.properties"])
-		putFile(t, m, "1/data/"+storage.CleanShutdownFile, nil)
-		putFile(t, m, "1/data/"+storage.RecoveryPointsFile, []byte("0\n1\ntxn 0 75\n"))
+		putFile(t, m, "1/data/"+logfile.CleanShutdownFile, nil)
+		putFile(t, m, "1/data/"+logfile.RecoveryPointsFile, []byte("0\n1\ntxn 0 75\n"))
 		putFile(t, m, segment, log)
 		r := runCheck(t, m, dir)
 		if !slices.ContainsFunc(r.Findings, func(f *Finding) bool {
-			return f.File == segment && strings.Contains(f.WayOut, storage.CleanShutdownFile) &&
-				strings.Contains(f.WayOut, storage.RecoveryPointsFile) == synced && strings.Contains(f.Highwater, "offline") == synced
+			return f.File == segment && strings.Contains(f.WayOut, logfile.CleanShutdownFile) &&
+				strings.Contains(f.WayOut, logfile.RecoveryPointsFile) == synced && strings.Contains(f.Highwater, "offline") == synced
 		}) {
 			t.Errorf("synced %t:\n%s", synced, textOf(r, Warning))
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -54,20 +54,20 @@ func (p *patient) dropBatch(segment string, offset kafka.Offset) {
 func TestEntriesOfTransactionIndex(t *testing.T) {
 	const index = txnSegment + ".txnindex"
 	p := newPatient(t)
-	entries, err := storage.ParseAborted(getFile(t, p.fs, index), 5)
+	entries, err := logfile.DecodeAbortedPrefix(getFile(t, p.fs, index), 5)
 	p.must(err)
 	p.dropBatch(txnSegment, entries[0].FirstOffset)
 	p.blames()
 
 	// The second entry begins before the marker of the first.
 	p.edit(index, func(b []byte) []byte {
-		binary.BigEndian.PutUint64(b[storage.TxnIndexEntrySize+10:], uint64(entries[0].FirstOffset))
+		binary.BigEndian.PutUint64(b[logfile.AbortedEntrySize+10:], uint64(entries[0].FirstOffset))
 		return b
 	})
 	p.blames(index)
 
 	p = newPatient(t)
-	p.put(txnFirst+".txnindex", string(make([]byte, storage.TxnIndexEntrySize)))
+	p.put(txnFirst+".txnindex", string(make([]byte, logfile.AbortedEntrySize)))
 	p.blames(txnFirst + ".txnindex")
 	p.restart()
 	p.blames()
@@ -76,8 +76,8 @@ func TestEntriesOfTransactionIndex(t *testing.T) {
 	p = newPatient(t)
 	p.dropBatch(txnSegment, entries[0].FirstOffset)
 	p.edit(index, func(b []byte) []byte {
-		b = slices.Insert(b, storage.TxnIndexEntrySize, b[:storage.TxnIndexEntrySize]...)
-		binary.BigEndian.PutUint64(b[storage.TxnIndexEntrySize+18:], uint64(entries[1].FirstOffset))
+		b = slices.Insert(b, logfile.AbortedEntrySize, b[:logfile.AbortedEntrySize]...)
+		binary.BigEndian.PutUint64(b[logfile.AbortedEntrySize+18:], uint64(entries[1].FirstOffset))
 		return b
 	})
 	if r := p.check(); !r.has(index, "txn-index", Warning) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -92,8 +92,8 @@ func (c *Check) open(path string) (*logDir, error) {
 	d := &logDir{fs: c.FS, path: path, noCleaner: c.NoCleaner, state: DirState{Locked: c.Locked[path]}}
 	slash := strings.LastIndexByte(path, '/')
 	name := path[slash+1:]
-	if _, ok := storage.ParsePartitionDirName(name); ok && slash > 0 {
-		if _, err := c.FS.Stat(path + "/" + storage.MetaFile); err != nil {
+	if _, ok := logfile.ParseDirName(name); ok && slash > 0 {
+		if _, err := c.FS.Stat(path + "/" + logfile.MetaFile); err != nil {
 			d.path, d.only = path[:slash], name
 		}
 	}
@@ -110,7 +110,7 @@ func (c *Check) agree() {
 		if !d.hasMeta || d.only != "" {
 			continue
 		}
-		name := d.name(storage.MetaFile)
+		name := d.name(logfile.MetaFile)
 		const ends = "does not start."
 		if c.NodeID != kafka.NoBroker && d.meta.NodeID != kafka.NoBroker && d.meta.NodeID != c.NodeID {
 			c.findings.add(Error, name, "meta-properties", ends, "has node id %d, but the configuration says %d", d.meta.NodeID, c.NodeID).
@@ -180,7 +180,7 @@ func (c *Check) metadata() {
 // lost reports a metadata log that is missing or empty although it must have contained records.
 func (c *Check) lost(how string) {
 	for _, d := range c.dirs {
-		synced := d.offset(storage.RecoveryPointsFile, kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
+		synced := d.offset(logfile.RecoveryPointsFile, kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
 		begun := c.Complete && d.path == c.MetadataDir && d.meta.Version == 1 && c.hasPartitions()
 		if d.only != "" || synced <= 0 && !begun {
 			continue
@@ -200,8 +200,8 @@ func (c *Check) lost(how string) {
 // log.
 func (c *Check) hasPartitions() bool {
 	return slices.ContainsFunc(c.dirs, func(d *logDir) bool {
-		return slices.ContainsFunc(d.dirs, func(p storage.PartitionDir) bool {
-			return p.Kind == storage.Current && p.Partition.Topic != kafka.ClusterMetadataTopic
+		return slices.ContainsFunc(d.dirs, func(p logfile.PartitionDir) bool {
+			return p.Kind == logfile.Current && p.Partition.Topic != kafka.ClusterMetadataTopic
 		})
 	})
 }
@@ -286,13 +286,13 @@ func (c *Check) cross() {
 		for _, p := range d.checks {
 			in := current
 			switch {
-			case p.meta || p.dir.Kind == storage.Deleted:
+			case p.meta || p.dir.Kind == logfile.Deleted:
 				continue
-			case p.dir.Kind == storage.Stray:
+			case p.dir.Kind == logfile.Stray:
 				p.findings.add(Note, p.path, "stray-dir", "loads it, does not serve it, and never removes it.", "a partition that was not in the metadata, with offsets %d to %d", p.forecast.StartOffset, p.forecast.EndOffset).
 					WayOut = "remove it if nobody needs its records."
 				continue
-			case p.dir.Kind == storage.Future:
+			case p.dir.Kind == logfile.Future:
 				in = future
 			}
 			stray := kraft && c.image != nil && c.stray(p)
@@ -301,7 +301,7 @@ func (c *Check) cross() {
 				duplicate(p, o)
 			}
 			in[p.dir.Partition] = p
-			if c.image != nil && kraft && !stray && p.dir.Kind == storage.Current {
+			if c.image != nil && kraft && !stray && p.dir.Kind == logfile.Current {
 				c.place(d, p, byID)
 			}
 		}
@@ -429,7 +429,7 @@ func (c *Check) absent(current map[kafka.TopicPartition]*partition, byID map[kaf
 // records of this partition.
 func (c *Check) known(tp kafka.TopicPartition) bool {
 	return slices.ContainsFunc(c.dirs, func(d *logDir) bool {
-		return d.state.Clean || d.offset(storage.RecoveryPointsFile, tp) > 0 || d.offset(storage.HighWatermarksFile, tp) > 0
+		return d.state.Clean || d.offset(logfile.RecoveryPointsFile, tp) > 0 || d.offset(logfile.HighWatermarksFile, tp) > 0
 	})
 }
 
@@ -448,7 +448,7 @@ func (c *Check) report() *Report {
 		for _, p := range d.checks {
 			d.state.add(p.counts)
 			r.Findings = append(r.Findings, p.findings.closed()...)
-			if p.dir.Kind != storage.Deleted {
+			if p.dir.Kind != logfile.Deleted {
 				r.Partitions = append(r.Partitions, &p.forecast)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -659,7 +660,7 @@ func TestAgreesWithRecovery(t *testing.T) {
 		}
 		c := storage.DefaultConfig()
 		c.Compact = strings.Contains(file, "keys-") || strings.Contains(file, "__")
-		part, _ := storage.ParsePartitionDirName(path.Base(dir))
+		part, _ := logfile.ParseDirName(path.Base(dir))
 		l, recovery, err := d.Open(part, c, testNow(t))
 		if err != nil {
 			t.Fatalf("round %d: %s: %v", round, file, err)
@@ -784,7 +785,7 @@ func TestDamageAfterCleanStop(t *testing.T) {
 
 // Only Kafka's cleaner reads cleaner-offset-checkpoint.
 func TestWithoutCleaner(t *testing.T) {
-	const file = "1/data/" + storage.CleanerOffsetsFile
+	const file = "1/data/" + logfile.CleanerOffsetsFile
 	m := unpack(t, "single-4.4", "1/data/steps-0")
 	putFile(t, m, file, []byte("0\n1\nkey"))
 	for off, want := range map[bool]Severity{false: Error, true: Warning} {

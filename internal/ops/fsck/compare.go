@@ -5,7 +5,8 @@ import (
 	"sort"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -16,14 +17,14 @@ func (e *segmentWalk) reportIndexes() {
 	recovered := p.recovers(e.i)
 	const stopped = " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
 	if e.s.offsetIndex == "" {
-		p.findings.add(Warning, e.s.log, "index-missing", "recovers the segment at startup, which rebuilds its indexes.", "%s is missing", storage.SegmentFileName(e.s.base, storage.IndexSuffix))
+		p.findings.add(Warning, e.s.log, "index-missing", "recovers the segment at startup, which rebuilds its indexes.", "%s is missing", logfile.SegmentName(e.s.base, logfile.IndexSuffix))
 	}
 	if e.s.timeIndex == "" && p.scan.size > 0 {
-		f := p.findings.add(Warning, e.s.log, "index-missing", "rebuilds it when it recovers the segment.", "%s is missing", storage.SegmentFileName(e.s.base, storage.TimeIndexSuffix))
+		f := p.findings.add(Warning, e.s.log, "index-missing", "rebuilds it when it recovers the segment.", "%s is missing", logfile.SegmentName(e.s.base, logfile.TimeIndexSuffix))
 		if !recovered {
 			f.Kafka = "creates an empty one. Lookups by timestamp then skip the segment, and retention uses the file's modification time."
 			f.Highwater = "rebuilds the indexes when the segment is first read."
-			f.WayOut = "remove the segment's " + storage.IndexSuffix + stopped
+			f.WayOut = "remove the segment's " + logfile.IndexSuffix + stopped
 		}
 	}
 	for _, x := range []*index{&p.offsets, &p.times} {
@@ -40,7 +41,7 @@ func (e *segmentWalk) reportIndexes() {
 				f.Kafka = "does not detect this, because it checks only the indexes of segments that it recovers. Lookups by timestamp return wrong results. Retention may be wrong, too, because it uses the last entry as the segment's largest timestamp."
 			}
 			f.Highwater = "compares each entry with its batch before it uses it, and rebuilds the indexes if they differ."
-			f.WayOut = "remove the segment's " + storage.IndexSuffix + stopped
+			f.WayOut = "remove the segment's " + logfile.IndexSuffix + stopped
 			if x == &p.offsets && e.i == len(p.segments)-1 && e.endsBeyond(x) {
 				p.kafkasEnd = e.s.base
 				f.Kafka = fmt.Sprintf("does not detect this, and takes the log's end from the last entry. No batch has that offset, so the log ends at %d for it, and new records get the offsets of old ones.", e.s.base)
@@ -63,7 +64,7 @@ func (e *segmentWalk) endsBeyond(x *index) bool {
 	if err != nil {
 		return false
 	}
-	relative, _ := storage.ParseOffsetIndexEntry(b)
+	relative := logfile.DecodeOffsetEntry(b).Relative
 	return e.s.base+int64(relative) >= e.p.walk.next
 }
 
@@ -86,7 +87,7 @@ func (e *segmentWalk) lastTime() {
 		if p.times.lastTimestamp < e.most {
 			f.Highwater = "rebuilds the indexes when the segment is first used."
 		}
-		f.WayOut = "remove the segment's " + storage.IndexSuffix + " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
+		f.WayOut = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. The next start rebuilds both indexes of a segment without an offset index."
 	}
 }
 
@@ -98,7 +99,7 @@ func (e *segmentWalk) compareAborted() {
 		return
 	}
 	recovered := p.recovers(e.i)
-	file := map[kafka.Offset]storage.AbortedIndexEntry{}
+	file := map[kafka.Offset]logfile.AbortedEntry{}
 	for _, a := range s.aborted {
 		file[a.LastOffset] = a
 	}
@@ -133,7 +134,7 @@ func (e *segmentWalk) compareAborted() {
 			if !ok {
 				f.Highwater = "rebuilds the index before it serves these records with read_committed, or compacts them."
 			}
-			f.WayOut = "remove the segment's " + storage.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
+			f.WayOut = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
 		}
 	}
 	known := map[kafka.Offset]bool{}
@@ -165,30 +166,30 @@ func (p *partition) beginProducers() {
 	}
 	w := &p.walk
 	w.complete = first == 0
-	var entries []storage.ProducerEntry
+	var entries []logfile.SnapshotEntry
 	for ; w.snapshot < len(p.snapshots) && p.snapshots[w.snapshot] <= first; w.snapshot++ {
 		e, ok := p.readSnapshot(p.snapshots[w.snapshot])
 		if ok && p.snapshots[w.snapshot] == first {
 			entries, w.complete = e, true
 		}
 	}
-	w.producers = storage.NewProducerReplay(first, entries)
+	w.producers = producer.FromSnapshot(entries, first)
 }
 
 func (p *partition) snapshotName(offset kafka.Offset) string {
-	return p.name(storage.SegmentFileName(offset, storage.SnapshotSuffix))
+	return p.name(logfile.SegmentName(offset, logfile.SnapshotSuffix))
 }
 
 // readSnapshot reads a producer snapshot and adds a finding if it is bad.
-func (p *partition) readSnapshot(offset kafka.Offset) ([]storage.ProducerEntry, bool) {
+func (p *partition) readSnapshot(offset kafka.Offset) ([]logfile.SnapshotEntry, bool) {
 	name := p.snapshotName(offset)
-	b, err := p.fs.ReadFile(name, storage.MaxSnapshotSize)
+	b, err := p.fs.ReadFile(name, logfile.MaxSnapshotSize)
 	if err != nil {
 		p.unreadable(name, err)
 		return nil, false
 	}
 	p.counts.Bytes += int64(len(b))
-	entries, err := storage.ParseProducerSnapshot(b)
+	entries, err := logfile.DecodeSnapshot(b)
 	if err != nil {
 		p.findings.add(Warning, name, "producer-snapshot", "removes it when it reads it, and restores the producer state from an older snapshot and the records after it.", "%v", err)
 		return nil, false
@@ -228,7 +229,7 @@ func (p *partition) compareSnapshots(end kafka.Offset) {
 	}
 }
 
-func describeProducer(e storage.ProducerEntry, known bool) string {
+func describeProducer(e logfile.SnapshotEntry, known bool) string {
 	if !known {
 		return "nothing"
 	}
@@ -261,7 +262,7 @@ func (p *partition) compareEpoch(b record.Batch, e *segmentWalk) {
 		return
 	}
 	w.epochFault = true
-	f := p.findings.add(Warning, p.name(storage.EpochsFile), "leader-epochs", "does not detect this. Followers and consumers that look up where an epoch ends get a wrong result, and followers may truncate too little or too much.",
+	f := p.findings.add(Warning, p.name(logfile.EpochsFile), "leader-epochs", "does not detect this. Followers and consumers that look up where an epoch ends get a wrong result, and followers may truncate too little or too much.",
 		"offset %d has leader epoch %d in the log, but %d in this file", base, epoch, known).at(-1, base)
 	if p.recovers(e.i) && epoch > known {
 		f.Severity = Note
@@ -317,12 +318,12 @@ func (p *partition) finish() {
 	p.finishCheckpoints(end)
 	if p.clean && !p.meta && w.producers != nil && w.producers.Len() > 0 && len(p.snapshots) == 0 && !w.noProducers {
 		severity, kafka := Warning, "loses the log's producer state, so it accepts a retried batch a second time."
-		if w.producers.Open() > 0 {
-			severity, kafka = Error, fmt.Sprintf("loses the log's producer state, so it doesn't know that %s open. Consumers with read_committed read past it.", plural(w.producers.Open(), "transaction is"))
+		if len(w.producers.Ongoing()) > 0 {
+			severity, kafka = Error, fmt.Sprintf("loses the log's producer state, so it doesn't know that %s open. Consumers with read_committed read past it.", plural(len(w.producers.Ongoing()), "transaction is"))
 		}
 		f := p.findings.add(severity, p.path, "producer-snapshot", kafka, "no producer snapshot, and %s in the log", plural(w.producers.Len(), "producer"))
 		f.Highwater = "restores the state from the log at startup."
-		f.WayOut = "remove " + storage.CleanShutdownFile + " while the broker is stopped. Then the next start restores the state from the log."
+		f.WayOut = "remove " + logfile.CleanShutdownFile + " while the broker is stopped. Then the next start restores the state from the log."
 	}
 }
 
@@ -337,7 +338,7 @@ func (p *partition) noSegments() {
 }
 
 func (p *partition) finishEpochs(end kafka.Offset) {
-	name := p.name(storage.EpochsFile)
+	name := p.name(logfile.EpochsFile)
 	for _, e := range p.epochs {
 		if e.Start > end {
 			p.findings.add(Warning, name, "leader-epochs", "drops the entry at startup.", "epoch %d begins at offset %d, beyond the log's end %d", e.Epoch, e.Start, end).at(-1, e.Start)
@@ -351,8 +352,8 @@ func (p *partition) finishEpochs(end kafka.Offset) {
 				Highwater = "copies the missing records from another replica, if one has them."
 		}
 	}
-	if p.epochsAbsent && p.walk.batches && p.dir.Kind != storage.Stray {
-		f := p.findings.add(Warning, p.path, "leader-epochs", "continues without a history. Followers and consumers can't look up where an epoch ends.", "%s is missing", storage.EpochsFile)
+	if p.epochsAbsent && p.walk.batches && p.dir.Kind != logfile.Stray {
+		f := p.findings.add(Warning, p.path, "leader-epochs", "continues without a history. Followers and consumers can't look up where an epoch ends.", "%s is missing", logfile.EpochsFile)
 		if len(p.segments) > 0 && p.unflushed(0) {
 			f.Severity, f.Kafka = Note, "rebuilds it when it recovers the log."
 		}
@@ -362,7 +363,7 @@ func (p *partition) finishEpochs(end kafka.Offset) {
 
 // finishCheckpoints compares the offsets in the directory's checkpoints with the log.
 func (p *partition) finishCheckpoints(end kafka.Offset) {
-	if p.dir.Kind != storage.Current {
+	if p.dir.Kind != logfile.Current {
 		return
 	}
 	add := func(severity Severity, file, kafka, format string, args ...any) *Finding {
@@ -371,12 +372,12 @@ func (p *partition) finishCheckpoints(end kafka.Offset) {
 	}
 	if p.meta {
 		if p.recoveryPoint > max(end, p.newestSnapshot) && p.forecast.TruncatedTo < 0 {
-			add(Error, storage.RecoveryPointsFile, fmt.Sprintf("has no recovery point for this log, and continues at offset %d. Committed records after it may be lost.", end), "the metadata log was synced up to offset %d, but ends at %d", p.recoveryPoint, end).at(-1, p.recoveryPoint)
+			add(Error, logfile.RecoveryPointsFile, fmt.Sprintf("has no recovery point for this log, and continues at offset %d. Committed records after it may be lost.", end), "the metadata log was synced up to offset %d, but ends at %d", p.recoveryPoint, end).at(-1, p.recoveryPoint)
 		}
 		return
 	}
 	if p.logStart > end {
-		add(Error, storage.StartOffsetsFile, fmt.Sprintf("removes all segments and starts an empty log at offset %d.", p.logStart), "the log start offset %d lies beyond the log's end %d", p.logStart, end).at(-1, p.logStart).
+		add(Error, logfile.StartOffsetsFile, fmt.Sprintf("removes all segments and starts an empty log at offset %d.", p.logStart), "the log start offset %d lies beyond the log's end %d", p.logStart, end).at(-1, p.logStart).
 			WayOut = "restore the missing segments, or remove the line while the broker is stopped, and lower the count in the file's second line by one."
 	}
 	if p.recoveryPoint > end && len(p.segments) > 0 {
@@ -384,19 +385,19 @@ func (p *partition) finishCheckpoints(end kafka.Offset) {
 		if p.clean {
 			severity = Error
 		}
-		add(severity, storage.RecoveryPointsFile, fmt.Sprintf("continues at offset %d. The synced records after it are lost.", end), "the log was synced up to offset %d, but ends at %d", p.recoveryPoint, end).at(-1, p.recoveryPoint)
+		add(severity, logfile.RecoveryPointsFile, fmt.Sprintf("continues at offset %d. The synced records after it are lost.", end), "the log was synced up to offset %d, but ends at %d", p.recoveryPoint, end).at(-1, p.recoveryPoint)
 	}
 	if p.highWatermark > end && len(p.segments) > 0 {
 		severity := Warning
 		if p.clean && p.recoveryPoint <= end {
 			severity = Error
 		}
-		add(severity, storage.HighWatermarksFile, fmt.Sprintf("uses %d as the high watermark. Consumers may have seen records that no longer exist.", end), "the high watermark %d lies beyond the log's end %d", p.highWatermark, end).at(-1, p.highWatermark)
+		add(severity, logfile.HighWatermarksFile, fmt.Sprintf("uses %d as the high watermark. Consumers may have seen records that no longer exist.", end), "the high watermark %d lies beyond the log's end %d", p.highWatermark, end).at(-1, p.highWatermark)
 	}
 	if p.dirty > end {
-		add(Note, storage.CleanerOffsetsFile, "compacts the log from its start again.", "the cleaner's offset %d lies beyond the log's end %d", p.dirty, end).at(-1, p.dirty)
+		add(Note, logfile.CleanerOffsetsFile, "compacts the log from its start again.", "the cleaner's offset %d lies beyond the log's end %d", p.dirty, end).at(-1, p.dirty)
 	}
 	if p.clean && p.recoveryPoint >= 0 && p.recoveryPoint < end && len(p.segments) > 0 {
-		add(Note, storage.RecoveryPointsFile, "is not affected.", "the log ends at %d, but the recovery point after the clean shutdown is %d", end, p.recoveryPoint).at(-1, p.recoveryPoint)
+		add(Note, logfile.RecoveryPointsFile, "is not affected.", "the log ends at %d, but the recovery point after the clean shutdown is %d", end, p.recoveryPoint).at(-1, p.recoveryPoint)
 	}
 }

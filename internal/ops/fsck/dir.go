@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs"
@@ -23,11 +24,11 @@ type logDir struct {
 	noCleaner bool // see Check.NoCleaner
 
 	findings findings
-	meta     storage.Meta
+	meta     logfile.Meta
 	hasMeta  bool // meta.properties could be read
 	missing  bool // meta.properties is missing
 	offsets  map[string]map[kafka.TopicPartition]kafka.Offset
-	dirs     []storage.PartitionDir
+	dirs     []logfile.PartitionDir
 	checks   []*partition // in the order of dirs
 }
 
@@ -57,13 +58,13 @@ func (d *logDir) read() error {
 			d.state.Files++
 		}
 		switch name {
-		case storage.LockFile, storage.ReserveFile, storage.HistoriesFile:
-		case storage.MetaFile:
+		case logfile.LockFile, storage.ReserveFile, storage.HistoriesFile:
+		case logfile.MetaFile:
 			d.missing = false
 			d.readMeta()
-		case storage.CleanShutdownFile:
+		case logfile.CleanShutdownFile:
 			d.readCleanShutdown()
-		case storage.RecoveryPointsFile, storage.HighWatermarksFile, storage.StartOffsetsFile, storage.CleanerOffsetsFile:
+		case logfile.RecoveryPointsFile, logfile.HighWatermarksFile, logfile.StartOffsetsFile, logfile.CleanerOffsetsFile:
 			d.readOffsets(name)
 		case storage.ScrubFile: // a start replaces it if it is damaged
 		case storage.ProbeFile: // the next probe removes it
@@ -80,7 +81,7 @@ func (d *logDir) read() error {
 		}
 	}
 	if d.missing && d.only == "" {
-		d.findings.add(Error, d.path, "meta-properties", "does not start.", "%s is missing: the directory is not formatted", storage.MetaFile).
+		d.findings.add(Error, d.path, "meta-properties", "does not start.", "%s is missing: the directory is not formatted", logfile.MetaFile).
 			WayOut = "run kafka-storage format if the directory is new. Otherwise restore the file with its old directory.id."
 	}
 	d.checkLines()
@@ -88,17 +89,17 @@ func (d *logDir) read() error {
 }
 
 func (d *logDir) directory(name string) {
-	p, ok := storage.ParsePartitionDirName(name)
+	p, ok := logfile.ParseDirName(name)
 	switch {
 	case d.only != "":
 		if name == d.only && ok {
 			d.dirs = append(d.dirs, p)
 		}
-	case name == storage.RemoteIndexCacheDir:
+	case name == logfile.RemoteIndexCacheDir:
 		d.findings.add(Note, d.name(name), "remote-index-cache", "uses it as a cache of tiered storage.", "indexes of remote segments, which are not checked")
 	case ok:
 		d.dirs = append(d.dirs, p)
-	case name == storage.LostAndFoundDir:
+	case name == logfile.LostAndFoundDir:
 		f := d.findings.add(Error, d.name(name), "unknown-dir", "does not start, because it takes this for a partition with a wrong name.", "a directory of the file system, not a partition's")
 		f.Highwater = "ignores it."
 		f.WayOut = "use a directory inside the file system as the log directory, not its root."
@@ -109,10 +110,10 @@ func (d *logDir) directory(name string) {
 }
 
 func (d *logDir) readMeta() {
-	name := d.name(storage.MetaFile)
-	b, err := d.fs.ReadFile(name, storage.MaxMetaSize)
+	name := d.name(logfile.MetaFile)
+	b, err := d.fs.ReadFile(name, logfile.MaxMetaSize)
 	if err == nil {
-		d.meta, err = storage.ParseMeta(b)
+		d.meta, err = logfile.DecodeMeta(b)
 	}
 	does := "takes the directory offline, and stops if it was the last one or has the metadata log."
 	if err == nil && d.meta.Version == 0 && d.meta.NodeID == kafka.NoBroker {
@@ -137,7 +138,7 @@ func (d *logDir) readMeta() {
 }
 
 func (d *logDir) readCleanShutdown() {
-	name := d.name(storage.CleanShutdownFile)
+	name := d.name(logfile.CleanShutdownFile)
 	b, err := d.fs.ReadFile(name, 1<<16)
 	if err != nil {
 		d.findings.add(Warning, name, "clean-shutdown", "treats the directory as cleanly shut down.", "cannot be read: %v", err)
@@ -145,17 +146,17 @@ func (d *logDir) readCleanShutdown() {
 		return
 	}
 	d.state.Clean = true
-	if storage.ParseCleanShutdown(b) < 0 && d.only == "" {
+	if logfile.DecodeCleanShutdown(b) < 0 && d.only == "" {
 		d.findings.add(Note, name, "clean-shutdown", "treats the directory as cleanly shut down, but can't report the broker epoch to the controller.", "it has no broker epoch, as in versions before Kafka 3.7")
 	}
 }
 
 func (d *logDir) readOffsets(base string) {
 	name := d.name(base)
-	b, err := d.fs.ReadFile(name, storage.MaxCheckpointSize)
+	b, err := d.fs.ReadFile(name, logfile.MaxCheckpointSize)
 	if err == nil {
 		var lines int
-		d.offsets[base], lines, err = storage.ParseOffsets(b)
+		d.offsets[base], lines, err = logfile.DecodeOffsetLines(b)
 		if n := len(d.offsets[base]); err == nil && n < lines {
 			d.findings.add(Warning, name, "checkpoint", "uses the last line of each partition.", "%d lines for %d partitions", lines, n)
 		}
@@ -166,14 +167,14 @@ func (d *logDir) readOffsets(base string) {
 	f := d.findings.add(Error, name, "checkpoint", "takes the whole log directory offline, and stops if it was the last one.", "%v", err)
 	f.WayOut = "remove the file while the broker is stopped."
 	switch base {
-	case storage.RecoveryPointsFile:
+	case logfile.RecoveryPointsFile:
 		f.Highwater = "continues without it. After an unclean shutdown it recovers all segments."
-	case storage.StartOffsetsFile:
+	case logfile.StartOffsetsFile:
 		f.Highwater = "continues without it. Logs begin at their first segment, so deleted records may return."
 		f.WayOut = "remove the file while the broker is stopped. Then delete the records that return with kafka-delete-records."
-	case storage.HighWatermarksFile:
+	case logfile.HighWatermarksFile:
 		f.Highwater = "continues without it. Replication determines the high watermarks again."
-	case storage.CleanerOffsetsFile:
+	case logfile.CleanerOffsetsFile:
 		f.Highwater = "continues without it. Logs are compacted from their start again."
 	}
 	if versionOnly(b) {
@@ -181,15 +182,15 @@ func (d *logDir) readOffsets(base string) {
 	}
 	if badNumber(b) {
 		switch base {
-		case storage.HighWatermarksFile:
+		case logfile.HighWatermarksFile:
 			f.Kafka = "starts, but serves none of its partitions before it is restarted again."
-		case storage.CleanerOffsetsFile:
+		case logfile.CleanerOffsetsFile:
 			f.Kafka = "starts, but does not compact any log."
 		default:
 			f.Severity, f.Kafka = Warning, "continues without the file."
 		}
 	}
-	if base == storage.CleanerOffsetsFile && d.noCleaner {
+	if base == logfile.CleanerOffsetsFile && d.noCleaner {
 		f.Severity, f.Kafka = Warning, "does not read it while log.cleaner.enable is false."
 	}
 	if errors.Is(err, fs.ErrPermission) {
@@ -240,7 +241,7 @@ func (d *logDir) checkLines() {
 	}
 	here := map[kafka.TopicPartition]bool{}
 	for _, p := range d.dirs {
-		if p.Kind == storage.Current || p.Kind == storage.Future {
+		if p.Kind == logfile.Current || p.Kind == logfile.Future {
 			here[p.Partition] = true
 		}
 	}
@@ -269,7 +270,7 @@ func (d *logDir) offset(base string, tp kafka.TopicPartition) kafka.Offset {
 }
 
 // partition prepares the check of one partition.
-func (d *logDir) partition(dir storage.PartitionDir) *partition {
+func (d *logDir) partition(dir logfile.PartitionDir) *partition {
 	p := &partition{
 		fs: d.fs, path: d.name(dir.Name), dir: dir, meta: dir.Name == metadataDir,
 		clean: d.state.Clean, zooKeeper: d.hasMeta && d.meta.Version == 0,
@@ -277,13 +278,13 @@ func (d *logDir) partition(dir storage.PartitionDir) *partition {
 	}
 	// Kafka writes no checkpoint entry for the metadata log and ignores the one written by
 	// Highwater.
-	p.recoveryPoint = d.offset(storage.RecoveryPointsFile, dir.Partition)
+	p.recoveryPoint = d.offset(logfile.RecoveryPointsFile, dir.Partition)
 	if !p.meta {
 		// As in Kafka, the -future and -stray directories of a partition use the same entries as
 		// the partition itself.
-		p.logStart = d.offset(storage.StartOffsetsFile, dir.Partition)
-		p.highWatermark = d.offset(storage.HighWatermarksFile, dir.Partition)
-		p.dirty = d.offset(storage.CleanerOffsetsFile, dir.Partition)
+		p.logStart = d.offset(logfile.StartOffsetsFile, dir.Partition)
+		p.highWatermark = d.offset(logfile.HighWatermarksFile, dir.Partition)
+		p.dirty = d.offset(logfile.CleanerOffsetsFile, dir.Partition)
 	}
 	return p
 }

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -105,7 +105,7 @@ func formatExamples(t *testing.T, page, text string) []formatExample {
 func TestFormatDocs(t *testing.T) {
 	decoders := map[string]func(e formatExample) ([]string, error){
 		"meta-properties.md": func(e formatExample) ([]string, error) {
-			m, err := storage.ParseMeta(e.data)
+			m, err := logfile.DecodeMeta(e.data)
 			id := fmt.Sprintf(`node.id=%d\n`, m.NodeID)
 			if m.Version == 0 {
 				id = fmt.Sprintf(`broker.id=%d\n`, m.NodeID)
@@ -113,14 +113,14 @@ func TestFormatDocs(t *testing.T) {
 			return []string{id, fmt.Sprintf(`version=%d\n`, m.Version), `cluster.id=` + m.ClusterID + `\n`}, err
 		},
 		"partition-metadata.md": func(e formatExample) ([]string, error) {
-			id, err := storage.ParsePartitionMetadata(e.data)
+			id, err := logfile.DecodePartitionMetadata(e.data)
 			return []string{"topic_id: " + id.String()}, err
 		},
 		"clean-shutdown.md": func(e formatExample) ([]string, error) {
-			return []string{fmt.Sprintf(`{"version":0,"brokerEpoch":%d}`, storage.ParseCleanShutdown(e.data))}, nil
+			return []string{fmt.Sprintf(`{"version":0,"brokerEpoch":%d}`, logfile.DecodeCleanShutdown(e.data))}, nil
 		},
 		"offset-checkpoints.md": func(e formatExample) ([]string, error) {
-			offsets, lines, err := storage.ParseOffsets(e.data)
+			offsets, lines, err := logfile.DecodeOffsetLines(e.data)
 			out := []string{`0\n`, fmt.Sprintf(`%d\n`, lines)}
 			for p, o := range offsets {
 				out = append(out, fmt.Sprintf(`%s %d %d\n`, p.Topic, p.Partition, o))
@@ -128,7 +128,7 @@ func TestFormatDocs(t *testing.T) {
 			return out, err
 		},
 		"leader-epoch-checkpoint.md": func(e formatExample) ([]string, error) {
-			epochs, err := storage.ParseEpochs(e.data)
+			epochs, err := logfile.DecodeEpochs(e.data)
 			out := []string{`0\n`, fmt.Sprintf(`%d\n`, len(epochs))}
 			for _, x := range epochs {
 				out = append(out, fmt.Sprintf(`%d %d\n`, x.Epoch, x.Start))
@@ -163,29 +163,29 @@ func TestFormatDocs(t *testing.T) {
 			return out, nil
 		},
 		"offset-index.md": func(e formatExample) (out []string, _ error) {
-			for b := e.data; len(b) > 0; b = b[storage.OffsetIndexEntrySize:] {
-				offset, position := storage.ParseOffsetIndexEntry(b)
-				out = append(out, fmt.Sprintf("offset 0 + %d", offset), fmt.Sprintf("position %d", position))
+			for b := e.data; len(b) > 0; b = b[logfile.OffsetEntrySize:] {
+				x := logfile.DecodeOffsetEntry(b)
+				out = append(out, fmt.Sprintf("offset 0 + %d", x.Relative), fmt.Sprintf("position %d", x.Position))
 			}
 			return out, nil
 		},
 		"time-index.md": func(e formatExample) (out []string, _ error) {
-			for b := e.data; len(b) > 0; b = b[storage.TimeIndexEntrySize:] {
-				timestamp, offset := storage.ParseTimeIndexEntry(b)
-				out = append(out, fmt.Sprintf("timestamp %d", timestamp), fmt.Sprintf("offset 0 + %d", offset))
+			for b := e.data; len(b) > 0; b = b[logfile.TimeEntrySize:] {
+				x := logfile.DecodeTimeEntry(b)
+				out = append(out, fmt.Sprintf("timestamp %d", x.Timestamp), fmt.Sprintf("offset 0 + %d", x.Relative))
 			}
 			return out, nil
 		},
 		"transaction-index.md": func(e formatExample) (out []string, _ error) {
-			base, _, _ := storage.ParseSegmentFileName(path.Base(e.file))
-			entries, err := storage.ParseAborted(e.data, base)
+			base, _, _ := logfile.ParseSegmentName(path.Base(e.file))
+			entries, err := logfile.DecodeAbortedPrefix(e.data, base)
 			for _, a := range entries {
 				out = append(out, fmt.Sprintf("producer id %d", a.ProducerID), fmt.Sprintf("first offset %d", a.FirstOffset), fmt.Sprintf("last offset %d: the marker", a.LastOffset), fmt.Sprintf("last stable offset %d", a.LastStableOffset))
 			}
 			return out, err
 		},
 		"producer-snapshot.md": func(e formatExample) ([]string, error) {
-			entries, err := storage.ParseProducerSnapshot(e.data)
+			entries, err := logfile.DecodeSnapshot(e.data)
 			out := []string{fmt.Sprintf("%d entries", len(entries))}
 			for _, p := range entries {
 				out = append(out, fmt.Sprintf("producer id %d", p.ProducerID), fmt.Sprintf("epoch %d", p.ProducerEpoch), fmt.Sprintf("last sequence %d", p.LastSequence),
@@ -281,7 +281,7 @@ func TestFormatDocsComplete(t *testing.T) {
 		}
 	}
 	code := 0
-	for _, dir := range []string{"partition/storage", "quorum/raftloop"} {
+	for _, dir := range []string{"partition/logfile", "partition/storage", "quorum/raftloop"} {
 		files, err := filepath.Glob("../../" + dir + "/format_*.go")
 		if err != nil {
 			t.Fatal(err)
@@ -308,7 +308,7 @@ func TestFormatDocsComplete(t *testing.T) {
 			}
 			base := parts[len(parts)-1]
 			kind := base
-			if _, suffix, ok := storage.ParseSegmentFileName(base); ok {
+			if _, suffix, ok := logfile.ParseSegmentName(base); ok {
 				kind = suffix
 				if last := path.Ext(suffix); last != suffix {
 					kind = last // a suffix such as .deleted, which any kind of file can have

@@ -6,7 +6,7 @@ import (
 	"io"
 	"io/fs"
 
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -88,7 +88,7 @@ func (x *index) entry() ([]byte, error) {
 			return b, nil
 		}
 	}
-	if x.next == 0 && x.entries == 1 && x.width == storage.TimeIndexEntrySize {
+	if x.next == 0 && x.entries == 1 && x.width == logfile.TimeEntrySize {
 		return b, nil // an entry for a first record with timestamp 0
 	}
 	// An entry of zeros means that the file was preallocated and that its entries end here. It must
@@ -131,7 +131,8 @@ func (x *index) offsetBatch(base, pos, last int64) error {
 		if b == nil || err != nil {
 			return err
 		}
-		relative, position := storage.ParseOffsetIndexEntry(b)
+		entry := logfile.DecodeOffsetEntry(b)
+		relative, position := entry.Relative, entry.Position
 		at := x.next * x.width
 		switch {
 		case int64(position) > pos:
@@ -157,7 +158,8 @@ func (x *index) timeBatch(base, first, last, timestamp int64) error {
 		if b == nil || err != nil {
 			return err
 		}
-		t, relative := storage.ParseTimeIndexEntry(b)
+		entry := logfile.DecodeTimeEntry(b)
+		t, relative := entry.Timestamp, entry.Relative
 		at, offset := x.next*x.width, base+int64(relative)
 		switch {
 		case offset > last:

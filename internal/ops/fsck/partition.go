@@ -14,6 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/record"
@@ -34,7 +36,7 @@ const (
 type partition struct {
 	fs   vfs.FS
 	path string
-	dir  storage.PartitionDir
+	dir  logfile.PartitionDir
 	meta bool // this is __cluster_metadata-0, whose log is never considered cleanly closed
 	deep bool // also read the records
 
@@ -62,7 +64,7 @@ type partition struct {
 	// brokenEnd is set if the last segment contains a position after which no batch can be found.
 	brokenEnd    bool
 	snapshots    []kafka.Offset
-	epochs       []storage.EpochStart
+	epochs       []logfile.EpochStart
 	epochsRead   bool
 	epochsAbsent bool
 
@@ -75,7 +77,7 @@ type partition struct {
 type segment struct {
 	base                                  kafka.Offset
 	log, offsetIndex, timeIndex, txnIndex string // full paths; "" if the file is missing
-	aborted                               []storage.AbortedIndexEntry
+	aborted                               []logfile.AbortedEntry
 	// badTxnIndex is set if the transaction index is bad, so Kafka recovers the segment.
 	badTxnIndex bool
 	// partialAborted is set if aborted ends before a bad entry.
@@ -88,7 +90,7 @@ type walkState struct {
 	epoch       kafka.LeaderEpoch
 	contiguous  bool // no gap so far
 	batches     bool // there was a batch of magic 2 with a leader epoch
-	producers   *storage.ProducerReplay
+	producers   *producer.State
 	complete    bool // producers started from a complete state
 	noProducers bool // there are too many producers to track
 	snapshot    int  // the next snapshot to compare
@@ -127,7 +129,7 @@ func (p *partition) run() {
 	}
 	p.readPartitionMetadata()
 	p.readEpochs()
-	if p.dir.Kind == storage.Deleted {
+	if p.dir.Kind == logfile.Deleted {
 		p.findings.add(Note, p.path, "delete-dir", "removes it in the background after startup.", "a deleted partition that was not removed yet")
 		return
 	}
@@ -170,25 +172,25 @@ func (p *partition) list() bool {
 			continue
 		}
 		p.counts.Files++
-		base, suffix, ok := storage.ParseSegmentFileName(name)
+		base, suffix, ok := logfile.ParseSegmentName(name)
 		switch {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
 		case storage.IsMissingMark(name):
 			p.findings.add(Warning, p.name(name), "missing-records", "removes the file, and may elect this replica.", "Highwater has found that this replica lacks records").
 				Highwater = "copies them from another replica, and doesn't elect this one until then."
-		case strings.HasSuffix(name, storage.DeletedSuffix):
+		case strings.HasSuffix(name, logfile.DeletedSuffix):
 			deleted = append(deleted, name)
-		case strings.HasSuffix(name, storage.CleanedSuffix):
+		case strings.HasSuffix(name, logfile.CleanedSuffix):
 			cleaned = append(cleaned, name)
 			if ok {
 				minCleaned = min(minCleaned, base)
 			}
-		case strings.HasSuffix(name, storage.SwapSuffix):
+		case strings.HasSuffix(name, logfile.SwapSuffix):
 			swaps = append(swaps, name)
-		case strings.Contains(name, storage.LogSuffix+storage.AsideSuffix+".at-"):
+		case strings.Contains(name, logfile.LogSuffix+logfile.AsideSuffix+".at-"):
 			p.findings.add(Note, p.name(name), "aside", "ignores it.", "damaged bytes that Highwater has replaced in a segment")
-		case strings.Contains(name, storage.LogSuffix+storage.AsideSuffix):
+		case strings.Contains(name, logfile.LogSuffix+logfile.AsideSuffix):
 			p.findings.add(Warning, p.name(name), "aside", "ignores it.", "a segment that Highwater set aside, because offsets were missing or a batch was damaged before it").
 				Highwater = "also ignores it."
 		case strings.HasSuffix(name, storage.DivergedSuffix):
@@ -197,12 +199,12 @@ func (p *partition) list() bool {
 		case strings.HasSuffix(name, ".tmp"):
 			p.findings.add(Note, p.name(name), "leftover", "leaves it, and overwrites it when it next replaces the file.", "the unfinished replacement of a small file").
 				Highwater = "removes it at startup."
-		case name == storage.EpochsFile, name == storage.PartitionMetadataFile, p.meta && p.metadataFile(name):
-		case ok && suffix == storage.LogSuffix:
+		case name == logfile.EpochsFile, name == logfile.PartitionMetadataFile, p.meta && p.metadataFile(name):
+		case ok && suffix == logfile.LogSuffix:
 			logs = append(logs, name)
-		case ok && (suffix == storage.IndexSuffix || suffix == storage.TimeIndexSuffix || suffix == storage.TxnIndexSuffix):
+		case ok && (suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix):
 			indexes = append(indexes, name)
-		case ok && suffix == storage.SnapshotSuffix:
+		case ok && suffix == logfile.SnapshotSuffix:
 			p.snapshots = append(p.snapshots, base)
 		case segmentSuffix(name):
 			p.findings.add(Error, p.name(name), "unknown-file", "does not start, because it expects a number in the name.", "not a valid name for a segment file").
@@ -239,13 +241,13 @@ func (p *partition) sortSegments(logs, indexes, swaps []string, minCleaned kafka
 	low, high := kafka.Offset(math.MaxInt64), kafka.Offset(-1)
 	var valid []string
 	for _, name := range swaps {
-		base, suffix, ok := storage.ParseSegmentFileName(name)
+		base, suffix, ok := logfile.ParseSegmentName(name)
 		if !ok || base >= minCleaned {
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup, because its split did not finish.", "left behind by a compaction or split")
 			continue
 		}
 		valid = append(valid, name)
-		if suffix == storage.LogSuffix+storage.SwapSuffix {
+		if suffix == logfile.LogSuffix+logfile.SwapSuffix {
 			next, err := p.endOf(name, base)
 			if err != nil {
 				p.unreadable(p.name(name), err)
@@ -260,18 +262,18 @@ func (p *partition) sortSegments(logs, indexes, swaps []string, minCleaned kafka
 			by[base] = s
 		}
 		switch suffix {
-		case storage.LogSuffix:
+		case logfile.LogSuffix:
 			s.log = p.name(name)
-		case storage.IndexSuffix:
+		case logfile.IndexSuffix:
 			s.offsetIndex = p.name(name)
-		case storage.TimeIndexSuffix:
+		case logfile.TimeIndexSuffix:
 			s.timeIndex = p.name(name)
-		case storage.TxnIndexSuffix:
+		case logfile.TxnIndexSuffix:
 			s.txnIndex = p.name(name)
 		}
 	}
 	for _, name := range slices.Concat(logs, indexes) {
-		base, suffix, _ := storage.ParseSegmentFileName(name)
+		base, suffix, _ := logfile.ParseSegmentName(name)
 		if base >= low && base < high {
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup, and uses the .swap file instead.", "replaced by a finished compaction")
 			continue
@@ -279,9 +281,9 @@ func (p *partition) sortSegments(logs, indexes, swaps []string, minCleaned kafka
 		put(base, suffix, name)
 	}
 	for _, name := range valid {
-		base, suffix, _ := storage.ParseSegmentFileName(name)
+		base, suffix, _ := logfile.ParseSegmentName(name)
 		p.findings.add(Note, p.name(name), "leftover", "renames it at startup: the new name has no .swap.", "a finished compaction or split whose last step is missing")
-		put(base, strings.TrimSuffix(suffix, storage.SwapSuffix), name)
+		put(base, strings.TrimSuffix(suffix, logfile.SwapSuffix), name)
 	}
 	for _, s := range by {
 		if s.log != "" {
@@ -321,21 +323,21 @@ func (p *partition) endOf(name string, base kafka.Offset) (kafka.Offset, error) 
 var kafkasPartitionMetadata = regexp.MustCompile(`^[^:\n]*:[ \t]+\d+\r?\n[^:\n]*:[ \t]+([\w-]+)\r?(?:\n|$)`)
 
 func (p *partition) readPartitionMetadata() {
-	name := p.name(storage.PartitionMetadataFile)
-	b, err := p.fs.ReadFile(name, storage.MaxMetaSize)
+	name := p.name(logfile.PartitionMetadataFile)
+	b, err := p.fs.ReadFile(name, logfile.MaxMetaSize)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if p.zooKeeper || p.meta || p.dir.Kind == storage.Deleted {
+		if p.zooKeeper || p.meta || p.dir.Kind == logfile.Deleted {
 			return
 		}
-		p.findings.add(Warning, p.path, "partition-metadata", "treats the partition as stray: it renames the directory to …-stray, no longer serves it, and never removes it.", "%s is missing", storage.PartitionMetadataFile).
+		p.findings.add(Warning, p.path, "partition-metadata", "treats the partition as stray: it renames the directory to …-stray, no longer serves it, and never removes it.", "%s is missing", logfile.PartitionMetadataFile).
 			Highwater = "takes the topic's id from the metadata and serves the partition."
 		return
 	case err != nil:
 		p.unreadable(name, err)
 		return
 	}
-	if p.topicID, err = storage.ParsePartitionMetadata(b); err != nil {
+	if p.topicID, err = logfile.DecodePartitionMetadata(b); err != nil {
 		does := "does not start if the id can't be read. Any other fault takes the whole log directory offline, and the broker stops if it was the last one."
 		if id := kafkasPartitionMetadata.FindSubmatch(b); id != nil && utf8.Valid(b) {
 			if u, bad := kafka.ParseUUID(string(id[1])); bad == nil && !u.IsZero() {
@@ -349,8 +351,8 @@ func (p *partition) readPartitionMetadata() {
 }
 
 func (p *partition) readEpochs() {
-	name := p.name(storage.EpochsFile)
-	b, err := p.fs.ReadFile(name, storage.MaxCheckpointSize)
+	name := p.name(logfile.EpochsFile)
+	b, err := p.fs.ReadFile(name, logfile.MaxCheckpointSize)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		p.epochsAbsent = true
@@ -359,7 +361,7 @@ func (p *partition) readEpochs() {
 		p.unreadable(name, err)
 		return
 	}
-	p.epochs, err = storage.ParseEpochs(b)
+	p.epochs, err = logfile.DecodeEpochs(b)
 	switch {
 	case err == nil:
 		p.epochsRead = true
@@ -369,7 +371,7 @@ func (p *partition) readEpochs() {
 	default:
 		f := p.findings.add(Error, name, "leader-epochs", "does not start if a number can't be read. Any other fault takes the whole log directory offline, and the broker stops if it was the last one or has the metadata log. It does not detect entries that are merely out of order.", "%v", err)
 		f.Highwater = "rebuilds it from the batches."
-		f.WayOut = "remove this file and the clean-shutdown mark, " + storage.CleanShutdownFile + ", while the broker is stopped. The next start writes a new one."
+		f.WayOut = "remove this file and the clean-shutdown mark, " + logfile.CleanShutdownFile + ", while the broker is stopped. The next start writes a new one."
 	}
 }
 
@@ -380,7 +382,7 @@ func versionOnly(b []byte) bool { return string(bytes.TrimRight(b, "\r\n")) == "
 // kafkaOnTxnIndex returns what Kafka does about a transaction index at startup, or "" if it accepts
 // it. It checks only the version and that no entry ends before the segment.
 func kafkaOnTxnIndex(b []byte, base kafka.Offset) string {
-	for ; len(b) >= storage.TxnIndexEntrySize; b = b[storage.TxnIndexEntrySize:] {
+	for ; len(b) >= logfile.AbortedEntrySize; b = b[logfile.AbortedEntrySize:] {
 		if int16(binary.BigEndian.Uint16(b)) > 0 {
 			return "does not start."
 		}
@@ -402,20 +404,20 @@ func (p *partition) readTxnIndexes() {
 			continue
 		}
 		p.counts.Bytes += int64(len(b))
-		whole := b[:len(b)-len(b)%storage.TxnIndexEntrySize]
-		if s.aborted, err = storage.ParseAborted(whole, s.base); err != nil {
+		whole := b[:len(b)-len(b)%logfile.AbortedEntrySize]
+		if s.aborted, err = logfile.DecodeAbortedPrefix(whole, s.base); err != nil {
 			does := kafkaOnTxnIndex(whole, s.base)
 			s.badTxnIndex, s.partialAborted = does != "", true
 			f := p.findings.add(Warning, s.txnIndex, "txn-index", cmp.Or(does, "rebuilds the index when it recovers the segment."), "%v", err).
-				at(int64(len(s.aborted)*storage.TxnIndexEntrySize), -1)
+				at(int64(len(s.aborted)*logfile.AbortedEntrySize), -1)
 			f.Highwater = "recovers the segment at startup, and writes a new index."
 			if !p.recovers(i) {
 				f.Severity, f.Kafka = Error, "does not detect this. Consumers with read_committed may miss committed records, or see aborted ones."
-				f.WayOut = "remove the segment's " + storage.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
+				f.WayOut = "remove the segment's " + logfile.IndexSuffix + " while the broker is stopped. Then the next start recovers the segment and its transaction index."
 			}
 		}
 		if len(whole) < len(b) {
-			f := p.findings.add(Warning, s.txnIndex, "txn-index", "does not detect this. Consumers with read_committed see the transactions in the missing part, unless the segment is recovered.", "its size of %d bytes is not a multiple of %d", len(b), storage.TxnIndexEntrySize).
+			f := p.findings.add(Warning, s.txnIndex, "txn-index", "does not detect this. Consumers with read_committed see the transactions in the missing part, unless the segment is recovered.", "its size of %d bytes is not a multiple of %d", len(b), logfile.AbortedEntrySize).
 				at(int64(len(whole)), -1)
 			f.Highwater = "recovers the segment at startup, and writes a new index."
 		}
@@ -451,7 +453,7 @@ func (p *partition) unflushed(i int) bool {
 // segmentSuffix reports whether a name has one of the suffixes that identify segment files in
 // Kafka.
 func segmentSuffix(name string) bool {
-	for _, suffix := range []string{storage.LogSuffix, storage.IndexSuffix, storage.TimeIndexSuffix, storage.TxnIndexSuffix} {
+	for _, suffix := range []string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix} {
 		if strings.HasSuffix(name, suffix) {
 			return true
 		}

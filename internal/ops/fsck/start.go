@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
@@ -274,7 +275,7 @@ func (h *rehearsal) load(d *replica.Dir, broken map[kafka.TopicPartition]error) 
 	}
 	var mu sync.Mutex // guards broken
 	var wg sync.WaitGroup
-	work := make(chan storage.PartitionDir)
+	work := make(chan logfile.PartitionDir)
 	for range max(h.c.Workers, 1) {
 		wg.Go(func() { // ends when work is closed, below
 			for p := range work {
@@ -282,7 +283,7 @@ func (h *rehearsal) load(d *replica.Dir, broken map[kafka.TopicPartition]error) 
 				if err == nil || d.Err() != nil {
 					continue
 				}
-				if p.Kind == storage.Future {
+				if p.Kind == logfile.Future {
 					_ = d.SetAside(p) // an error takes the directory offline
 					continue
 				}
@@ -293,7 +294,7 @@ func (h *rehearsal) load(d *replica.Dir, broken map[kafka.TopicPartition]error) 
 		})
 	}
 	for _, p := range all {
-		if p.Kind == storage.Current || p.Kind == storage.Future {
+		if p.Kind == logfile.Current || p.Kind == logfile.Future {
 			work <- p
 		}
 	}

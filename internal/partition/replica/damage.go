@@ -1,8 +1,5 @@
 package replica
 
-// Package scrub finds and repairs damage in the logs. This file has what it needs from a replica,
-// and what the replica's readers and the tools see of it.
-
 import (
 	"errors"
 	"slices"
@@ -13,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -37,7 +35,7 @@ func (r *Replica) refuseDamaged(reader Reader, err error) error {
 	if err == nil {
 		return nil
 	}
-	if _, damaged := errors.AsType[*storage.CorruptError](err); !damaged {
+	if _, damaged := errors.AsType[*logfile.CorruptError](err); !damaged {
 		return err
 	}
 	// The check reports only damaged batches, not a missing segment.
@@ -163,7 +161,7 @@ type failures struct {
 }
 
 func (f *failures) add(r *Replica, why error) {
-	if errors.As(why, new(*storage.CorruptError)) {
+	if errors.As(why, new(*logfile.CorruptError)) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.replicas = append(f.replicas, r)

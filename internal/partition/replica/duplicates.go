@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -72,7 +73,7 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 			why := fmt.Errorf("%s has all records of %s", keep.log.Path(), c.log.Path())
 			switch {
 			case c.log.MayHaveSavedRecords():
-				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, storage.AsideSuffix))
+				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
 			case c.log.LocalStartOffset() < min(keep.log.LocalStartOffset(), c.log.EndOffset()):
 				// They were deleted on purpose, or the log that stays has lost its first segments.
 				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.LocalStartOffset()))
@@ -133,7 +134,7 @@ func adviseOn(copies []copyOf) string {
 	var text string
 	var damaged, intact []*storage.Log
 	for _, c := range copies {
-		var damage *storage.CorruptError
+		var damage *logfile.CorruptError
 		if err := c.log.CheckBatches(); err == nil {
 			intact = append(intact, c.log)
 		} else if errors.As(err, &damage) {

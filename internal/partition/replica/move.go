@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -234,7 +235,7 @@ func (r *Replica) moveFailedChanging(m *move, from *storage.Log, err error) Move
 	r.mu.Lock()
 	current := r.move == m && r.Log() == from
 	r.mu.Unlock()
-	var bad *storage.CorruptError
+	var bad *logfile.CorruptError
 	switch {
 	case !current || errors.Is(err, storage.ErrClosed):
 		return MoveDone // the move was cancelled, or the log was closed

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
@@ -138,7 +139,7 @@ func (m *mover) open() error {
 			return err
 		}
 		for _, p := range ps {
-			if p.Kind != storage.Current && p.Kind != storage.Future || path == m.damaged {
+			if p.Kind != logfile.Current && p.Kind != logfile.Future || path == m.damaged {
 				continue
 			}
 			if _, _, err := d.Open(p, m.config.Log, t0); err != nil {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -41,7 +41,7 @@ func (r *Replica) abortOrphanLocked(s *after, now time.Time, v *record.Validated
 	r.set.opts.Note("aborted transaction that lost its end marker", r.partition,
 		fmt.Errorf("producer %d began it at offset %d, and is in a later transaction now", p.ProducerID, p.CurrentTxnFirstOffset))
 	if !b.Control { // the marker has discarded the batch's verification
-		var guard storage.Guard
+		var guard producer.Guard
 		guard, err = log.BeginVerification(now, b.ProducerID, b.ProducerEpoch, b.BaseSequence, false)
 		log.Verified(b.ProducerID, b.ProducerEpoch, guard)
 	}

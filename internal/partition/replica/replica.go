@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -81,7 +82,7 @@ func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
 // Producers returns the state of the partition's idempotent and transactional producers. It is also
 // available on followers.
-func (r *Replica) Producers() ([]storage.ProducerState, error) {
+func (r *Replica) Producers() ([]producer.Description, error) {
 	if _, err := r.serving(kafka.NoLeaderEpoch, false); err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -96,7 +97,7 @@ func (w *world) open() {
 		w.t.Fatal(err)
 	}
 	for _, p := range ps {
-		if p.Kind != storage.Current {
+		if p.Kind != logfile.Current {
 			continue
 		}
 		if _, _, err := d.Open(p, w.config.Log, t0); err != nil {

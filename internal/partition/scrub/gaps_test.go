@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -248,7 +249,7 @@ func TestReadersWaitAtGap(t *testing.T) {
 		n.whileStopped(func() { n.cutFile(b, 0); n.removeIndexes(b.file) })
 		w.asked = func(*node) error {
 			if got, err := n.consume(1); n.log().Damage() != nil {
-				if refused = errors.As(err, new(*storage.CorruptError)); !refused {
+				if refused = errors.As(err, new(*logfile.CorruptError)); !refused {
 					w.failf("a read at 1 returns %d, %v", got, err)
 				}
 			}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
@@ -66,7 +67,7 @@ func TestOldestSegmentMissing(t *testing.T) {
 			n := w.nodes[0]
 			n.restart()
 			first, err := n.consume(n.log().LogStartOffset())
-			if errors.As(err, new(*storage.CorruptError)) {
+			if errors.As(err, new(*logfile.CorruptError)) {
 				first = kafka.NoOffset
 			}
 			if start := n.log().LogStartOffset(); start != wantStart || first != wantFirst {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -451,7 +452,7 @@ func TestFailedAfterCleanStart(t *testing.T) {
 		b.SetBaseOffset(w.end())
 		b.SetPartitionLeaderEpoch(w.epoch)
 		err := n.tryAppend(b)
-		if !errors.As(err, new(*storage.CorruptError)) {
+		if !errors.As(err, new(*logfile.CorruptError)) {
 			w.failf("the append: %v", err)
 		}
 		n.replica().Fail(err)

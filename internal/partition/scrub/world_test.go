@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -141,7 +142,7 @@ func (n *node) start() {
 	dirs, err := n.dir.Partitions()
 	n.must(errors.Join(err, n.dir.Begin()))
 	for _, p := range dirs {
-		if _, _, err := n.dir.Open(p, n.config, n.now); errors.As(err, new(*storage.CorruptError)) {
+		if _, _, err := n.dir.Open(p, n.config, n.now); errors.As(err, new(*logfile.CorruptError)) {
 			fmt.Fprintf(&n.output, "node %d refuses its log: %v\n", n.id, err)
 			set.Broken(p.Partition, err)
 		} else {
@@ -194,7 +195,7 @@ func (w *world) ask(to kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) 
 	if l := n.log(); l != nil {
 		s, err := l.Read(req.(*kmsg.FetchRequest).Topics[0].Partitions[0].FetchOffset, 700, true, l.HighWatermark())
 		defer s.Release()
-		if errors.As(err, new(*storage.CorruptError)) {
+		if errors.As(err, new(*logfile.CorruptError)) {
 			err = kerr.CorruptMessage
 		}
 		p.ErrorCode, p.HighWatermark, p.RecordBatches = kerr.Code(err), l.HighWatermark(), make([]byte, s.Len())

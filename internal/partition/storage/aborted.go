@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -73,11 +75,11 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 	}
 	cuts, v := l.cuts.Load(), l.view.Load()
 	end, wrong, err := c.compareMarkers(v, from, to, stable)
-	if isNotExist(err) && l.view.Load() != v {
+	if logfile.IsNotExist(err) && l.view.Load() != v {
 		return c.checkAborted(from, to) // a segment was removed in the meantime
 	}
 	if err != nil {
-		if unlessCorrupt(err) != nil {
+		if logfile.UnlessCorrupt(err) != nil {
 			return err
 		}
 		// Behind a damaged batch only the index is left. The batches before it must stay readable.
@@ -101,7 +103,7 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 	r := c.log.batchesIn(v, from)
 	defer r.close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
-	var begun []txn                             // in order; those that have ended leave from the front
+	var begun []producer.Txn                    // in order; those that have ended leave from the front
 	wrong = map[*segment]bool{}
 	entries := newEntryCheck(r, wrong)
 	for {
@@ -110,13 +112,13 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 			return c.inherited, wrong, err // this process writes all later markers
 		}
 		for len(begun) > 0 {
-			if first, ok := open[begun[0].producerID]; ok && first == begun[0].firstOffset {
+			if first, ok := open[begun[0].ProducerID]; ok && first == begun[0].FirstOffset {
 				break
 			}
 			begun = begun[1:]
 		}
 		if end = b.BaseOffset(); len(begun) > 0 {
-			end = begun[0].firstOffset
+			end = begun[0].FirstOffset
 		}
 		// The next call reads everything from end on again. With long transactions, stopping at to
 		// would read them once for each fetch.
@@ -134,7 +136,7 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 		switch {
 		case !b.Control() && !known:
 			open[id] = b.BaseOffset()
-			begun = append(begun, txn{producerID: id, firstOffset: b.BaseOffset()})
+			begun = append(begun, producer.Txn{ProducerID: id, FirstOffset: b.BaseOffset()})
 		case b.Control() && known:
 			ends, right, err := r.compareMarker(first)
 			if err != nil {
@@ -165,18 +167,18 @@ func (r *logBatches) compareMarker(first kafka.Offset) (ends, right bool, err er
 	}
 	f, err := record.Facts{}, b.Check()
 	if err == nil {
-		f, err = factsOf(b, r.pos)
+		f, err = producer.FactsOf(b, r.pos)
 	}
 	if err != nil {
-		return false, false, corrupt(r.scan.name, r.pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+		return false, false, logfile.CorruptAt(r.scan.name, r.pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	if f.Marker == record.UnknownControl {
 		return false, true, nil
 	}
 	entries, err := r.seg.abortedFrom(f.LastOffset)
-	listed := len(entries) > 0 && entries[0].lastOffset == f.LastOffset
+	listed := len(entries) > 0 && entries[0].LastOffset == f.LastOffset
 	if f.Marker == record.Abort {
-		return true, listed && entries[0].producerID == f.ProducerID && entries[0].firstOffset <= first, err
+		return true, listed && entries[0].ProducerID == f.ProducerID && entries[0].FirstOffset <= first, err
 	}
 	return true, !listed, err
 }
@@ -212,7 +214,7 @@ func (c *txnIndexCheck) repairAborted(wrong map[*segment]bool) error {
 type openTxns struct {
 	cuts    uint64 // Log.cuts at that time
 	base    kafka.Offset
-	entries []snapshotEntry
+	entries []logfile.SnapshotEntry
 }
 
 // openBefore returns the transactions that are open before segments[i]. It reads the headers of all
@@ -220,26 +222,26 @@ type openTxns struct {
 // ones after a clean shutdown if it finds none. Snapshots only stand in for records that are
 // deleted, damaged or missing. The next call continues from the result. The caller must hold
 // l.flushing.
-func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producers, error) {
+func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producer.State, error) {
 	l := c.log
-	fromSnapshot := func(s *segment) (*producers, error) {
+	fromSnapshot := func(s *segment) (*producer.State, error) {
 		entries, err := l.snapshots.read(s.base)
-		return producersFrom(entries, s.base), err
+		return producer.FromSnapshot(entries, s.base), err
 	}
 	ps, err := fromSnapshot(segments[0])
-	if unlessCorrupt(err) != nil && !isNotExist(err) {
+	if logfile.UnlessCorrupt(err) != nil && !logfile.IsNotExist(err) {
 		return nil, err
 	}
 	next, cuts := 0, l.cuts.Load()
 	if known := c.replayed; known != nil && known.cuts == cuts {
 		if j := (&view{segments}).floor(known.base); j <= i && segments[j].base == known.base {
-			ps, next = producersFrom(known.entries, known.base), j
+			ps, next = producer.FromSnapshot(known.entries, known.base), j
 		}
 	}
 	var damage error // of a segment that no snapshot has made up for yet
 	for ; next < i; next++ {
 		r, err := segments[next].replay(ps, 0, math.MaxInt64)
-		if unlessCorrupt(err) != nil {
+		if logfile.UnlessCorrupt(err) != nil {
 			return nil, err
 		}
 		missing := !l.Compacted() && r.records < segments[next+1].base-segments[next].base
@@ -253,7 +255,7 @@ func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producers, erro
 	if damage != nil {
 		return nil, damage
 	}
-	open := slices.DeleteFunc(ps.entries(), func(e snapshotEntry) bool { return e.txnFirstOffset < 0 })
+	open := slices.DeleteFunc(ps.Entries(), func(e logfile.SnapshotEntry) bool { return e.TxnFirstOffset < 0 })
 	c.replayed = &openTxns{cuts, segments[i].base, slices.Clone(open)}
 	return ps, nil
 }
@@ -281,7 +283,7 @@ func (c *txnIndexCheck) rebuildAborted(segments []*segment, want func(*segment) 
 			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.path(), err)
 		}
 		if differs {
-			changed = append(changed, s.path(txnIndexSuffix))
+			changed = append(changed, s.path(logfile.TxnIndexSuffix))
 		}
 	}
 	return changed, nil
@@ -305,7 +307,7 @@ func (l *opening) restoreIndexes(segments []*segment) error {
 	}
 	if err != nil {
 		l.found.note("could not rebuild missing indexes", "error", err)
-		return unlessCorrupt(err) // the other segments remain readable
+		return logfile.UnlessCorrupt(err) // the other segments remain readable
 	}
 	l.found.note("rebuilt missing indexes", "segments", n, "dir", l.path)
 	return nil

@@ -1,6 +1,9 @@
 package storage
 
-import "github.com/highwater/highwater/internal/kafka"
+import (
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+)
 
 // entryCheck finds entries of the transaction indexes that the batches contradict. Such an entry
 // makes consumers with read_committed and compaction drop committed records. A missing marker
@@ -9,17 +12,17 @@ type entryCheck struct {
 	batches *logBatches
 	wrong   map[*segment]bool // gets the segments with a contradicted entry
 
-	segments []*segment     // those whose entries aren't loaded yet
-	seg      *segment       // the segment of rest
-	rest     []abortedEntry // loaded, but not needed yet
-	known    kafka.Offset   // all entries that begin or end below it were taken from rest
+	segments []*segment             // those whose entries aren't loaded yet
+	seg      *segment               // the segment of rest
+	rest     []logfile.AbortedEntry // loaded, but not needed yet
+	known    kafka.Offset           // all entries that begin or end below it were taken from rest
 
 	ahead      []listedTxn // the entries taken whose last offset isn't reached yet, in order
 	byProducer map[kafka.ProducerID][]listedTxn
 }
 
 type listedTxn struct {
-	abortedEntry
+	logfile.AbortedEntry
 	seg *segment
 }
 
@@ -35,17 +38,17 @@ func (c *entryCheck) compare() error {
 	if err := c.take(b.LastOffset()); err != nil {
 		return err
 	}
-	for len(c.ahead) > 0 && c.ahead[0].lastOffset <= b.LastOffset() {
+	for len(c.ahead) > 0 && c.ahead[0].LastOffset <= b.LastOffset() {
 		e := c.ahead[0]
-		c.ahead, c.byProducer[e.producerID] = c.ahead[1:], c.byProducer[e.producerID][1:]
-		if e.lastOffset >= b.BaseOffset() && (!b.Control() || b.ProducerID() != e.producerID) {
+		c.ahead, c.byProducer[e.ProducerID] = c.ahead[1:], c.byProducer[e.ProducerID][1:]
+		if e.LastOffset >= b.BaseOffset() && (!b.Control() || b.ProducerID() != e.ProducerID) {
 			if err := c.contradict(e); err != nil {
 				return err
 			}
 		}
 	}
 	if b.Control() && b.Count() > 0 {
-		if next := c.byProducer[b.ProducerID()]; len(next) > 0 && next[0].firstOffset <= b.LastOffset() {
+		if next := c.byProducer[b.ProducerID()]; len(next) > 0 && next[0].FirstOffset <= b.LastOffset() {
 			return c.contradict(next[0])
 		}
 	}
@@ -58,18 +61,18 @@ func (c *entryCheck) take(offset kafka.Offset) error {
 		if len(c.rest) == 0 {
 			var err error
 			c.seg, c.segments = c.segments[0], c.segments[1:]
-			if c.rest, err = c.seg.abortedFrom(c.batches.from); unlessCorrupt(err) != nil {
+			if c.rest, err = c.seg.abortedFrom(c.batches.from); logfile.UnlessCorrupt(err) != nil {
 				return err
 			}
 			continue
 		}
 		e := listedTxn{c.rest[0], c.seg}
-		c.rest, c.known = c.rest[1:], min(e.lastStableOffset, e.lastOffset+1)
-		earlier := c.byProducer[e.producerID]
-		if n := len(earlier); n > 0 && e.firstOffset <= earlier[n-1].lastOffset {
+		c.rest, c.known = c.rest[1:], min(e.LastStableOffset, e.LastOffset+1)
+		earlier := c.byProducer[e.ProducerID]
+		if n := len(earlier); n > 0 && e.FirstOffset <= earlier[n-1].LastOffset {
 			c.wrong[e.seg], c.wrong[earlier[n-1].seg] = true, true // they overlap
 		}
-		c.ahead, c.byProducer[e.producerID] = append(c.ahead, e), append(earlier, e)
+		c.ahead, c.byProducer[e.ProducerID] = append(c.ahead, e), append(earlier, e)
 	}
 	return nil
 }
@@ -81,7 +84,7 @@ func (c *entryCheck) contradict(e listedTxn) error {
 		return err
 	}
 	if err := b.Check(); err != nil {
-		return corrupt(c.batches.scan.name, c.batches.pos, "%v", err)
+		return logfile.CorruptAt(c.batches.scan.name, c.batches.pos, "%v", err)
 	}
 	c.wrong[e.seg] = true
 	return nil

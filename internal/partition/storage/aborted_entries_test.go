@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -15,42 +16,34 @@ func TestImpossibleAbortedEntries(t *testing.T) {
 	for world := range uint64(few(8, 4)) {
 		w := stoppedWorld(t, world, world&1 != 0, world&2 != 0)
 		files := contents(t, w.fsys, w.log.Path())
-		f := func(fault, file string, entries ...abortedEntry) {
+		f := func(fault, file string, entries ...logfile.AbortedEntry) {
 			t.Helper()
 			c := w.after(t, func(_ string, b []byte) []byte { return b })
-			must(t, unlessNotExist(c.fsys.Remove(w.log.Path()+"/"+file)))
-			put(t, c.fsys, w.log.Path()+"/"+file, encodeAborted(entries))
+			must(t, logfile.UnlessNotExist(c.fsys.Remove(w.log.Path()+"/"+file)))
+			put(t, c.fsys, w.log.Path()+"/"+file, logfile.EncodeAborted(entries))
 			if err := c.survives(false); err != nil {
 				t.Errorf("world %d, %s in %s, %v: %v", world, fault, file, entries, err)
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(files)) {
-			stem, ok := strings.CutSuffix(name, logSuffix)
+			stem, ok := strings.CutSuffix(name, logfile.LogSuffix)
 			if !ok {
 				continue
 			}
-			index := stem + txnIndexSuffix
-			entries, err := decodeAborted(files[index], 0)
+			index := stem + logfile.TxnIndexSuffix
+			entries, err := logfile.DecodeAborted(files[index], 0)
 			must(t, err)
-			f("zeros", index, abortedEntry{})
+			f("zeros", index, logfile.AbortedEntry{})
 			if n := len(entries); n > 0 {
-				entries[n-1].firstOffset = 0
+				entries[n-1].FirstOffset = 0
 				f("an early first offset", index, entries...)
 			}
 			for rest := files[name]; len(rest) > 0; rest = rest[record.Batch(rest).Size():] {
 				if b := record.Batch(rest); b.Transactional() && !b.Control() && b.BaseOffset() > 0 {
-					f("data in place of the marker", index, abortedEntry{b.ProducerID(), b.BaseOffset() - 1, b.LastOffset(), 0})
+					f("data in place of the marker", index, logfile.AbortedEntry{ProducerID: b.ProducerID(), FirstOffset: b.BaseOffset() - 1, LastOffset: b.LastOffset(), LastStableOffset: 0})
 					break
 				}
 			}
-		}
-	}
-}
-
-func TestDecodeImpossibleAbortedEntry(t *testing.T) {
-	for _, e := range []abortedEntry{{}, {1, 5, 5, 6}, {1, 6, 5, 6}, {1, -1, 5, 6}, {-1, 2, 5, 6}} {
-		if _, err := decodeAborted(e.append(nil), 0); err == nil {
-			t.Errorf("%v is accepted", e)
 		}
 	}
 }

@@ -165,22 +165,22 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 			continue
 		}
 		if a.Origin == record.Client {
-			if m := l.producers.duplicate(b); m != nil {
+			if m := l.producers.Duplicate(b); m != nil {
 				return Appended{
-					FirstOffset: m.firstOffset(), LastOffset: m.lastOffset, MaxTimestamp: m.timestamp, LogAppendTime: m.timestamp,
+					FirstOffset: m.FirstOffset(), LastOffset: m.LastOffset, MaxTimestamp: m.Timestamp, LogAppendTime: m.Timestamp,
 					LogStartOffset: l.start.Load(), Duplicate: true,
 					// The Flush of the first append may have failed. The batch must still be
 					// durable before it is acknowledged now.
-					MustFlush: m.lastOffset >= l.recovery.Load() && l.config.Load().FlushMessages == 1,
+					MustFlush: m.LastOffset >= l.recovery.Load() && l.config.Load().FlushMessages == 1,
 				}, nil
 			}
 		}
 		if b.Transactional && !b.Control {
-			if err := l.verifying.check(l.producers, l.partition, b, a.Origin, l.dir.settings.verify.Load()); err != nil {
+			if err := l.verifying.Check(l.producers, l.partition, b, a.Origin, l.dir.settings.verify.Load()); err != nil {
 				return Appended{}, err
 			}
 		}
-		if err := l.producers.check(b, a.Origin, a.TransactionVersion, l.partition); err != nil {
+		if err := l.producers.Check(b, a.Origin, a.TransactionVersion, l.partition); err != nil {
 			return Appended{}, err
 		}
 	}
@@ -222,16 +222,16 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		l.epochs.assign(b.LeaderEpoch, b.FirstOffset)
 		if b.Transactional {
 			transactions = true
-			l.verifying.end(b)
+			l.verifying.End(b)
 		}
-		if e, ok := l.producers.apply(b); ok {
+		if e, ok := l.producers.Apply(b); ok {
 			if err := s.addAborted(e); err != nil {
 				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.path(), err))
 			}
 		}
 	}
 	if transactions {
-		l.producers.replicated(l.hw.Load())
+		l.producers.Replicated(l.hw.Load())
 		l.publishUnstableLocked()
 	}
 	s.setEnd(v.LastOffset+1, size+int64(len(v.Bytes)))
@@ -314,7 +314,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(fmt.Errorf("close the indexes of %s: %w", s.log.path(), err))
 	}
 	s.indexUnsynced.Store(true)
-	l.producers.end = max(l.producers.end, base)
+	l.producers.End = max(l.producers.End, base)
 	if err := l.snapshots.takeLocked(); err != nil {
 		return false, l.fail(err)
 	}

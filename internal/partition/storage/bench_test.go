@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/record"
@@ -252,7 +253,7 @@ func benchmarkClean(b *testing.B, c codec.Type) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		l, _, err := d.Open(storage.PartitionDir{Name: benchPartition.String(), Partition: benchPartition}, config, time.Now())
+		l, _, err := d.Open(logfile.PartitionDir{Name: benchPartition.String(), Partition: benchPartition}, config, time.Now())
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -1,6 +1,9 @@
 package storage
 
-import "github.com/highwater/highwater/internal/kafka"
+import (
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+)
 
 // CheckBatches reads the whole log, and returns a *CorruptError for the first damaged batch. The
 // checksum doesn't cover a batch's offset and leader epoch, so they are compared with the
@@ -18,24 +21,24 @@ func (l *Log) CheckBatches() error {
 			return err
 		}
 		if err := b.Check(); err != nil {
-			return corrupt(r.scan.name, r.pos, "%v", err)
+			return logfile.CorruptAt(r.scan.name, r.pos, "%v", err)
 		}
 		first, end := max(next, r.seg.base), l.EndOffset()
 		if len(r.segments) > 0 {
 			end = r.segments[0].base
 		}
 		if b.BaseOffset() < first || b.LastOffset() >= end {
-			return corrupt(r.scan.name, r.pos, "the batch has offsets %d to %d, but only %d to %d are possible there", b.BaseOffset(), b.LastOffset(), first, end-1)
+			return logfile.CorruptAt(r.scan.name, r.pos, "the batch has offsets %d to %d, but only %d to %d are possible there", b.BaseOffset(), b.LastOffset(), first, end-1)
 		}
 		next = b.NextOffset()
 		if b.Magic() < 2 {
 			continue
 		}
 		if want, ok := l.epochs.at(b.BaseOffset()); ok && b.PartitionLeaderEpoch() != want {
-			return corrupt(r.scan.name, r.pos, "the batch has leader epoch %d, but %s has %d", b.PartitionLeaderEpoch(), epochsName, want)
+			return logfile.CorruptAt(r.scan.name, r.pos, "the batch has leader epoch %d, but %s has %d", b.PartitionLeaderEpoch(), logfile.EpochsFile, want)
 		}
 		if b.PartitionLeaderEpoch() < epoch { // recovery may have taken a damaged epoch into the history
-			return corrupt(r.scan.name, r.pos, "the batch has leader epoch %d, but the one before it has %d", b.PartitionLeaderEpoch(), epoch)
+			return logfile.CorruptAt(r.scan.name, r.pos, "the batch has leader epoch %d, but the one before it has %d", b.PartitionLeaderEpoch(), epoch)
 		}
 		epoch = b.PartitionLeaderEpoch()
 	}

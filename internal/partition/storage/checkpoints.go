@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -63,36 +64,36 @@ type checkpointFile struct {
 // read reads the files when the directory is opened. note receives messages for the server log.
 func (c *Checkpoints) read(fsys vfs.FS, dir string, note func(text string, args ...any)) error {
 	c.files = [...]checkpointFile{
-		recoveryPoints: {name: recoveryPointsName, offset: func(l *Log) (kafka.Offset, bool) { return l.trusted(), true }},
-		startOffsets: {name: startOffsetsName, offset: func(l *Log) (kafka.Offset, bool) {
+		recoveryPoints: {name: logfile.RecoveryPointsFile, offset: func(l *Log) (kafka.Offset, bool) { return l.trusted(), true }},
+		startOffsets: {name: logfile.StartOffsetsFile, offset: func(l *Log) (kafka.Offset, bool) {
 			start := l.start.Load()
 			return start, start > l.view.Load().segments[0].base
 		}},
-		highWatermarks: {name: highWatermarksName, offset: func(l *Log) (kafka.Offset, bool) { return l.hw.Load(), true }},
-		cleanedOffsets: {name: cleanerOffsetsName, offset: func(l *Log) (kafka.Offset, bool) {
+		highWatermarks: {name: logfile.HighWatermarksFile, offset: func(l *Log) (kafka.Offset, bool) { return l.hw.Load(), true }},
+		cleanedOffsets: {name: logfile.CleanerOffsetsFile, offset: func(l *Log) (kafka.Offset, bool) {
 			cleaned := l.cleaned.Load()
 			return cleaned, cleaned >= 0
 		}},
 	}
 	for kind := range checkpointKinds {
 		f := &c.files[kind]
-		b, err := fsys.ReadFile(dir+"/"+f.name, maxCheckpointSize)
-		if err != nil && !isNotExist(err) {
+		b, err := fsys.ReadFile(dir+"/"+f.name, logfile.MaxCheckpointSize)
+		if err != nil && !logfile.IsNotExist(err) {
 			return err
 		}
-		offsets, err := decodeOffsets(b)
+		offsets, err := logfile.DecodeOffsets(b)
 		if err != nil {
 			// Continue without the unreadable values, as Kafka does. Without recovery points, every
 			// log is recovered in full; without start offsets, each log starts at its first
 			// segment; and without high watermarks, replication determines them again.
-			note("a checkpoint file is damaged and is ignored", "error", corrupt(dir+"/"+f.name, -1, "%v", err))
+			note("a checkpoint file is damaged and is ignored", "error", logfile.CorruptAt(dir+"/"+f.name, -1, "%v", err))
 			offsets = map[kafka.TopicPartition]kafka.Offset{}
 		}
-		if endsInsideLine(b) && (kind == recoveryPoints || kind == cleanedOffsets) {
-			dropLastLine(b, offsets) // too low a value would make the gaps of compaction look like losses
+		if logfile.EndsInsideLine(b) && (kind == recoveryPoints || kind == cleanedOffsets) {
+			logfile.DropLastLine(b, offsets) // too low a value would make the gaps of compaction look like losses
 		}
 		if kind == startOffsets {
-			c.startsKnown = err == nil && len(b) > 0 && !endsInsideLine(b)
+			c.startsKnown = err == nil && len(b) > 0 && !logfile.EndsInsideLine(b)
 		}
 		f.kept, f.stale = offsets, map[kafka.TopicPartition]bool{}
 	}
@@ -229,16 +230,16 @@ func (c *Checkpoints) replace(kind checkpointKind) error {
 	stale := slices.Collect(maps.Keys(f.stale)) // any order
 	c.mu.Unlock()
 
-	entries := make([]checkpointEntry, 0, len(logs)+1)
+	entries := make([]logfile.CheckpointEntry, 0, len(logs)+1)
 	for _, l := range logs {
 		if o, ok := f.offset(l); ok {
-			entries = append(entries, checkpointEntry{l.partition, o})
+			entries = append(entries, logfile.CheckpointEntry{Partition: l.partition, Offset: o})
 		}
 	}
 	if kind == recoveryPoints && metadata != nil {
-		entries = append(entries, checkpointEntry{metadata.partition, max(metadata.trusted(), lostUpTo)})
+		entries = append(entries, logfile.CheckpointEntry{Partition: metadata.partition, Offset: max(metadata.trusted(), lostUpTo)})
 	}
-	content := encodeOffsets(append(entries, others...))
+	content := logfile.EncodeOffsets(append(entries, others...))
 	// On an idle broker, the content is usually unchanged.
 	if sum := sha256.Sum256(content); f.sum != sum {
 		if err := vfs.WriteFileAtomic(d.o.FS, d.path, f.name, content); err != nil {
@@ -261,13 +262,13 @@ func (c *Checkpoints) replace(kind checkpointKind) error {
 }
 
 // others returns the kept lines that no open log overrides, in order. logs must be sorted.
-func (f *checkpointFile) others(logs []*Log, metadata *Log) (out []checkpointEntry) {
+func (f *checkpointFile) others(logs []*Log, metadata *Log) (out []logfile.CheckpointEntry) {
 	for p, o := range f.kept {
 		_, open := slices.BinarySearchFunc(logs, p, func(l *Log, p kafka.TopicPartition) int { return comparePartitions(l.partition, p) })
 		if !open && (metadata == nil || p != metadata.partition) {
-			out = append(out, checkpointEntry{p, o})
+			out = append(out, logfile.CheckpointEntry{Partition: p, Offset: o})
 		}
 	}
-	slices.SortFunc(out, func(a, b checkpointEntry) int { return comparePartitions(a.partition, b.partition) })
+	slices.SortFunc(out, func(a, b logfile.CheckpointEntry) int { return comparePartitions(a.Partition, b.Partition) })
 	return out
 }

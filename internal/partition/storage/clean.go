@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -67,8 +69,8 @@ type cleaning struct {
 	now         int64        // began, as a timestamp
 	uncleanable kafka.Offset // the end of what may be cleaned
 	stats       CleanStats
-	txns        *cleanedTxns
-	producers   map[kafka.ProducerID]lastOfProducer
+	txns        *producer.Outcomes
+	producers   map[kafka.ProducerID]producer.Last
 	tombFrom    int64
 	legacy      bool // keep the tombstones of magic 0 and 1 in this segment
 	current     record.Batch
@@ -188,7 +190,7 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	c.txns = newCleanedTxns(aborted)
+	c.txns = producer.NewOutcomes(aborted)
 	for _, g := range groups {
 		if err := c.cleanGroup(g); err != nil {
 			return 0, err
@@ -241,7 +243,7 @@ func (c *Cleaner) fillMap(from, to kafka.Offset) error {
 		return err
 	}
 	c.keys.reset(records, c.slots, int(float64(c.slots)*c.o.LoadFactor))
-	txns := newCleanedTxns(aborted)
+	txns := producer.NewOutcomes(aborted)
 	for i, s := range dirty {
 		next := to
 		if i+1 < len(dirty) {
@@ -307,7 +309,7 @@ func (c *Cleaner) positionOf(s *segment, offset kafka.Offset) (int64, error) {
 
 // mapSegment adds the keys of a segment's records, starting at the given offset. full is set if the
 // map has no room left.
-func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *cleanedTxns) (full bool, err error) {
+func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *producer.Outcomes) (full bool, err error) {
 	pos, err := c.positionOf(s, from)
 	if err != nil {
 		return false, err
@@ -315,12 +317,12 @@ func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *cleanedTxns) (
 	err = c.eachChecked(s, pos, func(b record.Batch, pos int64) (more bool, err error) {
 		c.stats.MapRead += int64(len(b))
 		if b.Control() {
-			facts, err := factsOf(b, pos)
+			facts, err := producer.FactsOf(b, pos)
 			if err != nil {
-				return false, corrupt(s.log.path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+				return false, logfile.CorruptAt(s.log.path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 			}
-			txns.control(b, &facts)
-		} else if !txns.data(b) {
+			txns.Control(b, &facts)
+		} else if !txns.Data(b) {
 			if full, err = c.mapBatch(s, b, pos, from); full || err != nil {
 				return false, err
 			}
@@ -342,7 +344,7 @@ func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Off
 		}
 	}
 	if err := r.Err(); err != nil {
-		return false, corrupt(s.log.path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return false, logfile.CorruptAt(s.log.path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	return false, nil
 }
@@ -364,7 +366,7 @@ func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos 
 			return c.rewrite.ReadFailed(err)
 		}
 		if err := b.Check(); err != nil {
-			return corrupt(file.Name(), at, "%v", err)
+			return logfile.CorruptAt(file.Name(), at, "%v", err)
 		}
 		if more, err := f(b, at); err != nil || !more {
 			return err
@@ -474,11 +476,11 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 		MaxRecordBytes: int(c.log.Config().MaxDecompressedMessageBytes),
 	}
 	if b.Control() {
-		facts, err := factsOf(b, pos)
+		facts, err := producer.FactsOf(b, pos)
 		if err != nil {
-			return corrupt(s.log.path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+			return logfile.CorruptAt(s.log.path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 		}
-		lone, entry, keepEntry := c.txns.control(b, &facts)
+		lone, entry, keepEntry := c.txns.Control(b, &facts)
 		if keepEntry {
 			w.aborted = append(w.aborted, entry)
 		}
@@ -486,13 +488,13 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 		o.LoneMarker = lone
 		o.DropAll = lone && ok && horizon <= c.now
 	} else {
-		o.DropAll = c.txns.data(b)
+		o.DropAll = c.txns.Data(b)
 	}
 	if last, ok := c.producers[b.ProducerID()]; ok && b.HasProducerID() {
-		if last.offset >= 0 {
-			o.KeepEmpty = b.LastOffset() == last.offset
+		if last.Offset >= 0 {
+			o.KeepEmpty = b.LastOffset() == last.Offset
 		} else {
-			o.KeepEmpty = b.Control() && b.ProducerEpoch() == last.epoch
+			o.KeepEmpty = b.Control() && b.ProducerEpoch() == last.Epoch
 		}
 	}
 	o.KeepEmpty = o.KeepEmpty || b.NextOffset() == c.uncleanable
@@ -503,7 +505,7 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 	c.stats.RecordsRead += int64(r.Read)
 	c.stats.RecordsKept += int64(r.Kept)
 	if err != nil {
-		return corrupt(s.log.path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return logfile.CorruptAt(s.log.path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	if r.Size > 0 {
 		if err := w.add(r); err != nil {

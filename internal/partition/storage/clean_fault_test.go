@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -197,7 +198,7 @@ func (w *cleanWorld) checkIndexes() error {
 			last := uint32(b.LastOffset() - s.base)
 			ends[pos], times[last] = last, newest
 			pos += uint32(len(b))
-			switch facts, err := factsOf(b, 0); {
+			switch facts, err := producer.FactsOf(b, 0); {
 			case err != nil:
 				return false, err
 			case !b.Control():
@@ -218,17 +219,17 @@ func (w *cleanWorld) checkIndexes() error {
 			return err
 		}
 		for i, e := range offsetEntries {
-			if ends[e.position] != e.relative {
-				return fmt.Errorf("segment %d: entry %d of the offset index is %+v, and there the batch ends at %d", s.base, i, e, ends[e.position])
+			if ends[e.Position] != e.Relative {
+				return fmt.Errorf("segment %d: entry %d of the offset index is %+v, and there the batch ends at %d", s.base, i, e, ends[e.Position])
 			}
 		}
 		for i, e := range timeEntries {
-			if times[e.relative] != e.timestamp {
-				return fmt.Errorf("segment %d: entry %d of the time index is %+v, and up to there the newest is %d", s.base, i, e, times[e.relative])
+			if times[e.Relative] != e.Timestamp {
+				return fmt.Errorf("segment %d: entry %d of the time index is %+v, and up to there the newest is %d", s.base, i, e, times[e.Relative])
 			}
 		}
 		for _, e := range aborted {
-			delete(aborts, e.lastOffset)
+			delete(aborts, e.LastOffset)
 		}
 		for o := range aborts {
 			if o >= w.log.LogStartOffset() && !w.trimmed {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -613,7 +615,7 @@ func (w *cleanWorld) consume(end kafka.Offset) ([]kafka.Offset, error) {
 				dropping[list[0].ProducerID] = true
 				list = list[1:]
 			}
-			facts, err := factsOf(b, 0)
+			facts, err := producer.FactsOf(b, 0)
 			if err != nil {
 				return nil, err
 			}
@@ -827,18 +829,18 @@ func (w *cleanWorld) compareProducers() error {
 	l := w.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	ps := newProducers(0)
+	ps := producer.NewState(0)
 	if _, err := l.view.Load().replayProducers(ps, l.EndOffset()); err != nil {
 		return err
 	}
-	ps.replicated(l.EndOffset())
-	l.producers.replicated(l.EndOffset())
-	of := func(ps *producers) string {
+	ps.Replicated(l.EndOffset())
+	l.producers.Replicated(l.EndOffset())
+	of := func(ps *producer.State) string {
 		var out strings.Builder
-		for _, p := range ps.sorted() {
-			fmt.Fprintf(&out, "%d epoch %d sequence %d txn %d; ", p.id, p.epoch, p.lastSequence(), p.txnFirstOffset)
+		for _, p := range ps.Sorted() {
+			fmt.Fprintf(&out, "%d epoch %d sequence %d txn %d; ", p.ID, p.Epoch, p.LastSequence(), p.TxnFirstOffset)
 		}
-		fmt.Fprintf(&out, "unstable %d", ps.firstUnstable())
+		fmt.Fprintf(&out, "unstable %d", ps.FirstUnstable())
 		return out.String()
 	}
 	if got, want := of(ps), of(l.producers); got != want {
@@ -881,9 +883,9 @@ func (w *cleanWorld) crash() error {
 // logs returns the contents of all segments.
 func (w *cleanWorld) logs() map[string][]byte {
 	all := contents(w.t, w.fsys, w.log.Path())
-	maps.DeleteFunc(all, func(name string, _ []byte) bool { return !strings.HasSuffix(name, logSuffix) })
+	maps.DeleteFunc(all, func(name string, _ []byte) bool { return !strings.HasSuffix(name, logfile.LogSuffix) })
 	for name := range contents(w.t, w.fsys, w.log.Path()) {
-		if strings.HasSuffix(name, cleanedSuffix) || strings.HasSuffix(name, swapSuffix) {
+		if strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, logfile.SwapSuffix) {
 			w.t.Errorf("left behind: %s", name)
 		}
 	}

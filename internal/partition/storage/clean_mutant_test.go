@@ -11,7 +11,7 @@ func TestCompactionMutant(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{{
 		Name:  "CleanAborted",
 		Rule:  "the cleaner knows which transactions were aborted",
-		Edits: []mutant.Edit{{"partition/storage/clean_txns.go", `return &cleanedTxns{aborted: aborted,`, `return &cleanedTxns{aborted: nil,`}},
+		Edits: []mutant.Edit{{"partition/producer/outcomes.go", `return &Outcomes{aborted: aborted,`, `return &Outcomes{aborted: nil,`}},
 	}}, func(_ string, seed uint64) error {
 		w := newCleanWorld(t, seed)
 		err := w.open()

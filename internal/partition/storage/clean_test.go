@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -96,7 +97,7 @@ func TestCleanGivesWay(t *testing.T) {
 		}
 		for name := range contents(t, fsys, l.Path()) {
 			// After a close, the .cleaned files are removed by the next open.
-			if strings.HasSuffix(name, cleanedSuffix) && what != "close" || strings.HasSuffix(name, swapSuffix) {
+			if strings.HasSuffix(name, logfile.CleanedSuffix) && what != "close" || strings.HasSuffix(name, logfile.SwapSuffix) {
 				t.Errorf("%s: left behind %s", what, name)
 			}
 		}
@@ -133,7 +134,7 @@ func TestTruncationMakesDirty(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = newDir(t, fsys)
-	l, _, err = d.Open(PartitionDir{Name: "m-3", Partition: modelPartition}, *l.Config(), cleanNow)
+	l, _, err = d.Open(logfile.PartitionDir{Name: "m-3", Partition: modelPartition}, *l.Config(), cleanNow)
 	if err != nil || l.CleanedTo() != end {
 		t.Errorf("after a start cleaned to %d, %v; want %d", l.CleanedTo(), err, end)
 	}
@@ -288,7 +289,7 @@ func TestReplacedTwice(t *testing.T) {
 			c.FileDeleteDelay = time.Hour
 			l.SetConfig(c)
 			first := l.view.Load().segments[0]
-			was := contents(t, fsys, l.Path())[segmentName(0, logSuffix)]
+			was := contents(t, fsys, l.Path())[logfile.SegmentName(0, logfile.LogSuffix)]
 			if _, err := clean(t, l, cleanNow, nil); err != nil {
 				t.Fatal(err)
 			}
@@ -309,7 +310,7 @@ func TestReplacedTwice(t *testing.T) {
 					n, _ := f.ReadAt(b, 0)
 					t.Errorf("%s is still read: %d bytes, as they were: %v", x.path(), n, bytes.Equal(b[:n], was))
 					x.release()
-				} else if !isNotExist(err) {
+				} else if !logfile.IsNotExist(err) {
 					t.Error(err)
 				}
 			}
@@ -320,7 +321,7 @@ func TestReplacedTwice(t *testing.T) {
 				t.Fatal(err)
 			}
 			for name := range contents(t, fsys, l.Path()) {
-				if strings.HasSuffix(name, deletedSuffix) {
+				if strings.HasSuffix(name, logfile.DeletedSuffix) {
 					t.Errorf("left behind: %s", name)
 				}
 			}

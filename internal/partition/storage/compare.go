@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -161,7 +162,7 @@ func (r *logBatches) find(want record.Batch, theirs *logBatches) (lacks, err err
 		have, err = r.next()
 	}
 	if err != nil {
-		return err, r.log.readFailed(unlessCorrupt(err))
+		return err, r.log.readFailed(logfile.UnlessCorrupt(err))
 	}
 	n := min(theirs.size, record.HeaderSize)
 	if have == nil || r.size != theirs.size || !bytes.Equal(have[:n], want[:n]) {
@@ -177,7 +178,7 @@ func (r *logBatches) find(want record.Batch, theirs *logBatches) (lacks, err err
 	if want, err = theirs.whole(); err != nil || bytes.Equal(have, want) {
 		return nil, err
 	}
-	return corrupt(r.scan.name, r.pos, "%v", damage), nil
+	return logfile.CorruptAt(r.scan.name, r.pos, "%v", damage), nil
 }
 
 func (r *logBatches) close() {

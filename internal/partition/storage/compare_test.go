@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -41,8 +42,8 @@ func onBadDisk(t *testing.T, match string) *Log {
 }
 
 func TestDamagedResultOfCompaction(t *testing.T) {
-	l := onBadDisk(t, logSuffix+cleanedSuffix)
-	if _, err := clean(t, l, time.UnixMilli(2000), nil); unlessCorrupt(err) != nil || err == nil || l.Err() != nil {
+	l := onBadDisk(t, logfile.LogSuffix+logfile.CleanedSuffix)
+	if _, err := clean(t, l, time.UnixMilli(2000), nil); logfile.UnlessCorrupt(err) != nil || err == nil || l.Err() != nil {
 		t.Errorf("clean: %v; the log: %v", err, l.Err())
 	}
 	if got := offsetsOf(t, l); !slices.Equal(got[len(got)-5:], span(15, 20)) {
@@ -59,7 +60,7 @@ func TestDamagedSavedTail(t *testing.T) {
 func TestMoveToBadDisk(t *testing.T) {
 	_, from := faultLog(t, vfs.NewMem(), DefaultConfig())
 	numbered(t, from, 5)
-	l := newFuture(t, &badDisk{vfs.NewMem(), logSuffix})
+	l := newFuture(t, &badDisk{vfs.NewMem(), logfile.LogSuffix})
 	for range 10 {
 		if _, done, _, _ := l.CopyFrom(from, 1<<20, nil, time.UnixMilli(0)); done {
 			t.Fatal("the damaged copy has caught up")

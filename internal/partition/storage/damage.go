@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // Damage returns the damaged ranges that are known, in ascending order.
@@ -23,8 +24,8 @@ func (l *Log) Compacted() bool { return l.config.Load().Compact || l.cleaned.Loa
 
 // suspectFile casts doubt on a segment if err says that it is corrupt.
 func (l *Log) suspectFile(err error) {
-	if c, ok := errors.AsType[*CorruptError](err); ok && !c.known && l.view.Load() != nil {
-		base, _, _ := parseSegmentName(path.Base(c.File))
+	if c, ok := errors.AsType[*logfile.CorruptError](err); ok && !c.Known && l.view.Load() != nil {
+		base, _, _ := logfile.ParseSegmentName(path.Base(c.File))
 		l.Suspect(base)
 	}
 }

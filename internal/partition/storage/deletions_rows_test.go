@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -142,7 +143,7 @@ func directoryRows() map[string]deletion {
 				return err
 			},
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
-				_, err := fsys.Stat("d/" + cleanShutdownName)
+				_, err := fsys.Stat("d/" + logfile.CleanShutdownFile)
 				if done && err == nil {
 					t.Error("the mark is there after unsynced writes")
 				}
@@ -165,7 +166,7 @@ func directoryRows() map[string]deletion {
 				if err = errors.Join(err, d.Abandon()); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := fsys.Stat("d/" + cleanShutdownName); err != nil {
+				if _, err := fsys.Stat("d/" + logfile.CleanShutdownFile); err != nil {
 					t.Errorf("a process that wrote nothing removed the mark: %v", err)
 				}
 			},
@@ -189,7 +190,7 @@ func directoryRows() map[string]deletion {
 				return errors.Join(l.Flush(30), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets())
 			},
 			check: func(t *testing.T, fsys *vfs.Mem, done bool) {
-				for name, offsets := range map[string][2]kafka.Offset{recoveryPointsName: {12, 30}, startOffsetsName: {5, 9}, highWatermarksName: {30, 29}, cleanerOffsetsName: {6, 10}} {
+				for name, offsets := range map[string][2]kafka.Offset{logfile.RecoveryPointsFile: {12, 30}, logfile.StartOffsetsFile: {5, 9}, logfile.HighWatermarksFile: {30, 29}, logfile.CleanerOffsetsFile: {6, 10}} {
 					b, err := fsys.ReadFile("d/"+name, 1000)
 					old, replaced := fmt.Sprintf("0\n1\nf 0 %d\n", offsets[0]), fmt.Sprintf("0\n1\nf 0 %d\n", offsets[1])
 					if err != nil || string(b) != replaced && (done || string(b) != old) {
@@ -208,7 +209,7 @@ func directoryRows() map[string]deletion {
 							t.Fatal(err)
 						}
 					} else {
-						put(t, fsys, "d/f-0/"+partitionMetadataName, []byte("version: 7\n"))
+						put(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, []byte("version: 7\n"))
 					}
 					d, _, err := startLogs(fsys, c)
 					if (err == nil) != gone {
@@ -218,7 +219,7 @@ func directoryRows() map[string]deletion {
 					if err := d.Checkpoints().WriteRecoveryPoints(); err != nil {
 						t.Fatal(err)
 					}
-					b, err := fsys.ReadFile("d/"+recoveryPointsName, 1000)
+					b, err := fsys.ReadFile("d/"+logfile.RecoveryPointsFile, 1000)
 					if err != nil || strings.Contains(string(b), "f 0 12\n") == gone {
 						t.Errorf("its directory is gone: %v; the checkpoint has %q, %v", gone, b, err)
 					}
@@ -312,7 +313,7 @@ func runningRows() map[string]deletion {
 			without: func(t *testing.T) {
 				// The new segment is incomplete.
 				unfinished := both(killedLog(compacted), func(t *testing.T, fsys *vfs.Mem) {
-					put(t, fsys, "d/f-0/"+segmentName(0, logSuffix)+cleanedSuffix, []byte("half a segment"))
+					put(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix)+logfile.CleanedSuffix, []byte("half a segment"))
 				})
 				deletion{prepare: unfinished, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
 			},
@@ -391,8 +392,8 @@ func startRows() map[string]deletion {
 	// leftovers adds files that are obsolete according to their names.
 	leftovers := both(whole, func(t *testing.T, fsys *vfs.Mem) {
 		for _, name := range []string{
-			segmentName(0, logSuffix) + deletedSuffix, segmentName(0, indexSuffix) + deletedSuffix,
-			segmentName(4, logSuffix) + cleanedSuffix, segmentName(4, indexSuffix) + cleanedSuffix, epochsName + ".tmp",
+			logfile.SegmentName(0, logfile.LogSuffix) + logfile.DeletedSuffix, logfile.SegmentName(0, logfile.IndexSuffix) + logfile.DeletedSuffix,
+			logfile.SegmentName(4, logfile.LogSuffix) + logfile.CleanedSuffix, logfile.SegmentName(4, logfile.IndexSuffix) + logfile.CleanedSuffix, logfile.EpochsFile + ".tmp",
 		} {
 			put(t, fsys, "d/f-0/"+name, []byte("no longer needed"))
 		}
@@ -403,11 +404,11 @@ func startRows() map[string]deletion {
 	swap := both(killedLog(compacted), func(t *testing.T, fsys *vfs.Mem) {
 		second, _ := segmentOf(fsys, 4)
 		files := contents(t, fsys, "d/f-0")
-		put(t, fsys, "d/f-0/"+segmentName(0, logSuffix)+swapSuffix, append(bytes.Clone(files[segmentName(0, logSuffix)]), files[segmentName(second, logSuffix)]...))
-		for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
-			put(t, fsys, "d/f-0/"+segmentName(0, suffix)+swapSuffix, nil)
+		put(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix)+logfile.SwapSuffix, append(bytes.Clone(files[logfile.SegmentName(0, logfile.LogSuffix)]), files[logfile.SegmentName(second, logfile.LogSuffix)]...))
+		for _, suffix := range []string{logfile.IndexSuffix, logfile.TimeIndexSuffix} {
+			put(t, fsys, "d/f-0/"+logfile.SegmentName(0, suffix)+logfile.SwapSuffix, nil)
 		}
-		must(t, fsys.SetModTime("d/f-0/"+segmentName(0, logSuffix)+swapSuffix, time.UnixMilli(0)))
+		must(t, fsys.SetModTime("d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix)+logfile.SwapSuffix, time.UnixMilli(0)))
 	})
 	return map[string]deletion{
 		"After a crash, a segment is cut before a damaged batch, and later segments get the suffix `.aside`.": {
@@ -424,7 +425,7 @@ func startRows() map[string]deletion {
 		"The start cuts half a batch off the end of a synced log.": {
 			prepare: both(synced, func(t *testing.T, fsys *vfs.Mem) {
 				base, _ := segmentOf(fsys, 29)
-				edit(t, fsys, "d/f-0/"+segmentName(base, logSuffix), func(b []byte) []byte { return b[:len(b)-5] })
+				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-5] })
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
@@ -437,7 +438,7 @@ func startRows() map[string]deletion {
 					fsys := vfs.NewMem()
 					synced(t, fsys)
 					base, size := segmentOf(fsys, 29)
-					name := segmentName(base, logSuffix)
+					name := logfile.SegmentName(base, logfile.LogSuffix)
 					edit(t, fsys, "d/f-0/"+name, func(b []byte) []byte {
 						b[last*(len(b)-int(size))+9]++
 						return b
@@ -479,7 +480,7 @@ func startRows() map[string]deletion {
 		"All segments are deleted at the start.": {
 			prepare: both(below, func(t *testing.T, fsys *vfs.Mem) {
 				for name := range contents(t, fsys, "d/f-0") {
-					if base, _, ok := parseSegmentName(name); ok && base > 10 {
+					if base, _, ok := logfile.ParseSegmentName(name); ok && base > 10 {
 						must(t, fsys.Remove("d/f-0/"+name))
 					}
 				}
@@ -498,7 +499,7 @@ func startRows() map[string]deletion {
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
 				has(c, 0, 30)(t, fsys, true)
 				for name := range contents(t, fsys, "d/f-0") {
-					if strings.HasSuffix(name, deletedSuffix) || strings.HasSuffix(name, cleanedSuffix) || strings.HasSuffix(name, ".tmp") {
+					if strings.HasSuffix(name, logfile.DeletedSuffix) || strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, ".tmp") {
 						t.Errorf("%s is still there", name)
 					}
 				}
@@ -506,7 +507,7 @@ func startRows() map[string]deletion {
 			without: func(t *testing.T) {
 				unchanged(t, "other names", c, whole, func(fsys *vfs.Mem) error {
 					put(t, fsys, "d/f-0/notes.txt", []byte("x"))
-					put(t, fsys, "d/f-0/"+segmentName(3, logSuffix)+asideSuffix, []byte("x"))
+					put(t, fsys, "d/f-0/"+logfile.SegmentName(3, logfile.LogSuffix)+logfile.AsideSuffix, []byte("x"))
 					return nil
 				}, false)
 			},
@@ -517,7 +518,7 @@ func startRows() map[string]deletion {
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
 				has(compacted, 0, 30)(t, fsys, true)
 				for name := range contents(t, fsys, "d/f-0") {
-					if strings.HasSuffix(name, swapSuffix) {
+					if strings.HasSuffix(name, logfile.SwapSuffix) {
 						t.Errorf("%s is still there", name)
 					}
 				}
@@ -526,30 +527,30 @@ func startRows() map[string]deletion {
 				// One of the new files hasn't been renamed to .swap yet, so the old segments should
 				// be kept.
 				half := both(swap, func(t *testing.T, fsys *vfs.Mem) {
-					name := "d/f-0/" + segmentName(0, indexSuffix)
-					must(t, fsys.Rename(name+swapSuffix, name+cleanedSuffix))
+					name := "d/f-0/" + logfile.SegmentName(0, logfile.IndexSuffix)
+					must(t, fsys.Rename(name+logfile.SwapSuffix, name+logfile.CleanedSuffix))
 				})
 				deletion{prepare: half, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
-				name := "d/f-0/" + segmentName(0, logSuffix) + swapSuffix
+				name := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix) + logfile.SwapSuffix
 				flipped := both(swap, func(t *testing.T, fsys *vfs.Mem) { must(t, fsys.FlipBit(name, 100*8)) })
 				deletion{prepare: flipped, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
 				emptied := both(swap, func(t *testing.T, fsys *vfs.Mem) {
 					edit(t, fsys, name, func([]byte) []byte { return nil })
-					edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix)+swapSuffix, func([]byte) []byte { return timeEntry{1005, 5}.append(nil) })
+					edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TimeIndexSuffix)+logfile.SwapSuffix, func([]byte) []byte { return logfile.TimeEntry{Timestamp: 1005, Relative: 5}.Append(nil) })
 				})
 				deletion{prepare: emptied, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
 				unchanged(t, "damaged, and an original is renamed", compacted, flipped, func(fsys *vfs.Mem) error {
-					first := "d/f-0/" + segmentName(0, logSuffix)
-					return fsys.Rename(first, first+deletedSuffix)
+					first := "d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)
+					return fsys.Rename(first, first+logfile.DeletedSuffix)
 				}, true)
 			},
 		},
 		"Indexes are rebuilt or removed.": {
 			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
 				base, _ := segmentOf(fsys, 25)
-				edit(t, fsys, "d/f-0/"+segmentName(base, indexSuffix), func(b []byte) []byte { return append(b, 1, 2, 3) })
-				must(t, fsys.Remove("d/f-0/"+segmentName(base, timeIndexSuffix)))
-				put(t, fsys, "d/f-0/"+segmentName(7777, indexSuffix), nil)
+				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.IndexSuffix), func(b []byte) []byte { return append(b, 1, 2, 3) })
+				must(t, fsys.Remove("d/f-0/"+logfile.SegmentName(base, logfile.TimeIndexSuffix)))
+				put(t, fsys, "d/f-0/"+logfile.SegmentName(7777, logfile.IndexSuffix), nil)
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
@@ -560,11 +561,11 @@ func startRows() map[string]deletion {
 				must(t, err)
 				want, got := contents(t, original, "d/f-0"), contents(t, fsys, "d/f-0")
 				for name, b := range want {
-					if strings.HasSuffix(name, indexSuffix) && !bytes.Equal(b, got[name]) {
+					if strings.HasSuffix(name, logfile.IndexSuffix) && !bytes.Equal(b, got[name]) {
 						t.Errorf("%s is %x, want %x", name, got[name], b)
 					}
 				}
-				if _, there := got[segmentName(7777, indexSuffix)]; there {
+				if _, there := got[logfile.SegmentName(7777, logfile.IndexSuffix)]; there {
 					t.Error("the index without a segment is still there")
 				}
 			},
@@ -572,9 +573,9 @@ func startRows() map[string]deletion {
 		"Producer snapshots are removed.": {
 			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
 				base, _ := segmentOf(fsys, 25)
-				edit(t, fsys, "d/f-0/"+segmentName(base, snapshotSuffix), func(b []byte) []byte { b[3] ^= 1; return b })
-				put(t, fsys, "d/f-0/"+segmentName(7777, snapshotSuffix), []byte("above the end"))
-				put(t, fsys, "d/f-0/"+segmentName(1, snapshotSuffix), []byte("of no segment"))
+				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.SnapshotSuffix), func(b []byte) []byte { b[3] ^= 1; return b })
+				put(t, fsys, "d/f-0/"+logfile.SegmentName(7777, logfile.SnapshotSuffix), []byte("above the end"))
+				put(t, fsys, "d/f-0/"+logfile.SegmentName(1, logfile.SnapshotSuffix), []byte("of no segment"))
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
@@ -583,7 +584,7 @@ func startRows() map[string]deletion {
 					t.Errorf("records %v, producers %+v", got, ps)
 				}
 				for name := range contents(t, fsys, "d/f-0") {
-					if name == segmentName(7777, snapshotSuffix) || name == segmentName(1, snapshotSuffix) {
+					if name == logfile.SegmentName(7777, logfile.SnapshotSuffix) || name == logfile.SegmentName(1, logfile.SnapshotSuffix) {
 						t.Errorf("%s is still there", name)
 					}
 				}
@@ -591,7 +592,7 @@ func startRows() map[string]deletion {
 		},
 		"`partition.metadata` is removed and written again.": {
 			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
-				edit(t, fsys, "d/f-0/"+partitionMetadataName, func(b []byte) []byte { return b[:15] })
+				edit(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, func(b []byte) []byte { return b[:15] })
 			}),
 			act: func(fsys *vfs.Mem) error {
 				_, l, err := startLogs(fsys, c)
@@ -608,19 +609,19 @@ func startRows() map[string]deletion {
 			},
 			without: func(t *testing.T) {
 				unchanged(t, "another content", c, whole, func(fsys *vfs.Mem) error {
-					put(t, fsys, "d/f-0/"+partitionMetadataName, []byte("version: 0\ntopic_id: x\n"))
+					put(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, []byte("version: 0\ntopic_id: x\n"))
 					return nil
 				}, true)
 			},
 		},
 		"`leader-epoch-checkpoint` is rebuilt from the batches.": {
 			prepare: both(whole, func(t *testing.T, fsys *vfs.Mem) {
-				put(t, fsys, "d/f-0/"+epochsName, []byte("0\n1\n1"))
+				put(t, fsys, "d/f-0/"+logfile.EpochsFile, []byte("0\n1\n1"))
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
 				l, got := restarted(t, fsys, c)
-				if e := l.Epochs(); len(got) != 30 || !slices.Equal(e, []EpochStart{{1, 0}}) {
+				if e := l.Epochs(); len(got) != 30 || !slices.Equal(e, []logfile.EpochStart{{Epoch: 1, Start: 0}}) {
 					t.Errorf("epochs %v, records %v", e, got)
 				}
 			},

@@ -1,9 +1,5 @@
 package storage
 
-// These tests have one entry for each row of docs/operations/deletions.md implemented by this
-// package. Each entry simulates a power failure after every disk call of the action, followed by a
-// restart. Afterwards, only records that the row allows to be deleted may be missing.
-
 import (
 	"bytes"
 	"errors"
@@ -16,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/testkit/fixture"
@@ -137,7 +134,7 @@ func startLogs(fsys *vfs.Mem, c Config) (*Dir, *Log, error) {
 	}
 	var log *Log
 	for _, p := range ps {
-		if p.Kind != Current {
+		if p.Kind != logfile.Current {
 			continue
 		}
 		l, _, err := d.Open(p, c, time.UnixMilli(0))
@@ -278,7 +275,7 @@ func both(prepare func(t *testing.T, fsys *vfs.Mem), change func(t *testing.T, f
 // damageAt flips a bit in the batch at this offset.
 func damageAt(fsys *vfs.Mem, offset kafka.Offset) error {
 	base, size := segmentOf(fsys, offset)
-	return fsys.FlipBit("d/f-0/"+segmentName(base, logSuffix), (int64(offset-base)*size+100)*8)
+	return fsys.FlipBit("d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), (int64(offset-base)*size+100)*8)
 }
 
 // segmentOf returns the base offset of the segment containing an offset of a numbered log, and the
@@ -289,11 +286,11 @@ func segmentOf(fsys *vfs.Mem, offset kafka.Offset) (base kafka.Offset, size int6
 		panic(err)
 	}
 	for _, e := range entries {
-		if o, suffix, ok := parseSegmentName(e.Name()); ok && suffix == logSuffix && o <= offset {
+		if o, suffix, ok := logfile.ParseSegmentName(e.Name()); ok && suffix == logfile.LogSuffix && o <= offset {
 			base = o
 		}
 	}
-	b, err := fsys.ReadFile("d/f-0/"+segmentName(base, logSuffix), 1<<20)
+	b, err := fsys.ReadFile("d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), 1<<20)
 	if err != nil {
 		panic(err)
 	}
@@ -312,8 +309,8 @@ func keepsSegments(t *testing.T, fsys *vfs.Mem, prepare func(t *testing.T, fsys 
 	prepare(t, original)
 	now := contents(t, fsys, "d/f-0")
 	for name, b := range contents(t, original, "d/f-0") {
-		base, suffix, _ := parseSegmentName(name)
-		if suffix == logSuffix && base >= from && !bytes.Equal(now[name], b) && !bytes.Equal(now[name+asideSuffix], b) {
+		base, suffix, _ := logfile.ParseSegmentName(name)
+		if suffix == logfile.LogSuffix && base >= from && !bytes.Equal(now[name], b) && !bytes.Equal(now[name+logfile.AsideSuffix], b) {
 			t.Errorf("%s is neither there nor set aside: %v", name, slices.Sorted(maps.Keys(now)))
 		}
 	}

@@ -1,8 +1,5 @@
 package storage
 
-// Indexes, producer snapshots, the leader epochs and the checkpoints are derived from the log. The
-// tests here lose them in many ways, and compare the log with the model of clean_model_test.go.
-
 import (
 	"fmt"
 	"maps"
@@ -13,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -26,14 +24,14 @@ type derivedFile struct {
 }
 
 var derivedFiles = []derivedFile{
-	{indexSuffix, 0, offsetEntrySize},
-	{timeIndexSuffix, 0, timeEntrySize},
-	{txnIndexSuffix, 0, abortedEntrySize},
-	{snapshotSuffix, snapshotHeader, snapshotEntrySize},
-	{epochsName, 0, 1},
-	{recoveryPointsName, 0, 1},
-	{highWatermarksName, 0, 1},
-	{cleanerOffsetsName, 0, 1},
+	{logfile.IndexSuffix, 0, logfile.OffsetEntrySize},
+	{logfile.TimeIndexSuffix, 0, logfile.TimeEntrySize},
+	{logfile.TxnIndexSuffix, 0, logfile.AbortedEntrySize},
+	{logfile.SnapshotSuffix, logfile.SnapshotHeader, logfile.SnapshotEntrySize},
+	{logfile.EpochsFile, 0, 1},
+	{logfile.RecoveryPointsFile, 0, 1},
+	{logfile.HighWatermarksFile, 0, 1},
+	{logfile.CleanerOffsetsFile, 0, 1},
 }
 
 // losses return what is left of a file's content, or nil if the file is gone.
@@ -86,7 +84,7 @@ func (w *cleanWorld) after(t *testing.T, left func(name string, b []byte) []byte
 	for _, dir := range []string{"data/d", w.log.Path()} {
 		files := contents(t, w.fsys, dir)
 		for _, name := range slices.Sorted(maps.Keys(files)) {
-			if b := left(name, append([]byte{}, files[name]...)); b != nil && !strings.HasSuffix(name, deletedSuffix) {
+			if b := left(name, append([]byte{}, files[name]...)); b != nil && !strings.HasSuffix(name, logfile.DeletedSuffix) {
 				put(t, c.fsys, dir+"/"+name, b)
 			}
 		}
@@ -184,8 +182,8 @@ func TestStartRestoresRemovedIndexes(t *testing.T) {
 		c.fsys.SetFault(nil)
 		got := contents(t, c.fsys, w.log.Path())
 		for name, b := range want {
-			stem, ok := strings.CutSuffix(name, txnIndexSuffix)
-			if _, trusted := got[stem+indexSuffix]; ok && (done || trusted) && string(got[name]) != string(b) {
+			stem, ok := strings.CutSuffix(name, logfile.TxnIndexSuffix)
+			if _, trusted := got[stem+logfile.IndexSuffix]; ok && (done || trusted) && string(got[name]) != string(b) {
 				t.Fatalf("after %d calls, %s is %x, want %x", cut, name, got[name], b)
 			}
 		}
@@ -201,7 +199,7 @@ func TestAbortedRecordsBelowLogStart(t *testing.T) {
 		_, err := w.log.AdvanceStartOffset(w.end / 2)
 		must(t, err)
 		w.start, w.trimmed = w.end/2, true
-		must(t, w.clean(), w.dir.Close(1), w.fsys.Remove("data/d/"+startOffsetsName), w.open())
+		must(t, w.clean(), w.dir.Close(1), w.fsys.Remove("data/d/"+logfile.StartOffsetsFile), w.open())
 		got, err := w.consume(w.log.LastStableOffset(w.end))
 		must(t, err)
 		for _, r := range w.records {
@@ -239,7 +237,7 @@ func TestRetentionWithShortTimeIndex(t *testing.T) {
 		}
 		l.SetHighWatermark(7)
 		must(t, d.Close(1))
-		edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix), func(b []byte) []byte { return b[:entries*timeEntrySize] })
+		edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TimeIndexSuffix), func(b []byte) []byte { return b[:entries*logfile.TimeEntrySize] })
 		_, l, _ = reopen(t, fsys, c)
 		if deleted, err := l.DeleteOldSegments(time.UnixMilli(900_000)); err != nil || len(deleted) > 0 {
 			t.Errorf("%d entries: deleted %v, %v", entries, deleted, err)
@@ -309,7 +307,7 @@ func (w *cleanWorld) restartWithLosses(t *testing.T) (lost []string, err error) 
 // segmentReads returns how often f reads from segments.
 func segmentReads(fsys *vfs.Mem, f func()) (n int) {
 	fsys.SetFault(func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, logSuffix) {
+		if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, logfile.LogSuffix) {
 			n++
 		}
 		return nil
@@ -369,7 +367,7 @@ func TestTimeIndexThatEndsEarly(t *testing.T) {
 		}
 		appendPages(t, l, 150, 1000)
 		must(t, d.Close(1))
-		edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix), func(b []byte) []byte { return b[:timeEntrySize] })
+		edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TimeIndexSuffix), func(b []byte) []byte { return b[:logfile.TimeEntrySize] })
 		_, l, _ = reopen(t, fsys, c)
 		if n := segmentReads(fsys, func() { appendPages(t, l, 1, 1000) }); n > 50 {
 			t.Errorf("the first append takes %d reads", n)
@@ -392,13 +390,13 @@ func TestTimeIndexThatEndsEarly(t *testing.T) {
 
 // An offset index has lost most of its entries. Otherwise each fetch would read all headers since.
 func TestShortOffsetIndexIsRebuilt(t *testing.T) {
-	fsys, name := vfs.NewMem(), "d/f-0/"+segmentName(0, indexSuffix)
+	fsys, name := vfs.NewMem(), "d/f-0/"+logfile.SegmentName(0, logfile.IndexSuffix)
 	d, l := faultLog(t, fsys, DefaultConfig())
 	for ms := range int64(1000) {
 		appendPages(t, l, 1, 1000+ms)
 	}
 	must(t, d.Close(1))
-	edit(t, fsys, name, func(b []byte) []byte { return b[:offsetEntrySize] })
+	edit(t, fsys, name, func(b []byte) []byte { return b[:logfile.OffsetEntrySize] })
 	_, l, _ = reopen(t, fsys, DefaultConfig())
 	read := func() {
 		s, err := l.Read(990, 1, true, 1000)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -60,7 +61,7 @@ type Dir struct {
 	// futures contains the logs of replicas moving into this directory.
 	futures  map[kafka.TopicPartition]*Log
 	metadata *Log                                  // see OpenLog
-	listed   []PartitionDir                        // see Partitions
+	listed   []logfile.PartitionDir                // see Partitions
 	refused  map[kafka.TopicPartition]error        // errors of logs that couldn't be opened
 	missing  map[kafka.TopicPartition]kafka.Offset // see TakeMissing
 	doubt    error                                 // see Doubt
@@ -91,7 +92,7 @@ type Dir struct {
 // process holds the lock. The clean-shutdown mark is kept until Begin.
 func OpenDir(path string, o Options) (*Dir, error) {
 	o.FS = o.Files.wrap(o.FS)
-	lock, err := o.FS.Lock(path + "/" + lockName)
+	lock, err := o.FS.Lock(path + "/" + logfile.LockFile)
 	if err != nil {
 		return nil, fmt.Errorf("lock log directory %s: %w", path, err)
 	}
@@ -126,17 +127,17 @@ func (d *Dir) release() error {
 }
 
 func (d *Dir) readSmallFiles() error {
-	b, err := d.o.FS.ReadFile(d.path+"/"+cleanShutdownName, maxCleanShutdownSize)
+	b, err := d.o.FS.ReadFile(d.path+"/"+logfile.CleanShutdownFile, logfile.MaxCleanShutdownSize)
 	switch {
 	case err == nil:
-		d.clean, d.epoch = true, decodeCleanShutdown(b)
-	case !isNotExist(err):
+		d.clean, d.epoch = true, logfile.DecodeCleanShutdown(b)
+	case !logfile.IsNotExist(err):
 		return fmt.Errorf("read log directory %s: %w", d.path, err)
 	}
 	if err := d.checkpoints.read(d.o.FS, d.path, d.note); err != nil {
 		return fmt.Errorf("read log directory %s: %w", d.path, err)
 	}
-	_, err = d.o.FS.Stat(d.path + "/" + metaName)
+	_, err = d.o.FS.Stat(d.path + "/" + logfile.MetaFile)
 	d.formatted = err == nil
 	_, err = d.o.FS.Stat(d.path + "/" + HistoriesFile)
 	d.shortHistories = d.clean || err == nil
@@ -169,7 +170,7 @@ func (d *Dir) note(text string, args ...any) {
 }
 
 // Meta reads meta.properties.
-func (d *Dir) Meta() (Meta, error) { return ReadMeta(d.o.FS, d.path) }
+func (d *Dir) Meta() (logfile.Meta, error) { return logfile.ReadMeta(d.o.FS, d.path) }
 
 // Space returns the state of the directory's free space.
 func (d *Dir) Space() *room { return d.space }
@@ -187,8 +188,8 @@ func (d *Dir) Begin() error {
 	if !d.clean {
 		return nil
 	}
-	err := d.o.FS.Remove(d.path + "/" + cleanShutdownName)
-	if err == nil || isNotExist(err) {
+	err := d.o.FS.Remove(d.path + "/" + logfile.CleanShutdownFile)
+	if err == nil || logfile.IsNotExist(err) {
 		err = d.o.FS.SyncDir(d.path)
 	}
 	if err != nil {
@@ -196,26 +197,6 @@ func (d *Dir) Begin() error {
 	}
 	return nil
 }
-
-// PartitionDir describes the directory of a partition.
-type PartitionDir struct {
-	Name      string // of the directory
-	Partition kafka.TopicPartition
-	Kind      PartitionDirKind
-
-	entries []fs.DirEntry // the directory's content, if Survey has listed it and the list is short
-}
-
-// PartitionDirKind is the kind of a partition directory, according to its suffix.
-type PartitionDirKind uint8
-
-// The kinds of partition directories.
-const (
-	Current PartitionDirKind = iota // no suffix
-	Future                          // -future: a replica moving into this directory
-	Deleted                         // -delete: to be removed
-	Stray                           // -stray: not in the metadata; kept
-)
 
 // ForeignDirError indicates that a subdirectory of the log directory doesn't belong to a partition.
 type ForeignDirError struct{ Path, Name string }
@@ -232,7 +213,7 @@ func (e *ForeignDirError) Error() string {
 //
 // The list is cached until Loaded because listing 100,000 names takes a while. This is safe because
 // no other process may change a locked directory.
-func (d *Dir) Partitions() ([]PartitionDir, error) {
+func (d *Dir) Partitions() ([]logfile.PartitionDir, error) {
 	d.mu.Lock()
 	listed := d.listed
 	d.mu.Unlock()
@@ -243,12 +224,12 @@ func (d *Dir) Partitions() ([]PartitionDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list log directory %s: %w", d.path, err)
 	}
-	out := make([]PartitionDir, 0, len(entries))
+	out := make([]logfile.PartitionDir, 0, len(entries))
 	for _, e := range entries {
-		if !e.IsDir() || e.Name() == remoteIndexCacheName || e.Name() == lostAndFoundName {
+		if !e.IsDir() || e.Name() == logfile.RemoteIndexCacheDir || e.Name() == logfile.LostAndFoundDir {
 			continue
 		}
-		p, ok := parseDirName(e.Name())
+		p, ok := logfile.ParseDirName(e.Name())
 		if !ok {
 			return nil, &ForeignDirError{Path: d.path + "/" + e.Name(), Name: e.Name()}
 		}
@@ -264,18 +245,18 @@ func (d *Dir) Partitions() ([]PartitionDir, error) {
 
 // Open opens a partition's log and recovers it if the directory wasn't closed cleanly. It may be
 // called concurrently for different partitions.
-func (d *Dir) Open(p PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
+func (d *Dir) Open(p logfile.PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
 	return d.open(p, c, now, d.clean && !d.distrusted[p.Partition])
 }
 
-func (d *Dir) open(p PartitionDir, c Config, now time.Time, clean bool) (*Log, Recovery, error) {
+func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) (*Log, Recovery, error) {
 	l := d.newLog(p.Partition, d.path+"/"+p.Name, c)
-	l.future = p.Kind == Future
+	l.future = p.Kind == logfile.Future
 	o := d.checkpoints.restore(l)
-	o.clean, o.now, o.entries = clean, now, p.entries
+	o.clean, o.now, o.entries = clean, now, p.Entries
 	listed := l.listed.Load()
 	r, err := d.load(l, o)
-	var bad *CorruptError
+	var bad *logfile.CorruptError
 	if err != nil && !errors.As(err, &bad) && !l.future {
 		// The disk returned an error. Like Kafka, take the whole directory offline.
 		return nil, r, d.fail(err)
@@ -331,19 +312,19 @@ const surveyed = 12
 // Survey returns an upper bound for the bytes that recovery of a partition has to read: the size of
 // the segments from its recovery point onward. It ignores files that can't be read, because the
 // subsequent Open reports them.
-func (d *Dir) Survey(p *PartitionDir) int64 {
+func (d *Dir) Survey(p *logfile.PartitionDir) int64 {
 	entries, err := d.o.FS.List(d.path + "/" + p.Name)
 	if err != nil {
 		return 0
 	}
 	if len(entries) <= surveyed {
-		p.entries = entries
+		p.Entries = entries
 	}
 	point := d.checkpoints.RecoveryPoint(p.Partition)
 	var total int64
 	for i := len(entries) - 1; i >= 0; i-- { // names sort by offset
-		base, suffix, ok := parseSegmentName(entries[i].Name())
-		if !ok || suffix != logSuffix {
+		base, suffix, ok := logfile.ParseSegmentName(entries[i].Name())
+		if !ok || suffix != logfile.LogSuffix {
 			continue
 		}
 		if st, err := d.o.FS.Stat(d.path + "/" + p.Name + "/" + entries[i].Name()); err == nil {
@@ -390,7 +371,7 @@ func LacksLogs(dirs []*Dir) bool {
 	for _, d := range dirs {
 		listed, _ := d.Partitions() // loading the logs reports the error
 		for _, p := range listed {
-			if p.Kind == Current { // the copy of an unfinished move may be incomplete
+			if p.Kind == logfile.Current { // the copy of an unfinished move may be incomplete
 				present[p.Partition] = true
 			}
 		}
@@ -425,8 +406,8 @@ func (d *Dir) Doubt() error {
 
 // blame records the first corruption found by a read, for Doubt, and suspects its segment.
 func (l *Log) blame(err error) {
-	var c *CorruptError
-	if !errors.As(err, &c) || c.known {
+	var c *logfile.CorruptError
+	if !errors.As(err, &c) || c.Known {
 		return
 	}
 	l.suspectFile(err)
@@ -454,7 +435,7 @@ func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
 	opening := opening{Log: l, openOptions: o}
 	err := opening.open()
 	r := opening.found
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if errors.As(err, &c) {
 		err = opening.wayOut(err, c)
 	}
@@ -475,20 +456,20 @@ const LowerCount = "and lower the count in the file's second line by one"
 
 // wayOut adds advice for the operator to a corruption error. For the metadata log, its owner does
 // so.
-func (l *opening) wayOut(err error, c *CorruptError) error {
-	var version *VersionError
+func (l *opening) wayOut(err error, c *logfile.CorruptError) error {
+	var version *logfile.VersionError
 	switch {
-	case strings.HasSuffix(c.File, logSuffix) && l.whole:
+	case strings.HasSuffix(c.File, logfile.LogSuffix) && l.whole:
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s, %s",
-			err, l.partition.Topic, l.dir.path, recoveryPointsName, LowerCount)
-	case strings.HasSuffix(c.File, logSuffix):
+			err, l.partition.Topic, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
+	case strings.HasSuffix(c.File, logfile.LogSuffix):
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. Restore the file. Or move %s elsewhere, so that the replica is copied "+
-			"once another one leads. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.path, l.dir.path, recoveryPointsName, LowerCount)
+			"once another one leads. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.path, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
 	case l.whole:
 		return err
 	case errors.As(err, &version):
 		return fmt.Errorf("%w. A later version wrote the file. Start that version", err)
-	case strings.HasSuffix(c.File, "/"+partitionMetadataName):
+	case strings.HasSuffix(c.File, "/"+logfile.PartitionMetadataFile):
 		return fmt.Errorf("%w. Restore the file. Or, if %s certainly belongs to the current topic of that name, move the file elsewhere, so that the next start writes a new one", err, l.path)
 	}
 	return err
@@ -523,7 +504,7 @@ func (d *Dir) OpenLog(p kafka.TopicPartition, id kafka.TopicID, c Config, recove
 	path := d.path + "/" + p.String()
 	l := d.newLog(p, path, c)
 	l.listed.Store(true) // it is never compacted, so it needs no line; see neverCleaned
-	if _, err := d.o.FS.Stat(path); isNotExist(err) {
+	if _, err := d.o.FS.Stat(path); logfile.IsNotExist(err) {
 		if err := d.makeDir(l, id); err != nil {
 			return nil, Recovery{}, err
 		}
@@ -558,9 +539,9 @@ func (d *Dir) makeDir(l *Log, id kafka.TopicID) error {
 	if id.IsZero() {
 		return nil
 	}
-	f, err := d.o.FS.Create(l.path + "/" + partitionMetadataName)
+	f, err := d.o.FS.Create(l.path + "/" + logfile.PartitionMetadataFile)
 	if err == nil {
-		_, err = f.WriteAt(encodePartitionMetadata(id), 0)
+		_, err = f.WriteAt(logfile.EncodePartitionMetadata(id), 0)
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
@@ -611,7 +592,7 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	s, err := l.newSegmentLocked(0, now)
 	if err == nil {
 		l.view.Store(&view{[]*segment{s}})
-		l.producers = newProducers(0)
+		l.producers = producer.NewState(0)
 	}
 	l.mu.Unlock()
 	if err != nil {
@@ -696,7 +677,7 @@ func comparePartitions(a, b kafka.TopicPartition) int {
 // returning the new name for RemovePartition. unique becomes part of the name, as 32 hexadecimal
 // digits.
 func (d *Dir) Delete(l *Log, unique [16]byte) (name string, err error) {
-	return d.retire(l, renamedDir(l.partition, unique, deleteDirSuffix), true)
+	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.DeleteDirSuffix), true)
 }
 
 // Strand syncs and closes a log that isn't in the metadata, and renames its directory to …-stray.
@@ -704,12 +685,12 @@ func (d *Dir) Strand(l *Log, unique [16]byte) (name string, err error) {
 	if err := l.Close(); err != nil {
 		return "", err
 	}
-	return d.retire(l, renamedDir(l.partition, unique, strayDirSuffix), true)
+	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), true)
 }
 
 // StrandOpen is like Strand, but the log stays open. The caller must close or delete it.
 func (d *Dir) StrandOpen(l *Log, unique [16]byte) (name string, err error) {
-	return d.retire(l, renamedDir(l.partition, unique, strayDirSuffix), false)
+	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), false)
 }
 
 // retire removes a log from the directory's list and renames its directory. It closes the log if
@@ -751,8 +732,8 @@ func (d *Dir) retire(l *Log, name string, shut bool) (_ string, err error) {
 // RemovePartition removes the directory of a deleted partition and all files in it. The name must
 // end in -delete.
 func (d *Dir) RemovePartition(name string) error {
-	p, ok := parseDirName(name)
-	if !ok || p.Kind != Deleted {
+	p, ok := logfile.ParseDirName(name)
+	if !ok || p.Kind != logfile.Deleted {
 		return fmt.Errorf("remove partition: %s is not the name of a deleted partition", name)
 	}
 	if err := d.o.FS.RemoveAll(d.path + "/" + name); err != nil {
@@ -829,7 +810,7 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 	}
 	if errors.Join(errs...) == nil && d.Doubt() == nil {
 		_ = d.o.FS.Remove(d.path + "/" + HistoriesFile) // another program may run here next
-		if err := vfs.WriteFileAtomic(d.o.FS, d.path, cleanShutdownName, encodeCleanShutdown(epoch)); err != nil {
+		if err := vfs.WriteFileAtomic(d.o.FS, d.path, logfile.CleanShutdownFile, logfile.EncodeCleanShutdown(epoch)); err != nil {
 			errs = append(errs, fmt.Errorf("write the clean-shutdown mark of %s: %w", d.path, err))
 		}
 	}
@@ -848,7 +829,7 @@ func (d *Dir) Leave(epoch kafka.BrokerEpoch) error {
 	d.mu.Unlock()
 	var err error
 	if untouched && epoch > d.epoch {
-		if err = vfs.WriteFileAtomic(d.o.FS, d.path, cleanShutdownName, encodeCleanShutdown(epoch)); err != nil {
+		if err = vfs.WriteFileAtomic(d.o.FS, d.path, logfile.CleanShutdownFile, logfile.EncodeCleanShutdown(epoch)); err != nil {
 			err = fmt.Errorf("update the clean-shutdown mark of %s: %w", d.path, err)
 		}
 	}

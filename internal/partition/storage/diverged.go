@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -32,7 +33,7 @@ func (l *Log) SaveTail(offset kafka.Offset) (string, error) {
 		return "", err
 	}
 	epoch, _ := l.epochs.at(end - 1)
-	name := dir + "/" + segmentName(offset, "") + fmt.Sprintf(".to-%d.epoch-%d%s", end-1, epoch, DivergedSuffix)
+	name := dir + "/" + logfile.SegmentName(offset, "") + fmt.Sprintf(".to-%d.epoch-%d%s", end-1, epoch, DivergedSuffix)
 	if err := l.saveTail(dir, name, offset); err != nil {
 		_ = l.fs.Remove(name + ".tmp") // otherwise the next start removes it
 		return "", fmt.Errorf("write %s: %w", name, err)
@@ -48,7 +49,7 @@ const DivergedSuffix = ".diverged"
 func (l *Log) MayHaveSavedRecords() bool {
 	entries, err := l.fs.List(l.Path())
 	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return strings.HasSuffix(e.Name(), DivergedSuffix) || strings.Contains(e.Name(), logSuffix+asideSuffix)
+		return strings.HasSuffix(e.Name(), DivergedSuffix) || strings.Contains(e.Name(), logfile.LogSuffix+logfile.AsideSuffix)
 	})
 }
 
@@ -65,7 +66,7 @@ func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	written, read := crc32.New(castagnoli), crc32.New(castagnoli)
+	written, read := crc32.New(checksums), crc32.New(checksums)
 	if err = write(io.MultiWriter(io.NewOffsetWriter(l.dir.space.saving(f), 0), written)); err == nil {
 		err = f.Sync()
 	}
@@ -127,3 +128,5 @@ func (l *Log) copySegment(w io.Writer, s *segment, from kafka.Offset, later int6
 	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)
 	return err
 }
+
+var checksums = crc32.MakeTable(crc32.Castagnoli)

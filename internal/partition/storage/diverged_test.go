@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -77,7 +78,7 @@ func TestConcurrentTailsLeaveRoom(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		(&rewindLog{t: t, log: l, want: newProducers(0)}).write(idempotent, 100_000, false)
+		(&rewindLog{t: t, log: l, want: producer.NewState(0)}).write(idempotent, 100_000, false)
 		logs = append(logs, l)
 	}
 	const room = 350_000

@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -44,7 +45,7 @@ func TestDuplicatesAreKnownAfterACrash(t *testing.T) {
 			}
 			d = newDir(t, fsys)
 			var err error
-			if l, _, err = d.Open(PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, config, now); err != nil {
+			if l, _, err = d.Open(logfile.PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, config, now); err != nil {
 				t.Fatal(err)
 			}
 			for s := int32(batches - 5); s < batches; s++ {

@@ -7,14 +7,9 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
-
-// EpochStart is one entry of the leader epoch history: an epoch and its first offset.
-type EpochStart struct {
-	Epoch kafka.LeaderEpoch
-	Start kafka.Offset
-}
 
 // EpochHistory maps the offsets of a log to leader epochs. Its entries are sorted by both fields.
 // Changes take effect in memory immediately and are written to leader-epoch-checkpoint before the
@@ -22,9 +17,9 @@ type EpochStart struct {
 // point from the batches.
 type EpochHistory struct {
 	mu      sync.RWMutex
-	entries []EpochStart
-	stored  []EpochStart // content of the file
-	dirty   bool         // entries may differ from stored
+	entries []logfile.EpochStart
+	stored  []logfile.EpochStart // content of the file
+	dirty   bool                 // entries may differ from stored
 }
 
 // assign records that epoch starts at start, dropping conflicting entries because the latest
@@ -51,15 +46,15 @@ func (h *EpochHistory) assign(epoch kafka.LeaderEpoch, start kafka.Offset) {
 		h.entries = slices.Clip(h.entries[:n]) // stored may share the array
 	}
 	if n == 0 || h.entries[n-1].Epoch < epoch {
-		h.entries = append(h.entries, EpochStart{epoch, start})
+		h.entries = append(h.entries, logfile.EpochStart{Epoch: epoch, Start: start})
 	}
 }
 
-func (h *EpochHistory) latest() (EpochStart, bool) {
+func (h *EpochHistory) latest() (logfile.EpochStart, bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	if len(h.entries) == 0 {
-		return EpochStart{kafka.NoLeaderEpoch, -1}, false
+		return logfile.EpochStart{Epoch: kafka.NoLeaderEpoch, Start: -1}, false
 	}
 	return h.entries[len(h.entries)-1], true
 }
@@ -78,7 +73,7 @@ func (h *EpochHistory) endOffset(asked kafka.LeaderEpoch, end kafka.Offset) (kaf
 	case asked > h.entries[n-1].Epoch:
 		return kafka.NoLeaderEpoch, -1 // this log has no information about a later leader
 	}
-	i, found := slices.BinarySearchFunc(h.entries, asked, func(e EpochStart, a kafka.LeaderEpoch) int { return int(e.Epoch) - int(a) })
+	i, found := slices.BinarySearchFunc(h.entries, asked, func(e logfile.EpochStart, a kafka.LeaderEpoch) int { return int(e.Epoch) - int(a) })
 	if found {
 		return asked, h.entries[i+1].Start
 	}
@@ -96,7 +91,7 @@ func (h *EpochHistory) at(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	return epochAt(h.entries, offset)
 }
 
-func epochAt(entries []EpochStart, offset kafka.Offset) (kafka.LeaderEpoch, bool) {
+func epochAt(entries []logfile.EpochStart, offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	if n := sort.Search(len(entries), func(i int) bool { return entries[i].Start > offset }); n > 0 {
 		return entries[n-1].Epoch, true
 	}
@@ -140,7 +135,7 @@ func (h *EpochHistory) clear() {
 	h.entries = nil
 }
 
-func (h *EpochHistory) list() []EpochStart {
+func (h *EpochHistory) list() []logfile.EpochStart {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return slices.Clone(h.entries)
@@ -150,7 +145,7 @@ func (h *EpochHistory) list() []EpochStart {
 // written at all. An epoch that starts at the log end offset has no records yet, and opening the
 // log would drop it. Such an epoch alone is therefore no reason to write the file. Otherwise every
 // restart would write a file for each partition that this broker leads.
-func (h *EpochHistory) toWrite(end kafka.Offset) ([]EpochStart, bool) {
+func (h *EpochHistory) toWrite(end kafka.Offset) ([]logfile.EpochStart, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.writtenLocked(end) {
@@ -172,7 +167,7 @@ func (h *EpochHistory) writtenLocked(end kafka.Offset) bool {
 	return !h.dirty || slices.Equal(below(h.entries, end), below(h.stored, end))
 }
 
-func below(entries []EpochStart, end kafka.Offset) []EpochStart {
+func below(entries []logfile.EpochStart, end kafka.Offset) []logfile.EpochStart {
 	n := len(entries)
 	for n > 0 && entries[n-1].Start >= end {
 		n--
@@ -192,15 +187,15 @@ func (h *EpochHistory) write(fsys vfs.FS, path string, end kafka.Offset) error {
 	if !ok {
 		return nil
 	}
-	if err := vfs.WriteFileAtomic(fsys, path, epochsName, encodeEpochs(entries)); err != nil {
+	if err := vfs.WriteFileAtomic(fsys, path, logfile.EpochsFile, logfile.EncodeEpochs(entries)); err != nil {
 		h.markDirty()
-		return fmt.Errorf("write %s: %w", path+"/"+epochsName, err)
+		return fmt.Errorf("write %s: %w", path+"/"+logfile.EpochsFile, err)
 	}
 	return nil
 }
 
 // inherit replaces the history with entries.
-func (h *EpochHistory) inherit(entries []EpochStart) {
+func (h *EpochHistory) inherit(entries []logfile.EpochStart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !slices.Equal(h.entries, entries) {

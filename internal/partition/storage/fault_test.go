@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs"
@@ -119,11 +120,11 @@ func TestWriteFaults(t *testing.T) {
 				t.Error("close of an offline directory succeeded")
 			}
 			fsys.SetFault(nil)
-			if _, err := fsys.Stat("d/" + cleanShutdownName); err == nil {
+			if _, err := fsys.Stat("d/" + logfile.CleanShutdownFile); err == nil {
 				t.Error("an offline directory was marked clean")
 			}
 			d = newDir(t, fsys)
-			l, _, err = d.Open(PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
+			l, _, err = d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
 			if err != nil || l.EndOffset() < end {
 				t.Fatalf("recovery: %v; end %d, want at least %d", err, l.EndOffset(), end)
 			}
@@ -156,7 +157,7 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = newDir(t, fsys)
-	l, r, err := d.Open(PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
+	l, r, err := d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, config, time.UnixMilli(0))
 	if err != nil || l.EndOffset() != 40 || r.Recovered > 2 {
 		t.Fatal(err, l.EndOffset(), r)
 	}
@@ -166,7 +167,7 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 			t.Fatalf("read at 0: %d bytes, %v; the two good batches have %d", s.Len(), err, 2*size)
 		}
 		s.Release()
-		var c *CorruptError
+		var c *logfile.CorruptError
 		if _, err := l.Read(2, 1<<20, true, 40); !errors.As(err, &c) || c.File != "d/f-0/00000000000000000000.log" || c.Position != 2*size {
 			t.Fatalf("read of the bad batch: %v", err)
 		}
@@ -310,14 +311,14 @@ func TestFollowerRefusals(t *testing.T) {
 	if e, ok := l.LatestEpoch(); !ok || e != 3 {
 		t.Fatal(e, ok)
 	}
-	if got := l.Epochs(); len(got) != 1 || got[0] != (EpochStart{3, 0}) {
+	if got := l.Epochs(); len(got) != 1 || got[0] != (logfile.EpochStart{Epoch: 3, Start: 0}) {
 		t.Fatal(got)
 	}
 }
 
 func TestEndOffsetForEpoch(t *testing.T) {
 	var h EpochHistory
-	for _, e := range []EpochStart{{0, 0}, {2, 10}, {3, 10}, {5, 20}} {
+	for _, e := range []logfile.EpochStart{{Epoch: 0, Start: 0}, {Epoch: 2, Start: 10}, {Epoch: 3, Start: 10}, {Epoch: 5, Start: 20}} {
 		h.assign(e.Epoch, e.Start) // epoch 3 at offset 10 replaces epoch 2, which has no records
 	}
 	f := func(asked kafka.LeaderEpoch, wantEpoch kafka.LeaderEpoch, want kafka.Offset) {
@@ -388,8 +389,8 @@ func TestRefusals(t *testing.T) {
 	if err := d.RemovePartition(name); err != nil {
 		t.Error(err)
 	}
-	long := renamedDir(kafka.TopicPartition{Topic: strings.Repeat("x", 249), Partition: 12}, [16]byte{}, deleteDirSuffix)
-	if p, ok := parseDirName(long); len(long) != 255 || !ok || p.Kind != Deleted || p.Partition.Partition != 12 {
+	long := logfile.RenamedDir(kafka.TopicPartition{Topic: strings.Repeat("x", 249), Partition: 12}, [16]byte{}, logfile.DeleteDirSuffix)
+	if p, ok := logfile.ParseDirName(long); len(long) != 255 || !ok || p.Kind != logfile.Deleted || p.Partition.Partition != 12 {
 		t.Error(long, p, ok)
 	}
 }

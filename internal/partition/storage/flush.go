@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -120,7 +121,7 @@ func (l *Log) syncSegments(path string, segments []*segment, active *segment, sn
 		default:
 			err = s.syncTxnIndex()
 		}
-		if err != nil && !(isNotExist(err) && s.isGone()) {
+		if err != nil && !(logfile.IsNotExist(err) && s.isGone()) {
 			return err
 		}
 	}
@@ -146,12 +147,12 @@ func (l *Log) syncSegments(path string, segments []*segment, active *segment, sn
 
 // syncNewDir makes the directory name and the topic id of a new log durable.
 func (l *Log) syncNewDir(path string) error {
-	f, err := l.fs.Open(path+"/"+partitionMetadataName, vfs.ReadWrite)
+	f, err := l.fs.Open(path+"/"+logfile.PartitionMetadataFile, vfs.ReadWrite)
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
 		l.namesDirty.Store(true)
 	}
-	if err != nil && !isNotExist(err) {
+	if err != nil && !logfile.IsNotExist(err) {
 		return err
 	}
 	return l.dir.syncNames()
@@ -208,7 +209,7 @@ func (l *Log) settleLocked() ([]*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.producers.end = max(l.producers.end, end)
+	l.producers.End = max(l.producers.End, end)
 	if err := l.snapshots.takeLocked(); err != nil {
 		return nil, err
 	}

@@ -1,8 +1,5 @@
 package storage
 
-// highwater-scrub-checkpoint lets the background check resume after a restart. Kafka ignores it.
-// See docs/format/scrub-checkpoint.md.
-
 import (
 	"bytes"
 	"fmt"
@@ -13,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -58,7 +56,7 @@ func encodeScrub(s scrub) []byte {
 func decodeScrub(b []byte) (s scrub, err error) {
 	version, rest, _ := strings.Cut(string(b), "\n")
 	if version != "0" {
-		return s, &VersionError{version[:min(len(version), 20)]}
+		return s, &logfile.VersionError{Version: version[:min(len(version), 20)]}
 	}
 	for line := range strings.Lines(rest) {
 		f := append([]string{""}, strings.Fields(line)...)
@@ -93,13 +91,13 @@ func (d *Dir) LoadScrub() (ScrubProgress, error) {
 	d.scrub.mu.Lock()
 	defer d.scrub.mu.Unlock()
 	d.scrub.stored = encodeScrub(scrub{})
-	b, err := d.o.FS.ReadFile(d.path+"/"+ScrubFile, maxCheckpointSize)
+	b, err := d.o.FS.ReadFile(d.path+"/"+ScrubFile, logfile.MaxCheckpointSize)
 	if err != nil {
-		return ScrubProgress{}, unlessNotExist(err)
+		return ScrubProgress{}, logfile.UnlessNotExist(err)
 	}
 	s, err := decodeScrub(b)
 	if d.scrub.progress, d.scrub.stored = s.ScrubProgress, b; err != nil {
-		return ScrubProgress{}, Corrupt(d.path+"/"+ScrubFile, err)
+		return ScrubProgress{}, logfile.Corrupt(d.path+"/"+ScrubFile, err)
 	}
 	for _, p := range s.Damaged {
 		if l := d.Log(p.Partition); l != nil {

@@ -3,119 +3,14 @@ package storage
 import (
 	"bytes"
 	"errors"
-	"path"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
-
-// seedsOf adds every small file of the archives whose name has this suffix to the corpus, without
-// duplicates.
-func seedsOf(f *testing.F, suffix string) {
-	f.Helper()
-	seen := map[string]bool{}
-	for _, archive := range []string{"single-4.4", "single-4.4-torn", "3.9.2-zookeeper", "3.3.2-single"} {
-		for name, b := range archiveSmallFiles(f, archive) {
-			if strings.HasSuffix(name, suffix) && !seen[string(b)] {
-				f.Add(b)
-				seen[string(b)] = true
-			}
-		}
-	}
-	if len(seen) == 0 {
-		f.Fatal("no seeds")
-	}
-}
-
-func FuzzSnapshot(f *testing.F) {
-	seedsOf(f, snapshotSuffix)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		entries, err := decodeSnapshot(b)
-		if err == nil && !bytes.Equal(encodeSnapshot(entries), b) {
-			t.Fatalf("%x became %x", b, encodeSnapshot(entries))
-		}
-	})
-}
-
-func FuzzTxnIndex(f *testing.F) {
-	seedsOf(f, txnIndexSuffix)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		entries, err := decodeAborted(b, 0)
-		var again []byte
-		for _, e := range entries {
-			again = e.append(again)
-		}
-		if err == nil && !bytes.Equal(again, b) {
-			t.Fatalf("%x became %x", b, again)
-		}
-	})
-}
-
-func FuzzEpochs(f *testing.F) {
-	seedsOf(f, epochsName)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		entries, err := decodeEpochs(b)
-		if err != nil {
-			return
-		}
-		again, err := decodeEpochs(encodeEpochs(entries))
-		if err != nil || len(again) != len(entries) {
-			t.Fatal(again, err)
-		}
-	})
-}
-
-func FuzzOffsetCheckpoint(f *testing.F) {
-	seedsOf(f, "-checkpoint")
-	f.Fuzz(func(t *testing.T, b []byte) {
-		offsets, err := decodeOffsets(b)
-		if err != nil {
-			return
-		}
-		var entries []checkpointEntry
-		for p, o := range offsets {
-			entries = append(entries, checkpointEntry{p, o})
-		}
-		again, err := decodeOffsets(encodeOffsets(entries))
-		if err != nil || len(again) != len(offsets) {
-			t.Fatal(again, err)
-		}
-	})
-}
-
-func FuzzMeta(f *testing.F) {
-	seedsOf(f, metaName)
-	seedsOf(f, partitionMetadataName)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if m, err := decodeMeta(b); err == nil && m.ClusterID != "" && !bytes.ContainsAny([]byte(m.ClusterID), " \\\t\r\n\f:=#!\x00") && isASCII(m.ClusterID) {
-			again, err := decodeMeta(encodeMeta(m))
-			if err != nil || again != m {
-				t.Fatalf("%+v became %+v, %v", m, again, err)
-			}
-		}
-		if id, err := decodePartitionMetadata(b); err == nil {
-			if again, err := decodePartitionMetadata(encodePartitionMetadata(id)); err != nil || again != id {
-				t.Fatal(again, err)
-			}
-		}
-		decodeCleanShutdown(b)
-		parseDirName(string(b))
-		parseSegmentName(string(b))
-	})
-}
-
-func isASCII(s string) bool {
-	for i := range len(s) {
-		if s[i] >= 0x80 {
-			return false
-		}
-	}
-	return true
-}
 
 // FuzzRecovery uses arbitrary bytes as the end of a segment and as its indexes. Recovery should
 // return the valid batches before them. After a clean start with such indexes, the log should serve
@@ -140,7 +35,7 @@ func FuzzRecovery(f *testing.F) {
 			put(t, fsys, "d/t-0/00000000000000000000.index", index)
 			put(t, fsys, "d/t-0/00000000000000000000.timeindex", timeIndex)
 			if clean {
-				put(t, fsys, "d/"+cleanShutdownName, nil)
+				put(t, fsys, "d/"+logfile.CleanShutdownFile, nil)
 			}
 			d := newDir(t, fsys)
 			dirs, err := d.Partitions()
@@ -155,7 +50,7 @@ func FuzzRecovery(f *testing.F) {
 			}
 			l.SetHighWatermark(l.EndOffset())
 			s, err := l.Read(0, len(good), true, l.EndOffset())
-			var ce *CorruptError
+			var ce *logfile.CorruptError
 			if err != nil && !(clean && errors.As(err, &ce)) {
 				t.Fatal(err)
 			}
@@ -189,71 +84,4 @@ func goodBatches(t testing.TB) []byte {
 		out = append(out, batch...)
 	}
 	return out
-}
-
-// TestTruncatedDecoders truncates every small file of an archive at every byte. No decoder should
-// panic, and the decoders of binary files should return an error.
-func TestTruncatedDecoders(t *testing.T) {
-	t.Parallel()
-	seen := map[string]bool{}
-	for name, b := range archiveSmallFiles(t, "single-4.4") {
-		base := path.Base(name)
-		kind := strings.TrimLeft(base, "0123456789") + string(b)
-		if seen[kind] {
-			continue
-		}
-		seen[kind] = true
-		for n := range len(b) {
-			part := b[:n]
-			switch {
-			case strings.HasSuffix(base, snapshotSuffix):
-				if _, err := decodeSnapshot(part); err == nil {
-					t.Errorf("%s: %d of %d bytes decode", name, n, len(b))
-				}
-			case strings.HasSuffix(base, txnIndexSuffix):
-				if _, err := decodeAborted(part, 0); (err == nil) != (n%abortedEntrySize == 0) {
-					t.Errorf("%s: %d of %d bytes: %v", name, n, len(b), err)
-				}
-			case strings.HasSuffix(base, "-checkpoint"):
-				_, _ = decodeOffsets(part)
-				_, _ = decodeEpochs(part)
-			case base == metaName, base == partitionMetadataName, base == cleanShutdownName:
-				_, _ = decodeMeta(part)
-				_, _ = decodePartitionMetadata(part)
-				decodeCleanShutdown(part)
-			}
-		}
-	}
-	if len(seen) < 10 {
-		t.Errorf("only %d different files", len(seen))
-	}
-}
-
-// TestMetaOfKafka reads every meta.properties and partition.metadata of the archives.
-func TestMetaOfKafka(t *testing.T) {
-	for archive, want := range map[string]Meta{
-		"single-4.4":      {Version: 1, ClusterID: "highwater-single-44AAA", NodeID: 1},
-		"3.9.2-zookeeper": {Version: 0, NodeID: 1},
-	} {
-		n := 0
-		for name, b := range archiveSmallFiles(t, archive) {
-			switch {
-			case bytes.HasSuffix([]byte(name), []byte(metaName)):
-				m, err := decodeMeta(b)
-				if err != nil || m.Version != want.Version || m.NodeID != want.NodeID || want.ClusterID != "" && m.ClusterID != want.ClusterID || m.DirectoryID.IsZero() != (m.Version == 0) {
-					t.Errorf("%s: %+v, %v", name, m, err)
-				}
-				n++
-			case bytes.HasSuffix([]byte(name), []byte(partitionMetadataName)):
-				id, err := decodePartitionMetadata(b)
-				if err != nil || !bytes.Equal(encodePartitionMetadata(id), b) {
-					t.Errorf("%s: %v, %v", name, id, err)
-				}
-				n++
-			}
-		}
-		if n < 2 {
-			t.Errorf("%s: %d files", archive, n)
-		}
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -43,9 +44,9 @@ func (l *Log) Gaps() ([]Gap, error) {
 			continue
 		}
 		next, err := s.lastBatchEnd()
-		var c *CorruptError
+		var c *logfile.CorruptError
 		switch {
-		case errors.As(err, &c) || isNotExist(err): // a missing file was deleted in the meantime
+		case errors.As(err, &c) || logfile.IsNotExist(err): // a missing file was deleted in the meantime
 			l.suspectFile(err)
 			continue
 		case err != nil:
@@ -77,8 +78,8 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 			return names, fmt.Errorf("set segment %d of %v aside: %w", s.base, l.partition, err)
 		}
 		names = append(names, name)
-		for _, suffix := range [...]string{indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix} {
-			if err := l.fs.Remove(l.path + "/" + segmentName(s.base, suffix)); err != nil && !isNotExist(err) {
+		for _, suffix := range [...]string{logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix, logfile.SnapshotSuffix} {
+			if err := l.fs.Remove(l.path + "/" + logfile.SegmentName(s.base, suffix)); err != nil && !logfile.IsNotExist(err) {
 				return names, fmt.Errorf("set segment %d of %v aside: %w", s.base, l.partition, err)
 			}
 		}
@@ -94,7 +95,7 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 // asideName returns an unused file name.
 func (l *Log) asideName(base kafka.Offset) (string, error) {
 	for n := 1; ; n++ {
-		name := l.path + "/" + segmentName(base, logSuffix) + asideSuffix
+		name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix) + logfile.AsideSuffix
 		if n > 1 {
 			name += fmt.Sprintf(".%d", n)
 		}
@@ -109,7 +110,7 @@ func (l *Log) asideName(base kafka.Offset) (string, error) {
 
 func exists(fs vfs.FS, name string) (bool, error) {
 	_, err := fs.Stat(name)
-	if isNotExist(err) {
+	if logfile.IsNotExist(err) {
 		return false, nil
 	}
 	return err == nil, err

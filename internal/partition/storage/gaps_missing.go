@@ -1,10 +1,5 @@
 package storage
 
-// A log can't tell by itself whether a gap is a fault. A file may be lost, or the offset of a batch
-// may have changed. But the topic may also have been compacted before this replica copied it, or an
-// operator has skipped the offsets. So a gap is only noted, and readers pass it. It becomes damage
-// when the owner has found its records on another replica, and calls MarkMissing.
-
 import (
 	"cmp"
 	"errors"
@@ -12,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 )
 
 // maxGaps is the number of gaps in a segment that faults can explain. More are the work of a
@@ -113,10 +110,10 @@ func (m *mending) replayAborted() error {
 	if i < 0 {
 		return ErrChanged
 	}
-	var ps *producers
+	var ps *producer.State
 	var err error
 	// Each call goes on from the last one, so that syncs wait for only one segment at a time.
-	for k := 0; k <= i && unlessCorrupt(err) == nil; k++ {
+	for k := 0; k <= i && logfile.UnlessCorrupt(err) == nil; k++ {
 		l.flushing.Lock()
 		ps, err = l.checkedTxns.openBefore(v.segments, k)
 		l.flushing.Unlock()
@@ -138,24 +135,24 @@ func (m *mending) replayAborted() error {
 // checkKnown verifies that the later segments agree with ps, the state at end. If the log has
 // copied a gap from its leader, it has never seen those batches, and would show the aborted ones.
 // The first snapshot stands for all that follows, unless it is empty; see openBefore.
-func (l *Log) checkKnown(ps *producers, later []*segment, end kafka.Offset) error {
+func (l *Log) checkKnown(ps *producer.State, later []*segment, end kafka.Offset) error {
 	for _, s := range later {
 		if decided, err := l.checkKnownIn(ps, s); decided || err != nil {
 			return err
 		}
 	}
-	if len(ps.Ongoing()) > 0 && ps.Ongoing()[0].firstOffset >= l.start.Load() && ps.Ongoing()[0].firstOffset < l.LastStableOffset(end) {
+	if len(ps.Ongoing()) > 0 && ps.Ongoing()[0].FirstOffset >= l.start.Load() && ps.Ongoing()[0].FirstOffset < l.LastStableOffset(end) {
 		return ErrUnknownTransaction // it is still open, and readers wouldn't wait for it
 	}
 	return nil
 }
 
 // checkKnownIn implements checkKnown for one segment, so that syncs wait for only one at a time.
-func (l *Log) checkKnownIn(ps *producers, s *segment) (decided bool, _ error) {
+func (l *Log) checkKnownIn(ps *producer.State, s *segment) (decided bool, _ error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if snapshot, err := l.snapshots.read(s.base); err == nil && len(snapshot) > 0 {
-		if !sameTransactions(ps.entries(), snapshot, l.start.Load()) {
+		if !sameTransactions(ps.Entries(), snapshot, l.start.Load()) {
 			return true, ErrUnknownTransaction
 		}
 		return true, nil
@@ -165,8 +162,8 @@ func (l *Log) checkKnownIn(ps *producers, s *segment) (decided bool, _ error) {
 		return false, err
 	}
 	for _, e := range r.aborted {
-		listed, err := s.abortedFrom(e.lastOffset)
-		if err != nil || len(listed) == 0 || listed[0].lastOffset != e.lastOffset || listed[0].firstOffset > e.firstOffset {
+		listed, err := s.abortedFrom(e.LastOffset)
+		if err != nil || len(listed) == 0 || listed[0].LastOffset != e.LastOffset || listed[0].FirstOffset > e.FirstOffset {
 			return false, cmp.Or(err, ErrUnknownTransaction)
 		}
 	}
@@ -175,11 +172,11 @@ func (l *Log) checkKnownIn(ps *producers, s *segment) (decided bool, _ error) {
 
 // sameTransactions reports whether two producer states have the same open transactions. It ignores
 // those that began below start, where batches may be gone.
-func sameTransactions(a, b []snapshotEntry, start kafka.Offset) bool {
-	within := func(some, all []snapshotEntry) bool {
-		return !slices.ContainsFunc(some, func(e snapshotEntry) bool {
-			return e.txnFirstOffset >= start && !slices.ContainsFunc(all, func(o snapshotEntry) bool {
-				return o.producerID == e.producerID && o.txnFirstOffset >= 0 && (o.txnFirstOffset == e.txnFirstOffset || o.txnFirstOffset < start)
+func sameTransactions(a, b []logfile.SnapshotEntry, start kafka.Offset) bool {
+	within := func(some, all []logfile.SnapshotEntry) bool {
+		return !slices.ContainsFunc(some, func(e logfile.SnapshotEntry) bool {
+			return e.TxnFirstOffset >= start && !slices.ContainsFunc(all, func(o logfile.SnapshotEntry) bool {
+				return o.ProducerID == e.ProducerID && o.TxnFirstOffset >= 0 && (o.TxnFirstOffset == e.TxnFirstOffset || o.TxnFirstOffset < start)
 			})
 		})
 	}

@@ -1,7 +1,5 @@
 package storage
 
-// These tests remove a segment from the middle of a log.
-
 import (
 	"bytes"
 	"errors"
@@ -12,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -35,8 +34,8 @@ func segmented(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, []kafka.Offse
 // removeSegment removes all files of a segment.
 func removeSegment(t *testing.T, fsys *vfs.Mem, base kafka.Offset) {
 	t.Helper()
-	for _, suffix := range append(segmentSuffixes[:len(segmentSuffixes):len(segmentSuffixes)], snapshotSuffix) {
-		if err := fsys.RemoveAll("d/f-0/" + segmentName(base, suffix)); err != nil {
+	for _, suffix := range append(segmentSuffixes[:len(segmentSuffixes):len(segmentSuffixes)], logfile.SnapshotSuffix) {
+		if err := fsys.RemoveAll("d/f-0/" + logfile.SegmentName(base, suffix)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -76,11 +75,11 @@ func TestGap(t *testing.T) {
 		}
 		removeSegment(t, fsys, bases[2])
 		if how.index != nil {
-			edit(t, fsys, "d/f-0/"+segmentName(bases[1], indexSuffix), how.index)
+			edit(t, fsys, "d/f-0/"+logfile.SegmentName(bases[1], logfile.IndexSuffix), how.index)
 		}
 		before := logFiles(t, fsys)
 		d, l, r := reopen(t, fsys, c)
-		want := []Gap{{First: bases[2], Last: bases[3] - 1, Before: "d/f-0/" + segmentName(bases[1], logSuffix), After: "d/f-0/" + segmentName(bases[3], logSuffix)}}
+		want := []Gap{{First: bases[2], Last: bases[3] - 1, Before: "d/f-0/" + logfile.SegmentName(bases[1], logfile.LogSuffix), After: "d/f-0/" + logfile.SegmentName(bases[3], logfile.LogSuffix)}}
 		if got, err := l.Gaps(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: gaps %v, %v; want %v", how.name, got, err, want)
 		}
@@ -146,7 +145,7 @@ func TestGapKeepsTransactionIndexes(t *testing.T) {
 	seal()
 	must(t, d.Close(1))
 	removeSegment(t, fsys, 1)
-	index := segmentName(3, txnIndexSuffix)
+	index := logfile.SegmentName(3, logfile.TxnIndexSuffix)
 	want := contents(t, fsys, "d/f-0")[index]
 
 	_, l, _ = reopen(t, fsys, DefaultConfig())
@@ -166,7 +165,7 @@ func logFiles(t *testing.T, fsys *vfs.Mem) []string {
 	t.Helper()
 	var out []string
 	for name := range contents(t, fsys, "d/f-0") {
-		if strings.Contains(name, logSuffix) {
+		if strings.Contains(name, logfile.LogSuffix) {
 			out = append(out, name)
 		}
 	}
@@ -194,21 +193,21 @@ func TestGapAbove(t *testing.T) {
 		if l.EndOffset() != bases[2] || r.DroppedSegments != len(bases)-3 {
 			t.Fatalf("round %d: the log ends at %d, %d segments behind: %v", round, l.EndOffset(), r.DroppedSegments, r.Notes)
 		}
-		if n := fmt.Sprint(r.Notes); !strings.Contains(n, "log has a gap") || !strings.Contains(n, "d/f-0/"+segmentName(bases[1], logSuffix)) || !strings.Contains(n, asideSuffix) {
+		if n := fmt.Sprint(r.Notes); !strings.Contains(n, "log has a gap") || !strings.Contains(n, "d/f-0/"+logfile.SegmentName(bases[1], logfile.LogSuffix)) || !strings.Contains(n, logfile.AsideSuffix) {
 			t.Errorf("round %d: notes %s", round, n)
 		}
 		after := contents(t, fsys, "d/f-0")
 		for _, base := range bases[3:] {
-			name := segmentName(base, logSuffix)
-			aside := name + asideSuffix
+			name := logfile.SegmentName(base, logfile.LogSuffix)
+			aside := name + logfile.AsideSuffix
 			if round == 2 {
 				aside += ".2"
 			}
 			if _, there := after[name]; there || !bytes.Equal(before[name], after[aside]) {
 				t.Errorf("round %d: %s is not as a whole %s", round, name, aside)
 			}
-			for _, suffix := range []string{indexSuffix, timeIndexSuffix, snapshotSuffix} {
-				if _, there := after[segmentName(base, suffix)]; there {
+			for _, suffix := range []string{logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.SnapshotSuffix} {
+				if _, there := after[logfile.SegmentName(base, suffix)]; there {
 					t.Errorf("round %d: %s of segment %d is still there", round, suffix, base)
 				}
 			}

@@ -18,11 +18,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
@@ -61,27 +62,6 @@ func archiveFiles(t testing.TB, name string) map[string][]byte {
 		}
 		out[h.Name] = b
 	}
-}
-
-// smallFiles caches the results of archiveSmallFiles by archive because many tests need them and
-// unpacking is slow.
-var smallFiles sync.Map
-
-// archiveSmallFiles returns the files of an archive that are at most 4 KiB long. The caller must
-// not modify them.
-func archiveSmallFiles(t testing.TB, name string) map[string][]byte {
-	t.Helper()
-	if known, ok := smallFiles.Load(name); ok {
-		return known.(map[string][]byte)
-	}
-	out := map[string][]byte{}
-	for file, b := range archiveFiles(t, name) {
-		if len(b) <= 4096 {
-			out[file] = bytes.Clone(b)
-		}
-	}
-	smallFiles.Store(name, out)
-	return out
 }
 
 // unpack copies the files of an archive into an in-memory file system.
@@ -161,7 +141,7 @@ func openAll(t *testing.T, fsys vfs.FS, dir string, config func(topic string) Co
 	}
 	logs, recoveries := map[string]*Log{}, map[string]Recovery{}
 	for _, p := range dirs {
-		if p.Kind != Current {
+		if p.Kind != logfile.Current {
 			continue
 		}
 		l, r, err := d.Open(p, config(p.Partition.Topic), goldenNow)
@@ -347,7 +327,7 @@ func consume(t testing.TB, l *Log, end kafka.Offset, max int) []string {
 				aborted = aborted[1:]
 			}
 			if b.Control() {
-				if f, err := factsOf(b, 0); err == nil && f.Marker == record.Abort {
+				if f, err := producer.FactsOf(b, 0); err == nil && f.Marker == record.Abort {
 					delete(skip, b.ProducerID())
 				}
 			}
@@ -415,7 +395,7 @@ func TestGoldenClean(t *testing.T) {
 				dir := c.dir + "/" + name + "/"
 				now := contents(t, m, dir)
 				for file := range now {
-					if file == epochsName {
+					if file == logfile.EpochsFile {
 						compareEpochs(t, dir, logs[name], archive)
 						continue
 					}
@@ -426,12 +406,12 @@ func TestGoldenClean(t *testing.T) {
 				}
 				for file := range want {
 					p, base := path.Split(file)
-					if _, ok := now[base]; p != dir || ok || strings.HasSuffix(base, deletedSuffix) {
+					if _, ok := now[base]; p != dir || ok || strings.HasSuffix(base, logfile.DeletedSuffix) {
 						continue
 					}
 					// Kafka also deletes snapshots that don't belong to a segment and aren't the
 					// newest one.
-					if o, suffix, ok := parseSegmentName(base); ok && suffix == snapshotSuffix && !isSegment(logs[name], o) && o < logs[name].EndOffset() {
+					if o, suffix, ok := logfile.ParseSegmentName(base); ok && suffix == logfile.SnapshotSuffix && !isSegment(logs[name], o) && o < logs[name].EndOffset() {
 						continue
 					}
 					t.Errorf("%s is gone", file)
@@ -450,16 +430,16 @@ func isSegment(l *Log, base kafka.Offset) bool {
 // end offset may be missing because Kafka also drops them when it opens a log.
 func compareEpochs(t *testing.T, dir string, l *Log, archive *vfs.Mem) {
 	t.Helper()
-	b, err := archive.ReadFile(dir+epochsName, 1<<20)
+	b, err := archive.ReadFile(dir+logfile.EpochsFile, 1<<20)
 	if err != nil {
 		t.Error(err)
 		return
 	}
-	want, err := decodeEpochs(b)
+	want, err := logfile.DecodeEpochs(b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want = slices.DeleteFunc(want, func(e EpochStart) bool { return e.Start >= l.EndOffset() })
+	want = slices.DeleteFunc(want, func(e logfile.EpochStart) bool { return e.Start >= l.EndOffset() })
 	if got := l.Epochs(); !slices.Equal(got, want) {
 		t.Errorf("%s: epochs %v, want %v", dir, got, want)
 	}
@@ -490,7 +470,7 @@ func TestGoldenRecovery(t *testing.T) {
 			for p := range logs {
 				before[p] = contents(t, m, "1/data/"+p)
 			}
-			for _, f := range []string{cleanShutdownName, recoveryPointsName} {
+			for _, f := range []string{logfile.CleanShutdownFile, logfile.RecoveryPointsFile} {
 				if err := m.Remove("1/data/" + f); err != nil {
 					t.Fatal(err)
 				}
@@ -522,11 +502,11 @@ func checkEpochs(t *testing.T, name string, logs map[string]*Log) {
 		if _, err := os.Stat(fixture.Path(file)); err != nil {
 			continue
 		}
-		entries, err := decodeEpochs(fixture.Read(t, file))
+		entries, err := logfile.DecodeEpochs(fixture.Read(t, file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := slices.DeleteFunc(entries, func(e EpochStart) bool { return e.Start >= l.EndOffset() })
+		want := slices.DeleteFunc(entries, func(e logfile.EpochStart) bool { return e.Start >= l.EndOffset() })
 		if got := l.Epochs(); !slices.Equal(got, want) {
 			t.Errorf("%s: epochs %v, want %v", p, got, want)
 		}
@@ -540,7 +520,7 @@ func checkAfter(t *testing.T, m *vfs.Mem, want map[string]string, logs map[strin
 		dir, base := path.Split(file)
 		p := path.Base(path.Clean(dir))
 		l := logs[p]
-		if _, _, ok := parseSegmentName(base); !ok || l == nil || strings.HasPrefix(p, "__") && l.EndOffset() != kafkaEnd(want, dir) {
+		if _, _, ok := logfile.ParseSegmentName(base); !ok || l == nil || strings.HasPrefix(p, "__") && l.EndOffset() != kafkaEnd(want, dir) {
 			continue
 		}
 		if _, err := m.Stat(file); err != nil {
@@ -557,7 +537,7 @@ func checkAfter(t *testing.T, m *vfs.Mem, want map[string]string, logs map[strin
 			continue // Kafka renamed this directory
 		}
 		for base := range contents(t, m, "1/data/"+p) {
-			if _, ok := want["1/data/"+p+"/"+base]; !ok && base != epochsName && !IsMissingMark(base) {
+			if _, ok := want["1/data/"+p+"/"+base]; !ok && base != logfile.EpochsFile && !IsMissingMark(base) {
 				t.Errorf("%s/%s shouldn't be there", p, base)
 			}
 		}
@@ -571,7 +551,7 @@ func kafkaEnd(want map[string]string, dir string) kafka.Offset {
 	end := kafka.Offset(math.MinInt64)
 	for file := range want {
 		if d, base := path.Split(file); d == dir {
-			if o, suffix, ok := parseSegmentName(base); ok && suffix == snapshotSuffix {
+			if o, suffix, ok := logfile.ParseSegmentName(base); ok && suffix == logfile.SnapshotSuffix {
 				end = max(end, o)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -47,7 +48,7 @@ func TestWrongIndexEntry(t *testing.T) {
 				appendBatch(t, l, recordtest.Batch(t, record.DefaultBatchOptions(0), timeOf(o), "value"), record.Client, 1000)
 			}
 			must(t, d.Close(1))
-			name := l.path + "/" + segmentName(base, suffix)
+			name := l.path + "/" + logfile.SegmentName(base, suffix)
 			must(t, fsys.FlipBit(name, int64(2*8*width+bit)))
 			wrong, _ := fsys.ReadFile(name, 1<<20)
 			d, l, _ = reopen(t, fsys, c)
@@ -59,13 +60,13 @@ func TestWrongIndexEntry(t *testing.T) {
 				t.Fatalf("bit %d of %s: the survey has left a wrong entry", bit, name)
 			}
 			// A slightly higher offset is what older followers of Kafka write.
-			if after, _ := fsys.ReadFile(name, 1<<20); bytes.Equal(after, wrong) && (suffix != indexSuffix || bit >= 32) {
+			if after, _ := fsys.ReadFile(name, 1<<20); bytes.Equal(after, wrong) && (suffix != logfile.IndexSuffix || bit >= 32) {
 				t.Fatalf("bit %d of %s: the survey hasn't noticed it", bit, name)
 			}
 		}
 	}
 	for _, base := range []kafka.Offset{0, batches} {
-		f(base, indexSuffix, offsetEntrySize)
-		f(base, timeIndexSuffix, timeEntrySize)
+		f(base, logfile.IndexSuffix, logfile.OffsetEntrySize)
+		f(base, logfile.TimeIndexSuffix, logfile.TimeEntrySize)
 	}
 }

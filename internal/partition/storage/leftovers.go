@@ -1,9 +1,5 @@
 package storage
 
-// An interrupted process leaves files with the suffixes .deleted, .cleaned, .swap and .tmp. They
-// are handled as in Kafka. .cleaned files are incomplete and are removed. .swap files are complete,
-// and replace the segments in their offset range. Unlike Kafka, Highwater checks their bytes first.
-
 import (
 	"errors"
 	"fmt"
@@ -13,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // cleanUp removes temporary files left behind by a crashed process and returns the names of the
@@ -33,26 +30,26 @@ func (l *opening) cleanUp() ([]string, error) {
 		if e.Type()&fs.ModeSymlink != 0 {
 			l.dir.syncer.linked.Store(true)
 		}
-		base, suffix, ok := parseSegmentName(name)
-		if ok && (suffix == logSuffix+deletedSuffix || suffix == logSuffix+swapSuffix) {
+		base, suffix, ok := logfile.ParseSegmentName(name)
+		if ok && (suffix == logfile.LogSuffix+logfile.DeletedSuffix || suffix == logfile.LogSuffix+logfile.SwapSuffix) {
 			l.found.leftovers = append(l.found.leftovers, base)
 		}
 		switch {
 		case e.IsDir():
 		case IsMissingMark(name):
 			names = append(names, name)
-		case strings.HasSuffix(name, deletedSuffix), strings.HasSuffix(name, ".tmp"):
+		case strings.HasSuffix(name, logfile.DeletedSuffix), strings.HasSuffix(name, ".tmp"):
 			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {
 				l.found.mark = &m
 			} else {
 				useless = append(useless, name)
 			}
-		case strings.HasSuffix(name, cleanedSuffix):
+		case strings.HasSuffix(name, logfile.CleanedSuffix):
 			cleaned = append(cleaned, name)
 			if ok {
 				minCleaned = min(minCleaned, base)
 			}
-		case strings.HasSuffix(name, swapSuffix):
+		case strings.HasSuffix(name, logfile.SwapSuffix):
 			swaps = append(swaps, name)
 		default:
 			names = append(names, name)
@@ -62,28 +59,28 @@ func (l *opening) cleanUp() ([]string, error) {
 	// at or above it are incomplete as well.
 	var complete, incomplete []string
 	for _, name := range swaps {
-		if base, _, ok := parseSegmentName(name); !ok || base >= minCleaned {
+		if base, _, ok := logfile.ParseSegmentName(name); !ok || base >= minCleaned {
 			incomplete = append(incomplete, name)
 		} else {
 			complete = append(complete, name)
 		}
 	}
 	low, high, err := l.checkSwaps(complete)
-	if bad, ok := errors.AsType[*CorruptError](err); ok {
+	if bad, ok := errors.AsType[*logfile.CorruptError](err); ok {
 		if !originalsRemain(low, names, useless) {
 			return nil, fmt.Errorf("%w. It is the result of a compaction, and some of the segments that it replaces already have the suffix %s or are gone. No file was changed. "+
-				"Restore the file. Or move %s elsewhere, so that the replica is copied from its leader", bad, deletedSuffix, l.path)
+				"Restore the file. Or move %s elsewhere, so that the replica is copied from its leader", bad, logfile.DeletedSuffix, l.path)
 		}
 		l.found.note("result of a compaction is damaged; keeping the segments that it was made from", "error", bad)
 		// With this name, the file marks the others as incomplete, also after another crash.
-		first := segmentName(low, logSuffix)
-		if err := l.fs.Rename(l.path+"/"+first+swapSuffix, l.path+"/"+first+cleanedSuffix); err != nil {
+		first := logfile.SegmentName(low, logfile.LogSuffix)
+		if err := l.fs.Rename(l.path+"/"+first+logfile.SwapSuffix, l.path+"/"+first+logfile.CleanedSuffix); err != nil {
 			return nil, fmt.Errorf("undo the cleaner's swap: %w", err)
 		}
 		if err := l.fs.SyncDir(l.path); err != nil {
 			return nil, err
 		}
-		cleaned, incomplete, complete = append(cleaned, first+cleanedSuffix), swaps, nil
+		cleaned, incomplete, complete = append(cleaned, first+logfile.CleanedSuffix), swaps, nil
 	} else if err != nil {
 		return nil, err
 	}
@@ -106,14 +103,14 @@ func (l *opening) cleanUp() ([]string, error) {
 // other names. They go before their .deleted segment. Otherwise that would seem to be missing.
 func (l *opening) removeIndexesOfDeleted(names, useless []string) ([]string, error) {
 	all := len(names)
-	for _, base := range namedOffsets(useless, logSuffix+deletedSuffix) {
-		index := segmentName(base, indexSuffix)
-		if slices.Contains(names, segmentName(base, logSuffix)) || slices.Contains(names, index) && slices.Contains(useless, index+deletedSuffix) {
+	for _, base := range namedOffsets(useless, logfile.LogSuffix+logfile.DeletedSuffix) {
+		index := logfile.SegmentName(base, logfile.IndexSuffix)
+		if slices.Contains(names, logfile.SegmentName(base, logfile.LogSuffix)) || slices.Contains(names, index) && slices.Contains(useless, index+logfile.DeletedSuffix) {
 			continue // they belong to the segment that has replaced it
 		}
 		for _, suffix := range segmentSuffixes[1:] {
-			if i := slices.Index(names, segmentName(base, suffix)); i >= 0 {
-				if err := unlessNotExist(l.fs.Remove(l.path + "/" + names[i])); err != nil {
+			if i := slices.Index(names, logfile.SegmentName(base, suffix)); i >= 0 {
+				if err := logfile.UnlessNotExist(l.fs.Remove(l.path + "/" + names[i])); err != nil {
 					return nil, fmt.Errorf("remove leftover: %w", err)
 				}
 				names = slices.Delete(names, i, i+1)
@@ -145,11 +142,11 @@ func (l *opening) removeLeftovers(useless, swaps, cleaned []string) error {
 }
 
 func (l *opening) removeLeftover(name string) error {
-	if err := l.fs.Remove(l.path + "/" + name); err != nil && !isNotExist(err) {
+	if err := l.fs.Remove(l.path + "/" + name); err != nil && !logfile.IsNotExist(err) {
 		return fmt.Errorf("remove leftover: %w", err)
 	}
 	l.namesDirty.Store(true)
-	if !strings.HasSuffix(name, deletedSuffix) && !strings.HasSuffix(name, ".tmp") {
+	if !strings.HasSuffix(name, logfile.DeletedSuffix) && !strings.HasSuffix(name, ".tmp") {
 		l.found.note("removed file left by an unfinished compaction", "file", l.path+"/"+name)
 	}
 	return nil
@@ -160,8 +157,8 @@ func (l *opening) removeLeftover(name string) error {
 func (l *opening) checkSwaps(swaps []string) (low, high kafka.Offset, err error) {
 	low, high = math.MaxInt64, -1
 	for _, name := range swaps { // ascending
-		base, suffix, _ := parseSegmentName(name)
-		if suffix != logSuffix+swapSuffix {
+		base, suffix, _ := logfile.ParseSegmentName(name)
+		if suffix != logfile.LogSuffix+logfile.SwapSuffix {
 			continue
 		}
 		low = min(low, base)
@@ -182,17 +179,17 @@ func (l *opening) checkSwaps(swaps []string) (low, high kafka.Offset, err error)
 // checkSwapEnd detects a .swap segment that was cut between two batches, as far as its time index
 // shows it. next is the offset after its last batch.
 func (l *opening) checkSwapEnd(base, next kafka.Offset) error {
-	stem := l.path + "/" + segmentName(base, "")
-	b, err := l.fs.ReadFile(stem+timeIndexSuffix+swapSuffix, math.MaxInt32)
-	if err != nil && !isNotExist(err) {
+	stem := l.path + "/" + logfile.SegmentName(base, "")
+	b, err := l.fs.ReadFile(stem+logfile.TimeIndexSuffix+logfile.SwapSuffix, math.MaxInt32)
+	if err != nil && !logfile.IsNotExist(err) {
 		return err
 	}
-	if len(b) == 0 || len(b)%timeEntrySize != 0 {
+	if len(b) == 0 || len(b)%logfile.TimeEntrySize != 0 {
 		return nil
 	}
-	e := decodeTimeEntry(b[len(b)-timeEntrySize:])
-	if last := base + int64(e.relative); e.timestamp > 0 && last >= next {
-		return corrupt(stem+logSuffix+swapSuffix, -1, "it ends before offset %d, which is in its time index", last)
+	e := logfile.DecodeTimeEntry(b[len(b)-logfile.TimeEntrySize:])
+	if last := base + int64(e.Relative); e.Timestamp > 0 && last >= next {
+		return logfile.CorruptAt(stem+logfile.LogSuffix+logfile.SwapSuffix, -1, "it ends before offset %d, which is in its time index", last)
 	}
 	return nil
 }
@@ -200,9 +197,9 @@ func (l *opening) checkSwapEnd(base, next kafka.Offset) error {
 // originalsRemain reports whether all segments that a compaction from base on replaces still have
 // their names. They are renamed in order, and removed only when all are renamed.
 func originalsRemain(base kafka.Offset, names, deleted []string) bool {
-	return slices.Contains(names, segmentName(base, logSuffix)) && !slices.ContainsFunc(deleted, func(name string) bool {
-		o, suffix, ok := parseSegmentName(name)
-		return ok && o > base && suffix == logSuffix+deletedSuffix
+	return slices.Contains(names, logfile.SegmentName(base, logfile.LogSuffix)) && !slices.ContainsFunc(deleted, func(name string) bool {
+		o, suffix, ok := logfile.ParseSegmentName(name)
+		return ok && o > base && suffix == logfile.LogSuffix+logfile.DeletedSuffix
 	})
 }
 
@@ -210,8 +207,8 @@ func originalsRemain(base kafka.Offset, names, deleted []string) bool {
 func (l *opening) finishSwaps(names, swaps []string, low, high kafka.Offset) ([]string, error) {
 	var out []string
 	for _, name := range names {
-		base, suffix, ok := parseSegmentName(name)
-		if ok && base >= low && base < high && (suffix == logSuffix || suffix == indexSuffix || suffix == timeIndexSuffix || suffix == txnIndexSuffix) {
+		base, suffix, ok := logfile.ParseSegmentName(name)
+		if ok && base >= low && base < high && (suffix == logfile.LogSuffix || suffix == logfile.IndexSuffix || suffix == logfile.TimeIndexSuffix || suffix == logfile.TxnIndexSuffix) {
 			if err := l.removeLeftover(name); err != nil {
 				return nil, err
 			}
@@ -222,7 +219,7 @@ func (l *opening) finishSwaps(names, swaps []string, low, high kafka.Offset) ([]
 	for _, name := range swaps {
 		// While a .log is named .swap, the next start would remove the files that it replaces, and
 		// every segment between it and another such file. So these renames must not overtake.
-		to := strings.TrimSuffix(name, swapSuffix)
+		to := strings.TrimSuffix(name, logfile.SwapSuffix)
 		err := l.fs.SyncDir(l.path)
 		if err == nil {
 			err = l.fs.Rename(l.path+"/"+name, l.path+"/"+to)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -27,13 +28,13 @@ func TestLogBelowItsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range contents(t, fsys, "d/f-0") {
-		if base, suffix, ok := parseSegmentName(name); ok && (suffix == snapshotSuffix || base > 10) {
+		if base, suffix, ok := logfile.ParseSegmentName(name); ok && (suffix == logfile.SnapshotSuffix || base > 10) {
 			if err := fsys.Remove("d/f-0/" + name); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	l, r, err := newDir(t, fsys).Open(PartitionDir{Name: "f-0", Partition: faultPartition}, c, time.UnixMilli(0))
+	l, r, err := newDir(t, fsys).Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, c, time.UnixMilli(0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +51,7 @@ func TestOrphanedIndex(t *testing.T) {
 	if err := d.Close(1); err != nil {
 		t.Fatal(err)
 	}
-	orphan := segmentName(kafka.Offset(7), indexSuffix)
+	orphan := logfile.SegmentName(kafka.Offset(7), logfile.IndexSuffix)
 	for _, name := range []string{orphan, "notes.txt"} {
 		f, err := fsys.Create("d/f-0/" + name)
 		if err := errors.Join(err, f.Close()); err != nil {
@@ -58,7 +59,7 @@ func TestOrphanedIndex(t *testing.T) {
 		}
 	}
 	before := contents(t, fsys, "d/f-0")
-	if _, _, err := newDir(t, fsys).Open(PartitionDir{Name: "f-0", Partition: faultPartition}, DefaultConfig(), time.UnixMilli(0)); err != nil {
+	if _, _, err := newDir(t, fsys).Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, DefaultConfig(), time.UnixMilli(0)); err != nil {
 		t.Fatal(err)
 	}
 	after := contents(t, fsys, "d/f-0")
@@ -82,19 +83,19 @@ func TestDamagedBeforeOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := contents(t, fsys, "d/f-0")
-	first := segmentName(0, logSuffix)
+	first := logfile.SegmentName(0, logfile.LogSuffix)
 	if err := fsys.FlipBit("d/f-0/"+first, 100*8); err != nil {
 		t.Fatal(err)
 	}
-	l, r, err := newDir(t, fsys).Open(PartitionDir{Name: "f-0", Partition: faultPartition}, c, time.UnixMilli(0))
+	l, r, err := newDir(t, fsys).Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, c, time.UnixMilli(0))
 	if err != nil || l.EndOffset() != 0 {
 		t.Fatalf("the log ends at %d: %v", l.EndOffset(), err)
 	}
 	after, aside := contents(t, fsys, "d/f-0"), 0
 	for name, content := range before {
-		if strings.HasSuffix(name, logSuffix) && name != first {
+		if strings.HasSuffix(name, logfile.LogSuffix) && name != first {
 			aside++
-			if !bytes.Equal(after[name+asideSuffix], content) {
+			if !bytes.Equal(after[name+logfile.AsideSuffix], content) {
 				t.Errorf("%s was not kept", name)
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -21,14 +23,14 @@ func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, 
 		return err
 	}
 	l.producers, l.noProducers = ps, nil
-	ps.replicated(l.hw.Load())
+	ps.Replicated(l.hw.Load())
 	l.publishUnstableLocked()
 	return l.snapshots.takeLocked()
 }
 
 // producersAtLocked returns the producer state at offset last, based on the segments and snapshots
 // up to that offset. If recall is set, it includes the batches that recallBatches finds.
-func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time.Time, recall bool, r *Recovery) (*producers, error) {
+func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time.Time, recall bool, r *Recovery) (*producer.State, error) {
 	// Kafka drops producers that are not above the log start offset. Here the state depends on all
 	// records that still exist, so each recovery has the same result. An older snapshot is useless
 	// because the records between it and the first record are gone.
@@ -39,8 +41,8 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o < low }); err != nil {
 		return nil, err
 	}
-	v, ps := &view{segments}, newProducers(low)
-	ps.snapshot = max(low, min(l.start.Load(), last))
+	v, ps := &view{segments}, producer.NewState(low)
+	ps.Snapshot = max(low, min(l.start.Load(), last))
 	for {
 		n, found := slices.BinarySearch(l.snapshots.offsets, last)
 		if found {
@@ -52,8 +54,8 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 		newest := l.snapshots.offsets[n-1]
 		entries, err := l.snapshots.read(newest)
 		if err == nil {
-			ps = producersFrom(entries, newest)
-			ps.expire(now, l.dir.settings.producerExpiration())
+			ps = producer.FromSnapshot(entries, newest)
+			ps.Expire(now, l.dir.settings.producerExpiration())
 			if recall {
 				if err := v.recallBatches(ps); err != nil {
 					return nil, err
@@ -61,8 +63,8 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 			}
 			break
 		}
-		var c *CorruptError
-		if !errors.As(err, &c) && !isNotExist(err) {
+		var c *logfile.CorruptError
+		if !errors.As(err, &c) && !logfile.IsNotExist(err) {
 			return nil, err
 		}
 		r.note("could not use producer snapshot; rebuilding producer state from older snapshots and the log", "error", err)
@@ -70,18 +72,18 @@ func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time
 			return nil, err
 		}
 	}
-	from := ps.end
+	from := ps.End
 	records, err := v.replayProducers(ps, last)
-	if err == nil && records < last-from && len(ps.Ongoing()) > 0 && ps.Ongoing()[0].firstOffset < from {
+	if err == nil && records < last-from && len(ps.Ongoing()) > 0 && ps.Ongoing()[0].FirstOffset < from {
 		// The records after the snapshot were compacted. That may have removed the marker of a
 		// transaction that is open in the snapshot. The log alone has no such transaction.
-		ps = newProducers(low)
+		ps = producer.NewState(low)
 		_, err = v.replayProducers(ps, last)
 	}
 	if err != nil {
 		return nil, err
 	}
-	ps.end = max(last, ps.end)
+	ps.End = max(last, ps.End)
 	return ps, nil
 }
 
@@ -96,22 +98,22 @@ const recallWindow = 8 << 20
 // would get OUT_OF_ORDER_SEQUENCE_NUMBER for a batch that is already in the log whenever a segment
 // has rolled in between. Kafka has this problem, and some clients then write the batch twice under
 // a new epoch.
-func (v *view) recallBatches(ps *producers) error {
+func (v *view) recallBatches(ps *producer.State) error {
 	if ps.Len() == 0 {
 		return nil
 	}
-	recall := ps.recall()
+	recall := ps.Recall()
 	left := int64(recallWindow)
 	for i := len(v.segments) - 1; i >= 0 && left > 0; i-- {
 		s := v.segments[i]
-		if s.base >= ps.end {
+		if s.base >= ps.End {
 			continue
 		}
-		pos, end, err := s.rangeBefore(ps.end, left)
+		pos, end, err := s.rangeBefore(ps.End, left)
 		if err == nil {
-			err = s.eachBatch(pos, func(b record.Batch) (bool, error) { return recall.add(b), nil })
+			err = s.eachBatch(pos, func(b record.Batch) (bool, error) { return recall.Add(b), nil })
 		}
-		var bad *CorruptError
+		var bad *logfile.CorruptError
 		if errors.As(err, &bad) {
 			// A corrupt old batch must not take the partition offline. The batches after it are
 			// sufficient.
@@ -120,24 +122,24 @@ func (v *view) recallBatches(ps *producers) error {
 		if err != nil {
 			return err
 		}
-		recall.endSegment()
+		recall.EndSegment()
 		left -= end - pos
 	}
-	recall.finish()
+	recall.Finish()
 	return nil
 }
 
 // replayProducers applies the batches from ps.end to last, and returns the number of their
 // records.
-func (v *view) replayProducers(ps *producers, last kafka.Offset) (records int64, err error) {
-	if len(v.segments) == 0 || ps.end >= last {
+func (v *view) replayProducers(ps *producer.State, last kafka.Offset) (records int64, err error) {
+	if len(v.segments) == 0 || ps.End >= last {
 		return 0, nil
 	}
-	for _, s := range v.segments[v.floor(ps.end):] {
+	for _, s := range v.segments[v.floor(ps.End):] {
 		if s.base >= last {
 			break
 		}
-		pos, err := s.seek(ps.end)
+		pos, err := s.seek(ps.End)
 		if err != nil {
 			return 0, err
 		}
@@ -146,7 +148,7 @@ func (v *view) replayProducers(ps *producers, last kafka.Offset) (records int64,
 			return 0, err
 		}
 		records += r.records
-		ps.end = max(ps.end, min(s.next(), last))
+		ps.End = max(ps.End, min(s.next(), last))
 	}
 	return records, nil
 }

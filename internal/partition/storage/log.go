@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -72,10 +74,10 @@ type Log struct {
 	mu        sync.Mutex
 	path      string // of the directory; changes when the directory is renamed
 	topicID   kafka.TopicID
-	producers *producers
+	producers *producer.State
 	// noProducers is the damage that keeps producers from being loaded; see truncate_damaged.go.
 	noProducers error
-	verifying   verifications
+	verifying   producer.Verifications
 	snapshots   snapshotFiles
 	created     time.Time     // of the active segment
 	jitter      time.Duration // how much earlier than segment.ms the active segment rolls
@@ -126,8 +128,8 @@ func (l *Log) SetTopicID(id kafka.TopicID) error {
 	case !l.topicID.IsZero():
 		return fmt.Errorf("log of %v has topic id %v, not %v", l.partition, l.topicID, id)
 	}
-	if err := vfs.WriteFileAtomic(l.fs, l.path, partitionMetadataName, encodePartitionMetadata(id)); err != nil {
-		return l.fail(fmt.Errorf("write %s of %v: %w", partitionMetadataName, l.partition, err))
+	if err := vfs.WriteFileAtomic(l.fs, l.path, logfile.PartitionMetadataFile, logfile.EncodePartitionMetadata(id)); err != nil {
+		return l.fail(fmt.Errorf("write %s of %v: %w", logfile.PartitionMetadataFile, l.partition, err))
 	}
 	l.topicID = id
 	return nil
@@ -159,13 +161,13 @@ func (l *Log) SetHighWatermark(hw kafka.Offset) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.producers.replicated(hw)
+	l.producers.Replicated(hw)
 	l.publishUnstableLocked()
 }
 
 // publishUnstableLocked makes the first unstable offset visible to readers.
 func (l *Log) publishUnstableLocked() {
-	first := l.producers.firstUnstable()
+	first := l.producers.FirstUnstable()
 	if first >= 0 {
 		first = max(first, l.start.Load())
 	}
@@ -217,7 +219,7 @@ func (l *Log) Err() error {
 func (l *Log) fail(err error) error {
 	wrapped := fmt.Errorf("%w: %w", ErrFailed, err)
 	l.failure.CompareAndSwap(nil, &wrapped)
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if l.dir != nil && !errors.As(err, &c) {
 		l.dir.fail(err)
 	}
@@ -271,15 +273,15 @@ func (l *Log) EpochAt(offset kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
 }
 
 // Epochs returns the leader epoch history in ascending order.
-func (l *Log) Epochs() []EpochStart { return l.epochs.list() }
+func (l *Log) Epochs() []logfile.EpochStart { return l.epochs.list() }
 
 // Producers returns the state of the log's producers, sorted by id.
-func (l *Log) Producers() []ProducerState {
+func (l *Log) Producers() []producer.Description {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var out []ProducerState
-	for _, p := range l.producers.sorted() {
-		out = append(out, p.describe())
+	var out []producer.Description
+	for _, p := range l.producers.Sorted() {
+		out = append(out, p.Describe())
 	}
 	return out
 }
@@ -294,7 +296,7 @@ func (l *Log) CountProducers(wait bool) (n, oldestTransaction int64) {
 		return 0, -1
 	}
 	defer l.mu.Unlock()
-	return int64(l.producers.Len()), l.producers.oldestTransaction()
+	return int64(l.producers.Len()), l.producers.OldestTransaction()
 }
 
 // ExpireProducers drops the state of producers that have no open transaction and haven't written
@@ -304,9 +306,9 @@ func (l *Log) ExpireProducers(now time.Time) {
 	defer l.mu.Unlock()
 	_ = l.resumeProducersLocked(now) // retention may have removed the damage
 	if l.producers.Len() > 0 {
-		l.producers.expire(now, l.dir.settings.producerExpiration())
+		l.producers.Expire(now, l.dir.settings.producerExpiration())
 	}
-	l.verifying.expire(now, l.dir.settings.producerExpiration())
+	l.verifying.Expire(now, l.dir.settings.producerExpiration())
 }
 
 // RecoveryPoint returns the offset below which everything is durable.

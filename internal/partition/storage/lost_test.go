@@ -1,8 +1,5 @@
 package storage
 
-// These tests lose a derived file, and add a second circumstance that the file would have
-// explained.
-
 import (
 	"bytes"
 	"fmt"
@@ -12,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -29,7 +27,7 @@ func lose(t *testing.T, fsys *vfs.Mem, name string, left func(derivedFile, []byt
 // Compaction has removed only the ends of segments, so they look like those after a power failure.
 // The topic is no longer compacted.
 func TestGapOfEarlierCompaction(t *testing.T) {
-	for _, files := range [][]string{{recoveryPointsName}, {cleanerOffsetsName}, {recoveryPointsName, cleanerOffsetsName}} {
+	for _, files := range [][]string{{logfile.RecoveryPointsFile}, {logfile.CleanerOffsetsFile}, {logfile.RecoveryPointsFile, logfile.CleanerOffsetsFile}} {
 		for _, loss := range losses {
 			fsys := vfs.NewMem()
 			d, l := faultLog(t, fsys, compactedConfig())
@@ -70,13 +68,13 @@ func TestGapOfEarlierCompaction(t *testing.T) {
 func TestCutBytesAreKept(t *testing.T) {
 	c := deletionConfig()
 	f := func(what string, base kafka.Offset, batch int, kept bool, damage func(b []byte) []byte) {
-		name, end := "d/f-0/"+segmentName(base, logSuffix), base+kafka.Offset(batch)
+		name, end := "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), base+kafka.Offset(batch)
 		var tail []byte
 		t.Run(what, deletion{
 			prepare: func(t *testing.T, fsys *vfs.Mem) {
 				d, l := faultLog(t, fsys, c)
 				numbered(t, l, 9)
-				must(t, l.Flush(9), d.Abandon(), fsys.RemoveAll("d/"+recoveryPointsName))
+				must(t, l.Flush(9), d.Abandon(), fsys.RemoveAll("d/"+logfile.RecoveryPointsFile))
 				edit(t, fsys, name, func(b []byte) []byte {
 					at := len(b) / 3 * batch
 					tail = damage(b[at:])
@@ -86,7 +84,7 @@ func TestCutBytesAreKept(t *testing.T) {
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
 				has(c, 0, end)(t, fsys, true)
-				if got := contents(t, fsys, "d/f-0")[segmentName(end, logSuffix)+asideSuffix]; bytes.Equal(got, tail) != kept {
+				if got := contents(t, fsys, "d/f-0")[logfile.SegmentName(end, logfile.LogSuffix)+logfile.AsideSuffix]; bytes.Equal(got, tail) != kept {
 					t.Errorf("%d of %d bytes are kept", len(got), len(tail))
 				}
 			},
@@ -102,7 +100,7 @@ func TestCutBytesAreKept(t *testing.T) {
 // Kafka writes empty snapshots if it finds none after a clean shutdown. They have valid checksums,
 // but lack the open transactions.
 func TestEmptySnapshotsDontHideAbortedRecords(t *testing.T) {
-	for _, lost := range []string{txnIndexSuffix, "index"} {
+	for _, lost := range []string{logfile.TxnIndexSuffix, "index"} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprint(lost, clean), func(t *testing.T) {
 				fsys, c := vfs.NewMem(), deletionConfig()
@@ -128,15 +126,15 @@ func TestEmptySnapshotsDontHideAbortedRecords(t *testing.T) {
 					must(t, d.Abandon())
 				}
 				for name := range contents(t, fsys, "d/f-0") {
-					if strings.HasSuffix(name, snapshotSuffix) {
-						edit(t, fsys, "d/f-0/"+name, func([]byte) []byte { return encodeSnapshot(nil) })
+					if strings.HasSuffix(name, logfile.SnapshotSuffix) {
+						edit(t, fsys, "d/f-0/"+name, func([]byte) []byte { return logfile.EncodeSnapshot(nil) })
 					} else if strings.HasSuffix(name, lost) {
 						must(t, fsys.Remove("d/f-0/"+name))
 					}
 				}
 				if !clean { // recovery starts in the second segment, with its snapshot
-					must(t, fsys.RemoveAll("d/"+recoveryPointsName))
-					put(t, fsys, "d/"+recoveryPointsName, []byte("0\n1\nf 0 2\n"))
+					must(t, fsys.RemoveAll("d/"+logfile.RecoveryPointsFile))
+					put(t, fsys, "d/"+logfile.RecoveryPointsFile, []byte("0\n1\nf 0 2\n"))
 				}
 				_, l, _ = reopen(t, fsys, c)
 				l.SetHighWatermark(5)

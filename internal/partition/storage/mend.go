@@ -1,10 +1,5 @@
 package storage
 
-// A damaged segment is never changed in place. Patch and Replace write new segments with the same
-// base offsets, and put them into the log in the steps of a cleaner (rewrite.go). So a start of
-// Kafka or Highwater completes or undoes an interrupted repair. Before that, the damaged bytes are
-// copied to a synced .aside file.
-
 import (
 	"errors"
 	"fmt"
@@ -15,6 +10,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -157,7 +154,7 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 		return nil, err
 	}
 	defer gaps.stop()
-	ps := newProducers(0)
+	ps := producer.NewState(0)
 	err = fill(func(b record.Batch) error {
 		if err := m.add(b); err != nil {
 			return err
@@ -165,11 +162,11 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 		if err := gaps.add(b); err != nil {
 			return err
 		}
-		f, err := factsOf(b, 0)
+		f, err := producer.FactsOf(b, 0)
 		if err != nil {
 			return err
 		}
-		if e, ok := ps.apply(&f); ok {
+		if e, ok := ps.Apply(&f); ok {
 			w := m.out[m.at]
 			w.aborted = append(w.aborted, e)
 		}
@@ -371,11 +368,11 @@ func (l *Log) keepDamaged(names []string, s *segment, ds []Damage) ([]string, er
 			continue
 		}
 		write := func(w io.Writer) error { return s.copyBytes(w, d.From, d.To) }
-		sum := crc32.New(castagnoli)
+		sum := crc32.New(checksums)
 		if err := write(sum); err != nil {
 			return names, err
 		}
-		name := fmt.Sprintf("%s/%s%s.at-%d.%08x", dir, segmentName(d.First, logSuffix), asideSuffix, d.From, sum.Sum32())
+		name := fmt.Sprintf("%s/%s%s.at-%d.%08x", dir, logfile.SegmentName(d.First, logfile.LogSuffix), logfile.AsideSuffix, d.From, sum.Sum32())
 		_ = l.fs.Remove(name + ".tmp") // left by an earlier attempt, if it exists
 		if err := l.saveFile(dir, name, write); err != nil {
 			return names, fmt.Errorf("write %s: %w", name, err)
@@ -392,7 +389,7 @@ func (d *Dir) absolve(l *Log) {
 	dir := l.Path() + "/"
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if c, ok := errors.AsType[*CorruptError](d.doubt); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
+	if c, ok := errors.AsType[*logfile.CorruptError](d.doubt); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
 		d.doubt = nil
 	}
 }

@@ -1,16 +1,5 @@
 package storage
 
-// A gap in another replica's compacted log may be damage. If the length of a segment's first batch
-// reaches past the end of the file, Kafka goes on to the next segment without an error. So Replace
-// compares the new batches with the intact old ones, and needs a reason for each one that is gone:
-//
-//   - a record was aborted, has no key, or is followed by another with its key;
-//   - a tombstone has no older record of its key among the new batches;
-//   - a marker has no batch of its transaction among them.
-//
-// A record may also be gone because of a tombstone in the damaged range, which has expired there.
-// Nothing can prove that. The segment with such a record is kept in an .aside file.
-
 import (
 	"errors"
 	"fmt"
@@ -18,6 +7,8 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -33,7 +24,7 @@ type gapCheck struct {
 	view   *view
 	start  kafka.Offset
 	damage []Damage
-	txns   *cleanedTxns
+	txns   *producer.Outcomes
 
 	pull func() (record.Batch, error, bool)
 	stop func()
@@ -61,7 +52,7 @@ func (l *Log) newGapCheck() (*gapCheck, error) {
 		view: l.view.Load(), start: l.start.Load(), damage: l.Damage(), held: kafka.NoOffset, strict: !l.Compacted(),
 		lacking: map[[2]uint64]lackingRecord{}, open: map[kafka.ProducerID]bool{}, keep: map[*segment]bool{},
 	}
-	var aborted []abortedEntry
+	var aborted []logfile.AbortedEntry
 	for _, s := range g.view.segments {
 		entries, err := s.abortedFrom(s.base)
 		if err != nil {
@@ -72,7 +63,7 @@ func (l *Log) newGapCheck() (*gapCheck, error) {
 	for _, d := range g.damage {
 		g.unknown += d.End - d.First
 	}
-	g.txns = newCleanedTxns(aborted)
+	g.txns = producer.NewOutcomes(aborted)
 	g.pull, g.stop = iter.Pull2(func(yield func(record.Batch, error) bool) {
 		for _, s := range g.view.segments {
 			err := eachIntact(s, func(b record.Batch) bool { return yield(b, nil) })
@@ -99,7 +90,7 @@ func eachIntact(s *segment, f func(record.Batch) bool) error {
 	}
 	return splice(s, ds, fills, s.size(), func(b record.Batch) error {
 		if err := b.Check(); err != nil {
-			return &CorruptError{File: s.log.path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
+			return &logfile.CorruptError{File: s.log.path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
 		}
 		if !f(b) {
 			return errEnough
@@ -167,7 +158,7 @@ func (g *gapCheck) advance(to kafka.Offset) (err error) {
 
 // eachKey calls f for the records of b that have a key and weren't aborted.
 func (g *gapCheck) eachKey(b record.Batch, f func(key [2]uint64, r *record.Record)) error {
-	if b.Control() || g.txns.data(b) {
+	if b.Control() || g.txns.Data(b) {
 		return nil
 	}
 	r := record.NewReader(b)
@@ -209,7 +200,7 @@ func (g *gapCheck) finish(end kafka.Offset, fill Fill, unproven bool) error {
 	if len(g.lacking) == 0 {
 		return nil
 	}
-	g.txns = newCleanedTxns(nil) // a clean removes aborted records before any later tombstone
+	g.txns = producer.NewOutcomes(nil) // a clean removes aborted records before any later tombstone
 	return fill(func(b record.Batch) (lacks error) {
 		err := g.eachKey(b, func(key [2]uint64, r *record.Record) {
 			if t, ok := g.lacking[key]; ok && g.start <= r.Offset && r.Offset < t.offset && r.Value != nil {

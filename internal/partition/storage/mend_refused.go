@@ -1,9 +1,5 @@
 package storage
 
-// Open refuses a log if recovery meets damage below the recovery point. Such a log has no readers,
-// and its indexes and producers aren't known. So only the .log file is repaired, and recovery then
-// derives the rest from it.
-
 import (
 	"errors"
 	"fmt"
@@ -15,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -23,8 +20,8 @@ func (d *Dir) Refused() []kafka.TopicPartition {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.DeleteFunc(slices.SortedFunc(maps.Keys(d.refused), comparePartitions), func(p kafka.TopicPartition) bool {
-		c, ok := errors.AsType[*CorruptError](d.refused[p])
-		return !ok || path.Ext(c.File) != logSuffix
+		c, ok := errors.AsType[*logfile.CorruptError](d.refused[p])
+		return !ok || path.Ext(c.File) != logfile.LogSuffix
 	})
 }
 
@@ -46,7 +43,7 @@ type RefusedLog struct {
 // See CheckSegment for pace.
 func (d *Dir) Examine(p kafka.TopicPartition, c Config, pace func(int) error) (*RefusedLog, error) {
 	d.mu.Lock()
-	why, ok := errors.AsType[*CorruptError](d.refused[p])
+	why, ok := errors.AsType[*logfile.CorruptError](d.refused[p])
 	d.mu.Unlock()
 	if !ok {
 		return nil, ErrChanged
@@ -69,7 +66,7 @@ func (d *Dir) Examine(p kafka.TopicPartition, c Config, pace func(int) error) (*
 	}
 	v := &view{o.segments}
 	l.view.Store(v)
-	base, _, _ := parseSegmentName(path.Base(why.File))
+	base, _, _ := logfile.ParseSegmentName(path.Base(why.File))
 	r := &RefusedLog{Log: l, seg: v.segments[v.floor(base)]}
 	v.active().setEnd(v.active().base+math.MaxInt32+1, v.active().size())
 	l.start.Store(max(o.startOffset, v.segments[0].base))
@@ -141,7 +138,7 @@ func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() er
 	}
 	return func() error {
 		// Without its offset index, Kafka and Highwater rebuild all indexes of a segment.
-		err := errors.Join(unlessNotExist(r.fs.Remove(s.path(indexSuffix))), r.fs.SyncDir(r.path))
+		err := errors.Join(logfile.UnlessNotExist(r.fs.Remove(s.path(logfile.IndexSuffix))), r.fs.SyncDir(r.path))
 		if err == nil {
 			err = r.fs.Rename(fresh, name)
 		}
@@ -154,7 +151,7 @@ func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() er
 
 // Reopen recovers a log that was refused. After an error it remains refused.
 func (d *Dir) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log, Recovery, error) {
-	l, r, err := d.open(PartitionDir{Name: p.String(), Partition: p}, c, now, false)
+	l, r, err := d.open(logfile.PartitionDir{Name: p.String(), Partition: p}, c, now, false)
 	if err == nil {
 		d.mu.Lock()
 		defer d.mu.Unlock()

@@ -1,18 +1,5 @@
 package storage
 
-// Opening a log can prove that it has lost records:
-//
-//   - It ends below its recovery point or its high watermark, or its whole directory is gone.
-//   - An index has no segment, or a segment is empty although its index is not.
-//   - The leader epoch history begins before the first segment.
-//
-// The open also removes this evidence. So it first writes an empty file as a mark, which stays
-// until the loss is repaired or accepted. Marks have the suffix .deleted. Kafka and older releases
-// therefore remove them, and can't leave one that is outdated.
-//
-// An empty segment takes the place of missing ones, and is damaged throughout. So the log start
-// offset stays where it was, readers don't skip the offsets, and a repair can copy them.
-
 import (
 	"errors"
 	"fmt"
@@ -21,18 +8,19 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // The marks are named after the end that the log had, and after the base offset of a segment.
 const (
-	missingEndSuffix     = ".missing-end" + deletedSuffix
-	missingSegmentSuffix = ".missing-segment" + deletedSuffix
+	missingEndSuffix     = ".missing-end" + logfile.DeletedSuffix
+	missingSegmentSuffix = ".missing-segment" + logfile.DeletedSuffix
 )
 
 // IsMissingMark reports whether a file in a log's directory says that the log lacks records.
 func IsMissingMark(name string) bool {
-	_, suffix, ok := parseSegmentName(name)
+	_, suffix, ok := logfile.ParseSegmentName(name)
 	return ok && (suffix == missingEndSuffix || suffix == missingSegmentSuffix)
 }
 
@@ -126,7 +114,7 @@ func (l *Log) endAbsenceLocked(s *segment) {
 }
 
 func (l *Log) mark(offset kafka.Offset, suffix string) error {
-	_, err := sizeOrCreate(l.owner(), l.path+"/"+segmentName(offset, suffix))
+	_, err := sizeOrCreate(l.owner(), l.path+"/"+logfile.SegmentName(offset, suffix))
 	if err == nil {
 		err = l.fs.SyncDir(l.path)
 	}
@@ -138,13 +126,13 @@ func (l *Log) mark(offset kafka.Offset, suffix string) error {
 
 func (l *Log) unmark(offset kafka.Offset, suffix string) error {
 	l.namesDirty.Store(true)
-	return unlessNotExist(l.fs.Remove(l.path + "/" + segmentName(offset, suffix)))
+	return logfile.UnlessNotExist(l.fs.Remove(l.path + "/" + logfile.SegmentName(offset, suffix)))
 }
 
 // namedOffsets returns the offsets in the names with this suffix.
 func namedOffsets(names []string, suffix string) (offsets []kafka.Offset) {
 	for _, name := range names {
-		if offset, s, ok := parseSegmentName(name); ok && s == suffix {
+		if offset, s, ok := logfile.ParseSegmentName(name); ok && s == suffix {
 			offsets = append(offsets, offset)
 		}
 	}
@@ -184,7 +172,7 @@ func (l *opening) findMissingSegments(names []string) error {
 	if l.isReplica() && len(l.segments) > 0 {
 		bases := slices.Concat(marks, l.emptiedSegments())
 		for _, name := range l.orphans {
-			base, _, _ := parseSegmentName(name)
+			base, _, _ := logfile.ParseSegmentName(name)
 			bases = append(bases, base)
 		}
 		slices.Sort(bases)
@@ -208,7 +196,7 @@ func (l *opening) findMissingSegments(names []string) error {
 func (l *opening) emptiedSegments() (bases []kafka.Offset) {
 	for _, s := range l.segments[:len(l.segments)-1] {
 		if s.size() == 0 && s.next() <= l.recoveryPoint {
-			if b, _ := l.fs.ReadFile(s.path(timeIndexSuffix), math.MaxInt32); slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
+			if b, _ := l.fs.ReadFile(s.path(logfile.TimeIndexSuffix), math.MaxInt32); slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
 				bases = append(bases, s.base)
 			}
 		}
@@ -258,7 +246,7 @@ func (l *Log) shortenHistory() error {
 		return err
 	}
 	l.dir.longHistory.Store(true)
-	return errors.Join(unlessNotExist(l.fs.Remove(l.dir.path+"/"+HistoriesFile)), l.fs.SyncDir(l.dir.path))
+	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.dir.path+"/"+HistoriesFile)), l.fs.SyncDir(l.dir.path))
 }
 
 // addAbsent makes an absent segment at base, unless the log doesn't lack that offset, or an absent
@@ -276,11 +264,11 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	if len(after) == 0 || after[0].base <= l.startOffset || exists && l.segments[i].size() > 0 {
 		return nil
 	}
-	name := l.path + "/" + segmentName(base, logSuffix)
+	name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix)
 	if i > 0 {
 		before := l.segments[i-1]
 		end, err := before.lastBatchEnd()
-		if err = unlessCorrupt(err); err != nil || before.absent() && !exists {
+		if err = logfile.UnlessCorrupt(err); err != nil || before.absent() && !exists {
 			return err
 		}
 		if end > base { // a restored file has these offsets

@@ -16,6 +16,8 @@ import (
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -98,7 +100,7 @@ func (w *world) open() error {
 		return err
 	}
 	for _, p := range dirs {
-		if p.Kind == Current {
+		if p.Kind == logfile.Current {
 			var r Recovery
 			w.log, r, err = d.Open(p, w.config, w.now)
 			w.recovery = r.Recovered
@@ -379,25 +381,25 @@ func (w *world) compareTimes() error {
 // compareProducers rebuilds the producer state and the leader epochs from the model's batches, and
 // compares them with the log.
 func (w *world) compareProducers() error {
-	ps := newProducers(0)
+	ps := producer.NewState(0)
 	var epochs EpochHistory
 	for _, m := range w.batches {
-		f, err := factsOf(m.raw, 0)
+		f, err := producer.FactsOf(m.raw, 0)
 		if err != nil {
 			return err
 		}
 		if e, ok := epochs.latest(); !ok || f.LeaderEpoch > e.Epoch {
 			epochs.assign(f.LeaderEpoch, f.FirstOffset)
 		}
-		ps.apply(&f)
+		ps.Apply(&f)
 	}
 	if w.trimmed {
 		return nil
 	}
-	ps.replicated(w.log.EndOffset())
-	want := fmt.Sprintf("%+v unstable %d", ps.entries(), ps.firstUnstable())
+	ps.Replicated(w.log.EndOffset())
+	want := fmt.Sprintf("%+v unstable %d", ps.Entries(), ps.FirstUnstable())
 	w.log.mu.Lock()
-	got := fmt.Sprintf("%+v unstable %d", w.log.producers.entries(), w.log.producers.firstUnstable())
+	got := fmt.Sprintf("%+v unstable %d", w.log.producers.Entries(), w.log.producers.FirstUnstable())
 	w.log.mu.Unlock()
 	if got != want {
 		return fmt.Errorf("producers %s\nwant      %s", got, want)
@@ -442,7 +444,7 @@ func (w *world) recovered() error {
 		// The first recovery trusted a segment. Its index files were correct, but they may differ
 		// from the ones that recovery writes.
 		for _, files := range []map[string][]byte{before, after} {
-			maps.DeleteFunc(files, func(name string, _ []byte) bool { return !strings.HasSuffix(name, logSuffix) })
+			maps.DeleteFunc(files, func(name string, _ []byte) bool { return !strings.HasSuffix(name, logfile.LogSuffix) })
 		}
 	}
 	if !maps.EqualFunc(before, after, bytes.Equal) {
@@ -470,10 +472,10 @@ func (w *world) afterRecovery() error {
 func (w *world) kept(dir string) map[string][]byte {
 	all := contents(w.t, w.fsys, dir)
 	for name := range all {
-		if strings.HasSuffix(name, deletedSuffix) {
+		if strings.HasSuffix(name, logfile.DeletedSuffix) {
 			delete(all, name)
 		}
-		if w.config.Preallocate && strings.HasSuffix(name, logSuffix) {
+		if w.config.Preallocate && strings.HasSuffix(name, logfile.LogSuffix) {
 			// A segment that the first recovery created is preallocated.
 			all[name] = bytes.TrimRight(all[name], "\x00")
 		}

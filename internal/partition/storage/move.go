@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -35,14 +36,14 @@ import (
 // CreateFuture creates an empty log for a replica that will move into this directory. unique
 // becomes part of the directory name.
 func (d *Dir) CreateFuture(p kafka.TopicPartition, id kafka.TopicID, unique [16]byte, c Config, now time.Time) (*Log, error) {
-	l := d.newLog(p, d.path+"/"+futureDir(p, unique), c)
+	l := d.newLog(p, d.path+"/"+logfile.FutureDir(p, unique), c)
 	l.future = true
 	return d.create(l, id, now)
 }
 
 // FutureNameFits reports whether the name of the partition's future directory is short enough for a
 // file system.
-func FutureNameFits(p kafka.TopicPartition) bool { return len(futureDir(p, [16]byte{})) <= 255 }
+func FutureNameFits(p kafka.TopicPartition) bool { return len(logfile.FutureDir(p, [16]byte{})) <= 255 }
 
 // Future returns the open log of a replica moving into this directory, or nil.
 func (d *Dir) Future(p kafka.TopicPartition) *Log {
@@ -90,12 +91,12 @@ func (d *Dir) Drop(l *Log) {
 }
 
 // SetAside renames the directory of a future replica that can't be opened to …-stray.
-func (d *Dir) SetAside(p PartitionDir) error {
-	stem, ok := strings.CutSuffix(p.Name, futureDirSuffix)
-	if !ok || p.Kind != Future {
+func (d *Dir) SetAside(p logfile.PartitionDir) error {
+	stem, ok := strings.CutSuffix(p.Name, logfile.FutureDirSuffix)
+	if !ok || p.Kind != logfile.Future {
 		return fmt.Errorf("set aside: %s is not the name of a future replica", p.Name)
 	}
-	err := d.o.FS.Rename(d.path+"/"+p.Name, d.path+"/"+stem+strayDirSuffix)
+	err := d.o.FS.Rename(d.path+"/"+p.Name, d.path+"/"+stem+logfile.StrayDirSuffix)
 	if err == nil {
 		err = d.o.FS.SyncDir(d.path)
 	}
@@ -109,12 +110,12 @@ func (d *Dir) SetAside(p PartitionDir) error {
 // read. exists is false only if the partition is known to have no directory here.
 func (d *Dir) OfflineTopicID(p kafka.TopicPartition) (id kafka.TopicID, exists bool) {
 	path := d.path + "/" + p.String()
-	if _, err := d.o.FS.Stat(path); isNotExist(err) {
+	if _, err := d.o.FS.Stat(path); logfile.IsNotExist(err) {
 		return kafka.TopicID{}, false
 	}
-	b, err := d.o.FS.ReadFile(path+"/"+PartitionMetadataFile, MaxMetaSize)
+	b, err := d.o.FS.ReadFile(path+"/"+logfile.PartitionMetadataFile, logfile.MaxMetaSize)
 	if err == nil {
-		id, err = decodePartitionMetadata(b)
+		id, err = logfile.DecodePartitionMetadata(b)
 	}
 	if err != nil {
 		return kafka.TopicID{}, true
@@ -125,9 +126,9 @@ func (d *Dir) OfflineTopicID(p kafka.TopicPartition) (id kafka.TopicID, exists b
 // StrandOffline renames the directory of a partition without an open log to …-stray and returns the
 // new name, or "" if there is no such directory.
 func (d *Dir) StrandOffline(p kafka.TopicPartition, unique [16]byte) (name string, err error) {
-	name = renamedDir(p, unique, strayDirSuffix)
+	name = logfile.RenamedDir(p, unique, logfile.StrayDirSuffix)
 	err = d.o.FS.Rename(d.path+"/"+p.String(), d.path+"/"+name)
-	if isNotExist(err) {
+	if logfile.IsNotExist(err) {
 		return "", nil
 	}
 	if err == nil {
@@ -236,7 +237,7 @@ func (l *Log) checkCopy(from *Log, cuts uint64, now time.Time) (done bool, err e
 		k.next = c.next
 		return c.done, nil
 	case k.restarts == maxCopyRestarts:
-		return false, l.fail(corrupt(l.Path(), -1, "each copy of %s differs from it: %v", from.Path(), c.lacks))
+		return false, l.fail(logfile.CorruptAt(l.Path(), -1, "each copy of %s differs from it: %v", from.Path(), c.lacks))
 	}
 	k.restarts++
 	return false, l.startAt(from, from.LocalStartOffset(), now)
@@ -254,7 +255,7 @@ func (l *Log) checkBatchAt(offset kafka.Offset) error {
 		return err
 	}
 	if err := b.Check(); err != nil {
-		return corrupt(r.scan.name, r.pos, "%v", err)
+		return logfile.CorruptAt(r.scan.name, r.pos, "%v", err)
 	}
 	return nil
 }
@@ -291,7 +292,7 @@ func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
 	}
 	l.SetHighWatermark(offset)
 	from.mu.Lock()
-	ps := from.producers.below(offset)
+	ps := from.producers.Below(offset)
 	from.mu.Unlock()
 	if ps.Len() == 0 {
 		return nil
@@ -312,9 +313,9 @@ func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
 // commonEnd returns the offset up to which two logs are identical. a and b are their leader epochs,
 // aEnd and bEnd their end offsets. It is the lower of the two end offsets of the latest common
 // epoch. Without a common epoch the logs have nothing in common, and commonEnd returns -1.
-func commonEnd(a []EpochStart, aEnd kafka.Offset, b []EpochStart, bEnd kafka.Offset) kafka.Offset {
+func commonEnd(a []logfile.EpochStart, aEnd kafka.Offset, b []logfile.EpochStart, bEnd kafka.Offset) kafka.Offset {
 	for i := len(a) - 1; i >= 0; i-- {
-		j, found := slices.BinarySearchFunc(b, a[i], func(x, y EpochStart) int { return cmp.Compare(x.Epoch, y.Epoch) })
+		j, found := slices.BinarySearchFunc(b, a[i], func(x, y logfile.EpochStart) int { return cmp.Compare(x.Epoch, y.Epoch) })
 		if !found {
 			continue
 		}
@@ -353,16 +354,16 @@ func (l *Log) readInto(buf []byte, offset kafka.Offset, limit int, end kafka.Off
 func (l *Log) copySlice(from *Log, s *Slice, buf []byte, now time.Time) (int, error) {
 	v, err := record.Validate(buf, &record.Options{Partition: l.partition, Origin: record.Replica, LeaderEpoch: math.MaxInt32})
 	if err != nil {
-		return 0, corrupt(s.f.Name(), s.pos, "%v", err)
+		return 0, logfile.CorruptAt(s.f.Name(), s.pos, "%v", err)
 	}
 	defer v.Release()
 	if len(v.Batches) == 0 {
-		return 0, corrupt(s.f.Name(), s.pos, "no batch where offset %d should be", s.offset)
+		return 0, logfile.CorruptAt(s.f.Name(), s.pos, "no batch where offset %d should be", s.offset)
 	}
 	if first := v.Batches[0].FirstOffset; first < l.EndOffset() {
 		// The log start offset may be inside a batch, and batches are copied as a whole.
 		if l.Size() > 0 {
-			return 0, corrupt(s.f.Name(), s.pos, "the batch at offset %d starts at %d, which was already copied", s.offset, first)
+			return 0, logfile.CorruptAt(s.f.Name(), s.pos, "the batch at offset %d starts at %d, which was already copied", s.offset, first)
 		}
 		if err := l.startAt(from, first, now); err != nil {
 			return 0, err
@@ -465,11 +466,11 @@ func (l *Log) inheritLocked(from *Log) error {
 	l.advanceStartLocked(start)
 	l.epochs.inherit(from.epochs.list())
 	l.epochs.truncateStart(l.start.Load())
-	ps := from.producers.clone()
+	ps := from.producers.Clone()
 	// l may have a snapshot at this offset written without these producers.
-	ps.snapshot = -1
+	ps.Snapshot = -1
 	if ps.Len() == 0 {
-		ps.snapshot = ps.end
+		ps.Snapshot = ps.End
 	}
 	l.producers = ps
 	l.publishUnstableLocked()

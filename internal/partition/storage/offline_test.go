@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -176,7 +177,7 @@ func TestSegmentVanishesAtOpening(t *testing.T) {
 		return nil
 	})
 	_, _, err = d.Open(dirs[0], DefaultConfig(), time.UnixMilli(1_000_000))
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if !errors.As(err, &c) || !strings.HasSuffix(c.File, "/00000000000000000000.log") {
 		t.Errorf("%v", err)
 	}

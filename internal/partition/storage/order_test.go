@@ -1,9 +1,5 @@
 package storage
 
-// These tests verify the order in which files are synced and renamed. They cover places where a
-// power failure between two calls would be fatal. The random power failures of the model tests
-// rarely hit these places.
-
 import (
 	"errors"
 	"fmt"
@@ -14,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -48,10 +45,10 @@ func TestDeletionOrder(t *testing.T) {
 	}
 	var want []string
 	for _, s := range l.view.Load().segments {
-		want = append(want, "rename "+segmentName(s.base, logSuffix), "syncdir f-0")
+		want = append(want, "rename "+logfile.SegmentName(s.base, logfile.LogSuffix), "syncdir f-0")
 		// These calls are made even if the file doesn't exist.
-		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix} {
-			want = append(want, "rename "+segmentName(s.base, suffix))
+		for _, suffix := range []string{logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix, logfile.SnapshotSuffix} {
+			want = append(want, "rename "+logfile.SegmentName(s.base, suffix))
 		}
 	}
 	want = append(want, "syncdir f-0")
@@ -74,7 +71,7 @@ func TestSwapOrder(t *testing.T) {
 	var old []string
 	segments := l.view.Load().segments
 	for _, s := range segments[:len(segments)-1] {
-		old = append(old, segmentName(s.base, ""))
+		old = append(old, logfile.SegmentName(s.base, ""))
 	}
 	var err error
 	got := calls(fsys, func() { _, err = clean(t, l, cleanNow, nil) }, vfs.OpSync, vfs.OpRename, vfs.OpSyncDir, vfs.OpSetModTime)
@@ -203,13 +200,13 @@ func TestShortenedIndexIsSynced(t *testing.T) {
 		return got
 	}
 	first := flush()
-	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix} {
-		if !slices.Contains(first, "sync "+segmentName(0, suffix)) {
+	for _, suffix := range []string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix} {
+		if !slices.Contains(first, "sync "+logfile.SegmentName(0, suffix)) {
 			t.Errorf("%s isn't synced: %v", suffix, first)
 		}
 	}
 	write(t, l, 5, 100)
-	if got := flush(); !slices.Equal(got, []string{"sync " + segmentName(0, logSuffix)}) {
+	if got := flush(); !slices.Equal(got, []string{"sync " + logfile.SegmentName(0, logfile.LogSuffix)}) {
 		t.Errorf("the next time: %v", got)
 	}
 }
@@ -232,10 +229,10 @@ func TestTruncationRemembersBatches(t *testing.T) {
 	if err := l.TruncateTo(10, time.UnixMilli(0)); err != nil {
 		t.Fatal(err)
 	}
-	p := l.producers.get(7)
+	p := l.producers.Get(7)
 	var got []kafka.Offset
 	for _, b := range p.Batches() {
-		got = append(got, b.lastOffset)
+		got = append(got, b.LastOffset)
 	}
 	if !slices.Equal(got, []kafka.Offset{5, 6, 7, 8, 9}) {
 		t.Errorf("batches at %v", got)
@@ -262,7 +259,7 @@ func TestKillDuringTruncationReportsNoLoss(t *testing.T) {
 		done = l.TruncateTo(3, now) == nil
 		fsys.SetFault(nil)
 		_ = d.Abandon() // it reports the failure again
-		_, found, err := newDir(t, fsys).Open(PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, DefaultConfig(), now)
+		_, found, err := newDir(t, fsys).Open(logfile.PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, DefaultConfig(), now)
 		if err != nil || strings.Contains(fmt.Sprint(found.Notes), "that were synced") {
 			t.Fatalf("killed after %d operations: %v, %v", n, found.Notes, err)
 		}
@@ -291,10 +288,10 @@ func TestBadMarkerFarBelow(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Damage the coordinator's epoch in the marker.
-	if err := fsys.FlipBit("d/f-0/"+segmentName(0, logSuffix), 8*(size-2)); err != nil {
+	if err := fsys.FlipBit("d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), 8*(size-2)); err != nil {
 		t.Fatal(err)
 	}
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if _, _, err := newDir(t, fsys).Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) || !strings.Contains(err.Error(), fmt.Sprintf("the batch at offset %d", marker)) {
 		t.Errorf("%v, want the marker at %d to be refused", err, marker)
 	}
@@ -346,7 +343,7 @@ func TestRetireOrder(t *testing.T) {
 		if want := []string{"rename f-0", "syncdir d"}; len(got) < 2 || !slices.Equal(got[len(got)-2:], want) {
 			t.Errorf("%s: calls %v, want %v at the end", name, got, want)
 		}
-		if synced := slices.Contains(got, "sync "+segmentName(0, logSuffix)); synced != (name == "stray") {
+		if synced := slices.Contains(got, "sync "+logfile.SegmentName(0, logfile.LogSuffix)); synced != (name == "stray") {
 			t.Errorf("%s: the log is synced: %v", name, synced)
 		}
 	}

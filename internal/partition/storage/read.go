@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -109,7 +110,7 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 	for {
 		v := l.view.Load()
 		s, err := l.read(v, offset, maxBytes, minOneBatch, end, skipMissing)
-		if err != nil && isNotExist(err) && l.view.Load() != v {
+		if err != nil && logfile.IsNotExist(err) && l.view.Load() != v {
 			continue // retention removed the segment in the meantime
 		}
 		if err != nil {
@@ -221,7 +222,7 @@ func (l *Log) AbortedTxns(dst []AbortedTxn, s *Slice) ([]AbortedTxn, error) {
 		return dst, nil
 	}
 	out, err := s.abortedTxns(dst, s.view)
-	if v := l.view.Load(); isNotExist(err) && v != s.view {
+	if v := l.view.Load(); logfile.IsNotExist(err) && v != s.view {
 		out, err = s.abortedTxns(dst, v) // retention has removed a segment
 	}
 	return out, l.readFailed(err)
@@ -242,10 +243,10 @@ func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
 			return dst, err
 		}
 		for _, e := range aborted {
-			if e.firstOffset < upper {
-				dst = append(dst, AbortedTxn{e.producerID, e.firstOffset})
+			if e.FirstOffset < upper {
+				dst = append(dst, AbortedTxn{e.ProducerID, e.FirstOffset})
 			}
-			if e.lastStableOffset >= upper {
+			if e.LastStableOffset >= upper {
 				return dst, nil // all transactions below upper were decided before this marker
 			}
 		}
@@ -293,7 +294,7 @@ func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t Timestamp
 	for {
 		v := l.view.Load()
 		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
-		if !isNotExist(err) || l.view.Load() == v {
+		if !logfile.IsNotExist(err) || l.view.Load() == v {
 			l.suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
@@ -335,7 +336,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
 	for {
 		v := l.view.Load()
 		t, ok, err = v.offsetOfMaxTimestamp()
-		if !isNotExist(err) || l.view.Load() == v {
+		if !logfile.IsNotExist(err) || l.view.Load() == v {
 			l.suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}

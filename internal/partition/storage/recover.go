@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -77,7 +79,7 @@ func (l *opening) open() error {
 		if err = l.restoreIndexes(l.segments); err == nil {
 			end, err = l.cleanEnd(l.segments)
 		}
-		var c *CorruptError
+		var c *logfile.CorruptError
 		if errors.As(err, &c) {
 			l.found.note("recovering log, because it is damaged although the shutdown was clean", "error", err)
 			l.clean = false
@@ -172,37 +174,37 @@ func (l *opening) findSegments(names []string) error {
 		return slices.BinarySearchFunc(segments, base, func(s *segment, b kafka.Offset) int { return cmp.Compare(s.base, b) })
 	}
 	for _, name := range names {
-		base, suffix, ok := parseSegmentName(name)
+		base, suffix, ok := logfile.ParseSegmentName(name)
 		if !ok {
-			if strings.HasSuffix(name, logSuffix) {
+			if strings.HasSuffix(name, logfile.LogSuffix) {
 				l.found.note("ignored file, because its name is not that of a segment", "file", l.path+"/"+name)
 			}
 			continue
 		}
 		switch suffix {
-		case logSuffix:
+		case logfile.LogSuffix:
 			st, err := l.fs.Stat(l.path + "/" + name)
-			if isNotExist(err) {
-				return corrupt(l.path+"/"+name, -1, "it is a dangling link, or was just removed")
+			if logfile.IsNotExist(err) {
+				return logfile.CorruptAt(l.path+"/"+name, -1, "it is a dangling link, or was just removed")
 			}
 			if err != nil {
 				return fmt.Errorf("open segment: %w", err)
 			}
 			if st.Size() > math.MaxInt32 {
-				return corrupt(l.path+"/"+name, -1, "its size of %d bytes exceeds the maximum of a segment, %d", st.Size(), math.MaxInt32)
+				return logfile.CorruptAt(l.path+"/"+name, -1, "its size of %d bytes exceeds the maximum of a segment, %d", st.Size(), math.MaxInt32)
 			}
 			s := newSegment(l.owner(), base, l.path+"/"+name)
 			s.setEnd(base, st.Size())
 			segments = append(segments, s)
-		case snapshotSuffix:
+		case logfile.SnapshotSuffix:
 			l.snapshots.offsets = append(l.snapshots.offsets, base)
 		}
 	}
 	slices.SortFunc(segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
 	slices.Sort(l.snapshots.offsets)
 	for _, name := range names {
-		base, suffix, ok := parseSegmentName(name)
-		if !ok || suffix != indexSuffix && suffix != timeIndexSuffix && suffix != txnIndexSuffix {
+		base, suffix, ok := logfile.ParseSegmentName(name)
+		if !ok || suffix != logfile.IndexSuffix && suffix != logfile.TimeIndexSuffix && suffix != logfile.TxnIndexSuffix {
 			continue
 		}
 		if i, found := find(base); found {
@@ -222,7 +224,7 @@ func (l *opening) findSegments(names []string) error {
 func (l *opening) removeOrphans() error {
 	for _, name := range l.orphans {
 		l.found.note("removed index without a segment", "file", l.path+"/"+name)
-		if err := l.fs.Remove(l.path + "/" + name); err != nil && !isNotExist(err) {
+		if err := l.fs.Remove(l.path + "/" + name); err != nil && !logfile.IsNotExist(err) {
 			return fmt.Errorf("remove orphaned index: %w", err)
 		}
 		l.namesDirty.Store(true)
@@ -232,40 +234,40 @@ func (l *opening) removeOrphans() error {
 
 // loadSmallFiles reads partition.metadata and the leader epoch history.
 func (l *opening) loadSmallFiles(names []string) error {
-	if _, found := slices.BinarySearch(names, partitionMetadataName); found {
-		name := l.path + "/" + partitionMetadataName
-		b, err := l.fs.ReadFile(name, maxMetaSize)
+	if _, found := slices.BinarySearch(names, logfile.PartitionMetadataFile); found {
+		name := l.path + "/" + logfile.PartitionMetadataFile
+		b, err := l.fs.ReadFile(name, logfile.MaxMetaSize)
 		if err != nil {
 			return fmt.Errorf("read %s: %w", name, err)
 		}
 		b = bytes.TrimRight(b, "\x00")
-		if l.topicID, err = decodePartitionMetadata(b); err != nil {
-			if !beginsPartitionMetadata(b) {
-				return Corrupt(name, err)
+		if l.topicID, err = logfile.DecodePartitionMetadata(b); err != nil {
+			if !logfile.BeginsPartitionMetadata(b) {
+				return logfile.Corrupt(name, err)
 			}
 			// A power failure before the first Flush can leave the file empty or truncated. The
 			// owner has the topic id from the metadata.
-			l.found.note("partition.metadata is damaged; taking the topic id from the metadata log", "error", corrupt(name, -1, "%v", err))
+			l.found.note("partition.metadata is damaged; taking the topic id from the metadata log", "error", logfile.CorruptAt(name, -1, "%v", err))
 			l.topicID = kafka.TopicID{}
 			if err := l.fs.Remove(name); err != nil {
 				return fmt.Errorf("remove %s: %w", name, err)
 			}
 		}
 	}
-	if _, found := slices.BinarySearch(names, epochsName); !found {
+	if _, found := slices.BinarySearch(names, logfile.EpochsFile); !found {
 		return l.rebuildEpochs(math.MaxInt64)
 	}
-	name := l.path + "/" + epochsName
-	b, err := l.fs.ReadFile(name, maxCheckpointSize)
+	name := l.path + "/" + logfile.EpochsFile
+	b, err := l.fs.ReadFile(name, logfile.MaxCheckpointSize)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
-	entries, err := decodeEpochs(b)
-	if err == nil && endsInsideLine(b) {
+	entries, err := logfile.DecodeEpochs(b)
+	if err == nil && logfile.EndsInsideLine(b) {
 		err = errors.New("its last line is incomplete")
 	}
 	if err != nil {
-		l.found.note("leader epochs are damaged; rebuilding them from the log", "error", corrupt(name, -1, "%v", err))
+		l.found.note("leader epochs are damaged; rebuilding them from the log", "error", logfile.CorruptAt(name, -1, "%v", err))
 		return l.rebuildEpochs(math.MaxInt64)
 	}
 	if len(entries) == 0 {
@@ -309,7 +311,7 @@ func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 	return s.findEnd(named, func(end kafka.Offset) error {
 		if end > named && end != l.recoveryPoint && l.listed.Load() {
 			// Nothing confirms the offset of the last batch, and no checksum covers it.
-			return corrupt(s.log.path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
+			return logfile.CorruptAt(s.log.path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
 		}
 		return nil
 	})
@@ -457,7 +459,7 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 			return 0, false, err
 		}
 	}
-	known := from.ps.end
+	known := from.ps.End
 	cut, zeros, err = l.recoverFrom(s, from, below)
 	if err != nil {
 		return 0, false, err
@@ -486,7 +488,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 	}
 	defer s.log.release()
 	size := s.size()
-	ps, aborted, known := from.ps, from.aborted, from.ps.end
+	ps, aborted, known := from.ps, from.aborted, from.ps.End
 	next, good, epoch := from.next, from.pos, kafka.NoLeaderEpoch
 	scan := scanBatches(f, from.pos, size)
 	defer scan.close()
@@ -502,7 +504,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if err == nil {
 			believed = l.believedEpoch(s, b, f, pos+int64(len(b)), size, epoch)
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
-				err = corrupt(s.log.path(), pos, "%v", err)
+				err = logfile.CorruptAt(s.log.path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
 				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
 			}
@@ -513,7 +515,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 				err = l.checkRaised(f, pos, size, epoch, &facts)
 			}
 		}
-		var c *CorruptError
+		var c *logfile.CorruptError
 		ends := errors.As(err, &c) && !below && next >= l.recoveryPoint
 		if c != nil && !ends && l.isReplica() && s == l.segments[len(l.segments)-1] {
 			var failed error
@@ -543,7 +545,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			l.learnEpoch(believed, facts.FirstOffset, facts.LastOffset)
 		}
 		if facts.FirstOffset >= known {
-			if e, ok := ps.apply(&facts); ok {
+			if e, ok := ps.Apply(&facts); ok {
 				aborted = append(aborted, e)
 			}
 		}
@@ -568,7 +570,7 @@ func (l *Log) checkBatch(s *segment, b record.Batch, pos int64, next kafka.Offse
 	if err := b.Check(); err != nil {
 		return record.Facts{}, err
 	}
-	f, err := factsOf(b, pos)
+	f, err := producer.FactsOf(b, pos)
 	if err != nil {
 		return f, err
 	}
@@ -589,11 +591,11 @@ func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Fac
 	scan := scanHeaders(f, end, size)
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
-	if err != nil && !errors.As(err, new(*CorruptError)) {
+	if err != nil && !errors.As(err, new(*logfile.CorruptError)) {
 		return err
 	}
 	if ok && h.BaseOffset() > next+b.LastOffset-b.FirstOffset && h.BaseOffset() <= b.LastOffset {
-		return corrupt(f.Name(), pos, "its base offset is %d, but the next batch begins at %d", b.FirstOffset, h.BaseOffset())
+		return logfile.CorruptAt(f.Name(), pos, "its base offset is %d, but the next batch begins at %d", b.FirstOffset, h.BaseOffset())
 	}
 	return nil
 }
@@ -605,7 +607,7 @@ func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record
 	end := next + b.LastOffset + 1 - b.FirstOffset
 	rolled := slices.ContainsFunc(l.segments, func(o *segment) bool { return o.base == end })
 	if rolled || end == l.recoveryPoint && (b.FirstOffset < next || !l.Compacted()) {
-		return corrupt(s.log.path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
+		return logfile.CorruptAt(s.log.path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
 	}
 	return nil
 }

@@ -1,13 +1,11 @@
 package storage
 
-// Neither the leader epoch of a batch nor leader-epoch-checkpoint has a checksum, and a crash can
-// leave the file behind the log. This file decides which of them recovery believes.
-
 import (
 	"errors"
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -39,10 +37,10 @@ func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
 	defer v.close()
 	for v.err == nil {
 		switch h, pos, _, ok, err := scan.next(); {
-		case errors.As(err, new(*CorruptError)) && v.next < l.recoveryPoint:
+		case errors.As(err, new(*logfile.CorruptError)) && v.next < l.recoveryPoint:
 			scan.pos = v.search(pos, 0)
 		case !ok || h.BaseOffset() >= end:
-			return unlessCorrupt(err) // above the recovery point, recovery ends the log there
+			return logfile.UnlessCorrupt(err) // above the recovery point, recovery ends the log there
 		default:
 			l.learnEpoch(h.PartitionLeaderEpoch(), h.BaseOffset(), h.LastOffset())
 			v.next = h.NextOffset()
@@ -104,7 +102,7 @@ func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEp
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
 	if ok && h.BaseOffset() == b.LastOffset+1 && h.PartitionLeaderEpoch() >= max(before, 0) && h.PartitionLeaderEpoch() < b.LeaderEpoch {
-		return corrupt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, h.PartitionLeaderEpoch())
+		return logfile.CorruptAt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, h.PartitionLeaderEpoch())
 	}
-	return unlessCorrupt(err)
+	return logfile.UnlessCorrupt(err)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -27,7 +28,7 @@ func TestEpochsOfRecordsThatReturn(t *testing.T) {
 	if err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
-	if err := vfs.WriteFileAtomic(fsys, path, epochsName, encodeEpochs(l.epochs.entries)); err != nil {
+	if err := vfs.WriteFileAtomic(fsys, path, logfile.EpochsFile, logfile.EncodeEpochs(l.epochs.entries)); err != nil {
 		t.Fatal(err)
 	}
 	l, offsets := restarted(t, fsys, deletionConfig())
@@ -72,7 +73,7 @@ func TestStaleEpochInFile(t *testing.T) {
 		epoch   kafka.LeaderEpoch
 		records int
 	}
-	f := func(stale EpochStart, batches []batch, want ...EpochStart) {
+	f := func(stale logfile.EpochStart, batches []batch, want ...logfile.EpochStart) {
 		t.Helper()
 		fsys := vfs.NewMem()
 		d, l := faultLog(t, fsys, DefaultConfig())
@@ -84,8 +85,8 @@ func TestStaleEpochInFile(t *testing.T) {
 		for _, b := range batches {
 			copyEpoch(t, l, b.epoch, b.records)
 		}
-		known := []EpochStart{{0, 0}, {1, 12}}
-		if err := errors.Join(d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, epochsName, encodeEpochs(append(known, stale)))); err != nil {
+		known := []logfile.EpochStart{{Epoch: 0, Start: 0}, {Epoch: 1, Start: 12}}
+		if err := errors.Join(d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, logfile.EpochsFile, logfile.EncodeEpochs(append(known, stale)))); err != nil {
 			t.Fatal(err)
 		}
 		_, l, err := startLogs(fsys, DefaultConfig())
@@ -96,14 +97,14 @@ func TestStaleEpochInFile(t *testing.T) {
 			t.Errorf("with %v in the file and the batches %v, the epochs are %v, want %v", stale, batches, got, want)
 		}
 	}
-	f(EpochStart{2, 24}, []batch{{1, 6}})
-	f(EpochStart{2, 24}, []batch{{1, 6}, {6, 1}}, EpochStart{6, 30})
-	f(EpochStart{2, 24}, []batch{{1, 6}, {2, 1}}, EpochStart{2, 30})
-	f(EpochStart{2, 24}, []batch{{3, 6}}, EpochStart{3, 24})
-	f(EpochStart{2, 24}, []batch{{2, 6}}, EpochStart{2, 24})
+	f(logfile.EpochStart{Epoch: 2, Start: 24}, []batch{{1, 6}})
+	f(logfile.EpochStart{Epoch: 2, Start: 24}, []batch{{1, 6}, {6, 1}}, logfile.EpochStart{Epoch: 6, Start: 30})
+	f(logfile.EpochStart{Epoch: 2, Start: 24}, []batch{{1, 6}, {2, 1}}, logfile.EpochStart{Epoch: 2, Start: 30})
+	f(logfile.EpochStart{Epoch: 2, Start: 24}, []batch{{3, 6}}, logfile.EpochStart{Epoch: 3, Start: 24})
+	f(logfile.EpochStart{Epoch: 2, Start: 24}, []batch{{2, 6}}, logfile.EpochStart{Epoch: 2, Start: 24})
 	// The stale epoch starts inside a batch.
-	f(EpochStart{2, 26}, []batch{{1, 6}})
-	f(EpochStart{2, 26}, []batch{{1, 6}, {2, 1}}, EpochStart{2, 30})
+	f(logfile.EpochStart{Epoch: 2, Start: 26}, []batch{{1, 6}})
+	f(logfile.EpochStart{Epoch: 2, Start: 26}, []batch{{1, 6}, {2, 1}}, logfile.EpochStart{Epoch: 2, Start: 30})
 }
 
 // A truncation removes epochs from the file too. Kafka's recovery would keep a stale epoch, and it
@@ -123,7 +124,7 @@ func TestTruncationRemovesEpochsFromFile(t *testing.T) {
 		if err := errors.Join(l.Flush(l.EndOffset()), l.TruncateTo(12, time.UnixMilli(1000))); err != nil {
 			t.Fatal(err)
 		}
-		got, err := fsys.ReadFile(l.path+"/"+epochsName, maxCheckpointSize)
+		got, err := fsys.ReadFile(l.path+"/"+logfile.EpochsFile, logfile.MaxCheckpointSize)
 		if want := "0\n1\n1 0\n"; err != nil || string(got) != want {
 			t.Errorf("after removing %d records the file has %q (%v), want %q", records, got, err, want)
 		}
@@ -143,7 +144,7 @@ func TestEpochsAfterRepairOfOldSegment(t *testing.T) {
 	_, err := l.AdvanceStartOffset(25)
 	want := l.Epochs()
 	if err := errors.Join(err, l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Abandon(),
-		vfs.WriteFileAtomic(fsys, l.path, segmentName(0, txnIndexSuffix), []byte("damaged"))); err != nil {
+		vfs.WriteFileAtomic(fsys, l.path, logfile.SegmentName(0, logfile.TxnIndexSuffix), []byte("damaged"))); err != nil {
 		t.Fatal(err)
 	}
 	if _, l, err = startLogs(fsys, deletionConfig()); err != nil {
@@ -171,7 +172,7 @@ func TestWrongEpochBelowRecoveryPoint(t *testing.T) {
 		}
 		want, end := l.Epochs(), l.EndOffset()
 		must(t, d.Abandon())
-		edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 			record.Batch(b[batch*len(b)/3:]).SetPartitionLeaderEpoch(wrong)
 			return b
 		})
@@ -203,8 +204,8 @@ func TestEpochsRebuiltPastDamage(t *testing.T) {
 	_, err := l.Seal(time.UnixMilli(1000))
 	copyEpoch(t, l, 1, 3)
 	want := l.Epochs()
-	must(t, err, d.Close(1), fsys.Remove(l.path+"/"+epochsName))
-	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+	must(t, err, d.Close(1), fsys.Remove(l.path+"/"+logfile.EpochsFile))
+	edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		clear(b[len(b)/3:][:20])
 		return b
 	})
@@ -224,8 +225,8 @@ func TestEpochsRebuiltBetweenDamage(t *testing.T) {
 		copyEpoch(t, l, i/4, 3)
 	}
 	want := l.Epochs()
-	must(t, d.Close(1), fsys.Remove(l.path+"/"+epochsName))
-	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+	must(t, d.Close(1), fsys.Remove(l.path+"/"+logfile.EpochsFile))
+	edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		clear(b[len(b)/12:][:20])
 		clear(b[len(b)/12*9:][:20])
 		return b
@@ -253,8 +254,8 @@ func TestEpochOfBatchInsideValue(t *testing.T) {
 	must(t, err)
 	copyEpoch(t, l, 3, 3)
 	want := l.Epochs()
-	must(t, d.Close(1), fsys.Remove(l.path+"/"+epochsName))
-	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+	must(t, d.Close(1), fsys.Remove(l.path+"/"+logfile.EpochsFile))
+	edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		clear(b[at:][:20])
 		return b
 	})
@@ -268,7 +269,7 @@ func TestEpochOfBatchInsideValue(t *testing.T) {
 // TestWrongEpochInHistory raises an epoch in the file. Recovery must keep all records, and correct
 // the history if two batches contradict it.
 func TestWrongEpochInHistory(t *testing.T) {
-	f := func(synced []kafka.LeaderEpoch, later kafka.LeaderEpoch, want ...EpochStart) {
+	f := func(synced []kafka.LeaderEpoch, later kafka.LeaderEpoch, want ...logfile.EpochStart) {
 		t.Helper()
 		fsys := vfs.NewMem()
 		d, l := faultLog(t, fsys, DefaultConfig())
@@ -278,17 +279,17 @@ func TestWrongEpochInHistory(t *testing.T) {
 		must(t, l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints())
 		copyEpoch(t, l, later, 3)
 		end := l.EndOffset()
-		must(t, d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, epochsName, encodeEpochs([]EpochStart{{3, 0}, {7, 3}})))
+		must(t, d.Abandon(), vfs.WriteFileAtomic(fsys, l.path, logfile.EpochsFile, logfile.EncodeEpochs([]logfile.EpochStart{{Epoch: 3, Start: 0}, {Epoch: 7, Start: 3}})))
 		_, l, err := startLogs(fsys, DefaultConfig())
 		must(t, err)
 		if got := l.Epochs(); l.EndOffset() != end || !slices.Equal(got, want) {
 			t.Errorf("with %v and %d, the log ends at %d and has the epochs %v, want %d and %v", synced, later, l.EndOffset(), got, end, want)
 		}
 	}
-	f([]kafka.LeaderEpoch{3, 5, 5}, 5, EpochStart{3, 0}, EpochStart{5, 3})
-	f([]kafka.LeaderEpoch{3, 5, 5}, 6, EpochStart{3, 0}, EpochStart{5, 3}, EpochStart{6, 9})
-	f([]kafka.LeaderEpoch{3, 5}, 5, EpochStart{3, 0}, EpochStart{5, 3})
-	f([]kafka.LeaderEpoch{3, 5}, 6, EpochStart{3, 0}, EpochStart{6, 6})
+	f([]kafka.LeaderEpoch{3, 5, 5}, 5, logfile.EpochStart{Epoch: 3, Start: 0}, logfile.EpochStart{Epoch: 5, Start: 3})
+	f([]kafka.LeaderEpoch{3, 5, 5}, 6, logfile.EpochStart{Epoch: 3, Start: 0}, logfile.EpochStart{Epoch: 5, Start: 3}, logfile.EpochStart{Epoch: 6, Start: 9})
+	f([]kafka.LeaderEpoch{3, 5}, 5, logfile.EpochStart{Epoch: 3, Start: 0}, logfile.EpochStart{Epoch: 5, Start: 3})
+	f([]kafka.LeaderEpoch{3, 5}, 6, logfile.EpochStart{Epoch: 3, Start: 0}, logfile.EpochStart{Epoch: 6, Start: 6})
 }
 
 // A clean start may find a log shorter than its recovery point. What is appended then isn't synced.
@@ -298,10 +299,10 @@ func TestCleanStartLowersRecoveryPoint(t *testing.T) {
 	copyEpoch(t, l, 3, 3)
 	_, err := l.Seal(time.UnixMilli(1000))
 	copyEpoch(t, l, 3, 30)
-	must(t, err, d.Close(1), fsys.Remove(l.path+"/"+segmentName(3, logSuffix)), fsys.Remove(l.path+"/"+segmentName(33, snapshotSuffix)))
+	must(t, err, d.Close(1), fsys.Remove(l.path+"/"+logfile.SegmentName(3, logfile.LogSuffix)), fsys.Remove(l.path+"/"+logfile.SegmentName(33, logfile.SnapshotSuffix)))
 	_, _, err = startLogs(fsys, DefaultConfig())
 	must(t, err)
-	if b, err := fsys.ReadFile("d/"+recoveryPointsName, 1000); err != nil || string(b) != "0\n1\nf 0 3\n" {
+	if b, err := fsys.ReadFile("d/"+logfile.RecoveryPointsFile, 1000); err != nil || string(b) != "0\n1\nf 0 3\n" {
 		t.Errorf("the checkpoint has %q (%v), want the recovery point 3", b, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -28,7 +29,7 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	// A full disk would stop the producers of all partitions in the directory.
 	n := st.Size() - from
 	free := l.dir.space.Free()
-	noRoom := corrupt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
+	noRoom := logfile.CorruptAt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
 		next, n, max(2*n+l.dir.space.Usage().Reserve-free, n))
 	if n > max(free/2, l.dir.space.smallTail()) {
 		return noRoom

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // pendingRemovals are the .deleted files of a log that wait for file.delete.delay.ms.
@@ -36,8 +38,8 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
 	}
 	names := make(map[string]bool, 5*len(segments))
 	for _, s := range segments {
-		for _, suffix := range [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, snapshotSuffix} {
-			names[l.path+"/"+segmentName(s.base, suffix)+deletedSuffix] = true
+		for _, suffix := range [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix, logfile.SnapshotSuffix} {
+			names[l.path+"/"+logfile.SegmentName(s.base, suffix)+logfile.DeletedSuffix] = true
 		}
 	}
 	var kept []removal
@@ -49,7 +51,7 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
 		if r.x != nil {
 			_ = r.x.forget(fs.ErrNotExist)
 		}
-		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
+		if err := l.fs.Remove(r.name); err != nil && !logfile.IsNotExist(err) {
 			return l.fail(fmt.Errorf("remove %s: %w", r.name, err))
 		}
 	}
@@ -75,7 +77,7 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 		if r.x != nil {
 			_ = r.x.forget(fs.ErrNotExist) // a late reader then retries with the current segments
 		}
-		if err := l.fs.Remove(r.name); err != nil && !isNotExist(err) {
+		if err := l.fs.Remove(r.name); err != nil && !logfile.IsNotExist(err) {
 			return 0, l.fail(fmt.Errorf("remove %s: %w", r.name, err))
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 )
 
 // Recovery can start in the middle of a segment because everything below the recovery point is
@@ -29,10 +31,10 @@ import (
 // recoveryStart is the position in a segment where recovery starts, with the state before it.
 type recoveryStart struct {
 	idx     reindexing
-	pos     int64        // position of the first batch to read
-	next    kafka.Offset // base offset of that batch, or of the segment
-	ps      *producers   // state at ps.end; earlier batches don't change it
-	aborted []abortedEntry
+	pos     int64           // position of the first batch to read
+	next    kafka.Offset    // base offset of that batch, or of the segment
+	ps      *producer.State // state at ps.end; earlier batches don't change it
+	aborted []logfile.AbortedEntry
 }
 
 // startWhole returns the recoveryStart for reading the whole segment.
@@ -42,7 +44,7 @@ func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 	if err != nil {
 		return recoveryStart{}, err
 	}
-	ps.end = max(ps.end, s.base)
+	ps.End = max(ps.End, s.base)
 	idx, err := s.reindex(below)
 	if err != nil {
 		return recoveryStart{}, fmt.Errorf("recover %s: %w", s.log.path(), err)
@@ -55,8 +57,8 @@ func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	s := l.segments[i]
 	idx, at, ok, err := s.reindexFrom(l.recoveryPoint)
-	var c *CorruptError
-	if err != nil && (errors.As(err, &c) || isNotExist(err)) {
+	var c *logfile.CorruptError
+	if err != nil && (errors.As(err, &c) || logfile.IsNotExist(err)) {
 		return from, false, nil // read the whole segment
 	}
 	if err != nil || !ok {
@@ -97,10 +99,10 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	}
 	from = recoveryStart{idx: idx, pos: at.pos, next: at.base, ps: ps}
 	for _, e := range idx.aborted() {
-		if e.lastOffset <= e.firstOffset { // a lost block contains zeros
+		if e.LastOffset <= e.FirstOffset { // a lost block contains zeros
 			return from, false, nil
 		}
-		if e.lastOffset < ps.end {
+		if e.LastOffset < ps.End {
 			from.aborted = append(from.aborted, e)
 		}
 	}

@@ -1,7 +1,5 @@
 package storage
 
-// These tests verify what a start after a crash reads, truncates and rejects.
-
 import (
 	"bytes"
 	"encoding/binary"
@@ -13,12 +11,13 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-var faultDir = PartitionDir{Name: "f-0", Partition: faultPartition}
+var faultDir = logfile.PartitionDir{Name: "f-0", Partition: faultPartition}
 
 // reopen opens the log of faultLog after its process was killed.
 func reopen(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, Recovery) {
@@ -153,7 +152,7 @@ func appendBatch(t *testing.T, l *Log, b record.Batch, origin record.Origin, now
 func learned(t *testing.T, l *Log) string {
 	t.Helper()
 	s := l.view.Load().active()
-	return fmt.Sprintf("%s; producers %+v, unstable %d; epochs %v", s.Describe(), l.producers.entries(), l.producers.firstUnstable(), l.Epochs())
+	return fmt.Sprintf("%s; producers %+v, unstable %d; epochs %v", s.Describe(), l.producers.Entries(), l.producers.FirstUnstable(), l.Epochs())
 }
 
 // TestResume damages files of a segment that is mostly below the recovery point. Recovery should
@@ -198,36 +197,36 @@ func TestResume(t *testing.T) {
 		damage func(b []byte) []byte
 		most   int64
 	}{
-		{"as they were", indexSuffix, "", keep, little},
-		{"an offset index with zeros behind, as Kafka leaves it", indexSuffix, "", zeros, little},
-		{"a time index with zeros behind, as Kafka leaves it", timeIndexSuffix, "", zeros, little},
-		{"an offset index that lost its end", indexSuffix, "", cut(2, 8), some},
-		{"a time index that lost its end", timeIndexSuffix, "", cut(2, 12), some},
-		{"a time index that lost all", timeIndexSuffix, "", cut(99, 12), all},
-		{"no offset index", indexSuffix, "", nil, all},
-		{"no time index", timeIndexSuffix, "", nil, all},
-		{"an offset index that lost a block", indexSuffix, "", func(b []byte) []byte { clear(b[80:160]); return b }, some},
-		{"an offset index torn inside of an entry", indexSuffix, "", func(b []byte) []byte { return b[:len(b)-3] }, little},
-		{"the position of the entry before", indexSuffix, "", field(8, 4, 4, same), some},
-		{"the offset of the entry before", indexSuffix, "", field(8, 0, 4, same), some},
-		{"a position beyond the log", indexSuffix, "", field(8, 4, 4, func(_, _ uint64) uint64 { return 1 << 30 }), some},
-		{"the timestamp of the entry before", timeIndexSuffix, "", field(12, 0, 8, same), some},
-		{"an offset below that of the entry before", timeIndexSuffix, "", field(12, 8, 4, func(before, _ uint64) uint64 { return before - 1 }), some},
-		{"offsets of another log", indexSuffix, "", func(b []byte) []byte {
+		{"as they were", logfile.IndexSuffix, "", keep, little},
+		{"an offset index with zeros behind, as Kafka leaves it", logfile.IndexSuffix, "", zeros, little},
+		{"a time index with zeros behind, as Kafka leaves it", logfile.TimeIndexSuffix, "", zeros, little},
+		{"an offset index that lost its end", logfile.IndexSuffix, "", cut(2, 8), some},
+		{"a time index that lost its end", logfile.TimeIndexSuffix, "", cut(2, 12), some},
+		{"a time index that lost all", logfile.TimeIndexSuffix, "", cut(99, 12), all},
+		{"no offset index", logfile.IndexSuffix, "", nil, all},
+		{"no time index", logfile.TimeIndexSuffix, "", nil, all},
+		{"an offset index that lost a block", logfile.IndexSuffix, "", func(b []byte) []byte { clear(b[80:160]); return b }, some},
+		{"an offset index torn inside of an entry", logfile.IndexSuffix, "", func(b []byte) []byte { return b[:len(b)-3] }, little},
+		{"the position of the entry before", logfile.IndexSuffix, "", field(8, 4, 4, same), some},
+		{"the offset of the entry before", logfile.IndexSuffix, "", field(8, 0, 4, same), some},
+		{"a position beyond the log", logfile.IndexSuffix, "", field(8, 4, 4, func(_, _ uint64) uint64 { return 1 << 30 }), some},
+		{"the timestamp of the entry before", logfile.TimeIndexSuffix, "", field(12, 0, 8, same), some},
+		{"an offset below that of the entry before", logfile.TimeIndexSuffix, "", field(12, 8, 4, func(before, _ uint64) uint64 { return before - 1 }), some},
+		{"offsets of another log", logfile.IndexSuffix, "", func(b []byte) []byte {
 			// Change the entries above the recovery point, and 6 below it.
 			for i := len(b) * 2 / 3 / 8 * 8; i < len(b); i += 8 {
 				binary.BigEndian.PutUint32(b[i:], binary.BigEndian.Uint32(b[i:])+1)
 			}
 			return b
 		}, some},
-		{"a transaction index without its last block", txnIndexSuffix, "", func(b []byte) []byte { clear(b[len(b)/2/34*34:]); return b }, all},
-		{"a transaction index of zeros", txnIndexSuffix, "", func([]byte) []byte { return make([]byte, abortedEntrySize) }, all},
-		{"a transaction index that is torn", txnIndexSuffix, "", func(b []byte) []byte { return b[:len(b)-1] }, all},
-		{"a transaction index without what is above the recovery point", txnIndexSuffix, "", func(b []byte) []byte { return b[:len(b)-3*34] }, little},
-		{"no snapshot in the middle", snapshotSuffix, "middle", nil, little},
-		{"a bad snapshot in the middle", snapshotSuffix, "middle", flip, little},
-		{"no snapshot at the beginning", snapshotSuffix, "base", nil, little},
-		{"a bad snapshot at the beginning", snapshotSuffix, "base", flip, all},
+		{"a transaction index without its last block", logfile.TxnIndexSuffix, "", func(b []byte) []byte { clear(b[len(b)/2/34*34:]); return b }, all},
+		{"a transaction index of zeros", logfile.TxnIndexSuffix, "", func([]byte) []byte { return make([]byte, logfile.AbortedEntrySize) }, all},
+		{"a transaction index that is torn", logfile.TxnIndexSuffix, "", func(b []byte) []byte { return b[:len(b)-1] }, all},
+		{"a transaction index without what is above the recovery point", logfile.TxnIndexSuffix, "", func(b []byte) []byte { return b[:len(b)-3*34] }, little},
+		{"no snapshot in the middle", logfile.SnapshotSuffix, "middle", nil, little},
+		{"a bad snapshot in the middle", logfile.SnapshotSuffix, "middle", flip, little},
+		{"no snapshot at the beginning", logfile.SnapshotSuffix, "base", nil, little},
+		{"a bad snapshot at the beginning", logfile.SnapshotSuffix, "base", flip, all},
 	} {
 		for _, second := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, second segment %v", c.name, second), func(t *testing.T) {
@@ -235,7 +234,7 @@ func TestResume(t *testing.T) {
 				if c.at == "base" && !second {
 					return // there is no snapshot at offset 0
 				}
-				file := "d/f-0/" + segmentName(map[string]kafka.Offset{"": base, "base": base, "middle": middle}[c.at], c.suffix)
+				file := "d/f-0/" + logfile.SegmentName(map[string]kafka.Offset{"": base, "base": base, "middle": middle}[c.at], c.suffix)
 				if c.damage == nil {
 					if err := fsys.Remove(file); err != nil {
 						t.Fatal(err)
@@ -261,8 +260,8 @@ func TestResume(t *testing.T) {
 				if err := d.Abandon(); err != nil {
 					t.Fatal(err)
 				}
-				edit(t, fsys, "d/"+recoveryPointsName, func([]byte) []byte { return []byte("0\n0\n") })
-				if err := fsys.Remove("d/f-0/" + segmentName(base+250, snapshotSuffix)); err != nil {
+				edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return []byte("0\n0\n") })
+				if err := fsys.Remove("d/f-0/" + logfile.SegmentName(base+250, logfile.SnapshotSuffix)); err != nil {
 					t.Fatal(err)
 				}
 				_, l, _ = reopen(t, fsys, DefaultConfig())
@@ -271,7 +270,7 @@ func TestResume(t *testing.T) {
 				}
 				want := contents(t, fsys, "d/f-0")
 				for name := range want {
-					if c.at == "base" && name == segmentName(base, snapshotSuffix) {
+					if c.at == "base" && name == logfile.SegmentName(base, logfile.SnapshotSuffix) {
 						continue // only a recovery of the previous segment writes this file
 					}
 					if !bytes.Equal(got[name], want[name]) {
@@ -302,13 +301,13 @@ func TestResumeAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fsys, base, middle, _ := resumable(t, true)
 			for _, suffix := range segmentSuffixes {
-				if err := fsys.Remove("d/f-0/" + segmentName(0, suffix)); err != nil && !isNotExist(err) {
+				if err := fsys.Remove("d/f-0/" + logfile.SegmentName(0, suffix)); err != nil && !logfile.IsNotExist(err) {
 					t.Fatal(err)
 				}
 			}
-			damage(fsys, "d/f-0/"+segmentName(base, snapshotSuffix), "d/f-0/"+segmentName(middle, snapshotSuffix))
+			damage(fsys, "d/f-0/"+logfile.SegmentName(base, logfile.SnapshotSuffix), "d/f-0/"+logfile.SegmentName(middle, logfile.SnapshotSuffix))
 			d, l, _ := reopen(t, fsys, DefaultConfig())
-			known := strings.Contains(fmt.Sprintf("%+v", l.producers.entries()), "producerID:10")
+			known := strings.Contains(fmt.Sprintf("%+v", l.producers.Entries()), "ProducerID:10")
 			if want := !strings.Contains(name, "beginning"); known != want {
 				t.Errorf("the producer of the segment before is known: %v, want %v", known, want)
 			}
@@ -328,7 +327,7 @@ func TestResumeAgain(t *testing.T) {
 // Only the remaining records may be taken into account.
 func TestResumeShorterLog(t *testing.T) {
 	fsys, base, middle, point := resumable(t, true)
-	edit(t, fsys, "d/f-0/"+segmentName(base, logSuffix), func(b []byte) []byte {
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), func(b []byte) []byte {
 		rest := b
 		for len(rest) > len(b)*7/10 {
 			batch, next, err := record.Next(rest)
@@ -348,7 +347,7 @@ func TestResumeShorterLog(t *testing.T) {
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
 	}
-	edit(t, fsys, "d/"+recoveryPointsName, func([]byte) []byte { return []byte("0\n0\n") })
+	edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return []byte("0\n0\n") })
 	_, l, _ = reopen(t, fsys, DefaultConfig())
 	if after := learned(t, l); after != before {
 		t.Errorf("knows %s\nreading all %s", before, after)
@@ -370,13 +369,13 @@ func TestResumeLeavesUnread(t *testing.T) {
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
 	}
-	if err := fsys.FlipBit("d/f-0/"+segmentName(0, logSuffix), (at+100)*8); err != nil {
+	if err := fsys.FlipBit("d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), (at+100)*8); err != nil {
 		t.Fatal(err)
 	}
 	_, l, _ = reopen(t, fsys, DefaultConfig())
 	for offset := range l.EndOffset() {
 		s, err := l.Read(offset, 1, true, 120)
-		var c *CorruptError
+		var c *logfile.CorruptError
 		switch {
 		case offset != bad && (err != nil || s.Len() == 0):
 			t.Errorf("read at %d: %v", offset, err)
@@ -408,7 +407,7 @@ func TestRecoveryPointAtBorder(t *testing.T) {
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
 	}
-	put(t, fsys, "d/"+recoveryPointsName, fmt.Appendf(nil, "0\n1\nf 0 %d\n", border))
+	put(t, fsys, "d/"+logfile.RecoveryPointsFile, fmt.Appendf(nil, "0\n1\nf 0 %d\n", border))
 	const times = "00000000000000000000.timeindex"
 	want := contents(t, fsys, "d/f-0")[times]
 	edit(t, fsys, "d/f-0/"+times, func(b []byte) []byte { return nil })
@@ -442,12 +441,12 @@ func TestResumeAtDamagedTimestamp(t *testing.T) {
 		appendBatch(t, l, recordtest.Batch(t, record.DefaultBatchOptions(0), 1000+now, "v"), record.Client, 1000)
 	}
 	must(t, l.view.Load().active().writeIndexes(), l.Flush(4), d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
-	edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+	edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		b[last+36] ^= 1 // in the maximum timestamp
 		return b
 	})
 	fsys.SetFault(vfs.FailNth(100_000, errors.New("recovery doesn't end"), func(vfs.Op) bool { return true }))
-	if _, _, err := startLogs(fsys, c); !errors.As(err, new(*CorruptError)) {
+	if _, _, err := startLogs(fsys, c); !errors.As(err, new(*logfile.CorruptError)) {
 		t.Errorf("the start returns %v, want a corrupt file", err)
 	}
 }
@@ -469,21 +468,21 @@ func TestRecoveryIsCut(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, fsys *vfs.Mem, name func(suffix string) string){
 		"a torn transaction index": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
-			edit(t, fsys, name(txnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
+			edit(t, fsys, name(logfile.TxnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
 		},
 		"a torn transaction index of the segment before": func(t *testing.T, fsys *vfs.Mem, _ func(string) string) {
-			edit(t, fsys, "d/f-0/"+segmentName(0, txnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
+			edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TxnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
 		},
 		"no offset index": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
-			if err := fsys.Remove(name(indexSuffix)); err != nil {
+			if err := fsys.Remove(name(logfile.IndexSuffix)); err != nil {
 				t.Fatal(err)
 			}
 		},
 		"a time index that lost its end": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
-			edit(t, fsys, name(timeIndexSuffix), func(b []byte) []byte { return b[:len(b)/2/12*12] })
+			edit(t, fsys, name(logfile.TimeIndexSuffix), func(b []byte) []byte { return b[:len(b)/2/12*12] })
 		},
 		"a torn tail": func(t *testing.T, fsys *vfs.Mem, name func(string) string) {
-			edit(t, fsys, name(logSuffix), func(b []byte) []byte { return b[:len(b)-100] })
+			edit(t, fsys, name(logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-100] })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -492,13 +491,13 @@ func TestRecoveryIsCut(t *testing.T) {
 			first := func(fsys *vfs.Mem) (out string) {
 				all := contents(t, fsys, "d/f-0")
 				for _, suffix := range segmentSuffixes {
-					out += fmt.Sprintf("; %s %x", suffix, all[segmentName(0, suffix)])
+					out += fmt.Sprintf("; %s %x", suffix, all[logfile.SegmentName(0, suffix)])
 				}
 				return out
 			}
 			for cut := 0; ; cut++ {
 				fsys, base, _, _ := resumable(t, true)
-				damage(t, fsys, func(suffix string) string { return "d/f-0/" + segmentName(base, suffix) })
+				damage(t, fsys, func(suffix string) string { return "d/f-0/" + logfile.SegmentName(base, suffix) })
 				syncAll(t, fsys)
 				if cut == 0 {
 					d, l, _ := reopen(t, fsys, DefaultConfig())
@@ -535,7 +534,7 @@ func TestRecoveryIsCut(t *testing.T) {
 func TestBadMarkerBelowRecoveryPoint(t *testing.T) {
 	fsys, _, middle, _ := resumable(t, false)
 	marker := middle/10*10 + 19
-	edit(t, fsys, "d/f-0/"+segmentName(0, logSuffix), func(b []byte) []byte {
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		for rest := b; ; {
 			batch, next, err := record.Next(rest)
 			if err != nil || batch == nil {
@@ -548,7 +547,7 @@ func TestBadMarkerBelowRecoveryPoint(t *testing.T) {
 			rest = next
 		}
 	})
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if _, _, err := newDir(t, fsys).Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) || !strings.Contains(err.Error(), fmt.Sprintf("the batch at offset %d", marker)) {
 		t.Errorf("%v, want the marker at %d to be refused", err, marker)
 	}
@@ -570,16 +569,16 @@ func TestRebuildTrustedSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := contents(t, fsys, "d/f-0")
-	edit(t, fsys, "d/f-0/"+segmentName(0, txnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
-	edit(t, fsys, "d/f-0/"+segmentName(0, indexSuffix), func(b []byte) []byte { return append(b, b...) })
-	edit(t, fsys, "d/f-0/"+segmentName(0, timeIndexSuffix), func(b []byte) []byte { return b[:len(b)/2] })
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TxnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.IndexSuffix), func(b []byte) []byte { return append(b, b...) })
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TimeIndexSuffix), func(b []byte) []byte { return b[:len(b)/2] })
 	syncAll(t, fsys)
 	_, _, _ = reopen(t, fsys, c)
 	// The next start trusts these files, so they must be durable.
 	for seed := range uint64(4) {
 		got := contents(t, fsys.Crash(rand.New(rand.NewPCG(seed, 1))), "d/f-0")
 		for _, suffix := range segmentSuffixes {
-			if name := segmentName(0, suffix); len(want[name]) == 0 || !bytes.Equal(got[name], want[name]) {
+			if name := logfile.SegmentName(0, suffix); len(want[name]) == 0 || !bytes.Equal(got[name], want[name]) {
 				t.Errorf("%s has %d bytes, had %d or others", name, len(got[name]), len(want[name]))
 			}
 		}
@@ -612,9 +611,9 @@ func TestShortSegmentBelowRecoveryPoint(t *testing.T) {
 	if err := errors.Join(l.Flush(point), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
-	put(t, fsys, "d/"+recoveryPointsName, fmt.Appendf(nil, "0\n1\nf 0 %d\n", point))
+	put(t, fsys, "d/"+logfile.RecoveryPointsFile, fmt.Appendf(nil, "0\n1\nf 0 %d\n", point))
 	one := int(second.size()) / int(second.next()-second.base)
-	edit(t, fsys, second.path(logSuffix), func(b []byte) []byte { return b[:len(b)-2*one] })
+	edit(t, fsys, second.path(logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-2*one] })
 	end := l.EndOffset()
 	_, l, r := reopen(t, fsys, c)
 	if l.EndOffset() != end || r.DroppedSegments > 0 || len(l.view.Load().segments) != 3 {
@@ -646,11 +645,11 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 	fsys, before := setup()
 	d := newDir(t, fsys)
 	_, _, err := d.Open(faultDir, DefaultConfig(), time.UnixMilli(0))
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if !errors.As(err, &c) || c.File != "d/f-0/00000000000000000000.log" {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"the batch at offset 7", "recovery point is 10", "move d/f-0 elsewhere", "d/" + recoveryPointsName} {
+	for _, want := range []string{"the batch at offset 7", "recovery point is 10", "move d/f-0 elsewhere", "d/" + logfile.RecoveryPointsFile} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%v\nlacks %q", err, want)
 		}
@@ -688,7 +687,7 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 	}
 
 	fsys, _ = setup()
-	edit(t, fsys, "d/"+recoveryPointsName, func([]byte) []byte { return []byte("0\n0\n") })
+	edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return []byte("0\n0\n") })
 	if _, l, _ := reopen(t, fsys, DefaultConfig()); l.EndOffset() != 7 {
 		t.Errorf("without its recovery point the log ends at %d", l.EndOffset())
 	}
@@ -739,13 +738,13 @@ func TestTornTail(t *testing.T) {
 			if err := errors.Join(l.Flush(v.segments[2].base), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 				t.Fatal(err)
 			}
-			file := active.path(logSuffix)
+			file := active.path(logfile.LogSuffix)
 			last := int(active.size() / 2)
 			if err := d.Abandon(); err != nil {
 				t.Fatal(err)
 			}
 			// Move the recovery point to the start of the segment.
-			edit(t, fsys, "d/"+recoveryPointsName, func([]byte) []byte { return fmt.Appendf(nil, "0\n1\nf 0 %d\n", active.base) })
+			edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return fmt.Appendf(nil, "0\n1\nf 0 %d\n", active.base) })
 			edit(t, fsys, file, func(b []byte) []byte { return c.damage(b, last) })
 			var synced string // the last kind of call that changed the segment
 			fsys.SetFault(func(op vfs.Op) error {
@@ -868,7 +867,7 @@ func TestPreallocate(t *testing.T) {
 // offsets.
 func newestFirst(files map[string][]byte) (out [][]byte) {
 	for i := kafka.Offset(10_000); i >= 0; i-- {
-		if b, ok := files[segmentName(i, logSuffix)]; ok {
+		if b, ok := files[logfile.SegmentName(i, logfile.LogSuffix)]; ok {
 			out = append(out, b)
 		}
 	}

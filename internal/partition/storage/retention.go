@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // DeletedSegment describes a deleted segment and the reason for its deletion.
@@ -85,7 +86,7 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment, deleted []Delete
 		}},
 		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment, _ kafka.Offset) (bool, error) {
 			t, err := s.largestTimestamp()
-			var damaged *CorruptError
+			var damaged *logfile.CorruptError
 			if errors.As(err, &damaged) {
 				// An unreadable segment must not keep all later ones on disk forever.
 				t, err = s.lastWritten()
@@ -179,7 +180,7 @@ func (l *Log) renameSegments(segments []*segment, now time.Time, newestFirst boo
 			out = append(out, removals...)
 		}
 		if err == nil {
-			removals, err = s.renameFiles([]string{snapshotSuffix}, due)
+			removals, err = s.renameFiles([]string{logfile.SnapshotSuffix}, due)
 			out = append(out, removals...)
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -129,7 +130,7 @@ func TestRetentionOfDamagedSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = newDir(t, fsys)
-	l, _, err := d.Open(PartitionDir{Name: "f-0", Partition: faultPartition}, c, written)
+	l, _, err := d.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, c, written)
 	if err != nil {
 		t.Fatal(err)
 	}

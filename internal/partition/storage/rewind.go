@@ -1,10 +1,11 @@
 package storage
 
 import (
-	"errors"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 )
 
 const (
@@ -16,9 +17,9 @@ const (
 
 // tailWritersLocked returns the producers of the batches from offset on. It returns nil if the tail
 // is too long for a rewind, is damaged, or leaves no batch in the active segment.
-func (l *Log) tailWritersLocked(offset kafka.Offset) (tailWriters, error) {
+func (l *Log) tailWritersLocked(offset kafka.Offset) (producer.TailWriters, error) {
 	s := l.view.Load().active()
-	if offset <= s.base || l.producers.end != s.next() || l.noProducers != nil || s.damages() != nil {
+	if offset <= s.base || l.producers.End != s.next() || l.noProducers != nil || s.damages() != nil {
 		return nil, nil
 	}
 	f, err := s.log.use()
@@ -28,46 +29,38 @@ func (l *Log) tailWritersLocked(offset kafka.Offset) (tailWriters, error) {
 	defer s.log.release()
 	first, ok, err := s.locate(f, offset, s.size())
 	if err != nil || !ok || first.pos == 0 || s.size()-first.pos > lastRewindWindow {
-		return nil, unlessCorrupt(err)
+		return nil, logfile.UnlessCorrupt(err)
 	}
 	scan := scanHeaders(f, first.pos, s.size())
 	defer scan.close()
-	writers := tailWriters{}
+	writers := producer.TailWriters{}
 	for {
 		b, _, _, ok, err := scan.next()
 		if err != nil {
-			return nil, unlessCorrupt(err)
+			return nil, logfile.UnlessCorrupt(err)
 		}
 		if !ok {
 			return writers, nil
 		}
-		writers.add(b)
+		writers.Add(b)
 	}
-}
-
-// unlessCorrupt returns nil for a *CorruptError, and any other error unchanged.
-func unlessCorrupt(err error) error {
-	if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
-		return nil
-	}
-	return err
 }
 
 // restoreProducersLocked restores the producer state after a truncation to end, and writes a
 // snapshot. writers is the result of tailWritersLocked before the truncation.
-func (l *Log) restoreProducersLocked(writers tailWriters, end kafka.Offset, now time.Time) error {
+func (l *Log) restoreProducersLocked(writers producer.TailWriters, end kafka.Offset, now time.Time) error {
 	s, window := l.view.Load().active(), int64(firstRewindWindow)
-	rewound, err := l.producers.rewind(writers, end, func() (recent *producers, more bool, err error) {
+	rewound, err := l.producers.Rewind(writers, end, func() (recent *producer.State, more bool, err error) {
 		pos, err := s.positionFloor(s.size() - window)
 		if err == nil {
-			recent = newProducers(s.base)
+			recent = producer.NewState(s.base)
 			_, err = s.replay(recent, pos, end)
 		}
 		more = pos > 0 && window < lastRewindWindow
 		window *= 8
 		return recent, more, err
 	})
-	if unlessCorrupt(err) != nil {
+	if logfile.UnlessCorrupt(err) != nil {
 		return err
 	}
 	if !rewound {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -30,13 +32,13 @@ type rewindLog struct {
 	dir     *Dir
 	log     *Log
 	batches []record.Facts
-	want    *producers // the result of applying all batches
+	want    *producer.State // the result of applying all batches
 }
 
 var rewindNow = time.UnixMilli(1000)
 
 func newRewindLog(t *testing.T) *rewindLog {
-	r := &rewindLog{t: t, fsys: vfs.NewMem(), want: newProducers(0)}
+	r := &rewindLog{t: t, fsys: vfs.NewMem(), want: producer.NewState(0)}
 	r.dir, r.log = faultLog(t, r.fsys, DefaultConfig())
 	return r
 }
@@ -45,7 +47,7 @@ func (r *rewindLog) restart() {
 	err := r.dir.Close(1)
 	if err == nil {
 		r.dir = newDir(r.t, r.fsys)
-		r.log, _, err = r.dir.Open(PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, DefaultConfig(), rewindNow)
+		r.log, _, err = r.dir.Open(logfile.PartitionDir{Name: faultPartition.String(), Partition: faultPartition}, DefaultConfig(), rewindNow)
 	}
 	if err != nil {
 		r.t.Fatal(err)
@@ -54,17 +56,17 @@ func (r *rewindLog) restart() {
 
 // write appends a producer's next batch. If end is set, it ends the transaction or the epoch.
 func (r *rewindLog) write(id kafka.ProducerID, size int, end bool) {
-	p := r.want.get(id)
+	p := r.want.Get(id)
 	if p == nil {
-		p = &producer{txnFirstOffset: -1}
+		p = &producer.Producer{TxnFirstOffset: -1}
 	}
-	o, at := recordtest.Sequenced(id, p.lastSequence()+1), int64(1000+len(r.batches))
-	o.ProducerEpoch, o.Transactional = p.epoch, id == sameEpoch || id == markerEpochs
+	o, at := recordtest.Sequenced(id, p.LastSequence()+1), int64(1000+len(r.batches))
+	o.ProducerEpoch, o.Transactional = p.Epoch, id == sameEpoch || id == markerEpochs
 	if end && id == newEpochs {
-		o.ProducerEpoch, o.BaseSequence = p.epoch+1, 0
+		o.ProducerEpoch, o.BaseSequence = p.Epoch+1, 0
 	}
 	b, origin := recordtest.Batch(r.t, o, at, strings.Repeat("v", size)), record.Client
-	if end && p.txnFirstOffset >= 0 {
+	if end && p.TxnFirstOffset >= 0 {
 		if id == markerEpochs {
 			o.ProducerEpoch++
 		}
@@ -77,7 +79,7 @@ func (r *rewindLog) write(id kafka.ProducerID, size int, end bool) {
 		r.t.Fatal(err)
 	}
 	r.batches = append(r.batches, v.Batches[0])
-	r.want.apply(&v.Batches[0])
+	r.want.Apply(&v.Batches[0])
 }
 
 // truncate removes n batches, compares the producers, and returns the number of reads.
@@ -88,9 +90,9 @@ func (r *rewindLog) truncate(n int) (reads int) {
 	for _, f := range r.batches[keep:] {
 		removed[f.ProducerID]++
 	}
-	r.batches, r.want = r.batches[:keep], newProducers(0)
+	r.batches, r.want = r.batches[:keep], producer.NewState(0)
 	for _, f := range r.batches {
-		r.want.apply(&f)
+		r.want.Apply(&f)
 	}
 	r.fsys.SetFault(func(op vfs.Op) error {
 		if op.Kind == vfs.OpRead {
@@ -103,7 +105,7 @@ func (r *rewindLog) truncate(n int) (reads int) {
 		r.t.Fatal(err)
 	}
 	got := r.log.producers
-	if a, b := fmt.Sprintf("%+v %+v", got.entries(), got.Ongoing()), fmt.Sprintf("%+v %+v", r.want.entries(), r.want.Ongoing()); a != b {
+	if a, b := fmt.Sprintf("%+v %+v", got.Entries(), got.Ongoing()), fmt.Sprintf("%+v %+v", r.want.Entries(), r.want.Ongoing()); a != b {
 		r.t.Fatalf("truncated to %d\nproducers %s\nwant      %s", end, a, b)
 	}
 	for _, t := range got.Unreplicated() {
@@ -112,11 +114,13 @@ func (r *rewindLog) truncate(n int) (reads int) {
 		}
 	}
 	// A snapshot doesn't preserve the timestamp of a batch that a marker follows.
-	same := func(a, b batchMeta) bool { return a.lastSequence == b.lastSequence && a.lastOffset == b.lastOffset }
-	for _, want := range r.want.sorted() {
-		id := want.id
-		p := got.get(id)
-		if removed[id] > 0 && len(p.Batches()) < min(len(want.Batches()), maxDuplicates-removed[id]) || len(p.Batches()) > len(want.Batches()) || !slices.EqualFunc(p.Batches(), want.Batches()[len(want.Batches())-len(p.Batches()):], same) {
+	same := func(a, b producer.Batch) bool {
+		return a.LastSequence == b.LastSequence && a.LastOffset == b.LastOffset
+	}
+	for _, want := range r.want.Sorted() {
+		id := want.ID
+		p := got.Get(id)
+		if removed[id] > 0 && len(p.Batches()) < min(len(want.Batches()), producer.MaxDuplicates-removed[id]) || len(p.Batches()) > len(want.Batches()) || !slices.EqualFunc(p.Batches(), want.Batches()[len(want.Batches())-len(p.Batches()):], same) {
 			r.t.Fatalf("truncated to %d: producer %d has the batches %v, want %v", end, id, p.Batches(), want.Batches())
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -105,7 +106,7 @@ func (r *Rewrite) NewSegment(base kafka.Offset) (*cleanedSegment, error) {
 // disk is full, the process has run out of file descriptors, or the new segment is damaged. In
 // those cases the existing data is still intact, and a clean may even free up space.
 func (r *Rewrite) writeFailed(err error) error {
-	if unlessCorrupt(err) == nil || vfs.NoSpace(err) || errors.Is(err, vfs.ErrNoDescriptors) || isNotExist(err) || errors.Is(err, ErrClosed) {
+	if logfile.UnlessCorrupt(err) == nil || vfs.NoSpace(err) || errors.Is(err, vfs.ErrNoDescriptors) || logfile.IsNotExist(err) || errors.Is(err, ErrClosed) {
 		return err
 	}
 	return r.log.fail(err)
@@ -114,8 +115,8 @@ func (r *Rewrite) writeFailed(err error) error {
 // removeCleanedLocked removes the .cleaned files left by an earlier attempt.
 func (r *Rewrite) removeCleanedLocked(base kafka.Offset) error {
 	for _, suffix := range segmentSuffixes {
-		name := r.log.path + "/" + segmentName(base, suffix) + cleanedSuffix
-		if err := r.log.fs.Remove(name); err != nil && !isNotExist(err) {
+		name := r.log.path + "/" + logfile.SegmentName(base, suffix) + logfile.CleanedSuffix
+		if err := r.log.fs.Remove(name); err != nil && !logfile.IsNotExist(err) {
 			return fmt.Errorf("remove %s: %w", name, err)
 		}
 	}
@@ -184,7 +185,7 @@ func (r *Rewrite) markComplete(segments []*cleanedSegment) error {
 	}
 	for _, w := range segments {
 		for i, f := range w.files() {
-			if err := f.rename(l.path + "/" + segmentName(w.seg.base, segmentSuffixes[i]) + swapSuffix); err != nil {
+			if err := f.rename(l.path + "/" + logfile.SegmentName(w.seg.base, segmentSuffixes[i]) + logfile.SwapSuffix); err != nil {
 				return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.seg.base, l.partition, err))
 			}
 		}
@@ -199,7 +200,7 @@ func (r *Rewrite) markComplete(segments []*cleanedSegment) error {
 func (r *Rewrite) completeSwap(old []*segment, w *cleanedSegment, now time.Time) error {
 	l := r.log
 	files, suffixes := w.files(), segmentSuffixes
-	stem := l.path + "/" + segmentName(w.seg.base, "")
+	stem := l.path + "/" + logfile.SegmentName(w.seg.base, "")
 	removals, err := r.renameReplaced(old, w.seg.base, now)
 	if len(old) > 0 && old[0].base == w.seg.base {
 		old = old[1:] // its producer snapshot stays
@@ -208,7 +209,7 @@ func (r *Rewrite) completeSwap(old []*segment, w *cleanedSegment, now time.Time)
 	l.forgetSegmentsLocked(old, removals)
 	l.mu.Unlock()
 	if err == nil {
-		err = files[0].rename(stem + logSuffix)
+		err = files[0].rename(stem + logfile.LogSuffix)
 	}
 	if err == nil {
 		err = l.fs.SyncDir(l.path)
@@ -271,7 +272,7 @@ func (r *Rewrite) renameReplaced(old []*segment, base kafka.Offset, now time.Tim
 		for _, s := range old {
 			removals, err := s.renameFiles(suffixes, due)
 			if out = append(out, removals...); err == nil && len(suffixes) > 1 && s.base != base {
-				removals, err = s.renameFiles([]string{snapshotSuffix}, due)
+				removals, err = s.renameFiles([]string{logfile.SnapshotSuffix}, due)
 				out = append(out, removals...)
 			}
 			if err != nil {

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 )
 
 // This file has what a cleaner needs of a Rewrite, beyond new segments.
@@ -23,7 +25,7 @@ func (l *Log) BeginClean(dirty CleanRange) (*Rewrite, error) {
 // Overtaken reports whether a change of the log since the beginning explains err.
 func (r *Rewrite) Overtaken(err error) bool {
 	l := r.log
-	return l.cuts.Load() != r.cuts || errors.Is(err, ErrClosed) || l.isClosed() || isNotExist(err) && l.view.Load().segments[0].base > r.view.segments[0].base
+	return l.cuts.Load() != r.cuts || errors.Is(err, ErrClosed) || l.isClosed() || logfile.IsNotExist(err) && l.view.Load().segments[0].base > r.view.segments[0].base
 }
 
 // Suspect has a segment checked if err says that it is corrupt.
@@ -32,22 +34,22 @@ func (r *Rewrite) Suspect(err error) { r.log.suspectFile(err) }
 // Aborted returns the aborted transactions overlapping [from, to).  Unlike Kafka, it includes those
 // below the log start offset, because their records return if the checkpoint of that offset is
 // lost.
-func (r *Rewrite) Aborted(from, to kafka.Offset) ([]abortedEntry, error) {
+func (r *Rewrite) Aborted(from, to kafka.Offset) ([]logfile.AbortedEntry, error) {
 	l := r.log
 	if err := l.checkedTxns.checkAborted(from, to); err != nil {
 		return nil, l.readFailed(err)
 	}
-	var out []abortedEntry
+	var out []logfile.AbortedEntry
 	for _, s := range r.view.segments[r.view.floor(from):] {
 		aborted, err := s.abortedFrom(0)
 		if err != nil {
 			return nil, l.readFailed(err)
 		}
 		for _, e := range aborted {
-			if e.firstOffset < to {
+			if e.FirstOffset < to {
 				out = append(out, e)
 			}
-			if e.lastStableOffset >= to {
+			if e.LastStableOffset >= to {
 				return out, nil
 			}
 		}
@@ -56,11 +58,11 @@ func (r *Rewrite) Aborted(from, to kafka.Offset) ([]abortedEntry, error) {
 }
 
 // LastOfProducers returns the last entry of each active producer.
-func (r *Rewrite) LastOfProducers() map[kafka.ProducerID]lastOfProducer {
+func (r *Rewrite) LastOfProducers() map[kafka.ProducerID]producer.Last {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.producers.lasts()
+	return l.producers.Lasts()
 }
 
 // SetCleanedTo advances the boundary between the clean and the dirty section to offset, unless the

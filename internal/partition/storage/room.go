@@ -65,7 +65,7 @@ func (l *Log) admitLocked(v *record.Validated, a LeaderAppend) error {
 	if full := d.space.spend(len(v.Bytes)); !full && (!l.future || d.space.canSpare(len(v.Bytes))) || l.vital(v, a) {
 		return nil
 	}
-	if b := &v.Batches[0]; a.Origin == record.Client && b.ProducerID > kafka.NoProducerID && l.producers.duplicate(b) != nil {
+	if b := &v.Batches[0]; a.Origin == record.Client && b.ProducerID > kafka.NoProducerID && l.producers.Duplicate(b) != nil {
 		return nil // the producer must learn that the log has it
 	}
 	d.space.countRefusal()

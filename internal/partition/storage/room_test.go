@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -53,7 +54,7 @@ func replaceSpace(d *Dir, fsys vfs.FS, reserve int64) {
 func (s *smallDisk) reopen(c Config) {
 	s.open()
 	var err error
-	s.log, _, err = s.dir.Open(PartitionDir{Name: "f-0", Partition: faultPartition}, c, time.UnixMilli(0))
+	s.log, _, err = s.dir.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, c, time.UnixMilli(0))
 	must(s.t, err)
 }
 
@@ -126,7 +127,7 @@ func TestPartialAppendIsTakenBack(t *testing.T) {
 	s.leave(500)
 	_, err = plain(s.log, 1000)
 	s.refused("append", err)
-	if st, _ := s.fsys.Stat("d/f-0/" + segmentName(0, logSuffix)); st.Size() != s.log.Size() || s.dir.Space().Usage().Held != testReserve/2 {
+	if st, _ := s.fsys.Stat("d/f-0/" + logfile.SegmentName(0, logfile.LogSuffix)); st.Size() != s.log.Size() || s.dir.Space().Usage().Held != testReserve/2 {
 		t.Errorf("the file has %d bytes, the log %d; %+v", st.Size(), s.log.Size(), s.dir.Space().Usage())
 	}
 	s.leave(1 << 20)
@@ -277,10 +278,10 @@ func TestTornTailWithoutSpace(t *testing.T) {
 			_, err := plain(s.log, size)
 			must(t, err)
 		}
-		must(t, s.dir.Abandon(), s.fsys.FlipBit("d/f-0/"+segmentName(0, logSuffix), 800))
+		must(t, s.dir.Abandon(), s.fsys.FlipBit("d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), 800))
 		s.leave(free)
 		s.open()
-		l, _, err := s.dir.Open(PartitionDir{Name: "f-0", Partition: faultPartition}, DefaultConfig(), time.UnixMilli(0))
+		l, _, err := s.dir.Open(logfile.PartitionDir{Name: "f-0", Partition: faultPartition}, DefaultConfig(), time.UnixMilli(0))
 		if (err == nil) != opens || opens && !l.MayHaveSavedRecords() || s.dir.Err() != nil {
 			t.Errorf("batches of %d bytes, %d free: %v; directory: %v", size, free, err, s.dir.Err())
 		}
@@ -413,7 +414,7 @@ func TestDiskWithoutSizeIsNotFull(t *testing.T) {
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 30, 100_000)
 	must(t, d.Abandon())
-	must(t, fsys.FlipBit(l.path+"/"+segmentName(0, logSuffix), 8*1_550_000))
+	must(t, fsys.FlipBit(l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), 8*1_550_000))
 	d, err := OpenDir("d", Options{FS: sizeless{fsys}, Files: NewFiles(fsys, 8)})
 	must(t, err)
 	l, _, err = d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)) // it keeps the damaged tail

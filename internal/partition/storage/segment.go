@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -80,8 +81,8 @@ func newSegment(o Owner, base kafka.Offset, name string) *segment {
 // found notes that the directory has the segment's file with this suffix. Call it before any other
 // use.
 func (s *segment) found(suffix string) {
-	s.hasTxnIndex = s.hasTxnIndex || suffix == txnIndexSuffix
-	s.hadIndex = s.hadIndex || suffix == indexSuffix
+	s.hasTxnIndex = s.hasTxnIndex || suffix == logfile.TxnIndexSuffix
+	s.hadIndex = s.hadIndex || suffix == logfile.IndexSuffix
 }
 
 // HadIndex reports whether an offset index was found.

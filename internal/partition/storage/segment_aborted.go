@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -19,7 +20,7 @@ func (s *segment) HasTxnIndex() bool {
 
 // abortedFrom returns the entries of a segment's transaction index with markers at or above offset.
 // The caller needs no lock to read them, because an entry never changes.
-func (s *segment) abortedFrom(offset kafka.Offset) ([]abortedEntry, error) {
+func (s *segment) abortedFrom(offset kafka.Offset) ([]logfile.AbortedEntry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.hasTxnIndex {
@@ -28,21 +29,21 @@ func (s *segment) abortedFrom(offset kafka.Offset) ([]abortedEntry, error) {
 	if err := s.openIndexesLocked(); err != nil {
 		return nil, err
 	}
-	i, _ := slices.BinarySearchFunc(s.idx.aborted, offset, func(e abortedEntry, o kafka.Offset) int { return cmp.Compare(e.lastOffset, o) })
+	i, _ := slices.BinarySearchFunc(s.idx.aborted, offset, func(e logfile.AbortedEntry, o kafka.Offset) int { return cmp.Compare(e.LastOffset, o) })
 	return s.idx.aborted[i:], nil
 }
 
 // addAborted appends an entry to the transaction index.
-func (s *segment) addAborted(e abortedEntry) error {
+func (s *segment) addAborted(e logfile.AbortedEntry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.addAbortedLocked(e)
 }
 
-func (s *segment) addAbortedLocked(entries ...abortedEntry) error {
+func (s *segment) addAbortedLocked(entries ...logfile.AbortedEntry) error {
 	x := s.idx
 	if x.txns == nil {
-		txns, _, err := s.owner.Files().create(s.path(txnIndexSuffix))
+		txns, _, err := s.owner.Files().create(s.path(logfile.TxnIndexSuffix))
 		if err != nil {
 			return err
 		}
@@ -55,7 +56,7 @@ func (s *segment) addAbortedLocked(entries ...abortedEntry) error {
 		return err
 	}
 	defer x.txns.release()
-	if _, err := f.WriteAt(encodeAborted(entries), int64(len(x.aborted))*abortedEntrySize); err != nil {
+	if _, err := f.WriteAt(logfile.EncodeAborted(entries), int64(len(x.aborted))*logfile.AbortedEntrySize); err != nil {
 		return err
 	}
 	x.aborted = append(x.aborted, entries...) // readers use only the length that they saw
@@ -67,13 +68,13 @@ func (s *segment) loadTxnIndexLocked(idx *indexes) error {
 	if !s.hasTxnIndex {
 		return nil
 	}
-	name := s.path(txnIndexSuffix)
+	name := s.path(logfile.TxnIndexSuffix)
 	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
 	if err != nil {
 		return err
 	}
-	if idx.aborted, err = decodeAborted(b, s.base); err != nil {
-		return corrupt(name, -1, "%v", err)
+	if idx.aborted, err = logfile.DecodeAborted(b, s.base); err != nil {
+		return logfile.CorruptAt(name, -1, "%v", err)
 	}
 	idx.txns = s.owner.Files().file(name)
 	return nil
@@ -85,13 +86,13 @@ func (s *segment) checkTxnIndex() error {
 	if !s.hasTxnIndex {
 		return nil
 	}
-	name := s.path(txnIndexSuffix)
+	name := s.path(logfile.TxnIndexSuffix)
 	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
 	if err != nil {
 		return err
 	}
-	if _, err := decodeAborted(b, s.base); err != nil {
-		return corrupt(name, -1, "%v", err)
+	if _, err := logfile.DecodeAborted(b, s.base); err != nil {
+		return logfile.CorruptAt(name, -1, "%v", err)
 	}
 	return nil
 }
@@ -99,14 +100,14 @@ func (s *segment) checkTxnIndex() error {
 // replaceAborted replaces a segment's transaction index atomically and durably, if it differs.
 // There is no file if there are no entries. After an error with differs set, the open file may no
 // longer be the one with the name, so the log must fail.
-func (s *segment) replaceAborted(aborted []abortedEntry) (differs bool, err error) {
-	name, content := s.path(txnIndexSuffix), encodeAborted(aborted)
+func (s *segment) replaceAborted(aborted []logfile.AbortedEntry) (differs bool, err error) {
+	name, content := s.path(logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)
 	old, err := s.owner.FS().ReadFile(name, math.MaxInt32)
-	if err != nil && !isNotExist(err) || bytes.Equal(old, content) {
-		return false, unlessNotExist(err)
+	if err != nil && !logfile.IsNotExist(err) || bytes.Equal(old, content) {
+		return false, logfile.UnlessNotExist(err)
 	}
 	if len(content) > 0 {
-		err = vfs.WriteFileAtomic(s.owner.FS(), s.dir(), segmentName(s.base, txnIndexSuffix), content)
+		err = vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.base, logfile.TxnIndexSuffix), content)
 	} else if err = s.owner.FS().Remove(name); err == nil {
 		err = s.owner.FS().SyncDir(s.dir())
 	}
@@ -130,9 +131,9 @@ func (s *segment) replaceAborted(aborted []abortedEntry) (differs bool, err erro
 
 // writeAbortedLocked replaces a segment's transaction index. There is no file if there are no
 // entries.
-func (s *segment) writeAbortedLocked(aborted []abortedEntry, atomically bool) error {
+func (s *segment) writeAbortedLocked(aborted []logfile.AbortedEntry, atomically bool) error {
 	if atomically && len(aborted) > 0 {
-		if err := vfs.WriteFileAtomic(s.owner.FS(), s.dir(), segmentName(s.base, txnIndexSuffix), encodeAborted(aborted)); err != nil {
+		if err := vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.base, logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)); err != nil {
 			return err
 		}
 		s.hasTxnIndex = true
@@ -143,7 +144,7 @@ func (s *segment) writeAbortedLocked(aborted []abortedEntry, atomically bool) er
 	}
 	s.idx.txns, s.idx.aborted = nil, nil
 	if s.hasTxnIndex {
-		if err := s.owner.FS().Remove(s.path(txnIndexSuffix)); err != nil && !isNotExist(err) {
+		if err := s.owner.FS().Remove(s.path(logfile.TxnIndexSuffix)); err != nil && !logfile.IsNotExist(err) {
 			return err
 		}
 		s.hasTxnIndex = false

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -12,7 +13,7 @@ import (
 // createSegment creates the files of an empty segment in dir. preallocate is the size of its file,
 // or 0.
 func createSegment(o Owner, dir string, base kafka.Offset, preallocate int32) (*segment, error) {
-	name := dir + "/" + segmentName(base, logSuffix)
+	name := dir + "/" + logfile.SegmentName(base, logfile.LogSuffix)
 	x, f, err := o.Files().create(name)
 	if err != nil {
 		return nil, fmt.Errorf("create segment: %w", err)
@@ -108,7 +109,7 @@ func (s *segment) checkEnd() error {
 	}
 	next, size := s.end()
 	end, err := s.endLocked(size)
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if errors.As(err, &c) || err == nil && end != next {
 		// Perhaps only the index is wrong. Rebuild it and try again.
 		idx := s.newIndexes()
@@ -122,7 +123,7 @@ func (s *segment) checkEnd() error {
 		return err
 	}
 	if end != next {
-		return corrupt(s.log.path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
+		return logfile.CorruptAt(s.log.path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
 	}
 	s.checked.Store(true)
 	return nil
@@ -137,7 +138,7 @@ func (s *segment) endLocked(size int64) (kafka.Offset, error) {
 	}
 	defer s.log.release()
 	end := s.base
-	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.position), size)
+	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.Position), size)
 	defer scan.close()
 	for {
 		h, pos, _, ok, err := scan.next()
@@ -148,7 +149,7 @@ func (s *segment) endLocked(size int64) (kafka.Offset, error) {
 			return end, err
 		}
 		if h.LastOffset() < end || !s.fits(h.LastOffset()) {
-			return 0, corrupt(s.log.path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
+			return 0, logfile.CorruptAt(s.log.path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
 		}
 		if t := h.MaxTimestamp(); t > s.idx.maxTimestamp {
 			s.idx.maxTimestamp, s.idx.maxTimestampOffset = t, h.LastOffset()
@@ -221,7 +222,7 @@ func (s *segment) truncate(offset kafka.Offset) error {
 	}
 	if x.txns != nil {
 		n := len(x.aborted)
-		for n > 0 && x.aborted[n-1].lastOffset >= next {
+		for n > 0 && x.aborted[n-1].LastOffset >= next {
 			n--
 		}
 		if n < len(x.aborted) {
@@ -229,7 +230,7 @@ func (s *segment) truncate(offset kafka.Offset) error {
 			if err != nil {
 				return err
 			}
-			err = t.Truncate(int64(n) * abortedEntrySize)
+			err = t.Truncate(int64(n) * logfile.AbortedEntrySize)
 			x.txns.release()
 			if err != nil {
 				return err
@@ -240,7 +241,7 @@ func (s *segment) truncate(offset kafka.Offset) error {
 	if pos == 0 {
 		x.hasFirst, x.firstTimestamp = false, record.NoTimestamp
 	}
-	x.maxTimestamp, x.maxTimestampOffset = x.lastTimeEntry.timestamp, s.base+int64(x.lastTimeEntry.relative)
+	x.maxTimestamp, x.maxTimestampOffset = x.lastTimeEntry.Timestamp, s.base+int64(x.lastTimeEntry.Relative)
 	s.checked.Store(true)
 	// Otherwise a power failure after the next Flush could restore the old index entries.
 	s.indexUnsynced.Store(true)
@@ -255,26 +256,26 @@ func (s *segment) truncate(offset kafka.Offset) error {
 // cut drops index entries at or above the offset next or the position pos.
 func (x *indexes) cut(base, next kafka.Offset, pos int64) error {
 	buf, n, err := x.offsets.find(func(b []byte) bool {
-		e := decodeOffsetEntry(b)
-		return base+int64(e.relative) < next && int64(e.position) < pos
+		e := logfile.DecodeOffsetEntry(b)
+		return base+int64(e.Relative) < next && int64(e.Position) < pos
 	})
 	if err != nil {
 		return err
 	}
-	x.lastOffsetEntry = offsetEntry{}
+	x.lastOffsetEntry = logfile.OffsetEntry{}
 	if n >= 0 {
-		x.lastOffsetEntry = decodeOffsetEntry(buf[:])
+		x.lastOffsetEntry = logfile.DecodeOffsetEntry(buf[:])
 	}
 	if err := x.offsets.truncate(n + 1); err != nil {
 		return err
 	}
-	buf, n, err = x.times.find(func(b []byte) bool { return base+int64(decodeTimeEntry(b).relative) < next })
+	buf, n, err = x.times.find(func(b []byte) bool { return base+int64(logfile.DecodeTimeEntry(b).Relative) < next })
 	if err != nil {
 		return err
 	}
-	x.lastTimeEntry = timeEntry{timestamp: record.NoTimestamp}
+	x.lastTimeEntry = logfile.TimeEntry{Timestamp: record.NoTimestamp}
 	if n >= 0 {
-		x.lastTimeEntry = decodeTimeEntry(buf[:])
+		x.lastTimeEntry = logfile.DecodeTimeEntry(buf[:])
 	}
 	x.bytesSinceEntry = 0
 	return x.times.truncate(n + 1)

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -21,7 +22,7 @@ type Damage struct {
 
 // err returns the error for a reader of the range.
 func (d *Damage) err() error {
-	return &CorruptError{File: d.File, Position: d.From, Reason: d.Reason, known: true}
+	return &logfile.CorruptError{File: d.File, Position: d.From, Reason: d.Reason, Known: true}
 }
 
 // damages are the damaged ranges of a segment, in ascending order.
@@ -108,7 +109,7 @@ func (s *segment) checkAround(f vfs.File, offset, end kafka.Offset, size int64) 
 			fault = fmt.Sprintf("the batch begins at offset %d, but only %d to %d are possible there", b.first, next, end-1)
 		}
 		if fault != "" {
-			return cmp.Or(w.err, corrupt(s.log.path(), pos, "%s", fault))
+			return cmp.Or(w.err, logfile.CorruptAt(s.log.path(), pos, "%s", fault))
 		}
 		if pos, next = b.to, b.next; next > offset {
 			beyond++

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -107,7 +108,7 @@ func (e *entryFile) replace(fs vfs.FS) error {
 var pages = sync.Pool{New: func() any { return new([4096]byte) }}
 
 // entry contains the raw bytes of an index entry.
-type entry [timeEntrySize]byte
+type entry [logfile.TimeEntrySize]byte
 
 // find returns the last entry for which atMost is true, and its number, or -1 if there is none.
 // atMost must be true for a prefix of the entries and false for the rest.
@@ -238,7 +239,7 @@ func (e *entryFile) load(set func(entry []byte) bool) error {
 		return err
 	}
 	if size%int64(e.width) != 0 {
-		return corrupt(e.file.path(), -1, "size %d is not a multiple of %d", size, e.width)
+		return logfile.CorruptAt(e.file.path(), -1, "size %d is not a multiple of %d", size, e.width)
 	}
 	n := int(size / int64(e.width))
 	if n == 0 {
@@ -249,11 +250,11 @@ func (e *entryFile) load(set func(entry []byte) bool) error {
 		return err
 	}
 	defer e.file.release()
-	var buf [timeEntrySize]byte
+	var buf [logfile.TimeEntrySize]byte
 	if err := readFull(f, buf[:e.width], int64(n-1)*int64(e.width)); err != nil {
 		return err
 	}
-	if !set(buf[:e.width]) && (n > 1 || e.width == offsetEntrySize) {
+	if !set(buf[:e.width]) && (n > 1 || e.width == logfile.OffsetEntrySize) {
 		lo, hi := 0, n-1
 		for lo < hi {
 			mid := int(uint(lo+hi) >> 1)

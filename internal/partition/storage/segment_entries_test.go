@@ -3,6 +3,7 @@ package storage
 import (
 	"testing"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -10,9 +11,9 @@ import (
 func TestSound(t *testing.T) {
 	fsys := vfs.NewMem()
 	const entries = 100_000
-	b := make([]byte, 0, entries*offsetEntrySize)
+	b := make([]byte, 0, entries*logfile.OffsetEntrySize)
 	for i := range uint32(entries) {
-		b = offsetEntry{i + 1, i + 1}.append(b)
+		b = logfile.OffsetEntry{Relative: i + 1, Position: i + 1}.Append(b)
 	}
 	f, err := fsys.Create("index")
 	if err != nil {
@@ -22,11 +23,11 @@ func TestSound(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, limit := range []int{0, 1, 40_000, entries} {
-		e := entryFile{file: newCache(fsys, 1).file("index"), width: offsetEntrySize}
+		e := entryFile{file: newCache(fsys, 1).file("index"), width: logfile.OffsetEntrySize}
 		next := uint32(0)
 		n, err := e.sound(func(b []byte) bool {
 			next++
-			return decodeOffsetEntry(b) == offsetEntry{next, next} && next <= uint32(limit)
+			return logfile.DecodeOffsetEntry(b) == logfile.OffsetEntry{Relative: next, Position: next} && next <= uint32(limit)
 		})
 		if err != nil || n != limit {
 			t.Errorf("%d of %d entries are sound, %v", n, limit, err)

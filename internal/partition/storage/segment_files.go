@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // segmentSuffixes are the suffixes of a segment's files, with the .log first.
-var segmentSuffixes = [...]string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix}
+var segmentSuffixes = [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix}
 
 // files returns the .log, and then the indexes if they are loaded.
 func (s *segment) files() []*file {
@@ -35,7 +37,7 @@ func sizeOrCreate(o Owner, name string) (int64, error) {
 	if err == nil {
 		return st.Size(), nil
 	}
-	if !isNotExist(err) {
+	if !logfile.IsNotExist(err) {
 		return 0, err
 	}
 	f, err := o.FS().Create(name)
@@ -129,28 +131,28 @@ func (s *segment) renameFiles(suffixes []string, due time.Time) ([]removal, erro
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone = true
-	files := map[string]*file{logSuffix: s.log}
+	files := map[string]*file{logfile.LogSuffix: s.log}
 	if s.idx != nil {
-		files[indexSuffix], files[timeIndexSuffix], files[txnIndexSuffix] = s.idx.offsets.file, s.idx.times.file, s.idx.txns
+		files[logfile.IndexSuffix], files[logfile.TimeIndexSuffix], files[logfile.TxnIndexSuffix] = s.idx.offsets.file, s.idx.times.file, s.idx.txns
 	}
 	var out []removal
-	stem := s.dir() + "/" + segmentName(s.base, "")
+	stem := s.dir() + "/" + logfile.SegmentName(s.base, "")
 	for _, suffix := range suffixes {
 		name := stem + suffix
 		var err error
 		x := files[suffix]
 		if x != nil {
-			err = x.rename(name + deletedSuffix)
+			err = x.rename(name + logfile.DeletedSuffix)
 		} else {
-			err = s.owner.FS().Rename(name, name+deletedSuffix)
+			err = s.owner.FS().Rename(name, name+logfile.DeletedSuffix)
 		}
-		if isNotExist(err) && suffix != logSuffix {
+		if logfile.IsNotExist(err) && suffix != logfile.LogSuffix {
 			continue
 		}
 		if err != nil {
 			return out, err
 		}
-		out = append(out, removal{name + deletedSuffix, due, x})
+		out = append(out, removal{name + logfile.DeletedSuffix, due, x})
 	}
 	return out, nil
 }

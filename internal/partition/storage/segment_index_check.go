@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -17,11 +18,11 @@ func (s *segment) matchesEntry(h record.Batch, indexed kafka.Offset) bool {
 }
 
 // confirms reports whether the batch at an entry's position matches the entry.
-func (s *segment) confirms(f vfs.File, e offsetEntry) (bool, error) {
-	scan := scanHeaders(f, int64(e.position), s.size())
+func (s *segment) confirms(f vfs.File, e logfile.OffsetEntry) (bool, error) {
+	scan := scanHeaders(f, int64(e.Position), s.size())
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
-	return ok && s.matchesEntry(h, s.base+int64(e.relative)), unlessCorrupt(err)
+	return ok && s.matchesEntry(h, s.base+int64(e.Relative)), logfile.UnlessCorrupt(err)
 }
 
 // seek returns the position of a batch before which all batches end below offset.
@@ -33,28 +34,28 @@ func (s *segment) seek(offset kafka.Offset) (int64, error) {
 	defer s.log.release()
 	// An append adds its entry before its batch is visible.
 	for offset = min(offset, s.next()-1); ; {
-		var e offsetEntry
+		var e logfile.OffsetEntry
 		s.mu.Lock()
 		if err = s.openIndexesLocked(); err == nil {
 			e, err = s.idx.offsetFloor(s.base, offset)
 		}
 		s.mu.Unlock()
-		if err != nil || e.position == 0 {
+		if err != nil || e.Position == 0 {
 			return 0, err
 		}
-		if s.damages().at(int64(e.position)) == nil {
+		if s.damages().at(int64(e.Position)) == nil {
 			if right, err := s.confirms(f, e); right || err != nil {
-				return int64(e.position), err
+				return int64(e.Position), err
 			}
 			s.owner.Suspect(s.base)
 		}
-		offset = s.base + int64(e.relative) - 1
+		offset = s.base + int64(e.Relative) - 1
 	}
 }
 
 // seekTime returns an offset below which no record of the segment is newer than timestamp.
 func (s *segment) seekTime(timestamp int64) (kafka.Offset, error) {
-	var e timeEntry
+	var e logfile.TimeEntry
 	var found bool
 	s.mu.Lock()
 	err := s.openIndexesLocked()
@@ -65,11 +66,11 @@ func (s *segment) seekTime(timestamp int64) (kafka.Offset, error) {
 	if err != nil || !found {
 		return s.base, err
 	}
-	offset, right := s.base+int64(e.relative), false
+	offset, right := s.base+int64(e.Relative), false
 	pos, err := s.seek(offset)
 	if err == nil {
 		err = eachHeader(s, pos, func(h record.Batch, _ int64, _ func() bool) bool {
-			right = h.LastOffset() >= offset && h.MaxTimestamp() == e.timestamp
+			right = h.LastOffset() >= offset && h.MaxTimestamp() == e.Timestamp
 			return h.LastOffset() < offset
 		})
 	}
@@ -104,7 +105,7 @@ func (s *segment) newIndexCheck() indexCheck {
 		return b[:min(n+width-1, len(b))/width*width]
 	}
 	if !stale {
-		c.offsets, c.times = read(indexSuffix, offsetEntrySize), read(timeIndexSuffix, timeEntrySize)
+		c.offsets, c.times = read(logfile.IndexSuffix, logfile.OffsetEntrySize), read(logfile.TimeIndexSuffix, logfile.TimeEntrySize)
 	}
 	return c
 }
@@ -112,23 +113,23 @@ func (s *segment) newIndexCheck() indexCheck {
 // add checks the entries of the next batch.
 func (c *indexCheck) add(b *placed) {
 	last := b.next - 1 - c.base
-	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[offsetEntrySize:] {
-		e := decodeOffsetEntry(c.offsets)
-		if int64(e.position) > b.pos {
+	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[logfile.OffsetEntrySize:] {
+		e := logfile.DecodeOffsetEntry(c.offsets)
+		if int64(e.Position) > b.pos {
 			break
 		}
-		if int64(e.position) < b.pos || int64(e.relative) < last || int64(e.relative) <= c.indexed {
+		if int64(e.Position) < b.pos || int64(e.Relative) < last || int64(e.Relative) <= c.indexed {
 			c.wrongOffset(e)
 		}
-		c.indexed = int64(e.relative)
+		c.indexed = int64(e.Relative)
 	}
 	c.largest = max(c.largest, b.timestamp)
-	for ; c.fault == "" && len(c.times) > 0; c.times = c.times[timeEntrySize:] {
-		e := decodeTimeEntry(c.times)
-		if int64(e.relative) > last {
+	for ; c.fault == "" && len(c.times) > 0; c.times = c.times[logfile.TimeEntrySize:] {
+		e := logfile.DecodeTimeEntry(c.times)
+		if int64(e.Relative) > last {
 			break
 		}
-		if e.timestamp != c.largest {
+		if e.Timestamp != c.largest {
 			c.wrongTime(e)
 		}
 	}
@@ -137,41 +138,41 @@ func (c *indexCheck) add(b *placed) {
 // finish returns what is wrong, or "". The batches end at the offset end. Entries beyond that may
 // belong to later appends.
 func (c *indexCheck) finish(end kafka.Offset) string {
-	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[offsetEntrySize:] {
-		if e := decodeOffsetEntry(c.offsets); c.base+int64(e.relative) < end {
+	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[logfile.OffsetEntrySize:] {
+		if e := logfile.DecodeOffsetEntry(c.offsets); c.base+int64(e.Relative) < end {
 			c.wrongOffset(e)
 		}
 	}
-	for ; c.fault == "" && len(c.times) > 0; c.times = c.times[timeEntrySize:] {
-		if e := decodeTimeEntry(c.times); c.base+int64(e.relative) < end {
+	for ; c.fault == "" && len(c.times) > 0; c.times = c.times[logfile.TimeEntrySize:] {
+		if e := logfile.DecodeTimeEntry(c.times); c.base+int64(e.Relative) < end {
 			c.wrongTime(e)
 		}
 	}
 	return c.fault
 }
 
-func (c *indexCheck) wrongOffset(e offsetEntry) {
-	c.fault = fmt.Sprintf("the offset index has position %d for offset %d", e.position, c.base+int64(e.relative))
+func (c *indexCheck) wrongOffset(e logfile.OffsetEntry) {
+	c.fault = fmt.Sprintf("the offset index has position %d for offset %d", e.Position, c.base+int64(e.Relative))
 }
 
-func (c *indexCheck) wrongTime(e timeEntry) {
-	c.fault = fmt.Sprintf("the time index has timestamp %d for offset %d", e.timestamp, c.base+int64(e.relative))
+func (c *indexCheck) wrongTime(e logfile.TimeEntry) {
+	c.fault = fmt.Sprintf("the time index has timestamp %d for offset %d", e.Timestamp, c.base+int64(e.Relative))
 }
 
 // indexedPositions returns the offset index by position, as far as it can be read. It checks
 // nothing.
 func (s *segment) indexedPositions() map[int64]kafka.Offset {
-	b, _ := s.owner.FS().ReadFile(s.path(indexSuffix), math.MaxInt32) // the survey works without it
-	b = b[:len(b)/offsetEntrySize*offsetEntrySize]
+	b, _ := s.owner.FS().ReadFile(s.path(logfile.IndexSuffix), math.MaxInt32) // the survey works without it
+	b = b[:len(b)/logfile.OffsetEntrySize*logfile.OffsetEntrySize]
 	s.mu.Lock()
 	if x := s.idx; x != nil {
 		b = append(b, x.offsets.tail...)
 	}
 	s.mu.Unlock()
 	index := map[int64]kafka.Offset{}
-	for raw := range slices.Chunk(b, offsetEntrySize) {
-		if e := decodeOffsetEntry(raw); e.position > 0 {
-			index[int64(e.position)] = s.base + int64(e.relative)
+	for raw := range slices.Chunk(b, logfile.OffsetEntrySize) {
+		if e := logfile.DecodeOffsetEntry(raw); e.Position > 0 {
+			index[int64(e.Position)] = s.base + int64(e.Relative)
 		}
 	}
 	return index

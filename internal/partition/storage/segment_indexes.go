@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -18,7 +19,7 @@ type indexes struct {
 	// aborted is the content of the transaction index. txns is its file, or nil if it doesn't
 	// exist.
 	txns    *file
-	aborted []abortedEntry
+	aborted []logfile.AbortedEntry
 	// txnsUnsynced is set if the file has unsynced entries. Recovery trusts the entries below the
 	// recovery point.
 	txnsUnsynced bool
@@ -34,8 +35,8 @@ type indexes struct {
 	firstTimestamp int64
 	hasFirst       bool
 
-	lastOffsetEntry offsetEntry
-	lastTimeEntry   timeEntry
+	lastOffsetEntry logfile.OffsetEntry
+	lastTimeEntry   logfile.TimeEntry
 	// timesUnchecked is the position from which batches may have a timestamp above maxTimestamp, if
 	// the time index has lost entries. It is 0 if there is no such doubt.
 	timesUnchecked int64
@@ -51,8 +52,8 @@ func (s *segment) openIndexesLocked() error {
 	}
 	idx := s.newIndexes()
 	err := s.loadIndexesLocked(idx)
-	var c *CorruptError
-	if errors.As(err, &c) || isNotExist(err) {
+	var c *logfile.CorruptError
+	if errors.As(err, &c) || logfile.IsNotExist(err) {
 		// Both indexes can be rebuilt from the log.
 		idx = s.newIndexes()
 		err = s.rebuildIndexesLocked(idx)
@@ -65,9 +66,9 @@ func (s *segment) openIndexesLocked() error {
 
 func (s *segment) newIndexes() *indexes {
 	idx := &indexes{maxTimestamp: record.NoTimestamp, maxTimestampOffset: s.base, firstTimestamp: record.NoTimestamp}
-	idx.lastTimeEntry.timestamp = record.NoTimestamp
-	idx.offsets = entryFile{file: s.owner.Files().file(s.path(indexSuffix)), width: offsetEntrySize}
-	idx.times = entryFile{file: s.owner.Files().file(s.path(timeIndexSuffix)), width: timeEntrySize}
+	idx.lastTimeEntry.Timestamp = record.NoTimestamp
+	idx.offsets = entryFile{file: s.owner.Files().file(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
+	idx.times = entryFile{file: s.owner.Files().file(s.path(logfile.TimeIndexSuffix)), width: logfile.TimeEntrySize}
 	return idx
 }
 
@@ -84,11 +85,11 @@ func (x *indexes) close(err error) error {
 // segment.
 func (s *segment) loadIndexesLocked(idx *indexes) error {
 	size := s.size()
-	err := idx.offsets.load(func(e []byte) bool { return decodeOffsetEntry(e).position != 0 })
+	err := idx.offsets.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
 	if err != nil {
 		return err
 	}
-	if err := idx.times.load(func(e []byte) bool { return decodeTimeEntry(e) != timeEntry{} }); err != nil {
+	if err := idx.times.load(func(e []byte) bool { return logfile.DecodeTimeEntry(e) != logfile.TimeEntry{} }); err != nil {
 		return err
 	}
 	if n := idx.offsets.count; n > 0 {
@@ -96,9 +97,9 @@ func (s *segment) loadIndexesLocked(idx *indexes) error {
 		if err != nil {
 			return err
 		}
-		e := decodeOffsetEntry(buf[:])
-		if int64(e.position) >= size || e.relative > math.MaxInt32 || s.base+int64(e.relative) >= s.next() {
-			return corrupt(idx.offsets.file.path(), int64(n-1)*offsetEntrySize, "last entry (%d, %d) is not in the segment", s.base+int64(e.relative), e.position)
+		e := logfile.DecodeOffsetEntry(buf[:])
+		if int64(e.Position) >= size || e.Relative > math.MaxInt32 || s.base+int64(e.Relative) >= s.next() {
+			return logfile.CorruptAt(idx.offsets.file.path(), int64(n-1)*logfile.OffsetEntrySize, "last entry (%d, %d) is not in the segment", s.base+int64(e.Relative), e.Position)
 		}
 		idx.lastOffsetEntry = e
 	}
@@ -107,12 +108,12 @@ func (s *segment) loadIndexesLocked(idx *indexes) error {
 		if err != nil {
 			return err
 		}
-		e := decodeTimeEntry(buf[:])
-		if e.relative > math.MaxInt32 || s.base+int64(e.relative) >= s.next() || e.timestamp < 0 {
-			return corrupt(idx.times.file.path(), int64(n-1)*timeEntrySize, "last entry (%d, %d) is not in the segment", e.timestamp, s.base+int64(e.relative))
+		e := logfile.DecodeTimeEntry(buf[:])
+		if e.Relative > math.MaxInt32 || s.base+int64(e.Relative) >= s.next() || e.Timestamp < 0 {
+			return logfile.CorruptAt(idx.times.file.path(), int64(n-1)*logfile.TimeEntrySize, "last entry (%d, %d) is not in the segment", e.Timestamp, s.base+int64(e.Relative))
 		}
 		idx.lastTimeEntry = e
-		idx.maxTimestamp, idx.maxTimestampOffset = e.timestamp, s.base+int64(e.relative)
+		idx.maxTimestamp, idx.maxTimestampOffset = e.Timestamp, s.base+int64(e.Relative)
 	}
 	if size > 0 {
 		if err := s.checkIndexEndsLocked(idx); err != nil {
@@ -142,12 +143,12 @@ func (s *segment) checkIndexEndsLocked(idx *indexes) error {
 	if err != nil {
 		return err
 	}
-	interval, tail := int64(s.owner.IndexInterval()), int64(idx.lastOffsetEntry.position)
+	interval, tail := int64(s.owner.IndexInterval()), int64(idx.lastOffsetEntry.Position)
 	var short error
-	err = eachHeader(s, int64(from.position), func(h record.Batch, pos int64, intact func() bool) bool {
+	err = eachHeader(s, int64(from.Position), func(h record.Batch, pos int64, intact func() bool) bool {
 		if (h.MaxTimestamp() > idx.maxTimestamp || pos > tail+interval+maxUnindexed) && intact() {
-			short = corrupt(s.log.path(), pos, "the indexes end before this batch")
-		} else if pos < tail && pos > int64(from.position)+interval+timesWindow {
+			short = logfile.CorruptAt(s.log.path(), pos, "the indexes end before this batch")
+		} else if pos < tail && pos > int64(from.Position)+interval+timesWindow {
 			idx.timesUnchecked = pos
 		}
 		return short == nil && idx.timesUnchecked == 0
@@ -195,7 +196,7 @@ func (s *segment) rebuildIndexesLocked(idx *indexes) error {
 			break
 		}
 		if !s.fits(h.LastOffset()) {
-			return corrupt(s.log.path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.base)
+			return logfile.CorruptAt(s.log.path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.base)
 		}
 		if err := idx.add(s.base, pos, size, h.LastOffset(), h.MaxTimestamp(), s.owner.IndexInterval()); err != nil {
 			return err
@@ -232,9 +233,9 @@ func (x *indexes) add(base kafka.Offset, pos int64, size int, lastOffset kafka.O
 		x.hasFirst, x.firstTimestamp = true, maxTimestamp
 	}
 	if x.bytesSinceEntry > interval {
-		e := offsetEntry{uint32(lastOffset - base), uint32(pos)}
-		var buf [offsetEntrySize]byte
-		if err := x.offsets.append(e.append(buf[:0])); err != nil {
+		e := logfile.OffsetEntry{Relative: uint32(lastOffset - base), Position: uint32(pos)}
+		var buf [logfile.OffsetEntrySize]byte
+		if err := x.offsets.append(e.Append(buf[:0])); err != nil {
 			return err
 		}
 		x.lastOffsetEntry = e
@@ -250,12 +251,12 @@ func (x *indexes) add(base kafka.Offset, pos int64, size int, lastOffset kafka.O
 // addTime adds an entry to the time index if the largest timestamp has increased since the last
 // entry.
 func (x *indexes) addTime(base kafka.Offset) error {
-	if x.maxTimestamp <= x.lastTimeEntry.timestamp {
+	if x.maxTimestamp <= x.lastTimeEntry.Timestamp {
 		return nil
 	}
-	e := timeEntry{x.maxTimestamp, uint32(x.maxTimestampOffset - base)}
-	var buf [timeEntrySize]byte
-	if err := x.times.append(e.append(buf[:0])); err != nil {
+	e := logfile.TimeEntry{Timestamp: x.maxTimestamp, Relative: uint32(x.maxTimestampOffset - base)}
+	var buf [logfile.TimeEntrySize]byte
+	if err := x.times.append(e.Append(buf[:0])); err != nil {
 		return err
 	}
 	x.lastTimeEntry = e
@@ -273,36 +274,36 @@ func (x *indexes) endTimes(base kafka.Offset) error {
 
 // full reports whether an index is full. The time index must have space for its final entry.
 func (x *indexes) full(maxBytes int32) bool {
-	return int32(x.offsets.count) >= maxBytes/offsetEntrySize || int32(x.times.count) >= maxBytes/timeEntrySize-1
+	return int32(x.offsets.count) >= maxBytes/logfile.OffsetEntrySize || int32(x.times.count) >= maxBytes/logfile.TimeEntrySize-1
 }
 
 // offsetFloor returns the last entry of the offset index at or below offset. A search for offset
 // can start at its position.
-func (x *indexes) offsetFloor(base, offset kafka.Offset) (offsetEntry, error) {
+func (x *indexes) offsetFloor(base, offset kafka.Offset) (logfile.OffsetEntry, error) {
 	want := offset - base
-	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).relative) <= want })
+	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Relative) <= want })
 	if i < 0 || err != nil {
-		return offsetEntry{}, err
+		return logfile.OffsetEntry{}, err
 	}
-	return decodeOffsetEntry(buf[:]), nil
+	return logfile.DecodeOffsetEntry(buf[:]), nil
 }
 
 // positionFloor returns the position of the last indexed batch that starts at or below position, or
 // 0 if there is none.
 func (x *indexes) positionFloor(position int64) (int64, error) {
-	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).position) <= position })
+	buf, i, err := x.offsets.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) <= position })
 	if i < 0 || err != nil {
 		return 0, err
 	}
-	return int64(decodeOffsetEntry(buf[:]).position), nil
+	return int64(logfile.DecodeOffsetEntry(buf[:]).Position), nil
 }
 
 // timeFloor returns the last entry of the time index at or below timestamp. ok is false if there is
 // none.
-func (x *indexes) timeFloor(timestamp int64) (e timeEntry, ok bool, err error) {
-	buf, i, err := x.times.find(func(e []byte) bool { return decodeTimeEntry(e).timestamp <= timestamp })
+func (x *indexes) timeFloor(timestamp int64) (e logfile.TimeEntry, ok bool, err error) {
+	buf, i, err := x.times.find(func(e []byte) bool { return logfile.DecodeTimeEntry(e).Timestamp <= timestamp })
 	if i < 0 || err != nil {
-		return timeEntry{}, false, err
+		return logfile.TimeEntry{}, false, err
 	}
-	return decodeTimeEntry(buf[:]), true, nil
+	return logfile.DecodeTimeEntry(buf[:]), true, nil
 }

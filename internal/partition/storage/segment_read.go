@@ -6,6 +6,8 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -23,7 +25,7 @@ func (s *segment) locate(f vfs.File, offset kafka.Offset, limit int64) (header b
 	}
 	s.mu.Lock()
 	err = s.openIndexesLocked()
-	var floor offsetEntry
+	var floor logfile.OffsetEntry
 	if err == nil {
 		floor, err = s.idx.offsetFloor(s.base, offset)
 	}
@@ -31,12 +33,12 @@ func (s *segment) locate(f vfs.File, offset kafka.Offset, limit int64) (header b
 	if err != nil {
 		return batchPlace{}, false, err
 	}
-	pos := int64(floor.position)
+	pos := int64(floor.Position)
 	if s.damages().at(pos) != nil {
 		pos = 0 // the entry may have been made from damaged bytes
 	}
 	if pos < limit {
-		header, ok, err = s.search(f, pos, s.base+int64(floor.relative), offset, limit)
+		header, ok, err = s.search(f, pos, s.base+int64(floor.Relative), offset, limit)
 		if pos == 0 || !errors.Is(err, errWrongEntry) {
 			return header, ok, err
 		}
@@ -65,7 +67,7 @@ func (s *segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, l
 			return batchPlace{}, false, err
 		}
 		if h.LastOffset() < next || h.LastOffsetDelta() < 0 { // it would be passed over without a trace
-			return batchPlace{}, false, corrupt(scan.name, pos, "the batch has the offsets %d to %d, but must reach %d", h.BaseOffset(), h.LastOffset(), next)
+			return batchPlace{}, false, logfile.CorruptAt(scan.name, pos, "the batch has the offsets %d to %d, but must reach %d", h.BaseOffset(), h.LastOffset(), next)
 		}
 		next = h.NextOffset()
 		if h.LastOffset() >= offset {
@@ -103,7 +105,7 @@ func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, int
 		h, pos, size, more, err = scan.next()
 		more = more && visit(h, pos, intact)
 	}
-	return unlessCorrupt(err)
+	return logfile.UnlessCorrupt(err)
 }
 
 // eachBatch calls f for the complete batches of a segment from pos onward, until f returns false.
@@ -125,7 +127,7 @@ func (s *segment) eachBatch(pos int64, f func(b record.Batch) (more bool, err er
 		}
 		if s.unverified.Load() {
 			if err := b.Check(); err != nil {
-				err = corrupt(file.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), err)
+				err = logfile.CorruptAt(file.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), err)
 				s.owner.Blame(err)
 				return err
 			}
@@ -143,7 +145,7 @@ func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
 		w := newWindow(f, pos+int64(size), nil)
 		defer w.close()
 		if _, fault := w.batch(pos); fault != "" {
-			return nil, cmp.Or(w.err, corrupt(f.Name(), pos, "%s", fault))
+			return nil, cmp.Or(w.err, logfile.CorruptAt(f.Name(), pos, "%s", fault))
 		}
 	}
 	b := make(record.Batch, size)
@@ -151,7 +153,7 @@ func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
 		return nil, err
 	}
 	if err := b.Check(); err != nil {
-		return nil, corrupt(f.Name(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return nil, logfile.CorruptAt(f.Name(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	return b, nil
 }
@@ -189,11 +191,11 @@ func (s *segment) verifyUpTo(f vfs.File, from, to, size int64) (int64, error) {
 		}
 		if err == nil {
 			if cerr := b.Check(); cerr != nil {
-				err = corrupt(f.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), cerr)
+				err = logfile.CorruptAt(f.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), cerr)
 			}
 		}
 		if err != nil {
-			var c *CorruptError
+			var c *logfile.CorruptError
 			if at > from && errors.As(err, &c) {
 				to = at // return the valid batches before it; the next read returns the error
 				break
@@ -233,18 +235,18 @@ func (s *segment) offsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.
 		return 0, err
 	}
 	x := &s.idx.offsets
-	_, n, err := x.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).position) < end })
+	_, n, err := x.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) < end })
 	var buf entry
 	if err == nil && n+1 < x.count {
 		buf, err = x.at(n + 1)
 	}
 	switch {
 	case err == nil && n+1 < x.count:
-		e := decodeOffsetEntry(buf[:])
-		if right, err := s.confirms(f, e); err != nil || !right || int64(e.position) < end {
+		e := logfile.DecodeOffsetEntry(buf[:])
+		if right, err := s.confirms(f, e); err != nil || !right || int64(e.Position) < end {
 			return bound, err
 		}
-		return s.base + int64(e.relative), nil
+		return s.base + int64(e.Relative), nil
 	case s.gone:
 		return bound, nil // the index was removed in the meantime
 	}
@@ -258,9 +260,9 @@ func (s *segment) rangeBefore(offset kafka.Offset, n int64) (pos, end int64, err
 	defer s.mu.Unlock()
 	err = s.openIndexesLocked()
 	if err == nil && s.next() > offset {
-		var e offsetEntry
+		var e logfile.OffsetEntry
 		e, err = s.idx.offsetFloor(s.base, offset)
-		end = int64(e.position)
+		end = int64(e.Position)
 	}
 	if err == nil && end > n {
 		pos, err = s.idx.positionFloor(end - n)
@@ -279,18 +281,18 @@ func (s *segment) positionFloor(position int64) (int64, error) {
 // replayed is what replay has seen.
 type replayed struct {
 	records int64
-	aborted []abortedEntry
+	aborted []logfile.AbortedEntry
 }
 
 // replay applies the batches of a segment between pos and the offset last. It reads only
 // their headers, except for transaction markers and unexpected batches.
-func (s *segment) replay(ps *producers, pos int64, last kafka.Offset) (r replayed, err error) {
+func (s *segment) replay(ps *producer.State, pos int64, last kafka.Offset) (r replayed, err error) {
 	file, err := s.log.use()
 	if err != nil {
 		return r, err
 	}
 	defer s.log.release()
-	from := ps.end
+	from := ps.End
 	scan := scanHeaders(file, pos, s.size())
 	defer scan.close()
 	for next := s.base; ; {
@@ -299,7 +301,7 @@ func (s *segment) replay(ps *producers, pos int64, last kafka.Offset) (r replaye
 		}
 		h, at, size, ok, err := scan.next()
 		if ok && (h.LastOffset() < next || h.LastOffset() >= s.next()) { // no checksum covers it
-			err = corrupt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.next()-1)
+			err = logfile.CorruptAt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.next()-1)
 		}
 		if err != nil || !ok || h.BaseOffset() >= last {
 			return r, err
@@ -313,7 +315,7 @@ func (s *segment) replay(ps *producers, pos int64, last kafka.Offset) (r replaye
 		}
 		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
 		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
-		if h.Control() || last <= s.next() && !ps.get(h.ProducerID()).expects(h) {
+		if h.Control() || last <= s.next() && !ps.Get(h.ProducerID()).Expects(h) {
 			if h, err = readChecked(file, at, size); err != nil {
 				return r, err
 			}
@@ -321,11 +323,11 @@ func (s *segment) replay(ps *producers, pos int64, last kafka.Offset) (r replaye
 		if !h.HasProducerID() {
 			continue
 		}
-		f, err := factsOf(h, at)
+		f, err := producer.FactsOf(h, at)
 		if err != nil {
-			return r, corrupt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
+			return r, logfile.CorruptAt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
 		}
-		if e, ok := ps.apply(&f); ok {
+		if e, ok := ps.Apply(&f); ok {
 			r.aborted = append(r.aborted, e)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -40,7 +41,7 @@ func (s *segment) reindexFrom(recoveryPoint kafka.Offset) (_ reindexing, at batc
 }
 
 // aborted returns the transaction index as reindexFrom has found it.
-func (r reindexing) aborted() []abortedEntry { return r.seg.idx.aborted }
+func (r reindexing) aborted() []logfile.AbortedEntry { return r.seg.idx.aborted }
 
 // add adds the batch at pos.
 func (r reindexing) add(pos int64, b *record.Facts) error {
@@ -49,7 +50,7 @@ func (r reindexing) add(pos int64, b *record.Facts) error {
 
 // finish writes all three indexes. trusted is set if the next start may trust the transaction
 // index.
-func (r reindexing) finish(aborted []abortedEntry, trusted bool) (err error) {
+func (r reindexing) finish(aborted []logfile.AbortedEntry, trusted bool) (err error) {
 	s := r.seg
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +107,7 @@ func (s *segment) findEnd(named kafka.Offset, confirm func(end kafka.Offset) err
 // most have one. Its indexes must be empty as well, which they usually are, and are loaded on first
 // use, as after a clean shutdown.
 func (s *segment) recoverEmpty() error {
-	for _, suffix := range [...]string{indexSuffix, timeIndexSuffix} {
+	for _, suffix := range [...]string{logfile.IndexSuffix, logfile.TimeIndexSuffix} {
 		name := s.path(suffix)
 		size, err := sizeOrCreate(s.owner, name)
 		if err == nil && size > 0 {
@@ -133,10 +134,10 @@ func (s *segment) emptyFile(name string) error {
 // dropped.
 func (s *segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at batchPlace, ok bool, err error) {
 	size := s.size()
-	var prev offsetEntry
+	var prev logfile.OffsetEntry
 	n, err := idx.offsets.sound(func(b []byte) bool {
-		e := decodeOffsetEntry(b)
-		good := e.relative > prev.relative && e.position > prev.position && int64(e.position) < size && s.base+int64(e.relative) < recoveryPoint
+		e := logfile.DecodeOffsetEntry(b)
+		good := e.Relative > prev.Relative && e.Position > prev.Position && int64(e.Position) < size && s.base+int64(e.Relative) < recoveryPoint
 		prev = e
 		return good
 	})
@@ -205,15 +206,15 @@ func (s *segment) batchAt(offsets *entryFile, i int, f vfs.File) (at batchPlace,
 	if err != nil {
 		return at, false, err
 	}
-	e := decodeOffsetEntry(buf[:])
-	scan := scanHeaders(f, int64(e.position), s.size())
+	e := logfile.DecodeOffsetEntry(buf[:])
+	scan := scanHeaders(f, int64(e.Position), s.size())
 	defer scan.close()
 	h, pos, size, ok, err := scan.next()
-	var c *CorruptError
+	var c *logfile.CorruptError
 	if err != nil && !errors.As(err, &c) {
 		return at, false, err
 	}
-	if err != nil || !ok || h.LastOffset() != s.base+int64(e.relative) {
+	if err != nil || !ok || h.LastOffset() != s.base+int64(e.Relative) {
 		return at, false, nil
 	}
 	return batchPlace{pos: pos, size: size, base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
@@ -224,11 +225,11 @@ func (s *segment) batchAt(offsets *entryFile, i int, f vfs.File) (at batchPlace,
 // does, the time index is complete and behind is -1. Otherwise behind is the number of offset index
 // entries it covers.
 func (s *segment) soundTimes(idx *indexes, at batchPlace, f vfs.File) (behind int, err error) {
-	prev := timeEntry{timestamp: record.NoTimestamp}
+	prev := logfile.TimeEntry{Timestamp: record.NoTimestamp}
 	last := prev
 	n, err := idx.times.sound(func(b []byte) bool {
-		e := decodeTimeEntry(b)
-		good := e.timestamp > prev.timestamp && e.relative >= prev.relative && s.base+int64(e.relative) <= at.last
+		e := logfile.DecodeTimeEntry(b)
+		good := e.Timestamp > prev.Timestamp && e.Relative >= prev.Relative && s.base+int64(e.Relative) <= at.last
 		prev = e
 		if good {
 			last = e
@@ -240,15 +241,15 @@ func (s *segment) soundTimes(idx *indexes, at batchPlace, f vfs.File) (behind in
 	}
 	idx.times.count, idx.times.stored = n, n
 	idx.lastTimeEntry = last
-	idx.maxTimestamp, idx.maxTimestampOffset = last.timestamp, s.base
+	idx.maxTimestamp, idx.maxTimestampOffset = last.Timestamp, s.base
 	var pos int64
 	if n > 0 {
-		idx.maxTimestampOffset = s.base + int64(last.relative)
+		idx.maxTimestampOffset = s.base + int64(last.Relative)
 		floor, err := idx.offsetFloor(s.base, idx.maxTimestampOffset)
 		if err != nil {
 			return 0, err
 		}
-		pos = int64(floor.position)
+		pos = int64(floor.Position)
 	}
 	scan := scanHeaders(f, pos, min(at.pos+int64(at.size), s.size()))
 	defer scan.close()
@@ -260,10 +261,10 @@ func (s *segment) soundTimes(idx *indexes, at batchPlace, f vfs.File) (behind in
 		if !ok {
 			return -1, nil
 		}
-		if h.MaxTimestamp() <= last.timestamp {
+		if h.MaxTimestamp() <= last.Timestamp {
 			continue
 		}
-		_, i, err := idx.offsets.find(func(e []byte) bool { return int64(decodeOffsetEntry(e).position) <= pos })
+		_, i, err := idx.offsets.find(func(e []byte) bool { return int64(logfile.DecodeOffsetEntry(e).Position) <= pos })
 		return i + 1, err
 	}
 }

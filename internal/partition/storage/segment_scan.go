@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -79,15 +80,15 @@ func (s *headerScan) next() (header record.Batch, pos int64, size int, ok bool, 
 	size, whole, err := record.PeekSize(b)
 	switch {
 	case err != nil:
-		return nil, s.pos, 0, false, corrupt(s.name, s.pos, "%s", err.Error())
+		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "%s", err.Error())
 	case !whole:
-		return nil, s.pos, 0, false, corrupt(s.name, s.pos, "the file ends within a batch's header")
+		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "the file ends within a batch's header")
 	case s.pos+int64(size) > s.limit:
-		return nil, s.pos, 0, false, corrupt(s.name, s.pos, "the batch of %d bytes goes beyond the log's end at %d", size, s.limit)
+		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "the batch of %d bytes goes beyond the log's end at %d", size, s.limit)
 	}
 	b = b[:min(len(b), size)]
 	if !headerWhole(b) {
-		return nil, s.pos, 0, false, corrupt(s.name, s.pos, "the batch of %d bytes is smaller than a header", size)
+		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "the batch of %d bytes is smaller than a header", size)
 	}
 	pos = s.pos
 	s.pos += int64(size)
@@ -153,23 +154,23 @@ func (s *batchScan) next() (b record.Batch, pos int64, ok bool, err error) {
 	size, whole, err := record.PeekSize(s.buf[s.pos-s.from : s.end-s.from])
 	switch {
 	case err != nil:
-		return nil, s.pos, false, corrupt(s.name, s.pos, "%s", err.Error())
+		return nil, s.pos, false, logfile.CorruptAt(s.name, s.pos, "%s", err.Error())
 	case !whole:
-		return nil, s.pos, false, corrupt(s.name, s.pos, "the file ends within a batch's header")
+		return nil, s.pos, false, logfile.CorruptAt(s.name, s.pos, "the file ends within a batch's header")
 	case s.pos+int64(size) > s.limit:
-		return nil, s.pos, false, corrupt(s.name, s.pos, "the file ends within a batch of %d bytes", size)
+		return nil, s.pos, false, logfile.CorruptAt(s.name, s.pos, "the file ends within a batch of %d bytes", size)
 	}
 	if s.pos+int64(size) > s.end {
 		if err := s.fill(size); err != nil {
 			return nil, s.pos, false, err
 		}
 		if s.pos+int64(size) > s.end {
-			return nil, s.pos, false, corrupt(s.name, s.pos, "the file ends within a batch of %d bytes", size)
+			return nil, s.pos, false, logfile.CorruptAt(s.name, s.pos, "the file ends within a batch of %d bytes", size)
 		}
 	}
 	b = record.Batch(s.buf[s.pos-s.from:][:size:size])
 	if !headerWhole(b) {
-		return nil, s.pos, false, corrupt(s.name, s.pos, "the batch of %d bytes is smaller than a header", size)
+		return nil, s.pos, false, logfile.CorruptAt(s.name, s.pos, "the batch of %d bytes is smaller than a header", size)
 	}
 	pos = s.pos
 	s.pos += int64(size)
@@ -224,10 +225,10 @@ func checkFile(fsys vfs.FS, name string, base kafka.Offset) (next kafka.Offset, 
 			return next, err
 		}
 		if err := b.Check(); err != nil {
-			return next, corrupt(name, pos, "%v", err)
+			return next, logfile.CorruptAt(name, pos, "%v", err)
 		}
 		if b.LastOffset() < next || b.LastOffset()-base > math.MaxInt32 {
-			return next, corrupt(name, pos, "offset %d after %d in a segment that begins at %d", b.LastOffset(), next-1, base)
+			return next, logfile.CorruptAt(name, pos, "offset %d after %d in a segment that begins at %d", b.LastOffset(), next-1, base)
 		}
 		next = b.NextOffset()
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // Summary is what the indexes know about a whole segment. Timestamps are in ms, or -1.
@@ -22,7 +23,7 @@ func (s *segment) Summary() (Summary, error) {
 		return Summary{}, err
 	}
 	x := s.idx
-	return Summary{x.firstTimestamp, x.maxTimestamp, x.maxTimestampOffset, int64(x.offsets.count) * offsetEntrySize, int64(x.times.count) * timeEntrySize}, nil
+	return Summary{x.firstTimestamp, x.maxTimestamp, x.maxTimestampOffset, int64(x.offsets.count) * logfile.OffsetEntrySize, int64(x.times.count) * logfile.TimeEntrySize}, nil
 }
 
 // Loaded reports whether the indexes are in memory.
@@ -43,18 +44,18 @@ func (s *segment) Describe() string {
 }
 
 // IndexEntries returns copies of all entries of both indexes. It reads them one by one.
-func (s *segment) IndexEntries() (offsets []offsetEntry, times []timeEntry, err error) {
+func (s *segment) IndexEntries() (offsets []logfile.OffsetEntry, times []logfile.TimeEntry, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var raw entry
 	err = s.openIndexesLocked()
 	for i := 0; err == nil && i < s.idx.offsets.count; i++ {
 		raw, err = s.idx.offsets.at(i)
-		offsets = append(offsets, decodeOffsetEntry(raw[:]))
+		offsets = append(offsets, logfile.DecodeOffsetEntry(raw[:]))
 	}
 	for i := 0; err == nil && i < s.idx.times.count; i++ {
 		raw, err = s.idx.times.at(i)
-		times = append(times, decodeTimeEntry(raw[:]))
+		times = append(times, logfile.DecodeTimeEntry(raw[:]))
 	}
 	return offsets, times, err
 }

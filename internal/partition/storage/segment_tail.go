@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -42,11 +43,11 @@ func (s *segment) lastIndexed() (int64, error) {
 	if s.size() <= sectorSize {
 		return 0, nil // one read has all headers
 	}
-	e := entryFile{file: s.owner.Files().file(s.path(indexSuffix)), width: offsetEntrySize}
+	e := entryFile{file: s.owner.Files().file(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
 	defer e.file.forget(ErrClosed) //nolint:errcheck // only read
-	err := e.load(func(e []byte) bool { return decodeOffsetEntry(e).position != 0 })
-	var c *CorruptError
-	if errors.As(err, &c) || isNotExist(err) || err == nil && e.count == 0 {
+	err := e.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
+	var c *logfile.CorruptError
+	if errors.As(err, &c) || logfile.IsNotExist(err) || err == nil && e.count == 0 {
 		return 0, nil
 	}
 	if err != nil {
@@ -56,8 +57,8 @@ func (s *segment) lastIndexed() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	entry := decodeOffsetEntry(last[:])
-	if int64(entry.position) >= s.size() {
+	entry := logfile.DecodeOffsetEntry(last[:])
+	if int64(entry.Position) >= s.size() {
 		return 0, nil
 	}
 	f, err := s.log.use()
@@ -65,14 +66,14 @@ func (s *segment) lastIndexed() (int64, error) {
 		return 0, err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, int64(entry.position), s.size())
+	scan := scanHeaders(f, int64(entry.Position), s.size())
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
 	// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
-	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.relative) || h.BaseOffset() <= s.base) {
+	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.Relative) || h.BaseOffset() <= s.base) {
 		return 0, nil // the entry doesn't match a batch, so read from the start
 	}
-	return int64(entry.position), err
+	return int64(entry.Position), err
 }
 
 // contiguous reports whether the segment's batches have no gaps, starting from its base offset.
@@ -167,8 +168,8 @@ func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (in
 			batch, _, ok, err := scan.next()
 			intact := ok && batch.Check() == nil
 			scan.close()
-			if tried++; unlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
-				return pos, unlessCorrupt(err)
+			if tried++; logfile.UnlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
+				return pos, logfile.UnlessCorrupt(err)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -15,7 +16,7 @@ type cleanedSegment struct {
 	failed   func(error) error
 	seg      *segment
 	idx      *indexes
-	aborted  []abortedEntry // the content of the transaction index
+	aborted  []logfile.AbortedEntry // the content of the transaction index
 	size     int64
 	pending  int64 // the part of size that hasn't been written yet
 	interval int
@@ -26,7 +27,7 @@ type cleanedSegment struct {
 // newWriter creates the files in dir. failed gets each error of the disk, and returns the one for
 // the caller.
 func newWriter(o Owner, dir string, base kafka.Offset, space *room, failed func(error) error) (*cleanedSegment, error) {
-	x, _, err := o.Files().create(dir + "/" + segmentName(base, logSuffix) + cleanedSuffix)
+	x, _, err := o.Files().create(dir + "/" + logfile.SegmentName(base, logfile.LogSuffix) + logfile.CleanedSuffix)
 	if err != nil {
 		return nil, failed(fmt.Errorf("create cleaned segment: %w", err))
 	}
@@ -36,7 +37,7 @@ func newWriter(o Owner, dir string, base kafka.Offset, space *room, failed func(
 	w := &cleanedSegment{space: space, failed: failed, seg: s, interval: s.owner.IndexInterval()}
 	w.idx = s.newIndexes()
 	for _, e := range []*entryFile{&w.idx.offsets, &w.idx.times} {
-		f, _, err := o.Files().create(e.file.path() + cleanedSuffix)
+		f, _, err := o.Files().create(e.file.path() + logfile.CleanedSuffix)
 		if err != nil {
 			x.release()
 			_ = x.forget(ErrClosed) // nobody needs the content
@@ -52,7 +53,7 @@ func newWriter(o Owner, dir string, base kafka.Offset, space *room, failed func(
 func (w *cleanedSegment) add(r record.Filtered) error {
 	s := w.seg
 	if !s.fits(r.LastOffset) || w.size+int64(r.Size) > math.MaxInt32 {
-		return corrupt(s.log.path(), w.size, "offset %d doesn't fit a segment of %d bytes that begins at %d", r.LastOffset, w.size, s.base)
+		return logfile.CorruptAt(s.log.path(), w.size, "offset %d doesn't fit a segment of %d bytes that begins at %d", r.LastOffset, w.size, s.base)
 	}
 	if err := w.idx.add(s.base, w.size, r.Size, r.LastOffset, r.MaxTimestamp, w.interval); err != nil {
 		return w.failed(fmt.Errorf("append to the index of %s: %w", s.log.path(), err))
@@ -121,12 +122,12 @@ func (w *cleanedSegment) writeAborted() error {
 		return nil
 	}
 	s, x := w.seg, w.idx
-	txns, f, err := s.owner.Files().create(s.path(txnIndexSuffix) + cleanedSuffix)
+	txns, f, err := s.owner.Files().create(s.path(logfile.TxnIndexSuffix) + logfile.CleanedSuffix)
 	if err != nil {
 		return err
 	}
 	defer txns.release()
-	if _, err := f.WriteAt(encodeAborted(w.aborted), 0); err != nil {
+	if _, err := f.WriteAt(logfile.EncodeAborted(w.aborted), 0); err != nil {
 		return err
 	}
 	x.txns, x.aborted, s.hasTxnIndex = txns, w.aborted, true

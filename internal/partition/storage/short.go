@@ -1,32 +1,28 @@
 package storage
 
-// A clean start takes the end of a log from the names of its files. If the newest segment was
-// removed or cut since the stop, the replica would claim records that it lacks. Or it would lead
-// with a shorter log, and the others would truncate theirs. So the owner looks for such logs before
-// it tells the controller that its shutdown was clean.
-
 import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // EndsEarly reports whether a log that isn't open yet ends below its recovery point, or has
 // a damaged or incomplete batch among its last ones. Recovery may refuse the second kind. EndsEarly
 // leaves errors of the disk to Open. It may be called concurrently.
-func (d *Dir) EndsEarly(p PartitionDir) (short, damaged bool) {
+func (d *Dir) EndsEarly(p logfile.PartitionDir) (short, damaged bool) {
 	synced, listed := d.checkpoints.get(recoveryPoints, p.Partition)
-	if p.Kind != Current || listed && synced <= 0 {
+	if p.Kind != logfile.Current || listed && synced <= 0 {
 		return false, false
 	}
 	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p.Partition, path: d.path + "/" + p.Name}
 	entries, err := l.fs.List(l.path)
 	for _, e := range slices.Backward(entries) { // names sort by offset
-		base, suffix, ok := parseSegmentName(e.Name())
-		if ok && suffix == snapshotSuffix && !listed {
+		base, suffix, ok := logfile.ParseSegmentName(e.Name())
+		if ok && suffix == logfile.SnapshotSuffix && !listed {
 			synced = max(synced, base) // a stop writes a snapshot at the end
 		}
-		if !ok || suffix != logSuffix {
+		if !ok || suffix != logfile.LogSuffix {
 			continue
 		}
 		if base >= synced {
@@ -40,7 +36,7 @@ func (d *Dir) EndsEarly(p PartitionDir) (short, damaged bool) {
 		s.setEnd(base, size)
 		end, err := s.lastBatchEnd()
 		_ = s.log.forget(ErrClosed) // only read
-		return unlessCorrupt(err) == nil && end < synced, err != nil
+		return logfile.UnlessCorrupt(err) == nil && end < synced, err != nil
 	}
 	return err == nil && synced > 0, false
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -21,14 +22,14 @@ func closedLog(t *testing.T) (*vfs.Mem, string) {
 		}
 	}
 	must(t, d.Close(1))
-	return fsys, l.path + "/" + segmentName(100, "")
+	return fsys, l.path + "/" + logfile.SegmentName(100, "")
 }
 
 func TestEndsEarly(t *testing.T) {
 	f := func(name string, want bool, change func(b []byte) []byte, remove ...string) {
 		t.Helper()
 		fsys, last := closedLog(t)
-		edit(t, fsys, last+logSuffix, change)
+		edit(t, fsys, last+logfile.LogSuffix, change)
 		for _, file := range remove {
 			must(t, fsys.Remove(file))
 		}
@@ -43,20 +44,20 @@ func TestEndsEarly(t *testing.T) {
 	whole, half := func(b []byte) []byte { return b }, func(b []byte) []byte { return b[:len(b)/2] }
 	f("whole", false, whole)
 	f("preallocated", false, func(b []byte) []byte { return append(b, make([]byte, 500)...) })
-	f("whole, without the checkpoint", false, whole, "d/"+recoveryPointsName)
-	f("removed", true, whole, "d/f-0/"+segmentName(100, logSuffix))
+	f("whole, without the checkpoint", false, whole, "d/"+logfile.RecoveryPointsFile)
+	f("removed", true, whole, "d/f-0/"+logfile.SegmentName(100, logfile.LogSuffix))
 	f("empty", true, func([]byte) []byte { return nil })
 	f("cut between batches", true, half)
 	f("cut inside a batch", true, func(b []byte) []byte { return b[:len(b)-5] })
-	f("cut, without the checkpoint", true, half, "d/"+recoveryPointsName)
+	f("cut, without the checkpoint", true, half, "d/"+logfile.RecoveryPointsFile)
 }
 
 // A follower of Kafka 3.3 indexes the last offset of a fetch at the position of its first batch.
 // The start shouldn't read the whole segment because of that.
 func TestEndBehindEntryOfSeveralBatches(t *testing.T) {
 	fsys, last := closedLog(t)
-	edit(t, fsys, last+indexSuffix, func(b []byte) []byte {
-		e := b[len(b)-offsetEntrySize:]
+	edit(t, fsys, last+logfile.IndexSuffix, func(b []byte) []byte {
+		e := b[len(b)-logfile.OffsetEntrySize:]
 		binary.BigEndian.PutUint32(e, binary.BigEndian.Uint32(e)+2)
 		return b
 	})
@@ -70,10 +71,10 @@ func TestEndBehindEntryOfSeveralBatches(t *testing.T) {
 // A clean start rebuilds indexes before it knows where the last segment ends.
 func TestIndexOfLastSegmentRebuilt(t *testing.T) {
 	fsys, last := closedLog(t)
-	must(t, fsys.Remove(last+indexSuffix))
+	must(t, fsys.Remove(last+logfile.IndexSuffix))
 	_, _, err := startLogs(fsys, DefaultConfig())
 	must(t, err)
-	if _, err := fsys.Stat(last + indexSuffix); err != nil {
+	if _, err := fsys.Stat(last + logfile.IndexSuffix); err != nil {
 		t.Error(err)
 	}
 }

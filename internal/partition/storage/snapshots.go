@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -24,13 +25,13 @@ type snapshotFiles struct {
 func (p *snapshotFiles) takeLocked() error {
 	l := p.log
 	ps := l.producers
-	if ps.end <= ps.snapshot {
+	if ps.End <= ps.Snapshot {
 		return nil
 	}
-	name, content := l.path+"/"+segmentName(ps.end, snapshotSuffix), encodeSnapshot(ps.entries())
-	i, found := slices.BinarySearch(p.offsets, ps.end)
+	name, content := l.path+"/"+logfile.SegmentName(ps.End, logfile.SnapshotSuffix), logfile.EncodeSnapshot(ps.Entries())
+	i, found := slices.BinarySearch(p.offsets, ps.End)
 	if found {
-		b, err := l.fs.ReadFile(name, maxSnapshotSize)
+		b, err := l.fs.ReadFile(name, logfile.MaxSnapshotSize)
 		found = err == nil && bytes.Equal(b, content)
 	}
 	if !found {
@@ -38,18 +39,18 @@ func (p *snapshotFiles) takeLocked() error {
 			return err
 		}
 	}
-	ps.snapshot = ps.end
-	if i == len(p.offsets) || p.offsets[i] != ps.end {
-		p.offsets = slices.Insert(p.offsets, i, ps.end)
+	ps.Snapshot = ps.End
+	if i == len(p.offsets) || p.offsets[i] != ps.End {
+		p.offsets = slices.Insert(p.offsets, i, ps.End)
 	}
-	p.unsynced = append(p.unsynced, ps.end)
+	p.unsynced = append(p.unsynced, ps.End)
 	l.namesDirty.Store(true)
 	return nil
 }
 
 // write writes a file, replacing any old one of the same name.
 func (p *snapshotFiles) write(name string, content []byte) error {
-	if err := p.log.fs.Remove(name); err != nil && !isNotExist(err) {
+	if err := p.log.fs.Remove(name); err != nil && !logfile.IsNotExist(err) {
 		return fmt.Errorf("replace producer snapshot: %w", err)
 	}
 	f, err := p.log.fs.Create(name)
@@ -64,23 +65,23 @@ func (p *snapshotFiles) write(name string, content []byte) error {
 }
 
 // read reads a producer snapshot.
-func (p *snapshotFiles) read(offset kafka.Offset) ([]snapshotEntry, error) {
-	name := p.log.path + "/" + segmentName(offset, snapshotSuffix)
-	b, err := p.log.fs.ReadFile(name, maxSnapshotSize)
+func (p *snapshotFiles) read(offset kafka.Offset) ([]logfile.SnapshotEntry, error) {
+	name := p.log.path + "/" + logfile.SegmentName(offset, logfile.SnapshotSuffix)
+	b, err := p.log.fs.ReadFile(name, logfile.MaxSnapshotSize)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := decodeSnapshot(b)
+	entries, err := logfile.DecodeSnapshot(b)
 	if err != nil {
-		return nil, corrupt(name, -1, "%v", err)
+		return nil, logfile.CorruptAt(name, -1, "%v", err)
 	}
 	return entries, nil
 }
 
 // sync syncs a producer snapshot. It does nothing if the snapshot has already been removed.
 func (p *snapshotFiles) sync(path string, offset kafka.Offset) error {
-	f, err := p.log.fs.Open(path+"/"+segmentName(offset, snapshotSuffix), vfs.ReadWrite)
-	if isNotExist(err) {
+	f, err := p.log.fs.Open(path+"/"+logfile.SegmentName(offset, logfile.SnapshotSuffix), vfs.ReadWrite)
+	if logfile.IsNotExist(err) {
 		return nil
 	}
 	if err != nil {
@@ -101,7 +102,7 @@ func (p *snapshotFiles) dropLocked(drop func(o kafka.Offset) bool) error {
 			kept = append(kept, o)
 			continue
 		}
-		if err := l.fs.Remove(l.path + "/" + segmentName(o, snapshotSuffix)); err != nil && !isNotExist(err) {
+		if err := l.fs.Remove(l.path + "/" + logfile.SegmentName(o, logfile.SnapshotSuffix)); err != nil && !logfile.IsNotExist(err) {
 			return fmt.Errorf("remove producer snapshot: %w", err)
 		}
 		l.namesDirty.Store(true)

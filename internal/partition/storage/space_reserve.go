@@ -1,13 +1,12 @@
 package storage
 
-// This file manages the reserve file, and repeats the calls that failed for lack of space.
-
 import (
 	"errors"
 	"math/rand/v2"
 	"path"
 	"slices"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -62,7 +61,7 @@ func (s *room) restoreReserveFile(want, most, free int64) bool {
 	name, held := s.path+"/"+ReserveFile, s.held.Load()
 	if held > 0 {
 		// An operator who needs space may have removed it.
-		if st, err := s.rawFS().Stat(name); err == nil || isNotExist(err) {
+		if st, err := s.rawFS().Stat(name); err == nil || logfile.IsNotExist(err) {
 			if held = 0; err == nil {
 				held = min(st.Size(), s.held.Load())
 			}
@@ -91,7 +90,7 @@ func (s *room) restoreReserveFile(want, most, free int64) bool {
 // holdSpace makes a file take size bytes on the disk. The first from bytes do so already.
 func holdSpace(fsys vfs.FS, name string, from, size int64) error {
 	f, err := fsys.Open(name, vfs.ReadWrite)
-	if isNotExist(err) {
+	if logfile.IsNotExist(err) {
 		f, err = fsys.Create(name)
 	}
 	if err != nil {
@@ -130,8 +129,8 @@ func (s *room) shrinkLocked(size int64) bool {
 			_, _ = f.Sync(), f.Close()
 		}
 	}
-	if size == 0 || vfs.NoSpace(err) || isNotExist(err) { // with copy-on-write, a truncation needs space
-		size, err = 0, unlessNotExist(fsys.Remove(name))
+	if size == 0 || vfs.NoSpace(err) || logfile.IsNotExist(err) { // with copy-on-write, a truncation needs space
+		size, err = 0, logfile.UnlessNotExist(fsys.Remove(name))
 	}
 	if err == nil {
 		s.held.Store(size)
@@ -283,7 +282,7 @@ const ProbeFile = ".highwater-probe"
 func (s *room) Probe() error {
 	fsys, name := s.rawFS(), s.path+"/"+ProbeFile
 	f, err := fsys.Open(name, vfs.ReadWrite) // a crash may have left it
-	if isNotExist(err) {
+	if logfile.IsNotExist(err) {
 		f, err = fsys.Create(name)
 	}
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -183,7 +184,7 @@ func (v *surveyor) checkEpoch(b *placed) (fault string) {
 		}
 	}
 	want, _ := v.l.epochs.at(b.next - 1)
-	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.epoch, epochsName, want)
+	return fmt.Sprintf("the batch has leader epoch %d, but %s has %d", b.epoch, logfile.EpochsFile, want)
 }
 
 // firstOffset returns the exact first offset of a batch.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -78,14 +79,14 @@ func (l *Log) writeAllLocked() (*unsettled, error) {
 		return nil, err
 	}
 	for _, s := range segments {
-		if err := s.writeIndexes(); err != nil && !(isNotExist(err) && s.isGone()) {
+		if err := s.writeIndexes(); err != nil && !(logfile.IsNotExist(err) && s.isGone()) {
 			return nil, err
 		}
 	}
 	entries, ok := l.epochs.toWrite(l.EndOffset())
 	if ok {
-		if err := vfs.BeginAtomic(l.fs, l.path+"/"+epochsName, encodeEpochs(entries)); err != nil {
-			return nil, fmt.Errorf("write %s/%s: %w", l.path, epochsName, err)
+		if err := vfs.BeginAtomic(l.fs, l.path+"/"+logfile.EpochsFile, logfile.EncodeEpochs(entries)); err != nil {
+			return nil, fmt.Errorf("write %s/%s: %w", l.path, logfile.EpochsFile, err)
 		}
 	}
 	return &unsettled{segments, ok}, nil
@@ -132,7 +133,7 @@ func (y *Syncer) finishEpochs(logs []*Log) error {
 		if !epochs {
 			continue
 		}
-		if err := vfs.FinishAtomic(y.dir.o.FS, path+"/"+epochsName); err != nil {
+		if err := vfs.FinishAtomic(y.dir.o.FS, path+"/"+logfile.EpochsFile); err != nil {
 			return err
 		}
 	}

@@ -1,8 +1,5 @@
 package storage
 
-// These tests copy a log to another directory, where it replaces the original. The copy should also
-// inherit the state that can't be derived from the copied batches.
-
 import (
 	"fmt"
 	"math/rand/v2"
@@ -11,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -85,10 +83,10 @@ func takeOver(t *testing.T, batches int) {
 		t.Fatal(err)
 	}
 	state := func(l *Log) string {
-		return fmt.Sprintf("[%d, %d) producers %+v epochs %v", l.LogStartOffset(), l.EndOffset(), l.producers.entries(), l.Epochs())
+		return fmt.Sprintf("[%d, %d) producers %+v epochs %v", l.LogStartOffset(), l.EndOffset(), l.producers.Entries(), l.Epochs())
 	}
 	want := state(l)
-	if got := state(copied); got != want || len(l.producers.entries()) != 1 {
+	if got := state(copied); got != want || len(l.producers.Entries()) != 1 {
 		t.Errorf("after the takeover %s\noriginal %s", got, want)
 	}
 	for seed := range uint64(8) {
@@ -106,7 +104,7 @@ func takeOver(t *testing.T, batches int) {
 // TestCommonEnd compares the leader epochs of two logs. The logs are identical up to the end of the
 // latest common epoch, in the log where that epoch ends first.
 func TestCommonEnd(t *testing.T) {
-	f := func(a []EpochStart, aEnd kafka.Offset, b []EpochStart, bEnd, want kafka.Offset) {
+	f := func(a []logfile.EpochStart, aEnd kafka.Offset, b []logfile.EpochStart, bEnd, want kafka.Offset) {
 		t.Helper()
 		for range 2 {
 			if got := commonEnd(a, aEnd, b, bEnd); got != want {
@@ -115,12 +113,12 @@ func TestCommonEnd(t *testing.T) {
 			a, aEnd, b, bEnd = slices.Clone(b), bEnd, slices.Clone(a), aEnd
 		}
 	}
-	one := []EpochStart{{1, 0}}
+	one := []logfile.EpochStart{{Epoch: 1, Start: 0}}
 	f(one, 10, one, 10, 10)
 	f(one, 10, one, 7, 7)
-	f(one, 10, []EpochStart{{1, 0}, {2, 5}}, 20, 5)
-	f([]EpochStart{{1, 0}, {3, 8}}, 10, []EpochStart{{1, 0}, {2, 5}}, 20, 5)
-	f([]EpochStart{{1, 0}, {3, 8}}, 10, []EpochStart{{1, 0}, {2, 5}, {3, 8}}, 9, 9)
-	f([]EpochStart{{1, 0}}, 10, []EpochStart{{2, 0}}, 10, -1)
+	f(one, 10, []logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}}, 20, 5)
+	f([]logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 8}}, 10, []logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}}, 20, 5)
+	f([]logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 8}}, 10, []logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}, {Epoch: 3, Start: 8}}, 9, 9)
+	f([]logfile.EpochStart{{Epoch: 1, Start: 0}}, 10, []logfile.EpochStart{{Epoch: 2, Start: 0}}, 10, -1)
 	f(nil, 10, one, 10, -1)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/producer"
 )
 
 // TruncateTo removes all records from offset onward. If offset is inside a batch, the whole batch
@@ -202,7 +203,7 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	}
 	l.view.Store(&view{[]*segment{s}})
 	l.start.Store(logStart)
-	l.producers, l.noProducers = newProducers(offset), nil
+	l.producers, l.noProducers = producer.NewState(offset), nil
 	l.publishUnstableLocked()
 	l.namesDirty.Store(true)
 	if err := l.syncNamesLocked(); err != nil {
@@ -235,7 +236,7 @@ func (l *Log) advanceStartLocked(offset kafka.Offset) bool {
 	}
 	l.start.Store(offset)
 	l.epochs.truncateStart(offset)
-	l.producers.startMoved(offset)
+	l.producers.StartMoved(offset)
 	l.publishUnstableLocked()
 	return true
 }

@@ -7,12 +7,14 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
 )
 
 // repairable reports whether err is about damage that a repair can remove.
 func (l *Log) repairable(err error) bool {
-	c, ok := errors.AsType[*CorruptError](err)
-	return ok && path.Ext(c.File) == logSuffix && l.dir.Log(l.partition) == l
+	c, ok := errors.AsType[*logfile.CorruptError](err)
+	return ok && path.Ext(c.File) == logfile.LogSuffix && l.dir.Log(l.partition) == l
 }
 
 // checkCut returns KAFKA_STORAGE_ERROR if the batches around offset have damage that isn't known
@@ -45,7 +47,7 @@ func (l *Log) suspendProducersLocked(err error) error {
 		return err
 	}
 	l.suspectFile(err)
-	l.noProducers, l.producers = err, unknownProducers(l.EndOffset())
+	l.noProducers, l.producers = err, producer.Unknown(l.EndOffset())
 	l.publishUnstableLocked()
 	return nil
 }

@@ -1,19 +1,11 @@
 package storage
 
-// After an unclean election, a truncation can end below the log start offset. Two things must then
-// change: the segments, and the start offset in the checkpoint. If the start were lowered first, a
-// crash would bring deleted records back. If the segments were cut first, the log would reopen
-// empty at its old start, and the replica would never fetch the leader's records below it.
-//
-// So an empty file names the truncation while it runs. The segments are cut first. A start that
-// finds the file, and a log without readable records, lets the log begin where the truncation ends.
-// The file can never cost a record. Its suffix is .tmp, so Kafka ignores it.
-
 import (
 	"errors"
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
 // truncationMark is the file of a truncation to offset, of a log that began at start.
@@ -22,11 +14,11 @@ type truncationMark struct{ offset, start kafka.Offset }
 const truncationMarkSuffix = ".truncating-from-%d.tmp"
 
 func (m truncationMark) name() string {
-	return segmentName(m.offset, fmt.Sprintf(truncationMarkSuffix, m.start))
+	return logfile.SegmentName(m.offset, fmt.Sprintf(truncationMarkSuffix, m.start))
 }
 
 func parseTruncationMark(name string) (m truncationMark, ok bool) {
-	offset, suffix, _ := parseSegmentName(name)
+	offset, suffix, _ := logfile.ParseSegmentName(name)
 	m.offset = offset
 	_, err := fmt.Sscanf(suffix, truncationMarkSuffix, &m.start)
 	return m, err == nil && m.name() == name

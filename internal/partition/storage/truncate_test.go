@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -206,9 +207,9 @@ func TestDeletedRecordsStayHiddenDuringTruncation(t *testing.T) {
 		l.SetHighWatermark(30)
 		_, err = l.AdvanceStartOffset(25)
 		must(t, err, d.Checkpoints().WriteStartOffsets())
-		got, err := fsys.ReadFile(d.path+"/"+startOffsetsName, 1<<20)
+		got, err := fsys.ReadFile(d.path+"/"+logfile.StartOffsetsFile, 1<<20)
 		must(t, err)
-		if want := encodeOffsets([]checkpointEntry{{faultPartition, 25}}); !bytes.Equal(got, want) {
+		if want := logfile.EncodeOffsets([]logfile.CheckpointEntry{{Partition: faultPartition, Offset: 25}}); !bytes.Equal(got, want) {
 			t.Errorf("the next checkpoint is %q, want %q", got, want)
 		}
 	}
@@ -294,7 +295,7 @@ func TestOpenDuringCheckpoint(t *testing.T) {
 		return l.cleaned.Load(), true
 	}
 	must(t, d.Checkpoints().WriteCleanedOffsets())
-	got, err := fsys.ReadFile(d.path+"/"+cleanerOffsetsName, 1<<20)
+	got, err := fsys.ReadFile(d.path+"/"+logfile.CleanerOffsetsFile, 1<<20)
 	must(t, err)
 	if !strings.Contains(string(got), ps[1].Partition.Topic+" ") {
 		t.Errorf("the checkpoint lost %v: %q", ps[1].Partition, got)

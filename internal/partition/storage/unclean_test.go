@@ -1,9 +1,5 @@
 package storage
 
-// These tests verify that a start after a kill does little work if nothing is damaged. It lists
-// each directory once, reads nothing from an empty log, and doesn't write to correct files. Damaged
-// files are repaired durably.
-
 import (
 	"bytes"
 	"errors"
@@ -15,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -129,7 +126,7 @@ func TestUncleanStartChangesNothing(t *testing.T) {
 				if op.Kind.Changes() {
 					t.Errorf("%v %s", op.Kind, op.Name)
 				}
-				if l.Size() == 0 && op.Kind == vfs.OpOpen && !strings.HasSuffix(op.Name, snapshotSuffix) && !strings.HasSuffix(op.Name, epochsName) && !strings.HasSuffix(op.Name, partitionMetadataName) {
+				if l.Size() == 0 && op.Kind == vfs.OpOpen && !strings.HasSuffix(op.Name, logfile.SnapshotSuffix) && !strings.HasSuffix(op.Name, logfile.EpochsFile) && !strings.HasSuffix(op.Name, logfile.PartitionMetadataFile) {
 					t.Errorf("%v %s of an empty log", op.Kind, op.Name)
 				}
 			}
@@ -170,7 +167,7 @@ func TestUncleanStartMends(t *testing.T) {
 		},
 	}
 	for name, make := range killedLogs {
-		for _, suffix := range []string{indexSuffix, timeIndexSuffix, snapshotSuffix} {
+		for _, suffix := range []string{logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.SnapshotSuffix} {
 			for what, damage := range damages {
 				t.Run(fmt.Sprintf("%s/%s %s", name, suffix, what), func(t *testing.T) {
 					fsys, c := killed(t, make)
@@ -181,7 +178,7 @@ func TestUncleanStartMends(t *testing.T) {
 							bases = append(bases, base)
 						}
 					}
-					if len(bases) == 0 || suffix == snapshotSuffix && name == "emptied by retention" {
+					if len(bases) == 0 || suffix == logfile.SnapshotSuffix && name == "emptied by retention" {
 						return // there is no such file, or nothing else is left of its segment
 					}
 					file := "d/f-0/" + slices.Max(bases) + suffix
@@ -229,10 +226,10 @@ func TestUncleanStartMends(t *testing.T) {
 // removed because they would hide later records as aborted.
 func TestUncleanEmptyTransactionIndex(t *testing.T) {
 	fsys, c := killed(t, killedLogs["never written"])
-	name := "d/f-0/" + segmentName(0, txnIndexSuffix)
-	put(t, fsys, name, abortedEntry{9, 0, 5, 6}.append(nil))
+	name := "d/f-0/" + logfile.SegmentName(0, logfile.TxnIndexSuffix)
+	put(t, fsys, name, logfile.AbortedEntry{ProducerID: 9, FirstOffset: 0, LastOffset: 5, LastStableOffset: 6}.Append(nil))
 	_, l, _, _ := surveyedOpen(t, fsys, c)
-	if _, err := fsys.Stat(name); !isNotExist(err) {
+	if _, err := fsys.Stat(name); !logfile.IsNotExist(err) {
 		t.Errorf("it is still there: %v", err)
 	}
 	sequenced(t, l, 10)
@@ -258,8 +255,8 @@ func TestRecoveryAfterCleanStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := contents(t, fsys, "d/f-0")
-	edit(t, fsys, "d/f-0/"+segmentName(0, txnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
-	if err := fsys.Remove("d/f-0/" + segmentName(0, timeIndexSuffix)); err != nil {
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.TxnIndexSuffix), func(b []byte) []byte { return b[:len(b)-1] })
+	if err := fsys.Remove("d/f-0/" + logfile.SegmentName(0, logfile.TimeIndexSuffix)); err != nil {
 		t.Fatal(err)
 	}
 	syncAll(t, fsys)
@@ -290,7 +287,7 @@ func TestTrusted(t *testing.T) {
 		if err := d.Checkpoints().WriteRecoveryPoints(); err != nil {
 			t.Fatal(err)
 		}
-		b, err := fsys.ReadFile("d/"+recoveryPointsName, 1000)
+		b, err := fsys.ReadFile("d/"+logfile.RecoveryPointsFile, 1000)
 		if err != nil || string(b) != fmt.Sprintf("0\n1\nf 0 %d\n", want) {
 			t.Errorf("with %d segments synced: %q %v, want %d", i, b, err, want)
 		}
@@ -316,13 +313,13 @@ func TestSyncedStaysSynced(t *testing.T) {
 			d, l, _ = reopen(t, fsys, DefaultConfig())
 		}
 		must(t, d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
-		edit(t, fsys, l.path+"/"+segmentName(0, logSuffix), func(b []byte) []byte {
+		edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 			b[len(b)-2] ^= 1
 			return b
 		})
 		if _, l, err = startLogs(fsys, DefaultConfig()); err == nil {
 			t.Errorf("after %d crashes, the log opens and ends at %d", crashes, l.EndOffset())
-		} else if !errors.As(err, new(*CorruptError)) {
+		} else if !errors.As(err, new(*logfile.CorruptError)) {
 			t.Error(err)
 		}
 	}
@@ -365,7 +362,7 @@ func TestStartOfNewLogSurvives(t *testing.T) {
 	must(t, fsys.SyncDir("."), l.TruncateFullyAndStartAt(20, -1, time.UnixMilli(1000)))
 	for seed := range uint64(8) {
 		after := fsys.Crash(rand.New(rand.NewPCG(seed, 3)))
-		if _, err := after.Stat("d/f-0/" + segmentName(20, logSuffix)); err != nil {
+		if _, err := after.Stat("d/f-0/" + logfile.SegmentName(20, logfile.LogSuffix)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -382,7 +379,7 @@ func TestSameNameAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.SetCleanedTo(7)
-	checkpoints := []string{recoveryPointsName, startOffsetsName, highWatermarksName, cleanerOffsetsName}
+	checkpoints := []string{logfile.RecoveryPointsFile, logfile.StartOffsetsFile, logfile.HighWatermarksFile, logfile.CleanerOffsetsFile}
 	if err := errors.Join(l.Flush(10), d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteStartOffsets(), d.Checkpoints().WriteHighWatermarks(), d.Checkpoints().WriteCleanedOffsets()); err != nil {
 		t.Fatal(err)
 	}
@@ -431,13 +428,13 @@ func TestSnapshotAtNewEnd(t *testing.T) {
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
 	}
-	edit(t, fsys, "d/f-0/"+segmentName(0, logSuffix), func(b []byte) []byte { return b[:size] })
+	edit(t, fsys, "d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte { return b[:size] })
 	_, l, _, ops := surveyedOpen(t, fsys, DefaultConfig())
 	if l.EndOffset() != 5 || !slices.Equal(l.snapshots.offsets, []kafka.Offset{5}) {
 		t.Errorf("the log ends at %d, snapshots %v", l.EndOffset(), l.snapshots.offsets)
 	}
 	for _, op := range ops {
-		if op.Kind.Changes() && op.Name == "d/f-0/"+segmentName(5, snapshotSuffix) {
+		if op.Kind.Changes() && op.Name == "d/f-0/"+logfile.SegmentName(5, logfile.SnapshotSuffix) {
 			t.Errorf("%v %s", op.Kind, op.Name)
 		}
 	}

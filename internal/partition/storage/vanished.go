@@ -1,6 +1,10 @@
 package storage
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/partition/logfile"
+)
 
 // A log directory can disappear while the node is running because a /tmp cleaner deletes it or its
 // file system is unmounted. Open files still accept writes, but their data can never be read again.
@@ -17,7 +21,7 @@ func (d *Dir) checkPresent() error {
 	}
 	l := d.anyLog()
 	if l == nil {
-		if _, err := d.o.FS.Stat(d.path + "/" + metaName); !d.formatted || !isNotExist(err) {
+		if _, err := d.o.FS.Stat(d.path + "/" + logfile.MetaFile); !d.formatted || !logfile.IsNotExist(err) {
 			return nil
 		}
 	} else if l.present() {
@@ -52,5 +56,5 @@ func (d *Dir) anyLog() *Log {
 func (l *Log) present() bool {
 	path := l.Path()
 	_, err := l.fs.Stat(path)
-	return !isNotExist(err) || l.Path() != path
+	return !logfile.IsNotExist(err) || l.Path() != path
 }

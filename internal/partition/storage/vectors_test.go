@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
@@ -180,14 +181,14 @@ func TestAppendVectors(t *testing.T) {
 				t.Errorf("end %d, stable %d; want %d, %d", l.EndOffset(), l.LastStableOffset(l.HighWatermark()), f.LogEndOffset, f.LastStableOffset)
 			}
 			checkProducers(t, l, &f)
-			base := segmentName(c.LogStartOffset, "")
+			base := logfile.SegmentName(c.LogStartOffset, "")
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
 			files := contents(t, fsys, "d/t-0")
 			// Recompressed data depends on the compressor. The tests of package record compare it
 			// after decompression.
-			if got := hex.EncodeToString(files[base+logSuffix]); got != f.Stored && !rebuilt {
+			if got := hex.EncodeToString(files[base+logfile.LogSuffix]); got != f.Stored && !rebuilt {
 				t.Errorf("stored %s\nwant   %s", got, f.Stored)
 			}
 			for name, want := range f.Files {
@@ -195,7 +196,7 @@ func TestAppendVectors(t *testing.T) {
 					t.Errorf("%s: %s\nwant %s", name, got, want)
 				}
 			}
-			if _, ok := files[base+txnIndexSuffix]; ok != (f.Files[base+txnIndexSuffix] != "") {
+			if _, ok := files[base+logfile.TxnIndexSuffix]; ok != (f.Files[base+logfile.TxnIndexSuffix] != "") {
 				t.Errorf("transaction index is there: %v", ok)
 			}
 			reopenVector(t, fsys, d, &f)
@@ -205,16 +206,16 @@ func TestAppendVectors(t *testing.T) {
 
 func checkProducers(t *testing.T, l *Log, f *finalState) {
 	t.Helper()
-	got := l.producers.sorted()
+	got := l.producers.Sorted()
 	if len(got) != len(f.Producers) {
 		t.Fatalf("%d producers, want %d", len(got), len(f.Producers))
 	}
 	for i, w := range f.Producers {
 		p := got[i]
-		g := fmt.Sprint(p.id, p.epoch, p.coordinatorEpoch, p.lastTimestamp, p.txnFirstOffset)
+		g := fmt.Sprint(p.ID, p.Epoch, p.CoordinatorEpoch, p.LastTimestamp, p.TxnFirstOffset)
 		want := fmt.Sprint(w.ProducerID, w.Epoch, w.CoordinatorEpoch, w.LastTimestamp, w.CurrentTxnFirstOffset)
 		for _, b := range p.Batches() {
-			g += fmt.Sprint(" ", b.firstSequence(), b.lastSequence, b.firstOffset(), b.lastOffset, b.timestamp)
+			g += fmt.Sprint(" ", b.FirstSequence(), b.LastSequence, b.FirstOffset(), b.LastOffset, b.Timestamp)
 		}
 		for _, b := range w.Batches {
 			want += fmt.Sprint(" ", b.FirstSeq, b.LastSeq, b.FirstOffset, b.LastOffset, b.Timestamp)
@@ -223,15 +224,15 @@ func checkProducers(t *testing.T, l *Log, f *finalState) {
 			t.Errorf("producer %s\nwant     %s", g, want)
 		}
 	}
-	var aborted []abortedEntry
+	var aborted []logfile.AbortedEntry
 	for _, s := range l.view.Load().segments {
 		entries, err := s.abortedFrom(0)
 		must(t, err)
 		aborted = append(aborted, entries...)
 	}
-	want := []abortedEntry{}
+	want := []logfile.AbortedEntry{}
 	for _, a := range f.AbortedTxns {
-		want = append(want, abortedEntry{a.ProducerID, a.FirstOffset, a.LastOffset, a.LastStableOffset})
+		want = append(want, logfile.AbortedEntry{ProducerID: a.ProducerID, FirstOffset: a.FirstOffset, LastOffset: a.LastOffset, LastStableOffset: a.LastStableOffset})
 	}
 	if fmt.Sprint(aborted) != fmt.Sprint(want) {
 		t.Errorf("aborted %v, want %v", aborted, want)
@@ -250,16 +251,16 @@ func reopenVector(t *testing.T, fsys *vfs.Mem, d *Dir, f *finalState) {
 	for _, clean := range []bool{true, false} {
 		if !clean {
 			for name := range before {
-				if _, suffix, ok := parseSegmentName(name); ok && suffix != logSuffix {
+				if _, suffix, ok := logfile.ParseSegmentName(name); ok && suffix != logfile.LogSuffix {
 					if err := fsys.Remove("d/t-0/" + name); err != nil {
 						t.Fatal(err)
 					}
 				}
 			}
-			if err := fsys.Remove("d/" + cleanShutdownName); err != nil {
+			if err := fsys.Remove("d/" + logfile.CleanShutdownFile); err != nil {
 				t.Fatal(err)
 			}
-			if err := fsys.Remove("d/" + recoveryPointsName); err != nil {
+			if err := fsys.Remove("d/" + logfile.RecoveryPointsFile); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -4,29 +4,30 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 )
 
 // BeginVerification must be called before asking the coordinator whether a producer's transaction
 // includes this partition. sequence is the first sequence number of the batch. raises is set if the
 // producer epoch increases with each transaction (transaction.version 2).
-func (l *Log) BeginVerification(now time.Time, id kafka.ProducerID, epoch kafka.ProducerEpoch, sequence int32, raises bool) (Guard, error) {
+func (l *Log) BeginVerification(now time.Time, id kafka.ProducerID, epoch kafka.ProducerEpoch, sequence int32, raises bool) (producer.Guard, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.verifying.begin(l.producers, now, id, epoch, sequence, raises)
+	return l.verifying.Begin(l.producers, now, id, epoch, sequence, raises)
 }
 
 // Verified records that the coordinator has confirmed a verification.
-func (l *Log) Verified(id kafka.ProducerID, epoch kafka.ProducerEpoch, g Guard) {
+func (l *Log) Verified(id kafka.ProducerID, epoch kafka.ProducerEpoch, g producer.Guard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.verifying.confirm(id, epoch, g)
+	l.verifying.Confirm(id, epoch, g)
 }
 
 // Orphan returns the state of b's producer, if b is acceptable and proves that the producer's open
 // transaction has ended without a marker in this log. tv is the transaction.version of a marker.
-func (l *Log) Orphan(b *record.Facts, origin record.Origin, tv int16) (ProducerState, bool) {
+func (l *Log) Orphan(b *record.Facts, origin record.Origin, tv int16) (producer.Description, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.verifying.orphan(l.producers, l.partition, b, origin, tv)
+	return l.verifying.Orphan(l.producers, l.partition, b, origin, tv)
 }

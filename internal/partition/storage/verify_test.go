@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -61,7 +62,7 @@ func (v *verifying) end(epoch kafka.ProducerEpoch, tv int16) {
 	}
 }
 
-func (v *verifying) begin(epoch kafka.ProducerEpoch, sequence int32, raises bool) Guard {
+func (v *verifying) begin(epoch kafka.ProducerEpoch, sequence int32, raises bool) producer.Guard {
 	v.t.Helper()
 	g, err := v.BeginVerification(v.now, txnProducer, epoch, sequence, raises)
 	if err != nil {

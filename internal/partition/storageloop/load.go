@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -72,7 +73,7 @@ func ShortLogs(dirs []*storage.Dir) map[kafka.TopicPartition]bool {
 
 // opening is a partition with a log that must be opened.
 type opening struct {
-	storage.PartitionDir
+	logfile.PartitionDir
 	config storage.Config
 	bytes  int64 // upper bound for the bytes that recovery has to read
 }
@@ -126,7 +127,7 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 	if !d.dir.Checkpoints().KnowsStartOffsets() {
 		if len(work) > 0 {
 			d.o.Log.Warn("log start offsets are missing or damaged, so deleted records may be readable again. Followers take the start from their leader. "+
-				"Where this node leads, repeat the deletions with kafka-delete-records", "file", d.dir.Path()+"/"+storage.StartOffsetsFile)
+				"Where this node leads, repeat the deletions with kafka-delete-records", "file", d.dir.Path()+"/"+logfile.StartOffsetsFile)
 		}
 		// A new directory gets the file now, so that its absence always means a loss.
 		_ = d.dir.Checkpoints().WriteStartOffsets() // an error takes the directory offline
@@ -143,13 +144,13 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 
 // openings returns the logs to open. Partitions of the same topic are adjacent, so the
 // configuration of each topic is looked up only once.
-func (d *dirLoop) openings(all []storage.PartitionDir, config func(p kafka.TopicPartition) storage.Config) []opening {
+func (d *dirLoop) openings(all []logfile.PartitionDir, config func(p kafka.TopicPartition) storage.Config) []opening {
 	work := make([]opening, 0, len(all))
 	for _, p := range all {
-		if p.Kind == storage.Deleted {
+		if p.Kind == logfile.Deleted {
 			d.remove(p.Name, d.o.DeletedPartitionDelay)
 		}
-		if p.Kind != storage.Current && p.Kind != storage.Future {
+		if p.Kind != logfile.Current && p.Kind != logfile.Future {
 			continue
 		}
 		o := opening{PartitionDir: p}
@@ -204,7 +205,7 @@ func (d *dirLoop) open(o *opening, p *progress) (storage.Recovery, bool) {
 		return r, true
 	}
 	d.o.Log.Error("could not open log; it is offline", "partition", o.Partition, "dir", d.dir.Path(), "name", o.Name, "error", err)
-	if o.Kind == storage.Future {
+	if o.Kind == logfile.Future {
 		// The current replica, from which this one was copied, may be intact.
 		if d.dir.Err() == nil {
 			if err := d.dir.SetAside(o.PartitionDir); err != nil {

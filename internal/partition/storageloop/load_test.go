@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -118,7 +119,7 @@ func TestForecast(t *testing.T) {
 // Nothing can replace log-start-offset-checkpoint, so its loss must be reported.
 func TestLostStartOffsets(t *testing.T) {
 	fsys := vfs.NewMem()
-	const name = "d/" + storage.StartOffsetsFile
+	const name = "d/" + logfile.StartOffsetsFile
 	// f starts and kills a node with one log.
 	f := func(what string, wantWarning bool) {
 		t.Helper()
@@ -142,7 +143,7 @@ func TestLostStartOffsets(t *testing.T) {
 	}
 	f("removed", true)
 	for _, content := range []string{"", "0\n1\n", "0\n1\nt 0 1"} {
-		if err := vfs.WriteFileAtomic(fsys, "d", storage.StartOffsetsFile, []byte(content)); err != nil {
+		if err := vfs.WriteFileAtomic(fsys, "d", logfile.StartOffsetsFile, []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 		f(content, true)

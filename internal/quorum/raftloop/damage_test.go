@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop/raftlooptest"
@@ -96,7 +97,7 @@ func TestGapRefusesStart(t *testing.T) {
 	disk, log, open := syncedLog(t)
 	// Without the recovery point, recovery can't see that the batch has moved.
 	err := disk.FlipBit("data/__cluster_metadata-0/"+raftlooptest.FileName(0), 8*(log.Size()/2+6))
-	if err = errors.Join(err, disk.Remove("data/"+storage.RecoveryPointsFile), disk.SyncDir("data")); err != nil {
+	if err = errors.Join(err, disk.Remove("data/"+logfile.RecoveryPointsFile), disk.SyncDir("data")); err != nil {
 		t.Fatal(err)
 	}
 	r := rand.New(rand.NewPCG(1, 2))

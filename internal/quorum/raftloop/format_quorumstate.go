@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
@@ -75,7 +75,7 @@ func ParseQuorumState(data []byte) (raft.Election, error) {
 		return raft.Election{}, errors.New("data_version is missing or negative")
 	}
 	if *s.DataVersion > 1 {
-		return raft.Election{}, fmt.Errorf("data_version: %w", &storage.VersionError{Version: strconv.Itoa(int(*s.DataVersion))})
+		return raft.Election{}, fmt.Errorf("data_version: %w", &logfile.VersionError{Version: strconv.Itoa(int(*s.DataVersion))})
 	}
 	if s.LeaderEpoch == nil || *s.LeaderEpoch < 0 {
 		return raft.Election{}, errors.New("leaderEpoch is missing or negative")
@@ -112,7 +112,7 @@ func ReadQuorumState(fsys vfs.FS, dir string) (raft.Election, error) {
 	}
 	e, err := ParseQuorumState(data)
 	if err != nil {
-		return raft.Election{}, storage.Corrupt(name, err)
+		return raft.Election{}, logfile.Corrupt(name, err)
 	}
 	return e, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
@@ -356,7 +357,7 @@ func TestRecoveryPoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		r, d, err := open(m)
-		var corrupt *storage.CorruptError
+		var corrupt *logfile.CorruptError
 		switch {
 		case c.refused && (!errors.As(err, &corrupt) || corrupt.File != log || corrupt.Position != pos || !strings.Contains(err.Error(), checkpoint)):
 			t.Errorf("%s: %v", c.name, err)

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -25,7 +25,7 @@ func SampleBatch(fsys vfs.FS, dir string, committed kafka.Offset) (sample record
 	}
 	isCommitted := func(b record.Batch) bool { return b != nil && b.NextOffset() <= committed }
 	for _, e := range slices.Backward(entries) {
-		if _, suffix, ok := storage.ParseSegmentFileName(e.Name()); !ok || suffix != ".log" {
+		if _, suffix, ok := logfile.ParseSegmentName(e.Name()); !ok || suffix != ".log" {
 			continue
 		}
 		var best record.Batch

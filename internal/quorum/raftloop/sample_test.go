@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -17,7 +17,7 @@ func TestSampleBatch(t *testing.T) {
 		t.Helper()
 		fsys, offset := vfs.NewMem(), kafka.Offset(0)
 		for _, letters := range segments {
-			name, data := storage.SegmentFileName(offset, ".log"), []byte{}
+			name, data := logfile.SegmentName(offset, ".log"), []byte{}
 			for _, letter := range letters {
 				b := record.MarkerBatch(offset, 1, 0, 1, 0, record.Marker{})
 				switch letter {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -60,9 +60,9 @@ func (s Stored) SampleBatch(committed kafka.Offset) (record.Batch, error) {
 // IsDamage reports whether an error of Open is about the content of a file. An error of the disk
 // isn't, and neither is a file of a later version.
 func (Stored) IsDamage(err error) bool {
-	damaged := errors.As(err, new(*storage.CorruptError)) || errors.As(err, new(*SnapshotError))
+	damaged := errors.As(err, new(*logfile.CorruptError)) || errors.As(err, new(*SnapshotError))
 	unreadable := errors.As(err, new(*fs.PathError)) && !errors.Is(err, fs.ErrNotExist)
-	return damaged && !unreadable && !errors.As(err, new(*storage.VersionError))
+	return damaged && !unreadable && !errors.As(err, new(*logfile.VersionError))
 }
 
 // SetAside renames the log's directory to …-stray, and returns that name.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -190,7 +190,7 @@ func (b *Backup) work(fresh bool) (report string, err error) {
 // The older snapshot is removed only after the new one was synced and read again. root is never
 // created: it may be a disk that isn't mounted.
 func copySnapshot(fsys vfs.FS, from, root string, id kafka.OffsetAndEpoch) (to string, err error) {
-	meta, err := storage.ReadMeta(fsys, from)
+	meta, err := logfile.ReadMeta(fsys, from)
 	if err != nil {
 		return "", err
 	}
@@ -204,7 +204,7 @@ func copySnapshot(fsys vfs.FS, from, root string, id kafka.OffsetAndEpoch) (to s
 			return "", err
 		}
 	}
-	if err := errors.Join(fsys.SyncDir(root), storage.WriteMeta(fsys, to, meta), fsys.SyncDir(to)); err != nil {
+	if err := errors.Join(fsys.SyncDir(root), logfile.WriteMeta(fsys, to, meta), fsys.SyncDir(to)); err != nil {
 		return "", err
 	}
 	if err := copyFile(fsys, from+"/"+metadataDir+name, staging+name); err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
@@ -29,7 +29,7 @@ func withSnapshots(t *testing.T) *vfs.Mem {
 	t.Helper()
 	fsys := vfs.NewMem()
 	err := errors.Join(fsys.MkdirAll("/d/"+metadataDir), fsys.MkdirAll("/b"), fsys.SyncDir("/"),
-		storage.WriteMeta(fsys, "/d", storage.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: kafka.UUID{2}}))
+		logfile.WriteMeta(fsys, "/d", logfile.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: kafka.UUID{2}}))
 	value, _ := schema.AppendFrame(nil, &schema.FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 20}, 0)
 	for _, offset := range []kafka.Offset{10, 20} {
 		w, e := raftloop.CreateSnapshot(fsys, "/d/"+metadataDir, at(offset), time.UnixMilli(1), raft.VoterSet{}, 0)

@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/schema"
 )
@@ -84,7 +84,7 @@ func TestCompleteIsNeverWrong(t *testing.T) {
 			if end == 0 || r.IntN(2) == 0 {
 				continue
 			}
-			c := &Copy{Meta: storage.Meta{NodeID: id, DirectoryID: kafka.UUID{1, byte(id)}}, End: kafka.Offset(end), Epoch: 1}
+			c := &Copy{Meta: logfile.Meta{NodeID: id, DirectoryID: kafka.UUID{1, byte(id)}}, End: kafka.Offset(end), Epoch: 1}
 			var set raft.VoterSet
 			for _, v := range h.voters[end-1] {
 				set = set.With(raft.Voter{Key: raft.ReplicaKey{ID: v, Directory: kafka.UUID{1, byte(v)}}})
@@ -129,8 +129,8 @@ func TestForgetfulCopies(t *testing.T) {
 		t.Helper()
 		election.Voters = voters
 		s := Compare([]*Copy{
-			{Meta: storage.Meta{NodeID: 1, DirectoryID: fresh}, Election: election, Image: image, End: 5},
-			{Meta: storage.Meta{NodeID: 2}, Election: raft.Election{Voters: voters}, End: 4},
+			{Meta: logfile.Meta{NodeID: 1, DirectoryID: fresh}, Election: election, Image: image, End: 5},
+			{Meta: logfile.Meta{NodeID: 2}, Election: raft.Election{Voters: voters}, End: 4},
 		})
 		if s.Complete != complete || s.Majority != majority || len(s.Forgetful) > 0 == complete {
 			t.Errorf("%s: %+v", name, s)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -19,7 +20,7 @@ import (
 // start.
 type Copy struct {
 	Dir  string
-	Meta storage.Meta
+	Meta logfile.Meta
 	// Election is the content of quorum-state.
 	Election raft.Election
 	// End is the log end offset, and Epoch the leader epoch of the last record.
@@ -45,7 +46,7 @@ var ErrNone = errors.New("it has no metadata: its directory __cluster_metadata-0
 // must not be running.
 func Read(base vfs.FS, dir string, now time.Time) (c *Copy, err error) {
 	c = &Copy{Dir: dir}
-	if c.Meta, err = storage.ReadMeta(base, dir); err != nil {
+	if c.Meta, err = logfile.ReadMeta(base, dir); err != nil {
 		return nil, err
 	}
 	fsys := vfs.NewOverlay(base)

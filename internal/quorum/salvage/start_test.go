@@ -10,7 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
@@ -49,7 +49,7 @@ func TestStartCanBeRepeated(t *testing.T) {
 		if err := fsys.MkdirAll(target.Dir); err != nil {
 			t.Fatal(err)
 		}
-		if err := storage.WriteMeta(fsys, target.Dir, storage.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: directory}); err != nil {
+		if err := logfile.WriteMeta(fsys, target.Dir, logfile.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: directory}); err != nil {
 			t.Fatal(err)
 		}
 		if err := Start(fsys, first, 10, target); err != nil {
@@ -81,7 +81,7 @@ func TestReadElection(t *testing.T) {
 	if err := fsys.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.WriteMeta(fsys, "/d", storage.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: kafka.UUID{2}}); err != nil {
+	if err := logfile.WriteMeta(fsys, "/d", logfile.Meta{Version: 1, ClusterID: "c", NodeID: 1, DirectoryID: kafka.UUID{2}}); err != nil {
 		t.Fatal(err)
 	}
 	delta := metadata.NewDelta(metadata.Empty())
@@ -138,7 +138,7 @@ func TestReadQuorumState(t *testing.T) {
 	if err := fsys.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.WriteMeta(fsys, "/d", storage.Meta{Version: 1, ClusterID: "c", NodeID: 1}); err != nil {
+	if err := logfile.WriteMeta(fsys, "/d", logfile.Meta{Version: 1, ClusterID: "c", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if err := Start(fsys, first, 10, Target{Dir: "/d"}); err != nil {

@@ -1,4 +1,4 @@
-package storage
+package logfile
 
 import (
 	"encoding/json"
@@ -12,14 +12,16 @@ import (
 // data (KIP-966). Older versions of Kafka leave the file empty or write something else, in which
 // case only its existence matters.
 
-const maxCleanShutdownSize = 1 << 16
+// MaxCleanShutdownSize limits the size of a mark that is read.
+const MaxCleanShutdownSize = 1 << 16
 
-func encodeCleanShutdown(epoch kafka.BrokerEpoch) []byte {
+// EncodeCleanShutdown returns the content of a clean-shutdown mark.
+func EncodeCleanShutdown(epoch kafka.BrokerEpoch) []byte {
 	return fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, epoch)
 }
 
-// decodeCleanShutdown returns the epoch, or -1 if the content has a different format.
-func decodeCleanShutdown(b []byte) kafka.BrokerEpoch {
+// DecodeCleanShutdown returns the epoch, or -1 if the content has a different format.
+func DecodeCleanShutdown(b []byte) kafka.BrokerEpoch {
 	var v struct {
 		Version     int
 		BrokerEpoch int64

@@ -1,4 +1,4 @@
-package storage
+package logfile
 
 import (
 	"time"
@@ -11,5 +11,5 @@ import (
 func WriteMetaDated(fsys vfs.FS, dir string, m Meta, now time.Time) error {
 	const head = "#\n"
 	b := append([]byte(head+"#"+now.Format("Mon Jan 02 15:04:05 MST 2006")+"\n"), encodeMeta(m)[len(head):]...)
-	return vfs.WriteFileAtomic(fsys, dir, metaName, b)
+	return vfs.WriteFileAtomic(fsys, dir, MetaFile, b)
 }

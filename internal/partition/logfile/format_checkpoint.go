@@ -1,4 +1,4 @@
-package storage
+package logfile
 
 import (
 	"bytes"
@@ -15,9 +15,9 @@ import (
 // of a partition's leader-epoch-checkpoint have the form "epoch start-offset", sorted by
 // both fields.
 
-// maxCheckpointSize limits the size of a checkpoint that is read. It is sufficient for a million
+// MaxCheckpointSize limits the size of a checkpoint that is read. It is sufficient for a million
 // partitions with 250-byte names.
-const maxCheckpointSize = 300 << 20
+const MaxCheckpointSize = 300 << 20
 
 // decodeCheckpoint checks version and count, and calls entry with the fields of each line.
 func decodeCheckpoint(b []byte, fields int, entry func(f [][]byte) error) error {
@@ -79,28 +79,29 @@ func appendCheckpointHeader(dst []byte, n int) []byte {
 	return append(dst, '\n')
 }
 
-// checkpointEntry is a line of an offset checkpoint.
-type checkpointEntry struct {
-	partition kafka.TopicPartition
-	offset    kafka.Offset
+// CheckpointEntry is a line of an offset checkpoint.
+type CheckpointEntry struct {
+	Partition kafka.TopicPartition
+	Offset    kafka.Offset
 }
 
-func encodeOffsets(entries []checkpointEntry) []byte {
+// EncodeOffsets returns the content of an offset checkpoint.
+func EncodeOffsets(entries []CheckpointEntry) []byte {
 	b := appendCheckpointHeader(make([]byte, 0, 16+32*len(entries)), len(entries))
 	for _, e := range entries {
-		b = append(b, e.partition.Topic...)
+		b = append(b, e.Partition.Topic...)
 		b = append(b, ' ')
-		b = strconv.AppendInt(b, int64(e.partition.Partition), 10)
+		b = strconv.AppendInt(b, int64(e.Partition.Partition), 10)
 		b = append(b, ' ')
-		b = strconv.AppendInt(b, e.offset, 10)
+		b = strconv.AppendInt(b, e.Offset, 10)
 		b = append(b, '\n')
 	}
 	return b
 }
 
-// decodeOffsets reads an offset checkpoint. An empty file is valid and has no entries, because
+// DecodeOffsets reads an offset checkpoint. An empty file is valid and has no entries, because
 // Kafka creates such files in a new directory.
-func decodeOffsets(b []byte) (map[kafka.TopicPartition]kafka.Offset, error) {
+func DecodeOffsets(b []byte) (map[kafka.TopicPartition]kafka.Offset, error) {
 	out := map[kafka.TopicPartition]kafka.Offset{}
 	if len(b) == 0 {
 		return out, nil
@@ -120,7 +121,8 @@ func decodeOffsets(b []byte) (map[kafka.TopicPartition]kafka.Offset, error) {
 	return out, err
 }
 
-func encodeEpochs(entries []EpochStart) []byte {
+// EncodeEpochs returns the content of leader-epoch-checkpoint.
+func EncodeEpochs(entries []EpochStart) []byte {
 	b := appendCheckpointHeader(make([]byte, 0, 16+16*len(entries)), len(entries))
 	for _, e := range entries {
 		b = strconv.AppendInt(b, int64(e.Epoch), 10)
@@ -131,9 +133,9 @@ func encodeEpochs(entries []EpochStart) []byte {
 	return b
 }
 
-// decodeEpochs reads leader-epoch-checkpoint. It rejects entries that are out of order because
+// DecodeEpochs reads leader-epoch-checkpoint. It rejects entries that are out of order because
 // later epochs never start at lower offsets.
-func decodeEpochs(b []byte) ([]EpochStart, error) {
+func DecodeEpochs(b []byte) ([]EpochStart, error) {
 	var out []EpochStart
 	if len(b) == 0 {
 		return nil, nil
@@ -157,14 +159,33 @@ func decodeEpochs(b []byte) ([]EpochStart, error) {
 	return out, err
 }
 
-// endsInsideLine reports whether a checkpoint lacks its last line break. Its last number may then
+// EndsInsideLine reports whether a checkpoint lacks its last line break. Its last number may then
 // have lost digits.
-func endsInsideLine(b []byte) bool { return len(b) > 0 && b[len(b)-1] != '\n' }
+func EndsInsideLine(b []byte) bool { return len(b) > 0 && b[len(b)-1] != '\n' }
 
-// dropLastLine removes the entry of an offset checkpoint's last line from its decoded offsets.
-func dropLastLine(b []byte, offsets map[kafka.TopicPartition]kafka.Offset) {
-	last, _ := decodeOffsets(append([]byte("0\n1\n"), b[bytes.LastIndexByte(b, '\n')+1:]...))
+// DropLastLine removes the entry of an offset checkpoint's last line from its decoded offsets.
+func DropLastLine(b []byte, offsets map[kafka.TopicPartition]kafka.Offset) {
+	last, _ := DecodeOffsets(append([]byte("0\n1\n"), b[bytes.LastIndexByte(b, '\n')+1:]...))
 	for p := range last {
 		delete(offsets, p)
 	}
+}
+
+// DecodeOffsetLines reads an offset checkpoint: recovery points, high watermarks, log start offsets
+// or the cleaner's offsets. If a partition has multiple lines, the last one takes precedence. lines
+// is the number of lines with offsets.
+func DecodeOffsetLines(b []byte) (offsets map[kafka.TopicPartition]kafka.Offset, lines int, err error) {
+	if len(b) > 0 {
+		err = decodeCheckpoint(b, 3, func([][]byte) error { lines++; return nil })
+	}
+	if err == nil {
+		offsets, err = DecodeOffsets(b)
+	}
+	return offsets, lines, err
+}
+
+// EpochStart is one entry of the leader epoch history: an epoch and its first offset.
+type EpochStart struct {
+	Epoch kafka.LeaderEpoch
+	Start kafka.Offset
 }

@@ -1,4 +1,4 @@
-package storage
+package producer
 
 import (
 	"time"
@@ -25,15 +25,15 @@ import (
 // Guard identifies a verification. 0 means that no verification is needed.
 type Guard uint64
 
-// verifications contains a log's producers whose transactions are being verified. The zero value is
+// Verifications contains a log's producers whose transactions are being verified. The zero value is
 // empty.
-type verifications struct {
+type Verifications struct {
 	byID   map[kafka.ProducerID]*verification
 	guards Guard // counts the verifications
 }
 
 // Len returns the number of producers.
-func (vs *verifications) Len() int { return len(vs.byID) }
+func (vs *Verifications) Len() int { return len(vs.byID) }
 
 type verification struct {
 	guard Guard
@@ -48,8 +48,8 @@ type verification struct {
 	raises bool // the producer epoch increases with each transaction
 }
 
-// begin is step 1.
-func (vs *verifications) begin(ps *producers, now time.Time, id kafka.ProducerID, epoch kafka.ProducerEpoch, sequence int32, raises bool) (Guard, error) {
+// Begin is step 1.
+func (vs *Verifications) Begin(ps *State, now time.Time, id kafka.ProducerID, epoch kafka.ProducerEpoch, sequence int32, raises bool) (Guard, error) {
 	p := ps.byID[id]
 	if err := p.checkOlder(id, epoch); err != nil {
 		return 0, err
@@ -74,27 +74,27 @@ func (vs *verifications) begin(ps *producers, now time.Time, id kafka.ProducerID
 	return v.guard, nil
 }
 
-// confirm is step 2.
-func (vs *verifications) confirm(id kafka.ProducerID, epoch kafka.ProducerEpoch, g Guard) {
+// Confirm is step 2.
+func (vs *Verifications) Confirm(id kafka.ProducerID, epoch kafka.ProducerEpoch, g Guard) {
 	if v := vs.byID[id]; v != nil && v.guard == g {
 		v.verified = epoch
 	}
 }
 
-func (p *producer) inTransaction(epoch kafka.ProducerEpoch) bool {
-	return p != nil && p.txnFirstOffset >= 0 && p.epoch == epoch
+func (p *Producer) inTransaction(epoch kafka.ProducerEpoch) bool {
+	return p != nil && p.TxnFirstOffset >= 0 && p.Epoch == epoch
 }
 
-func (p *producer) checkOlder(id kafka.ProducerID, epoch kafka.ProducerEpoch) error {
-	if p != nil && epoch < p.epoch {
-		return kerr.InvalidProducerEpoch.With("Epoch of producer %d is %d, which is smaller than the last seen epoch %d", id, epoch, p.epoch)
+func (p *Producer) checkOlder(id kafka.ProducerID, epoch kafka.ProducerEpoch) error {
+	if p != nil && epoch < p.Epoch {
+		return kerr.InvalidProducerEpoch.With("Epoch of producer %d is %d, which is smaller than the last seen epoch %d", id, epoch, p.Epoch)
 	}
 	return nil
 }
 
-// check returns an error if a transactional batch must not be appended because its
+// Check returns an error if a transactional batch must not be appended because its
 // transaction hasn't been verified.
-func (vs *verifications) check(ps *producers, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, required bool) error {
+func (vs *Verifications) Check(ps *State, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, required bool) error {
 	p := ps.byID[b.ProducerID]
 	if origin != record.Client && origin != record.Coordinator || p.inTransaction(b.ProducerEpoch) {
 		return nil
@@ -120,17 +120,17 @@ func (vs *verifications) check(ps *producers, tp kafka.TopicPartition, b *record
 	return nil
 }
 
-// end discards a verification after a transactional batch or a marker. If the
+// End discards a verification after a transactional batch or a marker. If the
 // producer epoch increases with each transaction, a marker with the epoch of the verification ends
 // the previous transaction, so the verification remains valid.
-func (vs *verifications) end(b *record.Facts) {
+func (vs *Verifications) End(b *record.Facts) {
 	if v := vs.byID[b.ProducerID]; v != nil && !(b.Control && v.raises && v.epoch == b.ProducerEpoch) {
 		delete(vs.byID, b.ProducerID)
 	}
 }
 
-// expire discards verifications that were not followed by an append.
-func (vs *verifications) expire(now time.Time, after time.Duration) {
+// Expire discards verifications that were not followed by an append.
+func (vs *Verifications) Expire(now time.Time, after time.Duration) {
 	for id, v := range vs.byID { // any order
 		if now.Sub(v.began) >= after {
 			delete(vs.byID, id)
@@ -138,21 +138,21 @@ func (vs *verifications) expire(now time.Time, after time.Duration) {
 	}
 }
 
-// orphan describes b's producer, and reports whether b proves that its transaction has ended
+// Orphan describes b's producer, and reports whether b proves that its transaction has ended
 // without a marker.
-func (vs *verifications) orphan(ps *producers, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, tv int16) (ProducerState, bool) {
+func (vs *Verifications) Orphan(ps *State, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, tv int16) (Description, bool) {
 	p := ps.byID[b.ProducerID]
-	if p == nil || p.txnFirstOffset < 0 || b.ProducerEpoch <= p.epoch || ps.check(b, origin, tv, tp) != nil {
-		return ProducerState{}, false
+	if p == nil || p.TxnFirstOffset < 0 || b.ProducerEpoch <= p.Epoch || ps.Check(b, origin, tv, tp) != nil {
+		return Description{}, false
 	}
 	var ended bool
 	if b.Control {
 		// A transaction's own marker may raise the epoch by one. tv can't tell, because older
 		// coordinators don't send it.
-		ended = b.Marker == record.Commit && b.ProducerEpoch-1 > p.epoch
+		ended = b.Marker == record.Commit && b.ProducerEpoch-1 > p.Epoch
 	} else {
 		v := vs.byID[b.ProducerID]
 		ended = v != nil && v.verified == b.ProducerEpoch
 	}
-	return p.describe(), ended
+	return p.Describe(), ended
 }

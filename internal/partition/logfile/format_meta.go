@@ -1,4 +1,4 @@
-package storage
+package logfile
 
 import (
 	"bytes"
@@ -18,7 +18,8 @@ import (
 // partition.metadata is stored in every partition directory. It has two lines, "version: 0" and
 // "topic_id: <id>", without a trailing newline.
 
-const maxMetaSize = 1 << 20
+// MaxMetaSize limits the size of either file when it is read.
+const MaxMetaSize = 1 << 20
 
 // Meta is the content of meta.properties. ZooKeeper mode wrote version 0, and KRaft mode writes
 // version 1.
@@ -49,7 +50,8 @@ func encodeMeta(m Meta) []byte {
 	return []byte(b.String())
 }
 
-func decodeMeta(b []byte) (Meta, error) {
+// DecodeMeta reads the content of meta.properties.
+func DecodeMeta(b []byte) (Meta, error) {
 	m := Meta{NodeID: kafka.NoBroker}
 	p, err := config.ParseProperties(b)
 	if err != nil {
@@ -89,12 +91,12 @@ func decodeMeta(b []byte) (Meta, error) {
 // ReadMeta reads a directory's meta.properties. The directory doesn't have to be locked. If it
 // isn't formatted, the error wraps fs.ErrNotExist.
 func ReadMeta(fsys vfs.FS, dir string) (Meta, error) {
-	name := dir + "/" + metaName
-	b, err := fsys.ReadFile(name, maxMetaSize)
+	name := dir + "/" + MetaFile
+	b, err := fsys.ReadFile(name, MaxMetaSize)
 	if err != nil {
 		return Meta{}, err
 	}
-	m, err := decodeMeta(b)
+	m, err := DecodeMeta(b)
 	if err != nil {
 		return m, Corrupt(name, err)
 	}
@@ -103,17 +105,18 @@ func ReadMeta(fsys vfs.FS, dir string) (Meta, error) {
 
 // WriteMeta writes meta.properties atomically.
 func WriteMeta(fsys vfs.FS, dir string, m Meta) error {
-	return vfs.WriteFileAtomic(fsys, dir, metaName, encodeMeta(m))
+	return vfs.WriteFileAtomic(fsys, dir, MetaFile, encodeMeta(m))
 }
 
-func encodePartitionMetadata(id kafka.TopicID) []byte {
+// EncodePartitionMetadata returns the content of partition.metadata.
+func EncodePartitionMetadata(id kafka.TopicID) []byte {
 	return []byte("version: 0\ntopic_id: " + id.String())
 }
 
-// beginsPartitionMetadata reports whether b is a proper prefix of a valid partition.metadata, as a
+// BeginsPartitionMetadata reports whether b is a proper prefix of a valid partition.metadata, as a
 // power failure may leave it.
-func beginsPartitionMetadata(b []byte) bool {
-	whole := encodePartitionMetadata(kafka.TopicID{})
+func BeginsPartitionMetadata(b []byte) bool {
+	whole := EncodePartitionMetadata(kafka.TopicID{})
 	fixed := len("version: 0\ntopic_id: ")
 	if len(b) <= fixed {
 		return bytes.HasPrefix(whole, b)
@@ -123,7 +126,8 @@ func beginsPartitionMetadata(b []byte) bool {
 	})
 }
 
-func decodePartitionMetadata(b []byte) (kafka.TopicID, error) {
+// DecodePartitionMetadata reads the content of partition.metadata.
+func DecodePartitionMetadata(b []byte) (kafka.TopicID, error) {
 	lines := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
 	if len(lines) < 2 {
 		return kafka.TopicID{}, fmt.Errorf("%d lines instead of two", len(lines))

@@ -1,22 +1,23 @@
-package storage
+package producer
 
 import (
 	"cmp"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
-// cleanedTxns tracks the transactions of the batches that a clean reads in order. The cleaner stays
+// Outcomes tracks the transactions of the batches that a clean reads in order. The cleaner stays
 // below the last stable offset, so the outcome of every transaction is known. The transaction
 // indexes list the aborted ones, so the cleaner knows them before it reaches their markers.
 //
 // A marker is removed only when its transaction has no batches left and then one delete horizon
 // later. A consumer that has read data of an aborted transaction must find the marker; otherwise it
 // would also drop the producer's next transaction.
-type cleanedTxns struct {
-	aborted []abortedEntry // sorted by first offset; only transactions that haven't begun yet
+type Outcomes struct {
+	aborted []logfile.AbortedEntry // sorted by first offset; only transactions that haven't begun yet
 	open    map[kafka.ProducerID]*openAborted
 	// committed contains the producers with a batch of a transaction that wasn't aborted and whose
 	// marker hasn't been reached yet.
@@ -24,35 +25,35 @@ type cleanedTxns struct {
 }
 
 type openAborted struct {
-	entry abortedEntry
+	entry logfile.AbortedEntry
 	seen  bool // the cleaner has read a batch of it
 }
 
-// newCleanedTxns begins with the entries of the transaction indexes, which it reorders.
-func newCleanedTxns(aborted []abortedEntry) *cleanedTxns {
-	slices.SortStableFunc(aborted, func(a, b abortedEntry) int { return cmp.Compare(a.firstOffset, b.firstOffset) })
-	return &cleanedTxns{aborted: aborted, open: map[kafka.ProducerID]*openAborted{}, committed: map[kafka.ProducerID]bool{}}
+// NewOutcomes begins with the entries of the transaction indexes, which it reorders.
+func NewOutcomes(aborted []logfile.AbortedEntry) *Outcomes {
+	slices.SortStableFunc(aborted, func(a, b logfile.AbortedEntry) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	return &Outcomes{aborted: aborted, open: map[kafka.ProducerID]*openAborted{}, committed: map[kafka.ProducerID]bool{}}
 }
 
-func (t *cleanedTxns) begin(upTo kafka.Offset) {
+func (t *Outcomes) begin(upTo kafka.Offset) {
 	n := 0
-	for ; n < len(t.aborted) && t.aborted[n].firstOffset <= upTo; n++ {
+	for ; n < len(t.aborted) && t.aborted[n].FirstOffset <= upTo; n++ {
 		// A later transaction of the same producer replaces an entry whose marker has been removed.
-		t.open[t.aborted[n].producerID] = &openAborted{entry: t.aborted[n]}
+		t.open[t.aborted[n].ProducerID] = &openAborted{entry: t.aborted[n]}
 	}
 	t.aborted = t.aborted[n:]
 }
 
-// data processes a batch that is not a control batch and reports whether the batch belongs to an
+// Data processes a batch that is not a control batch and reports whether the batch belongs to an
 // aborted transaction.
-func (t *cleanedTxns) data(b record.Batch) bool {
+func (t *Outcomes) Data(b record.Batch) bool {
 	if !b.Transactional() {
 		return false
 	}
 	t.begin(b.LastOffset())
 	id := b.ProducerID()
 	if a := t.open[id]; a != nil {
-		if b.BaseOffset() <= a.entry.lastOffset {
+		if b.BaseOffset() <= a.entry.LastOffset {
 			a.seen = true
 			return true
 		}
@@ -62,26 +63,26 @@ func (t *cleanedTxns) data(b record.Batch) bool {
 	return false
 }
 
-// control processes a control batch with the facts f. lone is set if its transaction has no batches
+// Control processes a control batch with the facts f. lone is set if its transaction has no batches
 // left, so the batch may be removed after its delete horizon. If the batch aborts a transaction
 // that still has a batch, control also returns the entry for the new segment's transaction index.
-func (t *cleanedTxns) control(b record.Batch, f *record.Facts) (lone bool, entry abortedEntry, keepEntry bool) {
+func (t *Outcomes) Control(b record.Batch, f *record.Facts) (lone bool, entry logfile.AbortedEntry, keepEntry bool) {
 	t.begin(b.LastOffset())
 	id := b.ProducerID()
 	switch {
 	case b.Count() == 0:
-		return true, abortedEntry{}, false // cleaned before
+		return true, logfile.AbortedEntry{}, false // cleaned before
 	case f.Marker == record.Abort:
 		a := t.open[id]
 		delete(t.open, id)
-		if a != nil && a.seen && a.entry.lastOffset >= b.BaseOffset() {
+		if a != nil && a.seen && a.entry.LastOffset >= b.BaseOffset() {
 			return false, a.entry, true
 		}
-		return true, abortedEntry{}, false
+		return true, logfile.AbortedEntry{}, false
 	case f.Marker == record.Commit:
 		lone = !t.committed[id]
 		delete(t.committed, id)
-		return lone, abortedEntry{}, false
+		return lone, logfile.AbortedEntry{}, false
 	}
-	return false, abortedEntry{}, false
+	return false, logfile.AbortedEntry{}, false
 }

@@ -1,4 +1,4 @@
-package storage
+package logfile
 
 import (
 	"encoding/binary"
@@ -15,16 +15,19 @@ import (
 // and truncates it when the segment rolls or closes. Our file is never longer than its content,
 // which Kafka can read as well.
 
-const offsetEntrySize = 8
+// OffsetEntrySize is the size of an entry in bytes.
+const OffsetEntrySize = 8
 
-type offsetEntry struct{ relative, position uint32 }
+// OffsetEntry is an entry of the offset index.
+type OffsetEntry struct{ Relative, Position uint32 }
 
-func (e offsetEntry) append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, e.relative)
-	return binary.BigEndian.AppendUint32(dst, e.position)
+// Append appends the entry's bytes to dst.
+func (e OffsetEntry) Append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, e.Relative)
+	return binary.BigEndian.AppendUint32(dst, e.Position)
 }
 
-// decodeOffsetEntry decodes the first entry in b, which must have at least offsetEntrySize bytes.
-func decodeOffsetEntry(b []byte) offsetEntry {
-	return offsetEntry{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])}
+// DecodeOffsetEntry decodes the first entry in b, which must have at least OffsetEntrySize bytes.
+func DecodeOffsetEntry(b []byte) OffsetEntry {
+	return OffsetEntry{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])}
 }
