@@ -55,7 +55,8 @@ var packages = []row{
 
 	{"internal/partition/logfile", deterministic, ""},
 	{"internal/partition/producer", deterministic, "internal/record internal/partition/logfile"},
-	{"internal/partition/storage", deterministic, "internal/partition/producer"},
+	{"internal/partition/disk", deterministic, "internal/partition/logfile"},
+	{"internal/partition/storage", deterministic, "internal/partition/disk internal/partition/producer"},
 	{"internal/partition/replication", pure, "internal/schema"},
 	{"internal/partition/repair", pure, "internal/schema"},
 	{"internal/quorum/raft", pure, "internal/schema"},

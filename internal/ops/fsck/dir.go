@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -58,7 +59,7 @@ func (d *logDir) read() error {
 			d.state.Files++
 		}
 		switch name {
-		case logfile.LockFile, storage.ReserveFile, storage.HistoriesFile:
+		case logfile.LockFile, disk.ReserveFile, storage.HistoriesFile:
 		case logfile.MetaFile:
 			d.missing = false
 			d.readMeta()
@@ -67,7 +68,7 @@ func (d *logDir) read() error {
 		case logfile.RecoveryPointsFile, logfile.HighWatermarksFile, logfile.StartOffsetsFile, logfile.CleanerOffsetsFile:
 			d.readOffsets(name)
 		case storage.ScrubFile: // a start replaces it if it is damaged
-		case storage.ProbeFile: // the next probe removes it
+		case disk.ProbeFile: // the next probe removes it
 		case raftloop.BootstrapFile:
 			d.readBootstrap()
 		default:

@@ -1,7 +1,5 @@
 package monitor
 
-// The files metrics*.go list the metrics. A value that is unknown has no sample.
-
 import (
 	"context"
 	"errors"
@@ -12,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/transport/meter"
 	"github.com/highwater/highwater/internal/transport/server"
 )
@@ -114,7 +112,7 @@ func (m *Monitor) writeListeners(w *ops.Writer) {
 func (m *Monitor) writeSpace(w *ops.Writer) {
 	var labels []ops.Labels
 	var sizes []int64
-	var rooms []storage.Room
+	var rooms []disk.Usage
 	f := w.Gauge("highwater_disk_free_bytes", "Free space on the disk of a log directory, or of the metadata log.")
 	for _, d := range m.node.AllDirs() {
 		if d.Err() != nil {
@@ -130,20 +128,20 @@ func (m *Monitor) writeSpace(w *ops.Writer) {
 	for i, size := range sizes {
 		f.Int(size, labels[i])
 	}
-	room := func(f *ops.Family, value func(storage.Room) int64) {
+	room := func(f *ops.Family, value func(disk.Usage) int64) {
 		for i, r := range rooms {
 			f.Int(value(r), labels[i])
 		}
 	}
-	room(w.Gauge("highwater_disk_full", "1 while a directory refuses records because its disk lacks space."), func(r storage.Room) int64 {
+	room(w.Gauge("highwater_disk_full", "1 while a directory refuses records because its disk lacks space."), func(r disk.Usage) int64 {
 		if r.Full {
 			return 1
 		}
 		return 0
 	})
-	room(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r storage.Room) int64 { return r.Reserve })
-	room(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r storage.Room) int64 { return r.Held })
-	room(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r storage.Room) int64 { return r.Refused })
+	room(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r disk.Usage) int64 { return r.Reserve })
+	room(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r disk.Usage) int64 { return r.Held })
+	room(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r disk.Usage) int64 { return r.Refused })
 }
 
 func (m *Monitor) writeImpaired(w *ops.Writer) {

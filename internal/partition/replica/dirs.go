@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -205,7 +206,7 @@ type LogDir struct {
 	Err           error
 	Cordoned      bool
 	Total, Usable int64 // bytes, of the disk
-	Room          storage.Room
+	Room          disk.Usage
 	Logs          []LogInfo
 }
 

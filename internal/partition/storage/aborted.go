@@ -280,7 +280,7 @@ func (c *txnIndexCheck) rebuildAborted(segments []*segment, want func(*segment) 
 			err = c.log.fail(err)
 		}
 		if err != nil {
-			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.path(), err)
+			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.Path(), err)
 		}
 		if differs {
 			changed = append(changed, s.path(logfile.TxnIndexSuffix))

@@ -205,11 +205,11 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	s := l.view.Load().active()
 	_, size := s.end()
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
-		return l.fail(fmt.Errorf("open segment %s: %w", s.log.path(), err))
+		return l.fail(fmt.Errorf("open segment %s: %w", s.log.Path(), err))
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	if err := l.writeBatches(f, v, a, size); err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		}
 		if e, ok := l.producers.Apply(b); ok {
 			if err := s.addAborted(e); err != nil {
-				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.path(), err))
+				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.Path(), err))
 			}
 		}
 	}
@@ -244,7 +244,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 func (l *Log) activateLocked() error {
 	s := l.view.Load().active()
 	if err := s.checkEnd(); err != nil {
-		return l.fail(fmt.Errorf("open segment %s: %w", s.log.path(), err))
+		return l.fail(fmt.Errorf("open segment %s: %w", s.log.Path(), err))
 	}
 	return nil
 }
@@ -306,12 +306,12 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(err)
 	}
 	if base-next >= hugeGap { // it would hide a lost write
-		if err := s.log.sync(); err != nil {
+		if err := s.log.Sync(); err != nil {
 			return false, l.fail(err)
 		}
 	}
 	if err := s.seal(); err != nil {
-		return false, l.fail(fmt.Errorf("close the indexes of %s: %w", s.log.path(), err))
+		return false, l.fail(fmt.Errorf("close the indexes of %s: %w", s.log.Path(), err))
 	}
 	s.indexUnsynced.Store(true)
 	l.producers.End = max(l.producers.End, base)

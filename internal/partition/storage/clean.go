@@ -273,7 +273,7 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 		if err != nil {
 			return 0, err
 		}
-		f, err := s.log.use()
+		f, err := s.log.Use()
 		if err != nil {
 			return 0, c.rewrite.ReadFailed(err)
 		}
@@ -293,7 +293,7 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 			}
 		}
 		scan.close()
-		s.log.release()
+		s.log.Release()
 		if err != nil {
 			return 0, c.rewrite.ReadFailed(err)
 		}
@@ -319,7 +319,7 @@ func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *producer.Outco
 		if b.Control() {
 			facts, err := producer.FactsOf(b, pos)
 			if err != nil {
-				return false, logfile.CorruptAt(s.log.path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+				return false, logfile.CorruptAt(s.log.Path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 			}
 			txns.Control(b, &facts)
 		} else if !txns.Data(b) {
@@ -344,7 +344,7 @@ func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Off
 		}
 	}
 	if err := r.Err(); err != nil {
-		return false, logfile.CorruptAt(s.log.path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return false, logfile.CorruptAt(s.log.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	return false, nil
 }
@@ -353,11 +353,11 @@ func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Off
 // It verifies their checksums because a clean computes new ones and would otherwise hide
 // corruption.
 func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos int64) (more bool, err error)) error {
-	file, err := s.log.use()
+	file, err := s.log.Use()
 	if err != nil {
 		return c.rewrite.ReadFailed(err)
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := scanBatches(file, pos, s.size())
 	defer scan.close()
 	for {
@@ -478,7 +478,7 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 	if b.Control() {
 		facts, err := producer.FactsOf(b, pos)
 		if err != nil {
-			return logfile.CorruptAt(s.log.path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+			return logfile.CorruptAt(s.log.Path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 		}
 		lone, entry, keepEntry := c.txns.Control(b, &facts)
 		if keepEntry {
@@ -505,7 +505,7 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 	c.stats.RecordsRead += int64(r.Read)
 	c.stats.RecordsKept += int64(r.Kept)
 	if err != nil {
-		return logfile.CorruptAt(s.log.path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return logfile.CorruptAt(s.log.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	if r.Size > 0 {
 		if err := w.add(r); err != nil {

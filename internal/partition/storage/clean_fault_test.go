@@ -104,7 +104,7 @@ func TestCompactionEveryCallFails(t *testing.T) {
 					t.Fatalf("%s: the error doesn't name what failed: %v", where, err)
 				}
 				w.fsys.SetFault(nil)
-				w.dir.space.setFull(false)
+				w.dir.space.SetFull(false)
 				w.afterFault(where, err)
 				went[w.log.Err() == nil]++
 				w.release()

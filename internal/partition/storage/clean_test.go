@@ -208,7 +208,7 @@ func TestCleanLegacyTombstones(t *testing.T) {
 			if s.base != int64(i) {
 				t.Fatalf("segment %d begins at %d", i, s.base)
 			}
-			if err := fsys.SetModTime(s.log.path(), changed.Add(-age)); err != nil {
+			if err := fsys.SetModTime(s.log.Path(), changed.Add(-age)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -284,7 +284,7 @@ func TestReplacedTwice(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fsys := vfs.NewMem()
 			d, l := keyed(t, fsys, 20)
-			d.o.Files.limit = 1 // close all files that are not in use
+			d.o.Files.SetLimit(1) // close all files that are not in use
 			c := *l.Config()
 			c.FileDeleteDelay = time.Hour
 			l.SetConfig(c)
@@ -304,12 +304,12 @@ func TestReplacedTwice(t *testing.T) {
 				t.Fatal("the first segment wasn't replaced again")
 			}
 			for _, x := range first.files() {
-				f, err := x.use()
+				f, err := x.Use()
 				if err == nil {
 					b := make([]byte, len(was))
 					n, _ := f.ReadAt(b, 0)
-					t.Errorf("%s is still read: %d bytes, as they were: %v", x.path(), n, bytes.Equal(b[:n], was))
-					x.release()
+					t.Errorf("%s is still read: %d bytes, as they were: %v", x.Path(), n, bytes.Equal(b[:n], was))
+					x.Release()
 				} else if !logfile.IsNotExist(err) {
 					t.Error(err)
 				}
@@ -437,7 +437,7 @@ func TestCleanKeepsModTime(t *testing.T) {
 	l.cleaned.Store(0) // make the whole log dirty again; each segment is nearly empty now
 	segments := l.view.Load().segments
 	for i, s := range segments {
-		if err := fsys.SetModTime(s.log.path(), cleanNow.Add(time.Duration(i)*time.Minute)); err != nil {
+		if err := fsys.SetModTime(s.log.Path(), cleanNow.Add(time.Duration(i)*time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}

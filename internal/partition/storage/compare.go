@@ -126,7 +126,7 @@ func (r *logBatches) next() (record.Batch, error) {
 }
 
 func (r *logBatches) open(s *segment) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (r *logBatches) open(s *segment) error {
 	if r.from > s.base {
 		first, ok, err := s.locate(f, r.from, size)
 		if err != nil {
-			s.log.release()
+			s.log.Release()
 			return err
 		}
 		if pos = size; ok {
@@ -184,7 +184,7 @@ func (r *logBatches) find(want record.Batch, theirs *logBatches) (lacks, err err
 func (r *logBatches) close() {
 	if r.seg != nil {
 		r.scan.close()
-		r.seg.log.release()
+		r.seg.log.Release()
 		r.seg = nil
 	}
 }

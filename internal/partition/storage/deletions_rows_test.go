@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -72,7 +73,7 @@ func directoryRows() map[string]deletion {
 				if err != nil || l.EndOffset() == 0 {
 					t.Fatalf("the next start: %v", err)
 				}
-				if left, _ := exists(fsys, "d/"+ProbeFile); done && left || d.Space().Probe() != nil {
+				if left, _ := exists(fsys, "d/"+disk.ProbeFile); done && left || d.Space().Probe() != nil {
 					t.Error("the file is left, or hinders the next probe")
 				}
 			},

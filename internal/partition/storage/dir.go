@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/vfs"
@@ -80,7 +81,7 @@ type Dir struct {
 	waits       Waits
 	chores      Chores
 	syncer      Syncer
-	space       *room
+	space       *disk.Space
 
 	naming sync.Mutex // guards dirty; taken last
 	dirty  bool       // a partition directory was created since the last sync of the names
@@ -91,7 +92,7 @@ type Dir struct {
 // OpenDir locks a log directory and reads its small files. It fails with vfs.ErrLocked if another
 // process holds the lock. The clean-shutdown mark is kept until Begin.
 func OpenDir(path string, o Options) (*Dir, error) {
-	o.FS = o.Files.wrap(o.FS)
+	o.FS = o.Files.Wrap(o.FS)
 	lock, err := o.FS.Lock(path + "/" + logfile.LockFile)
 	if err != nil {
 		return nil, fmt.Errorf("lock log directory %s: %w", path, err)
@@ -101,7 +102,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		refused: map[kafka.TopicPartition]error{},
 	}
 	d.checkpoints.dir, d.chores.dir, d.syncer.dir = d, d, d
-	d.space = o.Files.newSpace(o.FS, path, o.Reserve, d)
+	d.space = o.Files.NewSpace(o.FS, path, o.Reserve, d)
 	d.settings.SetProducerExpiration(o.ProducerExpiration)
 	d.settings.SetVerification(o.Verification)
 	if d.syncer.fs, err = o.FS.OpenSyncer(path); err != nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -111,7 +112,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		return nil, errors.Join(err, d.release())
 	}
 	d.logs = make(map[kafka.TopicPartition]*Log, d.checkpoints.count())
-	d.space.open()
+	d.space.Open()
 	o.Files.add(d)
 	return d, nil
 }
@@ -119,7 +120,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 // release unlocks the directory.
 func (d *Dir) release() error {
 	d.o.Files.remove(d)
-	d.space.close()
+	d.space.Close()
 	if d.syncer.fs != nil {
 		_ = d.syncer.fs.Close() // nothing is written through it, so the error doesn't matter
 	}
@@ -173,7 +174,7 @@ func (d *Dir) note(text string, args ...any) {
 func (d *Dir) Meta() (logfile.Meta, error) { return logfile.ReadMeta(d.o.FS, d.path) }
 
 // Space returns the state of the directory's free space.
-func (d *Dir) Space() *room { return d.space }
+func (d *Dir) Space() *disk.Space { return d.space }
 
 // Clean reports whether the previous process shut this directory down cleanly, and the broker epoch
 // of that process (-1 if unknown).

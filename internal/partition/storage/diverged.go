@@ -67,7 +67,7 @@ func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 		return err
 	}
 	written, read := crc32.New(checksums), crc32.New(checksums)
-	if err = write(io.MultiWriter(io.NewOffsetWriter(l.dir.space.saving(f), 0), written)); err == nil {
+	if err = write(io.MultiWriter(io.NewOffsetWriter(l.dir.space.Saving(f), 0), written)); err == nil {
 		err = f.Sync()
 	}
 	if err == nil {
@@ -111,18 +111,18 @@ func (l *Log) copySegment(w io.Writer, s *segment, from kafka.Offset, later int6
 	if size == 0 {
 		return nil
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	first, ok, err := s.locate(f, from, size)
 	if err != nil || !ok {
 		return err
 	}
 	// A full disk would stop the producers of all partitions in the directory.
 	n := size - first.pos
-	if n+later > max(l.dir.space.Free()/2, l.dir.space.smallTail()) {
+	if n+later > max(l.dir.space.Free()/2, l.dir.space.SmallTail()) {
 		return vfs.ErrNoSpace
 	}
 	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)

@@ -4,13 +4,14 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Files is what the log directories of a node share: the cache of open files, and the memory for
 // the newest appends.
 type Files struct {
-	*cache
+	*disk.Cache
 	recent recent
 
 	mu   sync.Mutex
@@ -18,7 +19,7 @@ type Files struct {
 }
 
 // NewFiles returns Files that keep at most limit files open.
-func NewFiles(fs vfs.FS, limit int) *Files { return &Files{cache: newCache(fs, limit)} }
+func NewFiles(fs vfs.FS, limit int) *Files { return &Files{Cache: disk.NewCache(fs, limit)} }
 
 // SetRecentBytes sets the memory for the newest appends. Call it before the cache is used.
 func (c *Files) SetRecentBytes(n int) { c.recent.setBytes(n) }

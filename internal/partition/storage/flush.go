@@ -113,7 +113,7 @@ func (v *view) sealedUnsynced() bool {
 // active, which may be nil.
 func (l *Log) syncSegments(path string, segments []*segment, active *segment, snapshots []kafka.Offset) error {
 	for _, s := range segments {
-		err := s.log.sync()
+		err := s.log.Sync()
 		switch {
 		case err != nil:
 		case s != active:
@@ -237,7 +237,7 @@ func (l *Log) shutLocked(reason error) error {
 	}
 	for _, r := range l.removals.files {
 		if r.x != nil {
-			_ = r.x.forget(reason) // the file is deleted
+			_ = r.x.Forget(reason) // the file is deleted
 		}
 	}
 	return errors.Join(errs...)

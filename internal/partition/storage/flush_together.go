@@ -101,11 +101,11 @@ func (l *Log) syncActive() bool {
 	}
 	defer l.flushing.Unlock()
 	s := l.view.Load().active()
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return false // Flush decides what that means
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	if err = f.Sync(); err != nil {
 		_ = l.fail(err) // Flush returns it
 	}

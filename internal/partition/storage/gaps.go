@@ -53,7 +53,7 @@ func (l *Log) Gaps() ([]Gap, error) {
 			return out, fmt.Errorf("look for gaps in %s: %w", l.path, err)
 		}
 		if after := segments[i+1]; next < after.base && l.start.Load() < after.base {
-			out = append(out, Gap{First: next, Last: after.base - 1, Before: s.log.path(), After: after.log.path()})
+			out = append(out, Gap{First: next, Last: after.base - 1, Before: s.log.Path(), After: after.log.Path()})
 			l.noteGaps(next, after.base, out[len(out)-1:])
 		}
 	}
@@ -69,7 +69,7 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 		s := segments[i]
 		name, err := l.asideName(s.base)
 		if err == nil {
-			err = s.log.rename(name)
+			err = s.log.Rename(name)
 		}
 		if err == nil {
 			err = l.fs.SyncDir(l.path)
@@ -84,7 +84,7 @@ func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
 			}
 		}
 		s.markGone()
-		if err := s.log.forget(ErrClosed); err != nil {
+		if err := s.log.Forget(ErrClosed); err != nil {
 			return names, err
 		}
 	}

@@ -200,6 +200,6 @@ func (l *Log) rebuildIndexes(s *segment, why string) error {
 	if rebuilt, err := s.rebuildIndexes(); !rebuilt {
 		return err
 	}
-	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.log.path(), "reason", why)
+	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.log.Path(), "reason", why)
 	return nil
 }

@@ -87,11 +87,11 @@ func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) err
 // splice passes the intact batches in the first size bytes of a segment to add, and those of the
 // fills between them.
 func splice(s *segment, ds []Damage, fills []Fill, size int64, add func(record.Batch) error, pace func(int) error) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	copyIntact := func(from, to int64) error {
 		scan := scanBatches(f, from, to)
 		defer scan.close()

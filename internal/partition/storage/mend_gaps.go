@@ -90,7 +90,7 @@ func eachIntact(s *segment, f func(record.Batch) bool) error {
 	}
 	return splice(s, ds, fills, s.size(), func(b record.Batch) error {
 		if err := b.Check(); err != nil {
-			return &logfile.CorruptError{File: s.log.path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
+			return &logfile.CorruptError{File: s.log.Path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
 		}
 		if !f(b) {
 			return errEnough

@@ -99,7 +99,7 @@ func (r *RefusedLog) Close() {
 
 // Patch is like Log.Patch, but the log only changes when commit is called.
 func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() error, aside []string, err error) {
-	s, name := r.seg, r.seg.log.path()
+	s, name := r.seg, r.seg.log.Path()
 	if err := r.dir.RoomToRepair(s.size()); err != nil {
 		return nil, nil, err
 	}

@@ -490,14 +490,14 @@ func (l *Log) renamedLocked(to string) {
 	l.path = to
 	for _, s := range l.view.Load().segments {
 		for _, x := range s.files() {
-			x.moved(from, to)
+			x.Moved(from, to)
 		}
 	}
 	for i := range l.removals.files {
 		r := &l.removals.files[i]
 		r.name = to + "/" + path.Base(r.name)
 		if r.x != nil {
-			r.x.moved(from, to)
+			r.x.Moved(from, to)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 // Release releases the file and resets the Slice. It does nothing if the Slice is empty.
 func (s *Slice) Release() {
 	if s.f != nil {
-		s.seg.log.release()
+		s.seg.log.Release()
 	}
 	*s = Slice{}
 }
@@ -143,7 +143,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if size == 0 && (seg.damages() == nil || seg.absent() && skipMissing) {
 			continue
 		}
-		f, err := seg.log.use()
+		f, err := seg.log.Use()
 		if err != nil {
 			return Slice{}, fmt.Errorf("read %v: %w", l.partition, err)
 		}
@@ -151,7 +151,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if ok && err == nil {
 			return s, nil
 		}
-		seg.log.release()
+		seg.log.Release()
 		if err != nil {
 			return Slice{}, err
 		}

@@ -311,7 +311,7 @@ func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
 	return s.findEnd(named, func(end kafka.Offset) error {
 		if end > named && end != l.recoveryPoint && l.listed.Load() {
 			// Nothing confirms the offset of the last batch, and no checksum covers it.
-			return logfile.CorruptAt(s.log.path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
+			return logfile.CorruptAt(s.log.Path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
 		}
 		return nil
 	})
@@ -347,7 +347,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		if i == len(segments)-1 && s.size() == 0 && !s.HasTxnIndex() {
 			l.found.Recovered++
 			if err := s.recoverEmpty(); err != nil {
-				return 0, fmt.Errorf("recover %s: %w", s.log.path(), err)
+				return 0, fmt.Errorf("recover %s: %w", s.log.Path(), err)
 			}
 			break
 		}
@@ -382,7 +382,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		l.found.TruncatedBytes += cut
 		l.found.DroppedSegments = len(gone)
 		if hole {
-			missing := Gap{First: s.next(), Last: gone[0].base - 1, Before: s.log.path(), After: gone[0].log.path()}
+			missing := Gap{First: s.next(), Last: gone[0].base - 1, Before: s.log.Path(), After: gone[0].log.Path()}
 			names, err := l.setAsideLocked(gone)
 			if err != nil {
 				return 0, err
@@ -482,11 +482,11 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 
 // recoverFrom implements recoverSegment, starting at from.
 func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut int64, zeros bool, err error) {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return 0, false, fmt.Errorf("recover segment: %w", err)
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	size := s.size()
 	ps, aborted, known := from.ps, from.aborted, from.ps.End
 	next, good, epoch := from.next, from.pos, kafka.NoLeaderEpoch
@@ -504,7 +504,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if err == nil {
 			believed = l.believedEpoch(s, b, f, pos+int64(len(b)), size, epoch)
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
-				err = logfile.CorruptAt(s.log.path(), pos, "%v", err)
+				err = logfile.CorruptAt(s.log.Path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
 				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
 			}
@@ -520,12 +520,12 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if c != nil && !ends && l.isReplica() && s == l.segments[len(l.segments)-1] {
 			var failed error
 			if ends, failed = s.cutInsideBatch(f, next, good, size); failed != nil {
-				return 0, false, fmt.Errorf("recover %s: %w", s.log.path(), failed)
+				return 0, false, fmt.Errorf("recover %s: %w", s.log.Path(), failed)
 			}
 		}
 		if ends {
 			if zeros, err = onlyZeros(f, good, size); err != nil {
-				return 0, false, fmt.Errorf("recover %s: %w", s.log.path(), err)
+				return 0, false, fmt.Errorf("recover %s: %w", s.log.Path(), err)
 			}
 			if !zeros {
 				l.found.note("truncating log before a damaged or incomplete batch", "end", next, "error", c)
@@ -536,10 +536,10 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", next, l.recoveryPoint, c.Reason)
 		}
 		if err != nil {
-			return 0, false, fmt.Errorf("recover %s: %w", s.log.path(), err)
+			return 0, false, fmt.Errorf("recover %s: %w", s.log.Path(), err)
 		}
 		if err := from.idx.add(pos, &facts); err != nil {
-			return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.path(), err)
+			return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.Path(), err)
 		}
 		if !below { // the history was synced with this segment
 			l.learnEpoch(believed, facts.FirstOffset, facts.LastOffset)
@@ -607,7 +607,7 @@ func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record
 	end := next + b.LastOffset + 1 - b.FirstOffset
 	rolled := slices.ContainsFunc(l.segments, func(o *segment) bool { return o.base == end })
 	if rolled || end == l.recoveryPoint && (b.FirstOffset < next || !l.Compacted()) {
-		return logfile.CorruptAt(s.log.path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
+		return logfile.CorruptAt(s.log.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
 	}
 	return nil
 }

@@ -26,11 +26,11 @@ func (l *opening) rebuildEpochs(end kafka.Offset) error {
 
 // learnEpochs adds the epochs of a segment's batches below end to the history.
 func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := scanHeaders(f, 0, s.size())
 	defer scan.close()
 	v := surveyor{window: newWindow(f, s.size(), nil), l: l.Log, s: s, next: s.base, end: s.base + math.MaxInt32 + 1}

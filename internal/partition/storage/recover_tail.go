@@ -11,12 +11,12 @@ import (
 // keepTail copies the tail of s to an .aside file, unless it is only the torn end of the log.
 // followed is set if later segments have data.
 func (l *opening) keepTail(s *segment, followed bool) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
-	st, err := l.fs.Stat(s.log.path())
+	defer s.log.Release()
+	st, err := l.fs.Stat(s.log.Path())
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (l *opening) keepTail(s *segment, followed bool) error {
 	free := l.dir.space.Free()
 	noRoom := logfile.CorruptAt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
 		next, n, max(2*n+l.dir.space.Usage().Reserve-free, n))
-	if n > max(free/2, l.dir.space.smallTail()) {
+	if n > max(free/2, l.dir.space.SmallTail()) {
 		return noRoom
 	}
 	name, err := l.asideName(next)

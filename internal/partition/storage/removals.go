@@ -49,7 +49,7 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
 			continue
 		}
 		if r.x != nil {
-			_ = r.x.forget(fs.ErrNotExist)
+			_ = r.x.Forget(fs.ErrNotExist)
 		}
 		if err := l.fs.Remove(r.name); err != nil && !logfile.IsNotExist(err) {
 			return l.fail(fmt.Errorf("remove %s: %w", r.name, err))
@@ -75,7 +75,7 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 	l.mu.Unlock()
 	for _, r := range ripe {
 		if r.x != nil {
-			_ = r.x.forget(fs.ErrNotExist) // a late reader then retries with the current segments
+			_ = r.x.Forget(fs.ErrNotExist) // a late reader then retries with the current segments
 		}
 		if err := l.fs.Remove(r.name); err != nil && !logfile.IsNotExist(err) {
 			return 0, l.fail(fmt.Errorf("remove %s: %w", r.name, err))

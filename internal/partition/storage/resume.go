@@ -47,7 +47,7 @@ func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 	ps.End = max(ps.End, s.base)
 	idx, err := s.reindex(below)
 	if err != nil {
-		return recoveryStart{}, fmt.Errorf("recover %s: %w", s.log.path(), err)
+		return recoveryStart{}, fmt.Errorf("recover %s: %w", s.log.Path(), err)
 	}
 	return recoveryStart{idx: idx, next: s.base, ps: ps}, nil
 }

@@ -22,11 +22,11 @@ func (l *Log) tailWritersLocked(offset kafka.Offset) (producer.TailWriters, erro
 	if offset <= s.base || l.producers.End != s.next() || l.noProducers != nil || s.damages() != nil {
 		return nil, nil
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return nil, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	first, ok, err := s.locate(f, offset, s.size())
 	if err != nil || !ok || first.pos == 0 || s.size()-first.pos > lastRewindWindow {
 		return nil, logfile.UnlessCorrupt(err)

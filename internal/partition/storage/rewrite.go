@@ -92,8 +92,8 @@ func (r *Rewrite) NewSegment(base kafka.Offset) (*cleanedSegment, error) {
 	if err := r.removeCleanedLocked(base); err != nil {
 		return nil, l.fail(err)
 	}
-	if !l.dir.space.canSpare(newLogBytes) {
-		return nil, l.dir.space.errReserved()
+	if !l.dir.space.CanSpare(newLogBytes) {
+		return nil, l.dir.space.ErrReserved()
 	}
 	w, err := newWriter(l.owner(), l.path, base, l.dir.space, r.writeFailed)
 	if err == nil {
@@ -185,7 +185,7 @@ func (r *Rewrite) markComplete(segments []*cleanedSegment) error {
 	}
 	for _, w := range segments {
 		for i, f := range w.files() {
-			if err := f.rename(l.path + "/" + logfile.SegmentName(w.seg.base, segmentSuffixes[i]) + logfile.SwapSuffix); err != nil {
+			if err := f.Rename(l.path + "/" + logfile.SegmentName(w.seg.base, segmentSuffixes[i]) + logfile.SwapSuffix); err != nil {
 				return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.seg.base, l.partition, err))
 			}
 		}
@@ -209,14 +209,14 @@ func (r *Rewrite) completeSwap(old []*segment, w *cleanedSegment, now time.Time)
 	l.forgetSegmentsLocked(old, removals)
 	l.mu.Unlock()
 	if err == nil {
-		err = files[0].rename(stem + logfile.LogSuffix)
+		err = files[0].Rename(stem + logfile.LogSuffix)
 	}
 	if err == nil {
 		err = l.fs.SyncDir(l.path)
 	}
 	for i, f := range files[1:] {
 		if err == nil {
-			err = f.rename(stem + suffixes[i+1])
+			err = f.Rename(stem + suffixes[i+1])
 		}
 	}
 	if err == nil {

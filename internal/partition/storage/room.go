@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -36,7 +37,7 @@ func (l *Log) vital(v *record.Validated, a LeaderAppend) bool {
 		return true
 	case a.Origin == record.Replica:
 		small := len(v.Bytes) <= copySlack
-		return (a.markers || kafka.IsInternalTopic(l.partition.Topic)) && (small || l.dir.space.canSpare(len(v.Bytes)))
+		return (a.markers || kafka.IsInternalTopic(l.partition.Topic)) && (small || l.dir.space.CanSpare(len(v.Bytes)))
 	}
 	return v.Batches[0].Control || kafka.IsInternalTopic(l.partition.Topic)
 }
@@ -62,30 +63,30 @@ func (l *Log) AppendMarkers(v *record.Validated, now time.Time) (Appended, error
 // admitLocked returns an error if the directory has no room for an append.
 func (l *Log) admitLocked(v *record.Validated, a LeaderAppend) error {
 	d := l.dir
-	if full := d.space.spend(len(v.Bytes)); !full && (!l.future || d.space.canSpare(len(v.Bytes))) || l.vital(v, a) {
+	if full := d.space.Spend(len(v.Bytes)); !full && (!l.future || d.space.CanSpare(len(v.Bytes))) || l.vital(v, a) {
 		return nil
 	}
 	if b := &v.Batches[0]; a.Origin == record.Client && b.ProducerID > kafka.NoProducerID && l.producers.Duplicate(b) != nil {
 		return nil // the producer must learn that the log has it
 	}
-	d.space.countRefusal()
+	d.space.CountRefusal()
 	return errFull
 }
 
 // writeBatches writes v at the end of a segment. If that fails for lack of space, it takes back
 // what was written, and the log remains usable.
 func (l *Log) writeBatches(f vfs.File, v *record.Validated, a LeaderAppend, size int64) error {
-	_, err := writeOnce(f, v.Bytes, size)
+	_, err := disk.WriteOnce(f, v.Bytes, size)
 	if err == nil {
 		return nil
 	}
 	d := l.dir
 	if vfs.NoSpace(err) {
-		d.space.setFull(true)
+		d.space.SetFull(true)
 		if !l.hasCheckpoints() { // the quorum can't go on without its records
 			_, err = f.WriteAt(v.Bytes, size)
 		} else if l.vital(v, a) {
-			_, err = d.space.writeVital(f, v.Bytes, size)
+			_, err = d.space.WriteVital(f, v.Bytes, size)
 		}
 		if err == nil {
 			return nil
@@ -103,7 +104,7 @@ func (l *Log) writeBatches(f vfs.File, v *record.Validated, a LeaderAppend, size
 	if undo != nil {
 		return l.fail(fmt.Errorf("take back a partial append to %s: %w", f.Name(), undo))
 	}
-	d.space.countRefusal()
+	d.space.CountRefusal()
 	return fmt.Errorf("%w: %w", errFull, err)
 }
 
@@ -112,7 +113,7 @@ const newLogBytes = 16 << 10
 
 // admitLog returns an error if the directory has no room for a new log.
 func (d *Dir) admitLog(l *Log) error {
-	if d.space.spend(newLogBytes) && (l.future || !kafka.IsInternalTopic(l.partition.Topic) && !d.space.canSpare(newLogBytes)) {
+	if d.space.Spend(newLogBytes) && (l.future || !kafka.IsInternalTopic(l.partition.Topic) && !d.space.CanSpare(newLogBytes)) {
 		return fmt.Errorf("create log %s: %w", l.path, errFull)
 	}
 	return nil

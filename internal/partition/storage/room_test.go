@@ -2,7 +2,6 @@ package storage
 
 import (
 	"errors"
-	"io/fs"
 	"math/rand/v2"
 	"strings"
 	"syscall"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
@@ -46,9 +46,9 @@ func (s *smallDisk) open() {
 
 // replaceSpace gives an open directory another reserve, or another way to measure its disk.
 func replaceSpace(d *Dir, fsys vfs.FS, reserve int64) {
-	d.space.close()
-	d.space = d.o.Files.newSpace(fsys, d.path, reserve, d)
-	d.space.open()
+	d.space.Close()
+	d.space = d.o.Files.NewSpace(fsys, d.path, reserve, d)
+	d.space.Open()
 }
 
 func (s *smallDisk) reopen(c Config) {
@@ -229,7 +229,7 @@ func TestEveryCallLacksSpace(t *testing.T) {
 		var patient *Dir // the model opens the directory again from time to time
 		w.fsys.SetFault(vfs.FailNth(n, []error{syscall.ENOSPC, syscall.EDQUOT}[n%2], func(op vfs.Op) bool {
 			sync := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpSyncAll
-			return w.dir == patient && !patient.space.Closed() && op.Kind.Changes() && !sync && !strings.Contains(op.Name, ReserveFile)
+			return w.dir == patient && !patient.space.Closed() && op.Kind.Changes() && !sync && !strings.Contains(op.Name, disk.ReserveFile)
 		}))
 		var err error
 		for i := 0; err == nil && i < 25; i++ {
@@ -255,7 +255,7 @@ func TestNoCleanMarkWithoutSpace(t *testing.T) {
 	for free := int64(0); ; free += 7 {
 		s := newSmallDisk(t, DefaultConfig())
 		_, err := s.append(s.log, recordtest.Batch(t, recordtest.Sequenced(7, 0), 1000, "x"), record.Client)
-		must(t, err, s.fsys.Remove("d/"+ReserveFile))
+		must(t, err, s.fsys.Remove("d/"+disk.ReserveFile))
 		s.leave(free)
 		err = s.dir.Close(1)
 		s.leave(1 << 20)
@@ -370,28 +370,6 @@ func TestReserveFileOnACrowdedDisk(t *testing.T) {
 		if r := s.dir.Space().Check(); r.Held != 512<<10 || r.Free != 512<<10 {
 			t.Errorf("%+v", r)
 		}
-	}
-}
-
-// noAllocate is a file system on which Allocate makes a hole.
-type noAllocate struct {
-	vfs.FS
-}
-
-type sparseInfo struct{ fs.FileInfo }
-
-func (sparseInfo) Sys() any { return &syscall.Stat_t{} }
-
-func (n noAllocate) Stat(name string) (fs.FileInfo, error) {
-	info, err := n.FS.Stat(name)
-	return sparseInfo{info}, err
-}
-
-func TestReserveFileWithoutAllocate(t *testing.T) {
-	fsys := vfs.NewMem()
-	must(t, holdSpace(noAllocate{fsys}, "f", 0, 200_000))
-	if b, err := fsys.ReadFile("f", 1<<20); err != nil || len(b) != 200_000 || strings.Count(string(b), "\x00") > 2000 {
-		t.Errorf("%d bytes, %d zeros, %v", len(b), strings.Count(string(b), "\x00"), err)
 	}
 }
 

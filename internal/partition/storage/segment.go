@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -16,7 +17,7 @@ import (
 type segment struct {
 	owner Owner
 	base  kafka.Offset // never changes
-	log   *file        // the .log
+	log   *disk.File   // the .log
 	// state contains the next offset minus base in the upper 32 bits, and the size in bytes in the
 	// lower 32 bits. Both fit because a segment has at most 2^31-1 bytes and its last offset is at
 	// most base + 2^31-1.
@@ -61,7 +62,7 @@ type segment struct {
 // Owner is what a segment needs from its log. Only Suspect and Blame may take a lock.
 type Owner interface {
 	FS() vfs.FS
-	Files() *cache
+	Files() *disk.Cache
 	Recent() *recent
 	IndexInterval() int  // index.interval.bytes
 	Active() *segment    // the segment that gets the appends
@@ -75,7 +76,7 @@ type Owner interface {
 // newSegment returns the segment of an existing .log, without reading it. The caller must set its
 // end.
 func newSegment(o Owner, base kafka.Offset, name string) *segment {
-	return &segment{owner: o, base: base, log: o.Files().file(name)}
+	return &segment{owner: o, base: base, log: o.Files().File(name)}
 }
 
 // found notes that the directory has the segment's file with this suffix. Call it before any other
@@ -110,7 +111,7 @@ func (s *segment) fits(o kafka.Offset) bool { return o >= s.base && o-s.base <= 
 
 // path returns the path of one of the segment's files.
 func (s *segment) path(suffix string) string {
-	p := s.log.path()
+	p := s.log.Path()
 	name := strings.LastIndexByte(p, '/') + 1 // there may be another suffix after .log
 	return p[:name+strings.IndexByte(p[name:], '.')] + suffix
 }

@@ -43,19 +43,19 @@ func (s *segment) addAborted(e logfile.AbortedEntry) error {
 func (s *segment) addAbortedLocked(entries ...logfile.AbortedEntry) error {
 	x := s.idx
 	if x.txns == nil {
-		txns, _, err := s.owner.Files().create(s.path(logfile.TxnIndexSuffix))
+		txns, _, err := s.owner.Files().Create(s.path(logfile.TxnIndexSuffix))
 		if err != nil {
 			return err
 		}
-		txns.release()
+		txns.Release()
 		x.txns, s.hasTxnIndex = txns, true
 		s.owner.NamesChanged()
 	}
-	f, err := x.txns.use()
+	f, err := x.txns.Use()
 	if err != nil {
 		return err
 	}
-	defer x.txns.release()
+	defer x.txns.Release()
 	if _, err := f.WriteAt(logfile.EncodeAborted(entries), int64(len(x.aborted))*logfile.AbortedEntrySize); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (s *segment) loadTxnIndexLocked(idx *indexes) error {
 	if idx.aborted, err = logfile.DecodeAborted(b, s.base); err != nil {
 		return logfile.CorruptAt(name, -1, "%v", err)
 	}
-	idx.txns = s.owner.Files().file(name)
+	idx.txns = s.owner.Files().File(name)
 	return nil
 }
 
@@ -119,11 +119,11 @@ func (s *segment) replaceAborted(aborted []logfile.AbortedEntry) (differs bool, 
 	s.hasTxnIndex = len(content) > 0
 	if x := s.idx; x != nil {
 		if x.txns != nil {
-			_ = x.txns.forget(ErrClosed) // nobody needs the content
+			_ = x.txns.Forget(ErrClosed) // nobody needs the content
 		}
 		x.txns, x.aborted, x.txnsUnsynced = nil, aborted, false
 		if s.hasTxnIndex {
-			x.txns = s.owner.Files().file(name)
+			x.txns = s.owner.Files().File(name)
 		}
 	}
 	return true, nil

@@ -14,7 +14,7 @@ import (
 // or 0.
 func createSegment(o Owner, dir string, base kafka.Offset, preallocate int32) (*segment, error) {
 	name := dir + "/" + logfile.SegmentName(base, logfile.LogSuffix)
-	x, f, err := o.Files().create(name)
+	x, f, err := o.Files().Create(name)
 	if err != nil {
 		return nil, fmt.Errorf("create segment: %w", err)
 	}
@@ -23,7 +23,7 @@ func createSegment(o Owner, dir string, base kafka.Offset, preallocate int32) (*
 	if preallocate > 0 {
 		err = s.preallocate(f, preallocate)
 	}
-	x.release()
+	x.Release()
 	if err != nil {
 		return nil, fmt.Errorf("preallocate segment %s: %w", name, err)
 	}
@@ -123,7 +123,7 @@ func (s *segment) checkEnd() error {
 		return err
 	}
 	if end != next {
-		return logfile.CorruptAt(s.log.path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
+		return logfile.CorruptAt(s.log.Path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
 	}
 	s.checked.Store(true)
 	return nil
@@ -132,11 +132,11 @@ func (s *segment) checkEnd() error {
 // endLocked returns the next offset after the batches in the first size bytes of s. The indexes of
 // s must be loaded.
 func (s *segment) endLocked(size int64) (kafka.Offset, error) {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	end := s.base
 	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.Position), size)
 	defer scan.close()
@@ -149,7 +149,7 @@ func (s *segment) endLocked(size int64) (kafka.Offset, error) {
 			return end, err
 		}
 		if h.LastOffset() < end || !s.fits(h.LastOffset()) {
-			return 0, logfile.CorruptAt(s.log.path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
+			return 0, logfile.CorruptAt(s.log.Path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
 		}
 		if t := h.MaxTimestamp(); t > s.idx.maxTimestamp {
 			s.idx.maxTimestamp, s.idx.maxTimestampOffset = t, h.LastOffset()
@@ -171,11 +171,11 @@ func (s *segment) trim() error {
 	if !s.preallocated {
 		return nil
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	if err := f.Truncate(s.size()); err != nil {
 		return fmt.Errorf("trim %s: %w", f.Name(), err)
 	}
@@ -186,11 +186,11 @@ func (s *segment) trim() error {
 // truncate truncates a segment before the batch containing offset.
 func (s *segment) truncate(offset kafka.Offset) error {
 	s.checked.Store(true) // its end is found below
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 
 	_, size := s.end()
 	next, pos := offset, size
@@ -226,12 +226,12 @@ func (s *segment) truncate(offset kafka.Offset) error {
 			n--
 		}
 		if n < len(x.aborted) {
-			t, err := x.txns.use()
+			t, err := x.txns.Use()
 			if err != nil {
 				return err
 			}
 			err = t.Truncate(int64(n) * logfile.AbortedEntrySize)
-			x.txns.release()
+			x.txns.Release()
 			if err != nil {
 				return err
 			}

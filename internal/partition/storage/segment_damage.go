@@ -109,7 +109,7 @@ func (s *segment) checkAround(f vfs.File, offset, end kafka.Offset, size int64) 
 			fault = fmt.Sprintf("the batch begins at offset %d, but only %d to %d are possible there", b.first, next, end-1)
 		}
 		if fault != "" {
-			return cmp.Or(w.err, logfile.CorruptAt(s.log.path(), pos, "%s", fault))
+			return cmp.Or(w.err, logfile.CorruptAt(s.log.Path(), pos, "%s", fault))
 		}
 		if pos, next = b.to, b.next; next > offset {
 			beyond++
@@ -120,11 +120,11 @@ func (s *segment) checkAround(f vfs.File, offset, end kafka.Offset, size int64) 
 
 // copyBytes copies a range of the segment's file, whatever it contains.
 func (s *segment) copyBytes(out io.Writer, from, to int64) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	w := newWindow(f, to, nil)
 	defer w.close()
 	for ; from < to && w.err == nil; from += chunkSize {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -15,7 +16,7 @@ import (
 // segment is flushed. If a crash loses them, recovery rebuilds the index. Older entries are read
 // from the file, which is not mapped into memory.
 type entryFile struct {
-	file  *file
+	file  *disk.File
 	width int // size of an entry in bytes
 
 	count  int // number of entries
@@ -52,11 +53,11 @@ func (e *entryFile) write() error {
 	if e.stored == e.count && !e.stale {
 		return nil
 	}
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	if e.stale {
 		same, err := e.matches(f)
 		if err == nil && !same {
@@ -95,7 +96,7 @@ func (e *entryFile) matches(f vfs.File) (bool, error) {
 // replace atomically replaces the file with the entries in tail, which must be complete. It is used
 // for an index that recovery would trust after the next crash.
 func (e *entryFile) replace(fs vfs.FS) error {
-	name := e.file.path()
+	name := e.file.Path()
 	slash := strings.LastIndexByte(name, '/')
 	if err := vfs.WriteFileAtomic(fs, name[:slash], name[slash+1:], e.tail); err != nil {
 		return err
@@ -135,11 +136,11 @@ func (e *entryFile) find(atMost func(entry []byte) bool) (found entry, i int, er
 	if low == 0 {
 		return found, -1, nil
 	}
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return found, 0, err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	page := pages.Get().(*[4096]byte)
 	defer pages.Put(page)
 	lo, hi := 0, low // as above
@@ -176,11 +177,11 @@ func (e *entryFile) at(i int) (found entry, err error) {
 		copy(found[:], e.tail[(i-first)*e.width:(i-first+1)*e.width])
 		return found, nil
 	}
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return found, err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	page := pages.Get().(*[4096]byte)
 	defer pages.Put(page)
 	err = readFull(f, page[:e.width], int64(i)*int64(e.width))
@@ -203,11 +204,11 @@ func (e *entryFile) truncate(n int) error {
 		return nil
 	}
 	e.stored = n
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	return f.Truncate(int64(n) * int64(e.width))
 }
 
@@ -234,22 +235,22 @@ func readFull(f io.ReaderAt, p []byte, off int64) error {
 // preallocated index has trailing zeros, and the index of __cluster_metadata always has them. set
 // returns false for such an empty entry.
 func (e *entryFile) load(set func(entry []byte) bool) error {
-	size, err := e.file.size()
+	size, err := e.file.Size()
 	if err != nil {
 		return err
 	}
 	if size%int64(e.width) != 0 {
-		return logfile.CorruptAt(e.file.path(), -1, "size %d is not a multiple of %d", size, e.width)
+		return logfile.CorruptAt(e.file.Path(), -1, "size %d is not a multiple of %d", size, e.width)
 	}
 	n := int(size / int64(e.width))
 	if n == 0 {
 		return nil
 	}
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	var buf [logfile.TimeEntrySize]byte
 	if err := readFull(f, buf[:e.width], int64(n-1)*int64(e.width)); err != nil {
 		return err
@@ -276,11 +277,11 @@ func (e *entryFile) load(set func(entry []byte) bool) error {
 // sound returns the length of the valid prefix of an index file, in entries. It stops at the first
 // entry for which good returns false and doesn't modify e.
 func (e *entryFile) sound(good func(entry []byte) bool) (n int, err error) {
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	pooled := chunks.Get().(*[]byte)
 	defer chunks.Put(pooled)
 	buf := (*pooled)[:len(*pooled)/e.width*e.width]
@@ -305,10 +306,10 @@ func (e *entryFile) sound(good func(entry []byte) bool) (n int, err error) {
 // shorten truncates the file to its first n entries.
 func (e *entryFile) shorten(n int) error {
 	e.count, e.stored, e.tail = n, n, nil
-	f, err := e.file.use()
+	f, err := e.file.Use()
 	if err != nil {
 		return err
 	}
-	defer e.file.release()
+	defer e.file.Release()
 	return f.Truncate(int64(n) * int64(e.width))
 }

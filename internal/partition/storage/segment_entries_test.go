@@ -3,6 +3,7 @@ package storage
 import (
 	"testing"
 
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -23,7 +24,7 @@ func TestSound(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, limit := range []int{0, 1, 40_000, entries} {
-		e := entryFile{file: newCache(fsys, 1).file("index"), width: logfile.OffsetEntrySize}
+		e := entryFile{file: disk.NewCache(fsys, 1).File("index"), width: logfile.OffsetEntrySize}
 		next := uint32(0)
 		n, err := e.sound(func(b []byte) bool {
 			next++

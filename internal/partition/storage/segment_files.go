@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
@@ -13,10 +14,10 @@ import (
 var segmentSuffixes = [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix}
 
 // files returns the .log, and then the indexes if they are loaded.
-func (s *segment) files() []*file {
+func (s *segment) files() []*disk.File {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := []*file{s.log}
+	all := []*disk.File{s.log}
 	if x := s.idx; x != nil {
 		if all = append(all, x.offsets.file, x.times.file); x.txns != nil {
 			all = append(all, x.txns)
@@ -27,7 +28,7 @@ func (s *segment) files() []*file {
 
 // dir returns the path of the log's directory.
 func (s *segment) dir() string {
-	p := s.log.path()
+	p := s.log.Path()
 	return p[:strings.LastIndexByte(p, '/')]
 }
 
@@ -65,7 +66,7 @@ func (s *segment) writeIndexesLocked() error {
 		err = x.times.write()
 	}
 	if err != nil {
-		return fmt.Errorf("write the indexes of %s: %w", s.log.path(), err)
+		return fmt.Errorf("write the indexes of %s: %w", s.log.Path(), err)
 	}
 	return nil
 }
@@ -83,14 +84,14 @@ func (s *segment) syncIndexes() error {
 		s.mu.Unlock()
 		return err
 	}
-	files := []*file{x.offsets.file, x.times.file}
+	files := []*disk.File{x.offsets.file, x.times.file}
 	if x.txns != nil {
 		files = append(files, x.txns)
 	}
 	x.txnsUnsynced = false
 	s.mu.Unlock()
 	for _, f := range files {
-		if err := f.sync(); err != nil {
+		if err := f.Sync(); err != nil {
 			return err
 		}
 	}
@@ -100,7 +101,7 @@ func (s *segment) syncIndexes() error {
 // syncTxnIndex syncs the transaction index if something was appended to it.
 func (s *segment) syncTxnIndex() error {
 	s.mu.Lock()
-	var txns *file
+	var txns *disk.File
 	if s.idx != nil && s.idx.txnsUnsynced {
 		txns, s.idx.txnsUnsynced = s.idx.txns, false
 	}
@@ -108,7 +109,7 @@ func (s *segment) syncTxnIndex() error {
 	if txns == nil {
 		return nil
 	}
-	return txns.sync()
+	return txns.Sync()
 }
 
 // dirty reports whether the indexes of the active segment may have unsynced entries.
@@ -122,7 +123,7 @@ func (s *segment) dirty() bool {
 type removal struct {
 	name string
 	due  time.Time
-	x    *file // nil if it was never opened
+	x    *disk.File // nil if it was never opened
 }
 
 // renameFiles adds the suffix .deleted to some of a segment's files. Files other than the .log may
@@ -131,7 +132,7 @@ func (s *segment) renameFiles(suffixes []string, due time.Time) ([]removal, erro
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone = true
-	files := map[string]*file{logfile.LogSuffix: s.log}
+	files := map[string]*disk.File{logfile.LogSuffix: s.log}
 	if s.idx != nil {
 		files[logfile.IndexSuffix], files[logfile.TimeIndexSuffix], files[logfile.TxnIndexSuffix] = s.idx.offsets.file, s.idx.times.file, s.idx.txns
 	}
@@ -142,7 +143,7 @@ func (s *segment) renameFiles(suffixes []string, due time.Time) ([]removal, erro
 		var err error
 		x := files[suffix]
 		if x != nil {
-			err = x.rename(name + logfile.DeletedSuffix)
+			err = x.Rename(name + logfile.DeletedSuffix)
 		} else {
 			err = s.owner.FS().Rename(name, name+logfile.DeletedSuffix)
 		}
@@ -173,7 +174,7 @@ func (s *segment) markGone() {
 
 // close closes the files. Later uses fail with reason.
 func (s *segment) close(reason error) error {
-	err := s.log.forget(reason)
+	err := s.log.Forget(reason)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idx != nil {

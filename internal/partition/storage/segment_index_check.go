@@ -27,11 +27,11 @@ func (s *segment) confirms(f vfs.File, e logfile.OffsetEntry) (bool, error) {
 
 // seek returns the position of a batch before which all batches end below offset.
 func (s *segment) seek(offset kafka.Offset) (int64, error) {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	// An append adds its entry before its batch is visible.
 	for offset = min(offset, s.next()-1); ; {
 		var e logfile.OffsetEntry

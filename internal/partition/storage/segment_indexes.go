@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -18,7 +19,7 @@ type indexes struct {
 
 	// aborted is the content of the transaction index. txns is its file, or nil if it doesn't
 	// exist.
-	txns    *file
+	txns    *disk.File
 	aborted []logfile.AbortedEntry
 	// txnsUnsynced is set if the file has unsynced entries. Recovery trusts the entries below the
 	// recovery point.
@@ -67,16 +68,16 @@ func (s *segment) openIndexesLocked() error {
 func (s *segment) newIndexes() *indexes {
 	idx := &indexes{maxTimestamp: record.NoTimestamp, maxTimestampOffset: s.base, firstTimestamp: record.NoTimestamp}
 	idx.lastTimeEntry.Timestamp = record.NoTimestamp
-	idx.offsets = entryFile{file: s.owner.Files().file(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
-	idx.times = entryFile{file: s.owner.Files().file(s.path(logfile.TimeIndexSuffix)), width: logfile.TimeEntrySize}
+	idx.offsets = entryFile{file: s.owner.Files().File(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
+	idx.times = entryFile{file: s.owner.Files().File(s.path(logfile.TimeIndexSuffix)), width: logfile.TimeEntrySize}
 	return idx
 }
 
 // close closes the index files. Later uses fail with err.
 func (x *indexes) close(err error) error {
-	errs := []error{x.offsets.file.forget(err), x.times.file.forget(err)}
+	errs := []error{x.offsets.file.Forget(err), x.times.file.Forget(err)}
 	if x.txns != nil {
-		errs = append(errs, x.txns.forget(err))
+		errs = append(errs, x.txns.Forget(err))
 	}
 	return errors.Join(errs...)
 }
@@ -99,7 +100,7 @@ func (s *segment) loadIndexesLocked(idx *indexes) error {
 		}
 		e := logfile.DecodeOffsetEntry(buf[:])
 		if int64(e.Position) >= size || e.Relative > math.MaxInt32 || s.base+int64(e.Relative) >= s.next() {
-			return logfile.CorruptAt(idx.offsets.file.path(), int64(n-1)*logfile.OffsetEntrySize, "last entry (%d, %d) is not in the segment", s.base+int64(e.Relative), e.Position)
+			return logfile.CorruptAt(idx.offsets.file.Path(), int64(n-1)*logfile.OffsetEntrySize, "last entry (%d, %d) is not in the segment", s.base+int64(e.Relative), e.Position)
 		}
 		idx.lastOffsetEntry = e
 	}
@@ -110,7 +111,7 @@ func (s *segment) loadIndexesLocked(idx *indexes) error {
 		}
 		e := logfile.DecodeTimeEntry(buf[:])
 		if e.Relative > math.MaxInt32 || s.base+int64(e.Relative) >= s.next() || e.Timestamp < 0 {
-			return logfile.CorruptAt(idx.times.file.path(), int64(n-1)*logfile.TimeEntrySize, "last entry (%d, %d) is not in the segment", e.Timestamp, s.base+int64(e.Relative))
+			return logfile.CorruptAt(idx.times.file.Path(), int64(n-1)*logfile.TimeEntrySize, "last entry (%d, %d) is not in the segment", e.Timestamp, s.base+int64(e.Relative))
 		}
 		idx.lastTimeEntry = e
 		idx.maxTimestamp, idx.maxTimestampOffset = e.Timestamp, s.base+int64(e.Relative)
@@ -147,7 +148,7 @@ func (s *segment) checkIndexEndsLocked(idx *indexes) error {
 	var short error
 	err = eachHeader(s, int64(from.Position), func(h record.Batch, pos int64, intact func() bool) bool {
 		if (h.MaxTimestamp() > idx.maxTimestamp || pos > tail+interval+maxUnindexed) && intact() {
-			short = logfile.CorruptAt(s.log.path(), pos, "the indexes end before this batch")
+			short = logfile.CorruptAt(s.log.Path(), pos, "the indexes end before this batch")
 		} else if pos < tail && pos > int64(from.Position)+interval+timesWindow {
 			idx.timesUnchecked = pos
 		}
@@ -157,11 +158,11 @@ func (s *segment) checkIndexEndsLocked(idx *indexes) error {
 }
 
 func (s *segment) firstTimestampLocked(idx *indexes) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := s.scanIntact(f, 0, s.size())
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
@@ -180,11 +181,11 @@ func (s *segment) rebuildIndexesLocked(idx *indexes) error {
 		return err
 	}
 	idx.offsets.hold, idx.times.hold = true, true
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := s.scanIntact(f, 0, s.size())
 	defer scan.close()
 	for {
@@ -196,7 +197,7 @@ func (s *segment) rebuildIndexesLocked(idx *indexes) error {
 			break
 		}
 		if !s.fits(h.LastOffset()) {
-			return logfile.CorruptAt(s.log.path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.base)
+			return logfile.CorruptAt(s.log.Path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.base)
 		}
 		if err := idx.add(s.base, pos, size, h.LastOffset(), h.MaxTimestamp(), s.owner.IndexInterval()); err != nil {
 			return err
@@ -215,7 +216,7 @@ func (s *segment) rebuildIndexesLocked(idx *indexes) error {
 // overwritten later.
 func (s *segment) resetIndexFiles(idx *indexes) error {
 	for _, e := range []*entryFile{&idx.offsets, &idx.times} {
-		size, err := sizeOrCreate(s.owner, e.file.path())
+		size, err := sizeOrCreate(s.owner, e.file.Path())
 		if err != nil {
 			return err
 		}

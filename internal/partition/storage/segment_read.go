@@ -87,11 +87,11 @@ type batchPlace struct {
 // eachHeader calls visit with the batch headers of a segment from pos on, until it returns false or
 // a header is damaged. intact reads the whole batch, and reports whether its checksum is right.
 func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, intact func() bool) bool) error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := s.scanIntact(f, pos, s.size())
 	defer scan.close()
 	var size int
@@ -110,11 +110,11 @@ func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, int
 
 // eachBatch calls f for the complete batches of a segment from pos onward, until f returns false.
 func (s *segment) eachBatch(pos int64, f func(b record.Batch) (more bool, err error)) error {
-	file, err := s.log.use()
+	file, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := scanBatches(file, pos, s.size())
 	defer scan.close()
 	for {
@@ -287,11 +287,11 @@ type replayed struct {
 // replay applies the batches of a segment between pos and the offset last. It reads only
 // their headers, except for transaction markers and unexpected batches.
 func (s *segment) replay(ps *producer.State, pos int64, last kafka.Offset) (r replayed, err error) {
-	file, err := s.log.use()
+	file, err := s.log.Use()
 	if err != nil {
 		return r, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	from := ps.End
 	scan := scanHeaders(file, pos, s.size())
 	defer scan.close()

@@ -64,13 +64,13 @@ func (r reindexing) finish(aborted []logfile.AbortedEntry, trusted bool) (err er
 		s.indexUnsynced.Store(true)
 	}
 	if err != nil {
-		return fmt.Errorf("recover the index of %s: %w", s.log.path(), err)
+		return fmt.Errorf("recover the index of %s: %w", s.log.Path(), err)
 	}
 	// Write the transaction index last. If a corrupt one caused this recovery, it will cause the
 	// next one, too, until the recovery is complete. If the next start may trust the index, it is
 	// replaced atomically.
 	if err := s.writeAbortedLocked(aborted, trusted); err != nil {
-		return fmt.Errorf("recover the transaction index of %s: %w", s.log.path(), err)
+		return fmt.Errorf("recover the transaction index of %s: %w", s.log.Path(), err)
 	}
 	return nil
 }
@@ -144,11 +144,11 @@ func (s *segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at batc
 	if err != nil {
 		return at, false, err
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return at, false, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	// After a power failure, index entries may be ahead of the .log. However, only a few of them
 	// can be below the recovery point.
 	for tries := 0; ; tries++ {

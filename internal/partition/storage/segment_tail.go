@@ -21,11 +21,11 @@ func (s *segment) lastBatchEnd() (kafka.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := scanHeaders(f, from, s.size())
 	defer scan.close()
 	for next := s.base; ; {
@@ -43,8 +43,8 @@ func (s *segment) lastIndexed() (int64, error) {
 	if s.size() <= sectorSize {
 		return 0, nil // one read has all headers
 	}
-	e := entryFile{file: s.owner.Files().file(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
-	defer e.file.forget(ErrClosed) //nolint:errcheck // only read
+	e := entryFile{file: s.owner.Files().File(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
+	defer e.file.Forget(ErrClosed) //nolint:errcheck // only read
 	err := e.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
 	var c *logfile.CorruptError
 	if errors.As(err, &c) || logfile.IsNotExist(err) || err == nil && e.count == 0 {
@@ -61,11 +61,11 @@ func (s *segment) lastIndexed() (int64, error) {
 	if int64(entry.Position) >= s.size() {
 		return 0, nil
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := scanHeaders(f, int64(entry.Position), s.size())
 	defer scan.close()
 	h, _, _, ok, err := scan.next()
@@ -79,11 +79,11 @@ func (s *segment) lastIndexed() (int64, error) {
 // contiguous reports whether the segment's batches have no gaps, starting from its base offset.
 // That proves that it was never compacted.
 func (s *segment) contiguous() bool {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return false
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	scan := scanHeaders(f, 0, s.size())
 	defer scan.close()
 	for next := s.base; ; {
@@ -178,18 +178,18 @@ func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (in
 
 // cutTail removes the tail of s from its file.
 func (s *segment) cutTail() error {
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	if err = f.Truncate(s.size()); err == nil {
 		// Without this sync, newly appended bytes could complete the bad batch after another power
 		// failure.
 		err = f.Sync()
 	}
 	if err != nil {
-		return fmt.Errorf("truncate %s: %w", s.log.path(), err)
+		return fmt.Errorf("truncate %s: %w", s.log.Path(), err)
 	}
 	return nil
 }

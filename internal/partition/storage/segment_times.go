@@ -78,7 +78,7 @@ func (s *segment) largestTimestamp() (int64, error) {
 // lastWritten returns the modification time of a segment's file, in ms. It serves as the timestamp
 // of records that have none.
 func (s *segment) lastWritten() (int64, error) {
-	st, err := s.owner.FS().Stat(s.log.path())
+	st, err := s.owner.FS().Stat(s.log.Path())
 	if err != nil {
 		return 0, err
 	}

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/record"
 )
 
 // cleanedSegment writes a segment that will replace others. Its files have the suffix .cleaned.
 type cleanedSegment struct {
-	space    *room
+	space    *disk.Space
 	failed   func(error) error
 	seg      *segment
 	idx      *indexes
@@ -26,8 +27,8 @@ type cleanedSegment struct {
 
 // newWriter creates the files in dir. failed gets each error of the disk, and returns the one for
 // the caller.
-func newWriter(o Owner, dir string, base kafka.Offset, space *room, failed func(error) error) (*cleanedSegment, error) {
-	x, _, err := o.Files().create(dir + "/" + logfile.SegmentName(base, logfile.LogSuffix) + logfile.CleanedSuffix)
+func newWriter(o Owner, dir string, base kafka.Offset, space *disk.Space, failed func(error) error) (*cleanedSegment, error) {
+	x, _, err := o.Files().Create(dir + "/" + logfile.SegmentName(base, logfile.LogSuffix) + logfile.CleanedSuffix)
 	if err != nil {
 		return nil, failed(fmt.Errorf("create cleaned segment: %w", err))
 	}
@@ -37,13 +38,13 @@ func newWriter(o Owner, dir string, base kafka.Offset, space *room, failed func(
 	w := &cleanedSegment{space: space, failed: failed, seg: s, interval: s.owner.IndexInterval()}
 	w.idx = s.newIndexes()
 	for _, e := range []*entryFile{&w.idx.offsets, &w.idx.times} {
-		f, _, err := o.Files().create(e.file.path() + logfile.CleanedSuffix)
+		f, _, err := o.Files().Create(e.file.Path() + logfile.CleanedSuffix)
 		if err != nil {
-			x.release()
-			_ = x.forget(ErrClosed) // nobody needs the content
+			x.Release()
+			_ = x.Forget(ErrClosed) // nobody needs the content
 			return nil, failed(fmt.Errorf("create indexes of cleaned segment: %w", err))
 		}
-		f.release()
+		f.Release()
 		e.file = f
 	}
 	return w, nil
@@ -53,10 +54,10 @@ func newWriter(o Owner, dir string, base kafka.Offset, space *room, failed func(
 func (w *cleanedSegment) add(r record.Filtered) error {
 	s := w.seg
 	if !s.fits(r.LastOffset) || w.size+int64(r.Size) > math.MaxInt32 {
-		return logfile.CorruptAt(s.log.path(), w.size, "offset %d doesn't fit a segment of %d bytes that begins at %d", r.LastOffset, w.size, s.base)
+		return logfile.CorruptAt(s.log.Path(), w.size, "offset %d doesn't fit a segment of %d bytes that begins at %d", r.LastOffset, w.size, s.base)
 	}
 	if err := w.idx.add(s.base, w.size, r.Size, r.LastOffset, r.MaxTimestamp, w.interval); err != nil {
-		return w.failed(fmt.Errorf("append to the index of %s: %w", s.log.path(), err))
+		return w.failed(fmt.Errorf("append to the index of %s: %w", s.log.Path(), err))
 	}
 	w.size += int64(r.Size)
 	w.pending += int64(r.Size)
@@ -68,12 +69,12 @@ func (w *cleanedSegment) write(p []byte) error {
 	if len(p) == 0 {
 		return nil
 	}
-	f, err := w.seg.log.use()
+	f, err := w.seg.log.Use()
 	if err != nil {
 		return w.failed(err)
 	}
-	defer w.seg.log.release()
-	if _, err := w.space.writeExpendable(f, p, w.size-w.pending); err != nil {
+	defer w.seg.log.Release()
+	if _, err := w.space.WriteExpendable(f, p, w.size-w.pending); err != nil {
 		return w.failed(fmt.Errorf("write %s: %w", f.Name(), err))
 	}
 	w.pending = 0
@@ -95,21 +96,21 @@ func (w *cleanedSegment) finish() error {
 		err = w.writeAborted()
 	}
 	if err == nil {
-		err = s.log.sync()
+		err = s.log.Sync()
 	}
 	for _, f := range w.files()[1:] {
 		if err == nil {
-			err = f.sync()
+			err = f.Sync()
 		}
 	}
 	if err == nil {
-		_, err = checkFile(s.owner.FS(), s.log.path(), s.base)
+		_, err = checkFile(s.owner.FS(), s.log.Path(), s.base)
 	}
 	if err == nil {
-		err = s.owner.FS().SetModTime(s.log.path(), time.UnixMilli(w.modified))
+		err = s.owner.FS().SetModTime(s.log.Path(), time.UnixMilli(w.modified))
 	}
 	if err != nil {
-		return w.failed(fmt.Errorf("finish cleaned segment %s: %w", s.log.path(), err))
+		return w.failed(fmt.Errorf("finish cleaned segment %s: %w", s.log.Path(), err))
 	}
 	x.offsets.cool()
 	x.times.cool()
@@ -122,11 +123,11 @@ func (w *cleanedSegment) writeAborted() error {
 		return nil
 	}
 	s, x := w.seg, w.idx
-	txns, f, err := s.owner.Files().create(s.path(logfile.TxnIndexSuffix) + logfile.CleanedSuffix)
+	txns, f, err := s.owner.Files().Create(s.path(logfile.TxnIndexSuffix) + logfile.CleanedSuffix)
 	if err != nil {
 		return err
 	}
-	defer txns.release()
+	defer txns.Release()
 	if _, err := f.WriteAt(logfile.EncodeAborted(w.aborted), 0); err != nil {
 		return err
 	}
@@ -135,8 +136,8 @@ func (w *cleanedSegment) writeAborted() error {
 }
 
 // files returns the segment's files, with the .log first.
-func (w *cleanedSegment) files() []*file {
-	all := []*file{w.seg.log, w.idx.offsets.file, w.idx.times.file}
+func (w *cleanedSegment) files() []*disk.File {
+	all := []*disk.File{w.seg.log, w.idx.offsets.file, w.idx.times.file}
 	if w.idx.txns != nil {
 		all = append(all, w.idx.txns)
 	}
@@ -158,10 +159,10 @@ func (w *cleanedSegment) show(next kafka.Offset) {
 // close ends the write. Unless the segment was shown, it closes the files, and the caller removes
 // them.
 func (w *cleanedSegment) close() (shown bool) {
-	w.seg.log.release()
+	w.seg.log.Release()
 	if !w.shown {
 		for _, f := range w.files() {
-			_ = f.forget(ErrClosed)
+			_ = f.Forget(ErrClosed)
 		}
 	}
 	return w.shown

@@ -29,13 +29,13 @@ func (d *Dir) EndsEarly(p logfile.PartitionDir) (short, damaged bool) {
 			return false, false
 		}
 		s := newSegment(l.owner(), base, l.path+"/"+e.Name())
-		size, err := s.log.size()
+		size, err := s.log.Size()
 		if err != nil {
 			return false, false
 		}
 		s.setEnd(base, size)
 		end, err := s.lastBatchEnd()
-		_ = s.log.forget(ErrClosed) // only read
+		_ = s.log.Forget(ErrClosed) // only read
 		return logfile.UnlessCorrupt(err) == nil && end < synced, err != nil
 	}
 	return err == nil && synced > 0, false

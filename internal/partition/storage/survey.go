@@ -49,7 +49,7 @@ func (l *Log) survey(s *segment, uncached bool, pace func(int) error) (surveyRes
 	if uncached {
 		mode = vfs.ReadUncached
 	}
-	f, err := l.fs.Open(s.log.path(), mode)
+	f, err := l.fs.Open(s.log.Path(), mode)
 	if err != nil {
 		return surveyResult{}, err
 	}
@@ -228,7 +228,7 @@ func (v *surveyor) add(from, to int64, reason string) {
 		v.found[n-1].To = to
 		return
 	}
-	v.found = append(v.found, Damage{First: v.next, From: from, To: to, Segment: v.s.base, File: v.s.log.path(), Reason: reason})
+	v.found = append(v.found, Damage{First: v.next, From: from, To: to, Segment: v.s.base, File: v.s.log.Path(), Reason: reason})
 }
 
 // confirmingBytes of intact batches confirm a find without an index. No batch of the default

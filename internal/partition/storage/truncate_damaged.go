@@ -25,11 +25,11 @@ func (l *Log) checkCut(offset kafka.Offset) error {
 	if offset < s.base || offset >= v.active().next() {
 		return nil
 	}
-	f, err := s.log.use()
+	f, err := s.log.Use()
 	if err != nil {
 		return nil
 	}
-	defer s.log.release()
+	defer s.log.Release()
 	for _, o := range []kafka.Offset{max(offset-1, s.base), offset} {
 		if _, _, err := s.locate(f, o, s.size()); l.repairable(err) {
 			l.suspectFile(err)

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -58,7 +59,7 @@ type segmentOwner struct{ l *Log }
 func (l *Log) owner() Owner { return segmentOwner{l} }
 
 func (o segmentOwner) FS() vfs.FS                { return o.l.fs }
-func (o segmentOwner) Files() *cache             { return o.l.files.cache }
+func (o segmentOwner) Files() *disk.Cache        { return o.l.files.Cache }
 func (o segmentOwner) Recent() *recent           { return &o.l.files.recent }
 func (o segmentOwner) IndexInterval() int        { return int(o.l.config.Load().IndexIntervalBytes) }
 func (o segmentOwner) Active() *segment          { return o.l.view.Load().active() }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -25,7 +26,7 @@ type RoomWatch struct {
 	o RoomOptions
 	// seen has a channel of capacity 1 for each directory, with the result of its last check. It is
 	// empty while a check runs.
-	seen map[*storage.Dir]chan storage.Room
+	seen map[*storage.Dir]chan disk.Usage
 
 	stop chan struct{}
 	done sync.WaitGroup
@@ -85,12 +86,12 @@ func (w *RoomWatch) await(late <-chan time.Time) {
 // checkAll starts a check of each directory whose last one has ended. Each has its own goroutine,
 // so that a disk that hangs holds up no other.
 func (w *RoomWatch) checkAll() {
-	seen := map[*storage.Dir]chan storage.Room{}
+	seen := map[*storage.Dir]chan disk.Usage{}
 	for _, d := range w.o.Files.Dirs() {
 		last := w.seen[d]
 		if last == nil {
-			last = make(chan storage.Room, 1)
-			last <- storage.Room{}
+			last = make(chan disk.Usage, 1)
+			last <- disk.Usage{}
 		}
 		seen[d] = last
 		select {
@@ -102,7 +103,7 @@ func (w *RoomWatch) checkAll() {
 	w.seen = seen
 }
 
-func (w *RoomWatch) check(d *storage.Dir, was storage.Room) storage.Room {
+func (w *RoomWatch) check(d *storage.Dir, was disk.Usage) disk.Usage {
 	is := d.Space().Check()
 	returned := is.Resumes != was.Resumes
 	if !was.Full && (is.Full || returned) {

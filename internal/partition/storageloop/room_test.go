@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
@@ -116,11 +117,11 @@ func TestFullDiskDeletions(t *testing.T) {
 			c.leave(0)
 			c.log.SetHighWatermark(59)
 			c.must(c.dir.Checkpoints().WriteHighWatermarks())
-			if n := len(text(c.t, c.fsys, "d/"+storage.ReserveFile)); n >= 5000 {
+			if n := len(text(c.t, c.fsys, "d/"+disk.ReserveFile)); n >= 5000 {
 				c.t.Errorf("it has %d bytes", n)
 			}
 			c.leave(1 << 20)
-			if pass(time.Second); len(text(c.t, c.fsys, "d/"+storage.ReserveFile)) != 5000 {
+			if pass(time.Second); len(text(c.t, c.fsys, "d/"+disk.ReserveFile)) != 5000 {
 				c.t.Errorf("it was not restored: %+v", c.dir.Space().Usage())
 			}
 		},
@@ -135,7 +136,7 @@ func TestFullDiskDeletions(t *testing.T) {
 func TestWritesWaitForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrowded(t)
-		c.must(c.fsys.Remove("d/" + storage.ReserveFile))
+		c.must(c.fsys.Remove("d/" + disk.ReserveFile))
 		c.leave(0)
 		// Retention must run at the next tick, before the roll. If it waited for the log's lock,
 		// the bubble's clock would stand still.

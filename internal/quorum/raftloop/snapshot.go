@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
@@ -88,7 +88,7 @@ func CreateSnapshot(fsys vfs.FS, dir string, id kafka.OffsetAndEpoch, lastTimest
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", w.part, err)
 	}
-	w.file = storage.Expendable(f)
+	w.file = disk.Expendable(f)
 	h := schema.NewSnapshotHeaderRecord()
 	h.LastContainedLogTimestamp = lastTimestamp.UnixMilli()
 	header, err := h.AppendTo(nil, 0)

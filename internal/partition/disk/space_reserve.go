@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"errors"
@@ -29,10 +29,10 @@ func reserveFileSize(reserve int64, logs int) int64 {
 }
 
 // rawFS returns the file system without the retries of sparing.
-func (s *room) rawFS() vfs.FS { return s.fs.(sparing).FS }
+func (s *Space) rawFS() vfs.FS { return s.fs.(sparing).FS }
 
-// open finds the reserve file of the previous process. It changes nothing on the disk.
-func (s *room) open() {
+// Open finds the reserve file of the previous process. It changes nothing on the disk.
+func (s *Space) Open() {
 	if s.configured != 0 {
 		s.measure()
 	}
@@ -42,8 +42,8 @@ func (s *room) open() {
 	s.cache.add(s)
 }
 
-// close leaves the reserve file to the next process.
-func (s *room) close() {
+// Close leaves the reserve file to the next process.
+func (s *Space) Close() {
 	s.cache.remove(s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,11 +51,11 @@ func (s *room) close() {
 }
 
 // Closed reports whether Close was called. It must not run concurrently with that.
-func (s *room) Closed() bool { return s.closed }
+func (s *Space) Closed() bool { return s.closed }
 
 // restoreReserveFile makes the file hold between want and most bytes, and reports whether it tried
 // to change it. It leaves as much space free as it takes. After an error, a later call retries.
-func (s *room) restoreReserveFile(want, most, free int64) bool {
+func (s *Space) restoreReserveFile(want, most, free int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name, held := s.path+"/"+ReserveFile, s.held.Load()
@@ -117,7 +117,7 @@ func holdSpace(fsys vfs.FS, name string, from, size int64) error {
 
 // shrinkLocked gives up all but size bytes of the reserve file, and reports whether it could. An
 // empty file is removed, because the disk may lack inodes.
-func (s *room) shrinkLocked(size int64) bool {
+func (s *Space) shrinkLocked(size int64) bool {
 	fsys, name := s.rawFS(), s.path+"/"+ReserveFile
 	var err error
 	if size > 0 {
@@ -140,7 +140,7 @@ func (s *room) shrinkLocked(size int64) bool {
 
 // giveUp frees space for a write of n bytes that has already been repeated try times. It reports
 // whether there was any to free. With keepHalf, it leaves half of the file to other writes.
-func (s *room) giveUp(n, try int, keepHalf bool) bool {
+func (s *Space) giveUp(n, try int, keepHalf bool) bool {
 	var keep int64
 	if keepHalf {
 		keep = reserveFileSize(s.reserve.Load(), 0) / 2
@@ -157,7 +157,7 @@ func (s *room) giveUp(n, try int, keepHalf bool) bool {
 
 // canHold reports whether a new file can take size bytes. The free space doesn't tell, if a quota
 // or the number of inodes is the limit.
-func (s *room) canHold(size int64) bool {
+func (s *Space) canHold(size int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -171,11 +171,11 @@ func (s *room) canHold(size int64) bool {
 // SetRoomWait sets the function that is called when a write needs space and the reserve file of dir
 // is used up. It should block briefly, and report whether to try again. waits counts the earlier
 // calls for the same write. Call SetRoomWait before the cache is used.
-func (c *cache) SetRoomWait(wait func(dir string, err error, waits int) bool) { c.roomWait = wait }
+func (c *Cache) SetRoomWait(wait func(dir string, err error, waits int) bool) { c.roomWait = wait }
 
 // withRoom calls f, which writes n bytes to the file name, until it no longer fails for lack of
 // space. err is the result of a first call.
-func (c *cache) withRoom(err error, name string, n int, f func() error) error {
+func (c *Cache) withRoom(err error, name string, n int, f func() error) error {
 	if !vfs.NoSpace(err) {
 		return err
 	}
@@ -199,20 +199,20 @@ func (c *cache) withRoom(err error, name string, n int, f func() error) error {
 	return err
 }
 
-func (c *cache) add(s *room) {
+func (c *Cache) add(s *Space) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.spaces = append(slices.Clip(c.spaces), s)
 }
 
-func (c *cache) remove(s *room) {
+func (c *Cache) remove(s *Space) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.spaces = slices.DeleteFunc(slices.Clone(c.spaces), func(other *room) bool { return other == s })
+	c.spaces = slices.DeleteFunc(slices.Clone(c.spaces), func(other *Space) bool { return other == s })
 }
 
 // spaceOf returns the space of the open directory that contains a file, or nil.
-func (c *cache) spaceOf(name string) *room {
+func (c *Cache) spaceOf(name string) *Space {
 	c.mu.Lock()
 	spaces := c.spaces
 	c.mu.Unlock()
@@ -244,7 +244,7 @@ func (s sparing) Remove(name string) error {
 // sparingFile is a writable file of sparing. It repeats a write that failed for lack of space.
 type sparingFile struct {
 	vfs.File
-	files *cache
+	files *Cache
 	name  string
 }
 
@@ -260,15 +260,15 @@ func (f *sparingFile) Truncate(size int64) error {
 	return f.files.withRoom(truncate(), f.name, 0, truncate)
 }
 
-// writeOnce is like f.WriteAt, but it neither takes the reserve file nor waits.
-func writeOnce(f vfs.File, p []byte, off int64) (int, error) {
+// WriteOnce is like f.WriteAt, but it neither takes the reserve file nor waits.
+func WriteOnce(f vfs.File, p []byte, off int64) (int, error) {
 	switch f := f.(type) {
 	case *handle:
-		n, err := writeOnce(f.File, p, off)
+		n, err := WriteOnce(f.File, p, off)
 		f.x.unsynced.Store(true)
 		return n, err
 	case *sparingFile:
-		return writeOnce(f.File, p, off)
+		return WriteOnce(f.File, p, off)
 	}
 	return f.WriteAt(p, off)
 }
@@ -279,7 +279,7 @@ const ProbeFile = ".highwater-probe"
 // Probe writes and syncs a small file, and removes it, so that the caller can time the disk. An
 // error doesn't fail the directory, and takes nothing from the reserve file. Only one call may
 // run at a time.
-func (s *room) Probe() error {
+func (s *Space) Probe() error {
 	fsys, name := s.rawFS(), s.path+"/"+ProbeFile
 	f, err := fsys.Open(name, vfs.ReadWrite) // a crash may have left it
 	if logfile.IsNotExist(err) {

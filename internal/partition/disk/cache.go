@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"errors"
@@ -11,11 +11,11 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// cache is a bounded cache of open files, shared by all logs of a node. A file is opened on first
+// Cache is a bounded cache of open files, shared by all logs of a node. A file is opened on first
 // use and stays open until it is evicted. A file in use is never closed. The number of descriptors
 // therefore depends on the limit and on the number of files in use at the same time, but not on the
 // number of partitions.
-type cache struct {
+type Cache struct {
 	fs    vfs.FS
 	limit int
 	wait  func(err error) bool // see SetWait
@@ -23,16 +23,16 @@ type cache struct {
 	roomWait func(dir string, err error, waits int) bool // see SetRoomWait
 
 	mu     sync.Mutex
-	spaces []*room // replaced, never modified
+	spaces []*Space // replaced, never modified
 	open   int
 	// idle is a ring of the files that are open but not in use, starting with the most recently
 	// used one.
-	idle file
+	idle File
 }
 
-// file is a log file in the cache. Its owner keeps the struct for as long as it needs the file.
-type file struct {
-	files *cache
+// File is a log file in the cache. Its owner keeps the struct for as long as it needs the file.
+type File struct {
+	files *Cache
 
 	// opening is held while the file is opened. This prevents opening it twice, and users of other
 	// files don't wait for the disk.
@@ -50,13 +50,13 @@ type file struct {
 	// failed is the error of Close if the cache evicted the file while it was unsynced. All later
 	// users receive it.
 	failed     error
-	prev, next *file
+	prev, next *File
 }
 
 // handle is an open file that tracks unsynced writes.
 type handle struct {
 	vfs.File
-	x *file
+	x *File
 }
 
 func (h *handle) WriteAt(p []byte, off int64) (int, error) {
@@ -97,7 +97,7 @@ func (h *handle) Close() error {
 // shed closes half of the open files, as far as they are idle, because the process has run out of
 // file descriptors. That happens when something else, such as a large number of connections, uses
 // more descriptors than planned. It reports whether it has closed any.
-func (c *cache) shed() bool {
+func (c *Cache) shed() bool {
 	c.mu.Lock()
 	limit := c.limit
 	c.limit = c.open / 2
@@ -115,7 +115,7 @@ func (c *cache) shed() bool {
 // same way; see space.go.
 type sparing struct {
 	vfs.FS
-	files *cache
+	files *Cache
 }
 
 func (s sparing) again(f func() error) {
@@ -170,9 +170,9 @@ func (s sparing) RemoveAll(name string) error {
 	})
 }
 
-// newCache returns a cache of at most limit open files.
-func newCache(fs vfs.FS, limit int) *cache {
-	c := &cache{limit: max(limit, 1)}
+// NewCache returns a cache of at most limit open files.
+func NewCache(fs vfs.FS, limit int) *Cache {
+	c := &Cache{limit: max(limit, 1)}
 	c.fs = sparing{fs, c}
 	c.idle.prev, c.idle.next = &c.idle, &c.idle
 	return c
@@ -180,13 +180,21 @@ func newCache(fs vfs.FS, limit int) *cache {
 
 // SetWait sets the function that is called when no descriptor is left and no file is idle. It
 // should block briefly, and report whether to try again. Call SetWait before the cache is used.
-func (c *cache) SetWait(wait func(err error) bool) { c.wait = wait }
+func (c *Cache) SetWait(wait func(err error) bool) { c.wait = wait }
+
+// SetLimit changes the number of open files. It takes effect when a file is next opened or
+// released.
+func (c *Cache) SetLimit(limit int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.limit = max(limit, 1)
+}
 
 // FS returns the cache's file system, with the cache's way to get a descriptor when there is none.
-func (c *cache) FS() vfs.FS { return c.fs }
+func (c *Cache) FS() vfs.FS { return c.fs }
 
-// wrap returns fsys with the cache's ways to get a descriptor or space when there is none.
-func (c *cache) wrap(fsys vfs.FS) vfs.FS {
+// Wrap returns fsys with the cache's ways to get a descriptor or space when there is none.
+func (c *Cache) Wrap(fsys vfs.FS) vfs.FS {
 	if _, ok := fsys.(sparing); ok {
 		return fsys
 	}
@@ -194,22 +202,22 @@ func (c *cache) wrap(fsys vfs.FS) vfs.FS {
 }
 
 // Open returns the number of open files.
-func (c *cache) Open() int {
+func (c *Cache) Open() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.open
 }
 
-// file returns a reference to a file, which is opened on first use.
-func (c *cache) file(name string) *file { return &file{files: c, name: name} }
+// File returns a reference to a file, which is opened on first use.
+func (c *Cache) File(name string) *File { return &File{files: c, name: name} }
 
-// create creates and opens a file. The caller must release it.
-func (c *cache) create(name string) (*file, vfs.File, error) {
+// Create creates and opens a file. The caller must release it.
+func (c *Cache) Create(name string) (*File, vfs.File, error) {
 	f, err := c.fs.Create(name)
 	if err != nil {
 		return nil, nil, err
 	}
-	x := c.file(name)
+	x := c.File(name)
 	f = &handle{f, x}
 	c.mu.Lock()
 	x.f, x.refs = f, 1
@@ -220,8 +228,8 @@ func (c *cache) create(name string) (*file, vfs.File, error) {
 	return x, f, nil
 }
 
-// use returns the open file, opening it if necessary. The caller must release it.
-func (x *file) use() (vfs.File, error) {
+// Use returns the open file, opening it if necessary. The caller must release it.
+func (x *File) Use() (vfs.File, error) {
 	if f, err := x.useOpen(); f != nil || err != nil {
 		return f, err
 	}
@@ -245,7 +253,7 @@ func (x *file) use() (vfs.File, error) {
 	return f, nil
 }
 
-func (x *file) useOpen() (vfs.File, error) {
+func (x *File) useOpen() (vfs.File, error) {
 	c := x.files
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,9 +272,9 @@ func (x *file) useOpen() (vfs.File, error) {
 	return x.f, nil
 }
 
-// release must follow each successful call of use. After the last one, the descriptor joins the
+// Release must follow each successful call of use. After the last one, the descriptor joins the
 // idle list, or is closed if the file is gone.
-func (x *file) release() {
+func (x *File) Release() {
 	c := x.files
 	c.mu.Lock()
 	x.refs--
@@ -286,20 +294,20 @@ func (x *file) release() {
 	c.close(victims)
 }
 
-func (x *file) unlinkLocked() {
+func (x *File) unlinkLocked() {
 	x.prev.next, x.next.prev = x.next, x.prev
 	x.prev, x.next = nil, nil
 }
 
 // victim is a descriptor evicted from its file. It must be closed after unlocking files.mu.
 type victim struct {
-	x *file
+	x *File
 	f vfs.File
 }
 
 // evictLocked evicts the least recently used files until the cache is within its limit. It returns
 // their descriptors.
-func (c *cache) evictLocked() (victims []victim) {
+func (c *Cache) evictLocked() (victims []victim) {
 	for c.open > c.limit && c.idle.prev != &c.idle {
 		x := c.idle.prev
 		x.unlinkLocked()
@@ -310,7 +318,7 @@ func (c *cache) evictLocked() (victims []victim) {
 	return victims
 }
 
-func (c *cache) close(victims []victim) {
+func (c *Cache) close(victims []victim) {
 	for _, v := range victims {
 		if err := v.f.Close(); err != nil {
 			c.mu.Lock()
@@ -320,10 +328,10 @@ func (c *cache) close(victims []victim) {
 	}
 }
 
-// forget closes the file as soon as it is no longer in use. Current users can continue, but later
+// Forget closes the file as soon as it is no longer in use. Current users can continue, but later
 // uses fail with err. If forget returns an error, unsynced data may have been lost; callers that
 // are about to remove the file can ignore this.
-func (x *file) forget(err error) error {
+func (x *File) Forget(err error) error {
 	c := x.files
 	c.mu.Lock()
 	if x.gone != nil {
@@ -344,8 +352,8 @@ func (x *file) forget(err error) error {
 	return f.Close()
 }
 
-// rename renames the file. Open descriptors stay valid.
-func (x *file) rename(name string) error {
+// Rename renames the file. Open descriptors stay valid.
+func (x *File) Rename(name string) error {
 	x.opening.Lock()
 	defer x.opening.Unlock()
 	if err := x.files.fs.Rename(x.name, name); err != nil {
@@ -355,9 +363,9 @@ func (x *file) rename(name string) error {
 	return nil
 }
 
-// moved updates the file's name after the directory from was renamed to to. It does nothing if the
+// Moved updates the file's name after the directory from was renamed to to. It does nothing if the
 // file is in another directory.
-func (x *file) moved(from, to string) {
+func (x *File) Moved(from, to string) {
 	x.opening.Lock()
 	defer x.opening.Unlock()
 	if rest, ok := strings.CutPrefix(x.name, from+"/"); ok {
@@ -365,29 +373,29 @@ func (x *file) moved(from, to string) {
 	}
 }
 
-// path returns the current name of the file.
-func (x *file) path() string {
+// Path returns the current name of the file.
+func (x *File) Path() string {
 	x.opening.Lock()
 	defer x.opening.Unlock()
 	return x.name
 }
 
-// size returns the size of the file without opening it.
-func (x *file) size() (int64, error) {
-	st, err := x.files.fs.Stat(x.path())
+// Size returns the size of the file without opening it.
+func (x *File) Size() (int64, error) {
+	st, err := x.files.fs.Stat(x.Path())
 	if err != nil {
 		return 0, err
 	}
 	return st.Size(), nil
 }
 
-// sync syncs the file.
-func (x *file) sync() error {
-	f, err := x.use()
+// Sync syncs the file.
+func (x *File) Sync() error {
+	f, err := x.Use()
 	if err != nil {
 		return err
 	}
-	defer x.release()
+	defer x.Release()
 	if err := f.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", f.Name(), err)
 	}

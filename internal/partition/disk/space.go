@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"fmt"
@@ -10,9 +10,9 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// room is the state of a directory's free space.
-type room struct {
-	cache      *cache
+// Space is the state of a directory's free space.
+type Space struct {
+	cache      *Cache
 	fs         vfs.FS
 	path       string
 	configured int64 // the reserve, or -1
@@ -37,14 +37,14 @@ type Directory interface {
 	Count() int // of its logs
 }
 
-// newSpace returns the space of the directory at path. A reserve of -1 is derived from the size of
+// NewSpace returns the space of the directory at path. A reserve of -1 is derived from the size of
 // the disk.
-func (c *cache) newSpace(fsys vfs.FS, path string, reserve int64, dir Directory) *room {
-	return &room{cache: c, fs: c.wrap(fsys), path: path, configured: reserve, dir: dir}
+func (c *Cache) NewSpace(fsys vfs.FS, path string, reserve int64, dir Directory) *Space {
+	return &Space{cache: c, fs: c.Wrap(fsys), path: path, configured: reserve, dir: dir}
 }
 
-// Room describes the free space of a directory. Sizes are in bytes.
-type Room struct {
+// Usage describes the free space of a directory. Sizes are in bytes.
+type Usage struct {
 	Full    bool
 	Free    int64 // on the disk, when it was last measured
 	Reserve int64 // with less free space, the directory becomes full
@@ -55,21 +55,21 @@ type Room struct {
 }
 
 // Full reports whether the directory refuses producers' records because its disk lacks space.
-func (s *room) Full() bool { return s.full.Load() }
+func (s *Space) Full() bool { return s.full.Load() }
 
-// setFull sets the state. A writer calls it when the disk has refused a write.
-func (s *room) setFull(full bool) { s.full.Store(full) }
+// SetFull sets the state. A writer calls it when the disk has refused a write.
+func (s *Space) SetFull(full bool) { s.full.Store(full) }
 
-// countRefusal counts an append that was refused.
-func (s *room) countRefusal() { s.refused.Add(1) }
+// CountRefusal counts an append that was refused.
+func (s *Space) CountRefusal() { s.refused.Add(1) }
 
 // Stat returns the total size and the free space of the disk, in bytes.
-func (s *room) Stat() (total, free int64, err error) { return s.fs.Space(s.path) }
+func (s *Space) Stat() (total, free int64, err error) { return s.fs.Space(s.path) }
 
 // Usage returns what is known about the free space. It doesn't access the disk.
-func (s *room) Usage() Room {
+func (s *Space) Usage() Usage {
 	reserve := s.reserve.Load()
-	return Room{
+	return Usage{
 		Full: s.full.Load(), Free: s.free.Load(), Reserve: reserve, Resume: resumeAt(reserve),
 		Held: s.held.Load(), Refused: s.refused.Load(), Resumes: s.resumes.Load(),
 	}
@@ -77,7 +77,7 @@ func (s *room) Usage() Room {
 
 // reserveOf returns the reserve for a disk of total bytes. The default and resumeAt stay below 5 %
 // of any disk above 256 MiB, so a machine that is merely well filled still works.
-func (s *room) reserveOf(total int64) int64 {
+func (s *Space) reserveOf(total int64) int64 {
 	if s.configured >= 0 {
 		return s.configured
 	}
@@ -96,7 +96,7 @@ func resumeAt(reserve int64) int64 {
 const unknownSpace = math.MaxInt64
 
 // Free returns the free space, or unknownSpace. Some file systems report a size of 0.
-func (s *room) Free() int64 {
+func (s *Space) Free() int64 {
 	if total, free, err := s.Stat(); err == nil && total > 0 {
 		return free
 	}
@@ -105,7 +105,7 @@ func (s *room) Free() int64 {
 
 // measure returns the free space and the reserve, and makes the directory full if necessary. If the
 // disk doesn't tell its size, there is no reserve, and only a failed write makes it full.
-func (s *room) measure() (free, reserve int64) {
+func (s *Space) measure() (free, reserve int64) {
 	total, free, err := s.Stat()
 	if err != nil || total <= 0 {
 		s.credit.Store(math.MaxInt64)
@@ -122,17 +122,17 @@ func (s *room) measure() (free, reserve int64) {
 	return free, reserve
 }
 
-// spend accounts for n bytes that are about to be written, and reports whether the directory is
+// Spend accounts for n bytes that are about to be written, and reports whether the directory is
 // full. A fast producer could use up the reserve between two calls of Check.
-func (s *room) spend(n int) (full bool) {
+func (s *Space) Spend(n int) (full bool) {
 	if s.configured != 0 && !s.Full() && s.credit.Add(-int64(n)) < 0 {
 		s.measure()
 	}
 	return s.Full()
 }
 
-// canSpare reports whether n bytes may be used for something that can wait.
-func (s *room) canSpare(n int) bool {
+// CanSpare reports whether n bytes may be used for something that can wait.
+func (s *Space) CanSpare(n int) bool {
 	if s.configured == 0 && !s.Full() {
 		return true
 	}
@@ -145,7 +145,7 @@ func (s *room) canSpare(n int) bool {
 
 // Check measures the free space, restores the reserve file, and ends the full state if there is
 // enough space again. Call it about once a second.
-func (s *room) Check() Room {
+func (s *Space) Check() Usage {
 	if s.dir.Err() != nil {
 		return s.Usage()
 	}
@@ -161,17 +161,17 @@ func (s *room) Check() Room {
 	return s.Usage()
 }
 
-// writeVital is like f.WriteAt, but it takes only half of the reserve file, and doesn't wait.
-func (s *room) writeVital(f vfs.File, p []byte, off int64) (int, error) {
-	n, err := writeOnce(f, p, off)
+// WriteVital is like f.WriteAt, but it takes only half of the reserve file, and doesn't wait.
+func (s *Space) WriteVital(f vfs.File, p []byte, off int64) (int, error) {
+	n, err := WriteOnce(f, p, off)
 	for try := 0; vfs.NoSpace(err) && s.giveUp(len(p), try, true); try++ {
-		n, err = writeOnce(f, p, off)
+		n, err = WriteOnce(f, p, off)
 	}
 	return n, err
 }
 
 // Expendable returns f for writing a large file that can also be written later. A write that would
-// take the reserve fails with vfs.ErrNoSpace. f should come from the FS of a cache.
+// take the reserve fails with vfs.ErrNoSpace. f should come from the FS of a Cache.
 func Expendable(f vfs.File) vfs.File {
 	if x, ok := f.(*sparingFile); ok {
 		if s := x.files.spaceOf(x.name); s != nil {
@@ -183,14 +183,14 @@ func Expendable(f vfs.File) vfs.File {
 
 type expendable struct {
 	vfs.File
-	space *room
+	space *Space
 }
 
 func (f expendable) WriteAt(p []byte, off int64) (int, error) {
-	if !f.space.canSpare(len(p)) {
-		return 0, f.space.errReserved()
+	if !f.space.CanSpare(len(p)) {
+		return 0, f.space.ErrReserved()
 	}
-	return writeOnce(f.File, p, off)
+	return WriteOnce(f.File, p, off)
 }
 
 // saved is a file for records that are about to be cut off. There is no second chance to write it,
@@ -198,24 +198,24 @@ func (f expendable) WriteAt(p []byte, off int64) (int, error) {
 type saved expendable
 
 func (f saved) WriteAt(p []byte, off int64) (int, error) {
-	if off+int64(len(p)) <= f.space.smallTail() {
-		return f.space.writeVital(f.File, p, off)
+	if off+int64(len(p)) <= f.space.SmallTail() {
+		return f.space.WriteVital(f.File, p, off)
 	}
 	return expendable(f).WriteAt(p, off)
 }
 
-// saving returns f for writing records that are about to be cut off.
-func (s *room) saving(f vfs.File) io.WriterAt { return saved{f, s} }
+// Saving returns f for writing records that are about to be cut off.
+func (s *Space) Saving(f vfs.File) io.WriterAt { return saved{f, s} }
 
-// writeExpendable is like f.WriteAt, but fails instead of taking the reserve.
-func (s *room) writeExpendable(f vfs.File, p []byte, off int64) (int, error) {
+// WriteExpendable is like f.WriteAt, but fails instead of taking the reserve.
+func (s *Space) WriteExpendable(f vfs.File, p []byte, off int64) (int, error) {
 	return expendable{f, s}.WriteAt(p, off)
 }
 
-// smallTail returns the size up to which saved records are vital.
-func (s *room) smallTail() int64 { return reserveFileSize(s.reserve.Load(), 0) / 4 }
+// SmallTail returns the size up to which saved records are vital.
+func (s *Space) SmallTail() int64 { return reserveFileSize(s.reserve.Load(), 0) / 4 }
 
-// errReserved returns the error for a write that canSpare has refused.
-func (s *room) errReserved() error {
+// ErrReserved returns the error for a write that CanSpare has refused.
+func (s *Space) ErrReserved() error {
 	return fmt.Errorf("%w: the free space of %s is reserved", vfs.ErrNoSpace, s.path)
 }
