@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -246,7 +247,7 @@ const (
 
 // Offset implements ListOffsets for a consumer, or for the follower reader.Follower. found is false
 // if Kafka responds with offset and timestamp -1 and no error.
-func (r *Replica) Offset(reader Reader, asked kafka.LeaderEpoch, timestamp int64) (t storage.Timestamped, found bool, err error) {
+func (r *Replica) Offset(reader Reader, asked kafka.LeaderEpoch, timestamp int64) (t segment.Timestamped, found bool, err error) {
 	for {
 		log := r.Log()
 		t, found, err = r.offset(log, reader, asked, timestamp)
@@ -260,7 +261,7 @@ func (r *Replica) Offset(reader Reader, asked kafka.LeaderEpoch, timestamp int64
 	}
 }
 
-func (r *Replica) offset(log *storage.Log, reader Reader, asked kafka.LeaderEpoch, timestamp int64) (t storage.Timestamped, found bool, err error) {
+func (r *Replica) offset(log *storage.Log, reader Reader, asked kafka.LeaderEpoch, timestamp int64) (t segment.Timestamped, found bool, err error) {
 	ro, err := r.serving(asked, !reader.AnyReplica)
 	if err != nil {
 		return t, false, err
@@ -289,7 +290,7 @@ func (r *Replica) offset(log *storage.Log, reader Reader, asked kafka.LeaderEpoc
 	case MaxTimestamp:
 		t, found, err = log.OffsetOfMaxTimestamp()
 	case LatestTieredTimestamp, EarliestPendingUpload:
-		return storage.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
+		return segment.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
 	default:
 		t, found, err = log.OffsetForTimestamp(timestamp, limit)
 	}
@@ -300,7 +301,7 @@ func (r *Replica) offset(log *storage.Log, reader Reader, asked kafka.LeaderEpoc
 		if settling {
 			return t, false, kerr.OffsetNotAvailable
 		}
-		return storage.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
+		return segment.Timestamped{Offset: kafka.NoOffset, Timestamp: -1, Epoch: kafka.NoLeaderEpoch}, false, nil
 	}
 	return t, true, nil
 }

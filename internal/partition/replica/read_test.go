@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
@@ -189,28 +189,28 @@ func TestOffset(t *testing.T) {
 	if _, err := w.fetch(r, 2, 3); err != nil {
 		t.Fatal(err)
 	}
-	f := func(reader Reader, timestamp int64, want storage.Timestamped, found bool) {
+	f := func(reader Reader, timestamp int64, want segment.Timestamped, found bool) {
 		t.Helper()
 		got, ok, err := r.Offset(reader, -1, timestamp)
 		if err != nil || ok != found || got != want {
 			t.Errorf("%d: %+v, found %v, %v; want %+v", timestamp, got, ok, err, want)
 		}
 	}
-	none := storage.Timestamped{Offset: -1, Timestamp: -1, Epoch: -1}
+	none := segment.Timestamped{Offset: -1, Timestamp: -1, Epoch: -1}
 	follower := Reader{Follower: 2}
-	f(consumer, LatestTimestamp, storage.Timestamped{Offset: 3, Timestamp: -1, Epoch: 0}, true)
-	f(follower, LatestTimestamp, storage.Timestamped{Offset: 4, Timestamp: -1, Epoch: 0}, true)
-	f(consumer, EarliestTimestamp, storage.Timestamped{Offset: 0, Timestamp: -1, Epoch: 0}, true)
-	f(consumer, EarliestLocalTimestamp, storage.Timestamped{Offset: 0, Timestamp: -1, Epoch: 0}, true)
+	f(consumer, LatestTimestamp, segment.Timestamped{Offset: 3, Timestamp: -1, Epoch: 0}, true)
+	f(follower, LatestTimestamp, segment.Timestamped{Offset: 4, Timestamp: -1, Epoch: 0}, true)
+	f(consumer, EarliestTimestamp, segment.Timestamped{Offset: 0, Timestamp: -1, Epoch: 0}, true)
+	f(consumer, EarliestLocalTimestamp, segment.Timestamped{Offset: 0, Timestamp: -1, Epoch: 0}, true)
 	f(consumer, LatestTieredTimestamp, none, false)
 	f(consumer, EarliestPendingUpload, none, false)
-	f(follower, MaxTimestamp, storage.Timestamped{Offset: 3, Timestamp: ms + 40, Epoch: 0}, true)
+	f(follower, MaxTimestamp, segment.Timestamped{Offset: 3, Timestamp: ms + 40, Epoch: 0}, true)
 	f(consumer, MaxTimestamp, none, false) // it isn't committed yet
-	f(consumer, 0, storage.Timestamped{Offset: 0, Timestamp: ms + 10, Epoch: 0}, true)
-	f(consumer, ms+11, storage.Timestamped{Offset: 1, Timestamp: ms + 30, Epoch: 0}, true)
-	f(consumer, ms+30, storage.Timestamped{Offset: 1, Timestamp: ms + 30, Epoch: 0}, true)
+	f(consumer, 0, segment.Timestamped{Offset: 0, Timestamp: ms + 10, Epoch: 0}, true)
+	f(consumer, ms+11, segment.Timestamped{Offset: 1, Timestamp: ms + 30, Epoch: 0}, true)
+	f(consumer, ms+30, segment.Timestamped{Offset: 1, Timestamp: ms + 30, Epoch: 0}, true)
 	f(consumer, ms+31, none, false)
-	f(follower, ms+31, storage.Timestamped{Offset: 3, Timestamp: ms + 40, Epoch: 0}, true)
+	f(follower, ms+31, segment.Timestamped{Offset: 3, Timestamp: ms + 40, Epoch: 0}, true)
 	f(consumer, ms+41, none, false)
 
 	// A new leader doesn't return the latest offset before it knows which offsets its predecessor
@@ -223,15 +223,15 @@ func TestOffset(t *testing.T) {
 		_, _, err = r.Offset(consumer, -1, ts)
 		wantErr(t, "of a new leader", err, kerr.OffsetNotAvailable)
 	}
-	f(consumer, 0, storage.Timestamped{Offset: 0, Timestamp: ms + 10, Epoch: 0}, true)
-	f(consumer, EarliestTimestamp, storage.Timestamped{Offset: 0, Timestamp: -1, Epoch: 0}, true)
+	f(consumer, 0, segment.Timestamped{Offset: 0, Timestamp: ms + 10, Epoch: 0}, true)
+	f(consumer, EarliestTimestamp, segment.Timestamped{Offset: 0, Timestamp: -1, Epoch: 0}, true)
 	_, _, err = r.Offset(consumer, 1, LatestTimestamp)
 	wantErr(t, "of an older epoch", err, kerr.FencedLeaderEpoch)
 	if _, err := w.fetch(r, 2, 4); err != nil {
 		t.Fatal(err)
 	}
-	f(consumer, LatestTimestamp, storage.Timestamped{Offset: 4, Timestamp: -1, Epoch: 2}, true)
-	f(consumer, MaxTimestamp, storage.Timestamped{Offset: 3, Timestamp: ms + 40, Epoch: 0}, true)
+	f(consumer, LatestTimestamp, segment.Timestamped{Offset: 4, Timestamp: -1, Epoch: 2}, true)
+	f(consumer, MaxTimestamp, segment.Timestamped{Offset: 3, Timestamp: ms + 40, Epoch: 0}, true)
 
 	if e, end, err := r.EndOffsetForEpoch(2, 0); e != 0 || end != 4 || err != nil {
 		t.Errorf("epoch 0 ends at %d (%d), %v", end, e, err)

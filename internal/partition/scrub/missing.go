@@ -1,14 +1,11 @@
 package scrub
 
-// A missing segment is repaired like a damaged one. But it leaves no bytes that an operator could
-// save, and operators also delete segments on purpose. So offsets that no replica has are given up
-// without a command.
-
 import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -25,7 +22,7 @@ func (r *Repairer) skipWhileStopped(j *job, others *repair.Replicas) {
 }
 
 // settleMissing does what a plan allows without copying, and reports whether the segment is gone.
-func (r *Repairer) settleMissing(j *job, d storage.Damage, p repair.Plan) bool {
+func (r *Repairer) settleMissing(j *job, d segment.Damage, p repair.Plan) bool {
 	needed := repair.Span{First: max(d.First, j.log.LocalStartOffset()), End: d.End}
 	lost := p.Verdict == repair.Lost && p.Lost[0].First <= needed.First && p.Lost[0].End == needed.End
 	switch {

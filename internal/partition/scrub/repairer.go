@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -27,7 +28,7 @@ type Repairer struct {
 type job struct {
 	log     *storage.Log
 	replica *replica.Replica
-	known   []storage.Damage // as last reported
+	known   []segment.Damage // as last reported
 	tried   time.Time
 	pause   time.Duration // after tried
 	// sealed is the end of what the last attempt wanted to replace as a whole, or 0.
@@ -161,7 +162,7 @@ func (r *Repairer) examine(j *job) {
 	j.replica.SetFindings(findings, false)
 }
 
-func (r *Repairer) found(l *storage.Log, d storage.Damage) {
+func (r *Repairer) found(l *storage.Log, d segment.Damage) {
 	r.o.Stats.Found.Add(1)
 	r.o.Log.Error("found damaged records", "partition", l.Partition(), "offsets", text(span(d)), "file", d.File, "position", d.From, "bytes", d.To-d.From, "reason", d.Reason)
 }
@@ -171,7 +172,7 @@ func passing(err error) bool {
 	return err == nil || errors.Is(err, ErrStopped) || errors.Is(err, storage.ErrChanged) || errors.Is(err, storage.ErrClosed)
 }
 
-func span(d storage.Damage) repair.Span { return repair.Span{First: d.First, End: d.End} }
+func span(d segment.Damage) repair.Span { return repair.Span{First: d.First, End: d.End} }
 
 func text(spans ...repair.Span) string {
 	var texts []string
@@ -223,7 +224,7 @@ func (r *Repairer) attempt(j *job, skip repair.Span) {
 	}
 	j.replica.SetFindings(findings, lost > 0)
 	left := j.log.Damage()
-	j.known = slices.DeleteFunc(slices.Clone(j.known), func(d storage.Damage) bool { return !slices.Contains(left, d) })
+	j.known = slices.DeleteFunc(slices.Clone(j.known), func(d segment.Damage) bool { return !slices.Contains(left, d) })
 	if len(left) == 0 && r.o.Repaired != nil {
 		r.o.Repaired(j.log)
 	}
@@ -247,7 +248,7 @@ func (r *Repairer) report(j *job, f repair.Finding) {
 
 // repairSegment repairs all damage of one segment or none, and returns what is left. replaced is
 // set if it has repaired the whole log.
-func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []storage.Damage, skip repair.Span) (left []repair.Finding, replaced bool) {
+func (r *Repairer) repairSegment(j *job, others *repair.Replicas, damage []segment.Damage, skip repair.Span) (left []repair.Finding, replaced bool) {
 	var (
 		fills   []storage.Fill
 		holders []kafka.BrokerID
@@ -344,7 +345,7 @@ func (r *Repairer) restAfter(j *job, began time.Time) {
 	j.pause = max(j.pause, min(2*r.o.Now().Sub(began), time.Hour))
 }
 
-func rangeOf(l *storage.Log, d storage.Damage) repair.Range {
+func rangeOf(l *storage.Log, d segment.Damage) repair.Range {
 	return repair.Range{Span: span(d), Size: d.To - d.From, Missing: l.Missing(d), Tail: l.EndsSegment(d), Absent: d.Absent, Bytes: func(at int64, n int) []byte {
 		b := make([]byte, n)
 		if l.DamagedBytes(d, b, at) != nil {
@@ -408,7 +409,7 @@ func (r *Repairer) replaceFromBest(j *job, others *repair.Replicas, holders []ka
 // noWholeCopy says that every holder has answered that it lacks another part of the log.
 type noWholeCopy struct{ error }
 
-func (r *Repairer) repaired(l *storage.Log, damage []storage.Damage, from []kafka.BrokerID, aside []string, dropped []repair.Span) {
+func (r *Repairer) repaired(l *storage.Log, damage []segment.Damage, from []kafka.BrokerID, aside []string, dropped []repair.Span) {
 	var spans []repair.Span
 	for _, d := range damage {
 		spans = append(spans, span(d))

@@ -17,7 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -50,7 +50,7 @@ func TestEveryBit(t *testing.T) {
 		n := w.nodes[0]
 		all := n.batches()
 		last := slices.IndexFunc(all, func(b stored) bool { return b.file != all[0].file }) - 1
-		check := func() []storage.Damage {
+		check := func() []segment.Damage {
 			_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
 			w.must(err)
 			return n.log().Damage()

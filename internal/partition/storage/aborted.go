@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -99,12 +100,12 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 // compareMarkers compares the transaction indexes with the markers of the transactions that have a
 // batch in [from, end). It chooses an end at or above to. wrong contains the segments whose index
 // may differ. The transaction that begins at stable may have no marker.
-func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment]bool, err error) {
+func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment.Segment]bool, err error) {
 	r := c.log.batchesIn(v, from)
 	defer r.close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
 	var begun []producer.Txn                    // in order; those that have ended leave from the front
-	wrong = map[*segment]bool{}
+	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
 	for {
 		b, err := r.next()
@@ -148,7 +149,7 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 			if !right {
 				// Entries since first may have too high a last stable offset, which ends a search.
 				for _, s := range v.segments[max(v.floor(first), 0):] {
-					if s.base > r.seg.base {
+					if s.Base > r.seg.Base {
 						break
 					}
 					wrong[s] = true
@@ -170,12 +171,12 @@ func (r *logBatches) compareMarker(first kafka.Offset) (ends, right bool, err er
 		f, err = producer.FactsOf(b, r.pos)
 	}
 	if err != nil {
-		return false, false, logfile.CorruptAt(r.scan.name, r.pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+		return false, false, logfile.CorruptAt(r.scan.Name(), r.pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	if f.Marker == record.UnknownControl {
 		return false, true, nil
 	}
-	entries, err := r.seg.abortedFrom(f.LastOffset)
+	entries, err := r.seg.AbortedFrom(f.LastOffset)
 	listed := len(entries) > 0 && entries[0].LastOffset == f.LastOffset
 	if f.Marker == record.Abort {
 		return true, listed && entries[0].ProducerID == f.ProducerID && entries[0].FirstOffset <= first, err
@@ -185,7 +186,7 @@ func (r *logBatches) compareMarker(first kafka.Offset) (ends, right bool, err er
 
 // repairAborted rebuilds the transaction indexes of those segments that are still in the log.
 // Appends wait only if the active segment is among them.
-func (c *txnIndexCheck) repairAborted(wrong map[*segment]bool) error {
+func (c *txnIndexCheck) repairAborted(wrong map[*segment.Segment]bool) error {
 	l := c.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -193,14 +194,14 @@ func (c *txnIndexCheck) repairAborted(wrong map[*segment]bool) error {
 		return ErrClosed
 	}
 	v := l.view.Load()
-	changed, err := c.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment) bool { return wrong[s] })
+	changed, err := c.rebuildAborted(v.segments[:len(v.segments)-1], func(s *segment.Segment) bool { return wrong[s] })
 	if err == nil && wrong[v.active()] {
 		_, err = c.openBefore(v.segments, len(v.segments)-1) // reads the sealed segments without l.mu
 		if err == nil {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			var more []string
-			more, err = c.rebuildAborted(l.view.Load().segments, func(s *segment) bool { return s == v.active() })
+			more, err = c.rebuildAborted(l.view.Load().segments, func(s *segment.Segment) bool { return s == v.active() })
 			changed = append(changed, more...)
 		}
 	}
@@ -222,11 +223,11 @@ type openTxns struct {
 // ones after a clean shutdown if it finds none. Snapshots only stand in for records that are
 // deleted, damaged or missing. The next call continues from the result. The caller must hold
 // l.flushing.
-func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producer.State, error) {
+func (c *txnIndexCheck) openBefore(segments []*segment.Segment, i int) (*producer.State, error) {
 	l := c.log
-	fromSnapshot := func(s *segment) (*producer.State, error) {
-		entries, err := l.snapshots.read(s.base)
-		return producer.FromSnapshot(entries, s.base), err
+	fromSnapshot := func(s *segment.Segment) (*producer.State, error) {
+		entries, err := l.snapshots.read(s.Base)
+		return producer.FromSnapshot(entries, s.Base), err
 	}
 	ps, err := fromSnapshot(segments[0])
 	if logfile.UnlessCorrupt(err) != nil && !logfile.IsNotExist(err) {
@@ -234,17 +235,17 @@ func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producer.State,
 	}
 	next, cuts := 0, l.cuts.Load()
 	if known := c.replayed; known != nil && known.cuts == cuts {
-		if j := (&view{segments}).floor(known.base); j <= i && segments[j].base == known.base {
+		if j := (&view{segments}).floor(known.base); j <= i && segments[j].Base == known.base {
 			ps, next = producer.FromSnapshot(known.entries, known.base), j
 		}
 	}
 	var damage error // of a segment that no snapshot has made up for yet
 	for ; next < i; next++ {
-		r, err := segments[next].replay(ps, 0, math.MaxInt64)
+		r, err := segments[next].Replay(ps, 0, math.MaxInt64)
 		if logfile.UnlessCorrupt(err) != nil {
 			return nil, err
 		}
-		missing := !l.Compacted() && r.records < segments[next+1].base-segments[next].base
+		missing := !l.Compacted() && r.Records < segments[next+1].Base-segments[next].Base
 		if damage = cmp.Or(damage, err); damage == nil && !missing {
 			continue
 		}
@@ -256,13 +257,13 @@ func (c *txnIndexCheck) openBefore(segments []*segment, i int) (*producer.State,
 		return nil, damage
 	}
 	open := slices.DeleteFunc(ps.Entries(), func(e logfile.SnapshotEntry) bool { return e.TxnFirstOffset < 0 })
-	c.replayed = &openTxns{cuts, segments[i].base, slices.Clone(open)}
+	c.replayed = &openTxns{cuts, segments[i].Base, slices.Clone(open)}
 	return ps, nil
 }
 
 // rebuildAborted rebuilds the transaction index of each wanted segment, and returns the files that
 // have changed.
-func (c *txnIndexCheck) rebuildAborted(segments []*segment, want func(*segment) bool) (changed []string, err error) {
+func (c *txnIndexCheck) rebuildAborted(segments []*segment.Segment, want func(*segment.Segment) bool) (changed []string, err error) {
 	for i, s := range segments {
 		if !want(s) {
 			continue
@@ -271,19 +272,19 @@ func (c *txnIndexCheck) rebuildAborted(segments []*segment, want func(*segment) 
 		if err != nil {
 			return changed, err
 		}
-		r, err := s.replay(ps, 0, math.MaxInt64)
+		r, err := s.Replay(ps, 0, math.MaxInt64)
 		if err != nil {
 			return changed, err
 		}
-		differs, err := s.replaceAborted(r.aborted)
+		differs, err := s.ReplaceAborted(r.Aborted)
 		if err != nil && differs {
 			err = c.log.fail(err)
 		}
 		if err != nil {
-			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.log.Path(), err)
+			return changed, fmt.Errorf("rebuild the transaction index of %s: %w", s.File.Path(), err)
 		}
 		if differs {
-			changed = append(changed, s.path(logfile.TxnIndexSuffix))
+			changed = append(changed, s.Path(logfile.TxnIndexSuffix))
 		}
 	}
 	return changed, nil
@@ -291,8 +292,8 @@ func (c *txnIndexCheck) rebuildAborted(segments []*segment, want func(*segment) 
 
 // restoreIndexes rebuilds all indexes of the segments that have no offset index, as Kafka does. The
 // transaction indexes come first, because Kafka trusts them once the offset index is there.
-func (l *opening) restoreIndexes(segments []*segment) error {
-	lacks := func(s *segment) bool { return !s.HadIndex() && s.size() > 0 }
+func (l *opening) restoreIndexes(segments []*segment.Segment) error {
+	lacks := func(s *segment.Segment) bool { return !s.HadIndex() && s.Size() > 0 }
 	if !slices.ContainsFunc(segments, lacks) {
 		return nil
 	}

@@ -3,6 +3,7 @@ package storage
 import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // entryCheck finds entries of the transaction indexes that the batches contradict. Such an entry
@@ -10,10 +11,10 @@ import (
 // proves nothing, because compaction may have removed it.
 type entryCheck struct {
 	batches *logBatches
-	wrong   map[*segment]bool // gets the segments with a contradicted entry
+	wrong   map[*segment.Segment]bool // gets the segments with a contradicted entry
 
-	segments []*segment             // those whose entries aren't loaded yet
-	seg      *segment               // the segment of rest
+	segments []*segment.Segment     // those whose entries aren't loaded yet
+	seg      *segment.Segment       // the segment of rest
 	rest     []logfile.AbortedEntry // loaded, but not needed yet
 	known    kafka.Offset           // all entries that begin or end below it were taken from rest
 
@@ -23,11 +24,11 @@ type entryCheck struct {
 
 type listedTxn struct {
 	logfile.AbortedEntry
-	seg *segment
+	seg *segment.Segment
 }
 
 // newEntryCheck must be called before the first batch is read from r.
-func newEntryCheck(r *logBatches, wrong map[*segment]bool) *entryCheck {
+func newEntryCheck(r *logBatches, wrong map[*segment.Segment]bool) *entryCheck {
 	return &entryCheck{batches: r, wrong: wrong, segments: r.segments, byProducer: map[kafka.ProducerID][]listedTxn{}}
 }
 
@@ -61,7 +62,7 @@ func (c *entryCheck) take(offset kafka.Offset) error {
 		if len(c.rest) == 0 {
 			var err error
 			c.seg, c.segments = c.segments[0], c.segments[1:]
-			if c.rest, err = c.seg.abortedFrom(c.batches.from); logfile.UnlessCorrupt(err) != nil {
+			if c.rest, err = c.seg.AbortedFrom(c.batches.from); logfile.UnlessCorrupt(err) != nil {
 				return err
 			}
 			continue
@@ -84,7 +85,7 @@ func (c *entryCheck) contradict(e listedTxn) error {
 		return err
 	}
 	if err := b.Check(); err != nil {
-		return logfile.CorruptAt(c.batches.scan.name, c.batches.pos, "%v", err)
+		return logfile.CorruptAt(c.batches.scan.Name(), c.batches.pos, "%v", err)
 	}
 	c.wrong[e.seg] = true
 	return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -68,7 +69,7 @@ func (l *Log) AppendAsLeader(v *record.Validated, a LeaderAppend) (Appended, err
 	if err := l.writableLocked(); err != nil {
 		return Appended{}, err
 	}
-	v.Assign(l.view.Load().active().next(), a.LeaderEpoch, a.Now.UnixMilli())
+	v.Assign(l.view.Load().active().Next(), a.LeaderEpoch, a.Now.UnixMilli())
 	return l.appendLocked(v, a)
 }
 
@@ -111,14 +112,14 @@ func (l *Log) appendCopies(v *record.Validated, o LeaderAppend) (Appended, error
 // same offsets in order to end up with the same segment files.
 func (l *Log) togetherLocked(batches []record.Facts) int {
 	s, limit := l.view.Load().active(), int64(l.config.Load().SegmentBytes)
-	base, size := s.base, s.size()
+	base, size := s.Base, s.Size()
 	for i := range batches {
 		b := &batches[i]
 		if size > limit-int64(b.Size) || b.LastOffset-base > math.MaxInt32 {
 			if i > 0 {
 				return i
 			}
-			base, size = rollBase(s.next(), b.FirstOffset, b.LastOffset), 0 // it rolls before this batch
+			base, size = rollBase(s.Next(), b.FirstOffset, b.LastOffset), 0 // it rolls before this batch
 		}
 		size += int64(b.Size)
 	}
@@ -146,7 +147,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.admitLocked(v, a); err != nil {
 		return Appended{}, err
 	}
-	next := l.view.Load().active().next()
+	next := l.view.Load().active().Next()
 	first := v.FirstOffset
 	if v.Batch(0).Magic() < 2 {
 		// A wrapper contains only the offset of its last message. The first message is at most this
@@ -204,16 +205,16 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 // states. Readers can see the new bytes only after all of that is done.
 func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 	s := l.view.Load().active()
-	_, size := s.end()
-	f, err := s.log.Use()
+	_, size := s.End()
+	f, err := s.File.Use()
 	if err != nil {
-		return l.fail(fmt.Errorf("open segment %s: %w", s.log.Path(), err))
+		return l.fail(fmt.Errorf("open segment %s: %w", s.File.Path(), err))
 	}
-	defer s.log.Release()
+	defer s.File.Release()
 	if err := l.writeBatches(f, v, a, size); err != nil {
 		return err
 	}
-	if err := s.index(size, v, a.Origin != record.Replica && a.Origin != record.RaftLeader); err != nil {
+	if err := s.Index(size, v, a.Origin != record.Replica && a.Origin != record.RaftLeader); err != nil {
 		return l.fail(fmt.Errorf("append to the index of %s: %w", f.Name(), err))
 	}
 	transactions := false
@@ -225,8 +226,8 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 			l.verifying.End(b)
 		}
 		if e, ok := l.producers.Apply(b); ok {
-			if err := s.addAborted(e); err != nil {
-				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.log.Path(), err))
+			if err := s.AddAborted(e); err != nil {
+				return l.fail(fmt.Errorf("append to the transaction index of %s: %w", s.File.Path(), err))
 			}
 		}
 	}
@@ -234,7 +235,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		l.producers.Replicated(l.hw.Load())
 		l.publishUnstableLocked()
 	}
-	s.setEnd(v.LastOffset+1, size+int64(len(v.Bytes)))
+	s.SetEnd(v.LastOffset+1, size+int64(len(v.Bytes)))
 	return nil
 }
 
@@ -243,8 +244,8 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 // partitions written to.
 func (l *Log) activateLocked() error {
 	s := l.view.Load().active()
-	if err := s.checkEnd(); err != nil {
-		return l.fail(fmt.Errorf("open segment %s: %w", s.log.Path(), err))
+	if err := s.CheckEnd(); err != nil {
+		return l.fail(fmt.Errorf("open segment %s: %w", s.File.Path(), err))
 	}
 	return nil
 }
@@ -254,18 +255,18 @@ func (l *Log) activateLocked() error {
 func (l *Log) maybeRollLocked(bytes int, first, last kafka.Offset, maxTimestamp int64, now time.Time) (bool, error) {
 	s := l.view.Load().active()
 	c := l.config.Load()
-	size := s.size()
-	oldest, full := s.rollState(c.SegmentIndexBytes)
+	size := s.Size()
+	oldest, full := s.RollState(c.SegmentIndexBytes)
 	// The records' timestamps take precedence, so that a replayed log rolls at the same offsets.
 	age := Millis(maxTimestamp - oldest)
 	if oldest < 0 {
 		age = now.Sub(l.created)
 	}
 	roll := size > int64(c.SegmentBytes)-int64(bytes) || size > 0 && age > c.segmentAge()-l.jitter || full
-	if !roll && s.fits(last) {
+	if !roll && s.Fits(last) {
 		return false, nil
 	}
-	return l.rollLocked(rollBase(s.next(), first, last), now)
+	return l.rollLocked(rollBase(s.Next(), first, last), now)
 }
 
 // rollBase returns the base offset of a new segment for the offsets first to last, in a log that
@@ -287,9 +288,9 @@ const hugeGap = 1 << 30
 func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	v := l.view.Load()
 	s := v.active()
-	next, size := s.end()
+	next, size := s.End()
 	base = max(base, next)
-	if size == 0 && base == s.base {
+	if size == 0 && base == s.Base {
 		return false, nil
 	}
 	if err := l.syncNamesLocked(); err != nil {
@@ -302,18 +303,18 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	}
 	// Write the old segment's buffered index entries because the process may be killed before the
 	// Flush that a roll requests.
-	if err := s.trim(); err != nil {
+	if err := s.Trim(); err != nil {
 		return false, l.fail(err)
 	}
 	if base-next >= hugeGap { // it would hide a lost write
-		if err := s.log.Sync(); err != nil {
+		if err := s.File.Sync(); err != nil {
 			return false, l.fail(err)
 		}
 	}
-	if err := s.seal(); err != nil {
-		return false, l.fail(fmt.Errorf("close the indexes of %s: %w", s.log.Path(), err))
+	if err := s.Seal(); err != nil {
+		return false, l.fail(fmt.Errorf("close the indexes of %s: %w", s.File.Path(), err))
 	}
-	s.indexUnsynced.Store(true)
+	s.IndexUnsynced.Store(true)
 	l.producers.End = max(l.producers.End, base)
 	if err := l.snapshots.takeLocked(); err != nil {
 		return false, l.fail(err)
@@ -349,12 +350,12 @@ func (l *Log) syncNamesLocked() error {
 }
 
 // newSegmentLocked creates the files of an empty segment.
-func (l *Log) newSegmentLocked(base kafka.Offset, now time.Time) (*segment, error) {
+func (l *Log) newSegmentLocked(base kafka.Offset, now time.Time) (*segment.Segment, error) {
 	var preallocate int32
 	if c := l.config.Load(); c.Preallocate {
 		preallocate = c.SegmentBytes
 	}
-	s, err := createSegment(l.owner(), l.path, base, preallocate)
+	s, err := segment.Create(l.owner(), l.path, base, preallocate)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -186,7 +187,7 @@ func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	if err := l.Dir().Checkpoints().WriteStartOffsets(); err != nil {
 		return 0, err
 	}
-	aborted, err := c.rewrite.Aborted(segments[0].base, c.rewrite.EndOf(segments[len(segments)-1]))
+	aborted, err := c.rewrite.Aborted(segments[0].Base, c.rewrite.EndOf(segments[len(segments)-1]))
 	if err != nil {
 		return 0, err
 	}
@@ -247,7 +248,7 @@ func (c *Cleaner) fillMap(from, to kafka.Offset) error {
 	for i, s := range dirty {
 		next := to
 		if i+1 < len(dirty) {
-			next = dirty[i+1].base
+			next = dirty[i+1].Base
 		}
 		full, err := c.mapSegment(s, from, txns)
 		if err != nil {
@@ -263,7 +264,7 @@ func (c *Cleaner) fillMap(from, to kafka.Offset) error {
 
 // countRecords returns an upper bound for the number of records, based on the batch headers. It
 // keeps the map from using more memory than it needs.
-func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, error) {
+func (c *Cleaner) countRecords(dirty []*segment.Segment, from kafka.Offset) (int64, error) {
 	var n int64
 	for _, s := range dirty {
 		if n >= int64(c.slots) {
@@ -273,13 +274,13 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 		if err != nil {
 			return 0, err
 		}
-		f, err := s.log.Use()
+		f, err := s.File.Use()
 		if err != nil {
 			return 0, c.rewrite.ReadFailed(err)
 		}
-		scan := scanHeaders(f, pos, s.size())
+		scan := segment.ScanHeaders(f, pos, s.Size())
 		for {
-			h, _, size, ok, serr := scan.next()
+			h, _, size, ok, serr := scan.Next()
 			if serr != nil || !ok {
 				err = serr
 				break
@@ -292,8 +293,8 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 				n += int64(max(h.Count(), 0))
 			}
 		}
-		scan.close()
-		s.log.Release()
+		scan.Close()
+		s.File.Release()
 		if err != nil {
 			return 0, c.rewrite.ReadFailed(err)
 		}
@@ -302,14 +303,14 @@ func (c *Cleaner) countRecords(dirty []*segment, from kafka.Offset) (int64, erro
 }
 
 // positionOf returns the position of a batch in s that starts at or before offset.
-func (c *Cleaner) positionOf(s *segment, offset kafka.Offset) (int64, error) {
-	pos, err := s.seek(offset)
+func (c *Cleaner) positionOf(s *segment.Segment, offset kafka.Offset) (int64, error) {
+	pos, err := s.PositionOf(offset)
 	return pos, c.rewrite.ReadFailed(err)
 }
 
 // mapSegment adds the keys of a segment's records, starting at the given offset. full is set if the
 // map has no room left.
-func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *producer.Outcomes) (full bool, err error) {
+func (c *Cleaner) mapSegment(s *segment.Segment, from kafka.Offset, txns *producer.Outcomes) (full bool, err error) {
 	pos, err := c.positionOf(s, from)
 	if err != nil {
 		return false, err
@@ -319,7 +320,7 @@ func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *producer.Outco
 		if b.Control() {
 			facts, err := producer.FactsOf(b, pos)
 			if err != nil {
-				return false, logfile.CorruptAt(s.log.Path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+				return false, logfile.CorruptAt(s.File.Path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 			}
 			txns.Control(b, &facts)
 		} else if !txns.Data(b) {
@@ -335,7 +336,7 @@ func (c *Cleaner) mapSegment(s *segment, from kafka.Offset, txns *producer.Outco
 	return full, err
 }
 
-func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Offset) (full bool, err error) {
+func (c *Cleaner) mapBatch(s *segment.Segment, b record.Batch, pos int64, from kafka.Offset) (full bool, err error) {
 	r := record.NewReader(b)
 	defer r.Close()
 	for r.Next() {
@@ -344,7 +345,7 @@ func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Off
 		}
 	}
 	if err := r.Err(); err != nil {
-		return false, logfile.CorruptAt(s.log.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return false, logfile.CorruptAt(s.File.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	return false, nil
 }
@@ -352,16 +353,16 @@ func (c *Cleaner) mapBatch(s *segment, b record.Batch, pos int64, from kafka.Off
 // eachChecked calls f for the complete batches of a segment from pos onward, until f returns false.
 // It verifies their checksums because a clean computes new ones and would otherwise hide
 // corruption.
-func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos int64) (more bool, err error)) error {
-	file, err := s.log.Use()
+func (c *Cleaner) eachChecked(s *segment.Segment, pos int64, f func(b record.Batch, pos int64) (more bool, err error)) error {
+	file, err := s.File.Use()
 	if err != nil {
 		return c.rewrite.ReadFailed(err)
 	}
-	defer s.log.Release()
-	scan := scanBatches(file, pos, s.size())
-	defer scan.close()
+	defer s.File.Release()
+	scan := segment.ScanBatches(file, pos, s.Size())
+	defer scan.Close()
 	for {
-		b, at, ok, err := scan.next()
+		b, at, ok, err := scan.Next()
 		if err != nil || !ok {
 			return c.rewrite.ReadFailed(err)
 		}
@@ -379,14 +380,14 @@ func (c *Cleaner) eachChecked(s *segment, pos int64, f func(b record.Batch, pos 
 
 // groupSegments groups adjacent segments that fit into one segment, as Kafka does. Otherwise
 // repeated cleans would leave ever smaller segments.
-func (c *Cleaner) groupSegments(segments []*segment, uncleanable kafka.Offset) ([][]*segment, error) {
+func (c *Cleaner) groupSegments(segments []*segment.Segment, uncleanable kafka.Offset) ([][]*segment.Segment, error) {
 	type sizes struct{ log, index, times int64 }
-	of := func(s *segment) (sizes, error) {
+	of := func(s *segment.Segment) (sizes, error) {
 		x, err := s.Summary()
-		return sizes{s.size(), x.OffsetIndexBytes, x.TimeIndexBytes}, c.rewrite.ReadFailed(err)
+		return sizes{s.Size(), x.OffsetIndexBytes, x.TimeIndexBytes}, c.rewrite.ReadFailed(err)
 	}
 	maxBytes, maxIndex := int64(c.log.Config().SegmentBytes), int64(c.log.Config().SegmentIndexBytes)
-	var groups [][]*segment
+	var groups [][]*segment.Segment
 	var sum sizes
 	for i, s := range segments {
 		n, err := of(s)
@@ -395,18 +396,18 @@ func (c *Cleaner) groupSegments(segments []*segment, uncleanable kafka.Offset) (
 		}
 		last := uncleanable - 1
 		if i+1 < len(segments) {
-			last = segments[i+1].base - 1
+			last = segments[i+1].Base - 1
 		}
 		if i > 0 && sum.log+n.log <= maxBytes && sum.index+n.index <= maxIndex && sum.times+n.times <= maxIndex {
 			// The offsets must fit, too. A segment without data can always join the group;
 			// otherwise empty segments would never disappear.
-			if g := &groups[len(groups)-1]; n.log == 0 || last-(*g)[0].base <= math.MaxInt32 {
+			if g := &groups[len(groups)-1]; n.log == 0 || last-(*g)[0].Base <= math.MaxInt32 {
 				*g = append(*g, s)
 				sum = sizes{sum.log + n.log, sum.index + n.index, sum.times + n.times}
 				continue
 			}
 		}
-		groups = append(groups, []*segment{s})
+		groups = append(groups, []*segment.Segment{s})
 		sum = n
 	}
 	return groups, nil
@@ -435,8 +436,8 @@ func (c *Cleaner) keepRecord(offset kafka.Offset, key []byte, tombstone bool) bo
 }
 
 // cleanGroup writes the segment that replaces a group and swaps it in.
-func (c *Cleaner) cleanGroup(group []*segment) error {
-	w, err := c.rewrite.NewSegment(group[0].base)
+func (c *Cleaner) cleanGroup(group []*segment.Segment) error {
+	w, err := c.rewrite.NewSegment(group[0].Base)
 	if err != nil {
 		return err
 	}
@@ -446,7 +447,7 @@ func (c *Cleaner) cleanGroup(group []*segment) error {
 		if err != nil {
 			return err
 		}
-		w.modified = modified
+		w.Modified = modified
 		c.legacy = modified > c.tombFrom
 		c.stats.SegmentsRead++
 		err = c.eachChecked(s, 0, func(b record.Batch, pos int64) (bool, error) {
@@ -459,18 +460,18 @@ func (c *Cleaner) cleanGroup(group []*segment) error {
 	if err := c.write(w); err != nil {
 		return err
 	}
-	if err := w.finish(); err != nil {
+	if err := w.Finish(); err != nil {
 		return err
 	}
 	if err := c.paceNow(); err != nil {
 		return err
 	}
 	c.stats.Segments++
-	return c.rewrite.Swap(group, []*cleanedSegment{w}, c.began)
+	return c.rewrite.Swap(group, []*segment.Writer{w}, c.began)
 }
 
 // cleanBatch writes the retained part of a batch.
-func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos int64) error {
+func (c *Cleaner) cleanBatch(w *segment.Writer, s *segment.Segment, b record.Batch, pos int64) error {
 	o := record.FilterOptions{
 		DeleteHorizon:  c.now + c.log.Config().DeleteRetention.Milliseconds(),
 		MaxRecordBytes: int(c.log.Config().MaxDecompressedMessageBytes),
@@ -478,11 +479,11 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 	if b.Control() {
 		facts, err := producer.FactsOf(b, pos)
 		if err != nil {
-			return logfile.CorruptAt(s.log.Path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
+			return logfile.CorruptAt(s.File.Path(), pos, "control batch at offset %d: %v", b.BaseOffset(), err)
 		}
 		lone, entry, keepEntry := c.txns.Control(b, &facts)
 		if keepEntry {
-			w.aborted = append(w.aborted, entry)
+			w.Aborted = append(w.Aborted, entry)
 		}
 		horizon, ok := b.DeleteHorizon()
 		o.LoneMarker = lone
@@ -505,10 +506,10 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 	c.stats.RecordsRead += int64(r.Read)
 	c.stats.RecordsKept += int64(r.Kept)
 	if err != nil {
-		return logfile.CorruptAt(s.log.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
+		return logfile.CorruptAt(s.File.Path(), pos, "batch at offset %d: %v", b.BaseOffset(), err)
 	}
 	if r.Size > 0 {
-		if err := w.add(r); err != nil {
+		if err := w.Add(r); err != nil {
 			return err
 		}
 		c.stats.Written += int64(r.Size)
@@ -520,9 +521,9 @@ func (c *Cleaner) cleanBatch(w *cleanedSegment, s *segment, b record.Batch, pos 
 }
 
 // write writes the buffered output to the new segment.
-func (c *Cleaner) write(w *cleanedSegment) error {
+func (c *Cleaner) write(w *segment.Writer) error {
 	n := len(c.out)
-	err := w.write(c.out)
+	err := w.Write(c.out)
 	c.out = c.out[:0]
 	if err != nil {
 		return err

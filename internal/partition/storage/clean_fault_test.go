@@ -193,9 +193,9 @@ func (w *cleanWorld) checkIndexes() error {
 		aborts := map[kafka.Offset]bool{}
 		newest := record.NoTimestamp
 		pos := uint32(0)
-		err := s.eachBatch(0, func(b record.Batch) (bool, error) {
+		err := s.EachBatch(0, func(b record.Batch) (bool, error) {
 			newest = max(newest, b.MaxTimestamp())
-			last := uint32(b.LastOffset() - s.base)
+			last := uint32(b.LastOffset() - s.Base)
 			ends[pos], times[last] = last, newest
 			pos += uint32(len(b))
 			switch facts, err := producer.FactsOf(b, 0); {
@@ -214,18 +214,18 @@ func (w *cleanWorld) checkIndexes() error {
 			return true, nil
 		})
 		offsetEntries, timeEntries, indexErr := s.IndexEntries()
-		aborted, abortedErr := s.abortedFrom(0)
+		aborted, abortedErr := s.AbortedFrom(0)
 		if err := cmp.Or(err, indexErr, abortedErr); err != nil {
 			return err
 		}
 		for i, e := range offsetEntries {
 			if ends[e.Position] != e.Relative {
-				return fmt.Errorf("segment %d: entry %d of the offset index is %+v, and there the batch ends at %d", s.base, i, e, ends[e.Position])
+				return fmt.Errorf("segment %d: entry %d of the offset index is %+v, and there the batch ends at %d", s.Base, i, e, ends[e.Position])
 			}
 		}
 		for i, e := range timeEntries {
 			if times[e.Relative] != e.Timestamp {
-				return fmt.Errorf("segment %d: entry %d of the time index is %+v, and up to there the newest is %d", s.base, i, e, times[e.Relative])
+				return fmt.Errorf("segment %d: entry %d of the time index is %+v, and up to there the newest is %d", s.Base, i, e, times[e.Relative])
 			}
 		}
 		for _, e := range aborted {
@@ -233,7 +233,7 @@ func (w *cleanWorld) checkIndexes() error {
 		}
 		for o := range aborts {
 			if o >= w.log.LogStartOffset() && !w.trimmed {
-				err = fmt.Errorf("segment %d: the transaction index doesn't have the one that was aborted at %d", s.base, o)
+				err = fmt.Errorf("segment %d: the transaction index doesn't have the one that was aborted at %d", s.Base, o)
 			}
 		}
 

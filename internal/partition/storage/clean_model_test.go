@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -802,11 +803,11 @@ func (w *cleanWorld) compareCommitted(present map[kafka.Offset]bool) error {
 // compareTimes looks up an offset by a random timestamp.
 func (w *cleanWorld) compareTimes(present map[kafka.Offset]bool) error {
 	at := w.now.UnixMilli() - int64(w.rng.IntN(60000)) + 1000
-	var want Timestamped
+	var want segment.Timestamped
 	found := false
 	for _, r := range w.records {
 		if present[r.offset] && r.timestamp >= at {
-			want, found = Timestamped{Offset: r.offset, Timestamp: r.timestamp}, true
+			want, found = segment.Timestamped{Offset: r.offset, Timestamp: r.timestamp}, true
 			break
 		}
 	}

@@ -62,7 +62,7 @@ func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 	cuts := l.cuts.Load()
 	v, c := l.view.Load(), l.config.Load()
-	start, end := l.start.Load(), v.active().next()
+	start, end := l.start.Load(), v.active().Next()
 	r := CleanRange{FirstDirty: l.cleaned.Load(), cuts: cuts}
 	switch {
 	case r.FirstDirty < 0:
@@ -82,29 +82,29 @@ func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
 		r.FirstUncleanable = r.FirstDirty
 		return r, nil
 	}
-	limit := min(l.LastStableOffset(l.hw.Load()), v.active().base)
+	limit := min(l.LastStableOffset(l.hw.Load()), v.active().Base)
 	if lag := c.MinCompactionLag; lag > 0 {
 		for _, s := range v.sealedFrom(r.FirstDirty) {
-			newest, err := s.largestTimestamp()
+			newest, err := s.LargestTimestamp()
 			if err != nil {
 				return r, err
 			}
 			if newest > now.UnixMilli()-lag.Milliseconds() {
-				limit = min(limit, s.base)
+				limit = min(limit, s.Base)
 				break
 			}
 		}
 	}
 	limit = max(limit, r.FirstDirty)
-	r.FirstUncleanable = v.active().base
+	r.FirstUncleanable = v.active().Base
 	if sealed := v.sealedFrom(limit); len(sealed) > 0 {
-		r.FirstUncleanable = sealed[0].base
+		r.FirstUncleanable = sealed[0].Base
 	}
 	for _, s := range v.between(math.MinInt64, r.FirstDirty) {
-		r.CleanBytes += s.size()
+		r.CleanBytes += s.Size()
 	}
 	for _, s := range v.between(min(r.FirstDirty, r.FirstUncleanable), r.FirstUncleanable) {
-		r.CleanableBytes += s.size()
+		r.CleanableBytes += s.Size()
 	}
 	err := r.setOverdue(v, c, now)
 	return r, err

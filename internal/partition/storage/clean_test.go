@@ -205,10 +205,10 @@ func TestCleanLegacyTombstones(t *testing.T) {
 		changed := cleanNow.Add(-time.Hour)
 		for i, age := range c.age {
 			s := l.view.Load().segments[i]
-			if s.base != int64(i) {
-				t.Fatalf("segment %d begins at %d", i, s.base)
+			if s.Base != int64(i) {
+				t.Fatalf("segment %d begins at %d", i, s.Base)
 			}
-			if err := fsys.SetModTime(s.log.Path(), changed.Add(-age)); err != nil {
+			if err := fsys.SetModTime(s.File.Path(), changed.Add(-age)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -223,7 +223,7 @@ func TestCleanLegacyTombstones(t *testing.T) {
 			}
 			var out []kafka.Offset
 			for _, s := range l.view.Load().segments {
-				err := s.eachBatch(0, func(b record.Batch) (bool, error) {
+				err := s.EachBatch(0, func(b record.Batch) (bool, error) {
 					for r, err := range b.All() {
 						if err != nil {
 							return false, err
@@ -294,7 +294,7 @@ func TestReplacedTwice(t *testing.T) {
 				t.Fatal(err)
 			}
 			second := l.view.Load().segments[0]
-			if first == second || second.base != 0 {
+			if first == second || second.Base != 0 {
 				t.Fatal("the first segment wasn't replaced")
 			}
 			if err := replace(t, l); err != nil {
@@ -303,7 +303,7 @@ func TestReplacedTwice(t *testing.T) {
 			if l.view.Load().segments[0] == second {
 				t.Fatal("the first segment wasn't replaced again")
 			}
-			for _, x := range first.files() {
+			for _, x := range first.Files() {
 				f, err := x.Use()
 				if err == nil {
 					b := make([]byte, len(was))
@@ -437,7 +437,7 @@ func TestCleanKeepsModTime(t *testing.T) {
 	l.cleaned.Store(0) // make the whole log dirty again; each segment is nearly empty now
 	segments := l.view.Load().segments
 	for i, s := range segments {
-		if err := fsys.SetModTime(s.log.Path(), cleanNow.Add(time.Duration(i)*time.Minute)); err != nil {
+		if err := fsys.SetModTime(s.File.Path(), cleanNow.Add(time.Duration(i)*time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -448,11 +448,11 @@ func TestCleanKeepsModTime(t *testing.T) {
 	first := l.view.Load().segments[0]
 	replaced := 0
 	for _, s := range segments {
-		if s.base < l.view.Load().segments[1].base {
+		if s.Base < l.view.Load().segments[1].Base {
 			replaced++
 		}
 	}
-	got, err := first.lastWritten()
+	got, err := first.LastWritten()
 	if want := cleanNow.Add(time.Duration(replaced-1) * time.Minute).UnixMilli(); err != nil || replaced < 2 || got != want {
 		t.Errorf("in place of %d segments: changed at %d, want %d, %v", replaced, got, want, err)
 	}
@@ -497,7 +497,7 @@ func TestCleanDropsLoneMarkers(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range l.view.Load().segments {
-			err := s.eachBatch(0, func(b record.Batch) (bool, error) {
+			err := s.EachBatch(0, func(b record.Batch) (bool, error) {
 				if b.Control() && b.Count() > 0 {
 					at = append(at, b.BaseOffset())
 				}

@@ -26,7 +26,7 @@ func TestRemovalsUseTheMonotonicClock(t *testing.T) {
 	numbered(t, l, 20)
 	_, err := clean(t, l, time.Now(), nil)
 	must(t, err)
-	if due := l.removals.files[0].due; due == due.Round(0) { //nolint:staticcheck // Equal ignores the reading
+	if due := l.removals.files[0].Due; due == due.Round(0) { //nolint:staticcheck // Equal ignores the reading
 		t.Errorf("the removal is due at %v", due)
 	}
 }

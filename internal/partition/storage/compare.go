@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -80,11 +81,11 @@ func (l *Log) compare(other *Log, from, end kafka.Offset, limit int64) (comparis
 // the rest only on request.
 type logBatches struct {
 	log      *Log
-	segments []*segment
+	segments []*segment.Segment
 	from     kafka.Offset
 
-	seg  *segment // of the current batch; its file is in use by scan
-	scan headerScan
+	seg  *segment.Segment // of the current batch; its file is in use by scan
+	scan segment.HeaderScan
 	head record.Batch // the current batch, as far as the scan has read it
 	pos  int64
 	size int
@@ -114,7 +115,7 @@ func (r *logBatches) next() (record.Batch, error) {
 		}
 		var ok bool
 		var err error
-		if r.head, r.pos, r.size, ok, err = r.scan.next(); err != nil {
+		if r.head, r.pos, r.size, ok, err = r.scan.Next(); err != nil {
 			return nil, err
 		}
 		if !ok {
@@ -125,23 +126,23 @@ func (r *logBatches) next() (record.Batch, error) {
 	}
 }
 
-func (r *logBatches) open(s *segment) error {
-	f, err := s.log.Use()
+func (r *logBatches) open(s *segment.Segment) error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	size, pos := s.size(), int64(0)
-	if r.from > s.base {
-		first, ok, err := s.locate(f, r.from, size)
+	size, pos := s.Size(), int64(0)
+	if r.from > s.Base {
+		first, ok, err := s.Locate(f, r.from, size)
 		if err != nil {
-			s.log.Release()
+			s.File.Release()
 			return err
 		}
 		if pos = size; ok {
-			pos = first.pos
+			pos = first.Pos
 		}
 	}
-	r.seg, r.scan = s, scanHeaders(f, pos, size)
+	r.seg, r.scan = s, segment.ScanHeaders(f, pos, size)
 	return nil
 }
 
@@ -151,7 +152,7 @@ func (r *logBatches) whole() (record.Batch, error) {
 		return r.head, nil
 	}
 	r.buf = slices.Grow(r.buf[:0], r.size)[:r.size]
-	return r.buf, r.log.readFailed(readFull(r.scan.f, r.buf, r.pos))
+	return r.buf, r.log.readFailed(r.scan.Fill(r.buf, r.pos))
 }
 
 // find advances to the batch want, which is the current one of theirs. lacks says why it is missing
@@ -166,7 +167,7 @@ func (r *logBatches) find(want record.Batch, theirs *logBatches) (lacks, err err
 	}
 	n := min(theirs.size, record.HeaderSize)
 	if have == nil || r.size != theirs.size || !bytes.Equal(have[:n], want[:n]) {
-		return fmt.Errorf("the batch at byte %d of %s is missing or different", theirs.pos, theirs.scan.name), nil
+		return fmt.Errorf("the batch at byte %d of %s is missing or different", theirs.pos, theirs.scan.Name()), nil
 	}
 	if have, err = r.whole(); err != nil {
 		return nil, err
@@ -178,13 +179,13 @@ func (r *logBatches) find(want record.Batch, theirs *logBatches) (lacks, err err
 	if want, err = theirs.whole(); err != nil || bytes.Equal(have, want) {
 		return nil, err
 	}
-	return logfile.CorruptAt(r.scan.name, r.pos, "%v", damage), nil
+	return logfile.CorruptAt(r.scan.Name(), r.pos, "%v", damage), nil
 }
 
 func (r *logBatches) close() {
 	if r.seg != nil {
-		r.scan.close()
-		r.seg.log.Release()
+		r.scan.Close()
+		r.seg.File.Release()
 		r.seg = nil
 	}
 }

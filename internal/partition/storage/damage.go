@@ -8,13 +8,14 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // Damage returns the damaged ranges that are known, in ascending order.
-func (l *Log) Damage() []Damage {
-	var all []Damage
+func (l *Log) Damage() []segment.Damage {
+	var all []segment.Damage
 	for _, s := range l.view.Load().segments {
-		all = append(all, s.damages()...)
+		all = append(all, s.Damages()...)
 	}
 	return all
 }
@@ -33,7 +34,7 @@ func (l *Log) suspectFile(err error) {
 // Suspect makes CheckSuspects check the segment that contains offset.
 func (l *Log) Suspect(offset kafka.Offset) {
 	v := l.view.Load()
-	l.dir.trouble(l, v.segments[v.floor(offset)].base)
+	l.dir.trouble(l, v.segments[v.floor(offset)].Base)
 }
 
 // trouble adds l to the logs that Troubled returns, with more suspected segments.
@@ -80,7 +81,7 @@ func (l *Log) CheckSuspects(pace func(bytes int) error) (int, error) {
 		s := v.segments[v.floor(base)]
 		// The page cache has what the reader saw, and the disk what the next process will see.
 		err := l.check(s, false, pace)
-		if err == nil && s.damages() == nil {
+		if err == nil && s.Damages() == nil {
 			err = l.check(s, true, pace)
 		}
 		if errors.Is(err, ErrChanged) {
@@ -126,7 +127,7 @@ func (d *Dir) CheckRereads(n int) {
 		for _, offset := range *l.reread.Swap(nil) {
 			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
 			if s.Len() > 0 && !s.intact() {
-				l.Suspect(s.seg.base)
+				l.Suspect(s.seg.Base)
 			}
 			s.Release()
 		}
@@ -135,14 +136,14 @@ func (d *Dir) CheckRereads(n int) {
 
 // intact reports whether the batches that begin in the slice have the right checksums, and ascend.
 func (s *Slice) intact() bool {
-	w := newWindow(s.f, s.seg.size(), nil)
-	defer w.close()
+	w := segment.NewWindow(s.f, s.seg.Size(), nil)
+	defer w.Close()
 	for pos, next := s.pos, s.first; pos < s.pos+int64(s.n); {
-		b, fault := w.batch(pos)
-		if fault != "" || b.first < next {
+		b, fault := w.Batch(pos)
+		if fault != "" || b.First < next {
 			return false
 		}
-		pos, next = b.to, b.next
+		pos, next = b.To, b.Next
 	}
 	return true
 }
@@ -165,7 +166,7 @@ func (l *Log) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int
 }
 
 // InspectSegment is like CheckSegment, but only returns the damage. The log doesn't learn of it.
-func (l *Log) InspectSegment(from kafka.Offset, now time.Time) (found []Damage, next kafka.Offset, err error) {
+func (l *Log) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
 	s, next, uncached := l.segmentFrom(from, now)
 	if s != nil {
 		err = l.surveyStable(s, uncached, func(int) error { return nil }, func(r surveyResult) { found = r.found })
@@ -174,20 +175,20 @@ func (l *Log) InspectSegment(from kafka.Offset, now time.Time) (found []Damage, 
 }
 
 // segmentFrom returns the segment to check, or nil, and the offset for the next call.
-func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment, next kafka.Offset, uncached bool) {
+func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
 	v := l.view.Load()
 	i := v.floor(from)
-	if v.segments[i].base < from {
+	if v.segments[i].Base < from {
 		i++
 	}
 	if i < len(v.segments)-1 {
-		return v.segments[i], v.segments[i].base + 1, true
+		return v.segments[i], v.segments[i].Base + 1, true
 	}
-	if s = v.active(); i == len(v.segments) || s.size() == 0 {
+	if s = v.active(); i == len(v.segments) || s.Size() == 0 {
 		return nil, kafka.NoOffset, false
 	}
 	// Appends would have to wait for a read that bypasses the cache.
-	written, err := s.lastWritten()
+	written, err := s.LastWritten()
 	return s, kafka.NoOffset, err != nil || now.Sub(time.UnixMilli(written)).Abs() >= liveFor
 }
 
@@ -196,7 +197,7 @@ func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment, next ka
 var ErrChanged = errors.New("the log changed in the meantime")
 
 // check surveys a segment, and attaches the result to it. It rebuilds indexes that are wrong.
-func (l *Log) check(s *segment, uncached bool, pace func(int) error) error {
+func (l *Log) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	var wrongIndex string
 	err := l.surveyStable(s, uncached, pace, func(r surveyResult) {
 		l.attachLocked(s, r)
@@ -208,18 +209,18 @@ func (l *Log) check(s *segment, uncached bool, pace func(int) error) error {
 	return err
 }
 
-func (l *Log) attachLocked(s *segment, r surveyResult) {
-	if !slices.Equal(r.found, s.damages()) {
+func (l *Log) attachLocked(s *segment.Segment, r surveyResult) {
+	if !slices.Equal(r.found, s.Damages()) {
 		l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
-		s.setDamages(r.found)
+		s.SetDamages(r.found)
 		l.dir.trouble(l)
 	}
-	l.noteGaps(s.base, l.view.Load().baseAfter(s), r.gaps)
+	l.noteGaps(s.Base, l.view.Load().baseAfter(s), r.gaps)
 }
 
 // surveyStable surveys a segment. If the log hasn't changed since, it passes the result to
 // takeLocked.
-func (l *Log) surveyStable(s *segment, uncached bool, pace func(int) error, takeLocked func(surveyResult)) error {
+func (l *Log) surveyStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(surveyResult)) error {
 	l.mu.Lock() // waits for a running truncation
 	cuts, err := l.cuts.Load(), l.closed
 	l.mu.Unlock()

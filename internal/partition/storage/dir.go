@@ -16,6 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/disk"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -592,7 +593,7 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	l.lastFlush.Store(new(now))
 	s, err := l.newSegmentLocked(0, now)
 	if err == nil {
-		l.view.Store(&view{[]*segment{s}})
+		l.view.Store(&view{[]*segment.Segment{s}})
 		l.producers = producer.NewState(0)
 	}
 	l.mu.Unlock()

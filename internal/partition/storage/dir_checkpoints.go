@@ -64,9 +64,9 @@ func (l *Log) trusted() kafka.Offset {
 	o := l.recovery.Load()
 	segments := l.view.Load().segments
 	for i := len(segments) - 2; i >= 0; i-- {
-		if segments[i].indexUnsynced.Load() {
-			o = min(o, segments[i+1].base)
-		} else if segments[i].base < o {
+		if segments[i].IndexUnsynced.Load() {
+			o = min(o, segments[i+1].Base)
+		} else if segments[i].Base < o {
 			break
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -54,7 +55,7 @@ func (l *Log) MayHaveSavedRecords() bool {
 }
 
 func (l *Log) saveTail(dir, name string, from kafka.Offset) error {
-	if next, err := checkFile(l.fs, name, from); err == nil && next == l.EndOffset() {
+	if next, err := segment.CheckFile(l.fs, name, from); err == nil && next == l.EndOffset() {
 		return l.fs.SyncDir(dir) // the log may have been damaged since
 	}
 	return l.saveFile(dir, name, func(w io.Writer) error { return l.copyTail(w, from) })
@@ -92,13 +93,13 @@ func (l *Log) copyTail(w io.Writer, from kafka.Offset) error {
 	segments := v.segments[max(v.floor(from), 0):]
 	var later int64
 	for _, s := range segments {
-		_, size := s.end()
+		_, size := s.End()
 		later += size
 	}
 	for _, s := range segments {
-		_, size := s.end()
+		_, size := s.End()
 		later -= size
-		if err := l.copySegment(w, s, max(from, s.base), later); err != nil {
+		if err := l.copySegment(w, s, max(from, s.Base), later); err != nil {
 			return err
 		}
 	}
@@ -106,26 +107,26 @@ func (l *Log) copyTail(w io.Writer, from kafka.Offset) error {
 }
 
 // copySegment copies nothing unless there is also room for the bytes of the later segments.
-func (l *Log) copySegment(w io.Writer, s *segment, from kafka.Offset, later int64) error {
-	_, size := s.end()
+func (l *Log) copySegment(w io.Writer, s *segment.Segment, from kafka.Offset, later int64) error {
+	_, size := s.End()
 	if size == 0 {
 		return nil
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	first, ok, err := s.locate(f, from, size)
+	defer s.File.Release()
+	first, ok, err := s.Locate(f, from, size)
 	if err != nil || !ok {
 		return err
 	}
 	// A full disk would stop the producers of all partitions in the directory.
-	n := size - first.pos
+	n := size - first.Pos
 	if n+later > max(l.dir.space.Free()/2, l.dir.space.SmallTail()) {
 		return vfs.ErrNoSpace
 	}
-	_, err = io.CopyN(w, io.NewSectionReader(f, first.pos, n), n)
+	_, err = io.CopyN(w, io.NewSectionReader(f, first.Pos, n), n)
 	return err
 }
 

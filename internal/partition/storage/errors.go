@@ -1,6 +1,10 @@
 package storage
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/highwater/highwater/internal/partition/segment"
+)
 
 // ErrFailed is wrapped by every error of a log after a failed read, write or sync. The owner
 // reports the log directory as failed and takes the partition offline. The log can be used again
@@ -8,4 +12,4 @@ import "errors"
 var ErrFailed = errors.New("log failed")
 
 // ErrClosed indicates that the log was closed or deleted.
-var ErrClosed = errors.New("log is closed")
+var ErrClosed = segment.ErrClosed

@@ -152,7 +152,7 @@ func TestBitFlipBelowRecoveryPoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Damage the third batch of the first segment.
-	size := int64(len(contents(t, fsys, "d/f-0")["00000000000000000000.log"])) / int64(l.view.Load().segments[1].base)
+	size := int64(len(contents(t, fsys, "d/f-0")["00000000000000000000.log"])) / int64(l.view.Load().segments[1].Base)
 	if err := fsys.FlipBit("d/f-0/00000000000000000000.log", (2*size+100)*8); err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func TestRollRules(t *testing.T) {
 	if add(l, at(1<<31-1), 1, 1, true).Rolled || !add(l, at(1<<31), 1, 1, true).Rolled {
 		t.Error("offset too far from the base")
 	}
-	if got := l.view.Load().active().base; got != 1<<31 {
+	if got := l.view.Load().active().Base; got != 1<<31 {
 		t.Errorf("the new segment begins at %d", got)
 	}
 	if _, err := l.Read(1<<31, 100, true, l.EndOffset()); err != nil {

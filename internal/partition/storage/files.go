@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -12,7 +13,7 @@ import (
 // the newest appends.
 type Files struct {
 	*disk.Cache
-	recent recent
+	recent segment.Recent
 
 	mu   sync.Mutex
 	dirs []*Dir // replaced, never modified
@@ -22,7 +23,7 @@ type Files struct {
 func NewFiles(fs vfs.FS, limit int) *Files { return &Files{Cache: disk.NewCache(fs, limit)} }
 
 // SetRecentBytes sets the memory for the newest appends. Call it before the cache is used.
-func (c *Files) SetRecentBytes(n int) { c.recent.setBytes(n) }
+func (c *Files) SetRecentBytes(n int) { c.recent.SetBytes(n) }
 
 // Dirs returns the open directories that use the cache. The caller must not modify the slice.
 func (c *Files) Dirs() []*Dir {

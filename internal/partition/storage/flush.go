@@ -7,6 +7,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -35,11 +36,11 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 	}
 	v := l.view.Load()
 	active := v.active()
-	end, path, snapshots := active.next(), l.path, l.snapshots.unsynced
+	end, path, snapshots := active.Next(), l.path, l.snapshots.unsynced
 	segments := v.unsynced(l.recovery.Load())
 	l.snapshots.unsynced = nil
 	log := active // the segment that only needs its .log synced
-	if active.indexUnsynced.Swap(false) {
+	if active.IndexUnsynced.Swap(false) {
 		log = nil
 	}
 	l.mu.Unlock()
@@ -55,7 +56,7 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 	}
 	for _, s := range segments {
 		if s != active { // it may have rolled in the meantime
-			s.indexUnsynced.Store(false)
+			s.IndexUnsynced.Store(false)
 		}
 	}
 	l.recovery.Store(max(l.recovery.Load(), end))
@@ -70,14 +71,14 @@ func (l *Log) FlushAt(now time.Time) error {
 
 // unsynced returns the segments with data above the recovery point, and the sealed ones
 // with unsynced indexes.
-func (v *view) unsynced(recovery kafka.Offset) []*segment {
-	var out []*segment
+func (v *view) unsynced(recovery kafka.Offset) []*segment.Segment {
+	var out []*segment.Segment
 	for i, s := range v.segments {
-		end := v.active().next()
+		end := v.active().Next()
 		if i < len(v.segments)-1 {
-			end = v.segments[i+1].base
+			end = v.segments[i+1].Base
 		}
-		if end > recovery && s.size() > 0 || s.indexUnsynced.Load() {
+		if end > recovery && s.Size() > 0 || s.IndexUnsynced.Load() {
 			out = append(out, s)
 		}
 	}
@@ -102,7 +103,7 @@ func (l *Log) FlushDue(now time.Time) bool {
 func (v *view) sealedUnsynced() bool {
 	// Flush syncs all of them, so any unsynced one is near the end.
 	for i := len(v.segments) - 2; i >= 0 && i >= len(v.segments)-3; i-- {
-		if v.segments[i].indexUnsynced.Load() {
+		if v.segments[i].IndexUnsynced.Load() {
 			return true
 		}
 	}
@@ -111,17 +112,17 @@ func (v *view) sealedUnsynced() bool {
 
 // syncSegments syncs segments and the small files. It syncs the indexes of all segments except
 // active, which may be nil.
-func (l *Log) syncSegments(path string, segments []*segment, active *segment, snapshots []kafka.Offset) error {
+func (l *Log) syncSegments(path string, segments []*segment.Segment, active *segment.Segment, snapshots []kafka.Offset) error {
 	for _, s := range segments {
-		err := s.log.Sync()
+		err := s.File.Sync()
 		switch {
 		case err != nil:
 		case s != active:
-			err = s.syncIndexes()
+			err = s.SyncIndexes()
 		default:
-			err = s.syncTxnIndex()
+			err = s.SyncTxnIndex()
 		}
-		if err != nil && !(logfile.IsNotExist(err) && s.isGone()) {
+		if err != nil && !(logfile.IsNotExist(err) && s.IsGone()) {
 			return err
 		}
 	}
@@ -201,11 +202,11 @@ func (l *Log) finishLocked() error {
 
 // settleLocked writes everything that is only in memory to the files, except for indexes and leader
 // epochs, which are written when they are synced. It returns the segments that need a sync.
-func (l *Log) settleLocked() ([]*segment, error) {
+func (l *Log) settleLocked() ([]*segment.Segment, error) {
 	v := l.view.Load()
 	s := v.active()
-	end := s.next()
-	trimmed, err := s.settle()
+	end := s.Next()
+	trimmed, err := s.Settle()
 	if err != nil {
 		return nil, err
 	}
@@ -214,16 +215,16 @@ func (l *Log) settleLocked() ([]*segment, error) {
 		return nil, err
 	}
 	segments := v.unsynced(l.recovery.Load())
-	if (s.dirty() || trimmed) && (len(segments) == 0 || segments[len(segments)-1] != s) {
+	if (s.Dirty() || trimmed) && (len(segments) == 0 || segments[len(segments)-1] != s) {
 		segments = append(segments, s)
 	}
 	return segments, nil
 }
 
 // settled records that a closed log is fully synced.
-func (l *Log) settled(segments []*segment) {
+func (l *Log) settled(segments []*segment.Segment) {
 	for _, seg := range segments {
-		seg.indexUnsynced.Store(false)
+		seg.IndexUnsynced.Store(false)
 	}
 	l.recovery.Store(max(l.recovery.Load(), l.EndOffset()))
 }
@@ -233,11 +234,11 @@ func (l *Log) shutLocked(reason error) error {
 	l.closed = reason
 	var errs []error
 	for _, s := range l.view.Load().segments {
-		errs = append(errs, s.close(reason))
+		errs = append(errs, s.Close(reason))
 	}
 	for _, r := range l.removals.files {
-		if r.x != nil {
-			_ = r.x.Forget(reason) // the file is deleted
+		if r.File != nil {
+			_ = r.File.Forget(reason) // the file is deleted
 		}
 	}
 	return errors.Join(errs...)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -51,7 +52,7 @@ func (y *Syncer) FlushTogether(logs []*Log) {
 	marks := make([]writtenMark, len(logs))
 	for i, l := range logs {
 		cuts, active := l.cuts.Load(), l.view.Load().active()
-		marks[i] = writtenMark{cuts, active, active.next()}
+		marks[i] = writtenMark{cuts, active, active.Next()}
 	}
 	if y.syncShared(logs) {
 		for i, l := range logs {
@@ -101,11 +102,11 @@ func (l *Log) syncActive() bool {
 	}
 	defer l.flushing.Unlock()
 	s := l.view.Load().active()
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return false // Flush decides what that means
 	}
-	defer s.log.Release()
+	defer s.File.Release()
 	if err = f.Sync(); err != nil {
 		_ = l.fail(err) // Flush returns it
 	}
@@ -115,7 +116,7 @@ func (l *Log) syncActive() bool {
 // writtenMark is the end of a log before a sync.
 type writtenMark struct {
 	cuts   uint64
-	active *segment
+	active *segment.Segment
 	end    kafka.Offset
 }
 
@@ -128,10 +129,10 @@ func (l *Log) noteSynced(m writtenMark) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.view.Load().active()
-	if s != m.active || l.cuts.Load() != m.cuts || l.writableLocked() != nil || l.recovery.Load() < s.base {
+	if s != m.active || l.cuts.Load() != m.cuts || l.writableLocked() != nil || l.recovery.Load() < s.Base {
 		return
 	}
-	if l.newDir.Load() || l.namesDirty.Load() || len(l.snapshots.unsynced) > 0 || s.indexUnsynced.Load() || l.view.Load().sealedUnsynced() || !l.epochs.written(m.end) {
+	if l.newDir.Load() || l.namesDirty.Load() || len(l.snapshots.unsynced) > 0 || s.IndexUnsynced.Load() || l.view.Load().sealedUnsynced() || !l.epochs.written(m.end) {
 		return
 	}
 	l.recovery.Store(max(l.recovery.Load(), m.end))

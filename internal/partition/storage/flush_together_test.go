@@ -70,7 +70,7 @@ func TestFlushTogether(t *testing.T) {
 	d.Syncer().FlushTogether(logs)
 	wantRecoveryPoints(t, logs, 2, 1, 2, 1, 2)
 	after := fsys.Crash(rand.New(rand.NewPCG(1, 1)))
-	if st, err := after.Stat(logs[4].view.Load().active().log.Path()); err != nil || st.Size() != logs[4].Size() {
+	if st, err := after.Stat(logs[4].view.Load().active().File.Path()); err != nil || st.Size() != logs[4].Size() {
 		t.Errorf("after a power cut: %v, %v", st, err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -40,10 +41,10 @@ func (l *Log) Gaps() ([]Gap, error) {
 	segments := l.view.Load().segments
 	var out []Gap
 	for i, s := range segments[:len(segments)-1] {
-		if s.absent() {
+		if s.Absent() {
 			continue
 		}
-		next, err := s.lastBatchEnd()
+		next, err := s.LastBatchEnd()
 		var c *logfile.CorruptError
 		switch {
 		case errors.As(err, &c) || logfile.IsNotExist(err): // a missing file was deleted in the meantime
@@ -52,9 +53,9 @@ func (l *Log) Gaps() ([]Gap, error) {
 		case err != nil:
 			return out, fmt.Errorf("look for gaps in %s: %w", l.path, err)
 		}
-		if after := segments[i+1]; next < after.base && l.start.Load() < after.base {
-			out = append(out, Gap{First: next, Last: after.base - 1, Before: s.log.Path(), After: after.log.Path()})
-			l.noteGaps(next, after.base, out[len(out)-1:])
+		if after := segments[i+1]; next < after.Base && l.start.Load() < after.Base {
+			out = append(out, Gap{First: next, Last: after.Base - 1, Before: s.File.Path(), After: after.File.Path()})
+			l.noteGaps(next, after.Base, out[len(out)-1:])
 		}
 	}
 	return out, nil
@@ -63,28 +64,28 @@ func (l *Log) Gaps() ([]Gap, error) {
 // setAsideLocked removes segments after a gap or a corrupt batch from the log. It starts with the
 // newest one, so a power failure can't leave another gap. Their .log files get the suffix .aside,
 // which both Kafka and Highwater ignore. setAsideLocked returns the new names.
-func (l *Log) setAsideLocked(segments []*segment) ([]string, error) {
+func (l *Log) setAsideLocked(segments []*segment.Segment) ([]string, error) {
 	var names []string
 	for i := len(segments) - 1; i >= 0; i-- {
 		s := segments[i]
-		name, err := l.asideName(s.base)
+		name, err := l.asideName(s.Base)
 		if err == nil {
-			err = s.log.Rename(name)
+			err = s.File.Rename(name)
 		}
 		if err == nil {
 			err = l.fs.SyncDir(l.path)
 		}
 		if err != nil {
-			return names, fmt.Errorf("set segment %d of %v aside: %w", s.base, l.partition, err)
+			return names, fmt.Errorf("set segment %d of %v aside: %w", s.Base, l.partition, err)
 		}
 		names = append(names, name)
 		for _, suffix := range [...]string{logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix, logfile.SnapshotSuffix} {
-			if err := l.fs.Remove(l.path + "/" + logfile.SegmentName(s.base, suffix)); err != nil && !logfile.IsNotExist(err) {
-				return names, fmt.Errorf("set segment %d of %v aside: %w", s.base, l.partition, err)
+			if err := l.fs.Remove(l.path + "/" + logfile.SegmentName(s.Base, suffix)); err != nil && !logfile.IsNotExist(err) {
+				return names, fmt.Errorf("set segment %d of %v aside: %w", s.Base, l.partition, err)
 			}
 		}
-		s.markGone()
-		if err := s.log.Forget(ErrClosed); err != nil {
+		s.MarkGone()
+		if err := s.File.Forget(ErrClosed); err != nil {
 			return names, err
 		}
 	}

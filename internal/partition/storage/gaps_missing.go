@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // maxGaps is the number of gaps in a segment that faults can explain. More are the work of a
@@ -75,7 +76,7 @@ func (l *Log) CheckFrom(offset kafka.Offset, pace func(int) error) error {
 func (l *Log) MarkMissing(g Gap, pace func(int) error) error {
 	v := l.view.Load()
 	s := v.segments[v.floor(g.First)]
-	s.missing.Store(g.Last + 1)
+	s.Missing.Store(g.Last + 1)
 	err := l.check(s, false, pace)
 	if err == nil && l.Moving() {
 		err = ErrChanged // the copy may have passed the gap already
@@ -87,17 +88,17 @@ func (l *Log) MarkMissing(g Gap, pace func(int) error) error {
 }
 
 // Missing reports whether a damaged range has the gap of MarkMissing.
-func (l *Log) Missing(d Damage) bool {
+func (l *Log) Missing(d segment.Damage) bool {
 	v := l.view.Load()
-	end := v.segments[v.floor(d.Segment)].missing.Load()
+	end := v.segments[v.floor(d.Segment)].Missing.Load()
 	return d.First < end && end <= d.End
 }
 
 // UnmarkMissing undoes MarkMissing, so that the gap is only noted.
 func (l *Log) UnmarkMissing(pace func(int) error) {
 	for _, s := range l.view.Load().segments {
-		if s.missing.Swap(0) != 0 && l.check(s, false, pace) != nil {
-			l.Suspect(s.base)
+		if s.Missing.Swap(0) != 0 && l.check(s, false, pace) != nil {
+			l.Suspect(s.Base)
 		}
 	}
 }
@@ -122,12 +123,12 @@ func (m *mending) replayAborted() error {
 		return err
 	}
 	for _, w := range m.out {
-		w.seg.setEnd(min(m.end, w.seg.base+math.MaxInt32+1), w.Size())
-		r, err := w.seg.replay(ps, 0, math.MaxInt64)
+		w.Segment.SetEnd(min(m.end, w.Segment.Base+math.MaxInt32+1), w.Size())
+		r, err := w.Segment.Replay(ps, 0, math.MaxInt64)
 		if err != nil {
 			return err
 		}
-		w.aborted = r.aborted
+		w.Aborted = r.Aborted
 	}
 	return l.checkKnown(ps, v.segments[i+1:], m.end)
 }
@@ -135,7 +136,7 @@ func (m *mending) replayAborted() error {
 // checkKnown verifies that the later segments agree with ps, the state at end. If the log has
 // copied a gap from its leader, it has never seen those batches, and would show the aborted ones.
 // The first snapshot stands for all that follows, unless it is empty; see openBefore.
-func (l *Log) checkKnown(ps *producer.State, later []*segment, end kafka.Offset) error {
+func (l *Log) checkKnown(ps *producer.State, later []*segment.Segment, end kafka.Offset) error {
 	for _, s := range later {
 		if decided, err := l.checkKnownIn(ps, s); decided || err != nil {
 			return err
@@ -148,21 +149,21 @@ func (l *Log) checkKnown(ps *producer.State, later []*segment, end kafka.Offset)
 }
 
 // checkKnownIn implements checkKnown for one segment, so that syncs wait for only one at a time.
-func (l *Log) checkKnownIn(ps *producer.State, s *segment) (decided bool, _ error) {
+func (l *Log) checkKnownIn(ps *producer.State, s *segment.Segment) (decided bool, _ error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if snapshot, err := l.snapshots.read(s.base); err == nil && len(snapshot) > 0 {
+	if snapshot, err := l.snapshots.read(s.Base); err == nil && len(snapshot) > 0 {
 		if !sameTransactions(ps.Entries(), snapshot, l.start.Load()) {
 			return true, ErrUnknownTransaction
 		}
 		return true, nil
 	}
-	r, err := s.replay(ps, 0, math.MaxInt64)
+	r, err := s.Replay(ps, 0, math.MaxInt64)
 	if err != nil {
 		return false, err
 	}
-	for _, e := range r.aborted {
-		listed, err := s.abortedFrom(e.LastOffset)
+	for _, e := range r.Aborted {
+		listed, err := s.AbortedFrom(e.LastOffset)
 		if err != nil || len(listed) == 0 || listed[0].LastOffset != e.LastOffset || listed[0].FirstOffset > e.FirstOffset {
 			return false, cmp.Or(err, ErrUnknownTransaction)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -23,7 +24,7 @@ func segmented(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, []kafka.Offse
 	write(t, l, 40, 100)
 	var bases []kafka.Offset
 	for _, s := range l.view.Load().segments {
-		bases = append(bases, s.base)
+		bases = append(bases, s.Base)
 	}
 	if len(bases) < 6 {
 		t.Fatalf("%d segments", len(bases))
@@ -34,7 +35,7 @@ func segmented(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, []kafka.Offse
 // removeSegment removes all files of a segment.
 func removeSegment(t *testing.T, fsys *vfs.Mem, base kafka.Offset) {
 	t.Helper()
-	for _, suffix := range append(segmentSuffixes[:len(segmentSuffixes):len(segmentSuffixes)], logfile.SnapshotSuffix) {
+	for _, suffix := range append(segment.Suffixes[:len(segment.Suffixes):len(segment.Suffixes)], logfile.SnapshotSuffix) {
 		if err := fsys.RemoveAll("d/f-0/" + logfile.SegmentName(base, suffix)); err != nil {
 			t.Fatal(err)
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 	"github.com/highwater/highwater/internal/vfs"
@@ -170,7 +171,7 @@ type goldenOffsets struct {
 	AtOrAfter                                  map[string]any
 }
 
-func triple(a Timestamped, ok bool) string {
+func triple(a segment.Timestamped, ok bool) string {
 	if !ok {
 		return "[-1 -1 -1]"
 	}
@@ -378,7 +379,7 @@ func TestGoldenClean(t *testing.T) {
 				}
 			}
 			for name, l := range logs {
-				if s := l.view.Load().active(); s.Loaded() && s.size() > 0 && len(l.snapshots.offsets) > 0 {
+				if s := l.view.Load().active(); s.Loaded() && s.Size() > 0 && len(l.snapshots.offsets) > 0 {
 					t.Errorf("%s was read at a clean start", name)
 				}
 			}
@@ -423,7 +424,7 @@ func TestGoldenClean(t *testing.T) {
 }
 
 func isSegment(l *Log, base kafka.Offset) bool {
-	return slices.ContainsFunc(l.view.Load().segments, func(s *segment) bool { return s.base == base })
+	return slices.ContainsFunc(l.view.Load().segments, func(s *segment.Segment) bool { return s.Base == base })
 }
 
 // compareEpochs verifies that all epochs in the archive still exist. Epochs that start at the log

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // cleanUp removes temporary files left behind by a crashed process and returns the names of the
@@ -108,7 +109,7 @@ func (l *opening) removeIndexesOfDeleted(names, useless []string) ([]string, err
 		if slices.Contains(names, logfile.SegmentName(base, logfile.LogSuffix)) || slices.Contains(names, index) && slices.Contains(useless, index+logfile.DeletedSuffix) {
 			continue // they belong to the segment that has replaced it
 		}
-		for _, suffix := range segmentSuffixes[1:] {
+		for _, suffix := range segment.Suffixes[1:] {
 			if i := slices.Index(names, logfile.SegmentName(base, suffix)); i >= 0 {
 				if err := logfile.UnlessNotExist(l.fs.Remove(l.path + "/" + names[i])); err != nil {
 					return nil, fmt.Errorf("remove leftover: %w", err)
@@ -162,7 +163,7 @@ func (l *opening) checkSwaps(swaps []string) (low, high kafka.Offset, err error)
 			continue
 		}
 		low = min(low, base)
-		next, err := checkFile(l.fs, l.path+"/"+name, base)
+		next, err := segment.CheckFile(l.fs, l.path+"/"+name, base)
 		if err == nil {
 			err = l.checkSwapEnd(base, next)
 		}

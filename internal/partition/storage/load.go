@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -30,13 +31,13 @@ func (l *Log) loadProducersLocked(last kafka.Offset, now time.Time, clean bool, 
 
 // producersAtLocked returns the producer state at offset last, based on the segments and snapshots
 // up to that offset. If recall is set, it includes the batches that recallBatches finds.
-func (l *Log) producersAtLocked(segments []*segment, last kafka.Offset, now time.Time, recall bool, r *Recovery) (*producer.State, error) {
+func (l *Log) producersAtLocked(segments []*segment.Segment, last kafka.Offset, now time.Time, recall bool, r *Recovery) (*producer.State, error) {
 	// Kafka drops producers that are not above the log start offset. Here the state depends on all
 	// records that still exist, so each recovery has the same result. An older snapshot is useless
 	// because the records between it and the first record are gone.
 	low := last
 	if len(segments) > 0 {
-		low = segments[0].base
+		low = segments[0].Base
 	}
 	if err := l.snapshots.dropLocked(func(o kafka.Offset) bool { return o < low }); err != nil {
 		return nil, err
@@ -106,12 +107,12 @@ func (v *view) recallBatches(ps *producer.State) error {
 	left := int64(recallWindow)
 	for i := len(v.segments) - 1; i >= 0 && left > 0; i-- {
 		s := v.segments[i]
-		if s.base >= ps.End {
+		if s.Base >= ps.End {
 			continue
 		}
-		pos, end, err := s.rangeBefore(ps.End, left)
+		pos, end, err := s.RangeBefore(ps.End, left)
 		if err == nil {
-			err = s.eachBatch(pos, func(b record.Batch) (bool, error) { return recall.Add(b), nil })
+			err = s.EachBatch(pos, func(b record.Batch) (bool, error) { return recall.Add(b), nil })
 		}
 		var bad *logfile.CorruptError
 		if errors.As(err, &bad) {
@@ -136,19 +137,19 @@ func (v *view) replayProducers(ps *producer.State, last kafka.Offset) (records i
 		return 0, nil
 	}
 	for _, s := range v.segments[v.floor(ps.End):] {
-		if s.base >= last {
+		if s.Base >= last {
 			break
 		}
-		pos, err := s.seek(ps.End)
+		pos, err := s.PositionOf(ps.End)
 		if err != nil {
 			return 0, err
 		}
-		r, err := s.replay(ps, pos, last)
+		r, err := s.Replay(ps, pos, last)
 		if err != nil {
 			return 0, err
 		}
-		records += r.records
-		ps.End = max(ps.End, min(s.next(), last))
+		records += r.Records
+		ps.End = max(ps.End, min(s.Next(), last))
 	}
 	return records, nil
 }
@@ -184,7 +185,7 @@ type Note struct {
 
 // rebuildIndexes replaces the indexes of a segment in which a survey has found a wrong entry.
 // Appends wait only if it is the active one.
-func (l *Log) rebuildIndexes(s *segment, why string) error {
+func (l *Log) rebuildIndexes(s *segment.Segment, why string) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
@@ -197,9 +198,9 @@ func (l *Log) rebuildIndexes(s *segment, why string) error {
 	if err != nil {
 		return err
 	}
-	if rebuilt, err := s.rebuildIndexes(); !rebuilt {
+	if rebuilt, err := s.RebuildIndexes(); !rebuilt {
 		return err
 	}
-	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.log.Path(), "reason", why)
+	l.dir.note("rebuilt indexes that contradict their segment; check the disk", "partition", l.partition, "file", s.File.Path(), "reason", why)
 	return nil
 }

@@ -144,7 +144,7 @@ func (l *Log) LogStartOffset() kafka.Offset { return l.start.Load() }
 func (l *Log) LocalStartOffset() kafka.Offset { return l.start.Load() }
 
 // EndOffset returns the log end offset, the offset of the next record.
-func (l *Log) EndOffset() kafka.Offset { return l.view.Load().active().next() }
+func (l *Log) EndOffset() kafka.Offset { return l.view.Load().active().Next() }
 
 // HighWatermark returns the last value set by SetHighWatermark. After Open it is the checkpointed
 // value, limited to the log end offset.
@@ -189,7 +189,7 @@ func (l *Log) LastStableOffset(hw kafka.Offset) kafka.Offset {
 func (l *Log) Size() int64 {
 	var n int64
 	for _, s := range l.view.Load().segments {
-		n += s.size()
+		n += s.Size()
 	}
 	return n
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -20,26 +21,26 @@ import (
 type Fill func(add func(record.Batch) error) error
 
 // DamagedBytes fills p with the bytes of a damaged range, from its position off on.
-func (l *Log) DamagedBytes(d Damage, p []byte, off int64) error {
+func (l *Log) DamagedBytes(d segment.Damage, p []byte, off int64) error {
 	f, err := l.fs.Open(d.File, vfs.ReadOnly)
 	if err != nil {
 		return err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	return readSectors(f, p, d.From+off)
+	return segment.ReadSectors(f, p, d.From+off)
 }
 
 // EndsSegment reports whether a damaged range reaches the end of its file.
-func (l *Log) EndsSegment(d Damage) bool {
+func (l *Log) EndsSegment(d segment.Damage) bool {
 	v := l.view.Load()
-	return d.To == v.segments[v.floor(d.Segment)].size()
+	return d.To == v.segments[v.floor(d.Segment)].Size()
 }
 
 // Patch replaces all damaged ranges of one segment, which must be as Damage has returned them.
 // fills has the batches for each range. Patch returns the files with the damaged bytes. See
 // CheckSegment for pace.
-func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) error) (aside []string, err error) {
-	if ds[0].Segment == l.view.Load().active().base {
+func (l *Log) Patch(ds []segment.Damage, fills []Fill, now time.Time, pace func(int) error) (aside []string, err error) {
+	if ds[0].Segment == l.view.Load().active().Base {
 		if _, err := l.Seal(now); err != nil {
 			return nil, err
 		}
@@ -49,32 +50,32 @@ func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) err
 	if err := l.check(s, false, pace); err != nil { // the intact parts are about to be read that way
 		return nil, err
 	}
-	if s.damages() == nil {
+	if s.Damages() == nil {
 		if err := l.check(s, true, pace); err != nil {
 			return nil, err
 		}
 	}
-	m, err := l.beginMend(s.base, s.base+1)
+	m, err := l.beginMend(s.Base, s.Base+1)
 	if err != nil {
 		return nil, err
 	}
 	defer m.close()
-	if m.old[0] != s || !slices.Equal(s.damages(), ds) {
+	if m.old[0] != s || !slices.Equal(s.Damages(), ds) {
 		return nil, ErrChanged
 	}
-	limit, transactional := max(s.size(), int64(l.config.Load().SegmentBytes)), false
-	err = splice(s, ds, fills, s.size(), func(b record.Batch) error {
+	limit, transactional := max(s.Size(), int64(l.config.Load().SegmentBytes)), false
+	err = splice(s, ds, fills, s.Size(), func(b record.Batch) error {
 		transactional = transactional || b.Transactional()
 		return m.addWithin(b, limit)
 	}, pace)
 	if err == nil {
 		err = m.write()
 	}
-	switch grown := len(m.out) > 1 || m.out[0].Size() > s.size(); {
+	switch grown := len(m.out) > 1 || m.out[0].Size() > s.Size(); {
 	case err != nil:
-	case !grown && s.missing.Load() == 0:
+	case !grown && s.Missing.Load() == 0:
 		// The markers are the same, and only the index knows where their transactions began.
-		m.out[0].aborted, err = s.abortedFrom(s.base)
+		m.out[0].Aborted, err = s.AbortedFrom(s.Base)
 	case transactional:
 		err = m.replayAborted()
 	}
@@ -86,17 +87,17 @@ func (l *Log) Patch(ds []Damage, fills []Fill, now time.Time, pace func(int) err
 
 // splice passes the intact batches in the first size bytes of a segment to add, and those of the
 // fills between them.
-func splice(s *segment, ds []Damage, fills []Fill, size int64, add func(record.Batch) error, pace func(int) error) error {
-	f, err := s.log.Use()
+func splice(s *segment.Segment, ds []segment.Damage, fills []Fill, size int64, add func(record.Batch) error, pace func(int) error) error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
+	defer s.File.Release()
 	copyIntact := func(from, to int64) error {
-		scan := scanBatches(f, from, to)
-		defer scan.close()
+		scan := segment.ScanBatches(f, from, to)
+		defer scan.Close()
 		for {
-			b, _, ok, err := scan.next()
+			b, _, ok, err := scan.Next()
 			if err != nil || !ok {
 				return err
 			}
@@ -124,12 +125,12 @@ func (l *Log) Seal(now time.Time) (kafka.Offset, error) {
 	defer l.mu.Unlock()
 	err := l.writableLocked()
 	if err == nil {
-		err = l.view.Load().active().checkEnd()
+		err = l.view.Load().active().CheckEnd()
 	}
 	if err == nil {
 		_, err = l.rollLocked(l.EndOffset(), now)
 	}
-	return l.view.Load().active().base, err
+	return l.view.Load().active().Base, err
 }
 
 // Replace replaces all segments below end, a result of Seal, in one step. fill has the batches from
@@ -168,7 +169,7 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 		}
 		if e, ok := ps.Apply(&f); ok {
 			w := m.out[m.at]
-			w.aborted = append(w.aborted, e)
+			w.Aborted = append(w.Aborted, e)
 		}
 		return nil
 	})
@@ -193,10 +194,10 @@ func (l *Log) Replace(end kafka.Offset, fill Fill, unproven bool, now time.Time)
 type mending struct {
 	l    *Log
 	rw   *Rewrite
-	old  []*segment
-	end  kafka.Offset      // the base offset of the segment after old
-	out  []*cleanedSegment // one for each of old, and then those of addWithin
-	keep map[*segment]bool // those of old that go into .aside files as a whole
+	old  []*segment.Segment
+	end  kafka.Offset              // the base offset of the segment after old
+	out  []*segment.Writer         // one for each of old, and then those of addWithin
+	keep map[*segment.Segment]bool // those of old that go into .aside files as a whole
 
 	at   int          // the segment of out that gets batches
 	next kafka.Offset // after the last batch
@@ -215,24 +216,24 @@ func (l *Log) beginMend(from, to kafka.Offset) (_ *mending, err error) {
 			m.close()
 		}
 	}()
-	if m.old = rw.Segments(from, to); len(m.old) == 0 || m.old[len(m.old)-1].base == rw.SealedEnd() {
+	if m.old = rw.Segments(from, to); len(m.old) == 0 || m.old[len(m.old)-1].Base == rw.SealedEnd() {
 		return nil, ErrChanged
 	}
-	m.next, m.end = m.old[0].base, rw.EndOf(m.old[len(m.old)-1])
+	m.next, m.end = m.old[0].Base, rw.EndOf(m.old[len(m.old)-1])
 	var size int64
 	for _, s := range m.old {
-		size += s.size()
+		size += s.Size()
 	}
 	if err := l.dir.RoomToRepair(size); err != nil {
 		return nil, err
 	}
 	for _, s := range m.old {
-		w, err := rw.NewSegment(s.base)
+		w, err := rw.NewSegment(s.Base)
 		if err != nil {
 			return nil, err
 		}
 		m.out = append(m.out, w)
-		if w.modified, err = rw.Modified(s); err != nil {
+		if w.Modified, err = rw.Modified(s); err != nil {
 			return nil, err
 		}
 	}
@@ -251,7 +252,7 @@ func (d *Dir) RoomToRepair(size int64) error {
 // addWithin is like add for a single old segment, but begins another one instead of exceeding limit
 // bytes. The range at a segment's end can span segments whose files are gone.
 func (m *mending) addWithin(b record.Batch, limit int64) error {
-	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > limit || !w.seg.fits(b.LastOffset())) {
+	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > limit || !w.Segment.Fits(b.LastOffset())) {
 		if err := m.write(); err != nil {
 			return err
 		}
@@ -259,7 +260,7 @@ func (m *mending) addWithin(b record.Batch, limit int64) error {
 		if err != nil {
 			return err
 		}
-		next.modified, m.out, m.at = w.modified, append(m.out, next), m.at+1
+		next.Modified, m.out, m.at = w.Modified, append(m.out, next), m.at+1
 	}
 	return m.add(b)
 }
@@ -271,8 +272,8 @@ func (m *mending) add(b record.Batch) error {
 	if b.BaseOffset() < m.next || b.LastOffset() >= m.end {
 		return fmt.Errorf("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
 	}
-	for m.at+1 < len(m.out) && b.LastOffset() >= m.old[m.at+1].base {
-		if b.BaseOffset() < m.old[m.at+1].base {
+	for m.at+1 < len(m.out) && b.LastOffset() >= m.old[m.at+1].Base {
+		if b.BaseOffset() < m.old[m.at+1].Base {
 			return fmt.Errorf("the batch at offset %d reaches into the next segment", b.BaseOffset())
 		}
 		if err := m.write(); err != nil {
@@ -280,13 +281,13 @@ func (m *mending) add(b record.Batch) error {
 		}
 		m.at++
 	}
-	if err := m.out[m.at].add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
+	if err := m.out[m.at].Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
 		return err
 	}
-	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < chunkSize {
+	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < segment.ChunkSize {
 		return nil
 	}
-	if m.l.dir.space.Free() < spareChunks*chunkSize {
+	if m.l.dir.space.Free() < spareChunks*segment.ChunkSize {
 		return fmt.Errorf("%w in %s", vfs.ErrNoSpace, m.l.dir.path)
 	}
 	return m.write()
@@ -297,7 +298,7 @@ func (m *mending) add(b record.Batch) error {
 const spareChunks = 16
 
 func (m *mending) write() error {
-	err := m.out[m.at].write(m.buf)
+	err := m.out[m.at].Write(m.buf)
 	m.buf = m.buf[:0]
 	return err
 }
@@ -308,7 +309,7 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 	err = m.write()
 	for _, w := range m.out {
 		if err == nil {
-			err = w.finish()
+			err = w.Finish()
 		}
 	}
 	if err == nil {
@@ -320,10 +321,10 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 	}
 	for _, s := range m.old {
 		if err == nil {
-			aside, err = l.keepDamaged(aside, s, s.damages())
+			aside, err = l.keepDamaged(aside, s, s.Damages())
 		}
 		if err == nil && m.keep[s] {
-			aside, err = l.keepDamaged(aside, s, []Damage{{First: s.base, To: s.size()}})
+			aside, err = l.keepDamaged(aside, s, []segment.Damage{{First: s.Base, To: s.Size()}})
 		}
 	}
 	if err == nil {
@@ -341,8 +342,8 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range m.old {
-		if s.absent() { // its readers must go on getting the error
-			_ = l.unmark(s.base, missingSegmentSuffix)
+		if s.Absent() { // its readers must go on getting the error
+			_ = l.unmark(s.Base, missingSegmentSuffix)
 		}
 	}
 	_ = l.resumeProducersLocked(now) // appends get the error
@@ -350,9 +351,9 @@ func (m *mending) commit(now time.Time) (aside []string, err error) {
 }
 
 // KeepDamaged copies what InspectSegment has found to .aside files, unless the segment is gone.
-func (l *Log) KeepDamaged(ds []Damage) (names []string, err error) {
+func (l *Log) KeepDamaged(ds []segment.Damage) (names []string, err error) {
 	for _, s := range l.view.Load().segments {
-		if len(ds) > 0 && s.base == ds[0].Segment {
+		if len(ds) > 0 && s.Base == ds[0].Segment {
 			return l.keepDamaged(nil, s, ds)
 		}
 	}
@@ -361,13 +362,13 @@ func (l *Log) KeepDamaged(ds []Damage) (names []string, err error) {
 
 // keepDamaged copies each damaged range to a file, and appends its name to names. The name follows
 // from the range and its bytes, so attempts that fail later don't add up.
-func (l *Log) keepDamaged(names []string, s *segment, ds []Damage) ([]string, error) {
+func (l *Log) keepDamaged(names []string, s *segment.Segment, ds []segment.Damage) ([]string, error) {
 	dir := l.Path()
 	for _, d := range ds {
 		if d.From == d.To {
 			continue
 		}
-		write := func(w io.Writer) error { return s.copyBytes(w, d.From, d.To) }
+		write := func(w io.Writer) error { return s.CopyBytes(w, d.From, d.To) }
 		sum := crc32.New(checksums)
 		if err := write(sum); err != nil {
 			return names, err

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -23,7 +24,7 @@ const maxLacking = 1 << 20
 type gapCheck struct {
 	view   *view
 	start  kafka.Offset
-	damage []Damage
+	damage []segment.Damage
 	txns   *producer.Outcomes
 
 	pull func() (record.Batch, error, bool)
@@ -38,7 +39,7 @@ type gapCheck struct {
 	lacking map[[2]uint64]lackingRecord // by the hash of the key; no later record has it so far
 	open    map[kafka.ProducerID]bool   // has a transaction in the new batches, but no marker yet
 	unknown int64                       // damaged offsets without a record in the new batches
-	keep    map[*segment]bool           // to be kept aside
+	keep    map[*segment.Segment]bool   // to be kept aside
 }
 
 type lackingRecord struct {
@@ -50,11 +51,11 @@ type lackingRecord struct {
 func (l *Log) newGapCheck() (*gapCheck, error) {
 	g := &gapCheck{
 		view: l.view.Load(), start: l.start.Load(), damage: l.Damage(), held: kafka.NoOffset, strict: !l.Compacted(),
-		lacking: map[[2]uint64]lackingRecord{}, open: map[kafka.ProducerID]bool{}, keep: map[*segment]bool{},
+		lacking: map[[2]uint64]lackingRecord{}, open: map[kafka.ProducerID]bool{}, keep: map[*segment.Segment]bool{},
 	}
 	var aborted []logfile.AbortedEntry
 	for _, s := range g.view.segments {
-		entries, err := s.abortedFrom(s.base)
+		entries, err := s.AbortedFrom(s.Base)
 		if err != nil {
 			return nil, err
 		}
@@ -82,15 +83,15 @@ func (l *Log) newGapCheck() (*gapCheck, error) {
 var errEnough = errors.New("the caller needs no more batches")
 
 // eachIntact calls f for the batches of a segment outside its known damage.
-func eachIntact(s *segment, f func(record.Batch) bool) error {
-	ds := s.damages()
+func eachIntact(s *segment.Segment, f func(record.Batch) bool) error {
+	ds := s.Damages()
 	fills := make([]Fill, len(ds))
 	for i := range fills {
 		fills[i] = func(func(record.Batch) error) error { return nil }
 	}
-	return splice(s, ds, fills, s.size(), func(b record.Batch) error {
+	return splice(s, ds, fills, s.Size(), func(b record.Batch) error {
 		if err := b.Check(); err != nil {
-			return &logfile.CorruptError{File: s.log.Path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
+			return &logfile.CorruptError{File: s.File.Path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
 		}
 		if !f(b) {
 			return errEnough

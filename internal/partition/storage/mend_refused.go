@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -33,7 +34,7 @@ type RefusedLog struct {
 	// so the repaired segment ends at that point, as it could have after a power failure.
 	DropsTail bool
 
-	seg *segment
+	seg *segment.Segment
 	// tail is the position of the first damage above the recovery point, or else the file's size.
 	// What follows is left to recovery.
 	tail int64
@@ -68,8 +69,8 @@ func (d *Dir) Examine(p kafka.TopicPartition, c Config, pace func(int) error) (*
 	l.view.Store(v)
 	base, _, _ := logfile.ParseSegmentName(path.Base(why.File))
 	r := &RefusedLog{Log: l, seg: v.segments[v.floor(base)]}
-	v.active().setEnd(v.active().base+math.MaxInt32+1, v.active().size())
-	l.start.Store(max(o.startOffset, v.segments[0].base))
+	v.active().SetEnd(v.active().Base+math.MaxInt32+1, v.active().Size())
+	l.start.Store(max(o.startOffset, v.segments[0].Base))
 	l.hw.Store(o.highWatermark)
 	l.recovery.Store(o.recoveryPoint)
 	var result surveyResult
@@ -81,14 +82,14 @@ func (d *Dir) Examine(p kafka.TopicPartition, c Config, pace func(int) error) (*
 		return nil, err
 	}
 	found := result.found
-	r.tail = r.seg.size()
-	if i := slices.IndexFunc(found, func(d Damage) bool { return d.End > o.recoveryPoint }); i >= 0 && found[i].First >= o.recoveryPoint {
+	r.tail = r.seg.Size()
+	if i := slices.IndexFunc(found, func(d segment.Damage) bool { return d.End > o.recoveryPoint }); i >= 0 && found[i].First >= o.recoveryPoint {
 		found, r.tail = found[:i], found[i].From
 	} else if i >= 0 {
 		found[i].End, found[i].To = o.recoveryPoint, r.tail
 		found, r.DropsTail = found[:i+1], true
 	}
-	r.seg.setDamages(found)
+	r.seg.SetDamages(found)
 	return r, nil
 }
 
@@ -99,11 +100,11 @@ func (r *RefusedLog) Close() {
 
 // Patch is like Log.Patch, but the log only changes when commit is called.
 func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() error, aside []string, err error) {
-	s, name := r.seg, r.seg.log.Path()
-	if err := r.dir.RoomToRepair(s.size()); err != nil {
+	s, name := r.seg, r.seg.File.Path()
+	if err := r.dir.RoomToRepair(s.Size()); err != nil {
 		return nil, nil, err
 	}
-	modified, err := s.lastWritten()
+	modified, err := s.LastWritten()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -114,12 +115,12 @@ func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() er
 		}
 	}()
 	err = r.saveFile(r.path, fresh, func(w io.Writer) error {
-		size := s.size() - r.tail
-		err := splice(s, s.damages(), fills, r.tail, func(b record.Batch) error {
+		size := s.Size() - r.tail
+		err := splice(s, s.Damages(), fills, r.tail, func(b record.Batch) error {
 			if err := b.Check(); err != nil {
 				return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 			}
-			if size += int64(len(b)); size > math.MaxInt32 || !s.fits(b.LastOffset()) {
+			if size += int64(len(b)); size > math.MaxInt32 || !s.Fits(b.LastOffset()) {
 				return fmt.Errorf("segments after %s are missing, and their records don't fit into it", name)
 			}
 			_, err := w.Write(b)
@@ -128,17 +129,17 @@ func (r *RefusedLog) Patch(fills []Fill, pace func(int) error) (commit func() er
 		if err != nil {
 			return err
 		}
-		return s.copyBytes(w, r.tail, s.size())
+		return s.CopyBytes(w, r.tail, s.Size())
 	})
 	if err == nil {
 		err = r.fs.SetModTime(fresh, time.UnixMilli(modified))
 	}
 	if err == nil {
-		aside, err = r.keepDamaged(nil, s, s.damages())
+		aside, err = r.keepDamaged(nil, s, s.Damages())
 	}
 	return func() error {
 		// Without its offset index, Kafka and Highwater rebuild all indexes of a segment.
-		err := errors.Join(logfile.UnlessNotExist(r.fs.Remove(s.path(logfile.IndexSuffix))), r.fs.SyncDir(r.path))
+		err := errors.Join(logfile.UnlessNotExist(r.fs.Remove(s.Path(logfile.IndexSuffix))), r.fs.SyncDir(r.path))
 		if err == nil {
 			err = r.fs.Rename(fresh, name)
 		}

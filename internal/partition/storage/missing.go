@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -36,8 +37,8 @@ func (l *Log) MissingEnd() kafka.Offset {
 }
 
 // MissingSegments returns the ranges of the missing segments above the log start offset.
-func (l *Log) MissingSegments() []Damage {
-	return slices.DeleteFunc(l.Damage(), func(d Damage) bool { return !d.Absent || d.End <= l.start.Load() })
+func (l *Log) MissingSegments() []segment.Damage {
+	return slices.DeleteFunc(l.Damage(), func(d segment.Damage) bool { return !d.Absent || d.End <= l.start.Load() })
 }
 
 // MarkEndMissing records that the log once had this end offset, unless it knows of one already.
@@ -77,7 +78,7 @@ func (l *Log) SkipMissing(skip bool) bool { return l.skipMissing.Swap(skip) != s
 
 // AcceptMissing gives up a missing segment, so that readers skip its offsets. If it is the first
 // one, the log then starts after it.
-func (l *Log) AcceptMissing(d Damage, now time.Time) error {
+func (l *Log) AcceptMissing(d segment.Damage, now time.Time) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
@@ -87,7 +88,7 @@ func (l *Log) AcceptMissing(d Damage, now time.Time) error {
 	}
 	v := l.view.Load()
 	i := v.floor(d.Segment)
-	if !slices.Contains(v.segments[i].damages(), d) {
+	if !slices.Contains(v.segments[i].Damages(), d) {
 		return ErrChanged
 	}
 	var err error
@@ -106,15 +107,15 @@ func (l *Log) AcceptMissing(d Damage, now time.Time) error {
 }
 
 // endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
-func (l *Log) endAbsenceLocked(s *segment) {
-	if s.absent() {
-		s.setDamages(nil)
-		_ = l.unmark(s.base, missingSegmentSuffix) // the next start checks a mark that stays
+func (l *Log) endAbsenceLocked(s *segment.Segment) {
+	if s.Absent() {
+		s.SetDamages(nil)
+		_ = l.unmark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
 	}
 }
 
 func (l *Log) mark(offset kafka.Offset, suffix string) error {
-	_, err := sizeOrCreate(l.owner(), l.path+"/"+logfile.SegmentName(offset, suffix))
+	_, err := segment.SizeOrCreate(l.owner(), l.path+"/"+logfile.SegmentName(offset, suffix))
 	if err == nil {
 		err = l.fs.SyncDir(l.path)
 	}
@@ -183,7 +184,7 @@ func (l *opening) findMissingSegments(names []string) error {
 		}
 	}
 	for _, base := range marks {
-		if !slices.ContainsFunc(l.segments, func(s *segment) bool { return s.base == base && s.absent() }) {
+		if !slices.ContainsFunc(l.segments, func(s *segment.Segment) bool { return s.Base == base && s.Absent() }) {
 			if err := l.unmark(base, missingSegmentSuffix); err != nil {
 				return err
 			}
@@ -195,9 +196,9 @@ func (l *opening) findMissingSegments(names []string) error {
 // emptiedSegments returns the synced segments that are empty although their time index is not.
 func (l *opening) emptiedSegments() (bases []kafka.Offset) {
 	for _, s := range l.segments[:len(l.segments)-1] {
-		if s.size() == 0 && s.next() <= l.recoveryPoint {
-			if b, _ := l.fs.ReadFile(s.path(logfile.TimeIndexSuffix), math.MaxInt32); slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
-				bases = append(bases, s.base)
+		if s.Size() == 0 && s.Next() <= l.recoveryPoint {
+			if b, _ := l.fs.ReadFile(s.Path(logfile.TimeIndexSuffix), math.MaxInt32); slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
+				bases = append(bases, s.Base)
 			}
 		}
 	}
@@ -207,7 +208,7 @@ func (l *opening) emptiedSegments() (bases []kafka.Offset) {
 // withFirstBase lets the leader epoch history decide about the ascending bases below the first
 // segment. Retention shortens the history before it deletes a segment.
 func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
-	first, history := l.segments[0].base, l.epochs.stored
+	first, history := l.segments[0].Base, l.epochs.stored
 	n, _ := slices.BinarySearch(bases, first)
 	switch {
 	case len(history) == 0:
@@ -253,42 +254,42 @@ func (l *Log) shortenHistory() error {
 // segment covers it already. Calls must ascend.
 func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	i := len(l.segments)
-	for i > 0 && l.segments[i-1].base >= base {
+	for i > 0 && l.segments[i-1].Base >= base {
 		i--
 	}
-	exists := i < len(l.segments) && l.segments[i].base == base
+	exists := i < len(l.segments) && l.segments[i].Base == base
 	after := l.segments[i:]
 	if exists {
 		after = after[1:]
 	}
-	if len(after) == 0 || after[0].base <= l.startOffset || exists && l.segments[i].size() > 0 {
+	if len(after) == 0 || after[0].Base <= l.startOffset || exists && l.segments[i].Size() > 0 {
 		return nil
 	}
 	name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix)
 	if i > 0 {
 		before := l.segments[i-1]
-		end, err := before.lastBatchEnd()
-		if err = logfile.UnlessCorrupt(err); err != nil || before.absent() && !exists {
+		end, err := before.LastBatchEnd()
+		if err = logfile.UnlessCorrupt(err); err != nil || before.Absent() && !exists {
 			return err
 		}
 		if end > base { // a restored file has these offsets
 			if exists && marked {
 				l.segments = slices.Delete(l.segments, i, i+1)
-				before.setEnd(min(l.segments[i].base, before.base+math.MaxInt32+1), before.size())
+				before.SetEnd(min(l.segments[i].Base, before.Base+math.MaxInt32+1), before.Size())
 				return l.fs.Remove(name)
 			}
 			return nil
 		}
-		before.setEnd(min(base, before.next()), before.size())
+		before.SetEnd(min(base, before.Next()), before.Size())
 	}
-	end := after[0].base
+	end := after[0].Base
 	// Retention takes the age of an empty segment from its file.
-	modified, err := after[0].lastWritten()
+	modified, err := after[0].LastWritten()
 	if err == nil {
 		err = l.mark(base, missingSegmentSuffix)
 	}
 	if err == nil {
-		_, err = sizeOrCreate(l.owner(), name)
+		_, err = segment.SizeOrCreate(l.owner(), name)
 	}
 	if err == nil {
 		err = errors.Join(l.fs.SetModTime(name, time.UnixMilli(modified)), l.fs.SyncDir(l.path))
@@ -297,11 +298,11 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 		return err
 	}
 	if !exists {
-		l.segments = slices.Insert(l.segments, i, newSegment(l.owner(), base, name))
+		l.segments = slices.Insert(l.segments, i, segment.New(l.owner(), base, name))
 	}
 	s := l.segments[i]
-	s.setEnd(min(end, base+math.MaxInt32+1), 0)
-	s.setDamages(damages{{First: base, End: end, Segment: base, File: name, Reason: "the segment was missing or empty at the start", Absent: true}})
+	s.SetEnd(min(end, base+math.MaxInt32+1), 0)
+	s.SetDamages(segment.Damages{{First: base, End: end, Segment: base, File: name, Reason: "the segment was missing or empty at the start", Absent: true}})
 	l.found.note("segments are missing", "firstMissing", max(base, l.startOffset), "lastMissing", end-1, "dir", l.path)
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -351,18 +352,18 @@ func (w *world) compare(want []modelBatch, end kafka.Offset) error {
 // search through all records of the model.
 func (w *world) compareTimes() error {
 	at := w.now.UnixMilli() - int64(w.rng.IntN(20000)) + 1000
-	var want, newest Timestamped
+	var want, newest segment.Timestamped
 	found, some := false, false
 	for _, m := range w.batches {
 		for r, err := range m.raw.All() {
 			if err != nil {
 				return err
 			}
-			t := Timestamped{r.Offset, r.Timestamp, m.raw.PartitionLeaderEpoch()}
+			t := segment.Timestamped{Offset: r.Offset, Timestamp: r.Timestamp, Epoch: m.raw.PartitionLeaderEpoch()}
 			if !found && r.Offset >= w.log.LogStartOffset() && r.Timestamp >= at {
 				want, found = t, true
 			}
-			if m.last >= w.log.view.Load().segments[0].base && (!some || r.Timestamp > newest.Timestamp) {
+			if m.last >= w.log.view.Load().segments[0].Base && (!some || r.Timestamp > newest.Timestamp) {
 				newest, some = t, true
 			}
 		}

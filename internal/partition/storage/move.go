@@ -255,7 +255,7 @@ func (l *Log) checkBatchAt(offset kafka.Offset) error {
 		return err
 	}
 	if err := b.Check(); err != nil {
-		return logfile.CorruptAt(r.scan.name, r.pos, "%v", err)
+		return logfile.CorruptAt(r.scan.Name(), r.pos, "%v", err)
 	}
 	return nil
 }
@@ -427,7 +427,7 @@ func (l *Log) TakeOver(from *Log) error {
 		if from.noProducers != nil {
 			return from.noProducers
 		}
-		if a, b := l.view.Load().active().next(), from.view.Load().active().next(); a != b {
+		if a, b := l.view.Load().active().Next(), from.view.Load().active().Next(); a != b {
 			return fmt.Errorf("log %s ends at offset %d, but %s ends at %d, so it can't be replaced", l.path, a, from.path, b)
 		}
 		if err := l.inheritLocked(from); err != nil {
@@ -478,7 +478,7 @@ func (l *Log) inheritLocked(from *Log) error {
 		if err := l.finishLocked(); err != nil {
 			return err
 		}
-	} else if err := l.epochs.write(l.fs, l.path, l.view.Load().active().next()); err != nil {
+	} else if err := l.epochs.write(l.fs, l.path, l.view.Load().active().Next()); err != nil {
 		return err
 	}
 	return l.dir.checkpoints.WriteStartOffsets()
@@ -489,15 +489,15 @@ func (l *Log) renamedLocked(to string) {
 	from := l.path
 	l.path = to
 	for _, s := range l.view.Load().segments {
-		for _, x := range s.files() {
+		for _, x := range s.Files() {
 			x.Moved(from, to)
 		}
 	}
 	for i := range l.removals.files {
 		r := &l.removals.files[i]
-		r.name = to + "/" + path.Base(r.name)
-		if r.x != nil {
-			r.x.Moved(from, to)
+		r.Name = to + "/" + path.Base(r.Name)
+		if r.File != nil {
+			r.File.Moved(from, to)
 		}
 	}
 }

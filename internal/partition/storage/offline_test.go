@@ -56,7 +56,7 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 	clean := func(_ *Dir, l *Log) error {
 		r, err := l.CleanRange(now)
 		if err == nil {
-			r.FirstUncleanable = l.view.Load().active().base
+			r.FirstUncleanable = l.view.Load().active().Base
 			var c *Cleaner
 			if c, err = NewCleaner(CleanerOptions{DedupeBytes: 1 << 10, LoadFactor: 0.9}); err == nil {
 				_, err = c.Clean(l, r, now)

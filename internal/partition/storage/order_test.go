@@ -45,10 +45,10 @@ func TestDeletionOrder(t *testing.T) {
 	}
 	var want []string
 	for _, s := range l.view.Load().segments {
-		want = append(want, "rename "+logfile.SegmentName(s.base, logfile.LogSuffix), "syncdir f-0")
+		want = append(want, "rename "+logfile.SegmentName(s.Base, logfile.LogSuffix), "syncdir f-0")
 		// These calls are made even if the file doesn't exist.
 		for _, suffix := range []string{logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix, logfile.SnapshotSuffix} {
-			want = append(want, "rename "+logfile.SegmentName(s.base, suffix))
+			want = append(want, "rename "+logfile.SegmentName(s.Base, suffix))
 		}
 	}
 	want = append(want, "syncdir f-0")
@@ -71,7 +71,7 @@ func TestSwapOrder(t *testing.T) {
 	var old []string
 	segments := l.view.Load().segments
 	for _, s := range segments[:len(segments)-1] {
-		old = append(old, logfile.SegmentName(s.base, ""))
+		old = append(old, logfile.SegmentName(s.Base, ""))
 	}
 	var err error
 	got := calls(fsys, func() { _, err = clean(t, l, cleanNow, nil) }, vfs.OpSync, vfs.OpRename, vfs.OpSyncDir, vfs.OpSetModTime)
@@ -184,7 +184,7 @@ func TestShortenedIndexIsSynced(t *testing.T) {
 	c.IndexIntervalBytes = 0
 	_, l := faultLog(t, fsys, c)
 	write(t, l, 20, 100)
-	if err := l.view.Load().active().syncIndexes(); err != nil {
+	if err := l.view.Load().active().SyncIndexes(); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.TruncateTo(10, time.UnixMilli(0)); err != nil {
@@ -284,7 +284,7 @@ func TestBadMarkerFarBelow(t *testing.T) {
 	for l.Size() < size+recallWindow+1<<20 {
 		write(t, l, 1, 200_000)
 	}
-	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().syncIndexes(), d.Abandon()); err != nil {
+	if err := errors.Join(l.Flush(l.EndOffset()), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().SyncIndexes(), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	// Damage the coordinator's epoch in the marker.
@@ -311,7 +311,7 @@ func TestRetentionAtTheBound(t *testing.T) {
 		}
 		l.SetHighWatermark(l.EndOffset())
 		c.RetentionTime, c.RetentionBytes = Never, -1
-		change(&c, l.Size()-l.view.Load().segments[0].size())
+		change(&c, l.Size()-l.view.Load().segments[0].Size())
 		l.SetConfig(c)
 		deleted, err := l.DeleteOldSegments(time.UnixMilli(now))
 		if err != nil || len(deleted) != want {

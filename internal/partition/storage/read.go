@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -19,7 +20,7 @@ type Slice struct {
 
 	log    *Log
 	view   *view // list of segments in which seg was found
-	seg    *segment
+	seg    *segment.Segment
 	f      vfs.File
 	pos    int64
 	n      int
@@ -67,7 +68,7 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 		p = p[:int64(s.n)-off]
 	}
 	n, err := len(p), error(nil)
-	if !s.log.files.recent.read(s.seg, p, s.pos+off) {
+	if !s.log.files.recent.Read(s.seg, p, s.pos+off) {
 		n, err = s.f.ReadAt(p, s.pos+off)
 	}
 	switch {
@@ -82,7 +83,7 @@ func (s *Slice) ReadAt(p []byte, off int64) (int, error) {
 // Release releases the file and resets the Slice. It does nothing if the Slice is empty.
 func (s *Slice) Release() {
 	if s.f != nil {
-		s.seg.log.Release()
+		s.seg.File.Release()
 	}
 	*s = Slice{}
 }
@@ -125,7 +126,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 	if start := l.LocalStartOffset(); offset < start {
 		return l.readBelowLocalStart(offset, start)
 	}
-	if next := v.active().next(); offset > next {
+	if next := v.active().Next(); offset > next {
 		return Slice{}, kerr.OffsetOutOfRange.With("Received request for offset %d for partition %s, but we only have log segments upto %d.", offset, l.partition, next)
 	}
 	if offset >= end {
@@ -133,17 +134,17 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 	}
 	for i := v.floor(offset); i < len(v.segments); i++ {
 		seg := v.segments[i]
-		next, size := seg.end()
+		next, size := seg.End()
 		if i+1 < len(v.segments) {
-			next = v.segments[i+1].base
+			next = v.segments[i+1].Base
 		}
-		if seg.base >= end {
+		if seg.Base >= end {
 			break
 		}
-		if size == 0 && (seg.damages() == nil || seg.absent() && skipMissing) {
+		if size == 0 && (seg.Damages() == nil || seg.Absent() && skipMissing) {
 			continue
 		}
-		f, err := seg.log.Use()
+		f, err := seg.File.Use()
 		if err != nil {
 			return Slice{}, fmt.Errorf("read %v: %w", l.partition, err)
 		}
@@ -151,7 +152,7 @@ func (l *Log) read(v *view, offset kafka.Offset, maxBytes int, minOneBatch bool,
 		if ok && err == nil {
 			return s, nil
 		}
-		seg.log.Release()
+		seg.File.Release()
 		if err != nil {
 			return Slice{}, err
 		}
@@ -168,15 +169,15 @@ func (l *Log) readBelowLocalStart(offset, start kafka.Offset) (Slice, error) {
 
 // readSegment searches one segment for offset. The segment has size bytes and ends before next. ok
 // is false if it doesn't contain offset.
-func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
-	first, ok, err := seg.locate(f, offset, size)
+func (l *Log) readSegment(v *view, seg *segment.Segment, f vfs.File, offset kafka.Offset, maxBytes int, minOneBatch bool, end, next kafka.Offset, size int64) (Slice, bool, error) {
+	first, ok, err := seg.Locate(f, offset, size)
 	// locate passes over damage. So look at that afterwards, in case it has only just been found.
-	limit, damaged := seg.damages().limit(max(offset, seg.base), size)
+	limit, damaged := seg.Damages().Limit(max(offset, seg.Base), size)
 	if damaged != nil {
 		return Slice{}, false, damaged
 	}
-	if err == nil && (!ok || first.base > offset) && !l.Compacted() {
-		err = seg.checkAround(f, offset, next, size)
+	if err == nil && (!ok || first.Base > offset) && !l.Compacted() {
+		err = seg.CheckAround(f, offset, next, size)
 	}
 	if err != nil || !ok {
 		return Slice{}, false, err
@@ -184,23 +185,23 @@ func (l *Log) readSegment(v *view, seg *segment, f vfs.File, offset kafka.Offset
 	if end < next {
 		// Return only batches entirely below end. If the high watermark is inside a batch, that
 		// batch isn't visible to readers.
-		stop, ok, err := seg.locate(f, end, size)
+		stop, ok, err := seg.Locate(f, end, size)
 		if err != nil {
 			return Slice{}, false, err
 		}
 		if ok {
-			limit = min(limit, stop.pos)
+			limit = min(limit, stop.Pos)
 		}
 	}
-	if first.pos >= limit {
+	if first.Pos >= limit {
 		return Slice{}, false, nil
 	}
 	if minOneBatch {
-		maxBytes = max(maxBytes, first.size)
+		maxBytes = max(maxBytes, first.Size)
 	}
-	s := Slice{log: l, view: v, seg: seg, f: f, pos: first.pos, offset: offset, first: first.base, FirstEntryIncomplete: maxBytes < first.size}
-	s.n = int(min(limit-first.pos, int64(max(maxBytes, 0))))
-	n, err := seg.verify(f, s.pos, s.pos+int64(s.n), size)
+	s := Slice{log: l, view: v, seg: seg, f: f, pos: first.Pos, offset: offset, first: first.Base, FirstEntryIncomplete: maxBytes < first.Size}
+	s.n = int(min(limit-first.Pos, int64(max(maxBytes, 0))))
+	n, err := seg.Verify(f, s.pos, s.pos+int64(s.n), size)
 	if err != nil {
 		return Slice{}, false, err
 	}
@@ -237,8 +238,8 @@ func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
 		return dst, err
 	}
 	// The slice's own segment may no longer be in the list, but its index can still be used.
-	for seg, i := s.seg, v.floor(s.seg.base); ; i++ {
-		aborted, err := seg.abortedFrom(s.offset)
+	for seg, i := s.seg, v.floor(s.seg.Base); ; i++ {
+		aborted, err := seg.AbortedFrom(s.offset)
 		if err != nil {
 			return dst, err
 		}
@@ -263,34 +264,34 @@ func (s *Slice) abortedTxns(dst []AbortedTxn, v *view) ([]AbortedTxn, error) {
 // upperBound returns an offset above all records in s. It may be too high because the exact value
 // would require reading the batches.
 func (s *Slice) upperBound(v *view) (kafka.Offset, error) {
-	bound := v.active().next()
-	for i := v.floor(s.seg.base); i < len(v.segments); i++ {
-		if v.segments[i].base > s.seg.base {
-			bound = v.segments[i].base
+	bound := v.active().Next()
+	for i := v.floor(s.seg.Base); i < len(v.segments); i++ {
+		if v.segments[i].Base > s.seg.Base {
+			bound = v.segments[i].Base
 			break
 		}
 	}
-	return s.seg.offsetAfter(s.f, s.pos+int64(s.n), bound)
+	return s.seg.OffsetAfter(s.f, s.pos+int64(s.n), bound)
 }
 
 // Earliest implements ListOffsets with timestamp -2.
-func (l *Log) Earliest() Timestamped {
+func (l *Log) Earliest() segment.Timestamped {
 	start := l.start.Load()
 	epoch, _ := l.epochs.at(start)
-	return Timestamped{start, record.NoTimestamp, epoch}
+	return segment.Timestamped{Offset: start, Timestamp: record.NoTimestamp, Epoch: epoch}
 }
 
 // Latest implements ListOffsets with timestamp -1, for a reader that may read up to end: a high
 // watermark, a last stable offset or EndOffset. The result contains the latest epoch.
-func (l *Log) Latest(end kafka.Offset) Timestamped {
+func (l *Log) Latest(end kafka.Offset) segment.Timestamped {
 	e, _ := l.epochs.latest()
-	return Timestamped{end, record.NoTimestamp, e.Epoch}
+	return segment.Timestamped{Offset: end, Timestamp: record.NoTimestamp, Epoch: e.Epoch}
 }
 
 // OffsetForTimestamp returns the first record below end whose timestamp is at or after timestamp
 // (ms). ok is false if there is none. It reads records, so call it only from a goroutine that may
 // block on disk I/O.
-func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t Timestamped, ok bool, err error) {
+func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t segment.Timestamped, ok bool, err error) {
 	for {
 		v := l.view.Load()
 		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
@@ -301,38 +302,38 @@ func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t Timestamp
 	}
 }
 
-func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t Timestamped, ok bool, err error) {
+func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t segment.Timestamped, ok bool, err error) {
 	start := l.start.Load()
 	for i, s := range v.segments {
-		if s.base >= end {
+		if s.Base >= end {
 			break
 		}
-		if i+1 < len(v.segments) && v.segments[i+1].base <= start {
+		if i+1 < len(v.segments) && v.segments[i+1].Base <= start {
 			continue
 		}
-		if ds := s.damages(); len(ds) > 0 && ds[0].Absent && !l.skipMissing.Load() {
-			return Timestamped{}, false, ds[0].err()
+		if ds := s.Damages(); len(ds) > 0 && ds[0].Absent && !l.skipMissing.Load() {
+			return segment.Timestamped{}, false, ds[0].Err()
 		}
-		if s.size() == 0 {
+		if s.Size() == 0 {
 			continue
 		}
-		largest, err := s.largestTimestamp()
+		largest, err := s.LargestTimestamp()
 		if err != nil {
-			return Timestamped{}, false, err
+			return segment.Timestamped{}, false, err
 		}
 		if largest < timestamp {
 			continue
 		}
-		if t, ok, err = s.findTimestamp(timestamp, start); ok || err != nil {
+		if t, ok, err = s.FindTimestamp(timestamp, start); ok || err != nil {
 			return t, ok && t.Offset < end, err
 		}
 	}
-	return Timestamped{}, false, nil
+	return segment.Timestamped{}, false, nil
 }
 
 // OffsetOfMaxTimestamp returns the first record with the largest timestamp. ok is false if there is
 // none.
-func (l *Log) OffsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
+func (l *Log) OffsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error) {
 	for {
 		v := l.view.Load()
 		t, ok, err = v.offsetOfMaxTimestamp()
@@ -343,26 +344,26 @@ func (l *Log) OffsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
 	}
 }
 
-func (v *view) offsetOfMaxTimestamp() (t Timestamped, ok bool, err error) {
-	var best *segment
+func (v *view) offsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error) {
+	var best *segment.Segment
 	largest, at := record.NoTimestamp, kafka.Offset(0)
 	for _, s := range v.segments {
-		if s.size() == 0 {
+		if s.Size() == 0 {
 			continue
 		}
-		if _, err := s.largestTimestamp(); err != nil {
-			return Timestamped{}, false, err
+		if _, err := s.LargestTimestamp(); err != nil {
+			return segment.Timestamped{}, false, err
 		}
 		x, err := s.Summary()
 		if err != nil {
-			return Timestamped{}, false, err
+			return segment.Timestamped{}, false, err
 		}
 		if x.MaxTimestamp > largest {
 			best, largest, at = s, x.MaxTimestamp, x.MaxTimestampOffset
 		}
 	}
 	if best == nil {
-		return Timestamped{}, false, nil
+		return segment.Timestamped{}, false, nil
 	}
-	return best.findExactly(largest, at)
+	return best.FindExactly(largest, at)
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -10,14 +11,14 @@ func (s *Slice) Headers(f func(header record.Batch, size int) bool) error {
 	if s.n == 0 {
 		return nil
 	}
-	scan := scanHeaders(s.f, s.pos, s.seg.size())
-	defer scan.close()
-	for end := s.pos + int64(s.n); scan.pos < end; {
-		header, _, size, ok, err := scan.next()
+	scan := segment.ScanHeaders(s.f, s.pos, s.seg.Size())
+	defer scan.Close()
+	for end := s.pos + int64(s.n); scan.Pos < end; {
+		header, _, size, ok, err := scan.Next()
 		if err != nil {
 			return s.log.readFailed(err)
 		}
-		if !ok || scan.pos > end || !f(header, size) {
+		if !ok || scan.Pos > end || !f(header, size) {
 			break
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -21,7 +22,7 @@ func readBytes(t *testing.T, l *Log, offset, end kafka.Offset, maxBytes, skip in
 	defer s.Release()
 	b := make([]byte, max(s.Len()-skip, 0))
 	if len(b) > 0 {
-		if err := readFull(&s, b, int64(skip)); err != nil {
+		if err := segment.ReadFull(&s, b, int64(skip)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -53,8 +54,8 @@ func TestRecentEqualsFile(t *testing.T) {
 		c := DefaultConfig()
 		c.SegmentBytes = 30_000
 		dirs := [2]*Dir{newDir(t, vfs.NewMem()), newDir(t, vfs.NewMem())}
-		dirs[0].o.Files.SetRecentBytes(recentRings * 4096)
-		logs := make([][2]*Log, recentRings+2)
+		dirs[0].o.Files.SetRecentBytes(segment.RecentRings * 4096)
+		logs := make([][2]*Log, segment.RecentRings+2)
 		for i := range 2 * len(logs) {
 			var err error
 			if logs[i/2][i%2], err = dirs[i%2].Create(kafka.TopicPartition{Topic: "t", Partition: int32(i / 2)}, kafka.TopicID{1}, c, now); err != nil {

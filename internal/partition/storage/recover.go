@@ -14,6 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -45,7 +46,7 @@ type openOptions struct {
 type opening struct {
 	*Log
 	openOptions
-	segments []*segment
+	segments []*segment.Segment
 	orphans  []string // the indexes without a segment
 	found    Recovery
 }
@@ -73,8 +74,8 @@ func (l *opening) open() error {
 	switch {
 	case len(l.segments) == 0:
 	case l.clean:
-		if s := l.segments[len(l.segments)-1]; s.size() > 0 {
-			s.setEnd(s.base+math.MaxInt32+1, s.size()) // the actual end isn't known yet
+		if s := l.segments[len(l.segments)-1]; s.Size() > 0 {
+			s.SetEnd(s.Base+math.MaxInt32+1, s.Size()) // the actual end isn't known yet
 		}
 		if err = l.restoreIndexes(l.segments); err == nil {
 			end, err = l.cleanEnd(l.segments)
@@ -121,20 +122,20 @@ func (l *opening) open() error {
 		if err != nil {
 			return err
 		}
-		l.segments = []*segment{s}
+		l.segments = []*segment.Segment{s}
 	}
 	if err := l.markMissingEnd(files, end); err != nil {
 		return err
 	}
 	active := l.segments[len(l.segments)-1]
-	active.setEnd(end, active.size())
+	active.SetEnd(end, active.Size())
 	l.checkedTxns.inherited = end
 	l.created, l.jitter = l.now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	l.view.Store(&view{l.segments})
 	l.epochs.truncateEnd(end)
-	start := max(l.startOffset, l.segments[0].base)
+	start := max(l.startOffset, l.segments[0].Base)
 	l.start.Store(start)
-	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].base
+	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
 	if l.epochs.truncateStart(start); longer && l.isReplica() {
 		if err := l.shortenHistory(); err != nil {
 			return err
@@ -144,8 +145,8 @@ func (l *opening) open() error {
 	if len(l.Damage()) > 0 {
 		l.dir.trouble(l.Log)
 	}
-	if s := l.segments[0]; s.absent() { // the log may come to start after it
-		l.hw.Store(max(l.hw.Load(), l.segments[1].base))
+	if s := l.segments[0]; s.Absent() { // the log may come to start after it
+		l.hw.Store(max(l.hw.Load(), l.segments[1].Base))
 	}
 	if l.clean {
 		l.recovery.Store(end)
@@ -169,9 +170,9 @@ func (l *opening) open() error {
 
 // findSegments identifies the segments and snapshots among the existing files.
 func (l *opening) findSegments(names []string) error {
-	var segments []*segment
+	var segments []*segment.Segment
 	find := func(base kafka.Offset) (int, bool) {
-		return slices.BinarySearchFunc(segments, base, func(s *segment, b kafka.Offset) int { return cmp.Compare(s.base, b) })
+		return slices.BinarySearchFunc(segments, base, func(s *segment.Segment, b kafka.Offset) int { return cmp.Compare(s.Base, b) })
 	}
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
@@ -193,14 +194,14 @@ func (l *opening) findSegments(names []string) error {
 			if st.Size() > math.MaxInt32 {
 				return logfile.CorruptAt(l.path+"/"+name, -1, "its size of %d bytes exceeds the maximum of a segment, %d", st.Size(), math.MaxInt32)
 			}
-			s := newSegment(l.owner(), base, l.path+"/"+name)
-			s.setEnd(base, st.Size())
+			s := segment.New(l.owner(), base, l.path+"/"+name)
+			s.SetEnd(base, st.Size())
 			segments = append(segments, s)
 		case logfile.SnapshotSuffix:
 			l.snapshots.offsets = append(l.snapshots.offsets, base)
 		}
 	}
-	slices.SortFunc(segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
+	slices.SortFunc(segments, func(a, b *segment.Segment) int { return cmp.Compare(a.Base, b.Base) })
 	slices.Sort(l.snapshots.offsets)
 	for _, name := range names {
 		base, suffix, ok := logfile.ParseSegmentName(name)
@@ -208,14 +209,14 @@ func (l *opening) findSegments(names []string) error {
 			continue
 		}
 		if i, found := find(base); found {
-			segments[i].found(suffix)
+			segments[i].Found(suffix)
 		} else {
 			l.orphans = append(l.orphans, name)
 		}
 	}
 	for i := range segments[:max(len(segments)-1, 0)] {
 		s := segments[i]
-		s.setEnd(min(segments[i+1].base, s.base+math.MaxInt32+1), s.size())
+		s.SetEnd(min(segments[i+1].Base, s.Base+math.MaxInt32+1), s.Size())
 	}
 	l.segments = segments
 	return nil
@@ -274,7 +275,7 @@ func (l *opening) loadSmallFiles(names []string) error {
 		return l.rebuildEpochs(math.MaxInt64) // the file may have been emptied
 	}
 	l.epochs.entries, l.epochs.stored = entries, entries
-	if l.clean || len(l.segments) == 0 || entries[0].Start <= max(l.startOffset, l.segments[0].base) {
+	if l.clean || len(l.segments) == 0 || entries[0].Start <= max(l.startOffset, l.segments[0].Base) {
 		return nil
 	}
 	// The history was written after DeleteRecords, but the new log start wasn't. The records are
@@ -289,29 +290,29 @@ func (l *opening) loadSmallFiles(names []string) error {
 // cleanEnd returns the end offset of a log closed cleanly. It takes it from the name of the
 // snapshot written on close, if the recovery point confirms that. Otherwise that snapshot may be
 // gone, and the newest one may be older, so cleanEnd reads the last batches.
-func (l *opening) cleanEnd(segments []*segment) (kafka.Offset, error) {
+func (l *opening) cleanEnd(segments []*segment.Segment) (kafka.Offset, error) {
 	for _, s := range segments {
-		if err := s.checkTxnIndex(); err != nil {
+		if err := s.CheckTxnIndex(); err != nil {
 			return 0, err
 		}
 	}
 	s := segments[len(segments)-1]
-	if s.size() == 0 {
-		s.setEnd(s.base, 0)
-		return s.base, nil
+	if s.Size() == 0 {
+		s.SetEnd(s.Base, 0)
+		return s.Base, nil
 	}
-	named := s.base
-	if n := len(l.snapshots.offsets); n > 0 && l.snapshots.offsets[n-1] > s.base && s.fits(l.snapshots.offsets[n-1]-1) {
+	named := s.Base
+	if n := len(l.snapshots.offsets); n > 0 && l.snapshots.offsets[n-1] > s.Base && s.Fits(l.snapshots.offsets[n-1]-1) {
 		named = l.snapshots.offsets[n-1]
 	}
-	if named > s.base && named == l.recoveryPoint {
-		s.setEnd(named, s.size())
+	if named > s.Base && named == l.recoveryPoint {
+		s.SetEnd(named, s.Size())
 		return named, nil
 	}
-	return s.findEnd(named, func(end kafka.Offset) error {
+	return s.FindEnd(named, func(end kafka.Offset) error {
 		if end > named && end != l.recoveryPoint && l.listed.Load() {
 			// Nothing confirms the offset of the last batch, and no checksum covers it.
-			return logfile.CorruptAt(s.log.Path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
+			return logfile.CorruptAt(s.File.Path(), -1, "it ends at offset %d, but the log was closed at %d", end, l.recoveryPoint)
 		}
 		return nil
 	})
@@ -326,13 +327,13 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	// well.
 	first := (&view{segments}).floor(l.recoveryPoint - 1)
 	for _, s := range segments[:first] {
-		s.verifyBelow(math.MaxInt64)
+		s.VerifyBelow(math.MaxInt64)
 	}
 	if err := l.restoreIndexes(segments[:first]); err != nil {
 		return 0, err
 	}
 	for i, s := range segments[:first] {
-		if err := s.checkTxnIndex(); err != nil {
+		if err := s.CheckTxnIndex(); err != nil {
 			l.found.note("recovering segment, because its transaction index is damaged", "error", err)
 			if _, _, err := l.recoverSegment(i, true); err != nil {
 				return 0, err
@@ -341,13 +342,13 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	}
 	for i := first; i < len(segments); i++ {
 		s := segments[i]
-		if s.absent() {
+		if s.Absent() {
 			continue
 		}
-		if i == len(segments)-1 && s.size() == 0 && !s.HasTxnIndex() {
+		if i == len(segments)-1 && s.Size() == 0 && !s.HasTxnIndex() {
 			l.found.Recovered++
-			if err := s.recoverEmpty(); err != nil {
-				return 0, fmt.Errorf("recover %s: %w", s.log.Path(), err)
+			if err := s.RecoverEmpty(); err != nil {
+				return 0, fmt.Errorf("recover %s: %w", s.File.Path(), err)
 			}
 			break
 		}
@@ -358,37 +359,37 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		// A power failure can preserve a segment but lose the end of the previous one, exactly at a
 		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
 		// compacted.
-		hole := i+1 < len(segments) && cut == 0 && s.next() < segments[i+1].base && s.next() >= l.recoveryPoint &&
-			segments[i+1].base-s.next() < hugeGap && l.neverCleaned(s, segments[i+1].base) && s.contiguous()
+		hole := i+1 < len(segments) && cut == 0 && s.Next() < segments[i+1].Base && s.Next() >= l.recoveryPoint &&
+			segments[i+1].Base-s.Next() < hugeGap && l.neverCleaned(s, segments[i+1].Base) && s.Contiguous()
 		if cut == 0 && !hole {
 			continue
 		}
-		if zeros && i+1 < len(segments) && s.next() == segments[i+1].base {
+		if zeros && i+1 < len(segments) && s.Next() == segments[i+1].Base {
 			// The file was preallocated. It was truncated when the segment rolled, but a power
 			// failure undid that.
-			if err := s.cutTail(); err != nil {
+			if err := s.CutTail(); err != nil {
 				return 0, err
 			}
 			continue
 		}
 		gone := segments[i+1:]
-		followed := slices.ContainsFunc(gone, func(s *segment) bool { return s.size() > 0 })
+		followed := slices.ContainsFunc(gone, func(s *segment.Segment) bool { return s.Size() > 0 })
 		if cut > 0 && !zeros {
 			if err := l.keepTail(s, followed); err != nil {
 				return 0, err
 			}
 		}
-		l.found.TruncatedTo = s.next()
+		l.found.TruncatedTo = s.Next()
 		l.found.TruncatedBytes += cut
 		l.found.DroppedSegments = len(gone)
 		if hole {
-			missing := Gap{First: s.next(), Last: gone[0].base - 1, Before: s.log.Path(), After: gone[0].log.Path()}
+			missing := Gap{First: s.Next(), Last: gone[0].Base - 1, Before: s.File.Path(), After: gone[0].File.Path()}
 			names, err := l.setAsideLocked(gone)
 			if err != nil {
 				return 0, err
 			}
 			l.found.note("log has a gap; ending it there and setting aside the segments after it",
-				"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.next(),
+				"firstMissing", missing.First, "lastMissing", missing.Last, "after", missing.Before, "before", missing.After, "end", s.Next(),
 				"segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
 		} else if followed {
 			// A power failure can damage a batch and preserve later ones, but so can a single bad
@@ -398,7 +399,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 				return 0, err
 			}
 			l.found.note("log has a damaged batch; ending it there and setting aside the segments after it",
-				"end", s.next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
+				"end", s.Next(), "segments", len(names), "names", strings.Join(names[max(len(names)-3, 0):], ", "))
 		} else if len(gone) > 0 {
 			if err := l.removeSegmentsLocked(gone, l.now); err != nil {
 				return 0, err
@@ -406,14 +407,14 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		}
 		// Cut last. Until then, the bad batch shows the next recovery where the log ends.
 		if cut > 0 {
-			if err := s.cutTail(); err != nil {
+			if err := s.CutTail(); err != nil {
 				return 0, err
 			}
 		}
 		l.segments = segments[: i+1 : i+1]
 		break
 	}
-	return l.segments[len(l.segments)-1].next(), nil
+	return l.segments[len(l.segments)-1].Next(), nil
 }
 
 // neverCleaned reports whether the segment s, which ends before next, was never changed by a
@@ -422,7 +423,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 //
 // A log gets a line in the checkpoint of the recovery points before it first rolls. If it has none,
 // checkpoints were lost, and any of its segments may have been cleaned, whatever its policy is now.
-func (l *opening) neverCleaned(s *segment, next kafka.Offset) bool {
+func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
 	if !l.listed.Load() {
 		return false
 	}
@@ -430,7 +431,7 @@ func (l *opening) neverCleaned(s *segment, next kafka.Offset) bool {
 	if cleaned < 0 && !l.config.Load().Compact {
 		return true
 	}
-	return s.base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.base && o < next })
+	return s.Base >= cleaned && !slices.ContainsFunc(l.found.leftovers, func(o kafka.Offset) bool { return o >= s.Base && o < next })
 }
 
 // recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. If
@@ -444,12 +445,12 @@ func (l *opening) neverCleaned(s *segment, next kafka.Offset) bool {
 func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err error) {
 	s := l.segments[i]
 	l.found.Recovered++
-	size := s.size()
-	s.setEnd(s.base+math.MaxInt32+1, size) // the actual end isn't known yet
+	size := s.Size()
+	s.SetEnd(s.Base+math.MaxInt32+1, size) // the actual end isn't known yet
 	var from recoveryStart
 	resumed := false
 	// A smaller segment has no index entry to start from.
-	if !below && !l.whole && l.recoveryPoint > s.base && size > int64(l.config.Load().IndexIntervalBytes) {
+	if !below && !l.whole && l.recoveryPoint > s.Base && size > int64(l.config.Load().IndexIntervalBytes) {
 		if from, resumed, err = l.resume(i); err != nil {
 			return 0, false, err
 		}
@@ -464,38 +465,38 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 	if err != nil {
 		return 0, false, err
 	}
-	if resumed && s.next() < known {
+	if resumed && s.Next() < known {
 		// The file is shorter than when it was last synced, so records that the snapshot covers are
 		// missing.
-		s.setEnd(s.base, s.size())
+		s.SetEnd(s.Base, s.Size())
 		whole := l.whole
 		l.whole = true
 		again, _, err := l.recoverSegment(i, false)
 		l.whole = whole
 		return cut + again, zeros && again == 0, err
 	}
-	s.recovered(from.pos)
+	s.Recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
 	l.producers = from.ps
 	return cut, zeros, l.snapshots.takeLocked()
 }
 
 // recoverFrom implements recoverSegment, starting at from.
-func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut int64, zeros bool, err error) {
-	f, err := s.log.Use()
+func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (cut int64, zeros bool, err error) {
+	f, err := s.File.Use()
 	if err != nil {
 		return 0, false, fmt.Errorf("recover segment: %w", err)
 	}
-	defer s.log.Release()
-	size := s.size()
+	defer s.File.Release()
+	size := s.Size()
 	ps, aborted, known := from.ps, from.aborted, from.ps.End
 	next, good, epoch := from.next, from.pos, kafka.NoLeaderEpoch
-	scan := scanBatches(f, from.pos, size)
-	defer scan.close()
+	scan := segment.ScanBatches(f, from.pos, size)
+	defer scan.Close()
 	reported := from.pos // the part that l.dir.recovered already includes
 	defer func() { l.dir.recovered.Add(good - reported) }()
 	for {
-		b, pos, ok, err := scan.next()
+		b, pos, ok, err := scan.Next()
 		if err == nil && !ok {
 			break
 		}
@@ -504,7 +505,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		if err == nil {
 			believed = l.believedEpoch(s, b, f, pos+int64(len(b)), size, epoch)
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
-				err = logfile.CorruptAt(s.log.Path(), pos, "%v", err)
+				err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
 				err = checkGap(f, pos, pos+int64(len(b)), size, next, &facts)
 			}
@@ -519,13 +520,13 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 		ends := errors.As(err, &c) && !below && next >= l.recoveryPoint
 		if c != nil && !ends && l.isReplica() && s == l.segments[len(l.segments)-1] {
 			var failed error
-			if ends, failed = s.cutInsideBatch(f, next, good, size); failed != nil {
-				return 0, false, fmt.Errorf("recover %s: %w", s.log.Path(), failed)
+			if ends, failed = s.CutInsideBatch(f, next, good, size); failed != nil {
+				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), failed)
 			}
 		}
 		if ends {
-			if zeros, err = onlyZeros(f, good, size); err != nil {
-				return 0, false, fmt.Errorf("recover %s: %w", s.log.Path(), err)
+			if zeros, err = segment.OnlyZeros(f, good, size); err != nil {
+				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
 			}
 			if !zeros {
 				l.found.note("truncating log before a damaged or incomplete batch", "end", next, "error", c)
@@ -536,10 +537,10 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			c.Reason = fmt.Sprintf("the batch at offset %d, which had been synced (the recovery point is %d): %s", next, l.recoveryPoint, c.Reason)
 		}
 		if err != nil {
-			return 0, false, fmt.Errorf("recover %s: %w", s.log.Path(), err)
+			return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), err)
 		}
-		if err := from.idx.add(pos, &facts); err != nil {
-			return 0, false, fmt.Errorf("recover the index of %s: %w", s.log.Path(), err)
+		if err := from.idx.Add(pos, &facts); err != nil {
+			return 0, false, fmt.Errorf("recover the index of %s: %w", s.File.Path(), err)
 		}
 		if !below { // the history was synced with this segment
 			l.learnEpoch(believed, facts.FirstOffset, facts.LastOffset)
@@ -555,9 +556,9 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 			reported = good
 		}
 	}
-	s.setEnd(next, good)
+	s.SetEnd(next, good)
 	cut = size - good
-	if err := from.idx.finish(aborted, below || l.recoveryPoint > s.base); err != nil {
+	if err := from.idx.Finish(aborted, below || l.recoveryPoint > s.Base); err != nil {
 		return 0, false, err
 	}
 	return cut, zeros, nil
@@ -566,7 +567,7 @@ func (l *opening) recoverFrom(s *segment, from recoveryStart, below bool) (cut i
 // checkBatch verifies the checksum of a batch during recovery and that its offsets and leader epoch
 // continue the segment. A lower epoch means that a power failure has restored a batch that had been
 // truncated.
-func (l *Log) checkBatch(s *segment, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (record.Facts, error) {
+func (l *Log) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (record.Facts, error) {
 	if err := b.Check(); err != nil {
 		return record.Facts{}, err
 	}
@@ -574,8 +575,8 @@ func (l *Log) checkBatch(s *segment, b record.Batch, pos int64, next kafka.Offse
 	if err != nil {
 		return f, err
 	}
-	if f.LastOffset < f.FirstOffset || f.LastOffset < next || !s.fits(f.LastOffset) {
-		return f, fmt.Errorf("offsets %d to %d don't follow %d in a segment that begins at %d", f.FirstOffset, f.LastOffset, next-1, s.base)
+	if f.LastOffset < f.FirstOffset || f.LastOffset < next || !s.Fits(f.LastOffset) {
+		return f, fmt.Errorf("offsets %d to %d don't follow %d in a segment that begins at %d", f.FirstOffset, f.LastOffset, next-1, s.Base)
 	}
 	if f.LeaderEpoch >= 0 && f.LeaderEpoch < epoch {
 		return f, fmt.Errorf("leader epoch %d after %d", f.LeaderEpoch, epoch)
@@ -588,9 +589,9 @@ func (l *Log) checkBatch(s *segment, b record.Batch, pos int64, next kafka.Offse
 // The following batch would then be blamed, and might seem to be above the recovery point. So a
 // batch is damaged if the following one would fit without the gap, but doesn't with it.
 func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Facts) error {
-	scan := scanHeaders(f, end, size)
-	defer scan.close()
-	h, _, _, ok, err := scan.next()
+	scan := segment.ScanHeaders(f, end, size)
+	defer scan.Close()
+	h, _, _, ok, err := scan.Next()
 	if err != nil && !errors.As(err, new(*logfile.CorruptError)) {
 		return err
 	}
@@ -603,11 +604,11 @@ func checkGap(f vfs.File, pos, end, size int64, next kafka.Offset, b *record.Fac
 // checkMoved verifies the base offset of a batch that doesn't begin at next, and may be the last of
 // its segment. It is damaged if from next on it would end exactly where the log is known to have
 // ended once, but doesn't.
-func (l *opening) checkMoved(s *segment, pos int64, next kafka.Offset, b *record.Facts) error {
+func (l *opening) checkMoved(s *segment.Segment, pos int64, next kafka.Offset, b *record.Facts) error {
 	end := next + b.LastOffset + 1 - b.FirstOffset
-	rolled := slices.ContainsFunc(l.segments, func(o *segment) bool { return o.base == end })
+	rolled := slices.ContainsFunc(l.segments, func(o *segment.Segment) bool { return o.Base == end })
 	if rolled || end == l.recoveryPoint && (b.FirstOffset < next || !l.Compacted()) {
-		return logfile.CorruptAt(s.log.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
+		return logfile.CorruptAt(s.File.Path(), pos, "its base offset is %d, but it must end at %d", b.FirstOffset, end-1)
 	}
 	return nil
 }

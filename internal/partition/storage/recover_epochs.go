@@ -6,6 +6,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -14,7 +15,7 @@ import (
 func (l *opening) rebuildEpochs(end kafka.Offset) error {
 	l.epochs.entries = nil
 	for _, s := range l.segments {
-		if s.size() == 0 || s.base >= end {
+		if s.Size() == 0 || s.Base >= end {
 			continue
 		}
 		if err := l.learnEpochs(s, end); err != nil {
@@ -25,20 +26,20 @@ func (l *opening) rebuildEpochs(end kafka.Offset) error {
 }
 
 // learnEpochs adds the epochs of a segment's batches below end to the history.
-func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
-	f, err := s.log.Use()
+func (l *opening) learnEpochs(s *segment.Segment, end kafka.Offset) error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	scan := scanHeaders(f, 0, s.size())
-	defer scan.close()
-	v := surveyor{window: newWindow(f, s.size(), nil), l: l.Log, s: s, next: s.base, end: s.base + math.MaxInt32 + 1}
-	defer v.close()
-	for v.err == nil {
-		switch h, pos, _, ok, err := scan.next(); {
+	defer s.File.Release()
+	scan := segment.ScanHeaders(f, 0, s.Size())
+	defer scan.Close()
+	v := surveyor{Window: segment.NewWindow(f, s.Size(), nil), l: l.Log, s: s, next: s.Base, end: s.Base + math.MaxInt32 + 1}
+	defer v.Close()
+	for v.Err == nil {
+		switch h, pos, _, ok, err := scan.Next(); {
 		case errors.As(err, new(*logfile.CorruptError)) && v.next < l.recoveryPoint:
-			scan.pos = v.search(pos, 0)
+			scan.Pos = v.search(pos, 0)
 		case !ok || h.BaseOffset() >= end:
 			return logfile.UnlessCorrupt(err) // above the recovery point, recovery ends the log there
 		default:
@@ -46,7 +47,7 @@ func (l *opening) learnEpochs(s *segment, end kafka.Offset) error {
 			v.next = h.NextOffset()
 		}
 	}
-	return v.err
+	return v.Err
 }
 
 // learnEpoch updates the history with the epoch of a batch in the log. If they contradict each
@@ -70,7 +71,7 @@ func (l *Log) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
 // loses its epoch, so that recovery blames no other batch for it, and s becomes a suspect.
 //
 // The metadata log's recovery point may lie above what is synced; see checkpoints.lostUpTo.
-func (l *opening) believedEpoch(s *segment, b record.Batch, f vfs.File, to, size int64, before kafka.LeaderEpoch) kafka.LeaderEpoch {
+func (l *opening) believedEpoch(s *segment.Segment, b record.Batch, f vfs.File, to, size int64, before kafka.LeaderEpoch) kafka.LeaderEpoch {
 	own := b.PartitionLeaderEpoch()
 	contradicts := func(epoch kafka.LeaderEpoch, at kafka.Offset) bool {
 		want, ok := epochAt(l.epochs.stored, at)
@@ -80,13 +81,13 @@ func (l *opening) believedEpoch(s *segment, b record.Batch, f vfs.File, to, size
 		!contradicts(own, b.LastOffset()) || contradicts(before, b.BaseOffset()-1) {
 		return own
 	}
-	scan := scanHeaders(f, to, size)
-	defer scan.close()
-	if h, _, _, ok, _ := scan.next(); ok && contradicts(h.PartitionLeaderEpoch(), h.LastOffset()) { // recovery meets any error again
+	scan := segment.ScanHeaders(f, to, size)
+	defer scan.Close()
+	if h, _, _, ok, _ := scan.Next(); ok && contradicts(h.PartitionLeaderEpoch(), h.LastOffset()) { // recovery meets any error again
 		return own
 	}
 	b.SetPartitionLeaderEpoch(kafka.NoLeaderEpoch)
-	l.dir.trouble(l.Log, s.base)
+	l.dir.trouble(l.Log, s.Base)
 	synced, _ := epochAt(l.epochs.stored, b.LastOffset())
 	return synced
 }
@@ -98,9 +99,9 @@ func (l *opening) checkRaised(f vfs.File, pos, size int64, before kafka.LeaderEp
 	if known, _ := l.epochs.at(b.LastOffset); known == b.LeaderEpoch {
 		return nil
 	}
-	scan := scanHeaders(f, pos+int64(b.Size), size)
-	defer scan.close()
-	h, _, _, ok, err := scan.next()
+	scan := segment.ScanHeaders(f, pos+int64(b.Size), size)
+	defer scan.Close()
+	h, _, _, ok, err := scan.Next()
 	if ok && h.BaseOffset() == b.LastOffset+1 && h.PartitionLeaderEpoch() >= max(before, 0) && h.PartitionLeaderEpoch() < b.LeaderEpoch {
 		return logfile.CorruptAt(f.Name(), pos, "its leader epoch is %d, but the next batch has %d", b.LeaderEpoch, h.PartitionLeaderEpoch())
 	}

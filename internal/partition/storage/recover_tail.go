@@ -5,24 +5,25 @@ import (
 	"io"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // keepTail copies the tail of s to an .aside file, unless it is only the torn end of the log.
 // followed is set if later segments have data.
-func (l *opening) keepTail(s *segment, followed bool) error {
-	f, err := s.log.Use()
+func (l *opening) keepTail(s *segment.Segment, followed bool) error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	st, err := l.fs.Stat(s.log.Path())
+	defer s.File.Release()
+	st, err := l.fs.Stat(s.File.Path())
 	if err != nil {
 		return err
 	}
-	next, from := s.end()
+	next, from := s.End()
 	if !followed {
-		if at, err := s.nextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
+		if at, err := s.NextIntact(f, next, from, st.Size()); err != nil || at == st.Size() {
 			return err
 		}
 	}

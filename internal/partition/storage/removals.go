@@ -8,30 +8,31 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // pendingRemovals are the .deleted files of a log that wait for file.delete.delay.ms.
 type pendingRemovals struct {
 	log   *Log
-	files []removal // guarded by Log.mu
+	files []segment.Removal // guarded by Log.mu
 	// next is the time when the first of them is due, or nil if there is none.
 	next atomic.Pointer[time.Time]
 }
 
-func (p *pendingRemovals) setLocked(all []removal) {
+func (p *pendingRemovals) setLocked(all []segment.Removal) {
 	p.files = all
 	if len(all) == 0 {
 		p.next.Store(nil)
 		return
 	}
-	p.next.Store(new(slices.MinFunc(all, func(a, b removal) int { return a.due.Compare(b.due) }).due))
+	p.next.Store(new(slices.MinFunc(all, func(a, b segment.Removal) int { return a.Due.Compare(b.Due) }).Due))
 	p.log.enlist()
 }
 
 // removeNowLocked immediately removes files scheduled for removal if a segment is about to get the
 // same names. Readers with an open descriptor can continue. A reader that opens the file by name
 // must not get the wrong one.
-func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
+func (p *pendingRemovals) removeNowLocked(segments []*segment.Segment) error {
 	l := p.log
 	if len(p.files) == 0 {
 		return nil
@@ -39,20 +40,20 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
 	names := make(map[string]bool, 5*len(segments))
 	for _, s := range segments {
 		for _, suffix := range [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix, logfile.SnapshotSuffix} {
-			names[l.path+"/"+logfile.SegmentName(s.base, suffix)+logfile.DeletedSuffix] = true
+			names[l.path+"/"+logfile.SegmentName(s.Base, suffix)+logfile.DeletedSuffix] = true
 		}
 	}
-	var kept []removal
+	var kept []segment.Removal
 	for _, r := range p.files {
-		if !names[r.name] {
+		if !names[r.Name] {
 			kept = append(kept, r)
 			continue
 		}
-		if r.x != nil {
-			_ = r.x.Forget(fs.ErrNotExist)
+		if r.File != nil {
+			_ = r.File.Forget(fs.ErrNotExist)
 		}
-		if err := l.fs.Remove(r.name); err != nil && !logfile.IsNotExist(err) {
-			return l.fail(fmt.Errorf("remove %s: %w", r.name, err))
+		if err := l.fs.Remove(r.Name); err != nil && !logfile.IsNotExist(err) {
+			return l.fail(fmt.Errorf("remove %s: %w", r.Name, err))
 		}
 	}
 	p.setLocked(kept)
@@ -62,10 +63,10 @@ func (p *pendingRemovals) removeNowLocked(segments []*segment) error {
 // RemoveDeleted removes the .deleted files that are past their delay and returns their number.
 func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 	l.mu.Lock()
-	var ripe []removal
+	var ripe []segment.Removal
 	kept := l.removals.files[:0:0]
 	for _, r := range l.removals.files {
-		if l.closed == nil && !r.due.After(now) {
+		if l.closed == nil && !r.Due.After(now) {
 			ripe = append(ripe, r)
 		} else {
 			kept = append(kept, r)
@@ -74,11 +75,11 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 	l.removals.setLocked(kept)
 	l.mu.Unlock()
 	for _, r := range ripe {
-		if r.x != nil {
-			_ = r.x.Forget(fs.ErrNotExist) // a late reader then retries with the current segments
+		if r.File != nil {
+			_ = r.File.Forget(fs.ErrNotExist) // a late reader then retries with the current segments
 		}
-		if err := l.fs.Remove(r.name); err != nil && !logfile.IsNotExist(err) {
-			return 0, l.fail(fmt.Errorf("remove %s: %w", r.name, err))
+		if err := l.fs.Remove(r.Name); err != nil && !logfile.IsNotExist(err) {
+			return 0, l.fail(fmt.Errorf("remove %s: %w", r.Name, err))
 		}
 	}
 	return len(ripe), nil

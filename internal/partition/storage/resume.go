@@ -8,6 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // Recovery can start in the middle of a segment because everything below the recovery point is
@@ -30,7 +31,7 @@ import (
 
 // recoveryStart is the position in a segment where recovery starts, with the state before it.
 type recoveryStart struct {
-	idx     reindexing
+	idx     segment.Reindexing
 	pos     int64           // position of the first batch to read
 	next    kafka.Offset    // base offset of that batch, or of the segment
 	ps      *producer.State // state at ps.end; earlier batches don't change it
@@ -40,23 +41,23 @@ type recoveryStart struct {
 // startWhole returns the recoveryStart for reading the whole segment.
 func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 	s := l.segments[i]
-	ps, err := l.producersAtLocked(l.segments[:i], s.base, l.now, false, &l.found)
+	ps, err := l.producersAtLocked(l.segments[:i], s.Base, l.now, false, &l.found)
 	if err != nil {
 		return recoveryStart{}, err
 	}
-	ps.End = max(ps.End, s.base)
-	idx, err := s.reindex(below)
+	ps.End = max(ps.End, s.Base)
+	idx, err := s.Reindex(below)
 	if err != nil {
-		return recoveryStart{}, fmt.Errorf("recover %s: %w", s.log.Path(), err)
+		return recoveryStart{}, fmt.Errorf("recover %s: %w", s.File.Path(), err)
 	}
-	return recoveryStart{idx: idx, next: s.base, ps: ps}, nil
+	return recoveryStart{idx: idx, next: s.Base, ps: ps}, nil
 }
 
 // resume finds the last position below the recovery point where recovery can start, using the
 // segment's own files. ok is false if there is none.
 func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	s := l.segments[i]
-	idx, at, ok, err := s.reindexFrom(l.recoveryPoint)
+	idx, at, ok, err := s.ReindexFrom(l.recoveryPoint)
 	var c *logfile.CorruptError
 	if err != nil && (errors.As(err, &c) || logfile.IsNotExist(err)) {
 		return from, false, nil // read the whole segment
@@ -67,29 +68,29 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	// A snapshot inside the segment is removed after the recovery. The next recovery must arrive at
 	// the same state without it. Therefore use it only if there is also a valid snapshot at the
 	// start of the segment, or if the segment starts at offset 0.
-	last, based := at.base, s.base == 0
-	for i := len(l.snapshots.offsets) - 1; i >= 0 && l.snapshots.offsets[i] >= s.base; i-- {
+	last, based := at.Base, s.Base == 0
+	for i := len(l.snapshots.offsets) - 1; i >= 0 && l.snapshots.offsets[i] >= s.Base; i-- {
 		offset := l.snapshots.offsets[i]
 		if offset > l.recoveryPoint {
 			continue
 		}
 		_, err := l.snapshots.read(offset)
 		switch {
-		case offset == s.base && err != nil:
+		case offset == s.Base && err != nil:
 			return from, false, nil
-		case offset == s.base:
+		case offset == s.Base:
 			based = true
 		case offset > last && err == nil:
 			last = offset
 		}
 	}
 	if !based {
-		last = at.base
-		if err := l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > s.base }); err != nil {
+		last = at.Base
+		if err := l.snapshots.dropLocked(func(offset kafka.Offset) bool { return offset > s.Base }); err != nil {
 			return from, false, err
 		}
 	}
-	s.verifyBelow(math.MaxInt64) // the checksums there haven't been verified yet
+	s.VerifyBelow(math.MaxInt64) // the checksums there haven't been verified yet
 	ps, err := l.producersAtLocked(l.segments[:i+1], last, l.now, false, &l.found)
 	if err != nil && errors.As(err, &c) {
 		return from, false, nil
@@ -97,8 +98,8 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 	if err != nil {
 		return from, false, err
 	}
-	from = recoveryStart{idx: idx, pos: at.pos, next: at.base, ps: ps}
-	for _, e := range idx.aborted() {
+	from = recoveryStart{idx: idx, pos: at.Pos, next: at.Base, ps: ps}
+	for _, e := range idx.Aborted() {
 		if e.LastOffset <= e.FirstOffset { // a lost block contains zeros
 			return from, false, nil
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
 	"github.com/highwater/highwater/internal/vfs"
@@ -106,7 +107,7 @@ func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point ka
 		grow(21)
 		l.SetConfig(DefaultConfig())
 	}
-	base = l.view.Load().active().base
+	base = l.view.Load().active().Base
 	grow(base + 103)
 	middle = l.EndOffset()
 	l.mu.Lock()
@@ -130,7 +131,7 @@ func resumable(t *testing.T, second bool) (fsys *vfs.Mem, base, middle, point ka
 	}
 	grow(base + 250)
 	// Write the buffered entries.
-	if err := l.view.Load().active().syncIndexes(); err != nil {
+	if err := l.view.Load().active().SyncIndexes(); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Abandon(); err != nil {
@@ -243,7 +244,7 @@ func TestResume(t *testing.T) {
 					edit(t, fsys, file, c.damage)
 				}
 				d, l, r := reopen(t, fsys, DefaultConfig())
-				if got := d.RecoveredBytes(); got > c.most || got < 36_000 || c.most == all && got < l.view.Load().active().size() {
+				if got := d.RecoveredBytes(); got > c.most || got < 36_000 || c.most == all && got < l.view.Load().active().Size() {
 					t.Errorf("recovery read %d of %d bytes", got, l.Size())
 				}
 				for offset := range base + 250 {
@@ -300,7 +301,7 @@ func TestResumeAgain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys, base, middle, _ := resumable(t, true)
-			for _, suffix := range segmentSuffixes {
+			for _, suffix := range segment.Suffixes {
 				if err := fsys.Remove("d/f-0/" + logfile.SegmentName(0, suffix)); err != nil && !logfile.IsNotExist(err) {
 					t.Fatal(err)
 				}
@@ -360,7 +361,7 @@ func TestResumeLeavesUnread(t *testing.T) {
 	fsys := vfs.NewMem()
 	d, l := faultLog(t, fsys, DefaultConfig())
 	write(t, l, 100, 500)
-	if err := errors.Join(l.Flush(100), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().syncIndexes()); err != nil {
+	if err := errors.Join(l.Flush(100), d.Checkpoints().WriteRecoveryPoints(), l.view.Load().active().SyncIndexes()); err != nil {
 		t.Fatal(err)
 	}
 	write(t, l, 20, 500)
@@ -403,7 +404,7 @@ func shortSegments(t *testing.T, n int) (*vfs.Mem, Config, *Dir, *Log) {
 // when only the first segment existed, whose indexes were not synced yet.
 func TestRecoveryPointAtBorder(t *testing.T) {
 	fsys, c, d, l := shortSegments(t, 2)
-	border := l.view.Load().segments[1].base
+	border := l.view.Load().segments[1].Base
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
 	}
@@ -440,7 +441,7 @@ func TestResumeAtDamagedTimestamp(t *testing.T) {
 		last = l.Size()
 		appendBatch(t, l, recordtest.Batch(t, record.DefaultBatchOptions(0), 1000+now, "v"), record.Client, 1000)
 	}
-	must(t, l.view.Load().active().writeIndexes(), l.Flush(4), d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
+	must(t, l.view.Load().active().WriteIndexes(), l.Flush(4), d.Checkpoints().WriteRecoveryPoints(), d.Abandon())
 	edit(t, fsys, l.path+"/"+logfile.SegmentName(0, logfile.LogSuffix), func(b []byte) []byte {
 		b[last+36] ^= 1 // in the maximum timestamp
 		return b
@@ -490,7 +491,7 @@ func TestRecoveryIsCut(t *testing.T) {
 			// first returns the files of the segment before the last one.
 			first := func(fsys *vfs.Mem) (out string) {
 				all := contents(t, fsys, "d/f-0")
-				for _, suffix := range segmentSuffixes {
+				for _, suffix := range segment.Suffixes {
 					out += fmt.Sprintf("; %s %x", suffix, all[logfile.SegmentName(0, suffix)])
 				}
 				return out
@@ -561,7 +562,7 @@ func TestRebuildTrustedSegment(t *testing.T) {
 	c := DefaultConfig()
 	c.IndexIntervalBytes = 0
 	d, l := faultLog(t, fsys, c)
-	abortedTxn(t, l, 3*tailEntries)
+	abortedTxn(t, l, 3*segment.TailEntries)
 	c.SegmentBytes = int32(l.Size())
 	l.SetConfig(c)
 	write(t, l, 3, 100)
@@ -577,7 +578,7 @@ func TestRebuildTrustedSegment(t *testing.T) {
 	// The next start trusts these files, so they must be durable.
 	for seed := range uint64(4) {
 		got := contents(t, fsys.Crash(rand.New(rand.NewPCG(seed, 1))), "d/f-0")
-		for _, suffix := range segmentSuffixes {
+		for _, suffix := range segment.Suffixes {
 			if name := logfile.SegmentName(0, suffix); len(want[name]) == 0 || !bytes.Equal(got[name], want[name]) {
 				t.Errorf("%s has %d bytes, had %d or others", name, len(got[name]), len(want[name]))
 			}
@@ -607,13 +608,13 @@ func abortedTxn(t *testing.T, l *Log, n int) {
 func TestShortSegmentBelowRecoveryPoint(t *testing.T) {
 	fsys, c, d, l := shortSegments(t, 3)
 	second := l.view.Load().segments[1]
-	point := second.next() - 1
+	point := second.Next() - 1
 	if err := errors.Join(l.Flush(point), d.Abandon()); err != nil {
 		t.Fatal(err)
 	}
 	put(t, fsys, "d/"+logfile.RecoveryPointsFile, fmt.Appendf(nil, "0\n1\nf 0 %d\n", point))
-	one := int(second.size()) / int(second.next()-second.base)
-	edit(t, fsys, second.path(logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-2*one] })
+	one := int(second.Size()) / int(second.Next()-second.Base)
+	edit(t, fsys, second.Path(logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-2*one] })
 	end := l.EndOffset()
 	_, l, r := reopen(t, fsys, c)
 	if l.EndOffset() != end || r.DroppedSegments > 0 || len(l.view.Load().segments) != 3 {
@@ -735,16 +736,16 @@ func TestTornTail(t *testing.T) {
 			write(t, l, 1, 300)
 			v := l.view.Load()
 			end, active := l.EndOffset(), v.active()
-			if err := errors.Join(l.Flush(v.segments[2].base), d.Checkpoints().WriteRecoveryPoints()); err != nil {
+			if err := errors.Join(l.Flush(v.segments[2].Base), d.Checkpoints().WriteRecoveryPoints()); err != nil {
 				t.Fatal(err)
 			}
-			file := active.path(logfile.LogSuffix)
-			last := int(active.size() / 2)
+			file := active.Path(logfile.LogSuffix)
+			last := int(active.Size() / 2)
 			if err := d.Abandon(); err != nil {
 				t.Fatal(err)
 			}
 			// Move the recovery point to the start of the segment.
-			edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return fmt.Appendf(nil, "0\n1\nf 0 %d\n", active.base) })
+			edit(t, fsys, "d/"+logfile.RecoveryPointsFile, func([]byte) []byte { return fmt.Appendf(nil, "0\n1\nf 0 %d\n", active.Base) })
 			edit(t, fsys, file, func(b []byte) []byte { return c.damage(b, last) })
 			var synced string // the last kind of call that changed the segment
 			fsys.SetFault(func(op vfs.Op) error {
@@ -814,13 +815,13 @@ func TestPreallocate(t *testing.T) {
 	for len(l.view.Load().segments) < 3 {
 		write(t, l, 1, 300)
 	}
-	full := int(l.view.Load().segments[0].size())
+	full := int(l.view.Load().segments[0].Size())
 	check := func(when string, active int) {
 		t.Helper()
 		if got, want := fmt.Sprint(sizes()), fmt.Sprint([]int{active, full, full}); got != want {
 			t.Errorf("%s: files of %s bytes, want %s", when, got, want)
 		}
-		if l.Size() != int64(2*full)+l.view.Load().active().size() {
+		if l.Size() != int64(2*full)+l.view.Load().active().Size() {
 			t.Errorf("%s: the log has %d bytes", when, l.Size())
 		}
 		for offset := range l.EndOffset() {
@@ -835,7 +836,7 @@ func TestPreallocate(t *testing.T) {
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)
 	}
-	end, one := l.EndOffset(), int(l.view.Load().active().size())
+	end, one := l.EndOffset(), int(l.view.Load().active().Size())
 	d, l, r := reopen(t, fsys, config)
 	check("after a kill", one)
 	if l.EndOffset() != end || len(r.Notes) > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // DeletedSegment describes a deleted segment and the reason for its deletion.
@@ -33,7 +34,7 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 	if len(old) == 0 {
 		return nil, err
 	}
-	var removals []removal
+	var removals []segment.Removal
 	rerr := l.shortenHistory() // or the next start would take these segments for missing
 	if rerr == nil {
 		removals, rerr = l.renameSegments(old, now, false)
@@ -55,17 +56,17 @@ func (l *Log) learnAges(now time.Time) {
 		return
 	}
 	for _, s := range l.view.Load().segments {
-		if s.size() == 0 || s.next() > l.hw.Load() {
+		if s.Size() == 0 || s.Next() > l.hw.Load() {
 			return
 		}
-		if t, err := s.largestTimestamp(); err != nil || Millis(now.UnixMilli()-t) <= c.RetentionTime {
+		if t, err := s.LargestTimestamp(); err != nil || Millis(now.UnixMilli()-t) <= c.RetentionTime {
 			return
 		}
 	}
 }
 
 // detachOldSegments removes the segments to be deleted from the list.
-func (l *Log) detachOldSegments(now time.Time) (old []*segment, deleted []DeletedSegment, err error) {
+func (l *Log) detachOldSegments(now time.Time) (old []*segment.Segment, deleted []DeletedSegment, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
@@ -77,19 +78,19 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment, deleted []Delete
 	rules := []struct {
 		reason string
 		on     bool
-		due    func(s *segment, next kafka.Offset) (bool, error)
+		due    func(s *segment.Segment, next kafka.Offset) (bool, error)
 	}{
-		{"log start offset", true, func(_ *segment, next kafka.Offset) (bool, error) { return next <= start, nil }},
-		{"retention.bytes", c.Delete && c.RetentionBytes >= 0, func(s *segment, _ kafka.Offset) (bool, error) {
-			over -= s.size()
+		{"log start offset", true, func(_ *segment.Segment, next kafka.Offset) (bool, error) { return next <= start, nil }},
+		{"retention.bytes", c.Delete && c.RetentionBytes >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
+			over -= s.Size()
 			return over >= 0, nil
 		}},
-		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment, _ kafka.Offset) (bool, error) {
-			t, err := s.largestTimestamp()
+		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
+			t, err := s.LargestTimestamp()
 			var damaged *logfile.CorruptError
 			if errors.As(err, &damaged) {
 				// An unreadable segment must not keep all later ones on disk forever.
-				t, err = s.lastWritten()
+				t, err = s.LastWritten()
 			}
 			return err == nil && Millis(now.UnixMilli()-t) > c.RetentionTime, err
 		}},
@@ -101,7 +102,7 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment, deleted []Delete
 		over = l.Size() - c.RetentionBytes
 		gone, err := l.detachWhileLocked(r.due, now)
 		for _, s := range gone {
-			deleted = append(deleted, DeletedSegment{s.base, s.size(), r.reason})
+			deleted = append(deleted, DeletedSegment{s.Base, s.Size(), r.reason})
 		}
 		old = append(old, gone...)
 		if err != nil {
@@ -112,18 +113,18 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment, deleted []Delete
 }
 
 // detachWhileLocked removes segments from the list, oldest first, while due returns true.
-func (l *Log) detachWhileLocked(due func(s *segment, next kafka.Offset) (bool, error), now time.Time) ([]*segment, error) {
+func (l *Log) detachWhileLocked(due func(s *segment.Segment, next kafka.Offset) (bool, error), now time.Time) ([]*segment.Segment, error) {
 	v := l.view.Load()
 	hw := l.hw.Load()
 	n := 0
 	for ; n < len(v.segments); n++ {
 		s := v.segments[n]
 		last := n == len(v.segments)-1
-		next := v.active().next()
+		next := v.active().Next()
 		if !last {
-			next = v.segments[n+1].base
+			next = v.segments[n+1].Base
 		}
-		if last && s.size() == 0 || hw < next {
+		if last && s.Size() == 0 || hw < next {
 			break
 		}
 		ok, err := due(s, next)
@@ -141,7 +142,7 @@ func (l *Log) detachWhileLocked(due func(s *segment, next kafka.Offset) (bool, e
 		if err := l.activateLocked(); err != nil {
 			return nil, err
 		}
-		if _, err := l.rollLocked(v.active().next(), now); err != nil {
+		if _, err := l.rollLocked(v.active().Next(), now); err != nil {
 			return nil, err
 		}
 		v = l.view.Load()
@@ -150,7 +151,7 @@ func (l *Log) detachWhileLocked(due func(s *segment, next kafka.Offset) (bool, e
 		return nil, err
 	}
 	// Readers check the log start offset, so advance it before the segments disappear.
-	l.advanceStartLocked(v.segments[n].base)
+	l.advanceStartLocked(v.segments[n].Base)
 	l.view.Store(&view{v.segments[n:len(v.segments):len(v.segments)]})
 	return v.segments[:n:n], nil
 }
@@ -162,48 +163,48 @@ func (l *Log) detachWhileLocked(due func(s *segment, next kafka.Offset) (bool, e
 //
 // The .log is renamed durably before the other files. Files without a .log are removed at the next
 // start. However, a .log without its transaction index would expose aborted records.
-func (l *Log) renameSegments(segments []*segment, now time.Time, newestFirst bool) ([]removal, error) {
+func (l *Log) renameSegments(segments []*segment.Segment, now time.Time, newestFirst bool) ([]segment.Removal, error) {
 	due := now.Add(l.config.Load().FileDeleteDelay)
-	var out []removal
+	var out []segment.Removal
 	for i := range segments {
 		s := segments[i]
 		if newestFirst {
 			s = segments[len(segments)-1-i]
 		}
-		removals, err := s.renameFiles(segmentSuffixes[:1], due)
+		removals, err := s.RenameFiles(segment.Suffixes[:1], due)
 		out = append(out, removals...)
 		if err == nil {
 			err = l.fs.SyncDir(l.path)
 		}
 		if err == nil {
-			removals, err = s.renameFiles(segmentSuffixes[1:], due)
+			removals, err = s.RenameFiles(segment.Suffixes[1:], due)
 			out = append(out, removals...)
 		}
 		if err == nil {
-			removals, err = s.renameFiles([]string{logfile.SnapshotSuffix}, due)
+			removals, err = s.RenameFiles([]string{logfile.SnapshotSuffix}, due)
 			out = append(out, removals...)
 		}
 		if err != nil {
-			return out, fmt.Errorf("delete segment %d of %v: %w", s.base, l.partition, err)
+			return out, fmt.Errorf("delete segment %d of %v: %w", s.Base, l.partition, err)
 		}
 	}
 	return out, l.fs.SyncDir(l.path)
 }
 
 // forgetSegmentsLocked updates the log's state after renameSegments.
-func (l *Log) forgetSegmentsLocked(segments []*segment, removals []removal) {
+func (l *Log) forgetSegmentsLocked(segments []*segment.Segment, removals []segment.Removal) {
 	for _, s := range segments {
 		l.endAbsenceLocked(s)
 	}
 	l.removals.setLocked(append(l.removals.files, removals...))
 	l.snapshots.offsets = slices.DeleteFunc(slices.Clone(l.snapshots.offsets), func(o kafka.Offset) bool {
-		return len(segments) > 0 && segments[(&view{segments}).floor(o)].base == o
+		return len(segments) > 0 && segments[(&view{segments}).floor(o)].Base == o
 	})
 }
 
 // removeSegmentsLocked renames the files of segments and updates the log's state. It is used by
 // truncation and recovery.
-func (l *Log) removeSegmentsLocked(segments []*segment, now time.Time) error {
+func (l *Log) removeSegmentsLocked(segments []*segment.Segment, now time.Time) error {
 	if len(segments) == 0 {
 		return nil
 	}

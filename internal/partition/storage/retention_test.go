@@ -32,8 +32,8 @@ func TestRetentionBelowHighWatermark(t *testing.T) {
 		if start > hw {
 			t.Fatalf("the log begins at %d, above the high watermark %d", start, hw)
 		}
-		if first := l.view.Load().segments[0]; hw < end && first.next() <= hw && len(l.view.Load().segments) > 1 {
-			t.Errorf("segment %d to %d lies below the high watermark %d and is still there", first.base, first.next(), hw)
+		if first := l.view.Load().segments[0]; hw < end && first.Next() <= hw && len(l.view.Load().segments) > 1 {
+			t.Errorf("segment %d to %d lies below the high watermark %d and is still there", first.Base, first.Next(), hw)
 		}
 	}
 	if l.LogStartOffset() != end || l.EndOffset() != end || l.Size() != 0 || len(l.view.Load().segments) != 1 {
@@ -62,7 +62,7 @@ func TestRetentionBytes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first := l.view.Load().segments[0].size()
+		first := l.view.Load().segments[0].Size()
 		if left := l.Size(); len(deleted) == 0 || left < 1500 || left-first >= 1500 {
 			t.Errorf("compact %v: %d bytes of %d are left, the first segment has %d; %v deleted", compact, left, before, first, deleted)
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 const (
@@ -19,23 +20,23 @@ const (
 // is too long for a rewind, is damaged, or leaves no batch in the active segment.
 func (l *Log) tailWritersLocked(offset kafka.Offset) (producer.TailWriters, error) {
 	s := l.view.Load().active()
-	if offset <= s.base || l.producers.End != s.next() || l.noProducers != nil || s.damages() != nil {
+	if offset <= s.Base || l.producers.End != s.Next() || l.noProducers != nil || s.Damages() != nil {
 		return nil, nil
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return nil, err
 	}
-	defer s.log.Release()
-	first, ok, err := s.locate(f, offset, s.size())
-	if err != nil || !ok || first.pos == 0 || s.size()-first.pos > lastRewindWindow {
+	defer s.File.Release()
+	first, ok, err := s.Locate(f, offset, s.Size())
+	if err != nil || !ok || first.Pos == 0 || s.Size()-first.Pos > lastRewindWindow {
 		return nil, logfile.UnlessCorrupt(err)
 	}
-	scan := scanHeaders(f, first.pos, s.size())
-	defer scan.close()
+	scan := segment.ScanHeaders(f, first.Pos, s.Size())
+	defer scan.Close()
 	writers := producer.TailWriters{}
 	for {
-		b, _, _, ok, err := scan.next()
+		b, _, _, ok, err := scan.Next()
 		if err != nil {
 			return nil, logfile.UnlessCorrupt(err)
 		}
@@ -51,10 +52,10 @@ func (l *Log) tailWritersLocked(offset kafka.Offset) (producer.TailWriters, erro
 func (l *Log) restoreProducersLocked(writers producer.TailWriters, end kafka.Offset, now time.Time) error {
 	s, window := l.view.Load().active(), int64(firstRewindWindow)
 	rewound, err := l.producers.Rewind(writers, end, func() (recent *producer.State, more bool, err error) {
-		pos, err := s.positionFloor(s.size() - window)
+		pos, err := s.PositionFloor(s.Size() - window)
 		if err == nil {
-			recent = producer.NewState(s.base)
-			_, err = s.replay(recent, pos, end)
+			recent = producer.NewState(s.Base)
+			_, err = s.Replay(recent, pos, end)
 		}
 		more = pos > 0 && window < lastRewindWindow
 		window *= 8

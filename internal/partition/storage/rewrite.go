@@ -8,6 +8,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -34,7 +35,7 @@ type Rewrite struct {
 	log  *Log
 	cuts uint64            // of the log, at the beginning
 	view *view             // likewise
-	open []*cleanedSegment // not swapped in yet
+	open []*segment.Writer // not swapped in yet
 }
 
 // BeginRewrite returns ErrChanged if another Rewrite is open. The caller must close the result.
@@ -58,28 +59,28 @@ func (r *Rewrite) Close() {
 
 // Segments returns the segments that had the offsets [from, to) at the beginning. The caller only
 // reads them.
-func (r *Rewrite) Segments(from, to kafka.Offset) []*segment { return r.view.between(from, to) }
+func (r *Rewrite) Segments(from, to kafka.Offset) []*segment.Segment { return r.view.between(from, to) }
 
 // SealedEnd returns the base offset of the segment that was active. Only earlier ones can be
 // replaced.
-func (r *Rewrite) SealedEnd() kafka.Offset { return r.view.active().base }
+func (r *Rewrite) SealedEnd() kafka.Offset { return r.view.active().Base }
 
 // EndOf returns the base offset of the segment after a sealed one.
-func (r *Rewrite) EndOf(s *segment) kafka.Offset { return r.view.baseAfter(s) }
+func (r *Rewrite) EndOf(s *segment.Segment) kafka.Offset { return r.view.baseAfter(s) }
 
 // ReadFailed must get each error from reading a segment, and returns the one for the caller. An
 // error of the disk fails the log.
 func (r *Rewrite) ReadFailed(err error) error { return r.log.readFailed(err) }
 
 // Modified returns the modification time of a segment's file, in ms.
-func (r *Rewrite) Modified(s *segment) (int64, error) {
-	t, err := s.lastWritten()
+func (r *Rewrite) Modified(s *segment.Segment) (int64, error) {
+	t, err := s.LastWritten()
 	return t, r.log.readFailed(err)
 }
 
 // NewSegment creates the files of a segment that starts at base. The caller fills and finishes it,
 // and then passes it to Swap.
-func (r *Rewrite) NewSegment(base kafka.Offset) (*cleanedSegment, error) {
+func (r *Rewrite) NewSegment(base kafka.Offset) (*segment.Writer, error) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,7 +96,7 @@ func (r *Rewrite) NewSegment(base kafka.Offset) (*cleanedSegment, error) {
 	if !l.dir.space.CanSpare(newLogBytes) {
 		return nil, l.dir.space.ErrReserved()
 	}
-	w, err := newWriter(l.owner(), l.path, base, l.dir.space, r.writeFailed)
+	w, err := segment.NewWriter(l.owner(), l.path, base, l.dir.space, r.writeFailed)
 	if err == nil {
 		r.open = append(r.open, w)
 	}
@@ -114,7 +115,7 @@ func (r *Rewrite) writeFailed(err error) error {
 
 // removeCleanedLocked removes the .cleaned files left by an earlier attempt.
 func (r *Rewrite) removeCleanedLocked(base kafka.Offset) error {
-	for _, suffix := range segmentSuffixes {
+	for _, suffix := range segment.Suffixes {
 		name := r.log.path + "/" + logfile.SegmentName(base, suffix) + logfile.CleanedSuffix
 		if err := r.log.fs.Remove(name); err != nil && !logfile.IsNotExist(err) {
 			return fmt.Errorf("remove %s: %w", name, err)
@@ -125,15 +126,15 @@ func (r *Rewrite) removeCleanedLocked(base kafka.Offset) error {
 
 // closeWriter ends the write, removing the segment's files unless it has become part of the log. If
 // that fails, the next attempt or the next start removes them.
-func (r *Rewrite) closeWriter(w *cleanedSegment) {
+func (r *Rewrite) closeWriter(w *segment.Writer) {
 	l := r.log
-	if w.close() {
+	if w.Close() {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed == nil && l.Err() == nil {
-		_ = r.removeCleanedLocked(w.seg.base)
+		_ = r.removeCleanedLocked(w.Segment.Base)
 	}
 }
 
@@ -144,7 +145,7 @@ func (r *Rewrite) closeWriter(w *cleanedSegment) {
 // Recovery ignores .swap files at and above the lowest .cleaned file. So the first segment's files
 // become .swap last. It removes all segments between the lowest and the highest .swap file. So they
 // get their final names in ascending order.
-func (r *Rewrite) Swap(old []*segment, out []*cleanedSegment, now time.Time) error {
+func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.Time) error {
 	l := r.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -164,29 +165,29 @@ func (r *Rewrite) Swap(old []*segment, out []*cleanedSegment, now time.Time) err
 	r.showSwapped(at, len(old), out...)
 	for i, w := range out {
 		n := 0
-		for n < len(old) && (i+1 == len(out) || old[n].base < out[i+1].seg.base) {
+		for n < len(old) && (i+1 == len(out) || old[n].Base < out[i+1].Segment.Base) {
 			n++
 		}
 		if err := r.completeSwap(old[:n], w, now); err != nil {
 			return err
 		}
 		old = old[n:]
-		w.close()
-		r.open = slices.DeleteFunc(r.open, func(o *cleanedSegment) bool { return o == w })
+		w.Close()
+		r.open = slices.DeleteFunc(r.open, func(o *segment.Writer) bool { return o == w })
 	}
 	return nil
 }
 
 // markComplete is step 2.
-func (r *Rewrite) markComplete(segments []*cleanedSegment) error {
+func (r *Rewrite) markComplete(segments []*segment.Writer) error {
 	l := r.log
 	if len(segments) == 0 {
 		return nil
 	}
 	for _, w := range segments {
-		for i, f := range w.files() {
-			if err := f.Rename(l.path + "/" + logfile.SegmentName(w.seg.base, segmentSuffixes[i]) + logfile.SwapSuffix); err != nil {
-				return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.seg.base, l.partition, err))
+		for i, f := range w.Files() {
+			if err := f.Rename(l.path + "/" + logfile.SegmentName(w.Segment.Base, segment.Suffixes[i]) + logfile.SwapSuffix); err != nil {
+				return l.fail(fmt.Errorf("rename cleaned segment %d of %v: %w", w.Segment.Base, l.partition, err))
 			}
 		}
 	}
@@ -197,12 +198,12 @@ func (r *Rewrite) markComplete(segments []*cleanedSegment) error {
 }
 
 // completeSwap does the renames of steps 3 and 4.
-func (r *Rewrite) completeSwap(old []*segment, w *cleanedSegment, now time.Time) error {
+func (r *Rewrite) completeSwap(old []*segment.Segment, w *segment.Writer, now time.Time) error {
 	l := r.log
-	files, suffixes := w.files(), segmentSuffixes
-	stem := l.path + "/" + logfile.SegmentName(w.seg.base, "")
-	removals, err := r.renameReplaced(old, w.seg.base, now)
-	if len(old) > 0 && old[0].base == w.seg.base {
+	files, suffixes := w.Files(), segment.Suffixes
+	stem := l.path + "/" + logfile.SegmentName(w.Segment.Base, "")
+	removals, err := r.renameReplaced(old, w.Segment.Base, now)
+	if len(old) > 0 && old[0].Base == w.Segment.Base {
 		old = old[1:] // its producer snapshot stays
 	}
 	l.mu.Lock()
@@ -223,14 +224,14 @@ func (r *Rewrite) completeSwap(old []*segment, w *cleanedSegment, now time.Time)
 		err = l.fs.SyncDir(l.path)
 	}
 	if err != nil {
-		return l.fail(fmt.Errorf("swap cleaned segment %d into %v: %w", w.seg.base, l.partition, err))
+		return l.fail(fmt.Errorf("swap cleaned segment %d into %v: %w", w.Segment.Base, l.partition, err))
 	}
 	return nil
 }
 
 // prepareSwap returns the position of old in the list of segments. The caller holds flushing, so
 // the list can only change by new segments at the end.
-func (r *Rewrite) prepareSwap(old []*segment) (at int, err error) {
+func (r *Rewrite) prepareSwap(old []*segment.Segment) (at int, err error) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -246,37 +247,37 @@ func (r *Rewrite) prepareSwap(old []*segment) (at int, err error) {
 }
 
 // showSwapped makes new segments visible to readers, in place of n old ones.
-func (r *Rewrite) showSwapped(at, n int, fresh ...*cleanedSegment) {
+func (r *Rewrite) showSwapped(at, n int, fresh ...*segment.Writer) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	v := l.view.Load()
 	segments := v.segments[:at:at]
 	for _, w := range fresh {
-		segments = append(segments, w.seg)
+		segments = append(segments, w.Segment)
 	}
 	segments = append(segments, v.segments[at+n:]...)
 	for i, w := range fresh {
-		w.show(segments[at+i+1].base)
+		w.Show(segments[at+i+1].Base)
 	}
 	l.view.Store(&view{segments})
 }
 
 // renameReplaced adds the suffix .deleted to the files of replaced segments. The producer snapshot
 // at base is kept because it is also valid for the new segment.
-func (r *Rewrite) renameReplaced(old []*segment, base kafka.Offset, now time.Time) ([]removal, error) {
+func (r *Rewrite) renameReplaced(old []*segment.Segment, base kafka.Offset, now time.Time) ([]segment.Removal, error) {
 	l := r.log
 	due := now.Add(l.config.Load().FileDeleteDelay)
-	var out []removal
-	for _, suffixes := range [][]string{segmentSuffixes[:1], segmentSuffixes[1:]} {
+	var out []segment.Removal
+	for _, suffixes := range [][]string{segment.Suffixes[:1], segment.Suffixes[1:]} {
 		for _, s := range old {
-			removals, err := s.renameFiles(suffixes, due)
-			if out = append(out, removals...); err == nil && len(suffixes) > 1 && s.base != base {
-				removals, err = s.renameFiles([]string{logfile.SnapshotSuffix}, due)
+			removals, err := s.RenameFiles(suffixes, due)
+			if out = append(out, removals...); err == nil && len(suffixes) > 1 && s.Base != base {
+				removals, err = s.RenameFiles([]string{logfile.SnapshotSuffix}, due)
 				out = append(out, removals...)
 			}
 			if err != nil {
-				return out, fmt.Errorf("delete segment %d of %v: %w", s.base, l.partition, err)
+				return out, fmt.Errorf("delete segment %d of %v: %w", s.Base, l.partition, err)
 			}
 		}
 		if err := l.fs.SyncDir(l.path); err != nil {

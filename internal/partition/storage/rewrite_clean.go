@@ -25,7 +25,7 @@ func (l *Log) BeginClean(dirty CleanRange) (*Rewrite, error) {
 // Overtaken reports whether a change of the log since the beginning explains err.
 func (r *Rewrite) Overtaken(err error) bool {
 	l := r.log
-	return l.cuts.Load() != r.cuts || errors.Is(err, ErrClosed) || l.isClosed() || logfile.IsNotExist(err) && l.view.Load().segments[0].base > r.view.segments[0].base
+	return l.cuts.Load() != r.cuts || errors.Is(err, ErrClosed) || l.isClosed() || logfile.IsNotExist(err) && l.view.Load().segments[0].Base > r.view.segments[0].Base
 }
 
 // Suspect has a segment checked if err says that it is corrupt.
@@ -41,7 +41,7 @@ func (r *Rewrite) Aborted(from, to kafka.Offset) ([]logfile.AbortedEntry, error)
 	}
 	var out []logfile.AbortedEntry
 	for _, s := range r.view.segments[r.view.floor(from):] {
-		aborted, err := s.abortedFrom(0)
+		aborted, err := s.AbortedFrom(0)
 		if err != nil {
 			return nil, l.readFailed(err)
 		}

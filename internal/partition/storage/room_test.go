@@ -195,7 +195,7 @@ func TestWorkGoesOnWithoutSpace(t *testing.T) {
 // TestCatchingUpSparesTheReserve copies an internal topic to a full directory.
 func TestCatchingUpSparesTheReserve(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
-	replaceSpace(s.dir, s.fsys, 8 * copySlack)
+	replaceSpace(s.dir, s.fsys, 8*copySlack)
 	l := s.create(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}, DefaultConfig())
 	s.leave(20 * copySlack)
 	s.dir.Space().Check()
@@ -364,7 +364,7 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 // TestReserveFileOnACrowdedDisk has a disk without room for the whole file.
 func TestReserveFileOnACrowdedDisk(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
-	replaceSpace(s.dir, s.fsys, 8 << 20)
+	replaceSpace(s.dir, s.fsys, 8<<20)
 	s.leave(1<<20 - testReserve/2)
 	for range 3 {
 		if r := s.dir.Space().Check(); r.Held != 512<<10 || r.Free != 512<<10 {

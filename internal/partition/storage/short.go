@@ -5,6 +5,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // EndsEarly reports whether a log that isn't open yet ends below its recovery point, or has
@@ -28,14 +29,14 @@ func (d *Dir) EndsEarly(p logfile.PartitionDir) (short, damaged bool) {
 		if base >= synced {
 			return false, false
 		}
-		s := newSegment(l.owner(), base, l.path+"/"+e.Name())
-		size, err := s.log.Size()
+		s := segment.New(l.owner(), base, l.path+"/"+e.Name())
+		size, err := s.File.Size()
 		if err != nil {
 			return false, false
 		}
-		s.setEnd(base, size)
-		end, err := s.lastBatchEnd()
-		_ = s.log.Forget(ErrClosed) // only read
+		s.SetEnd(base, size)
+		end, err := s.LastBatchEnd()
+		_ = s.File.Forget(ErrClosed) // only read
 		return logfile.UnlessCorrupt(err) == nil && end < synced, err != nil
 	}
 	return err == nil && synced > 0, false

@@ -63,7 +63,7 @@ func TestEndBehindEntryOfSeveralBatches(t *testing.T) {
 	})
 	_, l, err := startLogs(fsys, DefaultConfig())
 	must(t, err)
-	if pos, err := l.view.Load().active().lastIndexed(); pos == 0 {
+	if pos, err := l.view.Load().active().LastIndexed(); pos == 0 {
 		t.Errorf("the entry isn't used (%v)", err)
 	}
 }

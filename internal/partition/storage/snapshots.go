@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -114,7 +115,7 @@ func (p *snapshotFiles) dropLocked(drop func(o kafka.Offset) bool) error {
 // dropStraysLocked removes snapshots above the log end offset and snapshots without a
 // segment. It keeps the newest one if it is above the last segment's base offset because the last
 // clean shutdown wrote it.
-func (p *snapshotFiles) dropStraysLocked(segments []*segment, end kafka.Offset) error {
+func (p *snapshotFiles) dropStraysLocked(segments []*segment.Segment, end kafka.Offset) error {
 	if err := p.dropLocked(func(o kafka.Offset) bool { return o > end }); err != nil {
 		return err
 	}
@@ -123,10 +124,10 @@ func (p *snapshotFiles) dropStraysLocked(segments []*segment, end kafka.Offset) 
 	}
 	newest := p.offsets[len(p.offsets)-1]
 	return p.dropLocked(func(o kafka.Offset) bool {
-		if o == newest && o > segments[len(segments)-1].base {
+		if o == newest && o > segments[len(segments)-1].Base {
 			return false
 		}
-		_, found := slices.BinarySearchFunc(segments, o, func(s *segment, o kafka.Offset) int { return cmp.Compare(s.base, o) })
+		_, found := slices.BinarySearchFunc(segments, o, func(s *segment.Segment, o kafka.Offset) int { return cmp.Compare(s.Base, o) })
 		return !found
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -24,7 +25,7 @@ const syncAllFrom = 64
 
 // unsettled is the work left for SyncClosed after a log was closed unsynced.
 type unsettled struct {
-	segments []*segment
+	segments []*segment.Segment
 	epochs   bool // leader-epoch-checkpoint.tmp must still be renamed
 }
 
@@ -61,7 +62,7 @@ func (y *Syncer) CanSyncAll() (bool, error) {
 
 // wantsSync estimates whether Close would have anything to sync.
 func (l *Log) wantsSync() bool {
-	return l.newDir.Load() || l.namesDirty.Load() || l.EndOffset() > l.recovery.Load() || l.view.Load().sealedUnsynced() || l.view.Load().active().indexUnsynced.Load()
+	return l.newDir.Load() || l.namesDirty.Load() || l.EndOffset() > l.recovery.Load() || l.view.Load().sealedUnsynced() || l.view.Load().active().IndexUnsynced.Load()
 }
 
 // CloseUnsynced is like Close, but doesn't sync. The log isn't considered clean until SyncClosed.
@@ -79,7 +80,7 @@ func (l *Log) writeAllLocked() (*unsettled, error) {
 		return nil, err
 	}
 	for _, s := range segments {
-		if err := s.writeIndexes(); err != nil && !(logfile.IsNotExist(err) && s.isGone()) {
+		if err := s.WriteIndexes(); err != nil && !(logfile.IsNotExist(err) && s.IsGone()) {
 			return nil, err
 		}
 	}

@@ -76,7 +76,7 @@ func takeOver(t *testing.T, batches int) {
 	if err := copied.PrepareTakeOver(); err != nil || copied.RecoveryPoint() != l.EndOffset() {
 		t.Fatalf("recovery point %d of %d, %v", copied.RecoveryPoint(), l.EndOffset(), err)
 	}
-	if _, err := l.AdvanceStartOffset(6); err != nil || l.view.Load().segments[0].base == 6 {
+	if _, err := l.AdvanceStartOffset(6); err != nil || l.view.Load().segments[0].Base == 6 {
 		t.Fatal(err)
 	}
 	if err := copied.TakeOver(l); err != nil {

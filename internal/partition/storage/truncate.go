@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
 )
 
 // TruncateTo removes all records from offset onward. If offset is inside a batch, the whole batch
@@ -106,10 +107,10 @@ func (l *Log) LowerRecoveryPoint(offset kafka.Offset) error {
 
 func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	v := l.view.Load()
-	if end := v.active().next(); offset >= end {
+	if end := v.active().Next(); offset >= end {
 		return l.truncateEpochs(end) // this broker may have led an epoch without appending
 	}
-	if offset < v.segments[0].base {
+	if offset < v.segments[0].Base {
 		return l.restartLocked(offset, min(offset, l.start.Load()), now)
 	}
 	writers, err := l.tailWritersLocked(offset)
@@ -128,13 +129,13 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	l.endAbsenceLocked(s)
 	// If the next segment was compacted, this one may end before the next one's base offset.
 	// Truncate determines the actual end.
-	if err := s.truncate(offset); err != nil {
+	if err := s.Truncate(offset); err != nil {
 		return err
 	}
-	if len(gone) > 0 || s.size() == 0 {
+	if len(gone) > 0 || s.Size() == 0 {
 		l.created, l.jitter = now, l.dir.randomJitter(l.config.Load().SegmentJitter)
 	}
-	end := s.next()
+	end := s.Next()
 	if err := l.truncateEpochs(end); err != nil {
 		return err
 	}
@@ -155,7 +156,7 @@ func (l *Log) truncateEpochs(end kafka.Offset) error {
 
 // truncateSegmentsLocked removes segments immediately, ignoring file.delete.delay.ms. If their
 // .deleted files remained, recovery would assume that a cleaner may have replaced the segments.
-func (l *Log) truncateSegmentsLocked(segments []*segment, now time.Time) error {
+func (l *Log) truncateSegmentsLocked(segments []*segment.Segment, now time.Time) error {
 	if err := l.removeSegmentsLocked(segments, now); err != nil {
 		return err
 	}
@@ -201,7 +202,7 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	if err != nil {
 		return err
 	}
-	l.view.Store(&view{[]*segment{s}})
+	l.view.Store(&view{[]*segment.Segment{s}})
 	l.start.Store(logStart)
 	l.producers, l.noProducers = producer.NewState(offset), nil
 	l.publishUnstableLocked()

@@ -22,16 +22,16 @@ func (l *Log) repairable(err error) bool {
 func (l *Log) checkCut(offset kafka.Offset) error {
 	v := l.view.Load()
 	s := v.segments[v.floor(offset)]
-	if offset < s.base || offset >= v.active().next() {
+	if offset < s.Base || offset >= v.active().Next() {
 		return nil
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return nil
 	}
-	defer s.log.Release()
-	for _, o := range []kafka.Offset{max(offset-1, s.base), offset} {
-		if _, _, err := s.locate(f, o, s.size()); l.repairable(err) {
+	defer s.File.Release()
+	for _, o := range []kafka.Offset{max(offset-1, s.Base), offset} {
+		if _, _, err := s.Locate(f, o, s.Size()); l.repairable(err) {
 			l.suspectFile(err)
 			return kerr.KafkaStorageError.With("truncation of %v waits for a check: %v", l.partition, err)
 		}

@@ -75,5 +75,5 @@ func (l *opening) interruptedTruncation(end kafka.Offset) (kafka.Offset, bool) {
 		return m.offset, m.offset < m.start && l.startOffset <= m.start
 	}
 	to := min(m.offset, end)
-	return to, to < m.start && end <= m.start && max(l.startOffset, l.segments[0].base) == m.start
+	return to, to < m.start && end <= m.start && max(l.startOffset, l.segments[0].Base) == m.start
 }

@@ -283,7 +283,7 @@ func TestTrusted(t *testing.T) {
 	fsys, _, d, l := shortSegments(t, 3)
 	segments := l.view.Load().segments
 	l.recovery.Store(l.EndOffset())
-	for i, want := range []kafka.Offset{segments[1].base, segments[2].base, l.EndOffset()} {
+	for i, want := range []kafka.Offset{segments[1].Base, segments[2].Base, l.EndOffset()} {
 		if err := d.Checkpoints().WriteRecoveryPoints(); err != nil {
 			t.Fatal(err)
 		}
@@ -291,7 +291,7 @@ func TestTrusted(t *testing.T) {
 		if err != nil || string(b) != fmt.Sprintf("0\n1\nf 0 %d\n", want) {
 			t.Errorf("with %d segments synced: %q %v, want %d", i, b, err, want)
 		}
-		segments[i].indexUnsynced.Store(false)
+		segments[i].IndexUnsynced.Store(false)
 	}
 }
 

@@ -226,7 +226,7 @@ func checkProducers(t *testing.T, l *Log, f *finalState) {
 	}
 	var aborted []logfile.AbortedEntry
 	for _, s := range l.view.Load().segments {
-		entries, err := s.abortedFrom(0)
+		entries, err := s.AbortedFrom(0)
 		must(t, err)
 		aborted = append(aborted, entries...)
 	}

@@ -5,18 +5,19 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
 // view is an immutable snapshot of the list of segments, for readers.
-type view struct{ segments []*segment }
+type view struct{ segments []*segment.Segment }
 
-func (v *view) active() *segment { return v.segments[len(v.segments)-1] }
+func (v *view) active() *segment.Segment { return v.segments[len(v.segments)-1] }
 
 // baseAfter returns the base offset of the segment after s, or math.MaxInt64 if there is none.
-func (v *view) baseAfter(s *segment) kafka.Offset {
-	if i := v.floor(s.base) + 1; i < len(v.segments) {
-		return v.segments[i].base
+func (v *view) baseAfter(s *segment.Segment) kafka.Offset {
+	if i := v.floor(s.Base) + 1; i < len(v.segments) {
+		return v.segments[i].Base
 	}
 	return math.MaxInt64
 }
@@ -27,7 +28,7 @@ func (v *view) floor(offset kafka.Offset) int {
 	lo, hi := 0, len(v.segments)
 	for hi-lo > 1 {
 		mid := int(uint(lo+hi) >> 1)
-		if v.segments[mid].base <= offset {
+		if v.segments[mid].Base <= offset {
 			lo = mid
 		} else {
 			hi = mid
@@ -38,31 +39,33 @@ func (v *view) floor(offset kafka.Offset) int {
 
 // between returns the segments containing offsets in [from, to). The first one may begin below
 // from.
-func (v *view) between(from, to kafka.Offset) []*segment {
+func (v *view) between(from, to kafka.Offset) []*segment.Segment {
 	if from >= to {
 		return nil
 	}
 	i := v.floor(from)
 	n := i
-	for n < len(v.segments) && v.segments[n].base < to {
+	for n < len(v.segments) && v.segments[n].Base < to {
 		n++
 	}
 	return v.segments[i:n:n]
 }
 
 // sealedFrom returns the sealed segments, starting with the one containing from.
-func (v *view) sealedFrom(from kafka.Offset) []*segment { return v.between(from, v.active().base) }
+func (v *view) sealedFrom(from kafka.Offset) []*segment.Segment {
+	return v.between(from, v.active().Base)
+}
 
 // segmentOwner is the log as its segments see it.
 type segmentOwner struct{ l *Log }
 
-func (l *Log) owner() Owner { return segmentOwner{l} }
+func (l *Log) owner() segment.Owner { return segmentOwner{l} }
 
 func (o segmentOwner) FS() vfs.FS                { return o.l.fs }
 func (o segmentOwner) Files() *disk.Cache        { return o.l.files.Cache }
-func (o segmentOwner) Recent() *recent           { return &o.l.files.recent }
+func (o segmentOwner) Recent() *segment.Recent   { return &o.l.files.recent }
 func (o segmentOwner) IndexInterval() int        { return int(o.l.config.Load().IndexIntervalBytes) }
-func (o segmentOwner) Active() *segment          { return o.l.view.Load().active() }
+func (o segmentOwner) Active() *segment.Segment  { return o.l.view.Load().active() }
 func (o segmentOwner) Truncations() uint64       { return o.l.cuts.Load() }
 func (o segmentOwner) NamesChanged()             { o.l.namesDirty.Store(true) }
 func (o segmentOwner) Suspect(base kafka.Offset) { o.l.dir.trouble(o.l, base) }

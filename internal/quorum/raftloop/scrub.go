@@ -1,14 +1,11 @@
 package raftloop
 
-// A running node has the committed metadata in its memory, so it needs no other replica to repair
-// its copy. It writes a snapshot above the damage, and deletes the log and the snapshots below
-// that, as retention does.
-
 import (
 	"errors"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -21,7 +18,7 @@ type scrubbing struct {
 
 	// needed is the offset that a new snapshot must reach to replace what is damaged, or 0.
 	needed kafka.Offset
-	damage []storage.Damage
+	damage []segment.Damage
 	asked  time.Time // for that snapshot
 }
 
@@ -63,7 +60,7 @@ func (r *Replica) scrub(now time.Time) error {
 func (r *Replica) checkSegment() error {
 	s, log := &r.scrubbing, r.log.Storage()
 	from, now := s.next, r.now
-	var found []storage.Damage
+	var found []segment.Damage
 	var next kafka.Offset
 	s.busy = true
 	return r.opt.Background(func() (err error) {

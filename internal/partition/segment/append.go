@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"errors"
@@ -10,16 +10,16 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// createSegment creates the files of an empty segment in dir. preallocate is the size of its file,
+// Create creates the files of an empty segment in dir. preallocate is the size of its file,
 // or 0.
-func createSegment(o Owner, dir string, base kafka.Offset, preallocate int32) (*segment, error) {
+func Create(o Owner, dir string, base kafka.Offset, preallocate int32) (*Segment, error) {
 	name := dir + "/" + logfile.SegmentName(base, logfile.LogSuffix)
 	x, f, err := o.Files().Create(name)
 	if err != nil {
 		return nil, fmt.Errorf("create segment: %w", err)
 	}
-	s := &segment{owner: o, base: base, log: x}
-	s.setEnd(base, 0)
+	s := &Segment{owner: o, Base: base, File: x}
+	s.SetEnd(base, 0)
 	if preallocate > 0 {
 		err = s.preallocate(f, preallocate)
 	}
@@ -37,16 +37,16 @@ func createSegment(o Owner, dir string, base kafka.Offset, preallocate int32) (*
 	return s, nil
 }
 
-// index adds batches that were written at pos to the indexes. Those of a leader also stay in memory
-// for a while. checkEnd must have succeeded.
-func (s *segment) index(pos int64, v *record.Validated, leads bool) error {
+// Index adds batches that were written at pos to the indexes. Those of a leader also stay in memory
+// for a while. CheckEnd must have succeeded.
+func (s *Segment) Index(pos int64, v *record.Validated, leads bool) error {
 	s.owner.Recent().add(s, pos, v, leads)
 	interval := s.owner.IndexInterval()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range v.Batches {
 		b := &v.Batches[i]
-		if err := s.idx.add(s.base, pos, b.Size, b.LastOffset, b.MaxTimestamp, interval); err != nil {
+		if err := s.idx.add(s.Base, pos, b.Size, b.LastOffset, b.MaxTimestamp, interval); err != nil {
 			return err
 		}
 		pos += int64(b.Size)
@@ -54,19 +54,19 @@ func (s *segment) index(pos int64, v *record.Validated, leads bool) error {
 	return nil
 }
 
-// rollState returns the largest timestamp of the active segment's first batch, or -1, and whether
+// RollState returns the largest timestamp of the active segment's first batch, or -1, and whether
 // an index is full.
-func (s *segment) rollState(maxIndexBytes int32) (firstTimestamp int64, full bool) {
+func (s *Segment) RollState(maxIndexBytes int32) (firstTimestamp int64, full bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.idx.firstTimestamp, s.idx.full(maxIndexBytes)
 }
 
-// seal completes and writes the indexes when the log rolls.
-func (s *segment) seal() error {
+// Seal completes and writes the indexes when the log rolls.
+func (s *Segment) Seal() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.idx.endTimes(s.base)
+	err := s.idx.endTimes(s.Base)
 	if err == nil {
 		err = s.idx.offsets.write()
 	}
@@ -78,24 +78,24 @@ func (s *segment) seal() error {
 	return err
 }
 
-// settle completes the active segment when the log closes. It reports whether it has shortened the
+// Settle completes the active segment when the log closes. It reports whether it has shortened the
 // file.
-func (s *segment) settle() (trimmed bool, err error) {
+func (s *Segment) Settle() (trimmed bool, err error) {
 	trimmed = s.preallocated
-	if err := s.trim(); err != nil {
+	if err := s.Trim(); err != nil {
 		return false, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idx != nil {
-		err = s.idx.endTimes(s.base)
+		err = s.idx.endTimes(s.Base)
 	}
 	return trimmed, err
 }
 
-// checkEnd loads the indexes of s, reads the batches after the last index entry, and checks that
+// CheckEnd loads the indexes of s, reads the batches after the last index entry, and checks that
 // they end where the log expects. This also finds timestamps newer than the last time index entry.
-func (s *segment) checkEnd() error {
+func (s *Segment) CheckEnd() error {
 	if s.checked.Load() {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (s *segment) checkEnd() error {
 	if err := s.openIndexesLocked(); err != nil {
 		return err
 	}
-	next, size := s.end()
+	next, size := s.End()
 	end, err := s.endLocked(size)
 	var c *logfile.CorruptError
 	if errors.As(err, &c) || err == nil && end != next {
@@ -123,7 +123,7 @@ func (s *segment) checkEnd() error {
 		return err
 	}
 	if end != next {
-		return logfile.CorruptAt(s.log.Path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
+		return logfile.CorruptAt(s.File.Path(), size, "the last batch ends at offset %d, not at %d as when the log was closed: a later segment may be missing", end, next)
 	}
 	s.checked.Store(true)
 	return nil
@@ -131,25 +131,25 @@ func (s *segment) checkEnd() error {
 
 // endLocked returns the next offset after the batches in the first size bytes of s. The indexes of
 // s must be loaded.
-func (s *segment) endLocked(size int64) (kafka.Offset, error) {
-	f, err := s.log.Use()
+func (s *Segment) endLocked(size int64) (kafka.Offset, error) {
+	f, err := s.File.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.Release()
-	end := s.base
+	defer s.File.Release()
+	end := s.Base
 	scan := s.scanIntact(f, int64(s.idx.lastOffsetEntry.Position), size)
-	defer scan.close()
+	defer scan.Close()
 	for {
-		h, pos, _, ok, err := scan.next()
+		h, pos, _, ok, err := scan.Next()
 		if err != nil || !ok {
 			if d := scan.skip.at(size - 1); d != nil {
 				end = d.End
 			}
 			return end, err
 		}
-		if h.LastOffset() < end || !s.fits(h.LastOffset()) {
-			return 0, logfile.CorruptAt(s.log.Path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.base)
+		if h.LastOffset() < end || !s.Fits(h.LastOffset()) {
+			return 0, logfile.CorruptAt(s.File.Path(), pos, "offset %d after %d in a segment that begins at %d", h.LastOffset(), end-1, s.Base)
 		}
 		if t := h.MaxTimestamp(); t > s.idx.maxTimestamp {
 			s.idx.maxTimestamp, s.idx.maxTimestampOffset = t, h.LastOffset()
@@ -160,50 +160,50 @@ func (s *segment) endLocked(size int64) (kafka.Offset, error) {
 
 // preallocate extends the file of a new segment to its maximum size. As in Kafka, this changes only
 // the file size and doesn't reserve disk blocks.
-func (s *segment) preallocate(f vfs.File, size int32) error {
+func (s *Segment) preallocate(f vfs.File, size int32) error {
 	s.preallocated = true
 	return f.Truncate(int64(size))
 }
 
-// trim truncates a preallocated file to its content. Until the file is synced, a power failure may
+// Trim truncates a preallocated file to its content. Until the file is synced, a power failure may
 // restore the zeros.
-func (s *segment) trim() error {
+func (s *Segment) Trim() error {
 	if !s.preallocated {
 		return nil
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	if err := f.Truncate(s.size()); err != nil {
+	defer s.File.Release()
+	if err := f.Truncate(s.Size()); err != nil {
 		return fmt.Errorf("trim %s: %w", f.Name(), err)
 	}
 	s.preallocated = false
 	return nil
 }
 
-// truncate truncates a segment before the batch containing offset.
-func (s *segment) truncate(offset kafka.Offset) error {
+// Truncate truncates a segment before the batch containing offset.
+func (s *Segment) Truncate(offset kafka.Offset) error {
 	s.checked.Store(true) // its end is found below
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
+	defer s.File.Release()
 
-	_, size := s.end()
+	_, size := s.End()
 	next, pos := offset, size
-	place, ok, err := s.locate(f, offset, size)
+	place, ok, err := s.Locate(f, offset, size)
 	if err != nil {
 		return err
 	}
 	if ok {
-		pos, next = place.pos, min(offset, place.base)
+		pos, next = place.Pos, min(offset, place.Base)
 	}
-	damaged, pos := s.damages().cut(next, pos)
-	s.setDamages(damaged)
-	s.setEnd(next, pos)
+	damaged, pos := s.Damages().cut(next, pos)
+	s.SetDamages(damaged)
+	s.SetEnd(next, pos)
 	if pos < size {
 		s.preallocated = false
 		if err := f.Truncate(pos); err != nil {
@@ -217,7 +217,7 @@ func (s *segment) truncate(offset kafka.Offset) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.idx
-	if err := x.cut(s.base, next, pos); err != nil {
+	if err := x.cut(s.Base, next, pos); err != nil {
 		return err
 	}
 	if x.txns != nil {
@@ -241,15 +241,15 @@ func (s *segment) truncate(offset kafka.Offset) error {
 	if pos == 0 {
 		x.hasFirst, x.firstTimestamp = false, record.NoTimestamp
 	}
-	x.maxTimestamp, x.maxTimestampOffset = x.lastTimeEntry.Timestamp, s.base+int64(x.lastTimeEntry.Relative)
+	x.maxTimestamp, x.maxTimestampOffset = x.lastTimeEntry.Timestamp, s.Base+int64(x.lastTimeEntry.Relative)
 	s.checked.Store(true)
 	// Otherwise a power failure after the next Flush could restore the old index entries.
-	s.indexUnsynced.Store(true)
+	s.IndexUnsynced.Store(true)
 	// This also finds timestamps after the last index entry.
 	if next, err = s.endLocked(pos); err != nil {
 		return err
 	}
-	s.setEnd(next, pos)
+	s.SetEnd(next, pos)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"cmp"
@@ -12,40 +12,40 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// locate finds the first batch with a last offset at or above offset, within the first limit bytes.
+// Locate finds the first batch with a last offset at or above offset, within the first limit bytes.
 // ok is false if there is no such batch.
-func (s *segment) locate(f vfs.File, offset kafka.Offset, limit int64) (header batchPlace, ok bool, err error) {
+func (s *Segment) Locate(f vfs.File, offset kafka.Offset, limit int64) (header BatchPlace, ok bool, err error) {
 	if place, ok := s.owner.Recent().locate(s, offset, limit); ok {
 		return place, true, nil
 	}
 	if s == s.owner.Active() {
-		if err := s.checkEnd(); err != nil {
-			return batchPlace{}, false, err
+		if err := s.CheckEnd(); err != nil {
+			return BatchPlace{}, false, err
 		}
 	}
 	s.mu.Lock()
 	err = s.openIndexesLocked()
 	var floor logfile.OffsetEntry
 	if err == nil {
-		floor, err = s.idx.offsetFloor(s.base, offset)
+		floor, err = s.idx.offsetFloor(s.Base, offset)
 	}
 	s.mu.Unlock()
 	if err != nil {
-		return batchPlace{}, false, err
+		return BatchPlace{}, false, err
 	}
 	pos := int64(floor.Position)
-	if s.damages().at(pos) != nil {
+	if s.Damages().at(pos) != nil {
 		pos = 0 // the entry may have been made from damaged bytes
 	}
 	if pos < limit {
-		header, ok, err = s.search(f, pos, s.base+int64(floor.Relative), offset, limit)
+		header, ok, err = s.search(f, pos, s.Base+int64(floor.Relative), offset, limit)
 		if pos == 0 || !errors.Is(err, errWrongEntry) {
 			return header, ok, err
 		}
 	}
 	// The entry is wrong, or the index is ahead of what the caller may see.
-	if pos, err = s.seek(offset); err != nil || pos >= limit {
-		return batchPlace{}, false, err
+	if pos, err = s.PositionOf(offset); err != nil || pos >= limit {
+		return BatchPlace{}, false, err
 	}
 	return s.search(f, pos, math.MaxInt64, offset, limit)
 }
@@ -55,73 +55,73 @@ var errWrongEntry = errors.New("the offset index has a wrong entry")
 
 // search implements locate from a position on. indexed is the offset that the index has for it, or
 // math.MaxInt64 if the position is known to be right.
-func (s *segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, limit int64) (batchPlace, bool, error) {
+func (s *Segment) search(f vfs.File, from int64, indexed, offset kafka.Offset, limit int64) (BatchPlace, bool, error) {
 	scan := s.scanIntact(f, from, limit)
-	defer scan.close()
-	for next := s.base; ; {
-		h, pos, size, ok, err := scan.next()
+	defer scan.Close()
+	for next := s.Base; ; {
+		h, pos, size, ok, err := scan.Next()
 		if from > 0 && pos == from && indexed < math.MaxInt64 && (err != nil || ok && !s.matchesEntry(h, indexed)) {
-			return batchPlace{}, false, errWrongEntry
+			return BatchPlace{}, false, errWrongEntry
 		}
 		if err != nil || !ok {
-			return batchPlace{}, false, err
+			return BatchPlace{}, false, err
 		}
 		if h.LastOffset() < next || h.LastOffsetDelta() < 0 { // it would be passed over without a trace
-			return batchPlace{}, false, logfile.CorruptAt(scan.name, pos, "the batch has the offsets %d to %d, but must reach %d", h.BaseOffset(), h.LastOffset(), next)
+			return BatchPlace{}, false, logfile.CorruptAt(scan.name, pos, "the batch has the offsets %d to %d, but must reach %d", h.BaseOffset(), h.LastOffset(), next)
 		}
 		next = h.NextOffset()
 		if h.LastOffset() >= offset {
-			return batchPlace{pos: pos, size: size, base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
+			return BatchPlace{Pos: pos, Size: size, Base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
 		}
 	}
 }
 
-// batchPlace contains the position of a batch and the main fields of its header.
-type batchPlace struct {
-	pos        int64
-	size       int
-	base, last kafka.Offset
+// BatchPlace contains the position of a batch and the main fields of its header.
+type BatchPlace struct {
+	Pos        int64
+	Size       int
+	Base, last kafka.Offset
 	epoch      kafka.LeaderEpoch
 }
 
 // eachHeader calls visit with the batch headers of a segment from pos on, until it returns false or
 // a header is damaged. intact reads the whole batch, and reports whether its checksum is right.
-func eachHeader(s *segment, pos int64, visit func(h record.Batch, pos int64, intact func() bool) bool) error {
-	f, err := s.log.Use()
+func eachHeader(s *Segment, pos int64, visit func(h record.Batch, pos int64, intact func() bool) bool) error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	scan := s.scanIntact(f, pos, s.size())
-	defer scan.close()
+	defer s.File.Release()
+	scan := s.scanIntact(f, pos, s.Size())
+	defer scan.Close()
 	var size int
 	intact := func() bool {
 		b := make(record.Batch, size)
-		err = readFull(f, b, pos)
+		err = ReadFull(f, b, pos)
 		return err == nil && b.Check() == nil
 	}
 	for more := true; more && err == nil; {
 		var h record.Batch
-		h, pos, size, more, err = scan.next()
+		h, pos, size, more, err = scan.Next()
 		more = more && visit(h, pos, intact)
 	}
 	return logfile.UnlessCorrupt(err)
 }
 
-// eachBatch calls f for the complete batches of a segment from pos onward, until f returns false.
-func (s *segment) eachBatch(pos int64, f func(b record.Batch) (more bool, err error)) error {
-	file, err := s.log.Use()
+// EachBatch calls f for the complete batches of a segment from pos onward, until f returns false.
+func (s *Segment) EachBatch(pos int64, f func(b record.Batch) (more bool, err error)) error {
+	file, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	scan := scanBatches(file, pos, s.size())
-	defer scan.close()
+	defer s.File.Release()
+	scan := ScanBatches(file, pos, s.Size())
+	defer scan.Close()
 	for {
-		if d := s.damages().at(scan.pos); d != nil {
-			return d.err()
+		if d := s.Damages().at(scan.pos); d != nil {
+			return d.Err()
 		}
-		b, at, ok, err := scan.next()
+		b, at, ok, err := scan.Next()
 		if err != nil || !ok {
 			return err
 		}
@@ -141,15 +141,15 @@ func (s *segment) eachBatch(pos int64, f func(b record.Batch) (more bool, err er
 // readChecked reads a batch with the right checksum. Its size may be damaged, so a large batch is
 // verified before it gets memory.
 func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
-	if size > chunkSize {
-		w := newWindow(f, pos+int64(size), nil)
-		defer w.close()
-		if _, fault := w.batch(pos); fault != "" {
-			return nil, cmp.Or(w.err, logfile.CorruptAt(f.Name(), pos, "%s", fault))
+	if size > ChunkSize {
+		w := NewWindow(f, pos+int64(size), nil)
+		defer w.Close()
+		if _, fault := w.Batch(pos); fault != "" {
+			return nil, cmp.Or(w.Err, logfile.CorruptAt(f.Name(), pos, "%s", fault))
 		}
 	}
 	b := make(record.Batch, size)
-	if err := readFull(f, b, pos); err != nil {
+	if err := ReadFull(f, b, pos); err != nil {
 		return nil, err
 	}
 	if err := b.Check(); err != nil {
@@ -158,9 +158,9 @@ func readChecked(f vfs.File, pos int64, size int) (record.Batch, error) {
 	return b, nil
 }
 
-// verify checks batches that haven't been verified since an unclean start and returns the number of
+// Verify checks batches that haven't been verified since an unclean start and returns the number of
 // valid bytes after from, or an error if the first batch is corrupt.
-func (s *segment) verify(f vfs.File, from, to, size int64) (int64, error) {
+func (s *Segment) Verify(f vfs.File, from, to, size int64) (int64, error) {
 	end := min(to, s.checkedFrom.Load())
 	if !s.unverified.Load() || from >= end {
 		return to - from, nil
@@ -172,7 +172,7 @@ func (s *segment) verify(f vfs.File, from, to, size int64) (int64, error) {
 	return n, err
 }
 
-func (s *segment) verifyUpTo(f vfs.File, from, to, size int64) (int64, error) {
+func (s *Segment) verifyUpTo(f vfs.File, from, to, size int64) (int64, error) {
 	done := s.verified.Load()
 	pos := from
 	if from <= done {
@@ -181,11 +181,11 @@ func (s *segment) verifyUpTo(f vfs.File, from, to, size int64) (int64, error) {
 		}
 		pos = done
 	}
-	scan := scanBatches(f, pos, size)
-	defer scan.close()
+	scan := ScanBatches(f, pos, size)
+	defer scan.Close()
 	good := pos // end of the valid batches
 	for good < to {
-		b, at, ok, err := scan.next()
+		b, at, ok, err := scan.Next()
 		if err == nil && !ok {
 			break
 		}
@@ -220,15 +220,15 @@ func (s *segment) verifyUpTo(f vfs.File, from, to, size int64) (int64, error) {
 	return to - from, nil
 }
 
-// verifyBelow makes readers verify the batches below a position, because recovery hasn't read them.
-func (s *segment) verifyBelow(pos int64) {
+// VerifyBelow makes readers verify the batches below a position, because recovery hasn't read them.
+func (s *Segment) VerifyBelow(pos int64) {
 	s.checkedFrom.Store(pos)
 	s.unverified.Store(pos > 0)
 }
 
-// offsetAfter returns an offset above all records before the position end, or bound if the index
+// OffsetAfter returns an offset above all records before the position end, or bound if the index
 // has none.
-func (s *segment) offsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.Offset, error) {
+func (s *Segment) OffsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.Offset, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.openIndexesLocked(); err != nil {
@@ -246,22 +246,22 @@ func (s *segment) offsetAfter(f vfs.File, end int64, bound kafka.Offset) (kafka.
 		if right, err := s.confirms(f, e); err != nil || !right || int64(e.Position) < end {
 			return bound, err
 		}
-		return s.base + int64(e.Relative), nil
+		return s.Base + int64(e.Relative), nil
 	case s.gone:
 		return bound, nil // the index was removed in the meantime
 	}
 	return bound, err
 }
 
-// rangeBefore returns the positions of about n bytes of batches before offset.
-func (s *segment) rangeBefore(offset kafka.Offset, n int64) (pos, end int64, err error) {
-	end = s.size()
+// RangeBefore returns the positions of about n bytes of batches before offset.
+func (s *Segment) RangeBefore(offset kafka.Offset, n int64) (pos, end int64, err error) {
+	end = s.Size()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err = s.openIndexesLocked()
-	if err == nil && s.next() > offset {
+	if err == nil && s.Next() > offset {
 		var e logfile.OffsetEntry
-		e, err = s.idx.offsetFloor(s.base, offset)
+		e, err = s.idx.offsetFloor(s.Base, offset)
 		end = int64(e.Position)
 	}
 	if err == nil && end > n {
@@ -270,38 +270,38 @@ func (s *segment) rangeBefore(offset kafka.Offset, n int64) (pos, end int64, err
 	return pos, end, err
 }
 
-// positionFloor returns the position of an indexed batch at or below position, or 0. The indexes
+// PositionFloor returns the position of an indexed batch at or below position, or 0. The indexes
 // must be loaded.
-func (s *segment) positionFloor(position int64) (int64, error) {
+func (s *Segment) PositionFloor(position int64) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.idx.positionFloor(position)
 }
 
-// replayed is what replay has seen.
-type replayed struct {
-	records int64
-	aborted []logfile.AbortedEntry
+// Replayed is what replay has seen.
+type Replayed struct {
+	Records int64
+	Aborted []logfile.AbortedEntry
 }
 
-// replay applies the batches of a segment between pos and the offset last. It reads only
+// Replay applies the batches of a segment between pos and the offset last. It reads only
 // their headers, except for transaction markers and unexpected batches.
-func (s *segment) replay(ps *producer.State, pos int64, last kafka.Offset) (r replayed, err error) {
-	file, err := s.log.Use()
+func (s *Segment) Replay(ps *producer.State, pos int64, last kafka.Offset) (r Replayed, err error) {
+	file, err := s.File.Use()
 	if err != nil {
 		return r, err
 	}
-	defer s.log.Release()
+	defer s.File.Release()
 	from := ps.End
-	scan := scanHeaders(file, pos, s.size())
-	defer scan.close()
-	for next := s.base; ; {
-		if d := s.damages().at(scan.pos); d != nil {
-			return r, d.err()
+	scan := ScanHeaders(file, pos, s.Size())
+	defer scan.Close()
+	for next := s.Base; ; {
+		if d := s.Damages().at(scan.Pos); d != nil {
+			return r, d.Err()
 		}
-		h, at, size, ok, err := scan.next()
-		if ok && (h.LastOffset() < next || h.LastOffset() >= s.next()) { // no checksum covers it
-			err = logfile.CorruptAt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.next()-1)
+		h, at, size, ok, err := scan.Next()
+		if ok && (h.LastOffset() < next || h.LastOffset() >= s.Next()) { // no checksum covers it
+			err = logfile.CorruptAt(file.Name(), at, "the batch begins at offset %d, but only %d to %d are possible there", h.BaseOffset(), next, s.Next()-1)
 		}
 		if err != nil || !ok || h.BaseOffset() >= last {
 			return r, err
@@ -310,12 +310,12 @@ func (s *segment) replay(ps *producer.State, pos int64, last kafka.Offset) (r re
 		if h.LastOffset() < from {
 			continue
 		}
-		if r.records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
+		if r.Records += int64(h.Count()); h.ProducerID() == kafka.NoProducerID && h.Magic() >= 2 { // zeros look like magic 0
 			continue
 		}
 		// A changed header would leave a wrong producer, which no repair removes. Earlier segments
 		// aren't checked for that, because nearly every batch of a compacted one is unexpected.
-		if h.Control() || last <= s.next() && !ps.Get(h.ProducerID()).Expects(h) {
+		if h.Control() || last <= s.Next() && !ps.Get(h.ProducerID()).Expects(h) {
 			if h, err = readChecked(file, at, size); err != nil {
 				return r, err
 			}
@@ -328,7 +328,7 @@ func (s *segment) replay(ps *producer.State, pos int64, last kafka.Offset) (r re
 			return r, logfile.CorruptAt(file.Name(), at, "control batch at offset %d: %v", h.BaseOffset(), err)
 		}
 		if e, ok := ps.Apply(&f); ok {
-			r.aborted = append(r.aborted, e)
+			r.Aborted = append(r.Aborted, e)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"errors"
@@ -10,14 +10,14 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 )
 
-// segmentSuffixes are the suffixes of a segment's files, with the .log first.
-var segmentSuffixes = [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix}
+// Suffixes are the suffixes of a segment's files, with the .log first.
+var Suffixes = [...]string{logfile.LogSuffix, logfile.IndexSuffix, logfile.TimeIndexSuffix, logfile.TxnIndexSuffix}
 
-// files returns the .log, and then the indexes if they are loaded.
-func (s *segment) files() []*disk.File {
+// Files returns the .log, and then the indexes if they are loaded.
+func (s *Segment) Files() []*disk.File {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := []*disk.File{s.log}
+	all := []*disk.File{s.File}
 	if x := s.idx; x != nil {
 		if all = append(all, x.offsets.file, x.times.file); x.txns != nil {
 			all = append(all, x.txns)
@@ -27,13 +27,13 @@ func (s *segment) files() []*disk.File {
 }
 
 // dir returns the path of the log's directory.
-func (s *segment) dir() string {
-	p := s.log.Path()
+func (s *Segment) dir() string {
+	p := s.File.Path()
 	return p[:strings.LastIndexByte(p, '/')]
 }
 
-// sizeOrCreate returns the size of a file, creating the file if it doesn't exist.
-func sizeOrCreate(o Owner, name string) (int64, error) {
+// SizeOrCreate returns the size of a file, creating the file if it doesn't exist.
+func SizeOrCreate(o Owner, name string) (int64, error) {
 	st, err := o.FS().Stat(name)
 	if err == nil {
 		return st.Size(), nil
@@ -49,14 +49,14 @@ func sizeOrCreate(o Owner, name string) (int64, error) {
 	return 0, f.Close()
 }
 
-// writeIndexes writes the buffered index entries.
-func (s *segment) writeIndexes() error {
+// WriteIndexes writes the buffered index entries.
+func (s *Segment) WriteIndexes() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.writeIndexesLocked()
 }
 
-func (s *segment) writeIndexesLocked() error {
+func (s *Segment) writeIndexesLocked() error {
 	x := s.idx
 	if x == nil { // never loaded, so unchanged
 		return nil
@@ -66,14 +66,14 @@ func (s *segment) writeIndexesLocked() error {
 		err = x.times.write()
 	}
 	if err != nil {
-		return fmt.Errorf("write the indexes of %s: %w", s.log.Path(), err)
+		return fmt.Errorf("write the indexes of %s: %w", s.File.Path(), err)
 	}
 	return nil
 }
 
-// syncIndexes writes the buffered index entries and syncs the indexes. It also syncs indexes that
+// SyncIndexes writes the buffered index entries and syncs the indexes. It also syncs indexes that
 // this process hasn't used, because the previous process may have truncated them.
-func (s *segment) syncIndexes() error {
+func (s *Segment) SyncIndexes() error {
 	s.mu.Lock()
 	err := s.openIndexesLocked()
 	if err == nil {
@@ -98,8 +98,8 @@ func (s *segment) syncIndexes() error {
 	return nil
 }
 
-// syncTxnIndex syncs the transaction index if something was appended to it.
-func (s *segment) syncTxnIndex() error {
+// SyncTxnIndex syncs the transaction index if something was appended to it.
+func (s *Segment) SyncTxnIndex() error {
 	s.mu.Lock()
 	var txns *disk.File
 	if s.idx != nil && s.idx.txnsUnsynced {
@@ -112,32 +112,32 @@ func (s *segment) syncTxnIndex() error {
 	return txns.Sync()
 }
 
-// dirty reports whether the indexes of the active segment may have unsynced entries.
-func (s *segment) dirty() bool {
+// Dirty reports whether the indexes of the active segment may have unsynced entries.
+func (s *Segment) Dirty() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.idx != nil && s.checked.Load() && s.size() > 0
+	return s.idx != nil && s.checked.Load() && s.Size() > 0
 }
 
-// removal is a file scheduled for removal.
-type removal struct {
-	name string
-	due  time.Time
-	x    *disk.File // nil if it was never opened
+// Removal is a file scheduled for removal.
+type Removal struct {
+	Name string
+	Due  time.Time
+	File *disk.File // nil if it was never opened
 }
 
-// renameFiles adds the suffix .deleted to some of a segment's files. Files other than the .log may
+// RenameFiles adds the suffix .deleted to some of a segment's files. Files other than the .log may
 // be missing.
-func (s *segment) renameFiles(suffixes []string, due time.Time) ([]removal, error) {
+func (s *Segment) RenameFiles(suffixes []string, due time.Time) ([]Removal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone = true
-	files := map[string]*disk.File{logfile.LogSuffix: s.log}
+	files := map[string]*disk.File{logfile.LogSuffix: s.File}
 	if s.idx != nil {
 		files[logfile.IndexSuffix], files[logfile.TimeIndexSuffix], files[logfile.TxnIndexSuffix] = s.idx.offsets.file, s.idx.times.file, s.idx.txns
 	}
-	var out []removal
-	stem := s.dir() + "/" + logfile.SegmentName(s.base, "")
+	var out []Removal
+	stem := s.dir() + "/" + logfile.SegmentName(s.Base, "")
 	for _, suffix := range suffixes {
 		name := stem + suffix
 		var err error
@@ -153,28 +153,28 @@ func (s *segment) renameFiles(suffixes []string, due time.Time) ([]removal, erro
 		if err != nil {
 			return out, err
 		}
-		out = append(out, removal{name + logfile.DeletedSuffix, due, x})
+		out = append(out, Removal{name + logfile.DeletedSuffix, due, x})
 	}
 	return out, nil
 }
 
-// isGone reports whether the files have lost their names.
-func (s *segment) isGone() bool {
+// IsGone reports whether the files have lost their names.
+func (s *Segment) IsGone() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.gone
 }
 
-// markGone notes that the caller has renamed or removed the files.
-func (s *segment) markGone() {
+// MarkGone notes that the caller has renamed or removed the files.
+func (s *Segment) MarkGone() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gone = true
 }
 
-// close closes the files. Later uses fail with reason.
-func (s *segment) close(reason error) error {
-	err := s.log.Forget(reason)
+// Close closes the files. Later uses fail with reason.
+func (s *Segment) Close(reason error) error {
+	err := s.File.Forget(reason)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idx != nil {
@@ -182,3 +182,6 @@ func (s *segment) close(reason error) error {
 	}
 	return err
 }
+
+// ErrClosed is the error of a file whose log was closed or deleted.
+var ErrClosed = errors.New("log is closed")

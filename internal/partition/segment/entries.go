@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"bytes"
@@ -30,17 +30,17 @@ type entryFile struct {
 	stale bool
 }
 
-// tailEntries is the maximum length of the tail before it is written. That many entries cover half
+// TailEntries is the maximum length of the tail before it is written. That many entries cover half
 // a megabyte of log or more, and take 2.5 KiB of memory for both indexes. The buffer must be small
 // because thousands of partitions may be written to at the same time.
-const tailEntries = 128
+const TailEntries = 128
 
 func (e *entryFile) append(entry []byte) error {
-	if len(e.tail) >= tailEntries*e.width && !e.hold {
+	if len(e.tail) >= TailEntries*e.width && !e.hold {
 		if err := e.write(); err != nil {
 			return err
 		}
-		keep := tailEntries / 2 * e.width
+		keep := TailEntries / 2 * e.width
 		e.tail = e.tail[:copy(e.tail, e.tail[len(e.tail)-keep:])]
 	}
 	e.tail = append(e.tail, entry...)
@@ -87,7 +87,7 @@ func (e *entryFile) matches(f vfs.File) (bool, error) {
 		return false, err
 	}
 	b := make([]byte, size)
-	if err := readFull(f, b, 0); err != nil {
+	if err := ReadFull(f, b, 0); err != nil {
 		return false, err
 	}
 	return bytes.Equal(b, e.tail), nil
@@ -147,7 +147,7 @@ func (e *entryFile) find(atMost func(entry []byte) bool) (found entry, i int, er
 	fits := len(page)/w - 1
 	for hi-lo > fits {
 		mid := int(uint(lo+hi) >> 1)
-		if err := readFull(f, page[:w], int64(mid)*int64(w)); err != nil {
+		if err := ReadFull(f, page[:w], int64(mid)*int64(w)); err != nil {
 			return found, 0, err
 		}
 		if atMost(page[:w]) {
@@ -157,7 +157,7 @@ func (e *entryFile) find(atMost func(entry []byte) bool) (found entry, i int, er
 		}
 	}
 	from := max(lo-1, 0) // atMost is true for entry lo-1, if there is one
-	if err := readFull(f, page[:(hi-from)*w], int64(from)*int64(w)); err != nil {
+	if err := ReadFull(f, page[:(hi-from)*w], int64(from)*int64(w)); err != nil {
 		return found, 0, err
 	}
 	n := 0
@@ -184,7 +184,7 @@ func (e *entryFile) at(i int) (found entry, err error) {
 	defer e.file.Release()
 	page := pages.Get().(*[4096]byte)
 	defer pages.Put(page)
-	err = readFull(f, page[:e.width], int64(i)*int64(e.width))
+	err = ReadFull(f, page[:e.width], int64(i)*int64(e.width))
 	copy(found[:], page[:e.width])
 	return found, err
 }
@@ -219,8 +219,8 @@ func (e *entryFile) cool() {
 	}
 }
 
-// readFull reads len(p) bytes. It fails if the file ends before that.
-func readFull(f io.ReaderAt, p []byte, off int64) error {
+// ReadFull reads len(p) bytes. It fails if the file ends before that.
+func ReadFull(f io.ReaderAt, p []byte, off int64) error {
 	n, err := f.ReadAt(p, off)
 	if n == len(p) {
 		return nil
@@ -252,14 +252,14 @@ func (e *entryFile) load(set func(entry []byte) bool) error {
 	}
 	defer e.file.Release()
 	var buf [logfile.TimeEntrySize]byte
-	if err := readFull(f, buf[:e.width], int64(n-1)*int64(e.width)); err != nil {
+	if err := ReadFull(f, buf[:e.width], int64(n-1)*int64(e.width)); err != nil {
 		return err
 	}
 	if !set(buf[:e.width]) && (n > 1 || e.width == logfile.OffsetEntrySize) {
 		lo, hi := 0, n-1
 		for lo < hi {
 			mid := int(uint(lo+hi) >> 1)
-			if err := readFull(f, buf[:e.width], int64(mid)*int64(e.width)); err != nil {
+			if err := ReadFull(f, buf[:e.width], int64(mid)*int64(e.width)); err != nil {
 				return err
 			}
 			if set(buf[:e.width]) {

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"io"
@@ -27,71 +27,77 @@ type named struct {
 
 func (n named) Name() string { return n.name }
 
-// headerScan reads the batch headers of a segment from a given position onward and reads one page
-// at a time, which is enough near the end of an index interval. Use scanHeaders to create one; the
+// HeaderScan reads the batch headers of a segment from a given position onward and reads one page
+// at a time, which is enough near the end of an index interval. Use ScanHeaders to create one; the
 // zero value isn't valid.
-type headerScan struct {
+type HeaderScan struct {
 	f     io.ReaderAt
 	name  string
-	pos   int64 // position of the next batch
+	Pos   int64 // position of the next batch
 	limit int64 // end of the range to read
-	skip  damages
+	skip  Damages
 
 	page      *[4096]byte
 	from, end int64 // range of the file that is in page
 }
 
-// scanHeaders reads the headers between two positions. The caller must close the result.
-func scanHeaders(f Source, pos, limit int64) headerScan {
-	return headerScan{f: f, name: f.Name(), pos: pos, limit: limit, page: pages.Get().(*[4096]byte)}
+// ScanHeaders reads the headers between two positions. The caller must close the result.
+func ScanHeaders(f Source, pos, limit int64) HeaderScan {
+	return HeaderScan{f: f, name: f.Name(), Pos: pos, limit: limit, page: pages.Get().(*[4096]byte)}
 }
 
-// scanIntact is like scanHeaders, but leaves out the ranges that are known to be damaged.
-func (s *segment) scanIntact(f Source, pos, limit int64) headerScan {
-	scan := scanHeaders(f, pos, limit)
-	scan.skip = s.damages()
+// scanIntact is like ScanHeaders, but leaves out the ranges that are known to be damaged.
+func (s *Segment) scanIntact(f Source, pos, limit int64) HeaderScan {
+	scan := ScanHeaders(f, pos, limit)
+	scan.skip = s.Damages()
 	return scan
 }
 
-// close frees the buffer.
-func (s *headerScan) close() {
+// Name returns the name of the file.
+func (s *HeaderScan) Name() string { return s.name }
+
+// Fill reads len(p) bytes at pos, such as the rest of a batch.
+func (s *HeaderScan) Fill(p []byte, pos int64) error { return ReadFull(s.f, p, pos) }
+
+// Close frees the buffer.
+func (s *HeaderScan) Close() {
 	pages.Put(s.page)
 	s.page = nil
 }
 
-// next returns the header of the next batch, its position and its size. ok is false at the limit.
+// Next returns the header of the next batch, its position and its size. ok is false at the limit.
 // The error is a *CorruptError if there is no valid batch, or if the batch extends beyond the
 // limit, because every append ends before the limit.
-func (s *headerScan) next() (header record.Batch, pos int64, size int, ok bool, err error) {
-	if d := s.skip.at(s.pos); d != nil {
-		s.pos = d.To
+func (s *HeaderScan) Next() (header record.Batch, pos int64, size int, ok bool, err error) {
+	if d := s.skip.at(s.Pos); d != nil {
+		s.Pos = d.To
 	}
-	if s.pos >= s.limit {
-		return nil, s.pos, 0, false, nil
+	if s.Pos >= s.limit {
+		return nil, s.Pos, 0, false, nil
 	}
-	if s.pos < s.from || s.pos+record.HeaderSize > s.end {
-		n, err := s.f.ReadAt(s.page[:min(int64(len(s.page)), s.limit-s.pos)], s.pos)
+	if s.Pos < s.from || s.Pos+record.HeaderSize > s.end {
+		n, err := s.f.ReadAt(s.page[:min(int64(len(s.page)), s.limit-s.Pos)], s.Pos)
 		if err != nil && err != io.EOF {
-			return nil, s.pos, 0, false, err
+			return nil, s.Pos, 0, false, err
 		}
-		s.from, s.end = s.pos, s.pos+int64(n)
+		s.from, s.end = s.Pos, s.Pos+int64(n)
 	}
-	b := s.page[s.pos-s.from : s.end-s.from]
+	b := s.page[s.Pos-s.from : s.end-s.from]
 	size, whole, err := record.PeekSize(b)
 	switch {
 	case err != nil:
-		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "%s", err.Error())
+		return nil, s.Pos, 0, false, logfile.CorruptAt(s.name, s.Pos, "%s", err.Error())
 	case !whole:
-		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "the file ends within a batch's header")
-	case s.pos+int64(size) > s.limit:
-		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "the batch of %d bytes goes beyond the log's end at %d", size, s.limit)
+		return nil, s.Pos, 0, false, logfile.CorruptAt(s.name, s.Pos, "the file ends within a batch's header")
+	case s.Pos+int64(size) > s.limit:
+		return nil, s.Pos, 0, false, logfile.CorruptAt(s.name, s.Pos, "the batch of %d bytes goes beyond the log's end at %d", size, s.limit)
 	}
 	b = b[:min(len(b), size)]
 	if !headerWhole(b) {
-		return nil, s.pos, 0, false, logfile.CorruptAt(s.name, s.pos, "the batch of %d bytes is smaller than a header", size)
+		return nil, s.Pos, 0, false, logfile.CorruptAt(s.name, s.Pos, "the batch of %d bytes is smaller than a header", size)
 	}
-	pos = s.pos
-	s.pos += int64(size)
+	pos = s.Pos
+	s.Pos += int64(size)
 	return record.Batch(b), pos, size, true, nil
 }
 
@@ -106,9 +112,9 @@ func headerWhole(b []byte) bool {
 	return len(b) >= 26+8*int(record.Batch(b).Magic())
 }
 
-// batchScan reads complete batches. It is used by recovery and other code that reads entire
+// BatchScan reads complete batches. It is used by recovery and other code that reads entire
 // segments.
-type batchScan struct {
+type BatchScan struct {
 	f     io.ReaderAt
 	name  string
 	pos   int64
@@ -119,30 +125,30 @@ type batchScan struct {
 	from, end int64   // range of the file that is in buf
 }
 
-// chunkSize is the number of bytes that batchScan reads at a time. Larger batches get their own
+// ChunkSize is the number of bytes that BatchScan reads at a time. Larger batches get their own
 // buffer.
-const chunkSize = 256 << 10
+const ChunkSize = 256 << 10
 
-var chunks = sync.Pool{New: func() any { b := make([]byte, chunkSize); return &b }}
+var chunks = sync.Pool{New: func() any { b := make([]byte, ChunkSize); return &b }}
 
-// scanBatches reads the batches between two positions. The caller must close the result.
-func scanBatches(f Source, pos, limit int64) *batchScan {
+// ScanBatches reads the batches between two positions. The caller must close the result.
+func ScanBatches(f Source, pos, limit int64) *BatchScan {
 	p := chunks.Get().(*[]byte)
-	return &batchScan{f: f, name: f.Name(), pos: pos, limit: limit, buf: *p, pooled: p}
+	return &BatchScan{f: f, name: f.Name(), pos: pos, limit: limit, buf: *p, pooled: p}
 }
 
-// close frees the buffer.
-func (s *batchScan) close() {
+// Close frees the buffer.
+func (s *BatchScan) Close() {
 	if s.pooled != nil {
 		chunks.Put(s.pooled)
 	}
 	s.buf, s.pooled = nil, nil
 }
 
-// next returns the next batch and its position. The batch is complete but not verified, and valid
+// Next returns the next batch and its position. The batch is complete but not verified, and valid
 // until the next call. ok is false at the limit. The error is a *CorruptError if there is no valid
 // batch or if it extends beyond the limit. Other errors are disk errors.
-func (s *batchScan) next() (b record.Batch, pos int64, ok bool, err error) {
+func (s *BatchScan) Next() (b record.Batch, pos int64, ok bool, err error) {
 	if s.pos >= s.limit {
 		return nil, s.pos, false, nil
 	}
@@ -179,7 +185,7 @@ func (s *batchScan) next() (b record.Batch, pos int64, ok bool, err error) {
 
 // fill reads at least need bytes from s.pos on, unless the limit is closer. It never allocates more
 // than the file's size, because next has checked that the batch ends within the file.
-func (s *batchScan) fill(need int) error {
+func (s *BatchScan) fill(need int) error {
 	var have []byte // bytes already in memory
 	if s.from <= s.pos && s.pos < s.end {
 		have = s.buf[s.pos-s.from : s.end-s.from]
@@ -188,7 +194,7 @@ func (s *batchScan) fill(need int) error {
 	if need > len(s.buf) {
 		buf := make([]byte, need+need/4)
 		copy(buf, have)
-		s.close()
+		s.Close()
 		s.buf = buf
 	} else {
 		copy(s.buf, have)
@@ -196,7 +202,7 @@ func (s *batchScan) fill(need int) error {
 	s.from, s.end = s.pos, s.pos+int64(n)
 	// After a large batch read only the next header, because everything else would have to be moved
 	// later.
-	want := min(int64(max(need+record.HeaderSize, chunkSize)), int64(len(s.buf)), s.limit-s.pos)
+	want := min(int64(max(need+record.HeaderSize, ChunkSize)), int64(len(s.buf)), s.limit-s.pos)
 	m, err := s.f.ReadAt(s.buf[n:want], s.end)
 	if err != nil && err != io.EOF {
 		return err
@@ -205,9 +211,9 @@ func (s *batchScan) fill(need int) error {
 	return nil
 }
 
-// checkFile verifies the checksums of all batches in a file of the log's directory. It returns the
+// CheckFile verifies the checksums of all batches in a file of the log's directory. It returns the
 // offset after the last batch, or base if there is none.
-func checkFile(fsys vfs.FS, name string, base kafka.Offset) (next kafka.Offset, err error) {
+func CheckFile(fsys vfs.FS, name string, base kafka.Offset) (next kafka.Offset, err error) {
 	f, err := fsys.Open(name, vfs.ReadOnly)
 	if err != nil {
 		return 0, err
@@ -217,10 +223,10 @@ func checkFile(fsys vfs.FS, name string, base kafka.Offset) (next kafka.Offset, 
 	if err != nil {
 		return 0, err
 	}
-	scan := scanBatches(f, 0, size)
-	defer scan.close()
+	scan := ScanBatches(f, 0, size)
+	defer scan.Close()
 	for next = base; ; {
-		b, pos, ok, err := scan.next()
+		b, pos, ok, err := scan.Next()
 		if err != nil || !ok {
 			return next, err
 		}

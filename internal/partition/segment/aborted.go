@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"bytes"
@@ -12,15 +12,15 @@ import (
 )
 
 // HasTxnIndex reports whether the segment has a transaction index.
-func (s *segment) HasTxnIndex() bool {
+func (s *Segment) HasTxnIndex() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hasTxnIndex
 }
 
-// abortedFrom returns the entries of a segment's transaction index with markers at or above offset.
+// AbortedFrom returns the entries of a segment's transaction index with markers at or above offset.
 // The caller needs no lock to read them, because an entry never changes.
-func (s *segment) abortedFrom(offset kafka.Offset) ([]logfile.AbortedEntry, error) {
+func (s *Segment) AbortedFrom(offset kafka.Offset) ([]logfile.AbortedEntry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.hasTxnIndex {
@@ -33,17 +33,17 @@ func (s *segment) abortedFrom(offset kafka.Offset) ([]logfile.AbortedEntry, erro
 	return s.idx.aborted[i:], nil
 }
 
-// addAborted appends an entry to the transaction index.
-func (s *segment) addAborted(e logfile.AbortedEntry) error {
+// AddAborted appends an entry to the transaction index.
+func (s *Segment) AddAborted(e logfile.AbortedEntry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.addAbortedLocked(e)
 }
 
-func (s *segment) addAbortedLocked(entries ...logfile.AbortedEntry) error {
+func (s *Segment) addAbortedLocked(entries ...logfile.AbortedEntry) error {
 	x := s.idx
 	if x.txns == nil {
-		txns, _, err := s.owner.Files().Create(s.path(logfile.TxnIndexSuffix))
+		txns, _, err := s.owner.Files().Create(s.Path(logfile.TxnIndexSuffix))
 		if err != nil {
 			return err
 		}
@@ -64,50 +64,50 @@ func (s *segment) addAbortedLocked(entries ...logfile.AbortedEntry) error {
 	return nil
 }
 
-func (s *segment) loadTxnIndexLocked(idx *indexes) error {
+func (s *Segment) loadTxnIndexLocked(idx *indexes) error {
 	if !s.hasTxnIndex {
 		return nil
 	}
-	name := s.path(logfile.TxnIndexSuffix)
+	name := s.Path(logfile.TxnIndexSuffix)
 	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
 	if err != nil {
 		return err
 	}
-	if idx.aborted, err = logfile.DecodeAborted(b, s.base); err != nil {
+	if idx.aborted, err = logfile.DecodeAborted(b, s.Base); err != nil {
 		return logfile.CorruptAt(name, -1, "%v", err)
 	}
 	idx.txns = s.owner.Files().File(name)
 	return nil
 }
 
-// checkTxnIndex verifies the transaction index, if there is one. Only recovery can rebuild a
+// CheckTxnIndex verifies the transaction index, if there is one. Only recovery can rebuild a
 // corrupt one.
-func (s *segment) checkTxnIndex() error {
+func (s *Segment) CheckTxnIndex() error {
 	if !s.hasTxnIndex {
 		return nil
 	}
-	name := s.path(logfile.TxnIndexSuffix)
+	name := s.Path(logfile.TxnIndexSuffix)
 	b, err := s.owner.FS().ReadFile(name, math.MaxInt32)
 	if err != nil {
 		return err
 	}
-	if _, err := logfile.DecodeAborted(b, s.base); err != nil {
+	if _, err := logfile.DecodeAborted(b, s.Base); err != nil {
 		return logfile.CorruptAt(name, -1, "%v", err)
 	}
 	return nil
 }
 
-// replaceAborted replaces a segment's transaction index atomically and durably, if it differs.
+// ReplaceAborted replaces a segment's transaction index atomically and durably, if it differs.
 // There is no file if there are no entries. After an error with differs set, the open file may no
 // longer be the one with the name, so the log must fail.
-func (s *segment) replaceAborted(aborted []logfile.AbortedEntry) (differs bool, err error) {
-	name, content := s.path(logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)
+func (s *Segment) ReplaceAborted(aborted []logfile.AbortedEntry) (differs bool, err error) {
+	name, content := s.Path(logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)
 	old, err := s.owner.FS().ReadFile(name, math.MaxInt32)
 	if err != nil && !logfile.IsNotExist(err) || bytes.Equal(old, content) {
 		return false, logfile.UnlessNotExist(err)
 	}
 	if len(content) > 0 {
-		err = vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.base, logfile.TxnIndexSuffix), content)
+		err = vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.Base, logfile.TxnIndexSuffix), content)
 	} else if err = s.owner.FS().Remove(name); err == nil {
 		err = s.owner.FS().SyncDir(s.dir())
 	}
@@ -131,9 +131,9 @@ func (s *segment) replaceAborted(aborted []logfile.AbortedEntry) (differs bool, 
 
 // writeAbortedLocked replaces a segment's transaction index. There is no file if there are no
 // entries.
-func (s *segment) writeAbortedLocked(aborted []logfile.AbortedEntry, atomically bool) error {
+func (s *Segment) writeAbortedLocked(aborted []logfile.AbortedEntry, atomically bool) error {
 	if atomically && len(aborted) > 0 {
-		if err := vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.base, logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)); err != nil {
+		if err := vfs.WriteFileAtomic(s.owner.FS(), s.dir(), logfile.SegmentName(s.Base, logfile.TxnIndexSuffix), logfile.EncodeAborted(aborted)); err != nil {
 			return err
 		}
 		s.hasTxnIndex = true
@@ -144,7 +144,7 @@ func (s *segment) writeAbortedLocked(aborted []logfile.AbortedEntry, atomically 
 	}
 	s.idx.txns, s.idx.aborted = nil, nil
 	if s.hasTxnIndex {
-		if err := s.owner.FS().Remove(s.path(logfile.TxnIndexSuffix)); err != nil && !logfile.IsNotExist(err) {
+		if err := s.owner.FS().Remove(s.Path(logfile.TxnIndexSuffix)); err != nil && !logfile.IsNotExist(err) {
 			return err
 		}
 		s.hasTxnIndex = false

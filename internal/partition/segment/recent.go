@@ -1,4 +1,4 @@
-package storage
+package segment
 
 // Followers and consumers that keep up read what a leader has just written. From the file, each
 // such read would take up to three system calls: two to find the batches, and one to copy them. So
@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// recentRings is the number of rings, each with its own lock.
-	recentRings = 8
+	// RecentRings is the number of rings, each with its own lock.
+	RecentRings = 8
 	// recentBatchBytes is the average size of a batch for which a ring has enough entries.
 	recentBatchBytes = 256
 	// recentLargest is the size from which only the place of a batch is kept. The server sends such
@@ -31,11 +31,11 @@ const (
 	recentSteps = 64
 )
 
-// recent contains the newest appends of a node's leaders.
-type recent struct {
+// Recent contains the newest appends of a node's leaders.
+type Recent struct {
 	size  int // of a ring's bytes; 0 turns it off
 	next  atomic.Uint64
-	rings [recentRings]ring
+	rings [RecentRings]ring
 }
 
 // ring is a part of recent. Its memory is allocated by the first append.
@@ -48,23 +48,23 @@ type ring struct {
 }
 
 type recentBatch struct {
-	batchPlace
+	BatchPlace
 	before uint64 // the number of the previous batch in the file, or 0
 	at     int64  // the number of its first byte in the ring, or -1
 }
 
-// setBytes sets the memory to use. Call it before the first append.
-func (c *recent) setBytes(n int) { c.size = n / recentRings }
+// SetBytes sets the memory to use. Call it before the first append.
+func (c *Recent) SetBytes(n int) { c.size = n / RecentRings }
 
 // chain returns the ring of a segment and the number of its newest batch, which is 0 if it has
 // none.
-func (c *recent) chain(s *segment) (*ring, uint64) {
+func (c *Recent) chain(s *Segment) (*ring, uint64) {
 	n := s.recent.Load()
-	return &c.rings[n%recentRings], n / recentRings
+	return &c.rings[n%RecentRings], n / RecentRings
 }
 
 // add records a write to s at pos. The caller holds the log's writer lock.
-func (c *recent) add(s *segment, pos int64, v *record.Validated, leads bool) {
+func (c *Recent) add(s *Segment, pos int64, v *record.Validated, leads bool) {
 	if c.size == 0 || !leads || v.Batch(0).Magic() < 2 { // hardly anybody reads from followers
 		if s.recent.Load() != 0 {
 			s.recent.Store(0)
@@ -73,21 +73,21 @@ func (c *recent) add(s *segment, pos int64, v *record.Validated, leads bool) {
 	}
 	which := s.recent.Load()
 	if which == 0 {
-		which = c.next.Add(1) % recentRings
+		which = c.next.Add(1) % RecentRings
 	}
-	r, newest := &c.rings[which%recentRings], which/recentRings
+	r, newest := &c.rings[which%RecentRings], which/RecentRings
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bytes == nil {
 		r.bytes, r.batches = make([]byte, c.size), make([]recentBatch, max(c.size/recentBatchBytes, 1))
 	}
-	if b := r.batch(newest); b == nil || b.pos+int64(b.size) != pos {
+	if b := r.batch(newest); b == nil || b.Pos+int64(b.Size) != pos {
 		newest = 0
 	}
 	rest := v.Bytes
 	for i := range v.Batches {
 		f := &v.Batches[i]
-		b := recentBatch{batchPlace{pos: pos, size: f.Size, base: f.FirstOffset, last: f.LastOffset, epoch: f.LeaderEpoch}, newest, -1}
+		b := recentBatch{BatchPlace{Pos: pos, Size: f.Size, Base: f.FirstOffset, last: f.LastOffset, epoch: f.LeaderEpoch}, newest, -1}
 		if f.Size < min(recentLargest, len(r.bytes)) {
 			b.at = r.written
 			n := copy(r.bytes[r.written%int64(len(r.bytes)):], rest[:f.Size])
@@ -98,7 +98,7 @@ func (c *recent) add(s *segment, pos int64, v *record.Validated, leads bool) {
 		r.batches[r.count%uint64(len(r.batches))], newest = b, r.count
 		pos, rest = pos+int64(f.Size), rest[f.Size:]
 	}
-	s.recent.Store(newest*recentRings + which%recentRings)
+	s.recent.Store(newest*RecentRings + which%RecentRings)
 }
 
 // batch returns batch n, or nil if n is 0 or the batch was overwritten.
@@ -110,23 +110,23 @@ func (r *ring) batch(n uint64) *recentBatch {
 }
 
 // locate returns the batch that contains offset, if it is known and ends within limit bytes.
-func (c *recent) locate(s *segment, offset kafka.Offset, limit int64) (batchPlace, bool) {
+func (c *Recent) locate(s *Segment, offset kafka.Offset, limit int64) (BatchPlace, bool) {
 	r, n := c.chain(s)
 	if n == 0 {
-		return batchPlace{}, false
+		return BatchPlace{}, false
 	}
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	for b, steps := r.batch(n), 0; b != nil && steps < recentSteps; b, steps = r.batch(b.before), steps+1 {
-		if b.base <= offset {
-			return b.batchPlace, offset <= b.last && b.pos+int64(b.size) <= limit
+		if b.Base <= offset {
+			return b.BatchPlace, offset <= b.last && b.Pos+int64(b.Size) <= limit
 		}
 	}
-	return batchPlace{}, false
+	return BatchPlace{}, false
 }
 
-// read fills p with the bytes of s at pos, and reports whether it had all of them.
-func (c *recent) read(s *segment, p []byte, pos int64) bool {
+// Read fills p with the bytes of s at pos, and reports whether it had all of them.
+func (c *Recent) Read(s *Segment, p []byte, pos int64) bool {
 	r, n := c.chain(s)
 	if n == 0 {
 		return false
@@ -136,15 +136,15 @@ func (c *recent) read(s *segment, p []byte, pos int64) bool {
 	size := int64(len(r.bytes))
 	for b, steps := r.batch(n), 0; b != nil && steps < recentSteps; b, steps = r.batch(b.before), steps+1 {
 		end := pos + int64(len(p))
-		if b.pos >= end {
+		if b.Pos >= end {
 			continue
 		}
-		if end > b.pos+int64(b.size) || b.at < max(r.written-size, 0) {
+		if end > b.Pos+int64(b.Size) || b.at < max(r.written-size, 0) {
 			return false
 		}
-		from := max(b.pos, pos)
+		from := max(b.Pos, pos)
 		part := p[from-pos:]
-		copied := copy(part, r.bytes[(b.at+from-b.pos)%size:])
+		copied := copy(part, r.bytes[(b.at+from-b.Pos)%size:])
 		copy(part[copied:], r.bytes)
 		if p = p[:from-pos]; len(p) == 0 {
 			return true

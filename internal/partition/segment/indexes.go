@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"cmp"
@@ -44,7 +44,7 @@ type indexes struct {
 }
 
 // openIndexesLocked loads idx if necessary. The caller must hold s.mu.
-func (s *segment) openIndexesLocked() error {
+func (s *Segment) openIndexesLocked() error {
 	if s.idx != nil {
 		return nil
 	}
@@ -65,11 +65,11 @@ func (s *segment) openIndexesLocked() error {
 	return err
 }
 
-func (s *segment) newIndexes() *indexes {
-	idx := &indexes{maxTimestamp: record.NoTimestamp, maxTimestampOffset: s.base, firstTimestamp: record.NoTimestamp}
+func (s *Segment) newIndexes() *indexes {
+	idx := &indexes{maxTimestamp: record.NoTimestamp, maxTimestampOffset: s.Base, firstTimestamp: record.NoTimestamp}
 	idx.lastTimeEntry.Timestamp = record.NoTimestamp
-	idx.offsets = entryFile{file: s.owner.Files().File(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
-	idx.times = entryFile{file: s.owner.Files().File(s.path(logfile.TimeIndexSuffix)), width: logfile.TimeEntrySize}
+	idx.offsets = entryFile{file: s.owner.Files().File(s.Path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
+	idx.times = entryFile{file: s.owner.Files().File(s.Path(logfile.TimeIndexSuffix)), width: logfile.TimeEntrySize}
 	return idx
 }
 
@@ -84,8 +84,8 @@ func (x *indexes) close(err error) error {
 
 // loadIndexesLocked finds the end of each index, and the first and the largest timestamp of the
 // segment.
-func (s *segment) loadIndexesLocked(idx *indexes) error {
-	size := s.size()
+func (s *Segment) loadIndexesLocked(idx *indexes) error {
+	size := s.Size()
 	err := idx.offsets.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
 	if err != nil {
 		return err
@@ -99,8 +99,8 @@ func (s *segment) loadIndexesLocked(idx *indexes) error {
 			return err
 		}
 		e := logfile.DecodeOffsetEntry(buf[:])
-		if int64(e.Position) >= size || e.Relative > math.MaxInt32 || s.base+int64(e.Relative) >= s.next() {
-			return logfile.CorruptAt(idx.offsets.file.Path(), int64(n-1)*logfile.OffsetEntrySize, "last entry (%d, %d) is not in the segment", s.base+int64(e.Relative), e.Position)
+		if int64(e.Position) >= size || e.Relative > math.MaxInt32 || s.Base+int64(e.Relative) >= s.Next() {
+			return logfile.CorruptAt(idx.offsets.file.Path(), int64(n-1)*logfile.OffsetEntrySize, "last entry (%d, %d) is not in the segment", s.Base+int64(e.Relative), e.Position)
 		}
 		idx.lastOffsetEntry = e
 	}
@@ -110,11 +110,11 @@ func (s *segment) loadIndexesLocked(idx *indexes) error {
 			return err
 		}
 		e := logfile.DecodeTimeEntry(buf[:])
-		if e.Relative > math.MaxInt32 || s.base+int64(e.Relative) >= s.next() || e.Timestamp < 0 {
-			return logfile.CorruptAt(idx.times.file.Path(), int64(n-1)*logfile.TimeEntrySize, "last entry (%d, %d) is not in the segment", e.Timestamp, s.base+int64(e.Relative))
+		if e.Relative > math.MaxInt32 || s.Base+int64(e.Relative) >= s.Next() || e.Timestamp < 0 {
+			return logfile.CorruptAt(idx.times.file.Path(), int64(n-1)*logfile.TimeEntrySize, "last entry (%d, %d) is not in the segment", e.Timestamp, s.Base+int64(e.Relative))
 		}
 		idx.lastTimeEntry = e
-		idx.maxTimestamp, idx.maxTimestampOffset = e.Timestamp, s.base+int64(e.Relative)
+		idx.maxTimestamp, idx.maxTimestampOffset = e.Timestamp, s.Base+int64(e.Relative)
 	}
 	if size > 0 {
 		if err := s.checkIndexEndsLocked(idx); err != nil {
@@ -139,8 +139,8 @@ const (
 // checkIndexEndsLocked returns a *CorruptError if an index has lost its last entries. It reads the
 // batch headers from the last entry of the time index on, which is usually near the end. If it
 // isn't, the rest is left to checkTimes, because fetches and appends are waiting.
-func (s *segment) checkIndexEndsLocked(idx *indexes) error {
-	from, err := idx.offsetFloor(s.base, idx.maxTimestampOffset)
+func (s *Segment) checkIndexEndsLocked(idx *indexes) error {
+	from, err := idx.offsetFloor(s.Base, idx.maxTimestampOffset)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (s *segment) checkIndexEndsLocked(idx *indexes) error {
 	var short error
 	err = eachHeader(s, int64(from.Position), func(h record.Batch, pos int64, intact func() bool) bool {
 		if (h.MaxTimestamp() > idx.maxTimestamp || pos > tail+interval+maxUnindexed) && intact() {
-			short = logfile.CorruptAt(s.log.Path(), pos, "the indexes end before this batch")
+			short = logfile.CorruptAt(s.File.Path(), pos, "the indexes end before this batch")
 		} else if pos < tail && pos > int64(from.Position)+interval+timesWindow {
 			idx.timesUnchecked = pos
 		}
@@ -157,15 +157,15 @@ func (s *segment) checkIndexEndsLocked(idx *indexes) error {
 	return cmp.Or(err, short)
 }
 
-func (s *segment) firstTimestampLocked(idx *indexes) error {
-	f, err := s.log.Use()
+func (s *Segment) firstTimestampLocked(idx *indexes) error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	scan := s.scanIntact(f, 0, s.size())
-	defer scan.close()
-	h, _, _, ok, err := scan.next()
+	defer s.File.Release()
+	scan := s.scanIntact(f, 0, s.Size())
+	defer scan.Close()
+	h, _, _, ok, err := scan.Next()
 	if err == nil && ok {
 		idx.firstTimestamp, idx.hasFirst = h.MaxTimestamp(), true
 	}
@@ -176,34 +176,34 @@ func (s *segment) firstTimestampLocked(idx *indexes) error {
 // next start may trust them. It can't rebuild the transaction index, because that requires the
 // producer state. If the transaction index is corrupt, it returns an error, and the log must be
 // recovered.
-func (s *segment) rebuildIndexesLocked(idx *indexes) error {
+func (s *Segment) rebuildIndexesLocked(idx *indexes) error {
 	if err := s.loadTxnIndexLocked(idx); err != nil {
 		return err
 	}
 	idx.offsets.hold, idx.times.hold = true, true
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	scan := s.scanIntact(f, 0, s.size())
-	defer scan.close()
+	defer s.File.Release()
+	scan := s.scanIntact(f, 0, s.Size())
+	defer scan.Close()
 	for {
-		h, pos, size, ok, err := scan.next()
+		h, pos, size, ok, err := scan.Next()
 		if err != nil {
 			return err
 		}
 		if !ok {
 			break
 		}
-		if !s.fits(h.LastOffset()) {
-			return logfile.CorruptAt(s.log.Path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.base)
+		if !s.Fits(h.LastOffset()) {
+			return logfile.CorruptAt(s.File.Path(), pos, "offset %d doesn't fit a segment that begins at %d", h.LastOffset(), s.Base)
 		}
-		if err := idx.add(s.base, pos, size, h.LastOffset(), h.MaxTimestamp(), s.owner.IndexInterval()); err != nil {
+		if err := idx.add(s.Base, pos, size, h.LastOffset(), h.MaxTimestamp(), s.owner.IndexInterval()); err != nil {
 			return err
 		}
 	}
-	if err := idx.endTimes(s.base); err != nil {
+	if err := idx.endTimes(s.Base); err != nil {
 		return err
 	}
 	if err := idx.offsets.replace(s.owner.FS()); err != nil {
@@ -214,9 +214,9 @@ func (s *segment) rebuildIndexesLocked(idx *indexes) error {
 
 // resetIndexFiles empties both indexes, creating their files if necessary. Old content is
 // overwritten later.
-func (s *segment) resetIndexFiles(idx *indexes) error {
+func (s *Segment) resetIndexFiles(idx *indexes) error {
 	for _, e := range []*entryFile{&idx.offsets, &idx.times} {
-		size, err := sizeOrCreate(s.owner, e.file.Path())
+		size, err := SizeOrCreate(s.owner, e.file.Path())
 		if err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"github.com/highwater/highwater/internal/kafka"
@@ -13,22 +13,22 @@ type Timestamped struct {
 	Epoch     kafka.LeaderEpoch // -1 if unknown
 }
 
-// findTimestamp returns the first record from the offset start on that is not older than timestamp.
-func (s *segment) findTimestamp(timestamp int64, start kafka.Offset) (Timestamped, bool, error) {
+// FindTimestamp returns the first record from the offset start on that is not older than timestamp.
+func (s *Segment) FindTimestamp(timestamp int64, start kafka.Offset) (Timestamped, bool, error) {
 	// Start at the last index entry with a lower timestamp because all records before it are older,
 	// too. An entry with exactly this timestamp is not a safe starting point, because earlier
 	// records could have the same timestamp.
 	from, err := s.seekTime(timestamp - 1)
 	var pos int64
 	if err == nil {
-		pos, err = s.seek(max(from, start))
+		pos, err = s.PositionOf(max(from, start))
 	}
 	if err != nil {
 		return Timestamped{}, false, err
 	}
 	var out Timestamped
 	found := false
-	err = s.eachBatch(pos, func(b record.Batch) (more bool, err error) {
+	err = s.EachBatch(pos, func(b record.Batch) (more bool, err error) {
 		if b.MaxTimestamp() < timestamp || b.LastOffset() < start {
 			return true, nil
 		}
@@ -50,12 +50,12 @@ func findRecord(b record.Batch, want func(r *record.Record) bool) (Timestamped, 
 	return Timestamped{}, false, r.Err()
 }
 
-// largestTimestamp returns the segment's largest timestamp. If its records have no timestamps, it
+// LargestTimestamp returns the segment's largest timestamp. If its records have no timestamps, it
 // returns the modification time of the file.
-func (s *segment) largestTimestamp() (int64, error) {
+func (s *Segment) LargestTimestamp() (int64, error) {
 	if s == s.owner.Active() {
 		// After startup, the active segment may have timestamps that are not in its index yet.
-		if err := s.checkEnd(); err != nil {
+		if err := s.CheckEnd(); err != nil {
 			return 0, err
 		}
 	}
@@ -72,13 +72,13 @@ func (s *segment) largestTimestamp() (int64, error) {
 	if err != nil || t >= 0 {
 		return t, err
 	}
-	return s.lastWritten()
+	return s.LastWritten()
 }
 
-// lastWritten returns the modification time of a segment's file, in ms. It serves as the timestamp
+// LastWritten returns the modification time of a segment's file, in ms. It serves as the timestamp
 // of records that have none.
-func (s *segment) lastWritten() (int64, error) {
-	st, err := s.owner.FS().Stat(s.log.Path())
+func (s *Segment) LastWritten() (int64, error) {
+	st, err := s.owner.FS().Stat(s.File.Path())
 	if err != nil {
 		return 0, err
 	}
@@ -87,7 +87,7 @@ func (s *segment) lastWritten() (int64, error) {
 
 // checkTimes reads the batch headers that checkIndexEndsLocked has left, and corrects the segment's
 // largest timestamp. Retention could otherwise take the segment for older than it is.
-func (s *segment) checkTimes() error {
+func (s *Segment) checkTimes() error {
 	s.mu.Lock()
 	err := s.openIndexesLocked()
 	x, cuts := s.idx, s.owner.Truncations()
@@ -114,13 +114,13 @@ func (s *segment) checkTimes() error {
 	return nil
 }
 
-// findExactly returns the first record with this timestamp, from about the offset at on.
-func (s *segment) findExactly(timestamp int64, at kafka.Offset) (t Timestamped, ok bool, err error) {
-	pos, err := s.seek(at)
+// FindExactly returns the first record with this timestamp, from about the offset at on.
+func (s *Segment) FindExactly(timestamp int64, at kafka.Offset) (t Timestamped, ok bool, err error) {
+	pos, err := s.PositionOf(at)
 	if err != nil {
 		return Timestamped{}, false, err
 	}
-	err = s.eachBatch(pos, func(b record.Batch) (more bool, err error) {
+	err = s.EachBatch(pos, func(b record.Batch) (more bool, err error) {
 		if b.MaxTimestamp() != timestamp {
 			return true, nil
 		}

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"bytes"
@@ -14,22 +14,22 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// lastBatchEnd returns the offset after the last batch of a sealed segment. It doesn't load the
+// LastBatchEnd returns the offset after the last batch of a sealed segment. It doesn't load the
 // indexes, because Gaps calls it for many segments.
-func (s *segment) lastBatchEnd() (kafka.Offset, error) {
-	from, err := s.lastIndexed()
+func (s *Segment) LastBatchEnd() (kafka.Offset, error) {
+	from, err := s.LastIndexed()
 	if err != nil {
 		return 0, err
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.Release()
-	scan := scanHeaders(f, from, s.size())
-	defer scan.close()
-	for next := s.base; ; {
-		h, _, _, ok, err := scan.next()
+	defer s.File.Release()
+	scan := ScanHeaders(f, from, s.Size())
+	defer scan.Close()
+	for next := s.Base; ; {
+		h, _, _, ok, err := scan.Next()
 		if err != nil || !ok {
 			return next, err
 		}
@@ -37,13 +37,13 @@ func (s *segment) lastBatchEnd() (kafka.Offset, error) {
 	}
 }
 
-// lastIndexed returns the position of the last batch in the offset index, or 0 if the index is
+// LastIndexed returns the position of the last batch in the offset index, or 0 if the index is
 // empty or unusable.
-func (s *segment) lastIndexed() (int64, error) {
-	if s.size() <= sectorSize {
+func (s *Segment) LastIndexed() (int64, error) {
+	if s.Size() <= sectorSize {
 		return 0, nil // one read has all headers
 	}
-	e := entryFile{file: s.owner.Files().File(s.path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
+	e := entryFile{file: s.owner.Files().File(s.Path(logfile.IndexSuffix)), width: logfile.OffsetEntrySize}
 	defer e.file.Forget(ErrClosed) //nolint:errcheck // only read
 	err := e.load(func(e []byte) bool { return logfile.DecodeOffsetEntry(e).Position != 0 })
 	var c *logfile.CorruptError
@@ -58,36 +58,36 @@ func (s *segment) lastIndexed() (int64, error) {
 		return 0, err
 	}
 	entry := logfile.DecodeOffsetEntry(last[:])
-	if int64(entry.Position) >= s.size() {
+	if int64(entry.Position) >= s.Size() {
 		return 0, nil
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return 0, err
 	}
-	defer s.log.Release()
-	scan := scanHeaders(f, int64(entry.Position), s.size())
-	defer scan.close()
-	h, _, _, ok, err := scan.next()
+	defer s.File.Release()
+	scan := ScanHeaders(f, int64(entry.Position), s.Size())
+	defer scan.Close()
+	h, _, _, ok, err := scan.Next()
 	// Older followers of Kafka index the last offset of a whole fetch, so the batch may be lower.
-	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.base+int64(entry.Relative) || h.BaseOffset() <= s.base) {
+	if errors.As(err, &c) || err == nil && (!ok || h.BaseOffset() > s.Base+int64(entry.Relative) || h.BaseOffset() <= s.Base) {
 		return 0, nil // the entry doesn't match a batch, so read from the start
 	}
 	return int64(entry.Position), err
 }
 
-// contiguous reports whether the segment's batches have no gaps, starting from its base offset.
+// Contiguous reports whether the segment's batches have no gaps, starting from its base offset.
 // That proves that it was never compacted.
-func (s *segment) contiguous() bool {
-	f, err := s.log.Use()
+func (s *Segment) Contiguous() bool {
+	f, err := s.File.Use()
 	if err != nil {
 		return false
 	}
-	defer s.log.Release()
-	scan := scanHeaders(f, 0, s.size())
-	defer scan.close()
-	for next := s.base; ; {
-		h, _, _, ok, err := scan.next()
+	defer s.File.Release()
+	scan := ScanHeaders(f, 0, s.Size())
+	defer scan.Close()
+	for next := s.Base; ; {
+		h, _, _, ok, err := scan.Next()
 		if err != nil || ok && h.BaseOffset() != next {
 			return false
 		}
@@ -98,14 +98,14 @@ func (s *segment) contiguous() bool {
 	}
 }
 
-// onlyZeros reports whether a preallocated file contains only zeros between two positions. It stops
+// OnlyZeros reports whether a preallocated file contains only zeros between two positions. It stops
 // at the first page with other data.
-func onlyZeros(f vfs.File, from, to int64) (bool, error) {
+func OnlyZeros(f vfs.File, from, to int64) (bool, error) {
 	page := pages.Get().(*[4096]byte)
 	defer pages.Put(page)
 	for from < to {
 		b := page[:min(int64(len(page)), to-from)]
-		if err := readFull(f, b, from); err != nil {
+		if err := ReadFull(f, b, from); err != nil {
 			return false, err
 		}
 		if len(bytes.Trim(b, "\x00")) > 0 {
@@ -116,22 +116,22 @@ func onlyZeros(f vfs.File, from, to int64) (bool, error) {
 	return true, nil
 }
 
-// cutInsideBatch reports whether the file merely ends inside the batch at pos, which should begin
+// CutInsideBatch reports whether the file merely ends inside the batch at pos, which should begin
 // with the offset next. The log has then lost its end, and the tail has no record that can be read.
 // A damaged length looks alike, but leaves that batch or a later one intact.
-func (s *segment) cutInsideBatch(f vfs.File, next kafka.Offset, pos, size int64) (bool, error) {
+func (s *Segment) CutInsideBatch(f vfs.File, next kafka.Offset, pos, size int64) (bool, error) {
 	h := record.Batch(make([]byte, min(record.HeaderSize, size-pos)))
-	if err := readFull(f, h, pos); err != nil {
+	if err := ReadFull(f, h, pos); err != nil {
 		return false, err
 	}
 	n, whole, bad := record.PeekSize(h)
-	if bad != nil || whole && (pos+int64(n) <= size || h.BaseOffset() < next || !s.fits(h.BaseOffset())) {
+	if bad != nil || whole && (pos+int64(n) <= size || h.BaseOffset() < next || !s.Fits(h.BaseOffset())) {
 		return false, nil //nolint:nilerr // a damaged header is an answer
 	}
 	if !headerWhole(h) {
 		return true, nil
 	}
-	if at, err := s.nextIntact(f, next, pos, size); err != nil || at < size {
+	if at, err := s.NextIntact(f, next, pos, size); err != nil || at < size {
 		return false, err
 	}
 	start, table := h.Checksummed()
@@ -140,34 +140,34 @@ func (s *segment) cutInsideBatch(f vfs.File, next kafka.Offset, pos, size int64)
 	return sum.Sum32() != h.CRC(), err
 }
 
-// maxFalseHeaders limits the checksums that nextIntact computes, because records can contain
+// maxFalseHeaders limits the checksums that NextIntact computes, because records can contain
 // anything. The value is a guess.
 const maxFalseHeaders = 16
 
-// nextIntact returns the position of the first intact batch after the bad one at pos, which should
+// NextIntact returns the position of the first intact batch after the bad one at pos, which should
 // have begun with the offset next. It returns size if there is none, and the position at which it
 // has given up if there may be one. The bad batch's length can't be trusted, so it tries each
 // position.
-func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (int64, error) {
+func (s *Segment) NextIntact(f vfs.File, next kafka.Offset, pos, size int64) (int64, error) {
 	pooled := chunks.Get().(*[]byte)
 	defer chunks.Put(pooled)
 	tried := 0
 	for pos++; pos+record.PeekHeader <= size; {
-		b := (*pooled)[:min(chunkSize, size-pos)]
-		if err := readFull(f, b, pos); err != nil {
+		b := (*pooled)[:min(ChunkSize, size-pos)]
+		if err := ReadFull(f, b, pos); err != nil {
 			return pos, err
 		}
 		for ; len(b) >= record.PeekHeader; b, pos = b[1:], pos+1 {
-			if offset := int64(binary.BigEndian.Uint64(b)); offset <= next || !s.fits(offset) {
+			if offset := int64(binary.BigEndian.Uint64(b)); offset <= next || !s.Fits(offset) {
 				continue
 			}
 			if n, _, err := record.PeekSize(b); err != nil || pos+int64(n) > size {
 				continue
 			}
-			scan := scanBatches(f, pos, size)
-			batch, _, ok, err := scan.next()
+			scan := ScanBatches(f, pos, size)
+			batch, _, ok, err := scan.Next()
 			intact := ok && batch.Check() == nil
-			scan.close()
+			scan.Close()
 			if tried++; logfile.UnlessCorrupt(err) != nil || intact || tried > maxFalseHeaders {
 				return pos, logfile.UnlessCorrupt(err)
 			}
@@ -176,20 +176,20 @@ func (s *segment) nextIntact(f vfs.File, next kafka.Offset, pos, size int64) (in
 	return size, nil
 }
 
-// cutTail removes the tail of s from its file.
-func (s *segment) cutTail() error {
-	f, err := s.log.Use()
+// CutTail removes the tail of s from its file.
+func (s *Segment) CutTail() error {
+	f, err := s.File.Use()
 	if err != nil {
 		return err
 	}
-	defer s.log.Release()
-	if err = f.Truncate(s.size()); err == nil {
+	defer s.File.Release()
+	if err = f.Truncate(s.Size()); err == nil {
 		// Without this sync, newly appended bytes could complete the bad batch after another power
 		// failure.
 		err = f.Sync()
 	}
 	if err != nil {
-		return fmt.Errorf("truncate %s: %w", s.log.Path(), err)
+		return fmt.Errorf("truncate %s: %w", s.File.Path(), err)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"errors"
@@ -10,86 +10,86 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// reindexing rebuilds the indexes of a segment while recovery reads it. No other goroutine may use
+// Reindexing rebuilds the indexes of a segment while recovery reads it. No other goroutine may use
 // the segment.
-type reindexing struct {
-	seg      *segment
+type Reindexing struct {
+	seg      *Segment
 	interval int
 }
 
-// reindex begins with empty indexes. If atomically is set, their files only change at the end.
-func (s *segment) reindex(atomically bool) (reindexing, error) {
+// Reindex begins with empty indexes. If atomically is set, their files only change at the end.
+func (s *Segment) Reindex(atomically bool) (Reindexing, error) {
 	idx := s.newIndexes()
 	idx.offsets.hold, idx.times.hold = atomically, atomically
 	if !atomically {
 		if err := s.resetIndexFiles(idx); err != nil {
-			return reindexing{}, err
+			return Reindexing{}, err
 		}
 	}
 	s.idx = idx
-	return reindexing{s, s.owner.IndexInterval()}, nil
+	return Reindexing{s, s.owner.IndexInterval()}, nil
 }
 
-// reindexFrom keeps the valid entries below the recovery point, and returns the first batch to add.
+// ReindexFrom keeps the valid entries below the recovery point, and returns the first batch to add.
 // ok is false if there are none.
-func (s *segment) reindexFrom(recoveryPoint kafka.Offset) (_ reindexing, at batchPlace, ok bool, err error) {
+func (s *Segment) ReindexFrom(recoveryPoint kafka.Offset) (_ Reindexing, at BatchPlace, ok bool, err error) {
 	idx := s.newIndexes()
 	if at, ok, err = s.soundPrefix(idx, recoveryPoint); err == nil && ok {
 		s.idx = idx
 	}
-	return reindexing{s, s.owner.IndexInterval()}, at, ok, err
+	return Reindexing{s, s.owner.IndexInterval()}, at, ok, err
 }
 
-// aborted returns the transaction index as reindexFrom has found it.
-func (r reindexing) aborted() []logfile.AbortedEntry { return r.seg.idx.aborted }
+// Aborted returns the transaction index as ReindexFrom has found it.
+func (r Reindexing) Aborted() []logfile.AbortedEntry { return r.seg.idx.aborted }
 
-// add adds the batch at pos.
-func (r reindexing) add(pos int64, b *record.Facts) error {
-	return r.seg.idx.add(r.seg.base, pos, b.Size, b.LastOffset, b.MaxTimestamp, r.interval)
+// Add adds the batch at pos.
+func (r Reindexing) Add(pos int64, b *record.Facts) error {
+	return r.seg.idx.add(r.seg.Base, pos, b.Size, b.LastOffset, b.MaxTimestamp, r.interval)
 }
 
-// finish writes all three indexes. trusted is set if the next start may trust the transaction
+// Finish writes all three indexes. trusted is set if the next start may trust the transaction
 // index.
-func (r reindexing) finish(aborted []logfile.AbortedEntry, trusted bool) (err error) {
+func (r Reindexing) Finish(aborted []logfile.AbortedEntry, trusted bool) (err error) {
 	s := r.seg
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.idx.endTimes(s.base); err != nil {
+	if err := s.idx.endTimes(s.Base); err != nil {
 		return err
 	}
 	if s.idx.offsets.hold {
 		err = errors.Join(s.idx.offsets.replace(s.owner.FS()), s.idx.times.replace(s.owner.FS()))
 	} else {
 		err = errors.Join(s.idx.offsets.write(), s.idx.times.write())
-		s.indexUnsynced.Store(true)
+		s.IndexUnsynced.Store(true)
 	}
 	if err != nil {
-		return fmt.Errorf("recover the index of %s: %w", s.log.Path(), err)
+		return fmt.Errorf("recover the index of %s: %w", s.File.Path(), err)
 	}
 	// Write the transaction index last. If a corrupt one caused this recovery, it will cause the
 	// next one, too, until the recovery is complete. If the next start may trust the index, it is
 	// replaced atomically.
 	if err := s.writeAbortedLocked(aborted, trusted); err != nil {
-		return fmt.Errorf("recover the transaction index of %s: %w", s.log.Path(), err)
+		return fmt.Errorf("recover the transaction index of %s: %w", s.File.Path(), err)
 	}
 	return nil
 }
 
-// recovered notes that recovery has verified the batches from pos to the end.
-func (s *segment) recovered(pos int64) {
-	s.verifyBelow(pos)
+// Recovered notes that recovery has verified the batches from pos to the end.
+func (s *Segment) Recovered(pos int64) {
+	s.VerifyBelow(pos)
 	s.checked.Store(true)
 }
 
-// findEnd reads the last batches, and sets the segment's end, to at least the offset named. confirm
+// FindEnd reads the last batches, and sets the segment's end, to at least the offset named. confirm
 // may refuse the end of the batches.
-func (s *segment) findEnd(named kafka.Offset, confirm func(end kafka.Offset) error) (kafka.Offset, error) {
+func (s *Segment) FindEnd(named kafka.Offset, confirm func(end kafka.Offset) error) (kafka.Offset, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.openIndexesLocked(); err != nil {
 		return 0, err
 	}
-	end, err := s.endLocked(s.size())
+	end, err := s.endLocked(s.Size())
 	if err == nil {
 		err = confirm(end)
 	}
@@ -97,19 +97,19 @@ func (s *segment) findEnd(named kafka.Offset, confirm func(end kafka.Offset) err
 		s.idx = nil
 		return 0, err
 	}
-	s.checked.Store(end >= named) // otherwise records are missing, and checkEnd reports that
+	s.checked.Store(end >= named) // otherwise records are missing, and CheckEnd reports that
 	end = max(end, named)
-	s.setEnd(end, s.size())
+	s.SetEnd(end, s.Size())
 	return end, nil
 }
 
-// recoverEmpty recovers an empty last segment without reading it. On a node with many partitions,
+// RecoverEmpty recovers an empty last segment without reading it. On a node with many partitions,
 // most have one. Its indexes must be empty as well, which they usually are, and are loaded on first
 // use, as after a clean shutdown.
-func (s *segment) recoverEmpty() error {
+func (s *Segment) RecoverEmpty() error {
 	for _, suffix := range [...]string{logfile.IndexSuffix, logfile.TimeIndexSuffix} {
-		name := s.path(suffix)
-		size, err := sizeOrCreate(s.owner, name)
+		name := s.Path(suffix)
+		size, err := SizeOrCreate(s.owner, name)
 		if err == nil && size > 0 {
 			err = s.emptyFile(name)
 		}
@@ -117,11 +117,11 @@ func (s *segment) recoverEmpty() error {
 			return err
 		}
 	}
-	s.indexUnsynced.Store(true) // the truncation may not be durable yet
+	s.IndexUnsynced.Store(true) // the truncation may not be durable yet
 	return nil
 }
 
-func (s *segment) emptyFile(name string) error {
+func (s *Segment) emptyFile(name string) error {
 	f, err := s.owner.FS().Open(name, vfs.ReadWrite)
 	if err != nil {
 		return err
@@ -132,23 +132,23 @@ func (s *segment) emptyFile(name string) error {
 // soundPrefix loads the valid prefix of a segment's indexes below the recovery point and drops the
 // rest, returning the batch at which recovery starts. The index entry of that batch is also
 // dropped.
-func (s *segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at batchPlace, ok bool, err error) {
-	size := s.size()
+func (s *Segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at BatchPlace, ok bool, err error) {
+	size := s.Size()
 	var prev logfile.OffsetEntry
 	n, err := idx.offsets.sound(func(b []byte) bool {
 		e := logfile.DecodeOffsetEntry(b)
-		good := e.Relative > prev.Relative && e.Position > prev.Position && int64(e.Position) < size && s.base+int64(e.Relative) < recoveryPoint
+		good := e.Relative > prev.Relative && e.Position > prev.Position && int64(e.Position) < size && s.Base+int64(e.Relative) < recoveryPoint
 		prev = e
 		return good
 	})
 	if err != nil {
 		return at, false, err
 	}
-	f, err := s.log.Use()
+	f, err := s.File.Use()
 	if err != nil {
 		return at, false, err
 	}
-	defer s.log.Release()
+	defer s.File.Release()
 	// After a power failure, index entries may be ahead of the .log. However, only a few of them
 	// can be below the recovery point.
 	for tries := 0; ; tries++ {
@@ -198,7 +198,7 @@ func (s *segment) soundPrefix(idx *indexes, recoveryPoint kafka.Offset) (at batc
 
 // batchAt reads the batch header that entry i of the offset index points to. ok is false if the
 // header doesn't match the entry.
-func (s *segment) batchAt(offsets *entryFile, i int, f vfs.File) (at batchPlace, ok bool, err error) {
+func (s *Segment) batchAt(offsets *entryFile, i int, f vfs.File) (at BatchPlace, ok bool, err error) {
 	count := offsets.count
 	offsets.count = i + 1
 	buf, err := offsets.at(i)
@@ -207,29 +207,29 @@ func (s *segment) batchAt(offsets *entryFile, i int, f vfs.File) (at batchPlace,
 		return at, false, err
 	}
 	e := logfile.DecodeOffsetEntry(buf[:])
-	scan := scanHeaders(f, int64(e.Position), s.size())
-	defer scan.close()
-	h, pos, size, ok, err := scan.next()
+	scan := ScanHeaders(f, int64(e.Position), s.Size())
+	defer scan.Close()
+	h, pos, size, ok, err := scan.Next()
 	var c *logfile.CorruptError
 	if err != nil && !errors.As(err, &c) {
 		return at, false, err
 	}
-	if err != nil || !ok || h.LastOffset() != s.base+int64(e.Relative) {
+	if err != nil || !ok || h.LastOffset() != s.Base+int64(e.Relative) {
 		return at, false, nil
 	}
-	return batchPlace{pos: pos, size: size, base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
+	return BatchPlace{Pos: pos, Size: size, Base: h.BaseOffset(), last: h.LastOffset(), epoch: h.PartitionLeaderEpoch()}, true, nil
 }
 
 // soundTimes loads the time index up to the batch at, which belongs to the last entry of the offset
 // index. It then checks whether batches after the last time entry have a larger timestamp. If none
 // does, the time index is complete and behind is -1. Otherwise behind is the number of offset index
 // entries it covers.
-func (s *segment) soundTimes(idx *indexes, at batchPlace, f vfs.File) (behind int, err error) {
+func (s *Segment) soundTimes(idx *indexes, at BatchPlace, f vfs.File) (behind int, err error) {
 	prev := logfile.TimeEntry{Timestamp: record.NoTimestamp}
 	last := prev
 	n, err := idx.times.sound(func(b []byte) bool {
 		e := logfile.DecodeTimeEntry(b)
-		good := e.Timestamp > prev.Timestamp && e.Relative >= prev.Relative && s.base+int64(e.Relative) <= at.last
+		good := e.Timestamp > prev.Timestamp && e.Relative >= prev.Relative && s.Base+int64(e.Relative) <= at.last
 		prev = e
 		if good {
 			last = e
@@ -241,20 +241,20 @@ func (s *segment) soundTimes(idx *indexes, at batchPlace, f vfs.File) (behind in
 	}
 	idx.times.count, idx.times.stored = n, n
 	idx.lastTimeEntry = last
-	idx.maxTimestamp, idx.maxTimestampOffset = last.Timestamp, s.base
+	idx.maxTimestamp, idx.maxTimestampOffset = last.Timestamp, s.Base
 	var pos int64
 	if n > 0 {
-		idx.maxTimestampOffset = s.base + int64(last.Relative)
-		floor, err := idx.offsetFloor(s.base, idx.maxTimestampOffset)
+		idx.maxTimestampOffset = s.Base + int64(last.Relative)
+		floor, err := idx.offsetFloor(s.Base, idx.maxTimestampOffset)
 		if err != nil {
 			return 0, err
 		}
 		pos = int64(floor.Position)
 	}
-	scan := scanHeaders(f, pos, min(at.pos+int64(at.size), s.size()))
-	defer scan.close()
+	scan := ScanHeaders(f, pos, min(at.Pos+int64(at.Size), s.Size()))
+	defer scan.Close()
 	for {
-		h, _, _, ok, err := scan.next()
+		h, _, _, ok, err := scan.Next()
 		if err != nil {
 			return 0, err
 		}

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"fmt"
@@ -10,13 +10,13 @@ import (
 // Summary is what the indexes know about a whole segment. Timestamps are in ms, or -1.
 type Summary struct {
 	FirstTimestamp                   int64        // the largest of the first batch
-	MaxTimestamp                     int64        // may be too low before largestTimestamp was called
+	MaxTimestamp                     int64        // may be too low before LargestTimestamp was called
 	MaxTimestampOffset               kafka.Offset // the last offset of the first batch with it
 	OffsetIndexBytes, TimeIndexBytes int64
 }
 
 // Summary loads the indexes, or rebuilds them, and returns their summary.
-func (s *segment) Summary() (Summary, error) {
+func (s *Segment) Summary() (Summary, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.openIndexesLocked(); err != nil {
@@ -27,7 +27,7 @@ func (s *segment) Summary() (Summary, error) {
 }
 
 // Loaded reports whether the indexes are in memory.
-func (s *segment) Loaded() bool {
+func (s *Segment) Loaded() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.idx != nil
@@ -35,16 +35,16 @@ func (s *segment) Loaded() bool {
 
 // Describe returns the state of a loaded segment as text, so that two ways to reach it can be
 // compared.
-func (s *segment) Describe() string {
+func (s *Segment) Describe() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.idx
 	return fmt.Sprintf("%d bytes to %d; newest %d at %d, first %d %v, last entries %+v %+v, %d since; aborted %v",
-		s.size(), s.next(), x.maxTimestamp, x.maxTimestampOffset, x.firstTimestamp, x.hasFirst, x.lastOffsetEntry, x.lastTimeEntry, x.bytesSinceEntry, x.aborted)
+		s.Size(), s.Next(), x.maxTimestamp, x.maxTimestampOffset, x.firstTimestamp, x.hasFirst, x.lastOffsetEntry, x.lastTimeEntry, x.bytesSinceEntry, x.aborted)
 }
 
 // IndexEntries returns copies of all entries of both indexes. It reads them one by one.
-func (s *segment) IndexEntries() (offsets []logfile.OffsetEntry, times []logfile.TimeEntry, err error) {
+func (s *Segment) IndexEntries() (offsets []logfile.OffsetEntry, times []logfile.TimeEntry, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var raw entry

@@ -1,4 +1,4 @@
-package storage
+package segment
 
 import (
 	"math"
@@ -12,12 +12,12 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// segment is a .log file with its indexes. Readers need a consistent pair of size and next offset,
+// Segment is a .log file with its indexes. Readers need a consistent pair of size and next offset,
 // so both are stored in one atomic word.
-type segment struct {
+type Segment struct {
 	owner Owner
-	base  kafka.Offset // never changes
-	log   *disk.File   // the .log
+	Base  kafka.Offset // never changes
+	File  *disk.File   // the .log
 	// state contains the next offset minus base in the upper 32 bits, and the size in bytes in the
 	// lower 32 bits. Both fit because a segment has at most 2^31-1 bytes and its last offset is at
 	// most base + 2^31-1.
@@ -30,14 +30,14 @@ type segment struct {
 	unverified  atomic.Bool
 	verified    atomic.Int64
 	checkedFrom atomic.Int64
-	// indexUnsynced is set if the segment is sealed and its index files aren't synced yet. The
+	// IndexUnsynced is set if the segment is sealed and its index files aren't synced yet. The
 	// checkpointed recovery point never advances past the end of such a segment, ensuring that
 	// recovery rebuilds its indexes.
-	indexUnsynced atomic.Bool
+	IndexUnsynced atomic.Bool
 	// damage is the result of the last survey, or nil if that found nothing; see damage.go.
-	damage atomic.Pointer[damages]
-	// missing is the offset after the gap that counts as damage, or 0; see gaps_missing.go.
-	missing atomic.Int64
+	damage atomic.Pointer[Damages]
+	// Missing is the offset after the gap that counts as damage, or 0; only the log uses it.
+	Missing atomic.Int64
 	// recent refers to the newest batch in memory, or is 0; see recent.go.
 	recent atomic.Uint64
 
@@ -52,7 +52,7 @@ type segment struct {
 	// segment is ready for appends.
 	checked atomic.Bool
 
-	mu sync.Mutex // guards idx and its content; only the lock of Files may be taken after it
+	mu sync.Mutex // guards idx and its content; only the lock of the cache may be taken after it
 	// idx is loaded on first use and nil until then.
 	idx *indexes
 	// gone is set if the files have the suffix .deleted, so idx can no longer be loaded.
@@ -63,9 +63,9 @@ type segment struct {
 type Owner interface {
 	FS() vfs.FS
 	Files() *disk.Cache
-	Recent() *recent
+	Recent() *Recent
 	IndexInterval() int  // index.interval.bytes
-	Active() *segment    // the segment that gets the appends
+	Active() *Segment    // the segment that gets the appends
 	Truncations() uint64 // changes when bytes that were read may be gone
 
 	NamesChanged()             // a file was created or removed, so the directory needs a sync
@@ -73,45 +73,45 @@ type Owner interface {
 	Blame(err error)           // a batch has failed its check
 }
 
-// newSegment returns the segment of an existing .log, without reading it. The caller must set its
+// New returns the segment of an existing .log, without reading it. The caller must set its
 // end.
-func newSegment(o Owner, base kafka.Offset, name string) *segment {
-	return &segment{owner: o, base: base, log: o.Files().File(name)}
+func New(o Owner, base kafka.Offset, name string) *Segment {
+	return &Segment{owner: o, Base: base, File: o.Files().File(name)}
 }
 
-// found notes that the directory has the segment's file with this suffix. Call it before any other
+// Found notes that the directory has the segment's file with this suffix. Call it before any other
 // use.
-func (s *segment) found(suffix string) {
+func (s *Segment) Found(suffix string) {
 	s.hasTxnIndex = s.hasTxnIndex || suffix == logfile.TxnIndexSuffix
 	s.hadIndex = s.hadIndex || suffix == logfile.IndexSuffix
 }
 
 // HadIndex reports whether an offset index was found.
-func (s *segment) HadIndex() bool { return s.hadIndex }
+func (s *Segment) HadIndex() bool { return s.hadIndex }
 
 func packState(relativeNext, size int64) uint64 { return uint64(relativeNext)<<32 | uint64(size) }
 
-// size returns the number of bytes that readers may see.
-func (s *segment) size() int64 { return int64(uint32(s.state.Load())) }
+// Size returns the number of bytes that readers may see.
+func (s *Segment) Size() int64 { return int64(uint32(s.state.Load())) }
 
-// next returns the offset after the segment.
-func (s *segment) next() kafka.Offset { return s.base + int64(s.state.Load()>>32) }
+// Next returns the offset after the segment.
+func (s *Segment) Next() kafka.Offset { return s.Base + int64(s.state.Load()>>32) }
 
-// end returns a consistent pair of next offset and size.
-func (s *segment) end() (next kafka.Offset, size int64) {
+// End returns a consistent pair of next offset and size.
+func (s *Segment) End() (next kafka.Offset, size int64) {
 	st := s.state.Load()
-	return s.base + int64(st>>32), int64(uint32(st))
+	return s.Base + int64(st>>32), int64(uint32(st))
 }
 
-// setEnd makes a new end visible to readers.
-func (s *segment) setEnd(next kafka.Offset, size int64) { s.state.Store(packState(next-s.base, size)) }
+// SetEnd makes a new end visible to readers.
+func (s *Segment) SetEnd(next kafka.Offset, size int64) { s.state.Store(packState(next-s.Base, size)) }
 
-// fits reports whether an offset can belong to this segment.
-func (s *segment) fits(o kafka.Offset) bool { return o >= s.base && o-s.base <= math.MaxInt32 }
+// Fits reports whether an offset can belong to this segment.
+func (s *Segment) Fits(o kafka.Offset) bool { return o >= s.Base && o-s.Base <= math.MaxInt32 }
 
-// path returns the path of one of the segment's files.
-func (s *segment) path(suffix string) string {
-	p := s.log.Path()
+// Path returns the path of one of the segment's files.
+func (s *Segment) Path(suffix string) string {
+	p := s.File.Path()
 	name := strings.LastIndexByte(p, '/') + 1 // there may be another suffix after .log
 	return p[:name+strings.IndexByte(p[name:], '.')] + suffix
 }

@@ -1,0 +1,136 @@
+package segment
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Damage is a range of a segment file in which no batch can be trusted.
+type Damage struct {
+	First, End kafka.Offset // the offsets between the intact batches around it
+	From, To   int64        // positions in the file
+	Segment    kafka.Offset // the segment's base offset
+	File       string
+	Reason     string // what is wrong with its first batch
+	Absent     bool   // the range stands for missing segments
+}
+
+// Err returns the error for a reader of the range.
+func (d *Damage) Err() error {
+	return &logfile.CorruptError{File: d.File, Position: d.From, Reason: d.Reason, Known: true}
+}
+
+// Damages are the damaged ranges of a segment, in ascending order.
+type Damages []Damage
+
+// Damages returns the damaged ranges that are known.
+func (s *Segment) Damages() Damages {
+	if p := s.damage.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// SetDamages replaces the damaged ranges.
+func (s *Segment) SetDamages(ds Damages) {
+	if len(ds) == 0 {
+		s.damage.Store(nil)
+	} else {
+		s.damage.Store(&ds)
+	}
+}
+
+// Absent reports whether the segment stands for missing ones.
+func (s *Segment) Absent() bool {
+	ds := s.Damages()
+	return len(ds) > 0 && ds[0].Absent
+}
+
+// at returns the range that contains a position, or nil.
+func (ds Damages) at(pos int64) *Damage {
+	for i := range ds {
+		if ds[i].From <= pos && pos < ds[i].To {
+			return &ds[i]
+		}
+	}
+	return nil
+}
+
+// Limit returns the position at which a read from offset must end. It returns an error if the
+// offset itself is damaged.
+func (ds Damages) Limit(offset kafka.Offset, size int64) (int64, error) {
+	for i := range ds {
+		switch d := &ds[i]; {
+		case offset < d.First:
+			return min(d.From, size), nil
+		case offset < d.End:
+			return 0, d.Err()
+		}
+	}
+	return size, nil
+}
+
+// cut returns what remains if the segment is truncated before the intact batch at pos, so that it
+// ends at the offset next. The offsets below next stay in the log even if they are damaged, because
+// they may be committed. It also returns the position at which the file must end.
+func (ds Damages) cut(next kafka.Offset, pos int64) (Damages, int64) {
+	var kept Damages
+	for _, d := range ds {
+		if d.First >= next {
+			return kept, min(pos, d.From)
+		}
+		d.End = min(d.End, next)
+		kept = append(kept, d)
+	}
+	return kept, pos
+}
+
+// CheckAround verifies the batches around an offset that the segment seems to lack. It ends before
+// the offset end. A damaged header can look like a gap, and a reader would never learn what it has
+// missed.
+func (s *Segment) CheckAround(f vfs.File, offset, end kafka.Offset, size int64) error {
+	if offset < s.Base || s.Damages() != nil {
+		return nil
+	}
+	from, err := s.PositionOf(offset)
+	if err != nil {
+		return err
+	}
+	w := NewWindow(f, size, nil)
+	defer w.Close()
+	for pos, next, beyond := from, s.Base, 0; pos < size && beyond < 2; {
+		b, fault := w.Batch(pos)
+		if fault == "" && (b.First < next || b.Next > end) {
+			fault = fmt.Sprintf("the batch begins at offset %d, but only %d to %d are possible there", b.First, next, end-1)
+		}
+		if fault != "" {
+			return cmp.Or(w.Err, logfile.CorruptAt(s.File.Path(), pos, "%s", fault))
+		}
+		if pos, next = b.To, b.Next; next > offset {
+			beyond++
+		}
+	}
+	return nil
+}
+
+// CopyBytes copies a range of the segment's file, whatever it contains.
+func (s *Segment) CopyBytes(out io.Writer, from, to int64) error {
+	f, err := s.File.Use()
+	if err != nil {
+		return err
+	}
+	defer s.File.Release()
+	w := NewWindow(f, to, nil)
+	defer w.Close()
+	for ; from < to && w.Err == nil; from += ChunkSize {
+		if _, err := out.Write(w.Bytes(from, ChunkSize)); err != nil {
+			return err
+		}
+	}
+	return w.Err
+}
