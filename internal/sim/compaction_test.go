@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -43,7 +43,7 @@ func compacted(w *World) (*RaftCluster, error) {
 
 // compact cleans a log three times, because markers go two cleans after their records.
 func (d *partitions) compact(b *broker, r *replica.Replica) error {
-	cleaner, err := storage.NewCleaner(storage.CleanerOptions{DedupeBytes: 1 << 16, LoadFactor: 0.9})
+	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9})
 	if err != nil {
 		return err
 	}

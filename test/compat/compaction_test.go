@@ -23,6 +23,7 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/storage"
 	rec "github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -344,7 +345,7 @@ func (h *history) compact(line string) error {
 	}
 	end, before := kafka.Offset(-1), h.log.EndOffset()
 	if r.CleanableBytes > 0 {
-		c, err := storage.NewCleaner(storage.CleanerOptions{DedupeBytes: int64(h.slots * 24), LoadFactor: 0.9, HashKey: [2]uint64{1, 2}})
+		c, err := compaction.NewCleaner(compaction.Options{DedupeBytes: int64(h.slots * 24), LoadFactor: 0.9, HashKey: [2]uint64{1, 2}})
 		if err != nil {
 			return err
 		}

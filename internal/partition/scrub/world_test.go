@@ -19,6 +19,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/metadata/metadatatest"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/replica/replicatest"
@@ -282,7 +283,7 @@ func (n *node) clean() {
 		return
 	}
 	n.now = n.now.Add(2 * time.Minute)
-	cleaner, err := storage.NewCleaner(storage.CleanerOptions{DedupeBytes: 1 << 16, LoadFactor: 0.9})
+	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9})
 	n.must(err)
 	if r, err := n.log().CleanRange(n.now); err == nil {
 		if _, err := cleaner.Clean(n.log(), r, n.now); err == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/codec"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
@@ -298,7 +299,7 @@ func benchmarkClean(b *testing.B, c codec.Type) {
 	if err := d.Close(1); err != nil {
 		b.Fatal(err)
 	}
-	cleaner, err := storage.NewCleaner(storage.CleanerOptions{DedupeBytes: 128 << 20, LoadFactor: 0.9, HashKey: [2]uint64{1, 2}})
+	cleaner, err := compaction.NewCleaner(compaction.Options{DedupeBytes: 128 << 20, LoadFactor: 0.9, HashKey: [2]uint64{1, 2}})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -404,7 +404,7 @@ func (w *cleanWorld) clean() error {
 	}
 	// The cleaner's Pace runs other operations in the middle of a clean.
 	var meanwhile error
-	o := CleanerOptions{DedupeBytes: int64(slots * mapSlotSize), LoadFactor: 0.9, HashKey: [2]uint64{3, 4}, Pace: func(int) error {
+	o := CleanerOptions{DedupeBytes: int64(slots * MapSlotSize), LoadFactor: 0.9, HashKey: [2]uint64{3, 4}, Pace: func(int) error {
 		switch n := w.rng.IntN(30); {
 		case n < 4:
 			meanwhile = w.append()

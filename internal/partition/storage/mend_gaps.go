@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/siphash"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -166,7 +167,7 @@ func (g *gapCheck) eachKey(b record.Batch, f func(key [2]uint64, r *record.Recor
 	defer r.Close()
 	for r.Next() {
 		if rec := r.Record(); rec.Key != nil {
-			h1, h2 := sipHash([2]uint64{}, rec.Key)
+			h1, h2 := siphash.Sum128([2]uint64{}, rec.Key)
 			f([2]uint64{h1, h2}, rec)
 		}
 	}

@@ -57,7 +57,7 @@ func TestDiskErrorsTakeTheDirectoryOffline(t *testing.T) {
 		r, err := l.CleanRange(now)
 		if err == nil {
 			r.FirstUncleanable = l.view.Load().active().Base
-			var c *Cleaner
+			var c Cleaner
 			if c, err = NewCleaner(CleanerOptions{DedupeBytes: 1 << 10, LoadFactor: 0.9}); err == nil {
 				_, err = c.Clean(l, r, now)
 			}

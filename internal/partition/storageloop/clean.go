@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -94,7 +95,7 @@ type cleaners struct {
 }
 
 type lastClean struct {
-	stats storage.CleanStats
+	stats compaction.Stats
 	took  time.Duration
 }
 
@@ -167,7 +168,7 @@ var errStopping = errors.New("the cleaner is stopping")
 
 // cleanerThread is the goroutine of one cleaner thread.
 func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, stop <-chan struct{}) {
-	cleaner, err := storage.NewCleaner(storage.CleanerOptions{
+	cleaner, err := compaction.NewCleaner(compaction.Options{
 		DedupeBytes: o.DedupeBytes / int64(o.Threads), LoadFactor: o.LoadFactor, HashKey: l.clean.key,
 		Pace: func(bytes int) error {
 			select {
@@ -216,7 +217,7 @@ func (l *Loop) cleanerThread(id int, o CleanerOptions, p *pace, stop <-chan stru
 
 // cleanFilthiest compacts the log that needs it most and returns false if there was none or the
 // clean failed.
-func (l *Loop) cleanFilthiest(id int, cleaner *storage.Cleaner, backoff time.Duration) bool {
+func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, backoff time.Duration) bool {
 	log, r := l.pickFilthiest(time.Now())
 	if log == nil {
 		return false
@@ -244,7 +245,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *storage.Cleaner, backoff time.Dur
 			l.o.Log.Warn("compaction dropped records without a key", "partition", log.Partition(), "records", stats.Invalid)
 		}
 		return true
-	case errors.Is(err, storage.ErrCleaningAborted), errors.Is(err, storage.ErrFailed), errors.Is(err, storage.ErrClosed):
+	case errors.Is(err, compaction.ErrAborted), errors.Is(err, storage.ErrFailed), errors.Is(err, storage.ErrClosed):
 		l.o.Log.Debug("aborted compaction", "partition", log.Partition(), "error", err)
 	case vfs.NoSpace(err):
 		l.o.Log.Warn("not enough disk space to compact log", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)

@@ -1,4 +1,4 @@
-package storage
+package compaction
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -28,17 +29,17 @@ import (
 //     its batch's horizon to delete.retention.ms from then. A consumer that had started at the
 //     beginning of the log has that long to reach the tombstone (KIP-534);
 //   - the records of aborted transactions, immediately;
-//   - a marker whose transaction has no batches left, one delete horizon later (clean_txns.go).
+//   - a marker whose transaction has no batches left, one delete horizon later (producer.Outcomes).
 //
 // Two batches are retained even if they become empty: the last batch of each active producer, for
 // its sequence numbers, and the last batch of the cleaned range, to preserve the log's end offset.
 
-// ErrCleaningAborted is returned if a clean was stopped because the log was truncated or closed, or
+// ErrAborted is returned if a clean was stopped because the log was truncated or closed, or
 // because Pace returned an error. Only groups that had already been completed are changed.
-var ErrCleaningAborted = errors.New("cleaning was aborted")
+var ErrAborted = errors.New("cleaning was aborted")
 
-// CleanerOptions configures a Cleaner.
-type CleanerOptions struct {
+// Options configures a Cleaner.
+type Options struct {
 	DedupeBytes int64   // log.cleaner.dedupe.buffer.size / log.cleaner.threads
 	LoadFactor  float64 // log.cleaner.io.buffer.load.factor
 	HashKey     [2]uint64
@@ -52,7 +53,7 @@ const paceBytes = 256 << 10
 
 // Cleaner compacts one log at a time. It must be used by only one goroutine.
 type Cleaner struct {
-	o      CleanerOptions
+	o      Options
 	slots  int
 	keys   offsetMap
 	filter record.Filter
@@ -64,12 +65,12 @@ type Cleaner struct {
 
 // cleaning is the state of the clean in progress.
 type cleaning struct {
-	log         *Log
-	rewrite     *Rewrite
+	log         *storage.Log
+	rewrite     *storage.Rewrite
 	began       time.Time
 	now         int64        // began, as a timestamp
 	uncleanable kafka.Offset // the end of what may be cleaned
-	stats       CleanStats
+	stats       Stats
 	txns        *producer.Outcomes
 	producers   map[kafka.ProducerID]producer.Last
 	tombFrom    int64
@@ -77,8 +78,8 @@ type cleaning struct {
 	current     record.Batch
 }
 
-// CleanStats describes the result of a clean.
-type CleanStats struct {
+// Stats describes the result of a clean.
+type Stats struct {
 	EndOffset    kafka.Offset // first offset that is still dirty
 	MapRead      int64        // bytes read to fill the map
 	Read         int64        // bytes
@@ -92,7 +93,7 @@ type CleanStats struct {
 }
 
 // NewCleaner returns a Cleaner. It allocates memory for the map only while it cleans.
-func NewCleaner(o CleanerOptions) (*Cleaner, error) {
+func NewCleaner(o Options) (*Cleaner, error) {
 	c := &Cleaner{o: o, slots: mapSlots(o.DedupeBytes)}
 	c.keys.key = o.HashKey
 	if float64(c.slots)*o.LoadFactor <= 1 {
@@ -114,13 +115,13 @@ func (c *Cleaner) Release() {
 //   - A *CorruptError, or a corruption error of package record, means that the log can't be cleaned
 //     until it is repaired.
 //   - ErrFailed indicates that the log's disk failed.
-//   - After ErrCleaningAborted or vfs.ErrNoSpace the caller may retry later.
-func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error) {
-	stats := CleanStats{EndOffset: r.FirstDirty}
+//   - After ErrAborted or vfs.ErrNoSpace the caller may retry later.
+func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (Stats, error) {
+	stats := Stats{EndOffset: r.FirstDirty}
 
 	rw, err := l.BeginClean(r)
 	if err != nil {
-		return stats, ErrCleaningAborted
+		return stats, ErrAborted
 	}
 	defer rw.Close()
 	c.cleaning = cleaning{log: l, rewrite: rw, began: now, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
@@ -131,11 +132,11 @@ func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error)
 		stats.EndOffset, err = end, rw.SetCleanedTo(end)
 	}
 	switch {
-	case errors.Is(err, ErrChanged):
-		err = ErrCleaningAborted
-	case err == nil, errors.Is(err, ErrCleaningAborted), errors.Is(err, ErrFailed), vfs.NoSpace(err):
+	case errors.Is(err, storage.ErrChanged):
+		err = ErrAborted
+	case err == nil, errors.Is(err, ErrAborted), errors.Is(err, storage.ErrFailed), vfs.NoSpace(err):
 	case errors.Is(err, vfs.ErrNoDescriptors), rw.Overtaken(err):
-		err = fmt.Errorf("%w: %w", ErrCleaningAborted, err)
+		err = fmt.Errorf("%w: %w", ErrAborted, err)
 	default:
 		rw.Suspect(err)
 	}
@@ -146,7 +147,7 @@ func (c *Cleaner) Clean(l *Log, r CleanRange, now time.Time) (CleanStats, error)
 func (c *Cleaner) clean(from kafka.Offset) (kafka.Offset, error) {
 	l := c.log
 	if c.uncleanable > c.rewrite.SealedEnd() {
-		return 0, fmt.Errorf("%w: the range to clean reaches into the active segment", ErrCleaningAborted)
+		return 0, fmt.Errorf("%w: the range to clean reaches into the active segment", ErrAborted)
 	}
 	if from >= c.uncleanable {
 		return from, nil
@@ -211,7 +212,7 @@ func (c *Cleaner) legacyHorizon(firstDirty kafka.Offset) (int64, error) {
 	return t - c.log.Config().DeleteRetention.Milliseconds(), err
 }
 
-// pace reports bytes that were read or written to CleanerOptions.Pace.
+// pace reports bytes that were read or written to Options.Pace.
 func (c *Cleaner) pace(bytes int) error {
 	if c.paced += bytes; c.paced < paceBytes {
 		return nil
@@ -226,7 +227,7 @@ func (c *Cleaner) paceNow() error {
 		return nil
 	}
 	if err := c.o.Pace(n); err != nil {
-		return fmt.Errorf("%w: %w", ErrCleaningAborted, err)
+		return fmt.Errorf("%w: %w", ErrAborted, err)
 	}
 	return nil
 }

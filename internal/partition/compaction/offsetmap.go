@@ -1,11 +1,11 @@
-package storage
+package compaction
 
 import (
-	"encoding/binary"
 	"math"
 	"math/bits"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/siphash"
 )
 
 // offsetMap maps each key in a dirty section to its latest offset. It stores only 16-byte hashes of
@@ -30,12 +30,12 @@ type mapSlot struct {
 	next   int64 // the offset + 1; 0 for an empty slot
 }
 
-// mapSlotSize is the number of bytes of log.cleaner.dedupe.buffer.size that an entry uses.
-const mapSlotSize = 24
+// SlotSize is the number of bytes of log.cleaner.dedupe.buffer.size that an entry uses.
+const SlotSize = 24
 
 // mapSlots returns how many entries fit into a buffer of this many bytes. As in Kafka, no thread
 // uses more than 2 GiB.
-func mapSlots(bytes int64) int { return int(min(bytes, math.MaxInt32) / mapSlotSize) }
+func mapSlots(bytes int64) int { return int(min(bytes, math.MaxInt32) / SlotSize) }
 
 // smallMap is the number of slots of the first table (400 KB). There are often many more records
 // than keys. Lookups in a table sized for the records would go to main memory, whereas a table that
@@ -98,7 +98,7 @@ func (m *offsetMap) put(key []byte, offset kafka.Offset) bool {
 	if m.entries >= m.limit {
 		return false
 	}
-	h1, h2 := sipHash(m.key, key)
+	h1, h2 := siphash.Sum128(m.key, key)
 	s := m.find(h1, h2)
 	if s == nil {
 		return false
@@ -121,7 +121,7 @@ func (m *offsetMap) get(key []byte) kafka.Offset {
 	if m.entries == 0 {
 		return -1
 	}
-	h1, h2 := sipHash(m.key, key)
+	h1, h2 := siphash.Sum128(m.key, key)
 	if s := m.find(h1, h2); s != nil {
 		return s.next - 1
 	}
@@ -144,48 +144,3 @@ func (m *offsetMap) find(h1, h2 uint64) *mapSlot {
 
 // utilization returns the fraction of the buffer's slots in use, from 0 to 1.
 func (m *offsetMap) utilization(slots int) float64 { return float64(m.entries) / float64(slots) }
-
-// sipHash is SipHash-2-4 with a 128-bit result.
-func sipHash(key [2]uint64, p []byte) (h1, h2 uint64) {
-	v0, v1 := key[0]^0x736f6d6570736575, key[1]^0x646f72616e646f6d^0xee
-	v2, v3 := key[0]^0x6c7967656e657261, key[1]^0x7465646279746573
-	last := uint64(len(p)) << 56
-	for ; len(p) >= 8; p = p[8:] {
-		m := binary.LittleEndian.Uint64(p)
-		v3 ^= m
-		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
-		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
-		v0 ^= m
-	}
-	for i, c := range p {
-		last |= uint64(c) << (8 * i)
-	}
-	v3 ^= last
-	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
-	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
-	v0 ^= last
-	v2 ^= 0xee
-	for range 4 {
-		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
-	}
-	h1 = v0 ^ v1 ^ v2 ^ v3
-	v1 ^= 0xdd
-	for range 4 {
-		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
-	}
-	return h1, v0 ^ v1 ^ v2 ^ v3
-}
-
-func sipRound(v0, v1, v2, v3 uint64) (uint64, uint64, uint64, uint64) {
-	v0 += v1
-	v1 = bits.RotateLeft64(v1, 13) ^ v0
-	v0 = bits.RotateLeft64(v0, 32)
-	v2 += v3
-	v3 = bits.RotateLeft64(v3, 16) ^ v2
-	v0 += v3
-	v3 = bits.RotateLeft64(v3, 21) ^ v0
-	v2 += v1
-	v1 = bits.RotateLeft64(v1, 17) ^ v2
-	v2 = bits.RotateLeft64(v2, 32)
-	return v0, v1, v2, v3
-}

@@ -1,0 +1,40 @@
+package storage
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// The log's models and tests of faults also clean it, and then look at its private state. They
+// can't import a package that imports this one, so above_test.go sets these variables.
+var (
+	NewCleaner         func(CleanerOptions) (Cleaner, error)
+	ErrCleaningAborted error
+	MapSlotSize        int
+)
+
+type Cleaner interface {
+	Clean(*Log, CleanRange, time.Time) (CleanStats, error)
+	Release()
+}
+
+type CleanerOptions struct {
+	DedupeBytes int64
+	LoadFactor  float64
+	HashKey     [2]uint64
+	Pace        func(bytes int) error
+}
+
+type CleanStats struct {
+	EndOffset    kafka.Offset
+	MapRead      int64
+	Read         int64
+	Written      int64
+	RecordsRead  int64
+	RecordsKept  int64
+	Invalid      int64
+	Utilization  float64
+	SegmentsRead int
+	Segments     int
+}
