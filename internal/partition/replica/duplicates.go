@@ -7,6 +7,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/logmove"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -97,7 +98,7 @@ func complete(copies []copyOf, directory kafka.DirectoryID) (copyOf, error) {
 			if a == b {
 				continue
 			}
-			holds, err := a.log.Holds(b.log)
+			holds, err := logmove.Holds(a.log, b.log)
 			if err != nil {
 				return copyOf{}, err
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/logmove"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -22,8 +23,9 @@ import (
 //
 // If this broker crashes in between, the next start finds the future log and resumes the move.
 type move struct {
-	log *storage.Log
-	dir *Dir
+	log  *storage.Log
+	copy *logmove.Copy // fills log
+	dir  *Dir
 	// asked is true once the new directory has been reported to the controller, and accepted once
 	// the controller has committed it. If the move is cancelled after that, the current directory
 	// must be reported again.
@@ -60,7 +62,7 @@ func (r *Replica) movesTo() *Dir {
 // Set.changing.
 func (r *Replica) beginMove(future *storage.Log, to *Dir) {
 	r.mu.Lock()
-	r.move = &move{log: future, dir: to}
+	r.move = &move{log: future, copy: logmove.NewCopy(future), dir: to}
 	r.Log().SetMoving(true)
 	r.mu.Unlock()
 	r.set.opts.Moving(r)
@@ -136,9 +138,9 @@ func (r *Replica) Move(now time.Time, limit int, buf []byte) (state MoveState, n
 	}
 	asked, accepted := m.asked, m.accepted
 	r.mu.Unlock()
-	n, caughtUp, buf, err := m.log.CopyFrom(log, limit, buf, now)
+	n, caughtUp, buf, err := m.copy.CopyFrom(log, limit, buf, now)
 	if err == nil && caughtUp && !asked {
-		err = m.log.PrepareTakeOver()
+		err = m.copy.PrepareTakeOver()
 	}
 	if err != nil {
 		return r.moveFailed(m, log, err), n, buf
@@ -186,7 +188,7 @@ func (r *Replica) finishMove(now time.Time, m *move, buf []byte) MoveState {
 		r.mu.Unlock()
 		return MoveDone
 	}
-	_, caughtUp, _, err := m.log.CopyFrom(old, finishBytes, buf, now)
+	_, caughtUp, _, err := m.copy.CopyFrom(old, finishBytes, buf, now)
 	if err == nil && !caughtUp {
 		r.mu.Unlock()
 		return MoveMore

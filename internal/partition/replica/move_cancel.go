@@ -1,16 +1,12 @@
 package replica
 
-// The original of a move can be damaged after it was copied. So the copy of a cancelled move is
-// only deleted once the two were compared. That can take minutes, and neither the request nor the
-// metadata may wait for it. Therefore the copy is set aside as stray at once, and Move compares it
-// in the background. If the node stops before that is done, the copy stays stray.
-
 import (
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logmove"
 )
 
 // cancelledMove is a cancelled move whose copy is being compared with the original.
@@ -51,7 +47,7 @@ func (s *Set) checkCancelled(r *Replica) {
 		return
 	}
 	c := r.cancelled[0]
-	next, done, err := r.Log().CheckAgainstCopy(c.log, c.next)
+	next, done, err := logmove.CheckAgainstCopy(r.Log(), c.log, c.next)
 	switch {
 	case err != nil:
 		if c.dir.online() {

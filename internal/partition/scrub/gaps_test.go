@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/logmove"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -276,8 +277,8 @@ func TestGapDuringMove(t *testing.T) {
 		d.Loaded()
 		future, err := d.CreateFuture(partition, n.log().TopicID(), [16]byte{1}, n.config, w.now)
 		n.log().SetMoving(true)
-		for done := false; !done && err == nil; {
-			_, done, _, err = future.CopyFrom(n.log(), 1<<20, nil, w.now)
+		for c, done := logmove.NewCopy(future), false; !done && err == nil; {
+			_, done, _, err = c.CopyFrom(n.log(), 1<<20, nil, w.now)
 		}
 		w.must(err)
 		w.settle()

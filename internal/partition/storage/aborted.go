@@ -102,13 +102,13 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 // may differ. The transaction that begins at stable may have no marker.
 func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (end kafka.Offset, wrong map[*segment.Segment]bool, err error) {
 	r := c.log.batchesIn(v, from)
-	defer r.close()
+	defer r.Close()
 	open := map[kafka.ProducerID]kafka.Offset{} // the first offset seen of each transaction
 	var begun []producer.Txn                    // in order; those that have ended leave from the front
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
 	for {
-		b, err := r.next()
+		b, err := r.Next()
 		if err != nil || b == nil || b.BaseOffset() >= c.inherited {
 			return c.inherited, wrong, err // this process writes all later markers
 		}
@@ -161,8 +161,8 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 
 // compareMarker compares the current batch of r, a control batch, with its segment's transaction
 // index. Its producer has a transaction with a batch at the offset first.
-func (r *logBatches) compareMarker(first kafka.Offset) (ends, right bool, err error) {
-	b, err := r.whole()
+func (r *BatchReader) compareMarker(first kafka.Offset) (ends, right bool, err error) {
+	b, err := r.Whole()
 	if err != nil {
 		return false, false, err
 	}

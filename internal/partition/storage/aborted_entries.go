@@ -10,7 +10,7 @@ import (
 // makes consumers with read_committed and compaction drop committed records. A missing marker
 // proves nothing, because compaction may have removed it.
 type entryCheck struct {
-	batches *logBatches
+	batches *BatchReader
 	wrong   map[*segment.Segment]bool // gets the segments with a contradicted entry
 
 	segments []*segment.Segment     // those whose entries aren't loaded yet
@@ -28,7 +28,7 @@ type listedTxn struct {
 }
 
 // newEntryCheck must be called before the first batch is read from r.
-func newEntryCheck(r *logBatches, wrong map[*segment.Segment]bool) *entryCheck {
+func newEntryCheck(r *BatchReader, wrong map[*segment.Segment]bool) *entryCheck {
 	return &entryCheck{batches: r, wrong: wrong, segments: r.segments, byProducer: map[kafka.ProducerID][]listedTxn{}}
 }
 
@@ -80,7 +80,7 @@ func (c *entryCheck) take(offset kafka.Offset) error {
 
 // contradict marks the index of e as wrong, unless the current batch is the one that is damaged.
 func (c *entryCheck) contradict(e listedTxn) error {
-	b, err := c.batches.whole()
+	b, err := c.batches.Whole()
 	if err != nil {
 		return err
 	}

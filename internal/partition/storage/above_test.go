@@ -1,9 +1,11 @@
 package storage_test
 
 import (
+	"sync"
 	"time"
 
 	"github.com/highwater/highwater/internal/partition/compaction"
+	"github.com/highwater/highwater/internal/partition/logmove"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -14,6 +16,12 @@ func init() {
 		c, err := compaction.NewCleaner(compaction.Options(o))
 		return realCleaner{c}, err
 	}
+	var copies sync.Map
+	storage.CopyTo = func(future *storage.Log) storage.Copier {
+		c, _ := copies.LoadOrStore(future, logmove.NewCopy(future))
+		return c.(*logmove.Copy)
+	}
+	storage.LogHolds = logmove.Holds
 }
 
 type realCleaner struct{ *compaction.Cleaner }

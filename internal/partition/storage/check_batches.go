@@ -10,12 +10,12 @@ import (
 // neighboring batches and the leader epoch history. The log must not change during the call.
 func (l *Log) CheckBatches() error {
 	next, epoch := l.view.Load().segments[0].Base, kafka.NoLeaderEpoch
-	r := l.batchesFrom(next)
-	defer r.close()
+	r := l.BatchesFrom(next)
+	defer r.Close()
 	for {
-		b, err := r.next()
+		b, err := r.Next()
 		if err == nil && b != nil {
-			b, err = r.whole()
+			b, err = r.Whole()
 		}
 		if err != nil || b == nil {
 			return err

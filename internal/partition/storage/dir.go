@@ -859,3 +859,20 @@ func (d *Dir) shut() {
 		l.mu.Unlock()
 	}
 }
+
+// Withhold closes a log that must not be used and leaves its files unchanged. Its checkpoint
+// entries are preserved.
+func (d *Dir) Withhold(l *Log) error {
+	err := l.Close()
+	d.checkpoints.keep(l)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.logs[l.partition] == l {
+		delete(d.logs, l.partition)
+		d.sorted = nil
+	}
+	if errors.Is(err, ErrClosed) {
+		return nil
+	}
+	return err
+}

@@ -64,7 +64,7 @@ type Log struct {
 	gaps []Gap
 
 	epochs EpochHistory
-	copied copyCheck // of a future log
+
 	// checkedTxns are the offsets for which the transaction indexes were checked; see aborted.go.
 	checkedTxns txnIndexCheck
 

@@ -1,11 +1,7 @@
 package storage
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"io"
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -13,11 +9,10 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/record"
 )
 
 // A replica can move to another log directory while it is in use. The target directory gets a
-// future log, in a directory with the suffix -future. CopyFrom is called repeatedly to append the
+// future log, in a directory with the suffix -future. Package logmove appends the
 // records of the current log to it, until it has caught up. Then, while appends are blocked,
 // TakeOver renames the future log to the partition's name. The old log is renamed to …-delete only
 // after that rename is durable.
@@ -27,11 +22,11 @@ import (
 //   - Before the renames, there is a complete current log and a future log. Copying resumes at the
 //     end of the future log.
 //   - Between the renames, two logs have the partition's name. One of them contains everything that
-//     the other contains. The caller that opens both compares them with Holds.
+//     the other contains. The caller that opens both compares them with logmove.Holds.
 //   - After the renames, there is only the new log.
 //
 // Kafka performs the same steps in the same order. Unlike Kafka's, a future log here has only
-// caught up when all of it was read again and compared with the current log (checkCopy).
+// caught up when all of it was read again and compared with the current log.
 
 // CreateFuture creates an empty log for a replica that will move into this directory. unique
 // becomes part of the directory name.
@@ -153,140 +148,24 @@ func (l *Log) SetMoving(yes bool) {
 // Moving returns the last value of SetMoving.
 func (l *Log) Moving() bool { return l.moving.Load() }
 
-// CopyFrom appends records of from that the future log l doesn't have yet. It copies complete
-// batches of at most limit bytes in total, but at least one batch. If the histories differ because
-// from was truncated, it first truncates l to the common prefix. buf is used for the batches.
-// CopyFrom returns it for the next call, possibly replaced by a larger one. n is the number of
-// bytes appended. caughtUp is set if l ends where from ends, and its bytes have been checked. If
-// l.Err is nil after an error, the error was caused by reading from.
-func (l *Log) CopyFrom(from *Log, limit int, buf []byte, now time.Time) (n int, caughtUp bool, _ []byte, err error) {
-	from.mu.Lock() // waits for a running truncation
-	cuts := from.cuts.Load()
-	from.mu.Unlock()
-	if err := l.align(from, now); err != nil {
-		return 0, false, buf, err
-	}
-	end := from.EndOffset()
-	if next := l.EndOffset(); next < end {
-		var s Slice
-		s, buf, err = from.readInto(buf, next, limit, end)
-		defer s.Release()
-		switch {
-		case from.cuts.Load() != cuts:
-			return 0, false, buf, nil // from was truncated, so the batches may not continue l
-		case err != nil && next < from.LocalStartOffset():
-			return 0, false, buf, nil // the next call starts l again
-		case err != nil:
-		case s.Len() == 0: // compaction has removed everything up to the end
-			err = l.skipTo(from, end, now)
-		default:
-			n, err = l.copySlice(from, &s, buf, now)
-		}
-		if err != nil {
-			return 0, false, buf, err
-		}
-	}
-	l.SetHighWatermark(max(l.HighWatermark(), min(from.HighWatermark(), l.EndOffset())))
-	if start := min(from.LogStartOffset(), l.HighWatermark()); start > l.LogStartOffset() {
-		if _, err := l.AdvanceStartOffset(start); err != nil {
-			return n, false, buf, err
-		}
-	}
-	if l.EndOffset() < end {
-		return n, false, buf, nil
-	}
-	caughtUp = l.EndOffset() == from.EndOffset()
-	checked, err := l.checkCopy(from, cuts, now)
-	return n, caughtUp && checked && from.cuts.Load() == cuts, buf, err
+// Revision returns a number that grows whenever batches that were read may no longer be in the log,
+// as after a truncation. Appends and retention don't change it.
+func (l *Log) Revision() uint64 { return l.cuts.Load() }
+
+// SettledRevision is like Revision, but waits for a running truncation.
+func (l *Log) SettledRevision() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.cuts.Load()
 }
 
-// copyCheck is the progress of checkCopy. Only the caller of CopyFrom uses it.
-type copyCheck struct {
-	next     kafka.Offset // everything below it was found equal
-	cuts     uint64       // of the future log, when next was set
-	restarts int
-}
+// FailCopy makes a future log reject all further appends, and returns why, wrapped in ErrFailed.
+func (l *Log) FailCopy(why error) error { return l.fail(why) }
 
-const (
-	// checkBytes is how much one call of checkCopy compares. Appends wait for the last call of a
-	// move, and this takes a few milliseconds.
-	checkBytes = 4 << 20
-	// maxCopyRestarts is how often a damaged copy begins again before the disk is taken to be bad.
-	maxCopyRestarts = 2
-)
-
-// checkCopy compares the next part of the future log l with from, and reports whether it has
-// reached the end of l. If l is damaged, it is emptied, so that the copy begins again. cuts is the
-// value of from.cuts for which l is a prefix of from.
-func (l *Log) checkCopy(from *Log, cuts uint64, now time.Time) (done bool, err error) {
-	k := &l.copied
-	if own := l.cuts.Load(); own != k.cuts {
-		k.next, k.cuts = 0, own
-	}
-	start := max(k.next, from.LocalStartOffset())
-	c, err := l.compare(from, start, l.EndOffset(), checkBytes)
-	if err == nil && c.lacks != nil {
-		err = from.checkBatchAt(c.next) // a damaged original must not replace its intact copy
-	}
-	switch {
-	case from.cuts.Load() != cuts, from.LocalStartOffset() > start:
-		return false, nil // the comparison ran during a truncation or a deletion
-	case err != nil:
-		return false, err
-	case c.lacks == nil:
-		k.next = c.next
-		return c.done, nil
-	case k.restarts == maxCopyRestarts:
-		return false, l.fail(logfile.CorruptAt(l.Path(), -1, "each copy of %s differs from it: %v", from.Path(), c.lacks))
-	}
-	k.restarts++
-	return false, l.startAt(from, from.LocalStartOffset(), now)
-}
-
-// checkBatchAt verifies the checksum of the first batch that ends at or after offset.
-func (l *Log) checkBatchAt(offset kafka.Offset) error {
-	r := l.batchesFrom(offset)
-	defer r.close()
-	b, err := r.next()
-	if b != nil {
-		b, err = r.whole()
-	}
-	if err != nil || b == nil {
-		return err
-	}
-	if err := b.Check(); err != nil {
-		return logfile.CorruptAt(r.scan.Name(), r.pos, "%v", err)
-	}
-	return nil
-}
-
-// align makes l a prefix of from. If they have nothing in common, l restarts at the start offset of
-// from.
-func (l *Log) align(from *Log, now time.Time) error {
-	start, end := from.LocalStartOffset(), from.EndOffset()
-	if l.LocalStartOffset() > start { // from was truncated below its start
-		return l.startAt(from, start, now)
-	}
-	next := l.EndOffset()
-	to := min(next, end)
-	if e, ok := l.epochs.latest(); ok {
-		if found, ends := from.epochs.endOffset(e.Epoch, end); found != e.Epoch || ends < next {
-			to = min(to, commonEnd(l.Epochs(), next, from.Epochs(), end))
-		}
-	}
-	if to < next && to > l.LocalStartOffset() && to >= start {
-		return l.TruncateTo(to, now)
-	}
-	if to < next || next < start {
-		return l.startAt(from, start, now)
-	}
-	return nil
-}
-
-// startAt empties the log and sets the offset of its next record. Some producers of from may have
-// all their batches below offset. Those batches won't be copied, so startAt copies the state of
-// these producers and writes it to a snapshot.
-func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
+// StartCopyAt empties the log and sets the offset of its next record. Some producers of from may
+// have all their batches below offset. Those batches won't be copied, so StartCopyAt copies the
+// state of these producers and writes it to a snapshot.
+func (l *Log) StartCopyAt(from *Log, offset kafka.Offset, now time.Time) error {
 	if err := l.TruncateFullyAndStartAt(offset, offset, now); err != nil {
 		return err
 	}
@@ -310,75 +189,10 @@ func (l *Log) startAt(from *Log, offset kafka.Offset, now time.Time) error {
 	return nil
 }
 
-// commonEnd returns the offset up to which two logs are identical. a and b are their leader epochs,
-// aEnd and bEnd their end offsets. It is the lower of the two end offsets of the latest common
-// epoch. Without a common epoch the logs have nothing in common, and commonEnd returns -1.
-func commonEnd(a []logfile.EpochStart, aEnd kafka.Offset, b []logfile.EpochStart, bEnd kafka.Offset) kafka.Offset {
-	for i := len(a) - 1; i >= 0; i-- {
-		j, found := slices.BinarySearchFunc(b, a[i], func(x, y logfile.EpochStart) int { return cmp.Compare(x.Epoch, y.Epoch) })
-		if !found {
-			continue
-		}
-		if i+1 < len(a) {
-			aEnd = a[i+1].Start
-		}
-		if j+1 < len(b) {
-			bEnd = b[j+1].Start
-		}
-		return min(aEnd, bEnd)
-	}
-	return -1
-}
-
-// readInto reads batches like Read, and copies them to buf or a larger buffer. The caller must
-// release the slice, also after an error.
-func (l *Log) readInto(buf []byte, offset kafka.Offset, limit int, end kafka.Offset) (Slice, []byte, error) {
-	s, err := l.Read(offset, limit, true, end)
-	if err != nil || s.Len() == 0 {
-		return s, buf, err
-	}
-	if cap(buf) < s.Len() {
-		buf = make([]byte, s.Len())
-	}
-	buf = buf[:s.Len()]
-	if m, err := s.ReadAt(buf, 0); m < len(buf) {
-		if err == nil || errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF
-		}
-		return s, buf, fmt.Errorf("copy %v: %w", l.partition, err)
-	}
-	return s, buf, nil
-}
-
-// copySlice appends the batches in buf, which were read from the slice s of from.
-func (l *Log) copySlice(from *Log, s *Slice, buf []byte, now time.Time) (int, error) {
-	v, err := record.Validate(buf, &record.Options{Partition: l.partition, Origin: record.Replica, LeaderEpoch: math.MaxInt32})
-	if err != nil {
-		return 0, logfile.CorruptAt(s.f.Name(), s.pos, "%v", err)
-	}
-	defer v.Release()
-	if len(v.Batches) == 0 {
-		return 0, logfile.CorruptAt(s.f.Name(), s.pos, "no batch where offset %d should be", s.offset)
-	}
-	if first := v.Batches[0].FirstOffset; first < l.EndOffset() {
-		// The log start offset may be inside a batch, and batches are copied as a whole.
-		if l.Size() > 0 {
-			return 0, logfile.CorruptAt(s.f.Name(), s.pos, "the batch at offset %d starts at %d, which was already copied", s.offset, first)
-		}
-		if err := l.startAt(from, first, now); err != nil {
-			return 0, err
-		}
-	}
-	if _, err := l.AppendAsFollower(v, now); err != nil {
-		return 0, err
-	}
-	return len(v.Bytes), nil
-}
-
-// skipTo advances the log end offset to end without adding records.
-func (l *Log) skipTo(from *Log, end kafka.Offset, now time.Time) error {
+// SkipCopyTo advances the log end offset to end without adding records.
+func (l *Log) SkipCopyTo(from *Log, end kafka.Offset, now time.Time) error {
 	if l.Size() == 0 {
-		return l.startAt(from, end, now)
+		return l.StartCopyAt(from, end, now)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -390,15 +204,6 @@ func (l *Log) skipTo(from *Log, end kafka.Offset, now time.Time) error {
 	}
 	_, err := l.rollLocked(end, now)
 	return err
-}
-
-// PrepareTakeOver makes a future log and its checkpoint entries durable in advance, to make
-// TakeOver fast.
-func (l *Log) PrepareTakeOver() error {
-	if err := l.Flush(l.EndOffset()); err != nil {
-		return err
-	}
-	return errors.Join(l.dir.checkpoints.WriteRecoveryPoints(), l.dir.checkpoints.WriteStartOffsets(), l.dir.checkpoints.WriteHighWatermarks())
 }
 
 // TakeOver replaces the partition's log with the future log l, and durably renames its directory.

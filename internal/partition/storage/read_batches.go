@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -27,3 +28,8 @@ func (s *Slice) Headers(f func(header record.Batch, size int) bool) error {
 
 // Narrow reduces the slice to the bytes between two batch boundaries, for sending.
 func (s *Slice) Narrow(from, end int) { s.pos, s.n = s.pos+int64(from), end-from }
+
+// Corrupt returns a *CorruptError about the beginning of a slice that isn't empty.
+func (s *Slice) Corrupt(format string, args ...any) error {
+	return logfile.CorruptAt(s.f.Name(), s.pos, format, args...)
+}

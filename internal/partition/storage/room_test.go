@@ -342,7 +342,7 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 	must(t, err)
 	target.leave(testReserve + 100_000)
 	for done := false; !done && err == nil; {
-		_, done, _, err = future.CopyFrom(s.log, 10_000, nil, time.UnixMilli(1000))
+		_, done, _, err = CopyTo(future).CopyFrom(s.log, 10_000, nil, time.UnixMilli(1000))
 	}
 	if r := target.dir.Space().Check(); !errors.Is(err, ErrFull) || r.Full {
 		t.Errorf("move: %v; %+v", err, r)

@@ -3,12 +3,10 @@ package storage
 import (
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -62,7 +60,7 @@ func takeOver(t *testing.T, batches int) {
 	catchUp := func() {
 		t.Helper()
 		for done := false; !done; {
-			if _, done, _, err = copied.CopyFrom(l, 1<<20, nil, now); err != nil {
+			if _, done, _, err = CopyTo(copied).CopyFrom(l, 1<<20, nil, now); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -73,7 +71,7 @@ func takeOver(t *testing.T, batches int) {
 		t.Fatalf("a copy that lacks a batch has taken over: %v", err)
 	}
 	catchUp()
-	if err := copied.PrepareTakeOver(); err != nil || copied.RecoveryPoint() != l.EndOffset() {
+	if err := CopyTo(copied).PrepareTakeOver(); err != nil || copied.RecoveryPoint() != l.EndOffset() {
 		t.Fatalf("recovery point %d of %d, %v", copied.RecoveryPoint(), l.EndOffset(), err)
 	}
 	if _, err := l.AdvanceStartOffset(6); err != nil || l.view.Load().segments[0].Base == 6 {
@@ -99,26 +97,4 @@ func takeOver(t *testing.T, batches int) {
 			t.Errorf("after a power cut %s\noriginal %s", got, want)
 		}
 	}
-}
-
-// TestCommonEnd compares the leader epochs of two logs. The logs are identical up to the end of the
-// latest common epoch, in the log where that epoch ends first.
-func TestCommonEnd(t *testing.T) {
-	f := func(a []logfile.EpochStart, aEnd kafka.Offset, b []logfile.EpochStart, bEnd, want kafka.Offset) {
-		t.Helper()
-		for range 2 {
-			if got := commonEnd(a, aEnd, b, bEnd); got != want {
-				t.Errorf("%v to %d, %v to %d: %d, want %d", a, aEnd, b, bEnd, got, want)
-			}
-			a, aEnd, b, bEnd = slices.Clone(b), bEnd, slices.Clone(a), aEnd
-		}
-	}
-	one := []logfile.EpochStart{{Epoch: 1, Start: 0}}
-	f(one, 10, one, 10, 10)
-	f(one, 10, one, 7, 7)
-	f(one, 10, []logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}}, 20, 5)
-	f([]logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 8}}, 10, []logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}}, 20, 5)
-	f([]logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 8}}, 10, []logfile.EpochStart{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 5}, {Epoch: 3, Start: 8}}, 9, 9)
-	f([]logfile.EpochStart{{Epoch: 1, Start: 0}}, 10, []logfile.EpochStart{{Epoch: 2, Start: 0}}, 10, -1)
-	f(nil, 10, one, 10, -1)
 }

@@ -46,9 +46,9 @@ func (l *Log) markTruncation(offset kafka.Offset) (*truncationMark, error) {
 
 // hasBatchWithin reports whether a batch is known to end in [from, end).
 func (l *Log) hasBatchWithin(from, end kafka.Offset) bool {
-	r := l.batchesFrom(from)
-	defer r.close()
-	b, _ := r.next() // the truncation reports an error if it matters
+	r := l.BatchesFrom(from)
+	defer r.Close()
+	b, _ := r.Next() // the truncation reports an error if it matters
 	return b != nil && b.LastOffset() < end
 }
 

@@ -57,7 +57,7 @@ func copyAll(t *testing.T, l, from *Log) {
 	t.Helper()
 	for done := false; !done; {
 		var err error
-		_, done, _, err = l.CopyFrom(from, 1<<20, nil, time.UnixMilli(1000))
+		_, done, _, err = CopyTo(l).CopyFrom(from, 1<<20, nil, time.UnixMilli(1000))
 		must(t, err)
 	}
 }
@@ -128,14 +128,14 @@ func TestTruncationDuringCopy(t *testing.T) {
 	l := newFuture(t, fsys)
 	copySingles(t, from, 1, 20)
 	copyAll(t, l, from)
-	must(t, l.PrepareTakeOver(), from.TruncateTo(15, now))
+	must(t, CopyTo(l).PrepareTakeOver(), from.TruncateTo(15, now))
 	fsys.call = func() { // while the copy is truncated to 15
 		must(t, from.TruncateTo(10, now))
 		copySingles(t, from, 3, 30)
 	}
 	copyAll(t, l, from)
 	must(t, l.TakeOver(from))
-	if same, err := l.Holds(from); !same || from.EndOffset() != 30 {
+	if same, err := LogHolds(l, from); !same || from.EndOffset() != 30 {
 		t.Errorf("the moved log differs from the original, which ends at %d: %v", from.EndOffset(), err)
 	}
 }

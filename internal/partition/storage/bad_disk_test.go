@@ -62,7 +62,7 @@ func TestMoveToBadDisk(t *testing.T) {
 	numbered(t, from, 5)
 	l := newFuture(t, &badDisk{vfs.NewMem(), logfile.LogSuffix})
 	for range 10 {
-		if _, done, _, _ := l.CopyFrom(from, 1<<20, nil, time.UnixMilli(0)); done {
+		if _, done, _, _ := CopyTo(l).CopyFrom(from, 1<<20, nil, time.UnixMilli(0)); done {
 			t.Fatal("the damaged copy has caught up")
 		}
 	}
@@ -77,7 +77,7 @@ func TestDamagedOriginalOfMove(t *testing.T) {
 	_, from := faultLog(t, fsys, DefaultConfig())
 	numbered(t, from, 5)
 	l := newFuture(t, vfs.NewMem())
-	_, _, _, err := l.CopyFrom(from, 1, nil, time.UnixMilli(0))
+	_, _, _, err := CopyTo(l).CopyFrom(from, 1, nil, time.UnixMilli(0))
 	must(t, err, damageAt(fsys, 0))
 	copyAll(t, l, from)
 	if got := offsetsOf(t, l); !slices.Equal(got, span(0, 5)) {

@@ -1,0 +1,110 @@
+package storage
+
+import (
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// BatchReader reads the batches of a log that end at or after an offset. It reads their headers,
+// and the rest only on request.
+type BatchReader struct {
+	log      *Log
+	segments []*segment.Segment
+	from     kafka.Offset
+
+	seg  *segment.Segment // of the current batch; its file is in use by scan
+	scan segment.HeaderScan
+	head record.Batch // the current batch, as far as the scan has read it
+	pos  int64
+	size int
+	buf  []byte
+}
+
+// BatchesFrom returns a reader from offset on. The caller must close it.
+func (l *Log) BatchesFrom(offset kafka.Offset) *BatchReader {
+	return l.batchesIn(l.view.Load(), offset)
+}
+
+func (l *Log) batchesIn(v *view, offset kafka.Offset) *BatchReader {
+	return &BatchReader{log: l, segments: v.segments[v.floor(offset):], from: offset}
+}
+
+// Next returns at least the header of the next batch, or nil at the end. It is valid until the next
+// call.
+func (r *BatchReader) Next() (record.Batch, error) {
+	for {
+		if r.seg == nil {
+			if len(r.segments) == 0 {
+				return nil, nil
+			}
+			if err := r.open(r.segments[0]); err != nil {
+				return nil, err
+			}
+			r.segments = r.segments[1:]
+		}
+		var ok bool
+		var err error
+		if r.head, r.pos, r.size, ok, err = r.scan.Next(); err != nil {
+			return nil, err
+		}
+		if !ok {
+			r.Close()
+		} else if r.head.LastOffset() >= r.from {
+			return r.head, nil
+		}
+	}
+}
+
+func (r *BatchReader) open(s *segment.Segment) error {
+	f, err := s.File.Use()
+	if err != nil {
+		return err
+	}
+	size, pos := s.Size(), int64(0)
+	if r.from > s.Base {
+		first, ok, err := s.Locate(f, r.from, size)
+		if err != nil {
+			s.File.Release()
+			return err
+		}
+		if pos = size; ok {
+			pos = first.Pos
+		}
+	}
+	r.seg, r.scan = s, segment.ScanHeaders(f, pos, size)
+	return nil
+}
+
+// Whole returns all bytes of the current batch. They are valid until the next call of a method.
+func (r *BatchReader) Whole() (record.Batch, error) {
+	if len(r.head) == r.size {
+		return r.head, nil
+	}
+	r.buf = slices.Grow(r.buf[:0], r.size)[:r.size]
+	return r.buf, r.log.readFailed(r.scan.Fill(r.buf, r.pos))
+}
+
+// File returns the name of the current batch's file.
+func (r *BatchReader) File() string { return r.scan.Name() }
+
+// Position returns where the current batch begins in its file.
+func (r *BatchReader) Position() int64 { return r.pos }
+
+// Size returns the size of the current batch.
+func (r *BatchReader) Size() int { return r.size }
+
+// Failed fails the log if err, an error of Next, comes from the disk. It returns the error for the
+// caller.
+func (r *BatchReader) Failed(err error) error { return r.log.readFailed(err) }
+
+// Close releases the current file.
+func (r *BatchReader) Close() {
+	if r.seg != nil {
+		r.scan.Close()
+		r.seg.File.Release()
+		r.seg = nil
+	}
+}
