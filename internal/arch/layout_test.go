@@ -101,7 +101,7 @@ func TestSizes(t *testing.T) {
 		t.Errorf("internal has %d entries, more than %d: put a new package into the folder of its subject", len(entries), maxEntries)
 	}
 	for _, l := range ours(t) {
-		// api has a file for each API, and storage one for each format.
+		// api has a file for each API, and storage one for each job of a log or a directory.
 		if l.path() == "internal/api" || l.path() == "internal/partition/storage" {
 			continue
 		}

@@ -15,8 +15,8 @@ const maxMethods = 150
 var methodLimits = map[string]int{
 	"internal/node.Node": 90,
 	// These two are being split. Their limits will be 70 and maxMethods.
-	"internal/partition/storage.Dir": 130,
-	"internal/partition/storage.Log": 300,
+	"internal/partition/storage.Dir": 79,
+	"internal/partition/storage.Log": 195,
 }
 
 // receiver matches the start of a method in formatted code.

@@ -118,7 +118,6 @@ func (c *Cleaner) Release() {
 //   - After ErrAborted or vfs.ErrNoSpace the caller may retry later.
 func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (Stats, error) {
 	stats := Stats{EndOffset: r.FirstDirty}
-
 	rw, err := l.BeginClean(r)
 	if err != nil {
 		return stats, ErrAborted
@@ -442,7 +441,6 @@ func (c *Cleaner) cleanGroup(group []*segment.Segment) error {
 	if err != nil {
 		return err
 	}
-
 	for _, s := range group {
 		modified, err := c.rewrite.Modified(s)
 		if err != nil {

@@ -50,11 +50,10 @@ func TestOffsetMap(t *testing.T) {
 	f(100, 10, 9, 50)
 	f(100, 10, 10, 50) // no slot stays empty
 	f(100, 1000, 900, 50)
-	rounds := 300_000
+	n := 300_000
 	if testing.Short() {
-		rounds = 60_000
+		n = 60_000
 	}
-	n := rounds
 	f(int64(n), 1_000_000, 900_000, 1000)
 	f(int64(n), 1_000_000, 900_000, n)
 	f(int64(n), n/3, n/3*9/10, n*2/3)

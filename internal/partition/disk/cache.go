@@ -46,7 +46,7 @@ type File struct {
 	// The fields below are guarded by files.mu.
 	f    vfs.File
 	refs int
-	gone error // set by forget: the file must not be opened again
+	gone error // set by Forget: the file must not be opened again
 	// failed is the error of Close if the cache evicted the file while it was unsynced. All later
 	// users receive it.
 	failed     error
@@ -272,7 +272,7 @@ func (x *File) useOpen() (vfs.File, error) {
 	return x.f, nil
 }
 
-// Release must follow each successful call of use. After the last one, the descriptor joins the
+// Release must follow each successful call of Use. After the last one, the descriptor joins the
 // idle list, or is closed if the file is gone.
 func (x *File) Release() {
 	c := x.files
@@ -329,7 +329,7 @@ func (c *Cache) close(victims []victim) {
 }
 
 // Forget closes the file as soon as it is no longer in use. Current users can continue, but later
-// uses fail with err. If forget returns an error, unsynced data may have been lost; callers that
+// uses fail with err. If Forget returns an error, unsynced data may have been lost; callers that
 // are about to remove the file can ignore this.
 func (x *File) Forget(err error) error {
 	c := x.files

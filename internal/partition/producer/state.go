@@ -16,7 +16,7 @@ import (
 // log's records, so followers and a restarted leader arrive at the same state. It determines
 // whether a batch is new, a duplicate or out of order, and which transactions are undecided.
 //
-// An append has two steps: check changes nothing, and apply is called after the bytes have been
+// An append has two steps: Check changes nothing, and Apply is called after the bytes have been
 // written. A rejected or failed append therefore has no effect on the state.
 type State struct {
 	byID map[kafka.ProducerID]*Producer
@@ -28,7 +28,7 @@ type State struct {
 	ongoing      []Txn
 	unreplicated []Txn
 
-	// Records below end have been applied. snapshot is the offset of the newest snapshot file.
+	// Records below End have been applied. Snapshot is the offset of the newest snapshot file.
 	End      kafka.Offset
 	Snapshot kafka.Offset
 }

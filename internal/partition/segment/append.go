@@ -191,7 +191,6 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 		return err
 	}
 	defer s.File.Release()
-
 	_, size := s.End()
 	next, pos := offset, size
 	place, ok, err := s.Locate(f, offset, size)

@@ -73,8 +73,7 @@ type Owner interface {
 	Blame(err error)           // a batch has failed its check
 }
 
-// New returns the segment of an existing .log, without reading it. The caller must set its
-// end.
+// New returns the segment of an existing .log, without reading it. The caller must set its end.
 func New(o Owner, base kafka.Offset, name string) *Segment {
 	return &Segment{owner: o, Base: base, File: o.Files().File(name)}
 }

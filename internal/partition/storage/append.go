@@ -193,7 +193,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 		return Appended{}, err
 	}
 	if l.config.Load().FlushInterval != Never {
-		l.enlist()
+		l.dir.chores.enlist(l)
 	}
 	return Appended{
 		FirstOffset: v.FirstOffset, LastOffset: v.LastOffset, MaxTimestamp: v.MaxTimestamp, LogAppendTime: v.LogAppendTime,
@@ -324,7 +324,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(err)
 	}
 	l.view.Store(&view{append(v.segments[:len(v.segments):len(v.segments)], n)})
-	l.enlist()
+	l.dir.chores.enlist(l)
 	return true, nil
 }
 

@@ -21,11 +21,10 @@ type Chores struct {
 func (d *Dir) Chores() *Chores { return &d.chores }
 
 // enlist must be called after a change that can make hasChores true.
-func (l *Log) enlist() {
+func (c *Chores) enlist(l *Log) {
 	if l.enlisted.Load() || l.enlisted.Swap(true) {
 		return
 	}
-	c := &l.dir.chores
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.logs = append(c.logs, l)

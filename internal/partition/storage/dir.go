@@ -493,7 +493,7 @@ func (d *Dir) register(l *Log) error {
 	of[l.partition] = l
 	d.sorted = nil
 	d.checkpoints.moved()
-	l.enlist()
+	d.chores.enlist(l)
 	return nil
 }
 

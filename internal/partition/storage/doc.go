@@ -10,8 +10,8 @@
 //
 // A Dir is one log directory with its lock, meta.properties, checkpoints, clean-shutdown mark and
 // Logs. Neither Dirs nor Logs do any background work; package storageloop calls Flush,
-// DeleteOldSegments, Checkpoint… instead. This package has no goroutines and no clock: callers pass
-// the time as `now`. It accesses the disk only through a vfs.FS.
+// DeleteOldSegments, Checkpoints.Write… instead. This package has no goroutines and no clock:
+// callers pass the time as `now`. It accesses the disk only through a vfs.FS.
 //
 // The package guarantees:
 //
@@ -24,7 +24,9 @@
 //     the disk is no longer known. A write that only lacks space is different; see room.go.
 //   - Kafka can take over the directory at any time.
 //
-// Only the files format_<kind>.go deal with the format of the files on disk, except for batches,
-// which belong to package record. Start reading at log.go, then append.go, read.go and recover.go.
-// For log directories, read dir.go and checkpoints.go, and for damaged segments damage.go.
+// The packages logfile, producer, disk and segment are below this one, and compaction and logmove
+// above it. Sealed segments are only replaced through a Rewrite.
+//
+// Start reading at log.go, then append.go, read.go and recover.go. For log directories, read dir.go
+// and checkpoints.go, and for damaged segments damage.go.
 package storage

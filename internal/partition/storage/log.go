@@ -203,7 +203,7 @@ func (l *Log) Config() *Config { return l.config.Load() }
 // SetConfig changes the configuration. It may be called while the log is in use.
 func (l *Log) SetConfig(c Config) {
 	l.config.Store(l.dir.settings.shared(&c))
-	l.enlist()
+	l.dir.chores.enlist(l)
 }
 
 // Err returns the reason why the log rejects appends or nil.

@@ -21,7 +21,7 @@ import (
 //     too short. All entries before the first one that is out of order are valid. The last of them
 //     must point to its batch, and the time index must cover all timestamps up to there. Old
 //     entries can't reappear, because an index that was truncated is synced before the recovery
-//     point advances (segment.indexUnsynced).
+//     point advances (Segment.IndexUnsynced).
 //   - The producer state. It is restored from the newest snapshot and the headers of the batches
 //     after it.
 //   - The aborted transactions. The transaction index is synced with the .log
