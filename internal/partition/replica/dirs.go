@@ -259,7 +259,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 func (s *Set) DirFailed(failed *storage.Dir, why error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	for _, r := range s.All() {
+	for _, r := range slices.SortedFunc(slices.Values(s.All()), compareReplicas) {
 		if to := r.movesTo(); to != nil && to.Dir == failed {
 			s.endMove(r, true)
 		}
