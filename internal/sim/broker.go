@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/fetchloop"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
@@ -62,7 +64,10 @@ type broker struct {
 	// ticks says when decider, lifecycle and watch are due next; zero if nothing is planned.
 	ticks [3]time.Time
 
-	dir      *replica.Dir
+	dirs     []*replica.Dir
+	found    logdirs.Start
+	offline  *replica.Dir // the one of dirs that has failed, or nil
+	reviving *storage.Dir // its successor, until that is in service
 	replicas *replica.Set
 	listed   []*replica.Replica                // what replicas has; nil if it has changed
 	table    *rpc.Table                        // the APIs of brokerListener; nil until the broker serves
@@ -113,11 +118,9 @@ func newBroker(n *raftNode) (*broker, error) {
 		b.incarnation[i] = byte(r.IntN(256))
 	}
 	n.incarnation = b.incarnation
-	d, err := storage.OpenDir("logs", storage.Options{FS: n.disk, Files: n.files, SyncAllFrom: 2, ProducerExpiration: 24 * time.Hour, Verification: true, Reserve: n.reserve()})
-	if err != nil {
+	if err := b.openDirs(); err != nil {
 		return nil, err
 	}
-	b.dir = &replica.Dir{Dir: d, ID: n.dir, Name: "/logs"}
 	now := n.clock()
 	if n.silence() > 0 {
 		b.watch = &watching{b: b, machine: liveness.New(n.id, b.incarnation, now)}
@@ -139,10 +142,7 @@ func newBroker(n *raftNode) (*broker, error) {
 
 func (b *broker) register() {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), clusterID, b.incarnation, -1
-	if clean, epoch := b.dir.Clean(); clean {
-		req.PreviousBrokerEpoch = int64(epoch)
-	}
+	req.BrokerID, req.ClusterID, req.IncarnationID, req.PreviousBrokerEpoch = int32(b.n.id), clusterID, b.incarnation, int64(b.found.PreviousEpoch())
 	l := kmsg.NewBrokerRegistrationRequestListener()
 	l.Name, l.Host, l.Port = brokerListener, b.n.endpoint().Host, 9092
 	req.Listeners = append(req.Listeners, l)
@@ -156,7 +156,9 @@ func (b *broker) register() {
 	if b.watch != nil {
 		liveness.Promise(req, b.n.silence(), 1)
 	}
-	req.LogDirs = append(req.LogDirs, b.n.dir)
+	for _, d := range b.dirs {
+		req.LogDirs = append(req.LogDirs, d.ID)
+	}
 	b.registration = req
 }
 
@@ -337,6 +339,7 @@ func (b *broker) apply() error {
 	self, epoch := image.Broker(b.n.id), kafka.BrokerEpoch(-1)
 	if self != nil {
 		epoch = self.Epoch
+		b.lifecycle.SetOutdated(len(b.dirsWithout(append(b.lifecycle.OfflineDirs(), self.LogDirs...))) > 0)
 	}
 	b.lifecycle.MetadataApplied(now, image.Provenance().Offset, self != nil && !self.Fenced, epoch)
 	return nil
@@ -429,7 +432,9 @@ func (b *broker) tell(q lifecycle.Request) {
 		})
 	}
 	if q.Kind == lifecycle.Registration {
-		b.askOnce(b.registration, 2*time.Second, func(m kmsg.Response, err error) {
+		req := *b.registration
+		req.LogDirs = b.dirsWithout(q.OfflineDirs)
+		b.askOnce(&req, 2*time.Second, func(m kmsg.Response, err error) {
 			a := lifecycle.Answer{Err: err}
 			if err == nil {
 				resp := m.(*kmsg.BrokerRegistrationResponse)
@@ -443,6 +448,9 @@ func (b *broker) tell(q lifecycle.Request) {
 	hb := kmsg.NewPtrBrokerHeartbeatRequest()
 	hb.BrokerID, hb.BrokerEpoch, hb.CurrentMetadataOffset = int32(b.n.id), int64(q.BrokerEpoch), q.MetadataEnd
 	hb.WantFence, hb.WantShutdown = q.WantFence, q.WantShutDown
+	for _, d := range q.OfflineDirs {
+		hb.OfflineLogDirs = append(hb.OfflineLogDirs, d)
+	}
 	liveness.SetReport(hb, b.report)
 	liveness.SetDisks(hb, b.disks)
 	b.askOnce(hb, b.n.c.data.cfg.Timeouts.Session/2, func(m kmsg.Response, err error) {
@@ -493,25 +501,26 @@ func (b *broker) ask(req kmsg.Request, deadline time.Time, done func(kmsg.Respon
 	})
 }
 
-// recover opens the logs and creates the replicas assigned to this broker by the metadata.
-func (b *broker) recover() error {
-	ps, err := b.dir.Partitions()
+// load opens the logs of a directory, and returns those that it refuses.
+func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) {
+	ps, err := dir.Partitions()
 	if err == nil {
-		err = b.dir.Begin()
+		err = dir.Begin()
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	refused := map[kafka.TopicPartition]error{}
 	for _, p := range ps {
 		if p.Kind != logfile.Current {
 			continue
 		}
-		l, _, err := b.dir.Open(p, b.n.c.data.topic.Log, b.n.clock())
+		config := b.n.c.data.topicConfig(b.image, p.Partition.Topic).Log
+		l, _, err := dir.Open(p, config, b.n.clock())
 		if err != nil && b.n.filled && strings.Contains(err.Error(), "there is no room to keep") {
 			b.n.c.Stats["torn tails without room"]++
 			b.n.disk.SetCapacity(0) // as the error advises
-			l, _, err = b.dir.Reopen(p.Partition, b.n.c.data.topic.Log, b.n.clock())
+			l, _, err = dir.Reopen(p.Partition, config, b.n.clock())
 		}
 		if b.n.c.data.rotten(b.n.id, p.Partition, err) {
 			b.n.c.w.Log("n%d refuses %s: %v", b.n.id, p.Name, err)
@@ -520,14 +529,37 @@ func (b *broker) recover() error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("open %s: %w", p.Name, err)
+			return nil, fmt.Errorf("open %s: %w", p.Name, err)
 		}
-		if missing := l.MissingSegments(); len(missing) > 0 {
+		if missing := l.MissingSegments(); len(missing) > 0 && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
 			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
 		}
 		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.LogStartOffset(), l.EndOffset(), l.HighWatermark())
 	}
-	b.dir.Loaded()
+	dir.Loaded()
+	if !dir.Checkpoints().KnowsStartOffsets() {
+		err = dir.Checkpoints().WriteStartOffsets()
+	}
+	return refused, err
+}
+
+// recover opens the logs and creates the replicas assigned to this broker by the metadata.
+func (b *broker) recover() error {
+	b.found.DistrustShort(b.image, b.n.id, func(string, ...any) {})
+	for _, tp := range slices.SortedFunc(maps.Keys(b.found.Short), func(x, y kafka.TopicPartition) int { return cmp.Compare(x.String(), y.String()) }) {
+		b.n.c.Stats["short logs"]++
+		if !b.n.lostEnds {
+			b.finding(tp, "finds its end missing or damaged")
+		}
+	}
+	refused := map[kafka.TopicPartition]error{}
+	for _, d := range b.dirs {
+		more, err := b.load(d.Dir)
+		if err != nil {
+			return err
+		}
+		maps.Copy(refused, more)
+	}
 	w, lagMax := b.n.c.w, b.n.c.data.cfg.Timeouts.Lag
 	b.options = fetchloop.Options{
 		ID: b.n.id, BrokerEpoch: b.lifecycle.Epoch, Log: b.log(), MaxWait: 500 * time.Millisecond, MinBytes: 1, MaxBytes: 10 << 20,
@@ -536,7 +568,7 @@ func (b *broker) recover() error {
 	b.groups = newGroups(b)
 	b.txns, b.verifier = newTxns(b)
 	b.replicas = replica.NewSet(replica.Options{
-		ID: b.n.id, Dirs: []*replica.Dir{b.dir}, LagMax: lagMax, Session: b.n.c.data.cfg.Timeouts.Session,
+		ID: b.n.id, Dirs: b.dirs, LagMax: lagMax, Session: b.n.c.data.cfg.Timeouts.Session,
 		Config: b.n.c.data.topicConfig, Replaceable: b.replaceable,
 		Alter: func(r *replica.Replica, c *replication.ISRChange) {
 			w.Log("n%d asks for ISR %v of %v", b.n.id, c.ISR, r.Partition())
@@ -559,7 +591,11 @@ func (b *broker) recover() error {
 				w.Fail(broken.Text[:2], "node %d: %s", b.n.id, broken.Text)
 			} else if b.n.c.data.rotten(b.n.id, r.Partition(), err) {
 				b.n.c.Stats["damaged logs failed"]++
-				w.After(time.Second, func() { b.exit(false) }) // as an operator would
+				if b.n.c.data.losesFiles() {
+					r.HandOver() // it must heal without a restart
+				} else {
+					w.After(time.Second, func() { b.exit(false) }) // as an operator would
+				}
 			} else if !errors.Is(err, errDisk) {
 				w.Fail("S", "node %d: %v is offline: %v", b.n.id, r.Partition(), err)
 			}
@@ -598,12 +634,14 @@ func (b *broker) recover() error {
 	b.startReplicas()
 	b.startScrub()
 	b.maintain()
+	if b.n.c.data.losesFiles() {
+		b.soon(b.keepLogs)
+	}
 	var tick func() error
 	tick = func() error {
 		for _, r := range b.all() {
 			r.Tick(b.n.clock())
 		}
-		b.replicas.ReviewIncomplete() // most runs have no Repairer
 		b.in(lagMax/2, tick)
 		return nil
 	}
@@ -612,13 +650,21 @@ func (b *broker) recover() error {
 	return nil
 }
 
-// close closes the log directory, even if its logs were never opened.
+// close closes the log directories, even if their logs were never opened.
 func (b *broker) close() error {
 	defer b.checkCleanMark()
-	if b.replicas == nil {
-		return b.dir.Leave(b.lifecycle.Epoch())
+	var errs []error
+	if b.reviving != nil {
+		errs = append(errs, b.reviving.Abandon())
 	}
-	return b.dir.Close(b.lifecycle.Epoch())
+	for _, d := range b.onlineDirs() {
+		if b.replicas == nil {
+			errs = append(errs, d.Leave(b.lifecycle.Epoch()))
+		} else {
+			errs = append(errs, d.Close(logdirs.StopEpoch(b.replicas, b.lifecycle.Epoch())))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // syncTime is how long a leader's sync takes. Followers have often confirmed the records by then.
@@ -628,17 +674,22 @@ const syncTime = 20 * time.Millisecond
 // first.
 func (b *broker) checkpoint() error {
 	b.in(5*time.Second, b.checkpoint)
-	for _, r := range b.all() {
-		r.Log().ExpireProducers(b.n.clock())
-	}
-	if b.n.c.w.Rand("checkpoints").IntN(2) == 0 {
-		for _, r := range b.all() {
-			if err := r.Log().Flush(r.Log().EndOffset()); err != nil {
+	b.checkFindings()
+	flush := b.n.c.w.Rand("checkpoints").IntN(2) == 0
+	for _, d := range b.onlineDirs() {
+		for _, l := range d.Logs() {
+			if l.ExpireProducers(b.n.clock()); !flush {
+				continue
+			}
+			if err := l.Flush(l.EndOffset()); err != nil {
 				return err
 			}
 		}
+		if err := errors.Join(d.Checkpoints().WriteRecoveryPoints(), d.Checkpoints().WriteHighWatermarks()); err != nil {
+			return err
+		}
 	}
-	return errors.Join(b.dir.Checkpoints().WriteRecoveryPoints(), b.dir.Checkpoints().WriteHighWatermarks())
+	return nil
 }
 
 // all lists the replicas in a fixed order.

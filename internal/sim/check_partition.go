@@ -159,7 +159,7 @@ func (k *partitionCheck) end(partition int32) kafka.Offset {
 // look checks the partitions of a broker.
 func (k *partitionCheck) look(b *broker) {
 	for _, r := range b.all() {
-		if r.Partition().Topic != topicName {
+		if r.Partition().Topic != topicName || b.offline != nil && r.Log().Dir() == b.offline.Dir {
 			continue
 		}
 		p := k.replicas[r]
@@ -170,7 +170,7 @@ func (k *partitionCheck) look(b *broker) {
 		id := r.Partition().Partition
 		hw := r.HighWatermark()
 		if hw > p.highWatermark {
-			k.compare(b, r, max(p.highWatermark, r.Log().LogStartOffset(), k.c.data.rotBelow[rotPlace{b.n.id, id}]), hw)
+			k.compare(b, r, max(p.highWatermark, r.Log().LogStartOffset(), k.c.data.rotBelow[rotPlace{b.n.id, id}], k.c.data.cleaned[id]), hw)
 			k.checkSlowReader(b, r, p.highWatermark)
 		}
 		k.checkOffsets(b, r)
@@ -198,7 +198,7 @@ func (k *partitionCheck) look(b *broker) {
 		if end < p.end {
 			k.c.Stats["partition truncations"]++
 		}
-		p.end = end
+		p.end, k.c.data.copied[rotPlace{b.n.id, id}] = end, min(end, k.end(id))
 		if !leads {
 			p.leads = -1
 		} else if newest && p.leads != epoch {
@@ -208,6 +208,7 @@ func (k *partitionCheck) look(b *broker) {
 			if end < k.end(id) {
 				k.c.w.Fail("D3", "node %d leads %v in epoch %d, its log ends at %d, committed are %d", b.n.id, r.Partition(), epoch, end, k.end(id))
 			}
+			k.c.data.checkNewLeader(id)
 		}
 	}
 }
@@ -216,18 +217,22 @@ func (k *partitionCheck) look(b *broker) {
 // batch below its high watermark defines what is committed, and the others must match it.
 func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.Offset) {
 	id := r.Partition().Partition
+	if k.c.data.struck[rotPlace{b.n.id, id}] {
+		k.c.data.commitFromFiles(r.Log(), to)
+		return
+	}
 	if to < k.end(id) {
 		// DeleteRecords can raise a follower's high watermark to the middle of a committed batch.
 		for find(k.committed[id], to) < 0 {
 			to--
 		}
 	}
-	for _, e := range k.read(b, r, from, to) {
-		c := k.committed[id]
-		if e.base == k.end(id) {
-			k.committed[id] = append(c, e)
+	for batch := range k.batches(b, r, from, to) {
+		if batch.BaseOffset() == k.end(id) {
+			k.commit(id, batch)
 			continue
 		}
+		c, e := k.committed[id], writtenOf(batch)
 		if i := find(c, e.base); i < 0 || c[i] != e {
 			was := written{}
 			if i >= 0 {
@@ -237,6 +242,24 @@ func (k *partitionCheck) compare(b *broker, r *replica.Replica, from, to kafka.O
 			return
 		}
 	}
+}
+
+// commit adds the next batch to the committed ones.
+func (k *partitionCheck) commit(id int32, batch record.Batch) {
+	k.committed[id] = append(k.committed[id], writtenOf(batch))
+	if d := k.c.data; d.losesFiles() {
+		d.records[id] = appendRecords(d.records[id], batch)
+	}
+}
+
+func writtenOf(batch record.Batch) written {
+	w := written{entry: entry{batch.BaseOffset(), batch.LastOffset(), batch.PartitionLeaderEpoch(), sumOf(batch)}}
+	for rec, err := range batch.All() {
+		if err == nil && !batch.Control() && rec.Value != nil {
+			w.id = binary.BigEndian.Uint64(rec.Value)
+		}
+	}
+	return w
 }
 
 func find(c []written, base kafka.Offset) int {
@@ -257,13 +280,7 @@ func find(c []written, base kafka.Offset) int {
 // read describes the batches of a log from one offset up to another.
 func (k *partitionCheck) read(b *broker, r *replica.Replica, from, to kafka.Offset) (out []written) {
 	for batch := range k.batches(b, r, from, to) {
-		w := written{entry: entry{batch.BaseOffset(), batch.LastOffset(), batch.PartitionLeaderEpoch(), sumOf(batch)}}
-		for rec, err := range batch.All() {
-			if err == nil && !batch.Control() {
-				w.id = binary.BigEndian.Uint64(rec.Value)
-			}
-		}
-		out = append(out, w)
+		out = append(out, writtenOf(batch))
 	}
 	return out
 }
@@ -381,7 +398,7 @@ func (k *partitionCheck) converged(partitions int) {
 				k.c.w.Fail("D18", "partition %d: the log of node %d ends at %d with high watermark %d, committed are %d", id, m, end, r.HighWatermark(), k.end(id))
 				continue
 			}
-			start := r.Log().LogStartOffset()
+			start := max(r.Log().LogStartOffset(), k.c.data.cleaned[id]) // checkFiles has seen the rest
 			all := k.read(b, r, start, k.end(id))
 			kept := slices.DeleteFunc(slices.Clone(k.committed[id]), func(e written) bool { return e.last < start })
 			k.checkEpochs(b, r, all)

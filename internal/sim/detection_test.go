@@ -72,6 +72,7 @@ func tried(run func(*trial)) simulation {
 			Timeouts: longTimeouts, Silences: slices.Repeat([]time.Duration{silence}, 7),
 		})
 		c.data.held = map[placement]bool{}
+		defer c.data.endTasks()
 		s := &trial{&site{script: script{c, r}}, c.node(4), c.node(5), c.node(6), c.node(7), silence}
 		return c, play(c, func(*scenario) { run(s) })
 	}

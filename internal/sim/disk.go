@@ -208,6 +208,7 @@ func (n *raftNode) restore(dir string, backup []file) {
 	n.crashWith(true, true)
 	n.c.w.Log("n%d: %s is restored from the backup", n.id, dir)
 	n.c.Stats["backups restored"]++
+	n.lostEnds = true
 	n.c.inspect(func() error {
 		errs := []error{n.disk.RemoveAll(dir)}
 		for _, f := range backup {

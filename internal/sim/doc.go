@@ -6,7 +6,8 @@
 // TestRaft runs the metadata quorum alone. TestPartitions runs whole clusters: quorum, controllers,
 // brokers and producers. TestOperations adds an administrator, lost disks and power failures of all
 // nodes. TestScenarios runs fixed sequences of faults in a quorum, TestDetection single failures in
-// a calm cluster, and TestSalvage the recovery from a lost quorum.
+// a calm cluster, and TestSalvage the recovery from a lost quorum. TestLostFiles removes and cuts
+// segments, compacts, and revives directories. TestLostMetadata takes parts of a metadata log.
 //
 // World contains the clock, the event heap and the streams of random numbers. Each stream has a
 // name, so drawing an additional number in one place doesn't affect the others.
@@ -15,7 +16,7 @@
 // node for each purpose. Requests are handled by the real handlers of package api. About half of
 // the servers don't read the next request until they have responded to the previous one, like
 // Kafka's. Packets arrive late, connections break, hang or are refused, and the nodes' clocks are
-// off by up to an hour. The other faults are in faults.go and disk.go.
+// off by up to an hour. The other faults are in faults.go, disk.go, logdir.go and files.go.
 //
 // A run first draws its configuration at random: sizes, versions, and the kind and frequency of
 // faults. Then the faults begin. After a while, the network heals and the cluster must make

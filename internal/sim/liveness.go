@@ -73,8 +73,8 @@ func (w *watching) tick() error {
 	b, now := w.b, w.b.n.clock()
 	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples()})
 	r := w.machine.Ready()
-	b.dir.Waits().Impaired.Store(w.machine.Impaired(b.dir.Name))
-	b.dir.Waits().Outdone.Store(w.machine.Outdone(b.dir.Name))
+	b.dir().Waits().Impaired.Store(w.machine.Impaired(b.dir().Name))
+	b.dir().Waits().Outdone.Store(w.machine.Outdone(b.dir().Name))
 	for _, v := range r.Verdicts {
 		b.n.c.w.Log("n%d: %v %v", b.n.id, v.Kind, v.Evidence)
 		b.n.c.Stats[v.Kind.String()]++
@@ -195,8 +195,8 @@ func (b *broker) samples() []liveness.Sample {
 	if b.replicas == nil {
 		return nil
 	}
-	s := liveness.Sample{Name: b.dir.Name, ID: b.dir.ID, Logs: true, Metadata: true, Full: b.dir.Space().Full(), Waiting: b.waiting}
-	_, s.Ended = b.dir.Waits().Count()
+	s := liveness.Sample{Name: b.dir().Name, ID: b.dir().ID, Logs: true, Metadata: true, Full: b.dir().Space().Full(), Waiting: b.waiting}
+	_, s.Ended = b.dir().Waits().Count()
 	b.n.slow.troubled = b.n.slow.troubled || s.Full
 	return []liveness.Sample{s}
 }
@@ -207,7 +207,7 @@ func (w *watching) probe(name string) {
 	b.n.c.Stats["probes"]++
 	b.in(b.n.diskDelay(), func() error {
 		b.in(b.n.diskDelay()+time.Millisecond, func() error {
-			w.machine.Probed(b.n.clock(), name, b.dir.Space().Probe() == nil)
+			w.machine.Probed(b.n.clock(), name, b.dir().Space().Probe() == nil)
 			return nil
 		})
 		return nil

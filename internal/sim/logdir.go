@@ -1,9 +1,13 @@
 package sim
 
+// This file contains the errors and the damage of a broker's log directory, the repair of that
+// damage, and the checks of its files.
+
 import (
+	"encoding/binary"
 	"errors"
+	"io/fs"
 	"iter"
-	"log/slog"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -15,10 +19,13 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/scrub"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/partition/storageloop"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -74,11 +81,11 @@ func (b *broker) exit(failed bool) {
 // checkCleanMark checks that a directory has no clean-shutdown mark after an I/O error, or if its
 // logs still need recovery (D24).
 func (b *broker) checkCleanMark() {
-	wasClean, _ := b.dir.Clean()
+	wasClean, _ := b.dir().Clean()
 	if b.failedLog == "" && (wasClean || b.replicas != nil) {
 		return
 	}
-	if _, err := b.n.disk.ReadFile("logs/.kafka_cleanshutdown", 1<<10); err == nil {
+	if _, err := b.n.disk.ReadFile("logs/"+logfile.CleanShutdownFile, 1<<10); err == nil {
 		b.n.c.w.Fail("D24", "node %d marks its directory as clean; failed log %q, recovered %v", b.n.id, b.failedLog, b.replicas != nil)
 	}
 }
@@ -100,16 +107,16 @@ func (b *broker) keptLogs() (count int) {
 
 // startReplicas applies the first image. A log that is missing from it must not be deleted (D25).
 func (b *broker) startReplicas() {
-	aside := b.keptLogs() - len(b.dir.Logs())
-	opened := b.dir.Logs()
+	aside := b.keptLogs() - len(b.dir().Logs())
+	opened := b.dir().Logs()
 	b.replicas.Start(b.n.clock(), b.image)
 	for _, l := range opened {
-		if b.dir.Log(l.Partition()) != l {
+		if b.dir().Log(l.Partition()) != l {
 			aside++
 			b.n.c.Stats["stray logs"]++
 		}
 	}
-	if lost := aside + len(b.dir.Logs()) - b.keptLogs(); lost > 0 {
+	if lost := aside + len(b.dir().Logs()) - b.keptLogs(); lost > 0 {
 		b.n.c.w.Fail("D25", "node %d deletes %d logs that its metadata doesn't name", b.n.id, lost)
 	}
 }
@@ -216,9 +223,9 @@ type rotPlace struct {
 	partition int32
 }
 
-// rotten reports whether rot explains an error.
+// rotten reports whether a fault of the files explains an error.
 func (d *partitions) rotten(id kafka.BrokerID, p kafka.TopicPartition, err error) bool {
-	return errors.As(err, new(*logfile.CorruptError)) && p.Topic == topicName && d.rotBelow[rotPlace{id, p.Partition}] > 0
+	return errors.As(err, new(*logfile.CorruptError)) && p.Topic == topicName && d.faulty(id, p.Partition)
 }
 
 // storedSegment is a segment as it is on a disk.
@@ -230,14 +237,9 @@ type storedSegment struct {
 
 // stored reads the segments of a running broker's replica. It returns nil if that is offline.
 func (d *partitions) stored(n *raftNode, id int32) (l *storage.Log, segments []storedSegment) {
-	if n.broker == nil || n.broker.replicas == nil {
+	if l = n.logOf(id); l == nil {
 		return nil, nil
 	}
-	r, err := n.broker.replicas.Lookup(topicName, id)
-	if err != nil || !online(r) {
-		return nil, nil
-	}
-	l = r.Log()
 	d.c.inspect(func() error {
 		files, err := readTree(n.disk, l.Path())
 		for _, f := range files {
@@ -282,7 +284,7 @@ func (d *partitions) rot(r *rand.Rand) {
 				return err
 			}
 		}
-		return errors.Join(l.Flush(l.EndOffset()), n.broker.dir.Checkpoints().WriteRecoveryPoints())
+		return errors.Join(l.Flush(l.EndOffset()), n.broker.dir().Checkpoints().WriteRecoveryPoints())
 	})
 	_, segments := d.stored(n, id)
 	if len(segments) < 2 {
@@ -352,7 +354,7 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	if slices.ContainsFunc(starts, func(pos int) bool { return pos <= at && at < pos+16 }) {
 		d.c.inspect(func() error {
 			_, err := l.CheckSegment(s.base, n.clock(), func(int) error { return nil })
-			return errors.Join(err, n.broker.dir.SaveScrub(nil))
+			return errors.Join(err, n.broker.dir().SaveScrub(nil))
 		})
 	}
 }
@@ -360,6 +362,10 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 // mended checks at the end of a run that all replicas are whole (R1). It returns false if the run
 // has ended in a state that needs an operator; see docs/operations/failures.md.
 func (d *partitions) mended() bool {
+	if d.losesFiles() {
+		d.checkHealed()
+		return d.c.w.failed == nil
+	}
 	if d.cfg.Operations.RotEvery == 0 {
 		return true
 	}
@@ -389,7 +395,7 @@ func (d *partitions) needsOperator(id int32, p *metadata.Partition) string {
 	for _, m := range p.Replicas {
 		b, tp := d.c.node(m).broker, kafka.TopicPartition{Topic: topicName, Partition: id}
 		// Without a leader, the others never learn that their copies are committed.
-		if p.Leader == kafka.NoBroker && slices.Contains(slices.Concat(p.ELR, p.LastKnownELR), m) && slices.Contains(b.dir.Refused(), tp) {
+		if p.Leader == kafka.NoBroker && slices.Contains(slices.Concat(p.ELR, p.LastKnownELR), m) && slices.Contains(b.dir().Refused(), tp) {
 			return "the only eligible leader was refused"
 		}
 		// Too few replicas are online to commit what the leader has, and the repair needs that.
@@ -407,7 +413,7 @@ func (d *partitions) needsOperator(id int32, p *metadata.Partition) string {
 // refusals counts the replicas whose logs the start has refused.
 func (d *partitions) refusals(p *metadata.Partition, tp kafka.TopicPartition) (n int) {
 	for _, m := range p.Replicas {
-		if slices.Contains(d.c.node(m).broker.dir.Refused(), tp) {
+		if slices.Contains(d.c.node(m).broker.dir().Refused(), tp) {
 			n++
 		}
 	}
@@ -416,42 +422,38 @@ func (d *partitions) refusals(p *metadata.Partition, tp kafka.TopicPartition) (n
 
 // startScrub runs the broker's check and repair, as package storageloop does.
 func (b *broker) startScrub() {
-	d := b.n.c.data
-	if d.cfg.Operations.RotEvery == 0 {
-		return
-	}
-	log := b.log()
-	if b.n.c.w.Trace != nil {
-		log = slog.New(slog.NewTextHandler(traced{b}, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if a.Key == slog.TimeKey {
-				return slog.Attr{}
-			}
-			return a
-		}}))
-	}
-	options := func(t *task) *scrub.Options {
-		return &scrub.Options{
-			ID: b.n.id, Replicas: b.replicas, Log: log, Stats: &d.stats, Interval: 5 * time.Second, BytesPerSecond: 20 << 20,
-			Now: b.n.clock, Sleep: t.sleep, Ask: t.ask,
-		}
+	for _, d := range b.dirs {
+		b.startChecker(d)
 	}
 	b.spawn(func(t *task) {
-		for c := scrub.NewChecker(options(t), b.dir.Dir); t.sleep(c.Step()) == nil; {
-		}
-	})
-	b.spawn(func(t *task) {
-		r := scrub.NewRepairer(options(t))
+		r := scrub.NewRepairer(t.scrubOptions())
 		for r.Step(); t.sleep(scrub.Tick) == nil; r.Step() {
 		}
 	})
 }
 
-// traced writes a broker's log lines to the trace.
-type traced struct{ b *broker }
+func (b *broker) startChecker(d *replica.Dir) {
+	for _, l := range d.Logs() {
+		if gaps, err := l.Gaps(); err != nil || len(gaps) > 0 {
+			b.finding(l.Partition(), "warns of the gaps %+v (%v)", gaps, err)
+		}
+	}
+	b.spawn(func(t *task) {
+		for c := scrub.NewChecker(t.scrubOptions(), d.Dir); t.sleep(c.Step()) == nil; {
+		}
+	})
+}
 
-func (t traced) Write(line []byte) (int, error) {
-	t.b.n.c.w.Log("n%d: %s", t.b.n.id, line[:len(line)-1])
-	return len(line), nil
+func (t *task) scrubOptions() *scrub.Options {
+	b, d := t.b, t.b.n.c.data
+	interval := 30 * time.Second // only for R7
+	if d.cfg.Operations.RotEvery > 0 || d.losesFiles() {
+		interval = 5 * time.Second
+	}
+	return &scrub.Options{
+		ID: b.n.id, Replicas: b.replicas, Log: findingsLog{b}, Stats: &d.stats, Interval: interval, BytesPerSecond: 20 << 20,
+		Now: b.n.clock, Sleep: t.sleep, Ask: t.ask,
+	}
 }
 
 // task runs code that blocks, as a coroutine. It only runs within steps of its process.
@@ -515,16 +517,17 @@ func (t *task) ask(to kafka.BrokerID, req kmsg.Request) (resp kmsg.Response, err
 type assignment struct {
 	partition kafka.TopicIDPartition
 	dir       kafka.DirectoryID
+	accepted  func() // may be nil
 }
 
 // assign reports a replica's directory, as package uplink does.
-func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, _ func()) {
+func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
 	if _, incomplete := dir.IncompleteEnd(); incomplete {
 		b.n.c.Stats["incomplete replicas reported"]++
 	} else if dir == kafka.DirLost {
 		b.n.c.Stats["damaged replicas handed over"]++
 	}
-	if b.assigning = append(b.assigning, assignment{p, dir}); len(b.assigning) == 1 {
+	if b.assigning = append(b.assigning, assignment{p, dir, accepted}); len(b.assigning) == 1 {
 		b.soon(b.sendAssignment)
 	}
 }
@@ -537,11 +540,215 @@ func (b *broker) sendAssignment() error {
 	}}}}
 	b.ask(req, b.n.clock().Add(5*time.Second), func(_ kmsg.Response, err error) {
 		if err == nil {
-			b.assigning = b.assigning[1:]
+			if b.assigning = b.assigning[1:]; a.accepted != nil {
+				a.accepted()
+			}
 		}
 		if len(b.assigning) > 0 {
 			b.soon(b.sendAssignment)
 		}
 	})
 	return nil
+}
+
+// This part lets a log directory fail, and plays the operator who runs highwater revive-dir. Only
+// the last broker is hit, so min.insync.replicas=2 leaves a copy of each record.
+
+// DiskFate says how a failed directory returns. With the zero value, none fails.
+type DiskFate string
+
+const (
+	diskRepaired DiskFate = "repaired" // without some unsynced records
+	diskReplaced DiskFate = "replaced" // empty
+)
+
+// openDirs locks the broker's log directories.
+func (b *broker) openDirs() error {
+	n, paths := b.n, []string{"logs"}
+	if n.c.data.cfg.Files.Disk != "" {
+		paths = append(paths, "logs2")
+	}
+	for _, path := range paths {
+		id, err := n.dirID(path)
+		if err != nil {
+			return err
+		}
+		d, err := b.openDir(path)
+		if err != nil {
+			return err
+		}
+		b.dirs, b.found.Dirs = append(b.dirs, &replica.Dir{Dir: d, ID: id, Name: "/" + path}), append(b.found.Dirs, d)
+	}
+	b.found.All, b.found.Short = b.dirs, storageloop.ShortLogs(b.found.Dirs)
+	return nil
+}
+
+func (b *broker) openDir(path string) (*storage.Dir, error) {
+	n := b.n
+	return storage.OpenDir(path, storage.Options{FS: n.disk, Files: n.files, SyncAllFrom: 2, ProducerExpiration: 24 * time.Hour, Verification: true, Reserve: n.reserve()})
+}
+
+// dirID returns the ID of a log directory. One of several is formatted at its first use.
+func (n *raftNode) dirID(path string) (kafka.DirectoryID, error) {
+	if n.c.data.cfg.Files.Disk == "" {
+		return n.dir, nil
+	}
+	m, err := logfile.ReadMeta(n.disk, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		m = logfile.Meta{Version: 1, ClusterID: clusterID, NodeID: n.id, DirectoryID: n.newDirID()}
+		err = errors.Join(n.disk.MkdirAll(path), n.disk.SyncDir(""), logfile.WriteMeta(n.disk, path, m))
+	}
+	return m.DirectoryID, err
+}
+
+func (n *raftNode) newDirID() kafka.DirectoryID {
+	id := n.dir
+	binary.BigEndian.PutUint64(id[2:], n.c.w.Rand("directories").Uint64())
+	return id
+}
+
+// dir returns the first log directory. In most runs it is the only one.
+func (b *broker) dir() *replica.Dir { return b.dirs[0] }
+
+func (b *broker) onlineDirs() []*replica.Dir {
+	return slices.DeleteFunc(slices.Clone(b.dirs), func(d *replica.Dir) bool { return d == b.offline })
+}
+
+// dirsWithout returns the directories of the registration except for some, as package uplink does.
+func (b *broker) dirsWithout(omit []kafka.DirectoryID) [][16]byte {
+	return slices.DeleteFunc(slices.Clone(b.registration.LogDirs), func(d [16]byte) bool { return slices.Contains(omit, d) })
+}
+
+func (b *broker) dirsFailed(ids ...kafka.DirectoryID) { b.lifecycle.DirsFailed(b.n.clock(), ids...) }
+
+// failDir makes a write to the last broker's first directory fail, and revives it later.
+func (d *partitions) failDir(r *rand.Rand) {
+	n := d.c.nodes[len(d.c.nodes)-1]
+	b := n.broker
+	if b == nil || b.table == nil || b.offline != nil || len(b.dir().Logs()) == 0 || d.c.w.Now.Before(n.paused) || d.hasThinCopy(n.id) {
+		return
+	}
+	n.do(n.life, func() error {
+		logs := b.dir().Logs()
+		n.disk.SetFault(func(vfs.Op) error { return errDisk })
+		why := errors.Join(b.dir().Checkpoints().WriteHighWatermarks(), logs[0].Flush(logs[0].EndOffset()))
+		if n.disk.SetFault(nil); b.dir().Err() == nil {
+			return nil // there was nothing to write
+		}
+		d.c.w.Log("n%d: DIRECTORY FAULT", n.id)
+		b.offline, n.lostEnds = b.dir(), true
+		errs := []error{logdirs.Fail(b.replicas, b.offline.Dir, why, "data", b.dirsFailed), b.offline.Abandon()}
+		for _, l := range logs {
+			errs = append(errs, d.dropUnsynced(n, l))
+		}
+		b.in(upTo(r, 1+upTo(r, longestFault)), func() error {
+			b.spawn(func(t *task) { b.revive(r, t) })
+			return nil
+		})
+		return errors.Join(errs...)
+	})
+}
+
+// dropUnsynced removes the batches above the recovery point from the newest segment. It leaves the
+// first one, because an empty segment with an index would count as a lost file.
+func (d *partitions) dropUnsynced(n *raftNode, l *storage.Log) error {
+	for _, s := range d.newestSegments(n, l.Path(), 1) {
+		for at, batch := range s.batches() {
+			if at > 0 && batch.BaseOffset() >= l.RecoveryPoint() {
+				d.c.Stats["unsynced ends dropped"]++
+				return truncateFile(n.disk, s.name, at)
+			}
+		}
+	}
+	return nil
+}
+
+func (b *broker) revive(r *rand.Rand, t *task) {
+	c, v := b.n.c, b.revival(t)
+	c.inspect(func() error { return b.tryWrongDisk(r, v) })
+	if v.Replace = c.data.cfg.Files.Disk == diskReplaced; v.Replace {
+		c.inspect(func() error { return errors.Join(v.FS.RemoveAll(v.Path), v.FS.Mkdir(v.Path), v.FS.SyncDir("")) })
+	}
+	switch state, err := v.Run(); {
+	case err == nil:
+		c.w.Log("n%d has revived its directory: %+v", b.n.id, state)
+		c.Stats["directories revived"]++
+	case !errors.Is(err, scrub.ErrStopped):
+		c.w.Fail("D27", "node %d can't revive its directory: %v", b.n.id, err)
+	}
+}
+
+func (b *broker) revival(t *task) logdirs.Revival {
+	known := map[string]kafka.DirectoryID{}
+	for _, d := range b.dirs {
+		known[d.Path()] = d.ID
+	}
+	return logdirs.Revival{
+		Path: b.offline.Path(), Name: b.offline.Name, ID: b.n.id, ClusterID: clusterID, Known: known, FS: b.n.disk, Replicas: b.replicas,
+		NewID: b.n.newDirID, Open: b.openDir, Assign: b.assign, Unregister: b.dirsFailed,
+		Image:    func() *metadata.Image { return b.image },
+		Step:     func(step string) { b.n.c.w.Log("n%d revives its directory: %s", b.n.id, step) },
+		Released: func(*storage.Dir) bool { return true },
+		Recover: func(d *storage.Dir) (map[kafka.TopicPartition]error, error) {
+			b.reviving = d
+			return b.load(d)
+		},
+		Await: func(_ string, holds func() bool) (err error) {
+			for err == nil && !holds() {
+				err = t.sleep(20 * time.Millisecond)
+			}
+			return err
+		},
+		Register: func(id kafka.DirectoryID) {
+			b.registration.LogDirs = append(b.dirsWithout([]kafka.DirectoryID{id}), id)
+			b.lifecycle.DirRevived(b.n.clock(), id)
+		},
+		Adopt: func(d *replica.Dir, startReplicas func(time.Time)) {
+			if !slices.Contains(b.image.Broker(b.n.id).LogDirs, d.ID) {
+				b.n.c.w.Fail("D27", "node %d uses a directory that is not registered", b.n.id)
+			}
+			b.dirs, b.offline, b.reviving = []*replica.Dir{d, b.dirs[1]}, nil, nil
+			startReplicas(b.n.clock())
+			b.startChecker(d)
+		},
+	}
+}
+
+// tryWrongDisk mounts something else in the place of the failed directory for a moment. The broker
+// must refuse it (D27).
+func (b *broker) tryWrongDisk(r *rand.Rand, v logdirs.Revival) error {
+	own, other := b.offline.ID, b.n.newDirID()
+	mistakes := []struct {
+		what          string
+		cluster       string // "" means no meta.properties
+		node          kafka.BrokerID
+		id            kafka.DirectoryID
+		used, replace bool
+	}{
+		{what: "a mount point without its disk"},
+		{what: "partitions without meta.properties", used: true, replace: true},
+		{"the disk of another cluster", "simulated-cluster-1111", v.ID, other, false, true},
+		{"the disk of another node", clusterID, v.ID + 1, other, false, true},
+		{"a reserved ID", clusterID, v.ID, kafka.DirLost, false, true},
+		{"the disk of its other directory", clusterID, v.ID, b.dirs[1].ID, false, true},
+		{"an older disk with partitions", clusterID, v.ID, other, true, false},
+		{"a new disk without --replace", clusterID, v.ID, other, false, false},
+		{"the old disk with --replace", clusterID, v.ID, own, true, true},
+	}
+	m := mistakes[r.IntN(len(mistakes))]
+	v.FS, v.Replace = vfs.NewMem(), m.replace
+	errs := []error{v.FS.Mkdir(v.Path)}
+	if m.cluster != "" {
+		errs = append(errs, logfile.WriteMeta(v.FS, v.Path, logfile.Meta{Version: 1, ClusterID: m.cluster, NodeID: m.node, DirectoryID: m.id}))
+	}
+	if m.used {
+		errs = append(errs, v.FS.Mkdir(v.Path+"/t-0"))
+	}
+	v.Open = func(string) (*storage.Dir, error) {
+		b.n.c.w.Fail("D27", "node %d accepts %s", v.ID, m.what)
+		return nil, errDisk
+	}
+	_, err := v.Run()
+	b.n.c.w.Log("n%d is given %s: %v", v.ID, m.what, err)
+	return errors.Join(errs...)
 }

@@ -33,6 +33,9 @@ func TestMutants(t *testing.T) {
 	for _, m := range salvageMutants {
 		add(m.name, m.rule, m.edits, lostQuorum(m.change))
 	}
+	for _, m := range lossMutants() {
+		add(m.name, m.rule, []mutant.Edit{m.edit}, m.run)
+	}
 	for _, m := range rotMutants {
 		add(m.Name, m.Rule, m.Edits, rotted)
 	}
@@ -244,7 +247,7 @@ var raftMutants = []quorumMutant{
 	}, badDisks},
 	{"TruncateDamage", "damage in synced records is not taken for an interrupted write", []mutant.Edit{
 		{"partition/storage/recover.go", `&c) && !below && next >= l.recoveryPoint`, `&c) && !below`},
-		{"sim/raftnode.go", `l.EndOffset() < synced`, `synced < 0`}, // this would keep the voter from voting
+		{"node/metalog/start.go", `if end >= synced {`, `if true {`}, // this would keep the voter from voting
 	}, rotting},
 
 	// Changes of the voters (KIP-853).

@@ -6,7 +6,9 @@ package sim
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -104,6 +106,16 @@ func (d *partitions) operate(end time.Time) {
 	d.c.inject("slow", o.SlowEvery, end, d.slowDisks)
 	d.c.inject("rot", o.RotEvery, end, d.rot)
 	d.c.inject("fill", o.FillEvery, end, d.fill)
+	files := &d.cfg.Files
+	if len(files.Faults) > 0 {
+		d.c.inject("file", files.Every, end, d.loseFile)
+	}
+	if files.Disk != "" {
+		d.c.inject("directory", files.Every, end, d.failDir)
+	}
+	if files.Policy == onceCompacted || files.Policy == switching {
+		d.c.inject("policy", 2*time.Second, end, d.changePolicy)
+	}
 }
 
 // administer sends a request to a broker once. It calls answered if there is a response.
@@ -125,6 +137,15 @@ func (d *partitions) reassign(r *rand.Rand) {
 		stat = "reassignments"
 		for _, i := range r.Perm(len(d.c.nodes))[:3+r.IntN(3)/2] {
 			p.Replicas = append(p.Replicas, int32(d.c.nodes[i].id))
+		}
+	}
+	if len(d.cfg.Files.Faults) > 0 && p.Replicas != nil {
+		keeper := d.keeper(p.Partition)
+		if keeper == nil {
+			return
+		}
+		if !slices.Contains(p.Replicas, int32(keeper.id)) {
+			p.Replicas[r.IntN(len(p.Replicas))] = int32(keeper.id)
 		}
 	}
 	d.c.w.Log("reassign partition %d to %v", p.Partition, p.Replicas)
@@ -209,6 +230,9 @@ func (d *partitions) topicConfig(image *metadata.Image, topic string) replica.To
 	if n, err := strconv.ParseInt(value(retentionKey), 10, 64); err == nil {
 		c.Log.RetentionBytes = n
 	}
+	if policy := value(policyKey); policy != "" && topic == topicName {
+		c.Log.Compact, c.Log.Delete = strings.Contains(policy, "compact"), strings.Contains(policy, "delete")
+	}
 	c.LeaderThrottled.All, c.FollowerThrottled.All = value(leaderThrottledKey) == "*", value(followerThrottledKey) == "*"
 	return c
 }
@@ -285,7 +309,7 @@ func (b *broker) maintain() {
 			errs = append(errs, err)
 		}
 		if b.n.c.w.Rand("retention").IntN(5) == 0 {
-			errs = append(errs, b.dir.Checkpoints().WriteStartOffsets())
+			errs = append(errs, b.dir().Checkpoints().WriteStartOffsets())
 		}
 		return errors.Join(errs...)
 	})

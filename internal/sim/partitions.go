@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/partition/compaction"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
@@ -67,6 +68,7 @@ type DataConfig struct {
 
 	Outages    OutagesConfig
 	Operations OperationsConfig
+	Files      FilesConfig
 }
 
 // Timeouts contains Kafka's ways to notice a failure.
@@ -151,6 +153,9 @@ type partitions struct {
 	*recorder
 	held map[placement]bool // the replicas that don't fetch
 	decay
+	filesCheck
+	keepers map[int32]*raftNode // see files.go
+	cleaner *compaction.Cleaner // shared by all brokers
 
 	produced uint64
 	until    time.Time // when the producers stop
@@ -173,10 +178,13 @@ func NewDataCluster(w *World, cfg RaftConfig, data DataConfig) *RaftCluster {
 	if data.Operations.RotEvery > 0 {
 		topic.Log.IndexIntervalBytes = 500
 	}
+	if data.Files.Every > 0 {
+		topic.Log.IndexIntervalBytes, topic.Log.DeleteRetention, topic.Log.FileDeleteDelay = 300, time.Second, 2*time.Second
+	}
 	if data.Operations.Synced {
 		topic.Log.FlushMessages = 1
 	}
-	c.data = &partitions{c: c, cfg: data, topic: topic}
+	c.data = &partitions{c: c, cfg: data, topic: topic, filesCheck: newFilesCheck(), keepers: map[int32]*raftNode{}}
 	c.data.partitionCheck = newPartitionCheck(c)
 	for _, n := range c.nodes {
 		err := n.disk.Mkdir("logs")
@@ -244,6 +252,9 @@ func (d *partitions) createTopic() {
 		minISR = "3"
 	}
 	t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "min.insync.replicas", Value: &minISR})
+	if d.cfg.Files.Policy != "" {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: policyKey, Value: new("compact")})
+	}
 	req.Topics = append(req.Topics, t)
 	k := &client{n: d.c.net, from: outside, to: n.id, listener: brokerListener, inFlight: 1}
 	k.request(req, 0, 10*time.Second, func(m kmsg.Response, err error) {
@@ -283,15 +294,19 @@ func (p *producer) produce() {
 	next := func() { w.After(time.Duration(r.Int64N(int64(2*p.d.cfg.ProduceEvery)))+time.Millisecond, p.produce) }
 	partition := int32(r.IntN(p.d.cfg.Partitions))
 	n := p.d.leader(partition)
-	if n == nil || p.d.c.calm && p.d.farBehind(partition) || p.acks == 1 && p.d.farAhead(n, partition) {
+	idle := p.d.c.calm && p.d.losesFiles() && r.IntN(5) > 0 // few records are enough then
+	if n == nil || idle || p.d.c.calm && p.d.farBehind(partition) || p.acks == 1 && p.d.farAhead(n, partition) {
 		w.After(100*time.Millisecond, p.produce)
 		return
 	}
 	p.d.produced++
 	id := p.d.produced
 	b := record.NewBuilder(record.DefaultBatchOptions(0))
+	if p.d.losesFiles() && r.IntN(2) == 0 {
+		b.Append(w.Now.UnixMilli(), p.d.recentKey(), nil)
+	}
 	for range max(p.d.cfg.Operations.BatchRecords, 1) {
-		b.Append(w.Now.UnixMilli(), nil, append(binary.BigEndian.AppendUint64(nil, id), make([]byte, r.IntN(p.d.cfg.RecordSize))...))
+		b.Append(w.Now.UnixMilli(), p.d.recentKey(), append(binary.BigEndian.AppendUint64(nil, id), make([]byte, r.IntN(p.d.cfg.RecordSize))...))
 	}
 	batch, err := b.AppendTo(nil)
 	if err != nil {
@@ -389,6 +404,9 @@ func (d *partitionCheck) partition(id int32) (metadata.Partition, bool) {
 func (d *partitions) crash(n *raftNode) (lossy, ok bool) {
 	if d.cfg.Operations.Synced {
 		return true, true
+	}
+	if d.losesFiles() {
+		return false, true
 	}
 	others := 0
 	for id, o := range d.crashed {

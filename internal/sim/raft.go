@@ -154,6 +154,8 @@ func (c *RaftCluster) format(n *raftNode) {
 	err := n.disk.MkdirAll(metadataDir)
 	if err == nil && c.cfg.Dynamic && c.static.Contains(n.key()) {
 		err = raftloop.FormatBootstrap(n.disk, metadataDir, start, c.static, 1)
+	} else if err == nil && c.cfg.Storage {
+		err = vfs.WriteFileAtomic(n.disk, "data", raftloop.BootstrapFile, nil) // only its name is read
 	}
 	for _, d := range []string{"", "data"} {
 		if err == nil {

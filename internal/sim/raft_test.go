@@ -118,8 +118,8 @@ func checkSeed(t *testing.T, run simulation, seed uint64) (*World, *RaftCluster)
 	case err != nil:
 		again.Only = shrinkRun(run, w)
 		_, shrunk := run(again)
-		t.Errorf("seed %d: %v\nconfig: %v\nwith %d of its %d faults: %v\n%s\nagain: go test ./internal/sim -run '%s$' -seed=%d -faults=%s",
-			seed, err, c, len(again.Only), len(w.Faults), shrunk, strings.Join(again.Recent(), "\n"), t.Name(), seed, cmp.Or(strings.Join(again.Only, ","), "none"))
+		t.Errorf("seed %d: %v\nconfig: %v\nwith %d of its %d faults: %v\n%s\nagain: go test ./internal/sim -run '%s$' -seed=%d -faults=%s%s",
+			seed, err, c, len(again.Only), len(w.Faults), shrunk, strings.Join(again.Recent(), "\n"), t.Name(), seed, cmp.Or(strings.Join(again.Only, ","), "none"), kindsArgument())
 	case twice:
 		if _, err := run(again); err != nil || again.Hash() != w.Hash() {
 			t.Errorf("seed %d is not deterministic: %s, then %s (%v)", seed, w.Hash(), again.Hash(), err)

@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/invariant"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/metalog"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
@@ -38,6 +39,12 @@ type raftNode struct {
 	canVote bool
 	disk    *vfs.Mem
 	slow    slowness
+	// lostEnds is set once a fault may have taken the ends of its partitions' logs.
+	lostEnds bool
+	// cutOpenFile is set if a segment was cut while the present process ran.
+	cutOpenFile bool
+	// beforeStart changes the disk before the next process starts. It may be nil.
+	beforeStart func()
 	// moved is how often the node has changed its address. The old addresses still lead to it.
 	moved uint16
 	// old is set if the process knows only oldVersions. If upgraded is set, the next one knows all.
@@ -48,7 +55,7 @@ type raftNode struct {
 	dark        bool          // the machine has no power
 	forgot      bool          // it has lost records and has not caught up yet
 	emptied     bool          // like forgot, but only if the whole metadata log was removed
-	short       bool          // at the start, its log ended before the recovery point
+	short       bool          // at the start, package metalog found its log lost or short
 	rotten      bool          // a bit on its disk has flipped
 	regain      kafka.Offset  // the highest committed offset when it lost the log
 	offset      time.Duration // the error of its clock at the start
@@ -331,9 +338,13 @@ func (n *raftNode) serve() {
 // start starts the process with the current content of the disk.
 func (n *raftNode) start() {
 	w := n.c.w
+	if f := n.beforeStart; f != nil {
+		n.beforeStart = nil
+		f()
+	}
 	n.life++
 	life := n.life
-	n.up, n.dark, n.doomed = true, false, false
+	n.up, n.dark, n.doomed, n.cutOpenFile = true, false, false, false
 	n.old = n.old && !n.upgraded
 	n.clients, n.table = make(map[target]*client), nil
 	if n.canVote {
@@ -385,7 +396,7 @@ func (n *raftNode) start() {
 		MetadataLogMaxRecordBytesBetweenSnapshots: n.c.cfg.SnapshotBytes, MetadataMaxRetentionBytes: n.c.cfg.Retention,
 		CleanInterval: 5 * time.Second, ScrubInterval: n.c.cfg.ScrubEvery, ProposesWhenActive: n.c.data != nil,
 		Rand: w.Rand(fmt.Sprintf("raft %d", n.id)),
-		Lost: func() bool { return n.emptied || n.short },
+		Lost: func() bool { return n.short || n.emptied && !n.c.cfg.Storage },
 		// Loading a snapshot takes up to three seconds, which is longer than the fetch timeout.
 		Background: func(work func() error, done func(error) error) error {
 			w.After(time.Duration(w.Rand("loading").IntN(3000))*time.Millisecond, func() {
@@ -460,12 +471,38 @@ func (n *raftNode) openLog(dir string, recoveryPoint kafka.Offset) (raftloop.Log
 	}
 	n.logDir = d
 	synced := d.Checkpoints().RecoveryPoint(kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic})
+	rules := n.metadataRules()
+	lost, err := rules.Lost(synced, []*storage.Dir{d})
+	if err != nil {
+		return nil, err
+	}
 	l, _, err := raftloop.OpenStorageLog(d, &raftloop.Options{FS: n.disk, MetadataLogSegmentBytes: n.c.cfg.SegmentBytes}, recoveryPoint, n.clock())
-	n.short = err == nil && l.EndOffset() < synced // as in package node
-	if n.short && n.rotten {
+	if err != nil {
+		return nil, err
+	}
+	short, err := rules.Shortened(l.EndOffset(), synced)
+	if n.short = lost || short; n.short && n.rotten {
 		n.c.excuse(n)
 	}
 	return l, err
+}
+
+func (n *raftNode) stored() raftloop.Stored { return raftloop.Stored{FS: n.disk, LogDir: "data"} }
+
+func (n *raftNode) metadataRules() metalog.Start {
+	s := metalog.Start{
+		ID: n.id, ClusterID: clusterID, Controller: n.canVote, Files: n.stored(),
+		Warn: func(msg string, args ...any) { n.c.w.Log("n%d: %s %v", n.id, msg, args) },
+	}
+	for _, m := range n.c.nodes[:n.c.cfg.Voters] {
+		if !n.c.cfg.Dynamic {
+			s.Voters = append(s.Voters, m.id)
+		}
+		if e := m.endpoint(); m != n {
+			s.Others = append(s.Others, raft.Node{Host: e.Host, Port: e.Port})
+		}
+	}
+	return s
 }
 
 // guard runs f. If f breaks an invariant or returns an error, the run fails. But if a fault of the
@@ -630,6 +667,7 @@ func (n *raftNode) crashWith(lossless, power bool) {
 	n.role = raft.Status{}
 	if !lossless {
 		n.c.Stats["lossy crashes"]++
+		n.lostEnds = true
 	}
 	if lossless {
 		n.c.inspect(func() error {

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"errors"
+	"io"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -187,6 +189,10 @@ func (s *serverConn) answer() {
 		s.slots = slices.Delete(s.slots, 0, 1)
 		resp := &t.req.Response
 		body := content(resp)
+		if n, ok := s.h.(*raftNode); ok && n.cutOpenFile && errors.Is(resp.Fail, io.EOF) {
+			s.hangUp() // as a server does when a file ends before the range that it sends
+			return
+		}
 		if resp.Fail != nil {
 			s.k.client.n.w.Fail("X1", "%v: request %d v%d: %v", s.k, t.key, t.version, resp.Fail)
 			return

@@ -126,7 +126,7 @@ func (s *trial) allSlowAndPause() {
 	for _, n := range s.nodes {
 		n.slowDown(200*time.Millisecond, time.Hour)
 	}
-	s.within(bypassTime, "the verdict", s.a.broker.dir.Waits().Impaired.Load)
+	s.within(bypassTime, "the verdict", s.a.broker.dir().Waits().Impaired.Load)
 	s.a.pause(4 * time.Second)
 	s.within(5*time.Second, "the move", func() bool { return !s.partition(led).InISR(s.a.id) })
 	s.within(40*time.Second, "the return", func() bool { return s.partition(led).Leader == s.a.id })

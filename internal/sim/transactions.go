@@ -413,7 +413,7 @@ func (p *txnProducer) produce(to kafka.BrokerID, partition int32, id uint64) {
 	o := record.DefaultBatchOptions(0)
 	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = p.producer, p.epoch, p.sequence[partition], true
 	b := record.NewBuilder(o)
-	b.Append(w.Now.Add(-p.d.cfg.Age).UnixMilli(), nil, binary.BigEndian.AppendUint64(nil, id))
+	b.Append(w.Now.Add(-p.d.cfg.Age).UnixMilli(), p.d.uniqueKey(id), binary.BigEndian.AppendUint64(nil, id))
 	batch, err := b.Build()
 	if err != nil {
 		w.Fail("X1", "build batch: %v", err)

@@ -1,0 +1,254 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+)
+
+// filesCheck compares the segment files with the committed records. It reads them by their names,
+// and not through a Log, which would notice a fault or hide it.
+//   - Every replica ends up with each record that compaction must keep, and no other one (R8).
+//   - No deleted or aborted record returns (R3).
+type filesCheck struct {
+	records map[int32][]ledgerRecord  // the committed ones, indexed by offset
+	struck  map[rotPlace]bool         // the replicas that have ever lost a file
+	copied  map[rotPlace]kafka.Offset // the last known end of each replica's committed records
+	// Below cleaned, some replica has compacted the partition. Below expired, one may also have
+	// removed tombstones and markers.
+	cleaned, expired map[int32]kafka.Offset
+}
+
+func newFilesCheck() filesCheck {
+	return filesCheck{
+		records: map[int32][]ledgerRecord{}, struck: map[rotPlace]bool{}, copied: map[rotPlace]kafka.Offset{},
+		cleaned: map[int32]kafka.Offset{}, expired: map[int32]kafka.Offset{},
+	}
+}
+
+// ledgerRecord has the parts of a record that compaction doesn't change.
+type ledgerRecord struct {
+	offset   kafka.Offset
+	epoch    kafka.LeaderEpoch
+	producer kafka.ProducerID
+	key      string
+	value    uint64 // a hash
+
+	tombstone, transactional, marker bool
+}
+
+func appendRecords(all []ledgerRecord, b record.Batch) []ledgerRecord {
+	for r := range b.All() {
+		all = append(all, ledgerRecord{r.Offset, b.PartitionLeaderEpoch(), b.ProducerID(), string(r.Key), sumOf(r.Value), r.Value == nil, b.Transactional(), b.Control()})
+	}
+	return all
+}
+
+// liveValues returns for each key the offset of the value that a read_committed consumer ends up
+// with. open has the records of transactions without a marker.
+func liveValues(records []ledgerRecord) (live map[string]kafka.Offset, open map[kafka.ProducerID][]ledgerRecord) {
+	live, open = map[string]kafka.Offset{}, map[kafka.ProducerID][]ledgerRecord{}
+	for _, r := range records {
+		switch {
+		case r.marker:
+			if kind, _ := record.ParseControlKey([]byte(r.key)); kind == record.Commit {
+				for _, o := range open[r.producer] {
+					live[o.key] = o.offset
+				}
+			}
+			delete(open, r.producer)
+		case r.transactional:
+			open[r.producer] = append(open[r.producer], r)
+		case r.tombstone:
+			delete(live, r.key)
+		default:
+			live[r.key] = r.offset
+		}
+	}
+	return live, open
+}
+
+// checkFiles returns nil if a replica is online, and its files have all committed records.
+func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
+	fail := func(invariant, format string, args ...any) *Violation {
+		return &Violation{invariant, fmt.Sprintf("partition %d on node %d ", id, n.id) + fmt.Sprintf(format, args...)}
+	}
+	l, want := n.logOf(id), d.records[id]
+	if l == nil {
+		return fail("R8", "is offline")
+	}
+	var got []ledgerRecord
+	for _, s := range d.segmentsOf(n, l.Path()) {
+		intact := 0
+		for at, b := range s.batches() {
+			if intact = at + len(b); b.BaseOffset() < d.end(id) {
+				got = appendRecords(got, b)
+			}
+		}
+		if intact < len(s.data) {
+			return fail("R8", "has damage at byte %d of %s", intact, s.name)
+		}
+	}
+	has := make([]bool, len(want))
+	for i, r := range got {
+		if r.offset >= d.end(id) || r != want[r.offset] || i > 0 && r.offset <= got[i-1].offset {
+			return fail("D2", "has a wrong record at offset %d", r.offset)
+		}
+		has[r.offset] = true
+	}
+	wantLive, wantOpen := liveValues(want)
+	gotLive, gotOpen := liveValues(got)
+	for _, r := range want {
+		if at, ok := wantLive[r.key]; !has[r.offset] && (r.offset >= d.cleaned[id] || ok && at == r.offset) {
+			return fail("R8", "lacks the record at offset %d", r.offset)
+		}
+	}
+	for _, r := range got {
+		_, wanted := wantLive[r.key]
+		switch _, visible := gotLive[r.key]; {
+		case visible && !wanted:
+			return fail("R3", "shows the deleted or aborted record at offset %d", r.offset)
+		case wanted && !visible || len(gotOpen[r.producer]) != len(wantOpen[r.producer]):
+			return fail("R3", "lacks a marker of the producer at offset %d", r.offset)
+		}
+	}
+	if len(n.broker.replicas.Findings(l.Partition())) > 0 {
+		return fail("R8", "still has findings")
+	}
+	return nil
+}
+
+// repairTime is how much longer than the others a run with lost files may take to heal. A repair
+// whose sources didn't answer pauses for up to a minute.
+const repairTime = 90 * time.Second
+
+// checkHealed checks all replicas at the end of a run.
+func (d *partitions) checkHealed() {
+	w := d.c.w
+	v := d.unhealed()
+	for end := w.Now.Add(repairTime); v != nil && v.Invariant == "R8" && w.Now.Before(end); v = d.unhealed() {
+		if w.Run(w.Now.Add(10*time.Second)) != nil {
+			return
+		}
+	}
+	if v != nil {
+		w.Fail(v.Invariant, "%s", v.Text)
+	}
+	d.c.Stats["ranges repaired"] += int(d.stats.Repaired.Load())
+}
+
+func (d *partitions) unhealed() *Violation {
+	for id := range int32(d.cfg.Partitions) {
+		p, _ := d.partition(id)
+		for _, m := range p.Replicas {
+			n := d.c.node(m)
+			v := d.checkFiles(n, id)
+			if v == nil && !p.InISR(m) {
+				v = &Violation{"R8", fmt.Sprintf("partition %d on node %d is not in sync", id, m)}
+			}
+			if v == nil {
+				continue
+			}
+			v.Text += fmt.Sprintf("; own fault %v, leader %d, ISR %v", d.faulty(m, id), p.Leader, p.ISR)
+			if l := n.logOf(id); l != nil {
+				v.Text += fmt.Sprintf(", findings %+v", n.broker.replicas.Findings(l.Partition()))
+			}
+			return v
+		}
+	}
+	return nil
+}
+
+// commitFromFiles takes the place of partitionCheck.compare in a replica that has lost a file, and
+// that may be unreadable. It finds the newly committed batches on any disk, by their leader epochs.
+func (d *partitions) commitFromFiles(l *storage.Log, to kafka.Offset) {
+	id := l.Partition().Partition
+	for _, depth := range []int{1, math.MaxInt} {
+		for _, n := range d.c.nodes {
+			if d.end(id) >= to {
+				return
+			}
+			for _, s := range d.newestSegments(n, l.Path(), depth) {
+				for _, b := range s.batches() {
+					if b.BaseOffset() != d.end(id) || b.NextOffset() > to {
+						continue
+					}
+					if epoch, end := l.EndOffsetForEpoch(b.PartitionLeaderEpoch()); epoch == b.PartitionLeaderEpoch() && b.NextOffset() <= end {
+						d.commit(id, b)
+					}
+				}
+			}
+		}
+	}
+	if d.end(id) < to {
+		d.c.w.Fail("D1", "partition %d is committed up to %d, but no file has offset %d", id, to, d.end(id))
+	}
+}
+
+// No fault, no finding (R7): unless the simulator has damaged a replica's own files, nothing of it
+// is reported as damaged, repaired or set aside. A power failure excuses only a lost or torn end.
+
+// faulty reports whether the simulator has ever damaged a broker's replica of the topic.
+func (d *partitions) faulty(broker kafka.BrokerID, id int32) bool {
+	return d.struck[rotPlace{broker, id}] || d.rotBelow[rotPlace{broker, id}] > 0
+}
+
+// finding checks that a fault explains what a broker says of a replica.
+func (b *broker) finding(tp kafka.TopicPartition, format string, args ...any) {
+	if tp.Topic != topicName || !b.n.c.data.faulty(b.n.id, tp.Partition) {
+		b.n.c.w.Fail("R7", "node %d has no fault in %v, but %s", b.n.id, tp, fmt.Sprintf(format, args...))
+	}
+}
+
+// checkFindings checks what highwater doctor would show, and the files that were set aside.
+func (b *broker) checkFindings() {
+	for _, r := range b.all() {
+		l := r.Log()
+		if l.Dir().Err() != nil {
+			continue
+		}
+		for _, f := range b.replicas.Findings(r.Partition()) {
+			if !b.n.lostEnds || !f.Missing || f.First < l.EndOffset() {
+				b.finding(r.Partition(), "reports %+v", f)
+			}
+		}
+		entries, _ := b.n.disk.List(l.Path()) // other checks notice a directory that is gone
+		for _, e := range entries {
+			if strings.Contains(e.Name(), ".aside") && !b.n.lostEnds {
+				b.finding(r.Partition(), "has set aside %s", e.Name())
+			}
+		}
+	}
+}
+
+// findingsLog is the logger of a broker's start, check and repair. Each warning or error that names
+// a partition is a finding.
+type findingsLog struct{ b *broker }
+
+func (findingsLog) Debug(string, ...any) {}
+
+func (l findingsLog) Info(msg string, args ...any) { l.b.n.c.w.Log("n%d: %s %v", l.b.n.id, msg, args) }
+
+func (l findingsLog) Error(msg string, args ...any) { l.Warn(msg, args...) }
+
+func (l findingsLog) Warn(msg string, args ...any) {
+	if l.b.n.broker != l.b {
+		return // a task of an ended process is being stopped
+	}
+	l.Info(msg, args...)
+	if slices.ContainsFunc(args, func(a any) bool { err, _ := a.(error); return errors.Is(err, errDisk) }) {
+		return
+	}
+	for _, a := range args {
+		if tp, ok := a.(kafka.TopicPartition); ok {
+			l.b.finding(tp, "logs: %s %v", msg, args)
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package sim
+
+// This file compacts the topic during a run, and changes its cleanup.policy.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/compaction"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// Policy is the history of the topic's cleanup.policy. The zero value means delete.
+type Policy string
+
+// These begin with compact.
+const (
+	alwaysCompacted Policy = "compacted"
+	onceCompacted   Policy = "once"      // changes to delete for good
+	switching       Policy = "switching" // changes back and forth
+)
+
+const policyKey = "cleanup.policy"
+
+// compactedFor is how long a topic is compacted before its policy first changes.
+const compactedFor = 10 * time.Second
+
+func (d *partitions) changePolicy(r *rand.Rand) {
+	if d.c.w.Now.Sub(start) < compactedFor {
+		return
+	}
+	value := "delete"
+	if d.cfg.Files.Policy == switching {
+		value = []string{"delete", "delete", "compact", "compact,delete"}[r.IntN(4)]
+	}
+	d.administer(d.c.anyNode(r), d.configRequest(policyKey, value), func(m kmsg.Response) { d.countChange(policyKey, m) })
+}
+
+// recentKey returns a key for a plain record, if records have keys. Each key is in use only for a
+// while, so that old segments have final values and tombstones.
+func (d *partitions) recentKey() []byte {
+	if !d.losesFiles() {
+		return nil
+	}
+	return fmt.Append(nil, "k", int(d.produced)/6+d.c.w.Rand("keys").IntN(8))
+}
+
+// uniqueKey returns a key for a transactional record, whose checks need all committed ones.
+func (d *partitions) uniqueKey(id uint64) []byte {
+	if !d.losesFiles() {
+		return nil
+	}
+	return fmt.Append(nil, "x", id)
+}
+
+// keepLogs does the work of package storageloop: it syncs rolled segments, removes deleted ones,
+// and compacts. Brokers clean at different rates, so that their logs differ.
+func (b *broker) keepLogs() error {
+	b.in(500*time.Millisecond, b.keepLogs)
+	var errs []error
+	for _, dir := range b.onlineDirs() {
+		now := b.n.clock()
+		for _, l := range inOrder(dir.Chores().FlushDue(now)) {
+			errs = append(errs, l.FlushAt(now))
+		}
+		for _, l := range inOrder(dir.Chores().RemovalDue(now)) {
+			_, err := l.RemoveDeleted(now)
+			errs = append(errs, err)
+		}
+		for _, l := range inOrder(dir.CompactedLogs()) {
+			if b.n.c.w.Rand("cleans").IntN(2*int(b.n.id)) > 0 || b.n.c.w.Now.After(b.n.c.data.until) {
+				continue
+			}
+			// A node only logs the error of a clean. The log must still heal.
+			if err := b.clean(l); !b.n.c.data.faulty(b.n.id, l.Partition().Partition) {
+				errs = append(errs, err)
+			}
+		}
+		errs = append(errs, dir.Err())
+	}
+	return errors.Join(errs...)
+}
+
+func inOrder(logs []*storage.Log) []*storage.Log {
+	return slices.SortedFunc(slices.Values(logs), func(a, b *storage.Log) int { return cmp.Compare(a.Path(), b.Path()) })
+}
+
+func (b *broker) clean(l *storage.Log) error {
+	d, id, now := b.n.c.data, l.Partition().Partition, b.n.c.w.Now
+	dirty, err := l.CleanRange(now)
+	if err != nil || dirty.CleanableBytes == 0 {
+		return err
+	}
+	if d.cleaner == nil {
+		if d.cleaner, err = compaction.NewCleaner(compaction.Options{DedupeBytes: 1 << 16, LoadFactor: 0.9}); err != nil {
+			return err
+		}
+	}
+	// As in Kafka, delete.retention.ms must be longer than any replica lags. So while one does, the
+	// cleaner's time stands still.
+	if d.lagsBelow(id, dirty.FirstUncleanable) {
+		now = start
+	} else {
+		d.expired[id] = max(d.expired[id], dirty.FirstUncleanable)
+	}
+	d.cleaned[id] = max(d.cleaned[id], dirty.FirstUncleanable)
+	stats, err := d.cleaner.Clean(l, dirty, now)
+	d.c.w.Log("n%d compacts %v below %d, and keeps %d of %d records: %v", b.n.id, l.Partition(), dirty.FirstUncleanable, stats.RecordsKept, stats.RecordsRead, err)
+	if err != nil {
+		d.cleaner.Release() // or the next clean would write what this one has buffered
+		return err
+	}
+	d.c.Stats["records compacted"] += int(stats.RecordsRead - stats.RecordsKept)
+	return l.Dir().Checkpoints().WriteCleanedOffsets()
+}
+
+// lagsBelow reports whether a replica has copied some records, but not all below an offset.
+func (d *partitions) lagsBelow(id int32, offset kafka.Offset) bool {
+	p, _ := d.partition(id)
+	return slices.ContainsFunc(d.c.nodes, func(n *raftNode) bool {
+		end := d.copied[rotPlace{n.id, id}]
+		return 0 < end && end < offset && (p.HasReplica(n.id) || n.broker == nil || n.broker.replicas == nil || n.logOf(id) != nil)
+	})
+}
+
+// checkNewLeader ends the run if a replica may have copied a record from the old leader whose
+// tombstone or marker has expired on the new one. Kafka has that gap too.
+func (d *partitions) checkNewLeader(id int32) {
+	if d.lagsBelow(id, d.expired[id]) {
+		d.c.Stats["runs abandoned"]++
+		d.c.w.Abandon("the leader has changed while a replica copied expired tombstones")
+	}
+}

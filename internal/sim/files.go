@@ -1,0 +1,216 @@
+package sim
+
+// This file removes, empties and cuts segment files.
+//
+// Each partition has a keeper: a replica that loses no file, and that no reassignment removes. A
+// fault happens only while the keeper is in the ISR, so a whole copy of each record remains.
+
+import (
+	"errors"
+	"io/fs"
+	"iter"
+	"math"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// FilesConfig selects the faults of TestLostFiles. With it, records have keys, and only synced logs
+// lose power, because a keeper must lose nothing.
+type FilesConfig struct {
+	Every  time.Duration // average time between faults; 0 turns everything off
+	Policy Policy
+	Faults []FileFault
+	// Overlap lets a fault hit a partition that hasn't healed from the last one.
+	Overlap bool
+	// Disk gives each broker two log directories. One of the last broker fails, and is revived.
+	Disk DiskFate
+}
+
+// FileFault is a way to lose the records of a segment.
+type FileFault struct{ Broker, Segment, Loss string }
+
+// The values of FileFault's fields.
+const (
+	brokerStopped, brokerKilled, brokerRunning = "stopped", "killed", "running"
+
+	oldestSegment, middleSegment, newestSegment = "oldest", "middle", "newest"
+	everySegment                                = "every" // the directory of the partition is removed
+
+	logRemoved = "log-removed"
+	allRemoved = "all-removed" // with its indexes
+	logEmptied = "emptied"
+	cutInside  = "cut-inside"  // a batch
+	cutBetween = "cut-between" // two batches
+)
+
+func (f FileFault) String() string { return f.Broker + "/" + f.Segment + "/" + f.Loss }
+
+func (d *partitions) losesFiles() bool { return d.cfg.Files.Every > 0 }
+
+// keeper returns the keeper of a partition, or nil if that doesn't exist yet.
+func (d *partitions) keeper(id int32) *raftNode {
+	if p, ok := d.partition(id); ok && d.keepers[id] == nil {
+		d.keepers[id] = d.c.node(p.Replicas[d.c.w.Rand("keepers").IntN(len(p.Replicas))])
+	}
+	return d.keepers[id]
+}
+
+// logOf returns a node's log of a partition, or nil unless it is online.
+func (n *raftNode) logOf(id int32) *storage.Log {
+	if n.broker == nil || n.broker.replicas == nil {
+		return nil
+	}
+	r, err := n.broker.replicas.Lookup(topicName, id)
+	if err != nil || !online(r) {
+		return nil
+	}
+	return r.Log()
+}
+
+// mayLose reports whether a partition has to survive the loss of a file on n.
+func (d *partitions) mayLose(n *raftNode, id int32) bool {
+	p, _ := d.partition(id)
+	if keeper := d.keeper(id); d.c.calm || keeper == nil || keeper == n || !p.InISR(keeper.id) || !p.HasReplica(n.id) {
+		return false
+	}
+	return d.cfg.Files.Overlap || !slices.ContainsFunc(p.Replicas, func(m kafka.BrokerID) bool {
+		o := d.c.node(m)
+		return d.faulty(m, id) && (o != n || n.up) && (!p.InISR(m) || d.checkFiles(o, id) != nil)
+	})
+}
+
+// loseFile injects one of the configured faults.
+func (d *partitions) loseFile(r *rand.Rand) {
+	f := d.cfg.Files.Faults[r.IntN(len(d.cfg.Files.Faults))]
+	n, id := d.c.anyNode(r), int32(r.IntN(d.cfg.Partitions))
+	l := n.logOf(id)
+	if l == nil || n.beforeStart != nil || d.c.w.Now.Before(n.paused) || len(d.newestSegments(n, l.Path(), 3)) < 3 || !d.mayLose(n, id) {
+		return
+	}
+	// An end that no checkpoint covers is lost without proof, as in a power failure.
+	if f.Segment == newestSegment || f.Segment == everySegment || r.IntN(2) == 0 {
+		d.c.inspect(func() error { return errors.Join(l.Flush(l.EndOffset()), l.Dir().Checkpoints().WriteRecoveryPoints()) })
+	}
+	switch f.Broker {
+	case brokerRunning:
+		if l.EndOffset() <= d.end(id) { // the keeper may lack uncommitted records
+			d.strike(r, n, l, f)
+		}
+	case brokerKilled:
+		n.crashWith(true, true)
+		d.strike(r, n, l, f)
+		n.startAfter(upTo(r, 2*time.Second))
+	case brokerStopped:
+		n.beforeStart = func() {
+			if _, err := n.disk.Stat(l.Dir().Path() + "/" + logfile.CleanShutdownFile); err == nil && d.mayLose(n, id) {
+				d.strike(r, n, l, f)
+			}
+		}
+		n.restart()
+	}
+}
+
+// segmentsOf reads the .log files in a directory that are not empty, the oldest first.
+func (d *partitions) segmentsOf(n *raftNode, dir string) []file {
+	return d.newestSegments(n, dir, math.MaxInt)
+}
+
+func (d *partitions) newestSegments(n *raftNode, dir string, count int) (segments []file) {
+	d.c.inspect(func() error {
+		entries, err := n.disk.List(dir)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		for _, e := range slices.Backward(entries) {
+			if f := (file{name: dir + "/" + e.Name()}); err == nil && len(segments) < count && path.Ext(f.name) == ".log" {
+				if f.data, err = n.disk.ReadFile(f.name, math.MaxInt32); len(f.data) > 0 {
+					segments = append(segments, f)
+				}
+			}
+		}
+		return err
+	})
+	slices.Reverse(segments)
+	return segments
+}
+
+// batches iterates over the positions and batches of a segment, up to the first damage.
+func (f file) batches() iter.Seq2[int, record.Batch] {
+	return func(yield func(int, record.Batch) bool) {
+		for at := 0; ; {
+			b, _, err := record.Next(f.data[at:])
+			if err != nil || b == nil || b.Check() != nil || !yield(at, b) {
+				return
+			}
+			at += len(b)
+		}
+	}
+}
+
+// strike applies a fault to the files of l, which may be closed.
+func (d *partitions) strike(r *rand.Rand, n *raftNode, l *storage.Log, f FileFault) {
+	segments := d.segmentsOf(n, l.Path())
+	if len(segments) < 3 {
+		return
+	}
+	s := segments[0]
+	switch f.Segment {
+	case middleSegment:
+		s = segments[1+r.IntN(len(segments)-2)]
+	case newestSegment:
+		s = segments[len(segments)-1]
+	}
+	var cuts []int
+	for at, b := range s.batches() {
+		if f.Loss == cutInside {
+			cuts = append(cuts, at+1+r.IntN(len(b)-1))
+		} else if at > 0 {
+			cuts = append(cuts, at)
+		}
+	}
+	size := 0
+	if f.Loss == cutInside || f.Loss == cutBetween {
+		if len(cuts) == 0 {
+			return
+		}
+		size = cuts[r.IntN(len(cuts))]
+	}
+	d.c.w.Log("n%d: FILE FAULT %v: %d of %d bytes remain of %s", n.id, f, size, len(s.data), s.name)
+	d.c.Stats["files lost"]++
+	d.struck[rotPlace{n.id, l.Partition().Partition}] = true
+	d.c.inspect(func() error {
+		if f.Segment == everySegment {
+			return errors.Join(n.disk.RemoveAll(l.Path()), n.disk.SyncDir(l.Dir().Path()))
+		}
+		switch f.Loss {
+		case allRemoved:
+			for _, suffix := range []string{".index", ".timeindex", ".txnindex"} {
+				if err := n.disk.Remove(strings.TrimSuffix(s.name, ".log") + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+					return err
+				}
+			}
+			fallthrough
+		case logRemoved:
+			return errors.Join(n.disk.Remove(s.name), n.disk.SyncDir(l.Path()))
+		}
+		n.cutOpenFile = n.up
+		return truncateFile(n.disk, s.name, size)
+	})
+}
+
+func truncateFile(disk vfs.FS, name string, size int) error {
+	f, err := disk.Open(name, vfs.ReadWrite)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close())
+}

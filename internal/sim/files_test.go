@@ -1,0 +1,153 @@
+package sim
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+)
+
+var kindsFlag = flag.String("kinds", "", "TestLostFiles runs the kinds of fault that match this expression, even if they are switched off")
+
+// kindsArgument returns what a command needs to repeat a seed with the same kind.
+func kindsArgument() string {
+	if *kindsFlag == "" {
+		return ""
+	}
+	return " -kinds='" + *kindsFlag + "'"
+}
+
+// kindsOff matches the kinds of fault that a cluster doesn't survive yet.
+var kindsOff = []string{
+	`^(once|switching)/`,                           // a copied gap is taken for damage
+	`/running/.*removed`,                           // nothing notices it, or the directory fails
+	`/running/.*cut-inside`,                        // the check reads zeros beyond the end of the file
+	`^compacted/(stopped|killed)/(oldest|middle)/`, // a loss is taken for compaction, or the log is refused
+	`/(stopped|killed)/(middle/all-removed|(oldest|middle)/cut-between)`, // a gap in which an epoch begins isn't filled
+}
+
+// lossKind is a kind of topic and its faults. These are the names:
+//
+//	TOPIC/BROKER/SEGMENT/LOSS  one FileFault, again and again
+//	TOPIC/mixed                those that are on, or all with -kinds; one at a time in a partition
+//	TOPIC/overlapping          the same, on all replicas but one at once
+//	TOPIC/disk/FATE            a directory fails, and is revived
+//	TOPIC/none                 no fault of a disk
+type lossKind struct {
+	name          string
+	transactional bool
+	files         FilesConfig
+}
+
+// lossKinds returns the kinds that match an expression, or those that are switched on if it is "".
+// Those that are more than one FileFault occur several times.
+func lossKinds(only string) (kinds []lossKind) {
+	var off []*regexp.Regexp
+	for _, pattern := range kindsOff {
+		off = append(off, regexp.MustCompile(pattern))
+	}
+	on := func(name string) bool {
+		return !slices.ContainsFunc(off, func(r *regexp.Regexp) bool { return r.MatchString(name) })
+	}
+	wanted := on
+	if only != "" {
+		wanted = regexp.MustCompile(only).MatchString
+	}
+	for _, topic := range []struct {
+		name   string
+		policy Policy
+	}{{"plain", ""}, {"transactional", ""}, {"compacted", alwaysCompacted}, {"once", onceCompacted}, {"switching", switching}} {
+		add := func(name string, times int, c FilesConfig) {
+			if name, c.Policy = topic.name+"/"+name, topic.policy; wanted(name) {
+				kinds = append(kinds, slices.Repeat([]lossKind{{name, topic.name == "transactional", c}}, times)...)
+			}
+		}
+		var mixed []FileFault
+		for _, f := range fileFaults() {
+			add(f.String(), 1, FilesConfig{Faults: []FileFault{f}})
+			if only != "" || on(topic.name+"/"+f.String()) {
+				mixed = append(mixed, f)
+			}
+		}
+		add("mixed", 5, FilesConfig{Faults: mixed})
+		add("overlapping", 3, FilesConfig{Faults: mixed, Overlap: true})
+		add("disk/repaired", 2, FilesConfig{Disk: diskRepaired})
+		add("disk/replaced", 2, FilesConfig{Disk: diskReplaced})
+		add("none", 3, FilesConfig{})
+	}
+	return kinds
+}
+
+func fileFaults() (all []FileFault) {
+	for _, broker := range []string{brokerStopped, brokerKilled, brokerRunning} {
+		for _, segment := range []string{oldestSegment, middleSegment, newestSegment} {
+			for _, loss := range []string{logRemoved, allRemoved, logEmptied, cutInside, cutBetween} {
+				all = append(all, FileFault{broker, segment, loss})
+			}
+		}
+	}
+	return append(all, FileFault{brokerStopped, everySegment, allRemoved}, FileFault{brokerKilled, everySegment, allRemoved})
+}
+
+// losing simulates a cluster with one of lossKinds(only). change may be nil.
+func losing(only string, change func(*RaftConfig, *DataConfig)) simulation {
+	kinds := lossKinds(only)
+	return func(w *World) (*RaftCluster, error) {
+		// With a prime stride, a few seeds get different kinds, and many get each equally often.
+		kind := kinds[w.Seed%uint64(len(kinds))*7919%uint64(len(kinds))]
+		w.Log("kind %s", kind.name)
+		c, err := operated(func(c *RaftConfig, d *DataConfig) {
+			if kind.configure(w.Rand("files"), c, d); change != nil {
+				change(c, d)
+			}
+		})(w)
+		if err != nil {
+			err = fmt.Errorf("%s: %w", kind.name, err)
+		}
+		return c, err
+	}
+}
+
+// configure keeps the other faults mild, so that logs grow and most attempts find a victim.
+func (k lossKind) configure(r *rand.Rand, c *RaftConfig, d *DataConfig) {
+	c.Chaos, c.Heal = 22*time.Second, 33*time.Second
+	c.Observers, c.RestoreEvery, c.BridgeEvery = 1, 0, 0
+	c.Net = NetConfig{MinDelay: c.Net.MinDelay, MaxDelay: c.Net.MaxDelay, Reset: c.Net.Reset / 10}
+	for _, every := range []*time.Duration{&c.CrashEvery, &c.StopEvery, &c.PauseEvery, &c.PartitionEvery} {
+		*every *= 3
+	}
+	producersOnly(d)
+	d.Partitions, d.MinISR, d.BusyEvery, d.Outages, d.Timeouts = 1+r.IntN(2), 2, 0, OutagesConfig{}, shortTimeouts
+	d.ProduceEvery, d.RecordSize, d.SegmentBytes = 100*time.Millisecond, 40, int32(600+r.IntN(1000))
+	if k.transactional || k.files.Policy != "" && r.IntN(4) == 0 {
+		d.TxnProducers, d.HighEpochs, d.Late = 1, false, 0
+	}
+	o := d.Operations
+	d.Operations = OperationsConfig{ReassignEvery: 3 * o.ReassignEvery, ElectEvery: o.ElectEvery, Synced: o.Synced, BatchRecords: 1 + r.IntN(3)}
+	d.Files = k.files
+	d.Files.Every = 500 * time.Millisecond
+	if k.files.Disk != "" {
+		d.Partitions, d.MinISR, d.Files.Every = 3, 2+r.IntN(2), 3*time.Second
+	} else if r.IntN(3) == 0 && !slices.ContainsFunc(k.files.Faults, func(f FileFault) bool { return f.Broker == brokerRunning && f.Segment == newestSegment }) {
+		d.MinISR = 1 // not where a lone leader could commit records into a removed file
+	}
+}
+
+// TestLostFiles removes, empties and cuts segments, changes cleanup.policy, and revives
+// directories. All replicas should heal, with no record lost and no deleted one back.
+func TestLostFiles(t *testing.T) {
+	reach := []string{"files lost", "ranges repaired", "records compacted", "reassignments", "directories revived"}
+	if slices.ContainsFunc(lossKinds(""), func(k lossKind) bool { return k.files.Policy == switching }) {
+		reach = append(reach, "changes of "+policyKey)
+	}
+	if *kindsFlag != "" {
+		reach = nil
+	}
+	if len(lossKinds(*kindsFlag)) == 0 {
+		t.Fatal("-kinds matches nothing")
+	}
+	sweep(t, 30, losing(*kindsFlag, nil), reach...)
+}

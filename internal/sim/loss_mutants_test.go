@@ -1,0 +1,63 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// lossMutant breaks a rule of the packages metalog and logdirs.
+type lossMutant struct {
+	name, rule string
+	edit       mutant.Edit
+	run        simulation
+}
+
+func lossMutants() []lossMutant {
+	const (
+		opening, refetch = "node/metalog/start.go", "node/metalog/refetch.go"
+		trust, revival   = "node/logdirs/trust.go", "node/logdirs/revival.go"
+	)
+	m := metadataLosses
+	// With min.insync.replicas=3, each replica that leaves the ISR is an eligible leader.
+	eligible := func(_ *RaftConfig, d *DataConfig) {
+		d.MinISR, d.Operations.Synced, d.Operations.ReassignEvery = 3, false, 0
+	}
+	short := losing("plain/stopped/newest/cut-between", eligible)
+	revived := losing("plain/disk", eligible)
+	restarted := losing("plain/disk", func(c *RaftConfig, d *DataConfig) { eligible(c, d); c.StopEvery = 2 * time.Second })
+	return []lossMutant{
+		{"EmptyMetadataVotes", "a metadata log without the format's checkpoint is lost", mutant.Edit{opening, `records || formatted ||`, `true || formatted ||`}, m["Wiped"]},
+		{"ShortMetadataVotes", "a metadata log below its recovery point lacks records", mutant.Edit{opening, `if end >= synced {`, `if true {`}, m["Short"]},
+		{"OpenRemovedMetadata", "a lost metadata log is noticed before a new one is created", mutant.Edit{opening, `case synced > 0:`, `case false:`}, m["OnlyCopyRemoved"]},
+		{"OnlyControllerFetches", "the only controller doesn't start without its metadata", mutant.Edit{opening, `if s.SoleVoter() {`, `if false {`}, m["OnlyCopyShort"]},
+		{"IgnoreOwnPartitions", "partitions prove that there was metadata", mutant.Edit{opening, `case !records:`, `case !records: return false, nil; case false:`}, m["OnlyCopyWiped"]},
+		{"MetadataWithoutTopics", "partitions prove that the metadata had topics", mutant.Edit{opening, `case !s.Files.NamesTopics():`, `case false:`}, m["OnlyCopyWithoutTopics"]},
+		{"RefetchAfterAnyError", "only a damaged metadata log is set aside", mutant.Edit{refetch, `if !r.Files.IsDamage(err) {`, `if false {`}, m["Unreadable"]},
+		{"BrokerKeepsDamage", "a broker needs no evidence to fetch its metadata again", mutant.Edit{refetch, `if !r.Controller {`, `if false {`}, m["DamagedBroker"]},
+		{"RefetchWithoutMajority", "a controller gives up its log only if the others have a quorum", mutant.Edit{refetch, `err = refetch.Add(q); err == nil`, `err = refetch.Add(q); true`}, m["DamagedWithoutMajority"]},
+		{"RefetchWithTwoListed", "one of two listed voters keeps its log", mutant.Edit{refetch, `len(r.Voters) == 2`, `false`}, m["DamagedWithTwoListed"]},
+		{"RefetchWithoutEpoch", "a controller without quorum-state keeps its log", mutant.Edit{refetch, `own.Epoch < 0`, `false`}, m["DamagedWithoutEpoch"]},
+		{"RefetchWithoutSample", "a log that can't be compared is kept", mutant.Edit{refetch, `if sample == nil {`, `if sample == nil { return nil }; if false {`}, m["DamagedThroughout"]},
+		{"RefetchOtherHistory", "the leader must have a batch of the damaged log", mutant.Edit{refetch, `case bytes.HasPrefix(`, `case true || bytes.HasPrefix(`}, m["DamagedWithOtherHistory"]},
+		{"KeepBootstrapFile", "a controller that has set its log aside doesn't look newly formatted", mutant.Edit{"quorum/raftloop/stored.go", `if controller {`, `if false {`}, m["Damaged"]},
+
+		{"ShortLogIsClean", "a broker with a short log registers as after a crash", mutant.Edit{trust, `len(s.Short) > 0 ||`, ``}, short},
+		{"MissingLogIsClean", "a broker that lacks a log registers as after a crash", mutant.Edit{trust, `|| storage.LacksLogs(s.Dirs)`, ``}, losing("plain/stopped/every", eligible)},
+		{"TrustShortLog", "a short log is recovered", mutant.Edit{trust, `d.Distrust(tp)`, `_ = d`}, short},
+		{"OneCleanDirectory", "a shutdown is clean only if it was in all directories", mutant.Edit{trust, `if !clean || i > 0 && epoch != previous {`, `if !clean && i > 0 {`}, restarted},
+		{"HideFailedDirectory", "the controller hears of a failed directory", mutant.Edit{trust, `report(d.ID)`, ``}, revived},
+		{"ReviveAsEligible", "replicas are reported as lost before their directory returns", mutant.Edit{revival, `r.reportLost(homeless)`, `r.reportLost(nil)`}, revived},
+		{"ReviveBeforeFailure", "a directory returns only after the controller has recorded its failure", mutant.Edit{revival, `return !registered()`, `return true`}, revived},
+		{"ReviveUnregistered", "a directory is used only after it is registered", mutant.Edit{revival, `directory", registered)`, `directory", func() bool { return true })`}, revived},
+		{"ReviveMountPoint", "an empty directory needs --replace", mutant.Edit{revival, `case missing && !r.Replace:`, `case false:`}, revived},
+		{"ReviveUnknownPartitions", "partitions without meta.properties are refused", mutant.Edit{revival, `case missing && used >= 0:`, `case false:`}, revived},
+		{"ReviveOtherCluster", "another cluster's disk is refused", mutant.Edit{revival, `case m.ClusterID != r.ClusterID:`, `case false:`}, revived},
+		{"ReviveOtherNode", "another node's disk is refused", mutant.Edit{revival, `case m.NodeID != r.ID:`, `case false:`}, revived},
+		{"ReviveReservedID", "a reserved directory ID is refused", mutant.Edit{revival, `m.DirectoryID.IsReserved()`, `false`}, revived},
+		{"ReviveOtherPath", "the disk of another directory is refused", mutant.Edit{revival, `if other != r.Path &&`, `if false &&`}, revived},
+		{"ReviveOlderDisk", "partitions under another directory ID are refused", mutant.Edit{revival, `case used >= 0:`, `case used >= 0: case false:`}, revived},
+		{"ReviveNewID", "another directory ID needs --replace", mutant.Edit{revival, `case !r.Replace:`, `case false:`}, revived},
+		{"ReplaceUsedDisk", "--replace needs an empty disk", mutant.Edit{revival, `if r.Replace && used >= 0 {`, `if false {`}, revived},
+	}
+}
