@@ -1,5 +1,13 @@
 package api
 
+// Transaction verification (KIP-890). A partition accepts the first batch of a transaction only if
+// the transaction coordinator confirms that the partition is part of that transaction; package
+// storage explains why. For new clients (Produce version 12), the same request also adds the
+// partition to the transaction.
+//
+// The coordinator's response must arrive before the append. Until then, the connection handles no
+// other requests, because the producer's next batch must not overtake this one.
+
 import (
 	"errors"
 	"slices"

@@ -1,5 +1,9 @@
 package node_test
 
+// This test runs a cluster of three nodes in this process. Records should reach every replica. A
+// node that leaves should hand over its partitions and should catch up on the records it missed
+// when it returns.
+
 import (
 	"context"
 	"errors"

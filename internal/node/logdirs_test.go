@@ -1,5 +1,9 @@
 package node_test
 
+// These tests run a node with two log directories. Replicas move between the directories while
+// clients write to them and the node restarts. One directory fails, at startup or later, while the
+// other one continues to serve.
+
 import (
 	"context"
 	"errors"

@@ -1,5 +1,9 @@
 package node_test
 
+// These tests run a complete node in this process, with a real disk and real sockets, and access it
+// through franz-go. They start with an empty directory, create topics, write records, provoke
+// errors, and restart the node, which should find everything again.
+
 import (
 	"bytes"
 	"context"

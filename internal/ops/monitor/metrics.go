@@ -1,5 +1,7 @@
 package monitor
 
+// The files metrics*.go list the metrics. A value that is unknown has no sample.
+
 import (
 	"context"
 	"errors"

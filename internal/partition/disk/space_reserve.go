@@ -1,5 +1,7 @@
 package disk
 
+// This file manages the reserve file, and repeats the calls that failed for lack of space.
+
 import (
 	"errors"
 	"math/rand/v2"

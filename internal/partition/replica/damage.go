@@ -1,5 +1,8 @@
 package replica
 
+// Package scrub finds and repairs damage in the logs. This file has what it needs from a replica,
+// and what the replica's readers and the tools see of it.
+
 import (
 	"errors"
 	"slices"

@@ -1,5 +1,10 @@
 package replica
 
+// The original of a move can be damaged after it was copied. So the copy of a cancelled move is
+// only deleted once the two were compared. That can take minutes, and neither the request nor the
+// metadata may wait for it. Therefore the copy is set aside as stray at once, and Move compares it
+// in the background. If the node stops before that is done, the copy stays stray.
+
 import (
 	"errors"
 	"fmt"

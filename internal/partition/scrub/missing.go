@@ -1,5 +1,9 @@
 package scrub
 
+// A missing segment is repaired like a damaged one. But it leaves no bytes that an operator could
+// save, and operators also delete segments on purpose. So offsets that no replica has are given up
+// without a command.
+
 import (
 	"slices"
 

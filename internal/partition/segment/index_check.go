@@ -1,5 +1,9 @@
 package segment
 
+// No checksum covers the offset index and the time index. A wrong entry would make a reader skip
+// intact records. So a search confirms its entry with the batch there, and otherwise begins
+// earlier. A survey compares all entries with the batches, and the indexes are then rebuilt.
+
 import (
 	"fmt"
 	"math"

@@ -1,5 +1,15 @@
 package storage
 
+// A segment without aborted transactions has no transaction index. So an index that was removed, or
+// cut between two entries, looks like a segment in which nothing happened. Consumers with
+// read_committed would get aborted records, and compaction would keep them in place of committed
+// ones. Only the log can tell, and reading all logs would make the start far too slow.
+//
+// Therefore the indexes that a process finds at its start are checked when they are used. Before a
+// range of offsets is first served with read_committed or compacted, checkAborted reads the headers
+// of its batches, and goes on to the markers of their transactions. If an index contradicts a
+// marker, it is rebuilt. Batches that this process appended need no check.
+
 import (
 	"cmp"
 	"fmt"

@@ -1,5 +1,9 @@
 package storage
 
+// These tests inject disk errors while a log is compacted. Afterwards the log should either be
+// correct or refuse to continue with an error that names a file. Readers should never receive
+// incorrect data, and all acknowledged records should still be there after a restart.
+
 import (
 	"cmp"
 	"errors"

@@ -1,5 +1,13 @@
 package storage
 
+// Bytes on a disk can change. A log learns of that in three steps:
+//
+//  1. Something casts doubt on a segment: a read or a clean fails, or a reader asks for the same
+//     records twice. That only adds the segment to a list, because the caller must not wait.
+//  2. CheckSuspects surveys the segment (survey.go). CheckSegment does so without any doubt.
+//  3. The damaged ranges are attached to the segment. Readers get an error for those offsets, and
+//     are served all others. The log isn't compacted until Patch or Replace has mended it.
+
 import (
 	"errors"
 	"path"

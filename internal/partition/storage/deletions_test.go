@@ -1,5 +1,9 @@
 package storage
 
+// These tests have one entry for each row of docs/operations/deletions.md implemented by this
+// package. Each entry simulates a power failure after every disk call of the action, followed by a
+// restart. Afterwards, only records that the row allows to be deleted may be missing.
+
 import (
 	"bytes"
 	"errors"

@@ -1,5 +1,8 @@
 package storage
 
+// Indexes, producer snapshots, the leader epochs and the checkpoints are derived from the log. The
+// tests here lose them in many ways, and compare the log with the model of clean_model_test.go.
+
 import (
 	"fmt"
 	"maps"

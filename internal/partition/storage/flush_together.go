@@ -1,5 +1,9 @@
 package storage
 
+// With flush.messages=1, one Produce or one Fetch leaves records to sync in dozens of files.
+// Syncing each costs two writes and a flush of the disk's cache. One sync of the whole file system
+// shares the inodes' blocks, the journal's commit and the flush among all of them.
+
 import (
 	"cmp"
 	"errors"

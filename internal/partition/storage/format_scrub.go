@@ -1,5 +1,8 @@
 package storage
 
+// highwater-scrub-checkpoint lets the background check resume after a restart. Kafka ignores it.
+// See docs/format/scrub-checkpoint.md.
+
 import (
 	"bytes"
 	"fmt"

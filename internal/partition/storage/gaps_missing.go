@@ -1,5 +1,10 @@
 package storage
 
+// A log can't tell by itself whether a gap is a fault. A file may be lost, or the offset of a batch
+// may have changed. But the topic may also have been compacted before this replica copied it, or an
+// operator has skipped the offsets. So a gap is only noted, and readers pass it. It becomes damage
+// when the owner has found its records on another replica, and calls MarkMissing.
+
 import (
 	"cmp"
 	"errors"

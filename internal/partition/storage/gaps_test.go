@@ -1,5 +1,7 @@
 package storage
 
+// These tests remove a segment from the middle of a log.
+
 import (
 	"bytes"
 	"errors"

@@ -1,5 +1,9 @@
 package storage
 
+// An interrupted process leaves files with the suffixes .deleted, .cleaned, .swap and .tmp. They
+// are handled as in Kafka. .cleaned files are incomplete and are removed. .swap files are complete,
+// and replace the segments in their offset range. Unlike Kafka, Highwater checks their bytes first.
+
 import (
 	"errors"
 	"fmt"

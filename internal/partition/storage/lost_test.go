@@ -1,5 +1,8 @@
 package storage
 
+// These tests lose a derived file, and add a second circumstance that the file would have
+// explained.
+
 import (
 	"bytes"
 	"fmt"

@@ -1,5 +1,10 @@
 package storage
 
+// A damaged segment is never changed in place. Patch and Replace write new segments with the same
+// base offsets, and put them into the log in the steps of a cleaner (rewrite.go). So a start of
+// Kafka or Highwater completes or undoes an interrupted repair. Before that, the damaged bytes are
+// copied to a synced .aside file.
+
 import (
 	"errors"
 	"fmt"

@@ -1,5 +1,16 @@
 package storage
 
+// A gap in another replica's compacted log may be damage. If the length of a segment's first batch
+// reaches past the end of the file, Kafka goes on to the next segment without an error. So Replace
+// compares the new batches with the intact old ones, and needs a reason for each one that is gone:
+//
+//   - a record was aborted, has no key, or is followed by another with its key;
+//   - a tombstone has no older record of its key among the new batches;
+//   - a marker has no batch of its transaction among them.
+//
+// A record may also be gone because of a tombstone in the damaged range, which has expired there.
+// Nothing can prove that. The segment with such a record is kept in an .aside file.
+
 import (
 	"errors"
 	"fmt"

@@ -1,5 +1,9 @@
 package storage
 
+// Open refuses a log if recovery meets damage below the recovery point. Such a log has no readers,
+// and its indexes and producers aren't known. So only the .log file is repaired, and recovery then
+// derives the rest from it.
+
 import (
 	"errors"
 	"fmt"

@@ -1,5 +1,18 @@
 package storage
 
+// Opening a log can prove that it has lost records:
+//
+//   - It ends below its recovery point or its high watermark, or its whole directory is gone.
+//   - An index has no segment, or a segment is empty although its index is not.
+//   - The leader epoch history begins before the first segment.
+//
+// The open also removes this evidence. So it first writes an empty file as a mark, which stays
+// until the loss is repaired or accepted. Marks have the suffix .deleted. Kafka and older releases
+// therefore remove them, and can't leave one that is outdated.
+//
+// An empty segment takes the place of missing ones, and is damaged throughout. So the log start
+// offset stays where it was, readers don't skip the offsets, and a repair can copy them.
+
 import (
 	"errors"
 	"fmt"

@@ -1,5 +1,9 @@
 package storage
 
+// These tests verify the order in which files are synced and renamed. They cover places where a
+// power failure between two calls would be fatal. The random power failures of the model tests
+// rarely hit these places.
+
 import (
 	"errors"
 	"fmt"

@@ -1,5 +1,8 @@
 package storage
 
+// Neither the leader epoch of a batch nor leader-epoch-checkpoint has a checksum, and a crash can
+// leave the file behind the log. This file decides which of them recovery believes.
+
 import (
 	"errors"
 	"math"

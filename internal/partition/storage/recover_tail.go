@@ -1,5 +1,9 @@
 package storage
 
+// Recovery ends a segment before its first bad batch. The rest of the file is its tail. Usually the
+// tail is one write that a crash has torn. But a bad sector can damage any batch, and if the
+// recovery point is lost, the tail may be the only copy of old records.
+
 import (
 	"fmt"
 	"io"

@@ -1,5 +1,7 @@
 package storage
 
+// These tests verify what a start after a crash reads, truncates and rejects.
+
 import (
 	"bytes"
 	"encoding/binary"

@@ -1,5 +1,9 @@
 package storage
 
+// Most truncations remove a few batches after a change of leader, and writes with acks=all wait for
+// them. A replay from the last producer snapshot would read the whole active segment. So the code
+// here restores only the producers that wrote the removed batches, from the end of the log.
+
 import (
 	"time"
 

@@ -1,5 +1,10 @@
 package storage
 
+// A clean start takes the end of a log from the names of its files. If the newest segment was
+// removed or cut since the stop, the replica would claim records that it lacks. Or it would lead
+// with a shorter log, and the others would truncate theirs. So the owner looks for such logs before
+// it tells the controller that its shutdown was clean.
+
 import (
 	"slices"
 

@@ -1,5 +1,16 @@
 package storage
 
+// A survey reads a segment and finds the ranges that are damaged.
+//
+// The checksum covers neither a batch's offset nor its leader epoch. These are compared with the
+// neighboring batches and segments, the offset index and the leader epoch history. A gap between
+// offsets is no damage by itself: compaction leaves gaps, and followers copy them. It is only
+// noted; see gaps_missing.go.
+//
+// The length isn't covered either. So after a damaged batch, the survey has to search for the next
+// one. Records can contain anything, also whole batches. Therefore a find only counts if intact
+// batches lead from it to a position that the index or the end of the file confirms.
+
 import (
 	"encoding/binary"
 	"fmt"

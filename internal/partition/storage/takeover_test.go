@@ -1,5 +1,8 @@
 package storage
 
+// These tests copy a log to another directory, where it replaces the original. The copy should also
+// inherit the state that can't be derived from the copied batches.
+
 import (
 	"fmt"
 	"math/rand/v2"

@@ -1,5 +1,10 @@
 package storage
 
+// A truncation reads batches: to find the cut, and to restore the producers. A damaged leader hands
+// over and then truncates, so meeting damage there is usual. If that failed the log, it couldn't be
+// repaired before a restart. Instead the truncation waits for the survey, and appends wait for the
+// repair.
+
 import (
 	"errors"
 	"path"

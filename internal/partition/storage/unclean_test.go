@@ -1,5 +1,9 @@
 package storage
 
+// These tests verify that a start after a kill does little work if nothing is damaged. It lists
+// each directory once, reads nothing from an empty log, and doesn't write to correct files. Damaged
+// files are repaired durably.
+
 import (
 	"bytes"
 	"errors"

@@ -1,5 +1,9 @@
 package raftloop
 
+// A running node has the committed metadata in its memory, so it needs no other replica to repair
+// its copy. It writes a snapshot above the damage, and deletes the log and the snapshots below
+// that, as retention does.
+
 import (
 	"errors"
 	"time"
