@@ -630,7 +630,14 @@ func (d *partitions) failDir(r *rand.Rand) {
 	}
 	n.do(n.life, func() error {
 		logs := b.dir().Logs()
-		n.disk.SetFault(func(vfs.Op) error { return errDisk })
+		n.disk.SetFault(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync {
+				// Its pages would stay readable without being on the disk. A remount drops them,
+				// which vfs.Mem can't do for one directory. dropUnsynced stands for both.
+				return nil
+			}
+			return errDisk
+		})
 		why := errors.Join(b.dir().Checkpoints().WriteHighWatermarks(), logs[0].Flush(logs[0].EndOffset()))
 		if n.disk.SetFault(nil); b.dir().Err() == nil {
 			return nil // there was nothing to write
@@ -649,12 +656,11 @@ func (d *partitions) failDir(r *rand.Rand) {
 	})
 }
 
-// dropUnsynced removes the batches above the recovery point from the newest segment. It leaves the
-// first one, because an empty segment with an index would count as a lost file.
+// dropUnsynced removes the batches above the recovery point from the newest segment.
 func (d *partitions) dropUnsynced(n *raftNode, l *storage.Log) error {
 	for _, s := range d.newestSegments(n, l.Path(), 1) {
 		for at, batch := range s.batches() {
-			if at > 0 && batch.BaseOffset() >= l.RecoveryPoint() {
+			if batch.BaseOffset() >= l.RecoveryPoint() {
 				d.c.Stats["unsynced ends dropped"]++
 				return truncateFile(n.disk, s.name, at)
 			}
