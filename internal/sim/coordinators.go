@@ -131,7 +131,7 @@ func (s *shards[S]) update(r *replica.Replica) {
 		if old != nil && leads && old.at == r && old.since == since {
 			return nil
 		}
-		if old != nil {
+		if old != nil && (leads || old.at == r) { // late news must not end the shard of r's successor
 			old.end()
 		}
 		if leads {
