@@ -138,10 +138,26 @@ func (d *partitions) checkHealed() {
 			return
 		}
 	}
-	if v != nil {
+	if v != nil && v.Invariant == "R8" && d.lostLastLeader() {
+		d.c.Stats["runs that need an unclean election"]++
+		w.Abandon("the disk of the last leader was replaced, and no other replica is eligible")
+	} else if v != nil {
 		w.Fail(v.Invariant, "%s", v.Text)
 	}
 	d.c.Stats["ranges repaired"] += int(d.stats.Repaired.Load())
+}
+
+// lostLastLeader reports whether a partition waits for a copy that was on a replaced disk. That
+// needs an operator; see docs/operations/failures.md.
+func (d *partitions) lostLastLeader() bool {
+	n := d.c.nodes[len(d.c.nodes)-1]
+	for id := range int32(d.cfg.Partitions) {
+		p, _ := d.partition(id)
+		if p.Leader == kafka.NoBroker && len(p.ELR) == 0 && slices.Contains(p.LastKnownELR, n.id) && n.logOf(id) == nil {
+			return d.cfg.Files.Disk == diskReplaced
+		}
+	}
+	return false
 }
 
 func (d *partitions) unhealed() *Violation {

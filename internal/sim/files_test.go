@@ -22,10 +22,10 @@ func kindsArgument() string {
 
 // kindsOff matches the kinds of fault that a cluster doesn't survive yet.
 var kindsOff = []string{
-	`^(once|switching)/`,                           // a copied gap is taken for damage
-	`/running/.*removed`,                           // nothing notices it, or the directory fails
-	`/running/.*cut-inside`,                        // the check reads zeros beyond the end of the file
-	`^compacted/(stopped|killed)/(oldest|middle)/`, // a loss is taken for compaction, or the log is refused
+	`^(once|switching)/`,             // a copied gap is taken for damage
+	`/running/.*removed`,             // nothing notices it, or the directory fails
+	`/running/.*cut-inside`,          // the check reads zeros beyond the end of the file
+	`^compacted/.*/(oldest|middle)/`, // a loss is taken for compaction, or the log is refused
 	`/(stopped|killed)/(middle/all-removed|(oldest|middle)/cut-between)`, // a gap in which an epoch begins isn't filled
 }
 

@@ -364,7 +364,7 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 func (d *partitions) mended() bool {
 	if d.losesFiles() {
 		d.checkHealed()
-		return d.c.w.failed == nil
+		return d.c.w.failed == nil && !d.c.w.abandoned
 	}
 	if d.cfg.Operations.RotEvery == 0 {
 		return true
