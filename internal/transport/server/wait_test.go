@@ -497,38 +497,44 @@ func TestSlowReader(t *testing.T) {
 // TestIdle verifies that a client that only sends an occasional byte counts as idle and that one
 // that completes requests doesn't.
 func TestIdle(t *testing.T) {
-	w := start(t, Config{IdleTime: 200 * time.Millisecond}, nil)
-	slow, busy, silent := w.dial(), w.dial(), w.dial()
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		for i := 0; ; i++ {
-			if _, err := slow.Write([]byte{0, 0, 1, 0}[i%4 : i%4+1]); err != nil {
-				return
+	f := func(sent []byte, idle bool) {
+		t.Helper()
+		w := start(t, Config{IdleTime: time.Hour}, nil)
+		c, m := w.dial(), w.Metrics("PLAINTEXT")
+		var accepted *conn
+		wait.Until(t, "the connection", func() bool {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			for accepted = range w.conns {
 			}
-			pauseBriefly()
-			if i > 10_000 {
-				t.Error("the slow one stays")
-				return
-			}
+			return accepted != nil
+		})
+		accepted.active.Add(-int64(time.Hour)) // instead of waiting for an hour
+		for i := range sent {
+			c.send(sent[i : i+1])
+			wait.Equal(t, int64(i+1), m.BytesIn.Load)
 		}
-	}()
-	for i := int32(0); ; i++ {
-		select {
-		case <-gone:
-			silent.closed()
-			busy.send(frame(echoKey, 0, 1, false, []byte("still here")))
-			busy.expect(1, "still here")
-			if n := w.Metrics("PLAINTEXT").ExpiredIdle.Load(); n != 2 {
-				t.Errorf("%d expired", n)
-			}
-			return
-		default:
+		if expired := (*idleWatch)(accepted).due(time.Now()).IsZero(); expired != idle {
+			t.Fatalf("after %d bytes: expired is %v", len(sent), expired)
 		}
-		busy.send(frame(echoKey, 0, i, false, nil))
-		busy.expect(i, "")
-		pauseBriefly()
+		if idle {
+			c.closed()
+			wait.Equal(t, 1, m.ExpiredIdle.Load)
+		} else {
+			c.expect(1, "still here")
+			c.ping()
+		}
 	}
+	request := frame(echoKey, 0, 1, false, []byte("still here"))
+	f(request[:len(request)-1], true)
+	f(request, false)
+}
+
+// TestSilentClient verifies that the server looks for idle connections by itself.
+func TestSilentClient(t *testing.T) {
+	w := start(t, Config{IdleTime: 10 * time.Millisecond}, nil)
+	w.dial().closed()
+	wait.Equal(t, 1, w.Metrics("PLAINTEXT").ExpiredIdle.Load)
 }
 
 func TestGracefulStop(t *testing.T) {
