@@ -52,7 +52,7 @@ func TestAccess(t *testing.T) {
 	}
 	home := t.TempDir()
 	// The user nobody must be able to reach home.
-	for d := home; d != filepath.Dir(os.TempDir()) && d != "/"; d = filepath.Dir(d) {
+	for d := home; d != filepath.Clean(os.TempDir()) && d != "/"; d = filepath.Dir(d) {
 		if err := os.Chmod(d, 0o777); err != nil {
 			t.Fatal(err)
 		}
