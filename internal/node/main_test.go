@@ -1,16 +1,13 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
-	"fmt"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/testkit/probe"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -33,27 +30,12 @@ func patient(t testing.TB) context.Context {
 	return ctx
 }
 
-// settle waits until the nodes have applied all metadata that is committed now. The first must be
-// a broker with the listener PLAINTEXT.
+// settle waits until the nodes have applied all metadata that is committed now.
 func settle(t *testing.T, nodes ...*node.Node) {
 	t.Helper()
-	cl := client(t, nodes[0])
-	defer cl.Close()
-	req := kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
-		{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}}
-	var committed kafka.Offset
-	wait.For(t, "the quorum's high watermark", func() error {
-		resp, err := req.RequestWith(t.Context(), cl.SeedBrokers()[0])
-		if err != nil || len(resp.Topics) == 0 {
-			return fmt.Errorf("%+v (%w)", resp, err)
-		}
-		p := resp.Topics[0].Partitions[0]
-		if committed = p.HighWatermark; committed < 0 {
-			return kerr.LeaderNotAvailable
-		}
-		return kerr.ErrorForCode(p.ErrorCode)
-	})
+	var all []probe.Node
 	for _, n := range nodes {
-		wait.Until(t, "the committed metadata", func() bool { return n.Applied() >= committed-1 })
+		all = append(all, probe.Node{Addr: cmp.Or(n.Addr("PLAINTEXT"), n.Addr("CONTROLLER")), Applied: n.Applied})
 	}
+	probe.Settle(t, all...)
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/probe"
 )
 
 // Cluster is a set of nodes in a test. Its methods end the test if they fail. Those that take nodes
@@ -152,4 +154,14 @@ func (c *Cluster) IsLive(n Node) bool {
 // Live returns the nodes that run and are reachable.
 func (c *Cluster) Live() []Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return !c.IsLive(n) })
+}
+
+// Settle waits until every live node has applied the committed metadata. The nodes must be brokers.
+func (c *Cluster) Settle() {
+	c.t.Helper()
+	var live []probe.Node
+	for _, n := range c.Live() {
+		live = append(live, probe.Node{Addr: n.Addr()})
+	}
+	probe.Settle(c.t, live...)
 }

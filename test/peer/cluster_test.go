@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/testkit/probe"
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
@@ -44,7 +45,7 @@ func createThrough(t *testing.T, n Node, name string) {
 	wait.For(t, "the creation of "+name, func() error {
 		req, resp := CreateTopics(topic), &kmsg.CreateTopicsResponse{}
 		req.Version = 4
-		if err := call(n.Addr(), req, resp); err != nil {
+		if err := probe.Call(n.Addr(), req, resp); err != nil {
 			return err
 		}
 		if code := resp.Topics[0].ErrorCode; code != 0 && code != kerr.TopicAlreadyExists.Code {
@@ -60,7 +61,7 @@ func settlesOn(t *testing.T, c *Cluster, topic string) {
 	c.Settle()
 	for _, n := range c.Live() {
 		var resp kmsg.MetadataResponse
-		if err := call(n.Addr(), &kmsg.MetadataRequest{Version: 4, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}, &resp); err != nil {
+		if err := probe.Call(n.Addr(), &kmsg.MetadataRequest{Version: 4, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}, &resp); err != nil {
 			t.Fatal(err)
 		}
 		if len(resp.Topics[0].Partitions) == 0 {

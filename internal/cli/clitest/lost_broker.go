@@ -4,6 +4,7 @@ import (
 	"net"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/metadata"
@@ -102,4 +103,18 @@ func (v *Node) CreateHalfOffline(topic string) {
 	v.create(kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
 		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{2}}}})
 	lost.Fence()
+}
+
+func (v *Node) askController(req kmsg.Request) kmsg.Response {
+	v.T.Helper()
+	c, err := kgo.NewClient(kgo.SeedBrokers(v.node.Addr("CONTROLLER")), kgo.DisableClientMetrics())
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	defer c.Close()
+	resp, err := c.SeedBrokers()[0].Request(v.T.Context(), req)
+	if err != nil {
+		v.T.Fatal(err)
+	}
+	return resp
 }

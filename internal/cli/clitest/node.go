@@ -13,7 +13,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/cli/serve"
@@ -26,6 +25,7 @@ import (
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/testkit/probe"
 	"github.com/highwater/highwater/internal/testkit/wait"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -116,28 +116,8 @@ func (v *Node) Settle() {
 	if v.node == nil {
 		return
 	}
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp := v.askController(req).(*kmsg.DescribeQuorumResponse)
-	if resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
-		v.T.Fatalf("describe the quorum: %+v", resp)
-	}
-	end := kafka.Offset(resp.Topics[0].Partitions[0].HighWatermark)
-	wait.Until(v.T, "the broker to apply the metadata", func() bool { return v.Image().Provenance().Offset+1 >= end })
-}
-
-func (v *Node) askController(req kmsg.Request) kmsg.Response {
-	v.T.Helper()
-	c, err := kgo.NewClient(kgo.SeedBrokers(v.node.Addr("CONTROLLER")), kgo.DisableClientMetrics())
-	if err != nil {
-		v.T.Fatal(err)
-	}
-	defer c.Close()
-	resp, err := c.SeedBrokers()[0].Request(v.T.Context(), req)
-	if err != nil {
-		v.T.Fatal(err)
-	}
-	return resp
+	// The broker's listener may need a login.
+	probe.Settle(v.T, probe.Node{Addr: v.node.Addr("CONTROLLER"), Applied: func() int64 { return v.Image().Provenance().Offset }})
 }
 
 // Run runs a tool against the node and returns everything it printed.

@@ -1,4 +1,7 @@
-package peer
+// Package probe asks running nodes about their state, without the caches and retries of a client.
+// Its Settle is how tests wait for the metadata: a controller responds to a change before the
+// brokers have applied it, so a test that looks at once may see the old state.
+package probe
 
 import (
 	"encoding/binary"
@@ -6,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,24 +18,32 @@ import (
 	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
-// Settle waits until every live node answers from metadata that has all changes committed so far.
-// The nodes must be brokers. Settle writes nothing: the quorum's leader reports its high watermark,
-// and a broker of either software reports its metadata's offset as the epoch of its features.
-func (c *Cluster) Settle() {
-	c.t.Helper()
+// Node is a running node, in this process or in another.
+type Node struct {
+	// Addr is a listener without TLS or a login.
+	Addr string
+	// Applied returns the offset of the last metadata record that the node has applied. If it is
+	// nil, Addr must be a broker's listener.
+	Applied func() int64
+}
+
+// Settle waits until the nodes have applied all changes that are committed so far. It writes
+// nothing. At least one of the nodes must be a broker or the quorum's leader.
+func Settle(t testing.TB, nodes ...Node) {
+	t.Helper()
 	var end int64
-	wait.For(c.t, "the quorum's high watermark", func() (err error) {
-		err = errors.New("no node is live")
-		for _, n := range c.Live() {
-			if end, err = committedEnd(n); err == nil {
+	wait.For(t, "the quorum's high watermark", func() (err error) {
+		err = wait.Final(errors.New("there is no node to ask"))
+		for _, n := range nodes {
+			if end, err = n.committedEnd(); err == nil {
 				break
 			}
 		}
 		return err
 	})
-	for _, n := range c.Live() {
-		wait.For(c.t, fmt.Sprint("the metadata on node ", n.ID()), func() error {
-			last, err := lastApplied(n)
+	for _, n := range nodes {
+		wait.For(t, "the metadata on "+n.Addr, func() error {
+			last, err := n.lastApplied()
 			if err == nil && last < end-1 {
 				err = fmt.Errorf("it has applied offset %d, and the high watermark is %d", last, end)
 			}
@@ -40,13 +52,13 @@ func (c *Cluster) Settle() {
 	}
 }
 
-// committedEnd returns the metadata log's high watermark. The broker asks the quorum's leader.
-func committedEnd(n Node) (int64, error) {
+// committedEnd returns the metadata log's high watermark. A broker asks the quorum's leader.
+func (n Node) committedEnd() (int64, error) {
 	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
 		{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
 	}}
 	var resp kmsg.DescribeQuorumResponse
-	if err := call(n.Addr(), req, &resp); err != nil {
+	if err := Call(n.Addr, req, &resp); err != nil {
 		return 0, err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
@@ -59,18 +71,21 @@ func committedEnd(n Node) (int64, error) {
 	return p.HighWatermark, kerr.ErrorForCode(p.ErrorCode)
 }
 
-// lastApplied returns the offset of the last metadata record that a broker has applied.
-func lastApplied(n Node) (int64, error) {
-	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "peer", ClientSoftwareVersion: "1"}
+func (n Node) lastApplied() (int64, error) {
+	if n.Applied != nil {
+		return n.Applied(), nil
+	}
+	// Kafka's brokers and ours report the offset as the epoch of their features.
+	req := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "probe", ClientSoftwareVersion: "1"}
 	var resp kmsg.ApiVersionsResponse
-	if err := call(n.Addr(), req, &resp); err != nil {
+	if err := Call(n.Addr, req, &resp); err != nil {
 		return 0, err
 	}
 	return resp.FinalizedFeaturesEpoch, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// call sends one request on a connection of its own.
-func call(addr string, req kmsg.Request, resp kmsg.Response) error {
+// Call sends one request on a connection of its own.
+func Call(addr string, req kmsg.Request, resp kmsg.Response) error {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err != nil {
 		return err
