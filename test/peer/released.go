@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 )
 
 // LastRelease is the commit of the newest release. Its clusters must upgrade node by node.
@@ -13,9 +14,14 @@ const LastRelease = "0c244578"
 // BeforeFailureDetection is the last release that neither detects failures nor revives disks.
 const BeforeFailureDetection = "e2cecd2b"
 
+// releaseBuild keeps parallel tests from compiling the same release side by side.
+var releaseBuild sync.Mutex
+
 // Released returns the path of a binary of Highwater that is built from an earlier commit of this
 // repository. It keeps the binary in Home.
 func Released(commit string) (string, error) {
+	releaseBuild.Lock()
+	defer releaseBuild.Unlock()
 	home, err := Home()
 	if err != nil {
 		return "", err

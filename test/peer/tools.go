@@ -151,9 +151,14 @@ func quickJava(home string, args ...string) *exec.Cmd {
 	return exec.Command("java", append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:SharedArchiveFile=" + archive, "-Xlog:cds*=off"}, args...)...)
 }
 
+// javaBuild keeps parallel tests from compiling the same program side by side.
+var javaBuild sync.Mutex
+
 // compile returns a directory with the compiled classes of sources. It compiles the same contents
 // only once.
 func compile(home, lib string, sources []string) (string, error) {
+	javaBuild.Lock()
+	defer javaBuild.Unlock()
 	h := sha256.New()
 	for _, s := range sources {
 		b, err := os.ReadFile(s)
@@ -171,7 +176,7 @@ func compile(home, lib string, sources []string) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(fresh)
-	args := append([]string{"-Xlint:none", "-nowarn", "-d", fresh, "-cp", lib}, sources...)
+	args := append([]string{"-J-XX:+UseSerialGC", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:none", "-nowarn", "-d", fresh, "-cp", lib}, sources...)
 	if out, err := exec.Command("javac", args...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("javac: %w (a JDK 17 is needed: openjdk-17-jdk-headless)\n%s", err, out)
 	}
