@@ -1,7 +1,7 @@
 # make help lists the targets. docs/development.md explains the tiers.
 SHELL := bash
 
-campaigns := stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters extremes security containers kubernetes fuzz vulnerabilities
+campaigns := suites stress seeds mutants chaos rot history faults failover calm mixed mirror migration guides counters extremes security containers kubernetes fuzz vulnerabilities
 .PHONY: help build package image images setup test check integration system nightly $(campaigns) bench record docs
 
 help: ## this text
@@ -59,6 +59,9 @@ nightly: ## all campaigns below; takes hours, and needs root
 ## Campaigns:
 # -seed 0 draws a new seed. The tiers above use fixed ones, so that they repeat.
 long := go test -tags integration,system -count=1 -timeout 3h -v
+
+suites: ## all cases and rounds of the suites that the tiers run with -short
+	$(long) -p 1 ./test/chaos ./test/compat ./test/guides ./test/takeover
 
 stress: ## the tests of node and cli, 20 times beside a process that takes one core
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done

@@ -440,7 +440,7 @@ func (l *ledger) verify(when string) {
 // error may exist or not, but never in part.
 func TestAdminKill(t *testing.T) {
 	rng := random(t)
-	rounds := cmp.Or(*adminKills, 12)
+	rounds := cmp.Or(*adminKills, sized(12, 6))
 	c := newCluster(t)
 	l := newLedger(c)
 	createReplicated(t, c.Nodes[0].Addr(), topic, 1, 3)

@@ -40,6 +40,14 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
+// sized returns full, or short with -short.
+func sized[T any](full, short T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
 const (
 	topic      = "chaos"
 	partitions = 6
@@ -64,6 +72,7 @@ type read struct {
 // book tracks the sent, received and acknowledged records of a topic's clients.
 type book struct {
 	topic   string
+	burst   int32 // a producer sends the records of this many milliseconds at once
 	acked   atomic.Int64
 	counts  [partitions]atomic.Int64 // acknowledged records per partition
 	mu      sync.Mutex               // guards the fields below
@@ -74,7 +83,15 @@ type book struct {
 	slowest time.Duration // maximum time between sending a record and its acknowledgement
 }
 
-func newBook(topic string) *book { return &book{topic: topic, sent: map[[2]int32]int64{}} }
+func newBook(topic string) *book { return &book{topic: topic, burst: 1, sent: map[[2]int32]int64{}} }
+
+// newLightBook is for a load in the background. With -short, it has as many records in a tenth of
+// the requests, which leaves the CPU to other tests.
+func newLightBook(topic string) *book {
+	b := newBook(topic)
+	b.burst = sized[int32](1, 10)
+	return b
+}
 
 func (b *book) take(a ack) {
 	b.mu.Lock()
@@ -127,7 +144,7 @@ func (b *book) producer(ctx context.Context, addrs []string, session int32, opts
 		return err
 	}
 	defer cl.Close()
-	tick := time.NewTicker(time.Millisecond)
+	tick := time.NewTicker(time.Duration(b.burst) * time.Millisecond)
 	defer tick.Stop()
 	var next [partitions]int64
 	for i := int32(0); ; i++ {
@@ -144,7 +161,7 @@ func (b *book) producer(ctx context.Context, addrs []string, session int32, opts
 			}
 			b.take(ack{session, p, n, r.Offset, sent, time.Now()})
 		})
-		if i%5 != 4 {
+		if (i+1)%(5*b.burst) != 0 {
 			continue
 		}
 		select {

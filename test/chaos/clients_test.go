@@ -13,7 +13,7 @@ var clientRounds = flag.Int("client-rounds", 0, "how often a node is killed unde
 // TestClients kills nodes while the Java client, librdkafka and franz-go write and read
 // concurrently with their usual settings.
 func TestClients(t *testing.T) {
-	rounds := 8
+	rounds := sized(8, 3)
 	if *clientRounds > 0 {
 		rounds = *clientRounds
 	}

@@ -138,7 +138,7 @@ func (c *cluster) load(kinds []kind, configs ...string) *load {
 	l := &load{c: c, stop: cancel}
 	c.topics = nil
 	for _, k := range kinds {
-		b := newBook(topic + "-" + k.name)
+		b := newLightBook(topic + "-" + k.name)
 		createReplicated(c.t, c.Nodes[0].Addr(), b.topic, partitions, 3, configs...)
 		c.topics, l.books = append(c.topics, b.topic), append(l.books, b)
 	}

@@ -9,7 +9,8 @@
 //
 // The tests that mount disks or cut networks need root, and have the tag system. -broker=kafka runs
 // a test against the real Kafka, to check the test. Durations are only logged, unless -timed or a
-// test's own flag asks for a limit. The Makefile has the flags for long runs.
+// test's own flag asks for a limit. The Makefile has the flags for long runs. -short runs fewer
+// rounds, under a lighter load.
 //
 // Start reading at TestKill, for clusters at TestClusterKill, and for groups and transactions at
 // TestHistory. The producers' goroutines finish before the log is read back.

@@ -25,6 +25,7 @@ import (
 // TestFullDisk runs a single node on a disk of 64 MB. First its own records fill the disk, and then
 // another program takes the last byte.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) != peer.Highwater || !inNetwork(t, 0) {
 		return
 	}
@@ -136,6 +137,7 @@ func TestFullDisk(t *testing.T) {
 // TestAllDisksFull takes the last byte of all three nodes. No leader can move then, and no follower
 // can be spared. A transaction and offsets must still commit.
 func TestAllDisksFull(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) != peer.Highwater || !inNetwork(t, 0) {
 		return
 	}
@@ -186,6 +188,7 @@ func TestAllDisksFull(t *testing.T) {
 // TestNewTopicOnFullBroker creates a topic while one node has no room for its logs. The others must
 // lead them, and that node must join when it has room.
 func TestNewTopicOnFullBroker(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) != peer.Highwater || !inNetwork(t, 0) {
 		return
 	}

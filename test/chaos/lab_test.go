@@ -173,6 +173,7 @@ func (d *devCluster) stoppedCleanly() error {
 // TestDevNodes kills a node of `highwater dev --nodes 3` with the command that dev prints, restarts
 // it with Enter, and stops all nodes with Ctrl-C.
 func TestDevNodes(t *testing.T) {
+	t.Parallel()
 	d := startDev(t)
 	pid, err := strconv.Atoi(d.await(`kill -9 (\d+)`))
 	if err != nil {
@@ -201,6 +202,7 @@ func TestDevNodes(t *testing.T) {
 // TestDevKilled kills `highwater dev --nodes 3` itself. Its nodes should detect this and stop
 // cleanly.
 func TestDevKilled(t *testing.T) {
+	t.Parallel()
 	d := startDev(t)
 	if err := d.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)

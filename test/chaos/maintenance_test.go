@@ -127,6 +127,7 @@ func (c *cluster) placement() string {
 
 // TestMaintenanceMoves drains a broker, with an interruption, and fills it again.
 func TestMaintenanceMoves(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "broker.heartbeat.interval.ms=200", "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1")
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2,2:3,3:1,1:3,2:1,3:2", 0)
 	c.await(2)
@@ -217,6 +218,7 @@ func TestMaintenanceRoll(t *testing.T) {
 // TestMaintenanceOwnMinISR lets the leader need one in-sync replica, while its follower would need
 // two.
 func TestMaintenanceOwnMinISR(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "min.insync.replicas=2")
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2", 0)
 	if r := startTool(t, "features", "--bootstrap-server", c.Nodes[0].Addr(), "disable", "--feature", "eligible.leader.replicas.version"); !r.ends(0) {
@@ -229,6 +231,7 @@ func TestMaintenanceOwnMinISR(t *testing.T) {
 
 // TestMaintenanceVerification changes one byte of a follower's log.
 func TestMaintenanceVerification(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2:3", 0)
 	c.await(3)
@@ -257,6 +260,7 @@ func TestMaintenanceVerification(t *testing.T) {
 
 // roll checks its rights with an election for no partitions. That must not count as one for all.
 func TestMaintenanceDryRollElectsNobody(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "auto.leader.rebalance.enable=false")
 	c.awaitTool("topics --create --topic "+topic+" --replica-assignment 1:2:3", 0)
 	if err := c.Nodes[0].Stop(); err != nil {

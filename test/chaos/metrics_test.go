@@ -71,6 +71,7 @@ func (c *cluster) awaitHTTP(what string, want int) {
 // TestMetricsFollowKill kills a node. The metrics and health checks of the others should show the
 // damage, and return to normal when the node is back.
 func TestMetricsFollowKill(t *testing.T) {
+	t.Parallel()
 	if peer.Software(*brokerFlag) != peer.Highwater {
 		t.Skip("Kafka has no HTTP listener")
 	}

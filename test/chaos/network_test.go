@@ -148,7 +148,7 @@ func filter(rules string) error {
 // TestShortCuts disconnects nodes for periods too short for a session with the usual timeout to
 // expire.
 func TestShortCuts(t *testing.T) {
-	rounds := 12
+	rounds := sized(12, 6)
 	if *cutRounds > 0 {
 		rounds = *cutRounds
 	}

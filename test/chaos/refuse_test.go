@@ -41,6 +41,7 @@ var refusals = []refused{
 // and an error that names the key or file, and should leave every file unchanged. Highwater's error
 // should also name the solution. At the end, the node should start as before and have its records.
 func TestRefuse(t *testing.T) {
+	t.Parallel()
 	software := peer.Software(*brokerFlag)
 	n := peer.Started(t, peer.Options{Software: software})
 	create(t, n.Addr(), "probe", 1)

@@ -40,7 +40,7 @@ func replaceKafka(t *testing.T, version string) {
 	createReplicated(t, c.Nodes[0].Addr(), topic, partitions, 3)
 	c.await(3)
 
-	b := newBook(topic)
+	b := newLightBook(topic)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
@@ -78,7 +78,7 @@ func replaceKafka(t *testing.T, version string) {
 	for i := range 3 {
 		replace(i, peer.Highwater)
 	}
-	for i := range 3 {
+	for i := range sized(3, 1) {
 		replace(i, peer.Kafka)
 	}
 	cancel()

@@ -14,6 +14,7 @@ import (
 // TestReturningLeader ends both replicas of a partition. The one that is entitled to lead comes
 // back without usable records. The other one should lead, and have them all.
 func TestReturningLeader(t *testing.T) {
+	t.Parallel()
 	f := func(name string, end func(peer.Node) error, spoil func(dir string) error, order ...int) {
 		t.Run(name, func(t *testing.T) {
 			ours := member{software: peer.Highwater, roles: broker}

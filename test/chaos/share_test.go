@@ -82,6 +82,7 @@ func (w *workers) poll(cl *kgo.Client) []*kgo.Record {
 // TestShareGroupKill kills each node in turn while a member holds records. Every record should be
 // accepted, and no later member should get one whose acceptance was confirmed.
 func TestShareGroupKill(t *testing.T) {
+	t.Parallel()
 	w, r := newWorkers(t, "share.delivery.count.limit=10"), rand.New(rand.NewPCG(1, 2))
 	accepted, confirmed := map[string]bool{}, map[string]bool{}
 	for _, victim := range w.Nodes {
@@ -136,6 +137,7 @@ func TestShareGroupKill(t *testing.T) {
 
 // TestDeadLetterQueue tests both ways into a dead letter queue that doesn't exist yet.
 func TestDeadLetterQueue(t *testing.T) {
+	t.Parallel()
 	w := newWorkers(t, "share.delivery.count.limit=2,errors.deadletterqueue.topic.name=dlq.w,errors.deadletterqueue.copy.record.enable=true")
 	w.produce(3)
 	member := w.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics(topic))

@@ -20,11 +20,12 @@ var (
 	shutdownRounds = flag.Int("shutdowns", 1, "how often all nodes with many leaders are stopped in turn")
 )
 
-// TestControlledShutdown stops a node that leads 1,000 partitions. It prints how long that takes,
-// and how long producers wait. Its session lasts an hour, so nothing can wait for that to expire.
+// TestControlledShutdown stops a node that leads 1,000 partitions, or 100 with -short. It prints
+// how long that takes, and how long producers wait. Its session lasts an hour, so nothing can wait
+// for that to expire.
 func TestControlledShutdown(t *testing.T) {
 	c := newCluster(t, "min.insync.replicas=2", "broker.session.timeout.ms=3600000")
-	a, err := call(c.Nodes[0].Addr(), peer.CreateTopics(peer.NewTopic("many", 3000, 3)), 4)
+	a, err := call(c.Nodes[0].Addr(), peer.CreateTopics(peer.NewTopic("many", sized[int32](3000, 300), 3)), 4)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +67,7 @@ func TestControlledShutdown(t *testing.T) {
 			slowest()
 		}
 	}
-	t.Logf("a stop with 1,000 leaders: %s; slowest acknowledgement meanwhile: %s; in a second before: %s", spread(stopped), spread(paused), spread(usual))
+	t.Logf("a stop: %s; slowest acknowledgement meanwhile: %s; in a second before: %s", spread(stopped), spread(paused), spread(usual))
 	checkGoal(t, "the slowest stop", slices.Max(stopped), 8*time.Second)
 	l.finish()
 }

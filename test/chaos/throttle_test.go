@@ -18,6 +18,7 @@ import (
 // A cluster of two gets a third node, and a partition moves there under a throttle. The first
 // throttle is so low that the move would take hours, so a slow machine can't fail the test.
 func TestThrottledMove(t *testing.T) {
+	t.Parallel()
 	software := peer.Software(*brokerFlag)
 	nodes := peer.NewCluster(t, 3, peer.Options{Software: software, Properties: []string{"replica.fetch.max.bytes=20000"}}).Nodes
 	c := &cluster{Cluster: peer.ClusterOf(t, nodes[:2]...), t: t, topics: []string{"orders"}}

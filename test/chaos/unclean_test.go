@@ -23,6 +23,7 @@ var uncleanWithKafka = flag.Bool("unclean-with-kafka", false, "in TestUncleanEle
 // TestUncleanElection loses brokers 2, 3 and 1. Broker 3 has more records than broker 2, but
 // lacks the end of a transaction. Broker 4 is the coordinator.
 func TestUncleanElection(t *testing.T) {
+	t.Parallel()
 	ours := member{software: peer.Highwater, roles: broker}
 	winner := ours
 	if *uncleanWithKafka {

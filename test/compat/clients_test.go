@@ -35,11 +35,15 @@ func topic(t *testing.T, name string, n int32, configs ...string) {
 
 // TestMatrix makes each client write records of every shape with every codec, with and without
 // idempotence. Each client then reads the records of every other client: from the start, from an
-// offset, and from a timestamp.
+// offset, and from a timestamp. With -short, each pair of clients uses only one codec, and each
+// client still writes and reads all codecs.
 func TestMatrix(t *testing.T) {
-	all := drivers(t)
+	all, codecs := drivers(t), []string{"none", "gzip", "snappy", "lz4", "zstd"}
+	chosen := func(w, r driver, codec string) bool {
+		return !testing.Short() || codec == codecs[(slices.Index(all, w)+slices.Index(all, r))%len(codecs)]
+	}
 	for _, w := range all {
-		for i, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
+		for i, codec := range codecs {
 			t.Run(w.name()+"/"+codec, func(t *testing.T) {
 				name := fmt.Sprintf("matrix-%s-%s", w.name(), codec)
 				topic(t, name, 1)
@@ -74,7 +78,9 @@ func TestMatrix(t *testing.T) {
 					if r.plain() && !w.plain() {
 						continue // r can't print these records
 					}
-					t.Run(r.name(), func(t *testing.T) { readAll(t, r, name, stored) })
+					if chosen(w, r, codec) {
+						t.Run(r.name(), func(t *testing.T) { readAll(t, r, name, stored) })
+					}
 				}
 			})
 		}
@@ -84,7 +90,7 @@ func TestMatrix(t *testing.T) {
 		if w.plain() {
 			continue
 		}
-		for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
+		for _, codec := range codecs {
 			t.Run(w.name()+"/"+codec+"-plain", func(t *testing.T) {
 				name := fmt.Sprintf("matrix-plain-%s-%s", w.name(), codec)
 				topic(t, name, 1)
@@ -96,7 +102,7 @@ func TestMatrix(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, r := range all {
-					if r.plain() {
+					if r.plain() && chosen(w, r, codec) {
 						t.Run(r.name(), func(t *testing.T) { readAll(t, r, name, stored) })
 					}
 				}

@@ -13,6 +13,7 @@ import (
 // TestFrameworks runs a Kafka Streams application with exactly-once processing between a Spring
 // Kafka producer and listener.
 func TestFrameworks(t *testing.T) {
+	t.Parallel()
 	n := peer.Started(t, peer.Options{Software: software()})
 	c, err := peer.JavaWithSpring(filepath.Join("java", "Frameworks.java"), n.Addr(), t.TempDir())
 	if err != nil {
@@ -28,6 +29,7 @@ func TestFrameworks(t *testing.T) {
 
 // TestStreamsProtocol runs two instances of an application whose tasks the broker assigns.
 func TestStreamsProtocol(t *testing.T) {
+	t.Parallel()
 	n := peer.Started(t, peer.Options{Software: software(), Properties: []string{
 		"group.streams.num.standby.replicas=1", "group.streams.initial.rebalance.delay.ms=100", "group.streams.assignment.interval.ms=100",
 		"group.streams.min.heartbeat.interval.ms=200", "group.streams.heartbeat.interval.ms=200",

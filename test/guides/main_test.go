@@ -33,12 +33,16 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// eachELR runs a test without and with ELR.
+// eachELR runs a test without and with ELR. With -short, only TestFailures also runs without,
+// because its expectations differ the most.
 func eachELR(t *testing.T, test func(t *testing.T, elr bool)) {
 	if !*withKafka {
 		t.Parallel()
 	}
 	for _, elr := range []bool{false, true} {
+		if !elr && testing.Short() && t.Name() != "TestFailures" {
+			continue
+		}
 		t.Run(fmt.Sprint("elr=", elr), func(t *testing.T) {
 			if !*withKafka {
 				t.Parallel()

@@ -171,6 +171,9 @@ var mayMiss = regexp.MustCompile(`Changes after offset \d+ \((\S+)\) may be miss
 // second. From each of them, as if the two others were lost, quorum-recover begins a new quorum.
 // Kafka must open it, and find everything that the node had.
 func TestLostKafkaQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: TestLostQuorum recovers a recorded quorum")
+	}
 	seed := chooseSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -87,6 +87,9 @@ func (k kafkas) comparable(all ...*answers) {
 func TestTakeOver(t *testing.T) {
 	for _, c := range fromKafka {
 		t.Run(c.name, func(t *testing.T) {
+			if testing.Short() && slices.Contains([]string{"single-4.4-unclean", "3.9.2-single"}, c.name) {
+				t.Skip("-short: the torn and the migrated directory are the harder cases")
+			}
 			t.Parallel()
 			d := unpack(t, c.name, false)
 			r := rand.New(rand.NewPCG(1, 2))
