@@ -66,7 +66,7 @@ func TestSlowDisk(t *testing.T) {
 	end, begin := c.delayDisk(n, 200*time.Millisecond), time.Now()
 	wait.Until(c.t, "the bypass", func() bool { leads, inSync := c.roles(n); return leads+inSync == 0 })
 	t.Logf("the leaders had moved after %v", time.Since(begin).Round(time.Millisecond))
-	wait.Until(c.t, "another active controller", func() bool { return strings.Contains(n.Output(), "resigned as active controller") })
+	wait.Until(c.t, "another active controller", func() bool { active := c.activeController(); return active != nil && active != n })
 	t.Logf("the controller had resigned after %v", time.Since(begin).Round(time.Millisecond))
 	l.progress("without the slow disk")
 	wait.Until(c.t, "doctor's finding", func() bool {
