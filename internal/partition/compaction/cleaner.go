@@ -124,7 +124,7 @@ func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (St
 	}
 	defer rw.Close()
 	c.cleaning = cleaning{log: l, rewrite: rw, began: now, now: now.UnixMilli(), uncleanable: r.FirstUncleanable, stats: stats}
-	c.paced = 0
+	c.paced, c.out = 0, c.out[:0] // a failed clean leaves its output
 	end, err := c.clean(r.FirstDirty)
 	stats, c.cleaning = c.stats, cleaning{}
 	if err == nil {
