@@ -175,6 +175,13 @@ func (b Batch) CRC() uint32 {
 	return binary.BigEndian.Uint32(b[posCRC:])
 }
 
+// Digest identifies a batch by its header: its offset, its leader epoch and its checksum. The
+// digest of several batches is the sum of theirs. It is stored on disk, so it must never change.
+func (b Batch) Digest() uint64 {
+	mix := func(x uint64) uint64 { x *= 0x9e3779b97f4a7c15; return x ^ x>>32 }
+	return mix(mix(mix(binary.BigEndian.Uint64(b)+1) ^ uint64(b.PartitionLeaderEpoch())<<32 ^ uint64(b.CRC())))
+}
+
 // ComputeCRC computes the checksum of the batch's bytes. The batch must be complete.
 func (b Batch) ComputeCRC() uint32 {
 	if b.Magic() < 2 {

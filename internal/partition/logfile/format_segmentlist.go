@@ -1,0 +1,64 @@
+package logfile
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// SegmentListFile lists the closed segments of a partition; see docs/format/segment-list.md. Kafka
+// and older releases remove it because of its suffix, and so can't leave one that is outdated.
+const SegmentListFile = "highwater-segments" + DeletedSuffix
+
+// CopyDir is a directory in that of a partition, in which the log is being copied again.
+const CopyDir = "highwater-copy.tmp"
+
+// ListedSegment is a line of SegmentListFile.
+type ListedSegment struct {
+	Base, End kafka.Offset
+	Size      int64  // -1 if the segment lacks an unknown number of bytes
+	Digest    uint64 // 0 if it isn't known
+	Adopted   bool   // nothing has confirmed yet that the segment ends where it should
+}
+
+// EncodeSegmentList returns the content of SegmentListFile.
+func EncodeSegmentList(list []ListedSegment) []byte {
+	b := []byte("0\n")
+	for _, s := range list {
+		origin := "own"
+		if s.Adopted {
+			origin = "adopted"
+		}
+		b = fmt.Appendf(b, "%d %d %d %x %s\n", s.Base, s.End, s.Size, s.Digest, origin)
+	}
+	return fmt.Appendf(b, "%08x\n", crc32.Checksum(b, castagnoli))
+}
+
+// DecodeSegmentList is the inverse of EncodeSegmentList.
+func DecodeSegmentList(b []byte) (list []ListedSegment, _ error) {
+	n := max(len(b)-len("01234567\n"), 0)
+	if string(b[n:]) != fmt.Sprintf("%08x\n", crc32.Checksum(b[:n], castagnoli)) {
+		return nil, errors.New("its checksum is wrong")
+	}
+	version, rest, _ := strings.Cut(string(b[:n]), "\n")
+	if version != "0" {
+		return nil, &VersionError{version[:min(len(version), 20)]}
+	}
+	for line := range strings.Lines(rest) {
+		var f [5]string
+		copy(f[:], strings.Fields(line))
+		base, err1 := strconv.ParseInt(f[0], 10, 64)
+		end, err2 := strconv.ParseInt(f[1], 10, 64)
+		size, err3 := strconv.ParseInt(f[2], 10, 32)
+		digest, err4 := strconv.ParseUint(f[3], 16, 64)
+		if errors.Join(err1, err2, err3, err4) != nil || base < 0 || end <= base || size < -1 {
+			return nil, fmt.Errorf("malformed line %.80q", line)
+		}
+		list = append(list, ListedSegment{base, end, size, digest, f[4] == "adopted"})
+	}
+	return list, nil
+}
