@@ -13,10 +13,8 @@ const maxMethods = 150
 
 // methodLimits has the types with another limit.
 var methodLimits = map[string]int{
-	"internal/node.Node": 90,
-	// These two are being split. Their limits will be 70 and maxMethods.
-	"internal/partition/storage.Dir": 79,
-	"internal/partition/storage.Log": 195,
+	"internal/node.Node":             90,
+	"internal/partition/storage.Dir": 70,
 }
 
 // receiver matches the start of a method in formatted code.

@@ -520,7 +520,7 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if err != nil && b.n.filled && strings.Contains(err.Error(), "there is no room to keep") {
 			b.n.c.Stats["torn tails without room"]++
 			b.n.disk.SetCapacity(0) // as the error advises
-			l, _, err = dir.Reopen(p.Partition, config, b.n.clock())
+			l, _, err = dir.Troubles().Reopen(p.Partition, config, b.n.clock())
 		}
 		if b.n.c.data.rotten(b.n.id, p.Partition, err) {
 			b.n.c.w.Log("n%d refuses %s: %v", b.n.id, p.Name, err)
@@ -531,7 +531,7 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if err != nil {
 			return nil, fmt.Errorf("open %s: %w", p.Name, err)
 		}
-		if missing := l.MissingSegments(); len(missing) > 0 && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
+		if missing := l.Health().MissingSegments(); len(missing) > 0 && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
 			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
 		}
 		b.n.c.w.Log("n%d opens %s with %d..%d, hw %d", b.n.id, p.Name, l.LogStartOffset(), l.EndOffset(), l.HighWatermark())

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var kindsFlag = flag.String("kinds", "", "TestLostFiles runs the kinds of fault that match this expression, even if they are switched off")
+var kindsFlag = flag.String("kinds", "", "TestLostFiles runs the kinds of fault that match this expression")
 
 // kindsArgument returns what a command needs to repeat a seed with the same kind.
 func kindsArgument() string {
@@ -20,19 +20,10 @@ func kindsArgument() string {
 	return " -kinds='" + *kindsFlag + "'"
 }
 
-// kindsOff matches the kinds of fault that a cluster doesn't survive yet.
-var kindsOff = []string{
-	`^(once|switching)/`,             // a copied gap is taken for damage
-	`/running/.*removed`,             // nothing notices it, or the directory fails
-	`/running/.*cut-inside`,          // the check reads zeros beyond the end of the file
-	`^compacted/.*/(oldest|middle)/`, // a loss is taken for compaction, or the log is refused
-	`/(stopped|killed)/(middle/all-removed|(oldest|middle)/cut-between)`, // a gap in which an epoch begins isn't filled
-}
-
 // lossKind is a kind of topic and its faults. These are the names:
 //
 //	TOPIC/BROKER/SEGMENT/LOSS  one FileFault, again and again
-//	TOPIC/mixed                those that are on, or all with -kinds; one at a time in a partition
+//	TOPIC/mixed                all of them, one at a time in a partition
 //	TOPIC/overlapping          the same, on all replicas but one at once
 //	TOPIC/disk/FATE            a directory fails, and is revived
 //	TOPIC/none                 no fault of a disk
@@ -42,20 +33,10 @@ type lossKind struct {
 	files         FilesConfig
 }
 
-// lossKinds returns the kinds that match an expression, or those that are switched on if it is "".
+// lossKinds returns the kinds that match an expression.
 // Those that are more than one FileFault occur several times.
 func lossKinds(only string) (kinds []lossKind) {
-	var off []*regexp.Regexp
-	for _, pattern := range kindsOff {
-		off = append(off, regexp.MustCompile(pattern))
-	}
-	on := func(name string) bool {
-		return !slices.ContainsFunc(off, func(r *regexp.Regexp) bool { return r.MatchString(name) })
-	}
-	wanted := on
-	if only != "" {
-		wanted = regexp.MustCompile(only).MatchString
-	}
+	wanted := regexp.MustCompile(only).MatchString
 	for _, topic := range []struct {
 		name   string
 		policy Policy
@@ -65,12 +46,10 @@ func lossKinds(only string) (kinds []lossKind) {
 				kinds = append(kinds, slices.Repeat([]lossKind{{name, topic.name == "transactional", c}}, times)...)
 			}
 		}
-		var mixed []FileFault
-		for _, f := range fileFaults() {
+		mixed := fileFaults()
+		for _, f := range mixed {
 			add(f.String(), 1, FilesConfig{Faults: []FileFault{f}})
-			if only != "" || on(topic.name+"/"+f.String()) {
-				mixed = append(mixed, f)
-			}
+
 		}
 		add("mixed", 5, FilesConfig{Faults: mixed})
 		add("overlapping", 3, FilesConfig{Faults: mixed, Overlap: true})
@@ -139,10 +118,7 @@ func (k lossKind) configure(r *rand.Rand, c *RaftConfig, d *DataConfig) {
 // TestLostFiles removes, empties and cuts segments, changes cleanup.policy, and revives
 // directories. All replicas should heal, with no record lost and no deleted one back.
 func TestLostFiles(t *testing.T) {
-	reach := []string{"files lost", "ranges repaired", "records compacted", "reassignments", "directories revived"}
-	if slices.ContainsFunc(lossKinds(""), func(k lossKind) bool { return k.files.Policy == switching }) {
-		reach = append(reach, "changes of "+policyKey)
-	}
+	reach := []string{"files lost", "ranges repaired", "records compacted", "reassignments", "directories revived", "changes of " + policyKey}
 	if *kindsFlag != "" {
 		reach = nil
 	}

@@ -353,8 +353,8 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	// first.
 	if slices.ContainsFunc(starts, func(pos int) bool { return pos <= at && at < pos+16 }) {
 		d.c.inspect(func() error {
-			_, err := l.CheckSegment(s.base, n.clock(), func(int) error { return nil })
-			return errors.Join(err, n.broker.dir().SaveScrub(nil))
+			_, err := l.Health().CheckSegment(s.base, n.clock(), func(int) error { return nil })
+			return errors.Join(err, n.broker.dir().Troubles().SaveScrub(nil))
 		})
 	}
 }
@@ -394,30 +394,13 @@ func (d *partitions) mended() bool {
 func (d *partitions) needsOperator(id int32, p *metadata.Partition) string {
 	for _, m := range p.Replicas {
 		b, tp := d.c.node(m).broker, kafka.TopicPartition{Topic: topicName, Partition: id}
-		// Without a leader, the others never learn that their copies are committed.
-		if p.Leader == kafka.NoBroker && slices.Contains(slices.Concat(p.ELR, p.LastKnownELR), m) && slices.Contains(b.dir().Refused(), tp) {
-			return "the only eligible leader was refused"
-		}
-		// Too few replicas are online to commit what the leader has, and the repair needs that.
-		if l, _ := d.stored(d.c.node(m), id); p.Leader == m && l != nil && l.HighWatermark() < l.EndOffset() && len(p.Replicas)-d.refusals(p, tp) < d.cfg.MinISR {
-			return "the leader couldn't commit the source of a repair"
-		}
+
 		// A crash has undone DeleteRecords on the leader, but not on its followers.
 		if p.Leader == m && slices.ContainsFunc(b.replicas.Findings(tp), func(f repair.Finding) bool { return f.Lost && f.Last < d.started[id] }) {
 			return "deleted records were lost"
 		}
 	}
 	return ""
-}
-
-// refusals counts the replicas whose logs the start has refused.
-func (d *partitions) refusals(p *metadata.Partition, tp kafka.TopicPartition) (n int) {
-	for _, m := range p.Replicas {
-		if slices.Contains(d.c.node(m).broker.dir().Refused(), tp) {
-			n++
-		}
-	}
-	return n
 }
 
 // startScrub runs the broker's check and repair, as package storageloop does.
@@ -434,7 +417,7 @@ func (b *broker) startScrub() {
 
 func (b *broker) startChecker(d *replica.Dir) {
 	for _, l := range d.Logs() {
-		if gaps, err := l.Gaps(); err != nil || len(gaps) > 0 {
+		if gaps, err := l.Health().Adopt(); err != nil || len(gaps) > 0 {
 			b.finding(l.Partition(), "warns of the gaps %+v (%v)", gaps, err)
 		}
 	}

@@ -176,6 +176,7 @@ func (p *partition) list() bool {
 		switch {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
+		case name == logfile.SegmentListFile: // the start compares the segments with it
 		case storage.IsMissingMark(name):
 			p.findings.add(Warning, p.name(name), "missing-records", "removes the file, and may elect this replica.", "Highwater has found that this replica lacks records").
 				Highwater = "copies them from another replica, and doesn't elect this one until then."

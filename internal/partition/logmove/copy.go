@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
@@ -32,6 +33,11 @@ func NewCopy(future *storage.Log) *Copy { return &Copy{log: future} }
 // l.Err is nil after an error, the error was caused by reading from.
 func (m *Copy) CopyFrom(from *storage.Log, limit int, buf []byte, now time.Time) (n int, caughtUp bool, _ []byte, err error) {
 	l := m.log
+	for _, d := range from.Damage() {
+		if d.Kind == segment.Gap || d.Kind == segment.Differs { // the copy would list it as whole
+			return 0, false, buf, d.Err()
+		}
+	}
 	revision := from.SettledRevision()
 	if err := m.align(from, now); err != nil {
 		return 0, false, buf, err

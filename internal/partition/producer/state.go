@@ -31,6 +31,9 @@ type State struct {
 	// Records below End have been applied. Snapshot is the offset of the newest snapshot file.
 	End      kafka.Offset
 	Snapshot kafka.Offset
+
+	// PassesDamage lets a replay leave out damaged batches where no transaction is open.
+	PassesDamage bool
 }
 
 // Producer is the state of one producer id. Most fields have the same meaning as in Kafka's
@@ -399,8 +402,8 @@ func (ps *State) Below(offset kafka.Offset) *State {
 	return c
 }
 
-// Unknown stands in for a state at end that can't be loaded. It is never due for a
-// snapshot, and counts no record as stable.
-func Unknown(end kafka.Offset) *State {
-	return &State{End: end, Snapshot: math.MaxInt64, ongoing: []Txn{{ProducerID: kafka.NoProducerID, lastOffset: -1}}}
+// Unknown returns the state of a log whose producers can't be loaded. It needs no snapshot, and no
+// record from the offset unstable on counts as stable.
+func Unknown(unstable, end kafka.Offset) *State {
+	return &State{End: end, Snapshot: math.MaxInt64, ongoing: []Txn{{ProducerID: kafka.NoProducerID, FirstOffset: unstable, lastOffset: -1}}}
 }

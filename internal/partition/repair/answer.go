@@ -21,19 +21,20 @@ type Answer struct {
 
 // Batch is a batch with the right checksum.
 type Batch struct {
-	First, Last kafka.Offset
-	Epoch       kafka.LeaderEpoch
-	Full        bool // it has a record for each of its offsets
-	Bytes       []byte
-	Body        int // the position after the checksum, from which that covers the batch
+	First, Last   kafka.Offset
+	Epoch         kafka.LeaderEpoch
+	Full          bool // it has a record for each of its offsets
+	Transactional bool
+	Digest        uint64 // see record.Batch.Digest
+	Bytes         []byte
+	Body          int // the position after the checksum, from which that covers the batch
 }
 
 // read returns the usable batches of a replica from offset on, and why the one after them is not.
-// Without batches there is always an error. next is as in Answer.
-func (r *Replicas) read(id kafka.BrokerID, offset kafka.Offset) (_ []Batch, next kafka.Offset, _ error) {
+// Without batches there is always an error.
+func (r *Replicas) read(id kafka.BrokerID, offset kafka.Offset) ([]Batch, error) {
 	a := r.fetchBatch(id, offset)
-	batches, err := r.usable(id, &a, offset)
-	return batches, a.Next, err
+	return r.usable(id, &a, offset)
 }
 
 // fetchBatch is like Fetch, but also finds the batch inside which DeleteRecords has put the
@@ -121,13 +122,15 @@ func lacks(id kafka.BrokerID, format string, args ...any) error {
 	return final{fmt.Errorf("broker %d %s", id, fmt.Sprintf(format, args...))}
 }
 
-func isFinal(err error) bool {
+// IsFinal reports whether an error shows that a replica has no good copy. After any other error,
+// that is unknown.
+func IsFinal(err error) bool {
 	_, ok := err.(final)
 	return ok
 }
 
 func allFinal(answers []error) bool {
-	return !slices.ContainsFunc(answers, func(err error) bool { return !isFinal(err) })
+	return !slices.ContainsFunc(answers, func(err error) bool { return !IsFinal(err) })
 }
 
 // joined puts the answers of all replicas on one line.

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -22,20 +23,22 @@ type Replicas struct {
 	Compacted            bool
 	Cleaned              kafka.Offset // compaction may have rewritten the batches below it
 	EpochAt              func(kafka.Offset) (kafka.LeaderEpoch, bool)
-	// Thinned, if not nil, reads the log to find out whether it has copied the work of another
-	// replica's cleaner. That happens if it was created after the topic stopped being compacted.
+	// Thinned, if not nil, reads the log to find out whether it lacks records outside its damage.
+	// It may have copied the work of another replica's cleaner.
 	Thinned func() (bool, error)
 }
 
 // Range is a damaged range of the log.
 type Range struct {
 	Span
-	Size int64 // in bytes
-	// Missing is set if the range has a gap that NextGap has chosen. Tail is set if it is the end
-	// of a file, which may have been cut. No other range can have had more bytes than it has now.
-	Missing, Tail bool
-	// Absent is set if the range stands for whole segments that are gone.
-	Absent bool
+	// Size and Digest describe the batches that the range had. They are 0 if they aren't known.
+	Size   int64
+	Digest uint64
+	// Missing is set if no byte of the range is left.
+	Missing bool
+	// Doubtful is set if the range may be as it should. Own is the digest of its batches.
+	Doubtful bool
+	Own      uint64
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte
 }
@@ -50,8 +53,10 @@ type Verdict int8
 const (
 	Wait    Verdict = iota // a replica that may have the range didn't answer
 	Patch                  // replace the range with Plan.Fill
-	Replace                // replace the log's beginning (Replicas.Whole), or else patch with any Fill
+	Replace                // replace the log's beginning (Replicas.Whole); Plan.Fill is a makeshift
 	Lost                   // no replica has Plan.Lost; Plan.Fill has the rest of the range
+	Copy                   // the log contradicts the replicas that have the range, so it must be copied again
+	Keep                   // no replica has anything better for a doubtful range
 )
 
 // Plan is the result of asking the other replicas about a Range.
@@ -59,10 +64,10 @@ type Plan struct {
 	Verdict Verdict
 	Holders []kafka.BrokerID // those that have sent batches of the range
 	Lost    []Span
-	Why     error // the replicas' answers, for Wait and Lost
+	Why     error // the replicas' answers; for Replace only if one is unknown
 	Fill    Fill
-	Growth  int64 // how many more bytes than the range Fill has, for Patch
-	// Start, if not 0, is an offset in an absent range below which no replica has anything.
+	Size    int64 // of the batches of Fill, for Patch
+	// Start, if not 0, is an offset in a missing range below which no replica has anything.
 	Start kafka.Offset
 }
 
@@ -73,81 +78,107 @@ type Fill func(add func(batch []byte) error) error
 // ErrDiffers is returned by a Fill that didn't get the same batches as the plan.
 var ErrDiffers = errors.New("the other replica's batches changed in the meantime")
 
-// errHidesGap is for a gap that can't be filled by the rules of gaps.go, because its extent isn't
-// known.
-var errHidesGap = errors.New("the damaged range has a gap that no other replica has; " + CopyAgain)
-
 // CopyAgain is the advice for a replica that no repair can make whole.
-const CopyAgain = "when a whole replica leads, stop this node, move the partition's directory out of its log directory, and start the node"
+const CopyAgain = "the node copies the partition again once a whole replica leads, and the others meet min.insync.replicas"
 
 // ReturnOrRetire is the advice for missing records that a stopped broker may have.
 const ReturnOrRetire = "start all brokers of the partition; if one is lost for good, run kafka-cluster.sh unregister for it, and reassign its replica"
 
 // Plan decides how to repair a range.
 func (r *Replicas) Plan(d Range) Plan {
-	compacted := r.Compacted
-	if d.Absent && !compacted && d.End > r.Start {
-		// Its records must not come back without their tombstones.
-		var err error
-		if compacted, err = r.thinned(); err != nil {
-			return Plan{Verdict: Wait, Why: err}
-		}
+	if max(d.First, r.Start) >= d.End {
+		return Plan{Verdict: Patch, Fill: nothing}
 	}
-	var p Plan
-	var size int64
-	fill, err := twice(func(add func(Batch) error) (err error) {
-		p.Holders, p.Lost, p.Why, err = r.gather(d.Span, add)
-		return err
-	}, func(b Batch) { size += int64(len(b.Bytes)) })
-	// A range that lacks records is smaller than the complete one, unless a cleaner has rewritten
-	// it. A batch grows when it gets a delete horizon, or is compressed again.
-	sameSize := d.First >= r.Cleaned && size == d.Size
-	complete := err == nil && p.Lost == nil
-	patch := Plan{Verdict: Patch, Holders: p.Holders, Fill: fill, Growth: size - d.Size}
-	if complete && (!compacted && (size <= d.Size || d.Missing) || sameSize || d.End <= r.Start) {
-		return patch
+	var all gathered
+	if !d.Doubtful {
+		if all = r.gatherAll(d); all.complete() && r.proves(d, all) {
+			return all.Plan
+		}
 	}
 	held := r.askHolders(d)
 	switch {
 	case held.same != nil:
-		return Plan{Verdict: Patch, Holders: held.holders, Fill: held.same}
-	case complete && !compacted && d.Tail:
-		return patch
-	case complete && !compacted:
-		return Plan{Verdict: Wait, Holders: p.Holders, Why: errHidesGap}
-	case d.Absent && held.holders != nil && held.first == nil && !allFinal(held.refusals):
-		// Those may have copied the range from a leader that skipped it.
-		return Plan{Verdict: Wait, Why: joined(held.refusals)}
-	case d.Absent && held.first != nil && allFinal(held.refusals):
-		// If no replica is whole, a mixture is still better than a log without the range.
-		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first}
-	case compacted && held.holders != nil, d.Absent && held.first != nil:
-		return Plan{Verdict: Replace, Holders: held.holders}
-	case held.first != nil && !d.Missing:
-		// A holder has gaps in the range. They are no loss if a cleaner has made them.
-		if thinned, err := r.thinnedLike(held); err != nil {
-			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
-		} else if thinned {
-			return Plan{Verdict: Replace, Holders: held.holders}
-		}
+		return Plan{Verdict: Patch, Holders: held.holders, Fill: held.same, Size: d.Size}
+	case d.Doubtful && held.holders == nil && held.unknown == nil:
+		return Plan{Verdict: Keep}
+	case d.Doubtful && held.holders == nil:
+		return Plan{Verdict: Wait, Why: held.unknown}
+	case d.Doubtful:
+		all = r.gatherAll(d)
 	}
-	if !allFinal(held.refusals) && (err == nil || compacted) {
-		err = joined(held.refusals)
-	} else if compacted {
-		all := Span{max(d.First, r.Start), d.End}
-		p.Lost, p.Why, fill = []Span{all}, joined(held.refusals), func(func([]byte) error) error { return nil }
-		err = r.heldInPart(all)
-	}
-	if err != nil {
-		return Plan{Verdict: Wait, Holders: held.holders, Why: err, Start: r.commonStart(d)}
-	}
-	return r.confirmLost(Plan{Verdict: Lost, Lost: p.Lost, Why: p.Why, Fill: fill}, d)
+	return r.planUnproven(d, all, held)
 }
 
-// commonStart returns the lowest log start of another replica within an absent range at this log's
+// proves reports whether batches with a record for every offset are those that a range had. A
+// range that lacks records is smaller than they are, unless a cleaner has rewritten it. A batch
+// grows when it gets a delete horizon, or is compressed again.
+func (r *Replicas) proves(d Range, all gathered) bool {
+	if d.Digest != 0 {
+		return all.digest == d.Digest
+	}
+	return d.First >= r.Cleaned && all.Size == d.Size
+}
+
+// planUnproven implements Plan if no replica is known to have the batches that the range had.
+func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
+	// The later transaction indexes may have been made without batches that the range never had.
+	thinned := r.Compacted || all.transactional && (d.Doubtful || d.Size > 0 && all.Size > d.Size)
+	if !thinned && r.Thinned != nil && (all.Holders != nil || held.holders != nil) {
+		var err error
+		if thinned, err = r.Thinned(); err != nil {
+			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
+		}
+	}
+	switch {
+	case all.complete() && !thinned: // no tombstone or marker is gone here
+		return all.Plan
+	case held.holders != nil && !thinned && all.err != nil:
+		return Plan{Verdict: Wait, Why: all.err} // another replica may have every record
+	case held.holders != nil && d.Missing && held.size == 0 && held.unknown != nil:
+		return Plan{Verdict: Wait, Why: held.unknown} // the holders may have lost the range too
+	case held.holders != nil && (thinned || d.Doubtful):
+		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first, Why: held.unknown}
+	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
+		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first, Why: held.unknown, Lost: all.Lost}
+	}
+	p, err := Plan{Verdict: Lost, Lost: all.Lost, Why: all.Why, Fill: all.Fill}, all.err
+	if r.Compacted || thinned && (d.Missing || all.complete()) { // a part could lack its tombstones
+		whole := Span{max(d.First, r.Start), d.End}
+		p.Lost, p.Why, p.Fill, err = []Span{whole}, joined(held.refusals), nothing, r.heldInPart(whole)
+	}
+	if err = cmp.Or(held.unknown, err); err != nil {
+		return Plan{Verdict: Wait, Why: err, Start: r.commonStart(d)}
+	}
+	return r.confirmLost(p)
+}
+
+func nothing(func([]byte) error) error { return nil }
+
+// gathered is a patch with all complete batches that any replicas have of a range.
+type gathered struct {
+	Plan
+	digest        uint64
+	transactional bool
+	err           error
+}
+
+func (g *gathered) complete() bool { return g.err == nil && g.Lost == nil }
+
+func (r *Replicas) gatherAll(d Range) (g gathered) {
+	g.Verdict = Patch
+	g.Fill, g.err = twice(func(add func(Batch) error) (err error) {
+		g.Holders, g.Lost, g.Why, err = r.gather(d.Span, add)
+		return err
+	}, func(b Batch) {
+		g.Size, g.digest, g.transactional = g.Size+int64(len(b.Bytes)), g.digest+b.Digest, g.transactional || b.Transactional
+	})
+	return g
+}
+
+// commonStart returns the lowest log start of another replica within a missing range at this log's
 // start, if no replica has anything below it. Otherwise it returns 0.
 func (r *Replicas) commonStart(d Range) kafka.Offset {
-	if !d.Absent || d.First > r.Start {
+	if !d.Missing || d.First > r.Start {
 		return 0
 	}
 	lowest := d.End
@@ -168,73 +199,59 @@ func (r *Replicas) commonStart(d Range) kafka.Offset {
 
 // holding has the answers to the question who has a whole range, with or without gaps.
 type holding struct {
-	holders  []kafka.BrokerID
-	refusals []error // of the others
-	same     Fill    // the batches that the range had, if the last holder has those
-	first    Fill    // the batches of the first holder that has any
-	// cleaned is set if a holder has a batch without some of its records, or if its batches fill
-	// the range although they have gaps.
-	cleaned bool
+	holders  []kafka.BrokerID // those with batches in the range come first
+	size     int64            // of the batches of the first holder
+	first    Fill             // the batches of the first holder
+	same     Fill             // the batches that the range had, if a holder has those
+	refusals []error          // of the others
+	unknown  error            // nil if all refusals are final
 }
 
 func (r *Replicas) askHolders(d Range) (h holding) {
-	var filled []kafka.BrokerID // the holders with batches
+	var without []kafka.BrokerID
 	for _, id := range r.Others {
-		same, thin := sameAs{Range: d}, false
-		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, func(b Batch) {
-			same.add(b)
-			thin = thin || !b.Full
-		})
-		if err != nil {
+		same := sameAs{Range: d}
+		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, d.Span, add) }, same.add)
+		switch {
+		case err != nil:
 			h.refusals = append(h.refusals, err)
-			continue
-		}
-		if h.holders = append(h.holders, id); same.holds() && !d.Absent {
-			h.same = fill
-			break
-		}
-		if same.at > 0 {
-			if h.first == nil {
-				h.first = fill
+		case d.Doubtful && same.digest == d.Own: // its batches would change nothing
+		case same.holds():
+			return holding{holders: []kafka.BrokerID{id}, same: fill}
+		case same.at == 0:
+			without = append(without, id)
+		default:
+			if h.holders = append(h.holders, id); h.first == nil {
+				h.first, h.size = fill, same.at
 			}
-			h.cleaned, filled = h.cleaned || thin || same.at == d.Size, append(filled, id)
 		}
 	}
-	if d.Absent && filled != nil {
-		h.holders = filled
+	if h.size == 0 {
+		h.first = nothing
+	}
+	if h.size == 0 || !d.Missing { // a replica without any batch may have lost the same file
+		h.holders = append(h.holders, without...)
+	}
+	if !allFinal(h.refusals) {
+		h.unknown = joined(h.refusals)
 	}
 	return h
 }
 
-func (r *Replicas) thinned() (bool, error) {
-	if r.Thinned == nil {
-		return false, nil
-	}
-	return r.Thinned()
-}
-
-// thinnedLike reports whether the holders or this log show the work of a cleaner.
-func (r *Replicas) thinnedLike(h holding) (bool, error) {
-	if h.cleaned {
-		return true, nil
-	}
-	return r.thinned()
-}
-
 // confirmLost returns p, or a plan that waits if the records may still turn up. Records that
 // contradict this log's leader epochs can't be taken, but they aren't lost.
-func (r *Replicas) confirmLost(p Plan, d Range) Plan {
+func (r *Replicas) confirmLost(p Plan) Plan {
 	if p.Lost[len(p.Lost)-1].End > r.HighWatermark {
 		return Plan{Verdict: Wait, Why: errors.New("the records are not known to be committed")}
 	}
 	for _, s := range p.Lost {
 		for _, id := range r.Others {
-			batches, _, err := r.read(id, s.First)
-			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < s.End && !d.Missing {
-				return Plan{Verdict: Wait, Holders: []kafka.BrokerID{id}, Why: fmt.Errorf(
+			batches, err := r.read(id, s.First)
+			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < s.End {
+				return Plan{Verdict: Copy, Holders: []kafka.BrokerID{id}, Why: fmt.Errorf(
 					"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", id, CopyAgain)}
 			}
-			if len(batches) == 0 && !isFinal(err) {
+			if len(batches) == 0 && !IsFinal(err) {
 				return Plan{Verdict: Wait, Why: err}
 			}
 		}
@@ -255,10 +272,10 @@ func (r *Replicas) heldInPart(s Span) error {
 	}
 	for _, id := range r.Others {
 		for _, offset := range probes {
-			switch batches, _, err := r.read(id, offset); {
+			switch batches, err := r.read(id, offset); {
 			case len(batches) > 0 && batches[0].First < s.End:
 				return fmt.Errorf("the log is compacted, and broker %d has only some of these offsets; its copy must become whole first", id)
-			case len(batches) == 0 && !isFinal(err):
+			case len(batches) == 0 && !IsFinal(err):
 				return err
 			}
 		}
@@ -266,29 +283,14 @@ func (r *Replicas) heldInPart(s Span) error {
 	return nil
 }
 
-// Whole returns the batches of one of the holders from the log start up to end, which must be at or
+// Whole returns the batches of a holder from the log start up to end, which must be at or
 // above this log's cleaned offset.
 //
 // The holder may have been compacted beyond end. It then lacks records that later ones supersede,
 // and this log has those. It lacks a tombstone or a marker only with all that this applies to.
-func (r *Replicas) Whole(holders []kafka.BrokerID, end kafka.Offset) (Fill, kafka.BrokerID, error) {
-	var answers []error
-	for _, id := range holders {
-		fill, err := twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) }, func(Batch) {})
-		if err == nil {
-			return fill, id, nil
-		}
-		answers = append(answers, err)
-	}
-	err := fmt.Errorf("the log is compacted, and no replica has all of it up to offset %d: %w", end-1, joined(answers))
-	if allFinal(answers) {
-		err = final{err}
-	}
-	return nil, kafka.NoBroker, err
+func (r *Replicas) Whole(id kafka.BrokerID, end kafka.Offset) (Fill, error) {
+	return twice(func(add func(Batch) error) error { return r.copyFrom(id, Span{0, end}, add) }, func(Batch) {})
 }
-
-// NotWhole reports whether an error of Whole shows that none of the holders has a whole log.
-func NotWhole(err error) bool { return isFinal(err) }
 
 // twice calls read now, and returns a Fill that calls it again and compares the results.
 func twice(read func(add func(Batch) error) error, see func(Batch)) (Fill, error) {
@@ -317,7 +319,7 @@ func (r *Replicas) gather(s Span, add func(Batch) error) (holders []kafka.Broker
 	for next := max(s.First, r.Start); next < s.End; floor = next {
 		batches, id, err := r.complete(floor, next, s.End)
 		if batches == nil {
-			if !isFinal(err) || r.Compacted {
+			if !IsFinal(err) || r.Compacted {
 				return nil, nil, nil, err
 			}
 			end, rerr := r.resumption(next, s.End)
@@ -345,7 +347,7 @@ func (r *Replicas) gather(s Span, add func(Batch) error) (holders []kafka.Broker
 func (r *Replicas) complete(floor, offset, end kafka.Offset) ([]Batch, kafka.BrokerID, error) {
 	var answers []error
 	for _, id := range r.Others {
-		batches, _, err := r.read(id, offset)
+		batches, err := r.read(id, offset)
 		n := 0
 		for next := offset; n < len(batches); n++ {
 			b := batches[n]
@@ -383,7 +385,7 @@ func (r *Replicas) resumption(lost, end kafka.Offset) (kafka.Offset, error) {
 		switch batches, _, err := r.complete(low+1, try, end); {
 		case batches != nil:
 			high = batches[0].First
-		case isFinal(err):
+		case IsFinal(err):
 			low = try
 		default:
 			return 0, err
@@ -392,51 +394,23 @@ func (r *Replicas) resumption(lost, end kafka.Offset) (kafka.Offset, error) {
 	return high, nil
 }
 
-// copyFrom passes all batches that one replica has in s to add. Gaps are normal here, and a
-// broker may pass over a damaged batch. So every batch that it has begun to send must arrive.
-func (r *Replicas) copyFrom(id kafka.BrokerID, s Span, add func(Batch) error) error {
-	floor, begun := s.First, kafka.NoOffset
-	for next := max(s.First, r.Start); next < s.End; {
-		batches, after, err := r.read(id, next)
-		if len(batches) > 0 && begun >= 0 && (begun < batches[0].First || begun > batches[0].Last) {
-			return fmt.Errorf("broker %d no longer has the batch at offset %d", id, begun)
-		}
-		for _, b := range batches {
-			if b.First >= s.End {
-				return nil
-			}
-			if b.First < floor || b.Last >= s.End {
-				return lacks(id, "has a batch with the offsets %d to %d, which doesn't fit", b.First, b.Last)
-			}
-			if err := add(b); err != nil {
-				return err
-			}
-			floor, next = b.Last+1, b.Last+1
-		}
-		if begun = after; err != nil && next < s.End {
-			return err
-		}
-	}
-	return nil
-}
-
-// sameAs finds out whether batches are the ones that a range had. Each must be at the same position
-// there, with its checksum or with all that the checksum covers.
+// sameAs finds out whether batches are the ones that a range had. They must have its digest. Or
+// each must be at the same position there, with its checksum or with all that the checksum covers.
 type sameAs struct {
 	Range
 	at      int64
 	differs bool
-	moved   bool // a batch has another offset in the range
+	digest  uint64
 }
 
 func (s *sameAs) add(b Batch) {
 	if s.differs = s.differs || s.at+int64(len(b.Bytes)) > s.Size; !s.differs {
 		own := s.Bytes(s.at, len(b.Bytes))
 		s.differs = own == nil || !bytes.Equal(own[b.Body-4:b.Body], b.Bytes[b.Body-4:b.Body]) && !bytes.Equal(own[b.Body:], b.Bytes[b.Body:])
-		s.moved = s.moved || !s.differs && !bytes.Equal(own[:b.Body], b.Bytes[:b.Body])
 	}
-	s.at += int64(len(b.Bytes))
+	s.at, s.digest = s.at+int64(len(b.Bytes)), s.digest+b.Digest
 }
 
-// holds is false for a replica with the same gap, because its batches would repair nothing.
-func (s *sameAs) holds() bool { return !s.differs && s.at == s.Size && (s.moved || !s.Missing) }
+func (s *sameAs) holds() bool {
+	return s.at > 0 && s.at == s.Size && (!s.differs || s.Digest != 0 && s.digest == s.Digest)
+}

@@ -39,9 +39,9 @@ var untrusted = map[string]Answer{
 }
 
 func whole(first Answer) error {
-	_, _, err := replicas(func(offset kafka.Offset) Answer {
+	_, err := replicas(func(offset kafka.Offset) Answer {
 		return map[bool]Answer{true: first, false: {Batches: batches(2), HighWatermark: first.HighWatermark, Next: -1}}[offset == 0]
-	}).Whole([]kafka.BrokerID{2}, 3)
+	}).Whole(2, 3)
 	return err
 }
 
@@ -65,8 +65,8 @@ func TestWhole(t *testing.T) {
 
 func TestMutants(t *testing.T) {
 	mutant.Test(t, []mutant.Mutant{
-		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/plan.go", `err != nil && next < s.End {`, `len(batches) == 0 {`}}},
-		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/plan.go", `len(batches) > 0 && begun >= 0 &&`, `false &&`}}},
+		{Name: "PassOverDamage", Rule: "a damaged batch is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `a.Next; c.Next < end {`, `a.Next; false {`}}},
+		{Name: "PassOverBegun", Rule: "a batch that was cut off is no gap", Edits: []mutant.Edit{{"partition/repair/cursor.go", `c.begun > 0 &&`, `false &&`}}},
 		{Name: "TakeMovedBatch", Rule: "a batch must not contradict the next one", Edits: []mutant.Edit{{"partition/repair/answer.go", `!confirmed && next >= 0 &&`, `false && !confirmed &&`}}},
 		{Name: "TakeUncommitted", Rule: "only committed batches are taken", Edits: []mutant.Edit{{"partition/repair/answer.go", `b.Last >= a.HighWatermark {`, `false {`}}},
 	}, refuses)
@@ -120,7 +120,7 @@ func TestWrongHistory(t *testing.T) {
 	theirs[0].Epoch = 1
 	r := replicas(func(kafka.Offset) Answer { return Answer{Batches: theirs, HighWatermark: 1000, Next: -1} })
 	d := Range{Span: Span{10, 11}, Size: 5, Bytes: func(_ int64, n int) []byte { return make([]byte, n) }}
-	if p := r.Plan(d); p.Verdict != Wait || len(p.Holders) != 1 {
+	if p := r.Plan(d); p.Verdict != Copy || len(p.Holders) != 1 {
 		t.Errorf("got verdict %d (%v) with the holders %v", p.Verdict, p.Why, p.Holders)
 	}
 }

@@ -66,11 +66,11 @@ func (r *Replica) noteRead(log *storage.Log, reader Reader, offset kafka.Offset)
 		third = r.damage.earlier[1].Swap(second+1) - 1
 	}
 	switch {
-	case offset > last || log.RereadPending():
+	case offset > last || log.Health().RereadPending():
 	case offset == last:
-		log.Reread(offset)
+		log.Health().Reread(offset)
 	default:
-		log.Reread(last, second, third)
+		log.Health().Reread(last, second, third)
 	}
 }
 
@@ -82,10 +82,11 @@ func (r *Replica) state() (metadata.Partition, bool) {
 	return metadata.Partition{}, false
 }
 
-// InISR reports whether the newest metadata has this replica in the ISR.
-func (r *Replica) InISR() bool {
-	p, _ := r.state()
-	return p.InISR(r.set.opts.ID)
+// Lags reports whether the replica was behind its leader's high watermark at its last fetch.
+func (r *Replica) Lags() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.leader == nil && r.lag > 0
 }
 
 // Findings returns the offsets that the replica can't serve. The caller must not modify them.
@@ -96,19 +97,13 @@ func (r *Replica) Findings() []repair.Finding {
 	return nil
 }
 
-// Findings returns the findings, the kept gaps and the missing end of this broker's replica.
+// Findings returns the findings and the missing end of this broker's replica.
 func (s *Set) Findings(p kafka.TopicPartition) []repair.Finding {
 	r, err := s.Lookup(p.Topic, p.Partition)
 	if err != nil {
 		return nil
 	}
-	all := slices.Concat(r.Findings(), r.missingEnd())
-	for _, g := range r.Log().NotedGaps() {
-		if g.Kept != "" {
-			all = append(all, repair.Finding{First: g.First, Last: g.Last, Skipped: true, Why: g.Kept})
-		}
-	}
-	return all
+	return slices.Concat(r.Findings(), r.missingEnd())
 }
 
 // SetFindings records the state of the repair. hopeless is set if readers shouldn't wait for it.
@@ -179,7 +174,7 @@ func (f *failures) take() (all []*Replica) {
 }
 
 // RefuseFailed treats the logs of replicas that damage has taken offline as if the start had
-// refused them. They can then be repaired and reopened.
+// refused them. They can then be reopened.
 func (s *Set) RefuseFailed() {
 	for _, r := range s.failures.take() {
 		s.refuse(r)
@@ -193,14 +188,15 @@ func (s *Set) refuse(r *Replica) {
 	if r.Stopped() || l.Dir().Err() != nil {
 		return
 	}
+	_ = l.Flush(l.EndOffset()) // unless the log has failed
 	// Recovery may cut what isn't synced, and no new broker epoch would tell the controller.
-	if _, dispensable := s.Dispensable(r.partition); !dispensable && l.RecoveryPoint() < l.EndOffset() {
+	if p, _ := r.state(); len(p.Replicas) > 1 && !s.Standing(r.partition).Dispensable && l.RecoveryPoint() < l.EndOffset() {
 		s.failures.add(r, why)
 		return
 	}
 	s.Broken(r.partition, why)
 	s.retire(r)
-	l.Dir().Refuse(l, why)
+	l.Dir().Troubles().Refuse(l, why)
 }
 
 // Reopenable reports whether the log that d has refused is this broker's only one of a replica. It
@@ -222,31 +218,40 @@ func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config
 	return s.opts.Config(image, p.Topic).Log, state.HasReplica(s.opts.ID) && !elsewhere
 }
 
-// Dispensable reports whether another broker leads a partition, and this one can't be elected
-// before it has caught up. It also returns the leader.
-func (s *Set) Dispensable(p kafka.TopicPartition) (kafka.BrokerID, bool) {
-	t := s.Image().Topic(p.Topic)
-	if t == nil {
-		return kafka.NoBroker, false
-	}
-	state, ok := t.Partition(p.Partition)
-	return state.Leader, ok && s.replaceable(&state) && !slices.Contains(state.ELR, s.opts.ID)
+// Standing says how much a partition needs this broker's replica.
+type Standing struct {
+	Leader     kafka.BrokerID
+	ISR        []kafka.BrokerID
+	CleanSince kafka.LeaderEpoch // of the last unclean election
+	Alone      bool              // it leads, and no other replica is in sync
+	// Spared is set if another broker leads, and the others in the ISR meet min.insync.replicas.
+	Spared bool
+	// Dispensable is set if another broker leads, and this one is outside the ISR and the ELR.
+	Dispensable bool
 }
 
-// UnderMinISR returns a partition's leader, and whether its ISR is too small to commit records.
-func (s *Set) UnderMinISR(p kafka.TopicPartition) (kafka.BrokerID, bool) {
-	image := s.Image()
-	t := image.Topic(p.Topic)
-	if t == nil {
-		return kafka.NoBroker, false
+// Standing returns what the newest metadata says about a replica, which need not be online.
+func (s *Set) Standing(tp kafka.TopicPartition) Standing {
+	image, id := s.Image(), s.opts.ID
+	t := image.Topic(tp.Topic)
+	if t == nil || !t.Has(tp.Partition) {
+		return Standing{Leader: kafka.NoBroker}
 	}
-	state, _ := t.Partition(p.Partition)
-	return state.Leader, len(state.ISR) < min(s.opts.Config(image, p.Topic).MinISR, len(state.Replicas))
+	p, _ := t.Partition(tp.Partition)
+	others := len(p.ISR)
+	if p.InISR(id) {
+		others--
+	}
+	return Standing{
+		Leader: p.Leader, ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
+		Spared:      p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)),
+		Dispensable: s.replaceable(&p) && !slices.Contains(p.ELR, id),
+	}
 }
 
-// Reopen calls mend, and then takes the log that d has refused into service. It returns
+// Reopen calls before, and then takes the log that d has refused into service. It returns
 // storage.ErrChanged instead if the log is no longer that of a replica of the topic with this id.
-func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, mend func() error) (storage.Recovery, error) {
+func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, before func() error) (storage.Recovery, error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	image := s.Image()
@@ -254,18 +259,23 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	if !ok || image.Topic(p.Topic).ID != id {
 		return storage.Recovery{}, storage.ErrChanged
 	}
-	if err := mend(); err != nil {
+	t := image.Topic(p.Topic)
+	state, _ := t.Partition(p.Partition)
+	// A log that has lost its end must not be elected before the controller knows.
+	electable := len(state.Replicas) > 1 && !s.Standing(p).Dispensable && (state.Directory(s.opts.ID) != kafka.DirLost || state.Leader == s.opts.ID)
+	if short, _ := d.EndsEarly(logfile.PartitionDir{Name: p.String(), Partition: p}); short && electable {
+		return storage.Recovery{}, errors.New("the log may have lost its end, so it waits for another leader or a restart")
+	}
+	if err := before(); err != nil {
 		return storage.Recovery{}, err
 	}
-	_, found, err := d.Reopen(p, config, now)
+	_, found, err := d.Troubles().Reopen(p, config, now)
 	if err != nil {
 		return found, err
 	}
 	s.mu.Lock()
 	delete(s.broken, p)
 	s.mu.Unlock()
-	t := image.Topic(p.Topic)
-	state, _ := t.Partition(p.Partition)
 	s.applyTopic(now, image, t, func(yield func(int32, metadata.Partition) bool) { yield(p.Partition, state) })
 	return found, nil
 }

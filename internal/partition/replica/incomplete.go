@@ -61,7 +61,7 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		return
 	}
 	if len(p.Replicas) > 1 {
-		s.incomplete[r] = &incomplete{dir: kafka.IncompleteDir(log.MissingEnd())}
+		s.incomplete[r] = &incomplete{dir: kafka.IncompleteDir(log.Health().MissingEnd())}
 		s.lacking = append(s.lacking, r.partition)
 		return
 	}
@@ -69,9 +69,9 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		s.opts.Note("the only replica lacks records, and goes on without them", r.partition,
 			errors.New("to get them back, stop the node and restore the files from a backup; a missing end can only be restored before the next write"))
 	}
-	_ = log.AcceptEnd() // errors take the directory offline
-	for _, d := range log.MissingSegments() {
-		_ = log.AcceptMissing(d, now)
+	_ = log.Health().AcceptEnd() // errors take the directory offline
+	for _, d := range log.Health().MissingSegments() {
+		_ = log.Health().Accept(d, now)
 	}
 }
 
@@ -95,7 +95,7 @@ func (s *Set) reportIncomplete(r *Replica, p *metadata.Partition) bool {
 	}
 	reported, reports := p.Directory(s.opts.ID) == state.dir, s.mustReport(state, p)
 	if p.Leader != kafka.NoBroker && p.InISR(s.opts.ID) && (reported || !reports) || !log.Incomplete() {
-		_ = log.AcceptEnd() // an error takes the directory offline
+		_ = log.Health().AcceptEnd() // an error takes the directory offline
 	}
 	if !log.Incomplete() {
 		if p.Leader == kafka.NoBroker && reports {
@@ -171,7 +171,7 @@ func (s *Set) onlyLacksLeader(p *metadata.Partition) bool {
 
 // missingEnd returns the finding for a log that has lost its end, if it has.
 func (r *Replica) missingEnd() []repair.Finding {
-	if end := r.Log().MissingEnd(); end > 0 {
+	if end := r.Log().Health().MissingEnd(); end > 0 {
 		return []repair.Finding{{First: r.Log().EndOffset(), Last: end - 1, Missing: true, Why: "the log has lost its end"}}
 	}
 	return nil

@@ -447,7 +447,7 @@ func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID
 		if log, err = d.Create(tp, id, c.Log, now); err == nil {
 			delete(s.preferred, tp)
 			if had, incomplete := p.Directory(s.opts.ID).IncompleteEnd(); incomplete {
-				_ = log.MarkEndMissing(max(had, 1)) // an error takes the directory offline
+				_ = log.Health().MarkEndMissing(max(had, 1)) // an error takes the directory offline
 			}
 			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost && !p.Incomplete(s.opts.ID) {
 				s.replaced = append(s.replaced, tp)

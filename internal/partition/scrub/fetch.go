@@ -11,7 +11,6 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
@@ -22,15 +21,15 @@ const (
 	fetchBytes       = 1 << 20 // as replica.fetch.max.bytes
 )
 
-// replicasOf returns what package repair needs to know about a log and its partition.
-func (o *Options) replicasOf(l *storage.Log) (*repair.Replicas, error) {
-	image, tp := o.Replicas.Image(), l.Partition()
+// replicasOf returns the way to the other replicas of a partition.
+func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*repair.Replicas, error) {
+	image := o.Replicas.Image()
 	t := image.Topic(tp.Topic)
-	if t == nil || t.ID != l.TopicID() || !t.Has(tp.Partition) {
+	if t == nil || t.ID != topic || !t.Has(tp.Partition) {
 		return nil, errors.New("the metadata has no such partition")
 	}
 	p, _ := t.Partition(tp.Partition)
-	r := &repair.Replicas{Start: l.LocalStartOffset(), HighWatermark: l.HighWatermark(), Compacted: l.Compacted(), Cleaned: l.CleanedTo(), EpochAt: l.EpochAt}
+	r := &repair.Replicas{EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
 	for _, id := range slices.Concat(p.ISR, p.Replicas) {
 		retired := image.Broker(id) == nil && slices.Contains(p.Removing, id) // by two commands
 		if id != o.ID && !retired && !slices.Contains(r.Others, id) {
@@ -118,7 +117,7 @@ func answerOf(resp *kmsg.FetchResponse) repair.Answer {
 		body, _ := b.Checksummed()
 		a.Batches = append(a.Batches, repair.Batch{
 			First: first, Last: b.LastOffset(), Epoch: b.PartitionLeaderEpoch(), Bytes: b, Body: body,
-			Full: b.Magic() < 2 || b.Count() == b.LastOffsetDelta()+1,
+			Full: b.Magic() < 2 || b.Count() == b.LastOffsetDelta()+1, Transactional: b.Transactional(), Digest: b.Digest(),
 		})
 		rest = after
 	}

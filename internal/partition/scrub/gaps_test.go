@@ -11,6 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/logmove"
+	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/vfs"
@@ -33,6 +34,23 @@ func (n *node) removeIndexes(segment string) {
 	}
 }
 
+// removeList does what Kafka and older releases do when they load the log.
+func (n *node) removeList() { n.must(n.disk.RemoveAll(logPath + "/" + logfile.SegmentListFile)) }
+
+// purge removes segments with their indexes while the node is stopped, and perhaps the list.
+func (n *node) purge(list bool, which ...int) {
+	all := n.segments()
+	n.whileStopped(func() {
+		for _, i := range which {
+			n.must(n.disk.Remove(all[i]))
+			n.removeIndexes(all[i])
+		}
+		if list {
+			n.removeList()
+		}
+	})
+}
+
 // cutFile ends a segment's file at a position in a batch.
 func (n *node) cutFile(b stored, at int) {
 	f, err := n.disk.Open(b.file, vfs.ReadWrite)
@@ -50,7 +68,11 @@ func missingModel(t testing.TB, seed uint64) error {
 			w.write(30)
 		}
 		all, inner := n.batches(), n.segments()[seed/2%2:5]
+		listed := seed%3 > 0
 		n.whileStopped(func() {
+			if !listed {
+				n.removeList()
+			}
 			for _, i := range w.rng.Perm(len(inner))[:1+w.rng.IntN(3)] {
 				own := slices.DeleteFunc(slices.Clone(all), func(b stored) bool { return b.file != inner[i] })
 				switch kind := w.rng.IntN(5); kind {
@@ -72,12 +94,7 @@ func missingModel(t testing.TB, seed uint64) error {
 		if n.log() == nil {
 			w.failf("the log is offline")
 		}
-		_, err := n.log().Gaps() // as after a start; no background check follows
-		w.must(err)
-		for range 8 {
-			w.now = w.now.Add(maxPause)
-			n.repairer.Step()
-		}
+		n.steps(8) // no background check runs
 		n.verify()
 		for name, b := range n.files(isSegment) {
 			if len(b) > int(n.config.SegmentBytes) {
@@ -162,27 +179,27 @@ func (w *world) batchOf(word string, without []string) record.Batch {
 }
 
 // gapCases have logs with gaps that the first node didn't make itself. The topic may have been
-// compacted before it got its replica. lacks has a list for each node. The word "down" stops the
-// third node, and "bad" is damaged on the first.
+// compacted before it got its replica. lacks has a list for each node. The first node loses each
+// segment with the word "gone", and then also its list. The word "down" stops the third node, and
+// "bad" is damaged on the first. want has the words that it should lack in the end.
 var gapCases = map[string]struct{ words, lacks, want string }{
-	"copied from a leader":       {"a b c d | e", "b c,,", "filled"},
-	"in the active segment":      {"a b c d", "b,,", "filled"},
-	"with a transaction":         {"a txn b abort | c", "txn,,", "filled"},
-	"one holder is enough":       {"a b c down", "b,,", "filled"},
-	"nobody has it":              {"a b c", "b,b,b", "kept"},
-	"before one that nobody has": {"a b c | d e f", "b e,e,e", "filled"},
-	"before an unanswered one":   {"a b c | d e down", "b e,e,e", "kept"},
-	"the holder lags":            {"a b c | d e -b f", "b -b,e -b f,b -b", "kept"},
-	"only a part exists":         {"a b c d", "b c,b,b", "reported"},
-	"a part, and the same gap":   {"a b c | d e f g | h", "b e f,e,b e f", "reported"},
-	"tombstone in a later gap":   {"a b c | d -b e f", "b -b e,e,e", "reported"},
-	"tombstone in a thin batch":  {"a b c | d+-b+e f", "b -b,,", "warned"},
-	"unknown transaction":        {"a txn b | abort c", "txn,,", "reported"},
-	"unknown open transaction":   {"a txn b | c", "txn,,", "reported"},
-	"marker in an added segment": {"a txn b c d " + strings.Repeat("x ", 120) + "e abort f | g", "txn x,,", "reported"},
-	"damage beside it":           {"a b bad c | d+-b+e f", "b -b,,", "damaged"},
-	"damage at a segment's end":  {"a txn bad | abort c", "txn,,", "damaged"},
-	"damage, and the same gap":   {"a b bad c | d", "b,,b", "filled"},
+	"copied from a leader":      {"a b c d | e", "b c,,", "b c"},
+	"in the active segment":     {"a b c d", "b,,", "b"},
+	"with a transaction":        {"a txn b abort | c", "txn,,", "txn"},
+	"damage beside it":          {"a b bad c | d+-b+e f", "b -b,,", ""},
+	"damage at a segment's end": {"a txn bad | abort c", "txn,,", ""},
+	"damage, and the same gap":  {"a b bad c | d", "b,,b", "b"},
+
+	"adopted":                     {"a | gone | b", ",,", ""},
+	"one holder is enough":        {"a | gone | down", ",,", ""},
+	"nobody has it":               {"a | gone | b", ",gone,gone", "gone"},
+	"the holder may be down":      {"a | gone | down", ",gone,", "gone waits"},
+	"only a part exists":          {"a | gone b | c", ",b,b", "b"},
+	"tombstone in a later gap":    {"a | gone b | c | gone -b e | f", ",e,e", "e"},
+	"two gaps, and a holder lags": {"a | gone b | c | gone+-b | f", ",gone b gone+-b,gone+-b f", "gone b gone+-b waits reported"},
+	"tombstone in a thin batch":   {"a | gone b | d+-b+e f", "-b,,", ""},
+	"unknown transaction":         {"a | gone txn b | abort c", "txn,,", ""},
+	"the holders lack a record":   {"a | gone txn b | abort c d", "txn,c,c", "gone txn b waits reported"},
 }
 
 func gapCase(name string) func(testing.TB, uint64) error {
@@ -194,39 +211,36 @@ func gapCase(name string) func(testing.TB, uint64) error {
 				return map[bool]error{true: errors.New("refused")}[o.id == 3 && strings.Contains(c.words, "down")]
 			}
 			n := w.nodes[0]
+			var gone []int
 			for _, b := range n.batches() {
 				if bytes.Contains(b.Batch, []byte("bad")) {
 					n.flip(b, 40, 0)
+				} else if bytes.Contains(b.Batch, []byte("gone")) {
+					gone = append(gone, slices.Index(n.segments(), b.file))
 				}
 			}
-			before := n.files(isSegment)
-			for range 4 {
-				_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
-				w.must(err)
-				w.now = w.now.Add(maxPause)
-				n.repairer.Step()
+			n.purge(gone != nil, gone...)
+			n.check()
+			n.steps(6)
+			var got []string
+			var has []record.Batch
+			for i, word := range strings.Fields(strings.ReplaceAll(c.words, "|", "")) {
+				if slices.ContainsFunc(n.batches(), func(b stored) bool { return bytes.Equal(b.Batch, w.history[i]) }) {
+					has = append(has, w.history[i])
+				} else {
+					got = append(got, word)
+				}
 			}
-			got := "kept"
-			switch {
-			case n.log().Damage() != nil:
-				got = "damaged"
-			case strings.Contains(w.output.String(), "readers skip the gap"):
-				if got = "warned"; n.batches()[1].BaseOffset() == 1 {
-					w.failf("the first gap was filled")
-				}
-				if f := n.options.Replicas.Findings(partition); len(f) == 1 && f[0].Skipped {
-					got = "reported"
-				}
-			case !maps.EqualFunc(before, n.files(isSegment), bytes.Equal):
-				got = "filled"
-				w.history = nil
-				for _, b := range w.nodes[1].batches() {
-					w.history = append(w.history, b.Batch)
-				}
-				n.verify()
+			if w.history = has; n.log().Damage() != nil {
+				got = append(got, "waits")
+			} else if n.verify(); (gone == nil || c.want == "gone") && !strings.Contains(c.words, "bad") && n.options.Stats.Found.Load() > 0 {
+				w.failf("the gap was taken for damage")
 			}
-			if got != c.want {
-				w.failf("%s, want %s", got, c.want)
+			if f := n.options.Replicas.Findings(partition); len(f) == 1 && f[0].Skipped {
+				got = append(got, "reported")
+			}
+			if strings.Join(got, " ") != c.want {
+				w.failf("%q, want %q", got, c.want)
 			}
 		})
 	}
@@ -263,13 +277,14 @@ func TestReadersWaitAtGap(t *testing.T) {
 	})
 }
 
-// TestGapDuringMove has a copy in another directory that has passed the gap. The repair should wait
-// for the end of the move, or that would undo it.
+// TestGapDuringMove moves a log with an adopted gap. The copy must not list that gap as its own.
 func TestGapDuringMove(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.run(func() {
-		w.script("a b c d | e", "b", "", "")
+		w.script("a | b | c", "", "", "")
 		n := w.nodes[0]
+		n.purge(true, 1)
+		n.check()
 		w.must(n.disk.MkdirAll("/e"))
 		d, err := storage.OpenDir("/e", storage.Options{FS: n.disk, Files: storage.NewFiles(n.disk, 100)})
 		w.must(err)
@@ -280,11 +295,8 @@ func TestGapDuringMove(t *testing.T) {
 		for c, done := logmove.NewCopy(future), false; !done && err == nil; {
 			_, done, _, err = c.CopyFrom(n.log(), 1<<20, nil, w.now)
 		}
-		w.must(err)
-		w.settle()
-		w.must(future.TakeOver(n.log()))
-		if gaps := future.NotedGaps(); future.Size() != n.log().Size() || len(gaps) != 1 || len(d.Troubled()) != 1 {
-			w.failf("the copy has %d of %d bytes, and the noted gaps %v", future.Size(), n.log().Size(), gaps)
+		if !errors.As(err, new(*logfile.CorruptError)) {
+			w.failf("the move ends with %v", err)
 		}
 	})
 }
@@ -295,8 +307,13 @@ func TestNoRoomForGap(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.run(func() {
 		large := strings.Repeat("x", 1000)
-		w.script("a "+strings.Repeat(large+" ", 200)+"b | c", large, "", "")
+		w.script("a "+strings.Repeat(large+" ", 200)+"b | c", "", "", "")
 		n := w.nodes[0]
+		var inner []int
+		for i := range len(n.segments()) - 2 {
+			inner = append(inner, i+1)
+		}
+		n.purge(true, inner...)
 		n.disk.SetCapacity(1 << 30)
 		total, free, err := n.disk.Space("/d")
 		w.must(err)
@@ -330,27 +347,38 @@ func TestCutBeforeEmptySnapshot(t *testing.T) {
 func TestReportOfGap(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.run(func() {
-		w.script("a b c d", "b c", "b", "b")
+		w.script("a | txn b | abort c d", "", "c", "c")
 		n := w.nodes[0]
-		if w.settle(); len(n.dir.Troubled()) != 1 {
+		n.purge(true, 1)
+		if w.settle(); len(n.dir.Troubles().Logs()) != 1 {
 			w.failf("the log isn't troubled")
 		}
 		w.must(n.log().TruncateTo(1, w.now))
+		n.steps(8)
 		if f := n.options.Replicas.Findings(partition); f != nil {
 			w.failf("after a truncation, the findings are %+v", f)
 		}
 	})
 }
 
-// A replica that is still catching up may never get the tombstone of a record in its gap.
-func TestNoGapIsFilledOutsideISR(t *testing.T) {
-	w := newWorld(t, 1, false)
-	w.run(func() {
-		w.script("a b c | d", "b", "b", "")
-		w.setISR(2, 3)
-		if w.settle(); len(w.nodes[0].batches()) != 3 || w.nodes[0].options.Stats.Found.Load() > 0 {
-			w.failf("the gap was taken for damage")
-		}
+// laggingModel damages a replica that is still catching up. It must not take a record from a less
+// compacted replica, because its leader no longer has the tombstone.
+func laggingModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a b c x | d -b x e", "b -b e", "b -b", "")
+		n, leader := w.nodes[0], w.nodes[1]
+		w.must(n.log().TruncateTo(5, w.now))
+		w.must(n.replica().AppendFetched(w.now, position(n), replica.Fetched{HighWatermark: w.end()}))
+		n.zero(n.batches()[1], 0, 100)
+		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o == leader] }
+		n.check()
+		n.steps(2)
+		w.asked = nil
+		n.steps(2)
+		n.append(w.history[6])
+		n.append(w.history[7])
+		n.verify()
 	})
 }
 

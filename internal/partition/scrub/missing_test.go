@@ -119,6 +119,7 @@ func TestLongHistoryAfterKill(t *testing.T) {
 			w.script("a b | c", "", "", "")
 			first := n.segments()[0]
 			n.removeIndexes(first)
+			n.removeList()
 			if olderRelease {
 				w.must(n.disk.Remove("/d/" + storage.HistoriesFile))
 			}
@@ -142,7 +143,7 @@ func TestReplicasDontSkipMissing(t *testing.T) {
 		n := w.nodes[0]
 		w.script("a b | c d | e", "", "", "")
 		n.whileStopped(func() { w.must(n.disk.Remove(n.segments()[1])) })
-		n.log().SkipMissing(true)
+		n.log().Health().SkipMissing(true)
 		if first, err := n.consume(2); first != 4 {
 			w.failf("a consumer finds offset %d (%v)", first, err)
 		}

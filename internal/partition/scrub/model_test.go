@@ -25,6 +25,24 @@ var seedsFlag = flag.Uint64("seeds", 40, "how many seeds each model runs")
 var models = map[string]func(testing.TB, uint64) error{
 	"plain": plainModel, "compacted": compactedModel, "compacted bits": compactedBitsModel, "bad source": badSourceModel,
 	"compacted bad source": compactedBadSourceModel, "moved": movedModel, "start": startModel, "truncation": truncationModel, "missing": missingModel,
+	"lost file": lostFileModel, "wrong list": wrongListModel,
+}
+
+// scripts are fixed histories. The seed only chooses among a few variants.
+var scripts = map[string]func(testing.TB, uint64) error{
+	"digest": digestModel, "list alone": listAloneModel, "moved in gap": movedInGapModel, "lagging": laggingModel, "truncated in missing": truncatedInMissingModel,
+	"lost at start": lostAtStartModel, "unlinked": unlinkedModel, "removed active": removedActiveModel, "missing marker": missingMarkerModel,
+	"copy": copyModel, "copy limits": copyLimitsModel,
+}
+
+func TestScripts(t *testing.T) {
+	for name, script := range scripts {
+		for seed := range uint64(4) {
+			if err := script(t, seed); err != nil {
+				t.Errorf("%s, seed %d: %v", name, seed, err)
+			}
+		}
+	}
 }
 
 func TestModels(t *testing.T) {
@@ -265,13 +283,15 @@ func startModel(t testing.TB, seed uint64) error {
 // TestPowerCuts cuts the power after every disk call of a repair, and of the start after that.
 func TestPowerCuts(t *testing.T) {
 	rows := map[string]string{
-		"A repair replaces a segment.":                                                                   "patch",
-		"A repair replaces all sealed segments of a compacted log, in one step.":                         "replace",
-		"A repair replaces a segment of a log that the start has refused, and removes its offset index.": "start",
-		"A repair fills a gap.":        "gap",
-		"A repair drops lost offsets.": "skip",
-		"A repair replaces the empty segment that stands for missing ones.": "missing",
-		"Missing segments are given up.":                                    "give up",
+		"A repair replaces a segment.":                                           "patch",
+		"A repair replaces all sealed segments of a compacted log, in one step.": "replace",
+		"A repair replaces a segment in which recovery has met damage.":          "start",
+		"A repair fills a gap in a log that had no list of segments.":            "gap",
+		"A repair restores a segment that only the list knows.":                  "listed",
+		"A copy of the leader's log replaces the partition's directory.":         "copy",
+		"A repair drops lost offsets.":                                           "skip",
+		"A repair replaces the empty segment that stands for missing ones.":      "missing",
+		"Missing segments are given up.":                                         "give up",
 	}
 	fixture.CompareRows(t, "operations/deletions.md", rows, "Repairs")
 	for _, kind := range rows {
@@ -287,6 +307,9 @@ func TestPowerCuts(t *testing.T) {
 }
 
 func powerCuts(t testing.TB, kind string, seed uint64) error {
+	if kind == "copy" {
+		return copyPowerCuts(t, seed)
+	}
 	for calls, more := 0, true; more; calls++ {
 		w := newWorld(t, seed, kind == "replace")
 		err := w.try(func() {
@@ -297,16 +320,19 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 			if b := all[len(all)-2]; kind == "start" {
 				n.zero(b, 0, 20)
 				n.crash()
-			} else if kind == "gap" || kind == "missing" {
+			} else if kind == "gap" || kind == "missing" || kind == "listed" {
 				for len(n.segments()) < 5 {
 					w.write(30)
 				}
 				w.setISR(2, 1)
 				n.whileStopped(func() {
-					for _, name := range n.segments()[1:3] {
-						if w.must(n.disk.Remove(name)); kind == "gap" {
+					for _, name := range n.segments()[1:map[bool]int{true: 2, false: 3}[kind == "listed"]] {
+						if w.must(n.disk.Remove(name)); kind != "missing" {
 							n.removeIndexes(name)
 						}
+					}
+					if kind != "listed" {
+						n.removeList()
 					}
 				})
 				n.check()
@@ -338,7 +364,7 @@ func powerCuts(t testing.TB, kind string, seed uint64) error {
 				}
 				return
 			}
-			n.verifyAtomic(before)
+			n.verifyAtomic(before, kind == "gap" || kind == "missing" || kind == "listed")
 			if w.settle(); kind == "skip" && n.replica().AllowSkip(repair.Span{End: w.end()}) == nil {
 				n.repairer.Step()
 			}
@@ -377,7 +403,7 @@ func (n *node) lose(i int) {
 
 // verifyAtomic checks that a repair has changed nothing, or else is complete and has kept the
 // damaged bytes.
-func (n *node) verifyAtomic(before map[string][]byte) {
+func (n *node) verifyAtomic(before map[string][]byte, missing bool) {
 	now := n.files(isSegment)
 	maps.DeleteFunc(now, func(name string, b []byte) bool { return before[name] == nil && len(b) == 0 })
 	if maps.EqualFunc(before, now, bytes.Equal) {
@@ -387,7 +413,7 @@ func (n *node) verifyAtomic(before map[string][]byte) {
 	if n.verify(); len(n.batches()) != len(n.history) {
 		n.failf("only some segments were replaced")
 	}
-	if slices.ContainsFunc(slices.Collect(maps.Values(before)), func(b []byte) bool { return len(b) == 0 }) && strings.Contains(n.output.String(), "lack records") {
+	if missing {
 		return // a missing segment has no bytes to keep
 	}
 	for _, kept := range n.files(isAside) {
@@ -410,34 +436,50 @@ func TestMutants(t *testing.T) {
 	}
 	add("TakeOtherEpoch", "a batch must have this log's epoch", badSourceModel, "repair/answer.go", `ok && b.Epoch != own &&`, `false && ok && b.Epoch != own &&`)
 	add("TakeDamagedBatch", "a damaged batch is asked of the next replica", badSourceModel, "scrub/fetch.go", `err = b.Check()`, `_ = b`)
-	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `same.holds() &&`, ``)
-	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `sameSize ||`, `true || sameSize ||`)
+	add("PatchCompacted", "a compacted log takes only a range that is the same", compactedModel, "repair/plan.go", `case same.holds():`, `case true:`)
+	add("PatchLessCompacted", "a complete range must have the size of the damaged one", compactedModel, "repair/plan.go", `&& r.proves(d, all) {`, `{`)
 	add("ReadOnce", "both readings must be equal", compactedModel, "repair/plan.go", `second != first {`, `false && second != first {`)
-	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/mend.go", `if lowerTo(&l.cleaned, l.start.Load()) {`, `if false {`)
-	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "storage/mend.go", `w.Aborted = append(w.Aborted, e)`, `_, _ = w, e`)
-	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "storage/mend.go", `m.out[0].Aborted, err =`, `_, err =`)
-	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "storage/mend.go", `aside, err = l.keepDamaged(aside, s, s.Damages())`, `_ = s`)
+	add("KeepCleanedOffset", "a replaced log counts as not compacted", compactedModel, "storage/rewrite_repair.go", `if lowerTo(&r.log.cleaned, r.log.start.Load()) {`, `if false {`)
+	add("ReplaceForgetsAborted", "a replaced log gets transaction indexes", compactedModel, "restore/patch.go", `w.Aborted = append(w.Aborted, e)`, `_, _ = w, e`)
+	add("PatchForgetsAborted", "a patched segment keeps its transaction index", plainModel, "restore/patch.go", `m.out[0].Aborted = aborted`, `_ = aborted`)
+	add("DropDamagedBytes", "the damaged bytes are kept", cuts("patch"), "restore/patch.go", `KeepDamaged(keep)`, `KeepDamaged(nil)`)
 	add("SkipUnasked", "lost offsets are only dropped on request", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return w.try(func() { w.write(20); w.nodes[0].lose(5) })
-	}, "scrub/repairer.go", `case p.Verdict == repair.Patch, allowed:`, `case p.Verdict == repair.Patch, allowed, p.Verdict == repair.Lost:`)
+	}, "scrub/attempt.go", `repair.Lost && d.Kind.Gone()`, `repair.Lost`)
 	add("SwapFirstSegmentFirst", "all segments are replaced or none", cuts("replace"), "storage/rewrite.go", `if err := r.markComplete(out[1:]); err != nil {`,
 		`if err := errors.Join(r.markComplete(out[:1]), r.markComplete(out[1:])); err != nil {`)
 	add("RecoveryRenamesAtOnce", "a start completes the swaps in order", cuts("replace"), "storage/leftovers.go", "err := l.fs.SyncDir(l.path)\n\t\tif err == nil {", "var err error\n\t\tif err == nil {")
-	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
+	add("AppendWithoutProducers", "appends wait until the producers are known", truncationModel, "storage/append.go", `l.health.resumeProducersLocked(a.Now); err != nil {`, `l.Err(); err != nil {`)
 	add("IgnoreEpochs", "the check compares a batch with the epoch history", plainModel, "storage/survey.go", `if fault := v.checkEpoch(b); fault != "" {`, `if fault := ""; fault != "" {`)
 	add("BlameSuccessor", "a batch that overlaps the next one after a gap is damaged", movedModel, "storage/survey.go", `p == nil || !p.AfterGap() ||`, `true ||`)
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
-	add("FillOldestGap", "later gaps are filled first", gapCase("tombstone in a later gap"), "storage/gaps_missing.go", `v.segments[v.floor(offset):] {`, `v.segments[v.floor(offset):][:1] {`)
 	add("FillThinned", "a gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/survey.go", `v.thinned || !b.Full`, `v.thinned || false`)
-	add("PassUnansweredGap", "a gap is only passed if all replicas lack it", gapCase("before an unanswered one"), "repair/gaps.go", `if unknown != nil {`, `if false {`)
-	add("LoseGap", "a gap that can't be filled stops no reader", gapCase("only a part exists"), "scrub/gaps.go", `case repair.Patch:`, `case repair.Patch, repair.Lost:`)
-	add("FillUnknownTransaction", "a gap must not change the open transactions", gapCase("unknown transaction"), "storage/gaps_missing.go", `return l.checkKnown(ps, v.segments[i+1:], m.end)`, `return nil`)
-	add("TrustAddedSegment", "without a snapshot, the later indexes are compared", gapCase("marker in an added segment"), "storage/gaps_missing.go", `cmp.Or(err, ErrUnknownTransaction)`, `err`)
-	add("PassLaggingReplica", "a replica that ends before a gap says nothing about it", gapCase("the holder lags"), "repair/gaps.go", `err != nil || start <=`, `err != nil && start <=`)
-	add("CopySameGap", "a replica with the same gap is no source", gapCase("a part, and the same gap"), "repair/plan.go", `s.moved || !s.Missing`, `true`)
-	add("FillHiddenGap", "only a marked gap or the end of a file may grow", gapCase("damage beside it"), "repair/plan.go", `&& d.Tail:`, `:`)
-	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "storage/gaps_missing.go", `w.Aborted = r.Aborted`, `_ = r`)
-	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "storage/mend.go", `w.Size()+int64(len(b)) > limit ||`, ``)
+	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/patch.go", `w.Aborted = r.Aborted`, `_ = r`)
+	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "restore/patch.go", `w.Size()+int64(len(b)) > limit ||`, ``)
+	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "storage/damage.go", `gaps > 1`, `gaps > 9`)
+	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/plan.go", `held.holders == nil && held.unknown == nil:`, `held.holders == nil:`)
+	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `all.transactional && (`, `false && (`)
+	add("CopySameGap", "a replica with the same gap is no source", gapCase("nobody has it"), "repair/plan.go", `case d.Doubtful && same.digest == d.Own:`, `case false:`)
+	add("IgnoreListedSize", "a segment that is shorter than listed lacks its end", lostFileModel, "storage/survey.go", `want.Size > v.size ||`, ``)
+	add("IgnoreListedFile", "a listed segment without a file is missing", lostFileModel, "storage/missing.go", `bases = append(bases, e.Base)`, `_ = e`)
+	add("NeverList", "a sync lists the closed segments", lostFileModel, "storage/flush.go", `err = l.list.extend(active.Base)`, ``)
+	add("IgnoreDigest", "the check compares the digest", movedInGapModel, "storage/survey.go", `want.Digest != 0 && want.Digest != v.digest:`, `false:`)
+	add("NoProofByDigest", "the digest proves a patch", digestModel, "repair/plan.go", `s.Digest != 0 && s.digest == s.Digest`, `false`)
+	add("ListIsProof", "the list alone keeps no replica from leading", listAloneModel, "storage/missing.go", `slices.Contains(proven, base) ||`, `true ||`)
+	add("ForgetTruncatedMissing", "a truncation keeps the missing offsets below it", truncatedInMissingModel, "storage/truncate_damaged.go", `d == nil || !d.Kind.Gone() {`, `d == nil || true {`)
+	add("ShowWithoutMarker", "a transaction waits for a missing segment", missingMarkerModel, "storage/aborted.go", `begun[0].FirstOffset < to {`, `false {`)
+	add("RefuseDamagedLog", "a damaged log opens", lostAtStartModel, "storage/recover.go", `l.health.repairable(err) &&`, `false &&`)
+	add("PassOpenTransaction", "appends wait if a marker may be lost", lostAtStartModel, "segment/read.go", `&& len(ps.Ongoing()) == 0`, ``)
+	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.surveyRemoved(v)`, ``)
+	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.health.noteRemoved(err)`, ``)
+	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
+	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `if a.replica.Lags() {`, `if false {`)
+	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `Dispensable: s.replaceable(&p) &&`, `Dispensable:`)
+	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
+	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, nil // the next`, `return true, nil //`)
+	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)
+	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `space.Full() ||`, ``)
+	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `b.Last < k.backlog {`, `false {`)
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
 }

@@ -51,7 +51,7 @@ func TestEveryBit(t *testing.T) {
 		all := n.batches()
 		last := slices.IndexFunc(all, func(b stored) bool { return b.file != all[0].file }) - 1
 		check := func() []segment.Damage {
-			_, err := n.log().CheckSegment(0, w.now, func(int) error { return nil })
+			_, err := n.log().Health().CheckSegment(0, w.now, func(int) error { return nil })
 			w.must(err)
 			return n.log().Damage()
 		}
@@ -112,7 +112,7 @@ func TestLost(t *testing.T) {
 		w.settle()
 		n.wantFindings(lost)
 		read(kerr.CorruptMessage)
-		if n.restart(); len(n.dir.Troubled()) != 1 {
+		if n.restart(); len(n.dir.Troubles().Logs()) != 1 {
 			w.failf("the damage is forgotten after a restart")
 		}
 		n.repairer.Step()
@@ -230,22 +230,22 @@ func TestTruncateInDamage(t *testing.T) {
 	})
 }
 
-// TestRefusedBelowLeaderStart has a refused log whose damaged records the others have deleted.
-func TestRefusedBelowLeaderStart(t *testing.T) {
+// TestDamageBelowLeaderStart lets a start meet damaged records that the others have deleted.
+func TestDamageBelowLeaderStart(t *testing.T) {
 	w := newWorld(t, 6, false)
 	w.run(func() {
 		w.write(10)
 		n := w.nodes[0]
 		n.zero(n.batches()[len(w.history)-2], 0, 20)
-		if n.crash(); n.log() != nil {
-			w.failf("the log was not refused")
+		if n.crash(); !n.log().Health().AwaitsRepair() {
+			w.failf("the log takes appends")
 		}
 		for _, o := range w.nodes[1:] {
 			_, err := o.log().AdvanceStartOffset(w.end())
 			w.must(err)
 		}
-		if w.settle(); n.log() == nil {
-			w.failf("the log is still offline")
+		if w.settle(); n.log().Health().AwaitsRepair() || n.log().Damage() != nil {
+			w.failf("the log is still damaged")
 		}
 	})
 }
@@ -510,20 +510,4 @@ func TestSourceHidesBatch(t *testing.T) {
 	f("record, and a good source", 5, 1, "repaired")
 	f("before the damage", 0, 2, "aside")
 	f("before the damage, and a good source", 0, 1, "repaired")
-}
-
-// A change of min.insync.replicas would keep a partition without a leader offline. And it is of no
-// use if enough replicas are in sync.
-func TestAdviceToLowerMinISR(t *testing.T) {
-	f := func(want bool, isr ...int32) {
-		t.Helper()
-		w := newWorld(t, 1, false)
-		w.setISR(isr...)
-		if got := w.nodes[0].repairer.adviceFor(partition); strings.Contains(got, "lower min.insync.replicas") != want {
-			t.Errorf("with the ISR %v: %s", isr, got)
-		}
-	}
-	f(true, 2)
-	f(false, 2, 3)
-	f(false)
 }

@@ -142,7 +142,7 @@ func (n *node) start() {
 	set := replica.NewSet(o)
 	dirs, err := n.dir.Partitions()
 	n.must(errors.Join(err, n.dir.Begin()))
-	for _, p := range dirs {
+	for _, p := range slices.DeleteFunc(dirs, func(p logfile.PartitionDir) bool { return p.Kind != logfile.Current }) {
 		if _, _, err := n.dir.Open(p, n.config, n.now); errors.As(err, new(*logfile.CorruptError)) {
 			fmt.Fprintf(&n.output, "node %d refuses its log: %v\n", n.id, err)
 			set.Broken(p.Partition, err)
@@ -151,6 +151,10 @@ func (n *node) start() {
 		}
 	}
 	n.dir.Loaded()
+	if l := n.log(); l != nil {
+		_, err := l.Health().Adopt()
+		n.must(err)
+	}
 	set.Start(n.now, n.image)
 	n.options = &Options{
 		ID: n.id, Replicas: set, Stats: &Stats{}, Interval: time.Hour, BytesPerSecond: 1 << 20, Ask: n.ask,
@@ -158,6 +162,14 @@ func (n *node) start() {
 		Now: func() time.Time { return n.now }, Sleep: func(d time.Duration) error { n.now = n.now.Add(d); return nil },
 	}
 	n.checker, n.repairer = NewChecker(n.options, n.dir), NewRepairer(n.options)
+}
+
+// steps runs only this node's repairs for a while.
+func (n *node) steps(count int) {
+	for range count {
+		n.now = n.now.Add(maxPause)
+		n.repairer.Step()
+	}
 }
 
 // crash cuts the power, and starts the node again.

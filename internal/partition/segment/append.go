@@ -44,6 +44,12 @@ func (s *Segment) Index(pos int64, v *record.Validated, leads bool) error {
 	interval := s.owner.IndexInterval()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if digest := s.digest.Load(); digest != 0 || pos == 0 {
+		for i := range v.Batches {
+			digest += v.Batch(i).Digest()
+		}
+		s.digest.Store(digest)
+	}
 	for i := range v.Batches {
 		b := &v.Batches[i]
 		if err := s.idx.add(s.Base, pos, b.Size, b.LastOffset, b.MaxTimestamp, interval); err != nil {
@@ -143,7 +149,7 @@ func (s *Segment) endLocked(size int64) (kafka.Offset, error) {
 	for {
 		h, pos, _, ok, err := scan.Next()
 		if err != nil || !ok {
-			if d := scan.skip.at(size - 1); d != nil {
+			if d := scan.skip.Last(size); d != nil {
 				end = d.End
 			}
 			return end, err
@@ -202,6 +208,7 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 	}
 	damaged, pos := s.Damages().cut(next, pos)
 	s.SetDamages(damaged)
+	s.Expect(logfile.ListedSegment{})
 	s.SetEnd(next, pos)
 	if pos < size {
 		s.preallocated = false

@@ -10,15 +10,39 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// Damage is a range of a segment file in which no batch can be trusted.
+// Damage is a range of a segment file that is not as it should be.
 type Damage struct {
 	First, End kafka.Offset // the offsets between the intact batches around it
 	From, To   int64        // positions in the file
 	Segment    kafka.Offset // the segment's base offset
 	File       string
 	Reason     string // what is wrong with its first batch
-	Absent     bool   // the range stands for missing segments
+	Kind       Kind
+	// Size and Digest describe the batches that belong there, or are 0 if that isn't known. Own is
+	// the digest of those in a readable range.
+	Size        int64
+	Digest, Own uint64
 }
+
+// Kind is the state of a damaged range.
+type Kind uint8
+
+// The kinds of damage.
+const (
+	Corrupt  Kind = iota // no batch in it can be trusted
+	Missing              // the file is gone or has lost its end
+	Absent               // like Missing, with enough proof that the replica must not lead
+	Gap                  // an adopted segment ends early, which may be no fault
+	Differs              // the batches of the whole segment are intact, but not the listed ones
+	Unlinked             // the file is gone, but still open
+)
+
+// Gone reports whether no byte of the range is left.
+func (k Kind) Gone() bool { return k == Missing || k == Absent }
+
+// Readable reports whether readers are served as if nothing were wrong. Such a range is the only
+// one of its segment.
+func (k Kind) Readable() bool { return k >= Gap }
 
 // Err returns the error for a reader of the range.
 func (d *Damage) Err() error {
@@ -28,8 +52,16 @@ func (d *Damage) Err() error {
 // Damages are the damaged ranges of a segment, in ascending order.
 type Damages []Damage
 
-// Damages returns the damaged ranges that are known.
+// Damages returns the known ranges that must not be read.
 func (s *Segment) Damages() Damages {
+	if ds := s.AllDamages(); ds != nil && !ds[0].Kind.Readable() {
+		return ds
+	}
+	return nil
+}
+
+// AllDamages is like Damages, but includes a readable range.
+func (s *Segment) AllDamages() Damages {
 	if p := s.damage.Load(); p != nil {
 		return *p
 	}
@@ -48,7 +80,7 @@ func (s *Segment) SetDamages(ds Damages) {
 // Absent reports whether the segment stands for missing ones.
 func (s *Segment) Absent() bool {
 	ds := s.Damages()
-	return len(ds) > 0 && ds[0].Absent
+	return len(ds) > 0 && ds[0].Kind == Absent
 }
 
 // at returns the range that contains a position, or nil.
@@ -57,6 +89,14 @@ func (ds Damages) at(pos int64) *Damage {
 		if ds[i].From <= pos && pos < ds[i].To {
 			return &ds[i]
 		}
+	}
+	return nil
+}
+
+// Last returns the range at the end of a file of this size, or nil.
+func (ds Damages) Last(size int64) *Damage {
+	if n := len(ds); n > 0 && ds[n-1].To >= size {
+		return &ds[n-1]
 	}
 	return nil
 }
@@ -84,7 +124,7 @@ func (ds Damages) cut(next kafka.Offset, pos int64) (Damages, int64) {
 		if d.First >= next {
 			return kept, min(pos, d.From)
 		}
-		d.End = min(d.End, next)
+		d.End, d.Digest = min(d.End, next), 0
 		kept = append(kept, d)
 	}
 	return kept, pos

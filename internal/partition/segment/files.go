@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"time"
 
@@ -126,8 +127,7 @@ type Removal struct {
 	File *disk.File // nil if it was never opened
 }
 
-// RenameFiles adds the suffix .deleted to some of a segment's files. Files other than the .log may
-// be missing.
+// RenameFiles adds the suffix .deleted to some of a segment's files. They may be missing.
 func (s *Segment) RenameFiles(suffixes []string, due time.Time) ([]Removal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +147,10 @@ func (s *Segment) RenameFiles(suffixes []string, due time.Time) ([]Removal, erro
 		} else {
 			err = s.owner.FS().Rename(name, name+logfile.DeletedSuffix)
 		}
-		if logfile.IsNotExist(err) && suffix != logfile.LogSuffix {
+		if logfile.IsNotExist(err) {
+			if x != nil {
+				_ = x.Forget(fs.ErrNotExist) // another file may get its name
+			}
 			continue
 		}
 		if err != nil {

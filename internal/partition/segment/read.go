@@ -296,8 +296,15 @@ func (s *Segment) Replay(ps *producer.State, pos int64, last kafka.Offset) (r Re
 	scan := ScanHeaders(file, pos, s.Size())
 	defer scan.Close()
 	for next := s.Base; ; {
-		if d := s.Damages().at(scan.Pos); d != nil {
-			return r, d.Err()
+		d := s.Damages().at(scan.Pos)
+		if scan.Pos >= scan.limit {
+			d = s.Damages().Last(scan.limit)
+		}
+		if d != nil {
+			if d.First < last && d.End > from && !(ps.PassesDamage && len(ps.Ongoing()) == 0) {
+				return r, d.Err()
+			}
+			scan.Pos = d.To
 		}
 		h, at, size, ok, err := scan.Next()
 		if ok && (h.LastOffset() < next || h.LastOffset() >= s.Next()) { // no checksum covers it

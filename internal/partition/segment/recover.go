@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -40,7 +41,21 @@ func (s *Segment) ReindexFrom(recoveryPoint kafka.Offset) (_ Reindexing, at Batc
 	return Reindexing{s, s.owner.IndexInterval()}, at, ok, err
 }
 
-// Aborted returns the transaction index as ReindexFrom has found it.
+// AddIntact adds the batches before a position that aren't known to be damaged. It also loads the
+// transaction index, unless that is damaged too.
+func (r Reindexing) AddIntact(to int64) error {
+	s := r.seg
+	var failed error
+	err := eachHeader(s, 0, func(h record.Batch, pos int64, _ func() bool) bool {
+		if size, _, _ := record.PeekSize(h); pos < to {
+			failed = s.idx.add(s.Base, pos, size, h.LastOffset(), h.MaxTimestamp(), r.interval)
+		}
+		return pos < to && failed == nil
+	})
+	return cmp.Or(err, failed, logfile.UnlessCorrupt(s.loadTxnIndexLocked(s.idx)))
+}
+
+// Aborted returns the transaction index as ReindexFrom or AddIntact has found it.
 func (r Reindexing) Aborted() []logfile.AbortedEntry { return r.seg.idx.aborted }
 
 // Add adds the batch at pos.

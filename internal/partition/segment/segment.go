@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"math"
 	"strings"
 	"sync"
@@ -36,8 +37,10 @@ type Segment struct {
 	IndexUnsynced atomic.Bool
 	// damage is the result of the last survey, or nil if that found nothing; see damage.go.
 	damage atomic.Pointer[Damages]
-	// Missing is the offset after the gap that counts as damage, or 0; only the log uses it.
-	Missing atomic.Int64
+	// These say what the segment should hold; see Expected. listedSize is 0 if the size is right.
+	digest     atomic.Uint64
+	listedSize atomic.Int32
+	adopted    atomic.Bool
 	// recent refers to the newest batch in memory, or is 0; see recent.go.
 	recent atomic.Uint64
 
@@ -113,4 +116,19 @@ func (s *Segment) Path(suffix string) string {
 	p := s.File.Path()
 	name := strings.LastIndexByte(p, '/') + 1 // there may be another suffix after .log
 	return p[:name+strings.IndexByte(p[name:], '.')] + suffix
+}
+
+// Expected returns what the segment should hold, if it ends at the offset end.
+func (s *Segment) Expected(end kafka.Offset) logfile.ListedSegment {
+	return logfile.ListedSegment{Base: s.Base, End: end, Size: cmp.Or(int64(s.listedSize.Load()), s.Size()), Digest: s.digest.Load(), Adopted: s.adopted.Load()}
+}
+
+// Expect sets what the segment should hold. With a size of 0, that is the size that it has.
+func (s *Segment) Expect(e logfile.ListedSegment) {
+	if e.Size == s.Size() {
+		e.Size = 0
+	}
+	s.listedSize.Store(int32(e.Size))
+	s.digest.Store(e.Digest)
+	s.adopted.Store(e.Adopted)
 }

@@ -28,6 +28,7 @@ type Placed struct {
 	Pos, To     int64
 	First, Next kafka.Offset
 	Epoch       kafka.LeaderEpoch
+	Digest      uint64
 	timestamp   int64 // the largest
 	Legacy      bool  // of magic 0 or 1, so first may be too high
 	Full        bool  // it is known to have a record for each of its offsets
@@ -79,7 +80,7 @@ func (w *Window) Batch(pos int64) (b Placed, fault string) {
 	case !headerWhole(h[:min(len(h), size)]):
 		return b, fmt.Sprintf("the batch of %d bytes is smaller than a header", size)
 	}
-	b = Placed{Pos: pos, To: pos + int64(size), First: h.BaseOffset(), Next: h.NextOffset(), Epoch: h.PartitionLeaderEpoch(), Legacy: h.Magic() < 2}
+	b = Placed{Pos: pos, To: pos + int64(size), First: h.BaseOffset(), Next: h.NextOffset(), Epoch: h.PartitionLeaderEpoch(), Legacy: h.Magic() < 2, Digest: h.Digest()}
 	b.Full, b.timestamp = !b.Legacy && int64(h.Count()) == b.Next-b.First, h.MaxTimestamp()
 	stored, sum := h.CRC(), uint32(0)
 	start, table := h.Checksummed()

@@ -77,6 +77,9 @@ func (w *Writer) Write(p []byte) error {
 	if _, err := w.space.WriteExpendable(f, p, w.size-w.pending); err != nil {
 		return w.failed(fmt.Errorf("write %s: %w", f.Name(), err))
 	}
+	for b, rest, _ := record.Next(p); b != nil; b, rest, _ = record.Next(rest) { // Finish checks them
+		w.Segment.digest.Add(b.Digest())
+	}
 	w.pending = 0
 	return nil
 }

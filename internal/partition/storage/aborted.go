@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
@@ -117,16 +118,23 @@ func (c *txnIndexCheck) compareMarkers(v *view, from, to, stable kafka.Offset) (
 	var begun []producer.Txn                    // in order; those that have ended leave from the front
 	wrong = map[*segment.Segment]bool{}
 	entries := newEntryCheck(r, wrong)
+	missing := c.log.health.firstStandIn(v, from)
 	for {
 		b, err := r.Next()
-		if err != nil || b == nil || b.BaseOffset() >= c.inherited {
-			return c.inherited, wrong, err // this process writes all later markers
-		}
 		for len(begun) > 0 {
 			if first, ok := open[begun[0].ProducerID]; ok && first == begun[0].FirstOffset {
 				break
 			}
 			begun = begun[1:]
+		}
+		if err == nil && missing != nil && (b == nil || b.BaseOffset() >= missing.First) {
+			if len(begun) > 0 && begun[0].FirstOffset < to { // its marker and its entry may both be gone
+				return 0, nil, kerr.KafkaStorageError.With("the outcome of a transaction waits for a repair: %v", missing.Err())
+			}
+			return min(to, missing.First), wrong, nil
+		}
+		if err != nil || b == nil || b.BaseOffset() >= c.inherited {
+			return c.inherited, wrong, err // this process writes all later markers
 		}
 		if end = b.BaseOffset(); len(begun) > 0 {
 			end = begun[0].FirstOffset

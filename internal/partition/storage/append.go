@@ -141,7 +141,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 	if err := l.activateLocked(); err != nil {
 		return Appended{}, err
 	}
-	if err := l.resumeProducersLocked(a.Now); err != nil {
+	if err := l.health.resumeProducersLocked(a.Now); err != nil {
 		return Appended{}, err
 	}
 	if err := l.admitLocked(v, a); err != nil {
@@ -326,6 +326,20 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 	l.view.Store(&view{append(v.segments[:len(v.segments):len(v.segments)], n)})
 	l.dir.chores.enlist(l)
 	return true, nil
+}
+
+// Seal starts a new segment unless the active one is empty, and returns its base offset.
+func (l *Log) Seal(now time.Time) (kafka.Offset, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.writableLocked()
+	if err == nil {
+		err = l.view.Load().active().CheckEnd()
+	}
+	if err == nil {
+		_, err = l.rollLocked(l.EndOffset(), now)
+	}
+	return l.view.Load().active().Base, err
 }
 
 // syncNamesLocked makes the file name of the segment that a roll completes durable. Usually the

@@ -138,7 +138,7 @@ func (w *cleanWorld) open() error {
 		if err == nil {
 			w.log.SetHighWatermark(w.log.EndOffset())
 		}
-		return err
+		return noFinding(w.log, err)
 	}
 	w.log, err = d.Create(modelPartition, kafka.TopicID{9}, w.config, w.now)
 	return err

@@ -321,7 +321,7 @@ func TestReplacedTwice(t *testing.T) {
 				t.Fatal(err)
 			}
 			for name := range contents(t, fsys, l.Path()) {
-				if strings.HasSuffix(name, logfile.DeletedSuffix) {
+				if strings.HasSuffix(name, logfile.DeletedSuffix) && name != logfile.SegmentListFile {
 					t.Errorf("left behind: %s", name)
 				}
 			}

@@ -6,12 +6,14 @@ package storage
 //     records twice. That only adds the segment to a list, because the caller must not wait.
 //  2. CheckSuspects surveys the segment (survey.go). CheckSegment does so without any doubt.
 //  3. The damaged ranges are attached to the segment. Readers get an error for those offsets, and
-//     are served all others. The log isn't compacted until Patch or Replace has mended it.
+//     are served all others. The log isn't compacted until package restore has repaired it.
 
 import (
 	"errors"
+	"io/fs"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -19,11 +21,28 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
+// Health is what a log knows about its damage and its missing records.
+type Health struct {
+	log *Log
+	// reread has the offsets of the last call of Reread, or is nil once they were checked.
+	reread atomic.Pointer[[]kafka.Offset]
+	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
+	missingEnd  atomic.Int64
+	skipMissing atomic.Bool // see SkipMissing
+
+	// The log's lock guards these.
+	passesDamage bool   // see GoOnWithoutRepair
+	suspendedAt  uint64 // the log's cuts when its producers last couldn't be loaded
+}
+
+// Health returns the part of the log that deals with damage.
+func (l *Log) Health() *Health { return &l.health }
+
 // Damage returns the damaged ranges that are known, in ascending order.
 func (l *Log) Damage() []segment.Damage {
 	var all []segment.Damage
 	for _, s := range l.view.Load().segments {
-		all = append(all, s.Damages()...)
+		all = append(all, s.AllDamages()...)
 	}
 	return all
 }
@@ -32,72 +51,64 @@ func (l *Log) Damage() []segment.Damage {
 func (l *Log) Compacted() bool { return l.config.Load().Compact || l.cleaned.Load() >= 0 }
 
 // suspectFile casts doubt on a segment if err says that it is corrupt.
-func (l *Log) suspectFile(err error) {
-	if c, ok := errors.AsType[*logfile.CorruptError](err); ok && !c.Known && l.view.Load() != nil {
+func (h *Health) suspectFile(err error) {
+	err = h.noteRemoved(err)
+	if c, ok := errors.AsType[*logfile.CorruptError](err); ok && !c.Known && h.log.view.Load() != nil {
 		base, _, _ := logfile.ParseSegmentName(path.Base(c.File))
-		l.Suspect(base)
+		h.Suspect(base)
 	}
+}
+
+// noteRemoved converts the error for a missing file of a segment into a *CorruptError, and suspects
+// that segment. Somebody has removed the file, which is no reason to give up the disk.
+func (h *Health) noteRemoved(err error) error {
+	l := h.log
+	p, ok := errors.AsType[*fs.PathError](err)
+	if !ok || !logfile.IsNotExist(p) || !l.hasCheckpoints() || l.view.Load() == nil {
+		return err
+	}
+	base, _, ok := logfile.ParseSegmentName(path.Base(p.Path))
+	if _, gone := l.fs.Stat(path.Dir(p.Path)); !ok || gone != nil {
+		return err
+	}
+	h.Suspect(base)
+	return logfile.CorruptAt(path.Dir(p.Path)+"/"+logfile.SegmentName(base, logfile.LogSuffix), -1, "%v", err)
 }
 
 // Suspect makes CheckSuspects check the segment that contains offset.
-func (l *Log) Suspect(offset kafka.Offset) {
+func (h *Health) Suspect(offset kafka.Offset) {
+	l := h.log
 	v := l.view.Load()
-	l.dir.trouble(l, v.segments[v.floor(offset)].Base)
-}
-
-// trouble adds l to the logs that Troubled returns, with more suspected segments.
-func (d *Dir) trouble(l *Log, suspects ...kafka.Offset) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.troubled == nil {
-		d.troubled = map[*Log][]kafka.Offset{}
-	}
-	all := slices.Concat(d.troubled[l], suspects)
-	slices.Sort(all)
-	d.troubled[l] = slices.Compact(all)
-}
-
-// Troubled returns the open logs with damage, suspects or noted gaps, sorted by partition.
-func (d *Dir) Troubled() []*Log {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var logs []*Log
-	for l, suspects := range d.troubled { // any order
-		if d.logs[l.partition] != l || len(suspects)+len(l.gaps)+len(l.Damage()) == 0 {
-			delete(d.troubled, l)
-		} else {
-			logs = append(logs, l)
-		}
-	}
-	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
-	return logs
+	l.dir.troubles.add(l, v.segments[v.floor(offset)].Base)
 }
 
 // suspects returns the base offsets of the suspected segments. The caller must not modify them.
-func (l *Log) suspects() []kafka.Offset {
+func (h *Health) suspects() []kafka.Offset {
+	l := h.log
 	l.dir.mu.Lock()
 	defer l.dir.mu.Unlock()
-	return l.dir.troubled[l]
+	return l.dir.troubles.logs[l]
 }
 
 // CheckSuspects surveys the suspected segments, and returns their number. See CheckSegment for
 // pace.
-func (l *Log) CheckSuspects(pace func(bytes int) error) (int, error) {
-	suspects := l.suspects()
+func (h *Health) CheckSuspects(pace func(bytes int) error) (int, error) {
+	l := h.log
+	suspects := h.suspects()
 	for _, base := range suspects {
 		v := l.view.Load()
 		s := v.segments[v.floor(base)]
 		// The page cache has what the reader saw, and the disk what the next process will see.
-		err := l.check(s, false, pace)
-		if err == nil && s.Damages() == nil {
-			err = l.check(s, true, pace)
+		err := h.check(s, false, pace)
+		if err == nil && s.AllDamages() == nil {
+			err = h.check(s, true, pace)
 		}
 		if errors.Is(err, ErrChanged) {
 			return 0, err
 		}
 		l.dir.mu.Lock()
-		if left, ok := l.dir.troubled[l]; ok {
-			l.dir.troubled[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
+		if left, ok := l.dir.troubles.logs[l]; ok {
+			l.dir.troubles.logs[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
 		}
 		l.dir.mu.Unlock()
 		if err != nil {
@@ -109,52 +120,17 @@ func (l *Log) CheckSuspects(pace func(bytes int) error) (int, error) {
 
 // Reread notes that a reader has asked for the records at offset again, as it does if it finds them
 // damaged. Usually there is another reason, so only these records will be checked.
-func (l *Log) Reread(offsets ...kafka.Offset) {
-	if l.reread.Swap(&offsets) == nil {
+func (h *Health) Reread(offsets ...kafka.Offset) {
+	l := h.log
+	if h.reread.Swap(&offsets) == nil {
 		l.dir.mu.Lock()
 		defer l.dir.mu.Unlock()
-		l.dir.reread = append(l.dir.reread, l)
+		l.dir.troubles.reread = append(l.dir.troubles.reread, l)
 	}
 }
 
 // RereadPending reports whether an earlier call of Reread still waits for its check.
-func (l *Log) RereadPending() bool { return l.reread.Load() != nil }
-
-// rereadBytes is the default size of a partition's part of a fetch.
-const rereadBytes = 1 << 20
-
-// CheckRereads verifies the checksums of what was read again in up to n logs, the oldest first.
-// If one is wrong, its segment becomes a suspect.
-func (d *Dir) CheckRereads(n int) {
-	d.mu.Lock()
-	n = min(n, len(d.reread))
-	logs := d.reread[:n]
-	d.reread = d.reread[n:]
-	d.mu.Unlock()
-	for _, l := range logs {
-		for _, offset := range *l.reread.Swap(nil) {
-			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
-			if s.Len() > 0 && !s.intact() {
-				l.Suspect(s.seg.Base)
-			}
-			s.Release()
-		}
-	}
-}
-
-// intact reports whether the batches that begin in the slice have the right checksums, and ascend.
-func (s *Slice) intact() bool {
-	w := segment.NewWindow(s.f, s.seg.Size(), nil)
-	defer w.Close()
-	for pos, next := s.pos, s.first; pos < s.pos+int64(s.n); {
-		b, fault := w.Batch(pos)
-		if fault != "" || b.First < next {
-			return false
-		}
-		pos, next = b.To, b.Next
-	}
-	return true
-}
+func (h *Health) RereadPending() bool { return h.reread.Load() != nil }
 
 // liveFor is how long after its last write a segment counts as being in the page cache.
 const liveFor = time.Minute
@@ -165,26 +141,26 @@ const liveFor = time.Minute
 //
 // pace is called with the number of bytes after each read. It may block to limit the rate, and
 // return an error to end the check.
-func (l *Log) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
-	s, next, uncached := l.segmentFrom(from, now)
+func (h *Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
+	s, next, uncached := h.segmentFrom(from, now)
 	if s == nil {
 		return next, nil
 	}
-	return next, l.check(s, uncached, pace)
+	return next, h.check(s, uncached, pace)
 }
 
 // InspectSegment is like CheckSegment, but only returns the damage. The log doesn't learn of it.
-func (l *Log) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
-	s, next, uncached := l.segmentFrom(from, now)
+func (h *Health) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
+	s, next, uncached := h.segmentFrom(from, now)
 	if s != nil {
-		err = l.surveyStable(s, uncached, func(int) error { return nil }, func(r surveyResult) { found = r.found })
+		err = h.surveyStable(s, uncached, func(int) error { return nil }, func(v *surveyor) { found = v.found })
 	}
 	return found, next, err
 }
 
 // segmentFrom returns the segment to check, or nil, and the offset for the next call.
-func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
-	v := l.view.Load()
+func (h *Health) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment, next kafka.Offset, uncached bool) {
+	v := h.log.view.Load()
 	i := v.floor(from)
 	if v.segments[i].Base < from {
 		i++
@@ -204,38 +180,63 @@ func (l *Log) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segment,
 // otherwise changed. Nothing was done, and the caller may try again.
 var ErrChanged = errors.New("the log changed in the meantime")
 
-// check surveys a segment, and attaches the result to it. It rebuilds indexes that are wrong.
-func (l *Log) check(s *segment.Segment, uncached bool, pace func(int) error) error {
+// check surveys a segment, and attaches the result to it. It rebuilds indexes that are wrong, and
+// lists the digest of a closed segment that is whole.
+func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
+	l := h.log
 	var wrongIndex string
-	err := l.surveyStable(s, uncached, pace, func(r surveyResult) {
-		l.attachLocked(s, r)
-		wrongIndex = r.wrongIndex
+	var learned bool
+	err := h.surveyStable(s, uncached, pace, func(v *surveyor) {
+		if wrongIndex = v.wrongIndex; !slices.Equal(v.found, s.AllDamages()) {
+			l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
+			s.SetDamages(v.found)
+			l.dir.troubles.add(l)
+		}
+		if v.sealed && v.found == nil {
+			s.Expect(logfile.ListedSegment{Digest: v.digest})
+			learned = s.Expected(v.end) != v.listed
+		}
 	})
 	if wrongIndex != "" {
-		return l.rebuildIndexes(s, wrongIndex)
+		err = l.rebuildIndexes(s, wrongIndex)
+	}
+	if learned {
+		err = errors.Join(err, l.list.update())
 	}
 	return err
 }
 
-func (l *Log) attachLocked(s *segment.Segment, r surveyResult) {
-	if !slices.Equal(r.found, s.Damages()) {
-		l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
-		s.SetDamages(r.found)
-		l.dir.trouble(l)
+// Thinned reads the log, and reports whether it lacks records above its start, apart from its
+// damage and one gap. See CheckSegment for pace.
+func (h *Health) Thinned(pace func(int) error) (thinned bool, err error) {
+	gaps, all := 0, h.log.view.Load()
+	for _, s := range all.segments {
+		err = h.surveyStable(s, s != all.active(), pace, func(v *surveyor) {
+			if v.found != nil && v.found[0].Kind == segment.Gap {
+				gaps++
+			}
+			thinned = v.thinned || gaps > 1
+		})
+		if thinned || err != nil {
+			break
+		}
 	}
-	l.noteGaps(s.Base, l.view.Load().baseAfter(s), r.gaps)
+	return thinned, err
 }
 
 // surveyStable surveys a segment. If the log hasn't changed since, it passes the result to
 // takeLocked.
-func (l *Log) surveyStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(surveyResult)) error {
+func (h *Health) surveyStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*surveyor)) error {
+	l := h.log
 	l.mu.Lock() // waits for a running truncation
-	cuts, err := l.cuts.Load(), l.closed
+	v, cuts, err := h.newSurvey(s), l.cuts.Load(), l.closed
 	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	found, err := l.survey(s, uncached, pace)
+	if err = v.read(uncached, pace); logfile.IsNotExist(err) && l.hasCheckpoints() && l.present() {
+		err = h.surveyRemoved(v)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -244,7 +245,35 @@ func (l *Log) surveyStable(s *segment.Segment, uncached bool, pace func(int) err
 	case l.cuts.Load() != cuts || !slices.Contains(l.view.Load().segments, s):
 		return ErrChanged
 	case err == nil:
-		takeLocked(found)
+		takeLocked(v)
+	}
+	return err
+}
+
+// surveyRemoved surveys a segment whose file has lost its name. Unless the file is still open, an
+// empty one takes its place.
+func (h *Health) surveyRemoved(v *surveyor) error {
+	l := h.log
+	l.flushing.Lock() // waits for running renames
+	name := v.s.File.Path()
+	if _, err := l.fs.Stat(name); err == nil || v.s.IsGone() || l.isClosed() {
+		l.flushing.Unlock()
+		return ErrChanged
+	}
+	f, err := v.s.File.Use()
+	if logfile.IsNotExist(err) {
+		if _, err = segment.SizeOrCreate(l.owner(), name); err == nil {
+			f, err = v.s.File.Use()
+		}
+	}
+	l.flushing.Unlock()
+	if err != nil {
+		return err
+	}
+	defer v.s.File.Release()
+	if err = v.readFile(f, func(int) error { return nil }); v.found == nil {
+		v.wrongIndex = ""
+		v.addTail(segment.Unlinked, v.s.Base, v.size, "the file was removed while it was open")
 	}
 	return err
 }

@@ -430,8 +430,8 @@ func startRows() map[string]deletion {
 			}),
 			act: start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
-				if l, got := restarted(t, fsys, c); !slices.Equal(got, span(0, 29)) || l.MissingEnd() != 30 {
-					t.Errorf("the log has %v, and misses the end %d", got, l.MissingEnd())
+				if l, got := restarted(t, fsys, c); !slices.Equal(got, span(0, 29)) || l.health.MissingEnd() != 30 {
+					t.Errorf("the log has %v, and misses the end %d", got, l.health.MissingEnd())
 				}
 			},
 			without: func(t *testing.T) {
@@ -445,7 +445,7 @@ func startRows() map[string]deletion {
 						return b
 					})
 					before := contents(t, fsys, "d/f-0")[name]
-					if err := start(c)(fsys); err == nil || !bytes.Equal(before, contents(t, fsys, "d/f-0")[name]) {
+					if err := start(c)(fsys); err != nil || !bytes.Equal(before, contents(t, fsys, "d/f-0")[name]) {
 						t.Errorf("the segment was cut for a wrong length of its %s batch (%v)", what, err)
 					}
 				}
@@ -500,7 +500,7 @@ func startRows() map[string]deletion {
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
 				has(c, 0, 30)(t, fsys, true)
 				for name := range contents(t, fsys, "d/f-0") {
-					if strings.HasSuffix(name, logfile.DeletedSuffix) || strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, ".tmp") {
+					if name != logfile.SegmentListFile && strings.HasSuffix(name, logfile.DeletedSuffix) || strings.HasSuffix(name, logfile.CleanedSuffix) || strings.HasSuffix(name, ".tmp") {
 						t.Errorf("%s is still there", name)
 					}
 				}

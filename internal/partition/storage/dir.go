@@ -68,8 +68,6 @@ type Dir struct {
 	missing  map[kafka.TopicPartition]kafka.Offset // see TakeMissing
 	doubt    error                                 // see Doubt
 	notes    []Note                                // see TakeNotes
-	troubled map[*Log][]kafka.Offset               // the suspected segments of each log; see Troubled
-	reread   []*Log                                // see CheckRereads
 	err      error
 	onFail   func() // see NotifyFailure
 	closed   bool
@@ -78,7 +76,7 @@ type Dir struct {
 	settings Settings
 
 	checkpoints Checkpoints
-	scrub       scrubFile
+	troubles    Troubles
 	waits       Waits
 	chores      Chores
 	syncer      Syncer
@@ -112,6 +110,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 	if err := d.readSmallFiles(); err != nil {
 		return nil, errors.Join(err, d.release())
 	}
+	d.troubles.dir = d
 	d.logs = make(map[kafka.TopicPartition]*Log, d.checkpoints.count())
 	d.space.Open()
 	o.Files.add(d)
@@ -170,6 +169,9 @@ func (d *Dir) note(text string, args ...any) {
 		d.notes = append(d.notes, Note{text, args})
 	}
 }
+
+// FS returns the file system of the directory.
+func (d *Dir) FS() vfs.FS { return d.o.FS }
 
 // Meta reads meta.properties.
 func (d *Dir) Meta() (logfile.Meta, error) { return logfile.ReadMeta(d.o.FS, d.path) }
@@ -280,6 +282,9 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) 
 	}
 	if err := d.register(l); err != nil {
 		return nil, r, err
+	}
+	if l.Damage() != nil {
+		d.troubles.add(l)
 	}
 	if l.EndOffset() < o.recoveryPoint {
 		// Write the lower recovery point now. Otherwise, after the next crash, batches between the
@@ -412,7 +417,7 @@ func (l *Log) blame(err error) {
 	if !errors.As(err, &c) || c.Known {
 		return
 	}
-	l.suspectFile(err)
+	l.health.suspectFile(err)
 	d := l.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -423,7 +428,7 @@ func (l *Log) blame(err error) {
 
 func (d *Dir) newLog(p kafka.TopicPartition, path string, c Config) *Log {
 	l := &Log{dir: d, fs: d.o.FS, files: d.o.Files, partition: p, path: path}
-	l.checkedTxns.log, l.snapshots.log, l.removals.log = l, l, l
+	l.checkedTxns.log, l.snapshots.log, l.removals.log, l.list.log, l.health.log = l, l, l, l, l
 	l.config.Store(d.settings.shared(&c))
 	l.unstable.Store(-1)
 	l.cleaned.Store(-1)
@@ -465,8 +470,8 @@ func (l *opening) wayOut(err error, c *logfile.CorruptError) error {
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s, %s",
 			err, l.partition.Topic, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
 	case strings.HasSuffix(c.File, logfile.LogSuffix):
-		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. Restore the file. Or move %s elsewhere, so that the replica is copied "+
-			"once another one leads. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.path, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
+		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. The replica is copied again once another one leads. "+
+			"Or restore the file. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
 	case l.whole:
 		return err
 	case errors.As(err, &version):
@@ -604,7 +609,7 @@ func (d *Dir) create(l *Log, id kafka.TopicID, now time.Time) (*Log, error) {
 	had := d.missing[l.partition]
 	d.mu.Unlock()
 	if had > 0 && l.isReplica() {
-		if err := l.MarkEndMissing(had); err != nil {
+		if err := l.health.MarkEndMissing(had); err != nil {
 			return nil, err
 		}
 	}

@@ -45,6 +45,9 @@ func (l *Log) Flush(upTo kafka.Offset) error {
 	}
 	l.mu.Unlock()
 	err := l.syncSegments(path, segments, log, snapshots)
+	if err == nil {
+		err = l.list.extend(active.Base)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
@@ -197,7 +200,7 @@ func (l *Log) finishLocked() error {
 	}
 	l.snapshots.unsynced = nil
 	l.settled(segments)
-	return nil
+	return l.list.extend(l.view.Load().active().Base)
 }
 
 // settleLocked writes everything that is only in memory to the files, except for indexes and leader

@@ -90,21 +90,22 @@ type scrubFile struct {
 
 // LoadScrub reads ScrubFile once the logs are open. The segments that were damaged become suspects.
 // After an error, the check begins again.
-func (d *Dir) LoadScrub() (ScrubProgress, error) {
-	d.scrub.mu.Lock()
-	defer d.scrub.mu.Unlock()
-	d.scrub.stored = encodeScrub(scrub{})
+func (t *Troubles) LoadScrub() (ScrubProgress, error) {
+	d := t.dir
+	t.scrub.mu.Lock()
+	defer t.scrub.mu.Unlock()
+	t.scrub.stored = encodeScrub(scrub{})
 	b, err := d.o.FS.ReadFile(d.path+"/"+ScrubFile, logfile.MaxCheckpointSize)
 	if err != nil {
 		return ScrubProgress{}, logfile.UnlessNotExist(err)
 	}
 	s, err := decodeScrub(b)
-	if d.scrub.progress, d.scrub.stored = s.ScrubProgress, b; err != nil {
+	if t.scrub.progress, t.scrub.stored = s.ScrubProgress, b; err != nil {
 		return ScrubProgress{}, logfile.Corrupt(d.path+"/"+ScrubFile, err)
 	}
 	for _, p := range s.Damaged {
 		if l := d.Log(p.Partition); l != nil {
-			l.Suspect(p.Offset)
+			l.health.Suspect(p.Offset)
 		}
 	}
 	return s.ScrubProgress, nil
@@ -112,15 +113,16 @@ func (d *Dir) LoadScrub() (ScrubProgress, error) {
 
 // SaveScrub writes ScrubFile if its content has changed. progress is nil if only the damage may
 // have changed. An error doesn't take the directory offline.
-func (d *Dir) SaveScrub(progress *ScrubProgress) error {
-	d.scrub.mu.Lock()
-	defer d.scrub.mu.Unlock()
+func (t *Troubles) SaveScrub(progress *ScrubProgress) error {
+	d := t.dir
+	t.scrub.mu.Lock()
+	defer t.scrub.mu.Unlock()
 	if progress != nil {
-		d.scrub.progress = *progress
+		t.scrub.progress = *progress
 	}
-	s := scrub{ScrubProgress: d.scrub.progress}
-	for _, l := range d.Troubled() {
-		bases := slices.Clone(l.suspects())
+	s := scrub{ScrubProgress: t.scrub.progress}
+	for _, l := range t.Logs() {
+		bases := slices.Clone(l.health.suspects())
 		for _, damage := range l.Damage() {
 			bases = append(bases, damage.Segment)
 		}
@@ -130,12 +132,12 @@ func (d *Dir) SaveScrub(progress *ScrubProgress) error {
 		}
 	}
 	b := encodeScrub(s)
-	if bytes.Equal(b, d.scrub.stored) || d.Err() != nil {
+	if bytes.Equal(b, t.scrub.stored) || d.Err() != nil {
 		return nil
 	}
 	if err := vfs.WriteFileAtomic(d.o.FS, d.path, ScrubFile, b); err != nil {
 		return fmt.Errorf("write %s/%s: %w", d.path, ScrubFile, err)
 	}
-	d.scrub.stored = b
+	t.scrub.stored = b
 	return nil
 }

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -10,11 +9,9 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// Offsets can be missing between two segments of a log that was never compacted, because a file was
-// lost or deleted manually. A clean start doesn't detect this, because it reads only names, sizes
-// and the end of the log. As in Kafka, a consumer then continues after the gap and silently misses
-// records. To detect this, the owner calls Gaps once, in the background. gaps_missing.go has the
-// way from there to a repair.
+// In a log without a list of segments, a lost file leaves only a gap between two others. A start
+// doesn't detect that, because it reads only names and sizes. So the owner calls Adopt once, in the
+// background. The other replicas then show whether the gap is a fault.
 //
 // Above the recovery point, where recovery reads the segments, a power failure can also cause such
 // a gap: the end of one segment wasn't synced yet, but the next segment was. A replica must not
@@ -28,43 +25,38 @@ type Gap struct {
 	First, Last kafka.Offset
 	// Before and After are the names of the .log files around a gap between segments.
 	Before, After string
-	Kept          string // see KeepGap
 }
 
-// Gaps returns the offset ranges missing between segments. It reads the end of each segment except
-// the newest. It returns nothing for a log that is or was compacted, because gaps are normal there.
-// The log notes the gaps, and a segment with a damaged end becomes a suspect.
-func (l *Log) Gaps() ([]Gap, error) {
-	if l.cleaned.Load() >= 0 || l.config.Load().Compact {
-		return nil, nil
-	}
+// Adopt lists the segments that the log was opened with. It returns the gaps after those that no
+// list has had, and suspects these segments. In a log that is or was compacted, gaps are normal.
+func (h *Health) Adopt() (gaps []Gap, _ error) {
+	l := h.log
 	segments := l.view.Load().segments
-	var out []Gap
 	for i, s := range segments[:len(segments)-1] {
-		if s.Absent() {
+		after := segments[i+1]
+		if !s.Expected(0).Adopted || s.Damages() != nil || l.Compacted() || after.Base <= l.start.Load() {
 			continue
 		}
-		next, err := s.LastBatchEnd()
-		var c *logfile.CorruptError
-		switch {
-		case errors.As(err, &c) || logfile.IsNotExist(err): // a missing file was deleted in the meantime
-			l.suspectFile(err)
-			continue
+		switch next, err := s.LastBatchEnd(); {
+		case logfile.UnlessNotExist(logfile.UnlessCorrupt(err)) != nil:
+			return gaps, fmt.Errorf("look for gaps in %s: %w", l.Path(), err)
 		case err != nil:
-			return out, fmt.Errorf("look for gaps in %s: %w", l.path, err)
-		}
-		if after := segments[i+1]; next < after.Base && l.start.Load() < after.Base {
-			out = append(out, Gap{First: next, Last: after.Base - 1, Before: s.File.Path(), After: after.File.Path()})
-			l.noteGaps(next, after.Base, out[len(out)-1:])
+			h.suspectFile(err)
+		case next < after.Base:
+			gaps = append(gaps, Gap{First: next, Last: after.Base - 1, Before: s.File.Path(), After: after.File.Path()})
+			h.Suspect(s.Base)
 		}
 	}
-	return out, nil
+	if err := l.Flush(0); err != nil { // a start takes the segments after the list for our own
+		return gaps, err
+	}
+	return gaps, l.list.update()
 }
 
 // setAsideLocked removes segments after a gap or a corrupt batch from the log. It starts with the
 // newest one, so a power failure can't leave another gap. Their .log files get the suffix .aside,
 // which both Kafka and Highwater ignore. setAsideLocked returns the new names.
-func (l *Log) setAsideLocked(segments []*segment.Segment) ([]string, error) {
+func (l *opening) setAsideLocked(segments []*segment.Segment) ([]string, error) {
 	var names []string
 	for i := len(segments) - 1; i >= 0; i-- {
 		s := segments[i]
@@ -94,7 +86,7 @@ func (l *Log) setAsideLocked(segments []*segment.Segment) ([]string, error) {
 }
 
 // asideName returns an unused file name.
-func (l *Log) asideName(base kafka.Offset) (string, error) {
+func (l *opening) asideName(base kafka.Offset) (string, error) {
 	for n := 1; ; n++ {
 		name := l.path + "/" + logfile.SegmentName(base, logfile.LogSuffix) + logfile.AsideSuffix
 		if n > 1 {

@@ -34,9 +34,23 @@ func segmented(t *testing.T, fsys *vfs.Mem, c Config) (*Dir, *Log, []kafka.Offse
 	return d, l, bases
 }
 
-// removeSegment removes all files of a segment.
+func removeList(fsys *vfs.Mem) error { return fsys.RemoveAll("d/f-0/" + logfile.SegmentListFile) }
+
+// opensDamaged verifies that the log opens with damage at one offset, and takes no appends if that
+// hides its producers.
+func opensDamaged(t *testing.T, fsys *vfs.Mem, c Config, offset kafka.Offset, awaits bool) (*Dir, *Log) {
+	t.Helper()
+	d, l, _ := reopen(t, fsys, c)
+	if ds := l.Damage(); len(ds) != 1 || ds[0].First != offset || ds[0].End != offset+1 || l.Health().AwaitsRepair() != awaits {
+		t.Errorf("the damage is %+v, want offset %d; appends wait: %v", ds, offset, l.Health().AwaitsRepair())
+	}
+	return d, l
+}
+
+// removeSegment removes all files of a segment, from a log without a list of segments.
 func removeSegment(t *testing.T, fsys *vfs.Mem, base kafka.Offset) {
 	t.Helper()
+	must(t, removeList(fsys))
 	for _, suffix := range append(segment.Suffixes[:len(segment.Suffixes):len(segment.Suffixes)], logfile.SnapshotSuffix) {
 		if err := fsys.RemoveAll("d/f-0/" + logfile.SegmentName(base, suffix)); err != nil {
 			t.Fatal(err)
@@ -63,7 +77,7 @@ func TestGap(t *testing.T) {
 	} {
 		fsys := vfs.NewMem()
 		d, l, bases := segmented(t, fsys, c)
-		if got, err := l.Gaps(); err != nil || len(got) > 0 {
+		if got, err := l.Health().Adopt(); err != nil || len(got) > 0 {
 			t.Fatalf("%s: gaps of a whole log: %v, %v", how.name, got, err)
 		}
 		end := l.EndOffset()
@@ -83,7 +97,7 @@ func TestGap(t *testing.T) {
 		before := logFiles(t, fsys)
 		d, l, r := reopen(t, fsys, c)
 		want := []Gap{{First: bases[2], Last: bases[3] - 1, Before: "d/f-0/" + logfile.SegmentName(bases[1], logfile.LogSuffix), After: "d/f-0/" + logfile.SegmentName(bases[3], logfile.LogSuffix)}}
-		if got, err := l.Gaps(); err != nil || !slices.Equal(got, want) {
+		if got, err := l.Health().Adopt(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: gaps %v, %v; want %v", how.name, got, err, want)
 		}
 		if l.LogStartOffset() != 0 || l.EndOffset() != end || r.DroppedSegments > 0 {
@@ -110,7 +124,7 @@ func TestGap(t *testing.T) {
 		compacted := c
 		compacted.Compact = true
 		l.config.Store(&compacted)
-		if got, err := l.Gaps(); err != nil || len(got) > 0 {
+		if got, err := l.Health().Adopt(); err != nil || len(got) > 0 {
 			t.Errorf("%s: gaps of a compacted log: %v, %v", how.name, got, err)
 		}
 		if err := d.Abandon(); err != nil {
@@ -215,7 +229,7 @@ func TestGapAbove(t *testing.T) {
 				}
 			}
 		}
-		if got, err := l.Gaps(); err != nil || len(got) > 0 {
+		if got, err := l.Health().Adopt(); err != nil || len(got) > 0 {
 			t.Errorf("round %d: gaps %v, %v", round, got, err)
 		}
 		if err := d.Abandon(); err != nil {

@@ -53,10 +53,10 @@ func TestWrongIndexEntry(t *testing.T) {
 			wrong, _ := fsys.ReadFile(name, 1<<20)
 			d, l, _ = reopen(t, fsys, c)
 			search(l)
-			clear(d.troubled)
-			_, err := l.CheckSegment(base, now, func(int) error { return nil })
+			clear(d.troubles.logs)
+			_, err := l.health.CheckSegment(base, now, func(int) error { return nil })
 			must(t, err)
-			if search(l); len(d.Troubled()) > 0 {
+			if search(l); len(d.Troubles().Logs()) > 0 {
 				t.Fatalf("bit %d of %s: the survey has left a wrong entry", bit, name)
 			}
 			// A slightly higher offset is what older followers of Kafka write.

@@ -40,8 +40,12 @@ func (l *opening) cleanUp() ([]string, error) {
 			l.found.leftovers = append(l.found.leftovers, base)
 		}
 		switch {
+		case name == logfile.CopyDir:
+			if err := l.fs.RemoveAll(l.path + "/" + name); err != nil {
+				return nil, fmt.Errorf("remove leftover: %w", err)
+			}
 		case e.IsDir():
-		case IsMissingMark(name):
+		case IsMissingMark(name), name == logfile.SegmentListFile:
 			names = append(names, name)
 		case strings.HasSuffix(name, logfile.DeletedSuffix), strings.HasSuffix(name, ".tmp"):
 			if m, ok := parseTruncationMark(name); ok && l.found.mark == nil {

@@ -79,7 +79,7 @@ func TestDamagedBeforeOthers(t *testing.T) {
 	c.SegmentBytes = 1000
 	d, l := faultLog(t, fsys, c)
 	write(t, l, 30, 200)
-	if err := errors.Join(l.Flush(30), d.Abandon()); err != nil {
+	if err := errors.Join(l.Flush(30), d.Abandon(), removeList(fsys)); err != nil {
 		t.Fatal(err)
 	}
 	before := contents(t, fsys, "d/f-0")

@@ -73,12 +73,14 @@ func (l *Log) producersAtLocked(segments []*segment.Segment, last kafka.Offset, 
 			return nil, err
 		}
 	}
+	ps.PassesDamage = l.health.passesDamage
 	from := ps.End
 	records, err := v.replayProducers(ps, last)
 	if err == nil && records < last-from && len(ps.Ongoing()) > 0 && ps.Ongoing()[0].FirstOffset < from {
 		// The records after the snapshot were compacted. That may have removed the marker of a
 		// transaction that is open in the snapshot. The log alone has no such transaction.
 		ps = producer.NewState(low)
+		ps.PassesDamage = l.health.passesDamage
 		_, err = v.replayProducers(ps, last)
 	}
 	if err != nil {

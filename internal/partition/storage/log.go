@@ -54,14 +54,8 @@ type Log struct {
 	cuts atomic.Uint64
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
-	// reread has the offsets of the last call of Reread, or is nil once they were checked.
-	reread atomic.Pointer[[]kafka.Offset]
-	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
-	missingEnd atomic.Int64
-	// skipMissing is set if readers pass missing segments; see SkipMissing.
-	skipMissing atomic.Bool
-	// gaps are the noted gaps, ascending; see gaps_missing.go. Dir.mu guards them.
-	gaps []Gap
+	health    Health
+	list      segmentList
 
 	epochs EpochHistory
 
@@ -217,6 +211,7 @@ func (l *Log) Err() error {
 // fail makes the log reject all further appends and returns err wrapped. Unless the error is a
 // corruption, it also takes the directory offline.
 func (l *Log) fail(err error) error {
+	err = l.health.noteRemoved(err)
 	wrapped := fmt.Errorf("%w: %w", ErrFailed, err)
 	l.failure.CompareAndSwap(nil, &wrapped)
 	var c *logfile.CorruptError
@@ -304,7 +299,7 @@ func (l *Log) CountProducers(wait bool) (n, oldestTransaction int64) {
 func (l *Log) ExpireProducers(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_ = l.resumeProducersLocked(now) // retention may have removed the damage
+	_ = l.health.resumeProducersLocked(now) // retention may have removed the damage
 	if l.producers.Len() > 0 {
 		l.producers.Expire(now, l.dir.settings.producerExpiration())
 	}

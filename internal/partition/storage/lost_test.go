@@ -66,8 +66,9 @@ func TestGapOfEarlierCompaction(t *testing.T) {
 	}
 }
 
-// Without a recovery point, a damaged batch may be an old one. The bytes that are cut must be kept,
-// also if the power fails during the recovery. Only a torn end of the log is dropped.
+// Without a recovery point and a list of segments, a damaged batch may be an old one. The bytes
+// that are cut must be kept, also if the power fails during the recovery. Only a torn end of the
+// log is dropped.
 func TestCutBytesAreKept(t *testing.T) {
 	c := deletionConfig()
 	f := func(what string, base kafka.Offset, batch int, kept bool, damage func(b []byte) []byte) {
@@ -77,7 +78,7 @@ func TestCutBytesAreKept(t *testing.T) {
 			prepare: func(t *testing.T, fsys *vfs.Mem) {
 				d, l := faultLog(t, fsys, c)
 				numbered(t, l, 9)
-				must(t, l.Flush(9), d.Abandon(), fsys.RemoveAll("d/"+logfile.RecoveryPointsFile))
+				must(t, l.Flush(9), d.Abandon(), removeList(fsys), fsys.RemoveAll("d/"+logfile.RecoveryPointsFile))
 				edit(t, fsys, name, func(b []byte) []byte {
 					at := len(b) / 3 * batch
 					tail = damage(b[at:])

@@ -12,6 +12,8 @@ package storage
 //
 // An empty segment takes the place of missing ones, and is damaged throughout. So the log start
 // offset stays where it was, readers don't skip the offsets, and a repair can copy them.
+// That also goes for a segment that only the list knows (list.go). But it gets no mark, because a
+// wrong list must not take away the last leader.
 
 import (
 	"errors"
@@ -39,43 +41,47 @@ func IsMissingMark(name string) bool {
 }
 
 // Incomplete reports whether the log is known to lack records that it once had.
-func (l *Log) Incomplete() bool { return l.MissingEnd() > 0 || len(l.MissingSegments()) > 0 }
+func (l *Log) Incomplete() bool {
+	return l.health.MissingEnd() > 0 || len(l.health.MissingSegments()) > 0
+}
 
 // MissingEnd returns the end offset that the log once had, or 0 if it has reached that.
-func (l *Log) MissingEnd() kafka.Offset {
-	if end := l.missingEnd.Load(); end > l.EndOffset() {
+func (h *Health) MissingEnd() kafka.Offset {
+	if end := h.missingEnd.Load(); end > h.log.EndOffset() {
 		return end
 	}
 	return 0
 }
 
 // MissingSegments returns the ranges of the missing segments above the log start offset.
-func (l *Log) MissingSegments() []segment.Damage {
-	return slices.DeleteFunc(l.Damage(), func(d segment.Damage) bool { return !d.Absent || d.End <= l.start.Load() })
+func (h *Health) MissingSegments() []segment.Damage {
+	return slices.DeleteFunc(h.log.Damage(), func(d segment.Damage) bool { return d.Kind != segment.Absent || d.End <= h.log.start.Load() })
 }
 
 // MarkEndMissing records that the log once had this end offset, unless it knows of one already.
-func (l *Log) MarkEndMissing(end kafka.Offset) error {
+func (h *Health) MarkEndMissing(end kafka.Offset) error {
+	l := h.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.missingEnd.CompareAndSwap(0, end) {
+	if !h.missingEnd.CompareAndSwap(0, end) {
 		return nil
 	}
-	if err := errors.Join(l.mark(end, missingEndSuffix), l.dir.syncNames()); err != nil {
+	if err := errors.Join(h.mark(end, missingEndSuffix), l.dir.syncNames()); err != nil {
 		return l.fail(err)
 	}
 	return nil
 }
 
 // AcceptEnd forgets that the log once had a higher end offset.
-func (l *Log) AcceptEnd() error {
-	end := l.missingEnd.Swap(0)
+func (h *Health) AcceptEnd() error {
+	l := h.log
+	end := h.missingEnd.Swap(0)
 	if end == 0 {
 		return nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	err := l.unmark(end, missingEndSuffix)
+	err := h.unmark(end, missingEndSuffix)
 	if err == nil && end > l.EndOffset() { // a mark that the log has reached means nothing
 		err = l.fs.SyncDir(l.path)
 	}
@@ -87,11 +93,12 @@ func (l *Log) AcceptEnd() error {
 
 // SkipMissing sets whether consumers pass the missing segments, instead of getting an error. It
 // reports whether that is a change. The segments stay missing, and can be repaired.
-func (l *Log) SkipMissing(skip bool) bool { return l.skipMissing.Swap(skip) != skip }
+func (h *Health) SkipMissing(skip bool) bool { return h.skipMissing.Swap(skip) != skip }
 
-// AcceptMissing gives up a missing segment, so that readers skip its offsets. If it is the first
-// one, the log then starts after it.
-func (l *Log) AcceptMissing(d segment.Damage, now time.Time) error {
+// Accept takes a segment as it is, if d is its only damage and has no damaged bytes. Readers then
+// skip the missing offsets. If those are the first ones, the log starts after them.
+func (h *Health) Accept(d segment.Damage, now time.Time) error {
+	l := h.log
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	l.mu.Lock()
@@ -101,33 +108,51 @@ func (l *Log) AcceptMissing(d segment.Damage, now time.Time) error {
 	}
 	v := l.view.Load()
 	i := v.floor(d.Segment)
-	if !slices.Contains(v.segments[i].Damages(), d) {
+	s := v.segments[i]
+	if !slices.Equal(s.AllDamages(), segment.Damages{d}) || d.From < d.To && !d.Kind.Readable() {
 		return ErrChanged
 	}
-	var err error
-	if l.cuts.Add(1); i == 0 {
+	l.cuts.Add(1)
+	s.Expect(logfile.ListedSegment{Digest: d.Own})
+	var gone []*segment.Segment
+	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() {
 		l.advanceStartLocked(d.End)
 		l.view.Store(&view{v.segments[1:]})
-		if err = l.epochs.write(l.fs, l.path, l.EndOffset()); err == nil {
-			err = l.truncateSegmentsLocked(v.segments[:1], now)
-		}
+		gone = v.segments[:1]
 	}
-	l.endAbsenceLocked(v.segments[i])
-	if err = errors.Join(err, l.fs.SyncDir(l.path)); err != nil {
+	err := errors.Join(l.epochs.write(l.fs, l.path, l.EndOffset()), l.list.write())
+	if err == nil {
+		h.endAbsenceLocked(s)
+		s.SetDamages(nil)
+		err = errors.Join(l.truncateSegmentsLocked(gone, now), l.fs.SyncDir(l.path))
+	}
+	if err != nil {
 		return l.fail(err)
+	}
+	_ = h.resumeProducersLocked(now) // appends get the error
+	return nil
+}
+
+// firstStandIn returns the first missing segment after offset that readers must not skip, or nil.
+func (h *Health) firstStandIn(v *view, offset kafka.Offset) *segment.Damage {
+	for _, s := range v.segments[v.floor(offset):] {
+		if ds := s.Damages(); ds != nil && s.Size() == 0 && !(s.Absent() && h.skipMissing.Load()) {
+			return &ds[0]
+		}
 	}
 	return nil
 }
 
 // endAbsenceLocked must be called for a segment that leaves the log, or is about to get batches.
-func (l *Log) endAbsenceLocked(s *segment.Segment) {
+func (h *Health) endAbsenceLocked(s *segment.Segment) {
 	if s.Absent() {
 		s.SetDamages(nil)
-		_ = l.unmark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
+		_ = h.unmark(s.Base, missingSegmentSuffix) // the next start checks a mark that stays
 	}
 }
 
-func (l *Log) mark(offset kafka.Offset, suffix string) error {
+func (h *Health) mark(offset kafka.Offset, suffix string) error {
+	l := h.log
 	_, err := segment.SizeOrCreate(l.owner(), l.path+"/"+logfile.SegmentName(offset, suffix))
 	if err == nil {
 		err = l.fs.SyncDir(l.path)
@@ -138,7 +163,8 @@ func (l *Log) mark(offset kafka.Offset, suffix string) error {
 	return nil
 }
 
-func (l *Log) unmark(offset kafka.Offset, suffix string) error {
+func (h *Health) unmark(offset kafka.Offset, suffix string) error {
+	l := h.log
 	l.namesDirty.Store(true)
 	return logfile.UnlessNotExist(l.fs.Remove(l.path + "/" + logfile.SegmentName(offset, suffix)))
 }
@@ -161,14 +187,14 @@ func (l *opening) markMissingEnd(names []string, end kafka.Offset) error {
 	marks := namedOffsets(names, missingEndSuffix)
 	had := slices.Max(append([]kafka.Offset{l.recoveryPoint, l.highWatermark}, marks...))
 	if had > end && l.isReplica() {
-		if err := l.mark(had, missingEndSuffix); err != nil {
+		if err := l.health.mark(had, missingEndSuffix); err != nil {
 			return err
 		}
-		l.missingEnd.Store(had)
+		l.health.missingEnd.Store(had)
 	}
 	for _, o := range marks {
-		if o != l.missingEnd.Load() {
-			if err := l.unmark(o, missingEndSuffix); err != nil {
+		if o != l.health.missingEnd.Load() {
+			if err := l.health.unmark(o, missingEndSuffix); err != nil {
 				return err
 			}
 		}
@@ -184,21 +210,33 @@ const maxBatchOffsets = 1 << 20
 func (l *opening) findMissingSegments(names []string) error {
 	marks := namedOffsets(names, missingSegmentSuffix)
 	if l.isReplica() && len(l.segments) > 0 {
-		bases := slices.Concat(marks, l.emptiedSegments())
+		proven := l.emptiedSegments()
 		for _, name := range l.orphans {
 			base, _, _ := logfile.ParseSegmentName(name)
-			bases = append(bases, base)
+			proven = append(proven, base)
+		}
+		proven = slices.DeleteFunc(append(proven, marks...), l.isListedGap)
+		bases, first := slices.Clone(proven), l.segments[0].Base
+		for _, e := range l.unmatched {
+			bases = append(bases, e.Base)
 		}
 		slices.Sort(bases)
 		for _, base := range slices.Compact(l.withFirstBase(bases)) {
-			if err := l.addAbsent(base, slices.Contains(marks, base)); err != nil {
+			if err := l.addStandIn(base, slices.Contains(proven, base) || base < first && len(l.epochs.stored) > 0); err != nil {
 				return err
+			}
+		}
+		for i, s := range l.segments {
+			if s.Absent() {
+				end := l.segments[i+1].Base
+				s.SetDamages(segment.Damages{{First: s.Base, End: end, Segment: s.Base, File: s.File.Path(), Reason: reasonMissing, Kind: segment.Absent}})
+				l.found.note("segments are missing", "firstMissing", max(s.Base, l.startOffset), "lastMissing", end-1, "dir", l.path)
 			}
 		}
 	}
 	for _, base := range marks {
 		if !slices.ContainsFunc(l.segments, func(s *segment.Segment) bool { return s.Base == base && s.Absent() }) {
-			if err := l.unmark(base, missingSegmentSuffix); err != nil {
+			if err := l.health.unmark(base, missingSegmentSuffix); err != nil {
 				return err
 			}
 		}
@@ -254,7 +292,8 @@ func (d *Dir) promiseShortHistories() {
 
 // shortenHistory writes the leader epoch history after the log start has moved. A full disk must
 // not keep segments from being deleted, so it only ends the promise of HistoriesFile.
-func (l *Log) shortenHistory() error {
+func (h *Health) shortenHistory() error {
+	l := h.log
 	err := l.epochs.write(l.fs, l.path, l.EndOffset())
 	if !vfs.NoSpace(err) {
 		return err
@@ -263,9 +302,11 @@ func (l *Log) shortenHistory() error {
 	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.dir.path+"/"+HistoriesFile)), l.fs.SyncDir(l.dir.path))
 }
 
-// addAbsent makes an absent segment at base, unless the log doesn't lack that offset, or an absent
-// segment covers it already. Calls must ascend.
-func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
+// addStandIn makes an empty segment at base, unless the log doesn't lack that offset. It marks the
+// segment if the loss is proven. Calls must ascend.
+func (l *opening) addStandIn(base kafka.Offset, proven bool) error {
+	listed := slices.IndexFunc(l.unmatched, func(e logfile.ListedSegment) bool { return e.Base == base })
+	proven = proven && (listed < 0 || l.unmatched[listed].Size != 0)
 	i := len(l.segments)
 	for i > 0 && l.segments[i-1].Base >= base {
 		i--
@@ -282,11 +323,11 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	if i > 0 {
 		before := l.segments[i-1]
 		end, err := before.LastBatchEnd()
-		if err = logfile.UnlessCorrupt(err); err != nil || before.Absent() && !exists {
+		if err = logfile.UnlessCorrupt(err); err != nil || before.Absent() && !exists && listed < 0 {
 			return err
 		}
 		if end > base { // a restored file has these offsets
-			if exists && marked {
+			if exists {
 				l.segments = slices.Delete(l.segments, i, i+1)
 				before.SetEnd(min(l.segments[i].Base, before.Base+math.MaxInt32+1), before.Size())
 				return l.fs.Remove(name)
@@ -298,8 +339,8 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	end := after[0].Base
 	// Retention takes the age of an empty segment from its file.
 	modified, err := after[0].LastWritten()
-	if err == nil {
-		err = l.mark(base, missingSegmentSuffix)
+	if err == nil && proven {
+		err = l.health.mark(base, missingSegmentSuffix)
 	}
 	if err == nil {
 		_, err = segment.SizeOrCreate(l.owner(), name)
@@ -315,7 +356,9 @@ func (l *opening) addAbsent(base kafka.Offset, marked bool) error {
 	}
 	s := l.segments[i]
 	s.SetEnd(min(end, base+math.MaxInt32+1), 0)
-	s.SetDamages(segment.Damages{{First: base, End: end, Segment: base, File: name, Reason: "the segment was missing or empty at the start", Absent: true}})
-	l.found.note("segments are missing", "firstMissing", max(base, l.startOffset), "lastMissing", end-1, "dir", l.path)
+	if proven {
+		s.Expect(logfile.ListedSegment{Size: -1})
+		s.SetDamages(segment.Damages{{Kind: segment.Absent}}) // the caller learns where it ends
+	}
 	return nil
 }

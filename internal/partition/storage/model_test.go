@@ -108,10 +108,21 @@ func (w *world) open() error {
 			if err == nil && w.log.TopicID().IsZero() {
 				err = w.log.SetTopicID(kafka.TopicID{9})
 			}
-			return err
+			return noFinding(w.log, err)
 		}
 	}
 	w.log, err = d.Create(modelPartition, kafka.TopicID{9}, w.config, w.now)
+	return err
+}
+
+// noFinding returns err, or an error if a log without a fault of its disk counts as damaged.
+func noFinding(l *Log, err error) error {
+	for next := kafka.Offset(0); err == nil && next >= 0; {
+		var found []segment.Damage
+		if found, next, err = l.Health().InspectSegment(next, time.Time{}); found != nil || l.Damage() != nil {
+			return fmt.Errorf("a finding without a fault: %+v", append(found, l.Damage()...))
+		}
+	}
 	return err
 }
 

@@ -257,9 +257,7 @@ func (l *Log) TakeOver(from *Log) error {
 	l.dir.logs[l.partition], l.dir.sorted = l, nil
 	l.dir.checkpoints.moved()
 	l.dir.mu.Unlock()
-	if from != nil {
-		l.noteGaps(0, from.EndOffset(), from.NotedGaps())
-	}
+
 	return nil
 }
 

@@ -106,6 +106,8 @@ func TestSwapOrder(t *testing.T) {
 		}
 		base, dir := old[0], "syncdir m-3"
 		step("the new files are whole", "sync "+base+".log.cleaned", "sync "+base+".index.cleaned", "sync "+base+".timeindex.cleaned", "setmodtime "+base+".log.cleaned")
+		list := []string{"sync " + logfile.SegmentListFile + ".tmp", "rename " + logfile.SegmentListFile + ".tmp", dir}
+		step("both outcomes are listed", list...)
 		step("their names, too", dir)
 		step("they count", "rename "+base+".log.cleaned", "rename "+base+".index.cleaned", "rename "+base+".timeindex.cleaned")
 		step("durably", dir)
@@ -142,6 +144,7 @@ func TestSwapOrder(t *testing.T) {
 		step("durably", dir)
 		step("and its indexes", "rename "+base+".index.swap", "rename "+base+".timeindex.swap")
 		step("durably", dir)
+		step("the outcome is listed", list...)
 		old = old[len(logs):]
 	}
 	if len(got) > 0 {
@@ -295,10 +298,7 @@ func TestBadMarkerFarBelow(t *testing.T) {
 	if err := fsys.FlipBit("d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix), 8*(size-2)); err != nil {
 		t.Fatal(err)
 	}
-	var c *logfile.CorruptError
-	if _, _, err := newDir(t, fsys).Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) || !strings.Contains(err.Error(), fmt.Sprintf("the batch at offset %d", marker)) {
-		t.Errorf("%v, want the marker at %d to be refused", err, marker)
-	}
+	opensDamaged(t, fsys, DefaultConfig(), marker, true)
 }
 
 // TestRetentionAtTheBound tests the limits of retention, which are the same as Kafka's. A segment

@@ -98,7 +98,7 @@ func (s *Slice) Release() {
 // Reads don't wait for appends. The data they return was complete before the call because bytes
 // below the high watermark never change.
 func (l *Log) Read(offset kafka.Offset, maxBytes int, minOneBatch bool, end kafka.Offset) (Slice, error) {
-	return l.readCurrent(offset, maxBytes, minOneBatch, end, l.skipMissing.Load())
+	return l.readCurrent(offset, maxBytes, minOneBatch, end, l.health.skipMissing.Load())
 }
 
 // ReadToCopy is Read for another replica. It never skips missing segments, because that replica
@@ -115,6 +115,7 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 			continue // retention removed the segment in the meantime
 		}
 		if err != nil {
+			err = l.health.noteRemoved(err)
 			l.blame(err)
 			err = l.readFailed(err)
 		}
@@ -296,7 +297,7 @@ func (l *Log) OffsetForTimestamp(timestamp int64, end kafka.Offset) (t segment.T
 		v := l.view.Load()
 		t, ok, err = l.offsetForTimestamp(v, timestamp, end)
 		if !logfile.IsNotExist(err) || l.view.Load() == v {
-			l.suspectFile(err)
+			l.health.suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}
@@ -311,21 +312,17 @@ func (l *Log) offsetForTimestamp(v *view, timestamp int64, end kafka.Offset) (t 
 		if i+1 < len(v.segments) && v.segments[i+1].Base <= start {
 			continue
 		}
-		if ds := s.Damages(); len(ds) > 0 && ds[0].Absent && !l.skipMissing.Load() {
-			return segment.Timestamped{}, false, ds[0].Err()
+		if s.Size() > 0 {
+			largest, err := s.LargestTimestamp()
+			if err == nil && largest >= timestamp {
+				t, ok, err = s.FindTimestamp(timestamp, start)
+			}
+			if ok || err != nil {
+				return t, ok && t.Offset < end, err
+			}
 		}
-		if s.Size() == 0 {
-			continue
-		}
-		largest, err := s.LargestTimestamp()
-		if err != nil {
-			return segment.Timestamped{}, false, err
-		}
-		if largest < timestamp {
-			continue
-		}
-		if t, ok, err = s.FindTimestamp(timestamp, start); ok || err != nil {
-			return t, ok && t.Offset < end, err
+		if d := s.Damages().Last(s.Size()); d != nil && d.Kind.Gone() && !(s.Absent() && l.health.skipMissing.Load()) {
+			return t, false, d.Err() // no index has its timestamps
 		}
 	}
 	return segment.Timestamped{}, false, nil
@@ -338,7 +335,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t segment.Timestamped, ok bool, err error)
 		v := l.view.Load()
 		t, ok, err = v.offsetOfMaxTimestamp()
 		if !logfile.IsNotExist(err) || l.view.Load() == v {
-			l.suspectFile(err)
+			l.health.suspectFile(err)
 			return t, ok, l.readFailed(err)
 		}
 	}

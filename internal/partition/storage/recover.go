@@ -49,6 +49,9 @@ type opening struct {
 	segments []*segment.Segment
 	orphans  []string // the indexes without a segment
 	found    Recovery
+
+	stored, unmatched []logfile.ListedSegment           // see readList
+	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
 }
 
 // open loads the log from its directory. The caller must hold the Log's lock.
@@ -63,6 +66,9 @@ func (l *opening) open() error {
 	if err := l.loadSmallFiles(files); err != nil {
 		return err
 	}
+	if err := l.readList(files); err != nil {
+		return err
+	}
 	if err := l.findMissingSegments(files); err != nil {
 		return err
 	}
@@ -70,6 +76,9 @@ func (l *opening) open() error {
 		return err
 	}
 	l.start.Store(l.startOffset)
+	if err := l.surveyUnmatched(); err != nil {
+		return err
+	}
 	end := l.startOffset
 	switch {
 	case len(l.segments) == 0:
@@ -114,7 +123,7 @@ func (l *opening) open() error {
 	if len(l.segments) == 0 {
 		// With the old history, the segments below the new one would seem to be missing.
 		l.epochs.clear()
-		if err := l.epochs.write(l.fs, l.path, math.MaxInt64); err != nil {
+		if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
 			return err
 		}
 		end = l.startOffset
@@ -137,16 +146,16 @@ func (l *opening) open() error {
 	l.start.Store(start)
 	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
 	if l.epochs.truncateStart(start); longer && l.isReplica() {
-		if err := l.shortenHistory(); err != nil {
+		if err := l.health.shortenHistory(); err != nil {
 			return err
 		}
 	}
 	l.hw.Store(max(start, min(l.highWatermark, end)))
-	if len(l.Damage()) > 0 {
-		l.dir.trouble(l.Log)
+	if err := l.settleList(); err != nil {
+		return err
 	}
-	if s := l.segments[0]; s.Absent() { // the log may come to start after it
-		l.hw.Store(max(l.hw.Load(), l.segments[1].Base))
+	for i := 0; l.segments[i].Absent(); i++ { // the log may come to start after it
+		l.hw.Store(max(l.hw.Load(), l.segments[i+1].Base))
 	}
 	if l.clean {
 		l.recovery.Store(end)
@@ -156,7 +165,7 @@ func (l *opening) open() error {
 	if err := l.snapshots.dropStraysLocked(l.segments, end); err != nil {
 		return err
 	}
-	if err := l.loadProducersLocked(end, l.now, l.clean, &l.found); err != nil {
+	if err := l.health.suspendProducersLocked(l.loadProducersLocked(end, l.now, l.clean, &l.found), l.now); err != nil {
 		return err
 	}
 	if !l.clean {
@@ -342,7 +351,7 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 	}
 	for i := first; i < len(segments); i++ {
 		s := segments[i]
-		if s.Absent() {
+		if s.Size() == 0 && s.Damages() != nil {
 			continue
 		}
 		if i == len(segments)-1 && s.Size() == 0 && !s.HasTxnIndex() {
@@ -359,8 +368,16 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		// A power failure can preserve a segment but lose the end of the previous one, exactly at a
 		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
 		// compacted.
-		hole := i+1 < len(segments) && cut == 0 && s.Next() < segments[i+1].Base && s.Next() >= l.recoveryPoint &&
-			segments[i+1].Base-s.Next() < hugeGap && l.neverCleaned(s, segments[i+1].Base) && s.Contiguous()
+		early := i+1 < len(segments) && cut == 0 && s.Next() < segments[i+1].Base && segments[i+1].Base-s.Next() < hugeGap
+		lost := early && segments[i+1].Base > l.recoveryPoint && l.neverCleaned(s, segments[i+1].Base) && s.Contiguous()
+		hole := lost && s.Next() >= l.recoveryPoint
+		// Our rolls leave no gap after a segment, and it is listed before it is compacted.
+		if !hole && l.isReplica() && (lost || early && l.stored != nil && segments[i+1].Base > l.list.synced) {
+			s.Expect(logfile.ListedSegment{Size: -1})
+			if err := l.surveyAtStart(s); err != nil {
+				return 0, err
+			}
+		}
 		if cut == 0 && !hole {
 			continue
 		}
@@ -438,8 +455,10 @@ func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
 // possible (resume), it starts at the recovery point. It returns the number of bytes that the
 // caller must cut from the file, and whether they are all zeros from a preallocated file.
 //
-// A bad batch below the recovery point is an error because the data there was synced and truncating
-// it would also lose everything after it. below is set if the entire segment is below the recovery
+// A bad batch below the recovery point is damage, because truncating it would also lose
+// everything after it. Recovery goes on after the damage, except in the metadata log.
+//
+// below is set if the entire segment is below the recovery
 // point. In that case only the indexes are rebuilt. They are replaced atomically because the next
 // start trusts them.
 func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err error) {
@@ -450,7 +469,7 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 	var from recoveryStart
 	resumed := false
 	// A smaller segment has no index entry to start from.
-	if !below && !l.whole && l.recoveryPoint > s.Base && size > int64(l.config.Load().IndexIntervalBytes) {
+	if !below && !l.whole && s.Damages() == nil && l.recoveryPoint > s.Base && size > int64(l.config.Load().IndexIntervalBytes) {
 		if from, resumed, err = l.resume(i); err != nil {
 			return 0, false, err
 		}
@@ -462,6 +481,11 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 	}
 	known := from.ps.End
 	cut, zeros, err = l.recoverFrom(s, from, below)
+	if l.health.repairable(err) && s.Damages() == nil {
+		if err = cmp.Or(l.surveyAtStart(s), err); s.Damages() != nil {
+			return l.recoverSegment(i, below)
+		}
+	}
 	if err != nil {
 		return 0, false, err
 	}
@@ -558,6 +582,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 	}
 	s.SetEnd(next, good)
 	cut = size - good
+	aborted = slices.DeleteFunc(aborted, func(e logfile.AbortedEntry) bool { return e.LastOffset >= next })
 	if err := from.idx.Finish(aborted, below || l.recoveryPoint > s.Base); err != nil {
 		return 0, false, err
 	}
@@ -567,7 +592,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 // checkBatch verifies the checksum of a batch during recovery and that its offsets and leader epoch
 // continue the segment. A lower epoch means that a power failure has restored a batch that had been
 // truncated.
-func (l *Log) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (record.Facts, error) {
+func (l *opening) checkBatch(s *segment.Segment, b record.Batch, pos int64, next kafka.Offset, epoch kafka.LeaderEpoch) (record.Facts, error) {
 	if err := b.Check(); err != nil {
 		return record.Facts{}, err
 	}

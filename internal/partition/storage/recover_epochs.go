@@ -58,7 +58,7 @@ func (l *opening) learnEpochs(s *segment.Segment, end kafka.Offset) error {
 // epoch that was truncated. Otherwise the history is more accurate about the start of an epoch.
 //
 // A contradiction also removes all later epochs, so the caller must go on to the end of the log.
-func (l *Log) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
+func (l *opening) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) {
 	atFirst, _ := l.epochs.at(first)
 	atLast, _ := l.epochs.at(last)
 	if atFirst != epoch || atLast != epoch {
@@ -90,7 +90,7 @@ func (l *opening) believedEpoch(s *segment.Segment, b record.Batch, f vfs.File, 
 		return own
 	}
 	b.SetPartitionLeaderEpoch(kafka.NoLeaderEpoch)
-	l.dir.trouble(l.Log, s.Base)
+	l.dir.troubles.add(l.Log, s.Base)
 	synced, _ := epochAt(l.epochs.stored, b.LastOffset())
 	return synced
 }

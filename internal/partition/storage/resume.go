@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -42,7 +43,9 @@ type recoveryStart struct {
 func (l *opening) startWhole(i int, below bool) (recoveryStart, error) {
 	s := l.segments[i]
 	ps, err := l.producersAtLocked(l.segments[:i], s.Base, l.now, false, &l.found)
-	if err != nil {
+	if l.health.repairable(err) || err == nil && s.Damages() != nil {
+		return l.startDamaged(s, below)
+	} else if err != nil {
 		return recoveryStart{}, err
 	}
 	ps.End = max(ps.End, s.Base)
@@ -108,4 +111,18 @@ func (l *opening) resume(i int) (from recoveryStart, ok bool, err error) {
 		}
 	}
 	return from, true, nil
+}
+
+// startDamaged returns the recoveryStart after the known damage of a segment, if it has any. The
+// producers aren't known there, so the transaction index stays as it is.
+func (l *opening) startDamaged(s *segment.Segment, below bool) (from recoveryStart, err error) {
+	from.next, from.ps = s.Base, producer.Unknown(0, math.MaxInt64)
+	if ds := s.Damages(); ds != nil {
+		from.pos, from.next = ds[len(ds)-1].To, ds[len(ds)-1].End
+	}
+	if from.idx, err = s.Reindex(below); err == nil {
+		err = from.idx.AddIntact(from.pos)
+		from.aborted = slices.Clone(from.idx.Aborted())
+	}
+	return from, err
 }

@@ -308,6 +308,7 @@ func TestResumeAgain(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+			must(t, removeList(fsys))
 			damage(fsys, "d/f-0/"+logfile.SegmentName(base, logfile.SnapshotSuffix), "d/f-0/"+logfile.SegmentName(middle, logfile.SnapshotSuffix))
 			d, l, _ := reopen(t, fsys, DefaultConfig())
 			known := strings.Contains(fmt.Sprintf("%+v", l.producers.Entries()), "ProducerID:10")
@@ -433,7 +434,7 @@ func TestRecoveryPointAtBorder(t *testing.T) {
 
 // syncAll makes all existing data durable.
 // TestResumeAtDamagedTimestamp raises the timestamp of the batch at which recovery would start. The
-// time index then seems to be behind that very batch. Recovery must end, and refuse the log.
+// time index then seems to be behind that very batch. Recovery must end, and find the damage.
 func TestResumeAtDamagedTimestamp(t *testing.T) {
 	fsys, c := vfs.NewMem(), DefaultConfig()
 	c.IndexIntervalBytes = 1
@@ -449,9 +450,7 @@ func TestResumeAtDamagedTimestamp(t *testing.T) {
 		return b
 	})
 	fsys.SetFault(vfs.FailNth(100_000, errors.New("recovery doesn't end"), func(vfs.Op) bool { return true }))
-	if _, _, err := startLogs(fsys, c); !errors.As(err, new(*logfile.CorruptError)) {
-		t.Errorf("the start returns %v, want a corrupt file", err)
-	}
+	opensDamaged(t, fsys, c, 3, true)
 }
 
 func syncAll(t *testing.T, fsys *vfs.Mem) {
@@ -550,10 +549,7 @@ func TestBadMarkerBelowRecoveryPoint(t *testing.T) {
 			rest = next
 		}
 	})
-	var c *logfile.CorruptError
-	if _, _, err := newDir(t, fsys).Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) || !strings.Contains(err.Error(), fmt.Sprintf("the batch at offset %d", marker)) {
-		t.Errorf("%v, want the marker at %d to be refused", err, marker)
-	}
+	opensDamaged(t, fsys, DefaultConfig(), marker, false)
 }
 
 // TestRebuildTrustedSegment rebuilds the files of a segment below the recovery point with more
@@ -625,8 +621,8 @@ func TestShortSegmentBelowRecoveryPoint(t *testing.T) {
 }
 
 // TestBadBatchBelowRecoveryPoint verifies that synced records are never truncated. A log with a
-// corrupt batch there should be rejected and left unchanged. The error should list the possible
-// solutions, and each of them should work.
+// corrupt batch there should open unchanged. One that is refused for another reason should keep its
+// recovery point.
 func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 	setup := func() (*vfs.Mem, map[string][]byte) {
 		fsys := vfs.NewMem()
@@ -646,16 +642,15 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 		return fsys, contents(t, fsys, "d/f-0")
 	}
 	fsys, before := setup()
-	d := newDir(t, fsys)
-	_, _, err := d.Open(faultDir, DefaultConfig(), time.UnixMilli(0))
-	var c *logfile.CorruptError
-	if !errors.As(err, &c) || c.File != "d/f-0/00000000000000000000.log" {
-		t.Fatal(err)
+	d, l := opensDamaged(t, fsys, DefaultConfig(), 7, true)
+	if must(t, d.Abandon()); l.EndOffset() != 13 {
+		t.Errorf("the log ends at %d", l.EndOffset())
 	}
-	for _, want := range []string{"the batch at offset 7", "recovery point is 10", "move d/f-0 elsewhere", "d/" + logfile.RecoveryPointsFile} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%v\nlacks %q", err, want)
-		}
+	edit(t, fsys, "d/f-0/"+logfile.PartitionMetadataFile, func([]byte) []byte { return []byte("garbage") })
+	d = newDir(t, fsys)
+	var c *logfile.CorruptError
+	if _, _, err := d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) {
+		t.Fatal(err)
 	}
 	after := contents(t, fsys, "d/f-0")
 	if !bytes.Equal(before["00000000000000000000.log"], after["00000000000000000000.log"]) || d.Err() != nil {
@@ -682,8 +677,8 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 	if _, _, err := d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) {
 		t.Fatalf("after a clean stop of the rest: %v", err)
 	}
-	if d.Doubt() == nil {
-		t.Error("no doubt")
+	if d.Doubt() == nil || d.Checkpoints().RecoveryPoint(faultPartition) != 10 {
+		t.Error("no doubt, or no recovery point")
 	}
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 		return nil, err
 	}
 	var removals []segment.Removal
-	rerr := l.shortenHistory() // or the next start would take these segments for missing
+	rerr := errors.Join(l.health.shortenHistory(), l.list.write()) // or the next start would take these segments for missing
 	if rerr == nil {
 		removals, rerr = l.renameSegments(old, now, false)
 	}
@@ -88,9 +88,13 @@ func (l *Log) detachOldSegments(now time.Time) (old []*segment.Segment, deleted 
 		{"retention.ms", c.Delete && c.RetentionTime >= 0, func(s *segment.Segment, _ kafka.Offset) (bool, error) {
 			t, err := s.LargestTimestamp()
 			var damaged *logfile.CorruptError
-			if errors.As(err, &damaged) {
+			if l.health.suspectFile(err); errors.As(err, &damaged) {
 				// An unreadable segment must not keep all later ones on disk forever.
 				t, err = s.LastWritten()
+			}
+			if s.Damages().Last(s.Size()) != nil {
+				written, _ := s.LastWritten() // 0 if the file is gone
+				t = max(t, written)           // the newest records may be the damaged ones
 			}
 			return err == nil && Millis(now.UnixMilli()-t) > c.RetentionTime, err
 		}},
@@ -194,7 +198,7 @@ func (l *Log) renameSegments(segments []*segment.Segment, now time.Time, newestF
 // forgetSegmentsLocked updates the log's state after renameSegments.
 func (l *Log) forgetSegmentsLocked(segments []*segment.Segment, removals []segment.Removal) {
 	for _, s := range segments {
-		l.endAbsenceLocked(s)
+		l.health.endAbsenceLocked(s)
 	}
 	l.removals.setLocked(append(l.removals.files, removals...))
 	l.snapshots.offsets = slices.DeleteFunc(slices.Clone(l.snapshots.offsets), func(o kafka.Offset) bool {

@@ -153,6 +153,9 @@ func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.T
 	if err != nil {
 		return err
 	}
+	if err := l.list.announce(out, r.EndOf(old[len(old)-1])); err != nil {
+		return l.fail(err)
+	}
 	if err := l.fs.SyncDir(l.path); err != nil {
 		return r.writeFailed(fmt.Errorf("sync directory %s: %w", l.path, err))
 	}
@@ -174,6 +177,9 @@ func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.T
 		old = old[n:]
 		w.Close()
 		r.open = slices.DeleteFunc(r.open, func(o *segment.Writer) bool { return o == w })
+	}
+	if err := l.list.write(); err != nil {
+		return l.fail(err)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func (r *Rewrite) Overtaken(err error) bool {
 }
 
 // Suspect has a segment checked if err says that it is corrupt.
-func (r *Rewrite) Suspect(err error) { r.log.suspectFile(err) }
+func (r *Rewrite) Suspect(err error) { r.log.health.suspectFile(err) }
 
 // Aborted returns the aborted transactions overlapping [from, to).  Unlike Kafka, it includes those
 // below the log start offset, because their records return if the checkpoint of that offset is

@@ -398,5 +398,7 @@ func TestDiskWithoutSizeIsNotFull(t *testing.T) {
 	l, _, err = d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)) // it keeps the damaged tail
 	must(t, err)
 	_, err = l.SaveTail(0)
-	must(t, errors.Join(err, d.RoomToRepair(1)))
+	if must(t, err); d.Space().Free() <= 0 {
+		t.Error("a repair would find no free space")
+	}
 }

@@ -4,8 +4,8 @@ package storage
 //
 // The checksum covers neither a batch's offset nor its leader epoch. These are compared with the
 // neighboring batches and segments, the offset index and the leader epoch history. A gap between
-// offsets is no damage by itself: compaction leaves gaps, and followers copy them. It is only
-// noted; see gaps_missing.go.
+// offsets is no damage by itself: compaction leaves gaps, and followers copy them. Only the
+// list of segments shows whether a closed segment lacks something.
 //
 // The length isn't covered either. So after a damaged batch, the survey has to search for the next
 // one. Records can contain anything, also whole batches. Therefore a find only counts if intact
@@ -15,6 +15,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -27,10 +28,14 @@ import (
 type surveyor struct {
 	*segment.Window
 	surveyResult
-	l         *Log
-	s         *segment.Segment
-	end       kafka.Offset // no batch of the segment reaches it
-	sealed    bool         // end is the base offset of the next segment
+	l      *Log
+	s      *segment.Segment
+	end    kafka.Offset // no batch of the segment reaches it
+	sealed bool         // end is the base offset of the next segment
+	// known is the offset up to which the log and its history are known to reach.
+	known     kafka.Offset
+	size      int64
+	listed    logfile.ListedSegment
 	compacted bool
 	index     map[int64]kafka.Offset // the offset index by position; nil until it is needed
 	entries   segment.IndexCheck
@@ -42,35 +47,60 @@ type surveyor struct {
 // surveyResult is what a survey has found in a segment.
 type surveyResult struct {
 	found   segment.Damages // the End of the last one is only set when an intact batch follows
-	gaps    []Gap           // between intact batches, above the log start; nil if thinned
-	thinned bool            // a cleaner may have removed records
+	digest  uint64          // of the intact batches
+	thinned bool            // it lacks records above the log start, outside of the damage
 	// wrongIndex says which entry of an index contradicts the batches, if those are all intact.
 	wrongIndex string
 }
 
-func (l *Log) survey(s *segment.Segment, uncached bool, pace func(int) error) (surveyResult, error) {
-	if s.Absent() {
-		return surveyResult{found: s.Damages()}, nil
+// newSurvey notes what a segment should hold now. The caller must hold the log's lock.
+func (h *Health) newSurvey(s *segment.Segment) *surveyor {
+	l := h.log
+	v := &surveyor{l: l, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
+	if v.sealed = v.end < math.MaxInt64; !v.sealed {
+		v.end = s.Next()
 	}
-	after := l.view.Load().baseAfter(s)
-	end, size := s.End()
-	if after < math.MaxInt64 {
-		end = after
+	v.known, v.listed = v.end, s.Expected(v.end)
+	return v
+}
+
+// surveyAtStart attaches the damage that begins below the recovery point. Recovery ends the log at
+// any other.
+func (l *opening) surveyAtStart(s *segment.Segment) error {
+	l.view.Store(&view{l.segments})
+	l.recovery.Store(l.recoveryPoint)
+	v := l.health.newSurvey(s)
+	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
+		v.known = l.recoveryPoint
 	}
+	err := v.read(false, func(int) error { return nil })
+	s.SetDamages(slices.DeleteFunc(v.found, func(d segment.Damage) bool { return d.First >= v.known && v.known < v.end }))
+	return err
+}
+
+// read surveys the file that has the segment's name.
+func (v *surveyor) read(uncached bool, pace func(int) error) error {
 	mode := vfs.ReadOnly
 	if uncached {
 		mode = vfs.ReadUncached
 	}
-	f, err := l.fs.Open(s.File.Path(), mode)
+	f, err := v.l.fs.Open(v.s.File.Path(), mode)
 	if err != nil {
-		return surveyResult{}, err
+		return err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	v := &surveyor{l: l, s: s, end: end, sealed: end == after, next: s.Base, compacted: l.Compacted()}
-	v.thinned, v.entries = v.compacted, s.NewIndexCheck()
-	v.Window = segment.NewWindow(f, size, func(n int) error {
+	return v.readFile(f, pace)
+}
+
+func (v *surveyor) readFile(f vfs.File, pace func(int) error) error {
+	onDisk, err := f.Size()
+	if err != nil {
+		return err
+	}
+	v.entries = v.s.NewIndexCheck()
+	v.Window = segment.NewWindow(f, v.size, func(n int) error {
 		switch {
-		case s.IsGone():
+		case v.s.IsGone():
 			return ErrChanged
 		case len(v.found) > 0:
 			n = 0 // readers are waiting for the result
@@ -78,21 +108,58 @@ func (l *Log) survey(s *segment.Segment, uncached bool, pace func(int) error) (s
 		return pace(n)
 	})
 	defer v.Close()
-	v.run()
-	if v.thinned {
-		v.gaps = nil
-	}
-	if v.found == nil {
+	v.run(onDisk)
+	if v.compareWithList(onDisk); v.found == nil {
 		v.wrongIndex = v.entries.Finish(v.next)
 	}
-	return v.surveyResult, v.Err
+	return v.Err
 }
 
-func (v *surveyor) run() {
+const reasonMissing = "the segment is missing, or has lost its end"
+
+// compareWithList adds the damage that only the list shows, and what each range should hold.
+func (v *surveyor) compareWithList(onDisk int64) {
+	want := v.listed
+	early := v.sealed && v.next < v.end && v.found.Last(v.size) == nil
+	switch {
+	case early && (want.Size > v.size || want.Size < 0):
+		v.addTail(segment.Missing, v.next, v.size, reasonMissing)
+	case v.found != nil || !v.sealed:
+	case want.Size >= 0 && want.Size != v.size || want.Digest != 0 && want.Digest != v.digest:
+		v.addTail(segment.Differs, v.s.Base, 0, "its batches are not those in "+logfile.SegmentListFile)
+		v.found[0].Own, v.digest = v.digest, 0
+	case early && want.Adopted && !v.compacted && !v.thinned && v.end > v.l.start.Load():
+		v.addTail(segment.Gap, v.next, v.size, "the offsets after the segment are missing, but another replica has them")
+	}
+	last := v.found.Last(v.size)
+	v.thinned = v.thinned || early && last == nil && v.end > v.l.start.Load()
+	for i, d := range v.found {
+		v.found[i].Size = d.To - d.From
+	}
+	if last != nil {
+		if last.Size = max(want.Size-last.From, 0); v.s.Absent() {
+			last.Kind = segment.Absent
+		} else if last.Kind == segment.Corrupt && last.From >= onDisk {
+			last.Kind, last.Reason = segment.Missing, reasonMissing
+		}
+	}
+	if len(v.found) == 1 && want.Digest != 0 {
+		v.found[0].Digest = want.Digest - v.digest
+	}
+}
+
+// addTail adds a range from a position to the end of the segment.
+func (v *surveyor) addTail(kind segment.Kind, first kafka.Offset, from int64, reason string) {
+	v.found = append(v.found, segment.Damage{Kind: kind, First: first, End: v.end, From: from, To: v.size, Segment: v.s.Base, File: v.s.File.Path(), Reason: reason})
+}
+
+func (v *surveyor) run(onDisk int64) {
 	for pos := int64(0); pos < v.Size && v.Err == nil; {
 		b, fault := v.Batch(pos)
 		if fault != "" {
 			b.To = v.search(pos, b.To)
+		} else if b.To > onDisk { // it has lost only zeros
+			fault = "the file ends within the batch"
 		} else {
 			fault = v.place(&b)
 		}
@@ -103,16 +170,12 @@ func (v *surveyor) run() {
 		}
 		pos = b.To
 	}
-	if v.next < v.end && v.last != nil && v.last.AfterDamage {
+	if v.next < v.known && v.last != nil && v.last.AfterDamage {
 		v.distrustLast()
 	}
-	if v.sealed {
-		if fault := v.gapBefore(v.end); fault != "" {
-			v.add(v.Size, v.Size, fault)
-		}
-	}
+
 	if n := len(v.found); n > 0 && v.last == nil {
-		v.found[n-1].End = max(v.end, v.found[n-1].First)
+		v.found[n-1].End = max(v.known, v.found[n-1].First)
 	}
 }
 
@@ -146,10 +209,7 @@ func (v *surveyor) place(b *segment.Placed) (fault string) {
 	if fault := v.checkEpoch(b); fault != "" {
 		return fault
 	}
-	v.thinned = v.thinned || !b.Full
-	if fault := v.gapBefore(b.First); fault != "" {
-		return fault
-	}
+
 	b.Before = v.next
 	if b.AfterDamage = v.last == nil && len(v.found) > 0; b.AfterDamage {
 		v.found[len(v.found)-1].End = max(v.firstOffset(b), v.next)
@@ -157,27 +217,9 @@ func (v *surveyor) place(b *segment.Placed) (fault string) {
 	if v.last == nil {
 		v.last = new(segment.Placed)
 	}
-	*v.last, v.next = *b, b.Next
+	v.thinned = v.thinned || !b.Full || b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
+	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
 	return ""
-}
-
-// gapBefore notes the gap between the last batch and the offset end, if there is one. If that is
-// marked as missing, it counts the batch as damaged and returns the reason.
-func (v *surveyor) gapBefore(end kafka.Offset) (fault string) {
-	afterDamage := v.last == nil && len(v.found) > 0
-	if end <= v.next || v.thinned || afterDamage || end <= v.l.start.Load() {
-		return ""
-	}
-	if end != v.s.Missing.Load() {
-		v.gaps = append(v.gaps, Gap{First: v.next, Last: end - 1})
-		v.thinned = len(v.gaps) > maxGaps
-		return ""
-	}
-	fault = fmt.Sprintf("the offsets %d to %d are missing, but another replica has them", v.next, end-1)
-	if v.last != nil {
-		v.dropLast(fault)
-	}
-	return fault
 }
 
 // checkEpoch compares a batch with the leader epoch history. If a neighbor contradicts the history
@@ -187,7 +229,7 @@ func (v *surveyor) checkEpoch(b *segment.Placed) (fault string) {
 		want, ok := v.l.epochs.at(o.Next - 1)
 		return ok && o.Epoch == b.Epoch && o.Epoch != want
 	}
-	if b.Epoch == kafka.NoLeaderEpoch || !contradicts(b) || v.last != nil && contradicts(v.last) {
+	if b.Epoch == kafka.NoLeaderEpoch || b.First >= v.known || !contradicts(b) || v.last != nil && contradicts(v.last) {
 		return ""
 	}
 	if b.To < v.Size {
@@ -230,7 +272,7 @@ func (v *surveyor) distrustLast() {
 }
 
 func (v *surveyor) dropLast(reason string) {
-	v.next = v.last.Before
+	v.next, v.digest = v.last.Before, v.digest-v.last.Digest
 	v.add(v.last.Pos, v.last.To, reason)
 }
 

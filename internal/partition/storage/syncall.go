@@ -27,6 +27,7 @@ const syncAllFrom = 64
 type unsettled struct {
 	segments []*segment.Segment
 	epochs   bool // leader-epoch-checkpoint.tmp must still be renamed
+	list     bool // likewise the list of segments
 }
 
 // CanSyncAll reports whether the logs should be closed with CloseUnsynced and SyncClosed. It tries
@@ -90,7 +91,12 @@ func (l *Log) writeAllLocked() (*unsettled, error) {
 			return nil, fmt.Errorf("write %s/%s: %w", l.path, logfile.EpochsFile, err)
 		}
 	}
-	return &unsettled{segments, ok}, nil
+	base := l.view.Load().active().Base
+	grown := l.Segments() > 1 && l.list.synced < base
+	if l.list.synced = base; grown {
+		err = vfs.BeginAtomic(l.fs, l.path+"/"+logfile.SegmentListFile, logfile.EncodeSegmentList(l.list.entries()))
+	}
+	return &unsettled{segments, ok, grown}, err
 }
 
 // SyncClosed syncs the logs closed by CloseUnsynced. An error takes the directory offline.
@@ -116,10 +122,16 @@ func (y *Syncer) SyncClosed() error {
 	for _, l := range waiting {
 		l.mu.Lock()
 		l.settled(l.unsettled.segments)
+		if l.unsettled.list { // last, because it vouches for the rest; the old one is right too
+			err = vfs.FinishAtomic(l.fs, l.path+"/"+logfile.SegmentListFile)
+		}
 		l.unsettled, l.snapshots.unsynced = nil, nil
 		l.mu.Unlock()
 		l.newDir.Store(false)
 		l.namesDirty.Store(false)
+		if err != nil {
+			return l.fail(err)
+		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"sync/atomic"
@@ -17,7 +18,7 @@ import (
 // a gap there. If the log already ends at or before offset, TruncateTo removes only epochs without
 // records.
 func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
-	if err := l.checkCut(offset); err != nil {
+	if err := l.health.checkCut(offset); err != nil {
 		return err
 	}
 	return l.truncate(offset, func() error {
@@ -126,7 +127,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err := l.truncateSegmentsLocked(gone, now); err != nil {
 		return err
 	}
-	l.endAbsenceLocked(s)
+	l.health.endAbsenceLocked(s)
 	// If the next segment was compacted, this one may end before the next one's base offset.
 	// Truncate determines the actual end.
 	if err := s.Truncate(offset); err != nil {
@@ -140,8 +141,11 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 		return err
 	}
 	l.start.Store(min(l.start.Load(), end))
-	l.noteGaps(end, math.MaxInt64, nil)
+
 	if err := l.restoreProducersLocked(writers, end, now); err != nil {
+		return err
+	}
+	if err := l.health.truncatedLocked(s, now); err != nil {
 		return err
 	}
 	return l.fs.SyncDir(l.path)
@@ -195,7 +199,8 @@ func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error 
 	}
 	// With the old history, the segments below the new one would seem to be missing.
 	l.epochs.clear()
-	if err := l.epochs.write(l.fs, l.path, math.MaxInt64); err != nil {
+	l.list.synced = 0
+	if err := errors.Join(l.epochs.write(l.fs, l.path, math.MaxInt64), l.list.remove()); err != nil {
 		return err
 	}
 	s, err := l.newSegmentLocked(offset, now)

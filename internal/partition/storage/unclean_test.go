@@ -321,10 +321,9 @@ func TestSyncedStaysSynced(t *testing.T) {
 			b[len(b)-2] ^= 1
 			return b
 		})
-		if _, l, err = startLogs(fsys, DefaultConfig()); err == nil {
-			t.Errorf("after %d crashes, the log opens and ends at %d", crashes, l.EndOffset())
-		} else if !errors.As(err, new(*logfile.CorruptError)) {
-			t.Error(err)
+		must(t, removeList(fsys))
+		if _, l = opensDamaged(t, fsys, DefaultConfig(), 2, false); l.EndOffset() != 3 {
+			t.Errorf("after %d crashes, the log ends at %d", crashes, l.EndOffset())
 		}
 	}
 	f(0) // the segment has just rolled

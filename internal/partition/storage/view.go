@@ -68,5 +68,5 @@ func (o segmentOwner) IndexInterval() int        { return int(o.l.config.Load().
 func (o segmentOwner) Active() *segment.Segment  { return o.l.view.Load().active() }
 func (o segmentOwner) Truncations() uint64       { return o.l.cuts.Load() }
 func (o segmentOwner) NamesChanged()             { o.l.namesDirty.Store(true) }
-func (o segmentOwner) Suspect(base kafka.Offset) { o.l.dir.trouble(o.l, base) }
+func (o segmentOwner) Suspect(base kafka.Offset) { o.l.dir.troubles.add(o.l, base) }
 func (o segmentOwner) Blame(err error)           { o.l.blame(err) }

@@ -378,7 +378,7 @@ func (d *dirLoop) tellGaps() {
 		if d.stopping() || d.dir.Err() != nil {
 			return
 		}
-		gaps, err := log.Gaps()
+		gaps, err := log.Health().Adopt()
 		if err != nil && !errors.Is(err, storage.ErrClosed) {
 			d.o.Log.Error("could not check log for gaps", "partition", log.Partition(), "error", err)
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/record/recordtest"
@@ -107,6 +108,9 @@ func TestGapIsTold(t *testing.T) {
 		if len(bases) < 4 {
 			t.Fatalf("segments %v", bases)
 		}
+		if err := fsys.Remove("d/t-0/" + logfile.SegmentListFile); err != nil {
+			t.Fatal(err)
+		}
 		for _, suffix := range []string{".log", ".index", ".timeindex"} { // an index would prove the loss
 			if err := fsys.Remove("d/t-0/" + bases[1] + suffix); err != nil {
 				t.Fatal(err)
@@ -120,7 +124,7 @@ func TestGapIsTold(t *testing.T) {
 		}
 		loop.Start()
 		loop.Start() // does nothing
-		if pass(time.Second); len(dir.Troubled()) != 1 {
+		if pass(time.Second); len(dir.Troubles().Logs()) != 1 {
 			t.Error("the gap isn't noted right after the start")
 		}
 		pass(5 * time.Minute)
@@ -190,7 +194,7 @@ func TestBackground(t *testing.T) {
 		}
 		time.Sleep(25 * time.Second)
 		synctest.Wait()
-		if got := names(t, fsys, "d/t-0"); strings.Contains(got, ".deleted") {
+		if got := names(t, fsys, "d/t-0"); strings.Contains(strings.ReplaceAll(got, logfile.SegmentListFile, ""), ".deleted") {
 			t.Errorf("files %s after file.delete.delay.ms", got)
 		}
 		if got := names(t, fsys, "d"); strings.Contains(got, "gone") {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -186,9 +187,18 @@ func TestLoadFailures(t *testing.T) {
 		left   string // a name that must be in the directory
 	}{
 		{
+			name: "a partition.metadata that is bad",
+			damage: func(t *testing.T, fsys *vfs.Mem) {
+				if err := fsys.FlipBit("d/b-0/"+logfile.PartitionMetadataFile, 0); err != nil {
+					t.Fatal(err)
+				}
+			},
+			want: "[] [d/b-0]", open: "[a-0 c-0]", left: "b-0",
+		},
+		{
 			name:   "a synced batch that is bad",
 			damage: func(t *testing.T, fsys *vfs.Mem) { flip(t, fsys, flipped) },
-			want:   "[] [d/b-0]", open: "[a-0 c-0]", left: "b-0",
+			want:   "[] []", open: "[a-0 b-0 c-0]", clean: true, left: "b-0",
 		},
 		{
 			name:   "the same in a replica that moves in: its original may be whole",

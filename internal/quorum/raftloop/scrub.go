@@ -68,7 +68,7 @@ func (r *Replica) checkSegment() error {
 	var next kafka.Offset
 	s.busy = true
 	return r.opt.Background(func() (err error) {
-		found, next, err = log.InspectSegment(from, now)
+		found, next, err = log.Health().InspectSegment(from, now)
 		return err
 	}, func(err error) error {
 		if s.busy = false; errors.Is(err, storage.ErrChanged) {
@@ -146,7 +146,7 @@ func (r *Replica) repairNeedsSnapshot() bool {
 // replaceDamaged deletes everything below a snapshot that was just verified.
 func (r *Replica) replaceDamaged(verified kafka.OffsetAndEpoch) error {
 	s := &r.scrubbing
-	aside, err := r.log.Storage().KeepDamaged(s.damage)
+	aside, err := r.log.Storage().Health().KeepDamaged(s.damage)
 	if err != nil {
 		r.slog.Warn("could not keep the damaged metadata records; retrying", "error", err)
 		s.due = r.now.Add(snapshotRetry)

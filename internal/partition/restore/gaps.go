@@ -1,4 +1,4 @@
-package storage
+package restore
 
 // A gap in another replica's compacted log may be damage. If the length of a segment's first batch
 // reaches past the end of the file, Kafka goes on to the next segment without an error. So Replace
@@ -22,11 +22,19 @@ import (
 	"github.com/highwater/highwater/internal/partition/producer"
 	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/siphash"
+	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/record"
 )
 
 // ErrUnproven is returned by Replace if only the damaged batches could explain a gap.
 var ErrUnproven = errors.New("a damaged batch here may have deleted it")
+
+// ErrUnfit is returned by Replace if the batches contradict this log.
+var ErrUnfit = errors.New("it doesn't fit this log")
+
+func unfit(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrUnfit, fmt.Sprintf(format, args...))
+}
 
 // maxLacking limits the memory of a gapCheck to about 100 MB. The segments with further records
 // are kept aside without a check.
@@ -34,7 +42,7 @@ const maxLacking = 1 << 20
 
 // gapCheck compares a log with the batches that are to replace its beginning.
 type gapCheck struct {
-	view   *view
+	rw     *storage.Rewrite
 	start  kafka.Offset
 	damage []segment.Damage
 	txns   *producer.Outcomes
@@ -60,13 +68,13 @@ type lackingRecord struct {
 }
 
 // newGapCheck returns a gapCheck. The caller must call its stop.
-func (l *Log) newGapCheck() (*gapCheck, error) {
+func newGapCheck(l *storage.Log, rw *storage.Rewrite) (*gapCheck, error) {
 	g := &gapCheck{
-		view: l.view.Load(), start: l.start.Load(), damage: l.Damage(), held: kafka.NoOffset, strict: !l.Compacted(),
+		rw: rw, start: l.LocalStartOffset(), damage: l.Damage(), held: kafka.NoOffset, strict: !l.Compacted(),
 		lacking: map[[2]uint64]lackingRecord{}, open: map[kafka.ProducerID]bool{}, keep: map[*segment.Segment]bool{},
 	}
 	var aborted []logfile.AbortedEntry
-	for _, s := range g.view.segments {
+	for _, s := range rw.Segments(0, math.MaxInt64) {
 		entries, err := s.AbortedFrom(s.Base)
 		if err != nil {
 			return nil, err
@@ -78,12 +86,12 @@ func (l *Log) newGapCheck() (*gapCheck, error) {
 	}
 	g.txns = producer.NewOutcomes(aborted)
 	g.pull, g.stop = iter.Pull2(func(yield func(record.Batch, error) bool) {
-		for _, s := range g.view.segments {
+		for _, s := range rw.Segments(0, math.MaxInt64) {
 			err := eachIntact(s, func(b record.Batch) bool { return yield(b, nil) })
 			if errors.Is(err, errEnough) {
 				return
 			} else if err != nil {
-				l.suspectFile(err)
+				rw.Suspect(err)
 				yield(nil, err)
 				return
 			}
@@ -101,7 +109,7 @@ func eachIntact(s *segment.Segment, f func(record.Batch) bool) error {
 	for i := range fills {
 		fills[i] = func(func(record.Batch) error) error { return nil }
 	}
-	return splice(s, ds, fills, s.Size(), func(b record.Batch) error {
+	return splice(s, ds, fills, func(b record.Batch) error {
 		if err := b.Check(); err != nil {
 			return &logfile.CorruptError{File: s.File.Path(), Reason: fmt.Sprintf("batch at offset %d: %v", b.BaseOffset(), err)}
 		}
@@ -149,10 +157,10 @@ func (g *gapCheck) advance(to kafka.Offset) (err error) {
 			return nil
 		}
 		if g.strict && b.LastOffset() >= g.start && b.Count() > 0 && g.held < math.MaxInt64 && (b.LastOffset() != g.held || b.Count() > g.records) {
-			return fmt.Errorf("it lacks records of the batch at offset %d, and this log isn't compacted", b.BaseOffset())
+			return unfit("it lacks records of the batch at offset %d, and this log isn't compacted", b.BaseOffset())
 		}
 		if b.Control() && b.LastOffset() > g.held && g.open[b.ProducerID()] {
-			return fmt.Errorf("it lacks the transaction marker at offset %d", b.LastOffset())
+			return unfit("it lacks the transaction marker at offset %d", b.LastOffset())
 		}
 		err = g.eachKey(b, func(key [2]uint64, r *record.Record) {
 			switch delete(g.lacking, key); {
@@ -160,7 +168,7 @@ func (g *gapCheck) advance(to kafka.Offset) (err error) {
 			case len(g.lacking) < maxLacking:
 				g.lacking[key] = lackingRecord{r.Offset, r.Value == nil}
 			default:
-				g.keep[g.view.segments[g.view.floor(r.Offset)]] = true
+				g.keep[g.rw.Segments(r.Offset, r.Offset+1)[0]] = true
 			}
 		})
 		if err != nil {
@@ -199,14 +207,14 @@ func (g *gapCheck) finish(end kafka.Offset, fill Fill, unproven bool) error {
 	for key, r := range g.lacking {
 		if !r.tombstone {
 			records, last = records+1, max(last, r.offset)
-			g.keep[g.view.segments[g.view.floor(r.offset)]] = true
+			g.keep[g.rw.Segments(r.offset, r.offset+1)[0]] = true
 			delete(g.lacking, key)
 		}
 	}
 	switch {
 	case records == 0:
 	case records > g.unknown || last >= g.damage[len(g.damage)-1].End:
-		return fmt.Errorf("it lacks the record at offset %d, which no later one replaces", last)
+		return unfit("it lacks the record at offset %d, which no later one replaces", last)
 	case !unproven:
 		return fmt.Errorf("it lacks the record at offset %d; %w", last, ErrUnproven)
 	}
@@ -217,7 +225,7 @@ func (g *gapCheck) finish(end kafka.Offset, fill Fill, unproven bool) error {
 	return fill(func(b record.Batch) (lacks error) {
 		err := g.eachKey(b, func(key [2]uint64, r *record.Record) {
 			if t, ok := g.lacking[key]; ok && g.start <= r.Offset && r.Offset < t.offset && r.Value != nil {
-				lacks = fmt.Errorf("it lacks the tombstone at offset %d, but has the record at offset %d", t.offset, r.Offset)
+				lacks = unfit("it lacks the tombstone at offset %d, but has the record at offset %d", t.offset, r.Offset)
 			}
 		})
 		return errors.Join(lacks, err)

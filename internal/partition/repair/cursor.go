@@ -1,0 +1,65 @@
+package repair
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Cursor reads all committed batches of one replica, a fetch at a time. Gaps are normal there, and
+// a broker may pass over a damaged batch. So every batch that it has begun to send must arrive.
+type Cursor struct {
+	From          kafka.BrokerID
+	Next          kafka.Offset // after the last batch
+	HighWatermark kafka.Offset // in the last answer
+
+	floor kafka.Offset // no batch may begin below it
+	begun kafka.Offset // the offset of a batch that the last answer has cut off, if it is above 0
+}
+
+// ErrEnd says that a Cursor has reached the replica's high watermark.
+var ErrEnd = errors.New("no further batch is committed")
+
+// Read passes the batches of the next fetch that begin below end to add.
+func (c *Cursor) Read(r *Replicas, end kafka.Offset, add func(Batch) error) error {
+	a := r.fetchBatch(c.From, c.Next)
+	batches, err := r.usable(c.From, &a, c.Next)
+	if c.HighWatermark = a.HighWatermark; len(batches) == 0 {
+		if a.Err == nil && c.Next >= a.HighWatermark && end == NoEnd {
+			return ErrEnd
+		}
+		return err
+	}
+	if c.begun > 0 && (c.begun < batches[0].First || c.begun > batches[0].Last) {
+		return fmt.Errorf("broker %d no longer has the batch at offset %d: %w", c.From, c.begun, ErrDiffers)
+	}
+	for _, b := range batches {
+		if b.First >= end {
+			c.Next = end
+			break
+		}
+		if b.First < c.floor || b.Last >= end {
+			return lacks(c.From, "has a batch with the offsets %d to %d, which doesn't fit", b.First, b.Last)
+		}
+		if err := add(b); err != nil {
+			return err
+		}
+		c.floor, c.Next = b.Last+1, b.Last+1
+	}
+	if c.begun = a.Next; c.Next < end {
+		return err
+	}
+	return nil
+}
+
+// NoEnd lets a Cursor read up to the high watermark.
+const NoEnd kafka.Offset = 1<<63 - 1
+
+// copyFrom passes all batches that one replica has in s to add.
+func (r *Replicas) copyFrom(id kafka.BrokerID, s Span, add func(Batch) error) (err error) {
+	for c := (Cursor{From: id, Next: max(s.First, r.Start), floor: s.First}); c.Next < s.End && err == nil; {
+		err = c.Read(r, s.End, add)
+	}
+	return err
+}

@@ -1,0 +1,299 @@
+package restore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Fill passes batches to add, in ascending order. If it returns an error, the log stays as it is.
+type Fill func(add func(record.Batch) error) error
+
+// Patch replaces all damaged ranges of one segment, which must be as Log.Damage has returned them.
+// fills has the batches for each range, with size bytes in all. Patch returns the files with the
+// damaged bytes. See storage.Health.CheckSegment for pace.
+func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now time.Time, pace func(int) error) (aside []string, err error) {
+	if err := cmp.Or(checkSpace(l.Dir(), size), l.Health().Recheck(ds[0].Segment, now, pace)); err != nil {
+		return nil, err
+	}
+	m, err := begin(l, ds[0].Segment, ds[0].Segment+1, now)
+	if err != nil {
+		return nil, err
+	}
+	defer m.rw.Close()
+	s := m.old[0]
+	if !slices.Equal(s.AllDamages(), ds) {
+		return nil, storage.ErrChanged
+	}
+	listed, transactional := s.Expected(m.end), false
+	m.out[0].Segment.Expect(logfile.ListedSegment{Adopted: listed.Adopted}) // a gap may still follow it
+	err = splice(s, ds, fills, func(b record.Batch) error {
+		transactional = transactional || b.Transactional()
+		return m.addWithin(b, max(s.Size(), listed.Size, int64(l.Config().SegmentBytes)))
+	}, pace)
+	if err == nil {
+		err = m.write()
+	}
+	if err == nil && transactional {
+		err = m.indexAborted(ds[0].Kind != segment.Differs && len(m.out) == 1 && m.out[0].Size() <= s.Size())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.commit(now)
+}
+
+// indexAborted makes the transaction indexes of a patch. If it has no further markers, it takes the
+// old index, because only that may know where their transactions began.
+func (m *replacement) indexAborted(same bool) error {
+	if aborted, err := m.old[0].AbortedFrom(0); same && err == nil {
+		m.out[0].Aborted = aborted
+		return nil
+	}
+	ps, err := m.rw.OpenBefore(m.old[0])
+	for _, w := range m.out {
+		var r segment.Replayed
+		if w.Segment.SetEnd(min(m.end, w.Segment.Base+math.MaxInt32+1), w.Size()); err == nil {
+			r, err = w.Segment.Replay(ps, 0, math.MaxInt64)
+		}
+		w.Aborted = r.Aborted
+	}
+	return err
+}
+
+// splice passes the intact batches of a segment to add, and those of the fills between them.
+func splice(s *segment.Segment, ds []segment.Damage, fills []Fill, add func(record.Batch) error, pace func(int) error) error {
+	f, err := s.File.Use()
+	if err != nil {
+		return err
+	}
+	defer s.File.Release()
+	copyIntact := func(from, to int64) error {
+		scan := segment.ScanBatches(f, from, to)
+		defer scan.Close()
+		for {
+			b, _, ok, err := scan.Next()
+			if err != nil || !ok {
+				return err
+			}
+			if err := errors.Join(add(b), pace(len(b))); err != nil {
+				return err
+			}
+		}
+	}
+	var pos int64
+	for i, d := range ds {
+		if err := copyIntact(pos, d.From); err != nil {
+			return err
+		}
+		if err := fills[i](add); err != nil {
+			return err
+		}
+		pos = d.To
+	}
+	return copyIntact(pos, s.Size())
+}
+
+// Replace replaces all segments below end, a result of Seal, in one step. fill has the batches from
+// the log start offset on. Replace returns the files with the damaged bytes.
+//
+// It refuses batches that lack an intact record without a reason; see gaps.go. With unproven,
+// it keeps segments aside instead of returning ErrUnproven.
+func Replace(l *storage.Log, end kafka.Offset, fill Fill, unproven bool, now time.Time) (aside []string, err error) {
+	m, err := begin(l, 0, end, now)
+	if err != nil {
+		return nil, err
+	}
+	defer m.rw.Close()
+	if m.end != end {
+		return nil, storage.ErrChanged
+	}
+	if l.Moving() { // see SetMoving
+		return nil, errors.New("the log is being moved to another directory; cancel that move")
+	}
+	gaps, err := newGapCheck(l, m.rw)
+	if err != nil {
+		return nil, err
+	}
+	defer gaps.stop()
+	ps := producer.NewState(0)
+	err = fill(func(b record.Batch) error {
+		if err := m.add(b); err != nil {
+			return err
+		}
+		if err := gaps.add(b); err != nil {
+			return err
+		}
+		f, err := producer.FactsOf(b, 0)
+		if err != nil {
+			return err
+		}
+		if e, ok := ps.Apply(&f); ok {
+			w := m.out[m.at]
+			w.Aborted = append(w.Aborted, e)
+		}
+		return nil
+	})
+	if err == nil {
+		err = gaps.finish(end, fill, unproven)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.keep = gaps.keep
+	// The new batches may be less compacted than the old ones. A clean that took them for compacted
+	// would remove tombstones, but not the records that they delete.
+	if err := m.rw.ForgetCleaned(); err != nil {
+		return nil, err
+	}
+	return m.commit(now)
+}
+
+// replacement writes a new segment for each of some adjacent sealed segments.
+type replacement struct {
+	l    *storage.Log
+	rw   *storage.Rewrite
+	old  []*segment.Segment
+	end  kafka.Offset              // the base offset of the segment after old
+	out  []*segment.Writer         // one for each of old, and then those of addWithin
+	keep map[*segment.Segment]bool // those of old that go into .aside files as a whole
+
+	at   int          // the segment of out that gets batches
+	next kafka.Offset // after the last batch
+	buf  []byte       // batches that haven't been written yet
+}
+
+// begin begins to replace the segments with offsets in [from, to).
+func begin(l *storage.Log, from, to kafka.Offset, now time.Time) (_ *replacement, err error) {
+	rw, err := l.BeginRewrite()
+	if err != nil {
+		return nil, err
+	}
+	m := &replacement{l: l, rw: rw}
+	defer func() {
+		if err != nil {
+			m.rw.Close()
+		}
+	}()
+	if m.old = rw.Segments(from, to); len(m.old) == 0 || m.old[len(m.old)-1].Base == rw.SealedEnd() {
+		return nil, storage.ErrChanged
+	}
+	m.next, m.end = m.old[0].Base, rw.EndOf(m.old[len(m.old)-1])
+	var size int64
+	for _, s := range m.old {
+		size += s.Size()
+	}
+	if err := checkSpace(l.Dir(), size); err != nil {
+		return nil, err
+	}
+	for _, s := range m.old {
+		w, err := rw.NewSegment(s.Base)
+		if err != nil {
+			return nil, err
+		}
+		m.out = append(m.out, w)
+		if w.Modified, err = rw.Modified(s); logfile.IsNotExist(err) {
+			w.Modified = now.UnixMilli()
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+// addWithin is like add for a single old segment, but begins another one instead of exceeding limit
+// bytes. The range at a segment's end can span segments whose files are gone.
+func (m *replacement) addWithin(b record.Batch, limit int64) error {
+	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > limit || !w.Segment.Fits(b.LastOffset())) {
+		if err := m.write(); err != nil {
+			return err
+		}
+		next, err := m.rw.NewSegment(m.next)
+		if err != nil {
+			return err
+		}
+		next.Modified, m.out, m.at = w.Modified, append(m.out, next), m.at+1
+	}
+	return m.add(b)
+}
+
+func (m *replacement) add(b record.Batch) error {
+	if err := b.Check(); err != nil {
+		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+	}
+	if b.BaseOffset() < m.next || b.LastOffset() >= m.end {
+		return unfit("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
+	}
+	for m.at+1 < len(m.out) && b.LastOffset() >= m.old[m.at+1].Base {
+		if b.BaseOffset() < m.old[m.at+1].Base {
+			return unfit("the batch at offset %d reaches into the next segment", b.BaseOffset())
+		}
+		if err := m.write(); err != nil {
+			return err
+		}
+		m.at++
+	}
+	if err := m.out[m.at].Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
+		return err
+	}
+	if m.next, m.buf = b.NextOffset(), append(m.buf, b...); len(m.buf) < segment.ChunkSize {
+		return nil
+	}
+	if m.l.Dir().Space().Free() < spareChunks*segment.ChunkSize {
+		return fmt.Errorf("%w in %s", vfs.ErrNoSpace, m.l.Dir().Path())
+	}
+	return m.write()
+}
+
+// spareChunks is the free space, in chunks, at which a repair gives up. The batches of another
+// replica can be larger than the ones that they replace. The value is a guess.
+const spareChunks = 16
+
+func (m *replacement) write() error {
+	err := m.out[m.at].Write(m.buf)
+	m.buf = m.buf[:0]
+	return err
+}
+
+// commit puts the new segments into the log, and returns the files with the damaged bytes.
+func (m *replacement) commit(now time.Time) (aside []string, err error) {
+	err = m.write()
+	for _, w := range m.out {
+		if err == nil {
+			err = w.Finish()
+		}
+	}
+	var keep []segment.Damage
+	for _, s := range m.old {
+		if keep = append(keep, s.AllDamages()...); m.keep[s] {
+			keep = append(keep, segment.Damage{Segment: s.Base, First: s.Base, To: s.Size()})
+		}
+	}
+	if err == nil {
+		aside, err = m.l.Health().KeepDamaged(keep)
+	}
+	if err == nil {
+		err = m.rw.SwapRepaired(m.old, m.out, now)
+	}
+	return aside, err
+}
+
+// checkSpace returns an error unless a repair may write size bytes. A full disk would stop the
+// producers of all partitions in the directory.
+func checkSpace(d *storage.Dir, size int64) error {
+	if size > d.Space().Free()/2 {
+		return fmt.Errorf("%w: the repair needs %d free bytes in %s", vfs.ErrNoSpace, 2*size, d.Path())
+	}
+	return nil
+}

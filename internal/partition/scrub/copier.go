@@ -1,0 +1,222 @@
+package scrub
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/restore"
+	"github.com/highwater/highwater/internal/partition/storage"
+)
+
+// A replica that no repair can make whole copies its partition again:
+//
+//  1. It reads the leader's log through, into a second log. The old one stays in service.
+//  2. It goes offline, and so leaves the ISR.
+//  3. Once it is outside the ISR and the ELR, it reads the rest, and the copy takes the log's place.
+//  4. Once it is in sync again, it removes each old segment whose records are all in the new log.
+//
+// If the partition needs the replica before step 3 is done, the old log is opened again.
+
+// copier opens the logs that damage has taken offline, and makes one copy at a time.
+type copier struct {
+	o       *Options
+	due     map[kafka.TopicPartition]*backoff
+	current *copying
+	done    []*restore.Copy // in step 4
+}
+
+// copying is a copy in steps 1 to 3.
+type copying struct {
+	*restore.Copy
+	job        *job // nil once the log is offline
+	cleanSince kafka.LeaderEpoch
+	cursor     repair.Cursor
+	// The rate is limited below the offset backlog. Above it, the copy might never catch up.
+	backlog kafka.Offset
+	next    time.Time // when the rate allows the next batch
+}
+
+// backoff delays the next try for a partition.
+type backoff struct {
+	tried time.Time
+	pause time.Duration
+}
+
+// These values are guesses.
+const (
+	stuckAttempts = 3
+	maxCopyPause  = 10 * time.Minute
+	copyPatience  = 2 * time.Minute // without a batch
+)
+
+func (c *copier) step(jobs []*job) {
+	maps.DeleteFunc(c.due, func(_ kafka.TopicPartition, b *backoff) bool {
+		return c.o.Now().Sub(b.tried).Abs() > 2*b.pause+maxPause
+	})
+	if k := c.current; k != nil {
+		if err := c.advance(k); err != nil {
+			k.Discard()
+			if c.current = nil; !passing(err) {
+				c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", k.Partition, "error", err)
+			}
+		}
+	}
+	for _, d := range c.o.Replicas.Dirs() {
+		for _, p := range d.Troubles().Refused() {
+			config, ok := c.o.Replicas.Reopenable(d.Dir, p)
+			if !ok || d.Err() != nil || c.current != nil && c.current.Partition == p || !c.take(p) {
+				continue
+			}
+			id, _ := d.OfflineTopicID(p)
+			if err := c.reopen(d.Dir, p, id, func() error { return nil }); !passing(err) && !c.begin(d.Dir, p, id, config, nil) {
+				c.o.Log.Warn("could not open offline log yet; retrying", "partition", p, "error", err)
+			}
+		}
+	}
+	for _, j := range jobs {
+		if p := j.log.Partition(); j.stuck >= stuckAttempts && c.current == nil && c.o.Replicas.Standing(p).Spared && c.take(p) {
+			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
+		}
+	}
+	c.done = slices.DeleteFunc(c.done, c.prune)
+}
+
+// take reports whether a try is due, and if so delays the next one.
+func (c *copier) take(p kafka.TopicPartition) bool {
+	last := cmp.Or(c.due[p], &backoff{pause: Tick / 2})
+	if c.o.Now().Sub(last.tried).Abs() < last.pause {
+		return false
+	}
+	c.due[p] = &backoff{c.o.Now(), min(2*last.pause, maxCopyPause)}
+	return true
+}
+
+func (c *copier) reopen(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, before func() error) error {
+	found, err := c.o.Replicas.Reopen(c.o.Now(), d, p, id, before)
+	for _, n := range found.Notes {
+		c.o.Log.Info(n.Text, append([]any{"partition", p}, n.Args...)...)
+	}
+	if err == nil {
+		c.o.Log.Info("log is online again", "partition", p)
+	}
+	return err
+}
+
+// begin begins a copy if the partition can spare the replica, and reports whether it did.
+func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config storage.Config, j *job) bool {
+	standing := c.o.Replicas.Standing(p)
+	if c.current != nil || !standing.Spared {
+		return false
+	}
+	to, err := restore.NewCopy(d, p, id, config, c.o.Now())
+	if err != nil {
+		c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", p, "error", err)
+		return false
+	}
+	c.current = &copying{Copy: to, job: j, cleanSince: standing.CleanSince, next: c.o.Now(), cursor: repair.Cursor{From: standing.Leader}}
+	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", standing.Leader)
+	return true
+}
+
+// advance does the work that is due. After an error, the copy must be discarded.
+func (c *copier) advance(k *copying) error {
+	standing := c.o.Replicas.Standing(k.Partition)
+	others, err := c.o.replicasOf(k.Partition, k.TopicID)
+	switch {
+	case err != nil, k.Dir.Err() != nil, k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || k.job.log.Damage() == nil):
+		return storage.ErrChanged
+	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
+		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
+	case !standing.Spared && k.job == nil:
+		return errors.New("the partition needs this replica")
+	case c.o.Now().Sub(k.next) > copyPatience:
+		return fmt.Errorf("broker %d sends nothing, or the partition needs this replica", k.cursor.From)
+	case !standing.Spared: // a preferred election must not undo hours of work
+		return nil
+	}
+	if whole, err := c.read(k, others); !whole {
+		return err
+	}
+	if k.job != nil {
+		k.job.replica.Fail(k.job.known[0].Err())
+		k.job = nil
+		delete(c.due, k.Partition) // the old log may be needed at once
+		return nil
+	}
+	if !standing.Dispensable || k.Dir.Log(k.Partition) != nil {
+		return nil
+	}
+	if err := k.Finish(c.o.Now()); err != nil {
+		return err
+	}
+	err = c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
+		if now := c.o.Replicas.Standing(k.Partition); !now.Dispensable || !now.Spared {
+			return storage.ErrChanged
+		}
+		return k.TakeOver(c.o.Now())
+	})
+	if err == nil {
+		c.current, c.done = nil, append(c.done, k.Copy)
+		c.o.Stats.Repaired.Add(1)
+	}
+	return err
+}
+
+// read copies for at most a Tick, and reports whether it has reached the leader's high watermark.
+func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
+	began := c.o.Now()
+
+	for c.o.Now().Sub(began).Abs() < Tick && k.next.Sub(began) < Tick {
+		var failed error
+		err := k.cursor.Read(others, repair.NoEnd, func(b repair.Batch) error {
+			if k.next.Before(began) {
+				k.next = began
+			}
+			if k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark); b.Last < k.backlog {
+				k.next = k.next.Add(time.Duration(len(b.Bytes)) * time.Second / time.Duration(c.o.BytesPerSecond))
+			}
+			failed = k.Append(b.Bytes, began)
+			return failed
+		})
+		switch {
+		case errors.Is(err, repair.ErrEnd):
+			return true, nil
+		case failed != nil, errors.Is(err, repair.ErrDiffers), errors.Is(err, ErrStopped):
+			return false, err
+		case repair.IsFinal(err):
+			start, unknown := others.StartOf(k.cursor.From)
+			if unknown != nil || start <= k.cursor.Next {
+				return false, err
+			}
+			k.cursor = repair.Cursor{From: k.cursor.From, Next: start}
+			if err := k.StartAt(start, began); err != nil {
+				return false, err
+			}
+		case err != nil:
+			return false, nil // the next step asks again
+		}
+	}
+	return false, nil
+}
+
+// prune does a part of step 4, and reports whether it is complete.
+func (c *copier) prune(k *restore.Copy) bool {
+	l := k.Dir.Log(k.Partition)
+	if l == nil || l.TopicID() != k.TopicID {
+		return true
+	}
+	for began := c.o.Now(); !c.o.Replicas.Standing(k.Partition).Dispensable && c.o.Now().Sub(began).Abs() < Tick; {
+		if kept, done := k.Prune(l); done {
+			c.o.Log.Warn("copied the partition again; check the disk", "partition", k.Partition, "oldSegmentsKept", len(kept), "files", strings.Join(kept[:min(len(kept), 3)], ","))
+			return true
+		}
+	}
+	return false
+}

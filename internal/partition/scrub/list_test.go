@@ -1,0 +1,236 @@
+package scrub
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// lostFileModel takes a closed segment, or its end, from a compacted log. Nothing but the list
+// shows that. The node is stopped, killed or running.
+func lostFileModel(t testing.TB, seed uint64) error {
+	w := compactedWorld(t, seed)
+	return w.try(func() {
+		n := w.nodes[0]
+		w.write(80)
+		if seed%5 == 0 { // so that the file isn't open
+			n.restart()
+		}
+		all := n.batches()
+		b := all[w.rng.IntN(slices.IndexFunc(all, func(b stored) bool { return b.file == all[len(all)-1].file }))]
+		lose := func() {
+			if kind := w.rng.IntN(3); kind < 2 {
+				n.cutFile(b, 30*kind)
+			} else {
+				n.removeIndexes(b.file)
+				w.must(errors.Join(n.disk.Remove(b.file), n.disk.SyncDir(logPath)))
+			}
+		}
+		switch seed % 3 {
+		case 0:
+			n.whileStopped(lose)
+		case 1:
+			lose()
+			n.crash()
+			n.crash()
+		default:
+			lose()
+			n.check()
+		}
+		if got, err := n.consume(b.BaseOffset()); err == nil && got != b.BaseOffset() {
+			w.failf("a read at %d passes to %d", b.BaseOffset(), got)
+		}
+		n.steps(3)
+		n.verify()
+		n.crash()
+		n.check()
+		n.verify()
+	})
+}
+
+// digestModel damages each replica of an equally compacted log in another segment. No replica is
+// whole, and no byte is left to compare. So only the digest proves a patch.
+func digestModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a x b | c x d | e x f | g", "x", "x", "x")
+		w.history = slices.DeleteFunc(w.history, func(b record.Batch) bool { return b.BaseOffset()%3 == 1 })
+		for i, n := range w.nodes {
+			n.zero(n.batches()[2*i], 0, 1000)
+		}
+		w.settle()
+		for _, n := range w.nodes {
+			n.verify()
+		}
+	})
+}
+
+// movedInGapModel moves a batch of a compacted log within a gap. Only the digest shows that.
+func movedInGapModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a x x b c | d", "x", "x", "x")
+		n := w.nodes[0]
+		n.flip(n.batches()[1], 7, int(seed%2))
+		if w.settle(); n.batches()[1].BaseOffset() != 3 {
+			w.failf("the batch is still at offset %d", n.batches()[1].BaseOffset())
+		}
+	})
+}
+
+// wrongListModel gives all replicas a list that is outdated or invented. None may lose a record, or
+// count as incomplete.
+func wrongListModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, seed%2 == 0)
+	return w.try(func() {
+		w.setISR() // a leader would begin an epoch at its start
+		w.write(200)
+		for _, n := range w.nodes {
+			b, err := n.disk.ReadFile(logPath+"/"+logfile.SegmentListFile, 1<<20)
+			w.must(err)
+			list, err := logfile.DecodeSegmentList(b)
+			w.must(err)
+			switch e := &list[w.rng.IntN(len(list))]; w.rng.IntN(6) {
+			case 0:
+				e.Size += int64(w.rng.IntN(200) - 100)
+			case 1:
+				e.Digest++
+			case 2:
+				e.Base++
+			case 3:
+				list = append(list, logfile.ListedSegment{Base: w.end() + 5, End: w.end() + 50, Size: 100})
+			default:
+				n.clean()
+			}
+			n.whileStopped(func() {
+				w.must(vfs.WriteFileAtomic(n.disk, logPath, logfile.SegmentListFile, logfile.EncodeSegmentList(list)))
+			})
+			if n.log().Incomplete() {
+				w.failf("node %d wouldn't be elected", n.id)
+			}
+		}
+		w.settle()
+		w.settle()
+		for _, n := range w.nodes {
+			n.verify()
+		}
+	})
+}
+
+// truncatedInMissingModel truncates a log inside a missing segment. The offsets below that may be
+// committed, so the log must keep them, also through a crash.
+func truncatedInMissingModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, seed%2 == 0)
+	return w.try(func() {
+		w.script("a | b c d | e", "", "", "")
+		n := w.nodes[0]
+		n.purge(false, 1)
+		w.must(n.log().TruncateTo(3, w.now))
+		if n.sync(); seed%4 < 2 {
+			n.crash()
+		}
+		n.steps(2)
+		n.append(w.history[3])
+		n.append(w.history[4])
+		n.verify()
+	})
+}
+
+// lostAtStartModel lets a start meet damage that all replicas have. The log should serve the rest,
+// and take appends again, unless the marker of an open transaction may be lost.
+func lostAtStartModel(t testing.TB, seed uint64) error {
+	w, open := newWorld(t, seed, false), seed%2 == 0
+	return w.try(func() {
+		w.script(map[bool]string{false: "a b c d e", true: "a txn abort d e"}[open], "", "", "")
+		for _, n := range w.nodes {
+			n.flip(n.batches()[2], 40, 0)
+			if n.crash(); n.log() == nil {
+				w.failf("the log is offline")
+			}
+		}
+		n := w.nodes[0]
+		if got, err := n.consume(3); got != 3 || n.log().LastStableOffset(5) != 1+kafka.Offset(seed%2) {
+			w.failf("a read at 3 finds %d (%v), and the last stable offset is %d", got, err, n.log().LastStableOffset(5))
+		}
+		if w.settle(); n.log().Health().AwaitsRepair() != open {
+			w.failf("with an open transaction %v, appends wait: %v", open, !open)
+		}
+		w.must(n.replica().AllowSkip(repair.Span{End: 5}))
+		n.steps(1)
+		n.append(w.batchOf("f", nil))
+	})
+}
+
+// unlinkedModel removes an open file that has the only copy of its records.
+func unlinkedModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.script("a txn | abort b", "", "", "")
+		n := w.nodes[0]
+		w.asked = func(*node) error { return errors.New("refused") }
+		w.must(n.disk.Remove(n.segments()[seed%2]))
+		n.check()
+		n.steps(2)
+		n.crash()
+		n.verify()
+	})
+}
+
+// removedActiveModel removes an active segment that isn't open, so that an append fails. The log
+// must not open again while it could be elected without its end, and the directory stays online.
+func removedActiveModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.script("a | b c", "", "", "")
+		n := w.nodes[0]
+		n.restart()
+		w.must(n.disk.Remove(n.segments()[1]))
+		err := n.tryAppend(w.batchOf("d", nil))
+		n.replica().Fail(err)
+		if n.steps(2); n.log() != nil || n.dir.Err() != nil {
+			w.failf("after %v, the log is open: %v; its directory: %v", err, n.log() != nil, n.dir.Err())
+		}
+		w.setISR(2, 3)
+		if n.steps(2); n.log().Health().MissingEnd() != 3 {
+			w.failf("the log doesn't know that it has lost its end")
+		}
+	})
+}
+
+// missingMarkerModel loses an abort marker with its transaction index. The aborted record must not
+// pass for committed.
+func missingMarkerModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		w.script("a txn | abort b | c", "", "", "")
+		n := w.nodes[0]
+		n.purge(false, 1)
+		s, err := n.log().Read(0, 1000, true, w.end())
+		w.must(err)
+		defer s.Release()
+		if txns, err := n.log().AbortedTxns(nil, &s); !errors.Is(err, kerr.KafkaStorageError) {
+			w.failf("the aborted transactions are %v (%v)", txns, err)
+		}
+		n.steps(1)
+		n.verify()
+	})
+}
+
+// listAloneModel loses a segment of which only the list knows. The replica may still lead.
+func listAloneModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, true)
+	return w.try(func() {
+		w.script("a | b | c", "", "", "")
+		n := w.nodes[0]
+		if n.purge(false, 1); n.log().Incomplete() || len(n.log().Damage()) != 1 {
+			w.failf("incomplete: %v, with the damage %+v", n.log().Incomplete(), n.log().Damage())
+		}
+	})
+}

@@ -1,0 +1,197 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Compaction and a lost file both leave offsets without records. So a log lists its closed
+// segments, and damage is what differs from that list; see docs/decisions/0009. After a crash at
+// any point, the list must not claim more than the files have:
+//
+//   - A segment is listed after its sync.
+//   - Retention writes the list before it removes files.
+//   - A swap first lists both of its outcomes.
+//   - A truncation writes the list before the log grows again. Until then, it has only removed the
+//     newest segments, and a start ignores the entries from the last segment on.
+
+// segmentList is a log's logfile.SegmentListFile. Log.flushing guards it.
+type segmentList struct {
+	log    *Log
+	synced kafka.Offset // the segments that end at or below it are durable
+	sum    uint64       // of the file's content, or 0 if there is no file
+}
+
+// entries returns what the list should have for the current segments.
+func (t *segmentList) entries() (list []logfile.ListedSegment) {
+	segments := t.log.view.Load().segments
+	for i, s := range segments[:len(segments)-1] {
+		if e := s.Expected(segments[i+1].Base); e.End <= t.synced || e.Size < 0 {
+			list = append(list, e)
+		}
+	}
+	return list
+}
+
+// write makes the file list the current segments, and further ones.
+func (t *segmentList) write(more ...logfile.ListedSegment) error {
+	if !t.log.hasCheckpoints() {
+		return nil // the metadata log is never compacted
+	}
+	list := append(t.entries(), more...)
+	if len(list) == 0 {
+		return t.remove()
+	}
+	b := logfile.EncodeSegmentList(list)
+	if listSum(b) == t.sum {
+		return nil
+	}
+	t.sum = listSum(b)
+	err := vfs.WriteFileAtomic(t.log.fs, t.log.path, logfile.SegmentListFile, b)
+	if vfs.NoSpace(err) && t.log.Damage() == nil { // a full disk must not keep segments from being deleted
+		return t.remove()
+	} else if err != nil {
+		return fmt.Errorf("write %s/%s: %w", t.log.path, logfile.SegmentListFile, err)
+	}
+	return nil
+}
+
+func listSum(b []byte) uint64 {
+	h := fnv.New64a()
+	h.Write(b)
+	return h.Sum64() | 1
+}
+
+func (t *segmentList) remove() error {
+	if t.sum == 0 {
+		return nil
+	}
+	t.sum = 0
+	return errors.Join(logfile.UnlessNotExist(t.log.fs.Remove(t.log.path+"/"+logfile.SegmentListFile)), t.log.fs.SyncDir(t.log.path))
+}
+
+// extend lists the segments below base, which have been synced.
+func (t *segmentList) extend(base kafka.Offset) error {
+	if base <= t.synced {
+		return nil
+	}
+	t.synced = base
+	return t.write()
+}
+
+// update is write for a caller without locks. An error fails the log.
+func (t *segmentList) update() error {
+	t.log.flushing.Lock()
+	defer t.log.flushing.Unlock()
+	if t.log.isClosed() || t.log.Err() != nil {
+		return nil
+	}
+	if err := t.write(); err != nil {
+		return t.log.fail(err)
+	}
+	return nil
+}
+
+// announce adds the segments that a swap is about to put in the place of others, up to end.
+func (t *segmentList) announce(out []*segment.Writer, end kafka.Offset) error {
+	var more []logfile.ListedSegment
+	for _, w := range slices.Backward(out) {
+		e, v := w.Segment.Expected(end), t.log.view.Load()
+		e.Size, end = w.Size(), e.Base
+		// A damaged file must not pass for its replacement.
+		if old := v.segments[v.floor(e.Base)]; old.AllDamages() == nil || old.Base != e.Base || old.Size() != e.Size && e.Size > 0 || old.Expected(0).Size == e.Size {
+			more = append(more, e)
+		}
+	}
+	return t.write(more...)
+}
+
+// readList reads the list, and tells each closed segment what it should hold. It leaves the entries
+// that no file matches in l.unmatched.
+func (l *opening) readList(names []string) error {
+	if _, found := slices.BinarySearch(names, logfile.SegmentListFile); found {
+		name := l.path + "/" + logfile.SegmentListFile
+		b, err := l.fs.ReadFile(name, logfile.MaxCheckpointSize)
+		if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
+			return fmt.Errorf("read %s: %w", name, err)
+		}
+		l.list.sum = listSum(b)
+		if l.stored, err = logfile.DecodeSegmentList(b); err != nil {
+			l.found.note("the list of segments is damaged; adopting the segments as they are", "error", logfile.Corrupt(name, err))
+		}
+	}
+	if len(l.segments) == 0 {
+		return nil
+	}
+	v := &view{l.segments}
+	for _, s := range l.segments[:len(l.segments)-1] {
+		s.Expect(logfile.ListedSegment{Adopted: true})
+	}
+	for _, e := range l.stored {
+		s := v.segments[v.floor(e.Base)]
+		switch end, twice := l.matched[s]; {
+		case e.Base >= v.active().Base:
+			continue
+		case s.Base != e.Base || s.Size() != e.Size:
+			l.unmatched = append(l.unmatched, e)
+		default:
+			if twice && e.Digest != s.Expected(0).Digest {
+				e.Digest = 0 // either outcome of a swap
+			}
+			if s.Expect(e); l.matched == nil {
+				l.matched = map[*segment.Segment]kafka.Offset{}
+			}
+			l.matched[s] = max(end, e.End)
+		}
+		if e.Size >= 0 && l.isReplica() {
+			l.list.synced = max(l.list.synced, min(e.End, v.active().Base))
+		}
+	}
+	l.recoveryPoint = max(l.recoveryPoint, l.list.synced)
+	l.unmatched = slices.DeleteFunc(l.unmatched, func(e logfile.ListedSegment) bool { return l.isListedGap(e.Base) || !l.isReplica() })
+	return nil
+}
+
+// isListedGap reports whether an offset belongs to a segment that matches the list.
+func (l *opening) isListedGap(offset kafka.Offset) bool {
+	s := l.segments[(&view{l.segments}).floor(offset)]
+	return s.Base <= offset && offset < l.matched[s]
+}
+
+// surveyUnmatched finds the damage of the segments that differ from the list. Empty ones must
+// already stand in for those that are gone.
+func (l *opening) surveyUnmatched() error {
+	for _, e := range slices.Backward(l.unmatched) { // the first outcome of a swap wins
+		if s := l.segments[(&view{l.segments}).floor(e.Base)]; s.Base == e.Base {
+			s.Expect(e)
+			if err := l.surveyAtStart(s); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// settleList writes the list if it claims something that no longer holds. Segments that it merely
+// lacks can wait, so that the start doesn't.
+func (l *opening) settleList() error {
+	v := l.view.Load()
+	v.active().Expect(logfile.ListedSegment{})
+	if l.list.synced = max(l.list.synced, v.segments[v.floor(l.recoveryPoint-1)].Base); l.clean || l.list.synced > v.active().Base {
+		l.list.synced = v.active().Base
+	}
+	if l.list.sum == 0 {
+		return nil
+	}
+	if now := l.list.entries(); len(l.stored) > 0 && slices.Equal(l.stored, now[:min(len(now), len(l.stored))]) {
+		return nil
+	}
+	return l.list.write()
+}

@@ -1,0 +1,116 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/producer"
+	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// This file has what a repair needs of a log and a Rewrite, beyond new segments.
+
+// DamagedBytes returns n bytes of a damaged range, from its position off on, or nil.
+func (h *Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
+	f, err := h.log.fs.Open(d.File, vfs.ReadOnly)
+	if err != nil {
+		return nil
+	}
+	defer f.Close() //nolint:errcheck // only read
+	if b := make([]byte, n); segment.ReadSectors(f, b, d.From+off) == nil {
+		return b
+	}
+	return nil
+}
+
+// Recheck closes the segment that begins at base, and surveys it as its readers see it.
+func (h *Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) (err error) {
+	if base == h.log.view.Load().active().Base {
+		_, err = h.log.Seal(now)
+	}
+	if h.Suspect(base); err == nil {
+		_, err = h.CheckSuspects(pace)
+	}
+	return err
+}
+
+// OpenBefore returns the transactions that are open before a segment.
+func (r *Rewrite) OpenBefore(s *segment.Segment) (ps *producer.State, err error) {
+	// Each call goes on from the last one, so that syncs wait for only one segment at a time.
+	for i := 0; i <= r.view.floor(s.Base) && logfile.UnlessCorrupt(err) == nil; i++ {
+		r.log.flushing.Lock()
+		ps, err = r.log.checkedTxns.openBefore(r.view.segments, i)
+		r.log.flushing.Unlock()
+	}
+	return ps, err
+}
+
+// ForgetCleaned makes the whole log count as dirty.
+func (r *Rewrite) ForgetCleaned() error {
+	if lowerTo(&r.log.cleaned, r.log.start.Load()) {
+		return r.log.dir.checkpoints.WriteCleanedOffsets()
+	}
+	return nil
+}
+
+// SwapRepaired is Swap for damaged segments.
+func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, now time.Time) error {
+	l := r.log
+	err := l.Flush(l.EndOffset())
+	// Recovery must not take a gap for a loss, and the log must not start before its first batch.
+	if err == nil {
+		err = errors.Join(l.dir.checkpoints.WriteRecoveryPoints(), l.dir.checkpoints.WriteStartOffsets())
+	}
+	if err == nil {
+		err = r.Swap(old, out, now)
+	}
+	if err != nil {
+		return err
+	}
+	// Checks of the transaction indexes have stopped at the damage, or were misled by it.
+	l.cuts.Add(1)
+	l.checkedTxns.mu.Lock()
+	l.checkedTxns.ranges = nil
+	l.checkedTxns.mu.Unlock()
+	l.dir.troubles.absolve(l)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range old {
+		if s.Absent() { // its readers must go on getting the error
+			_ = l.health.unmark(s.Base, missingSegmentSuffix)
+		}
+	}
+	_ = l.health.resumeProducersLocked(now) // appends get the error
+	return nil
+}
+
+// KeepDamaged copies each range of the current segments to an .aside file, and returns the names. A
+// name follows from the range and its bytes, so attempts that fail later don't add up.
+func (h *Health) KeepDamaged(ds []segment.Damage) (names []string, _ error) {
+	l := h.log
+	dir, v := l.Path(), l.view.Load()
+	for _, d := range ds {
+		s := v.segments[v.floor(d.Segment)]
+		if d.From == d.To || d.Kind.Gone() || s.Base != d.Segment {
+			continue
+		}
+		write := func(w io.Writer) error { return s.CopyBytes(w, d.From, d.To) }
+		sum := crc32.New(checksums)
+		if err := write(sum); err != nil {
+			return names, err
+		}
+		name := fmt.Sprintf("%s/%s%s.at-%d.%08x", dir, logfile.SegmentName(d.First, logfile.LogSuffix), logfile.AsideSuffix, d.From, sum.Sum32())
+		_ = l.fs.Remove(name + ".tmp") // left by an earlier attempt, if it exists
+		if err := l.saveFile(dir, name, write); err != nil {
+			return names, fmt.Errorf("write %s: %w", name, err)
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}

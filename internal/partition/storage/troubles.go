@@ -1,0 +1,135 @@
+package storage
+
+import (
+	"errors"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
+)
+
+// Troubles has the logs of a directory that need a check or a repair. The Dir's lock guards it.
+type Troubles struct {
+	dir    *Dir
+	logs   map[*Log][]kafka.Offset // the suspected segments of each log
+	reread []*Log                  // see CheckRereads
+	scrub  scrubFile
+}
+
+// Troubles returns the part of the directory that deals with damage.
+func (d *Dir) Troubles() *Troubles { return &d.troubles }
+
+// add adds l to the logs that Logs returns, with more suspected segments.
+func (t *Troubles) add(l *Log, suspects ...kafka.Offset) {
+	d := t.dir
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if t.logs == nil {
+		t.logs = map[*Log][]kafka.Offset{}
+	}
+	all := slices.Concat(t.logs[l], suspects)
+	slices.Sort(all)
+	t.logs[l] = slices.Compact(all)
+}
+
+// Logs returns the open logs with damage or suspects, sorted by partition.
+func (t *Troubles) Logs() []*Log {
+	d := t.dir
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var logs []*Log
+	for l, suspects := range t.logs { // any order
+		if d.logs[l.partition] != l || len(suspects)+len(l.Damage()) == 0 {
+			delete(t.logs, l)
+		} else {
+			logs = append(logs, l)
+		}
+	}
+	slices.SortFunc(logs, func(a, b *Log) int { return comparePartitions(a.partition, b.partition) })
+	return logs
+}
+
+// rereadBytes is the default size of a partition's part of a fetch.
+const rereadBytes = 1 << 20
+
+// CheckRereads verifies the checksums of what was read again in up to n logs, the oldest first.
+// If one is wrong, its segment becomes a suspect.
+func (t *Troubles) CheckRereads(n int) {
+	d := t.dir
+	d.mu.Lock()
+	n = min(n, len(t.reread))
+	logs := t.reread[:n]
+	t.reread = t.reread[n:]
+	d.mu.Unlock()
+	for _, l := range logs {
+		for _, offset := range *l.health.reread.Swap(nil) {
+			s, _ := l.Read(offset, rereadBytes, true, l.EndOffset()) // Read reports its own errors
+			if s.Len() > 0 && !s.intact() {
+				l.health.Suspect(s.seg.Base)
+			}
+			s.Release()
+		}
+	}
+}
+
+// intact reports whether the batches that begin in the slice have the right checksums, and ascend.
+func (s *Slice) intact() bool {
+	w := segment.NewWindow(s.f, s.seg.Size(), nil)
+	defer w.Close()
+	for pos, next := s.pos, s.first; pos < s.pos+int64(s.n); {
+		b, fault := w.Batch(pos)
+		if fault != "" || b.First < next {
+			return false
+		}
+		pos, next = b.To, b.Next
+	}
+	return true
+}
+
+// Refused returns the partitions whose logs Open has refused because of a damaged segment.
+func (t *Troubles) Refused() []kafka.TopicPartition {
+	d := t.dir
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.DeleteFunc(slices.SortedFunc(maps.Keys(d.refused), comparePartitions), func(p kafka.TopicPartition) bool {
+		c, ok := errors.AsType[*logfile.CorruptError](d.refused[p])
+		return !ok || !strings.Contains(path.Base(c.File), logfile.LogSuffix)
+	})
+}
+
+// Reopen recovers a log that was refused. After an error it remains refused.
+func (t *Troubles) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log, Recovery, error) {
+	d := t.dir
+	l, r, err := d.open(logfile.PartitionDir{Name: p.String(), Partition: p}, c, now, false)
+	if err == nil {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		delete(d.refused, p)
+	}
+	return l, r, err
+}
+
+// Refuse closes a log that has met damage, and treats it as if Open had refused it for that reason.
+func (t *Troubles) Refuse(l *Log, why error) {
+	d := t.dir
+	_ = d.Withhold(l) // a new error takes the directory offline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refused[l.partition] = why
+}
+
+// absolve withdraws the Doubt that a read of l has caused, once no damage of l is left.
+func (t *Troubles) absolve(l *Log) {
+	d := t.dir
+	dir := l.Path() + "/"
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if c, ok := errors.AsType[*logfile.CorruptError](d.doubt); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
+		d.doubt = nil
+	}
+}
