@@ -78,8 +78,9 @@ mutants: ## removes one rule at a time; the simulator or the log's model must no
 	$(long) ./internal/sim ./internal/sim/zksim ./internal/partition/storage ./internal/partition/scrub ./internal/partition/repair -run Mutant -mutants 200
 
 rot: ## damages segments, in the simulator and under load; about an hour
-	$(long) ./internal/sim -run 'Rot$$' -seeds 5000
+	$(long) ./internal/sim -run 'Rot$$|TestLostFiles$$' -seeds 5000
 	$(long) ./internal/sim -run 'TestSlowDisks' -seeds 1000
+	$(long) ./test/chaos -seed 0 -run TestAlternation -alternations 20
 	$(long) ./internal/partition/scrub -run 'Models|PowerCuts' -seeds 2000
 	$(long) ./test/chaos -seed 0 -run 'TestRot$$|TestRotWithKafka' -rot-rounds 100 -mixtures
 
