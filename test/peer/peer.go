@@ -21,6 +21,7 @@ import (
 
 	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
 )
 
 // Node is a combined node (broker and controller) that runs as a separate process.
@@ -82,10 +83,6 @@ type Place struct {
 const DefaultClusterID = "AAAAAAAAAAAAAAAAAAAAAQ"
 
 const loopback = "127.0.0.1"
-
-// startTimeout limits how long a node may take to respond. A JVM on a busy machine with two cores
-// has taken 25 s.
-const startTimeout = 90 * time.Second
 
 // stopTimeout limits the duration of a clean stop. Kafka's combined node waits up to five minutes
 // for its own controller.
@@ -345,7 +342,7 @@ func (p *process) Start() (time.Duration, error) {
 	// Asking more often would take CPU time from a JVM, which needs seconds anyway.
 	tick := time.NewTicker(map[Software]time.Duration{Highwater: 2 * time.Millisecond, Kafka: 50 * time.Millisecond}[p.software])
 	defer tick.Stop()
-	for time.Since(begin) < startTimeout {
+	for time.Since(begin) < wait.Patience {
 		if Answers(p.ready()) {
 			return time.Since(begin), nil
 		}
@@ -355,7 +352,7 @@ func (p *process) Start() (time.Duration, error) {
 		case <-tick.C:
 		}
 	}
-	return 0, fmt.Errorf("%s node %d does not respond after %v:\n%s", p.software, p.id, startTimeout, tail(p.Output(), 4000))
+	return 0, fmt.Errorf("%s node %d does not respond after %v:\n%s", p.software, p.id, wait.Patience, tail(p.Output(), 4000))
 }
 
 func (p *process) runs() bool {
