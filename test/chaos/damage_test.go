@@ -238,8 +238,8 @@ var damages = []damage{
 	{name: "a bit of a synced batch, after a kill", killed: true, do: on("{ONE}/t-0/*.log", flip(0.1)), is: offline, says: `found damaged records partition=t-0 offsets=\d+-\d+ file=\S+\.log position=\d+`},
 	{name: "the end of the newest segment is missing, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return b[:len(b)-7] }), is: fewer, says: `truncating log .*t-0/.*\.log is corrupt at byte`},
 	{name: "garbage after the newest segment, after a kill", killed: true, do: on("{ONE}/t-0/*.log", func(b []byte) []byte { return append(b, garbage(nil)...) }), is: served, says: `truncating log `},
-	{name: "a segment in the middle is missing", do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},
-	{name: "a segment in the middle is missing, after a kill", killed: true, do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN.*log has a gap.*t-0.*firstMissing=52 lastMissing=103 .*t-0/0+104\.log`},
+	{name: "a segment in the middle is missing", do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN no replica has these missing records; readers skip them partition=t-0 offsets=52-103`},
+	{name: "a segment in the middle is missing, after a kill", killed: true, do: without("{ONE}/t-0/00000000000000000052.*"), is: gapped, says: `WARN no replica has these missing records; readers skip them partition=t-0 offsets=52-103`},
 	{name: "the first segment is missing", do: without("{ONE}/t-0/00000000000000000000.*"), is: gapped, says: `WARN.*segments are missing partition=t-0 firstMissing=0 lastMissing=51 dir=\S+/one/t-0`},
 	{name: "the newest segment is missing", do: on("{ONE}/t-0/*.log", gone), is: fewer, says: `WARN log ends before records that were synced.*partition=t-0 end=104 syncedTo=130 (?s:.*)WARN the only replica lacks records.*partition=t-0`},
 }

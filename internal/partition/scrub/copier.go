@@ -19,7 +19,7 @@ import (
 //
 //  1. It reads the leader's log through, into a second log. The old one stays in service.
 //  2. It goes offline, and so leaves the ISR.
-//  3. Once it is outside the ISR and the ELR, it reads the rest, and the copy takes the log's place.
+//  3. Once it is outside the ISR and the ELR, it reads the rest, and the copy takes over.
 //  4. Once it is in sync again, it removes each old segment whose records are all in the new log.
 //
 // If the partition needs the replica before step 3 is done, the old log is opened again.
