@@ -681,7 +681,7 @@ func (b *broker) checkpoint() error {
 			if l.ExpireProducers(b.n.clock()); !flush {
 				continue
 			}
-			if err := l.Flush(l.EndOffset()); err != nil {
+			if err := b.unlessRotten(l, l.Flush(l.EndOffset())); err != nil {
 				return err
 			}
 		}

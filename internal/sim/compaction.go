@@ -68,7 +68,7 @@ func (b *broker) keepLogs() error {
 	for _, dir := range b.onlineDirs() {
 		now := b.n.clock()
 		for _, l := range inOrder(dir.Chores().FlushDue(now)) {
-			errs = append(errs, l.FlushAt(now))
+			errs = append(errs, b.unlessRotten(l, l.FlushAt(now)))
 		}
 		for _, l := range inOrder(dir.Chores().RemovalDue(now)) {
 			_, err := l.RemoveDeleted(now)

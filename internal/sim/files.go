@@ -98,7 +98,9 @@ func (d *partitions) loseFile(r *rand.Rand) {
 	}
 	// An end that no checkpoint covers is lost without proof, as in a power failure.
 	if f.Segment == newestSegment || f.Segment == everySegment || r.IntN(2) == 0 {
-		d.c.inspect(func() error { return errors.Join(l.Flush(l.EndOffset()), l.Dir().Checkpoints().WriteRecoveryPoints()) })
+		d.c.inspect(func() error {
+			return errors.Join(n.broker.unlessRotten(l, l.Flush(l.EndOffset())), l.Dir().Checkpoints().WriteRecoveryPoints())
+		})
 	}
 	switch f.Broker {
 	case brokerRunning:

@@ -228,6 +228,15 @@ func (d *partitions) rotten(id kafka.BrokerID, p kafka.TopicPartition, err error
 	return errors.As(err, new(*logfile.CorruptError)) && p.Topic == topicName && d.faulty(id, p.Partition)
 }
 
+// unlessRotten drops the error of a log that has failed because of an injected fault. A node only
+// logs that. The replica must still heal.
+func (b *broker) unlessRotten(l *storage.Log, err error) error {
+	if b.n.c.data.rotten(b.n.id, l.Partition(), err) {
+		return nil
+	}
+	return err
+}
+
 // storedSegment is a segment as it is on a disk.
 type storedSegment struct {
 	file

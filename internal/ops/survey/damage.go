@@ -57,8 +57,8 @@ func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
 		case d.Missing:
 			lines = append(lines, subject+" are missing here. "+x.wayOut(d))
 		case d.Skipped:
-			lines = append(lines, fmt.Sprintf("%s have a gap here, which readers skip. Another replica has records in it, but they can't be copied: %s. To get them: %s.",
-				subject, d.Why, repair.CopyAgain))
+			lines = append(lines, fmt.Sprintf("%s have a gap here, which readers skip. Another replica has records in it, but they can't be copied: %s. To get them: "+
+				"when a whole replica leads, stop this node, move the partition's directory out of its log directory, and start the node.", subject, d.Why))
 		case d.Why == "":
 			lines = append(lines, subject+" are damaged here, and are being repaired.")
 		default:

@@ -449,9 +449,14 @@ func (c *Cleaner) cleanGroup(group []*segment.Segment) error {
 		w.Modified = modified
 		c.legacy = modified > c.tombFrom
 		c.stats.SegmentsRead++
+		var digest uint64
 		err = c.eachChecked(s, 0, func(b record.Batch, pos int64) (bool, error) {
+			digest += b.Digest()
 			return true, c.cleanBatch(w, s, b, pos)
 		})
+		if listed := s.Expected(0).Digest; err == nil && listed != 0 && listed != digest { // the new digest would hide that
+			err = logfile.CorruptAt(s.File.Path(), -1, "its batches are not those in %s", logfile.SegmentListFile)
+		}
 		if err != nil {
 			return err
 		}

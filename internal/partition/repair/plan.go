@@ -20,9 +20,13 @@ type Replicas struct {
 	StartOf func(kafka.BrokerID) (kafka.Offset, error)
 
 	Start, HighWatermark kafka.Offset
-	Compacted            bool
-	Cleaned              kafka.Offset // compaction may have rewritten the batches below it
-	EpochAt              func(kafka.Offset) (kafka.LeaderEpoch, bool)
+	// Lagging is set if the rest of the log will come from Leader, which may have dropped the
+	// tombstones for another replica's records.
+	Lagging   bool
+	Leader    kafka.BrokerID
+	Compacted bool
+	Cleaned   kafka.Offset // compaction may have rewritten the batches below it
+	EpochAt   func(kafka.Offset) (kafka.LeaderEpoch, bool)
 	// Thinned, if not nil, reads the log to find out whether it lacks records outside its damage.
 	// It may have copied the work of another replica's cleaner.
 	Thinned func() (bool, error)
@@ -53,7 +57,7 @@ type Verdict int8
 const (
 	Wait    Verdict = iota // a replica that may have the range didn't answer
 	Patch                  // replace the range with Plan.Fill
-	Replace                // replace the log's beginning (Replicas.Whole); Plan.Fill is a makeshift
+	Replace                // replace the log's beginning (Replicas.Whole), or else skip Plan.Lost
 	Lost                   // no replica has Plan.Lost; Plan.Fill has the rest of the range
 	Copy                   // the log contradicts the replicas that have the range, so it must be copied again
 	Keep                   // no replica has anything better for a doubtful range
@@ -123,6 +127,7 @@ func (r *Replicas) proves(d Range, all gathered) bool {
 func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	// The later transaction indexes may have been made without batches that the range never had.
 	thinned := r.Compacted || all.transactional && (d.Doubtful || d.Size > 0 && all.Size > d.Size)
+	thinned = thinned || r.Lagging && all.complete() && !slices.Equal(all.Holders, []kafka.BrokerID{r.Leader})
 	if !thinned && r.Thinned != nil && (all.Holders != nil || held.holders != nil) {
 		var err error
 		if thinned, err = r.Thinned(); err != nil {
@@ -137,9 +142,13 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	case held.holders != nil && d.Missing && held.size == 0 && held.unknown != nil:
 		return Plan{Verdict: Wait, Why: held.unknown} // the holders may have lost the range too
 	case held.holders != nil && (thinned || d.Doubtful):
-		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first, Why: held.unknown}
+		return Plan{Verdict: Replace, Holders: held.holders, Why: held.unknown}
+	case held.holders != nil && d.Missing && held.size == 0 && r.hasAllBefore(held.holders[0], d.First):
+		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
 		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first, Why: held.unknown, Lost: all.Lost}
+	case held.contradicting != nil && held.unknown == nil:
+		return held.contradicting.plan()
 	}
 	p, err := Plan{Verdict: Lost, Lost: all.Lost, Why: all.Why, Fill: all.Fill}, all.err
 	if r.Compacted || thinned && (d.Missing || all.complete()) { // a part could lack its tombstones
@@ -150,6 +159,19 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		return Plan{Verdict: Wait, Why: err, Start: r.commonStart(d)}
 	}
 	return r.confirmLost(p)
+}
+
+// hasAllBefore reports whether a replica has a record for each offset of this log below end.
+func (r *Replicas) hasAllBefore(id kafka.BrokerID, end kafka.Offset) bool {
+	next := r.Start
+	err := r.copyFrom(id, Span{0, end}, func(b Batch) error {
+		if b.First > next || !b.Full {
+			return ErrDiffers
+		}
+		next = b.Last + 1
+		return nil
+	})
+	return err == nil && next == end && end > r.Start
 }
 
 func nothing(func([]byte) error) error { return nil }
@@ -205,6 +227,8 @@ type holding struct {
 	same     Fill             // the batches that the range had, if a holder has those
 	refusals []error          // of the others
 	unknown  error            // nil if all refusals are final
+
+	contradicting *otherEpoch // one of the refusals, or nil
 }
 
 func (r *Replicas) askHolders(d Range) (h holding) {
@@ -215,6 +239,9 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 		switch {
 		case err != nil:
 			h.refusals = append(h.refusals, err)
+			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {
+				h.contradicting = e
+			}
 		case d.Doubtful && same.digest == d.Own: // its batches would change nothing
 		case same.holds():
 			return holding{holders: []kafka.BrokerID{id}, same: fill}
@@ -248,8 +275,7 @@ func (r *Replicas) confirmLost(p Plan) Plan {
 		for _, id := range r.Others {
 			batches, err := r.read(id, s.First)
 			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < s.End {
-				return Plan{Verdict: Copy, Holders: []kafka.BrokerID{id}, Why: fmt.Errorf(
-					"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", id, CopyAgain)}
+				return e.plan()
 			}
 			if len(batches) == 0 && !IsFinal(err) {
 				return Plan{Verdict: Wait, Why: err}
@@ -257,6 +283,11 @@ func (r *Replicas) confirmLost(p Plan) Plan {
 		}
 	}
 	return p
+}
+
+func (e *otherEpoch) plan() Plan {
+	return Plan{Verdict: Copy, Holders: []kafka.BrokerID{e.id}, Why: fmt.Errorf(
+		"broker %d has the records in another leader epoch, so this replica's leader-epoch-checkpoint may be wrong; %s", e.id, CopyAgain)}
 }
 
 // heldInPart returns an error unless all replicas answer that they lack both ends of s. A compacted

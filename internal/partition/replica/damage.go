@@ -82,11 +82,15 @@ func (r *Replica) state() (metadata.Partition, bool) {
 	return metadata.Partition{}, false
 }
 
-// Lags reports whether the replica was behind its leader's high watermark at its last fetch.
+// Lags reports whether the replica is a follower that isn't known to have caught up.
 func (r *Replica) Lags() bool {
+	p, _ := r.state()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.leader == nil && r.lag > 0
+	if r.fetchedIn != nil && r.fetchedIn.epoch == r.role.Load().epoch {
+		return r.lag > 0
+	}
+	return !p.InISR(r.set.opts.ID)
 }
 
 // Findings returns the offsets that the replica can't serve. The caller must not modify them.

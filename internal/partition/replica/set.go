@@ -435,6 +435,11 @@ func (s *Set) addReplica(now time.Time, t *metadata.Topic, id int32, p *metadata
 	return r
 }
 
+// isAdded reports whether a reassignment is adding this broker's replica, which can't lead yet.
+func (s *Set) isAdded(p *metadata.Partition) bool {
+	return slices.Contains(p.Adding, s.opts.ID) && !slices.Contains(slices.Concat(p.ISR, p.ELR, p.LastKnownELR), s.opts.ID)
+}
+
 // createLog creates a log in the directory it belongs to. If there are multiple candidates, it
 // tries the next one after a failure.
 func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID, p *metadata.Partition, c *TopicConfig) (*storage.Log, error) {
@@ -448,6 +453,8 @@ func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID
 			delete(s.preferred, tp)
 			if had, incomplete := p.Directory(s.opts.ID).IncompleteEnd(); incomplete {
 				_ = log.Health().MarkEndMissing(max(had, 1)) // an error takes the directory offline
+			} else if s.isAdded(p) {
+				_ = log.Health().AcceptEnd() // a checkpoint may still list the replica that was moved away
 			}
 			if was := p.Directory(s.opts.ID); s.lacks(was) && was != kafka.DirLost && !p.Incomplete(s.opts.ID) {
 				s.replaced = append(s.replaced, tp)

@@ -244,6 +244,9 @@ func (m *replacement) add(b record.Batch) error {
 		}
 		m.at++
 	}
+	if w := m.out[m.at]; w.Size()+int64(len(b)) > math.MaxInt32 {
+		return unfit("segment %d would exceed 2 GiB", w.Segment.Base)
+	}
 	if err := m.out[m.at].Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
 		return err
 	}

@@ -34,6 +34,7 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	}
 	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Standing(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
+	others.Lagging = j.replica.Lags()
 	if a.standing.Alone { // no follower gets past the damage to commit it
 		others.HighWatermark = l.EndOffset()
 	}
@@ -59,6 +60,9 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 // repairSegment repairs all damage of one segment or none, and returns what is left. replaced is
 // set if it has repaired the whole log.
 func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding, replaced bool) {
+	if damage[0].Kind == segment.Gap && a.others.Lagging {
+		return nil, false
+	}
 	var plans []repair.Plan
 	var err error
 	for _, d := range damage {
@@ -73,15 +77,17 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 		ready := p.Verdict == repair.Patch || allowed || p.Verdict == repair.Lost && d.Kind.Gone()
 		if p.Verdict == repair.Replace && !ready {
 			answered := p.Why == nil
-			var partial, unfit bool
-			if partial, unfit, p.Why = a.replace(p.Holders); p.Why == nil {
+			var unfit bool
+			if unfit, p.Why = a.replace(p.Holders); p.Why == nil {
 				return nil, true
 			}
-			// If no replica is whole, a mixture is still better than a log without the range.
-			ready = answered && partial && d.Kind.Gone()
-			a.needsCopy = a.needsCopy || answered && unfit && !ready && d.Kind != segment.Gap
+			// A doubt must not cost an intact record.
+			if unfit = unfit && answered; unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
+				return nil, false
+			}
+			a.needsCopy = a.needsCopy || unfit && !d.Kind.Readable()
 		}
-		if a.needsCopy = a.needsCopy || p.Verdict == repair.Copy; !ready {
+		if a.needsCopy = a.needsCopy || p.Verdict == repair.Copy && !d.Kind.Readable(); !ready {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
 		}
 		plans = append(plans, p)
@@ -202,24 +208,21 @@ func (a *attempt) restAfter(began time.Time) {
 }
 
 // replace replaces all sealed segments with the batches of one holder. One with an unproven gap
-// comes last. After an error, partial is set if each holder has answered that it lacks a part of
-// the log, and unfit if each does so or contradicts this log.
-func (a *attempt) replace(holders []kafka.BrokerID) (partial, unfit bool, err error) {
+// comes last. After an error, unfit is set if each holder has answered that it lacks a part of the
+// log, or contradicts it.
+func (a *attempt) replace(holders []kafka.BrokerID) (unfit bool, err error) {
 	defer a.restAfter(a.o.Now())
-	partial, unfit = true, true
-	if a.replica.Lags() {
-		// The rest of the log will come from the leader, which may have dropped the tombstones
-		// for another holder's records.
+	if unfit = true; a.others.Lagging {
 		if !slices.Contains(holders, a.standing.Leader) {
-			return false, false, errors.New("the replica must catch up first")
+			return false, errors.New("the replica must catch up first")
 		}
-		holders, partial = []kafka.BrokerID{a.standing.Leader}, false
+		holders = []kafka.BrokerID{a.standing.Leader}
 		defer func() { a.sealed = 0 }()
 	}
 	if a.sealed == 0 || a.sealed > a.log.EndOffset() {
 		// A damaged log isn't compacted, so this stays above the cleaned offset.
 		if a.sealed, err = a.log.Seal(a.o.Now()); err != nil {
-			return false, false, err
+			return false, err
 		}
 	}
 	var answers []string
@@ -237,15 +240,15 @@ func (a *attempt) replace(holders []kafka.BrokerID) (partial, unfit bool, err er
 			fallthrough
 		case passing(err):
 			a.sealed = 0
-			return false, false, err
+			return false, err
 		case errors.Is(err, restore.ErrUnproven):
 			queue = append(queue, queue[i])
 			continue
 		}
-		partial, unfit = partial && repair.IsFinal(err), unfit && (repair.IsFinal(err) || errors.Is(err, restore.ErrUnfit))
+		unfit = unfit && (repair.IsFinal(err) || errors.Is(err, restore.ErrUnfit))
 		answers = append(answers, fmt.Sprintf("copy the log of broker %d up to offset %d: %v", queue[i], a.sealed-1, err))
 	}
-	return partial, unfit, errors.New(strings.Join(answers, "; "))
+	return unfit, errors.New(strings.Join(answers, "; "))
 }
 
 func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside []string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/restore"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
@@ -41,6 +42,9 @@ type copying struct {
 	// The rate is limited below the offset backlog. Above it, the copy might never catch up.
 	backlog kafka.Offset
 	next    time.Time // when the rate allows the next batch
+	// At hurry the limit ends for a compacted log, so that no tombstone expires before it is read.
+	hurry   time.Time
+	stalled time.Time // since when the copy has been held up, or zero
 }
 
 // backoff delays the next try for a partition.
@@ -120,7 +124,10 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 		c.o.Log.Warn("could not copy the partition again; keeping the old log", "partition", p, "error", err)
 		return false
 	}
-	c.current = &copying{Copy: to, job: j, cleanSince: standing.CleanSince, next: c.o.Now(), cursor: repair.Cursor{From: standing.Leader}}
+	c.current = &copying{Copy: to, job: j, cleanSince: standing.CleanSince, cursor: repair.Cursor{From: standing.Leader}}
+	if config.Compact {
+		c.current.hurry = c.o.Now().Add(config.DeleteRetention / 4)
+	}
 	c.o.Log.Warn("copying the partition again, because no repair can make this replica whole", "partition", p, "from", standing.Leader)
 	return true
 }
@@ -129,23 +136,25 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 func (c *copier) advance(k *copying) error {
 	standing := c.o.Replicas.Standing(k.Partition)
 	others, err := c.o.replicasOf(k.Partition, k.TopicID)
+	var damage []segment.Damage
+	if k.job != nil {
+		damage = k.job.log.Damage()
+	}
 	switch {
-	case err != nil, k.Dir.Err() != nil, k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || k.job.log.Damage() == nil):
+	case err != nil, k.Dir.Err() != nil, k.job != nil && (k.job.replica.Stopped() || k.job.replica.Log() != k.job.log || damage == nil):
 		return storage.ErrChanged
 	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
 		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
 	case !standing.Spared && k.job == nil:
 		return errors.New("the partition needs this replica")
-	case c.o.Now().Sub(k.next) > copyPatience:
-		return fmt.Errorf("broker %d sends nothing, or the partition needs this replica", k.cursor.From)
 	case !standing.Spared: // a preferred election must not undo hours of work
-		return nil
+		return c.stall(k, errors.New("the partition needs this replica"))
 	}
 	if whole, err := c.read(k, others); !whole {
 		return err
 	}
 	if k.job != nil {
-		k.job.replica.Fail(k.job.known[0].Err())
+		k.job.replica.Fail(damage[0].Err())
 		k.job = nil
 		delete(c.due, k.Partition) // the old log may be needed at once
 		return nil
@@ -169,6 +178,14 @@ func (c *copier) advance(k *copying) error {
 	return err
 }
 
+// stall returns why, once a copy has been held up for too long.
+func (c *copier) stall(k *copying, why error) error {
+	if k.stalled = cmp.Or(k.stalled, c.o.Now()); c.o.Now().Sub(k.stalled).Abs() < copyPatience {
+		return nil
+	}
+	return why
+}
+
 // read copies for at most a Tick, and reports whether it has reached the leader's high watermark.
 func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error) {
 	began := c.o.Now()
@@ -176,10 +193,10 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 	for c.o.Now().Sub(began).Abs() < Tick && k.next.Sub(began) < Tick {
 		var failed error
 		err := k.cursor.Read(others, repair.NoEnd, func(b repair.Batch) error {
-			if k.next.Before(began) {
+			if k.stalled = (time.Time{}); k.next.Before(began) {
 				k.next = began
 			}
-			if k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark); b.Last < k.backlog {
+			if k.backlog = cmp.Or(k.backlog, k.cursor.HighWatermark); b.Last < k.backlog && (k.hurry.IsZero() || began.Before(k.hurry)) {
 				k.next = k.next.Add(time.Duration(len(b.Bytes)) * time.Second / time.Duration(c.o.BytesPerSecond))
 			}
 			failed = k.Append(b.Bytes, began)
@@ -200,7 +217,7 @@ func (c *copier) read(k *copying, others *repair.Replicas) (whole bool, _ error)
 				return false, err
 			}
 		case err != nil:
-			return false, nil // the next step asks again
+			return false, c.stall(k, err)
 		}
 	}
 	return false, nil

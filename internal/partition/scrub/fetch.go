@@ -29,10 +29,10 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 		return nil, errors.New("the metadata has no such partition")
 	}
 	p, _ := t.Partition(tp.Partition)
-	r := &repair.Replicas{EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
-	for _, id := range slices.Concat(p.ISR, p.Replicas) {
+	r := &repair.Replicas{Leader: p.Leader, EpochAt: func(kafka.Offset) (kafka.LeaderEpoch, bool) { return kafka.NoLeaderEpoch, false }}
+	for _, id := range slices.Concat([]kafka.BrokerID{p.Leader}, p.ISR, p.Replicas) {
 		retired := image.Broker(id) == nil && slices.Contains(p.Removing, id) // by two commands
-		if id != o.ID && !retired && !slices.Contains(r.Others, id) {
+		if id != o.ID && id != kafka.NoBroker && !retired && !slices.Contains(r.Others, id) {
 			r.Others = append(r.Others, id)
 		}
 	}

@@ -90,7 +90,7 @@ func movedInGapModel(t testing.TB, seed uint64) error {
 func wrongListModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, seed%2 == 0)
 	return w.try(func() {
-		w.setISR() // a leader would begin an epoch at its start
+		w.setISR(-1, 1, 2, 3) // a leader would begin an epoch at its start
 		w.write(200)
 		for _, n := range w.nodes {
 			b, err := n.disk.ReadFile(logPath+"/"+logfile.SegmentListFile, 1<<20)

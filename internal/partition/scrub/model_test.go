@@ -179,6 +179,7 @@ func compactedBadSourceModel(t testing.TB, seed uint64) error {
 	w := compactedWorld(t, seed)
 	return w.try(func() {
 		n, source := w.nodes[0], w.nodes[1]
+		w.setISR(2, 1)
 		n.zero(n.batches()[0], 0, 100)
 		if theirs := source.batches(); seed%2 == 0 {
 			source.spoil(theirs, 8)
@@ -474,12 +475,12 @@ func TestMutants(t *testing.T) {
 	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.surveyRemoved(v)`, ``)
 	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.health.noteRemoved(err)`, ``)
 	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
-	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `if a.replica.Lags() {`, `if false {`)
+	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `true; a.others.Lagging {`, `true; false {`)
 	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `Dispensable: s.replaceable(&p) &&`, `Dispensable:`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
-	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, nil // the next`, `return true, nil //`)
+	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)
 	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)
 	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `space.Full() ||`, ``)
-	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `b.Last < k.backlog {`, `false {`)
+	add("CopyUnthrottled", "a copy is throttled", copyLimitsModel, "scrub/copier.go", `b.Last < k.backlog &&`, `false &&`)
 	mutant.Test(t, all, func(name string, seed uint64) error { return runs[name](t, seed) })
 }

@@ -474,6 +474,7 @@ func TestSourceHidesBatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 1, true)
 			w.run(func() {
+				w.setISR(2, 1)
 				for _, key := range strings.Fields(history) {
 					b := w.batchOf(key, nil)
 					w.history = append(w.history, b)

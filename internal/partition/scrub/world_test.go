@@ -82,11 +82,12 @@ func newWorld(t testing.TB, seed uint64, compact bool) *world {
 	return w
 }
 
-// setISR changes the partition's ISR. Its first member leads.
+// setISR changes the partition's ISR. Its first member leads, unless that is -1.
 func (w *world) setISR(isr ...int32) {
 	delta, p := metadatatest.NewDelta(w.t), metadatatest.Partition(1, 0, 1, 2, 3)
 	if p.Leader, p.ISR = -1, isr; len(isr) > 0 {
 		p.Leader = isr[0]
+		p.ISR = slices.DeleteFunc(isr, func(id int32) bool { return id < 0 })
 	}
 	metadatatest.Replay(w.t, delta, metadatatest.Topic(1, partition.Topic), p)
 	w.image, _ = delta.Apply()
@@ -432,8 +433,8 @@ func (n *node) verify() {
 	if !maps.EqualFunc(before, indexes(), bytes.Equal) {
 		n.failf("node %d had a wrong transaction index", n.id)
 	}
-	for key := range 150 {
-		if k := fmt.Sprint(key); got[k] != want[k] {
+	for _, k := range slices.AppendSeq(slices.Sorted(maps.Keys(got)), maps.Keys(want)) {
+		if got[k] != want[k] {
 			n.failf("node %d has the value %q for key %s, not %q", n.id, got[k], k, want[k])
 		}
 	}

@@ -301,6 +301,14 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 			return false, l.fail(err)
 		}
 	}
+	// Until there is a list of segments, only the history shows where the log began. A running
+	// Flush writes it too.
+	if l.isReplica() && l.epochs.neverWritten() && l.flushing.TryLock() {
+		err := l.epochs.write(l.fs, l.path, next)
+		if l.flushing.Unlock(); err != nil {
+			return false, l.fail(err)
+		}
+	}
 	// Write the old segment's buffered index entries because the process may be killed before the
 	// Flush that a roll requests.
 	if err := s.Trim(); err != nil {

@@ -138,7 +138,7 @@ func (w *cleanWorld) open() error {
 		if err == nil {
 			w.log.SetHighWatermark(w.log.EndOffset())
 		}
-		return noFinding(w.log, err)
+		return err
 	}
 	w.log, err = d.Create(modelPartition, kafka.TopicID{9}, w.config, w.now)
 	return err
@@ -857,7 +857,7 @@ func (w *cleanWorld) crash() error {
 	if err := w.open(); err != nil {
 		return fmt.Errorf("recovery: %w", err)
 	}
-	if err := w.verify(true); err != nil {
+	if err := noFinding(w.log, w.verify(true)); err != nil {
 		return err
 	}
 	w.durable, w.start = w.log.EndOffset(), w.log.LogStartOffset()

@@ -143,10 +143,13 @@ const liveFor = time.Minute
 // return an error to end the check.
 func (h *Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes int) error) (next kafka.Offset, err error) {
 	s, next, uncached := h.segmentFrom(from, now)
-	if s == nil {
-		return next, nil
+	if s != nil {
+		err = h.check(s, uncached, pace)
 	}
-	return next, h.check(s, uncached, pace)
+	if err == nil && next == kafka.NoOffset { // once for all the digests that it has learned
+		err = h.log.list.update()
+	}
+	return next, err
 }
 
 // InspectSegment is like CheckSegment, but only returns the damage. The log doesn't learn of it.
@@ -181,11 +184,10 @@ func (h *Health) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segme
 var ErrChanged = errors.New("the log changed in the meantime")
 
 // check surveys a segment, and attaches the result to it. It rebuilds indexes that are wrong, and
-// lists the digest of a closed segment that is whole.
+// notes the digest of a closed segment that is whole.
 func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	l := h.log
 	var wrongIndex string
-	var learned bool
 	err := h.surveyStable(s, uncached, pace, func(v *surveyor) {
 		if wrongIndex = v.wrongIndex; !slices.Equal(v.found, s.AllDamages()) {
 			l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
@@ -194,14 +196,10 @@ func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) 
 		}
 		if v.sealed && v.found == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest})
-			learned = s.Expected(v.end) != v.listed
 		}
 	})
 	if wrongIndex != "" {
 		err = l.rebuildIndexes(s, wrongIndex)
-	}
-	if learned {
-		err = errors.Join(err, l.list.update())
 	}
 	return err
 }
@@ -272,7 +270,9 @@ func (h *Health) surveyRemoved(v *surveyor) error {
 	}
 	defer v.s.File.Release()
 	if err = v.readFile(f, func(int) error { return nil }); v.found == nil {
-		v.wrongIndex = ""
+		if _, err := l.fs.Stat(v.s.Path(logfile.IndexSuffix)); err != nil && !v.s.HasTxnIndex() {
+			v.wrongIndex = "it was removed too" // the segment couldn't be closed without it
+		}
 		v.addTail(segment.Unlinked, v.s.Base, v.size, "the file was removed while it was open")
 	}
 	return err

@@ -53,12 +53,23 @@ func (t *segmentList) write(more ...logfile.ListedSegment) error {
 	if listSum(b) == t.sum {
 		return nil
 	}
-	t.sum = listSum(b)
+	t.sum = 1 // unknown until the write has succeeded
 	err := vfs.WriteFileAtomic(t.log.fs, t.log.path, logfile.SegmentListFile, b)
-	if vfs.NoSpace(err) && t.log.Damage() == nil { // a full disk must not keep segments from being deleted
+	onlyListed := func(d segment.Damage) bool { return d.Kind == segment.Missing || d.Kind == segment.Differs }
+	if vfs.NoSpace(err) && !slices.ContainsFunc(t.log.Damage(), onlyListed) { // the next check writes it again
 		return t.remove()
 	} else if err != nil {
 		return fmt.Errorf("write %s/%s: %w", t.log.path, logfile.SegmentListFile, err)
+	}
+	t.sum = listSum(b)
+	return nil
+}
+
+// tryWrite is write for a change that must go on without space or descriptors. The old list can
+// then cost at most a repair.
+func (t *segmentList) tryWrite() error {
+	if err := t.write(); !vfs.NoSpace(err) && !errors.Is(err, vfs.ErrNoDescriptors) {
+		return err
 	}
 	return nil
 }
@@ -83,17 +94,17 @@ func (t *segmentList) extend(base kafka.Offset) error {
 		return nil
 	}
 	t.synced = base
-	return t.write()
+	return t.tryWrite()
 }
 
-// update is write for a caller without locks. An error fails the log.
+// update is tryWrite for a caller without locks. An error fails the log.
 func (t *segmentList) update() error {
 	t.log.flushing.Lock()
 	defer t.log.flushing.Unlock()
 	if t.log.isClosed() || t.log.Err() != nil {
 		return nil
 	}
-	if err := t.write(); err != nil {
+	if err := t.tryWrite(); err != nil {
 		return t.log.fail(err)
 	}
 	return nil

@@ -85,7 +85,23 @@ func unlistedLoss(t *testing.T, seed uint64) error {
 	return nil
 }
 
-func TestUnlistedLoss(t *testing.T) { must(t, unlistedLoss(t, 0), unlistedLoss(t, 1)) }
+func TestUnlistedLoss(t *testing.T) {
+	must(t, unlistedLoss(t, 0), unlistedLoss(t, 1), firstRollLoss(t))
+}
+
+// firstRollLoss removes the first segment of a log that was killed before its first sync.
+func firstRollLoss(t *testing.T) error {
+	fsys := vfs.NewMem()
+	d, l := faultLog(t, fsys, deletionConfig())
+	d.Loaded()
+	numbered(t, l, 5)
+	must(t, d.Abandon())
+	removeSegment(t, fsys, 0)
+	if _, l, _ = reopen(t, fsys, deletionConfig()); !l.Incomplete() {
+		return fmt.Errorf("the log starts at %d", l.LogStartOffset())
+	}
+	return nil
+}
 
 func TestListMutants(t *testing.T) {
 	m := func(name, rule, file, text, instead string) mutant.Mutant {
@@ -93,9 +109,12 @@ func TestListMutants(t *testing.T) {
 	}
 	mutant.Test(t, []mutant.Mutant{
 		m("SwapUnannounced", "a swap first lists both outcomes", "list.go", `return t.write(more...)`, `return t.write(more[:0]...)`),
-		m("DeleteListed", "retention writes the list first", "retention.go", `, l.list.write())`, `)`),
+		m("DeleteListed", "retention writes the list first", "retention.go", `, l.list.tryWrite())`, `)`),
 		m("TruncateListed", "a truncation writes the list", "truncate_damaged.go", `return l.list.write()`, `return nil`),
 		m("RestartListed", "an emptied log has no list", "truncate.go", `, l.list.remove())`, `)`),
+		m("RollWithoutHistory", "the first roll records where the log began", "append.go", `l.epochs.neverWritten()`, `false`),
 		m("AdoptOwnGap", "a segment after the list has no gap at its end", "recover.go", `early && l.stored != nil &&`, `false &&`),
-	}, func(_ string, seed uint64) error { return errors.Join(listOrder(t, seed), unlistedLoss(t, seed)) })
+	}, func(_ string, seed uint64) error {
+		return errors.Join(listOrder(t, seed), unlistedLoss(t, seed), firstRollLoss(t))
+	})
 }

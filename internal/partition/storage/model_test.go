@@ -108,7 +108,7 @@ func (w *world) open() error {
 			if err == nil && w.log.TopicID().IsZero() {
 				err = w.log.SetTopicID(kafka.TopicID{9})
 			}
-			return noFinding(w.log, err)
+			return err
 		}
 	}
 	w.log, err = d.Create(modelPartition, kafka.TopicID{9}, w.config, w.now)
@@ -435,7 +435,7 @@ func (w *world) recovered() error {
 	if err := w.open(); err != nil {
 		return fmt.Errorf("recovery: %w", err)
 	}
-	if err := w.verify(true); err != nil {
+	if err := noFinding(w.log, w.verify(true)); err != nil {
 		return err
 	}
 	w.durable = w.log.EndOffset() // everything that survived the crash is on disk

@@ -52,6 +52,7 @@ type opening struct {
 
 	stored, unmatched []logfile.ListedSegment           // see readList
 	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
+	surveyed          *segment.Segment                  // the last one that surveyAtStart has read
 }
 
 // open loads the log from its directory. The caller must hold the Log's lock.
@@ -481,8 +482,8 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 	}
 	known := from.ps.End
 	cut, zeros, err = l.recoverFrom(s, from, below)
-	if l.health.repairable(err) && s.Damages() == nil {
-		if err = cmp.Or(l.surveyAtStart(s), err); s.Damages() != nil {
+	if l.health.repairable(err) && l.surveyed != s {
+		if err = l.surveyAtStart(s); err == nil {
 			return l.recoverSegment(i, below)
 		}
 	}
@@ -525,9 +526,10 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			break
 		}
 		var facts record.Facts
-		var believed kafka.LeaderEpoch
+		if err == nil && l.surveyed != s && l.contradictsHistory(b) {
+			return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
+		}
 		if err == nil {
-			believed = l.believedEpoch(s, b, f, pos+int64(len(b)), size, epoch)
 			if facts, err = l.checkBatch(s, b, pos, next, epoch); err != nil {
 				err = logfile.CorruptAt(s.File.Path(), pos, "%v", err)
 			} else if facts.FirstOffset > next {
@@ -567,7 +569,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			return 0, false, fmt.Errorf("recover the index of %s: %w", s.File.Path(), err)
 		}
 		if !below { // the history was synced with this segment
-			l.learnEpoch(believed, facts.FirstOffset, facts.LastOffset)
+			l.learnEpoch(facts.LeaderEpoch, facts.FirstOffset, facts.LastOffset)
 		}
 		if facts.FirstOffset >= known {
 			if e, ok := ps.Apply(&facts); ok {

@@ -66,33 +66,12 @@ func (l *opening) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) 
 	}
 }
 
-// believedEpoch returns the leader epoch of b, a copy of the batch of s that ends at the position
-// to. before is the epoch of the batches before it.
-//
-// The history was synced with the batches below the recovery point. If one of them contradicts it,
-// and no neighbor does so in the same way, the history takes precedence, as in a survey. b then
-// loses its epoch, so that recovery blames no other batch for it, and s becomes a suspect.
-//
-// The metadata log's recovery point may lie above what is synced; see checkpoints.lostUpTo.
-func (l *opening) believedEpoch(s *segment.Segment, b record.Batch, f vfs.File, to, size int64, before kafka.LeaderEpoch) kafka.LeaderEpoch {
+// contradictsHistory reports whether a synced batch has another leader epoch than the history that
+// was synced with it. A survey decides which of the two is wrong.
+func (l *opening) contradictsHistory(b record.Batch) bool {
+	want, ok := epochAt(l.epochs.stored, b.LastOffset())
 	own := b.PartitionLeaderEpoch()
-	contradicts := func(epoch kafka.LeaderEpoch, at kafka.Offset) bool {
-		want, ok := epochAt(l.epochs.stored, at)
-		return ok && epoch == own && want != own
-	}
-	if own == kafka.NoLeaderEpoch || b.LastOffset() >= l.recoveryPoint || !l.hasCheckpoints() ||
-		!contradicts(own, b.LastOffset()) || contradicts(before, b.BaseOffset()-1) {
-		return own
-	}
-	scan := segment.ScanHeaders(f, to, size)
-	defer scan.Close()
-	if h, _, _, ok, _ := scan.Next(); ok && contradicts(h.PartitionLeaderEpoch(), h.LastOffset()) { // recovery meets any error again
-		return own
-	}
-	b.SetPartitionLeaderEpoch(kafka.NoLeaderEpoch)
-	l.dir.troubles.add(l.Log, s.Base)
-	synced, _ := epochAt(l.epochs.stored, b.LastOffset())
-	return synced
+	return ok && own != want && own != kafka.NoLeaderEpoch && b.LastOffset() < l.recoveryPoint && l.isReplica()
 }
 
 // checkRaised verifies the leader epoch of a batch that has a higher one than the batch before it.

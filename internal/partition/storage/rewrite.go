@@ -154,7 +154,7 @@ func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.T
 		return err
 	}
 	if err := l.list.announce(out, r.EndOf(old[len(old)-1])); err != nil {
-		return l.fail(err)
+		return r.writeFailed(err)
 	}
 	if err := l.fs.SyncDir(l.path); err != nil {
 		return r.writeFailed(fmt.Errorf("sync directory %s: %w", l.path, err))
@@ -178,7 +178,7 @@ func (r *Rewrite) Swap(old []*segment.Segment, out []*segment.Writer, now time.T
 		w.Close()
 		r.open = slices.DeleteFunc(r.open, func(o *segment.Writer) bool { return o == w })
 	}
-	if err := l.list.write(); err != nil {
+	if err := l.list.tryWrite(); err != nil {
 		return l.fail(err)
 	}
 	return nil

@@ -69,6 +69,7 @@ func (h *Health) newSurvey(s *segment.Segment) *surveyor {
 func (l *opening) surveyAtStart(s *segment.Segment) error {
 	l.view.Store(&view{l.segments})
 	l.recovery.Store(l.recoveryPoint)
+	l.surveyed = s
 	v := l.health.newSurvey(s)
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
@@ -196,7 +197,7 @@ func (v *surveyor) place(b *segment.Placed) (fault string) {
 		}
 	}
 	if b.First > v.next && !b.Legacy && !v.compacted {
-		if synced := v.l.recovery.Load(); v.next+b.Next-b.First == synced && b.Next > synced {
+		if synced := v.l.recovery.Load(); v.next+b.Next-b.First == synced && b.Next > synced && (v.last != nil || v.found == nil) {
 			return fmt.Sprintf("the batch begins at offset %d after a gap, but without that it ends at the recovery point", b.First)
 		}
 		if o, ok := v.indexed(b.Pos); ok && o < b.First && o+1-(b.Next-b.First) >= v.next {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -33,6 +34,7 @@ func syncAllWorld(t *testing.T) (*vfs.Mem, *Dir) {
 			}
 		}
 		l.SetHighWatermark(l.EndOffset())
+		must(t, fsys.Remove(l.path+"/"+logfile.EpochsFile)) // so that the stop has to write it
 	}
 	if err := d.Abandon(); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,234 @@
+package scrub
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/repair"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+func (n *node) keys() (all []string) {
+	for _, b := range n.batches() {
+		for r := range b.All() {
+			all = append(all, map[bool]string{true: "-"}[r.Value == nil]+string(r.Key))
+		}
+	}
+	return all
+}
+
+func inWorld(t *testing.T, compact bool, f func(w *world, n *node)) {
+	w := newWorld(t, 1, compact)
+	w.run(func() { f(w, w.nodes[0]) })
+}
+
+func (n *node) leaveFree(bytes int64) {
+	n.disk.SetCapacity(1 << 30)
+	total, free, _ := n.disk.Space("/d")
+	n.disk.SetCapacity(total - free + bytes)
+}
+
+func TestNoMixture(t *testing.T) {
+	for _, ahead := range []bool{false, true} {
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a b | -b c | d", "", "b -b", "b -b")
+			n.purge(false, 1)
+			if ahead { // one record that the others haven't fetched yet
+				n.append(w.batchOf("e", nil))
+				n.log().SetHighWatermark(5)
+			}
+			n.steps(1)
+			if k := n.keys(); slices.Contains(k, "b") && n.log().Damage() == nil {
+				w.failf("ahead=%v: %v", ahead, k)
+			}
+		})
+	}
+}
+
+func TestGapWaitsWhileLagging(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a | b | c -b e", "-b e", "b -b", "")
+		w.setISR(2, 3)
+		n.purge(true, 1) // as a Kafka follower would have copied the leader
+		w.must(n.replica().AppendFetched(w.now, position(n), replica.Fetched{HighWatermark: w.end()}))
+		n.steps(2)
+		n.append(w.history[4])
+		if k := n.keys(); slices.Contains(k, "b") {
+			w.failf("lags=%v: %v", n.replica().Lags(), k)
+		}
+	})
+}
+
+func TestLagsBeforeFirstFetch(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a b c x | d -b x e", "b -b e", "b -b", "")
+		w.setISR(2, 3)
+		w.must(n.log().TruncateTo(5, w.now))
+		n.restart()
+		n.zero(n.batches()[1], 0, 100)
+		n.log().Health().Suspect(0)
+		w.asked = func(o *node) error { return map[bool]error{true: errors.New("timeout")}[o.id == 2] }
+		n.check()
+		n.steps(2)
+		w.asked = nil
+		n.steps(2)
+		n.append(w.history[6])
+		n.append(w.history[7])
+		n.verify()
+	})
+}
+
+func TestListOnFullDisk(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		inWorld(t, false, func(w *world, n *node) {
+			w.script("a | b | c | d", "", "", "")
+			if damaged {
+				n.flip(n.batches()[2], 40, 0)
+				n.check()
+			}
+			_, _ = n.log().AdvanceStartOffset(1)
+			n.leaveFree(0)
+			if _, err := n.log().DeleteOldSegments(w.now); err != nil {
+				w.failf("damaged=%v: %v; dir: %v", damaged, err, n.dir.Err())
+			}
+			n.disk.SetCapacity(1 << 30)
+			w.settle()
+			w.must(n.dir.Close(1))
+			_, err := n.disk.Stat(logPath + "/" + logfile.SegmentListFile)
+			w.must(err)
+		})
+	}
+}
+
+func TestLongCopyEnds(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.beyondRepair()
+		w.write(300)
+		w.setISR(2, 3)
+		n.options.BytesPerSecond = 20 // a tenth of the network
+		w.asked = func(*node) error { w.now = w.now.Add(3 * time.Second); return nil }
+		for i := 0; i < 3000 && len(n.files(isAside)) == 0; i++ {
+			n.steps(1)
+		}
+		if out := w.output.String(); n.log().Damage() != nil {
+			w.output.Reset()
+			w.failf("%d bytes; copies dropped: %d", n.log().Size(), strings.Count(out, "sends nothing"))
+		}
+	})
+}
+
+func TestDamageGrowsDuringCopy(t *testing.T) {
+
+	inWorld(t, false, func(w *world, n *node) {
+		w.beyondRepair()
+		n.steps(stuckAttempts)
+		w.asked = func(*node) error { // the background check finds that the damage has grown
+			w.asked = nil
+			d := n.log().Damage()[0]
+			w.must(n.disk.FlipBit(d.File, 8*(d.To+40)))
+			_, err := n.log().Health().CheckSegment(d.Segment, w.now, func(int) error { return nil })
+			return err
+		}
+		n.steps(1)
+	})
+}
+
+func TestAllLoseMiddleSegment(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a | b | "+strings.Repeat(strings.Repeat("x", 1000)+" ", 100)+"| c", "", "", "")
+		for _, o := range w.nodes {
+			o.purge(false, 1)
+			o.leaveFree(150_000)
+		}
+		w.settle()
+		w.settle()
+		if o := w.nodes[1]; o.log().Damage() != nil {
+			w.failf("skip-lost: %v", o.replica().AllowSkip(repair.Span{End: 5}))
+		}
+	})
+}
+
+func TestWrongDigestCostsNoRecord(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a own b | c", "", "own", "own")
+		w.setISR(2, 1, 3)
+		b, _ := n.disk.ReadFile(logPath+"/"+logfile.SegmentListFile, 1<<20)
+		list, _ := logfile.DecodeSegmentList(b)
+		list[0].Digest++
+		n.whileStopped(func() {
+			w.must(vfs.WriteFileAtomic(n.disk, logPath, logfile.SegmentListFile, logfile.EncodeSegmentList(list)))
+		})
+		n.log().Health().Suspect(0)
+		n.steps(6)
+		w.setISR(2, 3)
+		n.steps(4)
+		if k := n.keys(); !slices.Contains(k, "own") {
+			w.failf("%v", k)
+		}
+	})
+}
+
+func TestMarkerRemovedWhileRunning(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | abort b | c", "", "", "")
+		n.restart()
+		f := n.segments()[1]
+		w.must(n.disk.Remove(f))
+		n.removeIndexes(f)
+		for range 2 {
+			s, err := n.log().Read(0, 1000, true, w.end())
+			w.must(err)
+			txns, err := n.log().AbortedTxns(nil, &s)
+			s.Release()
+			if err == nil && len(txns) == 0 {
+				t.Error("the aborted record passes for committed")
+			}
+			n.check()
+		}
+		n.steps(4)
+		n.verify()
+	})
+}
+
+func TestCleanChecksDigest(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a x x b c | d", "x", "x", "x")
+		n.flip(n.batches()[1], 7, 0)
+		n.clean()
+		if w.settle(); n.batches()[1].BaseOffset() != 3 {
+			w.failf("the batch stays at offset %d", n.batches()[1].BaseOffset())
+		}
+	})
+}
+
+func TestNoMixtureWithHigherStart(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("z | a b | -b c | d", "", "b -b", "b -b")
+		n.purge(false, 2)
+		for _, o := range w.nodes[1:] {
+			_, _ = o.log().AdvanceStartOffset(1)
+		}
+		n.steps(1)
+		if k := n.keys(); slices.Contains(k, "b") && n.log().Damage() == nil {
+			w.failf("%v", k)
+		}
+	})
+}
+
+func TestPatchFromTwoDamagedReplicas(t *testing.T) {
+	inWorld(t, true, func(w *world, n *node) {
+		w.script("a | b c | d | e", "", "", "")
+		n.purge(false, 1)
+		o := w.nodes[1]
+		o.flip(o.batches()[1], 40, 0)
+		w.nodes[2].flip(w.nodes[2].batches()[2], 40, 0)
+		w.settle()
+		w.settle()
+		n.verify()
+	})
+}
