@@ -229,8 +229,8 @@ func TestFormatDocs(t *testing.T) {
 		}
 	}
 	for name := range pages {
-		// Kafka writes no scrub checkpoint. Package storage tests that example.
-		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" {
+		// Kafka writes no scrub checkpoint and no list of segments. Their packages test those.
+		if decoders[name] == nil && name != "README.md" && name != "names.md" && name != "scrub-checkpoint.md" && name != "segment-list.md" {
 			t.Errorf("nothing decodes the examples of %s", name)
 		}
 	}

@@ -265,10 +265,10 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	}
 	t := image.Topic(p.Topic)
 	state, _ := t.Partition(p.Partition)
-	// A log that has lost its end must not be elected before the controller knows.
-	electable := len(state.Replicas) > 1 && !s.Standing(p).Dispensable && (state.Directory(s.opts.ID) != kafka.DirLost || state.Leader == s.opts.ID)
+	// A log that has lost its end must not be elected. After a restart, the controller knows that.
+	electable := len(state.Replicas) > 1 && !s.Standing(p).Dispensable
 	if short, _ := d.EndsEarly(logfile.PartitionDir{Name: p.String(), Partition: p}); short && electable {
-		return storage.Recovery{}, errors.New("the log may have lost its end, so it waits for another leader or a restart")
+		return storage.Recovery{}, errors.New("the log may have lost its end, so it waits until the other replicas can do without it; or restart this node")
 	}
 	if err := before(); err != nil {
 		return storage.Recovery{}, err

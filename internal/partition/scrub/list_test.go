@@ -175,6 +175,9 @@ func unlinkedModel(t testing.TB, seed uint64) error {
 		w.script("a txn | abort b", "", "", "")
 		n := w.nodes[0]
 		w.asked = func(*node) error { return errors.New("refused") }
+		if seed%4 > 1 {
+			n.removeIndexes(n.segments()[seed%2])
+		}
 		w.must(n.disk.Remove(n.segments()[seed%2]))
 		n.check()
 		n.steps(2)

@@ -69,7 +69,9 @@ func (s *Segment) RollState(maxIndexBytes int32) (firstTimestamp int64, full boo
 }
 
 // Seal completes and writes the indexes when the log rolls.
-func (s *Segment) Seal() error {
+func (s *Segment) Seal() error { return s.despiteRemoval(s.seal) }
+
+func (s *Segment) seal() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.idx.endTimes(s.Base)

@@ -74,7 +74,25 @@ func (s *Segment) writeIndexesLocked() error {
 
 // SyncIndexes writes the buffered index entries and syncs the indexes. It also syncs indexes that
 // this process hasn't used, because the previous process may have truncated them.
-func (s *Segment) SyncIndexes() error {
+func (s *Segment) SyncIndexes() error { return s.despiteRemoval(s.syncIndexes) }
+
+// despiteRemoval calls write. If somebody has removed an index, it restores them all instead.
+func (s *Segment) despiteRemoval(write func() error) error {
+	err := write()
+	if !logfile.IsNotExist(err) || s.IsGone() {
+		return err
+	}
+	aborted, err := s.AbortedFrom(0)
+	if err == nil {
+		_, err = s.ReplaceAborted(aborted)
+	}
+	if err == nil {
+		_, err = s.RebuildIndexes()
+	}
+	return err
+}
+
+func (s *Segment) syncIndexes() error {
 	s.mu.Lock()
 	err := s.openIndexesLocked()
 	if err == nil {

@@ -270,9 +270,7 @@ func (h *Health) surveyRemoved(v *surveyor) error {
 	}
 	defer v.s.File.Release()
 	if err = v.readFile(f, func(int) error { return nil }); v.found == nil {
-		if _, err := l.fs.Stat(v.s.Path(logfile.IndexSuffix)); err != nil && !v.s.HasTxnIndex() {
-			v.wrongIndex = "it was removed too" // the segment couldn't be closed without it
-		}
+
 		v.addTail(segment.Unlinked, v.s.Base, v.size, "the file was removed while it was open")
 	}
 	return err
