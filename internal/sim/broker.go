@@ -531,6 +531,9 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if err != nil {
 			return nil, fmt.Errorf("open %s: %w", p.Name, err)
 		}
+		if l.Damage() != nil {
+			b.n.c.Stats["damaged logs opened"]++
+		}
 		if missing := l.Health().MissingSegments(); len(missing) > 0 && (p.Partition.Topic != topicName || !b.n.c.data.struck[rotPlace{b.n.id, p.Partition.Partition}]) {
 			b.n.c.w.Fail("R6", "node %d misses segments of %s, although none were removed: %+v", b.n.id, p.Name, missing)
 		}

@@ -103,6 +103,9 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 		}
 		has[r.offset] = true
 	}
+	if len(n.broker.replicas.Findings(l.Partition())) > 0 {
+		return fail("R8", "still has findings")
+	}
 	wantLive, wantOpen := liveValues(want)
 	gotLive, gotOpen := liveValues(got)
 	for _, r := range want {
@@ -119,9 +122,7 @@ func (d *partitions) checkFiles(n *raftNode, id int32) *Violation {
 			return fail("R3", "lacks a marker of the producer at offset %d", r.offset)
 		}
 	}
-	if len(n.broker.replicas.Findings(l.Partition())) > 0 {
-		return fail("R8", "still has findings")
-	}
+
 	return nil
 }
 

@@ -204,6 +204,9 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 		if now.InISR(id) || !now.HasReplica(id) || c.image.Broker(id).Fenced {
 			continue
 		}
+		if was.Leader == kafka.NoBroker && was.Incomplete(id) {
+			continue // its broker has asked for that, by reporting the replica
+		}
 		if len(now.ISR) < remain || !was.InISR(now.Leader) {
 			w.Fail("L3", "controller %d leaves %s with leader %d and ISR %v of %v; %d must remain", c.b.n.id, topic, now.Leader, now.ISR, was.ISR, remain)
 		}

@@ -24,7 +24,7 @@ func rot(c *RaftConfig, d *DataConfig) {
 // TestRot flips bits and zeroes blocks in segments. No committed record should be lost or changed,
 // and all replicas should end up whole.
 func TestRot(t *testing.T) {
-	sweep(t, 10, rotted, "segment bits flipped", "header bits flipped", "blocks zeroed", "ranges repaired", "damaged replicas handed over", "damaged logs refused")
+	sweep(t, 10, rotted, "segment bits flipped", "header bits flipped", "blocks zeroed", "ranges repaired", "damaged replicas handed over", "damaged logs opened")
 }
 
 // crowded fills disks under the other faults, in half of the runs together with damage.
