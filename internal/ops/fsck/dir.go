@@ -59,7 +59,7 @@ func (d *logDir) read() error {
 			d.state.Files++
 		}
 		switch name {
-		case logfile.LockFile, disk.ReserveFile, storage.HistoriesFile:
+		case logfile.LockFile, disk.ReserveFile:
 		case logfile.MetaFile:
 			d.missing = false
 			d.readMeta()

@@ -8,7 +8,6 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/replica"
-	"github.com/highwater/highwater/internal/partition/storage"
 )
 
 // removedModel removes segments of a compacted log, also the oldest one, after a stop or a crash.
@@ -119,9 +118,8 @@ func TestLongHistoryAfterKill(t *testing.T) {
 			w.script("a b | c", "", "", "")
 			first := n.segments()[0]
 			n.removeIndexes(first)
-			n.removeList()
 			if olderRelease {
-				w.must(n.disk.Remove("/d/" + storage.HistoriesFile))
+				n.removeList()
 			}
 			w.must(errors.Join(n.disk.Remove(first), n.disk.SyncDir(logPath), n.disk.SyncDir("/d")))
 			for range 2 {

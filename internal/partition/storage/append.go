@@ -301,10 +301,8 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 			return false, l.fail(err)
 		}
 	}
-	// Until there is a list of segments, only the history shows where the log began. A running
-	// Flush writes it too.
-	if l.isReplica() && l.epochs.neverWritten() && l.flushing.TryLock() {
-		err := l.epochs.write(l.fs, l.path, next)
+	if len(v.segments) == 1 && l.flushing.TryLock() { // otherwise the next Flush does it
+		err := l.list.begin()
 		if l.flushing.Unlock(); err != nil {
 			return false, l.fail(err)
 		}

@@ -43,10 +43,6 @@ type Dir struct {
 	lock  vfs.Unlocker
 	clean bool
 	epoch kafka.BrokerEpoch
-	// shortHistories is set if the last process has stopped cleanly, or left HistoriesFile.
-	// longHistory is set once this process can't keep that file's promise.
-	shortHistories bool
-	longHistory    atomic.Bool
 	// distrusted has the logs to recover although clean is set; see short.go.
 	distrusted map[kafka.TopicPartition]bool
 
@@ -140,8 +136,6 @@ func (d *Dir) readSmallFiles() error {
 	}
 	_, err = d.o.FS.Stat(d.path + "/" + logfile.MetaFile)
 	d.formatted = err == nil
-	_, err = d.o.FS.Stat(d.path + "/" + HistoriesFile)
-	d.shortHistories = d.clean || err == nil
 	d.dirty = !d.clean
 	return nil
 }
@@ -357,7 +351,6 @@ func (d *Dir) Loaded() {
 		return open || refused
 	})
 	d.checkpoints.prune(d.stateOf)
-	d.promiseShortHistories()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.listed, d.missing = nil, missing
@@ -816,7 +809,6 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 		errs = append(errs, d.checkpoints.write(kind))
 	}
 	if errors.Join(errs...) == nil && d.Doubt() == nil {
-		_ = d.o.FS.Remove(d.path + "/" + HistoriesFile) // another program may run here next
 		if err := vfs.WriteFileAtomic(d.o.FS, d.path, logfile.CleanShutdownFile, logfile.EncodeCleanShutdown(epoch)); err != nil {
 			errs = append(errs, fmt.Errorf("write the clean-shutdown mark of %s: %w", d.path, err))
 		}

@@ -202,10 +202,3 @@ func (h *EpochHistory) inherit(entries []logfile.EpochStart) {
 		h.entries, h.dirty = entries, true
 	}
 }
-
-// neverWritten reports whether the file has no entry.
-func (h *EpochHistory) neverWritten() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.stored) == 0
-}

@@ -47,9 +47,7 @@ func (h *Health) Adopt() (gaps []Gap, _ error) {
 			h.Suspect(s.Base)
 		}
 	}
-	if err := l.Flush(0); err != nil { // a start takes the segments after the list for our own
-		return gaps, err
-	}
+
 	return gaps, l.list.update()
 }
 

@@ -21,6 +21,9 @@ import (
 //   - A swap first lists both of its outcomes.
 //   - A truncation writes the list before the log grows again. Until then, it has only removed the
 //     newest segments, and a start ignores the entries from the last segment on.
+//
+// A list, even an empty one, also says that only this code has written the log since. So the leader
+// epoch history begins in the first segment, and no segment after the list ends with a gap.
 
 // segmentList is a log's logfile.SegmentListFile. Log.flushing guards it.
 type segmentList struct {
@@ -42,19 +45,17 @@ func (t *segmentList) entries() (list []logfile.ListedSegment) {
 
 // write makes the file list the current segments, and further ones.
 func (t *segmentList) write(more ...logfile.ListedSegment) error {
-	if !t.log.hasCheckpoints() {
-		return nil // the metadata log is never compacted
-	}
-	list := append(t.entries(), more...)
-	if len(list) == 0 {
-		return t.remove()
+	l, list := t.log, append(t.entries(), more...)
+	err := l.epochs.write(l.fs, l.path, l.EndOffset())
+	// A first list must have all segments of other programs. The metadata log is never compacted.
+	if !l.hasCheckpoints() || t.sum == 0 && (len(list) == 0 || t.unlisted()) {
+		return err
 	}
 	b := logfile.EncodeSegmentList(list)
-	if listSum(b) == t.sum {
-		return nil
+	if err == nil && listSum(b) != t.sum {
+		t.sum = unknownSum
+		err = vfs.WriteFileAtomic(l.fs, l.path, logfile.SegmentListFile, b)
 	}
-	t.sum = 1 // unknown until the write has succeeded
-	err := vfs.WriteFileAtomic(t.log.fs, t.log.path, logfile.SegmentListFile, b)
 	onlyListed := func(d segment.Damage) bool { return d.Kind == segment.Missing || d.Kind == segment.Differs }
 	if vfs.NoSpace(err) && !slices.ContainsFunc(t.log.Damage(), onlyListed) { // the next check writes it again
 		return t.remove()
@@ -63,6 +64,23 @@ func (t *segmentList) write(more ...logfile.ListedSegment) error {
 	}
 	t.sum = listSum(b)
 	return nil
+}
+
+// unknownSum stands for a file that must be written again.
+const unknownSum = 1
+
+// unlisted reports whether an adopted segment has yet to be synced.
+func (t *segmentList) unlisted() bool {
+	return slices.ContainsFunc(t.log.view.Load().segments, func(s *segment.Segment) bool { return s.Base >= t.synced && s.Expected(0).Adopted })
+}
+
+// begin writes an empty list before the first roll, unless there is one.
+func (t *segmentList) begin() error {
+	if t.sum != 0 || !t.log.isReplica() {
+		return nil
+	}
+	t.sum = unknownSum
+	return t.tryWrite()
 }
 
 // tryWrite is write for a change that must go on without space or descriptors. The old list can
@@ -137,6 +155,7 @@ func (l *opening) readList(names []string) error {
 		if l.stored, err = logfile.DecodeSegmentList(b); err != nil {
 			l.found.note("the list of segments is damaged; adopting the segments as they are", "error", logfile.Corrupt(name, err))
 		}
+		l.hasList = err == nil
 	}
 	if len(l.segments) == 0 {
 		return nil
@@ -201,7 +220,7 @@ func (l *opening) settleList() error {
 	if l.list.sum == 0 {
 		return nil
 	}
-	if now := l.list.entries(); len(l.stored) > 0 && slices.Equal(l.stored, now[:min(len(now), len(l.stored))]) {
+	if now := l.list.entries(); l.hasList && slices.Equal(l.stored, now[:min(len(now), len(l.stored))]) {
 		return nil
 	}
 	return l.list.write()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/partition/logfile"
+	"github.com/highwater/highwater/internal/partition/segment"
 	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/testkit/mutant"
 	"github.com/highwater/highwater/internal/vfs"
@@ -96,7 +97,9 @@ func firstRollLoss(t *testing.T) error {
 	d.Loaded()
 	numbered(t, l, 5)
 	must(t, d.Abandon())
-	removeSegment(t, fsys, 0)
+	for _, suffix := range segment.Suffixes {
+		must(t, fsys.RemoveAll(l.path+"/"+logfile.SegmentName(0, suffix)))
+	}
 	if _, l, _ = reopen(t, fsys, deletionConfig()); !l.Incomplete() {
 		return fmt.Errorf("the log starts at %d", l.LogStartOffset())
 	}
@@ -109,11 +112,11 @@ func TestListMutants(t *testing.T) {
 	}
 	mutant.Test(t, []mutant.Mutant{
 		m("SwapUnannounced", "a swap first lists both outcomes", "list.go", `return t.write(more...)`, `return t.write(more[:0]...)`),
-		m("DeleteListed", "retention writes the list first", "retention.go", `, l.list.tryWrite())`, `)`),
+		m("DeleteListed", "retention writes the list first", "retention.go", `l.list.tryWrite()`, `l.Err()`),
 		m("TruncateListed", "a truncation writes the list", "truncate_damaged.go", `return l.list.write()`, `return nil`),
 		m("RestartListed", "an emptied log has no list", "truncate.go", `, l.list.remove())`, `)`),
-		m("RollWithoutHistory", "the first roll records where the log began", "append.go", `l.epochs.neverWritten()`, `false`),
-		m("AdoptOwnGap", "a segment after the list has no gap at its end", "recover.go", `early && l.stored != nil &&`, `false &&`),
+		m("RollWithoutHistory", "the first roll records where the log began", "append.go", `len(v.segments) == 1`, `false`),
+		m("AdoptOwnGap", "a segment after the list has no gap at its end", "recover.go", `early && l.hasList &&`, `false &&`),
 	}, func(_ string, seed uint64) error {
 		return errors.Join(listOrder(t, seed), unlistedLoss(t, seed), firstRollLoss(t))
 	})

@@ -25,7 +25,6 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
-	"github.com/highwater/highwater/internal/vfs"
 )
 
 // The marks are named after the end that the log had, and after the base offset of a segment.
@@ -268,38 +267,12 @@ func (l *opening) withFirstBase(bases []kafka.Offset) []kafka.Offset {
 		return bases[n:]
 	case n > 0 && bases[0] <= history[0].Start:
 		return bases
-	case !l.dir.shortHistories && l.config.Load().Delete:
+	case !l.dir.clean && !l.hasList && l.config.Load().Delete: // older releases shorten it at their stop
 		return bases
 	case l.startOffset >= history[0].Start && l.startOffset > 0: // it may lie inside a batch
 		return append([]kafka.Offset{max(l.startOffset-maxBatchOffsets, 0)}, bases...)
 	}
 	return append([]kafka.Offset{history[0].Start}, bases...)
-}
-
-// HistoriesFile is an empty file in a log directory. It exists while the process shortens each
-// leader epoch history before it deletes segments. Highwater 0c244578 does that only when it stops,
-// so a long history proves nothing after its crash.
-const HistoriesFile = ".highwater-short-histories"
-
-// promiseShortHistories creates HistoriesFile. Without it, the next start only has less evidence.
-func (d *Dir) promiseShortHistories() {
-	if d.Err() == nil && !d.longHistory.Load() {
-		if f, err := d.o.FS.Create(d.path + "/" + HistoriesFile); err == nil {
-			_ = f.Close() // it is empty
-		}
-	}
-}
-
-// shortenHistory writes the leader epoch history after the log start has moved. A full disk must
-// not keep segments from being deleted, so it only ends the promise of HistoriesFile.
-func (h *Health) shortenHistory() error {
-	l := h.log
-	err := l.epochs.write(l.fs, l.path, l.EndOffset())
-	if !vfs.NoSpace(err) {
-		return err
-	}
-	l.dir.longHistory.Store(true)
-	return errors.Join(logfile.UnlessNotExist(l.fs.Remove(l.dir.path+"/"+HistoriesFile)), l.fs.SyncDir(l.dir.path))
 }
 
 // addStandIn makes an empty segment at base, unless the log doesn't lack that offset. It marks the

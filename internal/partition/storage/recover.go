@@ -50,6 +50,7 @@ type opening struct {
 	orphans  []string // the indexes without a segment
 	found    Recovery
 
+	hasList           bool
 	stored, unmatched []logfile.ListedSegment           // see readList
 	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
 	surveyed          *segment.Segment                  // the last one that surveyAtStart has read
@@ -147,7 +148,7 @@ func (l *opening) open() error {
 	l.start.Store(start)
 	longer := len(l.epochs.stored) > 0 && l.epochs.stored[0].Start < l.segments[0].Base
 	if l.epochs.truncateStart(start); longer && l.isReplica() {
-		if err := l.health.shortenHistory(); err != nil {
+		if err := l.epochs.write(l.fs, l.path, end); err != nil && !vfs.NoSpace(err) {
 			return err
 		}
 	}
@@ -370,10 +371,10 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
 		// compacted.
 		early := i+1 < len(segments) && cut == 0 && s.Next() < segments[i+1].Base && segments[i+1].Base-s.Next() < hugeGap
-		lost := early && segments[i+1].Base > l.recoveryPoint && l.neverCleaned(s, segments[i+1].Base) && s.Contiguous()
+		own := early && l.hasList && segments[i+1].Base > l.list.synced // see list.go
+		lost := early && segments[i+1].Base > l.recoveryPoint && l.neverCleaned(s, segments[i+1].Base) && (own || s.Contiguous())
 		hole := lost && s.Next() >= l.recoveryPoint
-		// Our rolls leave no gap after a segment, and it is listed before it is compacted.
-		if !hole && l.isReplica() && (lost || early && l.stored != nil && segments[i+1].Base > l.list.synced) {
+		if !hole && l.isReplica() && (lost || own) {
 			s.Expect(logfile.ListedSegment{Size: -1})
 			if err := l.surveyAtStart(s); err != nil {
 				return 0, err

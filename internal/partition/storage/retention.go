@@ -35,7 +35,7 @@ func (l *Log) DeleteOldSegments(now time.Time) ([]DeletedSegment, error) {
 		return nil, err
 	}
 	var removals []segment.Removal
-	rerr := errors.Join(l.health.shortenHistory(), l.list.tryWrite()) // or the next start would take these segments for missing
+	rerr := l.list.tryWrite() // or the next start would take these segments for missing
 	if rerr == nil {
 		removals, rerr = l.renameSegments(old, now, false)
 	}
