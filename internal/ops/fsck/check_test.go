@@ -407,6 +407,9 @@ func TestFaults(t *testing.T) {
 		{"a bad meta.properties", func() { replace(b+"/meta.properties", "version=1", "version=9") }, b + "/meta.properties", "meta-properties", Error, "offline"},
 		{"a directory that is no partition", func() { put(b+"/backup/x", "") }, b + "/backup", "unknown-dir", Error, "does not start"},
 		{"lost+found", func() { put(b+"/lost+found/x", "") }, b + "/lost+found", "unknown-dir", Error, "does not start"},
+		{"a listed segment of another size", func() {
+			put(part+"/"+logfile.SegmentListFile, string(logfile.EncodeSegmentList([]logfile.ListedSegment{{End: 1 << 20, Size: 7}})))
+		}, part + "/" + logfile.SegmentListFile, "segment-list", Warning, "does not detect"},
 		{"a file that is none of ours", func() { put(b+"/README", "") }, b + "/README", "unknown-file", Note, "ignores"},
 		{"a checkpoint of a newer version", func() { edit(b+"/recovery-point-offset-checkpoint", func(d []byte) []byte { d[0] = '1'; return d }) }, b + "/recovery-point-offset-checkpoint", "checkpoint", Error, "offline"},
 		{"a checkpoint of one byte", func() { put(b+"/recovery-point-offset-checkpoint", "0") }, b + "/recovery-point-offset-checkpoint", "checkpoint", Warning, "as empty"},

@@ -176,7 +176,8 @@ func (p *partition) list() bool {
 		switch {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
-		case name == logfile.SegmentListFile: // the start compares the segments with it
+		case name == logfile.SegmentListFile:
+			p.checkSegmentList()
 		case storage.IsMissingMark(name):
 			p.findings.add(Warning, p.name(name), "missing-records", "removes the file, and may elect this replica.", "Highwater has found that this replica lacks records").
 				Highwater = "copies them from another replica, and doesn't elect this one until then."
@@ -460,4 +461,31 @@ func segmentSuffix(name string) bool {
 		}
 	}
 	return false
+}
+
+// checkSegmentList compares the names and sizes of the segments with their list. During a swap that
+// has two outcomes, so any entry that matches excuses the others in its range.
+func (p *partition) checkSegmentList() {
+	name := p.name(logfile.SegmentListFile)
+	b, _ := p.fs.ReadFile(name, logfile.MaxCheckpointSize) // an error shows as a wrong checksum
+	list, err := logfile.DecodeSegmentList(b)
+	if err != nil {
+		p.findings.add(Note, name, "segment-list", "removes it at startup.", "the list of segments is damaged: %v", err).Highwater = "adopts the segments as they are."
+	}
+	var matching, others []logfile.ListedSegment
+	for _, e := range list {
+		if st, err := p.fs.Stat(p.name(logfile.SegmentName(e.Base, logfile.LogSuffix))); err == nil && st.Size() == e.Size {
+			matching = append(matching, e)
+		} else if st, err := p.fs.Stat(p.name(logfile.SegmentName(e.Base, logfile.LogSuffix+logfile.SwapSuffix))); err == nil && st.Size() == e.Size {
+			matching = append(matching, e)
+		} else if e.End > p.logStart && !p.live {
+			others = append(others, e)
+		}
+	}
+	for _, e := range others {
+		if !slices.ContainsFunc(matching, func(m logfile.ListedSegment) bool { return m.Base <= e.Base && e.Base < m.End }) {
+			f := p.findings.add(Warning, name, "segment-list", "does not detect this.", "the segment with the offsets %d to %d is missing, or has another size than listed", e.Base, e.End-1)
+			f.Highwater, f.WayOut = "repairs it from another replica, or gives up the offsets that none has.", "if there is no other replica, restore the segment before the start."
+		}
+	}
 }

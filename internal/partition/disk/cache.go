@@ -253,6 +253,14 @@ func (x *File) Use() (vfs.File, error) {
 	return f, nil
 }
 
+// IsOpen reports whether the cache has a descriptor of the file.
+func (x *File) IsOpen() bool {
+	c := x.files
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return x.f != nil
+}
+
 func (x *File) useOpen() (vfs.File, error) {
 	c := x.files
 	c.mu.Lock()

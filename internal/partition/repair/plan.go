@@ -70,7 +70,7 @@ type Plan struct {
 	Lost    []Span
 	Why     error // the replicas' answers; for Replace only if one is unknown
 	Fill    Fill
-	Size    int64 // of the batches of Fill, for Patch
+	Size    int64 // of the batches for the range, for Patch and Replace
 	// Start, if not 0, is an offset in a missing range below which no replica has anything.
 	Start kafka.Offset
 }
@@ -142,11 +142,11 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	case held.holders != nil && d.Missing && held.size == 0 && held.unknown != nil:
 		return Plan{Verdict: Wait, Why: held.unknown} // the holders may have lost the range too
 	case held.holders != nil && (thinned || d.Doubtful):
-		return Plan{Verdict: Replace, Holders: held.holders, Why: held.unknown}
+		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Why: held.unknown}
 	case held.holders != nil && d.Missing && held.size == 0 && r.hasAllBefore(held.holders[0], d.First):
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
 	case held.holders != nil && held.size >= all.Size: // or it would drop what only another one has
-		return Plan{Verdict: Replace, Holders: held.holders, Fill: held.first, Why: held.unknown, Lost: all.Lost}
+		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Fill: held.first, Why: held.unknown, Lost: all.Lost}
 	case held.contradicting != nil && held.unknown == nil:
 		return held.contradicting.plan()
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/restore"
@@ -63,6 +64,10 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 	if damage[0].Kind == segment.Gap && a.others.Lagging {
 		return nil, false
 	}
+	if d := damage[len(damage)-1]; d.Kind == segment.Overlaps {
+		a.needsCopy = true
+		return []repair.Finding{findingOf(d, d.File+" overlaps the next segment; stop the node, and restore all segments from one backup")}, false
+	}
 	var plans []repair.Plan
 	var err error
 	for _, d := range damage {
@@ -79,6 +84,9 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 			answered := p.Why == nil
 			var unfit bool
 			if unfit, p.Why = a.replace(p.Holders); p.Why == nil {
+				if d.Kind.Gone() && p.Size == 0 {
+					a.noteGivenUp(span(d))
+				}
 				return nil, true
 			}
 			// A doubt must not cost an intact record.
@@ -118,7 +126,9 @@ func findingsOf(damage []segment.Damage, plans []repair.Plan, err error) (all []
 	}
 	for i, p := range plans {
 		switch why := cmp.Or(p.Why, err).Error(); {
-		case p.Verdict == repair.Lost:
+		case p.Verdict == repair.Wait && damage[i].Kind == segment.Missing:
+			all = append(all, findingOf(damage[i], why+"; if no file is missing, stop the node and delete the partition's "+logfile.SegmentListFile))
+		case p.Verdict == repair.Lost && !damage[i].Kind.Gone(): // missing offsets need no operator
 			for _, s := range p.Lost {
 				all = append(all, repair.Finding{First: s.First, Last: s.End - 1, Lost: true, Why: why, Together: together})
 			}

@@ -232,3 +232,34 @@ func TestPatchFromTwoDamagedReplicas(t *testing.T) {
 		n.verify()
 	})
 }
+
+// A stop is the last chance to save a file that was removed while it was open.
+func TestRemovedBeforeStop(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | abort b", "", "", "")
+		for _, name := range n.segments() {
+			w.must(n.disk.Remove(name))
+		}
+		n.restart()
+		n.verify()
+	})
+}
+
+// A segment is restored after compaction has merged its neighbors. The batches that it overlaps
+// must stay in the log.
+func TestRestoredSegmentOverlaps(t *testing.T) {
+	for _, listed := range []bool{true, false} {
+		inWorld(t, true, func(w *world, n *node) {
+			w.script("a b c | d", "b", "", "")
+			n.whileStopped(func() {
+				if w.must(vfs.WriteFileAtomic(n.disk, logPath, logfile.SegmentName(1, logfile.LogSuffix), w.history[1])); !listed {
+					n.removeList()
+				}
+			})
+			w.settle()
+			if got, _ := n.consume(2); !slices.Contains(n.keys(), "c") || listed && got != 2 || !listed && n.replica().Findings() == nil {
+				w.failf("with a list %v, the keys are %v, and a read at 2 finds %d", listed, n.keys(), got)
+			}
+		})
+	}
+}

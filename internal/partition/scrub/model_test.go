@@ -476,6 +476,10 @@ func TestMutants(t *testing.T) {
 	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.health.noteRemoved(err)`, ``)
 	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
 	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `true; a.others.Lagging {`, `true; false {`)
+	add("LagUnknownIsNone", "a follower lags until it has fetched", func(t testing.TB, seed uint64) error {
+		w := newWorld(t, seed, false)
+		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]
+	}, "replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
 	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `Dispensable: s.replaceable(&p) &&`, `Dispensable:`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
 	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)

@@ -32,6 +32,7 @@ const (
 	Corrupt  Kind = iota // no batch in it can be trusted
 	Missing              // the file is gone or has lost its end
 	Absent               // like Missing, with enough proof that the replica must not lead
+	Overlaps             // its first batch is intact, but has offsets of a later segment
 	Gap                  // an adopted segment ends early, which may be no fault
 	Differs              // the batches of the whole segment are intact, but not the listed ones
 	Unlinked             // the file is gone, but still open

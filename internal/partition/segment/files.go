@@ -51,7 +51,9 @@ func SizeOrCreate(o Owner, name string) (int64, error) {
 }
 
 // WriteIndexes writes the buffered index entries.
-func (s *Segment) WriteIndexes() error {
+func (s *Segment) WriteIndexes() error { return s.despiteRemoval(s.writeIndexes) }
+
+func (s *Segment) writeIndexes() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.writeIndexesLocked()

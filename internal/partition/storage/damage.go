@@ -10,6 +10,7 @@ package storage
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -274,4 +275,18 @@ func (h *Health) surveyRemoved(v *surveyor) error {
 		v.addTail(segment.Unlinked, v.s.Base, v.size, "the file was removed while it was open")
 	}
 	return err
+}
+
+// saveRemovedLocked writes the segments again that somebody has removed while they were open. The
+// log is about to close, and the descriptors may have the only copy. If that fails, the next start
+// finds them missing.
+func (h *Health) saveRemovedLocked() {
+	l := h.log
+	for _, s := range l.view.Load().segments {
+		if name := s.File.Path(); l.isReplica() && s.File.IsOpen() {
+			if _, err := l.fs.Stat(name); logfile.IsNotExist(err) && l.saveFile(l.path, name, func(w io.Writer) error { return s.CopyBytes(w, 0, s.Size()) }) == nil {
+				l.dir.note("wrote a segment again that was removed while it was open", "partition", l.partition, "file", name)
+			}
+		}
+	}
 }

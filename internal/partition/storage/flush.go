@@ -176,6 +176,7 @@ func (l *Log) closeBy(finish func() error) error {
 	if l.closed != nil {
 		return nil
 	}
+	l.health.saveRemovedLocked()
 	err := l.Err()
 	if err == nil {
 		if err = finish(); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"math"
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -122,6 +123,11 @@ func (t *segmentList) update() error {
 	if t.log.isClosed() || t.log.Err() != nil {
 		return nil
 	}
+	if t.sum != 0 {
+		if _, err := t.log.fs.Stat(t.log.path + "/" + logfile.SegmentListFile); err != nil {
+			t.sum = unknownSum // somebody has removed it
+		}
+	}
 	if err := t.tryWrite(); err != nil {
 		return t.log.fail(err)
 	}
@@ -186,6 +192,29 @@ func (l *opening) readList(names []string) error {
 	}
 	l.recoveryPoint = max(l.recoveryPoint, l.list.synced)
 	l.unmatched = slices.DeleteFunc(l.unmatched, func(e logfile.ListedSegment) bool { return l.isListedGap(e.Base) || !l.isReplica() })
+	return l.setAsideOverlapping()
+}
+
+// setAsideOverlapping sets aside the unlisted segments that would hide batches of a listed one. An
+// operator may have restored them after compaction had merged their neighbors.
+func (l *opening) setAsideOverlapping() error {
+	for i := 1; i < len(l.segments)-1; i++ {
+		before, s := l.segments[i-1], l.segments[i]
+		if s.Base >= l.matched[before] || l.matched[s] > 0 {
+			continue
+		}
+		if end, err := before.LastBatchEnd(); err != nil || end <= s.Base {
+			continue
+		}
+		names, err := l.setAsideLocked(l.segments[i : i+1])
+		if err != nil {
+			return err
+		}
+		l.found.note("set aside a segment that overlaps a listed one; restore all segments from one backup", "file", names[0], "listed", before.File.Path())
+		l.segments = slices.Delete(l.segments, i, i+1)
+		before.SetEnd(min(l.segments[i].Base, before.Base+math.MaxInt32+1), before.Size())
+		i--
+	}
 	return nil
 }
 

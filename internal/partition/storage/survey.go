@@ -142,6 +142,10 @@ func (v *surveyor) compareWithList(onDisk int64) {
 			last.Kind = segment.Absent
 		} else if last.Kind == segment.Corrupt && last.From >= onDisk {
 			last.Kind, last.Reason = segment.Missing, reasonMissing
+		} else if last.First >= last.End && v.sealed { // no offsets are left from which it could have moved
+			if _, fault := v.Batch(last.From); fault == "" {
+				last.Kind = segment.Overlaps
+			}
 		}
 	}
 	if len(v.found) == 1 && want.Digest != 0 {
