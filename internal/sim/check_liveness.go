@@ -204,8 +204,8 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 		if now.InISR(id) || !now.HasReplica(id) || c.image.Broker(id).Fenced {
 			continue
 		}
-		if was.Leader == kafka.NoBroker && was.Incomplete(id) {
-			continue // its broker has asked for that, by reporting the replica
+		if was.Leader == kafka.NoBroker && was.Incomplete(id) && now.Leader != kafka.NoBroker && now.CleanSince == now.LeaderEpoch {
+			continue // an election among incomplete replicas, after which the others save their tails
 		}
 		if len(now.ISR) < remain || !was.InISR(now.Leader) {
 			w.Fail("L3", "controller %d leaves %s with leader %d and ISR %v of %v; %d must remain", c.b.n.id, topic, now.Leader, now.ISR, was.ISR, remain)

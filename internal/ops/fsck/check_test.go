@@ -408,6 +408,7 @@ func TestFaults(t *testing.T) {
 		{"a directory that is no partition", func() { put(b+"/backup/x", "") }, b + "/backup", "unknown-dir", Error, "does not start"},
 		{"lost+found", func() { put(b+"/lost+found/x", "") }, b + "/lost+found", "unknown-dir", Error, "does not start"},
 		{"a listed segment of another size", func() {
+			put(part+"/"+logfile.SegmentName(1<<20, logfile.LogSuffix), "")
 			put(part+"/"+logfile.SegmentListFile, string(logfile.EncodeSegmentList([]logfile.ListedSegment{{End: 1 << 20, Size: 7}})))
 		}, part + "/" + logfile.SegmentListFile, "segment-list", Warning, "does not detect"},
 		{"a file that is none of ours", func() { put(b+"/README", "") }, b + "/README", "unknown-file", Note, "ignores"},

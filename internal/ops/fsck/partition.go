@@ -164,6 +164,7 @@ func (p *partition) list() bool {
 		return false
 	}
 	var logs, indexes, swaps, deleted, cleaned []string
+	listed := false
 	minCleaned := kafka.Offset(math.MaxInt64)
 	for _, e := range entries {
 		name := e.Name()
@@ -177,7 +178,7 @@ func (p *partition) list() bool {
 		case strings.HasSuffix(name, raftloop.DeletedSuffix) && p.meta:
 			p.findings.add(Note, p.name(name), "leftover", "removes it at startup.", "a snapshot that was marked for removal")
 		case name == logfile.SegmentListFile:
-			p.checkSegmentList()
+			listed = true
 		case storage.IsMissingMark(name):
 			p.findings.add(Warning, p.name(name), "missing-records", "removes the file, and may elect this replica.", "Highwater has found that this replica lacks records").
 				Highwater = "copies them from another replica, and doesn't elect this one until then."
@@ -214,6 +215,10 @@ func (p *partition) list() bool {
 		default:
 			p.findings.add(Note, p.name(name), "unknown-file", "ignores it.", "not a file of a partition")
 		}
+	}
+	if listed && len(logs) > 0 {
+		active, _, _ := logfile.ParseSegmentName(logs[len(logs)-1])
+		p.checkSegmentList(active)
 	}
 	if len(deleted) > 0 {
 		p.findings.add(Note, p.name(deleted[0]), "leftover", "removes them at startup.", "%s that retention or compaction had marked for removal", plural(len(deleted), "file"))
@@ -465,7 +470,7 @@ func segmentSuffix(name string) bool {
 
 // checkSegmentList compares the names and sizes of the segments with their list. During a swap that
 // has two outcomes, so any entry that matches excuses the others in its range.
-func (p *partition) checkSegmentList() {
+func (p *partition) checkSegmentList(active kafka.Offset) {
 	name := p.name(logfile.SegmentListFile)
 	b, _ := p.fs.ReadFile(name, logfile.MaxCheckpointSize) // an error shows as a wrong checksum
 	list, err := logfile.DecodeSegmentList(b)
@@ -478,14 +483,14 @@ func (p *partition) checkSegmentList() {
 			matching = append(matching, e)
 		} else if st, err := p.fs.Stat(p.name(logfile.SegmentName(e.Base, logfile.LogSuffix+logfile.SwapSuffix))); err == nil && st.Size() == e.Size {
 			matching = append(matching, e)
-		} else if e.End > p.logStart && !p.live {
+		} else if e.End > p.logStart && e.Base < active && !p.live {
 			others = append(others, e)
 		}
 	}
 	for _, e := range others {
 		if !slices.ContainsFunc(matching, func(m logfile.ListedSegment) bool { return m.Base <= e.Base && e.Base < m.End }) {
 			f := p.findings.add(Warning, name, "segment-list", "does not detect this.", "the segment with the offsets %d to %d is missing, or has another size than listed", e.Base, e.End-1)
-			f.Highwater, f.WayOut = "repairs it from another replica, or gives up the offsets that none has.", "if there is no other replica, restore the segment before the start."
+			f.Highwater = "repairs it from another replica, or gives up the offsets that none has."
 		}
 	}
 }

@@ -36,11 +36,11 @@ func Patch(l *storage.Log, ds []segment.Damage, fills []Fill, size int64, now ti
 	if !slices.Equal(s.AllDamages(), ds) {
 		return nil, storage.ErrChanged
 	}
-	listed, transactional := s.Expected(m.end), false
-	m.out[0].Segment.Expect(logfile.ListedSegment{Adopted: listed.Adopted}) // a gap may still follow it
+	transactional := false
+	m.out[0].Segment.Expect(logfile.ListedSegment{Adopted: s.Expected(0).Adopted}) // a gap may still follow it
 	err = splice(s, ds, fills, func(b record.Batch) error {
 		transactional = transactional || b.Transactional()
-		return m.addWithin(b, max(s.Size(), listed.Size, int64(l.Config().SegmentBytes)))
+		return m.add(b)
 	}, pace)
 	if err == nil {
 		err = m.write()
@@ -162,12 +162,14 @@ func Replace(l *storage.Log, end kafka.Offset, fill Fill, unproven bool, now tim
 
 // replacement writes a new segment for each of some adjacent sealed segments.
 type replacement struct {
-	l    *storage.Log
-	rw   *storage.Rewrite
-	old  []*segment.Segment
-	end  kafka.Offset              // the base offset of the segment after old
-	out  []*segment.Writer         // one for each of old, and then those of addWithin
-	keep map[*segment.Segment]bool // those of old that go into .aside files as a whole
+	l   *storage.Log
+	rw  *storage.Rewrite
+	old []*segment.Segment
+	end kafka.Offset      // the base offset of the segment after old
+	out []*segment.Writer // one for each of old, and further ones; see limit
+	// limit is the size at which another segment begins. A range can span files that are gone.
+	limit int64
+	keep  map[*segment.Segment]bool // those of old that go into .aside files as a whole
 
 	at   int          // the segment of out that gets batches
 	next kafka.Offset // after the last batch
@@ -180,7 +182,7 @@ func begin(l *storage.Log, from, to kafka.Offset, now time.Time) (_ *replacement
 	if err != nil {
 		return nil, err
 	}
-	m := &replacement{l: l, rw: rw}
+	m := &replacement{l: l, rw: rw, limit: int64(l.Config().SegmentBytes)}
 	defer func() {
 		if err != nil {
 			m.rw.Close()
@@ -192,7 +194,7 @@ func begin(l *storage.Log, from, to kafka.Offset, now time.Time) (_ *replacement
 	m.next, m.end = m.old[0].Base, rw.EndOf(m.old[len(m.old)-1])
 	var size int64
 	for _, s := range m.old {
-		size += s.Size()
+		size, m.limit = size+s.Size(), max(m.limit, s.Size(), s.Expected(0).Size)
 	}
 	if err := checkSpace(l.Dir(), size); err != nil {
 		return nil, err
@@ -212,22 +214,6 @@ func begin(l *storage.Log, from, to kafka.Offset, now time.Time) (_ *replacement
 	return m, nil
 }
 
-// addWithin is like add for a single old segment, but begins another one instead of exceeding limit
-// bytes. The range at a segment's end can span segments whose files are gone.
-func (m *replacement) addWithin(b record.Batch, limit int64) error {
-	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > limit || !w.Segment.Fits(b.LastOffset())) {
-		if err := m.write(); err != nil {
-			return err
-		}
-		next, err := m.rw.NewSegment(m.next)
-		if err != nil {
-			return err
-		}
-		next.Modified, m.out, m.at = w.Modified, append(m.out, next), m.at+1
-	}
-	return m.add(b)
-}
-
 func (m *replacement) add(b record.Batch) error {
 	if err := b.Check(); err != nil {
 		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
@@ -235,8 +221,8 @@ func (m *replacement) add(b record.Batch) error {
 	if b.BaseOffset() < m.next || b.LastOffset() >= m.end {
 		return unfit("the batch at offset %d is not between %d and %d", b.BaseOffset(), m.next, m.end-1)
 	}
-	for m.at+1 < len(m.out) && b.LastOffset() >= m.old[m.at+1].Base {
-		if b.BaseOffset() < m.old[m.at+1].Base {
+	for m.at+1 < len(m.out) && b.LastOffset() >= m.out[m.at+1].Segment.Base {
+		if b.BaseOffset() < m.out[m.at+1].Segment.Base {
 			return unfit("the batch at offset %d reaches into the next segment", b.BaseOffset())
 		}
 		if err := m.write(); err != nil {
@@ -244,8 +230,15 @@ func (m *replacement) add(b record.Batch) error {
 		}
 		m.at++
 	}
-	if w := m.out[m.at]; w.Size()+int64(len(b)) > math.MaxInt32 {
-		return unfit("segment %d would exceed 2 GiB", w.Segment.Base)
+	if w := m.out[m.at]; w.Size() > 0 && (w.Size()+int64(len(b)) > m.limit || !w.Segment.Fits(b.LastOffset())) {
+		if err := m.write(); err != nil {
+			return err
+		}
+		next, err := m.rw.NewSegment(m.next)
+		if err != nil {
+			return err
+		}
+		next.Modified, m.out, m.at = w.Modified, slices.Insert(m.out, m.at+1, next), m.at+1
 	}
 	if err := m.out[m.at].Add(record.Filtered{Size: len(b), LastOffset: b.LastOffset(), MaxTimestamp: b.MaxTimestamp()}); err != nil {
 		return err

@@ -66,14 +66,16 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 	}
 	if d := damage[len(damage)-1]; d.Kind == segment.Overlaps {
 		a.needsCopy = true
+		a.stepDown(a.others.Others, false)
 		return []repair.Finding{findingOf(d, d.File+" overlaps the next segment; stop the node, and restore all segments from one backup")}, false
 	}
 	var plans []repair.Plan
 	var err error
 	for _, d := range damage {
 		a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
+		began := a.o.Now()
 		p := a.others.Plan(a.rangeOf(d))
-		if a.settle(d, p) {
+		if a.restAfter(began); a.settle(d, p) {
 			return nil, false
 		}
 		a.stepDown(p.Holders, d.End > a.log.HighWatermark() && !d.Kind.Readable())
@@ -82,18 +84,18 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 		ready := p.Verdict == repair.Patch || allowed || p.Verdict == repair.Lost && d.Kind.Gone()
 		if p.Verdict == repair.Replace && !ready {
 			answered := p.Why == nil
-			var unfit bool
-			if unfit, p.Why = a.replace(p.Holders); p.Why == nil {
+			var final, unfit bool
+			if final, unfit, p.Why = a.replace(p.Holders); p.Why == nil {
 				if d.Kind.Gone() && p.Size == 0 {
 					a.noteGivenUp(span(d))
 				}
 				return nil, true
 			}
 			// A doubt must not cost an intact record.
-			if unfit = unfit && answered; unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
+			if answered && unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
 				return nil, false
 			}
-			a.needsCopy = a.needsCopy || unfit && !d.Kind.Readable()
+			a.needsCopy = a.needsCopy || answered && final && !d.Kind.Readable()
 		}
 		if a.needsCopy = a.needsCopy || p.Verdict == repair.Copy && !d.Kind.Readable(); !ready {
 			err = fmt.Errorf("it waits for the offsets %s of the same segment", text(span(d)))
@@ -218,13 +220,14 @@ func (a *attempt) restAfter(began time.Time) {
 }
 
 // replace replaces all sealed segments with the batches of one holder. One with an unproven gap
-// comes last. After an error, unfit is set if each holder has answered that it lacks a part of the
-// log, or contradicts it.
-func (a *attempt) replace(holders []kafka.BrokerID) (unfit bool, err error) {
+// comes last. After an error, unfit is set if each holder contradicts this log. final is set if
+// each does so, or lacks a part of it for now.
+func (a *attempt) replace(holders []kafka.BrokerID) (final, unfit bool, err error) {
 	defer a.restAfter(a.o.Now())
-	if unfit = true; a.others.Lagging {
+	final, unfit = true, true
+	if a.others.Lagging {
 		if !slices.Contains(holders, a.standing.Leader) {
-			return false, errors.New("the replica must catch up first")
+			return false, false, errors.New("the replica must catch up with a leader first")
 		}
 		holders = []kafka.BrokerID{a.standing.Leader}
 		defer func() { a.sealed = 0 }()
@@ -232,7 +235,7 @@ func (a *attempt) replace(holders []kafka.BrokerID) (unfit bool, err error) {
 	if a.sealed == 0 || a.sealed > a.log.EndOffset() {
 		// A damaged log isn't compacted, so this stays above the cleaned offset.
 		if a.sealed, err = a.log.Seal(a.o.Now()); err != nil {
-			return false, err
+			return false, false, err
 		}
 	}
 	var answers []string
@@ -250,15 +253,16 @@ func (a *attempt) replace(holders []kafka.BrokerID) (unfit bool, err error) {
 			fallthrough
 		case passing(err):
 			a.sealed = 0
-			return false, err
+			return false, false, err
 		case errors.Is(err, restore.ErrUnproven):
 			queue = append(queue, queue[i])
 			continue
 		}
-		unfit = unfit && (repair.IsFinal(err) || errors.Is(err, restore.ErrUnfit))
+		unfit = unfit && errors.Is(err, restore.ErrUnfit)
+		final = final && (repair.IsFinal(err) || errors.Is(err, restore.ErrUnfit))
 		answers = append(answers, fmt.Sprintf("copy the log of broker %d up to offset %d: %v", queue[i], a.sealed-1, err))
 	}
-	return unfit, errors.New(strings.Join(answers, "; "))
+	return final, unfit, errors.New(strings.Join(answers, "; "))
 }
 
 func (a *attempt) repaired(damage []segment.Damage, from []kafka.BrokerID, aside []string) {

@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"errors"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -262,4 +263,100 @@ func TestRestoredSegmentOverlaps(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStaleSegmentIsNotKept(t *testing.T) {
+	for _, mode := range []string{"control", "ahead", "othersDamaged"} {
+		t.Run(mode, func(t *testing.T) {
+			inWorld(t, true, func(w *world, n *node) {
+				// The others have compacted x away too, so nobody has the listed digest.
+				w.script("a b x | -b c x+y | d", "b -b", "b -b x", "b -b x")
+				f := n.segments()[0]
+				n.whileStopped(func() { w.must(vfs.WriteFileAtomic(n.disk, logPath, path.Base(f), slices.Concat(w.history[:3]...))) })
+				if mode == "ahead" {
+					b := w.batchOf("e", nil)
+					n.append(b)
+					n.log().SetHighWatermark(b.BaseOffset())
+				}
+				if mode == "othersDamaged" {
+					for i, o := range w.nodes[1:] {
+						o.flip(o.batches()[1+2*i], 40, 0)
+						o.check()
+					}
+				}
+				n.check()
+				n.steps(1)
+				if mode == "ahead" {
+					b := n.batches()
+					for _, o := range w.nodes[1:] {
+						o.append(b[len(b)-1].Batch)
+					}
+					n.log().SetHighWatermark(n.log().EndOffset())
+				}
+				w.settle()
+				w.settle()
+				if k := n.keys(); slices.Contains(k, "b") {
+					w.failf("%v damage %v", k, n.log().Damage())
+				}
+			})
+		})
+	}
+}
+
+func TestEmptiedAndRemoved(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a | b | c", "", "", "")
+		for _, o := range w.nodes {
+			b := o.batches()[0]
+			o.cutFile(b, 0)
+			w.must(o.disk.Remove(b.file))
+			o.restart()
+		}
+		d := n.log().Damage()
+		w.settle()
+		w.settle()
+		if n.log().Damage() != nil {
+			w.failf("at start %v; %+v", d, n.replica().Findings())
+		}
+	})
+}
+
+func TestRemovedOnFullDisk(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script(strings.Repeat("x", 3000000)+" | c", "", "", "")
+		w.must(n.disk.Remove(n.segments()[0]))
+		n.leaveFree(2 << 20)
+		err := n.dir.Close(1)
+		tmp := func() (s int) {
+			for _, b := range n.files(func(s string) bool { return strings.HasSuffix(s, ".tmp") }) {
+				s += len(b)
+			}
+			return
+		}
+		a := tmp()
+		n.disk.SetCapacity(1 << 30)
+		n.start()
+		if err != nil || a > 0 {
+			w.failf("close: %v; tmp %d, after start %d", err, a, tmp())
+		}
+	})
+}
+
+func TestRepairDuringCopy(t *testing.T) {
+	inWorld(t, false, func(w *world, n *node) {
+		w.script("a txn | abort bad b | c own d | e", "", "bad own", "bad own")
+		w.write(300)
+		w.setISR(2, 1, 3)
+		all := n.batches()
+		n.flip(all[3], 40, 0)
+		n.check()
+		n.options.BytesPerSecond = 20
+		n.steps(5)
+		n.flip(all[0], 40, 0)
+		n.log().Health().Suspect(0)
+		n.steps(12)
+		if len(n.log().Damage()) > 1 {
+			w.failf("copying %v, %d ranges", n.repairer.copier.current != nil, len(n.log().Damage()))
+		}
+	})
 }

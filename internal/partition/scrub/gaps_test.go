@@ -107,6 +107,23 @@ func missingModel(t testing.TB, seed uint64) error {
 	})
 }
 
+// longGapModel fills a gap of several segments, in a log without a list.
+func longGapModel(t testing.TB, seed uint64) error {
+	w := newWorld(t, seed, false)
+	return w.try(func() {
+		n := w.nodes[0]
+		for w.setISR(2, 1); len(n.segments()) < 6; {
+			w.write(30)
+		}
+		before := n.files(isSegment)
+		n.purge(true, 1, 2, 3)
+		n.steps(2)
+		if n.verify(); len(n.segments()) < len(before) {
+			w.failf("%d segments have become %d", len(before), len(n.segments()))
+		}
+	})
+}
+
 // TestMovedIntoGap lowers the offset of a batch after the gap that a repair has left below the log
 // start. Nothing in the log contradicts that offset.
 func TestMovedIntoGap(t *testing.T) {

@@ -30,7 +30,7 @@ var models = map[string]func(testing.TB, uint64) error{
 
 // scripts are fixed histories. The seed only chooses among a few variants.
 var scripts = map[string]func(testing.TB, uint64) error{
-	"digest": digestModel, "list alone": listAloneModel, "moved in gap": movedInGapModel, "lagging": laggingModel, "truncated in missing": truncatedInMissingModel,
+	"digest": digestModel, "long gap": longGapModel, "list alone": listAloneModel, "moved in gap": movedInGapModel, "lagging": laggingModel, "truncated in missing": truncatedInMissingModel,
 	"lost at start": lostAtStartModel, "unlinked": unlinkedModel, "removed active": removedActiveModel, "missing marker": missingMarkerModel,
 	"copy": copyModel, "copy limits": copyLimitsModel,
 }
@@ -154,6 +154,9 @@ func badSourceModel(t testing.TB, seed uint64) error {
 	return w.try(func() {
 		w.write(40)
 		n, source, i := w.nodes[0], w.nodes[1], 5+w.rng.IntN(30)
+		if w.setISR(2, 1); seed%2 == 0 {
+			n.purge(true) // without digests
+		}
 		n.flip(n.batches()[i], 30, 0)
 		switch theirs := source.batches(); w.rng.IntN(3) {
 		case 0:
@@ -457,7 +460,7 @@ func TestMutants(t *testing.T) {
 	add("AcceptMovedLastBatch", "recovery notices a wrong offset in the last batch", startModel, "storage/recover.go", `err = l.checkMoved(s, pos, next, &facts)`, `_ = pos`)
 	add("FillThinned", "a gap before a compacted batch stays", gapCase("tombstone in a thin batch"), "storage/survey.go", `v.thinned || !b.Full`, `v.thinned || false`)
 	add("FillForgetsAborted", "restored segments get transaction indexes", missingModel, "restore/patch.go", `w.Aborted = r.Aborted`, `_ = r`)
-	add("FillOneSegment", "restored segments keep to segment.bytes", missingModel, "restore/patch.go", `w.Size()+int64(len(b)) > limit ||`, ``)
+	add("FillOneSegment", "restored segments keep to segment.bytes", longGapModel, "restore/patch.go", `w.Size()+int64(len(b)) > m.limit ||`, ``)
 	add("PatchOneOfTwoGaps", "a gap isn't patched while another may have its tombstones", gapCase("two gaps, and a holder lags"), "storage/damage.go", `gaps > 1`, `gaps > 9`)
 	add("KeepUnansweredGap", "a gap only stays if all replicas lack it", gapCase("the holder may be down"), "repair/plan.go", `held.holders == nil && held.unknown == nil:`, `held.holders == nil:`)
 	add("FillUnknownTransaction", "a patch adds no transaction", gapCase("unknown transaction"), "repair/plan.go", `all.transactional && (`, `false && (`)
@@ -475,7 +478,7 @@ func TestMutants(t *testing.T) {
 	add("IgnoreRemovedFile", "a removed file is written again", unlinkedModel, "storage/damage.go", `err = h.surveyRemoved(v)`, ``)
 	add("RemovedFileFailsDisk", "a removed file is no failed disk", removedActiveModel, "storage/log.go", `err = l.health.noteRemoved(err)`, ``)
 	add("ReopenShortLog", "a short log stays offline while it can be elected", removedActiveModel, "replica/damage.go", `short && electable {`, `short && electable && false {`)
-	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `true; a.others.Lagging {`, `true; false {`)
+	add("ReplaceWhileLagging", "a replica that lags takes only its leader's log", laggingModel, "scrub/attempt.go", `if a.others.Lagging {`, `if false {`)
 	add("LagUnknownIsNone", "a follower lags until it has fetched", func(t testing.TB, seed uint64) error {
 		w := newWorld(t, seed, false)
 		return map[bool]error{false: errors.New("it doesn't lag")}[w.nodes[0].replica().Lags()]

@@ -84,10 +84,10 @@ func (r *Repairer) Step() {
 		r.save(d.Dir)
 	}
 	for _, j := range jobs {
-		if k := r.copier.current; k != nil && k.job == j && k.stalled.IsZero() {
-			continue // an attempt may read the whole log again
-		}
 		skip := j.replica.TakeSkip()
+		if k := r.copier.current; k != nil && k.job == j && k.stalled.IsZero() && j.stuck >= stuckAttempts && skip == (repair.Span{}) {
+			continue // an attempt would only read the whole log again
+		}
 		if len(j.known) > 0 && (skip != repair.Span{} || r.o.Now().Sub(j.tried).Abs() >= j.pause) && r.o.Sleep(0) == nil {
 			r.attempt(j, skip)
 			r.save(j.log.Dir())

@@ -93,6 +93,12 @@ func (s *Segment) Settle() (trimmed bool, err error) {
 	if err := s.Trim(); err != nil {
 		return false, err
 	}
+	if s.Dirty() {
+		exists := func() error { _, err := s.owner.FS().Stat(s.Path(logfile.IndexSuffix)); return err }
+		if err := s.despiteRemoval(exists); err != nil {
+			return false, err
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idx != nil {

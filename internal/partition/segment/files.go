@@ -76,9 +76,15 @@ func (s *Segment) writeIndexesLocked() error {
 
 // SyncIndexes writes the buffered index entries and syncs the indexes. It also syncs indexes that
 // this process hasn't used, because the previous process may have truncated them.
-func (s *Segment) SyncIndexes() error { return s.despiteRemoval(s.syncIndexes) }
+func (s *Segment) SyncIndexes() error {
+	if s == s.owner.Active() {
+		return s.syncIndexes()
+	}
+	return s.despiteRemoval(s.syncIndexes)
+}
 
-// despiteRemoval calls write. If somebody has removed an index, it restores them all instead.
+// despiteRemoval calls write. If somebody has removed an index, it restores them all first. No
+// append may run at the same time.
 func (s *Segment) despiteRemoval(write func() error) error {
 	err := write()
 	if !logfile.IsNotExist(err) || s.IsGone() {
@@ -91,7 +97,10 @@ func (s *Segment) despiteRemoval(write func() error) error {
 	if err == nil {
 		_, err = s.RebuildIndexes()
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return write()
 }
 
 func (s *Segment) syncIndexes() error {

@@ -20,6 +20,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/partition/segment"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Health is what a log knows about its damage and its missing records.
@@ -284,9 +285,24 @@ func (h *Health) saveRemovedLocked() {
 	l := h.log
 	for _, s := range l.view.Load().segments {
 		if name := s.File.Path(); l.isReplica() && s.File.IsOpen() {
-			if _, err := l.fs.Stat(name); logfile.IsNotExist(err) && l.saveFile(l.path, name, func(w io.Writer) error { return s.CopyBytes(w, 0, s.Size()) }) == nil {
-				l.dir.note("wrote a segment again that was removed while it was open", "partition", l.partition, "file", name)
+			if _, err := l.fs.Stat(name); logfile.IsNotExist(err) && h.saveRemoved(s) != nil {
+				_ = l.fs.Remove(name + ".tmp") // the stop needs the space
 			}
 		}
 	}
+}
+
+func (h *Health) saveRemoved(s *segment.Segment) error {
+	f, err := s.File.Use()
+	if err != nil {
+		return err
+	}
+	defer s.File.Release()
+	if s.Size() > h.log.dir.space.Free()/2 {
+		return vfs.ErrNoSpace
+	}
+	return h.log.saveFile(h.log.path, s.File.Path(), func(w io.Writer) error {
+		_, err := io.Copy(w, io.NewSectionReader(f, 0, s.Size())) // it may have been cut too
+		return err
+	})
 }

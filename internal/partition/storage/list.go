@@ -85,7 +85,7 @@ func (t *segmentList) begin() error {
 }
 
 // tryWrite is write for a change that must go on without space or descriptors. The old list can
-// then cost at most a repair.
+// then make a start look for deleted segments on the other replicas.
 func (t *segmentList) tryWrite() error {
 	if err := t.write(); !vfs.NoSpace(err) && !errors.Is(err, vfs.ErrNoDescriptors) {
 		return err
@@ -141,7 +141,7 @@ func (t *segmentList) announce(out []*segment.Writer, end kafka.Offset) error {
 		e, v := w.Segment.Expected(end), t.log.view.Load()
 		e.Size, end = w.Size(), e.Base
 		// A damaged file must not pass for its replacement.
-		if old := v.segments[v.floor(e.Base)]; old.AllDamages() == nil || old.Base != e.Base || old.Size() != e.Size && e.Size > 0 || old.Expected(0).Size == e.Size {
+		if old := v.segments[v.floor(e.Base)]; old.AllDamages() == nil || old.Base != e.Base || old.Size() != e.Size && e.Size > 0 {
 			more = append(more, e)
 		}
 	}

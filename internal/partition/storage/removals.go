@@ -82,5 +82,5 @@ func (l *Log) RemoveDeleted(now time.Time) (int, error) {
 			return 0, l.fail(fmt.Errorf("remove %s: %w", r.Name, err))
 		}
 	}
-	return len(ripe), nil
+	return len(ripe), l.list.update() // a full disk may have kept it from being written
 }
