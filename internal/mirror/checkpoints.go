@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"slices"
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
@@ -9,6 +10,7 @@ import (
 // Commit is a group's committed offset in one partition.
 type Commit struct {
 	Offset   kafka.Offset
+	Epoch    int32 // the leader epoch, or -1
 	Metadata string
 }
 
@@ -24,38 +26,78 @@ type Checkpoint struct {
 	Upstream, Downstream kafka.Offset
 	Metadata             string
 	Written              time.Time // the timestamp of its record, if it was read from one
+	Tie
 }
 
 // Checkpoints contains the latest published checkpoints.
 type Checkpoints map[CheckpointKey]Checkpoint
 
-// Checkpoint returns the checkpoint that holds for a group's commit in a source partition, and
-// whether it has to be published. ok is false if the commit has no translation.
+// Progress is what a round of checkpoints does for a group in one partition.
+type Progress struct {
+	// Checkpoint is the one that holds, or nil. New means that it has to be published.
+	Checkpoint *Checkpoint
+	New        bool
+	// Commit is the offset for sync.group.offsets.enabled, or nil if the group stays.
+	Commit   *Commit
+	Warnings []string
+}
+
+// Checkpoint translates a group's commit on the source.
 //
 // Syncs are compacted and thinned out, so a translation can be lower than an earlier one. The
 // earlier one still holds, unless the group or the target has gone backwards.
-func (f *Flow) Checkpoint(published Checkpoints, syncs *Syncs, group string, tp kafka.TopicPartition, c Commit) (cp Checkpoint, isNew, ok bool) {
-	downstream, _, ok := syncs.Translate(tp, Upstream, c.Offset)
-	key := CheckpointKey{group, kafka.TopicPartition{Topic: f.Remote(tp.Topic), Partition: tp.Partition}}
+func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err error) {
+	target, key := l.logs[Downstream], CheckpointKey{g.Name, l.partitions[Downstream]}
 	last, found := published[key]
-	stale := found && (c.Offset < last.Upstream || syncs.Skips(tp, c.Offset, last.Downstream))
-	// Without a translation, a stale checkpoint is replaced by the start of the log.
-	if !f.topics.passes(tp.Topic) || !ok && (!stale || last.Downstream == 0) {
-		return Checkpoint{}, false, false
+	if !l.flow.topics.passes(l.partitions[Upstream].Topic) || !l.position.Copy.Kept || found && !last.Tied && l.inherits() {
+		return out, nil
 	}
-	if found && !stale && downstream <= last.Downstream {
-		return last, false, true
+	p, err := l.place(Upstream, g)
+	if err != nil {
+		return out, err
 	}
-	return Checkpoint{CheckpointKey: key, Upstream: c.Offset, Downstream: downstream, Metadata: c.Metadata}, true, true
-}
-
-// Advances returns the commits that move a group on the target forward to its checkpoints.
-func Advances(checkpoints []Checkpoint, committed map[kafka.TopicPartition]Commit) map[kafka.TopicPartition]Commit {
-	out := make(map[kafka.TopicPartition]Commit)
-	for _, cp := range checkpoints {
-		if now, ok := committed[cp.TopicPartition]; !ok || now.Offset < cp.Downstream {
-			out[cp.TopicPartition] = Commit{cp.Downstream, cp.Metadata}
+	if found && g.Here.Offset >= last.Upstream {
+		earlier := &placement{read: p.read, passed: p.passed}
+		if err := l.recall(earlier, last); err != nil {
+			return out, err
+		}
+		if l.syncs.past(Downstream, earlier.to) <= p.read {
+			p.to = max(p.to, earlier.to)
 		}
 	}
-	return out
+	l.warnOfOlder(p)
+	moved := p.passed > max(p.to, target.Start) // it reads the copy by now
+	if !moved && max(p.read, l.logs[Upstream].Start) < l.complete(Upstream) {
+		p.warn("has not read records of %s that %s may lack.", l.name(Upstream), l.flow.Target)
+	}
+	if out.Warnings = p.warnings; !p.ok && !found {
+		return out, nil
+	}
+	left, err := l.survives(last.Downstream, last.Tie)
+	out.Checkpoint = &last
+	if out.New = !last.Tied || p.to != last.Downstream || left < p.to || g.Here.Offset < last.Upstream; out.New {
+		out.Checkpoint = &Checkpoint{CheckpointKey: key, Upstream: g.Here.Offset, Downstream: p.to, Metadata: g.Here.Metadata, Tie: Tie{true, target.ID, target.Epoch}}
+	}
+	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
+	// notice a later loss by themselves.
+	if g.There == nil || g.There.Offset < p.to || g.There.Offset > p.passed {
+		out.Commit = &Commit{p.to, target.Epoch, out.Checkpoint.Metadata}
+	}
+	return out, err
+}
+
+// inherits reports whether the copy's past still waits for its audit.
+func (l *Link) inherits() bool {
+	return slices.ContainsFunc(l.position.Copy.Ranges, func(r Range) bool { return r.Kind == Inherited })
+}
+
+// recall places a group as far as a published checkpoint still holds.
+func (l *Link) recall(p *placement, c Checkpoint) (err error) {
+	if p.to, err = l.survives(c.Downstream, c.Tie); !c.Tied {
+		if p.to < c.Downstream { // nothing says where the logs diverge
+			p.to = 0
+		}
+		l.stopAtRanges(p)
+	}
+	return err
 }

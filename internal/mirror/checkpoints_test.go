@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"testing"
 
@@ -9,15 +10,25 @@ import (
 
 var groupKey = CheckpointKey{"g", kafka.TopicPartition{Topic: "A.t"}}
 
+// progressOf translates in a copy that has only the mirror's records, and ends with its syncs.
+func progressOf(flow *Flow, published Checkpoints, s *Syncs, g Group, change ...func(*Ledger)) Progress {
+	p, end := NoPosition, max(s.of(partition).end(Downstream), 0)
+	p.Copy, g.Name, g.Here.Epoch = Ledger{Kept: true, Epoch: -1, End: end, Adopted: end}, "g", -1
+	for _, f := range change {
+		f(&p.Copy)
+	}
+	l, _ := flow.Link(partition, p, s, logOf(oldTopic, 1e6), logOf(oldTopic, end))
+	progress, _ := l.Checkpoint(published, g)
+	return progress
+}
+
 func TestCheckpoint(t *testing.T) {
 	flow := flowOf(t)
-	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 1000, Downstream: 1000}}
+	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 1000, Downstream: 1000, Tie: Tie{true, oldTopic, -1}}}
 	f := func(s *Syncs, offset, want kafka.Offset, wantNew bool) {
 		t.Helper()
-		cp, isNew, ok := flow.Checkpoint(published, s, "g", partition, Commit{offset, "m"})
-		if !ok {
-			cp.Downstream = -1
-		}
+		p := progressOf(flow, published, s, Group{Here: Commit{Offset: offset, Metadata: "m"}})
+		cp, isNew, ok := cmp.Or(p.Checkpoint, &Checkpoint{Downstream: -1}), p.New, p.Checkpoint != nil
 		if cp.Downstream != want || isNew != wantNew || ok && cp.CheckpointKey != groupKey || isNew && cp.Metadata != "m" {
 			t.Errorf("%d: %+v, new %v", offset, cp, isNew)
 		}
@@ -27,11 +38,11 @@ func TestCheckpoint(t *testing.T) {
 	f(whole, 1100, 1100, true)
 	f(whole, 200, 200, true)                                              // the group was reset
 	f(syncsOf(pairAt(5, 5, 1), pairAt(2000, 2000, 1)), 1100, 1000, false) // syncs are missing
-	f(syncsOf(pairAt(2000, 2000, 1)), 1100, -1, false)
+	f(syncsOf(pairAt(2000, 2000, 1)), 1100, 1000, false)
 	f(syncsOf(pairAt(1004, 4, 5)), 1100, 5, true) // the copy was created again
 	f(syncsOf(pairAt(2999, 1999, 2000)), 1100, 100, true)
 	f(syncsOf(pairAt(2999, 999, 1000)), 1100, 0, true)
-	f(syncsOf(), 1100, -1, false)
+	f(syncsOf(), 1100, 0, true) // the copy is empty
 	flow = flowOf(t, "topics=u")
 	f(whole, 1100, -1, false)
 }
@@ -44,8 +55,8 @@ func TestCheckpointsOnlyAdvance(t *testing.T) {
 		var all []Checkpoint
 		m.run(r, true, func() {
 			offset += r.Int64N(8)
-			if cp, isNew, _ := flow.Checkpoint(published, &m.syncs, "g", partition, Commit{Offset: offset}); isNew {
-				published[groupKey], all = cp, append(all, cp)
+			if p := progressOf(flow, published, &m.syncs, Group{Here: Commit{Offset: offset}}); p.New {
+				published[groupKey], all = *p.Checkpoint, append(all, *p.Checkpoint)
 			}
 		})
 		for i, cp := range all {
@@ -60,11 +71,22 @@ func TestCheckpointsOnlyAdvance(t *testing.T) {
 }
 
 func TestAdvances(t *testing.T) {
-	at := func(p int32) kafka.TopicPartition { return kafka.TopicPartition{Topic: "A.t", Partition: p} }
-	var checkpoints []Checkpoint
-	for p := range int32(4) {
-		checkpoints = append(checkpoints, Checkpoint{CheckpointKey: CheckpointKey{"g", at(p)}, Downstream: 5, Metadata: "m"})
+	f := func(there, want *Commit) {
+		t.Helper()
+		equal(t, progressOf(flowOf(t), nil, syncsOf(pairAt(9, 9, 10)), Group{Here: Commit{5, -1, "m"}, There: there}).Commit, want)
 	}
-	equal(t, Advances(checkpoints, map[kafka.TopicPartition]Commit{at(0): {Offset: 4}, at(1): {Offset: 5}, at(2): {Offset: 6}}),
-		map[kafka.TopicPartition]Commit{at(0): {5, "m"}, at(3): {5, "m"}})
+	five := &Commit{5, -1, "m"}
+	f(nil, five)
+	f(&Commit{4, -1, ""}, five)
+	f(&Commit{5, -1, ""}, nil)
+	f(&Commit{6, -1, ""}, nil)
+	f(&Commit{100, -1, ""}, five) // beyond the end
+}
+
+func TestCommitWithoutEpochInReusedOffsets(t *testing.T) {
+	for offset, want := range map[int64]int64{40: 40, 70: 50, 100: 50, 101: 151} {
+		p := progressOf(flowOf(t), nil, syncsOf(pairAt(49, 49, 50), pairAt(129, 179, 79)), Group{Here: Commit{Offset: offset}},
+			func(l *Ledger) { l.ReusedFrom, l.ReusedTo = 50, 100 })
+		equal(t, p.Checkpoint.Downstream, want)
+	}
 }

@@ -161,6 +161,8 @@ func TestFindings(t *testing.T) {
 	f("replication.policy.class=com.example.Policy", "error 5:…can't run the Java class com.example.Policy.…")
 	f("A->B.transforms=r\nA->B.transforms.r.type=x.RegexRouter", "error 5:…can't run the Java class x.RegexRouter.…")
 	f("A.consumer.interceptor.classes=x.Spy", "error 5:…can't run the Java class x.Spy.…")
+	f("topics=plain,A.orders", "mistake 5: A->B leaves out the topic A.orders…")
+	f("B.group.id=${env:P}\nconfig.providers=env", "mistake 5: The variable ${env:P} in B.group.id was not resolved…")
 	f("replication.policy.separator=", "error 5:…IdentityReplicationPolicy…")
 	f("exactly.once.support=required", "error 5:…B.exactly.once.source.support = enabled")
 	f("B->A.enabled=true\nreplication.policy.separator=A", "error 1: The alias A contains the separator…")

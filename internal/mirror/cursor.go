@@ -1,6 +1,9 @@
 package mirror
 
 import (
+	"fmt"
+	"slices"
+
 	"github.com/highwater/highwater/internal/kafka"
 )
 
@@ -18,7 +21,8 @@ type Position struct {
 	// Downstream is the target offset of Last, or -1. Run is as in Sync.
 	Downstream, Run kafka.Offset
 	// End is the source's high watermark at the last fetch, or -1.
-	End kafka.Offset
+	End  kafka.Offset
+	Copy Ledger
 }
 
 // NoPosition is the position of a partition whose copy hasn't begun.
@@ -26,7 +30,8 @@ var NoPosition = Position{Last: -1, Next: -1, Epoch: -1, Downstream: -1, End: -1
 
 // SavedSync returns the offset sync of the last copied record, if the position contains it.
 func (p Position) SavedSync() (Sync, bool) {
-	return Sync{Upstream: p.Last, Downstream: p.Downstream, Run: p.Run, TopicID: p.TopicID, Repeated: true}, p.Downstream >= 0
+	return Sync{Upstream: p.Last, Downstream: p.Downstream, Run: p.Run, TopicID: p.TopicID, Repeated: true,
+		Tie: Tie{p.Copy.Kept, p.Copy.ID, p.Copy.Epoch}, Epoch: p.Epoch, Own: p.Copy.own()}, p.Downstream >= 0
 }
 
 // NextIn returns Next, or -1 if the position belongs to an earlier topic than the one with this id.
@@ -52,7 +57,8 @@ const (
 var Causes = []Cause{Deleted, Recreated, Truncated, CopyLost}
 
 // Gap is a range of source offsets in which source and target differ. To is exclusive. For a
-// recreated topic it is the last known end of the old topic, which may have had more records.
+// recreated topic it is the last known end of the old topic, which may have had more records. For
+// CopyLost the offsets are those of the target.
 type Gap struct {
 	Cause    Cause
 	From, To kafka.Offset
@@ -60,90 +66,92 @@ type Gap struct {
 	Resume kafka.Offset
 }
 
-// Bounds are the offsets of a source partition.
-type Bounds struct {
-	Start, End kafka.Offset
-	Reset      kafka.Offset // according to auto.offset.reset
-}
-
-// Cursor follows the copy of one partition.
+// Cursor follows the copy of one partition. Flow.Resume returns one.
 type Cursor struct {
 	Position
-	lagMax int64
-	synced kafka.Offset // target offset in the last sync of this cursor, or -1
+	flow     *Flow
+	synced   kafka.Offset // target offset in the last sync of this cursor, or -1
+	wrote    bool         // since the last save
+	findings Findings
 }
 
-// NewCursor returns a cursor that continues at a saved position. It returns a gap if the position
-// belongs to an earlier topic of the same name.
-func NewCursor(saved Position, topic kafka.TopicID, lagMax int64) (*Cursor, *Gap) {
-	c := &Cursor{Position: saved, lagMax: lagMax, synced: -1}
-	c.TopicID = topic
-	if differ(saved.TopicID, topic) {
-		return c, &Gap{Cause: Recreated, From: saved.Next, To: max(saved.Next, saved.End), Resume: 0}
-	}
-	return c, nil
+// Findings are what a cursor has to publish and to report.
+type Findings struct {
+	// Syncs must wait for the commit, if a transaction is open.
+	Syncs   []Sync
+	Gaps    []Gap
+	Foreign []Range
+	// Late has source offsets of records that have landed behind newer ones.
+	Late []kafka.Offset
+}
+
+func (f *Flow) cursor(saved Position) *Cursor {
+	saved.Copy.Ranges = slices.Clone(saved.Copy.Ranges)
+	return &Cursor{Position: saved, flow: f, synced: -1}
+}
+
+// TakeFindings returns the findings since the last call.
+func (c *Cursor) TakeFindings() (f Findings) {
+	f, c.findings = c.findings, Findings{}
+	return f
 }
 
 // differ reports whether two ids are known to belong to different topics.
 func differ(a, b kafka.TopicID) bool { return a != b && !a.IsZero() && !b.IsZero() }
 
-// Seek makes the copy continue at an offset.
-func (c *Cursor) Seek(offset kafka.Offset) {
-	id := c.TopicID
-	c.Position, c.synced = NoPosition, -1
-	c.TopicID, c.Last, c.Next = id, offset-1, offset
+// seek makes the copy continue at an offset.
+func (c *Cursor) seek(offset kafka.Offset, source *Log) {
+	c.Position = Position{Last: offset - 1, Next: offset, Epoch: source.Epoch, TopicID: source.ID, Downstream: -1, End: -1, Copy: c.Copy}
+	c.synced = -1
 }
 
-// OutOfRange returns the gap after the source has refused to fetch at Next, or nil if Next is
-// within the bounds after all.
-func (c *Cursor) OutOfRange(b Bounds) *Gap {
+// Fetch describes an answer of the source that has records.
+type Fetch struct {
+	First, Last, LogStart, HighWatermark kafka.Offset
+	// Failed means that an error follows the records.
+	Failed bool
+}
+
+// Fetched reports whether the records of a fetch may be copied, and whether the session may go on
+// afterwards. If not, Resume finds the gap. Holes that compaction or an aborted transaction has
+// left are no gaps, because they don't move the start of the log.
+func (c *Cursor) Fetched(f Fetch) (accept, goOn bool, err error) {
+	// A broker notes the high watermark before it reads, so records may be a little beyond it.
+	const slack = 1 << 20
 	switch {
-	case c.Next < 0:
-	case c.Next < b.Start:
-		return &Gap{Cause: Deleted, From: c.Next, To: b.Reset, Resume: b.Reset}
-	case c.Next > b.End:
-		return &Gap{Cause: Truncated, From: b.End, To: c.Next, Resume: b.Reset}
+	case f.Last > f.HighWatermark+slack: // no checksum covers the offset of a batch
+		return false, false, fmt.Errorf("a damaged batch claims offset %d, which is beyond the end of the log", f.Last)
+	case f.First < c.Next || min(f.First, f.LogStart) > c.Next:
+		return false, false, nil
 	}
-	return nil
-}
-
-// Diverged returns the gap after the source's leader has said that its log differs from ours from
-// an offset onward.
-func (c *Cursor) Diverged(at kafka.Offset) *Gap {
-	return &Gap{Cause: Truncated, From: at, To: max(at, c.Next), Resume: at}
-}
-
-// Fetched returns the gap before the first record of a fetch, or nil. Holes that compaction or an
-// aborted transaction has left are no gaps, because they don't move the start of the log.
-func (c *Cursor) Fetched(first, logStart kafka.Offset) *Gap {
-	switch start := min(first, logStart); {
-	case c.Next < 0:
-	case first < c.Next:
-		return c.Diverged(first)
-	case start > c.Next:
-		return &Gap{Cause: Deleted, From: c.Next, To: start, Resume: start}
-	}
-	return nil
+	c.End = f.HighWatermark
+	return true, !f.Failed, nil // after an error, the consumer may have stepped over a batch
 }
 
 // Copied notes that the record at a source offset is now at a target offset, which is -1 if the
-// target didn't say. It returns an offset sync if one is due. The rule is Kafka's: for the first
-// record, after a hole in the source, after the target went backwards, and when the last sync is
-// more than offset.lag.max behind.
-func (c *Cursor) Copied(upstream, downstream kafka.Offset, epoch int32) (Sync, bool) {
+// target didn't say. The rule for offset syncs is Kafka's: for the first record, after a hole in
+// the source, after the target went backwards, and when the last sync is more than offset.lag.max
+// behind.
+func (c *Cursor) Copied(upstream, downstream kafka.Offset, epoch int32, producer int64) {
+	if l := &c.Copy; downstream >= 0 {
+		if downstream < l.End {
+			c.lost(downstream)
+		} else if downstream > l.expected() {
+			l.add(Range{Unseen, l.End, downstream, c.Next})
+		}
+		l.End, l.Marker, l.Written = downstream+1, false, l.Written+1
+	}
 	follows := upstream == c.Last+1
-	due := c.synced < 0 || !follows || downstream < c.Downstream || downstream-c.synced > c.lagMax
 	if follows && c.Downstream >= 0 && downstream == c.Downstream+1 {
 		c.Run++
 	} else {
 		c.Run = 1
 	}
-	c.Last, c.Downstream = upstream, downstream
+	c.Last, c.Downstream, c.Copy.Producer, c.wrote = upstream, downstream, producer, true
 	c.Passed(upstream, epoch)
-	if !due {
-		return Sync{}, false
+	if c.synced < 0 || !follows || downstream-c.synced > c.flow.OffsetLagMax {
+		c.sync()
 	}
-	return c.takeSync()
 }
 
 // Passed notes that nothing is left to copy up to and including an offset.
@@ -151,17 +159,19 @@ func (c *Cursor) Passed(offset kafka.Offset, epoch int32) {
 	c.Next, c.Epoch = offset+1, epoch
 }
 
-// TakeDelayedSync returns the sync of the last copied record, unless it was returned before.
-// Without it, a group at the end of a quiet partition would stay behind on the target.
-func (c *Cursor) TakeDelayedSync() (Sync, bool) {
-	if c.synced < 0 || c.synced == c.Downstream {
-		return Sync{}, false
+// Save returns the position to save, which ends the transaction if there is one. It adds a sync for
+// the last copied record, or a group at the end of a quiet partition would stay behind.
+func (c *Cursor) Save() Position {
+	c.Copy.Marker, c.wrote = c.Copy.Marker || c.wrote && c.flow.ExactlyOnce, false
+	if c.synced >= 0 && c.synced != c.Downstream {
+		c.sync()
 	}
-	return c.takeSync()
+	return c.Position
 }
 
-func (c *Cursor) takeSync() (Sync, bool) {
+func (c *Cursor) sync() {
 	s, ok := c.SavedSync()
-	c.synced, s.Repeated = c.Downstream, false
-	return s, ok
+	if c.synced, s.Repeated = c.Downstream, false; ok {
+		c.findings.Syncs = append(c.findings.Syncs, s)
+	}
 }

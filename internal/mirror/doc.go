@@ -3,12 +3,14 @@
 //
 // Load turns an mm2.properties into a Flow for each pair of clusters. A Flow selects topics and
 // groups, and its Policy names their copies. A Cursor follows the copy of one partition: it finds
-// gaps in the source, and decides when to write an offset sync. Syncs translates offsets in both
-// directions, and Checkpoints decides which translations to publish. Route finds the place to which
-// a consumer moves.
+// gaps, decides when to write an offset sync, and keeps a Ledger of what else is in the copy.
+// Writes decides what follows a failed write. A Link translates offsets for checkpoints and for a
+// switch. Route finds the topic to which a consumer moves.
 //
 // The keys and values in format.go are those of Kafka's MirrorMaker, so that each can continue the
 // other's work. Our additions are in a record header, which Kafka's MirrorMaker ignores.
 //
-// The package is pure. Start reading at flow.go, then cursor.go and syncs.go.
+// The package is pure: it sees a cluster only through the Reader that its caller passes in. The
+// model in model_test.go runs it between simulated clusters. Start reading at flow.go, then
+// ledger.go, resume.go and link.go.
 package mirror

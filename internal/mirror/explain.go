@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -91,6 +92,7 @@ func (f *file) explain(name string) {
 	if earlier := f.Earlier(name); earlier != nil {
 		f.note(config.LevelMistake, name, "Keep only one.", "%s is also set in line %d. The last one wins.", name, earlier[0])
 	}
+	f.checkVariables(name, value)
 	if secret(name) {
 		e.Value = config.Hidden
 	}
@@ -104,6 +106,21 @@ func (f *file) explain(name string) {
 		f.explainUnknown(&e, at)
 	}
 	f.report.Keys = append(f.report.Keys, e)
+}
+
+var providerVariable = regexp.MustCompile(`\$\{([\w.-]+):[^}]*\}`)
+
+// checkVariables finds variables that no provider has resolved. It quotes only those of a known
+// provider, because other text may be part of a password.
+func (f *file) checkVariables(key, value string) {
+	providers, _ := f.Get("config.providers")
+	for _, m := range providerVariable.FindAllStringSubmatch(value, -1) {
+		variable, fix := "${…}", "Add its provider to config.providers."
+		if slices.Contains(splitList(providers), m[1]) {
+			variable, fix = m[0], "Give it a value where the mirror runs."
+		}
+		f.note(config.LevelMistake, key, fix, "The variable %s in %s was not resolved, so that text itself is used.", variable, key)
+	}
 }
 
 func (f *file) explainKey(e *config.ReportKey, at place, k *key, value string) {
@@ -297,6 +314,13 @@ func (p pair) checkCopy(flow, opposite *Flow) {
 	p.checkClient(flow.Source, "admin", flow.Clients.SourceAdmin)
 	if from, to := flow.Clients.Consumer["bootstrap.servers"], flow.Clients.Producer["bootstrap.servers"]; from.Value == to.Value && from.Value != "" {
 		p.note(config.LevelMistake, to.Key, "Give each alias the addresses of its own cluster.", "%s copies within one cluster.", flow)
+	}
+	for _, selection := range flow.selections {
+		if topic := literal(selection); topic != "" {
+			if why, fix := flow.leftOut(topic); why != "" {
+				p.note(config.LevelMistake, p.setting("topics").Key, fix, "%s leaves out the topic %s, because %s.", flow, topic, why)
+			}
+		}
 	}
 	committedOnly := flow.ReadsCommitted()
 	isolation := "Set " + flow.Source + ".consumer.isolation.level = read_committed"

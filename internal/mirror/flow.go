@@ -2,7 +2,10 @@ package mirror
 
 import (
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
 )
 
 // The connectors of a flow. Their names are part of keys and transactional ids.
@@ -51,6 +54,9 @@ type Flow struct {
 	sourceAlias, targetAlias string
 
 	topics, groups  filter
+	selections      []string // the patterns in the key topics
+	groupSelections []string // and those in the key groups
+	returns         bool     // the flow in the other direction is enabled
 	excludedConfigs pattern
 	sourceDefaults  bool // use.defaults.from=source
 	copyHeartbeats  bool
@@ -107,6 +113,19 @@ func (f *Flow) Connectors() (names []string) {
 
 // Remote returns the name of a topic's copy on the target.
 func (f *Flow) Remote(topic string) string { return f.Policy.Remote(f.sourceAlias, topic) }
+
+// Upstream reverses Remote.
+func (f *Flow) Upstream(remote string) string {
+	if f.Policy.keepsName(remote) {
+		return remote
+	}
+	return strings.TrimPrefix(remote, f.sourceAlias+f.Policy.Separator)
+}
+
+// RemotePartition returns the copy of a partition.
+func (f *Flow) RemotePartition(tp kafka.TopicPartition) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: f.Remote(tp.Topic), Partition: tp.Partition}
+}
 
 // Copies reports whether the flow copies a topic of the source. It never copies a topic that has
 // passed one of its two clusters, because that would be a circle.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -22,12 +23,15 @@ type Record struct{ Key, Value, Extra []byte }
 
 // SyncRecord encodes a sync of a source partition.
 func SyncRecord(tp kafka.TopicPartition, s Sync) Record {
-	b := make([]byte, 0, len(tp.Topic)+47)
+	b := make([]byte, 0, len(tp.Topic)+79)
 	b = appendPartition(b, tp)
 	key := len(b)
 	b = kbin.AppendInt64(kbin.AppendInt64(b, s.Upstream), s.Downstream)
 	value := len(b)
 	b = kbin.AppendBool(kbin.AppendUuid(kbin.AppendInt64(b, s.Run), s.TopicID), s.Repeated)
+	if s.Tied {
+		b = kbin.AppendInt64(kbin.AppendInt32(s.Tie.appendTo(b), s.Epoch), s.Own)
+	}
 	return Record{b[:key], b[key:value], b[value:]}
 }
 
@@ -38,8 +42,24 @@ func ParseSync(r Record) (tp kafka.TopicPartition, s Sync, ok bool) {
 	s = Sync{Upstream: value.Int64(), Downstream: value.Int64(), Run: extra.Int64(), TopicID: extra.Uuid(), Repeated: extra.Bool()}
 	if !extra.Ok() || !s.plausible() {
 		s = Sync{Upstream: s.Upstream, Downstream: s.Downstream, Run: 1}
+	} else if tie, epoch, own := readTie(&extra), extra.Int32(), extra.Int64(); extra.Ok() {
+		s.Tie, s.Epoch, s.Own = tie, epoch, own
 	}
 	return tp, s, key.Ok() && value.Ok() && s.plausible()
+}
+
+func (t Tie) appendTo(b []byte) []byte {
+	if !t.Tied {
+		return b
+	}
+	return kbin.AppendInt32(kbin.AppendUuid(b, t.CopyID), t.CopyEpoch)
+}
+
+func readTie(r *kbin.Reader) Tie {
+	if t := (Tie{true, r.Uuid(), r.Int32()}); r.Ok() {
+		return t
+	}
+	return Tie{}
 }
 
 // plausible reports whether a sync's run lies within the offsets that a log can have.
@@ -50,13 +70,14 @@ func (s Sync) plausible() bool {
 // Record encodes a checkpoint.
 func (c Checkpoint) Record() Record {
 	value := kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt16(nil, 0), c.Upstream), c.Downstream)
-	return Record{Key: appendPartition(kbin.AppendString(nil, c.Group), c.TopicPartition), Value: kbin.AppendString(value, c.Metadata)}
+	return Record{Key: appendPartition(kbin.AppendString(nil, c.Group), c.TopicPartition), Value: kbin.AppendString(value, c.Metadata), Extra: c.Tie.appendTo(nil)}
 }
 
 // ParseCheckpoint decodes a checkpoint. It returns false for anything else.
 func ParseCheckpoint(r Record) (c Checkpoint, ok bool) {
 	key, value := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}
 	c.Group, c.TopicPartition = key.String(), readPartition(&key)
+	c.Tie = readTie(&kbin.Reader{Src: r.Extra})
 	version := value.Int16()
 	c.Upstream, c.Downstream, c.Metadata = value.Int64(), value.Int64(), value.String()
 	return c, key.Ok() && value.Ok() && version == 0 && c.Downstream >= 0
@@ -88,6 +109,16 @@ func (f *Flow) PositionKey(tp kafka.TopicPartition) []byte {
 	return toJSON([]any{SourceConnector, sourcePartition{f.sourceAlias, tp.Partition, tp.Topic}})
 }
 
+// PositionKeys returns the keys under which a position is looked for, the best first. Kafka's
+// MirrorMaker can also keep the names of topics by means of an empty alias.
+func (f *Flow) PositionKeys(tp kafka.TopicPartition) [][]byte {
+	keys := [][]byte{f.PositionKey(tp)}
+	if f.Policy.keepsName(tp.Topic) {
+		keys = append(keys, new(Flow).PositionKey(tp))
+	}
+	return keys
+}
+
 // ParsePositionKey reverses PositionKey. It returns false for the keys of other connectors and
 // flows.
 func (f *Flow) ParsePositionKey(key []byte) (kafka.TopicPartition, bool) {
@@ -105,10 +136,44 @@ func ParseAnyPositionKey(key []byte) (source string, tp kafka.TopicPartition, ok
 
 // Record encodes a position with its key.
 func (p Position) Record(key []byte) Record {
-	extra := kbin.AppendUuid(make([]byte, 0, 52), p.TopicID)
+	extra := kbin.AppendUuid(make([]byte, 0, 154), p.TopicID)
 	extra = kbin.AppendInt32(kbin.AppendInt64(extra, p.Next), p.Epoch)
 	extra = kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt64(extra, p.Downstream), p.Run), p.End)
+	if p.Copy.Kept {
+		extra = p.Copy.appendTo(kbin.AppendInt64(extra, p.Last))
+	}
 	return Record{key, fmt.Appendf(nil, `{"offset":%d}`, p.Last), extra}
+}
+
+func (l *Ledger) numbers() [9]*int64 {
+	return [...]*int64{&l.Audited, &l.Written, &l.Since, &l.End, &l.Adopted, &l.Complete, &l.ReusedFrom, &l.ReusedTo, &l.Producer}
+}
+
+func (l *Ledger) appendTo(b []byte) []byte {
+	b = Tie{true, l.ID, l.Epoch}.appendTo(b)
+	for _, n := range l.numbers() {
+		b = kbin.AppendInt64(b, *n)
+	}
+	b = kbin.AppendInt8(kbin.AppendBool(b, l.Marker), int8(len(l.Ranges)))
+	for _, r := range l.Ranges {
+		b = kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt8(b, int8(r.Kind)), r.Start), r.End), r.Next)
+	}
+	return b
+}
+
+func readLedger(r *kbin.Reader) Ledger {
+	l := Ledger{Kept: true, ID: r.Uuid(), Epoch: r.Int32()}
+	for _, n := range l.numbers() {
+		*n = r.Int64()
+	}
+	l.Marker = r.Bool()
+	for range r.Int8() {
+		l.Ranges = append(l.Ranges, Range{RangeKind(r.Int8()), r.Int64(), r.Int64(), r.Int64()})
+	}
+	if !r.Ok() || min(l.Since, l.End, l.Adopted, l.ReusedFrom) < 0 {
+		return Ledger{}
+	}
+	return l
 }
 
 // ParsePosition decodes the value of a position. An empty value removes the position.
@@ -125,16 +190,19 @@ func ParsePosition(r Record) (Position, error) {
 	}
 	extra := kbin.Reader{Src: r.Extra}
 	p := Position{Last: *value.Offset, TopicID: extra.Uuid(), Next: extra.Int64(), Epoch: extra.Int32(), Downstream: extra.Int64(), Run: extra.Int64(), End: extra.Int64()}
-	if sync, has := p.SavedSync(); extra.Ok() && p.Next > p.Last && (!has || sync.plausible()) {
+	whole, last, ledger := extra.Ok(), extra.Int64(), readLedger(&extra)
+	if sync, has := p.SavedSync(); whole && p.Next > p.Last && (!has || sync.plausible()) && (!ledger.Kept || last == p.Last) {
+		p.Copy = ledger
 		return p, nil
 	}
 	if p = NoPosition; *value.Offset >= 0 {
 		p.Last, p.Next = *value.Offset, *value.Offset+1
 	}
+	p.Copy.Since, p.Copy.Complete = ledger.End, ledger.Complete // the next ledger keeps the doubts
 	return p, nil
 }
 
-// The remaining records are Kafka Connect's bookkeeping. We never read them.
+// The remaining records are Kafka Connect's bookkeeping. We read only the states of tasks.
 
 // HeartbeatPosition returns the constant position of the heartbeat connector.
 func (f *Flow) HeartbeatPosition() Record {
@@ -180,6 +248,37 @@ func (f *Flow) StatusRecords(t Task, worker string, generation int32, running bo
 		}
 	}
 	return records
+}
+
+// TaskState is the state of a task that copies.
+type TaskState struct {
+	State string `json:"state"`
+	// Trace has a line for each thing that the task can't copy.
+	Trace      *string `json:"trace"`
+	Worker     string  `json:"worker_id"`
+	Generation int32   `json:"generation"`
+	Version    string  `json:"version"`
+}
+
+const taskStateKey = "status-task-" + SourceConnector + "-"
+
+// TaskStateRecord returns the state of a running task. It counts as failed while it has problems.
+func TaskStateRecord(t Task, worker string, generation int32, problems []string) Record {
+	const most = 200 // lines, so that the record fits any topic
+	s := TaskState{"RUNNING", nil, worker, generation, kafka.Release}
+	if len(problems) > most {
+		problems = append(problems[:most:most], fmt.Sprintf("the mirror's log has %d more problems.", len(problems)-most))
+	}
+	if len(problems) > 0 {
+		s.State, s.Trace = "FAILED", new(strings.Join(problems, "\n"))
+	}
+	return Record{Key: fmt.Append(nil, taskStateKey, t.Index), Value: toJSON(s)}
+}
+
+// ParseTaskState decodes the state of a task that copies. It returns false for anything else.
+func ParseTaskState(r Record) (s TaskState, ok bool) {
+	ok = bytes.HasPrefix(r.Key, []byte(taskStateKey)) && json.Unmarshal(r.Value, &s) == nil
+	return s, ok
 }
 
 // TopicStatus returns the record that says that a connector writes to a topic.

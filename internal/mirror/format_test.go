@@ -65,6 +65,25 @@ func TestHeaders(t *testing.T) {
 	}
 }
 
+// TestTiedHeaders checks that a header that ends early reads like one of an earlier release.
+func TestTiedHeaders(t *testing.T) {
+	old := Position{Last: 9, Next: 11, Epoch: 2, TopicID: oldTopic, Downstream: 7, Run: 3, End: 20}
+	p := old
+	p.Copy = Ledger{true, newTopic, 4, 6, 2, 1, 8, []Range{{Unseen, 2, 3, 4}}, true, 77, 5, 6, 2, 3}
+	r := p.Record(nil)
+	for n := len(old.Record(nil).Extra); n <= len(r.Extra); n++ {
+		got, _ := ParsePosition(Record{nil, r.Value, r.Extra[:n]})
+		equal(t, got, map[bool]Position{true: p, false: old}[n == len(r.Extra)])
+	}
+	sync, _ := p.SavedSync()
+	r = SyncRecord(partition, sync)
+	equal(t, hex.EncodeToString(r.Extra[25:]), "02000000000000000000000000000000"+"00000004"+"00000002"+"0000000000000003")
+	for n := range len(r.Extra) + 1 {
+		_, got, _ := ParseSync(Record{r.Key, r.Value, r.Extra[:n]})
+		equal(t, []bool{got.Tied, got == sync}, []bool{n == len(r.Extra), n == len(r.Extra)})
+	}
+}
+
 func TestOddPositions(t *testing.T) {
 	f := func(value string, wantNext int64, wantErr bool) {
 		t.Helper()
@@ -90,9 +109,11 @@ func FuzzRecords(f *testing.F) {
 			s.Add(partition, sync)
 		}
 		if p, err := ParsePosition(r); err == nil {
-			s.Complete(partition, p, oldTopic)
+			if sync, ok := p.SavedSync(); ok {
+				s.Add(partition, sync)
+			}
 		}
-		if got, _, _ := s.Translate(partition, Upstream, 55); got < 0 {
+		if got, _, _ := s.of(partition).translate(Upstream, 55); got < 0 {
 			t.Errorf("55 becomes %d", got)
 		}
 	})

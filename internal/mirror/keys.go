@@ -56,7 +56,8 @@ var (
 		return unless(err == nil, fmt.Sprintf("it is not a list of regular expressions, in which .* stands for any text: %v", err))
 	}}
 	namePart = kind{name: "STRING", check: func(v string) string {
-		return cmp.Or(unless(v != "", "it is empty; for copies with unchanged names, set replication.policy.class to "+classPrefix+"IdentityReplicationPolicy"),
+		return cmp.Or(unless(v != "", "it is empty; for copies with unchanged names, remove the empty aliases and the empty separator, and set replication.policy.class to "+
+			classPrefix+"IdentityReplicationPolicy, which continues where Kafka's MirrorMaker has stopped"),
 			unless(kafka.CheckTopicName("a"+v) == "", "a topic's name can have only letters, digits, '.', '-' and '_'"))
 	}}
 	byteConverter = classes("org.apache.kafka.connect.converters.ByteArrayConverter")

@@ -1,7 +1,7 @@
 package mirror
 
 import (
-	"math"
+	"cmp"
 	"slices"
 	"sort"
 
@@ -29,6 +29,19 @@ type Sync struct {
 	TopicID kafka.TopicID // of the source topic; zero if it is unknown
 	// Repeated means that the sync comes from a saved position, and may be older than others.
 	Repeated bool
+	// The remaining fields are valid if Tied is set.
+	Tie
+	Epoch int32 // of the source
+	// Own is the target offset from which the copy has nothing but the mirror's records.
+	Own kafka.Offset
+}
+
+// Tie names the log to which an offset on the target belongs.
+type Tie struct {
+	// Tied is false in the records of Kafka's MirrorMaker and of earlier releases.
+	Tied      bool
+	CopyID    kafka.TopicID
+	CopyEpoch int32
 }
 
 // Side is one of the two clusters of a flow.
@@ -44,6 +57,20 @@ const (
 type run struct {
 	last   [2]kafka.Offset
 	length int64
+	Tie
+	epoch int32
+	own   kafka.Offset
+}
+
+// before returns the part of a run before an offset on each side. Its length may be 0 or less.
+func (r run) before(upstream, downstream kafka.Offset) run {
+	n := max(0, r.last[Upstream]-upstream+1, r.last[Downstream]-downstream+1)
+	r.last, r.length = [2]kafka.Offset{r.last[Upstream] - n, r.last[Downstream] - n}, r.length-n
+	return r
+}
+
+func (s Sync) run() run {
+	return run{[2]kafka.Offset{s.Upstream, s.Downstream}, s.Run, s.Tie, s.Epoch, s.Own}
 }
 
 func (r run) first(s Side) kafka.Offset { return r.last[s] - r.length + 1 }
@@ -54,20 +81,20 @@ type history struct {
 	runs  []run
 }
 
-// All partitions together keep about maxRuns runs, which take 6 MB, but each may keep minRuns.
+// All partitions together keep about maxRuns runs, which take 16 MB, but each may keep minRuns.
 const (
 	maxRuns = 1 << 18
 	minRuns = 256
 )
 
-// Syncs translates offsets with the syncs of a flow. The zero value is ready to use.
+// Syncs contains the syncs of a flow. The zero value is ready to use.
 type Syncs struct {
 	partitions map[kafka.TopicPartition]*history
 }
 
 // Add adds the next sync of a source partition.
 func (s *Syncs) Add(tp kafka.TopicPartition, sync Sync) {
-	if sync.Repeated && sync.Downstream < s.End(tp, Downstream) {
+	if sync.Repeated && sync.Downstream < s.of(tp).end(Downstream) {
 		return
 	}
 	h := s.partitions[tp]
@@ -79,25 +106,24 @@ func (s *Syncs) Add(tp kafka.TopicPartition, sync Sync) {
 		s.partitions[tp] = h
 	}
 	h.topic = sync.TopicID
-	r := run{[2]kafka.Offset{sync.Upstream, sync.Downstream}, sync.Run}
-	h.cut(r.first(Upstream), r.first(Downstream)) // the new run covers or contradicts the rest
-	h.runs = append(h.runs, r)
+	h.add(sync.run())
 	if limit := max(minRuns, maxRuns/len(s.partitions)); len(h.runs) > limit {
 		h.thin(int64(limit / 64))
 	}
 }
 
-// cut removes the records from an offset onward on either side.
-func (h *history) cut(upstream, downstream kafka.Offset) {
+func (s *Syncs) of(tp kafka.TopicPartition) *history { return cmp.Or(s.partitions[tp], new(history)) }
+
+// add appends a run, and removes the records that it covers or contradicts.
+func (h *history) add(r run) {
 	for len(h.runs) > 0 {
 		old := &h.runs[len(h.runs)-1]
-		overlap := max(0, old.last[Upstream]-upstream+1, old.last[Downstream]-downstream+1)
-		if overlap < old.length {
-			*old = run{[2]kafka.Offset{old.last[Upstream] - overlap, old.last[Downstream] - overlap}, old.length - overlap}
+		if *old = old.before(r.first(Upstream), r.first(Downstream)); old.length > 0 {
 			break
 		}
 		h.runs = h.runs[:len(h.runs)-1]
 	}
+	h.runs = append(h.runs, r)
 }
 
 // thin drops runs as long as the hole that remains is at most one part in precision of its distance
@@ -115,15 +141,10 @@ func (h *history) thin(precision int64) {
 	h.runs = slices.Delete(h.runs, 0, kept)
 }
 
-// Translate returns the offset on the other side at which a consumer misses nothing, if it has read
-// everything before an offset on one side. known is the offset on its own side that corresponds to
-// the result, so the records from known to offset are read twice. ok is false if the offset is
-// before all syncs.
-func (s *Syncs) Translate(tp kafka.TopicPartition, from Side, offset kafka.Offset) (result, known kafka.Offset, ok bool) {
-	h := s.partitions[tp]
-	if h == nil {
-		return 0, 0, false
-	}
+// translate returns the offset on the other side that corresponds to an offset on one side, or an
+// earlier one. known is the offset on its own side that corresponds to the result, so the records
+// from known to offset are read twice. ok is false if the offset is before all syncs.
+func (h *history) translate(from Side, offset kafka.Offset) (result, known kafka.Offset, ok bool) {
 	after := sort.Search(len(h.runs), func(i int) bool { return h.runs[i].first(from) > offset })
 	if after == 0 {
 		return 0, 0, false
@@ -133,48 +154,18 @@ func (s *Syncs) Translate(tp kafka.TopicPartition, from Side, offset kafka.Offse
 	return r.last[1-from] + known - r.last[from], known, true
 }
 
-// Skips reports whether a consumer at a target offset would miss a record from a source offset
-// onward, or is beyond all that was copied.
-func (s *Syncs) Skips(tp kafka.TopicPartition, upstream, downstream kafka.Offset) bool {
-	if end := s.End(tp, Downstream); end < 0 || downstream > end {
-		return end >= 0
-	}
-	runs := s.partitions[tp].runs
-	before := sort.Search(len(runs), func(i int) bool { return runs[i].first(Downstream) >= downstream })
-	if before == 0 {
-		return false
-	}
-	r := runs[before-1]
-	return r.last[Upstream]-max(r.last[Downstream]-downstream+1, 0) >= upstream
-}
-
-// Truncate forgets the records from a source offset onward, which the source has lost.
-func (s *Syncs) Truncate(tp kafka.TopicPartition, upstream kafka.Offset) {
-	if h := s.partitions[tp]; h != nil {
-		if h.cut(upstream, math.MaxInt64); len(h.runs) == 0 {
-			delete(s.partitions, tp)
-		}
-	}
-}
-
-// End returns the offset after the newest sync on one side, or -1.
-func (s *Syncs) End(tp kafka.TopicPartition, side Side) kafka.Offset {
-	h := s.partitions[tp]
-	if h == nil {
+// end returns the offset after the newest sync on one side, or -1.
+func (h *history) end(side Side) kafka.Offset {
+	if len(h.runs) == 0 {
 		return -1
 	}
 	return h.runs[len(h.runs)-1].last[side] + 1
 }
 
-// Complete adds what a saved position knows beyond the syncs. It also forgets syncs that the
-// position contradicts, or that belong to an earlier topic than the one with this id.
-func (s *Syncs) Complete(tp kafka.TopicPartition, p Position, topic kafka.TopicID) {
-	if sync, ok := p.SavedSync(); ok {
-		s.Add(tp, sync)
-	} else if !p.TopicID.IsZero() { // the copy has just crossed a gap
-		s.Truncate(tp, p.Next)
-	}
-	if h := s.partitions[tp]; h != nil && differ(h.topic, topic) {
-		delete(s.partitions, tp)
-	}
+// past returns the offset on the other side that follows the last known record before an offset,
+// or 0.
+func (h *history) past(from Side, offset kafka.Offset) kafka.Offset {
+	n := sort.Search(len(h.runs), func(i int) bool { return h.runs[i].first(from) >= offset })
+	result, _, _ := (&history{runs: h.runs[:n]}).translate(from, offset)
+	return result
 }

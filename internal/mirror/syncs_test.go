@@ -23,7 +23,7 @@ func pairAt(up, down, run int64) Sync { return Sync{Upstream: up, Downstream: do
 func TestTranslate(t *testing.T) {
 	f := func(s *Syncs, from Side, offset, want, wantKnown kafka.Offset) {
 		t.Helper()
-		got, known, ok := s.Translate(partition, from, offset)
+		got, known, ok := s.of(partition).translate(from, offset)
 		if !ok {
 			got, known = -1, -1
 		}
@@ -47,18 +47,25 @@ func TestTranslate(t *testing.T) {
 	f(syncsOf(Sync{Upstream: 9, Downstream: 9, Run: 10, TopicID: oldTopic}, Sync{Upstream: 50, Downstream: 60, Run: 1, TopicID: newTopic}), Downstream, 5, -1, -1)
 }
 
-func TestComplete(t *testing.T) {
-	f := func(p Position, topic kafka.TopicID, want kafka.Offset) {
+// logOf returns a log that has only its id and its end.
+func logOf(id kafka.TopicID, end kafka.Offset) *Log {
+	return &Log{ID: id, Epoch: -1, Stable: end, End: end}
+}
+
+func TestPositionCompletesSyncs(t *testing.T) {
+	f := func(p Position, source *Log, want kafka.Offset) {
 		t.Helper()
 		s := syncsOf(Sync{Upstream: 99, Downstream: 99, Run: 100, TopicID: oldTopic})
-		s.Complete(partition, p, topic)
-		equal(t, s.End(partition, Upstream), want)
+		p.Epoch = -1
+		l, _ := flowOf(t).Link(partition, p, s, source, logOf(oldTopic, 200))
+		equal(t, l.syncs.end(Upstream), want)
 	}
-	f(NoPosition, oldTopic, 100)
-	f(NoPosition, newTopic, -1)
-	f(Position{Last: 120, Next: 121, Downstream: 120, Run: 121, TopicID: oldTopic}, oldTopic, 121)
-	f(Position{Last: 50, Next: 51, Downstream: 50, Run: 51, TopicID: oldTopic}, oldTopic, 100)
-	f(Position{Last: 59, Next: 60, Downstream: -1, TopicID: oldTopic}, oldTopic, 60) // the source was truncated
+	source := logOf(oldTopic, 200)
+	f(NoPosition, source, 100)
+	f(NoPosition, logOf(newTopic, 200), -1)
+	f(Position{Last: 120, Next: 121, Downstream: 120, Run: 121, TopicID: oldTopic}, source, 121)
+	f(Position{Last: 50, Next: 51, Downstream: 50, Run: 51, TopicID: oldTopic}, source, 100)
+	f(Position{Last: 59, Next: 60, Downstream: -1, TopicID: oldTopic}, source, 60) // the source was truncated
 }
 
 // copyModel copies a source with holes into a target with markers. The copy crashes, loses syncs,
@@ -76,7 +83,8 @@ func (m *copyModel) run(r *rand.Rand, faults bool, eachSync func()) {
 		}
 	}
 	saved, java := NoPosition, false
-	c, _ := NewCursor(saved, oldTopic, 10)
+	flow := &Flow{OffsetLagMax: 10}
+	c := flow.cursor(saved)
 	publish := func(s Sync, due bool) {
 		if record := SyncRecord(partition, s); due && (!faults || r.IntN(4) > 0) {
 			if java {
@@ -87,23 +95,30 @@ func (m *copyModel) run(r *rand.Rand, faults bool, eachSync func()) {
 			eachSync()
 		}
 	}
+	flush := func() {
+		for _, s := range c.TakeFindings().Syncs {
+			publish(s, true)
+		}
+	}
 	for i := 0; i < len(m.source); i, _ = slices.BinarySearch(m.source, c.Next) {
 		m.target = append(m.target, m.source[i])
-		publish(c.Copied(m.source[i], int64(len(m.target)-1), 0))
+		c.Copied(m.source[i], int64(len(m.target)-1), 0, -1)
+		flush()
 		switch n := r.IntN(40); {
 		case n < 4:
 			m.target = append(m.target, -1)
 		case n < 8:
-			saved = c.Position
-			publish(c.TakeDelayedSync())
+			saved = c.Save()
+			flush()
 		case n == 8 && faults:
-			c, _ = NewCursor(saved, oldTopic, 10)
+			c = flow.cursor(saved)
 			if java = r.IntN(3) == 0; !java {
 				publish(saved.SavedSync())
 			}
 		}
 	}
-	publish(c.TakeDelayedSync())
+	c.Save()
+	flush()
 }
 
 // missed returns a record that is neither before a source offset nor from a target offset onward,
@@ -129,12 +144,12 @@ func TestTranslationNeverSkips(t *testing.T) {
 			m.syncs.partitions[partition].thin(2)
 		}
 		for offset := int64(r.IntN(7)); offset <= 600; offset += 7 {
-			if down, _, ok := m.syncs.Translate(partition, Upstream, offset); ok {
+			if down, _, ok := m.syncs.of(partition).translate(Upstream, offset); ok {
 				if record, missed := m.missed(offset, down, false); missed {
 					t.Fatalf("seed %d: %d becomes %d, which skips %d", seed, offset, down, record)
 				}
 			}
-			if up, _, ok := m.syncs.Translate(partition, Downstream, offset); ok {
+			if up, _, ok := m.syncs.of(partition).translate(Downstream, offset); ok {
 				if record, missed := m.missed(up, min(offset, int64(len(m.target))), true); missed {
 					t.Fatalf("seed %d: %d goes back to %d, which skips %d", seed, offset, up, record)
 				}
@@ -147,7 +162,7 @@ func TestTranslationIsClose(t *testing.T) {
 	m := new(copyModel)
 	m.run(rand.New(rand.NewPCG(1, 0)), false, func() {})
 	for _, offset := range m.source {
-		down, _, ok := m.syncs.Translate(partition, Upstream, offset)
+		down, _, ok := m.syncs.of(partition).translate(Upstream, offset)
 		if again := int64(slices.Index(m.target, offset)) - down; !ok || again < 0 || again > 10 {
 			t.Fatalf("a group at %d reads %d offsets again", offset, again)
 		}
@@ -167,7 +182,7 @@ func TestSyncsStayFew(t *testing.T) {
 		t.Errorf("%d runs", n)
 	}
 	for offset := int64(0); offset < end; offset += 997 {
-		if _, known, ok := s.Translate(partition, Upstream, offset); !ok || offset-known > (end-offset)/4+2 {
+		if _, known, ok := s.of(partition).translate(Upstream, offset); !ok || offset-known > (end-offset)/4+2 {
 			t.Fatalf("a group at %d goes back to %d", offset, known)
 		}
 	}

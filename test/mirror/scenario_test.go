@@ -319,8 +319,8 @@ func valueFormat(r *kgo.Record) string {
 		format = fmt.Sprint(len(r.Value), " bytes")
 	}
 	for _, h := range r.Headers {
-		// Highwater adds this header to positions and offset syncs. Java ignores it.
-		if h.Key != "highwater" || !strings.HasPrefix(r.Topic, "mm2-offset") {
+		// Highwater adds this header to positions, offset syncs and checkpoints. Java ignores it.
+		if h.Key != "highwater" || !strings.HasPrefix(r.Topic, "mm2-offset") && format != "a checkpoint" {
 			format += " and the header " + h.Key
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -147,12 +148,21 @@ func (s *side) end(topic string) string {
 	return "no topic"
 }
 
+// serial makes records differ, even within one millisecond.
+var serial atomic.Int64
+
+// put writes a record to the partition that its key selects.
+func (s *side) put(topic, key, value string) {
+	s.T.Helper()
+	must(s.T, s.client.ProduceSync(s.T.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}).FirstErr())
+}
+
 func (s *side) produce(topic string, n, size int) {
 	s.T.Helper()
 	s.client.PurgeTopicsFromClient(topic) // it may have been created again
 	var records []*kgo.Record
 	for range n {
-		records = append(records, &kgo.Record{Topic: topic, Value: make([]byte, size)})
+		records = append(records, &kgo.Record{Topic: topic, Value: make([]byte, size), Headers: []kgo.RecordHeader{{Key: fmt.Sprint(serial.Add(1))}}})
 	}
 	must(s.T, s.client.ProduceSync(s.T.Context(), records...).FirstErr())
 }

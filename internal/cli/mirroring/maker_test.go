@@ -1,6 +1,8 @@
 package mirroring
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -70,6 +72,53 @@ func TestRefusedRecordWaits(t *testing.T) {
 	_, err := b.b.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("9000")}}, "A.big")
 	must(t, err)
 	b.awaitEnd("A.big", 56)
+}
+
+// TestSkipAdvice follows the remedy that mirror status prints for a refused record.
+func TestSkipAdvice(t *testing.T) {
+	for _, mode := range []string{"disabled", "enabled"} {
+		t.Run(mode, func(t *testing.T) {
+			b := newBed(t, "sync.topic.configs.enabled=false", "B.exactly.once.source.support="+mode)
+			b.b.Create("A.t", "cleanup.policy=compact")
+			b.a.Create("t")
+			for i := range 8 {
+				if b.a.put("t", fmt.Sprint(i), "v"); i == 4 {
+					b.a.produce("t", 1, 1)
+				}
+			}
+			stop := b.start()
+			b.await(b.command("status"), "t-0 has stopped at offset 5", "has no key", "A->B t-0 4 ")
+			b.await(b.metrics, `kafka_connect_worker_connector_failed_task_count{connector="\"A->B.MirrorSourceConnector\""} 1`)
+			advice := regexp.MustCompile(`write (\S+) with the key (\S+) to (\S+)`).FindStringSubmatch(b.command("status")())
+			stop()
+			b.b.put(advice[3], advice[2], advice[1])
+			b.start()
+			b.await(b.metrics, `record_count{source="A",target="B",topic="A.t",partition="0"} 3`)
+			b.a.commit("t", 0)
+			b.await(b.command(forth+" --dry-run"), "g has not read 1 of the records of t-0 that B doesn't have")
+		})
+	}
+}
+
+func TestLostPositionsDoubleNothing(t *testing.T) {
+	b := newBed(t)
+	b.copied()()
+	b.b.deleteTopic("mm2-offsets.A.internal")
+	b.b.Create("mm2-offsets.A.internal")
+	b.a.produce("t", 1, 1)
+	b.start()
+	b.awaitEnd("A.t", 11)
+	b.await(b.command("status"), "A->B 1 0 ", "Set cleanup.policy=compact")
+}
+
+func TestPositionWithEmptyAlias(t *testing.T) {
+	b := newBed(t, "replication.policy.class=IdentityReplicationPolicy")
+	b.a.Create("t")
+	b.a.produce("t", 10, 1)
+	b.b.Create("mm2-offsets.A.internal", "cleanup.policy=compact")
+	b.b.put("mm2-offsets.A.internal", `["MirrorSourceConnector",{"cluster":"","partition":0,"topic":"t"}]`, `{"offset":6}`)
+	b.start()
+	b.awaitEnd("t", 3)
 }
 
 func TestSyncsTopicComesBack(t *testing.T) {

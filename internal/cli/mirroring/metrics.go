@@ -134,6 +134,11 @@ func (s scrape) workers() {
 	task := func(f flow) []ops.Labels {
 		return []ops.Labels{s.quoted("connector", f.String()+"."+mirror.SourceConnector), s.Label("task", strconv.Itoa(f.Task.Index))}
 	}
+	copying(s.Gauge("kafka_connect_worker_connector_failed_task_count", "kafka.connect:type=connect-worker-metrics connector-failed-task-count"),
+		func(f flow) (float64, []ops.Labels) { return map[bool]float64{true: 1}[f.Failed], task(f)[:1] })
+	copying(s.Gauge("kafka_connect_connector_status", "kafka.connect:type=connector-metrics status"), func(f flow) (float64, []ops.Labels) {
+		return 1, append(task(f)[:1], s.Label("status", map[bool]string{true: "running", false: "failed"}[f.Problem == nil]))
+	})
 	copying(s.Counter("kafka_consumer_incoming_byte_total", "kafka.consumer:type=consumer-metrics incoming-byte-total"),
 		func(f flow) (float64, []ops.Labels) { return float64(f.BytesIn), client(f.ConsumerID) })
 	copying(s.Counter("kafka_producer_outgoing_byte_total", "kafka.producer:type=producer-metrics outgoing-byte-total"),

@@ -58,6 +58,9 @@ func (c *command) printStatus(all []mirrorloop.Status) {
 	var flows, partitions, problems []string
 	for _, s := range all {
 		name, hosts := s.Source+"->"+s.Target, cmp.Or(strings.Join(s.Processes, ", "), "none")
+		for _, text := range s.Problems {
+			problems = append(problems, name+": "+tool.Printable(text))
+		}
 		if s.Error != "" {
 			flows, problems = append(flows, name+"\t?\t?\t?\t"+cmp.Or(strings.Join(s.Processes, ", "), "?")), append(problems, name+": "+s.Error)
 			continue

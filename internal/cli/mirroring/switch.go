@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
 )
 
@@ -106,7 +107,7 @@ func (c *switchCommand) say(format string, args ...any) {
 	}
 }
 
-func (c *switchCommand) plan(s *mirrorloop.Switch, o mirrorloop.Order) (*mirrorloop.Move, error) {
+func (c *switchCommand) plan(s *mirrorloop.Switch, o mirrorloop.Order) (*mirror.Move, error) {
 	// The copy usually catches up within a second, which needs no line.
 	next := time.Now().Add(time.Second)
 	s.Progress = func(text string) {
@@ -127,7 +128,7 @@ func (c *switchCommand) plan(s *mirrorloop.Switch, o mirrorloop.Order) (*mirrorl
 	return move, err
 }
 
-func (c *switchCommand) show(m *mirrorloop.Move) error {
+func (c *switchCommand) show(m *mirror.Move) error {
 	if c.Has(c.json) {
 		return c.printJSON(m)
 	}
@@ -154,7 +155,7 @@ func (c *switchCommand) show(m *mirrorloop.Move) error {
 	}
 	c.say("\nRecords that %s received after these offsets may be missing on %s:", c.from, c.to)
 	rows = nil
-	slices.SortStableFunc(m.Missing, func(a, b mirrorloop.Missing) int { return cmp.Compare(b.Behind, a.Behind) })
+	slices.SortStableFunc(m.Missing, func(a, b mirror.Missing) int { return cmp.Compare(b.Behind, a.Behind) })
 	for _, x := range m.Missing {
 		rows = append(rows, fmt.Sprintf("%s-%d\t%d\t%s\t%d", x.Topic, x.Partition, x.After, x.Saved.Format(time.DateTime), x.Behind))
 	}
@@ -163,7 +164,7 @@ func (c *switchCommand) show(m *mirrorloop.Move) error {
 }
 
 // permit ends the command unless the operator wants the move, and it is safe or forced.
-func (c *switchCommand) permit(m *mirrorloop.Move) error {
+func (c *switchCommand) permit(m *mirror.Move) error {
 	if len(m.Risks) > 0 {
 		c.say("\nIt is not safe to move the groups now:")
 		for _, risk := range m.Risks {

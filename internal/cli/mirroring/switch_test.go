@@ -1,6 +1,8 @@
 package mirroring
 
-import "testing"
+import (
+	"testing"
+)
 
 const (
 	forth = "switch --from A --to B --group g --yes --timeout 0s"
@@ -58,6 +60,10 @@ func TestSwitchFindsWritesToTheCopy(t *testing.T) {
 	stop()
 	b.b.commit("t", 10)
 	b.expect(back, "5 of the unread records of t-0 are not on A", "exit 1")
+	b.a.commit("t", 11)
+	b.expect(forth, "g t-0 11 t-0 10 1", "g goes no further than offset 10 of t-0 on B", "exit 0")
+	b.b.commit("t", 15)
+	b.expect(forth, "g t-0 11 t-0 16 0", "exit 0")
 }
 
 func TestSwitchWithoutSource(t *testing.T) {

@@ -3,12 +3,15 @@ package mirrorloop
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
 )
 
@@ -21,6 +24,9 @@ type checkpointer struct {
 	syncs                    mirror.Syncs
 	published                mirror.Checkpoints
 	syncTail, checkpointTail *tail
+	// saved is apart from the copier's positions, which another goroutine reads.
+	saved  *positions
+	warned map[string]bool // in the last round
 
 	groups []string
 	// When the groups were listed, checkpoints written, and offsets committed.
@@ -28,7 +34,7 @@ type checkpointer struct {
 }
 
 func newCheckpointer(f *flow, t *turn) *checkpointer {
-	c := &checkpointer{flow: f, turn: t, published: make(mirror.Checkpoints)}
+	c := &checkpointer{flow: f, turn: t, saved: newPositions(f), published: make(mirror.Checkpoints)}
 	c.syncTail, c.checkpointTail = f.followSyncs(&c.syncs), f.followCheckpoints(c.published)
 	return c
 }
@@ -50,24 +56,39 @@ func (c *checkpointer) run(ctx context.Context) error {
 			c.groups, c.listed = slices.DeleteFunc(groups, func(g string) bool { return !c.Follows(g) }), began
 		}
 	}
-	commits, err := c.source.commits(ctx, c.groups)
+	here, err := c.source.commits(ctx, c.groups)
 	first = cmp.Or(first, err)
+	// Without these commits, a translation only stops at more records of other producers.
+	there, err := c.target.commits(ctx, c.groups)
+	if c.SyncGroupOffsets > 0 {
+		first = cmp.Or(first, err)
+	}
 	if err := cmp.Or(c.checkpointTail.catchUp(ctx, true), c.syncTail.catchUp(ctx, false)); err != nil {
 		return err
 	}
-	current := make(map[string][]mirror.Checkpoint)
+	progress, err := c.translate(ctx, here, there)
+	first = cmp.Or(first, err)
+	current, advances, warned := make(map[string][]mirror.Checkpoint), make(map[string]commits), make(map[string]bool)
+	for group := range there {
+		advances[group] = make(commits)
+	}
 	var changed []mirror.Checkpoint
-	for group, offsets := range commits {
-		for tp, commit := range offsets {
-			cp, isNew, ok := c.Checkpoint(c.published, &c.syncs, group, tp, commit)
-			if ok {
-				current[group] = append(current[group], cp)
+	for _, p := range progress {
+		for _, text := range p.Warnings {
+			if warned[text] = true; !c.warned[text] {
+				c.log.Warn("a group's offset has no exact translation", "reason", text)
 			}
-			if isNew {
-				changed = append(changed, cp)
+		}
+		if cp := p.Checkpoint; cp != nil {
+			if current[cp.Group] = append(current[cp.Group], *cp); p.New {
+				changed = append(changed, *cp)
+			}
+			if p.Commit != nil && advances[cp.Group] != nil {
+				advances[cp.Group][cp.TopicPartition] = *p.Commit
 			}
 		}
 	}
+	c.warned = warned
 	if due(c.written, c.Checkpoints) {
 		if err := c.publish(ctx, changed); err != nil {
 			return err
@@ -76,9 +97,43 @@ func (c *checkpointer) run(ctx context.Context) error {
 		c.stats.checkpointed(current, changed, time.Since(began))
 	}
 	if due(c.committed, c.SyncGroupOffsets) {
-		c.committed, first = began, cmp.Or(first, c.advanceGroups(ctx, current))
+		c.committed, first = began, cmp.Or(first, c.advanceGroups(ctx, advances, there))
 	}
 	return first
+}
+
+// translate returns the progress of the groups in the partitions that answer, and the first error.
+func (c *checkpointer) translate(ctx context.Context, here, there map[string]commits) ([]mirror.Progress, error) {
+	readers := make(map[kafka.TopicPartition][]mirror.Group)
+	for group, offsets := range here {
+		for tp, commit := range offsets {
+			if c.Copies(tp.Topic) {
+				readers[tp] = append(readers[tp], mirror.Group{Name: group, Here: commit, There: commitIn(there[group], c.RemotePartition(tp))})
+			}
+		}
+	}
+	if len(readers) == 0 {
+		return nil, nil
+	}
+	if err := c.saved.catchUp(ctx, false); err != nil {
+		return nil, err
+	}
+	partitions := client.SortedPartitions(readers)
+	both := c.lookAtBoth(ctx, partitions)
+	progress, errs := inParallel(partitions, func(tp kafka.TopicPartition) (out []mirror.Progress, err error) {
+		link, err := c.saved.link(tp, &c.syncs, both, c.Link)
+		if errors.Is(err, errNoPartition) {
+			return nil, nil
+		}
+		for i := 0; err == nil && i < len(readers[tp]); i++ {
+			var p mirror.Progress
+			if p, err = link.Checkpoint(c.published, readers[tp][i]); err == nil {
+				out = append(out, p)
+			}
+		}
+		return out, err
+	})
+	return slices.Concat(progress...), cmp.Or(errs...)
 }
 
 func (c *checkpointer) publish(ctx context.Context, checkpoints []mirror.Checkpoint) error {
@@ -101,10 +156,16 @@ func (c *checkpointer) publish(ctx context.Context, checkpoints []mirror.Checkpo
 
 // advanceGroups commits the checkpoints on the target. The coordinator refuses that for a group
 // with members.
-func (c *checkpointer) advanceGroups(ctx context.Context, checkpoints map[string][]mirror.Checkpoint) error {
-	commits, first := c.target.commits(ctx, slices.Collect(maps.Keys(checkpoints)))
-	for group, committed := range commits {
-		err := c.target.commit(ctx, group, mirror.Advances(checkpoints[group], committed))
+func (c *checkpointer) advanceGroups(ctx context.Context, advances, before map[string]commits) (first error) {
+	for group, offsets := range advances {
+		if len(offsets) == 0 {
+			continue
+		}
+		// A switch or a consumer may have committed during this round.
+		now, err := c.target.commits(ctx, []string{group})
+		if err == nil && maps.Equal(now[group], before[group]) {
+			err = c.target.commit(ctx, group, offsets)
+		}
 		if !isAny(err, fkerr.UnknownMemberID, fkerr.RebalanceInProgress) {
 			first = cmp.Or(first, err)
 		}

@@ -128,8 +128,8 @@ func (f *flow) ensureTopics(ctx context.Context, c *cluster, topics ...mirror.Ne
 	}
 }
 
-// createTopics creates as many of the topics as it can, and returns the first error.
-func (f *flow) createTopics(ctx context.Context, c *cluster, topics []mirror.NewTopic) (first error) {
+// createTopics creates as many of the topics as it can, and joins the errors.
+func (f *flow) createTopics(ctx context.Context, c *cluster, topics []mirror.NewTopic) (all error) {
 	// A controller refuses a request for more than 10,000 records.
 	for some := range slices.Chunk(topics, 20) {
 		req := kmsg.NewPtrCreateTopicsRequest()
@@ -149,19 +149,22 @@ func (f *flow) createTopics(ctx context.Context, c *cluster, topics []mirror.New
 			if i := slices.IndexFunc(some, func(n mirror.NewTopic) bool { return n.Name == t.Topic }); i >= 0 && errors.Is(err, fkerr.InvalidReplicationFactor) {
 				err = fmt.Errorf("%w Start more brokers, or set %s lower", err, some[i].FactorKey)
 			}
+			if isAny(err, fkerr.InvalidConfig, fkerr.PolicyViolation) {
+				err = fmt.Errorf("%w; add the config to the list in config.properties.exclude, or create the topic yourself", err)
+			}
 			if err == nil {
 				f.log.Info("created a topic", "cluster", c.alias, "topic", t.Topic)
 			} else if !errors.Is(err, fkerr.TopicAlreadyExists) {
-				first = cmp.Or(first, fmt.Errorf("create the topic %s on %s: %w", t.Topic, c.alias, err))
+				all = errors.Join(all, fmt.Errorf("create the topic %s on %s: %w", t.Topic, c.alias, err))
 			}
 		}
 	}
-	return first
+	return all
 }
 
-// configs returns the configs of the topics that it could describe, and the first error. With
+// configs returns the configs of the topics that it could describe, and joins the errors. With
 // names, it returns only those configs.
-func (c *cluster) configs(ctx context.Context, topics []string, names ...string) (out map[string][]mirror.TopicConfig, first error) {
+func (c *cluster) configs(ctx context.Context, topics []string, names ...string) (out map[string][]mirror.TopicConfig, all error) {
 	out = make(map[string][]mirror.TopicConfig)
 	for some := range slices.Chunk(topics, 500) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
@@ -174,13 +177,13 @@ func (c *cluster) configs(ctx context.Context, topics []string, names ...string)
 		}
 		for _, r := range resp.Resources {
 			if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
-				first = cmp.Or(first, fmt.Errorf("describe the configs of %s on %s: %w", r.ResourceName, c.alias, err))
+				all = errors.Join(all, fmt.Errorf("describe the configs of %s on %s: %w", r.ResourceName, c.alias, err))
 			} else {
 				out[r.ResourceName] = r.Configs
 			}
 		}
 	}
-	return out, first
+	return out, all
 }
 
 // The timestamps that stand for the ends of a log.
@@ -191,8 +194,23 @@ const (
 
 // offsets returns the offsets at a timestamp of the partitions that answer, and the first error.
 // With committed, the end of a log is its last stable offset.
-func (c *cluster) offsets(ctx context.Context, partitions []kafka.TopicPartition, timestamp int64, committed bool) (out map[kafka.TopicPartition]kafka.Offset, first error) {
-	out = make(map[kafka.TopicPartition]kafka.Offset)
+func (c *cluster) offsets(ctx context.Context, partitions []kafka.TopicPartition, timestamp int64, committed bool) (map[kafka.TopicPartition]kafka.Offset, error) {
+	found, err := c.listOffsets(ctx, partitions, timestamp, committed)
+	out := make(map[kafka.TopicPartition]kafka.Offset)
+	for tp, l := range found {
+		out[tp] = l.offset
+	}
+	return out, err
+}
+
+// listed is an offset with its leader epoch. For the end of a log that is the current one.
+type listed struct {
+	offset kafka.Offset
+	epoch  int32
+}
+
+func (c *cluster) listOffsets(ctx context.Context, partitions []kafka.TopicPartition, timestamp int64, committed bool) (out map[kafka.TopicPartition]listed, first error) {
+	out = make(map[kafka.TopicPartition]listed)
 	if len(partitions) == 0 {
 		return out, nil
 	}
@@ -220,7 +238,7 @@ func (c *cluster) offsets(ctx context.Context, partitions []kafka.TopicPartition
 				if err := refusal(p.ErrorCode, nil); err != nil {
 					first = cmp.Or(first, fmt.Errorf("list the offsets of %s on %s: %w", tp, c.alias, err))
 				} else {
-					out[tp] = p.Offset
+					out[tp] = listed{p.Offset, p.LeaderEpoch}
 				}
 			}
 		}
@@ -245,35 +263,20 @@ func (c *cluster) spans(ctx context.Context, partitions []kafka.TopicPartition, 
 	return out, cmp.Or(startErr, endErr)
 }
 
-// epochEnds returns the offsets at which leader epochs of partitions end. It leaves out those that
-// the leaders don't know.
-func (c *cluster) epochEnds(ctx context.Context, epochs map[kafka.TopicPartition]int32) (map[kafka.TopicPartition]kafka.Offset, error) {
-	out := make(map[kafka.TopicPartition]kafka.Offset)
-	if len(epochs) == 0 {
-		return out, nil
-	}
+// epochEnd returns the offset at which a leader epoch ends, or -1 if the leader doesn't know it.
+func (c *cluster) epochEnd(ctx context.Context, tp kafka.TopicPartition, epoch int32) (kafka.Offset, error) {
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	req.ReplicaID = -1
-	client.ByTopic(slices.Collect(maps.Keys(epochs)), func(topic string, ids []int32) {
-		rt := kmsg.OffsetForLeaderEpochRequestTopic{Topic: topic}
-		for _, id := range ids {
-			rt.Partitions = append(rt.Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{
-				Partition: id, CurrentLeaderEpoch: -1, LeaderEpoch: epochs[kafka.TopicPartition{Topic: topic, Partition: id}]})
-		}
-		req.Topics = append(req.Topics, rt)
-	})
+	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: tp.Topic,
+		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: tp.Partition, CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}
 	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return nil, fmt.Errorf("look up leader epochs on %s: %w", c.alias, err)
-	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if p.ErrorCode == 0 && p.EndOffset >= 0 {
-				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.EndOffset
-			}
+	if err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
+		p := resp.Topics[0].Partitions[0]
+		if err = refusal(p.ErrorCode, nil); err == nil {
+			return p.EndOffset, nil
 		}
 	}
-	return out, nil
+	return -1, fmt.Errorf("look up a leader epoch of %s on %s: %w", tp, c.alias, cmp.Or(err, errors.New("the response lacks the partition")))
 }
 
 // internalRecord converts a record for a topic.

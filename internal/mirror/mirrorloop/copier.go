@@ -3,6 +3,7 @@ package mirrorloop
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"sync"
@@ -18,8 +19,12 @@ import (
 // copier copies the partitions of a task during one turn, in one session after another.
 type copier struct {
 	*flow
-	turn *turn
-	held map[kafka.TopicPartition]hold
+	turn   *turn
+	held   map[kafka.TopicPartition]hold
+	writes map[kafka.TopicPartition]*mirror.Writes
+	// awaited has the chunks whose producers still repeat a write, after their session has ended.
+	awaited    map[kafka.TopicPartition]*chunk
+	background sync.WaitGroup
 	// batchLimits has the topics that have refused a batch that should have fitted.
 	batchLimits map[string]int
 	// announced has the topics for which a status record was written.
@@ -35,10 +40,13 @@ type hold struct {
 }
 
 func newCopier(f *flow, t *turn) *copier {
-	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), batchLimits: make(map[string]int), announced: make(map[string]bool)}
+	return &copier{flow: f, turn: t, held: make(map[kafka.TopicPartition]hold), batchLimits: make(map[string]int), announced: make(map[string]bool),
+		writes: make(map[kafka.TopicPartition]*mirror.Writes), awaited: make(map[kafka.TopicPartition]*chunk)}
 }
 
 func (c *copier) run(ctx context.Context) {
+	defer c.background.Wait()
+	c.background.Go(func() { c.publishProblems(ctx) })
 	c.retry(ctx, "copy", func() error {
 		err := c.runSession(ctx)
 		c.stats.setProblem(err)
@@ -55,7 +63,7 @@ func (c *copier) runSession(ctx context.Context) error {
 		return err
 	}
 	s := &session{copier: c, plan: p, doubt: make(chan struct{}, 1)}
-	defer s.close()
+	defer s.close(ctx)
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	if err := s.open(ctx); err != nil {
@@ -143,6 +151,7 @@ func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
 	c.held[tp] = hold{until, pause}
 	// A quiet partition has no write that shows its recovery.
 	c.stats.change(tp, func(p *partitionStats) {
+		p.reason = fmt.Sprintf("%s has stopped at offset %d: %v", tp, offset, err)
 		p.stoppedUntil = until.Add(c.writer.conf.Duration("request.timeout.ms") + time.Second)
 	})
 	if c.complaints.due(tp.String() + err.Error()) {
@@ -150,16 +159,28 @@ func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
 	}
 }
 
-// reportGap logs and counts a gap, and returns false if the partition has to stop.
-func (c *copier) reportGap(tp kafka.TopicPartition, g *mirror.Gap) bool {
-	c.stats.countGap(g.Cause)
-	facts := []any{"partition", tp, "cause", g.Cause, "from", g.From, "to", g.To}
-	if !c.StopAtGap {
-		c.log.Warn("gap in the source; the copy continues", append(facts, "next", g.Resume)...)
-		return true
+// report logs and counts the findings of a cursor.
+func (c *copier) report(tp kafka.TopicPartition, found mirror.Findings) {
+	for _, g := range found.Gaps {
+		c.stats.countGap(g.Cause)
+		switch facts := []any{"partition", tp, "cause", g.Cause, "from", g.From, "to", g.To}; {
+		case g.Cause == mirror.CopyLost:
+			c.log.Warn("gap in the copy: the target has lost records, which are not copied again", facts...)
+		case !c.StopAtGap:
+			c.log.Warn("gap in the source; the copy continues", append(facts, "next", g.Resume)...)
+		default:
+			const remedy = "run the mirror once with highwater.on.gap=continue, and without auto.offset.reset=none"
+			c.log.Error("gap in the source; the partition stops until the mirror runs with highwater.on.gap=continue", append(facts, "remedy", remedy)...)
+			c.stopped[tp] = fmt.Sprintf("%s has stopped at a gap from offset %d to %d (%s); to accept it, %s", tp, g.From, g.To, g.Cause, remedy)
+			c.stats.change(tp, func(p *partitionStats) { p.Stopped, p.reason = true, c.stopped[tp] })
+		}
 	}
-	c.log.Error("gap in the source; the partition stops until the mirror runs with highwater.on.gap=continue", facts...)
-	c.stopped[tp] = true
-	c.stats.change(tp, func(p *partitionStats) { p.Stopped = true })
-	return false
+	for _, r := range found.Foreign {
+		if c.complaints.due("foreign " + tp.String()) {
+			c.log.Warn("the copy has records that are not in the source; no group is moved past them", "copy", c.RemotePartition(tp), "from", r.Start, "to", r.End)
+		}
+	}
+	for _, offset := range found.Late {
+		c.log.Warn("an old write has landed behind newer records in the copy", "partition", tp, "offset", offset)
+	}
 }

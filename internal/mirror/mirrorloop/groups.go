@@ -127,7 +127,7 @@ func commitsIn(g kmsg.OffsetFetchResponseGroup) (commits, error) {
 	for _, t := range g.Topics {
 		for _, p := range t.Partitions {
 			if err = cmp.Or(err, refusal(p.ErrorCode, nil)); p.Offset >= 0 && t.Topic != "" {
-				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = mirror.Commit{Offset: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))}
+				out[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = mirror.Commit{Offset: p.Offset, Epoch: p.LeaderEpoch, Metadata: *cmp.Or(p.Metadata, new(""))}
 			}
 		}
 	}
@@ -145,7 +145,7 @@ func (c *cluster) commit(ctx context.Context, group string, offsets commits) err
 		rt := kmsg.OffsetCommitRequestTopic{Topic: topic}
 		for _, id := range ids {
 			commit, rp := offsets[kafka.TopicPartition{Topic: topic, Partition: id}], kmsg.NewOffsetCommitRequestTopicPartition()
-			rp.Partition, rp.Offset, rp.Metadata = id, commit.Offset, &commit.Metadata
+			rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = id, commit.Offset, commit.Epoch, &commit.Metadata
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		req.Topics = append(req.Topics, rt)
@@ -158,6 +158,14 @@ func (c *cluster) commit(ctx context.Context, group string, offsets commits) err
 	}
 	if err != nil {
 		return fmt.Errorf("commit the offsets of the group %s on %s: %w", group, c.alias, err)
+	}
+	return nil
+}
+
+// commitIn returns a group's commit in a partition, or nil.
+func commitIn(offsets commits, tp kafka.TopicPartition) *mirror.Commit {
+	if c, ok := offsets[tp]; ok {
+		return &c
 	}
 	return nil
 }

@@ -24,9 +24,14 @@ type job struct {
 
 func (f *flow) jobs(t *turn) []job {
 	c := newCheckpointer(f, t)
+	var review time.Duration
+	if f.Enabled {
+		review = max(f.RefreshTopics, time.Minute)
+	}
 	return []job{
 		{"write a heartbeat", f.Heartbeats, f.heartbeats(t)},
 		{"copy topic configs", f.SyncConfigs, f.syncConfigs},
+		{"compare the file with the source", review, f.logOmissions()},
 		{"copy ACLs", f.SyncACLs, f.syncACLs()},
 		{"write checkpoints", min(f.Checkpoints, cmp.Or(f.SyncGroupOffsets, f.Checkpoints)), c.run},
 	}
@@ -61,16 +66,16 @@ func (f *flow) heartbeats(t *turn) func(context.Context) error {
 	}
 }
 
-func (f *flow) syncConfigs(ctx context.Context) (first error) {
+func (f *flow) syncConfigs(ctx context.Context) (all error) {
 	source, target, err := f.copiedTopics(ctx)
 	if err != nil {
 		return err
 	}
 	maps.DeleteFunc(source, func(name string, _ topicInfo) bool { return len(target[f.Remote(name)].leaders) == 0 })
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(source)), 200) {
-		first = cmp.Or(first, f.syncSomeConfigs(ctx, names))
+		all = errors.Join(all, f.syncSomeConfigs(ctx, names))
 	}
-	return first
+	return all
 }
 
 func (f *flow) syncSomeConfigs(ctx context.Context, names []string) error {
@@ -80,7 +85,7 @@ func (f *flow) syncSomeConfigs(ctx context.Context, names []string) error {
 	}
 	from, sourceErr := f.source.configs(ctx, names)
 	to, targetErr := f.target.configs(ctx, remotes)
-	first := cmp.Or(sourceErr, targetErr)
+	all := errors.Join(sourceErr, targetErr)
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	for i, name := range names {
 		if changes := f.ConfigChanges(from[name], to[remotes[i]]); to[remotes[i]] != nil && changes != nil {
@@ -89,7 +94,7 @@ func (f *flow) syncSomeConfigs(ctx context.Context, names []string) error {
 		}
 	}
 	if len(req.Resources) == 0 {
-		return first
+		return all
 	}
 	resp, err := req.RequestWith(ctx, f.target)
 	if err != nil {
@@ -97,12 +102,12 @@ func (f *flow) syncSomeConfigs(ctx context.Context, names []string) error {
 	}
 	for _, r := range resp.Resources {
 		if err := refusal(r.ErrorCode, r.ErrorMessage); err != nil {
-			first = cmp.Or(first, fmt.Errorf("change the configs of %s on %s: %w", r.ResourceName, f.Target, err))
+			all = errors.Join(all, fmt.Errorf("change the configs of %s on %s: %w", r.ResourceName, f.Target, err))
 		} else {
 			f.log.Info("changed the configs of a copy", "topic", r.ResourceName)
 		}
 	}
-	return first
+	return all
 }
 
 func (f *flow) syncACLs() func(context.Context) error {

@@ -59,17 +59,18 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 	f.remember(source, discover)
 	p := plan{topics: make(map[string]topicPlan), unsettled: len(source) < len(f.known)}
 	var missing, short, ready []string
+	var unusable error
 	for _, name := range slices.Sorted(maps.Keys(source)) {
 		from := source[name]
 		to, exists := target[f.Remote(name)]
 		switch err := cmp.Or(from.err, to.err); {
 		case err != nil:
-			f.complain("copy a topic", fmt.Errorf("%s to %s: %w", name, f.Remote(name), err))
+			unusable = errors.Join(unusable, fmt.Errorf("%s to %s: %w", name, f.Remote(name), err))
 		case time.Since(f.retired[from.id]) < 30*time.Second: // a broker is behind
 		case !exists:
 			missing = append(missing, name)
 		case from.id == to.id && !from.id.IsZero():
-			f.complain("copy a topic", fmt.Errorf("%s would be copied into itself; check %s.bootstrap.servers and %s.bootstrap.servers", name, f.Source, f.Target))
+			unusable = errors.Join(unusable, fmt.Errorf("%s would be copied into itself; check %s.bootstrap.servers and %s.bootstrap.servers", name, f.Source, f.Target))
 		default:
 			p.topics[name] = topicPlan{from.id, to.id, int32(min(len(from.leaders), len(to.leaders))), defaultBatchBytes}
 			ready = append(ready, f.Remote(name))
@@ -82,11 +83,12 @@ func (f *flow) makePlan(ctx context.Context, discover bool) (plan, error) {
 	for name, t := range source {
 		waiting += max(len(t.leaders), 1) - int(p.topics[name].partitions)
 	}
-	f.stats.locked(func() { f.stats.flow.Waiting = waiting })
+
 	p.unsettled = p.unsettled || len(p.topics) < len(source) || len(short) > 0
-	if err := errors.Join(f.createCopies(ctx, missing, source), f.addPartitions(ctx, short, source)); err != nil {
-		f.complain("prepare the target", err)
-	}
+	err = errors.Join(f.createCopies(ctx, missing, source), f.addPartitions(ctx, short, source))
+	f.complain("copy a topic", unusable)
+	f.complain("prepare the target", err)
+	f.stats.locked(func() { f.stats.flow.Waiting, f.stats.unprepared = waiting, lines(errors.Join(unusable, err)) })
 	if f.EmitSyncs {
 		if err := f.ensureTopics(ctx, f.syncsAdmin(), f.Topics.Syncs); err != nil {
 			f.complain("prepare the offset syncs", err)
@@ -149,10 +151,10 @@ func (f *flow) createCopies(ctx context.Context, names []string, source map[stri
 			topics = append(topics, f.NewCopy(name, int32(len(source[name].leaders)), c))
 		}
 	}
-	return cmp.Or(f.createTopics(ctx, f.target, topics), err)
+	return errors.Join(f.createTopics(ctx, f.target, topics), err)
 }
 
-func (f *flow) addPartitions(ctx context.Context, names []string, source map[string]topicInfo) (first error) {
+func (f *flow) addPartitions(ctx context.Context, names []string, source map[string]topicInfo) (all error) {
 	for _, name := range names {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: f.Remote(name), Count: int32(len(source[name].leaders))}}
@@ -163,8 +165,8 @@ func (f *flow) addPartitions(ctx context.Context, names []string, source map[str
 		if err == nil {
 			f.log.Info("added partitions", "topic", f.Remote(name), "partitions", req.Topics[0].Count)
 		} else if !errors.Is(err, fkerr.InvalidPartitions) { // another process was faster
-			first = cmp.Or(first, fmt.Errorf("add partitions to %s on %s: %w", f.Remote(name), f.Target, err))
+			all = errors.Join(all, fmt.Errorf("add partitions to %s on %s: %w", f.Remote(name), f.Target, err))
 		}
 	}
-	return first
+	return all
 }

@@ -1,11 +1,11 @@
 package mirrorloop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
@@ -23,7 +23,7 @@ import (
 // It fetches by itself, because a consumer can't tell that it has reached an offset if the log ends
 // with aborted records or with batches that compaction has emptied.
 func (c *cluster) read(ctx context.Context, spans map[kafka.TopicPartition]span, committed bool, each func(kafka.TopicPartition, *kgo.Record) bool) error {
-	r := reader{c, spans, maps.Clone(spans), committed, each}
+	r := reader{c, spans, maps.Clone(spans), committed, each, -1, decompressor}
 	var topics map[string]topicInfo
 	for {
 		maps.DeleteFunc(r.open, func(tp kafka.TopicPartition, _ span) bool { return spans[tp].start >= spans[tp].end })
@@ -42,7 +42,7 @@ func (c *cluster) read(ctx context.Context, spans map[kafka.TopicPartition]span,
 			continue
 		}
 		code, refused := errors.AsType[*fkerr.Error](err)
-		if refused && (!code.Retriable || code == fkerr.CorruptMessage) || client.Sleep(ctx, 100*time.Millisecond) != nil {
+		if refused && !code.Retriable || errors.Is(err, mirror.ErrDamaged) || client.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("read from %s: %w", c.alias, err)
 		}
 		topics = nil
@@ -52,9 +52,11 @@ func (c *cluster) read(ctx context.Context, spans map[kafka.TopicPartition]span,
 // reader has the state of one call of read.
 type reader struct {
 	*cluster
-	spans, open map[kafka.TopicPartition]span // open has the keys that are still wanted
-	committed   bool
-	each        func(kafka.TopicPartition, *kgo.Record) bool
+	spans, open  map[kafka.TopicPartition]span // open has the keys that are still wanted
+	committed    bool
+	each         func(kafka.TopicPartition, *kgo.Record) bool
+	epoch        int32 // that the leader must have, or -1
+	decompressor kgo.Decompressor
 }
 
 // fetchAll sends one request to each leader.
@@ -87,7 +89,7 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 		rt := kmsg.FetchRequestTopic{Topic: topic, TopicID: topics[topic].id}
 		for _, id := range ids {
 			rp := kmsg.NewFetchRequestTopicPartition()
-			rp.Partition, rp.PartitionMaxBytes = id, req.MaxBytes
+			rp.Partition, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = id, req.MaxBytes, r.epoch
 			rp.FetchOffset = r.spans[kafka.TopicPartition{Topic: topic, Partition: id}].start
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -108,8 +110,11 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 			tp := kafka.TopicPartition{Topic: opts.Topic, Partition: p.Partition}
 			s := r.spans[tp]
 			opts.Partition, opts.Offset = p.Partition, s.start
-			got, next := kgo.ProcessFetchPartition(opts, &t.Partitions[i], decompressor, nil)
-			if got.Err != nil {
+			got, next := kgo.ProcessFetchPartition(opts, &t.Partitions[i], r.decompressor, nil)
+			if got.Err != nil && !errors.Is(got.Err, errOverBudget) {
+				if p.ErrorCode == 0 || p.ErrorCode == fkerr.CorruptMessage.Code {
+					got.Err = fmt.Errorf("%w: %w", mirror.ErrDamaged, got.Err)
+				}
 				return fmt.Errorf("%s at offset %d: %w", tp, s.start, got.Err)
 			}
 			for _, record := range got.Records {
@@ -133,7 +138,7 @@ type tail struct {
 	reset func() // forgets all records
 
 	id   kafka.TopicID
-	next map[kafka.TopicPartition]kafka.Offset
+	next map[kafka.TopicPartition]origin // with the leader epoch in which it was reached
 }
 
 // errNoTopic means that an internal topic doesn't exist.
@@ -153,16 +158,26 @@ func (t *tail) catchUp(ctx context.Context, wait bool) error {
 	if info.err != nil {
 		return fmt.Errorf("read %s on %s: %w", t.topic, t.alias, info.err)
 	}
-	spans, err := t.spans(ctx, info.partitions(t.topic), !wait)
-	if err != nil {
-		return err
+	found, err := (&viewer{admin: t.cluster, committed: !wait}).look(ctx, info.partitions(t.topic))
+	if err != nil || len(found) < len(info.leaders) {
+		return fmt.Errorf("read %s on %s: %w", t.topic, t.alias, cmp.Or(err, errNoTopic))
 	}
-	if t.next == nil || info.id != t.id || slices.ContainsFunc(info.partitions(t.topic), func(tp kafka.TopicPartition) bool { return wait && t.next[tp] > spans[tp].end }) {
-		t.id, t.next = info.id, make(map[kafka.TopicPartition]kafka.Offset)
+	intact := t.next != nil && info.id == t.id
+	for tp, l := range found {
+		if at, ok := t.next[tp]; ok && intact {
+			left, err := l.Survives(at.offset, at.epoch)
+			if intact = left == at.offset; err != nil {
+				return err
+			}
+		}
+	}
+	if !intact {
+		t.id, t.next = info.id, make(map[kafka.TopicPartition]origin)
 		t.reset()
 	}
-	for tp, s := range spans {
-		spans[tp] = span{max(s.start, t.next[tp]), s.end}
+	spans := make(map[kafka.TopicPartition]span)
+	for tp, l := range found {
+		spans[tp] = span{max(l.Start, t.next[tp].offset), l.Stable}
 	}
 	err = t.read(ctx, spans, true, func(_ kafka.TopicPartition, r *kgo.Record) bool {
 		record := mirror.Record{Key: r.Key, Value: r.Value}
@@ -175,7 +190,7 @@ func (t *tail) catchUp(ctx context.Context, wait bool) error {
 		return true
 	})
 	for tp, s := range spans {
-		t.next[tp] = s.start
+		t.next[tp] = origin{s.start, found[tp].Epoch}
 	}
 	return err
 }
@@ -210,9 +225,19 @@ func (p *positions) add(r mirror.Record, written time.Time) {
 	s.Value, s.Extra, s.written = append(s.Value[:0], r.Value...), append(s.Extra[:0], r.Extra...), written
 }
 
+// record returns the latest record for a source partition, or nil.
+func (p *positions) record(tp kafka.TopicPartition) *savedPosition {
+	for _, key := range p.flow.PositionKeys(tp) {
+		if s := p.byKey[string(key)]; s != nil {
+			return s
+		}
+	}
+	return nil
+}
+
 // of returns the position of a source partition, and when it was saved.
 func (p *positions) of(tp kafka.TopicPartition) (mirror.Position, time.Time, error) {
-	s := p.byKey[string(p.flow.PositionKey(tp))]
+	s := p.record(tp)
 	if s == nil {
 		return mirror.NoPosition, time.Time{}, nil
 	}
@@ -221,6 +246,19 @@ func (p *positions) of(tp kafka.TopicPartition) (mirror.Position, time.Time, err
 		err = fmt.Errorf("%s in %s: %w", tp, p.topic, err)
 	}
 	return position, s.written, err
+}
+
+// linker is Flow.Link or Flow.AuditedLink.
+type linker func(kafka.TopicPartition, mirror.Position, *mirror.Syncs, *mirror.Log, *mirror.Log) (*mirror.Link, error)
+
+// link joins a source partition and its copy.
+func (p *positions) link(tp kafka.TopicPartition, syncs *mirror.Syncs, both logPairs, link linker) (*mirror.Link, error) {
+	position, _, parseErr := p.of(tp)
+	source, target, err := both.of(tp)
+	if err = cmp.Or(parseErr, err); err != nil {
+		return nil, err
+	}
+	return link(tp, position, syncs, source, target)
 }
 
 // partitions returns the source partitions that have a position.

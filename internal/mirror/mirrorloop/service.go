@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,6 +71,8 @@ type flow struct {
 	syncReader     *cluster
 	syncWriter     *cluster
 
+	originals, copies *viewer
+
 	positions  *positions
 	stats      stats
 	complaints complaints
@@ -77,19 +80,21 @@ type flow struct {
 	syncsReplaced atomic.Bool
 
 	// The copier of the current turn owns these.
-	known   map[string]bool               // the source topics that have been copied, and whether they still exist
-	retired map[kafka.TopicID]time.Time   // when a topic with this id was found to be replaced
-	stopped map[kafka.TopicPartition]bool // by a gap
+	known   map[string]bool                 // the source topics that have been copied, and whether they still exist
+	retired map[kafka.TopicID]time.Time     // when a topic with this id was found to be replaced
+	stopped map[kafka.TopicPartition]string // by a gap, with the reason
 }
 
 func newFlow(m *mirror.Flow, log *slog.Logger) (*flow, error) {
-	f := &flow{Flow: m, log: log.With("flow", m.String()), retired: map[kafka.TopicID]time.Time{}, stopped: map[kafka.TopicPartition]bool{}}
+	f := &flow{Flow: m, log: log.With("flow", m.String()), retired: map[kafka.TopicID]time.Time{}, stopped: map[kafka.TopicPartition]string{}}
 	err := f.openClients()
 	if err != nil {
 		f.close()
 		return nil, err
 	}
 	f.positions = newPositions(f)
+	f.originals = &viewer{admin: f.source, reader: f.reader, committed: f.ReadsCommitted()}
+	f.copies = &viewer{admin: f.target, reader: f.target, committed: true}
 	return f, nil
 }
 
@@ -195,9 +200,19 @@ func (c *complaints) due(problem string) bool {
 	return true
 }
 
-// complain logs that something failed and will be tried again.
+// complain logs that something failed and will be tried again. Each joined error gets a line.
 func (f *flow) complain(what string, err error) {
-	if !errors.Is(err, context.Canceled) && f.complaints.due(what+err.Error()) {
-		f.log.Warn("could not "+what+"; trying again", "error", err)
+	for _, line := range lines(err) {
+		if !errors.Is(err, context.Canceled) && f.complaints.due(what+line) {
+			f.log.Warn("could not "+what+"; trying again", "error", line)
+		}
 	}
+}
+
+// lines returns the texts of joined errors.
+func lines(err error) []string {
+	if err == nil {
+		return nil
+	}
+	return strings.Split(err.Error(), "\n")
 }

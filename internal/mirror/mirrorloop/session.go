@@ -1,18 +1,21 @@
 package mirrorloop
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/client/clientconf"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
@@ -36,6 +39,10 @@ type session struct {
 	// syncs wait for the commit of the transaction.
 	syncs         []mirror.Record
 	inTransaction bool
+	// audited is when the copies were last compared with the ledgers.
+	audited time.Time
+	// unanswered means that the producer has to outlive the session.
+	unanswered bool
 }
 
 // partition is a source partition in a session.
@@ -43,6 +50,7 @@ type partition struct {
 	kafka.TopicPartition
 	*mirror.Cursor
 	topicPlan
+	writes  *mirror.Writes
 	remote  string // the topic on the target
 	key     []byte // of the position
 	changed bool   // it is in session.changed
@@ -74,9 +82,11 @@ func (s *session) open(ctx context.Context) error {
 	if s.syncsReplaced.Swap(false) {
 		s.syncWriter.PurgeTopicsFromProducing(s.Topics.Syncs.Name)
 	}
-	s.choosePartitions()
+	s.resume(ctx, conf, s.choosePartitions())
+	if err := s.save(); err != nil {
+		return err
+	}
 	s.publishSyncs()
-	s.placeNew(ctx, conf)
 	starts := make(map[string]map[int32]kgo.Offset)
 	for _, p := range s.partitions {
 		if starts[p.Topic] == nil {
@@ -145,8 +155,9 @@ func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {
 	return kgo.ManualPartitioner().ForTopic(topic)
 }
 
-// choosePartitions gives each of the task's partitions a cursor, unless it is stopped or on hold.
-func (s *session) choosePartitions() {
+// choosePartitions returns the positions of the task's partitions, unless they are stopped or on
+// hold.
+func (s *session) choosePartitions() map[kafka.TopicPartition]mirror.Position {
 	var owned []kafka.TopicPartition
 	for topic, t := range s.plan.topics {
 		for id := range t.partitions {
@@ -156,23 +167,26 @@ func (s *session) choosePartitions() {
 		}
 	}
 	s.stats.track(owned)
-	s.partitions = make(map[kafka.TopicPartition]*partition)
+	chosen := make(map[kafka.TopicPartition]mirror.Position)
 	for _, tp := range owned {
 		saved, _, err := s.positions.of(tp)
 		if err != nil && !time.Now().Before(s.held[tp].until) {
 			s.hold(tp, -1, err)
 		}
-		s.stats.change(tp, func(p *partitionStats) { p.next, p.Stopped = saved.Next, s.stopped[tp] })
-		if !time.Now().Before(s.held[tp].until) && !s.stopped[tp] {
-			s.add(tp, saved)
+		s.stats.change(tp, func(p *partitionStats) {
+			p.next, p.Stopped, p.reason = saved.Next, s.stopped[tp] != "", cmp.Or(s.stopped[tp], p.reason)
+		})
+		if !time.Now().Before(s.held[tp].until) && s.stopped[tp] == "" {
+			chosen[tp], s.writes[tp] = saved, cmp.Or(s.writes[tp], new(mirror.Writes))
 		}
 	}
+	return chosen
 }
 
 // retryAt returns when the first hold ends that keeps a partition out of the session, or zero.
 func (s *session) retryAt() (at time.Time) {
 	for tp, h := range s.held {
-		waits := s.partitions[tp] == nil && !s.stopped[tp] && tp.Partition < s.plan.topics[tp.Topic].partitions
+		waits := s.partitions[tp] == nil && s.stopped[tp] == "" && tp.Partition < s.plan.topics[tp.Topic].partitions
 		if waits && (at.IsZero() || h.until.Before(at)) {
 			at = h.until
 		}
@@ -180,57 +194,106 @@ func (s *session) retryAt() (at time.Time) {
 	return at
 }
 
-func (s *session) add(tp kafka.TopicPartition, saved mirror.Position) {
-	t := s.plan.topics[tp.Topic]
+// resume gives partitions their cursors, or puts them on hold.
+func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map[kafka.TopicPartition]mirror.Position) {
+	for tp, c := range s.awaited {
+		if c.answered() {
+			s.writes[tp].Settled()
+			delete(s.awaited, tp)
+		}
+	}
+	partitions := client.SortedPartitions(saved)
+	both := s.lookAtBoth(ctx, partitions)
+	s.markCompacted(ctx, both)
+	resets, resetErr := s.resets(ctx, conf, client.SortedPartitions(both.sides[mirror.Upstream])...)
+	cursors, errs := inParallel(partitions, func(tp kafka.TopicPartition) (*mirror.Cursor, error) {
+		source, target, err := both.of(tp)
+		if _, ok := resets[tp]; err != nil || !ok {
+			return nil, cmp.Or(err, resetErr, errNoPartition)
+		}
+		if t := s.plan.topics[tp.Topic]; source.ID != t.id || target.ID != t.targetID {
+			return nil, fkerr.InconsistentTopicID
+		}
+		return s.Resume(mirror.Start{Saved: saved[tp], Found: s.positions.record(tp) != nil, Source: source, Target: target,
+			Reset: min(resets[tp], source.End), Writes: s.writes[tp]})
+	})
+	s.partitions, s.audited = make(map[kafka.TopicPartition]*partition), time.Now()
+	for i, tp := range partitions {
+		next := saved[tp].Next
+		if c := cursors[i]; c != nil {
+			p := s.newPartition(tp, c, saved[tp])
+			if next = c.Next; errs[i] == nil {
+				s.partitions[tp] = p
+			}
+		}
+		switch err := errs[i]; {
+		case err == nil || errors.Is(err, mirror.ErrGap):
+		case s.held[tp].pause == 0 && (fkerr.IsRetriable(err) || errors.Is(err, errNoPartition)):
+			s.held[tp] = hold{time.Now().Add(electionTime), electionTime}
+		default:
+			s.hold(tp, next, err)
+		}
+	}
+}
+
+// electionTime is how long a partition may be without a leader before that is worth a line.
+const electionTime = 500 * time.Millisecond
+
+func (s *session) newPartition(tp kafka.TopicPartition, c *mirror.Cursor, saved mirror.Position) *partition {
+	p := &partition{TopicPartition: tp, Cursor: c, topicPlan: s.plan.topics[tp.Topic], writes: s.writes[tp], remote: s.Remote(tp.Topic), key: s.PositionKey(tp)}
 	if limit, ok := s.batchLimits[tp.Topic]; ok {
-		t.batchBytes = min(t.batchBytes, limit)
+		p.batchBytes = min(p.batchBytes, limit)
 	}
-	cursor, gap := mirror.NewCursor(saved, t.id, s.OffsetLagMax)
-	p := &partition{TopicPartition: tp, Cursor: cursor, topicPlan: t, remote: s.Remote(tp.Topic), key: s.PositionKey(tp)}
-	s.partitions[tp] = p
-	if gap != nil {
+	if saved.TopicID != p.id && !saved.TopicID.IsZero() {
 		s.retired[saved.TopicID] = time.Now()
-		s.crossGap(p, gap)
-		return
 	}
-	if saved.TopicID != t.id { // Kafka's MirrorMaker saves no id
+	if s.collect(p); !bytes.Equal(c.Record(nil).Extra, saved.Record(nil).Extra) {
 		s.touch(p)
 	}
-	// A crash can lose the last sync, and a quiet partition would never get another one.
-	if sync, ok := saved.SavedSync(); ok {
-		s.syncs = append(s.syncs, mirror.SyncRecord(tp, sync))
-	}
+	s.stats.change(tp, func(p *partitionStats) { p.next = c.Next })
+	return p
 }
 
-// crossGap moves a partition past a gap, or takes it out of the session.
-func (s *session) crossGap(p *partition, gap *mirror.Gap) {
-	if s.reportGap(p.TopicPartition, gap) {
-		p.Seek(gap.Resume)
-		s.touch(p)
-	} else {
-		delete(s.partitions, p.TopicPartition)
+// collect reports the findings of a partition's cursor, and queues its syncs.
+func (s *session) collect(p *partition) {
+	found := p.TakeFindings()
+	for _, sync := range found.Syncs {
+		s.syncs = append(s.syncs, mirror.SyncRecord(p.TopicPartition, sync))
 	}
+	s.report(p.TopicPartition, found)
 }
 
-// placeNew gives new partitions a position according to auto.offset.reset. Otherwise each session
-// could start at another place, and would not notice records that were deleted in between.
-func (s *session) placeNew(ctx context.Context, conf *clientconf.Config) {
-	var fresh []kafka.TopicPartition
-	for tp, p := range s.partitions {
-		if p.Next < 0 {
-			fresh = append(fresh, tp)
+// auditInterval is a guess. An audit that finds nothing takes five round trips to the target.
+const auditInterval = 3 * time.Second
+
+// audit compares the copies with their ledgers. What fails is left to the next audit.
+func (s *session) audit(ctx context.Context) error {
+	defer func() { s.audited = time.Now() }()
+	ctx, cancel := context.WithTimeout(ctx, s.AdminTimeout)
+	defer cancel()
+	copies, _ := s.lookAtCopies(ctx, client.SortedPartitions(s.partitions)) // a write reports it
+	maps.DeleteFunc(copies, func(tp kafka.TopicPartition, l *mirror.Log) bool { return s.partitions[tp].Confirm(l) })
+	partitions := client.SortedPartitions(copies)
+	originals, err := s.originals.look(ctx, partitions)
+	both := logPairs{[2]logs{originals, copies}, err}
+	s.markCompacted(ctx, both)
+	restart, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
+		source, target, err := both.of(tp)
+		if p := s.partitions[tp]; err == nil && target.ID == p.targetID {
+			return p.Audit(source, target, p.writes)
+		}
+		return err == nil, err
+	})
+	for i, tp := range partitions {
+		s.collect(s.partitions[tp])
+		if s.touch(s.partitions[tp]); !fkerr.IsRetriable(errs[i]) {
+			s.complain("compare a copy with its source", errs[i])
 		}
 	}
-	starts, err := s.resets(ctx, conf, fresh...)
-	for _, tp := range fresh {
-		if start, ok := starts[tp]; ok {
-			s.partitions[tp].Seek(start)
-			s.touch(s.partitions[tp])
-		} else {
-			s.hold(tp, -1, err)
-			delete(s.partitions, tp)
-		}
+	if slices.Contains(restart, true) {
+		return errRestart
 	}
+	return s.save()
 }
 
 // resets returns the offsets that auto.offset.reset selects, and an error if one is missing.
@@ -261,7 +324,15 @@ func (s *session) announceTopics(ctx context.Context) {
 	}
 }
 
-func (s *session) close() {
+// close closes the clients. A producer that waits for an answer stays open until ctx ends.
+func (s *session) close(ctx context.Context) {
+	if producer := s.producer; s.unanswered {
+		s.producer = nil
+		s.background.Go(func() {
+			defer producer.Close()
+			_ = producer.Flush(ctx) // the chunks get the outcomes
+		})
+	}
 	if s.inTransaction {
 		// Readers of the target would wait for the transaction's timeout, or for the next session.
 		ctx, cancel := context.WithTimeout(s.turn.grace, time.Second)
@@ -282,6 +353,8 @@ func (s *session) run(ctx context.Context) (err error) {
 	for err == nil && ctx.Err() == nil {
 		if !s.saveAt.IsZero() && !time.Now().Before(s.saveAt) {
 			err = s.save()
+		} else if !s.inTransaction && time.Since(s.audited) >= auditInterval {
+			err = s.audit(ctx)
 		} else {
 			err = s.round(ctx)
 		}
@@ -300,18 +373,18 @@ func (s *session) run(ctx context.Context) (err error) {
 
 // round copies what the consumer has fetched.
 func (s *session) round(ctx context.Context) error {
-	poll := ctx
-	if !s.saveAt.IsZero() {
-		var cancel context.CancelFunc
-		poll, cancel = context.WithDeadline(ctx, s.saveAt)
-		defer cancel()
+	deadline := s.audited.Add(auditInterval)
+	if !s.saveAt.IsZero() && (s.inTransaction || s.saveAt.Before(deadline)) {
+		deadline = s.saveAt
 	}
+	poll, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	var chunks []*chunk
 	var trouble error
 	for _, fetch := range s.consumer.PollFetches(poll) {
 		for _, t := range fetch.Topics {
 			for i := range t.Partitions {
-				c, err := s.accept(ctx, &t, &t.Partitions[i])
+				c, err := s.accept(&t, &t.Partitions[i])
 				if trouble = cmp.Or(trouble, err); c != nil {
 					chunks = append(chunks, c)
 				}
@@ -323,7 +396,7 @@ func (s *session) round(ctx context.Context) error {
 }
 
 // accept returns the records of a partition in a fetch, unless they don't follow the copied ones.
-func (s *session) accept(ctx context.Context, t *kgo.FetchTopic, fetched *kgo.FetchPartition) (*chunk, error) {
+func (s *session) accept(t *kgo.FetchTopic, fetched *kgo.FetchPartition) (*chunk, error) {
 	p := s.partitions[kafka.TopicPartition{Topic: t.Topic, Partition: fetched.Partition}]
 	switch {
 	case p == nil:
@@ -334,33 +407,30 @@ func (s *session) accept(ctx context.Context, t *kgo.FetchTopic, fetched *kgo.Fe
 	case t.TopicID != p.id && t.TopicID != (kafka.TopicID{}):
 		return nil, fmt.Errorf("%s has another id than when the session began", t.Topic)
 	case len(fetched.Records) == 0:
-		return nil, s.fetchFailed(ctx, p, fetched.Err)
+		return nil, s.fetchFailed(p, fetched.Err)
 	}
-	if gap := p.Fetched(fetched.Records[0].Offset, fetched.LogStartOffset); gap != nil {
-		s.crossGap(p, gap)
+	records := fetched.Records
+	accept, goOn, err := p.Fetched(mirror.Fetch{First: records[0].Offset, Last: records[len(records)-1].Offset,
+		LogStart: fetched.LogStartOffset, HighWatermark: fetched.HighWatermark, Failed: fetched.Err != nil})
+	switch {
+	case err != nil:
+		return nil, s.fetchFailed(p, err)
+	case !accept:
 		return nil, errRestart
+	case !goOn:
+		err = errRestart
 	}
-	p.End = fetched.HighWatermark
-	return newChunk(p, fetched.Records), nil // an error after these records comes again
+	return newChunk(p, records), err
 }
 
-func (s *session) fetchFailed(ctx context.Context, p *partition, err error) error {
-	var gap *mirror.Gap
-	switch loss, diverged := errors.AsType[*kgo.ErrDataLoss](err); {
+func (s *session) fetchFailed(p *partition, err error) error {
+	switch _, diverged := errors.AsType[*kgo.ErrDataLoss](err); {
 	case err == nil || errors.Is(err, errOverBudget):
 		return nil
 	case diverged || errors.Is(err, fkerr.OffsetOutOfRange):
-		// A broker that knows no topic ids answers like this for a topic that was created again.
-		spans, spanErr := s.source.spans(ctx, []kafka.TopicPartition{p.TopicPartition}, false)
-		resets, resetErr := s.resets(ctx, s.consumer.conf, p.TopicPartition)
-		now, err := s.source.topics(ctx, p.Topic)
-		if err = cmp.Or(err, spanErr, resetErr); err != nil || now[p.Topic].id != p.id {
-			return cmp.Or(err, errRestart)
-		}
-		all := spans[p.TopicPartition]
-		if gap = p.OutOfRange(mirror.Bounds{Start: all.start, End: all.end, Reset: resets[p.TopicPartition]}); diverged {
-			gap = p.Diverged(loss.ResetTo)
-		}
+		// The next session finds the gap. The pause avoids a busy loop if it finds none.
+		s.held[p.TopicPartition] = hold{until: time.Now().Add(electionTime)}
+		return errRestart
 	case isAny(err, fkerr.UnknownTopicID, fkerr.UnknownTopicOrPartition, fkerr.InconsistentTopicID):
 		select {
 		case s.doubt <- struct{}{}:
@@ -369,14 +439,11 @@ func (s *session) fetchFailed(ctx context.Context, p *partition, err error) erro
 		return nil
 	case fkerr.IsRetriable(err) && !errors.Is(err, fkerr.CorruptMessage):
 		return nil
-	default:
-		s.hold(p.TopicPartition, p.Next, fmt.Errorf("fetch from %s: %w", s.Source, err))
-		return errRestart
 	}
-	if gap == nil {
-		return fmt.Errorf("fetch %s at offset %d: %w", p.TopicPartition, p.Next, err)
+	if _, refused := errors.AsType[*fkerr.Error](err); !refused || errors.Is(err, fkerr.CorruptMessage) {
+		err = fmt.Errorf("%w; let a healthy replica lead, or write a position after the damaged batch", err)
 	}
-	s.crossGap(p, gap)
+	s.hold(p.TopicPartition, p.Next, fmt.Errorf("fetch from %s: %w", s.Source, err))
 	return errRestart
 }
 
@@ -417,7 +484,7 @@ func (s *session) save() error {
 	defer cancel()
 	var records []mirror.Record
 	for _, p := range s.changed {
-		records = append(records, p.Record(p.key))
+		records = append(records, p.Save().Record(p.key))
 	}
 	writer := s.writer
 	if s.ExactlyOnce {
@@ -436,9 +503,7 @@ func (s *session) save() error {
 		}
 	}
 	for _, p := range s.changed {
-		if sync, due := p.TakeDelayedSync(); due {
-			s.syncs = append(s.syncs, mirror.SyncRecord(p.TopicPartition, sync))
-		}
+		s.collect(p)
 		p.changed = false
 	}
 	s.publishSyncs()

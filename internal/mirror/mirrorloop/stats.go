@@ -25,6 +25,8 @@ type FlowStats struct {
 	SourceDown bool
 	// Waiting is the number of partitions, of all tasks, whose copy can't be created or used.
 	Waiting int
+	// Failed means that the task can't copy something.
+	Failed bool
 	// Active is the number of records that wait for the target, and BufferFree the part of
 	// buffer.memory that they leave.
 	Active, BufferFree int
@@ -123,6 +125,7 @@ type partitionStats struct {
 	PartitionStats
 	next, end           kafka.Offset
 	stoppedUntil        time.Time
+	reason              string // why it has stopped
 	age, latency, sizes window
 }
 
@@ -143,6 +146,7 @@ type stats struct {
 	mu          sync.Mutex
 	flow        FlowStats // guarded by mu, like the rest
 	lastTask    mirror.Task
+	unprepared  []string // why copies can't be created or used
 	saveTime    window
 	partitions  map[kafka.TopicPartition]*partitionStats
 	checkpoints map[mirror.CheckpointKey]*window
@@ -249,6 +253,7 @@ func (s *Service) Stats() (out []FlowStats) {
 func (f *flow) snapshot(now time.Time) FlowStats {
 	s := &f.stats
 	out := s.flow
+	out.Failed = len(s.problems(now)) > 0
 	out.Flow, out.Gaps = f.Flow, maps.Clone(out.Gaps)
 	out.ConsumerID, out.ProducerID = f.consumerID(s.lastTask), f.producerID(s.lastTask)
 	out.BytesIn, out.BytesOut = s.consumed.read.Load(), s.produced.written.Load()

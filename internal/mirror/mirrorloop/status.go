@@ -23,6 +23,8 @@ type Status struct {
 	Remaining  int64             `json:"remaining"`
 	Delay      int64             `json:"delayMs"`
 	Partitions []PartitionStatus `json:"partitions"`
+	// Problems names what the file asks for and the flow doesn't do.
+	Problems []string `json:"problems,omitempty"`
 	// Error says why the figures are missing.
 	Error string `json:"error,omitempty"`
 }
@@ -54,21 +56,21 @@ func StatusOf(ctx context.Context, m *mirror.Flow) Status {
 	return s
 }
 
-// processes returns the hosts of the group's members.
-func (f *flow) processes(ctx context.Context) (hosts []string, err error) {
+// processes returns the hosts and ids of the group's members.
+func (f *flow) processes(ctx context.Context) (hosts, ids []string, err error) {
 	g, err := f.worker.describeGroup(ctx, f.Group)
 	for _, m := range g.Members {
 		host := strings.TrimPrefix(m.ClientHost, "/")
 		if g.Protocol != protocolName && g.Protocol != "" {
 			host += " (Java)"
 		}
-		hosts = append(hosts, host)
+		hosts, ids = append(hosts, host), append(ids, m.MemberID)
 	}
-	return hosts, err
+	return hosts, ids, err
 }
 
 func (f *flow) fillStatus(ctx context.Context, s *Status) error {
-	hosts, err := f.processes(ctx)
+	hosts, ids, err := f.processes(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,6 +78,10 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 	if err := f.positions.catchUp(ctx, false); err != nil && !errors.Is(err, errNoTopic) {
 		return err
 	}
+	if s.Problems, err = f.omissions(ctx); err != nil {
+		return err
+	}
+	s.Problems = append(s.Problems, f.publishedProblems(ctx, ids)...)
 	topics, _, err := f.copiedTopics(ctx)
 	if err != nil {
 		return err

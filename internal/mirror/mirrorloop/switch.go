@@ -43,41 +43,6 @@ func (s *Switch) Close() {
 	s.backward.close()
 }
 
-// Move is the plan of a switch.
-type Move struct {
-	Groups []GroupMove `json:"groups"`
-	// Missing is set if the source is lost.
-	Missing []Missing `json:"missing,omitempty"`
-	// Risks say why the move is not safe.
-	Risks []string `json:"risks,omitempty"`
-	// Notes say what else the operator should know.
-	Notes []string `json:"notes,omitempty"`
-}
-
-// GroupMove has the new offsets of a group.
-type GroupMove struct {
-	Group     string       `json:"group"`
-	ReadTwice int64        `json:"readTwice"`
-	Offsets   []OffsetMove `json:"offsets"`
-}
-
-// OffsetMove is a translated offset.
-type OffsetMove struct {
-	Topic     string       `json:"topic"`
-	Partition int32        `json:"partition"`
-	Offset    kafka.Offset `json:"offset"`
-	ToTopic   string       `json:"toTopic"`
-	ToOffset  kafka.Offset `json:"toOffset"`
-	// ReadTwice is the number of records before Offset that come again. If the source is lost, it
-	// is the number of offsets after ToOffset, any of which the group may have read.
-	ReadTwice int64 `json:"readTwice"`
-	metadata  string
-}
-
-func (o OffsetMove) destination() kafka.TopicPartition {
-	return kafka.TopicPartition{Topic: o.ToTopic, Partition: o.Partition}
-}
-
 // Order says which groups to move.
 type Order struct {
 	// Groups lists the groups, or is nil for all that the flow follows.
@@ -91,7 +56,7 @@ type Order struct {
 var ErrNoSource = errors.New("the cluster doesn't answer")
 
 // Plan waits until the groups can move, and translates their offsets.
-func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
+func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 	deadline, from := time.Now().Add(o.Wait), s.forward.source
 	if err := from.ping(ctx, 10*time.Second); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoSource, err)
@@ -100,7 +65,7 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := new(Move)
+	m := new(mirror.Move)
 	if err := s.await(ctx, m, deadline, func() ([]string, error) { return members(ctx, groups, from, s.forward.target) }); err != nil {
 		return nil, err
 	}
@@ -108,47 +73,30 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*Move, error) {
 	if err != nil {
 		return nil, err
 	}
-	legs, err := s.legs(ctx, m, offsets)
-	if err != nil {
-		return nil, err
-	}
-	for _, l := range legs {
-		if err := s.await(ctx, m, deadline, func() ([]string, error) { return l.behind(ctx) }); err != nil {
-			return nil, err
-		}
-	}
 	there, err := s.forward.target.commits(ctx, groups)
 	if err != nil {
 		return nil, err
 	}
-	for _, group := range groups {
-		g := GroupMove{Group: group}
-		for _, l := range legs {
-			if err := l.translate(ctx, m, &g, offsets[group]); err != nil {
-				return nil, err
-			}
+	steps := make(map[string][]mirror.Step)
+	for _, l := range s.legs(m, offsets, there) {
+		if err := s.await(ctx, m, deadline, func() ([]string, error) { return steadily(ctx, l.behind) }); err != nil {
+			return nil, err
 		}
-		if len(g.Offsets) == 0 {
+		more, err := steadily(ctx, l.steps)
+		if err != nil {
+			return nil, err
+		}
+		for group := range more {
+			steps[group] = append(steps[group], more[group]...)
+		}
+	}
+	for _, group := range groups {
+		if len(steps[group]) == 0 {
 			return nil, fmt.Errorf("the group %s has no offsets on %s in topics that %s has too", group, from.alias, s.forward.Target)
 		}
-		m.add(g, there[group], s.forward.Target)
+		m.Add(group, s.forward.Target, steps[group])
 	}
 	return m, nil
-}
-
-// add adds a group, which has these commits in the cluster that it moves to. A commit that is ahead
-// of the plan doesn't stay, because it may come from before a reset of the group.
-func (m *Move) add(g GroupMove, committed commits, cluster string) {
-	var back int64
-	for i, o := range g.Offsets {
-		ahead := max(committed[o.destination()].Offset-o.ToOffset, 0)
-		g.Offsets[i].ReadTwice = max(o.ReadTwice, ahead)
-		g.ReadTwice, back = g.ReadTwice+g.Offsets[i].ReadTwice, back+ahead
-	}
-	if back > 0 {
-		m.Notes = append(m.Notes, fmt.Sprintf("This sets %s back by %d offsets on %s. If it has been reading there, the direction may be wrong.", g.Group, back, cluster))
-	}
-	m.Groups = append(m.Groups, g)
 }
 
 // ping fails if a cluster doesn't answer in time.
@@ -197,7 +145,7 @@ func members(ctx context.Context, groups []string, clusters ...*cluster) (obstac
 }
 
 // await waits until check finds no obstacle. At the deadline, the obstacles become risks.
-func (s *Switch) await(ctx context.Context, m *Move, deadline time.Time, check func() ([]string, error)) error {
+func (s *Switch) await(ctx context.Context, m *mirror.Move, deadline time.Time, check func() ([]string, error)) error {
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		obstacles, err := check()
 		if err != nil || len(obstacles) == 0 || !time.Now().Before(deadline) {
@@ -212,13 +160,9 @@ func (s *Switch) await(ctx context.Context, m *Move, deadline time.Time, check f
 }
 
 // Commit sets the offsets of a move. It tries all groups, and returns those that it has moved.
-func (s *Switch) Commit(ctx context.Context, m *Move) (moved []string, first error) {
+func (s *Switch) Commit(ctx context.Context, m *mirror.Move) (moved []string, first error) {
 	for _, g := range m.Groups {
-		offsets := make(commits)
-		for _, o := range g.Offsets {
-			offsets[o.destination()] = mirror.Commit{Offset: o.ToOffset, Metadata: o.metadata}
-		}
-		err := s.forward.target.commit(ctx, g.Group, offsets)
+		err := s.forward.target.commit(ctx, g.Group, g.Commits())
 		if first = cmp.Or(first, err); err == nil {
 			moved = append(moved, g.Group)
 		}

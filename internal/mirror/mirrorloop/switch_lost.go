@@ -1,6 +1,7 @@
 package mirrorloop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,20 +14,9 @@ import (
 	"github.com/highwater/highwater/internal/mirror"
 )
 
-// Missing says from where onward the records of a lost partition may not have been copied.
-type Missing struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	// After is the last source offset that is known to be copied, and Saved when that was noted.
-	After kafka.Offset `json:"after"`
-	Saved time.Time    `json:"saved"`
-	// Behind is the number of offsets that the source was known to have beyond that.
-	Behind int64 `json:"behind"`
-}
-
 // PlanWithoutSource is like Plan, but uses the last checkpoints on the target.
-func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*Move, error) {
-	f, m, published := s.forward, new(Move), make(mirror.Checkpoints)
+func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*mirror.Move, error) {
+	f, m, published := s.forward, new(mirror.Move), make(mirror.Checkpoints)
 	if f.source.ping(ctx, 2*time.Second) == nil {
 		m.Risks = append(m.Risks, fmt.Sprintf("%s answers. Check --from, or leave out --source-lost.", f.Source))
 	}
@@ -35,12 +25,15 @@ func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*Move, error) 
 			return nil, err
 		}
 	}
-	byGroup := make(map[string]map[kafka.TopicPartition]mirror.Checkpoint)
+	byGroup := make(map[string]mirror.Checkpoints)
 	for key, c := range published {
-		if byGroup[key.Group] == nil {
-			byGroup[key.Group] = make(map[kafka.TopicPartition]mirror.Checkpoint)
+		if f.Remote(f.Upstream(key.Topic)) != key.Topic {
+			continue // it is from before a change of the policy
 		}
-		byGroup[key.Group][key.TopicPartition] = c
+		if byGroup[key.Group] == nil {
+			byGroup[key.Group] = make(mirror.Checkpoints)
+		}
+		byGroup[key.Group][key] = c
 	}
 	groups := o.Groups
 	if groups == nil {
@@ -62,21 +55,26 @@ func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*Move, error) 
 		}
 	}
 	m.Notes = append(m.Notes, fmt.Sprintf("Groups and topics that are not listed have no checkpoint. They keep their offsets on %s, or start according to auto.offset.reset.", f.Target))
+	m.Notes = append(m.Notes, fmt.Sprintf("Without %s, the copies can't be compared with it, and a reset of a group after its last checkpoint is unknown.", f.Source))
 	for _, tp := range f.positions.partitions() {
 		p, saved, err := f.positions.of(tp)
 		if name, _ := f.Policy.Original(tp.Topic); err == nil && name != mirror.HeartbeatsTopic && f.Copies(tp.Topic) {
-			m.Missing = append(m.Missing, Missing{tp.Topic, tp.Partition, p.Last, saved, max(p.End-p.Next, 0)})
+			m.Missing = append(m.Missing, mirror.Missing{Topic: tp.Topic, Partition: tp.Partition, After: p.Last, Saved: saved, Behind: max(p.End-p.Next, 0)})
 		}
 	}
 	return m, nil
 }
 
-// restore plans a group's offsets from its checkpoints. A partition without one starts at its
-// beginning, whatever the consumers' auto.offset.reset says.
-func (f *flow) restore(ctx context.Context, m *Move, group string, checkpoints map[kafka.TopicPartition]mirror.Checkpoint, committed commits) error {
-	var names []string
-	client.ByTopic(slices.Collect(maps.Keys(checkpoints)), func(topic string, _ []int32) { names = append(names, topic) })
-	topics, err := f.target.topics(ctx, names...)
+// restore plans a group's offsets from its checkpoints.
+func (f *flow) restore(ctx context.Context, m *mirror.Move, group string, checkpoints mirror.Checkpoints, committed commits) error {
+	var known []kafka.TopicPartition
+	var newest time.Time
+	for key, c := range checkpoints {
+		if known = append(known, key.TopicPartition); c.Written.After(newest) {
+			newest = c.Written
+		}
+	}
+	topics, err := f.target.topics(ctx, topicsOf(known)...)
 	if err != nil {
 		return err
 	}
@@ -87,28 +85,23 @@ func (f *flow) restore(ctx context.Context, m *Move, group string, checkpoints m
 	if len(partitions) == 0 {
 		return fmt.Errorf("%s on %s has no checkpoint of the group %s; set its offsets with kafka-consumer-groups.sh --reset-offsets", f.Topics.Checkpoints.Name, f.Target, group)
 	}
-	spans, err := f.target.spans(ctx, partitions, false)
+	copies, err := steadily(ctx, func(ctx context.Context) (logs, error) { return f.copies.look(ctx, partitions) })
 	if err != nil {
 		return err
 	}
-	g := GroupMove{Group: group}
-	var newest time.Time
-	for _, tp := range client.SortedPartitions(spans) {
-		c, found := checkpoints[tp]
-		if !found {
-			c.Upstream = -1
+	steps, errs := inParallel(client.SortedPartitions(copies), func(remote kafka.TopicPartition) (mirror.Step, error) {
+		tp := kafka.TopicPartition{Topic: f.Upstream(remote.Topic), Partition: remote.Partition}
+		position, _, _ := f.positions.of(tp) // without one, Restore warns
+		link, err := f.Link(tp, position, nil, nil, copies[remote])
+		if err != nil {
+			return mirror.Step{}, err
 		}
-		o := OffsetMove{tp.Topic, tp.Partition, c.Upstream, tp.Topic, c.Downstream, 0, c.Metadata}
-		if _, upstream, prefixed := f.Policy.Origin(tp.Topic); prefixed {
-			o.Topic = upstream
-		}
-		rest := spans[tp].from(o.ToOffset)
-		o.ToOffset, o.ReadTwice = rest.start, rest.end-rest.start
-		if g.Offsets = append(g.Offsets, o); c.Written.After(newest) {
-			newest = c.Written
-		}
+		return link.Restore(checkpoints, mirror.Group{Name: group, There: commitIn(committed, remote)})
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return err
 	}
-	m.add(g, committed, f.Target)
+	m.Add(group, f.Target, steps)
 	m.Notes = append(m.Notes, fmt.Sprintf("The last checkpoint of %s is from %s.", group, newest.Format(time.DateTime)))
 	return nil
 }

@@ -57,6 +57,9 @@ func (c *chunk) done(_ *kgo.Record, err error) {
 	}
 }
 
+// answered reports whether all records that were sent have an outcome.
+func (c *chunk) answered() bool { return c.failure.Load() != nil || int(c.written.Load()) == c.sent }
+
 // copy writes chunks to the target. Each flush has at most one batch for each partition. So a batch
 // fits the limit of its topic, and no record can overtake one that the target refuses.
 func (s *session) copy(chunks []*chunk) error {
@@ -72,13 +75,18 @@ func (s *session) copy(chunks []*chunk) error {
 		if failed != nil {
 			return failed
 		}
-		rest := chunks[:0]
+		rest, commit := chunks[:0], false
 		for _, c := range chunks {
-			if c.noted < len(c.records) {
+			_, narrowed := c.writes.Limit(c.Next)
+			if commit = commit || narrowed && s.ExactlyOnce; c.noted < len(c.records) {
 				rest = append(rest, c)
 			}
 		}
-		chunks = rest
+		if chunks = rest; commit {
+			if err := s.save(); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -91,9 +99,10 @@ func (s *session) write(chunks []*chunk) error {
 	limit, total, active := int(s.producer.conf.Int("buffer.memory")), 0, 0
 	for _, c := range chunks {
 		done, size := c.done, batchOverhead
+		most, _ := c.writes.Limit(c.Next)
 		for first := c.sent; c.sent < len(c.records) && (total < limit || active == 0); c.sent++ {
 			n := recordSize(c.records[c.sent])
-			if size += n; size > c.batchBytes && c.sent > first {
+			if size += n; size > c.batchBytes && c.sent > first || c.sent-first == most {
 				break
 			}
 			total, active = total+n, active+1
@@ -137,9 +146,9 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 		if c.noted == c.sent {
 			continue
 		}
-		err := fmt.Errorf("no answer within request.timeout.ms: %w", fkerr.RequestTimedOut)
+		kind, err := mirror.NoAnswer, fmt.Errorf("no answer within request.timeout.ms: %w", fkerr.RequestTimedOut)
 		if failure := c.failure.Load(); failure != nil {
-			err = *failure
+			kind, err = failureOf(*failure), *failure
 		}
 		if tooLarge := isAny(err, fkerr.MessageTooLarge, fkerr.RecordListTooLarge); tooLarge && c.sent-c.noted > 1 {
 			s.batchLimits[c.Topic], failed = c.batchBytes/2, cmp.Or(failed, errHeld)
@@ -148,14 +157,35 @@ func (s *session) settle(chunks []*chunk, fetchedAt time.Time) (failed error) {
 			err = fmt.Errorf("%w; raise max.message.bytes of the copy, or set %s.producer.compression.type", err, s.Target)
 		}
 		err = fmt.Errorf("write to %s on %s: %w", c.remote, s.Target, err)
-		if isAny(err, producerErrors...) {
-			failed = err
-			continue
+		offset := c.origins[c.noted].offset
+		if kind == mirror.BadRecord {
+			if c.records[c.noted].Key == nil && isAny(err, fkerr.InvalidRecord, fkerr.CorruptMessage) {
+				err = fmt.Errorf("%w; the record has no key, which a compacted topic needs", err)
+			}
+			err = fmt.Errorf("%w; %s", err, s.SkipAdvice(c.TopicPartition, offset))
 		}
-		s.hold(c.TopicPartition, c.origins[c.noted].offset, err)
+		switch c.writes.Failed(c.Cursor, kind, c.sent-c.noted, c.origins[c.sent-1].offset) {
+		case mirror.Restart:
+			failed = err
+		case mirror.Await:
+			s.awaited[c.TopicPartition], s.unanswered = c, true
+			fallthrough
+		case mirror.Hold:
+			s.hold(c.TopicPartition, offset, err)
+		}
 		failed = cmp.Or(failed, errHeld)
 	}
 	return failed
+}
+
+func failureOf(err error) mirror.Failure {
+	switch {
+	case isAny(err, producerErrors...):
+		return mirror.BadProducer
+	case isAny(err, fkerr.InvalidRecord, fkerr.InvalidTimestamp, fkerr.CorruptMessage, fkerr.MessageTooLarge, fkerr.RecordListTooLarge):
+		return mirror.BadRecord
+	}
+	return mirror.BadPartition
 }
 
 // producerErrors are the errors of a write that are not the fault of its partition.
@@ -172,20 +202,14 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 	var sum batchSum
 	for ; c.noted < written; c.noted++ {
 		r, from := c.records[c.noted], c.origins[c.noted]
-		if r.Offset >= 0 && r.Offset <= c.Downstream {
-			s.stats.countGap(mirror.CopyLost)
-			s.log.Warn("gap in the copy: the target has lost records, which are not copied again", "partition", c.TopicPartition,
-				"cause", mirror.CopyLost, "from", r.Offset, "to", c.Downstream+1)
-		}
-		if sync, due := c.Copied(from.offset, r.Offset, from.epoch); due {
-			s.syncs = append(s.syncs, mirror.SyncRecord(c.TopicPartition, sync))
-		}
+		c.Copied(from.offset, r.Offset, from.epoch, r.ProducerID)
 		sum.add(r.Timestamp.UnixMilli(), len(r.Value))
 		r.Recycle()
 	}
 	if c.noted == len(c.records) {
 		c.Passed(c.last.offset, c.last.epoch)
 	}
+	s.collect(c.partition)
 	s.touch(c.partition)
 	delete(s.held, c.TopicPartition)
 	s.stats.change(c.TopicPartition, func(p *partitionStats) {

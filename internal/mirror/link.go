@@ -1,0 +1,229 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Link joins a partition and its copy at one moment. Checkpoints, commits on the target and a
+// switch all get their offsets from Link.place, by these rules:
+//
+//  1. A sync counts only as far as both logs still have its topic ids and leader epochs.
+//  2. A commit counts only as far as its log still has its leader epoch.
+//  3. A group passes no record of the copy that the ledger doesn't account for, unless it has
+//     already passed it there.
+//  4. On the way back, it passes no record of the source that the copy may have lacked.
+//  5. If an earlier place doesn't help, a warning names the group and the partition.
+type Link struct {
+	flow       *Flow
+	partitions [2]kafka.TopicPartition // by Side
+	logs       [2]*Log
+	position   Position
+	syncs      history
+	// accounted is the target offset up to which the ledger holds.
+	accounted kafka.Offset
+}
+
+// Link compares what is saved about a source partition with the logs. It reads no records, and
+// doesn't change syncs. source is nil if the cluster is lost.
+func (f *Flow) Link(tp kafka.TopicPartition, p Position, syncs *Syncs, source, target *Log) (*Link, error) {
+	c := f.cursor(p)
+	l := &Link{flow: f, partitions: [2]kafka.TopicPartition{tp, f.RemotePartition(tp)}, logs: [2]*Log{source, target}}
+	var err error
+	if !p.Copy.Kept {
+		c.Copy = Ledger{Epoch: -1, End: target.End, Adopted: target.End, Complete: p.Copy.Complete}
+	}
+	if l.accounted, err = c.Copy.holds(target); err != nil {
+		return nil, err
+	}
+	if differ(c.Copy.ID, target.ID) || target.End < max(c.Copy.End, c.Downstream+1) {
+		c.lost(l.accounted)
+	}
+	if l.position = c.Position; source == nil {
+		return l, nil
+	}
+	// The source may have lost records while the mirror didn't look.
+	if gap, err := c.checkSource(source, 0); err != nil {
+		return nil, err
+	} else if gap != nil && gap.Cause != Deleted {
+		c.cross(gap, source)
+		l.position = c.Position
+	}
+	if err := l.addSyncs(syncs.of(tp)); err != nil {
+		return nil, err
+	}
+	if s, ok := p.SavedSync(); ok {
+		err = l.addSyncs(&history{s.TopicID, []run{s.run()}})
+	}
+	return l, err
+}
+
+// AuditedLink is like Link, but first reads what the mirror hasn't audited. It may not be running.
+func (f *Flow) AuditedLink(tp kafka.TopicPartition, p Position, syncs *Syncs, source, target *Log) (*Link, error) {
+	// Kafka's MirrorMaker saves its positions long after its syncs.
+	if h := syncs.of(tp); !p.Copy.Kept && p.Copy.Since == 0 && p.Next >= 0 && h.end(Upstream) > p.Next {
+		if r := h.runs[len(h.runs)-1]; !r.Tied {
+			p.Last, p.Next, p.Epoch, p.Downstream, p.Run = r.last[Upstream], r.last[Upstream]+1, -1, r.last[Downstream], r.length
+		}
+	}
+	c := f.cursor(p)
+	if err := c.checkCopy(source, target); err != nil {
+		return nil, err
+	}
+	if _, err := c.examineAll(source, target); unlessUnreadable(err) != nil {
+		return nil, err
+	}
+	if p.Next < 0 { // the ledger is lost together with the position, or has not begun
+		c.Copy.Since, c.Copy.Complete = target.End, source.End
+	}
+	return f.Link(tp, c.Position, syncs, source, target)
+}
+
+// addSyncs applies rule 1.
+func (l *Link) addSyncs(h *history) error {
+	source, ledger := l.logs[Upstream], &l.position.Copy
+	if differ(h.topic, source.ID) {
+		return nil
+	}
+	for _, r := range h.runs {
+		if !r.Tied {
+			r.epoch = -1
+			if p := l.position; p.Downstream < 0 && !ledger.Kept && !p.TopicID.IsZero() {
+				r = r.before(p.Next, math.MaxInt64) // an earlier release has just crossed a gap
+			}
+		}
+		if r.own > ledger.own() && r.first(Downstream) >= ledger.End {
+			continue // it depends on notes that are not saved yet
+		}
+		up, upErr := source.Survives(r.last[Upstream]+1, r.epoch)
+		down, downErr := l.survives(r.last[Downstream]+1, r.Tie)
+		if err := cmp.Or(upErr, downErr); err != nil {
+			return err
+		}
+		if r = r.before(up, down); r.length <= 0 || r.last[Downstream]+1 < l.syncs.end(Downstream) {
+			continue
+		}
+		l.syncs.add(r)
+		// Syncs are published before the position is saved.
+		if r.Tie == (Tie{true, ledger.ID, ledger.Epoch}) && r.own <= ledger.Since {
+			l.accounted = max(l.accounted, r.last[Downstream]+1)
+		}
+	}
+	return nil
+}
+
+// survives returns how much is left of the copy before the offset in a sync or a checkpoint.
+func (l *Link) survives(offset kafka.Offset, t Tie) (kafka.Offset, error) {
+	switch target := l.logs[Downstream]; {
+	case !t.Tied:
+		return min(offset, l.position.Copy.Adopted, l.accounted), nil
+	case differ(t.CopyID, target.ID):
+		return 0, nil
+	default:
+		return target.Survives(offset, t.CopyEpoch)
+	}
+}
+
+// Group is a group in the two partitions of a link.
+type Group struct {
+	Name string
+	// Here is its commit on the side that it leaves, and There the one on the other side, or nil.
+	Here  Commit
+	There *Commit
+}
+
+// placement is the result of a translation.
+type placement struct {
+	group string
+	// read and passed are the offsets before which the group has read this side and the other.
+	read, passed kafka.Offset
+	// to is the offset on the other side. Unless ok is set, it is 0 for lack of syncs.
+	to kafka.Offset
+	ok bool
+	// waits means that a later place is possible after the next audit.
+	waits    bool
+	warnings []string
+}
+
+func (p *placement) warn(format string, args ...any) {
+	p.warnings = append(p.warnings, p.group+" "+fmt.Sprintf(format, args...))
+}
+
+func (l *Link) alias(side Side) string { return [2]string{l.flow.Source, l.flow.Target}[side] }
+
+// name returns the partition of one side, with its cluster.
+func (l *Link) name(side Side) string { return l.partitions[side].String() + " on " + l.alias(side) }
+
+// newPlacement finds out how far a group has read the side that it moves to.
+func (l *Link) newPlacement(to Side, g Group) (p *placement, err error) {
+	p = &placement{group: g.Name}
+	if g.There != nil {
+		p.passed, err = l.logs[to].resumes(*g.There)
+	}
+	p.passed = max(p.passed, l.logs[to].Start)
+	return p, err
+}
+
+// place translates the offset of a group that leaves one side.
+func (l *Link) place(from Side, g Group) (*placement, error) {
+	p, err := l.newPlacement(1-from, g)
+	if err != nil {
+		return nil, err
+	}
+	if p.read, err = l.logs[from].resumes(g.Here); err != nil {
+		return nil, err
+	}
+	// Without an epoch, nothing says which of two records with the same offset the group has read.
+	ledger := &l.position.Copy
+	if from == Upstream && g.Here.Epoch < 0 && g.Here.Offset <= ledger.ReusedTo {
+		p.read = min(p.read, ledger.ReusedFrom)
+	}
+	if p.read < g.Here.Offset {
+		p.warn("counts as being at offset %d of %s, because that log has lost records up to its commit.", p.read, l.name(from))
+	}
+	var known kafka.Offset
+	if p.to, known, p.ok = l.syncs.translate(from, p.read); from == Upstream {
+		l.stopAtRanges(p)
+	} else if p.passed < p.to && (p.passed < ledger.Complete || ledger.Since > 0 && known <= ledger.Since) {
+		p.to = p.passed
+		p.warn("continues at offset %d of %s, because the copy may have lacked some of the records that follow.", p.to, l.name(Upstream))
+	}
+	return p, nil
+}
+
+// stopAtRanges applies rule 3.
+func (l *Link) stopAtRanges(p *placement) {
+	wanted := p.to
+	p.to = min(p.to, l.accounted)
+	foreign := false
+	for _, r := range l.position.Copy.Ranges {
+		if r.Kind == Early && max(p.read, l.position.Next) >= r.Next {
+			continue
+		}
+		if stop := max(r.Start, p.passed); stop < min(r.End, p.to) {
+			p.to, foreign = stop, r.Kind == Foreign
+		}
+	}
+	if p.waits = p.to < wanted && !foreign; foreign {
+		p.warn("goes no further than offset %d of %s, where records follow that are not from %s.", p.to, l.name(Downstream), l.flow.Source)
+	}
+}
+
+// warnOfOlder applies rule 5 to records of the copy that the source may have lost or never had.
+func (l *Link) warnOfOlder(p *placement) {
+	if since := l.position.Copy.Since; p.passed < min(since, p.to) {
+		p.warn("passes records before offset %d of %s that may not be on %s. If it needs them, reset its offset there.", since, l.name(Downstream), l.flow.Source)
+	}
+}
+
+// complete returns the offset on one side before which the other side may lack its records.
+func (l *Link) complete(from Side) kafka.Offset {
+	deleted := l.syncs.past(1-from, l.logs[1-from].Start)
+	if from == Upstream {
+		return max(deleted, l.position.Copy.Complete)
+	}
+	return max(deleted, l.position.Copy.Since)
+}

@@ -1,0 +1,72 @@
+package mirror
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// literal returns the topic that a pattern spells out, or "".
+func literal(selection string) string {
+	if name := strings.ReplaceAll(selection, `\.`, "."); kafka.CheckTopicName(name) == "" {
+		return name
+	}
+	return ""
+}
+
+// leftOut says why the flow doesn't copy a topic that the file asks for. It is silent about what a
+// wide pattern is expected to leave out: excluded and internal topics, and the copies of mirrors.
+func (f *Flow) leftOut(topic string) (why, fix string) {
+	name, passed := f.Policy.Original(topic)
+	if f.Copies(topic) || !f.topics.include(topic) || name == HeartbeatsTopic {
+		return "", ""
+	}
+	switch named := slices.ContainsFunc(f.selections, func(s string) bool { return literal(s) == topic }); {
+	case f.Policy.internal(topic) && named:
+		return "its name is that of an internal topic", "Remove it from topics."
+	case f.topics.exclude(topic) && named:
+		return "topics.exclude matches it", "Change topics.exclude, or remove it from topics."
+	case f.Policy.internal(topic) || f.topics.exclude(topic) || f.returns && slices.Contains(passed, f.targetAlias):
+		return "", ""
+	}
+	return "its name has the alias of one of the two clusters, like a copy that runs in a circle",
+		"If it is no copy, run a second mirror for it, with other aliases. Exclude it in this file."
+}
+
+// TopicOmissions returns a sentence for each of the source's topics that is asked for and left
+// out, and for each pattern that matches none.
+func (f *Flow) TopicOmissions(topics []string) (out []string) {
+	for _, topic := range topics {
+		if why, fix := f.leftOut(topic); why != "" {
+			out = append(out, fmt.Sprintf("the topic %s is left out, because %s. %s", topic, why, fix))
+		}
+	}
+	return append(out, f.unmatched("topics", f.selections, topics)...)
+}
+
+// GroupOmissions returns a sentence for each pattern that matches none of the source's groups.
+func (f *Flow) GroupOmissions(groups []string) []string {
+	return f.unmatched("groups", f.groupSelections, groups)
+}
+
+func (f *Flow) unmatched(key string, selections, names []string) (out []string) {
+	for _, s := range selections {
+		if matches, err := compilePattern([]string{s}); err == nil && s != ".*" && !slices.ContainsFunc(names, matches) {
+			out = append(out, fmt.Sprintf("%s in the key %s matches nothing on %s. Check the spelling, and the permission to describe it.", s, key, f.Source))
+		}
+	}
+	return out
+}
+
+// CheckPositionsTopic returns a sentence if retention can remove positions, or else "".
+func (f *Flow) CheckPositionsTopic(cleanupPolicy string) string {
+	return unless(!strings.Contains(cleanupPolicy, "delete"), fmt.Sprintf(
+		"%s on %s has cleanup.policy=%s, so it loses positions. Set cleanup.policy=compact with kafka-configs.sh.", f.Topics.Positions.Name, f.Target, cleanupPolicy))
+}
+
+// SkipAdvice says how an operator skips the record at an offset.
+func (f *Flow) SkipAdvice(tp kafka.TopicPartition, offset kafka.Offset) string {
+	return fmt.Sprintf(`to skip the record, stop the mirror and write {"offset":%d} with the key %s to %s on %s`, offset, f.PositionKey(tp), f.Topics.Positions.Name, f.Target)
+}

@@ -1,0 +1,27 @@
+package mirror
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestOmissions(t *testing.T) {
+	f := func(topic, want string, lines ...string) {
+		t.Helper()
+		got := strings.Join(flowOf(t, lines...).TopicOmissions([]string{topic}), "\n")
+		if !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s with %q: %s", topic, lines, got)
+		}
+	}
+	f("orders", "")
+	f("orders", "order in the key topics matches nothing on A", "topics=order,orders")
+	f("shop.A.events", "shop.A.events is left out, because its name has the alias")
+	f("B.orders", "B.orders is left out")
+	f("B.orders", "", "B->A.enabled=true")
+	f("B.heartbeats", "")
+	f("mm2-offset-syncs.B.internal", "")
+	f("x.replica", "")
+	f("x.replica", "topics.exclude matches it", "topics=x.replica")
+	f("__x", "internal topic", "topics=__x")
+	equal(t, len(flowOf(t, "groups=g,h").GroupOmissions([]string{"g"})), 1)
+}

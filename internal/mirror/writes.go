@@ -1,0 +1,73 @@
+package mirror
+
+import (
+	"math"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Writes remembers the failed writes of a partition from one session to the next. The zero value
+// is ready to use.
+type Writes struct {
+	// unsettled means that a write to the copy with the id topic may still arrive.
+	unsettled bool
+	topic     kafka.TopicID
+	// Before the source offset until, a batch has at most limit records.
+	limit   int
+	until   kafka.Offset
+	rewinds int
+}
+
+// Failure is the way in which a write has failed.
+type Failure int
+
+// The failures.
+const (
+	NoAnswer     Failure = iota
+	BadRecord            // the target refuses one of the records, and with it the batch
+	BadPartition         // it refuses any batch for this partition
+	BadProducer          // it refuses the producer, whatever the partition
+)
+
+// Reaction says what follows a failed write. The session ends in any case.
+type Reaction int
+
+// The reactions.
+const (
+	// Restart means that the next session simply tries again.
+	Restart Reaction = iota
+	// Split means that the next session sends smaller batches, to find the refused record.
+	Split
+	// Hold means that the partition pauses, and that the operator is told.
+	Hold
+	// Await is like Hold, but the producer stays open, and repeats the write until it is Settled.
+	// The target would not recognize a repetition under a new producer id.
+	Await
+)
+
+// Failed decides about a batch of n records, the last of which has the source offset last.
+func (w *Writes) Failed(c *Cursor, f Failure, n int, last kafka.Offset) Reaction {
+	switch {
+	case f == BadProducer:
+		return Restart
+	case f == BadRecord && n > 1:
+		w.limit, w.until = n/2, last+1
+		return Split
+	case f == NoAnswer && !c.flow.ExactlyOnce: // else the next session fences the write
+		w.unsettled, w.topic = true, c.Copy.ID
+		return Await
+	}
+	return Hold
+}
+
+// Settled notes that the awaited write has an outcome. Resume finds out which.
+func (w *Writes) Settled() { w.unsettled = false }
+
+// Limit returns the most records in a batch that begins at a source offset. While narrowed, each
+// batch needs a transaction of its own, or the refused record would abort those before it.
+func (w *Writes) Limit(next kafka.Offset) (n int, narrowed bool) {
+	if next < w.until {
+		return w.limit, true
+	}
+	return math.MaxInt, false
+}
