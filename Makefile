@@ -108,7 +108,8 @@ mixed: ## clusters of Highwater and Kafka 4.4 in every combination, and with Kaf
 	$(long) ./test/chaos -seed 0 -run Mixed -mixtures
 	$(long) ./test/takeover -seed 0 -run Compact -compact-all
 
-mirror: ## MirrorMaker: 10 changes with Java's, 100 kills, and 20 moves of consumers and back; ten minutes
+mirror: ## MirrorMaker: its model and mutants, 10 changes with Java's, 100 kills, and 20 moves of consumers and back; 15 minutes
+	$(long) ./internal/mirror -run 'Model|Mutants' -seeds 20000 -mutants 20000
 	$(long) ./test/mirror -seed 0 -run Interchange -replacements 10
 	$(long) ./test/mirror -seed 0 -run Kills -kills 100
 	$(long) ./test/mirror -seed 0 -run 'Moves|NeverGoBack|Circles|Identity' -parallel 8 -round-trips 20 -restarts 10 -refreshes 60

@@ -1,0 +1,89 @@
+package mirror
+
+import (
+	"testing"
+
+	"github.com/highwater/highwater/internal/testkit/mutant"
+)
+
+// TestMutants leaves out one rule at a time, and runs the model until a check fails.
+func TestMutants(t *testing.T) {
+	var all []mutant.Mutant
+	add := func(name, rule, file, text, replacement string) {
+		all = append(all, mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"mirror/" + file + ".go", text, replacement}}})
+	}
+	// also removes a second condition, which covers the same cases in the model.
+	also := func(text string) {
+		last := &all[len(all)-1]
+		last.Edits = append(last.Edits, mutant.Edit{last.Edits[0][0], text, "false && " + text})
+	}
+	add("CommitEpoch", "a commit holds only within its leader epoch",
+		"log", `l.Survives(c.Offset, c.Epoch)`, `l.Survives(c.Offset, -1)`)
+	add("CommitBeyondEnd", "a commit beyond the end proves nothing",
+		"log", `c.Epoch < 0 && c.Offset > l.End`, `false`)
+	add("SyncSourceID", "a sync holds only for its source topic",
+		"link", `differ(h.topic, source.ID)`, `false`)
+	also(`known <= ledger.Since`)
+	add("SyncSourceEpoch", "a sync holds only within the source's epoch",
+		"link", `+1, r.epoch)`, `+1, -1)`)
+	add("CopyID", "syncs and checkpoints hold only for their copy",
+		"link", `differ(t.CopyID, target.ID)`, `false`)
+	add("CopyEpoch", "syncs and checkpoints hold only within the copy's epoch",
+		"link", `(offset, t.CopyEpoch)`, `(offset, -1)`)
+	add("Untied", "records without an epoch hold only for the log that was adopted",
+		"link", `min(offset, l.position.Copy.Adopted, l.accounted)`, `min(offset, target.End)`)
+	add("Accounted", "no group passes the end of the ledger",
+		"link", `min(p.to, l.accounted)`, `min(p.to, math.MaxInt64)`)
+	also(`r.own > ledger.own()`)
+	add("SyncVouches", "a sync extends the ledger only if nothing foreign precedes it",
+		"link", `r.own <= ledger.Since`, `true`)
+	also(`r.own > ledger.own()`)
+	add("Ranges", "no group passes foreign records",
+		"link", `stop < min(r.End, p.to)`, `false`)
+	add("WayBack", "no group passes records that the copy never had",
+		"link", `p.passed < ledger.Complete`, `false`)
+	add("Older", "a warning names records that the source has lost",
+		"link", `p.passed < min(since, p.to)`, `false`)
+	add("CommitWithEpoch", "the mirror's commits have an epoch",
+		"checkpoints", `&Commit{p.to, target.Epoch,`, `&Commit{p.to, -1,`)
+	add("Behind", "a switch waits for the copy",
+		"move", `n == 0 || err != nil`, `true`)
+	add("Compare", "a switch looks for the unread records",
+		"move", `i < searched && !compacted`, `false && compacted`)
+	add("Compaction", "compaction is no loss",
+		"move", `other.Compacted &&`, `false &&`)
+	add("RestoreLacks", "a switch without the source names what the copy lacks",
+		"move", `max(c.Upstream, 0) < ledger.Complete`, `false`)
+	add("PositionID", "a position holds only for its source topic",
+		"resume", `if differ(c.TopicID, source.ID) {`, `if false {`)
+	add("PositionEpoch", "a position holds only within its epoch",
+		"resume", `source.Survives(c.Next, c.Epoch); {`, `source.Survives(c.Next, -1); {`)
+	add("Latest", "records before the first position are lacking",
+		"resume", `offset > source.Start`, `false`)
+	add("Replay", "records that are already copied are not copied again",
+		"resume", `target.Stable <= c.Copy.expected()`, `true`)
+	add("Doubles", "exactly-once stops where it would double",
+		"resume", `if !c.flow.ExactlyOnce {`, `if true {`)
+	add("Unsettled", "nothing follows a write without an outcome",
+		"resume", `s.Writes.unsettled &&`, `false &&`)
+	add("Split", "a refused batch is split",
+		"writes", `f == BadRecord && n > 1`, `false`)
+	add("FetchError", "an error after records ends the session",
+		"cursor", `!f.Failed`, `true`)
+	add("Unseen", "offsets between writes are noted",
+		"cursor", `downstream > l.expected()`, `false`)
+	add("LedgerID", "the ledger holds only for its copy",
+		"ledger", `differ(l.ID, target.ID)`, `false`)
+	add("LedgerEpoch", "the ledger holds only within its epoch",
+		"ledger", `(l.End, l.Epoch)`, `(l.End, -1)`)
+	add("Reelected", "writes around an election are read",
+		"audit", `Range{Reelected, sure,`, `Range{Reelected, l.End,`)
+	add("Written", "writes around an election are counted",
+		"audit", `n < l.Written`, `n < 0`)
+	add("Rewind", "newer records are copied again after a late write",
+		"audit", `w.rewinds > maxRewinds`, `true`)
+	add("Edit", "an edited position loses its header",
+		"format", `last == p.Last`, `last == last`)
+	flow := flowOf(t)
+	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
+}
