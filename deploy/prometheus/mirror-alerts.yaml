@@ -1,0 +1,44 @@
+# Alert rules for Highwater's mirror. List this file under rule_files in prometheus.yml.
+#
+# They expect a job that scrapes /metrics of every process of the mirror.
+groups:
+  - name: highwater-mirror
+    rules:
+      - alert: HighwaterMirrorDown
+        expr: up == 0 and on (job, instance) last_over_time(highwater_mirror_source_up[1d])
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The mirror on {{ $labels.instance }} doesn't answer."
+          action: "Start it. highwater mirror status shows whether other processes run its flows."
+
+      - alert: HighwaterMirrorStopped
+        expr: highwater_mirror_stopped_partitions > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.source }}->{{ $labels.target }} doesn't copy {{ $value }} of its partitions."
+          action: "Run highwater mirror status. It names each one, with the reason and the remedy."
+
+      - alert: HighwaterMirrorSourceDown
+        expr: highwater_mirror_source_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.source }}->{{ $labels.target }} can't reach its source."
+          action: "Check that cluster and the network. The lag stands still meanwhile."
+
+      - alert: HighwaterMirrorGap
+        expr: highwater_mirror_gaps_total > 0 unless highwater_mirror_gaps_total == highwater_mirror_gaps_total offset 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.source }}->{{ $labels.target }} has found a gap with the cause {{ $labels.cause }}."
+          action: "Search the mirror's log for 'gap in the'. The line has the partition and the offsets."
+
+      - alert: HighwaterMirrorLagGrows
+        expr: min_over_time(kafka_consumer_fetch_manager_records_lag{clientid=~".*replication-consumer.*"}[5m]) > max_over_time(kafka_consumer_fetch_manager_records_lag{clientid=~".*replication-consumer.*"}[5m] offset 10m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of {{ $labels.topic }}-{{ $labels.partition }} keeps falling behind."
+          action: "Run highwater mirror status. Check the target and the network, or add a process."
