@@ -79,7 +79,9 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 		out.Checkpoint = &Checkpoint{CheckpointKey: key, Upstream: g.Here.Offset, Downstream: p.to, Metadata: g.Here.Metadata, Tie: Tie{true, target.ID, target.Epoch}}
 	}
 	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
-	// notice a later loss by themselves.
+	// notice a later loss by themselves. Before the start of the log they would reset their offset,
+	// by default to the end.
+	p.to = max(p.to, target.Start)
 	if g.There == nil || g.There.Offset < p.to || g.There.Offset > p.passed {
 		out.Commit = &Commit{p.to, target.Epoch, out.Checkpoint.Metadata}
 	}
