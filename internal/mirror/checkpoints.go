@@ -81,11 +81,18 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 	// A commit moves only forward, unless the log has lost its place. With the epoch, consumers
 	// notice a later loss by themselves. Before the start of the log they would reset their offset,
 	// by default to the end.
-	p.to = max(p.to, target.Start)
-	if g.There == nil || g.There.Offset < p.to || g.There.Offset > p.passed {
+	p.to = max(p.to, p.passed)
+	if g.There == nil || g.There.Offset < p.to || g.There.Offset > p.passed && l.mayHaveLost(*g.There, last) {
 		out.Commit = &Commit{p.to, target.Epoch, out.Checkpoint.Metadata}
 	}
 	return out, err
+}
+
+// mayHaveLost reports whether a commit on the target that lies beyond its leader epoch can mean a
+// loss. The epoch alone doesn't show that: Sarama commits every offset with the epoch that it found
+// at its start. Up to the last checkpoint, the commit may be the mirror's, whose epoch is right.
+func (l *Link) mayHaveLost(c Commit, last Checkpoint) bool {
+	return c.Offset <= last.Downstream || c.Offset > l.logs[Downstream].End || l.position.Copy.Complete > 0
 }
 
 // inherits reports whether the copy's past still waits for its audit.

@@ -27,3 +27,27 @@ func TestCommitIsWithinTheCopy(t *testing.T) {
 		equal(t, p.Commit, &Commit{Offset: 5})
 	}
 }
+
+// TestCommitWithOldEpoch has a group that has moved to the copy. Its client commits new offsets
+// with the leader epoch that it found in the mirror's commit.
+func TestCommitWithOldEpoch(t *testing.T) {
+	f := flowOf(t)
+	source, target, c := copiedLogs(t, f, 10)
+	synced := func() *Commit {
+		for range 10 {
+			r := modelRecord{id: int(source.end()) + 1}
+			c.Copied(source.append(r), target.append(r), 0, 0)
+		}
+		_, err := c.Audit(source.look(), target.look(), new(Writes))
+		equal(t, err, nil)
+		l, err := f.Link(partition, c.Position, syncsOf(Sync{Upstream: 9, Downstream: 9, Run: 10, Tie: Tie{true, target.id, 0}}), source.look(), target.look())
+		equal(t, err, nil)
+		p, err := l.Checkpoint(nil, Group{"g", Commit{Offset: 3}, &Commit{Offset: 15}})
+		equal(t, err, nil)
+		return p.Commit
+	}
+	target.elect()
+	equal(t, synced(), nil)
+	target.truncate(8)
+	equal(t, synced(), &Commit{Offset: 8, Epoch: 2}) // where the logs diverge, not the checkpoint
+}
