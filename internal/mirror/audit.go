@@ -26,11 +26,21 @@ func (c *Cursor) Confirm(target *Log) bool {
 	return true
 }
 
+// AwaitsMarker reports whether it is too early for an audit. After an election it counts the
+// mirror's records, and a commit is answered before its marker makes them visible.
+func (c *Cursor) AwaitsMarker(target *Log) bool {
+	l := &c.Copy
+	return l.Marker && l.ID == target.ID && l.Epoch != target.Epoch && target.Stable < l.End && l.End <= target.End
+}
+
 // Audit brings the ledger up to date. No write may be in flight, and no transaction open.
 //
 // Without transactions nothing fences a process that has died, so its last write can land behind
 // newer records. Audit then sets the position back, so that the newest records are last again.
 func (c *Cursor) Audit(source, target *Log, w *Writes) (rewound bool, err error) {
+	if c.AwaitsMarker(target) {
+		return false, nil
+	}
 	if err := c.checkCopy(source, target); err != nil {
 		return false, err
 	}

@@ -274,6 +274,12 @@ func (s *session) audit(ctx context.Context) error {
 	copies, _ := s.lookAtCopies(ctx, client.SortedPartitions(s.partitions)) // a write reports it
 	maps.DeleteFunc(copies, func(tp kafka.TopicPartition, l *mirror.Log) bool { return s.partitions[tp].Confirm(l) })
 	partitions := client.SortedPartitions(copies)
+	// In a busy flow every audit follows a commit, so the next one would be too early as well.
+	early := func(tp kafka.TopicPartition) bool { return s.partitions[tp].AwaitsMarker(copies[tp]) }
+	for n := 0; n < 5 && slices.ContainsFunc(partitions, early) && client.Sleep(ctx, electionTime/5) == nil; n++ {
+		again, _ := s.lookAtCopies(ctx, partitions)
+		maps.Copy(copies, again)
+	}
 	originals, err := s.originals.look(ctx, partitions)
 	both := logPairs{[2]logs{originals, copies}, err}
 	s.markCompacted(ctx, both)
