@@ -98,6 +98,23 @@ func (s *scanner) next() bool {
 	return true
 }
 
+// bisect returns an offset, not before from, near which the records reach a timestamp. It is only
+// a hint, because timestamps need not ascend.
+func (l *Log) bisect(from kafka.Offset, timestamp int64) (kafka.Offset, error) {
+	for end := l.Stable; end-from > window; {
+		middle := from + (end-from)/2
+		switch s := l.scan(middle, end); {
+		case s.next() && s.Timestamp < timestamp:
+			from = s.Offset
+		case s.err != nil:
+			return 0, s.err
+		default:
+			end = middle
+		}
+	}
+	return from, nil
+}
+
 // countLimit is the number of records in a partition up to which a count is exact.
 const countLimit = 100000
 

@@ -193,7 +193,15 @@ func (c *Cursor) refuseDoubles(source, target *Log) error {
 	if !c.flow.ExactlyOnce {
 		return nil
 	}
-	s, err := c.originals(source, target, max(c.Copy.End, target.Stable-window), target.End, c.Next, -1)
+	start := max(c.Copy.End, target.Stable-window)
+	s, err := c.originals(source, target, start, target.End, c.Next, -1)
+	// The search gives up in a long log. Try again where the source is as old as the copy's end.
+	if err == nil && s.left > 0 && s.left == len(s.wanted) && source.Stable-c.Next > auditLimit {
+		var near kafka.Offset
+		if near, err = source.bisect(c.Next, s.wanted[0].Timestamp); err == nil {
+			s, err = c.originals(source, target, start, target.End, max(near-auditLimit/2, c.Next), -1)
+		}
+	}
 	if err != nil || s.left == len(s.wanted) {
 		return c.blocking(err)
 	}
