@@ -143,7 +143,14 @@ func (c *Cursor) examineAll(source, target *Log) (late kafka.Offset, err error) 
 			c.Copy.add(r)
 			continue
 		}
-		from := min(r.Next, c.Next) - window
+		margin := kafka.Offset(window)
+		if r.Kind == Inherited {
+			if margin, err = target.windowBefore(r.End); err != nil {
+				c.Copy.add(r)
+				continue
+			}
+		}
+		from := min(r.Next, c.Next) - margin
 		if r.Kind != Unseen {
 			from -= r.End - r.Start
 		}

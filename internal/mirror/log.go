@@ -98,6 +98,17 @@ func (s *scanner) next() bool {
 	return true
 }
 
+// windowBefore returns window, or fewer offsets if the records before end are large. All partitions
+// are adopted at once, and none is copied meanwhile.
+func (l *Log) windowBefore(end kafka.Offset) (kafka.Offset, error) {
+	const samples, most = 8, 16 << 20 // records and bytes; both are guesses
+	s, size := l.scan(end-samples, end), int64(1)
+	for s.next() {
+		size += int64(s.Size)
+	}
+	return min(max(most*samples/size, samples), window), unlessUnreadable(s.err)
+}
+
 // bisect returns an offset, not before from, near which the records reach a timestamp. It is only
 // a hint, because timestamps need not ascend.
 func (l *Log) bisect(from kafka.Offset, timestamp int64) (kafka.Offset, error) {

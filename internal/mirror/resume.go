@@ -224,9 +224,13 @@ func (c *Cursor) adopt(source, target *Log) error {
 			return err
 		}
 	}
+	recent, err := target.windowBefore(target.Stable)
+	if err != nil {
+		return err
+	}
 	from, to := c.Downstream, c.Downstream+1
 	if from < 0 {
-		from, to = target.End-window, target.End
+		from, to = target.End-recent, target.End
 	}
 	verdict, err := c.findLast(source, target, from, to)
 	if err != nil {
@@ -245,7 +249,7 @@ func (c *Cursor) adopt(source, target *Log) error {
 	if c.Downstream < 0 && verdict != present { // no mirror has stopped here
 		l.Since = l.End
 	}
-	start := max(inherited-window, target.Start)
+	start := max(inherited-recent, target.Start)
 	if l.add(Range{Inherited, start, inherited, c.Next - (l.End - inherited)}); c.flow.Policy.Identity {
 		l.Since = max(l.Since, start)
 	}

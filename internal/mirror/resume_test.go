@@ -33,3 +33,16 @@ func TestLostPositionOfLongLog(t *testing.T) {
 		}
 	}
 }
+
+// TestUpgradeWithLargeRecords checks that adopting a position fits into the start of a session.
+func TestUpgradeWithLargeRecords(t *testing.T) {
+	for _, downstream := range []kafka.Offset{-1, 19999} { // from Kafka, and from an earlier release
+		l, saved := &longLog{size: 500 << 10}, Position{Last: 19999, Next: 20000, Downstream: downstream, Run: 1}
+		c, err := flowOf(t).Resume(Start{Saved: saved, Found: true, Source: l.between(0, 20000), Target: l.between(0, 20000), Writes: new(Writes)})
+		equal(t, err, nil)
+		equal(t, []int64{c.Next, c.Copy.own(), c.Copy.Complete}, []int64{20000, 0, 0})
+		if l.bytesRead > 100<<20 {
+			t.Errorf("read %d MiB", l.bytesRead>>20)
+		}
+	}
+}
