@@ -164,6 +164,7 @@ func (c *Cursor) examineAll(source, target *Log) (late kafka.Offset, err error) 
 			c.Copy.add(r)
 		} else if readErr != nil {
 			c.giveUp(r, r.End)
+			c.findings.Unreadable = readErr
 		} else {
 			late = min(late, c.judge(r, s, source.Compacted, max(from, source.Start) > 0 || source.End > auditLimit))
 		}

@@ -83,6 +83,11 @@ type Findings struct {
 	Foreign []Range
 	// Late has source offsets of records that have landed behind newer ones.
 	Late []kafka.Offset
+	// Unreadable says why an audit has given up on some records, or is nil.
+	Unreadable error
+	// MayDouble means that the partition starts without a position, and that the search for its
+	// records in the copy was not complete.
+	MayDouble bool
 }
 
 func (f *Flow) cursor(saved Position) *Cursor {

@@ -101,6 +101,8 @@ func (c *Cursor) begin(s Start) error {
 	if err := c.refuseDoubles(s.Source, s.Target); err != nil {
 		return err
 	}
+	long := max(s.Source.End-s.Source.Start, s.Target.End-s.Target.Start) > auditLimit
+	c.findings.MayDouble = s.Target.Start < s.Target.End && c.Next < s.Source.End && (long || first.err != nil || there.err != nil)
 	// With a prefix, old records are an earlier copy. With the same name, producers wrote them.
 	if c.Copy.Since, c.Copy.End = s.Target.End, s.Target.End; c.flow.Policy.Identity {
 		c.Copy.add(Range{Foreign, s.Target.Start, s.Target.End, c.Next})

@@ -38,19 +38,22 @@ type side struct {
 	admin  *kadm.Client
 }
 
-func newSide(t *testing.T) *side {
-	n := clitest.Start(t, "auto.create.topics.enable=false", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+func newSide(t *testing.T, settings ...string) *side {
+	n := clitest.Start(t, append(settings, "auto.create.topics.enable=false", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...)
 	c, err := kgo.NewClient(kgo.SeedBrokers(n.Addr), kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(t, err)
 	t.Cleanup(c.Close)
 	return &side{n, c, kadm.NewClient(c)}
 }
 
-func newBed(t *testing.T, lines ...string) *bed {
+func newBed(t *testing.T, lines ...string) *bed { return newBedWith(t, nil, lines...) }
+
+// newBedWith gives the node B more settings.
+func newBedWith(t *testing.T, settings []string, lines ...string) *bed {
 	t.Parallel()
 	ports, err := freeport.Find(1)
 	must(t, err)
-	b := &bed{t: t, a: newSide(t), b: newSide(t), http: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
+	b := &bed{t: t, a: newSide(t), b: newSide(t, settings...), http: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
 	text := fmt.Sprintf("clusters=A,B\nA.bootstrap.servers=%s\nB.bootstrap.servers=%s\nA->B.enabled=true\nhighwater.http.listener=%s\n", b.a.Addr, b.b.Addr, b.http)
 	text += "emit.heartbeats.enabled=false\nemit.checkpoints.interval.seconds=1\nrefresh.topics.interval.seconds=1\nB.offset.flush.interval.ms=50\n"
 	text += "offset.storage.partitions=2\nstatus.storage.partitions=1\n"

@@ -166,3 +166,26 @@ func TestMistakes(t *testing.T) {
 		t.Error(status, out)
 	}
 }
+
+// TestWithoutReadOnTheCopy has the permissions and the position of Kafka's MirrorMaker.
+func TestWithoutReadOnTheCopy(t *testing.T) {
+	b := newBedWith(t, []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"})
+	stop := b.copied()
+	stop()
+	_, err := b.b.admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("A.t").ResourcePatternType(kadm.ACLPatternLiteral).
+		Allow("User:ANONYMOUS").Operations(kadm.OpWrite, kadm.OpAlter, kadm.OpAlterConfigs))
+	must(t, err)
+	b.b.Settle()
+	b.b.put("mm2-offsets.A.internal", `["MirrorSourceConnector",{"cluster":"A","partition":0,"topic":"t"}]`, `{"offset":9}`)
+	b.a.produce("t", 2, 1)
+	b.a.commit("t", 11)
+	stop = b.start()
+	b.awaitEnd("A.t", 12)
+	b.await(b.metrics, `checkpoint_latency_ms{source="A",target="B",group="g",topic="A.t",partition="0"}`)
+	b.await(b.logged, "could not compare the copy with its source", "TOPIC_AUTHORIZATION_FAILED")
+	stop()
+
+	b.b.deleteTopic("mm2-offsets.A.internal")
+	b.start()
+	b.await(b.logged, "the partition has no position")
+}

@@ -180,6 +180,12 @@ func (c *copier) report(tp kafka.TopicPartition, found mirror.Findings) {
 			c.log.Warn("the copy has records that are not in the source; no group is moved past them", "copy", c.RemotePartition(tp), "from", r.Start, "to", r.End)
 		}
 	}
+	if found.Unreadable != nil && c.complaints.due("unreadable "+tp.Topic) {
+		c.log.Warn("could not compare the copy with its source; the copy continues", "partition", tp, "error", found.Unreadable)
+	}
+	if found.MayDouble {
+		c.log.Warn("the partition has no position, but its copy has records; they may be copied again", "partition", tp)
+	}
 	for _, offset := range found.Late {
 		c.log.Warn("an old write has landed behind newer records in the copy", "partition", tp, "offset", offset)
 	}
