@@ -175,6 +175,9 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 	switch reaction := m.writes.Failed(m.cursor, failure, len(offsets), offsets[len(offsets)-1]); {
 	case failure == BadRecord && reaction == Hold:
 		m.check(r.records[0].id == m.refused, "#%d is blamed in place of #%d", r.records[0].id, m.refused)
+		if p, _, _ := m.saved(); m.flow.ExactlyOnce && !m.had("positions end", "positions start", "positions damaged", "positions recreated") {
+			m.check(p.Last == m.cursor.Last, "skipping #%d would drop the records after offset %d", m.refused, p.Last)
+		}
 		m.refused = 0
 	case reaction == Await:
 		m.awaited = r

@@ -84,6 +84,8 @@ func TestMutants(t *testing.T) {
 		"audit", `w.rewinds > maxRewinds`, `true`)
 	add("Edit", "an edited position loses its header",
 		"format", `last == p.Last`, `last == last`)
+	add("CommitBeforeRefusal", "a record is blamed only when those before it are committed",
+		"writes", `&& c.wrote`, `&& false`)
 	flow := flowOf(t)
 	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
 }

@@ -36,7 +36,7 @@ type Reaction int
 const (
 	// Restart means that the next session simply tries again.
 	Restart Reaction = iota
-	// Split means that the next session sends smaller batches, to find the refused record.
+	// Split means that the next session narrows its batches, to copy all up to the refused record.
 	Split
 	// Hold means that the partition pauses, and that the operator is told.
 	Hold
@@ -52,6 +52,10 @@ func (w *Writes) Failed(c *Cursor, f Failure, n int, last kafka.Offset) Reaction
 		return Restart
 	case f == BadRecord && n > 1:
 		w.limit, w.until = n/2, last+1
+		return Split
+	case f == BadRecord && c.flow.ExactlyOnce && c.wrote:
+		// The abort takes earlier records along. An operator who skipped this one would lose them.
+		w.limit, w.until = math.MaxInt, last+1
 		return Split
 	case f == NoAnswer && !c.flow.ExactlyOnce: // else the next session fences the write
 		w.unsettled, w.topic = true, c.Copy.ID
