@@ -19,7 +19,7 @@ const (
 // Confirm takes the place of an audit if a copy is as the ledger expects it, and reports that.
 func (c *Cursor) Confirm(target *Log) bool {
 	l := &c.Copy
-	if l.ID != target.ID || l.Epoch != target.Epoch || target.End < l.End || target.Stable > l.expected() || l.Pending() {
+	if c.doubtsCopy || l.ID != target.ID || l.Epoch != target.Epoch || target.End < l.End || target.Stable > l.expected() || l.Pending() {
 		return false
 	}
 	l.Audited, l.Written = l.End, 0
@@ -76,6 +76,9 @@ func (c *Cursor) checkCopy(source, target *Log) error {
 	if !l.Kept {
 		return c.adopt(source, target)
 	}
+	if err := c.verifyCopy(source, target); err != nil {
+		return err
+	}
 	sure, err := l.holds(target)
 	if err != nil {
 		return err
@@ -110,6 +113,11 @@ func (c *Cursor) checkCopy(source, target *Log) error {
 		}
 		l.add(Range{Reelected, sure, l.End, c.Next})
 	}
+	if differ(l.ID, target.ID) {
+		l.VoidFrom, l.VoidTo = 0, 0
+	}
+	c.doubtsCopy = false
+	c.renewWitness()
 	l.Marker = l.Marker && l.Epoch == target.Epoch
 	l.ID, l.Epoch, l.Audited, l.Written = target.ID, target.Epoch, l.End, 0
 	return nil

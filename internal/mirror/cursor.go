@@ -73,6 +73,8 @@ type Cursor struct {
 	synced   kafka.Offset // target offset in the last sync of this cursor, or -1
 	wrote    bool         // since the last save
 	findings Findings
+	// doubtsCopy means that the target may have been restored since the last audit.
+	doubtsCopy bool
 }
 
 // Findings are what a cursor has to publish and to report.
@@ -107,7 +109,7 @@ func differ(a, b kafka.TopicID) bool { return a != b && !a.IsZero() && !b.IsZero
 // seek makes the copy continue at an offset.
 func (c *Cursor) seek(offset kafka.Offset, source *Log) {
 	c.Position = Position{Last: offset - 1, Next: offset, Epoch: source.Epoch, TopicID: source.ID, Downstream: -1, End: -1, Copy: c.Copy}
-	c.synced = -1
+	c.synced, c.Copy.Witnesses[Upstream] = -1, Witness{}
 }
 
 // Fetch describes an answer of the source that has records.
@@ -139,6 +141,7 @@ func (c *Cursor) Fetched(f Fetch) (accept, goOn bool, err error) {
 // behind.
 func (c *Cursor) Copied(upstream, downstream kafka.Offset, epoch int32, producer int64) {
 	if l := &c.Copy; downstream >= 0 {
+		c.doubtsCopy = c.doubtsCopy || downstream < l.End
 		if downstream < l.End {
 			c.lost(downstream)
 		} else if downstream > l.expected() {

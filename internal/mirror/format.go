@@ -136,7 +136,7 @@ func ParseAnyPositionKey(key []byte) (source string, tp kafka.TopicPartition, ok
 
 // Record encodes a position with its key.
 func (p Position) Record(key []byte) Record {
-	extra := kbin.AppendUuid(make([]byte, 0, 154), p.TopicID)
+	extra := kbin.AppendUuid(make([]byte, 0, 218), p.TopicID)
 	extra = kbin.AppendInt32(kbin.AppendInt64(extra, p.Next), p.Epoch)
 	extra = kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt64(extra, p.Downstream), p.Run), p.End)
 	if p.Copy.Kept {
@@ -145,8 +145,10 @@ func (p Position) Record(key []byte) Record {
 	return Record{key, fmt.Appendf(nil, `{"offset":%d}`, p.Last), extra}
 }
 
-func (l *Ledger) numbers() [9]*int64 {
-	return [...]*int64{&l.Audited, &l.Written, &l.Since, &l.End, &l.Adopted, &l.Complete, &l.ReusedFrom, &l.ReusedTo, &l.Producer}
+func (l *Ledger) numbers() [17]*int64 {
+	a, b := &l.Witnesses[Upstream], &l.Witnesses[Downstream]
+	return [...]*int64{&l.Audited, &l.Written, &l.Since, &l.End, &l.Adopted, &l.Complete, &l.ReusedFrom, &l.ReusedTo, &l.Producer,
+		&l.VoidFrom, &l.VoidTo, &a.Offset, &a.Content, &a.Timestamp, &b.Offset, &b.Content, &b.Timestamp}
 }
 
 func (l *Ledger) appendTo(b []byte) []byte {
@@ -170,7 +172,7 @@ func readLedger(r *kbin.Reader) Ledger {
 	for range r.Int8() {
 		l.Ranges = append(l.Ranges, Range{RangeKind(r.Int8()), r.Int64(), r.Int64(), r.Int64()})
 	}
-	if !r.Ok() || min(l.Since, l.End, l.Adopted, l.ReusedFrom) < 0 {
+	if !r.Ok() || min(l.Since, l.End, l.Adopted, l.ReusedFrom, l.VoidFrom) < 0 {
 		return Ledger{}
 	}
 	return l

@@ -69,7 +69,7 @@ func TestHeaders(t *testing.T) {
 func TestTiedHeaders(t *testing.T) {
 	old := Position{Last: 9, Next: 11, Epoch: 2, TopicID: oldTopic, Downstream: 7, Run: 3, End: 20}
 	p := old
-	p.Copy = Ledger{true, newTopic, 4, 6, 2, 1, 8, []Range{{Unseen, 2, 3, 4}}, true, 77, 5, 6, 2, 3}
+	p.Copy = Ledger{true, newTopic, 4, 6, 2, 1, 8, []Range{{Unseen, 2, 3, 4}}, true, 77, 5, 6, 2, 3, 4, 5, [2]Witness{{9, -8, 1}, {7, 6, 2}}}
 	r := p.Record(nil)
 	for n := len(old.Record(nil).Extra); n <= len(r.Extra); n++ {
 		got, _ := ParsePosition(Record{nil, r.Value, r.Extra[:n]})

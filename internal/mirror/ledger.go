@@ -39,6 +39,9 @@ type Ledger struct {
 	Complete kafka.Offset
 	// The source has used the offsets from ReusedFrom to ReusedTo twice.
 	ReusedFrom, ReusedTo kafka.Offset
+	// Syncs and checkpoints between these target offsets may be from before a restore.
+	VoidFrom, VoidTo kafka.Offset
+	Witnesses        [2]Witness // by Side
 }
 
 // Range is a part of a copy that no group may be moved past.

@@ -25,6 +25,8 @@ type Link struct {
 	syncs      history
 	// accounted is the target offset up to which the ledger holds.
 	accounted kafka.Offset
+	// setBack means that the audit has found the position too far ahead, which Behind can't see.
+	setBack bool
 }
 
 // Link compares what is saved about a source partition with the logs. It reads no records, and
@@ -79,7 +81,19 @@ func (f *Flow) AuditedLink(tp kafka.TopicPartition, p Position, syncs *Syncs, so
 	if p.Next < 0 { // the ledger is lost together with the position, or has not begun
 		c.Copy.Since, c.Copy.Complete = target.End, source.End
 	}
-	return f.Link(tp, c.Position, syncs, source, target)
+	gap, err := c.verifySource(source, target, 0)
+	if err != nil {
+		return nil, err
+	}
+	setBack := gap != nil && gap.Cause == Truncated
+	if setBack {
+		c.cross(gap, source)
+	}
+	l, err := f.Link(tp, c.Position, syncs, source, target)
+	if err == nil {
+		l.setBack = setBack
+	}
+	return l, err
 }
 
 // addSyncs applies rule 1.
@@ -117,6 +131,9 @@ func (l *Link) addSyncs(h *history) error {
 
 // survives returns how much is left of the copy before the offset in a sync or a checkpoint.
 func (l *Link) survives(offset kafka.Offset, t Tie) (kafka.Offset, error) {
+	if c := &l.position.Copy; offset <= c.VoidTo {
+		offset = min(offset, c.VoidFrom)
+	}
 	switch target := l.logs[Downstream]; {
 	case !t.Tied:
 		return min(offset, l.position.Copy.Adopted, l.accounted), nil

@@ -168,6 +168,7 @@ func (m *model) write(offsets []kafka.Offset, silent bool) bool {
 		m.trace("write %v at %d", offsets, base)
 		for i, o := range offsets {
 			m.cursor.Copied(o, base+int64(i), m.source.records[o].epoch, m.producer)
+			m.cursor.Remember(Entry{Content: uint64(r.records[i].id)})
 		}
 		m.collect()
 		return true

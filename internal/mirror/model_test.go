@@ -97,6 +97,11 @@ func runModel(flow Flow, seed uint64) error {
 		m.happened["upgrade"], m.faulty = true, true
 		m.openSession()
 	}
+	if seed%7 == 0 && !m.faulty && !m.source.compacted {
+		m.restoreBackup(Side(m.IntN(2)))
+		// A known limit: only the position remembers a restore, so it must not be lost as well.
+		faults = slices.DeleteFunc(faults, func(f event) bool { return strings.HasPrefix(f.name, "positions") })
+	}
 	for step := 0; step < 200 && m.err == nil; step++ {
 		if len(faults) == 0 || m.IntN(8) > 0 {
 			m.ordinary()
@@ -200,6 +205,49 @@ func (m *model) faults() []event {
 			}})
 	}
 	return faults
+}
+
+// restoreBackup takes a cold backup of one side, goes on, and then restores its log and its commits.
+// Producers write before the mirror is back, in a leader epoch that is now used twice.
+func (m *model) restoreBackup(side Side) {
+	l := m.log(side)
+	traffic := func() {
+		for range 3 {
+			m.produce(m.source)
+			m.consume(m.groups[m.IntN(len(m.groups))])
+		}
+		m.finish()
+		m.checkpoints()
+	}
+	traffic()
+	end, commits := l.end(), map[*modelGroup]*Commit{}
+	for _, g := range m.groups {
+		commits[g] = g.commits[side]
+	}
+	l.elect()
+	copied := m.cursor.Last
+	if traffic(); m.cursor.Last == copied {
+		return
+	}
+	l.records = l.records[:end]
+	for g, c := range commits {
+		g.commits[side] = c
+	}
+	for range m.IntN(7) {
+		m.produce(l)
+	}
+	m.faulty, m.happened["backup"], m.happened[[2]string{"source end", "target end"}[side]] = true, true, true
+	m.trace("FAULT backup of side %d at %d", side, end)
+	if restored, _ := m.cursor.SourceRestored(m.source.look()); restored || m.IntN(2) == 0 {
+		m.restart()
+		m.openSession()
+		return
+	}
+	m.cursor.DoubtCopy()
+	m.produce(m.source)
+	if m.copy(false); m.cursor != nil {
+		m.audit()
+	}
 }
 
 func (m *model) delay() {

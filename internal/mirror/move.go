@@ -123,7 +123,9 @@ func (l *Link) Switch(from Side, g Group, end kafka.Offset, budget int) (Step, e
 	}
 	if from == Upstream {
 		l.warnOfOlder(p)
-		end = min(end, l.copied(from)) // Behind answers for the rest
+		if !l.setBack {
+			end = min(end, l.copied(from)) // Behind answers for the rest
+		}
 	}
 	s, err := l.step(from, g.Here, p)
 	if err != nil {

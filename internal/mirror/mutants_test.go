@@ -86,6 +86,14 @@ func TestMutants(t *testing.T) {
 		"format", `last == p.Last`, `last == last`)
 	add("CommitBeforeRefusal", "a record is blamed only when those before it are committed",
 		"writes", `&& c.wrote`, `&& false`)
+	add("SourceWitness", "the source must still have the last copied record",
+		"resume", `c.verifySource(s.Source, s.Target, s.Reset)`, `c.checkSource(s.Source, s.Reset)`)
+	add("CopyWitness", "the copy must still have the last copied record",
+		"witness", `l.Epoch); !restored`, `l.Epoch); true || !restored`)
+	add("KeepWitness", "a write after a lost connection is no witness",
+		"witness", `!c.doubtsCopy`, `true`)
+	add("Void", "syncs and checkpoints from before a restore prove nothing",
+		"link", `offset <= c.VoidTo`, `false`)
 	flow := flowOf(t)
 	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
 }

@@ -47,7 +47,7 @@ func (f *Flow) Resume(s Start) (*Cursor, error) {
 		return nil, err
 	}
 	for {
-		gap, err := c.checkSource(s.Source, s.Reset)
+		gap, err := c.verifySource(s.Source, s.Target, s.Reset)
 		if err != nil {
 			return c, err
 		}
@@ -68,6 +68,9 @@ func (f *Flow) Resume(s Start) (*Cursor, error) {
 	}
 	if err := c.replay(s.Source, s.Target); err != nil {
 		return c, err
+	}
+	if c.Confirm(s.Target) {
+		return c, nil
 	}
 	_, err = c.Audit(s.Source, s.Target, s.Writes)
 	return c, unlessUnreadable(err)
@@ -180,6 +183,7 @@ func (c *Cursor) replay(source, target *Log) error {
 		}
 		c.Copy.Marker = false
 		c.Copied(original.Offset, copied.Offset, original.Epoch, copied.Producer)
+		c.Remember(original.Entry)
 		more, others = original.next(), 0
 	}
 	c.wrote = false

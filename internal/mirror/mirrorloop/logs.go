@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
+	"hash/crc32"
 	"maps"
 	"math"
 	"slices"
@@ -188,13 +188,20 @@ func (l *logReader) Read(from kafka.Offset) (entries []mirror.Entry, next kafka.
 	return entries, next, nil
 }
 
-var hashSeed = maphash.MakeSeed()
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// digest adds a field to a hash. Positions store the result, so it must not change. Processors
+// have instructions for both checksums.
+func digest(h uint64, field []byte) uint64 {
+	h = (h + uint64(len(field)) + 1) * 0x9e3779b97f4a7c15
+	return uint64(crc32.Update(uint32(h>>32), castagnoli, field))<<32 | uint64(crc32.Update(uint32(h), crc32.IEEETable, field))
+}
 
 func entryOf(r *kgo.Record) mirror.Entry {
-	key := maphash.Bytes(hashSeed, r.Key)
-	content := maphash.Comparable(hashSeed, [2]uint64{key, maphash.Bytes(hashSeed, r.Value)})
+	key := digest(0, r.Key)
+	content := digest(key, r.Value)
 	for _, h := range r.Headers {
-		content = maphash.Comparable(hashSeed, [3]uint64{content, maphash.String(hashSeed, h.Key), maphash.Bytes(hashSeed, h.Value)})
+		content = digest(digest(content, []byte(h.Key)), h.Value)
 	}
 	return mirror.Entry{Offset: r.Offset, Epoch: r.LeaderEpoch, Producer: r.ProducerID, Key: key, Content: content, Size: recordSize(r),
 		Timestamp: r.Timestamp.UnixNano() / 1e6, LogAppendTime: r.Attrs.TimestampType() != 0, Tombstone: r.Value == nil}

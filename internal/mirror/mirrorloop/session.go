@@ -42,7 +42,8 @@ type session struct {
 	// audited is when the copies were last compared with the ledgers.
 	audited time.Time
 	// unanswered means that the producer has to outlive the session.
-	unanswered bool
+	unanswered  bool
+	disconnects [2]disconnects // by mirror.Side
 }
 
 // partition is a source partition in a session.
@@ -51,9 +52,10 @@ type partition struct {
 	*mirror.Cursor
 	topicPlan
 	writes  *mirror.Writes
-	remote  string // the topic on the target
-	key     []byte // of the position
-	changed bool   // it is in session.changed
+	remote  string   // the topic on the target
+	key     []byte   // of the position
+	changed bool     // it is in session.changed
+	seen    [2]int64 // session.disconnects at the last call of reconnected
 }
 
 // errRestart ends a session whose consumer is at the wrong place.
@@ -96,7 +98,7 @@ func (s *session) open(ctx context.Context) error {
 	}
 	s.budget = newBudget(conf, s.producer.conf)
 	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}),
+		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed, &s.disconnects[mirror.Upstream]), kgo.WithPools(recordPool{}),
 		kgo.WithDecompressor(s.budget))
 	if err == nil {
 		s.announceTopics(ctx)
@@ -123,7 +125,7 @@ func (s *session) openProducer(ctx context.Context) error {
 	}
 	opts := []kgo.Opt{
 		kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32), kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(codec),
-		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced),
+		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced, &s.disconnects[mirror.Downstream]),
 		kgo.RecordRetries(6), // about three seconds; then the partition is put on hold
 	}
 	if s.ExactlyOnce {
@@ -398,6 +400,9 @@ func (s *session) round(ctx context.Context) error {
 		}
 	}
 	s.budget.nextRound(s.consumer.Client, chunks)
+	if !s.sameSource(ctx, chunks) {
+		return cmp.Or(trouble, errRestart)
+	}
 	return cmp.Or(s.copy(chunks), trouble)
 }
 

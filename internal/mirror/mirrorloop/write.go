@@ -23,7 +23,8 @@ type chunk struct {
 	last    origin        // of the last record or marker
 	weight  int64         // the memory that the records take
 
-	sent, noted int // numbers of records given to the producer, and to the cursor
+	newest      mirror.Entry // the last record that was sent, before the producer changed it
+	sent, noted int          // numbers of records given to the producer, and to the cursor
 	// The producer's goroutine counts the records that were written, until one fails.
 	written atomic.Int64
 	failure atomic.Pointer[error]
@@ -100,13 +101,19 @@ func (s *session) write(chunks []*chunk) error {
 	for _, c := range chunks {
 		done, size := c.done, batchOverhead
 		most, _ := c.writes.Limit(c.Next)
-		for first := c.sent; c.sent < len(c.records) && (total < limit || active == 0); c.sent++ {
+		first := c.sent
+		for ; c.sent < len(c.records) && (total < limit || active == 0); c.sent++ {
 			n := recordSize(c.records[c.sent])
 			if size += n; size > c.batchBytes && c.sent > first || c.sent-first == most {
 				break
 			}
 			total, active = total+n, active+1
-			s.producer.Produce(context.Background(), c.records[c.sent], done)
+		}
+		if c.sent > first {
+			c.newest = entryOf(c.records[c.sent-1])
+		}
+		for _, r := range c.records[first:c.sent] {
+			s.producer.Produce(context.Background(), r, done)
 		}
 	}
 	s.stats.setActive(active, max(limit-total, 0))
@@ -199,10 +206,16 @@ func (s *session) note(c *chunk, written int, fetchedAt time.Time) {
 	if written == c.noted && written < len(c.records) {
 		return
 	}
+	if s.reconnected(c.partition, mirror.Downstream) {
+		c.DoubtCopy()
+	}
 	var sum batchSum
 	for ; c.noted < written; c.noted++ {
 		r, from := c.records[c.noted], c.origins[c.noted]
 		c.Copied(from.offset, r.Offset, from.epoch, r.ProducerID)
+		if c.noted == c.sent-1 {
+			c.Remember(c.newest)
+		}
 		sum.add(r.Timestamp.UnixMilli(), len(r.Value))
 		r.Recycle()
 	}

@@ -1,0 +1,53 @@
+package mirrorloop
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/mirror"
+)
+
+// disconnects counts the connections of a client that have ended. That may be all that a client
+// sees when its cluster is restored from a backup.
+type disconnects struct{ atomic.Int64 }
+
+// OnBrokerDisconnect implements kgo.HookBrokerDisconnect.
+func (d *disconnects) OnBrokerDisconnect(kgo.BrokerMetadata, net.Conn) { d.Add(1) }
+
+// reconnected reports whether a connection to one side has ended since the partition's last call.
+func (s *session) reconnected(p *partition, side mirror.Side) bool {
+	before := p.seen[side]
+	p.seen[side] = s.disconnects[side].Load()
+	return p.seen[side] != before
+}
+
+// sameSource reports whether chunks are known to come from the logs that were copied so far.
+func (s *session) sameSource(ctx context.Context, chunks []*chunk) bool {
+	var partitions []kafka.TopicPartition
+	for _, c := range chunks {
+		if s.reconnected(c.partition, mirror.Upstream) {
+			partitions = append(partitions, c.TopicPartition)
+		}
+	}
+	if partitions == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.AdminTimeout)
+	defer cancel()
+	both := s.lookAtBoth(ctx, partitions)
+	s.markCompacted(ctx, both)
+	restored, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
+		source, _, err := both.of(tp)
+		if err != nil {
+			return false, err
+		}
+		return s.partitions[tp].SourceRestored(source)
+	})
+	return cmp.Or(errs...) == nil && !slices.Contains(restored, true) // the next session says why
+}

@@ -1,0 +1,133 @@
+package mirror
+
+import (
+	"cmp"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// A cluster that is restored from a backup keeps its topic ids, and gives out the same leader
+// epochs and offsets again. Only the records show that. So the ledger describes the last copied
+// record, and the mirror looks for it on both sides whenever it has lost sight of a cluster.
+
+// Witness is a record that a log is known to have had. The zero value is no record.
+type Witness struct{ Offset, Content, Timestamp int64 }
+
+// Remember describes the original of the last record that was given to Copied.
+func (c *Cursor) Remember(e Entry) {
+	c.Copy.Witnesses[Upstream] = Witness{c.Last, int64(e.Content), e.Timestamp}
+	if !c.doubtsCopy {
+		c.renewWitness()
+	}
+}
+
+func (c *Cursor) renewWitness() {
+	w := &c.Copy.Witnesses
+	if w[Downstream] = (Witness{}); c.Downstream >= 0 && w[Upstream].Offset == c.Last {
+		w[Downstream] = Witness{c.Downstream, w[Upstream].Content, w[Upstream].Timestamp}
+	}
+}
+
+// DoubtCopy keeps the copy's witness for the next audit. If a connection to the target has ended,
+// it must be called before Copied.
+func (c *Cursor) DoubtCopy() { c.doubtsCopy = true }
+
+// SourceRestored reports whether the session must end, so that Resume finds a gap. If a connection
+// to the source has ended, it must be called before more records are copied.
+func (c *Cursor) SourceRestored(source *Log) (bool, error) {
+	return source.contradicts(c.Copy.Witnesses[Upstream], c.TopicID, c.Epoch)
+}
+
+// contradicts reports whether a log lacks a record, although its id and its epochs show no loss.
+func (l *Log) contradicts(w Witness, id kafka.TopicID, epoch int32) (bool, error) {
+	if w.Content == 0 || differ(id, l.ID) || w.Offset < l.Start {
+		return false, nil
+	}
+	if epoch < l.Epoch {
+		if left, err := l.Survives(w.Offset+1, epoch); left <= w.Offset || err != nil {
+			return false, err
+		}
+	}
+	if w.Offset >= l.Stable {
+		return w.Offset >= l.End, nil
+	}
+	s := l.scan(w.Offset, w.Offset+1)
+	if s.next() {
+		return !s.isCopyOf(Entry{Content: uint64(w.Content), Timestamp: w.Timestamp}), nil
+	}
+	return s.err == nil && !l.Compacted, unlessUnreadable(s.err)
+}
+
+// common returns for each side an offset before which a restore of one side has changed nothing.
+// A restored broker begins a leader epoch, so it tries end and then the ends of earlier epochs,
+// until the other side has the record before one. Otherwise it returns the starts of the logs.
+func (c *Cursor) common(side Side, logs [2]*Log, end kafka.Offset) (at [2]kafka.Offset, err error) {
+	const tries = 16 // a guess
+	restored, other, ends := logs[side], logs[1-side], [2]kafka.Offset{c.Next, c.Copy.End}
+	for range tries {
+		last, s := Entry{Offset: -1}, restored.scan(min(end, restored.End)-window/10, end)
+		for s.next() {
+			last = s.Entry
+		}
+		if err = s.err; err != nil || last.Offset < 0 {
+			break
+		}
+		near := ends[1-side] - (ends[side] - last.Offset)
+		twin, there := newSearch(side, []Entry{last}), other.scan(near-window, min(near+auditLimit, ends[1-side]))
+		for there.next() {
+			if twin.offer(there.Entry) {
+				at[side], at[1-side] = last.Offset+1, there.Offset+1
+				return at, nil
+			}
+		}
+		if err = there.err; last.Epoch <= 0 {
+			break
+		}
+		end, err = restored.EpochEnd(last.Epoch - 1)
+		if err = cmp.Or(err, there.err); err != nil {
+			break
+		}
+	}
+	return [2]kafka.Offset{logs[Upstream].Start, logs[Downstream].Start}, unlessUnreadable(err)
+}
+
+// verifySource is like checkSource, but also finds the gap that a restore has left.
+func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, error) {
+	if restored, err := c.SourceRestored(source); err != nil {
+		return nil, err
+	} else if !restored {
+		return c.checkSource(source, reset)
+	}
+	at, err := c.common(Upstream, [2]*Log{source, target}, c.Last)
+	if err != nil {
+		return nil, err
+	}
+	c.Copy.void(at[Downstream], c.Copy.End, target)
+	return &Gap{Truncated, at[Upstream], c.Next, at[Upstream]}, nil
+}
+
+// verifyCopy leaves the part of the copy that a restore may have replaced to an audit.
+func (c *Cursor) verifyCopy(source, target *Log) error {
+	l, w := &c.Copy, c.Copy.Witnesses[Downstream]
+	if restored, err := target.contradicts(w, l.ID, l.Epoch); !restored {
+		return err
+	}
+	at, err := c.common(Downstream, [2]*Log{source, target}, min(w.Offset, l.Audited))
+	if err != nil {
+		return err
+	}
+	from, end := min(at[Downstream], l.End), min(l.End, target.End)
+	l.void(from, max(l.End, w.Offset+1), target)
+	c.lost(from)
+	l.End, l.Epoch, l.Producer = end, target.Epoch, -1 // producer ids are given out again too
+	l.add(Range{Reelected, from, end, c.Next})
+	return nil
+}
+
+// void notes that syncs and checkpoints prove nothing in a range of the copy.
+func (l *Ledger) void(from, to kafka.Offset, target *Log) {
+	if l.VoidTo > target.Start {
+		from, to = min(from, l.VoidFrom), max(to, l.VoidTo)
+	}
+	l.VoidFrom, l.VoidTo = from, to
+}
