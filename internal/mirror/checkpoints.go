@@ -57,7 +57,7 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 		return out, err
 	}
 	if found && g.Here.Offset >= last.Upstream {
-		earlier := &placement{read: p.read, passed: p.passed}
+		earlier := &placement{read: p.read, passed: p.passed, proven: p.proven}
 		if err := l.recall(earlier, last); err != nil {
 			return out, err
 		}

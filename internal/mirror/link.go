@@ -157,6 +157,8 @@ type placement struct {
 	group string
 	// read and passed are the offsets before which the group has read this side and the other.
 	read, passed kafka.Offset
+	// proven is like passed, but doesn't count a commit that an earlier mirror may have written.
+	proven kafka.Offset
 	// to is the offset on the other side. Unless ok is set, it is 0 for lack of syncs.
 	to kafka.Offset
 	ok bool
@@ -181,6 +183,9 @@ func (l *Link) newPlacement(to Side, g Group) (p *placement, err error) {
 		p.passed, err = l.logs[to].resumes(*g.There)
 	}
 	p.passed = max(p.passed, l.logs[to].Start)
+	if p.proven = p.passed; to == Downstream && g.There != nil && g.There.Epoch < 0 && p.passed <= l.position.Copy.Adopted {
+		p.proven = l.logs[to].Start
+	}
 	return p, err
 }
 
@@ -220,7 +225,7 @@ func (l *Link) stopAtRanges(p *placement) {
 		if r.Kind == Early && max(p.read, l.position.Next) >= r.Next {
 			continue
 		}
-		if stop := max(r.Start, p.passed); stop < min(r.End, p.to) {
+		if stop := max(r.Start, p.proven); stop < min(r.End, p.to) {
 			p.to, foreign = stop, r.Kind == Foreign
 		}
 	}
@@ -231,7 +236,11 @@ func (l *Link) stopAtRanges(p *placement) {
 
 // warnOfOlder applies rule 5 to records of the copy that the source may have lost or never had.
 func (l *Link) warnOfOlder(p *placement) {
-	if since := l.position.Copy.Since; p.passed < min(since, p.to) {
+	read := p.proven
+	if l.flow.SyncGroupOffsets > 0 { // our own commits pass these records too
+		read = l.logs[Downstream].Start
+	}
+	if since := l.position.Copy.Since; read < min(since, p.to) {
 		p.warn("passes records before offset %d of %s that may not be on %s. If it needs them, reset its offset there.", since, l.name(Downstream), l.flow.Source)
 	}
 }

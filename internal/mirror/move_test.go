@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -22,5 +23,48 @@ func TestSwitchBesideKafka(t *testing.T) {
 		if m.Add("g", "B", []Step{s}); err != nil || s.ToOffset != 20 || s.ReadTwice != 0 || m.Notes != nil || m.Risks != nil {
 			t.Errorf("%+v, %v", m, err)
 		}
+	}
+}
+
+// logWith returns a log whose records have these ids.
+func logWith(ids ...int) *modelLog {
+	l := newModelLog()
+	for _, id := range ids {
+		l.append(modelRecord{id: id})
+	}
+	return l
+}
+
+// says checks that one of some sentences has a text, or that there are none if it is empty.
+func says(t *testing.T, sentences []string, want string) {
+	t.Helper()
+	if got := strings.Join(sentences, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// TestInheritedCommit has a group that an earlier mirror has put past a foreign record.
+func TestInheritedCommit(t *testing.T) {
+	p := Position{Last: 3, Next: 4, Downstream: 4, Run: 2}
+	l, err := flowOf(t).AuditedLink(partition, p, syncsOf(pairAt(0, 0, 1)), logWith(1, 2, 3, 4).look(), logWith(1, 2, 99, 3, 4).look())
+	equal(t, err, nil)
+	for epoch, want := range map[int32]int64{-1: 2, 0: 5} {
+		s, err := l.Switch(Upstream, Group{"g", Commit{Offset: 4}, &Commit{Offset: 5, Epoch: epoch}}, 4, 100)
+		equal(t, err, nil)
+		equal(t, s.ToOffset, want)
+	}
+}
+
+// TestSyncedCommit has a group that the mirror has put past records that the source has lost.
+func TestSyncedCommit(t *testing.T) {
+	for enabled, want := range map[string]string{"true": "g passes records before offset 5 of A.t-0", "false": ""} {
+		f := flowOf(t, "sync.group.offsets.enabled="+enabled)
+		source, target, c := copiedLogs(t, f, 10)
+		c.Copy.Since = 5
+		l, err := f.Link(partition, c.Position, syncsOf(), source.look(), target.look())
+		equal(t, err, nil)
+		s, err := l.Switch(Upstream, Group{"g", Commit{Offset: 8}, &Commit{Offset: 8}}, 10, 100)
+		equal(t, err, nil)
+		says(t, s.Notes, want)
 	}
 }

@@ -43,7 +43,7 @@ func TestMutants(t *testing.T) {
 	add("WayBack", "no group passes records that the copy never had",
 		"link", `p.passed < ledger.Complete`, `false`)
 	add("Older", "a warning names records that the source has lost",
-		"link", `p.passed < min(since, p.to)`, `false`)
+		"link", `read < min(since, p.to)`, `read < 0`)
 	add("CommitWithEpoch", "the mirror's commits have an epoch",
 		"checkpoints", `&Commit{p.to, target.Epoch,`, `&Commit{p.to, -1,`)
 	add("Behind", "a switch waits for the copy",
@@ -96,4 +96,18 @@ func TestMutants(t *testing.T) {
 		"link", `offset <= c.VoidTo`, `false`)
 	flow := flowOf(t)
 	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
+}
+
+// TestGuards has the rules that an ordinary test covers.
+func TestGuards(t *testing.T) {
+	var all []mutant.Guard
+	add := func(name, test, rule, file, text, replacement string) {
+		m := mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"mirror/" + file + ".go", text, replacement}}}
+		all = append(all, mutant.Guard{Mutant: m, Package: "mirror", Test: test})
+	}
+	add("InheritedCommit", "TestInheritedCommit", "an earlier mirror's commit proves no reading",
+		"link", `g.There.Epoch < 0`, `false`)
+	add("SyncedCommit", "TestSyncedCommit", "our own commit silences no warning",
+		"link", `l.flow.SyncGroupOffsets > 0`, `false`)
+	mutant.TestGuards(t, all)
 }
