@@ -167,6 +167,9 @@ func (c *Cursor) examineAll(source, target *Log) (late kafka.Offset, err error) 
 			own = c.Copy.Producer
 		}
 		s, readErr := c.originals(source, target, r.Start, r.End, from, own)
+		if readErr == nil && r.Kind == Inherited {
+			readErr = c.findHole(source, target, r, s)
+		}
 		if unlessUnreadable(readErr) != nil || errors.Is(readErr, ErrDamaged) && r.Kind != Inherited {
 			err = readErr // another replica may be healthy
 			c.Copy.add(r)
@@ -197,6 +200,32 @@ func (c *Cursor) originals(source, target *Log, start, end, from kafka.Offset, e
 		}
 	}
 	return s, cmp.Or(copied.err, original.err)
+}
+
+// findHole compares an inherited range in the other direction: it notes if the source has a record
+// that belongs there and is missing. s has searched for the originals of the range.
+func (c *Cursor) findHole(source, target *Log, r Range, s *search) error {
+	if target.Compacted {
+		return nil
+	}
+	from, copied := r.Next, make(map[fingerprint]bool)
+	if r.Start == 0 && target.Start == 0 {
+		from = 0
+	}
+	for i, e := range s.wanted {
+		if copied[e.fingerprints(Downstream)[0]] = true; s.found[i] >= 0 {
+			from = min(from, s.found[i])
+		}
+	}
+	end := min(r.Next, c.Next)
+	original := source.scan(from, end)
+	for original.next() {
+		if f := original.fingerprints(Upstream); !copied[f[0]] && !copied[f[1]] {
+			c.Copy.Complete = max(c.Copy.Complete, end)
+			break
+		}
+	}
+	return original.err
 }
 
 // giveUp notes that the origin of a range's records before an offset can't be shown. What a copy

@@ -109,5 +109,7 @@ func TestGuards(t *testing.T) {
 		"link", `g.There.Epoch < 0`, `false`)
 	add("SyncedCommit", "TestSyncedCommit", "our own commit silences no warning",
 		"link", `l.flow.SyncGroupOffsets > 0`, `false`)
+	add("Hole", "TestInheritedHole", "an upgrade looks for records that the copy lacks",
+		"audit", `!copied[f[0]]`, `false`)
 	mutant.TestGuards(t, all)
 }

@@ -256,11 +256,14 @@ func (c *Cursor) adopt(source, target *Log) error {
 		l.Since = l.End
 	}
 	start := max(inherited-recent, target.Start)
-	if l.add(Range{Inherited, start, inherited, c.Next - (l.End - inherited)}); c.flow.Policy.Identity {
+	past := Range{Inherited, start, inherited, c.Last + 1 - (l.End - inherited)}
+	if l.add(past); c.flow.Policy.Identity {
 		l.Since = max(l.Since, start)
 	}
 	l.Since = min(l.Since, l.End)
-	c.Copy = l
+	if c.Copy = l; inherited == 0 { // no audit reads an empty range
+		return unlessUnreadable(c.findHole(source, target, past, new(search)))
+	}
 	return nil
 }
 
