@@ -18,6 +18,8 @@ type Log struct {
 	// End is the high watermark. Stable is the offset up to which the mirror's readers get.
 	Start, Stable, End kafka.Offset
 	Compacted          bool
+	// Retained is the timestamp from which retention deletes nothing, or 0 if none is known.
+	Retained int64
 }
 
 // Reader answers questions about a partition. Package mirrorloop asks a cluster, and the model

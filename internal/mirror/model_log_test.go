@@ -95,7 +95,7 @@ func (l *modelLog) compact(end kafka.Offset) {
 }
 
 func (l *modelLog) look() *Log {
-	return &Log{l, l.id, l.epoch(), l.start, l.stable(), l.end(), l.compacted}
+	return &Log{l, l.id, l.epoch(), l.start, l.stable(), l.end(), l.compacted, 0}
 }
 
 func (l *modelLog) Read(from kafka.Offset) (entries []Entry, next kafka.Offset, err error) {

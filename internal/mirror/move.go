@@ -126,6 +126,8 @@ func (l *Link) Switch(from Side, g Group, end kafka.Offset, budget int) (Step, e
 		if !l.setBack {
 			end = min(end, l.copied(from)) // Behind answers for the rest
 		}
+	} else if err := l.warnOfTrimmed(p); err != nil {
+		return Step{}, err
 	}
 	s, err := l.step(from, g.Here, p)
 	if err != nil {
@@ -152,6 +154,28 @@ func (l *Link) Switch(from Side, g Group, end kafka.Offset, budget int) (Step, e
 		s.Risks = []string{fmt.Sprintf("%s has not read %d of the records of %s that %s doesn't have.", g.Name, n, l.partitions[from], l.alias(1-from))}
 	}
 	return s, nil
+}
+
+// warnOfTrimmed names records that a group passes on its way back, if the copy has deleted them
+// before their time. Nothing says whether the group had read them by then.
+func (l *Link) warnOfTrimmed(p *placement) error {
+	target := l.logs[Downstream]
+	if target.Retained == 0 || target.Start == 0 {
+		return nil
+	}
+	end := p.to // or the first record that the copy is known to have
+	for _, r := range l.syncs.runs {
+		if kept := r.last[Downstream] - target.Start; kept >= 0 {
+			end = min(end, max(r.first(Upstream), r.last[Upstream]-kept))
+			break
+		}
+	}
+	deleted := l.syncs.past(Downstream, target.Start) - 1 // the newest that is known
+	s := l.logs[Upstream].scan(deleted, deleted+1)
+	if p.passed < end && s.next() && s.Timestamp >= target.Retained {
+		p.warn("skips offsets %d to %d of %s, unless it has read them before %s deleted their copies. If it needs them, reset its offset.", p.passed, end-1, l.name(Upstream), l.flow.Target)
+	}
+	return unlessUnreadable(s.err)
 }
 
 // step turns a placement into a step. ReadTwice counts what the group has read on the other side.

@@ -111,5 +111,7 @@ func TestGuards(t *testing.T) {
 		"link", `l.flow.SyncGroupOffsets > 0`, `false`)
 	add("Hole", "TestInheritedHole", "an upgrade looks for records that the copy lacks",
 		"audit", `!copied[f[0]]`, `false`)
+	add("Trimmed", "TestWayBackFromTrimmedCopy", "the way back names what the copy has deleted early",
+		"move", `s.Timestamp >= target.Retained`, `false`)
 	mutant.TestGuards(t, all)
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -141,6 +142,29 @@ func (f *flow) markCompacted(ctx context.Context, p logPairs) {
 		if source, target, err := p.of(tp); err == nil {
 			a, b := here[tp.Topic], there[f.Remote(tp.Topic)]
 			source.Compacted, target.Compacted = strings.Contains(cmp.Or(a, b), "compact"), strings.Contains(cmp.Or(b, a), "compact")
+		}
+	}
+}
+
+// markRetained sets Log.Retained of the copies that can be described, and have no limit in bytes.
+func (f *flow) markRetained(ctx context.Context, copies logs) {
+	const skew = time.Minute // between the clocks; a guess
+	names := topicsOf(slices.Collect(maps.Keys(copies)))
+	for i := range names {
+		names[i] = f.Remote(names[i])
+	}
+	configs, _ := f.target.configs(ctx, names, "retention.ms", "retention.bytes") // the permission is optional
+	for tp, l := range copies {
+		limits := make(map[string]int64)
+		for _, c := range configs[f.Remote(tp.Topic)] {
+			limits[c.Name], _ = strconv.ParseInt(*cmp.Or(c.Value, new("")), 10, 64) // 0 retains nothing
+		}
+		switch ms := limits["retention.ms"]; {
+		case limits["retention.bytes"] >= 0:
+		case ms < 0:
+			l.Retained = math.MinInt64
+		default:
+			l.Retained = time.Now().Add(skew).UnixMilli() - ms
 		}
 	}
 }

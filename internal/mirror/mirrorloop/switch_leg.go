@@ -99,6 +99,7 @@ func (l *leg) steps(ctx context.Context) (map[string][]mirror.Step, error) {
 		return nil, err
 	}
 	l.markCompacted(ctx, both)
+	l.markRetained(ctx, both.sides[mirror.Downstream])
 	partitions := client.SortedPartitions(l.groups)
 	steps, errs := inParallel(partitions, func(tp kafka.TopicPartition) ([]mirror.Step, error) {
 		link, err := l.positions.link(tp, &l.syncs, both, l.AuditedLink)
