@@ -70,6 +70,9 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 	if !moved && max(p.read, l.logs[Upstream].Start) < l.complete(Upstream) {
 		p.warn("has not read records of %s that %s may lack.", l.name(Upstream), l.flow.Target)
 	}
+	if moved && p.to < last.Downstream && l.flow.SyncGroupOffsets > 0 {
+		p.warn("stays at offset %d of %s, although its checkpoint goes back to %d. Move it with highwater mirror switch, or it skips the records between.", p.passed, l.name(Downstream), p.to)
+	}
 	if out.Warnings = p.warnings; !p.ok && !found {
 		return out, nil
 	}

@@ -90,3 +90,11 @@ func TestCommitWithoutEpochInReusedOffsets(t *testing.T) {
 		equal(t, p.Checkpoint.Downstream, want)
 	}
 }
+
+func TestCommitStaysAheadOfReset(t *testing.T) {
+	published := Checkpoints{groupKey: {CheckpointKey: groupKey, Upstream: 50, Downstream: 50, Tie: Tie{true, oldTopic, -1}}}
+	for offset, want := range map[int64]string{10: "g stays at offset 60 of A.t-0 on B", 50: ""} {
+		g := Group{Here: Commit{Offset: offset}, There: &Commit{60, -1, ""}}
+		says(t, progressOf(flowOf(t, "sync.group.offsets.enabled=true"), published, syncsOf(pairAt(99, 99, 100)), g).Warnings, want)
+	}
+}

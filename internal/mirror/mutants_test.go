@@ -113,5 +113,7 @@ func TestGuards(t *testing.T) {
 		"audit", `!copied[f[0]]`, `false`)
 	add("Trimmed", "TestWayBackFromTrimmedCopy", "the way back names what the copy has deleted early",
 		"move", `s.Timestamp >= target.Retained`, `false`)
+	add("StaysAhead", "TestCommitStaysAheadOfReset", "a commit that stays ahead of its checkpoint is named",
+		"checkpoints", `p.to < last.Downstream`, `false`)
 	mutant.TestGuards(t, all)
 }
