@@ -101,9 +101,10 @@ func TestMutants(t *testing.T) {
 // TestGuards has the rules that an ordinary test covers.
 func TestGuards(t *testing.T) {
 	var all []mutant.Guard
+	pkg := "mirror"
 	add := func(name, test, rule, file, text, replacement string) {
 		m := mutant.Mutant{Name: name, Rule: rule, Edits: []mutant.Edit{{"mirror/" + file + ".go", text, replacement}}}
-		all = append(all, mutant.Guard{Mutant: m, Package: "mirror", Test: test})
+		all = append(all, mutant.Guard{Mutant: m, Package: pkg, Test: test})
 	}
 	add("InheritedCommit", "TestInheritedCommit", "an earlier mirror's commit proves no reading",
 		"link", `g.There.Epoch < 0`, `false`)
@@ -115,5 +116,10 @@ func TestGuards(t *testing.T) {
 		"move", `s.Timestamp >= target.Retained`, `false`)
 	add("StaysAhead", "TestCommitStaysAheadOfReset", "a commit that stays ahead of its checkpoint is named",
 		"checkpoints", `p.to < last.Downstream`, `false`)
+	pkg = "cli/mirroring"
+	add("Leftover", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
+		"route", `moves || !ok`, `true || moves || !ok`)
+	add("AllPartitions", "TestSwitchWithoutCommit", "a switch waits for partitions without a commit",
+		"mirrorloop/switch_leg", `l.ends[tp] == 0`, `true`)
 	mutant.TestGuards(t, all)
 }

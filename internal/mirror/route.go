@@ -1,5 +1,11 @@
 package mirror
 
+import (
+	"fmt"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
 // Route says where the records of a topic are in another cluster.
 type Route struct {
 	// Flow is the flow that copies between the two topics.
@@ -24,4 +30,15 @@ func (c *Config) Route(from, to, topic string) (Route, bool) {
 		return Route{f, Downstream, topic, topic}, true
 	}
 	return Route{f, Downstream, upstream, upstream}, prefixed && source == f.sourceAlias
+}
+
+// Leftover returns a warning if a group that moves has an offset in a partition of its new cluster,
+// and none in the partition that corresponds to it. Nothing would replace that offset.
+func (c *Config) Leftover(from, to, group string, here map[kafka.TopicPartition]Commit, there kafka.TopicPartition, offset kafka.Offset) string {
+	r, ok := c.Route(to, from, there.Topic)
+	tp := kafka.TopicPartition{Topic: r.Topic, Partition: there.Partition}
+	if _, moves := here[tp]; moves || !ok || offset == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s has no offset in %s on %s, but keeps offset %d of %s on %s. If it needs the records before that, reset its offset there.", group, tp, from, offset, there, to)
 }

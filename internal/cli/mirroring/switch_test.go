@@ -82,3 +82,21 @@ func TestSwitchWithoutSource(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestSwitchWithoutCommit(t *testing.T) {
+	b := newBed(t)
+	b.copied()()
+	b.a.commit("t", 10)
+	b.a.Create("u")
+	b.b.Create("A.u")
+	b.b.commit("A.u", 5)
+	_, err := b.a.admin.CreatePartitions(t.Context(), 1, "t")
+	must(t, err)
+	b.a.Settle()
+	b.expect(forth, "g has no offset in u-0 on A, but keeps offset 5 of A.u-0 on B", "exit 0")
+	b.a.client.PurgeTopicsFromClient("t")
+	for _, key := range "abcdefgh" {
+		b.a.put("t", string(key), "v")
+	}
+	b.expect(forth, "has not yet created the copy of t-1", "exit 1")
+}

@@ -79,6 +79,9 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 	}
 	steps := make(map[string][]mirror.Step)
 	for _, l := range s.legs(m, offsets, there) {
+		if err := l.listPartitions(ctx); err != nil {
+			return nil, err
+		}
 		if err := s.await(ctx, m, deadline, func() ([]string, error) { return steadily(ctx, l.behind) }); err != nil {
 			return nil, err
 		}
@@ -95,6 +98,11 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 			return nil, fmt.Errorf("the group %s has no offsets on %s in topics that %s has too", group, from.alias, s.forward.Target)
 		}
 		m.Add(group, s.forward.Target, steps[group])
+		for _, tp := range client.SortedPartitions(there[group]) {
+			if note := s.config.Leftover(s.forward.Source, s.forward.Target, group, offsets[group], tp, there[group][tp].Offset); note != "" {
+				m.Notes = append(m.Notes, note)
+			}
+		}
 	}
 	return m, nil
 }

@@ -22,6 +22,8 @@ type leg struct {
 	side   mirror.Side // that the groups leave
 	groups map[kafka.TopicPartition][]mirror.Group
 	ends   map[kafka.TopicPartition]kafka.Offset // of that side, when the groups had stopped
+	// awaited has the partitions whose copies must catch up.
+	awaited []kafka.TopicPartition
 
 	syncs    mirror.Syncs
 	syncTail *tail
@@ -53,6 +55,21 @@ func (s *Switch) legs(m *mirror.Move, here, there map[string]commits) []*leg {
 	return slices.DeleteFunc(legs, func(l *leg) bool { return len(l.groups) == 0 })
 }
 
+// listPartitions sets awaited. A group also needs the partitions of its topics in which it has not
+// yet committed.
+func (l *leg) listPartitions(ctx context.Context) error {
+	if l.awaited = client.SortedPartitions(l.groups); l.side == mirror.Downstream {
+		return nil
+	}
+	topics, err := l.source.topics(ctx, topicsOf(l.awaited)...)
+	for name, t := range topics {
+		l.awaited = append(l.awaited, t.partitions(name)...)
+	}
+	client.SortPartitions(l.awaited)
+	l.awaited = slices.Compact(l.awaited)
+	return err
+}
+
 // refresh updates the syncs and positions, and then looks at the logs.
 func (l *leg) refresh(ctx context.Context) (logPairs, error) {
 	for _, t := range []*tail{l.syncTail, &l.positions.tail} {
@@ -60,7 +77,7 @@ func (l *leg) refresh(ctx context.Context) (logPairs, error) {
 			return logPairs{}, err
 		}
 	}
-	both := l.lookAtBoth(ctx, client.SortedPartitions(l.groups))
+	both := l.lookAtBoth(ctx, l.awaited)
 	for tp, log := range both.sides[l.side] {
 		if _, seen := l.ends[tp]; !seen {
 			l.ends[tp] = log.Stable
@@ -76,14 +93,19 @@ func (l *leg) behind(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	obstacles, errs := inParallel(client.SortedPartitions(l.groups), func(tp kafka.TopicPartition) (string, error) {
+	obstacles, errs := inParallel(l.awaited, func(tp kafka.TopicPartition) (string, error) {
+		var slowest mirror.Group
+		if groups := l.groups[tp]; groups != nil {
+			slowest = slices.MinFunc(groups, func(a, b mirror.Group) int { return cmp.Compare(a.Here.Offset, b.Here.Offset) })
+		} else if l.ends[tp] == 0 {
+			return "", nil
+		}
 		link, err := l.positions.link(tp, &l.syncs, both, l.Link)
 		if errors.Is(err, errNoPartition) && l.side == mirror.Upstream {
 			return fmt.Sprintf("%s has not yet created the copy of %s.", l.Flow, tp), nil
 		} else if err != nil {
 			return "", err
 		}
-		slowest := slices.MinFunc(l.groups[tp], func(a, b mirror.Group) int { return cmp.Compare(a.Here.Offset, b.Here.Offset) })
 		return link.Behind(l.side, slowest.Here.Offset, l.ends[tp])
 	})
 	return slices.DeleteFunc(obstacles, func(s string) bool { return s == "" }), cmp.Or(errs...)
