@@ -322,6 +322,9 @@ func (p pair) checkCopy(flow, opposite *Flow) {
 			}
 		}
 	}
+	for _, group := range flow.ExcludedGroups() {
+		p.note(config.LevelMistake, p.setting("groups").Key, excludedGroupFix, "%s leaves out the group %s, because groups.exclude matches it.", flow, group)
+	}
 	committedOnly := flow.ReadsCommitted()
 	isolation := "Set " + flow.Source + ".consumer.isolation.level = read_committed"
 	switch required := p.setting("exactly.once.support"); {

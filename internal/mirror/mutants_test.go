@@ -116,6 +116,8 @@ func TestGuards(t *testing.T) {
 		"move", `s.Timestamp >= target.Retained`, `false`)
 	add("StaysAhead", "TestCommitStaysAheadOfReset", "a commit that stays ahead of its checkpoint is named",
 		"checkpoints", `p.to < last.Downstream`, `false`)
+	add("Excluded", "TestOmissions", "a group that is named and excluded is reported",
+		"selection", `f.groups.exclude(name)`, `false`)
 	pkg = "cli/mirroring"
 	add("Leftover", "TestSwitchWithoutCommit", "a switch names an offset that it leaves in place",
 		"route", `moves || !ok`, `true || moves || !ok`)

@@ -46,9 +46,25 @@ func (f *Flow) TopicOmissions(topics []string) (out []string) {
 	return append(out, f.unmatched("topics", f.selections, topics)...)
 }
 
-// GroupOmissions returns a sentence for each pattern that matches none of the source's groups.
-func (f *Flow) GroupOmissions(groups []string) []string {
-	return f.unmatched("groups", f.groupSelections, groups)
+// GroupOmissions returns a sentence for each pattern that matches none of the source's groups,
+// and for each group that is asked for and left out.
+func (f *Flow) GroupOmissions(groups []string) (out []string) {
+	for _, group := range f.ExcludedGroups() {
+		out = append(out, fmt.Sprintf("the group %s is left out, because groups.exclude matches it. %s", group, excludedGroupFix))
+	}
+	return append(out, f.unmatched("groups", f.groupSelections, groups)...)
+}
+
+const excludedGroupFix = "Change groups.exclude, or remove it from groups."
+
+// ExcludedGroups returns the groups that the key groups spells out, and groups.exclude matches.
+func (f *Flow) ExcludedGroups() (names []string) {
+	for _, s := range f.groupSelections {
+		if name := literal(s); name != "" && f.groups.exclude(name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (f *Flow) unmatched(key string, selections, names []string) (out []string) {

@@ -23,5 +23,7 @@ func TestOmissions(t *testing.T) {
 	f("x.replica", "")
 	f("x.replica", "topics.exclude matches it", "topics=x.replica")
 	f("__x", "internal topic", "topics=__x")
+	says(t, flowOf(t, "groups=g,connect-s").GroupOmissions([]string{"g", "connect-s"}), "the group connect-s is left out")
+	says(t, flowOf(t).GroupOmissions([]string{"connect-s"}), "")
 	equal(t, len(flowOf(t, "groups=g,h").GroupOmissions([]string{"g"})), 1)
 }

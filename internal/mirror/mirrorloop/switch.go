@@ -65,7 +65,7 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := new(mirror.Move)
+	m := s.newMove(o)
 	if err := s.await(ctx, m, deadline, func() ([]string, error) { return members(ctx, groups, from, s.forward.target) }); err != nil {
 		return nil, err
 	}
@@ -105,6 +105,17 @@ func (s *Switch) Plan(ctx context.Context, o Order) (*mirror.Move, error) {
 		}
 	}
 	return m, nil
+}
+
+// newMove returns a plan that names the groups that an order for all groups leaves out.
+func (s *Switch) newMove(o Order) *mirror.Move {
+	m := new(mirror.Move)
+	if o.Groups == nil {
+		for _, group := range s.forward.ExcludedGroups() {
+			m.Notes = append(m.Notes, group+" doesn't move, because groups.exclude matches it.")
+		}
+	}
+	return m
 }
 
 // ping fails if a cluster doesn't answer in time.

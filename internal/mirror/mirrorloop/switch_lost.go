@@ -16,7 +16,7 @@ import (
 
 // PlanWithoutSource is like Plan, but uses the last checkpoints on the target.
 func (s *Switch) PlanWithoutSource(ctx context.Context, o Order) (*mirror.Move, error) {
-	f, m, published := s.forward, new(mirror.Move), make(mirror.Checkpoints)
+	f, m, published := s.forward, s.newMove(o), make(mirror.Checkpoints)
 	if f.source.ping(ctx, 2*time.Second) == nil {
 		m.Risks = append(m.Risks, fmt.Sprintf("%s answers. Check --from, or leave out --source-lost.", f.Source))
 	}
