@@ -276,6 +276,9 @@ func (s *session) audit(ctx context.Context) error {
 	copies, _ := s.lookAtCopies(ctx, client.SortedPartitions(s.partitions)) // a write reports it
 	maps.DeleteFunc(copies, func(tp kafka.TopicPartition, l *mirror.Log) bool { return s.partitions[tp].Confirm(l) })
 	partitions := client.SortedPartitions(copies)
+	if len(partitions) == 0 {
+		return nil // a save would shift the next ones, and with them the offset syncs
+	}
 	// In a busy flow every audit follows a commit, so the next one would be too early as well.
 	early := func(tp kafka.TopicPartition) bool { return s.partitions[tp].AwaitsMarker(copies[tp]) }
 	for n := 0; n < 5 && slices.ContainsFunc(partitions, early) && client.Sleep(ctx, electionTime/5) == nil; n++ {
