@@ -65,7 +65,7 @@ func (l *Link) Checkpoint(published Checkpoints, g Group) (out Progress, err err
 			p.to = max(p.to, earlier.to)
 		}
 	}
-	l.warnOfOlder(p)
+	l.warnOfOlder(p, target.End)                // a text that changed with each commit would fill the log
 	moved := p.passed > max(p.to, target.Start) // it reads the copy by now
 	if !moved && max(p.read, l.logs[Upstream].Start) < l.complete(Upstream) {
 		p.warn("has not read records of %s that %s may lack.", l.name(Upstream), l.flow.Target)

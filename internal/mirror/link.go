@@ -235,13 +235,14 @@ func (l *Link) stopAtRanges(p *placement) {
 }
 
 // warnOfOlder applies rule 5 to records of the copy that the source may have lost or never had.
-func (l *Link) warnOfOlder(p *placement) {
+// The warning names no offset beyond limit.
+func (l *Link) warnOfOlder(p *placement, limit kafka.Offset) {
 	read := p.proven
 	if l.flow.SyncGroupOffsets > 0 { // our own commits pass these records too
 		read = l.logs[Downstream].Start
 	}
 	if since := l.position.Copy.Since; read < min(since, p.to) {
-		p.warn("passes records before offset %d of %s that may not be on %s. If it needs them, reset its offset there.", since, l.name(Downstream), l.flow.Source)
+		p.warn("passes records before offset %d of %s that may not be on %s. If it needs them, reset its offset there.", min(since, limit), l.name(Downstream), l.flow.Source)
 	}
 }
 

@@ -122,7 +122,7 @@ func (l *Link) Switch(from Side, g Group, end kafka.Offset, budget int) (Step, e
 		p.warn("goes no further than offset %d of %s, because the mirror has not yet accounted for what follows.", p.to, l.name(Downstream))
 	}
 	if from == Upstream {
-		l.warnOfOlder(p)
+		l.warnOfOlder(p, p.to)
 		if !l.setBack {
 			end = min(end, l.copied(from)) // Behind answers for the rest
 		}
@@ -137,23 +137,35 @@ func (l *Link) Switch(from Side, g Group, end kafka.Offset, budget int) (Step, e
 		s.back = 0 // the group hasn't read further there; the translation is only coarse
 	}
 	if s.ToOffset < l.logs[1-from].End {
-		again, _, _ := l.syncs.translate(1-from, s.ToOffset)
-		twice, err := l.logs[from].count(again, p.read, countLimit)
+		twice, err := l.readTwice(from, p.read, s.ToOffset)
 		if s.ReadTwice = max(s.ReadTwice, twice); unlessUnreadable(err) != nil {
 			return s, err
 		}
 	}
-	switch n, err := l.lacking(from, p, end, budget); {
+	switch n, unsure, err := l.lacking(from, p, end, budget); {
 	case errors.Is(err, ErrUnreadable):
 		s.Risks = []string{fmt.Sprintf("The records that %s has not read in %s can't be compared: %v.", g.Name, l.partitions[from], err)}
 	case err != nil:
 		return s, err
+	case unsure > 0:
+		s.Risks = []string{fmt.Sprintf("%s may lack up to %d of the records of %s that %s has not read. They are too many to compare.", l.alias(1-from), n+unsure, l.partitions[from], g.Name)}
 	case n > 0 && from == Downstream && l.flow.Policy.Identity:
 		s.Risks = []string{fmt.Sprintf("%d of the unread records of %s are not on %s, so %s would miss them.", n, l.partitions[from], l.flow.Source, g.Name)}
 	case n > 0:
 		s.Risks = []string{fmt.Sprintf("%s has not read %d of the records of %s that %s doesn't have.", g.Name, n, l.partitions[from], l.alias(1-from))}
 	}
 	return s, nil
+}
+
+// readTwice counts the records before read that follow the offset to on the other side.
+func (l *Link) readTwice(from Side, read, to kafka.Offset) (int64, error) {
+	again, known, _ := l.syncs.translate(1-from, to)
+	// Between two syncs, only the records show how many of them lie before to.
+	here, there := l.logs[from].scan(again, read), l.logs[1-from].scan(known, min(to, known+window))
+	for there.next() && here.next() && here.Content == there.Content {
+		again = here.Offset + 1
+	}
+	return l.logs[from].count(again, read, countLimit) // after an error above, this is an upper bound
 }
 
 // warnOfTrimmed names records that a group passes on its way back, if the copy has deleted them
@@ -189,15 +201,16 @@ func (l *Link) step(from Side, c Commit, p *placement) (s Step, err error) {
 	return s, unlessUnreadable(err)
 }
 
-// lacking counts the unread records that a group would not find on the other side.
-func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n int64, err error) {
+// lacking counts the unread records that a group would not find on the other side. unsure counts
+// the offsets beyond the budget for which the ledger doesn't answer.
+func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n, unsure int64, err error) {
 	var unread []Entry
 	other, here := l.logs[1-from], l.logs[from].scan(p.read, end)
 	whole := true                // all unread records are compared with all of the other side
 	deleted := map[uint64]bool{} // the keys whose last record is a tombstone
 	for size := 0; here.next(); size += here.Size {
 		if size > budget || len(unread) == auditLimit {
-			n, whole = l.unaccounted(from, here.Offset, end), false
+			unsure, whole = l.unaccounted(from, here.Offset, end), false
 			break
 		}
 		unread, deleted[here.Key] = append(unread, here.Entry), here.Tombstone
@@ -227,7 +240,7 @@ func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n
 			n++
 		}
 	}
-	return n, cmp.Or(here.err, there.err)
+	return n, unsure, cmp.Or(here.err, there.err)
 }
 
 // unaccounted returns the number of offsets in a range of one side for which the ledger doesn't
@@ -258,7 +271,7 @@ func (l *Link) Restore(published Checkpoints, g Group) (Step, error) {
 	if err = cmp.Or(err, l.recall(p, c)); err != nil {
 		return Step{}, err
 	}
-	l.warnOfOlder(p)
+	l.warnOfOlder(p, p.to)
 	if p.to < c.Downstream {
 		p.warn("starts before its checkpoint in %s, because that log has changed.", l.name(Downstream))
 	}

@@ -82,3 +82,20 @@ func TestWayBackFromTrimmedCopy(t *testing.T) {
 		says(t, s.Notes, want)
 	}
 }
+
+// TestFiguresOfPlan checks that a plan doesn't give a bound as a fact.
+func TestFiguresOfPlan(t *testing.T) {
+	f, p := flowOf(t), Position{Last: 4, Next: 5, Downstream: 5, Run: 2}
+	l, err := f.AuditedLink(partition, p, syncsOf(pairAt(0, 0, 1)), logWith(1, 2, 3, 4, 5).look(), logWith(1, 2, 3, 99, 4, 5).look())
+	equal(t, err, nil)
+	s, _ := l.Switch(Upstream, Group{"g", Commit{Offset: 5}, nil}, 5, 100)
+	equal(t, s.ReadTwice, 2)
+
+	source, target, c := copiedLogs(t, f, 30)
+	c.Copy.Since, c.Copy.Complete = 20, 20
+	l, err = f.Link(partition, c.Position, syncsOf(), source.look(), target.look())
+	equal(t, err, nil)
+	s, _ = l.Switch(Upstream, Group{"g", Commit{Offset: 2}, nil}, 30, 7)
+	says(t, s.Notes, "passes records before offset 2 ")
+	says(t, s.Risks, "B may lack up to 10 of")
+}
