@@ -111,7 +111,9 @@ func (r *reader) fetch(ctx context.Context, leader int32, partitions []kafka.Top
 			s := r.spans[tp]
 			opts.Partition, opts.Offset = p.Partition, s.start
 			got, next := kgo.ProcessFetchPartition(opts, &t.Partitions[i], r.decompressor, nil)
-			if got.Err != nil && !errors.Is(got.Err, errOverBudget) {
+			if failed := got.Err != nil && !errors.Is(got.Err, errOverBudget); failed && len(got.Records) > 0 {
+				next = got.Records[len(got.Records)-1].Offset + 1 // the next fetch reports the error
+			} else if failed {
 				if p.ErrorCode == 0 || p.ErrorCode == fkerr.CorruptMessage.Code {
 					got.Err = fmt.Errorf("%w: %w", mirror.ErrDamaged, got.Err)
 				}
