@@ -22,6 +22,8 @@ type Start struct {
 var (
 	// ErrGap means that a partition stops at the last gap in its cursor's findings.
 	ErrGap = errors.New("gap in the source")
+	// ErrNeedsPosition is wrapped by errors whose text ends with a position for an operator to write.
+	ErrNeedsPosition = errors.New("stop the mirror and write the position")
 	// ErrUnsettled means that a partition waits, because an earlier write may still arrive.
 	ErrUnsettled = errors.New("the target has not answered the last write, which is being repeated; check its brokers and the network")
 )
@@ -116,7 +118,7 @@ func (c *Cursor) begin(s Start) error {
 // blocking returns an error of reading if the copy must not go on without those records.
 func (c *Cursor) blocking(err error) error {
 	if c.flow.ExactlyOnce && errors.Is(err, ErrDamaged) {
-		return fmt.Errorf("%w; let a healthy replica lead, or stop the mirror and write the position yourself", err)
+		return fmt.Errorf("%w; let a healthy replica lead, or %w yourself", err, ErrNeedsPosition)
 	}
 	return unlessUnreadable(err)
 }
@@ -211,7 +213,7 @@ func (c *Cursor) refuseDoubles(source, target *Log) error {
 	if err != nil || s.left == len(s.wanted) {
 		return c.blocking(err)
 	}
-	return fmt.Errorf(`the copy already has offset %[1]d, but the position before it is lost; to continue after it, stop the mirror and write the position {"offset":%[1]d}`, slices.Max(s.found))
+	return fmt.Errorf(`the copy already has offset %[1]d, but the position before it is lost; to continue after it, %[2]w {"offset":%[1]d}`, slices.Max(s.found), ErrNeedsPosition)
 }
 
 // adopt begins the ledger of a position that has none. It copies nothing again.

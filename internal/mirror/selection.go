@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -84,5 +85,27 @@ func (f *Flow) CheckPositionsTopic(cleanupPolicy string) string {
 
 // SkipAdvice says how an operator skips the record at an offset.
 func (f *Flow) SkipAdvice(tp kafka.TopicPartition, offset kafka.Offset) string {
-	return fmt.Sprintf(`to skip the record, stop the mirror and write {"offset":%d} with the key %s to %s on %s`, offset, f.PositionKey(tp), f.Topics.Positions.Name, f.Target)
+	return fmt.Sprintf(`to skip the record, stop the mirror and write {"offset":%d} %s`, offset, f.PositionPlace(tp))
+}
+
+// PositionPlace says where an operator writes the position of a partition.
+func (f *Flow) PositionPlace(tp kafka.TopicPartition) string {
+	return fmt.Sprintf("with the key %s to %s on %s", f.PositionKey(tp), f.Topics.Positions.Name, f.Target)
+}
+
+// DamageAdvice returns the remedy for a damaged batch at an offset. source may be nil. It tries one
+// offset after another, because a jump could pass healthy records between two damaged batches.
+func DamageAdvice(source *Log, from kafka.Offset) error {
+	const advice = "let a healthy replica lead; or, to skip the damaged batch, "
+	end, err := from, ErrDamaged
+	for source != nil && end < source.Stable {
+		if _, _, err = source.Read(end); !errors.Is(err, ErrDamaged) {
+			break
+		}
+		end++
+	}
+	if end > from && (err == nil || end == source.Stable) {
+		return fmt.Errorf(advice+`%w {"offset":%d}`, ErrNeedsPosition, end-1)
+	}
+	return fmt.Errorf(advice+`find its lastOffset N with kafka-dump-log.sh, %w {"offset":N}`, ErrNeedsPosition)
 }

@@ -27,3 +27,12 @@ func TestOmissions(t *testing.T) {
 	says(t, flowOf(t).GroupOmissions([]string{"connect-s"}), "")
 	equal(t, len(flowOf(t, "groups=g,h").GroupOmissions([]string{"g"})), 1)
 }
+
+func TestDamageAdvice(t *testing.T) {
+	l := logWith(1, 2, 3, 4, 5)
+	l.records[1].damaged, l.records[2].damaged, l.records[4].damaged = true, true, true
+	for from, want := range map[int64]string{0: `"offset":N`, 1: `"offset":2`, 4: `"offset":4`} {
+		says(t, []string{DamageAdvice(l.look(), from).Error()}, want)
+	}
+	says(t, []string{DamageAdvice(nil, 1).Error()}, `"offset":N`)
+}

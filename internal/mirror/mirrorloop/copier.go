@@ -149,13 +149,20 @@ func (c *copier) hold(tp kafka.TopicPartition, offset kafka.Offset, err error) {
 		until = until.Add(rand.N(pause))
 	}
 	c.held[tp] = hold{until, pause}
+	if errors.Is(err, mirror.ErrNeedsPosition) {
+		err = fmt.Errorf("%w %s", err, c.PositionPlace(tp))
+	}
+	place, facts := "", []any{"partition", tp}
+	if offset >= 0 {
+		place, facts = fmt.Sprint(" at offset ", offset), append(facts, "offset", offset)
+	}
 	// A quiet partition has no write that shows its recovery.
 	c.stats.change(tp, func(p *partitionStats) {
-		p.reason = fmt.Sprintf("%s has stopped at offset %d: %v", tp, offset, err)
+		p.reason = fmt.Sprintf("%s has stopped%s: %v", tp, place, err)
 		p.stoppedUntil = until.Add(c.writer.conf.Duration("request.timeout.ms") + time.Second)
 	})
 	if c.complaints.due(tp.String() + err.Error()) {
-		c.log.Error("could not copy a partition; it waits, and the others go on", "partition", tp, "offset", offset, "error", err)
+		c.log.Error("could not copy a partition; it waits, and the others go on", append(facts, "error", err)...)
 	}
 }
 

@@ -173,7 +173,7 @@ func (s *session) choosePartitions() map[kafka.TopicPartition]mirror.Position {
 	for _, tp := range owned {
 		saved, _, err := s.positions.of(tp)
 		if err != nil && !time.Now().Before(s.held[tp].until) {
-			s.hold(tp, -1, err)
+			s.hold(tp, -1, fmt.Errorf("%w; %w again", err, mirror.ErrNeedsPosition))
 		}
 		s.stats.change(tp, func(p *partitionStats) {
 			p.next, p.Stopped, p.reason = saved.Next, s.stopped[tp] != "", cmp.Or(s.stopped[tp], p.reason)
@@ -455,7 +455,10 @@ func (s *session) fetchFailed(p *partition, err error) error {
 		return nil
 	}
 	if _, refused := errors.AsType[*fkerr.Error](err); !refused || errors.Is(err, fkerr.CorruptMessage) {
-		err = fmt.Errorf("%w; let a healthy replica lead, or write a position after the damaged batch", err)
+		ctx, cancel := context.WithTimeout(s.turn.grace, time.Second) // the other partitions wait
+		defer cancel()
+		found, _ := s.originals.look(ctx, []kafka.TopicPartition{p.TopicPartition}) // the advice does without
+		err = fmt.Errorf("%w; %w", err, mirror.DamageAdvice(found[p.TopicPartition], p.Next))
 	}
 	s.hold(p.TopicPartition, p.Next, fmt.Errorf("fetch from %s: %w", s.Source, err))
 	return errRestart
