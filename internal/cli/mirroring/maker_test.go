@@ -55,7 +55,7 @@ func TestGapStopsOnePartition(t *testing.T) {
 	b.a.produce("u", 3, 1)
 	b.awaitEnd("A.u", 3)
 	b.await(b.metrics, `highwater_mirror_stopped_partitions{source="A",target="B"} 1`)
-	b.await(b.command("status"), "A->B 2 5 ", "A->B t-0 5 ")
+	b.await(b.command("status"), "A->B 2 5 ", "A->B t-0 5 ", "exit 1")
 	b.awaitEnd("A.t", 10)
 }
 

@@ -41,7 +41,7 @@ func (c *copier) publishProblems(ctx context.Context) {
 }
 
 // publishedProblems returns the problems of the tasks of some members.
-func (f *flow) publishedProblems(ctx context.Context, members []string) (out []string) {
+func (f *flow) publishedProblems(ctx context.Context, members []string) (out []string, err error) {
 	states := make(map[string]mirror.TaskState)
 	t := tail{cluster: f.worker, topic: f.Topics.Status.Name, reset: func() {}, apply: func(r mirror.Record, _ time.Time) {
 		if s, ok := mirror.ParseTaskState(r); ok {
@@ -49,14 +49,14 @@ func (f *flow) publishedProblems(ctx context.Context, members []string) (out []s
 		}
 	}}
 	if err := t.catchUp(ctx, false); err != nil && !errors.Is(err, errNoTopic) {
-		return []string{"stopped partitions are not shown: " + err.Error()}
+		return nil, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(states)) {
 		if s := states[key]; s.Trace != nil && slices.Contains(members, s.Worker) {
 			out = append(out, strings.Split(*s.Trace, "\n")...)
 		}
 	}
-	return out
+	return out, nil
 }
 
 // omissions compares what the file asks for with the clusters.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,8 @@ type Status struct {
 	Partitions []PartitionStatus `json:"partitions"`
 	// Problems names what the file asks for and the flow doesn't do.
 	Problems []string `json:"problems,omitempty"`
+	// Stopped means that one of the problems keeps a partition from being copied.
+	Stopped bool `json:"stopped,omitempty"`
 	// Error says why the figures are missing.
 	Error string `json:"error,omitempty"`
 }
@@ -81,7 +84,10 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 	if s.Problems, err = f.omissions(ctx); err != nil {
 		return err
 	}
-	s.Problems = append(s.Problems, f.publishedProblems(ctx, ids)...)
+	published, err := f.publishedProblems(ctx, ids)
+	if s.stop(published...); err != nil {
+		s.Problems = append(s.Problems, "stopped partitions are not shown: "+err.Error())
+	}
 	topics, _, err := f.copiedTopics(ctx)
 	if err != nil {
 		return err
@@ -98,11 +104,15 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 	for tp, all := range spans {
 		position, _, err := f.positions.of(tp)
 		if err != nil {
-			return err
+			s.stop(err.Error())
 		}
 		spans[tp] = all.from(position.NextIn(topics[tp.Topic].id))
 	}
 	counts, err := f.reader.count(ctx, spans, committed, 1)
+	if errors.Is(err, mirror.ErrDamaged) { // what wasn't read is counted in offsets
+		s.stop(err.Error())
+		err = nil
+	}
 	for _, tp := range client.SortedPartitions(counts) {
 		p := PartitionStatus{Topic: tp.Topic, Partition: tp.Partition, Remaining: counts[tp].records}
 		if first := counts[tp].first; first.UnixMilli() > 0 {
@@ -111,6 +121,15 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 		s.Partitions, s.Remaining, s.Delay = append(s.Partitions, p), s.Remaining+p.Remaining, max(s.Delay, p.Delay)
 	}
 	return err
+}
+
+// stop adds reasons for which partitions are not copied, unless they are known.
+func (s *Status) stop(reasons ...string) {
+	for _, reason := range reasons {
+		if s.Stopped = true; !slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, ": "+reason) }) {
+			s.Problems = append(s.Problems, reason)
+		}
+	}
 }
 
 // from returns the part of a span from an offset onward.
