@@ -116,7 +116,7 @@ func (c *Cursor) checkCopy(source, target *Log) error {
 	if differ(l.ID, target.ID) {
 		l.VoidFrom, l.VoidTo = 0, 0
 	}
-	c.doubtsCopy = false
+	c.doubtsCopy, c.shrank = false, false
 	c.renewWitness()
 	l.Marker = l.Marker && l.Epoch == target.Epoch
 	l.ID, l.Epoch, l.Audited, l.Written = target.ID, target.Epoch, l.End, 0

@@ -74,7 +74,8 @@ type Cursor struct {
 	wrote    bool         // since the last save
 	findings Findings
 	// doubtsCopy means that the target may have been restored since the last audit.
-	doubtsCopy bool
+	// shrank means that a write since then has shown a loss.
+	doubtsCopy, shrank bool
 }
 
 // Findings are what a cursor has to publish and to report.
@@ -141,8 +142,8 @@ func (c *Cursor) Fetched(f Fetch) (accept, goOn bool, err error) {
 // behind.
 func (c *Cursor) Copied(upstream, downstream kafka.Offset, epoch int32, producer int64) {
 	if l := &c.Copy; downstream >= 0 {
-		c.doubtsCopy = c.doubtsCopy || downstream < l.End
 		if downstream < l.End {
+			c.doubtsCopy, c.shrank = true, true
 			c.lost(downstream)
 		} else if downstream > l.expected() {
 			l.add(Range{Unseen, l.End, downstream, c.Next})

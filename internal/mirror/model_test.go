@@ -236,6 +236,10 @@ func (m *model) restoreBackup(side Side) {
 	for range m.IntN(7) {
 		m.produce(l)
 	}
+	if m.IntN(3) == 0 {
+		l.elect()
+		m.produce(l)
+	}
 	m.faulty, m.happened["backup"], m.happened[[2]string{"source end", "target end"}[side]] = true, true, true
 	m.trace("FAULT backup of side %d at %d", side, end)
 	if restored, _ := m.cursor.SourceRestored(m.source.look()); restored || m.IntN(2) == 0 {

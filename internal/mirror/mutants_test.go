@@ -89,11 +89,13 @@ func TestMutants(t *testing.T) {
 	add("SourceWitness", "the source must still have the last copied record",
 		"resume", `c.verifySource(s.Source, s.Target, s.Reset)`, `c.checkSource(s.Source, s.Reset)`)
 	add("CopyWitness", "the copy must still have the last copied record",
-		"witness", `l.Epoch); !restored`, `l.Epoch); true || !restored`)
+		"witness", `target.contradicts(w,`, `target.contradicts(Witness{},`)
 	add("KeepWitness", "a write after a lost connection is no witness",
 		"witness", `!c.doubtsCopy`, `true`)
 	add("Void", "syncs and checkpoints from before a restore prove nothing",
 		"link", `offset <= c.VoidTo`, `false`)
+	add("Hidden", "the records before a truncation are compared",
+		"witness", `n > 0`, `n < 0`)
 	flow := flowOf(t)
 	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
 }

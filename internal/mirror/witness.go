@@ -88,19 +88,39 @@ func (c *Cursor) common(side Side, logs [2]*Log, end kafka.Offset) (at [2]kafka.
 			break
 		}
 	}
-	return [2]kafka.Offset{logs[Upstream].Start, logs[Downstream].Start}, unlessUnreadable(err)
+	return [2]kafka.Offset{logs[Upstream].Start, logs[Downstream].Start}, err
+}
+
+// hidden returns where a log diverges, if that is before the offset left that its epochs show. They
+// show too little after a restore that is followed by an election. ok is false if something else can
+// explain why the other side lacks the records before left.
+func (c *Cursor) hidden(side Side, logs [2]*Log, left kafka.Offset) (at [2]kafka.Offset, ok bool, err error) {
+	other := logs[1-side]
+	if other.Compacted || c.Copy.Witnesses[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) {
+		return at, false, nil
+	}
+	if at, err = c.common(side, logs, left); err != nil {
+		return at, false, unlessUnreadable(err)
+	}
+	if other.Start > 0 && at[1-side] == other.Start || side == Upstream && (at[Upstream] < c.Copy.Complete || at[Downstream] < c.Copy.Since) {
+		return at, false, nil
+	}
+	n, err := logs[side].count(at[side], left, 1)
+	return at, n > 0, unlessUnreadable(err)
 }
 
 // verifySource is like checkSource, but also finds the gap that a restore has left.
 func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, error) {
-	if restored, err := c.SourceRestored(source); err != nil {
-		return nil, err
-	} else if !restored {
-		return c.checkSource(source, reset)
+	gap, gapErr := c.checkSource(source, reset)
+	restored, err := c.SourceRestored(source)
+	var at [2]kafka.Offset
+	if logs := [2]*Log{source, target}; restored {
+		at, err = c.common(Upstream, logs, c.Last)
+	} else if err == nil && gap != nil && gap.Cause == Truncated {
+		at, restored, err = c.hidden(Upstream, logs, gap.From)
 	}
-	at, err := c.common(Upstream, [2]*Log{source, target}, c.Last)
-	if err != nil {
-		return nil, err
+	if err = cmp.Or(gapErr, unlessUnreadable(err)); err != nil || !restored {
+		return gap, err
 	}
 	c.Copy.void(at[Downstream], c.Copy.End, target)
 	return &Gap{Truncated, at[Upstream], c.Next, at[Upstream]}, nil
@@ -109,11 +129,15 @@ func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, er
 // verifyCopy leaves the part of the copy that a restore may have replaced to an audit.
 func (c *Cursor) verifyCopy(source, target *Log) error {
 	l, w := &c.Copy, c.Copy.Witnesses[Downstream]
-	if restored, err := target.contradicts(w, l.ID, l.Epoch); !restored {
-		return err
+	sure, sureErr := l.holds(target)
+	restored, err := target.contradicts(w, l.ID, l.Epoch)
+	var at [2]kafka.Offset
+	if logs := [2]*Log{source, target}; restored {
+		at, err = c.common(Downstream, logs, min(w.Offset, l.Audited))
+	} else if err == nil && (sure < l.Audited || c.shrank) {
+		at, restored, err = c.hidden(Downstream, logs, min(sure, l.Audited))
 	}
-	at, err := c.common(Downstream, [2]*Log{source, target}, min(w.Offset, l.Audited))
-	if err != nil {
+	if err = cmp.Or(sureErr, unlessUnreadable(err)); err != nil || !restored {
 		return err
 	}
 	from, end := min(at[Downstream], l.End), min(l.End, target.End)
