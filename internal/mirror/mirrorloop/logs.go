@@ -227,8 +227,9 @@ func entryOf(r *kgo.Record) mirror.Entry {
 	for _, h := range r.Headers {
 		content = digest(digest(content, []byte(h.Key)), h.Value)
 	}
+	// A timestamp after 2262 overflows, and the producer rounds the result down.
 	return mirror.Entry{Offset: r.Offset, Epoch: r.LeaderEpoch, Producer: r.ProducerID, Key: key, Content: content, Size: recordSize(r),
-		Timestamp: r.Timestamp.UnixNano() / 1e6, LogAppendTime: r.Attrs.TimestampType() != 0, Tombstone: r.Value == nil}
+		Timestamp: time.Unix(0, r.Timestamp.UnixNano()).UnixMilli(), LogAppendTime: r.Attrs.TimestampType() != 0, Tombstone: r.Value == nil}
 }
 
 // EpochEnd implements mirror.Reader.
