@@ -207,7 +207,7 @@ func (m *model) faults() []event {
 	return faults
 }
 
-// restoreBackup takes a cold backup of one side, goes on, and then restores its log and its commits.
+// restoreBackup takes a cold backup of one side, goes on, and restores its log and commits.
 // Producers write before the mirror is back, in a leader epoch that is now used twice.
 func (m *model) restoreBackup(side Side) {
 	l := m.log(side)

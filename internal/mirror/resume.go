@@ -22,7 +22,7 @@ type Start struct {
 var (
 	// ErrGap means that a partition stops at the last gap in its cursor's findings.
 	ErrGap = errors.New("gap in the source")
-	// ErrNeedsPosition is wrapped by errors whose text ends with a position for an operator to write.
+	// ErrNeedsPosition is wrapped by errors that end with a position for an operator to write.
 	ErrNeedsPosition = errors.New("stop the mirror and write the position")
 	// ErrUnsettled means that a partition waits, because an earlier write may still arrive.
 	ErrUnsettled = errors.New("the target has not answered the last write, which is being repeated; check its brokers and the network")

@@ -92,8 +92,8 @@ func (c *Cursor) common(side Side, logs [2]*Log, end kafka.Offset) (at [2]kafka.
 }
 
 // hidden returns where a log diverges, if that is before the offset left that its epochs show. They
-// show too little after a restore that is followed by an election. ok is false if something else can
-// explain why the other side lacks the records before left.
+// show too little after a restore that is followed by an election. ok is false if something else
+// can explain why the other side lacks the records before left.
 func (c *Cursor) hidden(side Side, logs [2]*Log, left kafka.Offset) (at [2]kafka.Offset, ok bool, err error) {
 	other := logs[1-side]
 	if other.Compacted || c.Copy.Witnesses[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) {
