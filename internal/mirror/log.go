@@ -28,6 +28,9 @@ type Reader interface {
 	// Read returns some records from an offset onward, without markers, and a higher offset at
 	// which the next call continues.
 	Read(from kafka.Offset) (entries []Entry, next kafka.Offset, err error)
+	// At returns the record at an offset, even if it is aborted or a marker. It returns nil if
+	// compaction has left nothing there.
+	At(offset kafka.Offset) (*Entry, error)
 	// EpochEnd returns the offset at which a leader epoch ends, or -1 if the leader doesn't know.
 	EpochEnd(epoch int32) (kafka.Offset, error)
 }

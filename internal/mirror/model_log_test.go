@@ -113,6 +113,17 @@ func (l *modelLog) Read(from kafka.Offset) (entries []Entry, next kafka.Offset, 
 	return entries, next, nil
 }
 
+func (l *modelLog) At(offset kafka.Offset) (*Entry, error) {
+	switch r := &l.records[offset]; {
+	case r.compacted:
+		return nil, nil
+	case r.damaged:
+		return nil, ErrDamaged
+	default:
+		return &Entry{Offset: offset, Content: uint64(r.id)}, nil
+	}
+}
+
 func (l *modelLog) EpochEnd(epoch int32) (kafka.Offset, error) {
 	if epoch > l.epoch() {
 		return -1, nil

@@ -46,3 +46,22 @@ func TestUpgradeWithLargeRecords(t *testing.T) {
 		}
 	}
 }
+
+// TestHiddenWitnessIsNoGap has a source whose readers no longer get the last copied record.
+func TestHiddenWitnessIsNoGap(t *testing.T) {
+	f := func(why string, hide func(*modelRecord)) {
+		flow, source, target := flowOf(t), newModelLog(), newModelLog()
+		source.append(modelRecord{id: 1}, modelRecord{id: 2})
+		target.append(modelRecord{id: 1})
+		c, err := flow.Resume(Start{Saved: NoPosition, Source: source.look(), Target: target.look(), Writes: new(Writes)})
+		equal(t, err, nil)
+		hide(&source.records[0])
+		c, err = flow.Resume(Start{Saved: c.Save(), Found: true, Source: source.look(), Target: target.look(), Writes: new(Writes)})
+		equal(t, err, nil)
+		if gaps := c.TakeFindings().Gaps; gaps != nil {
+			t.Errorf("%s: %v", why, gaps)
+		}
+	}
+	f("cleanup.policy is unknown or has changed", func(r *modelRecord) { r.compacted = true })
+	f("isolation.level has changed", func(r *modelRecord) { r.txn = &transaction{aborted: true} })
+}

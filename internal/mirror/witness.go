@@ -51,11 +51,9 @@ func (l *Log) contradicts(w Witness, id kafka.TopicID, epoch int32) (bool, error
 	if w.Offset >= l.Stable {
 		return w.Offset >= l.End, nil
 	}
-	s := l.scan(w.Offset, w.Offset+1)
-	if s.next() {
-		return !s.isCopyOf(Entry{Content: uint64(w.Content), Timestamp: w.Timestamp}), nil
-	}
-	return s.err == nil && !l.Compacted, unlessUnreadable(s.err)
+	// A hole proves nothing, whatever Compacted says: the policy may be unknown, or have changed.
+	e, err := l.At(w.Offset)
+	return e != nil && !e.isCopyOf(Entry{Content: uint64(w.Content), Timestamp: w.Timestamp}), unlessUnreadable(err)
 }
 
 // common returns for each side an offset before which a restore of one side has changed nothing.

@@ -40,14 +40,12 @@ func (s *session) sameSource(ctx context.Context, chunks []*chunk) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.AdminTimeout)
 	defer cancel()
-	both := s.lookAtBoth(ctx, partitions)
-	s.markCompacted(ctx, both)
+	sources, _ := s.originals.look(ctx, partitions) // the next session reports it
+	if len(sources) < len(partitions) {
+		return false
+	}
 	restored, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
-		source, _, err := both.of(tp)
-		if err != nil {
-			return false, err
-		}
-		return s.partitions[tp].SourceRestored(source)
+		return s.partitions[tp].SourceRestored(sources[tp])
 	})
 	return cmp.Or(errs...) == nil && !slices.Contains(restored, true) // the next session says why
 }
