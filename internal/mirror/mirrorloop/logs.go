@@ -76,7 +76,7 @@ func (v *viewer) look(ctx context.Context, partitions []kafka.TopicPartition) (l
 	after, err := v.admin.topics(ctx, names...) // ListOffsets knows no topic ids
 	for tp, end := range ends {
 		if t, ok := after[tp.Topic]; ok && t.id == before[tp.Topic].id {
-			out[tp] = &mirror.Log{Reader: &logReader{v, ctx, tp, t, end.epoch}, ID: t.id, Epoch: end.epoch,
+			out[tp] = &mirror.Log{Reader: &logReader{v, ctx, tp, t, end.epoch, nil}, ID: t.id, Epoch: end.epoch,
 				Start: min(starts[tp].offset, end.offset), Stable: min(stable[tp].offset, end.offset), End: end.offset}
 		}
 	}
@@ -188,6 +188,8 @@ type logReader struct {
 	tp    kafka.TopicPartition
 	topic topicInfo
 	epoch int32
+	// witness is set by prefetch, or nil.
+	witness *probe
 }
 
 // Read implements mirror.Reader.

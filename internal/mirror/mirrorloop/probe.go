@@ -6,11 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	fkerr "github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
 )
@@ -26,12 +29,17 @@ type probe struct {
 }
 
 // probeBytes limits a response to probes. It is a guess.
-const probeBytes = 8 << 20
+const probeBytes = 4 << 20
 
 // At implements mirror.Reader.
 func (l *logReader) At(offset kafka.Offset) (*mirror.Entry, error) {
-	p := &probe{log: l, offset: offset}
-	err := l.sendProbes(l.ctx, []*probe{p}, 1) // a broker returns the first batch, whatever its size
+	var err error
+	p := l.witness
+	if p == nil || p.offset != offset || !p.answered {
+		// A broker returns the first batch, whatever its size.
+		p = &probe{log: l, offset: offset}
+		err = l.sendProbes(l.ctx, []*probe{p}, 1)
+	}
 	if err == nil && !p.answered {
 		err = fkerr.OffsetNotAvailable
 	}
@@ -39,6 +47,38 @@ func (l *logReader) At(offset kafka.Offset) (*mirror.Entry, error) {
 		return nil, fmt.Errorf("read from %s: %s at offset %d: %w", l.reader.alias, l.tp, offset, err)
 	}
 	return p.entry, nil
+}
+
+// prefetch reads the witnesses of many logs in few requests. A round trip for each partition would
+// take minutes between regions. At fetches those that stay without an answer.
+func (v *viewer) prefetch(ctx context.Context, all logs, witness func(kafka.TopicPartition) mirror.Witness) {
+	byLeader := make(map[int32][]*probe)
+	for _, tp := range client.SortedPartitions(all) {
+		log, w := all[tp], witness(tp)
+		if l, ok := log.Reader.(*logReader); ok && w.Content != 0 && log.Start <= w.Offset && w.Offset < log.Stable {
+			l.witness = &probe{log: l, offset: w.Offset}
+			byLeader[l.leader()] = append(byLeader[l.leader()], l.witness)
+		}
+	}
+	var wg sync.WaitGroup
+	for _, probes := range byLeader {
+		wg.Go(func() { v.probeLeader(ctx, probes) })
+	}
+	wg.Wait()
+}
+
+// probeLeader asks for small batches first, because a log with a backlog fills any size.
+func (v *viewer) probeLeader(ctx context.Context, probes []*probe) {
+	for _, size := range []int32{20 << 10, 256 << 10} { // producers fill 16 KiB by default
+		for some := range slices.Chunk(probes, int(probeBytes/size)) {
+			ctx, cancel := context.WithTimeout(ctx, lookTime)
+			err := v.sendProbes(ctx, some, size)
+			if cancel(); err != nil {
+				return // At tries again, and reports it
+			}
+		}
+		probes = slices.DeleteFunc(probes, func(p *probe) bool { return p.answered })
+	}
 }
 
 // leader returns the id of the leader, or -1.

@@ -207,6 +207,9 @@ func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map
 	partitions := client.SortedPartitions(saved)
 	both := s.lookAtBoth(ctx, partitions)
 	s.markCompacted(ctx, both)
+	for side, v := range [2]*viewer{s.originals, s.copies} {
+		v.prefetch(ctx, both.sides[side], func(tp kafka.TopicPartition) mirror.Witness { return saved[tp].Copy.Witnesses[side] })
+	}
 	resets, resetErr := s.resets(ctx, conf, client.SortedPartitions(both.sides[mirror.Upstream])...)
 	cursors, errs := inParallel(partitions, func(tp kafka.TopicPartition) (*mirror.Cursor, error) {
 		source, target, err := both.of(tp)
@@ -288,6 +291,7 @@ func (s *session) audit(ctx context.Context) error {
 	originals, err := s.originals.look(ctx, partitions)
 	both := logPairs{[2]logs{originals, copies}, err}
 	s.markCompacted(ctx, both)
+	s.copies.prefetch(ctx, copies, s.witnesses(mirror.Downstream))
 	restart, errs := inParallel(partitions, func(tp kafka.TopicPartition) (bool, error) {
 		source, target, err := both.of(tp)
 		if p := s.partitions[tp]; err == nil && target.ID == p.targetID {
