@@ -103,6 +103,19 @@ func (s *scanner) next() bool {
 	return true
 }
 
+// lastBefore returns the last record before an offset. Its offset is -1 if there is none.
+func (l *Log) lastBefore(end kafka.Offset) (last Entry, err error) {
+	last.Offset, end = -1, min(end, l.End)
+	for step := kafka.Offset(window / 10); last.Offset < 0 && err == nil && end > l.Start; step *= 2 {
+		s := l.scan(end-step, end)
+		for s.next() {
+			last = s.Entry
+		}
+		end, err = end-step, s.err
+	}
+	return last, err
+}
+
 // windowBefore returns window, or fewer offsets if the records before end are large. All partitions
 // are adopted at once, and none is copied meanwhile.
 func (l *Log) windowBefore(end kafka.Offset) (kafka.Offset, error) {

@@ -65,3 +65,20 @@ func TestHiddenWitnessIsNoGap(t *testing.T) {
 	f("cleanup.policy is unknown or has changed", func(r *modelRecord) { r.compacted = true })
 	f("isolation.level has changed", func(r *modelRecord) { r.txn = &transaction{aborted: true} })
 }
+
+// TestTruncationAfterLongAbort checks that a plain truncation copies nothing again.
+func TestTruncationAfterLongAbort(t *testing.T) {
+	flow, source, target := flowOf(t, "B.exactly.once.source.support=enabled"), newModelLog(), newModelLog()
+	source.append(modelRecord{id: 1})
+	for range 2000 {
+		source.append(modelRecord{id: 2, txn: &transaction{aborted: true}})
+	}
+	lost := source.append(modelRecord{id: 3})
+	target.append(modelRecord{id: 1}, modelRecord{id: 3})
+	c, err := flow.Resume(Start{Saved: NoPosition, Source: source.look(), Target: target.look(), Writes: new(Writes)})
+	equal(t, err, nil)
+	source.truncate(lost)
+	c, err = flow.Resume(Start{Saved: c.Save(), Found: true, Source: source.look(), Target: target.look(), Writes: new(Writes)})
+	equal(t, err, nil)
+	equal(t, c.Next, lost)
+}

@@ -63,11 +63,8 @@ func (c *Cursor) common(side Side, logs [2]*Log, end kafka.Offset) (at [2]kafka.
 	const tries = 16 // a guess
 	restored, other, ends := logs[side], logs[1-side], [2]kafka.Offset{c.Next, c.Copy.End}
 	for range tries {
-		last, s := Entry{Offset: -1}, restored.scan(min(end, restored.End)-window/10, end)
-		for s.next() {
-			last = s.Entry
-		}
-		if err = s.err; err != nil || last.Offset < 0 {
+		var last Entry
+		if last, err = restored.lastBefore(end); err != nil || last.Offset < 0 {
 			break
 		}
 		near := ends[1-side] - (ends[side] - last.Offset)
