@@ -55,7 +55,8 @@ func TestGapStopsOnePartition(t *testing.T) {
 	b.a.produce("u", 3, 1)
 	b.awaitEnd("A.u", 3)
 	b.await(b.metrics, `highwater_mirror_stopped_partitions{source="A",target="B"} 1`)
-	b.await(b.command("status"), "A->B 2 5 ", "A->B t-0 5 ", "exit 1")
+	b.await(b.command("status"), "A->B 2 5 ", "A->B t-0 5 ", "t-0 has stopped at a gap")
+	b.expect("status --json", `"stopped": true`, "exit 0")
 	b.awaitEnd("A.t", 10)
 }
 
@@ -188,4 +189,13 @@ func TestWithoutReadOnTheCopy(t *testing.T) {
 	b.b.deleteTopic("mm2-offsets.A.internal")
 	b.start()
 	b.await(b.logged, "the partition has no position")
+}
+
+func TestStatusWithBadPosition(t *testing.T) {
+	b := newBed(t)
+	b.copied()()
+	b.b.put("mm2-offsets.A.internal", `["MirrorSourceConnector",{"cluster":"A","partition":0,"topic":"t"}]`, "junk")
+	b.start()
+	b.await(b.command("status"), "t-0 has stopped")
+	b.expect("status", "A->B 1 10 ", "exit 1")
 }

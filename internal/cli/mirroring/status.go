@@ -19,7 +19,7 @@ const aboutStatus = `Shows for each flow who runs it, how many records remain to
   highwater mirror status mm2.properties
 
 The figures count from the positions that the mirror has saved, which it does every second.
-Exit status: 0 if every flow runs, 1 if one doesn't, a partition has stopped or a cluster doesn't answer, 2 for an error.
+Exit status: 0 if every flow runs, 1 if one doesn't, a cluster doesn't answer or a record can't be read, 2 for an error.
 `
 
 func showStatus(c *command) error {
@@ -48,7 +48,7 @@ func showStatus(c *command) error {
 	} else {
 		c.printStatus(all)
 	}
-	if err == nil && slices.ContainsFunc(all, func(s mirrorloop.Status) bool { return s.Error != "" || s.Stopped || len(s.Processes) == 0 }) {
+	if err == nil && slices.ContainsFunc(all, func(s mirrorloop.Status) bool { return s.Error != "" || s.Unreadable || len(s.Processes) == 0 }) {
 		return tool.Exit(1)
 	}
 	return err

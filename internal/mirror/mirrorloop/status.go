@@ -28,6 +28,8 @@ type Status struct {
 	Problems []string `json:"problems,omitempty"`
 	// Stopped means that one of the problems keeps a partition from being copied.
 	Stopped bool `json:"stopped,omitempty"`
+	// Unreadable means that a position or a batch can't be read, so some figures are only bounds.
+	Unreadable bool `json:"unreadable,omitempty"`
 	// Error says why the figures are missing.
 	Error string `json:"error,omitempty"`
 }
@@ -105,13 +107,14 @@ func (f *flow) fillStatus(ctx context.Context, s *Status) error {
 		position, _, err := f.positions.of(tp)
 		if err != nil {
 			s.stop(err.Error())
+			s.Unreadable = true
 		}
 		spans[tp] = all.from(position.NextIn(topics[tp.Topic].id))
 	}
 	counts, err := f.reader.count(ctx, spans, committed, 1)
 	if errors.Is(err, mirror.ErrDamaged) { // what wasn't read is counted in offsets
 		s.stop(err.Error())
-		err = nil
+		s.Unreadable, err = true, nil
 	}
 	for _, tp := range client.SortedPartitions(counts) {
 		p := PartitionStatus{Topic: tp.Topic, Partition: tp.Partition, Remaining: counts[tp].records}
