@@ -58,9 +58,6 @@ var rotMutants = []mutant.Mutant{
 		{"partition/scrub/fetch.go", `&& !slices.Contains(r.Others, id) {`, `&& r.Others == nil {`},
 	}},
 	{Name: "SkipWithoutOperator", Rule: "a range is only dropped if it is lost, and on request", Edits: []mutant.Edit{
-		{"partition/repair/plan.go", `Plan{Verdict: Wait, Holders: held.holders, Why: err, Start: r.commonStart(d)}`, `Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
-	}},
-	{Name: "StayOffline", Rule: "a log that the start has refused is repaired", Edits: []mutant.Edit{
-		{"partition/scrub/repairer.go", `r.stepRefused(d.Dir)`, `_ = d`},
+		{"partition/repair/plan.go", `Plan{Verdict: Wait, Why: err, Start: r.commonStart(d)}`, `Plan{Verdict: Patch, Fill: func(func([]byte) error) error { return nil }}`},
 	}},
 }

@@ -334,7 +334,8 @@ func TestDamage(t *testing.T) {
 			if d.is == gapped { // the node searches for gaps in the background
 				wait.Until(t, "the output "+d.says, func() bool { return regexp.MustCompile(d.says).MatchString(n.Output()) })
 			}
-			if after := kept(t, one+"/t-0"); d.is == gapped && after != bad {
+			standIn := regexp.MustCompile(`(?m)^0+52\.log 0 \w+\n`) // an empty file replaces the missing one
+			if after := standIn.ReplaceAllString(kept(t, one+"/t-0"), ""); d.is == gapped && after != bad {
 				t.Errorf("files changed:\n%s", diff(bad, after))
 			}
 			if !regexp.MustCompile(d.says).MatchString(n.Output()) || strings.Contains(n.Output(), "goroutine ") {

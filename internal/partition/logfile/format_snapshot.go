@@ -14,7 +14,8 @@ import (
 //	int32 CRC-32C of what follows
 //	int32 number of entries; each
 //	  int64 producer id, int16 epoch
-//	  int32 last sequence, int64 last offset, int32 last offset - first offset    of the last batch; -1, -1, 0 without one
+//	  int32 last sequence, int64 last offset, int32 last offset - first offset
+//	    (of the last batch; -1, -1, 0 without one)
 //	  int64 timestamp of the last batch or marker, int32 epoch of the transaction coordinator (-1)
 //	  int64 first offset of the open transaction (-1)
 //

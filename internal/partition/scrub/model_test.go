@@ -485,6 +485,7 @@ func TestMutants(t *testing.T) {
 	}, "replica/damage.go", `return !p.InISR(r.set.opts.ID)`, `return p.InISR(r.set.opts.ID)`)
 	add("CopyInISR", "a copy takes over only outside the ISR", copyModel, "replica/damage.go", `Dispensable: s.replaceable(&p) &&`, `Dispensable:`)
 	add("CopyBelowMinISR", "the others must meet min.insync.replicas", copyModel, "replica/damage.go", `others >= min(`, `others+9 >= min(`)
+	add("NeverCopy", "a log that can't be repaired is copied again", copyModel, "scrub/repairer.go", `r.copier.step(jobs)`, `_ = jobs`)
 	add("CopyUnread", "the leader's log is read through first", copyModel, "scrub/copier.go", `return false, c.stall(k, err)`, `return true, nil`)
 	add("CopyDropsRecords", "an old segment with further records stays", copyModel, "restore/copy.go", `!holds(l, name) ||`, ``)
 	add("CopyWithoutRoom", "a copy needs room", copyLimitsModel, "restore/copy.go", `space.Full() ||`, ``)

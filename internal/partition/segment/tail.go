@@ -15,7 +15,7 @@ import (
 )
 
 // LastBatchEnd returns the offset after the last batch of a sealed segment. It doesn't load the
-// indexes, because Gaps calls it for many segments.
+// indexes, because a start calls it for many segments.
 func (s *Segment) LastBatchEnd() (kafka.Offset, error) {
 	from, err := s.LastIndexed()
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
@@ -67,7 +68,10 @@ func TestEveryCallFails(t *testing.T) {
 				}
 				break
 			}
-			if err != nil && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), "data/d")) {
+			// The list of segments can wait for space, so the next append is the first to fail. Its error
+			// goes to producers, and names no file.
+			refused := c.err == syscall.ENOSPC && strings.Contains(hit, logfile.SegmentListFile) && errors.Is(err, ErrFull)
+			if err != nil && !refused && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), "data/d")) {
 				t.Errorf("%v at %s: the error doesn't name what failed: %v", c.err, hit, err)
 			}
 			w.fsys.SetFault(nil)
