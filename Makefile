@@ -28,7 +28,7 @@ bench: build ## Highwater, the null broker and, if there is a java, Kafka, side 
 record: ## asks the real Kafka again for the answers that test/compat expects
 	go test -tags integration -count=1 -timeout 30m ./test/compat -broker=kafka -record
 
-console: ## internal/ops/console/dist, from web; needs Node.js
+console: ## internal/observe/console/dist, from web; needs Node.js
 	cd web && npm ci && npm run format && npm run build
 
 console-test: build ## the console in Chromium; SCREENSHOTS=DIR saves every page

@@ -26,13 +26,14 @@ var subjects = map[string]string{
 	"api":         "cluster share",
 	"client":      "security",
 	"mirror":      "client",
-	"ops":         "api quorum mirror",
-	"node":        "ops",
+	"maintenance": "client cluster quorum",
+	"observe":     "api maintenance mirror",
+	"node":        "observe",
 	"cli":         "node",
 }
 
 // base lists the folders that count as one subject, below all others.
-const base = "invariant kafka kerr codec config vfs freeport schema record metadata quota java"
+const base = "invariant kafka kerr codec config vfs schema record metadata quota java"
 
 // subjectOf returns the subject of a package below the module's root, or "" if it has none.
 func subjectOf(pkg string) string {

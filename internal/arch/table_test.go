@@ -35,7 +35,7 @@ var packages = []row{
 	{"internal/config", pure, "internal/kerr"},
 	{"internal/vfs", deterministic, "internal/invariant"},
 	{"internal/vfs/osfs", live, ""},
-	{"internal/freeport", live, ""},
+	{"internal/transport/freeport", live, ""},
 
 	{"internal/schema", pure, ""},
 	{"internal/transport/cut", live, ""},
@@ -67,8 +67,8 @@ var packages = []row{
 	{"internal/metadata", pure, "internal/schema"},
 	{"internal/cluster/lifecycle", pure, "internal/schema"},
 	{"internal/cluster/liveness", pure, "internal/metadata"},
-	{"internal/ops/balance", pure, ""},
-	{"internal/ops/safety", pure, "internal/ops/balance"},
+	{"internal/maintenance/balance", pure, ""},
+	{"internal/maintenance/safety", pure, "internal/maintenance/balance"},
 	{"internal/security/sasl", pure, "internal/schema"},
 	{"internal/cluster/unclean", pure, "internal/schema"},
 	{"internal/cluster/migration/zktree", pure, "internal/metadata internal/transport/znode"},
@@ -106,39 +106,39 @@ var packages = []row{
 	{"internal/mirror/mirrorloop", live, "internal/mirror internal/client"},
 	{"internal/transport/server", live, "internal/quota internal/transport/rpc internal/security/sasl internal/security/auth"},
 	{"internal/security/audit", live, "internal/security/auth"},
-	{"internal/ops/jolokia", live, ""},
-	{"internal/ops", live, "internal/ops/jolokia internal/transport/meter internal/security/tlsconf"},
-	{"internal/ops/survey", live, "internal/client internal/ops/safety internal/partition/repair internal/cluster/liveness"},
-	{"internal/ops/console", live, "internal/ops internal/ops/survey internal/security/audit internal/mirror"},
-	{"internal/ops/logging", live, ""},
-	{"internal/ops/otlp", live, ""},
-	{"internal/ops/container", live, "internal/config"},
-	{"internal/ops/monitor", live, "internal/api internal/ops internal/ops/logging internal/ops/otlp internal/ops/safety internal/transport/server internal/transport/peer " +
+	{"internal/observe/jolokia", live, ""},
+	{"internal/observe", live, "internal/observe/jolokia internal/transport/meter internal/security/tlsconf"},
+	{"internal/maintenance/clusterview", live, "internal/client internal/maintenance/safety internal/partition/repair internal/cluster/liveness"},
+	{"internal/observe/console", live, "internal/observe internal/maintenance/clusterview internal/security/audit internal/mirror"},
+	{"internal/observe/logging", live, ""},
+	{"internal/observe/otlp", live, ""},
+	{"internal/node/container", live, "internal/config"},
+	{"internal/observe/monitor", live, "internal/api internal/observe internal/observe/logging internal/observe/otlp internal/maintenance/safety internal/transport/server internal/transport/peer " +
 		"internal/partition/storageloop internal/coordinator/coordloop internal/quorum/raftloop internal/cluster/controllerloop internal/cluster/lifecycle"},
 
 	{"internal/node/logdirs", deterministic, "internal/partition/replica"},
-	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/ops/safety"},
+	{"internal/node/metalog", deterministic, "internal/partition/storage internal/quorum/raft internal/maintenance/safety"},
 	{"internal/node", live, "internal/node/logdirs internal/node/metalog internal/api internal/security/audit internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/salvage internal/cluster/controllerloop internal/cluster/migrationloop internal/transport/zookeeper internal/cluster/livenessloop internal/cluster/uplink " +
-		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/ops internal/ops/console internal/ops/monitor internal/vfs/osfs internal/security/saslconf"},
-	{"internal/ops/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
+		"internal/coordinator/coordloop internal/coordinator/txnloop internal/share/shareloop internal/transport/server internal/observe internal/observe/console internal/observe/monitor internal/vfs/osfs internal/security/saslconf"},
+	{"internal/maintenance/fsck", live, "internal/quorum/raftloop internal/partition/replica internal/metadata"},
 	{"internal/quorum/salvage", live, "internal/quorum/raftloop internal/metadata"},
 	{"internal/cli/tool", live, "internal/client internal/metadata"},
 	{"internal/cli/admin", live, "internal/cli/tool internal/cluster/controller internal/partition/storage internal/vfs/osfs"},
 	{"internal/cli/groups", live, "internal/cli/tool"},
 	{"internal/cli/traffic", live, "internal/cli/tool"},
-	{"internal/cli/inspect", live, "internal/cli/tool internal/ops/fsck internal/ops/jolokia internal/vfs/osfs"},
-	{"internal/cli/maintain", live, "internal/cli/admin internal/ops/survey"},
-	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/ops/container internal/quorum/salvage internal/transport/cut internal/freeport internal/mirror/mirrorloop"},
-	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/ops internal/ops/logging"},
+	{"internal/cli/inspect", live, "internal/cli/tool internal/maintenance/fsck internal/observe/jolokia internal/vfs/osfs"},
+	{"internal/cli/maintain", live, "internal/cli/admin internal/maintenance/clusterview"},
+	{"internal/cli/serve", live, "internal/cli/tool internal/node internal/node/container internal/quorum/salvage internal/transport/cut internal/transport/freeport internal/mirror/mirrorloop"},
+	{"internal/cli/mirroring", live, "internal/cli/tool internal/mirror/mirrorloop internal/observe internal/observe/logging"},
 	{"internal/cli/migrate", live, "internal/cli/tool internal/quorum/raftloop internal/vfs/osfs internal/cluster/migration internal/transport/zookeeper"},
-	{"internal/cli/kubernetes", live, "internal/cli/tool internal/ops/safety"},
+	{"internal/cli/kubernetes", live, "internal/cli/tool internal/maintenance/safety"},
 	{"internal/cli/bundle", live, "internal/cli/tool"},
 	{"internal/cli", live, "internal/cli/bundle internal/cli/kubernetes internal/cli/migrate internal/cli/mirroring internal/cli/groups internal/cli/traffic internal/cli/inspect internal/cli/maintain internal/cli/serve"},
 	{"cmd/highwater", live, "internal/cli"},
 	// The simulator runs the P and D packages, and the types that make the decisions in multiple
 	// loops. It never imports package node.
 	{"internal/sim", tool, "internal/node/logdirs internal/node/metalog internal/api internal/cluster/controller internal/quorum/raft internal/cluster/lifecycle internal/coordinator/group internal/coordinator/txn internal/coordinator/share " +
-		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/ops/safety internal/testkit/clocktest"},
+		"internal/partition/storageloop internal/partition/fetchloop internal/quorum/raftloop internal/quorum/raftloop/raftlooptest internal/cluster/controllerloop internal/cluster/uplink internal/coordinator/coordloop internal/coordinator/txnloop internal/testkit/history internal/quorum/salvage internal/maintenance/safety internal/testkit/clocktest"},
 	{"internal/sim/zksim", tool, "internal/sim internal/cluster/controllerloop internal/transport/znode/znodetest"},
 
 	{"internal/testkit/clocktest", tool, ""},
@@ -164,7 +164,7 @@ var packages = []row{
 	{"highwatertest", tool, "internal/cli/serve"},
 	{"packaging", tool, ""},
 	// Black-box tests only access the node from outside.
-	{"test/peer", tool, "internal/freeport internal/testkit/tree internal/testkit/probe"},
+	{"test/peer", tool, "internal/transport/freeport internal/testkit/tree internal/testkit/probe"},
 	{"test/golden", tool, "test/peer internal/testkit/fixture"},
 	{"test/compat", tool, "test/peer internal/testkit/fixture"},
 	{"test/security", tool, "test/peer internal/security/tlsconf/tlstest"},
@@ -176,9 +176,9 @@ var packages = []row{
 	{"test/chaos", tool, "test/peer internal/testkit/fixture internal/testkit/history"},
 	{"internal/testkit/history", pure, ""},
 	{"test/takeover", tool, "test/peer internal/testkit/fixture"},
-	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/freeport internal/security/tlsconf/tlstest"},
+	{"test/mirror", tool, "test/peer internal/testkit/fixture internal/transport/freeport internal/security/tlsconf/tlstest"},
 	{"test/migration", tool, "test/peer"},
-	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/freeport"},
+	{"test/upgrade", tool, "test/peer internal/testkit/fixture internal/transport/freeport"},
 	{"test/kubernetes", tool, "internal/testkit/tree internal/testkit/wait internal/security/tlsconf/tlstest"},
 	{"test/packages", tool, ""},
 	{"test/containers", tool, "internal/testkit/tree internal/testkit/wait"},
@@ -189,26 +189,26 @@ var packages = []row{
 
 // seesWorld lists the packages that may import os, net, syscall and golang.org/x/sys. T packages
 // may import them too.
-var seesWorld = []string{"internal/vfs/osfs", "internal/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/ops", "internal/ops/jolokia", "internal/ops/console", "internal/ops/survey", "internal/ops/container", "internal/ops/logging", "internal/ops/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
+var seesWorld = []string{"internal/vfs/osfs", "internal/transport/freeport", "internal/transport/cut", "internal/transport/server", "internal/transport/peer", "internal/transport/zookeeper", "internal/observe", "internal/observe/jolokia", "internal/observe/console", "internal/maintenance/clusterview", "internal/node/container", "internal/observe/logging", "internal/observe/otlp", "internal/security/tlsconf", "internal/security/saslconf", "internal/security/kerberos", "internal/client/clientconf", "internal/client",
 	"internal/cli", "internal/cli/tool", "internal/cli/admin", "internal/cli/bundle", "internal/cli/groups", "internal/cli/traffic", "internal/cli/inspect", "internal/cli/maintain", "internal/cli/serve", "internal/cli/kubernetes", "internal/cli/migrate", "internal/cli/mirroring", "internal/mirror/mirrorloop", "cmd/highwater"}
 
 // outside maps dependencies to the only packages that may import them. All other dependencies may
 // be imported anywhere.
 var outside = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirror/mirrorloop", "internal/ops/survey", "internal/ops/console"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/client/clientconf", "internal/client", "internal/cli/admin", "internal/cli/traffic", "internal/cli/maintain", "internal/cli/serve", "internal/mirror/mirrorloop", "internal/maintenance/clusterview", "internal/observe/console"},
 	"github.com/twmb/franz-go/pkg/kadm":       {},
 	"github.com/dlclark/regexp2/v2":           {"internal/mirror"},
-	"github.com/prometheus/client_golang":     {"internal/ops"},
+	"github.com/prometheus/client_golang":     {"internal/observe"},
 	"github.com/tidwall/btree":                {"internal/metadata"},
-	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/ops"},
+	"github.com/HdrHistogram/hdrhistogram-go": {"internal/cli/traffic", "internal/observe"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"internal/kerr", "internal/client", "internal/cli/traffic", "internal/cli/serve", "internal/mirror/mirrorloop"},
 	"github.com/anishathalye/porcupine":       {"internal/sim"},
 	"github.com/jcmturner/gokrb5/v8":          {"internal/security/kerberos"},
 	"github.com/go-zookeeper/zk":              {"internal/transport/zookeeper"},
-	"github.com/klauspost/compress":           {"internal/codec", "internal/ops"},
+	"github.com/klauspost/compress":           {"internal/codec", "internal/observe"},
 	"github.com/pierrec/lz4/v4":               {"internal/codec"},
 }
 
 // platformFiles lists the packages that may contain platform-specific files, such as those ending
 // in _linux.go.
-var platformFiles = []string{"internal/vfs/osfs", "internal/transport/server", "internal/ops", "internal/cli/serve", "test/packages", "test/peer", "test/perf", "test/perf/null"}
+var platformFiles = []string{"internal/vfs/osfs", "internal/transport/server", "internal/observe", "internal/cli/serve", "test/packages", "test/peer", "test/perf", "test/perf/null"}

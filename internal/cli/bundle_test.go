@@ -21,9 +21,9 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/cli/traffic"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 // Every secret and every record of TestBadNight contains "planted".

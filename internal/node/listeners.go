@@ -10,7 +10,7 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/transport/rpc"
 	"github.com/highwater/highwater/internal/transport/server"
 )

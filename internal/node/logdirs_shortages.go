@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"

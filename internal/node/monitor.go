@@ -8,11 +8,11 @@ import (
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/ops/console"
-	"github.com/highwater/highwater/internal/ops/logging"
-	"github.com/highwater/highwater/internal/ops/monitor"
-	"github.com/highwater/highwater/internal/ops/otlp"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/observe/console"
+	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/observe/monitor"
+	"github.com/highwater/highwater/internal/observe/otlp"
 )
 
 // startMonitor opens the HTTP listener. Later steps add the sources that they create.
@@ -33,7 +33,7 @@ func (n *Node) startMonitor(context.Context) error {
 }
 
 // console returns the web console, or nil if it is turned off.
-func (n *Node) console() ops.Site {
+func (n *Node) console() observe.Site {
 	c := n.static
 	settings, _ := c.HTTP() // the monitor has checked them
 	if settings == nil || c.HighwaterConsoleAccess() == "none" {

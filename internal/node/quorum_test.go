@@ -18,7 +18,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node"
@@ -27,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

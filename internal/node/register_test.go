@@ -8,9 +8,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/highwater/highwater/internal/cluster/lifecycle"
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
 	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -52,10 +52,10 @@ func TestMutants(t *testing.T) {
 		{"quorum/raftloop/damage.go", `return r.Status().Voters.Len() > 1`, `return false`},
 	}, scripted(3, (*scenario).damageLeader))
 	add("SafeIgnoresMinISR", "safe refuses a step that leaves too few replicas in sync", []mutant.Edit{
-		{"ops/safety/cluster.go", `case inSync < p.Required():`, `case false:`},
+		{"maintenance/safety/cluster.go", `case inSync < p.Required():`, `case false:`},
 	}, runDangerousStep)
 	add("SafeIgnoresStuckMove", "safe refuses a move that wouldn't end", []mutant.Edit{
-		{"ops/safety/verdict.go", `case !t.moved[i] || !end.Moving():`, `case true:`},
+		{"maintenance/safety/verdict.go", `case !t.moved[i] || !end.Moving():`, `case true:`},
 	}, runDangerousStep)
 	for _, bugs := range []map[int]knownBug{specGuards, kafkaBugs} {
 		for _, bug := range bugs {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 // TestSecureRunningCluster moves the traffic between nodes from PLAINTEXT to SASL_SSL under load,

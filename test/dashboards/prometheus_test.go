@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 // minute is what a minute in the rules becomes in the test. The shortest range, of five minutes,

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
 

@@ -19,9 +19,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/testkit/tree"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 // Node is a combined node (broker and controller) that runs as a separate process.

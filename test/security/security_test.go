@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/test/peer"
 )
 

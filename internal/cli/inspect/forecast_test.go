@@ -18,10 +18,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/maintenance/fsck"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/ops/fsck"
 	"github.com/highwater/highwater/internal/testkit/fixture"
+	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs"
 )
 

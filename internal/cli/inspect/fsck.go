@@ -13,7 +13,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/fsck"
+	"github.com/highwater/highwater/internal/maintenance/fsck"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raftloop"
 	"github.com/highwater/highwater/internal/vfs/osfs"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/ops/jolokia"
+	"github.com/highwater/highwater/internal/observe/jolokia"
 )
 
 // RunJMX implements kafka-jmx. It reads the MBeans with Jolokia's protocol instead of Java's RMI.

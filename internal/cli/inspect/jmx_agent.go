@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/ops/jolokia"
+	"github.com/highwater/highwater/internal/observe/jolokia"
 	"github.com/highwater/highwater/internal/security/tlsconf"
 )
 

@@ -13,15 +13,15 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/observe"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
 )
 
 func TestJMX(t *testing.T) {
 	var shortLived, late atomic.Int64
-	o := ops.Options{
+	o := observe.Options{
 		HTTP: config.HTTP{Host: "127.0.0.1", Users: map[string]string{"a": "b=c"}}, Log: slog.New(slog.DiscardHandler), Jolokia: true,
-		Metrics: func(_ context.Context, w *ops.Writer) {
+		Metrics: func(_ context.Context, w *observe.Writer) {
 			w.Beans("k", "T").Counter("InPerSec").Int(7, w.Label("topic", "t"))
 			w.Beans("k", "T").Gauge("Size").Int(3)
 			w.Beans("k", "raft-metrics").Text("current-state", "leader")
@@ -35,7 +35,7 @@ func TestJMX(t *testing.T) {
 			}
 		},
 	}
-	s, err := ops.Listen(o)
+	s, err := observe.Listen(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestJMX(t *testing.T) {
 	authority := tlstest.Authority(t, "ca")
 	keys := map[string]string{"ssl.keystore.type": "PEM", "ssl.keystore.location": authority.Issue(t, "node").File}
 	o.TLS, o.Users, o.Security = true, nil, func(key string) string { return keys[key] }
-	secure, err := ops.Listen(o)
+	secure, err := observe.Listen(o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/balance"
-	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/maintenance/balance"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // internalTopics lists the coordinators' topics, and the keys with which they are created.

@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 const about = `Does the work of the Helm chart inside its pods. It is not meant to be called by hand.

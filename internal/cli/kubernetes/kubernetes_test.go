@@ -27,7 +27,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // world has a stand-in for the Kubernetes API, and a model of a cluster in which each change

@@ -6,8 +6,8 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/balance"
-	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/maintenance/balance"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 const aboutBalance = `Spreads each partition over the racks, and evens out the brokers' replicas, bytes and leaders.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
 const aboutDoctor = `Explains under-replicated partitions: which broker lags, and the evidence for why. Changes nothing.
@@ -41,14 +41,14 @@ func doctorCommand(m *maintenance) error {
 	if err := m.connect(); err != nil {
 		return err
 	}
-	x, err := survey.Surveyor{Links: m.Links}.Examine(interval, true)
+	x, err := clusterview.Surveyor{Links: m.Links}.Examine(interval, true)
 	if x != nil && x.NoQuorum != nil {
 		m.Env.Printf("No active controller answers, so leaders and ISRs may be outdated (%v).\n", x.NoQuorum)
 	}
 	if err != nil {
 		return err
 	}
-	for _, line := range (survey.Surveyor{Links: m.Links}).Recovery() {
+	for _, line := range (clusterview.Surveyor{Links: m.Links}).Recovery() {
 		m.recovering = true
 		m.Env.Println(line)
 	}
@@ -60,10 +60,10 @@ func doctorCommand(m *maintenance) error {
 }
 
 // printDiagnosis reports whether it has found anything.
-func (m *maintenance) printDiagnosis(x *survey.Examination) (found bool) {
-	states := map[survey.State][]string{}
+func (m *maintenance) printDiagnosis(x *clusterview.Examination) (found bool) {
+	states := map[clusterview.State][]string{}
 	for _, p := range x.Partitions {
-		if state := x.State(p); state != survey.Healthy {
+		if state := x.State(p); state != clusterview.Healthy {
 			states[state] = append(states[state], p.ID.String())
 		}
 	}
@@ -71,8 +71,8 @@ func (m *maintenance) printDiagnosis(x *survey.Examination) (found bool) {
 	for _, state := range slices.Sorted(maps.Keys(states)) {
 		m.Env.Printf("%s: %s\n", state, m.someOf(states[state]))
 	}
-	if len(states[survey.Offline]) > 0 && !m.recovering {
-		m.Env.Println(survey.OfflineAdvice)
+	if len(states[clusterview.Offline]) > 0 && !m.recovering {
+		m.Env.Println(clusterview.OfflineAdvice)
 	}
 	for _, v := range x.Voters {
 		if !v.Live {

@@ -13,9 +13,9 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata"
-	"github.com/highwater/highwater/internal/ops/safety"
-	"github.com/highwater/highwater/internal/ops/survey"
 )
 
 const aboutDrain = `Moves all leaders and replicas away from brokers, and cordons them so that they get no new ones.
@@ -176,7 +176,7 @@ func (m *mover) setCordons(ids []kafka.BrokerID, on bool) error {
 			err = m.awaitCordon(id, on)
 		}
 		if err != nil {
-			return fmt.Errorf("change %s of broker %d: %w", cordonKey, id, survey.Needs("AlterConfigs", err))
+			return fmt.Errorf("change %s of broker %d: %w", cordonKey, id, clusterview.Needs("AlterConfigs", err))
 		}
 	}
 	return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/ops/safety"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // maintenance is what safe, drain, balance, roll and doctor share. They use only Kafka's APIs and
@@ -163,7 +163,7 @@ func (m *maintenance) someOf(names []string) string {
 	if len(names) > 1 && m.Has(m.verbose) {
 		return strings.Join(names, ", ")
 	}
-	return survey.FirstFew(names)
+	return clusterview.FirstFew(names)
 }
 
 func (m *maintenance) printReasons(v safety.Verdict) {
@@ -240,20 +240,20 @@ func (m *maintenance) progress(format string, args ...any) {
 	}
 }
 
-// poll is like survey.Poll, and shows the output before each pause.
+// poll is like clusterview.Poll, and shows the output before each pause.
 func (m *maintenance) poll(check func(waited time.Duration) (done bool, err error)) error {
-	return survey.Poll(m.Env.Context, func(waited time.Duration) (bool, error) {
+	return clusterview.Poll(m.Env.Context, func(waited time.Duration) (bool, error) {
 		defer m.Env.Flush()
 		return check(waited)
 	})
 }
 
 // clusterView adds what only these tools ask of a view.
-type clusterView struct{ *survey.View }
+type clusterView struct{ *clusterview.View }
 
 // view waits for a view that is beyond doubt. Set aboutVoters if a voter is about to be taken away.
 func (m *maintenance) view(aboutVoters bool) (*clusterView, error) {
-	v, err := survey.Surveyor{Links: m.Links}.Certain(aboutVoters, func(reason error) {
+	v, err := clusterview.Surveyor{Links: m.Links}.Certain(aboutVoters, func(reason error) {
 		m.Env.Errorf("Waiting: %v", reason)
 		m.Env.Flush()
 	})

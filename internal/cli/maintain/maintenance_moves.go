@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/ops/safety"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // mover carries out the plans of drain and balance.
@@ -83,15 +83,15 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 	target := map[kafka.TopicPartition][]kafka.BrokerID{}
 	for _, move := range moves {
 		p, _ := v.Partition(move.Partition)
-		note := survey.SizeText(v.BytesLeft(move))
+		note := clusterview.SizeText(v.BytesLeft(move))
 		if p.Moving() {
 			note += ", in progress"
-		} else if len(survey.Copies(p, move)) == 0 {
+		} else if len(clusterview.Copies(p, move)) == 0 {
 			note = "only the leader"
 		}
 		lines, target[p.ID] = append(lines, fmt.Sprintf("%s: %v -> %v (%s)", p.ID, p.Replicas, move.Replicas, note)), move.Replicas
 	}
-	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(moves), "partition"), survey.SizeText(v.BytesLeft(moves...)))
+	m.Env.Printf("Plan: reassign %s and copy %s.\n", tool.Many(len(moves), "partition"), clusterview.SizeText(v.BytesLeft(moves...)))
 	m.printList(lines)
 	type load struct{ replicas, leaders, bytes int64 }
 	before, after := map[kafka.BrokerID]load{}, map[kafka.BrokerID]load{}
@@ -120,7 +120,7 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 		} else if b.Cordoned {
 			state = " (cordoned)"
 		}
-		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, survey.SizeText(x.bytes), survey.SizeText(y.bytes))
+		fmt.Fprintf(w, "%d%s\t%s\t%d -> %d\t%d -> %d\t%s -> %s\n", b.ID, state, cmp.Or(b.Rack, "-"), x.replicas, y.replicas, x.leaders, y.leaders, clusterview.SizeText(x.bytes), clusterview.SizeText(y.bytes))
 	}
 	fmt.Fprintln(w)
 	return w.Flush()
@@ -159,16 +159,16 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 			}
 		}
 		done, bytes := len(moves)-len(left), v.BytesLeft(left...)
-		outlook := survey.TimeLeft(elapsed, total-bytes, bytes)
+		outlook := clusterview.TimeLeft(elapsed, total-bytes, bytes)
 		if bytes == 0 {
-			outlook = survey.TimeLeft(elapsed, int64(done), int64(len(left)))
+			outlook = clusterview.TimeLeft(elapsed, int64(done), int64(len(left)))
 		}
 		for _, r := range safety.Reassign(&v.Cluster, running).Reasons {
 			if r.Kind == safety.Stuck {
 				outlook = "; " + r.Text
 			}
 		}
-		m.progress("%d of %d partitions done, %s to copy%s", done, len(moves), survey.SizeText(bytes), outlook)
+		m.progress("%d of %d partitions done, %s to copy%s", done, len(moves), clusterview.SizeText(bytes), outlook)
 
 		n := 0
 		for free := m.parallel - len(running); free > 0 && n < min(len(waiting), perRequest); n++ {
@@ -176,7 +176,7 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 			if was, _ := planned.Partition(p.ID); !slices.Equal(was.Target(), p.Target()) {
 				return false, fmt.Errorf("somebody else has reassigned %s since the plan was made", p.ID)
 			}
-			if len(survey.Copies(p, waiting[n])) > 0 {
+			if len(clusterview.Copies(p, waiting[n])) > 0 {
 				free--
 			}
 		}
@@ -198,7 +198,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 	target, current := map[kafka.TopicPartition][]int32{}, map[kafka.TopicPartition][]int32{}
 	for _, move := range moves {
 		if p, _ := v.Partition(move.Partition); !slices.Equal(p.Target(), move.Replicas) {
-			target[survey.KeyOf(p.ID)], current[survey.KeyOf(p.ID)] = survey.ConvertIDs[int32](move.Replicas), survey.ConvertIDs[int32](p.Replicas)
+			target[clusterview.KeyOf(p.ID)], current[clusterview.KeyOf(p.ID)] = clusterview.ConvertIDs[int32](move.Replicas), clusterview.ConvertIDs[int32](p.Replicas)
 		}
 	}
 	if m.rate > 0 {
@@ -210,7 +210,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 			m.resume = strings.TrimSpace(m.resume + " A throttle may be set. It is removed when a repeated command finishes.")
 		}
 		if err := admin.ThrottleMoves(quiet(), m.Admin, liveNodes(v), all, m.rate); err != nil {
-			return fmt.Errorf("set the throttle: %w", survey.Needs("AlterConfigs", client.Cause(err)))
+			return fmt.Errorf("set the throttle: %w", clusterview.Needs("AlterConfigs", client.Cause(err)))
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -233,7 +233,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		if client.Denied(err) {
 			m.resume = before
 		}
-		return fmt.Errorf("reassign partitions: %w", survey.Needs("Alter", err))
+		return fmt.Errorf("reassign partitions: %w", clusterview.Needs("Alter", err))
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -281,12 +281,12 @@ func (m *mover) removeThrottle(v *clusterView) error {
 	live := liveNodes(v)
 	for _, b := range live {
 		if err := admin.AlterBrokers(quiet(), m.Admin, live, []int32{b.ID}, "", nil, []string{client.LeaderRate, client.FollowerRate}); err != nil {
-			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, survey.Needs("AlterConfigs", client.Cause(err)))
+			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, clusterview.Needs("AlterConfigs", client.Cause(err)))
 		}
 	}
 	for some := range slices.Chunk(changes, perRequest) {
 		if err := admin.AlterConfigs(m.Admin, some); err != nil {
-			return fmt.Errorf("remove the throttle of topics: %w", survey.Needs("AlterConfigs", err))
+			return fmt.Errorf("remove the throttle of topics: %w", clusterview.Needs("AlterConfigs", err))
 		}
 	}
 	m.Env.Println("Removed the throttle.")
@@ -297,7 +297,7 @@ func (m *mover) removeThrottle(v *clusterView) error {
 func (v *clusterView) awaitingElection(wanted func(safety.Partition) bool) (keys []kafka.TopicPartition) {
 	for _, p := range v.Partitions {
 		if len(p.Replicas) > 0 && p.Leader != p.Replicas[0] && slices.Contains(v.InSync(p), p.Replicas[0]) && wanted(p) {
-			keys = append(keys, survey.KeyOf(p.ID))
+			keys = append(keys, clusterview.KeyOf(p.ID))
 		}
 	}
 	return keys
@@ -390,7 +390,7 @@ func (m *maintenance) sendElection(req *kmsg.ElectLeadersRequest) error {
 		return err
 	}
 	if err := client.CodeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && client.Denied(err) {
-		return survey.Needs("Alter", err)
+		return clusterview.Needs("Alter", err)
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/ops/safety"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // TestMaintenanceArguments verifies that mistakes are reported before any connection is made.
@@ -69,7 +69,7 @@ func TestRollNeedsToSeeTheStop(t *testing.T) {
 	if err := m.Parse(); err != nil {
 		t.Fatal(err)
 	}
-	v := &clusterView{&survey.View{Reports: map[kafka.BrokerID]*survey.Report{1: {Addr: l.Addr().String()}}}}
+	v := &clusterView{&clusterview.View{Reports: map[kafka.BrokerID]*clusterview.Report{1: {Addr: l.Addr().String()}}}}
 	v.Brokers = []safety.Broker{{ID: 1, Live: true}}
 	if err := (&roller{maintenance: m, timeout: time.Minute}).restart(v, 1, "true"); err == nil || !strings.Contains(err.Error(), "was not run") {
 		t.Errorf("got %v", err)
@@ -94,7 +94,7 @@ func TestElectionGap(t *testing.T) {
 func TestDoctorMentionsHiddenTopics(t *testing.T) {
 	var out strings.Builder
 	m := &maintenance{CommandLine: tool.NewCommandLine(&tool.Env{Stdout: &out})}
-	x := &survey.Examination{View: &survey.View{Quorum: &client.QuorumState{DescribeQuorumResponseTopicPartition: &kmsg.DescribeQuorumResponseTopicPartition{}}, Doubt: client.CodeError(kerr.TopicAuthorizationFailed.Code, nil)}}
+	x := &clusterview.Examination{View: &clusterview.View{Quorum: &client.QuorumState{DescribeQuorumResponseTopicPartition: &kmsg.DescribeQuorumResponseTopicPartition{}}, Doubt: client.CodeError(kerr.TopicAuthorizationFailed.Code, nil)}}
 	x.Voters = []safety.Voter{{ID: 3}}
 	m.printDiagnosis(x)
 	m.Env.Flush()
@@ -108,13 +108,13 @@ func TestDoctorAdvisesOnlyOnOfflinePartitions(t *testing.T) {
 		t.Helper()
 		var out strings.Builder
 		m := &maintenance{CommandLine: tool.NewCommandLine(&tool.Env{Stdout: &out})}
-		v := &survey.View{Reports: map[kafka.BrokerID]*survey.Report{1: {}}}
+		v := &clusterview.View{Reports: map[kafka.BrokerID]*clusterview.Report{1: {}}}
 		v.Partitions = []safety.Partition{{ID: kafka.TopicPartition{Topic: "a"}, Leader: leader, Replicas: []kafka.BrokerID{2}, ISR: []kafka.BrokerID{2}}}
 		if !want {
 			v.Partitions = nil
 		}
-		m.printDiagnosis(&survey.Examination{View: v})
-		if got := out.String(); strings.Contains(got, "Offline: a-0\n"+survey.OfflineAdvice) != want || !want && strings.Contains(got, survey.OfflineAdvice) {
+		m.printDiagnosis(&clusterview.Examination{View: v})
+		if got := out.String(); strings.Contains(got, "Offline: a-0\n"+clusterview.OfflineAdvice) != want || !want && strings.Contains(got, clusterview.OfflineAdvice) {
 			t.Error(got)
 		}
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/safety"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 const restartExample = `--restart 'ssh {host} sudo systemctl restart highwater'`
@@ -217,7 +217,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 				return err
 			}
 		}
-		r.Env.Printf("Restarting node %d (%d of %d%s).\n", id, i+1, len(ids), survey.TimeLeft(time.Since(began), int64(i), int64(len(ids)-i)))
+		r.Env.Printf("Restarting node %d (%d of %d%s).\n", id, i+1, len(ids), clusterview.TimeLeft(time.Since(began), int64(i), int64(len(ids)-i)))
 		r.Env.Flush()
 		r.announce(v, id)
 		r.resume = fmt.Sprintf("Node %d may be down. Check that first, and start it if it doesn't run.\n%s", id, repeat)

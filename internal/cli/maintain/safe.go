@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/safety"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 const safeSteps = `  highwater safe stop NODE…
@@ -102,7 +102,7 @@ func readMoveFile(path string) (moves []safety.Move, err error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for i, k := range p.Partitions {
-		moves = append(moves, safety.Move{Partition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Replicas: survey.ConvertIDs[kafka.BrokerID](p.Replicas[i])})
+		moves = append(moves, safety.Move{Partition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Replicas: clusterview.ConvertIDs[kafka.BrokerID](p.Replicas[i])})
 	}
 	return moves, nil
 }

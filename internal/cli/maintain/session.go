@@ -11,7 +11,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
-	"github.com/highwater/highwater/internal/ops/safety"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // Session offers the steps of these tools to highwater kubernetes, whose interface Cluster

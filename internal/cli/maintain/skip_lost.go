@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/kerr"
-	"github.com/highwater/highwater/internal/ops/survey"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
 
@@ -127,12 +127,12 @@ func (m *maintenance) parseSkip(topic, partition, offsets *tool.Option) (s repai
 
 // damageWithin returns the damaged ranges within a skip, by broker. With onlyLost, it leaves out
 // those that another replica may have.
-func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, map[kafka.BrokerID][]survey.Damage, error) {
+func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, map[kafka.BrokerID][]clusterview.Damage, error) {
 	view, err := m.view(false)
 	if err != nil {
 		return nil, nil, err
 	}
-	lost := map[kafka.BrokerID][]survey.Damage{}
+	lost := map[kafka.BrokerID][]clusterview.Damage{}
 	for id, r := range view.Reports {
 		for _, d := range r.Damage() {
 			if (d.Lost || !onlyLost) && d.Partition == (kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}) && s.First <= d.First && d.Last <= s.Last {
@@ -143,7 +143,7 @@ func (m *maintenance) damageWithin(s repair.Skip, onlyLost bool) (*clusterView, 
 	return view, lost, nil
 }
 
-func (m *maintenance) allowSkip(broker *survey.Report, s repair.Skip) error {
+func (m *maintenance) allowSkip(broker *clusterview.Report, s repair.Skip) error {
 	r, err := m.AskOnce(broker.Link, s.Request())
 	if err != nil {
 		return err

@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/clitest"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 // bed has two nodes, A and B, and the file of a flow between them.

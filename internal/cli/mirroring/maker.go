@@ -17,8 +17,8 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
-	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/observe/logging"
 )
 
 // The exit statuses of Kafka's MirrorMaker.
@@ -108,13 +108,13 @@ func describe(file string, f config.Finding) string {
 // runService runs the flows until the process is asked to stop.
 func runService(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log *slog.Logger) int {
 	if c.HTTP != nil {
-		server, err := ops.Listen(ops.Options{
+		server, err := observe.Listen(observe.Options{
 			HTTP: *c.HTTP, Log: logging.Named(log, logging.HTTP),
-			Probes: map[string]ops.Question{
+			Probes: map[string]observe.Question{
 				"/livez":  probe(func() []string { return nil }),
 				"/readyz": probe(func() []string { return problems(service.Stats()) }),
 			},
-			Metrics: func(_ context.Context, w *ops.Writer) { writeMetrics(w, service.Stats()) },
+			Metrics: func(_ context.Context, w *observe.Writer) { writeMetrics(w, service.Stats()) },
 		})
 		if err != nil {
 			log.Error("could not start", "error", err)
@@ -137,7 +137,7 @@ func runService(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log 
 	return 0
 }
 
-func probe(problems func() []string) ops.Question {
+func probe(problems func() []string) observe.Question {
 	return func(context.Context, url.Values) (any, bool, error) {
 		p := problems()
 		return struct {

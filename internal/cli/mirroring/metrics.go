@@ -6,16 +6,16 @@ import (
 
 	"github.com/highwater/highwater/internal/mirror"
 	"github.com/highwater/highwater/internal/mirror/mirrorloop"
-	"github.com/highwater/highwater/internal/ops"
+	"github.com/highwater/highwater/internal/observe"
 )
 
 // scrape writes the metrics of all flows of a process.
 type scrape struct {
-	*ops.Writer
+	*observe.Writer
 	flows []mirrorloop.FlowStats
 }
 
-func writeMetrics(w *ops.Writer, flows []mirrorloop.FlowStats) {
+func writeMetrics(w *observe.Writer, flows []mirrorloop.FlowStats) {
 	s := scrape{w, flows}
 	s.copies()
 	s.checkpoints()
@@ -24,15 +24,15 @@ func writeMetrics(w *ops.Writer, flows []mirrorloop.FlowStats) {
 	w.Process(w.Beans("kafka.server", "KafkaServer"))
 }
 
-func (s scrape) flow(f *mirrorloop.FlowStats) []ops.Labels {
-	return []ops.Labels{s.Label("source", f.Source), s.Label("target", f.Target)}
+func (s scrape) flow(f *mirrorloop.FlowStats) []observe.Labels {
+	return []observe.Labels{s.Label("source", f.Source), s.Label("target", f.Target)}
 }
 
 // quoted returns a label as JMX shows a value with '>' in it. Dashboards match the quotes.
-func (s scrape) quoted(name, value string) ops.Labels { return s.Label(name, `"`+value+`"`) }
+func (s scrape) quoted(name, value string) observe.Labels { return s.Label(name, `"`+value+`"`) }
 
 // summaries writes the last value, the mean, the minimum and the maximum. each visits all series.
-func summaries(b ops.Beans, name string, each func(sample func(mirrorloop.Summary, []ops.Labels))) {
+func summaries(b observe.Beans, name string, each func(sample func(mirrorloop.Summary, []observe.Labels))) {
 	for _, part := range []struct {
 		suffix string
 		of     func(mirrorloop.Summary) float64
@@ -43,7 +43,7 @@ func summaries(b ops.Beans, name string, each func(sample func(mirrorloop.Summar
 		{"-max", func(v mirrorloop.Summary) float64 { return v.Max }},
 	} {
 		family := b.Gauge(name + part.suffix)
-		each(func(v mirrorloop.Summary, labels []ops.Labels) {
+		each(func(v mirrorloop.Summary, labels []observe.Labels) {
 			if v.Count == 0 && part.suffix != "" {
 				family.Float(math.NaN(), labels...)
 			} else {
@@ -57,7 +57,7 @@ func summaries(b ops.Beans, name string, each func(sample func(mirrorloop.Summar
 func mean(v mirrorloop.Summary) float64 { return v.Sum / float64(v.Count) }
 
 func (s scrape) copies() {
-	each := func(sample func(*mirrorloop.PartitionStats, []ops.Labels)) {
+	each := func(sample func(*mirrorloop.PartitionStats, []observe.Labels)) {
 		for _, f := range s.flows {
 			for i, p := range f.Partitions {
 				sample(&f.Partitions[i], append(s.flow(&f), s.Partition(f.Remote(p.Topic), p.Partition)))
@@ -67,17 +67,17 @@ func (s scrape) copies() {
 	b := s.Beans("kafka.connect.mirror", mirror.SourceConnector)
 	gauge := func(name string, value func(*mirrorloop.PartitionStats) float64) {
 		family := b.Gauge(name)
-		each(func(p *mirrorloop.PartitionStats, labels []ops.Labels) { family.Float(value(p), labels...) })
+		each(func(p *mirrorloop.PartitionStats, labels []observe.Labels) { family.Float(value(p), labels...) })
 	}
 	gauge("record-count", func(p *mirrorloop.PartitionStats) float64 { return float64(p.Records) })
 	gauge("record-rate", func(p *mirrorloop.PartitionStats) float64 { return p.RecordRate })
 	gauge("byte-count", func(p *mirrorloop.PartitionStats) float64 { return float64(p.Bytes) })
 	gauge("byte-rate", func(p *mirrorloop.PartitionStats) float64 { return p.ByteRate })
-	summaries(b, "record-age-ms", func(sample func(mirrorloop.Summary, []ops.Labels)) {
-		each(func(p *mirrorloop.PartitionStats, labels []ops.Labels) { sample(p.Age, labels) })
+	summaries(b, "record-age-ms", func(sample func(mirrorloop.Summary, []observe.Labels)) {
+		each(func(p *mirrorloop.PartitionStats, labels []observe.Labels) { sample(p.Age, labels) })
 	})
-	summaries(b, "replication-latency-ms", func(sample func(mirrorloop.Summary, []ops.Labels)) {
-		each(func(p *mirrorloop.PartitionStats, labels []ops.Labels) { sample(p.Latency, labels) })
+	summaries(b, "replication-latency-ms", func(sample func(mirrorloop.Summary, []observe.Labels)) {
+		each(func(p *mirrorloop.PartitionStats, labels []observe.Labels) { sample(p.Latency, labels) })
 	})
 	lag := s.Gauge("kafka_consumer_fetch_manager_records_lag", "kafka.consumer:type=consumer-fetch-manager-metrics records-lag")
 	for _, f := range s.flows {
@@ -90,7 +90,7 @@ func (s scrape) copies() {
 }
 
 func (s scrape) checkpoints() {
-	summaries(s.Beans("kafka.connect.mirror", mirror.CheckpointConnector), "checkpoint-latency-ms", func(sample func(mirrorloop.Summary, []ops.Labels)) {
+	summaries(s.Beans("kafka.connect.mirror", mirror.CheckpointConnector), "checkpoint-latency-ms", func(sample func(mirrorloop.Summary, []observe.Labels)) {
 		for _, f := range s.flows {
 			for key, latency := range f.CheckpointLatency {
 				sample(latency, append(s.flow(&f), s.Label("group", key.Group), s.Partition(key.Topic, key.Partition)))
@@ -121,7 +121,7 @@ func (s scrape) workers() {
 		_, t := assigned(&f)
 		family.Int(t, s.quoted("clientid", f.String()))
 	}
-	copying := func(family *ops.Family, sample func(f *mirrorloop.FlowStats) (float64, []ops.Labels)) {
+	copying := func(family *observe.Family, sample func(f *mirrorloop.FlowStats) (float64, []observe.Labels)) {
 		for _, f := range s.flows {
 			if f.Enabled && f.Task != nil && !f.Task.StandsBy() {
 				value, labels := sample(&f)
@@ -130,25 +130,25 @@ func (s scrape) workers() {
 		}
 	}
 	type flow = *mirrorloop.FlowStats
-	client := func(id string) []ops.Labels { return []ops.Labels{s.quoted("clientid", id)} }
-	task := func(f flow) []ops.Labels {
-		return []ops.Labels{s.quoted("connector", f.String()+"."+mirror.SourceConnector), s.Label("task", strconv.Itoa(f.Task.Index))}
+	client := func(id string) []observe.Labels { return []observe.Labels{s.quoted("clientid", id)} }
+	task := func(f flow) []observe.Labels {
+		return []observe.Labels{s.quoted("connector", f.String()+"."+mirror.SourceConnector), s.Label("task", strconv.Itoa(f.Task.Index))}
 	}
 	copying(s.Gauge("kafka_connect_worker_connector_failed_task_count", "kafka.connect:type=connect-worker-metrics connector-failed-task-count"),
-		func(f flow) (float64, []ops.Labels) { return map[bool]float64{true: 1}[f.Failed], task(f)[:1] })
-	copying(s.Gauge("kafka_connect_connector_status", "kafka.connect:type=connector-metrics status"), func(f flow) (float64, []ops.Labels) {
+		func(f flow) (float64, []observe.Labels) { return map[bool]float64{true: 1}[f.Failed], task(f)[:1] })
+	copying(s.Gauge("kafka_connect_connector_status", "kafka.connect:type=connector-metrics status"), func(f flow) (float64, []observe.Labels) {
 		return 1, append(task(f)[:1], s.Label("status", map[bool]string{true: "running", false: "failed"}[f.Problem == nil]))
 	})
 	copying(s.Counter("kafka_consumer_incoming_byte_total", "kafka.consumer:type=consumer-metrics incoming-byte-total"),
-		func(f flow) (float64, []ops.Labels) { return float64(f.BytesIn), client(f.ConsumerID) })
+		func(f flow) (float64, []observe.Labels) { return float64(f.BytesIn), client(f.ConsumerID) })
 	copying(s.Counter("kafka_producer_outgoing_byte_total", "kafka.producer:type=producer-metrics outgoing-byte-total"),
-		func(f flow) (float64, []ops.Labels) { return float64(f.BytesOut), client(f.ProducerID) })
+		func(f flow) (float64, []observe.Labels) { return float64(f.BytesOut), client(f.ProducerID) })
 	copying(s.Gauge("kafka_producer_buffer_available_bytes", "kafka.producer:type=producer-metrics buffer-available-bytes"),
-		func(f flow) (float64, []ops.Labels) { return float64(f.BufferFree), client(f.ProducerID) })
+		func(f flow) (float64, []observe.Labels) { return float64(f.BufferFree), client(f.ProducerID) })
 	copying(s.Gauge("kafka_connect_connector_task_offset_commit_avg_time_ms", "kafka.connect:type=connector-task-metrics offset-commit-avg-time-ms"),
-		func(f flow) (float64, []ops.Labels) { return mean(f.SaveTime), task(f) })
+		func(f flow) (float64, []observe.Labels) { return mean(f.SaveTime), task(f) })
 	copying(s.Gauge("kafka_connect_source_task_source_record_active_count", "kafka.connect:type=source-task-metrics source-record-active-count"),
-		func(f flow) (float64, []ops.Labels) { return float64(f.Active), task(f) })
+		func(f flow) (float64, []observe.Labels) { return float64(f.Active), task(f) })
 }
 
 // assigned returns the numbers of a flow's connectors and tasks in this process.

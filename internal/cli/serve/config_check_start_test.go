@@ -20,8 +20,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/security/tlsconf/tlstest"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"log/slog"
 
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/ops"
-	"github.com/highwater/highwater/internal/ops/console"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/observe/console"
 )
 
 // devConsolePort is the console's usual port. 8080 would be in the way of the user's application,
@@ -23,17 +23,17 @@ func serveDevConsole(c *config.Broker, seeds func() []string, lab console.Lab) (
 		return "", func() {}
 	}
 	log := slog.New(slog.DiscardHandler)
-	o := ops.Options{
-		HTTP: config.HTTP{Host: "127.0.0.1", Port: devConsolePort}, Log: log, Metrics: func(context.Context, *ops.Writer) {},
+	o := observe.Options{
+		HTTP: config.HTTP{Host: "127.0.0.1", Port: devConsolePort}, Log: log, Metrics: func(context.Context, *observe.Writer) {},
 		Site: console.New(console.Options{
 			Name: "highwater dev", Write: !set || access == "write", Hosts: c.HighwaterConsoleHosts(), Lab: lab, Log: log,
 			Target: func() (*console.Target, error) { return &console.Target{Listener: "PLAINTEXT", Seeds: seeds()}, nil },
 		}),
 	}
-	s, err := ops.Listen(o)
+	s, err := observe.Listen(o)
 	if err != nil {
 		o.Port = 0
-		s, err = ops.Listen(o)
+		s, err = observe.Listen(o)
 	}
 	if err != nil {
 		return fmt.Sprintf("  console             is not running: %v\n", err), func() {}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
-	"github.com/highwater/highwater/internal/freeport"
+	"github.com/highwater/highwater/internal/transport/freeport"
 )
 
 const (

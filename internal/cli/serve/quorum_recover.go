@@ -18,8 +18,8 @@ import (
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/node"
-	"github.com/highwater/highwater/internal/ops/survey"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/quorum/raft"
 	"github.com/highwater/highwater/internal/quorum/salvage"
@@ -359,7 +359,7 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *
 		t.Env.Println(afterQuorumRecover)
 	}
 	if controller.HoldsDeletions(best.Image) {
-		t.Env.Println(strings.Join(survey.HoldAdvice, "\n"))
+		t.Env.Println(strings.Join(clusterview.HoldAdvice, "\n"))
 	}
 	return nil
 }

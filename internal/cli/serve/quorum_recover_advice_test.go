@@ -15,8 +15,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/freeport"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/ops/logging"
+	"github.com/highwater/highwater/internal/observe/logging"
 	"github.com/highwater/highwater/internal/security/auth"
 )
 

@@ -1,0 +1,144 @@
+package clusterview
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+// laggingView has three brokers. Broker 3 follows broker 2 in a-1, but lags behind broker 1 in a-0.
+func laggingView() *View {
+	v := &View{Reports: map[kafka.BrokerID]*Report{}}
+	for _, id := range []kafka.BrokerID{1, 2, 3} {
+		v.Brokers = append(v.Brokers, safety.Broker{ID: id, Live: true})
+		v.Reports[id] = &Report{Metadata: &kmsg.MetadataResponse{
+			Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1}, {NodeID: 2}, {NodeID: 3}},
+			Topics: []kmsg.MetadataResponseTopic{{Topic: new("a"), Partitions: []kmsg.MetadataResponseTopicPartition{
+				{Leader: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}},
+				{Partition: 1, Leader: 2, Replicas: []int32{2, 3}, ISR: []int32{2, 3}},
+			}}},
+		}}
+	}
+	return v
+}
+
+// TestViewMerge changes the report of one broker.
+func TestViewMerge(t *testing.T) {
+	type partition = kmsg.MetadataResponseTopicPartition
+	f := func(id kafka.BrokerID, edit func(*Report, *partition), want string) {
+		t.Helper()
+		v := laggingView()
+		edit(v.Reports[id], &v.Reports[id].Metadata.Topics[0].Partitions[1])
+		v.merge()
+		if got := fmt.Sprint(v.Partitions[1].ISR, v.Changing, v.Doubt); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(1, func(*Report, *partition) {}, "[2 3] false <nil>")
+	f(1, func(_ *Report, p *partition) { p.ISR = []int32{2} }, "[2 3] true <nil>")
+	f(2, func(_ *Report, p *partition) { p.ISR = []int32{2} }, "[2] true <nil>")
+	f(1, func(_ *Report, p *partition) { p.ISR, p.Leader, p.LeaderEpoch = []int32{3}, 3, 1 }, "[3] true <nil>")
+	f(1, func(r *Report, _ *partition) { r.Metadata.Topics = nil }, "[2 3] true <nil>")
+	f(3, func(_ *Report, p *partition) { p.Replicas = []int32{2} }, "disagree about the replicas of a-1")
+	f(3, func(r *Report, _ *partition) { r.Metadata.Brokers = nil }, "which brokers are alive")
+	f(3, func(r *Report, _ *partition) { r.Err = context.DeadlineExceeded }, "doesn't answer")
+	f(3, func(r *Report, _ *partition) {
+		r.Sizes = map[kafka.TopicPartition]int64{{Topic: "hidden", Partition: 0}: 1}
+	}, "needs Describe")
+}
+
+// TestDoctor verifies that each piece of evidence leads to its finding and to no other.
+func TestDoctor(t *testing.T) {
+	f := func(edit func(*Examination), want ...string) {
+		t.Helper()
+		x := &Examination{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
+		x.merge()
+		edit(x)
+		got := x.explain(3, x.Partitions[:1], FirstFew)
+		for i := range want {
+			if len(got) != len(want) || !strings.Contains(got[i], want[i]) {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	}
+	type dirs = []kmsg.DescribeLogDirsResponseDir
+	const link = "only behind broker 1"
+	f(func(*Examination) {}, link)
+	f(func(x *Examination) { x.Partitions = x.Partitions[:1] }, "no evidence")
+	f(func(x *Examination) { x.Brokers = x.Brokers[:2] }, "highwater drain 3")
+	f(func(x *Examination) { x.Brokers[2].Live = false }, "network path to the active controller")
+	f(func(x *Examination) { x.probes[3].answer = context.DeadlineExceeded }, "paused")
+	f(func(x *Examination) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
+	f(func(x *Examination) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
+	f(func(x *Examination) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
+	full := func(free int64) func(*Examination) {
+		d := kmsg.DescribeLogDirsResponseDir{Dir: "/d", TotalBytes: 1e12, UsableBytes: free}
+		repair.SetFull(&d, 15e8)
+		return func(x *Examination) { x.Reports[3].Dirs = dirs{d} }
+	}
+	f(full(5e6), "refuses records: /d. It has 5.0 MB free, and needs 1.5 GB")
+	f(full(5e9), "check its quota")
+	offline := func(sizes map[kafka.TopicPartition]int64) func(*Examination) {
+		return func(x *Examination) { x.Partitions[0].Leader, x.Reports[3].Sizes = kafka.NoBroker, sizes }
+	}
+	f(offline(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 0}: 0}), "no leader")
+	f(func(x *Examination) { x.Reports[3].Sizes = map[kafka.TopicPartition]int64{} }, "no usable copy of a-0.")
+	f(offline(map[kafka.TopicPartition]int64{}), "no leader", "no usable copy of a-0. A log may be damaged")
+	leads := func(ends map[kafka.TopicPartition]int64) func(*Examination) {
+		return func(x *Examination) {
+			x.Partitions[1].Leader, x.probes[3].ends[1] = 3, ends
+			x.Reports[3].Dirs, x.Reports[3].Sizes = dirs{{}}, map[kafka.TopicPartition]int64{{Topic: "a"}: 0}
+		}
+	}
+	f(leads(nil), "no usable copy of a-1.")
+	f(leads(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 1}: 0}), "no evidence") // it was being created
+	throttle := func(replicas string) func(*Examination) {
+		return func(x *Examination) {
+			x.Configs, x.probes[3].rates = map[string]map[string]string{"a": {client.FollowerReplicas: replicas}}, map[string]int64{client.FollowerRate: 1000}
+		}
+	}
+	f(throttle("1:3,0:3"), "1.0 kB/s")
+	f(throttle("1:3"), link)
+	copied := func(n int64) func(*Examination) {
+		return func(x *Examination) {
+			k := kafka.TopicPartition{Topic: "a", Partition: 0}
+			x.probes[1].ends, x.probes[3].ends = [2]map[kafka.TopicPartition]int64{{k: 100}, {k: 110}}, [2]map[kafka.TopicPartition]int64{{k: 0}, {k: n}}
+		}
+	}
+	f(copied(0), link, "110 offsets behind and has copied nothing")
+	f(copied(5), link, "no faster")
+	f(copied(30), link, "catching up, about 4s left")
+}
+
+// A move adds replicas that are out of sync at first. That alone is no loss of redundancy.
+func TestDoctorRecognizesMoves(t *testing.T) {
+	f := func(isr, adding []int32, minISR int, want string) {
+		t.Helper()
+		x := &Examination{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
+		x.Ongoing = map[kafka.TopicPartition]client.Reassignment{{Topic: "a", Partition: 0}: {Adding: adding}}
+		for _, r := range x.Reports {
+			r.Metadata.Topics[0].Partitions[0].ISR = isr
+		}
+		x.merge()
+		x.Partitions[0].MinISR = minISR
+		if got := x.State(x.Partitions[0]); string(got) != want || len(x.Findings(FirstFew)) == 0 {
+			t.Errorf("ISR %v, adding %v: %q, want %q and a finding", isr, adding, got, want)
+		}
+	}
+	f([]int32{1, 2}, []int32{3}, 1, "Copying to new replicas")
+	f([]int32{1}, []int32{2, 3}, 1, "Copying to new replicas")
+	f([]int32{1, 2}, nil, 1, "Under-replicated, but writable")
+	f([]int32{1}, []int32{3}, 1, "Under-replicated, but writable")
+	f([]int32{1}, []int32{2, 3}, 2, "Refusing writes with acks=all")
+	f(nil, nil, 1, "Offline")
+}

@@ -1,0 +1,83 @@
+package clusterview
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/partition/repair"
+)
+
+// Damage is a range of offsets that a broker can't serve.
+type Damage struct {
+	Partition kafka.TopicPartition
+	repair.Finding
+}
+
+// Damage returns what the broker has reported about its logs. A Kafka broker reports nothing.
+func (r *Report) Damage() (all []Damage) {
+	for _, d := range r.Dirs {
+		for _, t := range d.Topics {
+			for i, p := range t.Partitions {
+				for _, f := range repair.Findings(&t.Partitions[i]) {
+					all = append(all, Damage{kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, f})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// lacks reports whether the broker has described its directories without a log of the partition.
+func (r *Report) lacks(p kafka.TopicPartition) bool {
+	_, stored := r.Sizes[p]
+	return len(r.Dirs) > 0 && !stored
+}
+
+// unserved returns the partitions that a broker leads without a log, also at the second sample. An
+// only replica stays the leader if its log is offline.
+func (x *Examination) unserved(id kafka.BrokerID) (names []string) {
+	for _, p := range x.Partitions {
+		if _, answered := x.probes[id].ends[1][KeyOf(p.ID)]; p.Leader == id && !answered && x.Reports[id].lacks(KeyOf(p.ID)) {
+			names = append(names, p.ID.String())
+		}
+	}
+	return names
+}
+
+// damage describes the damaged records of a broker.
+func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
+	for _, d := range x.Reports[id].Damage() {
+		subject := fmt.Sprintf("The offsets %s of %v", d.Offsets(), d.Partition)
+		switch {
+		case d.Lost:
+			lines = append(lines, fmt.Sprintf("%s are lost: its copy is damaged, and %s. Restore the segment from a backup, or let readers go on with `%s`.",
+				subject, d.Why, d.SkipCommand(d.Partition)))
+		case d.Missing:
+			lines = append(lines, subject+" are missing here. "+x.wayOut(d))
+		case d.Skipped:
+			lines = append(lines, fmt.Sprintf("%s have a gap here, which readers skip. Another replica has records in it, but they can't be copied: %s. To get them: "+
+				"when a whole replica leads, stop this node, move the partition's directory out of its log directory, and start the node.", subject, d.Why))
+		case d.Why == "":
+			lines = append(lines, subject+" are damaged here, and are being repaired.")
+		default:
+			lines = append(lines, fmt.Sprintf("%s are damaged here, and not repaired yet: %s.", subject, d.Why))
+		}
+	}
+	return lines
+}
+
+// wayOut says how a replica that lacks records gets them back, or its partition a leader.
+func (x *Examination) wayOut(d Damage) string {
+	i := slices.IndexFunc(x.Partitions, func(p safety.Partition) bool { return KeyOf(p.ID) == d.Partition })
+	if i >= 0 && x.Partitions[i].Leader != kafka.NoBroker {
+		if d.Why == "" {
+			return "They are being copied from another replica."
+		}
+		return fmt.Sprintf("They are not copied from another replica yet: %s. To go on: %s.", d.Why, repair.ReturnOrRetire)
+	}
+	return fmt.Sprintf("So this replica isn't elected while another one may have them. Start all brokers of the partition. "+
+		"If it still has no leader, or one can't return, elect the best of the remaining copies, which may lose records: "+
+		"`kafka-leader-election.sh --bootstrap-server … --election-type unclean --topic %s --partition %d`.", d.Partition.Topic, d.Partition.Partition)
+}

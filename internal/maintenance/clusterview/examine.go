@@ -1,0 +1,136 @@
+package clusterview
+
+import (
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// OfflineAdvice says what to do about a partition without a leader.
+const OfflineAdvice = `An offline partition waits for a replica that is known to have all committed records; kafka-topics.sh --describe lists them as Isr, Elr or LastKnownElr.
+If none of them can return with its log, kafka-leader-election.sh --election-type unclean elects another one, which may lose records.`
+
+// Examination is the evidence about a cluster.
+type Examination struct {
+	*View
+	// NoQuorum is why no active controller has described the quorum, or nil.
+	NoQuorum error
+	interval time.Duration // between the two samples
+	probes   map[kafka.BrokerID]*brokerProbe
+}
+
+// brokerProbe is the evidence about one broker.
+type brokerProbe struct {
+	dial, answer error
+	slowest      time.Duration                     // of its answers to requests that need no work
+	ends         [2]map[kafka.TopicPartition]int64 // two samples of its log end offsets
+	rates        map[string]int64                  // its replication throttles
+}
+
+// answerTimeout limits the wait for a connection to a broker that doesn't answer. It is a guess.
+const answerTimeout = 5 * time.Second
+
+// Examine collects evidence with whatever answers it gets. It watches replicas that lag for a time.
+// With proven, it waits until each voter has proven that it is live.
+func (s Surveyor) Examine(watch time.Duration, proven bool) (*Examination, error) {
+	x := &Examination{View: &View{}, interval: watch, probes: map[kafka.BrokerID]*brokerProbe{}}
+	if x.NoQuorum = s.ReadQuorum(x.View, proven); !s.Lenient && (client.Denied(x.NoQuorum) || x.NoQuorum == ErrZooKeeperMode) {
+		return nil, x.NoQuorum
+	} else if x.NoQuorum != nil {
+		x.View = &View{}
+	}
+	if err := s.ReadBrokers(x.View); err != nil {
+		return x, err
+	}
+	var wg sync.WaitGroup
+	for id := range x.Reports {
+		p := &brokerProbe{}
+		x.probes[id] = p
+		wg.Go(func() { s.probeBroker(x, id, p) })
+	}
+	wg.Wait()
+	return x, nil
+}
+
+func (s Surveyor) probeBroker(x *Examination, id kafka.BrokerID, p *brokerProbe) {
+	r := x.Reports[id]
+	if r.Metadata == nil {
+		var conn net.Conn
+		if conn, p.dial = (&net.Dialer{Timeout: min(answerTimeout, s.Admin.Timeout)}).DialContext(s.Admin.Context, "tcp", r.Addr); p.dial == nil {
+			conn.Close()
+			if p.answer = r.Err; r.Err == nil {
+				_, p.answer = s.AskOnce(r.Link, kmsg.NewPtrDescribeClusterRequest())
+			}
+		}
+		return
+	}
+	var keys []kafka.TopicPartition
+	for _, q := range x.Partitions {
+		lagging := slices.DeleteFunc(x.OutOfSync(q), func(id kafka.BrokerID) bool { b, _ := x.Broker(id); return !b.Live })
+		if slices.Contains(lagging, id) || q.Leader == id && (len(lagging) > 0 || r.lacks(KeyOf(q.ID))) {
+			keys = append(keys, KeyOf(q.ID))
+		}
+	}
+	if len(keys) == 0 {
+		return
+	}
+	p.ends[0] = s.Offsets(r.Link, keys, client.DebuggingReplica, -1)
+	for end := time.Now().Add(x.interval); time.Now().Before(end) && p.answer == nil && client.Sleep(s.Admin.Context, 50*time.Millisecond) == nil; {
+		began := time.Now()
+		_, p.answer = s.AskOnce(r.Link, kmsg.NewPtrDescribeClusterRequest())
+		p.slowest = max(p.slowest, time.Since(began))
+	}
+	p.ends[1], p.rates = s.Offsets(r.Link, keys, client.DebuggingReplica, -1), s.throttleRates(r, id)
+}
+
+// Offsets returns the offsets that a broker reports for a timestamp, or for its log ends with -1.
+// It leaves out the partitions without an answer. It is safe for concurrent use.
+func (s Surveyor) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64) map[kafka.TopicPartition]int64 {
+	req, ends := kmsg.NewPtrListOffsetsRequest(), map[kafka.TopicPartition]int64{}
+	if len(keys) == 0 {
+		return ends
+	}
+	req.ReplicaID = replica
+	client.ByTopic(keys, func(topic string, partitions []int32) {
+		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
+		for _, n := range partitions {
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: n, CurrentLeaderEpoch: -1, Timestamp: timestamp})
+		}
+		req.Topics = append(req.Topics, t)
+	})
+	if resp, err := s.AskOnce(link, req); err == nil {
+		for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
+			for _, p := range t.Partitions {
+				if p.ErrorCode == 0 {
+					ends[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Offset
+				}
+			}
+		}
+	}
+	return ends
+}
+
+func (s Surveyor) throttleRates(r *Report, id kafka.BrokerID) map[string]int64 {
+	req, rates := kmsg.NewPtrDescribeConfigsRequest(), map[string]int64{}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(id), ConfigNames: []string{client.LeaderRate, client.FollowerRate}}}
+	if resp, err := s.AskOnce(r.Link, req); err == nil {
+		for _, resource := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+			for _, c := range resource.Configs {
+				if n, err := strconv.ParseInt(text(c.Value), 10, 64); err == nil && n < math.MaxInt64 {
+					rates[c.Name] = n
+				}
+			}
+		}
+	}
+	return rates
+}

@@ -1,0 +1,277 @@
+package clusterview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+)
+
+// Surveyor reads views. It is not safe for concurrent use.
+type Surveyor struct {
+	*client.Links
+	// Lenient makes ReadBrokers go on without what the user may not see or a node doesn't tell. The
+	// view's Doubt then says what is missing.
+	Lenient bool
+}
+
+// Poll calls check until it is done or fails. The pauses grow from 20 ms to a second.
+func Poll(ctx context.Context, check func(waited time.Duration) (done bool, err error)) error {
+	for began := time.Now(); ; {
+		if done, err := check(time.Since(began)); done || err != nil {
+			return err
+		}
+		if err := client.Sleep(ctx, min(20*time.Millisecond+time.Since(began)/10, time.Second)); err != nil {
+			return err
+		}
+	}
+}
+
+// Certain waits for a view that is beyond doubt. Set aboutVoters if a voter is about to be taken
+// away. waiting is called once if that takes long.
+func (s Surveyor) Certain(aboutVoters bool, waiting func(reason error)) (v *View, err error) {
+	warned := false
+	err = Poll(s.Admin.Context, func(waited time.Duration) (bool, error) {
+		v = &View{}
+		err := s.ReadQuorum(v, aboutVoters)
+		if err == nil {
+			err = s.ReadBrokers(v)
+		}
+		if err = cmp.Or(err, v.Doubt); err == nil {
+			return !v.Changing || waited > 2*time.Second, nil
+		}
+		if waited > s.Admin.Timeout || client.Denied(err) || err == ErrZooKeeperMode {
+			return false, err
+		}
+		if waited > 2*time.Second && !warned {
+			warned = true
+			waiting(err)
+		}
+		return false, nil
+	})
+	return v, err
+}
+
+// Needs adds the missing operation to an authorization error, and returns other errors unchanged.
+func Needs(operation string, err error) error {
+	j, ok := errors.AsType[*client.JavaError](err)
+	if !ok || j.Code != kerr.ClusterAuthorizationFailed.Code && j.Code != kerr.TopicAuthorizationFailed.Code {
+		return err
+	}
+	resource := "the cluster"
+	if j.Code == kerr.TopicAuthorizationFailed.Code {
+		resource = "all topics"
+	}
+	text := strings.TrimSuffix(client.CodeError(j.Code, nil).Text, ".")
+	return client.CodeError(j.Code, new(fmt.Sprintf("%s; the user needs %s on %s", text, operation, resource)))
+}
+
+// ErrZooKeeperMode means that the cluster has no quorum to describe.
+var ErrZooKeeperMode = errors.New("a broker can't describe the quorum, so it runs in ZooKeeper mode, and this command needs KRaft mode; " +
+	"use kafka-topics --describe --under-replicated-partitions instead")
+
+// ReadQuorum finds out which voters are live. With proven, it waits for the proof.
+func (s Surveyor) ReadQuorum(v *View, proven bool) error {
+	var proof safety.Proof
+	return Poll(s.Admin.Context, func(waited time.Duration) (bool, error) {
+		q, err := s.Admin.DescribeQuorum()
+		if j, ok := errors.AsType[*client.JavaError](err); ok && strings.HasSuffix(j.Class, ".UnsupportedVersionException") {
+			return false, ErrZooKeeperMode
+		} else if err != nil {
+			return false, fmt.Errorf("ask the active controller: %w", Needs("Describe", err))
+		}
+		proof.Add(q.DescribeQuorumResponseTopicPartition)
+		v.Quorum, v.Voters, v.StaticVoters = q, proof.Voters(proven), q.Leader.ReplicaDirectoryID == [16]byte{}
+		decided := proof.Decided() && (!proof.Unseen() || waited >= safety.VoterLag)
+		// A leader without a majority soon regains it or resigns, so that is worth waiting for.
+		return v.HasMajority() && (decided || !proven) || waited > 2*safety.VoterLag, nil
+	})
+}
+
+// ReadBrokers fills in brokers and partitions. Without a quorum, it leaves out the ongoing moves.
+func (s Surveyor) ReadBrokers(v *View) error {
+	c, err := s.Admin.DescribeCluster(true)
+	if err != nil {
+		return fmt.Errorf("list the brokers: %w", err)
+	}
+	if v.Ongoing, err = s.readMoves(v); err != nil {
+		return err
+	}
+	v.Reports = map[kafka.BrokerID]*Report{}
+	for _, n := range c.Brokers {
+		b, r := safety.Broker{ID: kafka.BrokerID(n.NodeID), Live: !n.IsFenced}, &Report{Addr: client.JoinAddress(n.Host, n.Port)}
+		if n.Rack != nil {
+			b.Rack = *n.Rack
+		}
+		if r.Link, err = s.LinkTo(r.Addr); err != nil {
+			return err
+		}
+		v.Brokers, v.Reports[b.ID] = append(v.Brokers, b), r
+	}
+	var wg sync.WaitGroup
+	for i, b := range v.Brokers {
+		if r := v.Reports[b.ID]; b.Live {
+			wg.Go(func() { r.Err = s.readBroker(&v.Brokers[i], r) })
+		}
+	}
+	wg.Wait()
+	var answered []*kgo.Broker
+	for _, b := range v.Brokers {
+		if r := v.Reports[b.ID]; r.Metadata != nil {
+			answered = append(answered, r.Link)
+		}
+	}
+	if len(answered) == 0 {
+		v.Doubt = errors.New("no broker is in service")
+	} else if !s.Lenient {
+		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout. A
+		// request that waits for a controller then breaks a link, which a lenient view would blame
+		// on that broker.
+		s.Admin.Prefer(answered[:min(len(answered), 2)])
+	}
+	v.merge()
+	if again, err := s.readMoves(v); err != nil {
+		return err
+	} else if !reflect.DeepEqual(again, v.Ongoing) {
+		v.Doubt = errors.New("partitions keep starting and ending moves")
+	}
+	v.Doubt = cmp.Or(s.checkHidden(v), v.Doubt)
+	return s.readConfigs(v)
+}
+
+// without returns the error of a part of a view, or notes it if the view may be incomplete.
+func (s Surveyor) without(v *View, err error) error {
+	if !s.Lenient {
+		return err
+	}
+	v.Doubt = cmp.Or(v.Doubt, err)
+	return nil
+}
+
+// checkHidden returns an error if an ACL hides a stored topic. A topic is also missing just after
+// its creation or deletion, which is worth waiting for. Asking for it by name shows the difference.
+func (s Surveyor) checkHidden(v *View) error {
+	if v.hidden == "" {
+		return nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &v.hidden}}, false
+	r, err := s.AskOnce(s.Admin.BootstrapNodes()[0], req)
+	if err != nil {
+		return nil // the view is in doubt already
+	}
+	for _, t := range r.(*kmsg.MetadataResponse).Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return fmt.Errorf("describe topic %s: %w", v.hidden, Needs("Describe and DescribeConfigs", client.CodeError(t.ErrorCode, nil)))
+		}
+	}
+	return nil
+}
+
+func (s Surveyor) readMoves(v *View) (map[kafka.TopicPartition]client.Reassignment, error) {
+	if v.Quorum == nil {
+		return nil, nil
+	}
+	moves, err := s.Admin.ListReassignments(nil)
+	if err != nil {
+		return nil, s.without(v, fmt.Errorf("list the reassignments: %w", Needs("Describe", err)))
+	}
+	return moves, nil
+}
+
+func (s Surveyor) readBroker(b *safety.Broker, r *Report) error {
+	resp, err := s.AskOnce(r.Link, kmsg.NewPtrDescribeLogDirsRequest())
+	if err != nil {
+		return err
+	}
+	dirs := resp.(*kmsg.DescribeLogDirsResponse)
+	if err := client.CodeError(dirs.ErrorCode, nil); err != nil && !s.Lenient {
+		return Needs("Describe", err)
+	}
+	r.Dirs, r.Sizes = dirs.Dirs, map[kafka.TopicPartition]int64{}
+	var open, free int64
+	for _, d := range r.Dirs {
+		if d.ErrorCode == 0 && !d.IsCordoned {
+			open++
+			if d.UsableBytes >= 0 {
+				free, b.Free = free+d.UsableBytes, &free
+			}
+		}
+		for _, t := range d.Topics {
+			for _, p := range t.Partitions {
+				if !p.IsFuture {
+					r.Sizes[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Size
+				}
+			}
+		}
+	}
+	b.Cordoned = open == 0 && dirs.ErrorCode == 0
+	if resp, err = s.AskOnce(r.Link, kmsg.NewPtrMetadataRequest()); err == nil {
+		r.Metadata = resp.(*kmsg.MetadataResponse)
+	}
+	return err
+}
+
+// readConfigs asks each broker about all topics, because the default of min.insync.replicas may
+// differ between brokers, and any of them may be the next leader.
+func (s Surveyor) readConfigs(v *View) error {
+	const minISR = "min.insync.replicas"
+	v.Configs = map[string]map[string]string{}
+	byTopic := map[string]map[kafka.BrokerID]int{}
+	for id, r := range v.Reports {
+		if r.Metadata == nil || len(r.Metadata.Topics) == 0 {
+			continue
+		}
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, t := range r.Metadata.Topics {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: text(t.Topic),
+				ConfigNames: []string{minISR, client.LeaderReplicas, client.FollowerReplicas}})
+		}
+		resp, err := s.AskOnce(r.Link, req)
+		if err != nil {
+			if err := s.without(v, fmt.Errorf("ask broker %d for the configs of topics: %w", id, err)); err != nil {
+				return err
+			}
+			continue
+		}
+		for _, t := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+			if err := client.CodeError(t.ErrorCode, t.ErrorMessage); err != nil {
+				if err := s.without(v, fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, Needs("DescribeConfigs", err))); err != nil {
+					return err
+				}
+				continue
+			}
+			values := map[string]string{}
+			for _, c := range t.Configs {
+				if c.Value != nil {
+					values[c.Name] = *c.Value
+				}
+			}
+			n, err := strconv.Atoi(values[minISR])
+			if err != nil {
+				return fmt.Errorf("read %s of topic %s: %w", minISR, t.ResourceName, err)
+			}
+			if byTopic[t.ResourceName] == nil {
+				byTopic[t.ResourceName] = map[kafka.BrokerID]int{}
+			}
+			v.Configs[t.ResourceName], byTopic[t.ResourceName][id] = values, n
+		}
+	}
+	for i, p := range v.Partitions {
+		v.Partitions[i].SetMinISR(byTopic[p.ID.Topic])
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package clusterview
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// HoldAdvice says how to end the hold that highwater quorum-recover puts on deletions.
+var HoldAdvice = []string{
+	"Retention and compaction are off, because the recovered metadata may be outdated. Check the topics' retention and cleanup.policy, and confirm them before the disks fill up:",
+	"  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions",
+}
+
+// Recovery says what a recovered quorum waits for, or returns nil. An error only means less
+// evidence.
+func (s Surveyor) Recovery() (lines []string) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
+	resp, err := s.Admin.Any("describeConfigs", req)
+	if err != nil {
+		return nil
+	}
+	state := map[string]string{}
+	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+		for _, c := range r.Configs {
+			if name, ok := strings.CutPrefix(c.Name, "highwater.recovery."); ok && c.Value != nil {
+				state[name] = *c.Value
+			}
+		}
+	}
+	switch waiting := state["waiting.for"]; {
+	case state["leader.epoch"] == "":
+	case waiting == "":
+		lines = []string{"The quorum was recovered. Some partitions have no leader, because none of their replicas has a log. If they were moved to other brokers, start those."}
+	default:
+		lines = []string{
+			fmt.Sprintf("The recovered quorum waits for the logs of these brokers: %s. Start them; the active controller's log has the reasons.", waiting),
+			"Don't hold an unclean election. If the data of one is lost, put its id in place of ID:",
+			fmt.Sprintf("  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --add-config 'highwater.recovery.lost.brokers=[%s]'",
+				strings.TrimPrefix(state["lost.brokers"]+",ID", ",")),
+		}
+	}
+	if strings.EqualFold(state["hold.deletions"], "true") {
+		lines = append(lines, HoldAdvice...)
+	}
+	return lines
+}

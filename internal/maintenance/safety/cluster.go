@@ -1,0 +1,185 @@
+package safety
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/balance"
+)
+
+// Cluster describes a cluster at one moment.
+type Cluster struct {
+	Brokers    []Broker // all registered brokers
+	Partitions []Partition
+	// Voters are the members of the controller quorum. Without them, no step is safe.
+	Voters []Voter
+	// StaticVoters is true at kraft.version 0, where voters can't be removed.
+	StaticVoters bool
+}
+
+// Broker is a registered broker.
+type Broker struct {
+	ID       kafka.BrokerID
+	Rack     string
+	Live     bool   // neither fenced nor shutting down
+	Cordoned bool   // none of its log directories accepts new replicas
+	Free     *int64 // bytes for new replicas; nil if unknown
+}
+
+// Voter is a controller with a vote.
+type Voter struct {
+	ID   kafka.BrokerID
+	Live bool // it is the leader, or has caught up with the leader within VoterLag
+}
+
+// VoterLag is the time after which a voter that hasn't caught up no longer counts. It is the
+// default of controller.quorum.fetch.timeout.ms. A healthy voter fetches four times as often.
+const VoterLag = 2 * time.Second
+
+// Partition is the state of a partition. During a move, Replicas includes Adding and Removing.
+type Partition struct {
+	ID               kafka.TopicPartition
+	Leader           kafka.BrokerID // or NoBroker
+	Replicas, ISR    []kafka.BrokerID
+	Adding, Removing []kafka.BrokerID
+	MinISR           int   // the topic's min.insync.replicas, as its leader sees it
+	Size             int64 // of one replica in bytes; 0 if unknown
+	// NextMinISR is the highest value that another leader may use, or 0 if that is MinISR. Without
+	// ELR, each broker can have a default of its own.
+	NextMinISR int
+}
+
+// SetMinISR sets MinISR and NextMinISR from the value that each broker uses for the topic.
+func (p *Partition) SetMinISR(byBroker map[kafka.BrokerID]int) {
+	p.NextMinISR = 0
+	for _, n := range byBroker { // any order gives the same maximum
+		p.NextMinISR = max(p.NextMinISR, n)
+	}
+	p.MinISR = cmp.Or(byBroker[p.Leader], p.NextMinISR)
+}
+
+// Move gives a partition new replicas.
+type Move = balance.Move
+
+// Broker returns a registered broker. For any other ID, it returns a broker that isn't live.
+func (c *Cluster) Broker(id kafka.BrokerID) (b Broker, registered bool) {
+	if i := slices.IndexFunc(c.Brokers, func(b Broker) bool { return b.ID == id }); i >= 0 {
+		return c.Brokers[i], true
+	}
+	return Broker{ID: id}, false
+}
+
+// Votes reports whether a node is a voter.
+func (c *Cluster) Votes(id kafka.BrokerID) bool {
+	return slices.ContainsFunc(c.Voters, func(v Voter) bool { return v.ID == id })
+}
+
+// Layout returns the input for package balance. Ongoing moves count as completed.
+func (c *Cluster) Layout() (open []balance.Broker, partitions []balance.Partition) {
+	for _, b := range c.Brokers {
+		if b.Live && !b.Cordoned {
+			room := int64(1 << 62)
+			if b.Free != nil {
+				room = *b.Free
+			}
+			open = append(open, balance.Broker{ID: b.ID, Rack: b.Rack, Room: room})
+		}
+	}
+	for _, p := range c.Partitions {
+		partitions = append(partitions, balance.Partition{ID: p.ID, Replicas: p.Target(), Size: p.Size})
+	}
+	return open, partitions
+}
+
+// Moving reports whether a reassignment is in progress.
+func (p Partition) Moving() bool { return len(p.Adding)+len(p.Removing) > 0 }
+
+// Target returns the replicas that remain when the ongoing move, if any, has ended.
+func (p Partition) Target() []kafka.BrokerID { return without(p.Replicas, p.Removing) }
+
+// Required returns the number of in-sync replicas that writes with acks=all need.
+func (p Partition) Required() int { return max(1, min(p.MinISR, len(p.Replicas))) }
+
+// InSync returns the members of a partition's ISR that can serve it.
+func (c *Cluster) InSync(p Partition) []kafka.BrokerID {
+	if p.Leader == kafka.NoBroker {
+		return nil
+	}
+	return c.live(p.ISR)
+}
+
+func (c *Cluster) live(ids []kafka.BrokerID) []kafka.BrokerID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id kafka.BrokerID) bool { b, _ := c.Broker(id); return !b.Live })
+}
+
+// service is what a partition offers its clients. More is better.
+type service int
+
+const (
+	offline service = iota
+	readable
+	writable
+)
+
+func (p Partition) serviceWith(inSync int) service {
+	switch {
+	case inSync <= 0:
+		return offline
+	case inSync < p.Required():
+		return readable
+	}
+	return writable
+}
+
+func (c *Cluster) service(p Partition) service { return p.serviceWith(len(c.InSync(p))) }
+
+// settled returns a partition after its new replicas have caught up as far as they can.
+func (c *Cluster) settled(p Partition) Partition {
+	if !p.Moving() || c.service(p) == offline {
+		return p
+	}
+	p.ISR = slices.Concat(p.ISR, without(p.Adding, p.ISR))
+	return c.completed(p)
+}
+
+// completed ends a partition's move if the controller would. The controller doesn't look at
+// min.insync.replicas for this.
+func (c *Cluster) completed(p Partition) Partition {
+	if len(c.awaited(p)) == 0 {
+		if slices.Contains(p.Removing, p.Leader) {
+			p.MinISR = max(p.MinISR, p.NextMinISR)
+		}
+		p.Replicas, p.ISR, p.Adding, p.Removing = p.Target(), without(p.ISR, p.Removing), nil, nil
+	}
+	return p
+}
+
+// awaited returns the replicas that must join the ISR before a move ends.
+func (c *Cluster) awaited(p Partition) []kafka.BrokerID {
+	if len(p.Adding) < len(p.Removing) {
+		return without(p.Target(), c.InSync(p))
+	}
+	return without(p.Adding, c.InSync(p))
+}
+
+// HasMajority reports whether enough voters are live.
+func (c *Cluster) HasMajority() bool {
+	live, needed := c.quorum()
+	return live >= needed
+}
+
+// quorum returns the number of live voters, and how many a majority needs.
+func (c *Cluster) quorum() (live, needed int) {
+	for _, v := range c.Voters {
+		if v.Live {
+			live++
+		}
+	}
+	return live, len(c.Voters)/2 + 1
+}
+
+func without(list, ids []kafka.BrokerID) []kafka.BrokerID {
+	return slices.DeleteFunc(slices.Clone(list), func(id kafka.BrokerID) bool { return slices.Contains(ids, id) })
+}

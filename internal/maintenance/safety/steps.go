@@ -1,0 +1,176 @@
+package safety
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/balance"
+)
+
+// Stop judges stopping these nodes at the same time. A node is a broker, a controller or both.
+func Stop(c *Cluster, nodes ...kafka.BrokerID) Verdict {
+	t := newTrial(c)
+	for _, id := range nodes {
+		if _, ok := c.Broker(id); !ok && !c.Votes(id) {
+			t.refuse(Invalid, "node %d is neither a broker nor a voter of this cluster", id)
+		}
+	}
+	for i, b := range c.Brokers {
+		t.after.Brokers[i].Live = b.Live && !slices.Contains(nodes, b.ID)
+	}
+	for i, v := range c.Voters {
+		t.after.Voters[i].Live = v.Live && !slices.Contains(nodes, v.ID)
+	}
+	for i, p := range c.Partitions {
+		if slices.Contains(nodes, p.Leader) {
+			t.after.Partitions[i].MinISR = max(p.MinISR, p.NextMinISR)
+		}
+	}
+	return t.verdict()
+}
+
+// Drain judges the moves of DrainPlan. The brokers keep running; ask Stop afterwards.
+func Drain(c *Cluster, brokers ...kafka.BrokerID) Verdict {
+	t := newTrial(c)
+	for _, id := range brokers {
+		// A broker that was unregistered may still be named as a replica.
+		if _, ok := c.Broker(id); !ok && !slices.ContainsFunc(c.Partitions, func(p Partition) bool { return slices.Contains(p.Replicas, id) }) {
+			t.refuse(Invalid, "node %d is not a broker of this cluster", id)
+		}
+	}
+	moves, stuck := DrainPlan(c, brokers...)
+	for _, p := range stuck {
+		t.refuseFor(p, Impossible, "has no other live, uncordoned broker to go to: add one, or lower the replication factor")
+	}
+	t.reassign(moves)
+	return t.verdict()
+}
+
+// DrainPlan returns the moves that leave the brokers without replicas, including those that are
+// already in progress. stuck lists the partitions for which too few brokers remain.
+func DrainPlan(c *Cluster, brokers ...kafka.BrokerID) (moves []Move, stuck []kafka.TopicPartition) {
+	for _, p := range c.Partitions {
+		if target := p.Target(); len(without(p.Removing, brokers)) < len(p.Removing) && len(without(target, brokers)) == len(target) {
+			moves = append(moves, Move{Partition: p.ID, Replicas: target})
+		}
+	}
+	open, partitions := c.Layout()
+	var closed []balance.Broker
+	for _, b := range c.Brokers {
+		if !b.Live || b.Cordoned {
+			closed = append(closed, balance.Broker{ID: b.ID, Rack: b.Rack})
+		}
+	}
+	more, stuck := balance.Drain(open, closed, partitions, brokers)
+	return append(moves, more...), stuck
+}
+
+// Reassign judges moving partitions. A move replaces the partition's ongoing one.
+func Reassign(c *Cluster, moves []Move) Verdict {
+	t := newTrial(c)
+	t.reassign(moves)
+	return t.verdict()
+}
+
+func (t *trial) reassign(moves []Move) {
+	index := make(map[kafka.TopicPartition]int, len(t.before.Partitions))
+	for i, p := range t.before.Partitions {
+		index[p.ID] = i
+	}
+	incoming := map[kafka.BrokerID]int64{}
+	for _, m := range moves {
+		i, ok := index[m.Partition]
+		switch {
+		case !ok:
+			t.refuseFor(m.Partition, Invalid, "does not exist")
+		case t.moved[i]:
+			t.refuseFor(m.Partition, Invalid, "is named twice")
+		case t.checkReplicas(m):
+			p := t.before.Partitions[i]
+			for _, id := range without(m.Replicas, p.Replicas) {
+				incoming[id] += p.Size
+			}
+			p.Adding, p.Removing = without(m.Replicas, without(p.Replicas, p.Adding)), without(p.Replicas, m.Replicas)
+			p.Replicas = slices.Concat(m.Replicas, p.Removing)
+			t.after.Partitions[i], t.moved[i] = t.after.completed(p), true
+		}
+	}
+	// Running moves need space too. It is unknown how far they are, so they count in full.
+	for _, p := range t.before.Partitions {
+		for _, id := range without(p.Adding, p.ISR) {
+			if incoming[id] > 0 {
+				incoming[id] += p.Size
+			}
+		}
+	}
+	// Replicas that leave a broker are not subtracted, because they may be the last to move.
+	for _, b := range t.before.Brokers {
+		if b.Free != nil && incoming[b.ID] > *b.Free {
+			t.refuse(NoSpace, "broker %d would receive %d bytes, but has room for %d", b.ID, incoming[b.ID], *b.Free)
+		} else if b.Free == nil && b.Live && incoming[b.ID] > 0 {
+			t.unchecked = append(t.unchecked, fmt.Sprintf("broker %d would receive %d bytes, and its free space is unknown", b.ID, incoming[b.ID]))
+		}
+	}
+}
+
+// checkReplicas reports whether the controller would accept a move's replicas.
+func (t *trial) checkReplicas(m Move) bool {
+	n := len(t.reasons)
+	if len(m.Replicas) == 0 {
+		t.refuseFor(m.Partition, Invalid, "needs at least one replica")
+	}
+	for i, id := range m.Replicas {
+		switch b, ok := t.before.Broker(id); {
+		case !ok:
+			t.refuseFor(m.Partition, Invalid, "can't be assigned to broker %d, which is not registered", id)
+		case slices.Contains(m.Replicas[:i], id):
+			t.refuseFor(m.Partition, Invalid, "can't be assigned to broker %d twice", id)
+		case b.Cordoned:
+			t.refuseFor(m.Partition, Impossible, "can't be assigned to broker %d, which is cordoned: drain it too, or undo its drain", id)
+		}
+	}
+	return len(t.reasons) == n
+}
+
+// RemoveController judges removing a voter from the quorum. Its broker, if any, keeps running.
+func RemoveController(c *Cluster, id kafka.BrokerID) Verdict {
+	t := newTrial(c)
+	switch {
+	case !c.Votes(id):
+		t.refuse(Invalid, "node %d is not a voter", id)
+	case len(c.Voters) == 1:
+		t.refuse(Impossible, "node %d is the only voter: add another controller first", id)
+	case c.StaticVoters:
+		t.refuse(Impossible, "the voters are fixed by controller.quorum.voters: upgrade kraft.version to 1 first")
+	default:
+		t.after.Voters = slices.DeleteFunc(t.after.Voters, func(v Voter) bool { return v.ID == id })
+	}
+	return t.verdict()
+}
+
+// SetMinISR judges setting min.insync.replicas of these topics, or of all if none is named.
+func SetMinISR(c *Cluster, minISR int, topics ...string) Verdict {
+	t := newTrial(c)
+	if minISR < 1 {
+		t.refuse(Invalid, "min.insync.replicas must be at least 1")
+	}
+	found := map[string]bool{}
+	for _, name := range topics {
+		found[name] = false
+	}
+	for i, p := range c.Partitions {
+		if _, named := found[p.ID.Topic]; named || len(topics) == 0 {
+			t.after.Partitions[i].MinISR, t.after.Partitions[i].NextMinISR, found[p.ID.Topic] = minISR, 0, true
+			if p.Leader == kafka.NoBroker && len(p.ISR) == 0 {
+				t.refuseFor(p.ID, Offline, "would stay offline: it has no leader, and the change makes the controller forget who may lead it")
+			}
+		}
+	}
+	for _, name := range topics {
+		if !found[name] {
+			t.refuse(Invalid, "topic %s does not exist", name)
+		}
+	}
+	return t.verdict()
+}

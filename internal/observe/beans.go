@@ -1,0 +1,116 @@
+package observe
+
+// With the profile mbeans, a Writer passes the samples of Kafka's MBeans to package jolokia, and
+// drops all others. So both formats come from one list of metrics.
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/highwater/highwater/internal/observe/jolokia"
+	"github.com/highwater/highwater/internal/transport/meter"
+)
+
+func newAgent(metrics func(context.Context, *Writer)) *jolokia.Agent {
+	return &jolokia.Agent{Started: started, Collect: func(ctx context.Context, b *jolokia.Beans) {
+		metrics(ctx, &Writer{profile: mbeans, beans: b})
+	}}
+}
+
+// OnlyBeans reports whether the Writer drops all metrics that are not Kafka's MBeans. The caller
+// can then save the work for them.
+func (w *Writer) OnlyBeans() bool { return w.profile == mbeans }
+
+// beanFamily stands for the MBeans of a Family. A nil *beanFamily drops its samples.
+type beanFamily struct {
+	to        *jolokia.Beans
+	prefix    string // the MBeans' name without the labels
+	attribute string
+	events    string // what a meter counts; "" for others
+	unit      time.Duration
+}
+
+// Kafka has two libraries for metrics. One makes an MBean for each name, and the other an
+// attribute. The types of the second are in lower case, except for these.
+var quotaTypes = []string{"Produce", "Fetch", "Request"}
+
+func (b Beans) beanFamily(name string, k kind) *beanFamily {
+	f := &beanFamily{to: b.w.beans, prefix: b.domain + ":type=" + b.typ, attribute: name}
+	if unicode.IsLower(rune(b.typ[0])) || slices.Contains(quotaTypes, b.typ) {
+		name = ""
+	} else {
+		f.prefix, f.attribute = f.prefix+",name="+name, "Value"
+		if k == counter {
+			f.events, f.unit = meterUnits(name)
+		}
+	}
+	if !f.to.Wants(b.domain, b.typ, name) {
+		return nil
+	}
+	return f
+}
+
+// meterUnits returns the attributes EventType and RateUnit of one of Kafka's meters.
+func meterUnits(name string) (events string, unit time.Duration) {
+	for _, u := range [][2]string{
+		{"Bytes", "bytes"}, {"MessagesIn", "messages"}, {"Shrinks", "shrinks"}, {"Expands", "expands"}, {"Updates", "failedUpdates"},
+		{"Election", "elections"}, {"Evictions", "evictions"}, {"Acknowledgements", "records"},
+	} {
+		if strings.Contains(name, u[0]) {
+			return u[1], time.Second
+		}
+	}
+	switch {
+	case strings.HasSuffix(name, "IdlePercent"):
+		return "percent", time.Nanosecond
+	case strings.HasSuffix(name, "BlockedPercent"):
+		return "blocked time", time.Nanosecond
+	}
+	return "requests", time.Second
+}
+
+// beanLabel returns a property of an MBean's name. Kafka leaves out those with an empty value.
+func beanLabel(name, value string) Labels {
+	if value == "" {
+		return ""
+	}
+	return Labels(strings.ReplaceAll(name, "_", "-") + "=" + jolokia.Quote(value))
+}
+
+func (f *beanFamily) name(labels []Labels) string {
+	name := f.prefix
+	for _, l := range labels {
+		if l != "" {
+			name += "," + string(l)
+		}
+	}
+	return name
+}
+
+func addSample[T int64 | float64 | string](f *beanFamily, value T, labels []Labels) {
+	if f == nil {
+		return
+	}
+	if count, ok := any(value).(int64); ok && f.events != "" {
+		f.to.AddMeter(f.name(labels), count, f.events, f.unit)
+	} else {
+		f.to.Add(f.name(labels), f.attribute, value)
+	}
+}
+
+func (f *beanFamily) addTimes(h *meter.Histogram, labels []Labels) {
+	if f == nil {
+		return
+	}
+	name, recent := f.name(labels), h.Read(time.Now())
+	mean, deviation := recent.Moments()
+	for attribute, value := range map[string]any{"Count": recent.Count, "Min": recent.Quantile(0), "Max": recent.Quantile(1), "Mean": mean, "StdDev": deviation} {
+		f.to.Add(name, attribute, value)
+	}
+	for _, q := range quantiles {
+		f.to.Add(name, strings.TrimPrefix(q.label, "0.")+"thPercentile", recent.Quantile(q.q))
+	}
+}

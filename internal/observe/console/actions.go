@@ -1,0 +1,195 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/record"
+	"github.com/highwater/highwater/internal/security/audit"
+)
+
+// step is a question or a change. Each action uses some of the fields.
+type step struct {
+	Action     string
+	Node       kafka.BrokerID
+	Topic      string
+	Partition  int32
+	Partitions int32
+	Factor     int16
+	Replicas   []kafka.BrokerID
+	MinISR     int
+	Key        *string
+	Value      string
+	Lab        string // the lab's action
+	Force      bool   // go on although it is not safe
+}
+
+// action has the question of highwater safe for a step, what carries the step out, or both.
+type action struct {
+	judge func(*safety.Cluster, *step) safety.Verdict
+	do    func(*connection, *step) error
+}
+
+var actions = map[string]action{
+	"stop":  {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.Stop(c, s.Node) }},
+	"drain": {judge: func(c *safety.Cluster, s *step) safety.Verdict { return safety.Drain(c, s.Node) }},
+	"reassign": {func(c *safety.Cluster, s *step) safety.Verdict {
+		return safety.Reassign(c, []safety.Move{{Partition: s.partition(), Replicas: s.Replicas}})
+	}, reassign},
+	"min-isr":      {func(c *safety.Cluster, s *step) safety.Verdict { return safety.SetMinISR(c, s.MinISR, s.Topic) }, setMinISR},
+	"create-topic": {do: createTopic},
+	"delete-topic": {do: func(k *connection, s *step) error { return k.Admin.DeleteTopics([]string{s.Topic}) }},
+	"produce":      {do: produce},
+}
+
+func (s *step) partition() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: s.Topic, Partition: s.Partition}
+}
+
+// act answers whether a step is safe, or carries it out. It judges the step again before a change,
+// because the cluster may have changed since the page has asked.
+func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool) (any, error) {
+	select {
+	case c.calls <- struct{}{}:
+		defer func() { <-c.calls }()
+	default:
+		return nil, refuse(http.StatusTooManyRequests, "too many requests at once; try again")
+	}
+	s := new(step)
+	if err := decode(body, s); err != nil {
+		return nil, err
+	}
+	a := actions[s.Action]
+	switch {
+	case change && !c.opts.Write:
+		return nil, refuse(http.StatusForbidden, "this console only reads; an administrator can set highwater.console.access=write. "+
+			"Without logins and ACLs in Kafka, all who can read records here can then delete topics")
+	case change && v.limited != "":
+		return nil, refuse(http.StatusForbidden, "%s", v.limited)
+	case change && s.Action == "lab" && c.opts.Lab != nil:
+		return struct{}{}, c.opts.Lab.Do(ctx, s.Lab, int(s.Node))
+	case change && a.do == nil || !change && a.judge == nil:
+		return nil, refuse(http.StatusBadRequest, "unknown action %.40q", s.Action)
+	}
+	k, err := v.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer k.Close()
+	if a.judge != nil && !(change && s.Force) {
+		now, err := clusterview.Surveyor{Links: k.Links}.Certain(s.Action == "stop", func(error) {})
+		if err != nil {
+			return nil, fmt.Errorf("the state of the cluster is unknown: %w", err)
+		}
+		verdict := a.judge(&now.Cluster, s)
+		if !change {
+			return verdict, nil
+		} else if !verdict.Safe {
+			return nil, refuse(http.StatusConflict, "it is not safe: %s", verdict.Reasons[0].Text)
+		}
+	}
+	err = a.do(k, s)
+	c.opts.Log.Info("change from the console", "action", s.Action, "topic", audit.Quoted(s.Topic), "user", audit.Quoted(v.name), "address", v.address,
+		"forced", s.Force, "done", err == nil)
+	return struct{}{}, err
+}
+
+func createTopic(k *connection, s *step) error {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.TimeoutMillis = k.Admin.RequestTimeoutMillis()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: s.Topic, NumPartitions: cmp.Or(s.Partitions, -1), ReplicationFactor: cmp.Or(s.Factor, -1)}}
+	r, err := k.Admin.Controller("createTopics", req)
+	if err != nil {
+		return err
+	}
+	for _, t := range r.(*kmsg.CreateTopicsResponse).Topics {
+		err = cmp.Or(err, codeError(t.ErrorCode, t.ErrorMessage))
+	}
+	return err
+}
+
+func setMinISR(k *connection, s *step) error {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.Topic,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "min.insync.replicas", Value: new(strconv.Itoa(s.MinISR))}}}}
+	r, err := k.Admin.Controller("incrementalAlterConfigs", req)
+	if err != nil {
+		return err
+	}
+	for _, resource := range r.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		err = cmp.Or(err, codeError(resource.ErrorCode, resource.ErrorMessage))
+	}
+	return err
+}
+
+func reassign(k *connection, s *step) error {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.TimeoutMillis = k.Admin.RequestTimeoutMillis()
+	// The list is never null, which would cancel a move.
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: s.Topic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: s.Partition, Replicas: clusterview.ConvertIDs[int32](s.Replicas)}}}}
+	r, err := k.Admin.Controller("alterPartitionReassignments", req)
+	if err != nil {
+		return err
+	}
+	resp := r.(*kmsg.AlterPartitionAssignmentsResponse)
+	err = codeError(resp.ErrorCode, resp.ErrorMessage)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, codeError(p.ErrorCode, p.ErrorMessage))
+		}
+	}
+	return err
+}
+
+// produce writes one record with acks=all. It doesn't retry, so that the user sees every refusal.
+func produce(k *connection, s *step) error {
+	l, err := k.layout([]string{s.Topic})
+	if err != nil {
+		return err
+	}
+	for _, t := range l.topics {
+		err = cmp.Or(err, codeError(t.ErrorCode, nil))
+	}
+	leader, exists := l.leaders[s.partition()]
+	if err != nil {
+		return err
+	} else if !exists {
+		return fmt.Errorf("topic %s has no partition %d", s.Topic, s.Partition)
+	} else if l.links[leader] == nil {
+		return fmt.Errorf("%s has no leader", s.partition())
+	}
+	var key []byte
+	if s.Key != nil {
+		key = []byte(*s.Key)
+	}
+	builder := record.NewBuilder(record.DefaultBatchOptions(0))
+	builder.Append(time.Now().UnixMilli(), key, []byte(s.Value))
+	batch, err := builder.Build()
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, k.Admin.RequestTimeoutMillis()-500
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: s.Topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: s.Partition, Records: batch}}}}
+	resp, err := ask[*kmsg.ProduceResponse](k, l.links[leader], client.AtMost{Request: req, Version: 12}) // the last one with names
+	if err != nil {
+		return fmt.Errorf("the record may or may not be written: %w", err)
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			err = cmp.Or(err, codeError(p.ErrorCode, p.ErrorMessage))
+		}
+	}
+	return err
+}

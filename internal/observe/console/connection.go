@@ -1,0 +1,166 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+)
+
+// The special timestamps of ListOffsets, and its replica id of a consumer.
+const (
+	latest, earliest = -1, -2
+	asConsumer       = -1
+)
+
+// connection reaches all brokers as one user. It is not safe for concurrent use.
+type connection struct {
+	clusterview.Surveyor
+	limited string // see visitor
+}
+
+// connect returns a connection that works until ctx ends. The caller closes it.
+func (v *visitor) connect(ctx context.Context) (*connection, error) {
+	t := v.target
+	secured, err := t.settingsFor(v.keys)
+	if err != nil {
+		return nil, err
+	}
+	opts := []kgo.Opt{kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return t.dial(ctx, addr, secured, v.keys != nil && v.sasl == nil)
+	})}
+	if v.sasl != nil {
+		opts = append(opts, kgo.SASL(v.sasl))
+	}
+	// A page must soon say that a node doesn't answer.
+	a, err := client.NewAdmin(ctx, io.Discard, []client.Property{
+		{Key: "bootstrap.servers", Value: strings.Join(t.Seeds, ",")}, {Key: "client.id", Value: "highwater-console"},
+		{Key: "request.timeout.ms", Value: "3000"}, {Key: "default.api.timeout.ms", Value: "5000"},
+	}, opts...)
+	if err != nil {
+		return nil, err
+	}
+	a.PlainTimeouts = true
+	return &connection{clusterview.Surveyor{Links: client.NewLinks(a), Lenient: true}, v.limited}, nil
+}
+
+// layout is one broker's word on the live brokers and on the leaders of some topics.
+type layout struct {
+	*connection
+	links   map[int32]*kgo.Broker
+	leaders map[kafka.TopicPartition]int32
+	topics  []kmsg.MetadataResponseTopic
+}
+
+// layout describes the named topics, or all if topics is nil.
+func (k *connection) layout(topics []string) (*layout, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	if topics != nil {
+		req.Topics = []kmsg.MetadataRequestTopic{}
+	}
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	r, err := k.Admin.Any("metadata", req)
+	if err != nil {
+		return nil, err
+	}
+	resp := r.(*kmsg.MetadataResponse)
+	l := &layout{k, map[int32]*kgo.Broker{}, map[kafka.TopicPartition]int32{}, resp.Topics}
+	for _, b := range resp.Brokers {
+		if l.links[b.NodeID], err = k.LinkTo(client.JoinAddress(b.Host, b.Port)); err != nil {
+			return nil, err
+		}
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			l.leaders[kafka.TopicPartition{Topic: text(t.Topic), Partition: p.Partition}] = p.Leader
+		}
+	}
+	return l, nil
+}
+
+// askAll calls ask for all brokers at once. It returns their answers, and a note on each failure.
+func askAll[T any](l *layout, ask func(id int32, link *kgo.Broker) ([]T, error)) (all []T, notes []string) {
+	ids := slices.Sorted(maps.Keys(l.links))
+	answers, errs := make([][]T, len(ids)), make([]error, len(ids))
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		wg.Go(func() { answers[i], errs[i] = ask(id, l.links[id]) })
+	}
+	wg.Wait()
+	for i, err := range errs {
+		if err != nil {
+			notes = append(notes, fmt.Sprintf("The answer of broker %d is missing: %v", ids[i], err))
+		}
+	}
+	return list(slices.Concat(answers...)), list(notes)
+}
+
+// ledBy returns the partitions among keys that a broker leads.
+func (l *layout) ledBy(id int32, keys []kafka.TopicPartition) []kafka.TopicPartition {
+	return slices.DeleteFunc(slices.Clone(keys), func(p kafka.TopicPartition) bool {
+		leader, known := l.leaders[p]
+		return !known || leader != id
+	})
+}
+
+// offsets asks the leaders of partitions for the offsets at a time. Those without an answer are
+// missing.
+func (l *layout) offsets(keys []kafka.TopicPartition, timestamp int64) map[kafka.TopicPartition]int64 {
+	parts, _ := askAll(l, func(id int32, link *kgo.Broker) ([]map[kafka.TopicPartition]int64, error) {
+		return []map[kafka.TopicPartition]int64{l.Offsets(link, l.ledBy(id, keys), asConsumer, timestamp)}, nil
+	})
+	all := map[kafka.TopicPartition]int64{}
+	for _, part := range parts {
+		maps.Copy(all, part)
+	}
+	return all
+}
+
+// ask sends one request to a broker.
+func ask[Response kmsg.Response](k *connection, link *kgo.Broker, req kmsg.Request) (Response, error) {
+	r, err := k.AskOnce(link, req)
+	resp, _ := r.(Response)
+	return resp, err
+}
+
+// codeError returns the error of a code, or nil.
+func codeError(code int16, message *string) error {
+	return client.ErrorOf(client.CodeError(code, message))
+}
+
+func text(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// list makes JSON show a nil slice as [].
+func list[T any](s []T) []T {
+	if s == nil {
+		return []T{}
+	}
+	return s
+}
+
+// known returns a map's value, or nil, which JSON shows as null.
+func known[K comparable](m map[K]int64, key K) *int64 {
+	if n, ok := m[key]; ok && n >= 0 {
+		return &n
+	}
+	return nil
+}

@@ -1,0 +1,247 @@
+package console
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/clusterview"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+)
+
+// clusterPage has the data of the overview, brokers, quorum, topics and reassignments.
+type clusterPage struct {
+	Problems []problem `json:"problems"`
+	// Note says what is missing from the picture.
+	Note       string         `json:"note"`
+	Brokers    []brokerRow    `json:"brokers"`
+	Quorum     *quorumPage    `json:"quorum"`
+	Topics     []topicRow     `json:"topics"`
+	Moves      []moveRow      `json:"moves"`
+	Partitions []partitionRow `json:"partitions"` // of one topic, or of all on request
+	Topic      *topicPage     `json:"topic"`
+	// Written is the sum of all end offsets at the time At, on request.
+	Written *int64 `json:"written"`
+	At      int64  `json:"at"`
+}
+
+type brokerRow struct {
+	ID       kafka.BrokerID `json:"id"`
+	Rack     string         `json:"rack"`
+	Address  string         `json:"address"`
+	State    string         `json:"state"` // up, fenced or silent
+	Leaders  int            `json:"leaders"`
+	Replicas int            `json:"replicas"`
+	Lagging  int            `json:"lagging"`
+	Dirs     []dirRow       `json:"dirs"`
+	Findings []string       `json:"findings"`
+}
+
+type dirRow struct {
+	Path     string `json:"path"`
+	Failed   bool   `json:"failed"`
+	Cordoned bool   `json:"cordoned"`
+	Logs     int64  `json:"logs"`
+	Total    int64  `json:"total"`
+	Free     int64  `json:"free"`
+}
+
+type quorumPage struct {
+	Leader        int32          `json:"leader"`
+	Epoch         int32          `json:"epoch"`
+	HighWatermark int64          `json:"highWatermark"`
+	Static        bool           `json:"static"`
+	Members       []quorumMember `json:"members"`
+}
+
+type quorumMember struct {
+	ID      int32  `json:"id"`
+	Voter   bool   `json:"voter"`
+	Live    bool   `json:"live"`
+	End     int64  `json:"end"`
+	Fetched int64  `json:"fetched"` // milliseconds ago, by the leader's clock; -1 for never
+	Address string `json:"address"`
+}
+
+type topicRow struct {
+	Name       string `json:"name"`
+	Partitions int    `json:"partitions"`
+	Factor     int    `json:"factor"`
+	MinISR     int    `json:"minIsr"` // 0 if the user may not see it
+	Bytes      int64  `json:"bytes"`  // -1 if unknown
+	State      state  `json:"state"`  // of its worst partition
+	Affected   int    `json:"affected"`
+}
+
+type moveRow struct {
+	Topic     string           `json:"topic"`
+	Partition int32            `json:"partition"`
+	Target    []kafka.BrokerID `json:"target"`
+	Adding    []kafka.BrokerID `json:"adding"`
+	Removing  []kafka.BrokerID `json:"removing"`
+	Total     int64            `json:"total"`
+	Left      int64            `json:"left"`
+	Stuck     string           `json:"stuck"`
+}
+
+type partitionRow struct {
+	Topic     string           `json:"topic"`
+	Partition int32            `json:"partition"`
+	Leader    kafka.BrokerID   `json:"leader"`
+	Replicas  []kafka.BrokerID `json:"replicas"`
+	InSync    []kafka.BrokerID `json:"inSync"`
+	Required  int              `json:"required"`
+	Bytes     int64            `json:"bytes"`
+	State     state            `json:"state"`
+	*partitionDetail
+}
+
+// clusterView takes these parameters: topic adds its details, partitions those of all topics, and
+// written the sum of their offsets.
+func clusterView(query url.Values) (view, error) {
+	return func(k *connection) (any, time.Duration, error) {
+		x, err := k.Examine(time.Second, false)
+		if err != nil {
+			return nil, 0, err
+		}
+		d := diagnose(k, x)
+		page := &clusterPage{Problems: d.problems(), Brokers: d.brokers(), Topics: d.topics(), Moves: d.moves(), Partitions: []partitionRow{}}
+		if x.Quorum != nil {
+			page.Quorum = describeQuorum(x.View)
+		}
+		if client.Denied(x.NoQuorum) || client.Denied(x.Doubt) {
+			page.Note = "Your ACLs hide a part of the picture. All of it needs Describe on the cluster, and Describe and DescribeConfigs on all topics."
+		}
+		for _, p := range d.Partitions {
+			if query.Has("partitions") || p.ID.Topic == query.Get("topic") {
+				page.Partitions = append(page.Partitions, partitionRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Leader: p.Leader,
+					Replicas: p.Replicas, InSync: list(d.InSync(p)), Required: p.Required(), Bytes: d.size(p), State: d.state(p)})
+			}
+		}
+		if query.Has("topic") && len(page.Partitions) > 0 {
+			page.Topic = describeTopic(k, d, page.Partitions)
+		}
+		if query.Has("written") {
+			page.Written, page.At = written(k, d), time.Now().UnixMilli()
+		}
+		return page, pauseFor(len(x.Partitions)), nil
+	}, nil
+}
+
+// written returns nil if a leader doesn't answer, because the sum would drop.
+func written(k *connection, d *diagnosis) *int64 {
+	l, keys := d.layout(k), client.SortedPartitions(d.Index)
+	keys = slices.DeleteFunc(keys, internal)
+	ends, sum := l.offsets(keys, latest), int64(0)
+	for _, end := range ends {
+		sum += end
+	}
+	if len(ends) < len(keys) {
+		return nil
+	}
+	return &sum
+}
+
+func (d *diagnosis) brokers() []brokerRow {
+	rows, at := make([]brokerRow, len(d.Brokers)), map[kafka.BrokerID]*brokerRow{}
+	for i, b := range d.Brokers {
+		r := d.Reports[b.ID]
+		row := brokerRow{ID: b.ID, Rack: b.Rack, Address: r.Addr, State: "up", Dirs: []dirRow{}, Findings: []string{}}
+		if r.Err != nil {
+			row.State = "silent"
+		} else if !b.Live {
+			row.State = "fenced"
+		}
+		for _, dir := range r.Dirs {
+			out := dirRow{Path: dir.Dir, Failed: dir.ErrorCode != 0, Cordoned: dir.IsCordoned, Total: dir.TotalBytes, Free: dir.UsableBytes}
+			for _, t := range dir.Topics {
+				for _, p := range t.Partitions {
+					out.Logs += p.Size
+				}
+			}
+			row.Dirs = append(row.Dirs, out)
+		}
+		rows[i], at[b.ID] = row, &rows[i]
+	}
+	for _, p := range d.Partitions {
+		for _, id := range p.Replicas {
+			if row := at[id]; row != nil {
+				row.Replicas++
+				if id == p.Leader {
+					row.Leaders++
+				}
+			}
+		}
+	}
+	for _, f := range d.findings {
+		if row := at[f.Broker]; row != nil {
+			row.Lagging, row.Findings = f.Lagging, f.Lines
+		}
+	}
+	return rows
+}
+
+func (d *diagnosis) topics() []topicRow {
+	rows := []topicRow{}
+	for _, p := range d.Partitions { // sorted by topic
+		if len(rows) == 0 || rows[len(rows)-1].Name != p.ID.Topic {
+			rows = append(rows, topicRow{Name: p.ID.Topic, Factor: len(p.Target()), MinISR: p.MinISR, Bytes: -1})
+		}
+		row, s := &rows[len(rows)-1], d.state(p)
+		row.Partitions, row.State = row.Partitions+1, max(row.State, s)
+		if size := d.size(p); size >= 0 {
+			row.Bytes = max(row.Bytes, 0) + size
+		}
+		if s != healthy {
+			row.Affected++
+		}
+	}
+	return rows
+}
+
+func (d *diagnosis) moves() []moveRow {
+	rows, moves := []moveRow{}, []safety.Move{}
+	for _, p := range d.Partitions {
+		if move := (safety.Move{Partition: p.ID, Replicas: p.Target()}); p.Moving() {
+			moves = append(moves, move)
+			rows = append(rows, moveRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Target: move.Replicas, Adding: list(p.Adding), Removing: list(p.Removing),
+				Total: p.Size * int64(len(clusterview.Copies(p, move))), Left: d.BytesLeft(move)})
+		}
+	}
+	if len(moves) == 0 {
+		return rows
+	}
+	stuck := map[string]string{}
+	for _, r := range safety.Reassign(&d.Cluster, moves).Reasons {
+		if r.Kind == safety.Stuck {
+			stuck[r.Partition] = r.Text
+		}
+	}
+	for i, move := range moves {
+		rows[i].Stuck = stuck[move.Partition.String()]
+	}
+	return rows
+}
+
+func describeQuorum(v *clusterview.View) *quorumPage {
+	q := v.Quorum
+	page := &quorumPage{Leader: q.LeaderID, Epoch: q.LeaderEpoch, HighWatermark: q.HighWatermark, Static: v.StaticVoters}
+	for i, r := range slices.Concat(q.CurrentVoters, q.Observers) {
+		m := quorumMember{ID: r.ReplicaID, Voter: i < len(q.CurrentVoters), End: r.LogEndOffset, Fetched: -1}
+		if r.LastFetchTimestamp > 0 {
+			m.Fetched = max(q.Leader.LastFetchTimestamp-r.LastFetchTimestamp, 0)
+		}
+		m.Live = slices.Contains(v.Voters, safety.Voter{ID: kafka.BrokerID(m.ID), Live: true})
+		if !m.Voter {
+			m.Live = m.Fetched >= 0 && m.Fetched <= safety.VoterLag.Milliseconds()
+		} else if e := q.Nodes[m.ID]; len(e) > 0 {
+			m.Address = client.JoinAddress(e[0].Host, int32(e[0].Port))
+		}
+		page.Members = append(page.Members, m)
+	}
+	slices.SortStableFunc(page.Members, func(a, b quorumMember) int { return cmp.Or(first(a.Voter, b.Voter), cmp.Compare(a.ID, b.ID)) })
+	return page
+}

@@ -1,0 +1,220 @@
+package monitor
+
+// The files metrics*.go list the metrics. A value that is unknown has no sample.
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/partition/disk"
+	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/transport/server"
+)
+
+func (m *Monitor) scrape(ctx context.Context, w *observe.Writer) {
+	m.writeProcess(w)
+	m.writeListeners(w)
+	m.writeCertificates(w)
+	m.writeRequests(w)
+	m.writeQuotas(w)
+	m.writeVerdicts(w)
+	writeTelemetry(w, m.node.Telemetry)
+	m.writeSpace(w)
+	m.writeImpaired(w)
+	w.Idle(&m.idle)
+	if q := m.quorum.Load(); q != nil {
+		image, status := m.node.Image(), q.Status()
+		m.writeQuorum(w, image, status, q.Directory)
+		writeQuorumMeters(w, q)
+		if m.static.IsController {
+			m.writeController(w, image, status, q.Elections())
+			writeMigration(w, image, q.Migration)
+		}
+	}
+	if c := m.controller.Load(); c != nil {
+		writeControllerMeters(w, c)
+	}
+	if b := m.broker.Load(); b != nil {
+		stats := m.replicaStats(b.Replicas)
+		writeReplicas(w, stats, b.MinFetchRate(time.Now()))
+		m.writeTopics(w, stats)
+		writePartitions(w, stats.Partitions)
+		m.writeProducers(w, stats.Partitions)
+		m.writeDisks(w, b.Disks)
+		writeScrub(w, b)
+		m.writeSessions(w)
+		writeShares(w, b.Shares)
+		writeWindow(w.Beans("kafka.server", "group-coordinator-metrics"), "partition-load-time", &b.Groups.LoadTimes)
+		writeWindow(w.Beans("kafka.server", "transaction-coordinator-metrics"), "partition-load-time", &b.Transactions.LoadTimes)
+		m.writeGroups(ctx, w, b)
+		if !w.OnlyBeans() {
+			image := m.node.Image()
+			m.writeOutOfSync(w, image)
+			m.writeCluster(w, image)
+			m.writeAssignments(w, image, len(stats.Partitions))
+			writeTransactions(ctx, w, b)
+		}
+	}
+}
+
+func (m *Monitor) writeProcess(w *observe.Writer) {
+	w.Gauge("highwater_ready", "1 if /readyz succeeds.").Int(oneIf(m.readiness() == ""))
+	if !m.static.IsBroker {
+		w.Process(w.Beans("kafka.server", "ControllerServer"))
+		return
+	}
+	state := lifecycle.NotRunning
+	if q := m.quorum.Load(); q != nil {
+		state = q.BrokerState()
+	}
+	b := w.Beans("kafka.server", "KafkaServer")
+	b.Gauge("BrokerState").Int(int64(state))
+	w.Process(b)
+}
+
+func (m *Monitor) writeListeners(w *observe.Writer) {
+	each := func(f *observe.Family, write func(*observe.Family, *server.Metrics, observe.Labels)) {
+		for _, e := range m.node.Config().Listeners {
+			if l := m.node.Server.Metrics(e.Listener); l != nil {
+				write(f, l, w.Label("listener", e.Listener))
+			}
+		}
+	}
+	type metrics = *server.Metrics
+	value := func(f *observe.Family, of func(metrics) float64) {
+		each(f, func(f *observe.Family, l metrics, listener observe.Labels) { f.Float(of(l), listener) })
+	}
+	b, now := w.Beans("kafka.server", "socket-server-metrics"), time.Now()
+	value(b.Gauge("connection-count"), func(l metrics) float64 { return float64(l.Connections.Load()) })
+	value(b.Counter("connection-creation-total"), func(l metrics) float64 { return float64(l.Accepted.Load()) })
+	value(b.Gauge("connection-creation-rate"), func(l metrics) float64 { return l.Opened.Read(now).PerSecond })
+	value(b.Counter("connection-close-total"), func(l metrics) float64 { return float64(l.Ended.Load()) })
+	value(b.Gauge("connection-close-rate"), func(l metrics) float64 { return l.Closed.Read(now).PerSecond })
+	value(b.Gauge("expired-connections-killed-count"), func(l metrics) float64 { return float64(l.ExpiredIdle.Load()) })
+	value(b.Counter("failed-authentication-total"), func(l metrics) float64 { return float64(l.FailedHandshakes.Load()) })
+	value(b.Counter("incoming-byte-total"), func(l metrics) float64 { return float64(l.BytesIn.Load()) })
+	value(b.Counter("outgoing-byte-total"), func(l metrics) float64 { return float64(l.BytesOut.Load()) })
+	each(b.Gauge("connections"), func(f *observe.Family, l metrics, listener observe.Labels) {
+		for s, n := range l.Software() {
+			f.Int(n, w.Label("clientSoftwareName", s.Name), w.Label("clientSoftwareVersion", s.Version), listener)
+		}
+	})
+	each(w.Beans("kafka.network", "Acceptor").Counter("AcceptorBlockedPercent"), func(f *observe.Family, l metrics, listener observe.Labels) {
+		f.Int(l.Blocked.Load(), listener)
+	})
+}
+
+// writeSpace writes the disks of the directories that work.
+func (m *Monitor) writeSpace(w *observe.Writer) {
+	var labels []observe.Labels
+	var sizes []int64
+	var rooms []disk.Usage
+	f := w.Gauge("highwater_disk_free_bytes", "Free space on the disk of a log directory, or of the metadata log.")
+	for _, d := range m.node.AllDirs() {
+		if d.Err() != nil {
+			continue
+		}
+		if size, free, err := d.Space().Stat(); err == nil {
+			label := w.Label("directory", d.Name)
+			f.Int(free, label)
+			labels, sizes, rooms = append(labels, label), append(sizes, size), append(rooms, d.Space().Usage())
+		}
+	}
+	f = w.Gauge("highwater_disk_size_bytes", "Size of the disk of a log directory, or of the metadata log.")
+	for i, size := range sizes {
+		f.Int(size, labels[i])
+	}
+	room := func(f *observe.Family, value func(disk.Usage) int64) {
+		for i, r := range rooms {
+			f.Int(value(r), labels[i])
+		}
+	}
+	room(w.Gauge("highwater_disk_full", "1 while a directory refuses records because its disk lacks space."), func(r disk.Usage) int64 {
+		if r.Full {
+			return 1
+		}
+		return 0
+	})
+	room(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r disk.Usage) int64 { return r.Reserve })
+	room(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r disk.Usage) int64 { return r.Held })
+	room(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r disk.Usage) int64 { return r.Refused })
+}
+
+func (m *Monitor) writeImpaired(w *observe.Writer) {
+	f := w.Gauge("highwater_disk_impaired", "1 from when a directory is slow or full until it has proved to be well again.")
+	for _, d := range m.node.AllDirs() {
+		var n int64
+		if d.Waits().Impaired.Load() {
+			n = 1
+		}
+		if d.Err() == nil {
+			f.Int(n, w.Label("directory", d.Name))
+		}
+	}
+}
+
+func (m *Monitor) writeCertificates(w *observe.Writer) {
+	f := w.Gauge("highwater_certificate_expiry_timestamp_seconds", "When the certificate in use expires.")
+	for listener, expiry := range m.node.Certificates {
+		f.Int(expiry.Unix(), w.Label("listener", listener))
+	}
+}
+
+func (m *Monitor) writeVerdicts(w *observe.Writer) {
+	f := w.Counter("highwater_liveness_verdicts_total", "Verdicts of this node's failure detection. Each one is a line in its log.")
+	for k := range liveness.VerdictKinds {
+		f.Int(m.node.Verdicts(k), w.Label("verdict", k.String()))
+	}
+}
+
+func (m *Monitor) writeRequests(w *observe.Writer) {
+	apis := m.requests.Used()
+	b := w.Beans("kafka.network", "RequestMetrics")
+	f := b.Counter("RequestsPerSec")
+	for _, a := range apis {
+		for version := range a.Versions {
+			if n := a.Versions[version].Load(); n > 0 {
+				f.Int(n, w.Label("request", a.Name), w.Label("version", strconv.Itoa(version)))
+			}
+		}
+	}
+	f = b.Counter("ErrorsPerSec")
+	for _, a := range apis {
+		for code, n := range a.Errors() {
+			f.Int(n, w.Label("request", a.Name), w.Label("error", errorName(code)))
+		}
+	}
+	each := func(f *observe.Family, times func(*meter.API) *meter.Histogram) {
+		for _, a := range apis {
+			f.Times(times(a), w.Label("request", a.Name))
+		}
+	}
+	each(b.Histogram("TotalTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Total })
+	each(b.Histogram("LocalTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Local })
+	each(b.Histogram("RemoteTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Remote })
+	each(b.Histogram("ResponseSendTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Send })
+	each(b.Histogram("ThrottleTimeMs"), func(a *meter.API) *meter.Histogram { return &a.Throttle })
+}
+
+func errorName(code int16) string {
+	if code == 0 {
+		return "NONE"
+	}
+	if e, ok := errors.AsType[*kerr.Error](kerr.ForCode(code)); ok && e.Code == code {
+		return e.Name
+	}
+	return strconv.Itoa(int(code))
+}
+
+// writeWindow writes the attributes name-avg and name-max.
+func writeWindow(b observe.Beans, name string, values *meter.Window) {
+	recent := values.Read(time.Now())
+	b.Gauge(name + "-avg").Float(recent.Mean)
+	b.Gauge(name + "-max").Float(recent.Max)
+}

@@ -1,0 +1,89 @@
+package monitor
+
+import (
+	"time"
+
+	"github.com/highwater/highwater/internal/cluster/controllerloop"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/quorum/raft"
+)
+
+func (m *Monitor) writeQuorum(w *observe.Writer, image *metadata.Image, s raft.Status, dir kafka.DirectoryID) {
+	state := s.Role.String()
+	if s.Role == raft.Follower && !s.Voters.Contains(raft.ReplicaKey{ID: m.id, Directory: dir}) {
+		state = "observer"
+	}
+	b := w.Beans("kafka.server", "raft-metrics")
+	b.Text("current-state", state)
+	b.Gauge("current-leader").Int(int64(s.Leader))
+	b.Gauge("current-epoch").Int(int64(s.Epoch))
+	b.Gauge("current-vote").Int(int64(s.Voted.ID))
+	b.Gauge("high-watermark").Int(s.HighWatermark)
+	b.Gauge("log-end-offset").Int(s.LogEnd)
+	b.Gauge("log-end-epoch").Int(int64(s.LogEndEpoch))
+	b.Gauge("number-of-voters").Int(int64(s.Voters.Len()))
+	if s.Role == raft.Leader {
+		b.Gauge("number-of-observers").Int(int64(s.Observers))
+	}
+	if image.MetadataVersion() == 0 {
+		return
+	}
+	b = w.Beans("kafka.server", "MetadataLoader")
+	b.Gauge("CurrentControllerId").Int(int64(s.Leader))
+	b.Gauge("CurrentMetadataVersion").Int(int64(image.MetadataVersion()))
+	if at := image.Provenance(); m.static.IsBroker {
+		b = w.Beans("kafka.server", "broker-metadata-metrics")
+		b.Gauge("last-applied-record-offset").Int(at.Offset)
+		b.Gauge("last-applied-record-timestamp").Int(at.Timestamp)
+		b.Gauge("last-applied-record-lag-ms").Int(time.Now().UnixMilli() - at.Timestamp)
+	}
+}
+
+func writeQuorumMeters(w *observe.Writer, q *Quorum) {
+	b, now := w.Beans("kafka.server", "raft-metrics"), time.Now()
+	b.Gauge("append-records-rate").Float(q.Meters.Appended.Read(now).PerSecond)
+	b.Gauge("fetch-records-rate").Float(q.Meters.Fetched.Read(now).PerSecond)
+	writeWindow(b, "commit-latency", &q.Meters.Commits)
+	writeWindow(b, "election-latency", &q.Meters.Elections)
+	w.Counter("highwater_damaged_metadata_files_total", "Damaged segments and snapshots of the metadata log that were found.").Int(q.Meters.Damaged.Load())
+	b = w.Beans("kafka.server", "raft-channel-metrics")
+	b.Counter("request-total").Float(float64(q.Traffic.Requests.Load()))
+	b.Counter("response-total").Float(float64(q.Traffic.Responses.Load()))
+	b.Counter("outgoing-byte-total").Float(float64(q.Traffic.BytesOut.Load()))
+	b.Counter("incoming-byte-total").Float(float64(q.Traffic.BytesIn.Load()))
+}
+
+func writeControllerMeters(w *observe.Writer, c *controllerloop.Meters) {
+	b := w.Beans("kafka.controller", "ControllerEventManager")
+	b.Histogram("EventQueueTimeMs").Times(&c.Queued)
+	b.Histogram("EventQueueProcessingTimeMs").Times(&c.Deciding)
+	w.Beans("kafka.controller", "KafkaController").Gauge("MetadataErrorCount").Int(c.Panics.Load())
+}
+
+// writeController writes the state of the cluster. As in Kafka, standby controllers report it too.
+func (m *Monitor) writeController(w *observe.Writer, image *metadata.Image, s raft.Status, elections metadata.Elections) {
+	b := w.Beans("kafka.controller", "ControllerStats")
+	b.Counter("UncleanLeaderElectionsPerSec").Int(elections.Unclean)
+	b.Counter("ElectionFromEligibleLeaderReplicasPerSec").Int(elections.FromELR)
+
+	b = w.Beans("kafka.controller", "KafkaController")
+	b.Gauge("ActiveControllerCount").Int(oneIf(s.Role == raft.Leader && s.HighWatermark > s.EpochStart))
+	at := image.Provenance()
+	if s.Current == 0 || at.Offset+1 < s.Current {
+		return // the image shows the past, and old failures must not raise alerts
+	}
+	c := m.countCluster(image)
+	b.Gauge("OfflinePartitionsCount").Int(c.offline)
+	b.Gauge("PreferredReplicaImbalanceCount").Int(c.notPreferred)
+	b.Gauge("GlobalTopicCount").Int(int64(image.NumTopics()))
+	b.Gauge("GlobalPartitionCount").Int(int64(image.NumPartitions()))
+	b.Gauge("ActiveBrokerCount").Int(c.active)
+	b.Gauge("FencedBrokerCount").Int(c.fenced)
+	b.Gauge("ControlledShutdownBrokerCount").Int(c.shuttingDown)
+	b.Gauge("LastCommittedRecordOffset").Int(max(s.HighWatermark-1, at.Offset))
+	b.Gauge("LastAppliedRecordOffset").Int(at.Offset)
+	b.Gauge("LastAppliedRecordTimestamp").Int(at.Timestamp)
+	b.Gauge("LastAppliedRecordLagMs").Int(time.Now().UnixMilli() - at.Timestamp)
+}

@@ -1,0 +1,26 @@
+package monitor
+
+import (
+	"unicode/utf8"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/quota"
+)
+
+func (m *Monitor) writeQuotas(w *observe.Writer) {
+	usage := m.node.Quotas.Usage()
+	for kind, names := range [...][2]string{quota.Produce: {"Produce", "byte-rate"}, quota.Fetch: {"Fetch", "byte-rate"}, quota.Request: {"Request", "request-time"}} {
+		each := func(name string, value func(api.QuotaUsage) float64) {
+			f := w.Beans("kafka.server", names[0]).Gauge(name)
+			for _, u := range usage {
+				// Different invalid names could get the same label.
+				if u.Kind == quota.Kind(kind) && utf8.ValidString(u.User) && utf8.ValidString(u.ClientID) {
+					f.Float(value(u), w.Label("user", u.User), w.Label("client_id", u.ClientID))
+				}
+			}
+		}
+		each(names[1], func(u api.QuotaUsage) float64 { return u.PerSecond })
+		each("throttle-time", func(u api.QuotaUsage) float64 { return float64(u.Throttle.Milliseconds()) })
+	}
+}

@@ -1,0 +1,182 @@
+package monitor
+
+import (
+	"iter"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/cluster/controllerloop"
+	"github.com/highwater/highwater/internal/cluster/lifecycle"
+	"github.com/highwater/highwater/internal/cluster/liveness"
+	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/coordinator/coordloop"
+	"github.com/highwater/highwater/internal/coordinator/group"
+	"github.com/highwater/highwater/internal/coordinator/txn"
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/observe"
+	"github.com/highwater/highwater/internal/observe/logging"
+	"github.com/highwater/highwater/internal/partition/replica"
+	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/quorum/raft"
+	"github.com/highwater/highwater/internal/quorum/raftloop"
+	"github.com/highwater/highwater/internal/share/sharing"
+	"github.com/highwater/highwater/internal/transport/meter"
+	"github.com/highwater/highwater/internal/transport/peer"
+	"github.com/highwater/highwater/internal/transport/server"
+)
+
+// Monitor is a node's HTTP listener. If none is configured, it serves nothing.
+type Monitor struct {
+	id       kafka.BrokerID
+	static   *config.Broker
+	settings *config.HTTP // nil without an HTTP listener, like the next two
+	requests *meter.Requests
+	server   *observe.Server
+	idle     observe.Idle
+	// counting has capacity 1. It is taken while a goroutine of replicaStats runs.
+	counting chan struct{}
+
+	node       Sources
+	controller atomic.Pointer[controllerloop.Meters] // nil until the controller runs
+	quorum     atomic.Pointer[Quorum]                // nil until the node follows the metadata log
+	broker     atomic.Pointer[Broker]                // nil until the logs are recovered
+	sessions   sync.Map                              // the *api.Sessions of each broker listener, by name
+}
+
+// Sources holds the parts of a node that exist before it opens its metadata log. All sources are
+// used concurrently until Close returns, which may be after they have stopped.
+type Sources struct {
+	Starting, Stopping, Failed func() bool
+
+	Config func() *config.Broker
+	Image  func() *metadata.Image
+	MinISR func(image *metadata.Image, topic string) int
+
+	// Verdicts returns how many verdicts of a kind the node has given.
+	Verdicts func(liveness.VerdictKind) int64
+
+	Console observe.Site // may be nil
+
+	Server *server.Server
+	Quotas *api.Quotas
+
+	Telemetry Telemetry
+
+	// Certificates yields the expiry of each certificate in use, sorted by listener.
+	Certificates iter.Seq2[string, time.Time]
+
+	Dirs     func() []*replica.Dir // the open directories in log.dirs
+	LostDirs func() []string       // those that could not be opened
+	AllDirs  func() []*replica.Dir // Dirs, and the directory of the metadata log
+}
+
+// Quorum holds the sources of a node that follows the metadata log.
+type Quorum struct {
+	Directory kafka.DirectoryID // of the metadata log
+	Status    func() raft.Status
+	Meters    *raftloop.Meters
+	Traffic   *peer.Traffic // of its requests to voters
+	// Leads reports whether the quorum has a leader that this node can reach.
+	Leads         func(raft.Status) bool
+	AskController func(req kmsg.Request, timeout time.Duration, done func(kmsg.Response, error))
+	// Elections returns the numbers of partitions' elections since the node started.
+	Elections   func() metadata.Elections
+	BrokerState func() lifecycle.State // only called with the broker role
+	Migration   Migration              // only used with the controller role
+}
+
+// Broker holds the sources of a broker that has recovered its logs.
+type Broker struct {
+	Replicas     *replica.Set
+	Disks        *storageloop.Loop
+	Groups       *coordloop.Loop[*group.Shard]
+	Transactions *coordloop.Loop[*txn.Shard]
+	Shares       *sharing.Set
+	MinFetchRate func(now time.Time) float64
+	// Client and Endpoint reach the other brokers, whose high watermarks the consumer lag needs.
+	Client   *peer.Client
+	Endpoint func(kafka.BrokerID) (peer.Endpoint, bool)
+}
+
+// New checks the settings of the HTTP listener in a node's configuration file.
+func New(c *config.Broker) (*Monitor, error) {
+	settings, err := c.HTTP()
+	if err != nil {
+		return nil, err
+	}
+	m := &Monitor{id: kafka.BrokerID(c.NodeID), static: c, settings: settings, counting: make(chan struct{}, 1)}
+	if m.Enabled() {
+		m.requests = new(meter.Requests)
+	}
+	return m, nil
+}
+
+// Enabled reports whether an HTTP listener is configured. Without one, nothing needs to be counted.
+func (m *Monitor) Enabled() bool { return m.settings != nil }
+
+// Requests returns the meter for the node's server to update, or nil without an HTTP listener.
+func (m *Monitor) Requests() *meter.Requests { return m.requests }
+
+// Listen starts to serve. descriptors limits the number of connections.
+func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err error) {
+	if !m.Enabled() {
+		return nil
+	}
+	m.node = s
+	m.server, err = observe.Listen(observe.Options{
+		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
+		Probes:    map[string]observe.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
+		Questions: m.questions(),
+		Metrics:   m.scrape, Jolokia: true, Site: s.Console, Hosts: m.hosts,
+	})
+	if err == nil {
+		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),
+			"open", m.settings.Open)
+	}
+	return err
+}
+
+// hosts returns the names under which the node is known.
+func (m *Monitor) hosts() []string {
+	c := m.node.Config()
+	names := slices.Clone(c.HighwaterConsoleHosts())
+	for _, e := range slices.Concat(c.AdvertisedBroker, c.AdvertisedController) {
+		names = append(names, e.Host)
+	}
+	return names
+}
+
+// SetQuorum makes more sources visible to requests.
+func (m *Monitor) SetQuorum(q Quorum) { m.quorum.Store(&q) }
+
+// SetController makes the controller's meters visible to requests.
+func (m *Monitor) SetController(c *controllerloop.Meters) { m.controller.Store(c) }
+
+// SetBroker makes more sources visible to requests.
+func (m *Monitor) SetBroker(b Broker) { m.broker.Store(&b) }
+
+// SetSessions makes the fetch sessions of a broker listener visible to requests.
+func (m *Monitor) SetSessions(listener string, s *api.Sessions) { m.sessions.Store(listener, s) }
+
+// Addr returns the address of the HTTP listener, or "" if there is none.
+func (m *Monitor) Addr() string {
+	if m.server == nil {
+		return ""
+	}
+	return m.server.Addr()
+}
+
+// Close closes the listener and waits for its requests.
+func (m *Monitor) Close() error {
+	if m.server == nil {
+		return nil
+	}
+	return m.server.Close()
+}

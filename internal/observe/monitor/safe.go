@@ -1,0 +1,274 @@
+package monitor
+
+// This file answers the questions of highwater safe over HTTP.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
+	"github.com/highwater/highwater/internal/maintenance/safety"
+	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/observe"
+)
+
+// safeWait limits the time for finding out the cluster's state. It exceeds safety.VoterLag.
+const safeWait = 5 * time.Second
+
+// judge judges one step.
+type judge = func(*safety.Cluster) safety.Verdict
+
+// questions returns the paths that need a password, except for the metrics.
+func (m *Monitor) questions() map[string]observe.Question {
+	return map[string]observe.Question{
+		"/health":   m.health,
+		"/profiles": profiles,
+		"/safe/stop": m.safe(func(p *parameters) judge {
+			ids := p.takeIDs("broker")
+			return func(c *safety.Cluster) safety.Verdict { return safety.Stop(c, ids...) }
+		}),
+		"/safe/drain": m.safe(func(p *parameters) judge {
+			ids := p.takeIDs("broker")
+			return func(c *safety.Cluster) safety.Verdict { return safety.Drain(c, ids...) }
+		}),
+		"/safe/remove-controller": m.safe(func(p *parameters) judge {
+			id := kafka.BrokerID(p.takeNumber("controller"))
+			return func(c *safety.Cluster) safety.Verdict { return safety.RemoveController(c, id) }
+		}),
+		"/safe/min-isr": m.safe(func(p *parameters) judge {
+			value, topics := p.takeNumber("value"), p.takeList("topic")
+			return func(c *safety.Cluster) safety.Verdict { return safety.SetMinISR(c, int(value), topics...) }
+		}),
+		"/safe/reassign": m.safe(func(p *parameters) judge {
+			tp := kafka.TopicPartition{Topic: p.takeOne("topic"), Partition: p.takeNumber("partition")}
+			moves := []safety.Move{{Partition: tp, Replicas: p.takeIDs("replicas")}}
+			return func(c *safety.Cluster) safety.Verdict { return safety.Reassign(c, moves) }
+		}),
+	}
+}
+
+func (m *Monitor) safe(parse func(*parameters) judge) observe.Question {
+	return func(ctx context.Context, query url.Values) (any, bool, error) {
+		p := parameters{left: query}
+		judge := parse(&p)
+		for name := range p.left { // a yes must not be the answer to a different question
+			p.refuse("unknown parameter %q", name)
+		}
+		if p.err != nil {
+			return nil, false, p.err
+		}
+		c, err := m.currentCluster(ctx)
+		if err != nil {
+			reason := safety.Reason{Kind: safety.NoQuorum, Text: "the state of the cluster is unknown: " + err.Error()}
+			return safety.Verdict{Reasons: []safety.Reason{reason}, Risks: []safety.Risk{}}, false, nil
+		}
+		v := judge(c)
+		return v, v.Safe, nil
+	}
+}
+
+// currentCluster describes the cluster at some moment after the call began. The node's image alone
+// may be old, and a voter that has just died still looks live to the leader. So this waits until
+// each live voter is proven, and until the image has everything committed by then.
+//
+// Likewise, a frozen broker stays in every ISR until its session ends. Brokers fetch the metadata
+// log too, so each one that is in service must give the same proof, or there is no answer.
+func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
+	if problem := m.staleness(); problem != "" {
+		return nil, errors.New(problem)
+	}
+	ctx, cancel := context.WithTimeout(ctx, safeWait)
+	defer cancel()
+	pause := func() error {
+		select {
+		case <-ctx.Done():
+			return errors.New("this node could not catch up with the active controller in time")
+		case <-time.After(25 * time.Millisecond):
+			return nil
+		}
+	}
+	var proof safety.Proof
+	first, err := m.describeQuorum(ctx)
+	q := first
+	for ; err == nil; q, err = m.describeQuorum(ctx) {
+		proof.Add(q)
+		image := m.node.Image()
+		if err := checkBrokers(image, &proof, safety.Unheard); err != nil {
+			return nil, err
+		}
+		if proof.Decided() && checkBrokers(image, &proof, safety.Proven) == nil {
+			break
+		}
+		if err := pause(); err != nil {
+			return nil, err
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if q.LeaderEpoch != first.LeaderEpoch || q.HighWatermark < 0 {
+		return nil, errors.New("the active controller has just changed")
+	}
+	for m.node.Image().Provenance().Offset+1 < q.HighWatermark {
+		if err := pause(); err != nil {
+			return nil, err
+		}
+	}
+	image := m.node.Image() // it may have more brokers by now
+	if err := checkBrokers(image, &proof, safety.Heard); err != nil {
+		return nil, err
+	}
+	return m.describeCluster(image, proof.Voters(true))
+}
+
+func (m *Monitor) describeCluster(image *metadata.Image, voters []safety.Voter) (*safety.Cluster, error) {
+	c := &safety.Cluster{StaticVoters: m.quorum.Load().Status().KRaftVersion == 0}
+	for _, v := range voters {
+		b := image.Broker(v.ID)
+		stopping := b != nil && b.ShuttingDown && !b.Fenced
+		c.Voters = append(c.Voters, safety.Voter{ID: v.ID, Live: v.Live && !stopping})
+	}
+	for b := range image.Brokers() {
+		open := slices.ContainsFunc(b.LogDirs, func(d kafka.DirectoryID) bool { return !slices.Contains(b.CordonedDirs, d) })
+		c.Brokers = append(c.Brokers, safety.Broker{
+			ID: b.ID, Rack: *cmp.Or(b.Rack, new("")), Live: !b.Fenced && !b.ShuttingDown, Cordoned: len(b.LogDirs) > 0 && !open,
+		})
+	}
+	for t := range image.Topics() {
+		minISR, err := m.clusterMinISR(image, t.Name)
+		if err != nil {
+			return nil, err
+		}
+		for id, p := range t.Partitions() {
+			part := safety.Partition{
+				ID: kafka.TopicPartition{Topic: t.Name, Partition: id}, Leader: p.Leader,
+				Replicas: p.Replicas, ISR: p.ISR, Adding: p.Adding, Removing: p.Removing,
+			}
+			part.SetMinISR(minISR)
+			c.Partitions = append(c.Partitions, part)
+		}
+	}
+	return c, nil
+}
+
+// clusterMinISR returns the min.insync.replicas that each broker uses for a topic. Without ELR, the
+// value can come from each broker's own config. We assume that their files agree.
+func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (map[kafka.BrokerID]int, error) {
+	const key = "min.insync.replicas"
+	ofTopic, ok := image.ConfigValue(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}, key)
+	if ok {
+		ofTopic = strconv.Itoa(m.node.MinISR(image, topic)) // an invalid value has no effect
+	}
+	ofCluster, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker}, key)
+	ofFile, _ := m.static.Static(key)
+	if cmp.Or(ofTopic, ofCluster, ofFile) == "" && !m.static.IsBroker {
+		return nil, errors.New("this controller doesn't know the brokers' min.insync.replicas; ask a broker")
+	}
+	byBroker := map[kafka.BrokerID]int{}
+	for b := range image.Brokers() {
+		own, _ := image.ConfigValue(metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(b.ID))}, key)
+		n, err := strconv.Atoi(strings.TrimSpace(cmp.Or(ofTopic, own, ofCluster, ofFile, "1")))
+		if err != nil {
+			return nil, fmt.Errorf("read %s of topic %s: %w", key, topic, err)
+		}
+		byBroker[b.ID] = n
+	}
+	return byBroker, nil
+}
+
+// checkBrokers returns an error if a broker in service has given less than a certain sign.
+func checkBrokers(image *metadata.Image, proof *safety.Proof, least safety.Sign) error {
+	for b := range image.Brokers() {
+		if !b.Fenced && !b.ShuttingDown && proof.Broker(b.ID) < least {
+			return fmt.Errorf("the cluster counts on broker %d, but the active controller doesn't hear from it", b.ID)
+		}
+	}
+	return nil
+}
+
+func (m *Monitor) describeQuorum(ctx context.Context) (q *kmsg.DescribeQuorumResponseTopicPartition, err error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	var resp *kmsg.DescribeQuorumResponse
+	done := make(chan error, 1)
+	// A shorter timeout could fail the clients' requests, which share the connection.
+	m.quorum.Load().AskController(req, m.static.RequestTimeout(), func(r kmsg.Response, err error) {
+		resp, _ = r.(*kmsg.DescribeQuorumResponse)
+		done <- err
+	})
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	switch {
+	case err != nil:
+	case resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1:
+		err = kerr.ForCode(cmp.Or(resp.ErrorCode, kerr.UnknownServerError.Code))
+	default:
+		q = &resp.Topics[0].Partitions[0]
+		err = kerr.ForCode(q.ErrorCode)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("describe the quorum: %w", err)
+	}
+	return q, nil
+}
+
+// parameters parses a query, and keeps the first error.
+type parameters struct {
+	left url.Values
+	err  error
+}
+
+func (p *parameters) refuse(format string, args ...any) {
+	p.err = cmp.Or(p.err, fmt.Errorf(format, args...))
+}
+
+// takeList accepts both a=1,2 and a=1&a=2.
+func (p *parameters) takeList(name string) (list []string) {
+	for _, v := range p.left[name] {
+		list = append(list, strings.Split(v, ",")...)
+	}
+	delete(p.left, name)
+	return list
+}
+
+func (p *parameters) takeOne(name string) string {
+	list := p.takeList(name)
+	if len(list) != 1 {
+		p.refuse("parameter %s needs exactly one value", name)
+		return ""
+	}
+	return list[0]
+}
+
+func (p *parameters) takeNumber(name string) int32 { return p.number(name, p.takeOne(name)) }
+
+func (p *parameters) takeIDs(name string) (ids []kafka.BrokerID) {
+	for _, text := range p.takeList(name) {
+		ids = append(ids, kafka.BrokerID(p.number(name, text)))
+	}
+	if len(ids) == 0 {
+		p.refuse("parameter %s is missing; for example, add %[1]s=1", name)
+	}
+	return ids
+}
+
+func (p *parameters) number(name, text string) int32 {
+	n, err := strconv.ParseUint(text, 10, 31)
+	if err != nil {
+		p.refuse("parameter %s must be a number from 0, not %q", name, text)
+	}
+	return int32(n)
+}
