@@ -1,6 +1,6 @@
 package replica
 
-// This test has one entry for each row about partition directories in docs/operations/deletions.md.
+// This test has one entry for each row about partition directories in docs/internals/deletions.md.
 // It simulates a power failure after every disk call of the action, followed by a restart.
 // Afterwards, only records that the row allows to be deleted may be missing.
 
@@ -429,9 +429,9 @@ func TestDeletions(t *testing.T) {
 			},
 		},
 	}
-	fixture.CompareRows(t, "operations/deletions.md", rows, "Directories of partitions")
+	fixture.CompareRows(t, "internals/deletions.md", rows, "Directories of partitions")
 	headings := []string{"A log directory that returns", "Backups of the metadata", "Damaged metadata at the start", "Directories of partitions", "Files of a partition", "Full disks", "Log directories", "Repairs", "The metadata log, `__cluster_metadata-0`"}
-	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "operations/deletions.md"))); !slices.Equal(got, headings) {
+	if got := slices.Sorted(maps.Keys(fixture.DocRows(t, "internals/deletions.md"))); !slices.Equal(got, headings) {
 		t.Errorf("deletions.md has the tables %q. The tests here and in storage, storageloop, scrub, raftloop, salvage and node know %q", got, headings)
 	}
 	for name, row := range rows {

@@ -126,7 +126,7 @@ func TestFullDiskDeletions(t *testing.T) {
 			}
 		},
 	}
-	fixture.CompareRows(t, "operations/deletions.md", rows, "Full disks")
+	fixture.CompareRows(t, "internals/deletions.md", rows, "Full disks")
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { row(newCrowded(t)) }) })
 	}

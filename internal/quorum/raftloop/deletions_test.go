@@ -1,6 +1,6 @@
 package raftloop
 
-// This test has one entry for each row about the metadata log in docs/operations/deletions.md. It
+// This test has one entry for each row about the metadata log in docs/internals/deletions.md. It
 // cuts the power after every disk call of the action and starts again.
 
 import (
@@ -408,7 +408,7 @@ func TestDeletions(t *testing.T) {
 			},
 		}},
 	}
-	fixture.CompareRows(t, "operations/deletions.md", rows, "The metadata log, `__cluster_metadata-0`")
+	fixture.CompareRows(t, "internals/deletions.md", rows, "The metadata log, `__cluster_metadata-0`")
 	for name, row := range rows {
 		t.Run(strings.TrimSuffix(name, "."), func(t *testing.T) {
 			for _, d := range row {
