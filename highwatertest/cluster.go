@@ -175,7 +175,7 @@ func (c *Cluster) Stop(id int) error {
 }
 
 func (c *Cluster) stop(id int) error {
-	if !c.network.Whole() { // a handover may never be answered
+	if !c.network.Healed() { // a handover may never be answered
 		return c.members[id-1].end(kill)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

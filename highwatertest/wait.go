@@ -69,7 +69,7 @@ func newest(nodes map[kafka.BrokerID]*node.Node) *metadata.Image {
 func (c *Cluster) settle() error {
 	return c.await(func(nodes map[kafka.BrokerID]*node.Node) string {
 		up := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.run == nil })
-		if 2*len(up) <= len(c.members) || !c.network.Whole() {
+		if 2*len(up) <= len(c.members) || !c.network.Healed() {
 			return ""
 		}
 		for _, m := range up {

@@ -253,7 +253,7 @@ func (c *fetchCall) read(now time.Time, rep *replica.Replica, err error, p *Sess
 		return 0, false
 	}
 	q.HighWatermark, q.LastStableOffset, q.LogStartOffset = out.HighWatermark, out.LastStableOffset, out.LogStart
-	p.Again = out.Unsettled
+	p.Again = out.NeedsFetch
 	if out.Diverging {
 		q.DivergingEpoch, q.DivergingEndOffset = out.DivergingEpoch, out.DivergingEnd
 		c.urgent = true
@@ -420,7 +420,7 @@ func (c *fetchCall) wait(deadline time.Time, quiet bool) *rpc.Pending {
 	w := &fetchWaiter{pending: p, reader: c.reader, minSize: c.minSize}
 	p.Finish = func(r *rpc.Request, expired bool) {
 		w.end()
-		c.reader.Noted = true
+		c.reader.ProgressRecorded = true
 		c.look(r, r.Now, quiet)
 		c.respond(r)
 	}
@@ -440,7 +440,7 @@ func (c *fetchCall) waitInSession(deadline time.Time) *rpc.Pending {
 	p := &rpc.Pending{Deadline: deadline, Abandon: func() { c.session.Wake(nil) }}
 	look := func(r *rpc.Request) {
 		c.session.Wake(nil)
-		c.reader.Noted = true
+		c.reader.ProgressRecorded = true
 		c.look(r, r.Now, true)
 	}
 	if c.minSize <= 1 && !c.reader.Committed {

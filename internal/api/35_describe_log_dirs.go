@@ -42,8 +42,8 @@ func (b *Broker) DescribeLogDirs(r *rpc.Request) *rpc.Pending {
 			rd.ErrorCode = kerr.UnknownServerError.Code
 		default:
 			rd.TotalBytes, rd.UsableBytes, rd.IsCordoned = d.Total, d.Usable, d.Cordoned && cordons
-			if d.Room.Full {
-				repair.SetFull(&rd, d.Room.Resume)
+			if d.Space.Full {
+				repair.SetFull(&rd, d.Space.Resume)
 			}
 			b.describeLogs(&rd, d.Logs)
 			if b.Replicas().Impaired(d.Name) {

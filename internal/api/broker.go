@@ -24,9 +24,9 @@ type Broker struct {
 	// configuration. It reads files, and may be nil.
 	CheckSecurity func(*config.Broker) error
 	Observe       Observe
-	// Unlisted, if not nil, returns the brokers that Metadata leaves out because they seem to have
-	// failed.
-	Unlisted func() []kafka.BrokerID
+	// HiddenBrokers, if not nil, returns the brokers that Metadata leaves out because they seem to
+	// have failed.
+	HiddenBrokers func() []kafka.BrokerID
 
 	// Ask sends a request to the active controller.
 	Ask Ask
@@ -88,8 +88,8 @@ const (
 // alive returns the brokers to show to clients.
 func (b *Broker) alive(image *metadata.Image) (brokers []*metadata.Broker) {
 	var unlisted []kafka.BrokerID
-	if b.Unlisted != nil {
-		unlisted = b.Unlisted()
+	if b.HiddenBrokers != nil {
+		unlisted = b.HiddenBrokers()
 	}
 	for n := range image.Brokers() {
 		if !n.Fenced && !slices.Contains(unlisted, n.ID) {

@@ -64,15 +64,15 @@ func TestReplaceableLeaderHoldsAcks(t *testing.T) {
 		w.replicate("three", 0, 2, w.end("three"))
 		w.replicate("three", 0, 3, w.end("three"))
 	}, nil)
-	w.set.Judge(w.now, nil, []kafka.BrokerID{2})
+	w.set.ApplyLiveness(w.now, nil, []kafka.BrokerID{2})
 	f(1, "three", false, nothing, kerr.NotEnoughReplicas)
-	w.set.Judge(w.now, nil, nil)
+	w.set.ApplyLiveness(w.now, nil, nil)
 	f(1, "three", true, func() { w.lead(1, 0, 2) }, kerr.NotLeaderOrFollower)
 }
 
 func TestUnlistedBroker(t *testing.T) {
 	w := newWorld(t)
-	w.Unlisted = func() []kafka.BrokerID { return []kafka.BrokerID{3} }
+	w.HiddenBrokers = func() []kafka.BrokerID { return []kafka.BrokerID{3} }
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
 	resp := call(w, w.Metadata, req, kmsg.NewPtrMetadataResponse())

@@ -27,7 +27,7 @@ func Trace(t *rpc.Table, kind Listener) {
 			if r.Trace == nil { // it came in an envelope, which has the trace
 				return handle(r)
 			}
-			r.Trace.WaitsFor, r.Trace.Voluntary = what, voluntary
+			r.Trace.WaitsFor, r.Trace.LongPoll = what, voluntary
 			if undecoded {
 				req := key.Request()
 				if req.SetVersion(r.Version); schema.ReadRequest(req, r.Body) == nil {

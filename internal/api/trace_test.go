@@ -22,7 +22,7 @@ func TestTrace(t *testing.T) {
 		Trace(table, BrokerListener)
 		trace := new(rpc.Trace)
 		table.Lookup(req.Key()).Handle(&rpc.Request{Key: req.Key(), Version: req.GetVersion(), Body: schema.AppendMessage(nil, req), Trace: trace})
-		if got := fmt.Sprint(trace.WaitsFor, " ", trace.Voluntary, trace.Touched, trace.Subjects[:min(trace.Touched, 2)]); got != want {
+		if got := fmt.Sprint(trace.WaitsFor, " ", trace.LongPoll, trace.Touched, trace.Subjects[:min(trace.Touched, 2)]); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}

@@ -22,12 +22,12 @@ type Properties struct {
 	earlier map[string][]int // earlier lines of repeated keys, whose values are ignored
 	// misread contains the values that Kafka reads, for keys where they differ from ours. "" means
 	// that Kafka doesn't find the key.
-	misread map[string]string
-	doubts  []Doubt
+	misread    map[string]string
+	suspicious []SuspiciousLine
 }
 
-// Doubt is a line that Java accepts, but that may not mean what its author intended.
-type Doubt struct {
+// SuspiciousLine is a line that Java accepts, but that may not mean what its author intended.
+type SuspiciousLine struct {
 	Line int
 	Text string
 }
@@ -137,12 +137,12 @@ func parseProperties(data []byte) (*Properties, error) {
 				if was, again := p.lines[k]; again {
 					p.earlier[k] = append(p.earlier[k], was)
 					if trim(p.values[k]) != trim(value) {
-						p.doubts = append(p.doubts, Doubt{first, fmt.Sprintf("%s has another value in line %d; remove one of them", k, was)})
+						p.suspicious = append(p.suspicious, SuspiciousLine{first, fmt.Sprintf("%s has another value in line %d; remove one of them", k, was)})
 					}
 				}
 				// "key value" is valid, but a heading or a key by itself looks just the same.
 				if rest := trimBlanks(logical[len(key):]); len(rest) == 0 || rest[0] != '=' && rest[0] != ':' && !strings.ContainsAny(k, "._-") {
-					p.doubts = append(p.doubts, Doubt{first, "expected key=value, or # before a comment"})
+					p.suspicious = append(p.suspicious, SuspiciousLine{first, "expected key=value, or # before a comment"})
 				}
 				p.values[k], p.lines[k] = value, first
 				continue
@@ -289,8 +289,8 @@ func (p *Properties) Line(key string) int { return p.lines[key] }
 // Earlier returns the lines before Line that also set the key. Their values are ignored.
 func (p *Properties) Earlier(key string) []int { return p.earlier[key] }
 
-// Doubts returns the doubtful lines, in order.
-func (p *Properties) Doubts() []Doubt { return p.doubts }
+// SuspiciousLines returns the suspicious lines, in order.
+func (p *Properties) SuspiciousLines() []SuspiciousLine { return p.suspicious }
 
 // Keys returns all keys, sorted.
 func (p *Properties) Keys() []string { return slices.Sorted(maps.Keys(p.values)) }

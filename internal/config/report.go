@@ -181,8 +181,8 @@ func (r *Report) Broker() *Broker {
 	return r.node.broker
 }
 
-// Placed reports whether the node's roles, listeners and controllers are valid.
-func (r *Report) Placed() bool { return r.node != nil && r.node.placed }
+// RolesValid reports whether the node's roles, listeners and controllers are valid.
+func (r *Report) RolesValid() bool { return r.node != nil && r.node.placed }
 
 // AddVariables adds the environment variables that have no effect.
 func (r *Report) AddVariables(getenv func(string) string) {

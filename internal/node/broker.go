@@ -66,7 +66,7 @@ func (n *Node) recoverLogs(ctx context.Context) error {
 	}
 	n.betweenImages(n.createWorkers)
 	image := n.Image()
-	b.found.DistrustShort(image, n.id, n.log.Warn)
+	b.found.RecoverShortLogs(image, n.id, n.log.Warn)
 	b.found = logdirs.Start{}
 	if err := b.disks.Load(ctx, func(tp kafka.TopicPartition) storage.Config {
 		return topicConfig(n.Config(), image, tp.Topic).Log
@@ -258,7 +258,7 @@ func (n *Node) brokerAPI() *api.Broker {
 		ShareStates:          b.coordinators.shareStates,
 		Authorize:            n.authorizer.forHandlers(),
 		Observe:              n.observer(),
-		Unlisted:             n.liveness.Unlisted,
+		HiddenBrokers:        n.liveness.HiddenBrokers,
 		Loggers:              n.opts.Loggers,
 		BackUp:               n.backup.now,
 		Revive:               n.offline.revive,

@@ -59,8 +59,8 @@ func newCoordinators(n *Node) *coordinators {
 			New: func(_ int32, epoch kafka.LeaderEpoch) *txn.Shard {
 				return txn.New(txn.Options{Config: n.Config, Epoch: epoch, Note: logging.Named(n.log, logging.Transactions).Info})
 			},
-			Turned: func(partition int32, s *txn.Shard) { all.markers.Turn(partition, s) },
-			Topic:  kafka.TransactionStateTopic, Records: schema.LogTransaction,
+			AfterTurn: func(partition int32, s *txn.Shard) { all.markers.Turn(partition, s) },
+			Topic:     kafka.TransactionStateTopic, Records: schema.LogTransaction,
 			BelowMinISR:  coordloop.RefuseWrites,
 			BaseSequence: kafka.NoSequence,
 			WriteTimeout: c.RequestTimeout(),

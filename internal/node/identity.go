@@ -213,10 +213,10 @@ func whoseMachine(disk vfs.FS, c *config.Broker) (here, elsewhere bool) {
 	return here, elsewhere && !here
 }
 
-// surveyDirs finds what openDirs would refuse, without locking or changing anything. It returns
+// inspectDirs finds what openDirs would refuse, without locking or changing anything. It returns
 // the directories that the node would start without. Directories that all wait for the format
 // command are no error.
-func (v *validation) surveyDirs(elsewhere bool) (offline []config.Finding) {
+func (v *validation) inspectDirs(elsewhere bool) (offline []config.Finding) {
 	c, before := v.c, len(v.found)
 	needed := c.IsBroker && !slices.ContainsFunc(c.LogDirs, func(dir string) bool { return fileInTheWay(v.disk, dir) == "" })
 	for _, dir := range allDirs(c) {

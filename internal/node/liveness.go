@@ -26,17 +26,17 @@ func (n *Node) newLiveness() *livenessloop.Loop {
 	return livenessloop.New(livenessloop.Options{
 		ID: n.id, Incarnation: n.incarnation, Log: logging.Named(n.log, logging.Liveness), Ping: n.ping,
 		Report:   func(report []byte) { n.broker.uplink.SetReport(report) },
-		Suspects: func(s liveness.Suspects) { n.control.loop.Judge(s) },
+		Suspects: func(s liveness.Suspects) { n.control.loop.SetSuspects(s) },
 		Followers: func(f liveness.Followers) {
 			if set := n.broker.judged.Load(); set != nil {
-				set.Judge(time.Now(), f.Silent, f.Lost)
-				set.HandOverUnreached(time.Now(), f.Unreaching, f.Since)
+				set.ApplyLiveness(time.Now(), f.Silent, f.Lost)
+				set.HandOverUnreached(time.Now(), f.NotFetching, f.Since)
 			}
 		},
-		Dirs:   n.watchedDirs,
-		Disks:  func(disks []byte) { n.broker.uplink.SetDisks(disks) },
-		Rests:  func() { n.broker.judged.Load().ReviewRests() },
-		Resign: func() { n.quorum.Resign(n.quorum.Status().Epoch) },
+		Dirs:         n.watchedDirs,
+		Disks:        func(disks []byte) { n.broker.uplink.SetDisks(disks) },
+		ReviewPauses: func() { n.broker.judged.Load().ReviewPauses() },
+		Resign:       func() { n.quorum.Resign(n.quorum.Status().Epoch) },
 	})
 }
 
@@ -68,7 +68,7 @@ func (d watchedDir) Sample() liveness.Sample {
 
 func (d watchedDir) SetImpaired(impaired, outdone bool) {
 	d.Waits().Impaired.Store(impaired)
-	d.Waits().Outdone.Store(outdone)
+	d.Waits().HasBetterPeer.Store(outdone)
 }
 
 func (n *Node) startLiveness(context.Context) error {
@@ -125,7 +125,7 @@ func (n *Node) ping(id kafka.BrokerID, req kmsg.Request, timeout time.Duration, 
 		for _, e := range b.Endpoints {
 			all = append(all, peer.Endpoint{Host: e.Host, Port: e.Port})
 		}
-		client.Knock(all, timeout, func(err error) { done(nil, cmp.Or(err, errListens)) })
+		client.Probe(all, timeout, func(err error) { done(nil, cmp.Or(err, errListens)) })
 	}
 }
 

@@ -25,10 +25,10 @@ import (
 // logDirs has the log directories of a node, including that of the metadata log.
 type logDirs struct {
 	*shared
-	fs        vfs.FS
-	files     *storage.Files
-	openFiles int // the limit of files
-	room      *storageloop.RoomWatch
+	fs           vfs.FS
+	files        *storage.Files
+	openFiles    int // the limit of files
+	spaceMonitor *storageloop.SpaceMonitor
 	// release unlocks the directories. It depends on how far the start has come: abandon, then
 	// leave, then closeLogs.
 	release func() error
@@ -50,21 +50,21 @@ func (n *Node) openDirs(context.Context) error {
 	}
 	err = n.dirs.open(func() {
 		if n.broker != nil {
-			n.broker.replicas.RoomReturned(time.Now())
+			n.broker.replicas.SpaceFreed(time.Now())
 		}
 	})
 	n.opts.FS = n.dirs.fs // the quorum's state and snapshots wait for space and descriptors too
 	return err
 }
 
-func (l *logDirs) open(roomReturned func()) error {
+func (l *logDirs) open(spaceFreed func()) error {
 	if l.openFiles <= 0 {
 		l.openFiles = 1024
 	}
 	files := storage.NewFiles(l.fs, l.openFiles)
 	files.SetRecentBytes(4 << 20) // a second of records at a few MB/s; more speed needs larger batches
 	files.SetWait((&descriptorWait{shared: l.shared}).wait)
-	l.room = l.newRoomWatch(files, roomReturned)
+	l.spaceMonitor = l.newSpaceMonitor(files, spaceFreed)
 	l.files, l.fs = files, files.FS()
 	for _, path := range allDirs(l.static) {
 		if l.identity.lost[path] != nil {
@@ -132,7 +132,7 @@ func (l *logDirs) leave(b *brokerSide) error {
 	_, epoch := b.uplink.State()
 	var errs []error
 	for _, d := range l.list {
-		errs = append(errs, d.Leave(epoch))
+		errs = append(errs, d.AbandonAtStart(epoch))
 	}
 	return errors.Join(errs...)
 }

@@ -58,21 +58,21 @@ func (w *descriptorWait) next(now time.Time) (first, again bool) {
 	return first, now.Before(w.deadline)
 }
 
-// roomPatience limits how long a write waits for space, if the node has something better to do. It
+// spaceTimeout limits how long a write waits for space, if the node has something better to do. It
 // is a guess.
-const roomPatience = 3 * time.Second
+const spaceTimeout = 3 * time.Second
 
-// newRoomWatch lets disk operations wait for space, once the reserve file is used up.
-func (l *logDirs) newRoomWatch(files *storage.Files, returned func()) *storageloop.RoomWatch {
+// newSpaceMonitor lets disk operations wait for space, once the reserve file is used up.
+func (l *logDirs) newSpaceMonitor(files *storage.Files, returned func()) *storageloop.SpaceMonitor {
 	var spare spareDirs
-	return storageloop.NewRoomWatch(storageloop.RoomOptions{
+	return storageloop.NewSpaceMonitor(storageloop.SpaceOptions{
 		Files: files, Log: logging.Named(l.log, logging.Storage),
-		Returned: returned,
+		Freed: returned,
 		GiveUp: func(dir string, waited time.Duration) bool {
 			if l.phase.is(stopping) || l.life.Err() != nil {
 				return true
 			}
-			if waited < roomPatience {
+			if waited < spaceTimeout {
 				return false
 			}
 			// A waiting write can hold up other directories. But the node may need this one.
@@ -103,12 +103,12 @@ func (s *spareDirs) take(path string, dirs []*replica.Dir) bool {
 	return true
 }
 
-func (l *logDirs) startRoom(context.Context) error {
-	l.room.Start()
+func (l *logDirs) startSpaceMonitor(context.Context) error {
+	l.spaceMonitor.Start()
 	return nil
 }
 
-func (l *logDirs) stopRoom(context.Context) error {
-	l.room.Stop()
+func (l *logDirs) stopSpaceMonitor(context.Context) error {
+	l.spaceMonitor.Stop()
 	return nil
 }

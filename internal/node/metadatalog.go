@@ -174,7 +174,7 @@ func (m *metadataLog) metadataError(err error) error {
 	if m.rules.SoleVoter() {
 		hint = fmt.Sprintf("Restore %s/%v from a backup, because %s. If there is no backup, remove the line of %s from %s, %s. "+
 			"The node then continues with the rest of the log, and renames partitions that are not in it to -stray.",
-			m.static.MetadataLogDir, metadataPartition, m.noOthers(), metadataPartition.Topic, m.recoveryPoints(), storage.LowerCount)
+			m.static.MetadataLogDir, metadataPartition, m.noOthers(), metadataPartition.Topic, m.recoveryPoints(), storage.LowerCountAdvice)
 	}
 	var c *logfile.CorruptError
 	if errors.As(err, &c) {

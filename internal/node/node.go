@@ -121,7 +121,7 @@ func (n *Node) steps() []step {
 		add("serve brokers' listeners", n.serveClients, n.shutDown)
 	}
 	// This comes last, so that a start that is refused leaves no reserve file.
-	add("watch free space", n.dirs.startRoom, n.dirs.stopRoom)
+	add("watch free space", n.dirs.startSpaceMonitor, n.dirs.stopSpaceMonitor)
 	return s
 }
 

@@ -113,7 +113,7 @@ func (p *peers) Send(to raft.Node, req kmsg.Request, timeout time.Duration, done
 // response.
 func (p *peers) leaveOthers(active raft.Node) {
 	for _, why := range []purpose{forHeartbeats, forReplicas, forRegistration} {
-		p.clients[why].Leave(p.endpoint(active))
+		p.clients[why].CloseOthers(p.endpoint(active))
 	}
 }
 

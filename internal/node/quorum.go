@@ -88,7 +88,7 @@ func (m *metadataLog) openOnce() (*raftloop.Loop, error) {
 		}
 	}
 	found := level{from: "the metadata log in " + m.static.MetadataLogDir}
-	o.Survey, o.Admit = found.note, found.check
+	o.Scan, o.Admit = found.note, found.check
 	o.FS, o.Rand, o.Log, o.Peer = m.dirs.fs, newRand(), logging.Named(m.log, logging.Quorum), m.peers
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
 		l, notes, err := raftloop.OpenStorageLog(dir, &o, recoveryPoint, time.Now())

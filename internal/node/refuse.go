@@ -28,8 +28,8 @@ func (e *StartError) Error() string { return e.Text }
 func (e *StartError) Unwrap() error { return e.Err }
 
 // refuseTiered returns an error if this broker has a replica of a topic with remote storage.
-// Opening its log would cut the leader epochs to the local segments, and Kafka could then no longer
-// read the remote records.
+// Opening its log would truncate the leader epochs to the local segments, and Kafka could then no
+// longer read the remote records.
 func (n *Node) refuseTiered(image *metadata.Image) error {
 	var names []string
 	for t := range image.Topics() {
@@ -78,7 +78,7 @@ func (n *Node) refuseStoredTiered() error {
 func storedImage(disk vfs.FS, c *config.Broker) *metadata.Image {
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
 	var bad error
-	err := raftloop.SurveyStored(disk, c.MetadataLogDir, func(value []byte) {
+	err := raftloop.ScanStored(disk, c.MetadataLogDir, func(value []byte) {
 		if at.Offset++; bad == nil {
 			bad = delta.ReplayBytes(at, value)
 		}

@@ -41,7 +41,7 @@ func (n *Node) createUplink(context.Context) error {
 	if c.HighwaterFailureDetectionEnable() {
 		// The end of the session replaces this broker too.
 		silence := min(c.HighwaterFailureDetectionSilence(), max(c.BrokerSessionTimeout(), time.Second))
-		liveness.Promise(req, silence, c.MinInsyncReplicas())
+		liveness.AnnounceDetection(req, silence, c.MinInsyncReplicas())
 	}
 	for _, path := range c.LogDirs {
 		if id := n.dirs.identity.dirs[path]; !id.IsZero() {

@@ -236,12 +236,12 @@ func certificateUser(c *config.Broker, listener string) string {
 // cluster.
 func CheckSecurityTogether(reports []*config.Report) (found []config.Finding) {
 	for _, to := range reports {
-		if !to.Placed() || !to.Broker().IsController {
+		if !to.RolesValid() || !to.Broker().IsController {
 			continue
 		}
 		refused := map[string][]string{} // files by reason
 		for _, from := range reports {
-			if !from.Placed() || from.NodeID == to.NodeID {
+			if !from.RolesValid() || from.NodeID == to.NodeID {
 				continue
 			}
 			if why := controllerRefuses(to.Broker(), from.Broker()); why != "" {

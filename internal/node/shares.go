@@ -30,8 +30,8 @@ func (c *coordinators) addShares(n *Node) {
 				ColdInterval:       conf.ShareCoordinatorColdPartitionSnapshotInterval(),
 			})
 		},
-		Turned: n.pruneShareState,
-		Topic:  kafka.ShareGroupStateTopic, Records: schema.LogShare,
+		AfterTurn: n.pruneShareState,
+		Topic:     kafka.ShareGroupStateTopic, Records: schema.LogShare,
 		Codec:        codec.Type(conf.ShareCoordinatorStateTopicCompressionCodec()),
 		BelowMinISR:  coordloop.FailFast,
 		WriteTimeout: conf.ShareCoordinatorWriteTimeout(),

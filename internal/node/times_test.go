@@ -58,7 +58,7 @@ func fetchFrom(t *testing.T, n *node.Node, topic string, partition int32, offset
 }
 
 // TestOffsetsByTime looks up records by timestamp. The result should not depend on batches, codecs
-// and segments, and should be the same after a restart and after a power cut.
+// and segments, and should be the same after a restart and after a power failure.
 func TestOffsetsByTime(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)

@@ -379,10 +379,10 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 	here, elsewhere := whoseMachine(disk, c)
 	v := &validation{c: c, disk: disk, found: validate(c, disk)}
 	k := &securityCheck{c: c, elsewhere: elsewhere}
-	if r.Placed() {
-		r.Add(v.surveyDirs(elsewhere)...)
+	if r.RolesValid() {
+		r.Add(v.inspectDirs(elsewhere)...)
 	}
-	if r.Placed() && !formatted(disk, c.MetadataLogDir) {
+	if r.RolesValid() && !formatted(disk, c.MetadataLogDir) {
 		v.checkOwnRights()
 	}
 	if !k.elsewhere && machine != nil {
@@ -394,7 +394,7 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 	for _, not := range v.found {
 		f, cause := findingOf(not)
 		switch {
-		case seen[cause], !r.Placed() && f.Key == "highwater.console.listener.name":
+		case seen[cause], !r.RolesValid() && f.Key == "highwater.console.listener.name":
 			continue
 		case not.local && !here, k.elsewhere && strings.Contains(f.Text, "store.location"):
 			f.Level, f.Fix = config.LevelUnknown, "Repeat this check on the node's machine, with its user, directory and variables. If it says the same there, the node won't start."
@@ -404,7 +404,7 @@ func Check(r *config.Report, disk vfs.FS, machine func(here bool) []error) {
 		seen[cause] = true
 		r.Add(f)
 	}
-	r.Add(k.run(r.Placed())...)
+	r.Add(k.run(r.RolesValid())...)
 	if c.Migrates() {
 		for _, key := range zookeeper.UnknownKeys(c.StaticMap()) {
 			r.Ignore(key)

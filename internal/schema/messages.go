@@ -50,7 +50,7 @@ func ReadRequest(r kmsg.Request, body []byte) error {
 	}
 	err = readMessage(r, body)
 	if c.notUTF8 {
-		mendTexts(reflect.ValueOf(r))
+		fixTexts(reflect.ValueOf(r))
 	}
 	return err
 }

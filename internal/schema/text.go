@@ -25,23 +25,23 @@ func Shorten(text string, n int) string {
 	return text[:n]
 }
 
-// mendTexts applies Text to each string of a message. It is slow, and hardly ever needed.
-func mendTexts(v reflect.Value) {
+// fixTexts applies Text to each string of a message. It is slow, and hardly ever needed.
+func fixTexts(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
 		if v.CanSet() {
 			v.SetString(Text(v.String()))
 		}
 	case reflect.Pointer:
-		mendTexts(v.Elem())
+		fixTexts(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			mendTexts(v.Field(i))
+			fixTexts(v.Field(i))
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() != reflect.Uint8 {
 			for i := range v.Len() {
-				mendTexts(v.Index(i))
+				fixTexts(v.Index(i))
 			}
 		}
 	}

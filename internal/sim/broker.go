@@ -132,7 +132,7 @@ func newBroker(n *raftNode) (*broker, error) {
 	}, now)
 	b.register()
 	if n.reserve() > 0 {
-		b.soon(b.checkRoom)
+		b.soon(b.checkSpace)
 	}
 	if n.canVote {
 		b.control()
@@ -154,7 +154,7 @@ func (b *broker) register() {
 		}
 	}
 	if b.watch != nil {
-		liveness.Promise(req, b.n.silence(), 1)
+		liveness.AnnounceDetection(req, b.n.silence(), 1)
 	}
 	for _, d := range b.dirs {
 		req.LogDirs = append(req.LogDirs, d.ID)
@@ -520,7 +520,7 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 		if err != nil && b.n.filled && strings.Contains(err.Error(), "there is no room to keep") {
 			b.n.c.Stats["torn tails without room"]++
 			b.n.disk.SetCapacity(0) // as the error advises
-			l, _, err = dir.Troubles().Reopen(p.Partition, config, b.n.clock())
+			l, _, err = dir.RepairQueue().Reopen(p.Partition, config, b.n.clock())
 		}
 		if b.n.c.data.rotten(b.n.id, p.Partition, err) {
 			b.n.c.w.Log("n%d refuses %s: %v", b.n.id, p.Name, err)
@@ -548,7 +548,7 @@ func (b *broker) load(dir *storage.Dir) (map[kafka.TopicPartition]error, error) 
 
 // recover opens the logs and creates the replicas assigned to this broker by the metadata.
 func (b *broker) recover() error {
-	b.found.DistrustShort(b.image, b.n.id, func(string, ...any) {})
+	b.found.RecoverShortLogs(b.image, b.n.id, func(string, ...any) {})
 	for _, tp := range slices.SortedFunc(maps.Keys(b.found.Short), func(x, y kafka.TopicPartition) int { return cmp.Compare(x.String(), y.String()) }) {
 		b.n.c.Stats["short logs"]++
 		if !b.n.lostEnds {
@@ -662,7 +662,7 @@ func (b *broker) close() error {
 	}
 	for _, d := range b.onlineDirs() {
 		if b.replicas == nil {
-			errs = append(errs, d.Leave(b.lifecycle.Epoch()))
+			errs = append(errs, d.AbandonAtStart(b.lifecycle.Epoch()))
 		} else {
 			errs = append(errs, d.Close(logdirs.StopEpoch(b.replicas, b.lifecycle.Epoch())))
 		}

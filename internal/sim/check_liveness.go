@@ -36,8 +36,8 @@ const (
 type hearing struct {
 	contacts map[kafka.BrokerID]*contact
 	heard    time.Time // the last sign of life from any of them
-	// doubt is one silence after the end of the last silence in which it has read nothing.
-	doubt time.Time
+	// graceEnd is one silence after the end of the last silence in which it has read nothing.
+	graceEnd time.Time
 	// refusing is set once a node has been refused at this one's address for fullRefusal.
 	refusing bool
 }
@@ -92,7 +92,7 @@ func (b *broker) hear(n *raftNode, life int) *contact {
 	}
 	now := n.c.w.Now
 	if b.table != nil && now.Sub(b.heard) >= b.n.silence() {
-		b.doubt = now.Add(b.n.silence())
+		b.graceEnd = now.Add(b.n.silence())
 	}
 	if b.heard = now; life != n.life || n.c.registered(b.image, n.id) == nil {
 		return nil
@@ -235,7 +235,7 @@ func (c *controlling) checkEarlyChange(topic string, was, now *metadata.Partitio
 // bypasses reports whether a change is explained by the disk of the broker that leaves (L7). The
 // controller's list only selects the rule. The disk must really have been slow or full.
 func (c *controlling) bypasses(n *raftNode, was, now *metadata.Partition) bool {
-	return n.slow.troubled && now.LeaderEpoch > was.LeaderEpoch && slices.ContainsFunc(c.compared, func(d liveness.Disks) bool {
+	return n.slow.hadFault && now.LeaderEpoch > was.LeaderEpoch && slices.ContainsFunc(c.compared, func(d liveness.Disks) bool {
 		return d.Broker == n.id && d.Of(n.dir).Impaired
 	})
 }
@@ -296,7 +296,7 @@ func (b *broker) isr(r *replica.Replica) (isr []kafka.BrokerID, remain int) {
 func (b *broker) checkCutOff(r *rpc.Request) func([]byte) {
 	c, silence := b.n.c, b.n.silence()
 	inTouch := func() bool {
-		return silence == 0 || c.w.Now.Sub(b.heard) < silence && !c.w.Now.Before(b.doubt) || b.n.active && b.n.role.Voters.Len() == 1
+		return silence == 0 || c.w.Now.Sub(b.heard) < silence && !c.w.Now.Before(b.graceEnd) || b.n.active && b.n.role.Voters.Len() == 1
 	}
 	if inTouch() {
 		return nil

@@ -67,10 +67,10 @@ func (b *broker) keepLogs() error {
 	var errs []error
 	for _, dir := range b.onlineDirs() {
 		now := b.n.clock()
-		for _, l := range inOrder(dir.Chores().FlushDue(now)) {
+		for _, l := range inOrder(dir.PendingWork().FlushDue(now)) {
 			errs = append(errs, b.unlessRotten(l, l.FlushAt(now)))
 		}
-		for _, l := range inOrder(dir.Chores().RemovalDue(now)) {
+		for _, l := range inOrder(dir.PendingWork().RemovalDue(now)) {
 			_, err := l.RemoveDeleted(now)
 			errs = append(errs, err)
 		}

@@ -33,9 +33,9 @@ type consumer struct {
 	owned  []int32 // in ascending order
 	// heard is the send time of the last heartbeat that the coordinator has responded to.
 	heard time.Time
-	// doubt is the time at which the check applies again. A heartbeat without a response may still
-	// arrive late, in which case it reports partitions that the consumer no longer owns.
-	doubt time.Time
+	// graceEnd is the time at which the check applies again. A heartbeat without a response may
+	// still arrive late, in which case it reports partitions that the consumer no longer owns.
+	graceEnd time.Time
 }
 
 func (d *partitions) startConsumers() {
@@ -113,7 +113,7 @@ func (c *consumer) step() {
 		}
 		switch {
 		case err != nil:
-			c.doubt = w.Now.Add(10 * time.Second)
+			c.graceEnd = w.Now.Add(10 * time.Second)
 		case resp.ErrorCode == kerr.FencedMemberEpoch.Code, resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.GroupIDNotFound.Code:
 			c.give()
 		case resp.ErrorCode != 0:
@@ -148,7 +148,7 @@ func (c *consumer) take(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	}
 	w := c.d.c.w
 	for _, p := range now {
-		if o := c.d.owners[p]; o != nil && o != c && w.Now.Before(o.heard.Add(consumerSession)) && w.Now.After(o.doubt) {
+		if o := c.d.owners[p]; o != nil && o != c && w.Now.Before(o.heard.Add(consumerSession)) && w.Now.After(o.graceEnd) {
 			w.Fail("G4", "consumer %s gets partition %d, which consumer %s still owns", c.member, p, o.member)
 		}
 		if c.d.owners[p] != c {

@@ -42,7 +42,7 @@ func (c *controlling) turn(f func() error) error {
 	if !w.Now.Before(c.busy) {
 		if s := c.suspects; s != nil {
 			c.suspects, c.compared = nil, s.Disks
-			c.decider.Judge(*s)
+			c.decider.SetSuspects(*s)
 		}
 		return f()
 	}
@@ -67,7 +67,7 @@ func (c *controlling) decide(req kmsg.Request, x controller.Context, deadline ti
 	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
 		id, epoch := kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch)
 		c.beats[id] = beat{n.c.w.Now, epoch, q.WantFence || q.WantShutdown}
-		c.decider.BrokerHeard(id, epoch, n.clock())
+		c.decider.HeartbeatArrived(id, epoch, n.clock())
 	}
 	if q, ok := req.(*kmsg.AlterPartitionRequest); ok {
 		done = n.c.data.checkISRChange(q, done)

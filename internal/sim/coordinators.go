@@ -69,7 +69,7 @@ func newTxns(b *broker) (*shards[*txn.Shard], *txnloop.Verifier) {
 		},
 		Topic: kafka.TransactionStateTopic, Records: schema.LogTransaction, BelowMinISR: coordloop.RefuseWrites, BaseSequence: kafka.NoSequence,
 		WriteTimeout: 5 * time.Second, LoadBytes: 1000, Logger: b.log(),
-		Turned: func(partition int32, s *txn.Shard) { markers.Turn(partition, s) },
+		AfterTurn: func(partition int32, s *txn.Shard) { markers.Turn(partition, s) },
 	}}
 	options := func(p purpose) txnloop.Options {
 		return txnloop.Options{

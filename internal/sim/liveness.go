@@ -74,7 +74,7 @@ func (w *watching) tick() error {
 	w.machine.Step(now, liveness.Event{Kind: liveness.Tick, Samples: b.samples()})
 	r := w.machine.Ready()
 	b.dir().Waits().Impaired.Store(w.machine.Impaired(b.dir().Name))
-	b.dir().Waits().Outdone.Store(w.machine.Outdone(b.dir().Name))
+	b.dir().Waits().HasBetterPeer.Store(w.machine.HasBetterPeer(b.dir().Name))
 	for _, v := range r.Verdicts {
 		b.n.c.w.Log("n%d: %v %v", b.n.id, v.Kind, v.Evidence)
 		b.n.c.Stats[v.Kind.String()]++
@@ -94,17 +94,17 @@ func (w *watching) tick() error {
 	for _, name := range r.Probe {
 		w.probe(name)
 	}
-	if r.Rests {
-		b.replicas.ReviewRests()
+	if r.ReviewPauses {
+		b.replicas.ReviewPauses()
 	}
 	if r.Resign {
 		metadataLog{b}.Resign(b.n.activeIn)
 	}
 	if f := r.Followers; f != nil && b.replicas != nil {
 		b.judging = true
-		b.replicas.Judge(now, f.Silent, f.Lost)
+		b.replicas.ApplyLiveness(now, f.Silent, f.Lost)
 		b.judging = false
-		b.replicas.HandOverUnreached(now, f.Unreaching, f.Since)
+		b.replicas.HandOverUnreached(now, f.NotFetching, f.Since)
 	}
 	if r.Suspects == nil {
 		return nil
@@ -146,8 +146,8 @@ func (b *broker) replaceable(l *replication.Leader) bool {
 type slowness struct {
 	delay time.Duration // of each call that begins before until
 	until time.Time
-	// troubled is set once a call was slow, or the disk was full.
-	troubled bool
+	// hadFault is set once a call was slow, or the disk was full.
+	hadFault bool
 }
 
 // slowDown delays each call of a node's disk for some time. No call lasts beyond that time.
@@ -170,7 +170,7 @@ func (d *partitions) slowDisks(r *rand.Rand) {
 // diskDelay returns how long a call takes that begins now.
 func (n *raftNode) diskDelay() time.Duration {
 	d := max(min(n.slow.delay, n.slow.until.Sub(n.c.w.Now)), 0)
-	n.slow.troubled = n.slow.troubled || d > 0
+	n.slow.hadFault = n.slow.hadFault || d > 0
 	return d
 }
 
@@ -197,7 +197,7 @@ func (b *broker) samples() []liveness.Sample {
 	}
 	s := liveness.Sample{Name: b.dir().Name, ID: b.dir().ID, Logs: true, Metadata: true, Full: b.dir().Space().Full(), Waiting: b.waiting}
 	_, s.Ended = b.dir().Waits().Count()
-	b.n.slow.troubled = b.n.slow.troubled || s.Full
+	b.n.slow.hadFault = b.n.slow.hadFault || s.Full
 	return []liveness.Sample{s}
 }
 

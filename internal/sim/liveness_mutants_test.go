@@ -38,19 +38,19 @@ var livenessMutants = []struct {
 		{"cluster/controller/impaired.go", `if r != nil && r.Leader == noLeaderChange {`, `if false {`},
 	}, tried((*trial).slowDisk)},
 	{"NoRest", "a bypassed replica doesn't rejoin before its disk is well", []mutant.Edit{
-		{"partition/replica/rest.go", `rests := (was || left) &&`, `rests := was && left &&`},
+		{"partition/replica/pause.go", `paused := (was || left) &&`, `paused := was && left &&`},
 	}, tried((*trial).slowDisk)},
 	{"RestWhenNeeded", "a bypassed replica returns when its partition needs it", []mutant.Edit{
-		{"partition/replica/rest.go", ` && r.spared(p)`, ``},
+		{"partition/replica/pause.go", ` && r.spared(p)`, ``},
 	}, tried((*trial).slowDiskNeeded)},
 	{"ImpairedIsPreferred", "an impaired directory doesn't get its leaders back", []mutant.Edit{
-		{"cluster/controller/change.go", ` || c.heart.disk(b, p).Outdone`, ``},
+		{"cluster/controller/change.go", ` || c.heart.disk(b, p).HasBetterPeer`, ``},
 	}, tried((*trial).slowDiskNeeded)},
 	{"RestAmongEquals", "a replica rests only if its disk is outdone", []mutant.Edit{
-		{"partition/replica/rest.go", `Waits().Outdone.Load()`, `Waits().Impaired.Load()`},
+		{"partition/replica/pause.go", `Waits().HasBetterPeer.Load()`, `Waits().Impaired.Load()`},
 	}, tried((*trial).allSlowAndPause)},
 	{"AbsentAmongEquals", "a slow directory gets its leaders back if all disks are slow", []mutant.Edit{
-		{"cluster/controller/change.go", `c.heart.disk(b, p).Outdone`, `c.heart.disk(b, p).Impaired`},
+		{"cluster/controller/change.go", `c.heart.disk(b, p).HasBetterPeer`, `c.heart.disk(b, p).Impaired`},
 	}, tried((*trial).allSlowAndPause)},
 	{"WellAtOnce", "a directory must be well for a while", []mutant.Edit{
 		{"cluster/liveness/disks.go", `d.impaired && d.proof >= d.needed:`, `d.impaired:`},
@@ -121,13 +121,13 @@ var livenessMutants = []struct {
 		{"partition/replica/append.go", `case ack.leaderOnly && !r.replaceableLocked():`, `case ack.leaderOnly:`},
 	}, cluster(outages)},
 	{"AckBeforeNews", "it still does so while the news of a replacement may be on its way", []mutant.Edit{
-		{"cluster/liveness/lease.go", `m.doubt = now.Add(m.self.Silence)`, ``},
+		{"cluster/liveness/lease.go", `m.graceEnd = now.Add(m.self.Silence)`, ``},
 	}, cluster(outages)},
 	{"AckWithoutFetches", "and while its followers answer pings, but follow its successor", []mutant.Edit{
 		{"cluster/liveness/lease.go", ` || now.Sub(p.FetchedAt(id)) >= m.self.Silence`, ``},
 	}, tried((*trial).pausedLeader)},
 	{"AckNeedsController", "acks=1 goes on if only the controllers are lost", []mutant.Edit{
-		{"cluster/liveness/lease.go", `now.Before(m.doubt) || !m.holds(now, l)`, `true`},
+		{"cluster/liveness/lease.go", `now.Before(m.graceEnd) || !m.holds(now, l)`, `true`},
 	}, tried((*trial).controllersLost)},
 
 	{"SilenceForKafka", "a broker without a silence keeps Kafka's timeouts", []mutant.Edit{

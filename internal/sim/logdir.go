@@ -178,17 +178,17 @@ func (d *partitions) fill(r *rand.Rand) {
 	}
 }
 
-// waitForRoom replaces the wait of a write that has used up the reserve file. A step can't wait
+// waitForSpace replaces the wait of a write that has used up the reserve file. A step can't wait
 // here, so a few bytes become free at once.
-func (n *raftNode) waitForRoom(_ string, _ error, waits int) bool {
+func (n *raftNode) waitForSpace(_ string, _ error, waits int) bool {
 	n.c.Stats["writes waited for space"]++
 	n.leave(256 << waits)
 	return true
 }
 
-// checkRoom does the work of storageloop.RoomWatch. No directory may fail for lack of space.
-func (b *broker) checkRoom() error {
-	b.in(200*time.Millisecond, b.checkRoom)
+// checkSpace does the work of storageloop.SpaceMonitor. No directory may fail for lack of space.
+func (b *broker) checkSpace() error {
+	b.in(200*time.Millisecond, b.checkSpace)
 	for _, d := range b.n.files.Dirs() {
 		if err := d.Err(); vfs.NoSpace(err) {
 			return err
@@ -202,7 +202,7 @@ func (b *broker) checkRoom() error {
 			b.n.c.Stats["directories resumed after refusals"]++
 		}
 		if b.replicas != nil {
-			b.replicas.RoomReturned(b.n.clock())
+			b.replicas.SpaceFreed(b.n.clock())
 			b.listed = nil
 		}
 	}
@@ -363,14 +363,14 @@ func (d *partitions) damage(r *rand.Rand, n *raftNode, l *storage.Log, s storedS
 	if slices.ContainsFunc(starts, func(pos int) bool { return pos <= at && at < pos+16 }) {
 		d.c.inspect(func() error {
 			_, err := l.Health().CheckSegment(s.base, n.clock(), func(int) error { return nil })
-			return errors.Join(err, n.broker.dir().Troubles().SaveScrub(nil))
+			return errors.Join(err, n.broker.dir().RepairQueue().SaveScrub(nil))
 		})
 	}
 }
 
-// mended checks at the end of a run that all replicas are whole (R1). It returns false if the run
+// repaired checks at the end of a run that all replicas are whole (R1). It returns false if the run
 // has ended in a state that needs an operator; see docs/operations/failures.md.
-func (d *partitions) mended() bool {
+func (d *partitions) repaired() bool {
 	if d.losesFiles() {
 		d.checkHealed()
 		return d.c.w.failed == nil && !d.c.w.abandoned

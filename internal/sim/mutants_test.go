@@ -326,10 +326,10 @@ var dataMutants = []struct {
 		{"sim/broker.go", `purposeOf(req)`, `forQuorum`},
 	}, func(*DataConfig) {}},
 	{"LateHeartbeat", "a heartbeat counts from its arrival, even if the controller is busy", []mutant.Edit{
-		{"cluster/controllerloop/decider.go", `d.active.Heard(id, epoch, at)`, ``},
+		{"cluster/controllerloop/decider.go", `d.active.HeartbeatArrived(id, epoch, at)`, ``},
 		{"cluster/controller/periodic.go", `if late {`, `if late && false {`}, // this alone would save most brokers
 		{"cluster/controllerloop/decider.go", `res, ok := d.active.Handle(`, `if q, ok := r.req.(*kmsg.BrokerHeartbeatRequest); ok {
-			d.active.Heard(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), now)
+			d.active.HeartbeatArrived(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), now)
 		}; res, ok := d.active.Handle(`},
 	}, func(d *DataConfig) { d.BusyEvery, d.Timeouts = 3*time.Second, shortTimeouts }},
 	{"RegisterTwice", "a process that repeats its registration keeps its broker epoch", []mutant.Edit{
@@ -383,7 +383,7 @@ var dataMutants = []struct {
 	if t.state() != Ongoing {`, `next.ProducerEpoch++; if t.state() != Ongoing {`},
 	}, func(d *DataConfig) { txns(d, 2); d.HighEpochs = true }},
 	{"StuckAtLastEpoch", "a transaction is aborted even if its producer first needs a new id", []mutant.Edit{
-		{"coordinator/txn/end.go", `s.starving = append(s.starving, id)`, ``},
+		{"coordinator/txn/end.go", `s.epochExhausted = append(s.epochExhausted, id)`, ``},
 	}, func(d *DataConfig) { txns(d, 2); d.HighEpochs = true }},
 	{"MarkerBeforeOffsets", "a marker is confirmed after the group coordinator has applied it", []mutant.Edit{
 		{"api/27_write_txn_markers.go", `t.Groups.Do(w.partition.Partition,`, `w.code.Store(0); done(); done = func() {}; t.Groups.Do(w.partition.Partition,`},

@@ -28,7 +28,7 @@ type OperationsConfig struct {
 	DeleteEvery    time.Duration // DeleteRecords
 	WipeEvery      time.Duration // a broker loses all of its partitions' files
 	LogErrorEvery  time.Duration // a write or sync of a segment fails
-	// RotEvery damages a sealed segment, and runs the background check and the repair.
+	// RotEvery damages a sealed segment, and runs the scrubber and the repair.
 	RotEvery time.Duration
 	// FillEvery lets another program fill a disk for some seconds. It also gives all directories a
 	// reserve.

@@ -341,7 +341,7 @@ func (c *RaftCluster) Run() error {
 	for _, k := range c.checks {
 		k.end()
 	}
-	if c.data != nil && w.failed == nil && c.data.mended() {
+	if c.data != nil && w.failed == nil && c.data.repaired() {
 		c.data.converged(c.data.cfg.Partitions)
 		c.data.served()
 		c.data.once()

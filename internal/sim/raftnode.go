@@ -361,7 +361,7 @@ func (n *raftNode) start() {
 	}
 	n.files = storage.NewFiles(n.disk, 200)
 	n.files.SetRecentBytes(16 << 10)
-	n.files.SetRoomWait(n.waitForRoom)
+	n.files.SetSpaceWait(n.waitForSpace)
 	opt := raftloop.Options{
 		NodeID: n.id, DirectoryID: n.dir, ClusterID: clusterID, FS: n.files.FS(), MetadataLogDir: "data",
 		OpenLog: func(dir string, recoveryPoint kafka.Offset) (raftloop.Log, error) {
@@ -562,7 +562,7 @@ func (n *raftNode) after() {
 	if w.failed != nil || n.replica == nil || !n.up {
 		return
 	}
-	for n.replica.Behind() && w.failed == nil {
+	for n.replica.HasUndelivered() && w.failed == nil {
 		before := n.state.next
 		n.guard(func() error { return n.replica.Deliver(n.clock()) })
 		if !n.up {

@@ -148,7 +148,7 @@ var replicationMutants = []struct {
 	return r.offlineErr(r.role.Load().offline)`, `return r.offlineErr(err)`},
 	}, failing},
 	{"CleanMarkAfterError", "a directory with an I/O error gets no clean-shutdown mark", []mutant.Edit{
-		{"partition/storage/dir.go", `if errors.Join(errs...) == nil && d.Doubt() == nil {`, `if true {`},
+		{"partition/storage/dir.go", `if errors.Join(errs...) == nil && d.Corruption() == nil {`, `if true {`},
 	}, failing},
 	{"CleanMarkBeforeRecovery", "a broker that stops before its recovery writes no clean-shutdown mark", []mutant.Edit{
 		{"partition/storage/dir.go", `untouched := d.clean &&`, `untouched :=`},

@@ -44,7 +44,7 @@ func TestFullDisksAndRot(t *testing.T) {
 	sweep(t, 10, crowded, "full directories resumed", "directories resumed after refusals", "writes waited for space")
 }
 
-// TestMetadataRot flips bits in the metadata log while its background check replaces what it finds.
+// TestMetadataRot flips bits in the metadata log while its scrub replaces what it finds.
 func TestMetadataRot(t *testing.T) {
 	sweep(t, 10, quorum(func(c *RaftConfig) { rotting(c); c.ScrubEvery = 200 * time.Millisecond }), "bits flipped", "snapshots for repairs")
 }

@@ -307,13 +307,13 @@ func (s *stage) setMinISR(topic string, n int) {
 }
 
 func (s *stage) heartbeat(id kafka.BrokerID, shutdown bool) {
-	s.c.Heard(id, s.c.Image().Broker(id).Epoch, s.now)
+	s.c.HeartbeatArrived(id, s.c.Image().Broker(id).Epoch, s.now)
 	s.ask(&kmsg.BrokerHeartbeatRequest{BrokerID: int32(id), BrokerEpoch: int64(s.c.Image().Broker(id).Epoch), CurrentMetadataOffset: s.c.NextOffset(), WantShutdown: shutdown})
 }
 
 func (s *stage) kill(id kafka.BrokerID) {
 	s.down[id] = true
-	s.c.Judge(liveness.Suspects{At: s.now, Brokers: []liveness.Suspect{{ID: id, Epoch: s.c.Image().Broker(id).Epoch, Ended: true}}})
+	s.c.SetSuspects(liveness.Suspects{At: s.now, Brokers: []liveness.Suspect{{ID: id, Epoch: s.c.Image().Broker(id).Epoch, Ended: true}}})
 	s.commit(s.c.Tick(s.now))
 }
 

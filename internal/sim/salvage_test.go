@@ -134,7 +134,7 @@ func (s *scenario) checkClaims(all []*salvage.Copy) {
 			}
 		}
 		best, survey := salvage.Best(copies), salvage.Compare(copies)
-		s.Stats["forgetful voters"] += len(survey.Forgetful)
+		s.Stats["forgetful voters"] += len(survey.MayLackRecords)
 		switch lacks := s.lacksCommit(best); {
 		case survey.Complete && lacks:
 			s.w.Fail("R3", "the copy of node %d is called complete with %d voters, but lacks a committed topic", best.Meta.NodeID, len(survey.Found))

@@ -68,7 +68,7 @@ type RaftConfig struct {
 
 	// These are the average times between the faults in disk.go. 0 means never.
 	DiskErrorEvery, RotEvery, RestoreEvery time.Duration
-	// ScrubEvery is the interval of the metadata log's background check, or 0 for never.
+	// ScrubEvery is the interval of the metadata log's scrub, or 0 for never.
 	ScrubEvery time.Duration
 
 	Chaos time.Duration // how long faults happen

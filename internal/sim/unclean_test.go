@@ -299,7 +299,7 @@ func (d *disaster) best(live []kafka.BrokerID) kafka.BrokerID {
 
 // command surveys and elects like kafka-leader-election, and checks the report.
 func (d *disaster) command(live []kafka.BrokerID, old kafka.BrokerID, end, firstLost kafka.Offset) {
-	var s unclean.Survey
+	var s unclean.LogEndQuery
 	var candidates []unclean.Candidate
 	for _, id := range live {
 		candidates = append(candidates, unclean.Candidate{Broker: id})

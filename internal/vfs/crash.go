@@ -15,8 +15,9 @@ import (
 //     The file may have its new size, but zeros instead of the data. The last write that is kept
 //     may be torn at any byte.
 //
-// Afterwards, the old Mem and its open files return ErrPowerCut. Crash may be called again on the
-// old Mem to get another outcome of the same power failure. A file that has lost its name is gone.
+// Afterwards, the old Mem and its open files return ErrPowerFailure. Crash may be called again on
+// the old Mem to get another outcome of the same power failure. A file that has lost its name is
+// gone.
 func (m *Mem) Crash(rng *rand.Rand) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -72,8 +72,9 @@ type Op struct {
 	N    int64  // sequence number of this operation; the first one is 1
 }
 
-// ErrPowerCut is returned by every operation after CutAfter or Crash has simulated a power failure.
-var ErrPowerCut = errors.New("power is cut")
+// ErrPowerFailure is returned by every operation after FailPowerAfter or Crash has simulated a
+// power failure.
+var ErrPowerFailure = errors.New("power is cut")
 
 type node struct {
 	dir bool
@@ -138,14 +139,14 @@ func (m *Mem) Ops() int64 {
 	return m.ops
 }
 
-// CutAfter lets n more modifying operations succeed and then fails every operation with
-// ErrPowerCut, replacing the function installed by SetFault.
-func (m *Mem) CutAfter(n int) {
+// FailPowerAfter lets n more modifying operations succeed and then fails every operation with
+// ErrPowerFailure, replacing the function installed by SetFault.
+func (m *Mem) FailPowerAfter(n int) {
 	left, cut := n, false
 	m.SetFault(func(op Op) error {
 		if cut || op.Kind.Changes() && left == 0 {
 			cut = true
-			return fmt.Errorf("%s %s: %w", op.Kind, op.Name, ErrPowerCut)
+			return fmt.Errorf("%s %s: %w", op.Kind, op.Name, ErrPowerFailure)
 		}
 		if op.Kind.Changes() {
 			left--
@@ -186,7 +187,7 @@ func (m *Mem) FlipBit(name string, bit int64) error {
 // op counts an operation and calls the function installed by SetFault. The caller must hold mu.
 func (m *Mem) op(kind OpKind, name string) error {
 	if m.crashed {
-		return fmt.Errorf("%s %s: %w", kind, name, ErrPowerCut)
+		return fmt.Errorf("%s %s: %w", kind, name, ErrPowerFailure)
 	}
 	m.ops++
 	if m.fault != nil {
@@ -555,7 +556,7 @@ func (s *memSyncer) SyncAll() error {
 		return pathError(OpSyncAll, s.name, fs.ErrClosed)
 	}
 	err := s.m.op(OpSyncAll, s.name)
-	if err != nil && (errors.Is(err, ErrPowerCut) || errors.Is(err, errors.ErrUnsupported)) {
+	if err != nil && (errors.Is(err, ErrPowerFailure) || errors.Is(err, errors.ErrUnsupported)) {
 		return err
 	}
 	s.dir.syncAll(err == nil)
@@ -737,7 +738,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpWrite); err != nil {
-		if errors.Is(err, ErrPowerCut) && len(p) > 0 && !f.closed && !f.m.crashed {
+		if errors.Is(err, ErrPowerFailure) && len(p) > 0 && !f.closed && !f.m.crashed {
 			// The power failed during this write, so any part of it may be on disk.
 			f.n.pending = append(f.n.pending, change{off, append([]byte{}, p...)})
 		}
@@ -818,7 +819,7 @@ func (f *memFile) Sync() error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if err := f.begin(OpSync); err != nil {
-		if !errors.Is(err, ErrPowerCut) && !f.closed {
+		if !errors.Is(err, ErrPowerFailure) && !f.closed {
 			f.n.pending = nil // the pages are now considered clean, so they will never be written
 		}
 		return err

@@ -108,9 +108,9 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			m := vfs.NewMem()
 			write(t, m, "a", "old", true)
 			m.SyncDir(".")
-			m.CutAfter(cut)
+			m.FailPowerAfter(cut)
 			err := vfs.WriteFileAtomic(m, ".", "a", []byte("new"))
-			if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 				t.Fatal(err)
 			}
 			finished = err == nil
@@ -198,10 +198,10 @@ func TestOldHandlesAfterCrash(t *testing.T) {
 	m := vfs.NewMem()
 	f, _ := m.Create("a")
 	m.Crash(rng(1))
-	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, vfs.ErrPowerCut) {
+	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, vfs.ErrPowerFailure) {
 		t.Fatal(err)
 	}
-	if _, err := m.Create("b"); !errors.Is(err, vfs.ErrPowerCut) {
+	if _, err := m.Create("b"); !errors.Is(err, vfs.ErrPowerFailure) {
 		t.Fatal(err)
 	}
 }

@@ -2,8 +2,8 @@
 
 package chaos
 
-// This test checks the state that a power cut leaves on a real file system. The node runs on ext4,
-// on a disk image that is a file on XFS. XFS can clone that file instantly while it is being
+// This test checks the state that a power failure leaves on a real file system. The node runs on
+// ext4, on a disk image that is a file on XFS. XFS can clone that file instantly while it is being
 // written. The clone contains the disk's state at that moment, without the data that the kernel had
 // only in memory. Each clone is mounted, which replays ext4's journal, and the node is started on
 // it. The node should start with everything it acknowledged after a sync and without any partial
@@ -99,7 +99,7 @@ func TestPowerCut(t *testing.T) {
 	image := filepath.Join(host, "node.img")
 	sh(t, "truncate", "--size=192M", image)
 	sh(t, "mkfs.ext4", "-q", image)
-	// With a long commit interval, ext4 rarely writes its journal, so a power cut loses a lot.
+	// With a long commit interval, ext4 rarely writes its journal, so a power failure loses a lot.
 	const options = "noatime,commit=300"
 	unmount := mounted(t, image, disk, options)
 	attached := true
@@ -114,7 +114,7 @@ func TestPowerCut(t *testing.T) {
 		"log.flush.offset.checkpoint.interval.ms=300", "log.flush.start.offset.checkpoint.interval.ms=400", "replica.high.watermark.checkpoint.interval.ms=250",
 		"log.segment.delete.delay.ms=600", "offsets.topic.num.partitions=1",
 	}})
-	// Flush the formatted directories to disk to make them survive a power cut.
+	// Flush the formatted directories to disk to make them survive a power failure.
 	sh(t, "sync", "-f", disk)
 	if _, err := node.Start(); err != nil {
 		t.Fatal(err)
@@ -314,7 +314,7 @@ func cutPower(t *testing.T, node peer.Node, s *story, image, host string) []prom
 	return out
 }
 
-// afterCut starts the node on the state left by a power cut and compares its records with the
+// afterCut starts the node on the state left by a power failure and compares its records with the
 // promise, returning the number of lost records that had been acknowledged without a sync.
 func afterCut(t *testing.T, node peer.Node, p *promise, number int) (lost int) {
 	t.Helper()

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-// BenchmarkScrub compares the p99 of a produce with and without a background check that runs all
+// BenchmarkScrub compares the p99 of a produce with and without a scrub that runs all
 // the time at its default rate. The ratio should be at most 1.05. It needs an idle machine:
 //
 //	go test -tags integration ./test/chaos -run '^$' -bench Scrub -benchtime 10x

@@ -163,7 +163,7 @@ func TestRotWithKafka(t *testing.T) {
 }
 
 // TestMissingSegments removes and empties segments of a stopped node, under load and without a
-// background check. The node should copy them from the others.
+// scrub. The node should copy them from the others.
 func TestMissingSegments(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "min.insync.replicas=2", "highwater.scrub.interval.ms=0")
@@ -178,7 +178,7 @@ func TestMissingSegments(t *testing.T) {
 	l.finish()
 }
 
-// TestLostRecords damages the same batch on all replicas, without a background check. A reader's
+// TestLostRecords damages the same batch on all replicas, without a scrub. A reader's
 // second attempt should reveal it. The tools should name it, and let readers go on.
 func TestLostRecords(t *testing.T) {
 	t.Parallel()

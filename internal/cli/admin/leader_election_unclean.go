@@ -25,7 +25,7 @@ const uncleanPatience = 10 * time.Second
 type uncleanElection struct {
 	e      *tool.Env
 	links  *client.Links
-	survey unclean.Survey
+	survey unclean.LogEndQuery
 	// leaderless contains the partitions in the survey.
 	leaderless map[kafka.TopicPartition]unclean.Partition
 
@@ -123,7 +123,7 @@ func (u *uncleanElection) finish(resp *kmsg.ElectLeadersResponse) {
 		u.report(tp)
 	}
 	u.run(&repair.Task, uncleanPatience)
-	left := repair.Unsettled()
+	left := repair.MissingMarkers()
 	for _, t := range left {
 		if t.Producer == kafka.NoProducerID {
 			u.e.Errorf("%v: could not look for open transactions: %v", t.Partition, t.Err)

@@ -184,7 +184,7 @@ func (t *quorumRecover) copies(dirs []string) ([]*salvage.Copy, error) {
 }
 
 // report prints the copies, and which changes the best one may be missing.
-func (t *quorumRecover) report(copies []*salvage.Copy) (*salvage.Copy, salvage.Survey) {
+func (t *quorumRecover) report(copies []*salvage.Copy) (*salvage.Copy, salvage.Coverage) {
 	best := salvage.Best(copies)
 	s := salvage.Compare(copies)
 	var rows [][]string
@@ -214,9 +214,9 @@ func (t *quorumRecover) report(copies []*salvage.Copy) (*salvage.Copy, salvage.S
 		t.Env.Printf("It is provably complete: %d of the %d controllers (%s) are included, and at least one of them has every committed change.\n", len(s.Found), len(s.Voters), strings.Join(ids, ", "))
 	case len(s.Voters) == 0:
 		t.Env.Printf("%s may be missing. These directories don't show which nodes were controllers.\n", since)
-	case len(s.Forgetful) > 0:
+	case len(s.MayLackRecords) > 0:
 		var forgetful []string
-		for _, v := range s.Forgetful {
+		for _, v := range s.MayLackRecords {
 			forgetful = append(forgetful, strconv.Itoa(int(v.ID)))
 		}
 		t.Env.Printf("%s may be missing: %d of the %d controllers (%s) are included, but the copy of %s is a backup or lacks its last records, or that node had lost its disk and was still catching up.\n",

@@ -57,7 +57,7 @@ func (e *Env) ReadChanges(path string) ([]client.Property, error) {
 		e.hintAt(path, err)
 		return nil, err
 	}
-	if doubts := p.Doubts(); len(doubts) > 0 {
+	if doubts := p.SuspiciousLines(); len(doubts) > 0 {
 		return nil, LineError(path, doubts[0].Line, errors.New(doubts[0].Text))
 	}
 	props := inFileOrder(p)

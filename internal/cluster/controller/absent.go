@@ -29,8 +29,8 @@ const (
 	forgiven     = 32
 )
 
-// Judge replaces the evidence against brokers. The next Tick acts on it.
-func (c *Controller) Judge(s liveness.Suspects) {
+// SetSuspects replaces the evidence against brokers. The next Tick acts on it.
+func (c *Controller) SetSuspects(s liveness.Suspects) {
 	for id, p := range c.heart.brokers { // any order
 		was := p.suspect
 		p.suspect, p.judged = liveness.Suspect{}, s.At

@@ -68,7 +68,7 @@ func TestWithoutAbsent(t *testing.T) {
 func TestMinISROfLeader(t *testing.T) {
 	k := newCluster(t, bootstrap(33, metadata.FeatureSetting{Name: metadata.EligibleLeaderReplicasVersionFeature}))
 	for id := range int32(3) {
-		k.register(id+1, 1, func(q *kmsg.BrokerRegistrationRequest) { liveness.Promise(q, time.Second, 3) })
+		k.register(id+1, 1, func(q *kmsg.BrokerRegistrationRequest) { liveness.AnnounceDetection(q, time.Second, 3) })
 		k.heartbeat(id + 1)
 	}
 	k.create("t", -1, -1, []int32{1, 2, 3})
@@ -107,7 +107,7 @@ func TestHeartbeatOverrulesVerdict(t *testing.T) {
 		if k.now = k.now.Add(time.Millisecond); heartbeatFirst {
 			k.heartbeat(1)
 		}
-		if k.c.Judge(list); !heartbeatFirst {
+		if k.c.SetSuspects(list); !heartbeatFirst {
 			k.heartbeat(1)
 		}
 		k.pass(0)

@@ -165,9 +165,9 @@ func (c *Controller) restarted(old *metadata.Broker, req *kmsg.BrokerRegistratio
 		})
 }
 
-// Heard records when a heartbeat from a broker process arrived. It is separate from BrokerHeartbeat
-// so that heartbeats queued for a busy controller keep their sessions alive.
-func (c *Controller) Heard(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
+// HeartbeatArrived records when a heartbeat from a broker process arrived. It is separate from
+// BrokerHeartbeat so that heartbeats queued for a busy controller keep their sessions alive.
+func (c *Controller) HeartbeatArrived(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
 	if p := c.heart.get(id); p != nil && p.epoch == epoch && !at.Before(p.last) {
 		if p.presumed && c.heart.starting(id) {
 			c.heart.await(p, at)
@@ -305,7 +305,7 @@ const (
 	stateShutdownNow
 )
 
-func (c *Controller) nextState(b *metadata.Broker, p *pulse, req *kmsg.BrokerHeartbeatRequest, caughtUp bool) brokerState {
+func (c *Controller) nextState(b *metadata.Broker, p *heartbeatState, req *kmsg.BrokerHeartbeatRequest, caughtUp bool) brokerState {
 	switch {
 	case p.shutdown >= 0:
 		// The broker may stop once it leads no partitions and every other broker has applied that

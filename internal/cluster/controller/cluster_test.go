@@ -94,7 +94,7 @@ func (k *cluster) do(req kmsg.Request) kmsg.Response {
 func (k *cluster) at(req kmsg.Request) kmsg.Response {
 	k.t.Helper()
 	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
-		k.c.Heard(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), k.now)
+		k.c.HeartbeatArrived(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), k.now)
 	}
 	res, ok := k.c.Handle(Context{Now: k.now}, req)
 	if !ok {
@@ -135,7 +135,7 @@ func (k *cluster) gone(id int32) {
 // judge replaces the evidence against brokers, and lets the controller act on it.
 func (k *cluster) judge(suspects ...liveness.Suspect) {
 	k.t.Helper()
-	k.c.Judge(liveness.Suspects{At: k.now, Brokers: suspects})
+	k.c.SetSuspects(liveness.Suspects{At: k.now, Brokers: suspects})
 	for at := k.c.periodic.judge; !at.IsZero() && !at.After(k.now); at = k.c.periodic.judge {
 		k.apply(k.c.Tick(k.now))
 	}

@@ -47,7 +47,7 @@ type Options struct {
 	UnstableFeatureVersionsEnable bool
 	Tokens                        TokenOptions
 	// CompareCopies makes unclean elections choose the best copy. The caller must then run
-	// Result.Survey.
+	// Result.Query.
 	CompareCopies bool
 	// Migrates is zookeeper.metadata.migration.enable. Brokers in ZooKeeper mode must have the
 	// listener BrokerListener.
@@ -110,14 +110,14 @@ type Result struct {
 	// which may be from an earlier operation. Appended updates the state in the Controller that
 	// depends on the offset.
 	Appended func(last kafka.Offset)
-	// Survey, if not nil, must be run by the caller. After that, Then makes the rest of the
+	// Query, if not nil, must be run by the caller. After that, Then makes the rest of the
 	// decision. For a request, the records and the response all come from Then.
-	Survey *unclean.Survey
-	Then   func() Result
-	// Compared explains the unclean elections in Records that followed a survey.
+	Query *unclean.LogEndQuery
+	Then  func() Result
+	// Compared explains the unclean elections in Records that followed a query.
 	Compared []Comparison
-	// SurveyTime, if not 0, is how long the Survey may take instead of unclean.Timeout.
-	SurveyTime time.Duration
+	// QueryTimeout, if not 0, is how long the Query may take instead of unclean.Timeout.
+	QueryTimeout time.Duration
 	// Recovery is set if the state of the recovery from a lost quorum has changed.
 	Recovery *RecoveryState
 }
@@ -163,10 +163,10 @@ type Controller struct {
 	periodic periodic
 	tokens   tokenIndex
 	recovery recovery
-	// surveying is set while electByConfig waits for a survey.
-	surveying bool
-	claimed   bool // see Resume
-	halted    bool // see Halt
+	// querying is set while electByConfig waits for a query.
+	querying bool
+	claimed  bool // see Resume
+	halted   bool // see Halt
 	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
 	// first saw that.
 	lagging map[kafka.BrokerID]time.Time

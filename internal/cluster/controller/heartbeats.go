@@ -13,12 +13,12 @@ import (
 // heartbeats tracks the heartbeats that this controller has received from each broker. This state
 // is not in the log, so a new controller measures every session from its own start.
 type heartbeats struct {
-	brokers map[kafka.BrokerID]*pulse
+	brokers map[kafka.BrokerID]*heartbeatState
 	timeout time.Duration // of a session
 }
 
-// pulse is the state of one broker.
-type pulse struct {
+// heartbeatState is the state of one broker.
+type heartbeatState struct {
 	// last is when the broker's latest heartbeat arrived. If the broker was unfenced when this
 	// controller became active, last is at least that time.
 	last  time.Time
@@ -53,9 +53,9 @@ type pulse struct {
 }
 
 func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time.Time) {
-	h.brokers, h.timeout = map[kafka.BrokerID]*pulse{}, timeout
+	h.brokers, h.timeout = map[kafka.BrokerID]*heartbeatState{}, timeout
 	for b := range base.Brokers() {
-		h.brokers[b.ID] = &pulse{last: now, epoch: b.Epoch, session: !b.Fenced, presumed: true, offset: -1, recorded: kafka.Offset(b.Epoch), shutdown: -1}
+		h.brokers[b.ID] = &heartbeatState{last: now, epoch: b.Epoch, session: !b.Fenced, presumed: true, offset: -1, recorded: kafka.Offset(b.Epoch), shutdown: -1}
 		if b.Fenced { // its first heartbeat would show that it is starting
 			h.get(b.ID).awaitedUntil = now.Add(firstHeartbeat)
 		}
@@ -65,7 +65,7 @@ func (h *heartbeats) begin(base *metadata.Image, timeout time.Duration, now time
 func (h *heartbeats) replay(at kafka.Offset, r schema.Record, now time.Time) {
 	switch r := r.(type) {
 	case *schema.RegisterBrokerRecord:
-		id, p := kafka.BrokerID(r.BrokerID), &pulse{epoch: kafka.BrokerEpoch(r.BrokerEpoch), offset: -1, recorded: at, shutdown: -1}
+		id, p := kafka.BrokerID(r.BrokerID), &heartbeatState{epoch: kafka.BrokerEpoch(r.BrokerEpoch), offset: -1, recorded: at, shutdown: -1}
 		if old := h.get(id); old != nil {
 			p.started, p.awaitedUntil = old.started, old.awaitedUntil
 			if old.epoch == p.epoch { // the same process
@@ -95,13 +95,13 @@ func (h *heartbeats) fenced(id int32, yes bool) {
 	}
 }
 
-func (h *heartbeats) get(id kafka.BrokerID) *pulse {
+func (h *heartbeats) get(id kafka.BrokerID) *heartbeatState {
 	return h.brokers[id]
 }
 
 // await makes unclean elections wait for a fenced broker that is alive. A broker that keeps
 // crashing during its start gets only one wait in ten session timeouts.
-func (h *heartbeats) await(p *pulse, now time.Time) {
+func (h *heartbeats) await(p *heartbeatState, now time.Time) {
 	if p.started.IsZero() || now.Sub(p.started) > 10*h.timeout {
 		p.started, p.awaitedUntil = now, now.Add(h.timeout)
 	}

@@ -5,9 +5,9 @@ package controller
 // worse: enough members of its ISR must have proved that their disks are far better.
 //
 // The change begins a new leader epoch, also if the leader stays. That makes the leader forget the
-// follower's progress, and refuse its fetches until it has read the change. It then rests by itself
-// (see package replica). Otherwise the high watermark would go on waiting for it, as for any
-// follower that is about to join.
+// follower's progress, and refuse its fetches until it has read the change. It then stops fetching
+// by itself (see package replica). Otherwise the high watermark would go on waiting for it, as for
+// any follower that is about to join.
 
 import (
 	"slices"
@@ -39,8 +39,8 @@ func (h *heartbeats) disk(id kafka.BrokerID, p *metadata.Partition) liveness.Dis
 }
 
 // hurts reports whether the replicas in a directory should be bypassed. Unless it is outdone, they
-// would not rest, and would return at once.
-func hurts(d liveness.Disk) bool { return d.Outdone && (d.Slow || d.Full) }
+// would not stop fetching, and would return at once.
+func hurts(d liveness.Disk) bool { return d.HasBetterPeer && (d.Slow || d.Full) }
 
 // withoutImpaired returns the record that bypasses one member of a partition's ISR, or nil.
 func (c *Controller) withoutImpaired(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
@@ -67,9 +67,10 @@ func (c *Controller) bypass(t *metadata.Topic, id int32, p *metadata.Partition, 
 		return nil
 	}
 	fit := slices.DeleteFunc(slices.Clone(p.ISR), func(o kafka.BrokerID) bool {
-		return !c.heart.disk(o, p).Relieves(bad) || c.heart.absent(o) || !c.mayLead(o, p)
+		return !c.heart.disk(o, p).CanReplace(bad) || c.heart.absent(o) || !c.mayLead(o, p)
 	})
-	// The replica rests only while its own min.insync.replicas is met. Otherwise it would return.
+	// The replica stops fetching only while its own min.insync.replicas is met. Otherwise it would
+	// return.
 	minISR := max(c.minISROn(p.Leader, t.Name, p), c.minISROn(b, t.Name, p))
 	ch := c.change(t, id, p)
 	ch.acceptable = func(o kafka.BrokerID) bool { return o != b && (o == p.Leader || slices.Contains(fit, o)) }

@@ -13,10 +13,10 @@ func TestWithoutImpaired(t *testing.T) {
 		unknown   liveness.Disk
 		fast      = liveness.Disk{Probed: true, Lag: time.Millisecond}
 		busy      = liveness.Disk{Probed: true, Lag: 300 * time.Millisecond}
-		slow      = liveness.Disk{Probed: true, Impaired: true, Outdone: true, Slow: true, Lag: time.Second}
-		full      = liveness.Disk{Impaired: true, Outdone: true, Full: true}
-		onTrial   = liveness.Disk{Probed: true, Impaired: true, Outdone: true}
-		elsewhere = liveness.Disk{ID: kafka.DirectoryID{1, 2, 3}, Impaired: true, Outdone: true, Full: true}
+		slow      = liveness.Disk{Probed: true, Impaired: true, HasBetterPeer: true, Slow: true, Lag: time.Second}
+		full      = liveness.Disk{Impaired: true, HasBetterPeer: true, Full: true}
+		onTrial   = liveness.Disk{Probed: true, Impaired: true, HasBetterPeer: true}
+		elsewhere = liveness.Disk{ID: kafka.DirectoryID{1, 2, 3}, Impaired: true, HasBetterPeer: true, Full: true}
 	)
 	f := func(minISR, want string, disks ...liveness.Disk) {
 		t.Helper()
@@ -32,7 +32,7 @@ func TestWithoutImpaired(t *testing.T) {
 			}
 			list.Disks = append(list.Disks, liveness.Disks{Broker: id, Epoch: kafka.BrokerEpoch(k.epoch(int32(id))), Dirs: []liveness.Disk{d}})
 		}
-		k.c.Judge(list)
+		k.c.SetSuspects(list)
 		for range 3 {
 			k.pass(judgeAgain)
 		}
@@ -58,7 +58,7 @@ func TestWithoutImpaired(t *testing.T) {
 	f("1", unchanged, slow, busy, busy)
 	f("1", unchanged, slow, fast, unknown)
 	f("1", unchanged, slow, fast, onTrial)
-	f("1", unchanged, liveness.Disk{Impaired: true, Slow: true, Lag: time.Second}, fast, fast) // it would not rest
+	f("1", unchanged, liveness.Disk{Impaired: true, Slow: true, Lag: time.Second}, fast, fast) // it would not stop fetching
 	f("1", unchanged, onTrial, fast, fast)
 	f("1", unchanged, elsewhere, fast, fast)
 }

@@ -74,7 +74,7 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 		return live[i]
 	}
 	copies, ok := c.copies(b, key, live)
-	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next survey must have it too
+	b.next.Add(key, c.candidates(live)) // it may go on waiting, so the next query must have it too
 	if b.next.AskSupersets(key, live[i]); !ok {
 		return kafka.NoBroker
 	}

@@ -36,8 +36,8 @@ func stopAndReturn(t *testing.T, level metadata.Version, copies map[int32]copyOf
 		}
 	}
 	finish := func(res Result) {
-		for res = k.apply(res); res.Survey != nil; res = k.apply(res.Then()) {
-			answerLogs(k.now, res.Survey, logs)
+		for res = k.apply(res); res.Query != nil; res = k.apply(res.Then()) {
+			answerLogs(k.now, res.Query, logs)
 		}
 		k.checkInvariants(t)
 	}
@@ -111,8 +111,8 @@ func TestStaleTailIsNotWhole(t *testing.T) {
 		k.register(2, 2)
 		k.heartbeat(2)
 		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
-		for res := k.apply(k.c.Tick(k.now)); res.Survey != nil; res = k.apply(res.Then()) {
-			answerLogs(k.now, res.Survey, map[kafka.BrokerID][]int32{1: make([]int32, left), 2: make([]int32, 12)})
+		for res := k.apply(k.c.Tick(k.now)); res.Query != nil; res = k.apply(res.Then()) {
+			answerLogs(k.now, res.Query, map[kafka.BrokerID][]int32{1: make([]int32, left), 2: make([]int32, 12)})
 		}
 		if p := k.partition("t", 0); p.Leader != kafka.NoBroker {
 			t.Errorf("with %d records left, it doesn't wait for broker 3: %+v", left, p)
@@ -121,7 +121,7 @@ func TestStaleTailIsNotWhole(t *testing.T) {
 }
 
 // answerEmpty answers for brokers whose logs are all empty.
-func answerEmpty(now time.Time, s *unclean.Survey) {
+func answerEmpty(now time.Time, s *unclean.LogEndQuery) {
 	for s.Start(now, time.Minute); !s.Done(); now = now.Add(time.Millisecond) {
 		for _, q := range s.Step(now) {
 			switch req := q.Request.(type) {
@@ -150,8 +150,8 @@ func answerEmpty(now time.Time, s *unclean.Survey) {
 	}
 }
 
-// Two partitions wait for broker 4. Broker 3 is unfenced while the first survey runs.
-func TestSurveysOfWaitingPartitionsEnd(t *testing.T) {
+// Two partitions wait for broker 4. Broker 3 is unfenced while the first query runs.
+func TestQueriesOfWaitingPartitionsEnd(t *testing.T) {
 	k := newCluster(t, bootstrap(33))
 	k.c.opt.CompareCopies = true
 	k.run(1, 2, 3, 4)
@@ -171,8 +171,8 @@ func TestSurveysOfWaitingPartitionsEnd(t *testing.T) {
 	k.register(3, 2)
 	k.heartbeat(3)
 	n := 0
-	for ; res.Survey != nil && n < 1000; res = k.apply(res.Then()) {
-		answerEmpty(k.now, res.Survey)
+	for ; res.Query != nil && n < 1000; res = k.apply(res.Then()) {
+		answerEmpty(k.now, res.Query)
 		n++
 	}
 	if n > 5 {

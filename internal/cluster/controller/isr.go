@@ -204,7 +204,7 @@ func (c *Controller) ElectLeaders(x Context, req *kmsg.ElectLeadersRequest) Resu
 	return c.electLeaders(req, nil)
 }
 
-func (c *Controller) electLeaders(req *kmsg.ElectLeadersRequest, done *unclean.Survey) Result {
+func (c *Controller) electLeaders(req *kmsg.ElectLeadersRequest, done *unclean.LogEndQuery) Result {
 	b := &ballot{done: done, together: true}
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	var kind election
@@ -253,7 +253,7 @@ func (c *Controller) electLeaders(req *kmsg.ElectLeadersRequest, done *unclean.S
 		return Result{Response: schema.ErrorResponse(req, ErrTooLarge)}
 	}
 	if b.waits {
-		return Result{Survey: &b.next, Then: func() Result { return c.electLeaders(req, &b.next) }}
+		return Result{Query: &b.next, Then: func() Result { return c.electLeaders(req, &b.next) }}
 	}
 	return Result{Records: records, Response: resp, Compared: b.compared}
 }

@@ -22,7 +22,7 @@ func (p *periodic) begin(o *Options, now time.Time) {
 	p.balance = after(now, o.LeaderImbalanceCheckInterval)
 	p.unclean = after(now, o.UncleanElectionCheckInterval)
 	if o.CompareCopies {
-		p.unclean = now // the previous controller may have been waiting for a survey
+		p.unclean = now // the previous controller may have been waiting for a query
 	}
 	p.tokens = after(now, o.Tokens.CheckInterval)
 }

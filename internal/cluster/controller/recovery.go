@@ -53,8 +53,8 @@ const (
 	producerIDsPerStep = 1_000_000
 
 	recoveryInterval = time.Second
-	// recoverySurveyTime is longer than unclean.Timeout, because all partitions take part.
-	recoverySurveyTime = 15 * time.Second
+	// recoveryQueryTimeout is longer than unclean.Timeout, because all partitions take part.
+	recoveryQueryTimeout = 15 * time.Second
 )
 
 // Recovered is the metadata with which a recovered quorum begins.
@@ -188,8 +188,8 @@ type RecoveryState struct {
 
 // recovery is what a controller remembers about a recovery during its epoch.
 type recovery struct {
-	surveying bool
-	reported  RecoveryState
+	querying bool
+	reported RecoveryState
 }
 
 // recoveryEpoch returns the leader epoch of the partitions that wait. ok is false if there is no
@@ -251,8 +251,8 @@ func checkRecoveryConfig(res metadata.Resource, ch configChange) error {
 // recoveryRound is one look at all partitions that wait.
 type recoveryRound struct {
 	lost   []kafka.BrokerID
-	done   *unclean.Survey // nil before the survey
-	next   unclean.Survey
+	done   *unclean.LogEndQuery // nil before the query
+	next   unclean.LogEndQuery
 	asks   bool // next has partitions
 	awaits map[kafka.BrokerID]string
 }
@@ -274,18 +274,18 @@ func (r *recoveryRound) await(id kafka.BrokerID, format string, args ...any) {
 }
 
 // electRecovered elects the best copies of the partitions whose replicas have all reported, and
-// ends the recovery after the last one. Without a survey, it begins one if that can lead to an
+// ends the recovery after the last one. Without a query, it begins one if that can lead to an
 // election.
 //
 // A partition whose replicas all lack a log keeps the recovery open only while deletions are held.
 // Until the operator has confirmed the metadata, an unknown broker may still claim it.
-func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
+func (c *Controller) electRecovered(done *unclean.LogEndQuery) (res Result) {
 	img := c.Image()
 	if _, ok := recoveryEpoch(img); !ok {
 		c.periodic.recovery = time.Time{}
 		return res
 	}
-	if c.recovery.surveying {
+	if c.recovery.querying {
 		return res
 	}
 	text, _ := img.ConfigValue(clusterDefaults, recoveryLostKey)
@@ -318,9 +318,9 @@ func (c *Controller) electRecovered(done *unclean.Survey) (res Result) {
 		return nil
 	})
 	if r.asks && done == nil {
-		c.recovery.surveying = true
-		return Result{Survey: &r.next, SurveyTime: recoverySurveyTime, Then: func() Result {
-			c.recovery.surveying = false
+		c.recovery.querying = true
+		return Result{Query: &r.next, QueryTimeout: recoveryQueryTimeout, Then: func() Result {
+			c.recovery.querying = false
 			return c.electRecovered(&r.next)
 		}}
 	}

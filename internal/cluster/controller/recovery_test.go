@@ -57,12 +57,12 @@ func (k *recovering) pass(steps int) {
 	for range steps {
 		k.now = k.now.Add(5 * time.Second)
 		for id := range k.logs {
-			k.c.Heard(id, k.c.registration(id).Epoch, k.now)
+			k.c.HeartbeatArrived(id, k.c.registration(id).Epoch, k.now)
 		}
 		for at := k.c.Deadline(); !at.After(k.now); at = k.c.Deadline() {
 			res := k.apply(k.c.Tick(k.now))
-			for ; res.Survey != nil; res = k.apply(res.Then()) {
-				answerLogs(k.now, res.Survey, k.logs)
+			for ; res.Query != nil; res = k.apply(res.Then()) {
+				answerLogs(k.now, res.Query, k.logs)
 			}
 			if res.Recovery != nil {
 				k.state = *res.Recovery

@@ -2,7 +2,7 @@ package controller
 
 // Kafka gives an unclean election to the first live replica. With Options.CompareCopies, an
 // election with several candidates takes two decisions instead. The first leaves the partition
-// without a leader and returns a survey of the candidates. The second elects the best copy.
+// without a leader and returns a query of the candidates. The second elects the best copy.
 //
 // An automatic election also waits for replicas whose brokers are starting, for about one
 // session timeout each. Otherwise the registration of a broker with the complete log could set off
@@ -21,8 +21,8 @@ import (
 
 // ballot is the state of one decision with unclean elections.
 type ballot struct {
-	done *unclean.Survey // the survey that this decision has waited for, or nil
-	next unclean.Survey  // the survey to run if an election waits
+	done *unclean.LogEndQuery // the query that this decision has waited for, or nil
+	next unclean.LogEndQuery  // the query to run if an election waits
 	// together means that no election takes place if one waits. Then next must cover all of them.
 	together bool
 	waits    bool
@@ -86,7 +86,7 @@ func (c *Controller) elect(t *metadata.Topic, id int32, p *metadata.Partition, k
 	return ch.build()
 }
 
-// copies returns what the last survey found. If ok is false, the next survey will ask the brokers.
+// copies returns what the last query found. If ok is false, the next query will ask the brokers.
 func (c *Controller) copies(b *ballot, key unclean.Partition, live []kafka.BrokerID) (copies []unclean.Copy, ok bool) {
 	candidates := c.candidates(live)
 	if copies, ok = b.done.Copies(key, candidates); !ok || b.together {
@@ -106,8 +106,8 @@ func (c *Controller) candidates(live []kafka.BrokerID) (all []unclean.Candidate)
 // electByConfig elects leaders for the leaderless partitions whose topics permit losing records,
 // or whose last known leader is back.
 //
-// Only one survey runs at a time. The decision after it looks at all partitions again.
-func (c *Controller) electByConfig(done *unclean.Survey, limit int) (res Result, more bool) {
+// Only one query runs at a time. The decision after it looks at all partitions again.
+func (c *Controller) electByConfig(done *unclean.LogEndQuery, limit int) (res Result, more bool) {
 	b := &ballot{done: done}
 	res.Records, more = c.elections(limit, func(t *metadata.Topic, id int32, p *metadata.Partition) *schema.PartitionChangeRecord {
 		switch {
@@ -120,10 +120,10 @@ func (c *Controller) electByConfig(done *unclean.Survey, limit int) (res Result,
 		return nil
 	})
 	res.Compared = b.compared
-	if b.waits && !c.surveying {
-		c.surveying = true
-		res.Survey, res.Then = &b.next, func() Result {
-			c.surveying = false
+	if b.waits && !c.querying {
+		c.querying = true
+		res.Query, res.Then = &b.next, func() Result {
+			c.querying = false
 			res, _ := c.electByConfig(&b.next, math.MaxInt)
 			return res
 		}
@@ -150,10 +150,10 @@ func (c *Controller) UncleanElections(records []Record) (elected []kafka.TopicPa
 	return elected
 }
 
-// Unrepaired returns the partitions in which an earlier controller may have held an unclean
+// PendingTxnRepairs returns the partitions in which an earlier controller may have held an unclean
 // election by config, without finishing the repair of their transactions. No record says so, but
 // the old leader is usually still away. After an election by command, the tool also repairs them.
-func (c *Controller) Unrepaired() (found []kafka.TopicPartition) {
+func (c *Controller) PendingTxnRepairs() (found []kafka.TopicPartition) {
 	for t := range c.Image().Topics() {
 		if !c.uncleanElection(t.Name) {
 			continue

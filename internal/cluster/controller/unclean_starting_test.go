@@ -23,15 +23,15 @@ func offlinePartition(t *testing.T, metadataVersion metadata.Version) *cluster {
 }
 
 // leaderAfter lets time pass while the live brokers send heartbeats, and returns the leader of t-0.
-// In surveys, broker 1 has the longer log.
+// In queries, broker 1 has the longer log.
 func (k *cluster) leaderAfter(d time.Duration, live ...int32) kafka.BrokerID {
 	for end := k.now.Add(d); ; k.now = k.now.Add(100 * time.Millisecond) {
 		for _, id := range live {
-			k.c.Heard(kafka.BrokerID(id), kafka.BrokerEpoch(k.epoch(id)), k.now)
+			k.c.HeartbeatArrived(kafka.BrokerID(id), kafka.BrokerEpoch(k.epoch(id)), k.now)
 		}
 		for at := k.c.Deadline(); !at.IsZero() && !at.After(k.now); at = k.c.Deadline() {
-			for res := k.apply(k.c.Tick(k.now)); res.Survey != nil; res = k.apply(res.Then()) {
-				answerEnds(k.now, res.Survey, map[kafka.BrokerID]int64{1: 20, 2: 10})
+			for res := k.apply(k.c.Tick(k.now)); res.Query != nil; res = k.apply(res.Then()) {
+				answerEnds(k.now, res.Query, map[kafka.BrokerID]int64{1: 20, 2: 10})
 			}
 		}
 		if !k.now.Before(end) {

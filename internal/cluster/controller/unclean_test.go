@@ -12,9 +12,9 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// TestSurveyGoesWrong covers missing answers, and changes during a survey. The simulator covers
-// surveys that succeed.
-func TestSurveyGoesWrong(t *testing.T) {
+// TestQueryGoesWrong covers missing answers, and changes during a query. The simulator covers
+// queries that succeed.
+func TestQueryGoesWrong(t *testing.T) {
 	type ends = map[kafka.BrokerID]int64
 	// Brokers without an end never answer. The others refuse to reveal their epochs.
 	f := func(answers ends, meanwhile func(*cluster), want kafka.BrokerID) {
@@ -38,8 +38,8 @@ func TestSurveyGoesWrong(t *testing.T) {
 			}
 			k.now = k.now.Add(time.Second)
 			meanwhile(k)
-			for ; res.Survey != nil; res = k.apply(res.Then()) {
-				answerEnds(k.now, res.Survey, answers)
+			for ; res.Query != nil; res = k.apply(res.Then()) {
+				answerEnds(k.now, res.Query, answers)
 			}
 			if got := k.partition("t", 0).Leader; got != want {
 				t.Errorf("by config %v: leader %d, want %d", byConfig, got, want)
@@ -57,7 +57,7 @@ func TestSurveyGoesWrong(t *testing.T) {
 	f(all, func(k *cluster) { k.heartbeat(1) }, 1)
 }
 
-func answerEnds(now time.Time, s *unclean.Survey, ends map[kafka.BrokerID]int64) {
+func answerEnds(now time.Time, s *unclean.LogEndQuery, ends map[kafka.BrokerID]int64) {
 	for s.Start(now, unclean.Timeout); !s.Done(); now = now.Add(10 * time.Millisecond) {
 		for _, q := range s.Step(now) {
 			switch end, ok := ends[q.To]; {
@@ -73,8 +73,8 @@ func answerEnds(now time.Time, s *unclean.Survey, ends map[kafka.BrokerID]int64)
 	}
 }
 
-// After a power cut of all brokers, the controller fences them one by one. So the last known leader
-// has led in an epoch without records.
+// After a power failure of all brokers, the controller fences them one by one. So the last known
+// leader has led in an epoch without records.
 func TestLastLeaderLostWholeEpoch(t *testing.T) {
 	type epochs = []int32 // of each record in a log
 	f := func(other, leader epochs, want kafka.BrokerID) {
@@ -96,8 +96,8 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 			k.heartbeat(id)
 		}
 		k.c.periodic.fence, k.c.periodic.noOp = time.Time{}, time.Time{}
-		for res := k.c.Tick(k.now); res.Survey != nil; res = k.apply(res.Then()) {
-			answerLogs(k.now, res.Survey, map[kafka.BrokerID]epochs{1: leader, 2: other})
+		for res := k.c.Tick(k.now); res.Query != nil; res = k.apply(res.Then()) {
+			answerLogs(k.now, res.Query, map[kafka.BrokerID]epochs{1: leader, 2: other})
 		}
 		if p := k.partition("t", 0); p.Leader != want {
 			t.Errorf("logs %v and %v: want leader %d: %+v", other, leader, want, p)
@@ -112,7 +112,7 @@ func TestLastLeaderLostWholeEpoch(t *testing.T) {
 
 // answerLogs answers for brokers whose logs have records with the given leader epochs. Every
 // other request to a broker fails, and all requests to a broker without a log.
-func answerLogs(now time.Time, s *unclean.Survey, logs map[kafka.BrokerID][]int32) {
+func answerLogs(now time.Time, s *unclean.LogEndQuery, logs map[kafka.BrokerID][]int32) {
 	fails := map[kafka.BrokerID]bool{}
 	for s.Start(now, time.Minute); !s.Done(); now = now.Add(10 * time.Millisecond) {
 		for _, q := range s.Step(now) {

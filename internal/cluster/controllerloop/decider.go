@@ -64,17 +64,17 @@ func (d *Decider) Committed(last kafka.Offset) {
 	d.release()
 }
 
-// BrokerHeard records when a broker's heartbeat arrived.
-func (d *Decider) BrokerHeard(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
+// HeartbeatArrived records when a broker's heartbeat arrived.
+func (d *Decider) HeartbeatArrived(id kafka.BrokerID, epoch kafka.BrokerEpoch, at time.Time) {
 	if d.active != nil {
-		d.active.Heard(id, epoch, at)
+		d.active.HeartbeatArrived(id, epoch, at)
 	}
 }
 
-// Judge replaces the evidence against brokers. The next Tick acts on it.
-func (d *Decider) Judge(s liveness.Suspects) {
+// SetSuspects replaces the evidence against brokers. The next Tick acts on it.
+func (d *Decider) SetSuspects(s liveness.Suspects) {
 	if d.suspects = s; d.active != nil {
-		d.active.Judge(s)
+		d.active.SetSuspects(s)
 	}
 }
 
@@ -150,8 +150,8 @@ func (d *Decider) activate(to *Leadership, now time.Time) error {
 			d.log.Error("the migration from ZooKeeper waits", "reason", w.Reason, "detail", w.Text)
 		}
 	}
-	d.active.Judge(d.suspects)
-	d.repair(now, d.active.Unrepaired())
+	d.active.SetSuspects(d.suspects)
+	d.repair(now, d.active.PendingTxnRepairs())
 	_, err = d.write(res, now)
 	return err
 }
@@ -224,8 +224,8 @@ func (d *Decider) decide(r request, now time.Time) error {
 
 // respond writes the decision about a request, and responds once it is committed.
 func (d *Decider) respond(r request, res controller.Result, now time.Time) error {
-	if res.Survey != nil {
-		d.survey(now, res, &r)
+	if res.Query != nil {
+		d.runQuery(now, res, &r)
 		return nil
 	}
 	wrote, err := d.write(res, now)
@@ -291,8 +291,8 @@ func (d *Decider) write(res controller.Result, now time.Time) (bool, error) {
 	d.logUnclean(res.Compared, elected)
 	d.logRecovery(res.Recovery)
 	d.repair(now, elected)
-	if res.Survey != nil {
-		d.survey(now, res, nil)
+	if res.Query != nil {
+		d.runQuery(now, res, nil)
 	}
 	return true, nil
 }

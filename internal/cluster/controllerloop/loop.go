@@ -180,8 +180,8 @@ func (l *Loop) Decide(req kmsg.Request, x controller.Context, deadline time.Time
 	}
 }
 
-// Judge replaces the evidence against brokers.
-func (l *Loop) Judge(s liveness.Suspects) {
+// SetSuspects replaces the evidence against brokers.
+func (l *Loop) SetSuspects(s liveness.Suspects) {
 	l.mu.Lock()
 	l.suspects = &s
 	l.mu.Unlock()
@@ -323,10 +323,10 @@ func (l *Loop) takeEvidence() {
 	l.suspects = nil
 	l.mu.Unlock()
 	for id, h := range heard {
-		l.decider.BrokerHeard(id, h.epoch, h.at)
+		l.decider.HeartbeatArrived(id, h.epoch, h.at)
 	}
 	if suspects != nil {
-		l.decider.Judge(*suspects)
+		l.decider.SetSuspects(*suspects)
 	}
 }
 

@@ -414,7 +414,7 @@ func TestBrokerGone(t *testing.T) {
 		l := start(t, log, func(o *controller.Options) { o.SessionTimeout = 9 * time.Second })
 		defer l.Close()
 		ended := func(epoch int64) {
-			l.Judge(liveness.Suspects{At: time.Now(), Brokers: []liveness.Suspect{{ID: 1, Epoch: kafka.BrokerEpoch(epoch), Ended: true}}})
+			l.SetSuspects(liveness.Suspects{At: time.Now(), Brokers: []liveness.Suspect{{ID: 1, Epoch: kafka.BrokerEpoch(epoch), Ended: true}}})
 		}
 		ended(0) // there is no leader yet
 		l.Lead(Leadership{Epoch: 1, Local: true, Image: metadata.Empty()})

@@ -16,7 +16,7 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// task is a survey or a repair in progress. It ends with the controller's epoch.
+// task is a query or a repair in progress. It ends with the controller's epoch.
 type task struct {
 	*unclean.Task
 	then     func(now time.Time) error
@@ -52,14 +52,14 @@ func (d *Decider) stepTasks(now time.Time) error {
 	return nil
 }
 
-// survey runs the survey of a Result, and then the decision that waits for it. r may be nil.
-func (d *Decider) survey(now time.Time, res controller.Result, r *request) {
-	limit := cmp.Or(res.SurveyTime, unclean.Timeout)
+// runQuery runs the query of a Result, and then the decision that waits for it. r may be nil.
+func (d *Decider) runQuery(now time.Time, res controller.Result, r *request) {
+	limit := cmp.Or(res.QueryTimeout, unclean.Timeout)
 	if r != nil && !r.deadline.IsZero() {
 		limit = min(limit, r.deadline.Sub(now)/2) // leaves time for the commit
 	}
-	res.Survey.Start(now, limit)
-	d.tasks = append(d.tasks, &task{Task: &res.Survey.Task, waiting: r, then: func(now time.Time) error {
+	res.Query.Start(now, limit)
+	d.tasks = append(d.tasks, &task{Task: &res.Query.Task, waiting: r, then: func(now time.Time) error {
 		if r == nil {
 			_, err := d.write(res.Then(), now)
 			return err
@@ -120,7 +120,7 @@ func (d *Decider) repair(now time.Time, elected []kafka.TopicPartition) {
 	}
 	r.Start(now, repairTime)
 	d.tasks = append(d.tasks, &task{Task: &r.Task, then: func(time.Time) error {
-		for _, t := range r.Unsettled() {
+		for _, t := range r.MissingMarkers() {
 			about(t).Warn("a transaction may have lost its end marker; run kafka-leader-election --election-type unclean for the partition", "error", t.Err)
 		}
 		return nil

@@ -49,7 +49,7 @@ const (
 	firstProof, longestProof, setback = 10, 40, 3
 	relapse                           = 10 * time.Minute
 	// outdoneFor is how long the proof of a far faster disk holds. One bad probe of that disk must
-	// not end all rests.
+	// not end all pauses of fetching.
 	outdoneFor = 10 * round
 	// resignAfter lets a controller with a slow disk move its own leaders first. A resignation
 	// needs several syncs on that disk, and nothing is committed meanwhile.
@@ -72,14 +72,15 @@ type Disk struct {
 	Logs, Metadata bool // as in Sample
 	// Slow and Full hold now. Impaired is set from then until the directory has proved to be well.
 	Slow, Full, Impaired bool
-	// Outdone is set while an impaired directory is full, or another broker's disk relieves it.
-	Outdone bool
-	Probed  bool          // a recent probe has succeeded
-	Lag     time.Duration // of a call; a lower bound if the directory is slow
+	// HasBetterPeer is set while an impaired directory is full, or another broker's disk relieves
+	// it.
+	HasBetterPeer bool
+	Probed        bool          // a recent probe has succeeded
+	Lag           time.Duration // of a call; a lower bound if the directory is slow
 }
 
-// Relieves reports whether d has proved that it can do what bad can't.
-func (d Disk) Relieves(bad Disk) bool {
+// CanReplace reports whether d has proved that it can do what bad can't.
+func (d Disk) CanReplace(bad Disk) bool {
 	return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)
 }
 
@@ -141,7 +142,7 @@ type dir struct {
 	proof, needed  int // good probes
 
 	worst   Disk      // the last description in which it was slow or full
-	outdone time.Time // until then; see Disk.Outdone
+	outdone time.Time // until then; see Disk.HasBetterPeer
 
 	probing         bool
 	began, answered time.Time        // the start of the last probe, and the last success
@@ -166,8 +167,9 @@ func (m *Machine) Impaired(name string) bool {
 	return d != nil && d.impaired
 }
 
-// Outdone reports whether the replicas in a directory of this broker may rest. See Disk.Outdone.
-func (m *Machine) Outdone(name string) bool {
+// HasBetterPeer reports whether the replicas in a directory of this broker may pause fetching. See
+// Disk.HasBetterPeer.
+func (m *Machine) HasBetterPeer(name string) bool {
 	d := m.dir(name)
 	return d != nil && !d.outdone.IsZero()
 }
@@ -275,18 +277,18 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 	case d.impaired && d.proof >= d.needed:
 		d.impaired, d.recovered, d.outdone = false, now, time.Time{}
 		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.proof)
-		m.ready.Rests = true
+		m.ready.ReviewPauses = true
 	}
 }
 
 // compareDir decides whether an impaired directory is outdone. While it proves itself, it counts
-// as bad as it was, because its replicas may rest and then make no calls.
+// as bad as it was, because its replicas may pause fetching and then make no calls.
 func (m *Machine) compareDir(now time.Time, d *dir) {
 	if d.slow || d.Full {
 		d.worst = d.describe(now)
 	}
 	relieved := func(l *link) bool {
-		return slices.ContainsFunc(l.disks.Dirs, func(o Disk) bool { return o.Logs && o.Relieves(d.worst) })
+		return slices.ContainsFunc(l.disks.Dirs, func(o Disk) bool { return o.Logs && o.CanReplace(d.worst) })
 	}
 	if d.Full || slices.ContainsFunc(m.links, relieved) {
 		d.outdone = now.Add(outdoneFor)
@@ -299,7 +301,7 @@ func (m *Machine) compareDir(now time.Time, d *dir) {
 func (d *dir) describe(now time.Time) Disk {
 	out := Disk{
 		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow, Full: d.Full, Impaired: d.impaired,
-		Outdone: !d.outdone.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
+		HasBetterPeer: !d.outdone.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
 	}
 	if !d.impaired { // a slow disk is judged only by what clients wait for
 		out.Lag = max(out.Lag, d.took[0], d.took[1])
@@ -352,7 +354,7 @@ func (m *Machine) judgeDisks(now time.Time, samples []Sample) {
 	changed := !slices.EqualFunc(all, m.own.Dirs, func(a, b Disk) bool { a.Lag = b.Lag; return a == b })
 	if changed || asked && m.passed(now, m.own.at.Add(round)) {
 		m.own = description{Disks{m.self.ID, m.self.Epoch, all}, m.own.number + 1, now}
-		m.ready.Rests = m.ready.Rests || m.own.impaired()
+		m.ready.ReviewPauses = m.ready.ReviewPauses || m.own.impaired()
 		m.relayed = true
 		m.at(now.Add(round))
 	}
@@ -437,7 +439,7 @@ func (m *Machine) judgeOffice(now time.Time) {
 	own.Full = false // the metadata log goes on in the reserve
 	var faster []kafka.BrokerID
 	for _, id := range m.voters {
-		if l := m.link(id); l != nil && l.disks.metadata().Relieves(own) {
+		if l := m.link(id); l != nil && l.disks.metadata().CanReplace(own) {
 			faster = append(faster, id)
 		}
 	}

@@ -137,7 +137,7 @@ func TestWitnessProbesAndRelays(t *testing.T) {
 	}
 	w.tell(103, 1)
 	w.run(step)
-	if told := w.drive.told; len(told) != 2 || !told[0].Dirs[0].Relieves(told[1].Dirs[0]) || told[1].Broker != 3 {
+	if told := w.drive.told; len(told) != 2 || !told[0].Dirs[0].CanReplace(told[1].Dirs[0]) || told[1].Broker != 3 {
 		t.Errorf("the heartbeat has %+v", told)
 	}
 	w.run(stale + round)
@@ -168,7 +168,7 @@ func TestDiskOfReplica(t *testing.T) {
 
 func TestDescriptionsOnTheWire(t *testing.T) {
 	want := []description{
-		{Disks: Disks{1, 101, []Disk{{ID: kafka.DirectoryID{7}, Logs: true, Slow: true, Impaired: true, Lag: time.Minute}, {Metadata: true, Full: true, Probed: true, Outdone: true}}}, number: 5},
+		{Disks: Disks{1, 101, []Disk{{ID: kafka.DirectoryID{7}, Logs: true, Slow: true, Impaired: true, Lag: time.Minute}, {Metadata: true, Full: true, Probed: true, HasBetterPeer: true}}}, number: 5},
 		{Disks: Disks{Broker: 2, Epoch: 102}, number: 6},
 	}
 	first := want[0].appendTo(nil)
@@ -219,7 +219,7 @@ func TestBusyDiskRelievesNoEqual(t *testing.T) {
 		w.run(450 * time.Millisecond)
 		w.drive.call = 0
 		w.expect(2050*time.Millisecond, "")
-		if own := w.own.Dirs[0]; n > 0 && own.Relieves(Disk{Slow: true, Lag: 250 * time.Millisecond}) {
+		if own := w.own.Dirs[0]; n > 0 && own.CanReplace(Disk{Slow: true, Lag: 250 * time.Millisecond}) {
 			t.Fatalf("%+v", own)
 		}
 	}
@@ -236,7 +236,7 @@ func TestOutdoneOnlyByFasterDisk(t *testing.T) {
 			w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: string(d.appendTo(nil))})
 			w.run(round)
 		}
-		if !w.Impaired("") || w.Outdone("") != want || w.drive.told[0].Dirs[0].Outdone != want {
+		if !w.Impaired("") || w.HasBetterPeer("") != want || w.drive.told[0].Dirs[0].HasBetterPeer != want {
 			t.Fatalf("beside %+v: %+v", other, w.drive.told)
 		}
 	}

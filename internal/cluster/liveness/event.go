@@ -70,8 +70,8 @@ type Ready struct {
 	Disks []byte
 	// Probe names the directories to probe. Each result goes to Machine.Probed.
 	Probe []string
-	// Rests is set if the replicas should check whether they may still rest.
-	Rests bool
+	// ReviewPauses is set if the replicas should check whether they must resume fetching.
+	ReviewPauses bool
 	// Resign is set if this node should give up the leadership of the quorum.
 	Resign bool
 }
@@ -101,10 +101,10 @@ type Suspect struct {
 type Followers struct {
 	Silent []kafka.BrokerID // should leave the ISRs
 	Lost   []kafka.BrokerID // have ended, and no controller is there to fence them
-	// Unreaching are silent followers that answer pings, while no follower at all fetches. The
+	// NotFetching are silent followers that answer pings, while no follower at all fetches. The
 	// fault is then probably this broker's listener. Since is the time of the last fetch.
-	Unreaching []kafka.BrokerID
-	Since      time.Time
+	NotFetching []kafka.BrokerID
+	Since       time.Time
 }
 
 // Verdict is a change of mind, for the log and the metrics.

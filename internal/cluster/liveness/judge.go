@@ -122,7 +122,7 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 		together := now.Sub(last) >= overdue || last.Sub(l.fetched) < overdue
 		unreaching := silent && together && now.Sub(l.answered) < l.Silence && l.answered.After(last)
 		if unreaching {
-			f.Unreaching, f.Since = append(f.Unreaching, l.ID), last
+			f.NotFetching, f.Since = append(f.NotFetching, l.ID), last
 		}
 		if l.silentFollower = silent; silent && (!unreaching || followers == 1) {
 			f.Silent = append(f.Silent, l.ID)
@@ -131,11 +131,11 @@ func (m *Machine) judgeFollowers(now time.Time, alone bool) {
 			f.Lost = append(f.Lost, l.ID)
 		}
 	}
-	if len(f.Unreaching) > 1 && len(m.followers.Unreaching) < 2 {
-		m.say(Unreachable, "followers", f.Unreaching, "silentFor", since(now, last))
+	if len(f.NotFetching) > 1 && len(m.followers.NotFetching) < 2 {
+		m.say(Unreachable, "followers", f.NotFetching, "silentFor", since(now, last))
 	}
-	changed := !slices.Equal(f.Silent, m.followers.Silent) || !slices.Equal(f.Lost, m.followers.Lost) || !slices.Equal(f.Unreaching, m.followers.Unreaching)
-	if changed || len(f.Silent)+len(f.Unreaching) > 0 && m.passed(now, m.followersAt.Add(overdue)) {
+	changed := !slices.Equal(f.Silent, m.followers.Silent) || !slices.Equal(f.Lost, m.followers.Lost) || !slices.Equal(f.NotFetching, m.followers.NotFetching)
+	if changed || len(f.Silent)+len(f.NotFetching) > 0 && m.passed(now, m.followersAt.Add(overdue)) {
 		m.followers, m.followersAt = f, now
 		m.ready.Followers = new(f)
 	}

@@ -20,9 +20,9 @@ const forever = 100 * 365 * 24 * time.Hour
 // lease is the part of a Machine that knows whether this broker may have been replaced.
 type lease struct {
 	contact time.Time // the latest of all links; a closed connection doesn't clear it
-	// doubt is the end of the time after a lapse in which the news of a replacement may be on its
-	// way.
-	doubt    time.Time
+	// graceEnd is the end of the time after a lapse in which the news of a replacement may be on
+	// its way.
+	graceEnd time.Time
 	isolated bool // the verdict Isolated stands
 }
 
@@ -38,7 +38,7 @@ func (m *Machine) lapsed(now time.Time) bool {
 // renew records that a node has heard from this one at or after t.
 func (m *Machine) renew(now time.Time, l *link, t time.Time) {
 	if !now.Before(m.contact.Add(m.self.Silence)) {
-		m.beginDoubt(now)
+		m.beginGrace(now)
 	}
 	l.contact, l.renewed, m.contact = later(l.contact, t), now, later(m.contact, t)
 	if m.isolated {
@@ -46,10 +46,10 @@ func (m *Machine) renew(now time.Time, l *link, t time.Time) {
 	}
 }
 
-// beginDoubt must be called when this node is in touch again after a time without that.
-func (m *Machine) beginDoubt(now time.Time) {
+// beginGrace must be called when this node is in touch again after a time without that.
+func (m *Machine) beginGrace(now time.Time) {
 	if m.lapsed(now) {
-		m.doubt = now.Add(m.self.Silence)
+		m.graceEnd = now.Add(m.self.Silence)
 	}
 }
 
@@ -80,7 +80,7 @@ func (m *Machine) SafeUntil(now time.Time) (until time.Time) {
 	if m.self.Silence == 0 || m.sole() {
 		return now.Add(forever)
 	}
-	if now.Before(m.doubt) {
+	if now.Before(m.graceEnd) {
 		return now
 	}
 	until = now
@@ -108,7 +108,7 @@ func (m *Machine) Replaceable(now time.Time, p Partition) bool {
 	}
 	witnesses := 0
 	for _, id := range p.MaximalISR() {
-		if l := m.link(id); l != nil && l.Silence > 0 && (now.Before(m.doubt) || !m.holds(now, l) || now.Sub(p.FetchedAt(id)) >= m.self.Silence) {
+		if l := m.link(id); l != nil && l.Silence > 0 && (now.Before(m.graceEnd) || !m.holds(now, l) || now.Sub(p.FetchedAt(id)) >= m.self.Silence) {
 			witnesses++
 		}
 	}

@@ -75,9 +75,10 @@ func (m *Machine) Ready() Ready {
 	return r
 }
 
-// Unlisted returns the neighbors that this broker misses and that lead nothing. Clients have no use
-// for them, and some keep waiting for a broker as long as it is listed. The result is immutable.
-func (m *Machine) Unlisted() []kafka.BrokerID { return m.unlisted }
+// HiddenBrokers returns the neighbors that this broker misses and that lead nothing. Clients have
+// no use for them, and some keep waiting for a broker as long as it is listed. The result is
+// immutable.
+func (m *Machine) HiddenBrokers() []kafka.BrokerID { return m.unlisted }
 
 // SetBrokers sets the registered brokers, as returned by Topology.Apply.
 func (m *Machine) SetBrokers(now time.Time, brokers []Broker) {
@@ -287,7 +288,7 @@ func (m *Machine) alone(now time.Time) bool {
 // wake ends a pause or an isolation of this node. The others get time to show that they are alive.
 func (m *Machine) wake(now time.Time) {
 	m.awake, m.lastSign = now, now
-	m.beginDoubt(now)
+	m.beginGrace(now)
 	m.forgetFailures(now)
 }
 

@@ -146,13 +146,13 @@ func TestLostFollower(t *testing.T) {
 func TestUnlisted(t *testing.T) {
 	w := newWorld(t, 2, func(b []Broker) { b[0].Leaders, b[1].Leaders = ids{1, 2}, ids{1, 2} })
 	w.set(frozen, 1)
-	if w.finds(2*silence, silent); w.Unlisted() != nil {
+	if w.finds(2*silence, silent); w.HiddenBrokers() != nil {
 		t.Error("a broker that still leads is unlisted")
 	}
 	w.brokers[0].Leaders, w.brokers[1].Leaders = ids{2}, ids{2}
 	w.SetBrokers(w.now, w.brokers)
-	if w.run(moment); !slices.Equal(w.Unlisted(), ids{1}) {
-		t.Errorf("unlisted: %v", w.Unlisted())
+	if w.run(moment); !slices.Equal(w.HiddenBrokers(), ids{1}) {
+		t.Errorf("unlisted: %v", w.HiddenBrokers())
 	}
 }
 

@@ -21,15 +21,15 @@ const (
 	minISRFeature  = "highwater.min.insync.replicas"
 )
 
-// Promise adds a broker's silence to its registration. The broker thereby promises to run a
-// Machine: it reports on its neighbors, and it knows when it may have been replaced.
-func Promise(req *kmsg.BrokerRegistrationRequest, silence time.Duration, minISR int) {
+// AnnounceDetection adds a broker's silence to its registration. The broker thereby promises to run
+// a Machine: it reports on its neighbors, and it knows when it may have been replaced.
+func AnnounceDetection(req *kmsg.BrokerRegistrationRequest, silence time.Duration, minISR int) {
 	req.Features = append(req.Features,
 		kmsg.BrokerRegistrationRequestFeature{Name: silenceFeature, MaxSupportedVersion: int16(silence.Milliseconds())},
 		kmsg.BrokerRegistrationRequestFeature{Name: minISRFeature, MaxSupportedVersion: int16(min(minISR, math.MaxInt16))})
 }
 
-func promised(b *metadata.Broker, feature string) int {
+func announced(b *metadata.Broker, feature string) int {
 	if i := slices.IndexFunc(b.Features, func(f metadata.SupportedFeature) bool { return f.Name == feature }); i >= 0 {
 		return int(b.Features[i].Max)
 	}
@@ -38,11 +38,11 @@ func promised(b *metadata.Broker, feature string) int {
 
 // MinISROf returns min.insync.replicas in a broker's file, or 0 if it is unknown. A controller's
 // own file often lacks the key.
-func MinISROf(b *metadata.Broker) int { return promised(b, minISRFeature) }
+func MinISROf(b *metadata.Broker) int { return announced(b, minISRFeature) }
 
 // silenceOf returns the silence in a registration, or 0.
 func silenceOf(b *metadata.Broker) time.Duration {
-	if d := time.Duration(promised(b, silenceFeature)) * time.Millisecond; d > overdue {
+	if d := time.Duration(announced(b, silenceFeature)) * time.Millisecond; d > overdue {
 		return d
 	}
 	return 0
@@ -198,7 +198,7 @@ const (
 
 // flags lists the fields in the byte of flags, from the lowest bit.
 func (d *Disk) flags() [7]*bool {
-	return [...]*bool{&d.Logs, &d.Metadata, &d.Slow, &d.Full, &d.Impaired, &d.Probed, &d.Outdone}
+	return [...]*bool{&d.Logs, &d.Metadata, &d.Slow, &d.Full, &d.Impaired, &d.Probed, &d.HasBetterPeer}
 }
 
 func (d *description) appendTo(b []byte) []byte {

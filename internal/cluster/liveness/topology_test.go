@@ -41,7 +41,7 @@ func TestTopology(t *testing.T) {
 	f("[3] 0;[] 0;[3] 0;", &schema.RemoveTopicRecord{TopicID: metadatatest.TopicID(1)}, metadatatest.Topic(2, "a"), metadatatest.Partition(2, 0, 3, 1))
 
 	var req kmsg.BrokerRegistrationRequest
-	Promise(&req, silence, 1)
+	AnnounceDetection(&req, silence, 1)
 	r := schema.NewRegisterBrokerRecord()
 	r.BrokerID, r.BrokerEpoch = 2, 200
 	r.Features = []schema.RegisterBrokerRecordBrokerFeature{{Name: req.Features[0].Name, MaxSupportedVersion: req.Features[0].MaxSupportedVersion}}

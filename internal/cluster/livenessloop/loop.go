@@ -28,9 +28,9 @@ type Options struct {
 	Followers func(liveness.Followers)
 
 	// Dirs returns the broker's directories that haven't failed.
-	Dirs          func() []Dir
-	Disks         func([]byte)
-	Rests, Resign func()
+	Dirs                 func() []Dir
+	Disks                func([]byte)
+	ReviewPauses, Resign func()
 }
 
 // Loop owns the Machine. Its methods are safe for concurrent use, except for Apply. It takes
@@ -50,11 +50,11 @@ type Loop struct {
 	safe     atomic.Int64
 	verdicts [liveness.VerdictKinds]atomic.Int64
 
-	wake          chan struct{}           // capacity 1: there is an earlier deadline
-	followers     chan liveness.Followers // capacity 1: only the newest value matters
-	rests, resign chan struct{}           // capacity 1
-	stop          chan struct{}
-	running       sync.WaitGroup
+	wake                 chan struct{}           // capacity 1: there is an earlier deadline
+	followers            chan liveness.Followers // capacity 1: only the newest value matters
+	reviewPauses, resign chan struct{}           // capacity 1
+	stop                 chan struct{}
+	running              sync.WaitGroup
 }
 
 // New returns a Loop that has not been started.
@@ -63,7 +63,7 @@ func New(o Options) *Loop {
 	return &Loop{
 		opts: o, began: now, machine: liveness.New(o.ID, o.Incarnation, now),
 		wake: make(chan struct{}, 1), followers: make(chan liveness.Followers, 1), stop: make(chan struct{}),
-		rests: make(chan struct{}, 1), resign: make(chan struct{}, 1),
+		reviewPauses: make(chan struct{}, 1), resign: make(chan struct{}, 1),
 	}
 }
 
@@ -75,7 +75,7 @@ func (l *Loop) Start() {
 			l.opts.Followers(f)
 		}
 	})
-	l.running.Go(func() { l.serve(l.rests, l.opts.Rests) })
+	l.running.Go(func() { l.serve(l.reviewPauses, l.opts.ReviewPauses) })
 	l.running.Go(func() { l.serve(l.resign, l.opts.Resign) })
 }
 
@@ -126,7 +126,7 @@ func (l *Loop) run() {
 			}
 			for i, d := range l.dirs {
 				name := l.samples[i].Name
-				d.SetImpaired(l.machine.Impaired(name), l.machine.Outdone(name))
+				d.SetImpaired(l.machine.Impaired(name), l.machine.HasBetterPeer(name))
 			}
 			timer.Reset(l.machine.Deadline().Sub(now))
 		})
@@ -171,8 +171,8 @@ func (l *Loop) deliver(r *liveness.Ready, pings []kmsg.Request) {
 	for _, name := range r.Probe {
 		l.probe(name)
 	}
-	if r.Rests {
-		signal(l.rests)
+	if r.ReviewPauses {
+		signal(l.reviewPauses)
 	}
 	if r.Resign {
 		signal(l.resign)
@@ -245,11 +245,11 @@ func (l *Loop) Replaceable(p liveness.Partition) bool {
 	return l.machine.Replaceable(time.Now(), p)
 }
 
-// Unlisted is Machine.Unlisted.
-func (l *Loop) Unlisted() []kafka.BrokerID {
+// HiddenBrokers is Machine.HiddenBrokers.
+func (l *Loop) HiddenBrokers() []kafka.BrokerID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.machine.Unlisted()
+	return l.machine.HiddenBrokers()
 }
 
 // Verdicts returns how many verdicts of a kind this node has given.

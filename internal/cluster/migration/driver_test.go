@@ -138,7 +138,7 @@ func (b *bed) start(ids ...int32) {
 
 func (b *bed) heartbeat(id int32, stop bool) *kmsg.BrokerHeartbeatResponse {
 	epoch := b.image().Broker(kafka.BrokerID(id)).Epoch
-	b.decider.BrokerHeard(kafka.BrokerID(id), epoch, b.now)
+	b.decider.HeartbeatArrived(kafka.BrokerID(id), epoch, b.now)
 	return b.ask(&kmsg.BrokerHeartbeatRequest{BrokerID: id, BrokerEpoch: int64(epoch), CurrentMetadataOffset: b.log.At().Offset, WantShutdown: stop}).(*kmsg.BrokerHeartbeatResponse)
 }
 

@@ -1,9 +1,9 @@
-// Package unclean limits the damage of an unclean election. Before the election, a Survey finds the
-// best copy of each partition. After it, a Repair aborts the transactions whose end marker was
-// lost, and a Loss describes what is missing.
+// Package unclean limits the damage of an unclean election. Before the election, a LogEndQuery
+// finds the best copy of each partition. After it, a Repair aborts the transactions whose end
+// marker was lost, and a Loss describes what is missing.
 //
 // The package is pure. A Task returns requests for brokers, and the caller sends them. The active
 // controller and kafka-leader-election both do so. All requests are part of Kafka's protocol.
 //
-// Start reading at task.go, then survey.go.
+// Start reading at task.go, then query.go.
 package unclean

@@ -26,8 +26,8 @@ type Loss struct {
 	Open []Transaction
 }
 
-// AskOpen makes the survey also ask for the open transactions of a partition that was added.
-func (s *Survey) AskOpen(p Partition) {
+// AskOpen makes the query also ask for the open transactions of a partition that was added.
+func (s *LogEndQuery) AskOpen(p Partition) {
 	s.at(time.Time{}, func() {
 		for _, c := range s.copies[p] {
 			askOpen(&s.Task, c.Broker, p.TopicPartition, func(open []producer, _ error) {
@@ -39,8 +39,8 @@ func (s *Survey) AskOpen(p Partition) {
 	})
 }
 
-// Loss describes the election of leader, which took place after the survey.
-func (s *Survey) Loss(p Partition, replicas []kafka.BrokerID, leader kafka.BrokerID) Loss {
+// Loss describes the election of leader, which took place after the query.
+func (s *LogEndQuery) Loss(p Partition, replicas []kafka.BrokerID, leader kafka.BrokerID) Loss {
 	l := Loss{Topic: p.Topic, Leader: leader, Away: slices.Clone(replicas), From: kafka.NoOffset}
 	for _, c := range s.copies[p] {
 		l.Copies = append(l.Copies, *c)

@@ -62,8 +62,8 @@ func (r *Repair) Add(p kafka.TopicPartition) {
 	r.at(time.Time{}, func() { r.check(t) })
 }
 
-// Unsettled returns the transactions that may still lack their marker.
-func (r *Repair) Unsettled() (left []Transaction) {
+// MissingMarkers returns the transactions that may still lack their marker.
+func (r *Repair) MissingMarkers() (left []Transaction) {
 	for _, t := range r.all {
 		if t.Err != nil {
 			left = append(left, *t)

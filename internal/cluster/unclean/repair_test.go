@@ -51,7 +51,7 @@ func TestRepair(t *testing.T) {
 				q.Answer(now, answer(q.Request), nil)
 			}
 		}
-		if len(r.Unsettled()) > 0 {
+		if len(r.MissingMarkers()) > 0 {
 			got = "reported"
 		}
 		if got != want {

@@ -38,7 +38,8 @@ type timer struct {
 
 // These values are guesses.
 const (
-	// Timeout is how long a broker may take to answer, and how long an election waits for a Survey.
+	// Timeout is how long a broker may take to answer, and how long an election waits for a
+	// LogEndQuery.
 	Timeout = 2 * time.Second
 
 	maxOpen  = 256

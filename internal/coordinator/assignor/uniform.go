@@ -75,8 +75,8 @@ func (o owners) share(g *Group, topics []kafka.TopicID) {
 			}
 		}
 	}
-	for i, room := range keep {
-		for ; room > 0; room-- {
+	for i, capacity := range keep {
+		for ; capacity > 0; capacity-- {
 			o[free[0].topic][free[0].number] = int32(i)
 			free = free[1:]
 		}

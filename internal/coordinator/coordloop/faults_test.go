@@ -81,7 +81,7 @@ func TestTimerCannotStarveRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(t, "the request", a, "0")
-	if due := r.Deadline(); !due.After(t0) || due.After(t0.Add(turnRest)) {
+	if due := r.Deadline(); !due.After(t0) || due.After(t0.Add(turnPause)) {
 		t.Errorf("the next turn is due after %v", due.Sub(t0))
 	}
 }

@@ -77,7 +77,7 @@ func (r *Runner[S]) load(now time.Time, log *storage.Log) (done bool, err error)
 		return false, fmt.Errorf("read %v at offset %d: %w", r.at.Partition(), r.next, err)
 	}
 	if err = r.replay(l.buf[:n]); err != nil {
-		log.Health().Reread(r.next)
+		log.Health().NoteRefetch(r.next)
 	}
 	return false, err
 }

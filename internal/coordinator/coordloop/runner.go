@@ -39,10 +39,10 @@ type Options[S coordinator.Shard] struct {
 	WriteTimeout time.Duration
 	// LoadBytes is the read size used for loading the log.
 	LoadBytes int
-	// Turned, if set, is called after each turn of a shard, once its responses have been sent. It
-	// may collect the shard's requests to other nodes.
-	Turned func(partition int32, shard S)
-	Logger *slog.Logger
+	// AfterTurn, if set, is called after each turn of a shard, once its responses have been sent.
+	// It may collect the shard's requests to other nodes.
+	AfterTurn func(partition int32, shard S)
+	Logger    *slog.Logger
 }
 
 // BelowMinISR is what a coordinator does while too few replicas are in sync. The high watermark
@@ -99,8 +99,9 @@ type Runner[S coordinator.Shard] struct {
 	loader   loader
 	// ready contains the replies that don't wait for the high watermark.
 	ready []coordinator.Reply
-	// rests is when the next Turn is due if the last one has left work undone, and otherwise zero.
-	rests time.Time
+	// nextTurn is when the next Turn is due if the last one has left work undone, and otherwise
+	// zero.
+	nextTurn time.Time
 	// held contains results waiting for the high watermark, in ascending order of end.
 	held []held
 }
@@ -149,12 +150,12 @@ func (r *Runner[S]) MetadataChanged(now time.Time, image *metadata.Image, change
 	return r.carryOut(now, r.shard.MetadataChanged(now, image, changes))
 }
 
-// A turn runs at most turnSteps timers and continuations. The next turn follows after turnRest, or
+// A turn runs at most turnSteps timers and continuations. The next turn follows after turnPause, or
 // with the next request. So a timer that is always due can't keep the shard from serving requests,
 // or from seeing the time advance. The values are guesses.
 const (
 	turnSteps = 1000
-	turnRest  = time.Millisecond
+	turnPause = time.Millisecond
 )
 
 // Turn performs the due work: timers, appends, and responses whose records are committed. Call it
@@ -177,12 +178,12 @@ func (r *Runner[S]) Turn(now time.Time) error {
 			return err
 		}
 	}
-	if r.rests = (time.Time{}); steps >= turnSteps {
-		r.rests = now.Add(turnRest)
+	if r.nextTurn = (time.Time{}); steps >= turnSteps {
+		r.nextTurn = now.Add(turnPause)
 	}
 	r.expire(now)
-	if r.opts.Turned != nil {
-		r.opts.Turned(r.at.Partition().Partition, r.shard)
+	if r.opts.AfterTurn != nil {
+		r.opts.AfterTurn(r.at.Partition().Partition, r.shard)
 	}
 	return nil
 }
@@ -190,8 +191,8 @@ func (r *Runner[S]) Turn(now time.Time) error {
 // Deadline returns the time at which Turn must be called if nothing else happens. The zero value
 // means never.
 func (r *Runner[S]) Deadline() time.Time {
-	if !r.rests.IsZero() {
-		return r.rests
+	if !r.nextTurn.IsZero() {
+		return r.nextTurn
 	}
 	due := r.shard.Deadline()
 	for i := range r.held {

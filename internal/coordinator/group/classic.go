@@ -49,7 +49,7 @@ func (s *Shard) JoinGroup(now time.Time, call coordinator.Call, from Client, req
 	}
 	j := &joiner{call: call, from: from, req: req}
 	switch {
-	case !s.hasRoom(g, req.MemberID):
+	case !s.hasCapacity(g, req.MemberID):
 		s.timers.Cancel(timer{classicSession, g.id, req.MemberID})
 		g.remove(req.MemberID)
 		out.Replies = append(out.Replies, coordinator.Reply{To: call, Response: joinError("", kerr.GroupMaxSizeReached)})
@@ -97,10 +97,10 @@ func joinError(member string, err error) *kmsg.JoinGroupResponse {
 	return r
 }
 
-// hasRoom reports whether group.max.size allows a member to join. During a rebalance, only members
-// that have already joined are counted. If the limit was lowered, it is therefore the last members
-// to join that are rejected.
-func (s *Shard) hasRoom(g *classicGroup, member string) bool {
+// hasCapacity reports whether group.max.size allows a member to join. During a rebalance, only
+// members that have already joined are counted. If the limit was lowered, it is therefore the last
+// members to join that are rejected.
+func (s *Shard) hasCapacity(g *classicGroup, member string) bool {
 	most := s.opts.Config().GroupMaxSize()
 	m := g.byID[member]
 	switch g.phase {

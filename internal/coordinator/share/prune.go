@@ -63,7 +63,7 @@ func (s *Shard) Tick(now time.Time) coordinator.Result {
 		oldest = min(oldest, s.stored[k].snapshotAt)
 	}
 	// The older records are needed until the snapshots that replace them are committed. Waiting one
-	// more interval lets these reach the disks, so that a power cut can't take both.
+	// more interval lets these reach the disks, so that a power failure can't take both.
 	return coordinator.Result{Then: func(time.Time) coordinator.Result {
 		s.obsolete, s.replaced = s.replaced, oldest
 		return coordinator.Result{}

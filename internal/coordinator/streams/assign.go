@@ -122,7 +122,7 @@ func (a *assignment) place(role Role, tasks []TaskID) {
 	for _, preferred := range []map[TaskID][]*worker{a.owners, a.copies} {
 		left := tasks[:0]
 		for _, t := range tasks {
-			if i := slices.IndexFunc(preferred[t], func(w *worker) bool { return a.hasRoom(w) && !w.process.has[t] }); i >= 0 {
+			if i := slices.IndexFunc(preferred[t], func(w *worker) bool { return a.hasCapacity(w) && !w.process.has[t] }); i >= 0 {
 				a.give(preferred[t][i], t, role)
 			} else {
 				left = append(left, t)
@@ -136,7 +136,7 @@ func (a *assignment) place(role Role, tasks []TaskID) {
 	}
 }
 
-func (a *assignment) hasRoom(w *worker) bool {
+func (a *assignment) hasCapacity(w *worker) bool {
 	return len(w.tasks) < a.quota || len(w.tasks) == a.quota && a.extra > 0
 }
 

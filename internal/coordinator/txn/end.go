@@ -185,8 +185,8 @@ func (s *Shard) timedOut(now time.Time, id string, fresh kafka.ProducerID) coord
 	}
 	r, err := s.abort(now, t, fresh)
 	if err != nil {
-		t.starving = true
-		s.starving = append(s.starving, id)
+		t.epochExhausted = true
+		s.epochExhausted = append(s.epochExhausted, id)
 		return coordinator.Result{}
 	}
 	// Replay cancels this timer, so it only fires if the append fails.
@@ -195,19 +195,19 @@ func (s *Shard) timedOut(now time.Time, id string, fresh kafka.ProducerID) coord
 	return r
 }
 
-// TakeStarving returns the transactional ids whose transaction must be aborted but whose producer
-// needs a new id for that, and clears the list. The caller must allocate an id for each and call
-// Feed.
-func (s *Shard) TakeStarving() []string {
-	ids := s.starving
-	s.starving = nil
+// TakeEpochExhausted returns the transactional ids whose transaction must be aborted but whose
+// producer needs a new id for that, and clears the list. The caller must allocate an id for each
+// and call Feed.
+func (s *Shard) TakeEpochExhausted() []string {
+	ids := s.epochExhausted
+	s.epochExhausted = nil
 	return ids
 }
 
-// Feed aborts a transaction returned by TakeStarving. Without a new producer id, the shard requests
-// one again later.
-func (s *Shard) Feed(now time.Time, call coordinator.Call, id string, fresh kafka.ProducerID) coordinator.Result {
-	if t := s.byID[id]; t == nil || !t.starving {
+// AbortWithNewProducerID aborts a transaction returned by TakeEpochExhausted. Without a new
+// producer id, the shard requests one again later.
+func (s *Shard) AbortWithNewProducerID(now time.Time, call coordinator.Call, id string, fresh kafka.ProducerID) coordinator.Result {
+	if t := s.byID[id]; t == nil || !t.epochExhausted {
 		return coordinator.Answer(call, nil) // the producer may have begun another transaction
 	}
 	var r coordinator.Result

@@ -291,14 +291,14 @@ func TestLateProducerID(t *testing.T) {
 	v.ProducerEpoch = math.MaxInt16 - 1
 	w.put("x", v)
 	w.Wait(71 * time.Second)
-	if ids := w.Shard.TakeStarving(); len(ids) != 1 {
+	if ids := w.Shard.TakeEpochExhausted(); len(ids) != 1 {
 		t.Fatalf("%q need a producer id", ids)
 	}
 	v.ProducerID, v.ProducerEpoch = 900, 0
 	v.TransactionStartTimestampMs, v.TransactionLastUpdateTimestampMs = w.Now.UnixMilli(), w.Now.UnixMilli()
 	w.put("x", v)
 	w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
-		return s.Feed(now, call, "x", 901)
+		return s.AbortWithNewProducerID(now, call, "x", 901)
 	})
 	if w.state("x") != Ongoing {
 		t.Errorf("the state is %v", w.state("x"))

@@ -53,8 +53,8 @@ type Shard struct {
 	// loaded is the time at which the shard was loaded. The intervals for checking timeouts start
 	// then.
 	loaded time.Time
-	// starving contains the transactions that can't be aborted without a new producer id.
-	starving []string
+	// epochExhausted contains the transactions that can't be aborted without a new producer id.
+	epochExhausted []string
 }
 
 // timerKey identifies a timer. A transactional id has at most one of each kind.
@@ -101,7 +101,7 @@ func (s *Shard) Replay(r *coordinator.Record, from coordinator.Position) {
 	sortPartitions(v.TransactionPartitions)
 	old := t.value
 	t.value, t.previous, t.lastEpoch = v, v.PreviousProducerID, kafka.NoProducerEpoch
-	t.unmarked, t.failed, t.starving = nil, nil, false
+	t.unmarked, t.failed, t.epochExhausted = nil, nil, false
 	if s.image == nil {
 		t.loadedEnd = from.Offset + 1
 		return

@@ -61,8 +61,8 @@ type transaction struct {
 	unmarked map[kafka.TopicPartition]bool
 	// failed contains the partitions that need their marker to be resent.
 	failed []kafka.TopicPartition
-	// starving is set if value has timed out, and the abort is waiting for a new producer id.
-	starving bool
+	// epochExhausted is set if value has timed out, and the abort is waiting for a new producer id.
+	epochExhausted bool
 }
 
 func (t *transaction) state() State { return State(t.value.TransactionStatus) }

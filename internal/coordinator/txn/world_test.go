@@ -79,10 +79,10 @@ func (w *world) put(id string, v schema.TransactionLogValue) {
 // feed provides producer ids for transactions that can't be aborted without one.
 func (w *world) feed() {
 	w.t.Helper()
-	for _, id := range w.Shard.TakeStarving() {
+	for _, id := range w.Shard.TakeEpochExhausted() {
 		w.last++
 		w.Do(func(s *Shard, now time.Time, call coordinator.Call) coordinator.Result {
-			return s.Feed(now, call, id, w.last)
+			return s.AbortWithNewProducerID(now, call, id, w.last)
 		})
 	}
 }

@@ -64,13 +64,13 @@ func (m *Markers) Turn(partition int32, s *txn.Shard) {
 	for _, t := range s.TakeMarkers() {
 		m.route(marker{t, partition})
 	}
-	for _, id := range s.TakeStarving() {
+	for _, id := range s.TakeEpochExhausted() {
 		m.opts.ProducerID(func(fresh kafka.ProducerID, err error) {
 			if err != nil {
 				fresh = kafka.NoProducerID
 			}
 			m.do(partition, func(s *txn.Shard, now time.Time, call coordinator.Call) coordinator.Result {
-				return s.Feed(now, call, id, fresh)
+				return s.AbortWithNewProducerID(now, call, id, fresh)
 			})
 		})
 	}

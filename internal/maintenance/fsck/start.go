@@ -189,7 +189,7 @@ func (h *rehearsal) metadata() error {
 	delta, at := metadata.NewDelta(metadata.Empty()), metadata.Provenance{}
 	var bad error
 	topics := false
-	o.Survey = func(value []byte) {
+	o.Scan = func(value []byte) {
 		if id, _, _, err := schema.ReadFrameHeader(value); err == nil && id == schema.IDTopicRecord {
 			topics = true
 		}
@@ -268,8 +268,8 @@ func (h *rehearsal) load(d *replica.Dir, broken map[kafka.TopicPartition]error) 
 	}
 	if clean, _ := d.Clean(); clean {
 		for _, p := range all {
-			if short, damaged := d.EndsEarly(p); short && !replica.KeepsEnd(h.image, h.c.NodeID, p.Partition, damaged) {
-				d.Distrust(p.Partition)
+			if short, damaged := d.EndsEarly(p); short && !replica.MustSkipRecovery(h.image, h.c.NodeID, p.Partition, damaged) {
+				d.RequireRecovery(p.Partition)
 			}
 		}
 	}

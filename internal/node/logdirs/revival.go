@@ -85,7 +85,7 @@ func (r *Revival) Run() (state repair.Revival, err error) {
 	if err := r.Await("the controller has recorded the failure", func() bool { return !registered() }); err != nil {
 		return state, err
 	}
-	homeless := r.Replicas.Homeless(d)
+	homeless := r.Replicas.WithoutDir(d)
 	if err := r.reportLost(homeless); err != nil {
 		return state, err
 	}

@@ -37,19 +37,19 @@ func (s *Start) PreviousEpoch() kafka.BrokerEpoch {
 	return previous
 }
 
-// DistrustShort lets the short logs be recovered, so that they count as incomplete. Call it before
-// the logs are opened.
-func (s *Start) DistrustShort(image *metadata.Image, id kafka.BrokerID, warn func(msg string, args ...any)) {
+// RecoverShortLogs lets the short logs be recovered, so that they count as incomplete. Call it
+// before the logs are opened.
+func (s *Start) RecoverShortLogs(image *metadata.Image, id kafka.BrokerID, warn func(msg string, args ...any)) {
 	for tp, damaged := range s.Short { // in any order
 		if image.Topic(tp.Topic) == nil {
 			continue
 		}
 		args := []any{"partition", tp}
-		if replica.KeepsEnd(image, id, tp, damaged) {
+		if replica.MustSkipRecovery(image, id, tp, damaged) {
 			args = append(args, "fix", "no other replica can be elected; stop the node, and restore the segment from a replica or a backup")
 		} else {
 			for _, d := range s.Dirs {
-				d.Distrust(tp)
+				d.RequireRecovery(tp)
 			}
 		}
 		warn("the end of a log is missing or damaged, so this broker has registered as after a crash", args...)
@@ -59,7 +59,7 @@ func (s *Start) DistrustShort(image *metadata.Image, id kafka.BrokerID, warn fun
 // StopEpoch returns the epoch for the clean-shutdown marks. With Unclean the logs need no recovery,
 // but the next registration doesn't claim a clean shutdown.
 func StopEpoch(replicas *replica.Set, epoch kafka.BrokerEpoch) kafka.BrokerEpoch {
-	if replicas.MayHaveLostUnreported() || replicas.MayBeOverrated() {
+	if replicas.MayHaveLostUnreported() || replicas.HasUnprovenELR() {
 		return Unclean
 	}
 	return epoch

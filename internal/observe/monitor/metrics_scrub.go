@@ -13,7 +13,7 @@ func writeScrub(w *observe.Writer, b *Broker) {
 	var damaged, lost int64
 	for _, c := range checkers {
 		ended.Int(c.Ended()/1000, w.Label("dir", c.Dir().Path()))
-		for _, l := range c.Dir().Troubles().Logs() {
+		for _, l := range c.Dir().RepairQueue().Logs() {
 			for _, f := range b.Replicas.Findings(l.Partition()) {
 				if damaged++; f.Lost {
 					lost += f.Last - f.First + 1
@@ -25,7 +25,7 @@ func writeScrub(w *observe.Writer, b *Broker) {
 	w.Gauge("highwater_lost_offsets", "Damaged offsets of which no replica has a good copy.").Int(lost)
 	f := w.Gauge("highwater_partition_lost_offsets", "The number of lost offsets in a range, such as 100-119.")
 	for _, c := range checkers {
-		for _, l := range c.Dir().Troubles().Logs() {
+		for _, l := range c.Dir().RepairQueue().Logs() {
 			for _, one := range b.Replicas.Findings(l.Partition()) {
 				if one.Lost {
 					f.Int(one.Last-one.First+1, w.Partition(l.Partition().Topic, l.Partition().Partition), w.Label("offsets", one.Offsets()))

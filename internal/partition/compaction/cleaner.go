@@ -134,7 +134,7 @@ func (c *Cleaner) Clean(l *storage.Log, r storage.CleanRange, now time.Time) (St
 	case errors.Is(err, storage.ErrChanged):
 		err = ErrAborted
 	case err == nil, errors.Is(err, ErrAborted), errors.Is(err, storage.ErrFailed), vfs.NoSpace(err):
-	case errors.Is(err, vfs.ErrNoDescriptors), rw.Overtaken(err):
+	case errors.Is(err, vfs.ErrNoDescriptors), rw.LogChanged(err):
 		err = fmt.Errorf("%w: %w", ErrAborted, err)
 	default:
 		rw.Suspect(err)

@@ -20,7 +20,7 @@ type Cache struct {
 	limit int
 	wait  func(err error) bool // see SetWait
 
-	roomWait func(dir string, err error, waits int) bool // see SetRoomWait
+	spaceWait func(dir string, err error, waits int) bool // see SetSpaceWait
 
 	mu     sync.Mutex
 	spaces []*Space // replaced, never modified

@@ -161,8 +161,8 @@ func (s *Space) Check() Usage {
 	return s.Usage()
 }
 
-// WriteVital is like f.WriteAt, but it takes only half of the reserve file, and doesn't wait.
-func (s *Space) WriteVital(f vfs.File, p []byte, off int64) (int, error) {
+// WriteFromReserve is like f.WriteAt, but it takes only half of the reserve file, and doesn't wait.
+func (s *Space) WriteFromReserve(f vfs.File, p []byte, off int64) (int, error) {
 	n, err := WriteOnce(f, p, off)
 	for try := 0; vfs.NoSpace(err) && s.giveUp(len(p), try, true); try++ {
 		n, err = WriteOnce(f, p, off)
@@ -170,46 +170,46 @@ func (s *Space) WriteVital(f vfs.File, p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// Expendable returns f for writing a large file that can also be written later. A write that would
+// Deferrable returns f for writing a large file that can also be written later. A write that would
 // take the reserve fails with vfs.ErrNoSpace. f should come from the FS of a Cache.
-func Expendable(f vfs.File) vfs.File {
+func Deferrable(f vfs.File) vfs.File {
 	if x, ok := f.(*sparingFile); ok {
 		if s := x.files.spaceOf(x.name); s != nil {
-			return expendable{f, s}
+			return deferrable{f, s}
 		}
 	}
 	return f
 }
 
-type expendable struct {
+type deferrable struct {
 	vfs.File
 	space *Space
 }
 
-func (f expendable) WriteAt(p []byte, off int64) (int, error) {
+func (f deferrable) WriteAt(p []byte, off int64) (int, error) {
 	if !f.space.CanSpare(len(p)) {
 		return 0, f.space.ErrReserved()
 	}
 	return WriteOnce(f.File, p, off)
 }
 
-// saved is a file for records that are about to be cut off. There is no second chance to write it,
-// so a small one is vital.
-type saved expendable
+// saved is a file for records that are about to be truncated. There is no second chance to write
+// it, so a small one is vital.
+type saved deferrable
 
 func (f saved) WriteAt(p []byte, off int64) (int, error) {
 	if off+int64(len(p)) <= f.space.SmallTail() {
-		return f.space.WriteVital(f.File, p, off)
+		return f.space.WriteFromReserve(f.File, p, off)
 	}
-	return expendable(f).WriteAt(p, off)
+	return deferrable(f).WriteAt(p, off)
 }
 
-// Saving returns f for writing records that are about to be cut off.
-func (s *Space) Saving(f vfs.File) io.WriterAt { return saved{f, s} }
+// ForTruncatedRecords returns f for writing records that are about to be truncated.
+func (s *Space) ForTruncatedRecords(f vfs.File) io.WriterAt { return saved{f, s} }
 
-// WriteExpendable is like f.WriteAt, but fails instead of taking the reserve.
-func (s *Space) WriteExpendable(f vfs.File, p []byte, off int64) (int, error) {
-	return expendable{f, s}.WriteAt(p, off)
+// WriteDeferrable is like f.WriteAt, but fails instead of taking the reserve.
+func (s *Space) WriteDeferrable(f vfs.File, p []byte, off int64) (int, error) {
+	return deferrable{f, s}.WriteAt(p, off)
 }
 
 // SmallTail returns the size up to which saved records are vital.

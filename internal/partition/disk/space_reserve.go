@@ -170,14 +170,14 @@ func (s *Space) canHold(size int64) bool {
 	return errors.Join(err, s.rawFS().Remove(name)) == nil
 }
 
-// SetRoomWait sets the function that is called when a write needs space and the reserve file of dir
-// is used up. It should block briefly, and report whether to try again. waits counts the earlier
-// calls for the same write. Call SetRoomWait before the cache is used.
-func (c *Cache) SetRoomWait(wait func(dir string, err error, waits int) bool) { c.roomWait = wait }
+// SetSpaceWait sets the function that is called when a write needs space and the reserve file of
+// dir is used up. It should block briefly, and report whether to try again. waits counts the
+// earlier calls for the same write. Call SetSpaceWait before the cache is used.
+func (c *Cache) SetSpaceWait(wait func(dir string, err error, waits int) bool) { c.spaceWait = wait }
 
-// withRoom calls f, which writes n bytes to the file name, until it no longer fails for lack of
-// space. err is the result of a first call.
-func (c *Cache) withRoom(err error, name string, n int, f func() error) error {
+// retryWhenFull calls f, which writes n bytes to the file name, until it no longer fails for lack
+// of space. err is the result of a first call.
+func (c *Cache) retryWhenFull(err error, name string, n int, f func() error) error {
 	if !vfs.NoSpace(err) {
 		return err
 	}
@@ -192,7 +192,7 @@ func (c *Cache) withRoom(err error, name string, n int, f func() error) error {
 			return err
 		case s.giveUp(n, try, false):
 			try++
-		case c.roomWait != nil && c.roomWait(s.path, err, waits):
+		case c.spaceWait != nil && c.spaceWait(s.path, err, waits):
 			waits++
 		default:
 			return err
@@ -229,7 +229,9 @@ func (c *Cache) spaceOf(name string) *Space {
 	return nil
 }
 
-func (s sparing) roomy(name string, f func() error) error { return s.files.withRoom(f(), name, 0, f) }
+func (s sparing) roomy(name string, f func() error) error {
+	return s.files.retryWhenFull(f(), name, 0, f)
+}
 
 func (s sparing) Mkdir(dir string) error {
 	return s.roomy(dir, func() error { return s.FS.Mkdir(dir) })
@@ -252,14 +254,14 @@ type sparingFile struct {
 
 func (f *sparingFile) WriteAt(p []byte, off int64) (n int, err error) {
 	if n, err = f.File.WriteAt(p, off); err != nil {
-		err = f.files.withRoom(err, f.name, len(p), func() error { n, err = f.File.WriteAt(p, off); return err })
+		err = f.files.retryWhenFull(err, f.name, len(p), func() error { n, err = f.File.WriteAt(p, off); return err })
 	}
 	return n, err
 }
 
 func (f *sparingFile) Truncate(size int64) error {
 	truncate := func() error { return f.File.Truncate(size) }
-	return f.files.withRoom(truncate(), f.name, 0, truncate)
+	return f.files.retryWhenFull(truncate(), f.name, 0, truncate)
 }
 
 // WriteOnce is like f.WriteAt, but it neither takes the reserve file nor waits.

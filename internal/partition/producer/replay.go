@@ -38,20 +38,20 @@ func FactsOf(b record.Batch, pos int64) (record.Facts, error) {
 	return f, nil
 }
 
-// Recall collects the batches before the one that a snapshot has of each producer. It takes the
-// segments newest first, and the batches of each in order.
-type Recall struct {
+// OlderBatches collects the batches before the one that a snapshot has of each producer. It takes
+// the segments newest first, and the batches of each in order.
+type OlderBatches struct {
 	state         *State
 	here, earlier map[kafka.ProducerID][]Batch // of the current segment, and of the ended ones
 }
 
-// Recall begins to collect older batches for a state that comes from a snapshot.
-func (ps *State) Recall() *Recall {
-	return &Recall{ps, map[kafka.ProducerID][]Batch{}, map[kafka.ProducerID][]Batch{}}
+// OlderBatches begins to collect older batches for a state that comes from a snapshot.
+func (ps *State) OlderBatches() *OlderBatches {
+	return &OlderBatches{ps, map[kafka.ProducerID][]Batch{}, map[kafka.ProducerID][]Batch{}}
 }
 
 // Add takes a batch. It returns false once it has reached the snapshot's offset.
-func (r *Recall) Add(b record.Batch) (more bool) {
+func (r *OlderBatches) Add(b record.Batch) (more bool) {
 	if b.BaseOffset() >= r.state.End {
 		return false
 	}
@@ -65,7 +65,7 @@ func (r *Recall) Add(b record.Batch) (more bool) {
 }
 
 // EndSegment accepts the batches since the last call. Others don't count.
-func (r *Recall) EndSegment() {
+func (r *OlderBatches) EndSegment() {
 	for id, list := range r.here {
 		r.earlier[id] = append(list, r.earlier[id]...)
 	}
@@ -73,7 +73,7 @@ func (r *Recall) EndSegment() {
 }
 
 // Finish adds the accepted batches to the state.
-func (r *Recall) Finish() {
+func (r *OlderBatches) Finish() {
 	for id, list := range r.earlier {
 		p := r.state.byID[id]
 		list = append(list, p.batches[:p.n]...)

@@ -138,9 +138,9 @@ func (vs *Verifications) Expire(now time.Time, after time.Duration) {
 	}
 }
 
-// Orphan describes b's producer, and reports whether b proves that its transaction has ended
+// HangingTxn describes b's producer, and reports whether b proves that its transaction has ended
 // without a marker.
-func (vs *Verifications) Orphan(ps *State, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, tv int16) (Description, bool) {
+func (vs *Verifications) HangingTxn(ps *State, tp kafka.TopicPartition, b *record.Facts, origin record.Origin, tv int16) (Description, bool) {
 	p := ps.byID[b.ProducerID]
 	if p == nil || p.TxnFirstOffset < 0 || b.ProducerEpoch <= p.Epoch || ps.Check(b, origin, tv, tp) != nil {
 		return Description{}, false

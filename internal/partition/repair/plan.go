@@ -27,9 +27,9 @@ type Replicas struct {
 	Compacted bool
 	Cleaned   kafka.Offset // compaction may have rewritten the batches below it
 	EpochAt   func(kafka.Offset) (kafka.LeaderEpoch, bool)
-	// Thinned, if not nil, reads the log to find out whether it lacks records outside its damage.
-	// It may have copied the work of another replica's cleaner.
-	Thinned func() (bool, error)
+	// HasCompactionGaps, if not nil, reads the log to find out whether it lacks records outside its
+	// damage. It may have copied the work of another replica's cleaner.
+	HasCompactionGaps func() (bool, error)
 }
 
 // Range is a damaged range of the log.
@@ -40,9 +40,9 @@ type Range struct {
 	Digest uint64
 	// Missing is set if no byte of the range is left.
 	Missing bool
-	// Doubtful is set if the range may be as it should. Own is the digest of its batches.
-	Doubtful bool
-	Own      uint64
+	// MayBeIntact is set if the range may be as it should. Own is the digest of its batches.
+	MayBeIntact bool
+	LocalDigest uint64
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.
 	Bytes func(at int64, n int) []byte
 }
@@ -60,7 +60,7 @@ const (
 	Replace                // replace the log's beginning (Replicas.Whole), or else skip Plan.Lost
 	Lost                   // no replica has Plan.Lost; Plan.Fill has the rest of the range
 	Copy                   // the log contradicts the replicas that have the range, so it must be copied again
-	Keep                   // no replica has anything better for a doubtful range
+	Keep                   // no replica has anything better for a range that may be intact
 )
 
 // Plan is the result of asking the other replicas about a Range.
@@ -94,7 +94,7 @@ func (r *Replicas) Plan(d Range) Plan {
 		return Plan{Verdict: Patch, Fill: nothing}
 	}
 	var all gathered
-	if !d.Doubtful {
+	if !d.MayBeIntact {
 		if all = r.gatherAll(d); all.complete() && r.proves(d, all) {
 			return all.Plan
 		}
@@ -103,11 +103,11 @@ func (r *Replicas) Plan(d Range) Plan {
 	switch {
 	case held.same != nil:
 		return Plan{Verdict: Patch, Holders: held.holders, Fill: held.same, Size: d.Size}
-	case d.Doubtful && held.holders == nil && held.unknown == nil:
+	case d.MayBeIntact && held.holders == nil && held.unknown == nil:
 		return Plan{Verdict: Keep}
-	case d.Doubtful && held.holders == nil:
+	case d.MayBeIntact && held.holders == nil:
 		return Plan{Verdict: Wait, Why: held.unknown}
-	case d.Doubtful:
+	case d.MayBeIntact:
 		all = r.gatherAll(d)
 	}
 	return r.planUnproven(d, all, held)
@@ -126,11 +126,11 @@ func (r *Replicas) proves(d Range, all gathered) bool {
 // planUnproven implements Plan if no replica is known to have the batches that the range had.
 func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 	// The later transaction indexes may have been made without batches that the range never had.
-	thinned := r.Compacted || all.transactional && (d.Doubtful || d.Size > 0 && all.Size > d.Size)
+	thinned := r.Compacted || all.transactional && (d.MayBeIntact || d.Size > 0 && all.Size > d.Size)
 	thinned = thinned || r.Lagging && all.complete() && !slices.Equal(all.Holders, []kafka.BrokerID{r.Leader})
-	if !thinned && r.Thinned != nil && (all.Holders != nil || held.holders != nil) {
+	if !thinned && r.HasCompactionGaps != nil && (all.Holders != nil || held.holders != nil) {
 		var err error
-		if thinned, err = r.Thinned(); err != nil {
+		if thinned, err = r.HasCompactionGaps(); err != nil {
 			return Plan{Verdict: Wait, Holders: held.holders, Why: err}
 		}
 	}
@@ -141,7 +141,7 @@ func (r *Replicas) planUnproven(d Range, all gathered, held holding) Plan {
 		return Plan{Verdict: Wait, Why: all.err} // another replica may have every record
 	case held.holders != nil && d.Missing && held.size == 0 && held.unknown != nil:
 		return Plan{Verdict: Wait, Why: held.unknown} // the holders may have lost the range too
-	case held.holders != nil && (thinned || d.Doubtful):
+	case held.holders != nil && (thinned || d.MayBeIntact):
 		return Plan{Verdict: Replace, Holders: held.holders, Size: held.size, Why: held.unknown}
 	case held.holders != nil && d.Missing && held.size == 0 && r.hasAllBefore(held.holders[0], d.First):
 		// It has given the range up. A cleaner that removes a tombstone also removes its record.
@@ -242,7 +242,7 @@ func (r *Replicas) askHolders(d Range) (h holding) {
 			if e, ok := errors.AsType[*otherEpoch](err); ok && e.batch.First < d.End {
 				h.contradicting = e
 			}
-		case d.Doubtful && same.digest == d.Own: // its batches would change nothing
+		case d.MayBeIntact && same.digest == d.LocalDigest: // its batches would change nothing
 		case same.holds():
 			return holding{holders: []kafka.BrokerID{id}, same: fill}
 		case same.at == 0:

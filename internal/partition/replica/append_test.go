@@ -160,9 +160,9 @@ func TestLostMember(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
 	waiting := appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
-	w.set.Judge(t0, nil, []kafka.BrokerID{3})
+	w.set.ApplyLiveness(t0, nil, []kafka.BrokerID{3})
 	wantState(t, "another broker is lost", waiting, "open")
-	w.set.Judge(t0, nil, []kafka.BrokerID{2})
+	w.set.ApplyLiveness(t0, nil, []kafka.BrokerID{2})
 	if _, err := waiting.ack.Result(); !errors.Is(err, kerr.NotEnoughReplicasAfterAppend) {
 		t.Errorf("an append that waited: %v", err)
 	}
@@ -170,7 +170,7 @@ func TestLostMember(t *testing.T) {
 	if s := appendTo(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0)); s.err != nil {
 		t.Errorf("acks=1: %v", s.err)
 	}
-	w.set.Judge(t0, nil, nil)
+	w.set.ApplyLiveness(t0, nil, nil)
 	wantState(t, "nobody is lost", appendTo(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0)), "open")
 }
 

@@ -68,9 +68,9 @@ func (r *Replica) noteRead(log *storage.Log, reader Reader, offset kafka.Offset)
 	switch {
 	case offset > last || log.Health().RereadPending():
 	case offset == last:
-		log.Health().Reread(offset)
+		log.Health().NoteRefetch(offset)
 	default:
-		log.Health().Reread(last, second, third)
+		log.Health().NoteRefetch(last, second, third)
 	}
 }
 
@@ -193,14 +193,14 @@ func (s *Set) refuse(r *Replica) {
 		return
 	}
 	_ = l.Flush(l.EndOffset()) // unless the log has failed
-	// Recovery may cut what isn't synced, and no new broker epoch would tell the controller.
-	if p, _ := r.state(); len(p.Replicas) > 1 && !s.Standing(r.partition).Dispensable && l.RecoveryPoint() < l.EndOffset() {
+	// Recovery may truncate what isn't synced, and no new broker epoch would tell the controller.
+	if p, _ := r.state(); len(p.Replicas) > 1 && !s.Membership(r.partition).OutOfSync && l.RecoveryPoint() < l.EndOffset() {
 		s.failures.add(r, why)
 		return
 	}
 	s.Broken(r.partition, why)
 	s.retire(r)
-	l.Dir().Troubles().Refuse(l, why)
+	l.Dir().RepairQueue().Refuse(l, why)
 }
 
 // Reopenable reports whether the log that d has refused is this broker's only one of a replica. It
@@ -222,34 +222,35 @@ func (s *Set) Reopenable(d *storage.Dir, p kafka.TopicPartition) (storage.Config
 	return s.opts.Config(image, p.Topic).Log, state.HasReplica(s.opts.ID) && !elsewhere
 }
 
-// Standing says how much a partition needs this broker's replica.
-type Standing struct {
+// Membership says how much a partition needs this broker's replica.
+type Membership struct {
 	Leader     kafka.BrokerID
 	ISR        []kafka.BrokerID
 	CleanSince kafka.LeaderEpoch // of the last unclean election
 	Alone      bool              // it leads, and no other replica is in sync
-	// Spared is set if another broker leads, and the others in the ISR meet min.insync.replicas.
-	Spared bool
-	// Dispensable is set if another broker leads, and this one is outside the ISR and the ELR.
-	Dispensable bool
+	// OthersMeetMinISR is set if another broker leads, and the others in the ISR meet
+	// min.insync.replicas.
+	OthersMeetMinISR bool
+	// OutOfSync is set if another broker leads, and this one is outside the ISR and the ELR.
+	OutOfSync bool
 }
 
-// Standing returns what the newest metadata says about a replica, which need not be online.
-func (s *Set) Standing(tp kafka.TopicPartition) Standing {
+// Membership returns what the newest metadata says about a replica, which need not be online.
+func (s *Set) Membership(tp kafka.TopicPartition) Membership {
 	image, id := s.Image(), s.opts.ID
 	t := image.Topic(tp.Topic)
 	if t == nil || !t.Has(tp.Partition) {
-		return Standing{Leader: kafka.NoBroker}
+		return Membership{Leader: kafka.NoBroker}
 	}
 	p, _ := t.Partition(tp.Partition)
 	others := len(p.ISR)
 	if p.InISR(id) {
 		others--
 	}
-	return Standing{
+	return Membership{
 		Leader: p.Leader, ISR: p.ISR, CleanSince: p.CleanSince, Alone: p.Leader == id && others == 0,
-		Spared:      p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)),
-		Dispensable: s.replaceable(&p) && !slices.Contains(p.ELR, id),
+		OthersMeetMinISR: p.Leader != kafka.NoBroker && p.Leader != id && others >= min(s.opts.Config(image, tp.Topic).MinISR, len(p.Replicas)),
+		OutOfSync:        s.replaceable(&p) && !slices.Contains(p.ELR, id),
 	}
 }
 
@@ -266,14 +267,14 @@ func (s *Set) Reopen(now time.Time, d *storage.Dir, p kafka.TopicPartition, id k
 	t := image.Topic(p.Topic)
 	state, _ := t.Partition(p.Partition)
 	// A log that has lost its end must not be elected. After a restart, the controller knows that.
-	electable := len(state.Replicas) > 1 && !s.Standing(p).Dispensable
+	electable := len(state.Replicas) > 1 && !s.Membership(p).OutOfSync
 	if short, _ := d.EndsEarly(logfile.PartitionDir{Name: p.String(), Partition: p}); short && electable {
 		return storage.Recovery{}, errors.New("the log may have lost its end, so it waits until the other replicas can do without it; or restart this node")
 	}
 	if err := before(); err != nil {
 		return storage.Recovery{}, err
 	}
-	_, found, err := d.Troubles().Reopen(p, config, now)
+	_, found, err := d.RepairQueue().Reopen(p, config, now)
 	if err != nil {
 		return found, err
 	}

@@ -40,7 +40,7 @@ func (d deletion) run(t *testing.T) {
 		run := newMover(t)
 		d.prepare(run)
 		run.sync()
-		run.fsys.CutAfter(cut)
+		run.fsys.FailPowerAfter(cut)
 		err := d.act(run)
 		_, gone := run.fsys.Stat("/a")
 		if done := gone == nil; done && err != nil {

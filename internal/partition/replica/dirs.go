@@ -118,7 +118,7 @@ func (s *Set) places(tp kafka.TopicPartition, p *metadata.Partition) ([]*Dir, er
 		count := make(map[*Dir]int, len(out))
 		for _, d := range out {
 			if count[d] = d.Count(); d.Space().Full() {
-				count[d] += math.MaxInt32 // after all that have room
+				count[d] += math.MaxInt32 // after all that have free space
 			}
 		}
 		slices.SortStableFunc(out, func(a, b *Dir) int { return count[a] - count[b] })
@@ -206,7 +206,7 @@ type LogDir struct {
 	Err           error
 	Cordoned      bool
 	Total, Usable int64 // bytes, of the disk
-	Room          disk.Usage
+	Space         disk.Usage
 	Logs          []LogInfo
 }
 
@@ -230,7 +230,7 @@ func (s *Set) LogDirs(want func(kafka.TopicPartition) bool) []LogDir {
 		if !e.Offline {
 			e.Cordoned = s.cordoned(d)
 			e.Total, e.Usable, e.Err = d.Space().Stat()
-			e.Room = d.Space().Usage()
+			e.Space = d.Space().Usage()
 			for _, l := range d.Logs() {
 				if want(l.Partition()) {
 					e.Logs = append(e.Logs, LogInfo{l.Partition(), l.Size(), max(l.HighWatermark()-l.EndOffset(), 0), false})

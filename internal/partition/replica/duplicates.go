@@ -123,7 +123,7 @@ func (s *Set) withhold(tp kafka.TopicPartition, copies []copyOf, why error) {
 	err := fmt.Errorf("%s and %s are both logs of this partition, and %w. Both were kept. %s", a, b, why, adviseOn(copies))
 	s.opts.Note("partition is offline, because two log directories have a log of it", tp, err)
 	for _, c := range copies {
-		if err := c.dir.Withhold(c.log); err != nil {
+		if err := c.dir.TakeOffline(c.log); err != nil {
 			s.opts.Note("log could not be closed", tp, err)
 		}
 	}

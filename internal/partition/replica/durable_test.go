@@ -125,7 +125,7 @@ func TestFollowerLostDuringSync(t *testing.T) {
 	r := w.led(2)
 	all := appendOne(t, r, -1, batch(t, 1, t0.UnixMilli(), -1, 0))
 	one := appendOne(t, r, 1, batch(t, 1, t0.UnixMilli(), -1, 0))
-	r.set.Judge(t0, nil, []kafka.BrokerID{2})
+	r.set.ApplyLiveness(t0, nil, []kafka.BrokerID{2})
 	w.sync()
 	if _, err := all.ack.Result(); !errors.Is(err, kerr.NotEnoughReplicasAfterAppend) {
 		t.Errorf("acks=all got %v", err)

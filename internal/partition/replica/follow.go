@@ -34,10 +34,10 @@ type Position struct {
 }
 
 // Position returns the position of the replica's next fetch. ok is false unless this broker follows
-// a live leader, and the replica doesn't rest.
+// a live leader, and the replica hasn't paused fetching.
 func (r *Replica) Position() (p Position, ok bool) {
 	ro := r.role.Load()
-	if ro.leads || ro.offline != nil || ro.leader == kafka.NoBroker || r.rest.resting.Load() {
+	if ro.leads || ro.offline != nil || ro.leader == kafka.NoBroker || r.pause.active.Load() {
 		return p, false
 	}
 	log := r.Log()
@@ -214,17 +214,17 @@ func (r *Replica) TruncateDiverging(now time.Time, p Position, leader replicatio
 		// A correct leader never sends this. It must not empty the log.
 		return p.Offset, fmt.Errorf("leader %d reports diverging epoch %d with end offset %d for %v", p.Leader, leader.Epoch, leader.End, r.partition)
 	}
-	cut := func(log *storage.Log) kafka.Offset {
+	truncateTo := func(log *storage.Log) kafka.Offset {
 		var own replication.EpochEnd
 		own.Epoch, own.End = log.EndOffsetForEpoch(leader.Epoch)
 		return replication.Truncation(leader, own, p.Offset)
 	}
-	r.saveTail(p, cut(r.Log()))
+	r.saveTail(p, truncateTo(r.Log()))
 	err = r.changeLog(p.LeaderEpoch, func(log *storage.Log) error {
 		if !r.isAt(p) {
 			return ErrSuperseded
 		}
-		return log.TruncateTo(cut(log), now)
+		return log.TruncateTo(truncateTo(log), now)
 	})
 	return r.Log().EndOffset(), err
 }
@@ -240,12 +240,12 @@ func (r *Replica) TakeLeaderRange(now time.Time, p Position, start, end kafka.Of
 		if !r.isAt(p) {
 			return ErrSuperseded
 		}
-		cut, anew := replication.OutOfRange(p.Offset, start, end)
+		truncateTo, restartAt := replication.OutOfRange(p.Offset, start, end)
 		switch {
-		case cut != kafka.NoOffset:
-			return log.TruncateTo(cut, now)
-		case anew != kafka.NoOffset:
-			return log.TruncateFullyAndStartAt(anew, kafka.NoOffset, now)
+		case truncateTo != kafka.NoOffset:
+			return log.TruncateTo(truncateTo, now)
+		case restartAt != kafka.NoOffset:
+			return log.TruncateFullyAndStartAt(restartAt, kafka.NoOffset, now)
 		}
 		return nil
 	})

@@ -35,11 +35,11 @@ const stuckReviews = 20
 
 func (i *incomplete) waived() bool { return i.stuck >= stuckReviews }
 
-// KeepsEnd reports whether a log that has lost its end since a clean stop must be opened without
-// recovery, so that it keeps its end offset. An only replica with a damaged end would be refused as
-// a whole. And without directories in the metadata, the last member of an ISR leads anyway, and its
-// followers must keep their records. image may be nil.
-func KeepsEnd(image *metadata.Image, id kafka.BrokerID, tp kafka.TopicPartition, damaged bool) bool {
+// MustSkipRecovery reports whether a log that has lost its end since a clean stop must be opened
+// without recovery, so that it keeps its end offset. An only replica with a damaged end would be
+// refused as a whole. And without directories in the metadata, the last member of an ISR leads
+// anyway, and its followers must keep their records. image may be nil.
+func MustSkipRecovery(image *metadata.Image, id kafka.BrokerID, tp kafka.TopicPartition, damaged bool) bool {
 	if image == nil {
 		return damaged
 	}

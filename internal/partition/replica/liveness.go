@@ -9,12 +9,12 @@ import (
 	"github.com/highwater/highwater/internal/partition/replication"
 )
 
-// Judge applies the verdicts of package liveness to the partitions that this broker leads.
+// ApplyLiveness applies the verdicts of package liveness to the partitions that this broker leads.
 //
 // Silent followers leave the ISRs that can spare them. Lost ones have exited while there is no
 // controller to remove them, so their partitions can't commit anything. Until the next call,
 // producers that would wait for them get an error at once.
-func (s *Set) Judge(now time.Time, silent, lost []kafka.BrokerID) {
+func (s *Set) ApplyLiveness(now time.Time, silent, lost []kafka.BrokerID) {
 	s.lostBrokers.Store(&lost)
 	if len(silent)+len(lost) == 0 {
 		return

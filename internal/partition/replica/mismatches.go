@@ -19,7 +19,7 @@ import (
 
 // strand sets a log aside by renaming it to …-stray and reports its new location.
 func (s *Set) strand(what string, d *Dir, l *storage.Log, why error) {
-	name, err := d.Strand(l, s.opts.Unique())
+	name, err := d.MarkStray(l, s.opts.Unique())
 	if err != nil {
 		s.opts.Note(what+" could not be set aside", l.Partition(), fmt.Errorf("%w: %w", why, err))
 		return
@@ -58,7 +58,7 @@ func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 
 // strandOffline sets aside the files of a partition whose log isn't open, if d has any.
 func (s *Set) strandOffline(d *Dir, tp kafka.TopicPartition, why error) {
-	name, err := d.StrandOffline(tp, s.opts.Unique())
+	name, err := d.MarkStrayOffline(tp, s.opts.Unique())
 	switch {
 	case err != nil:
 		s.opts.Note("partition could not be set aside", tp, err)

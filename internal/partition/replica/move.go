@@ -228,7 +228,7 @@ func (r *Replica) moveFailed(m *move, from *storage.Log, err error) MoveState {
 // moveFailedChanging handles an error during a move. The caller must hold Set.changing.
 //
 //   - If the disk with the copy failed, the replica remains where it is. The same goes for a disk
-//     without room, where the copy would take space from others.
+//     without free space, where the copy would take space from others.
 //   - If the current log has a corrupt batch, the replica continues to serve the rest but can't
 //     move.
 //   - If the current log can't be read, the replica goes offline, as after any other failed read.

@@ -29,7 +29,7 @@ func (s *Set) cancelMove(r *Replica) {
 		s.endMove(r, true)
 		return
 	}
-	if _, err := m.dir.StrandOpen(m.log, s.opts.Unique()); err != nil {
+	if _, err := m.dir.MarkStrayOpen(m.log, s.opts.Unique()); err != nil {
 		s.opts.Note("future replica could not be set aside", r.partition, err)
 		s.endMove(r, true)
 		return

@@ -808,9 +808,9 @@ func movePowerCuts(t *testing.T, version metadata.Version) {
 	}
 	for cut := 0; ; cut++ {
 		run := newMoverOf(t, version)
-		run.fsys.CutAfter(cut)
+		run.fsys.FailPowerAfter(cut)
 		err := run.life()
-		if err != nil && !errors.Is(err, vfs.ErrPowerCut) && !errors.Is(err, kerr.KafkaStorageError) && !errors.Is(err, storage.ErrFailed) {
+		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) && !errors.Is(err, kerr.KafkaStorageError) && !errors.Is(err, storage.ErrFailed) {
 			t.Fatalf("cut after %d: %v", cut, err)
 		}
 		for outcome := range outcomes {

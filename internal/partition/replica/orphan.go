@@ -22,7 +22,7 @@ func (r *Replica) abortOrphanLocked(s *after, now time.Time, v *record.Validated
 	if !ro.leads || log.LastStableOffset(ro.epochStart) == ro.epochStart || r.partition.Topic == kafka.ConsumerOffsetsTopic {
 		return false, nil
 	}
-	p, ok := log.Orphan(b, o.Origin, o.TransactionVersion)
+	p, ok := log.HangingTxn(b, o.Origin, o.TransactionVersion)
 	if !ok || p.CurrentTxnFirstOffset >= ro.epochStart || !r.uncleanAfter(log, p.CurrentTxnFirstOffset) {
 		return false, nil
 	}

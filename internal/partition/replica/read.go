@@ -19,10 +19,10 @@ type Reader struct {
 	Committed     bool              // isolation.level=read_committed
 	AnyReplica    bool              // may read from a follower (KIP-392; fetch version 11+)
 	Repairing     bool              // a broker that repairs its replica, and otherwise reads like a consumer
-	// Noted indicates that this fetch has already read the partition and has been waiting since. A
-	// follower's progress is recorded only once, when its request arrives, because its broker may
-	// have restarted before a later read.
-	Noted bool
+	// ProgressRecorded indicates that this fetch has already read the partition and has been
+	// waiting since. A follower's progress is recorded only once, when its request arrives, because
+	// its broker may have restarted before a later read.
+	ProgressRecorded bool
 	// Wakeups, if not nil, collects the wake-ups for the caller to deliver.
 	Wakeups *Wakeups
 }
@@ -48,9 +48,9 @@ type Read struct {
 	Diverging      bool
 	DivergingEpoch kafka.LeaderEpoch
 	DivergingEnd   kafka.Offset
-	// Unsettled indicates that the partition needs more fetches of this follower, even if neither
+	// NeedsFetch indicates that the partition needs more fetches of this follower, even if neither
 	// log changes.
-	Unsettled bool
+	NeedsFetch bool
 	// Log is the log from which Records were read.
 	Log *storage.Log
 }
@@ -151,10 +151,10 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 	if err != nil {
 		return err
 	}
-	if !reader.Noted && out.Records.Len() > 0 {
+	if !reader.ProgressRecorded && out.Records.Len() > 0 {
 		r.noteRead(log, reader, q.Offset)
 	}
-	if follower && !reader.Noted {
+	if follower && !reader.ProgressRecorded {
 		// As in Kafka, the response contains the high watermark from before this fetch. The
 		// follower receives the new one with its next fetch.
 		q.Offset = out.Records.BatchStart(q.Offset) // keeps the high watermark on a batch boundary
@@ -167,14 +167,14 @@ func (r *Replica) read(now time.Time, log *storage.Log, reader Reader, q ReadReq
 }
 
 // hasFollower reports whether a broker is one of the partition's replicas. It returns false for
-// every broker if this one has just lost the leadership. It also sets out.Unsettled.
+// every broker if this one has just lost the leadership. It also sets out.NeedsFetch.
 func (r *Replica) hasFollower(id kafka.BrokerID, out *Read) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leader == nil {
 		return false
 	}
-	out.Unsettled = !r.leader.Settled(id) || r.deletions.n > 0
+	out.NeedsFetch = !r.leader.Settled(id) || r.deletions.n > 0
 	return r.leader.HasFollower(id)
 }
 

@@ -27,7 +27,7 @@ type Replica struct {
 	role          atomic.Pointer[role]
 	highWatermark atomic.Int64
 	damage        damage
-	rest          rest
+	pause         pause
 
 	leaderThrottled, followerThrottled atomic.Bool
 

@@ -73,10 +73,10 @@ func (s *Set) withholds(r *Replica, d *Dir, p *metadata.Partition) bool {
 	return false
 }
 
-// MayBeOverrated reports whether a replica on probation is still an eligible leader. The next
+// HasUnprovenELR reports whether a replica on probation is still an eligible leader. The next
 // process would report its directory. So the controller must not take this shutdown for a clean
 // one.
-func (s *Set) MayBeOverrated() bool {
+func (s *Set) HasUnprovenELR() bool {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	for key, state := range s.returning {
@@ -89,12 +89,12 @@ func (s *Set) MayBeOverrated() bool {
 	return false
 }
 
-// Homeless returns the replicas that may return with d, because no online directory has them. They
-// must be reported as lost before the controller learns of d.
+// WithoutDir returns the replicas that may return with d, because no online directory has them.
+// They must be reported as lost before the controller learns of d.
 //
 // It leaves out those that may be in another offline directory. They would leave the ELR, although
 // they can't take part in an election yet.
-func (s *Set) Homeless(d *Dir) (keys []kafka.TopicIDPartition) {
+func (s *Set) WithoutDir(d *Dir) (keys []kafka.TopicIDPartition) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	alone := !slices.ContainsFunc(s.offlineDirs(), func(name string) bool { return name != d.Name })
@@ -128,7 +128,7 @@ const maxWaiting = 1000
 var errElsewhere = errors.New("the replica is in another log directory now")
 
 // Revive puts d in the place of the offline directory with the same name. Its logs must be open,
-// except for the refused ones. homeless is the result of Homeless. The image must show those
+// except for the refused ones. homeless is the result of WithoutDir. The image must show those
 // replicas as lost, and d as registered. Like Start, Revive deletes no log.
 func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]error, homeless []kafka.TopicIDPartition) (v repair.Revival) {
 	s.changing.Lock()

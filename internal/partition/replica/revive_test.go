@@ -57,7 +57,7 @@ func TestProbation(t *testing.T) {
 				check(err)
 			}
 			d := &Dir{Dir: opened, ID: dirID("/b"), Name: "/b"}
-			homeless := m.set.Homeless(d)
+			homeless := m.set.WithoutDir(d)
 			if len(homeless) != 1 || homeless[0].Partition != 1 {
 				t.Fatalf("homeless: %v", homeless)
 			}
@@ -68,7 +68,7 @@ func TestProbation(t *testing.T) {
 				if got := slices.ContainsFunc(m.asked, func(a asked) bool { return a.dir == d.ID }); got != s.reports {
 					t.Fatalf("%+v: reported %v", s, got)
 				}
-				if got, want := m.set.MayBeOverrated(), !s.reports && slices.Contains(s.elr, self); got != want {
+				if got, want := m.set.HasUnprovenELR(), !s.reports && slices.Contains(s.elr, self); got != want {
 					t.Errorf("%+v: overrated %v", s, got)
 				}
 				if !s.reports && s.leader >= 0 && !errors.Is(m.set.AlterDir(t0, kafka.TopicPartition{Topic: "t", Partition: 1}, "/c"), kerr.ReplicaNotAvailable) {
@@ -120,7 +120,7 @@ func TestTwoFailedDirectories(t *testing.T) {
 		opened, err := storage.OpenDir(path, storage.Options{FS: m.fsys, Files: storage.NewFiles(m.fsys, 5)})
 		check(err)
 		d := &Dir{Dir: opened, ID: kafka.DirectoryID{0: path[1], 15: 101}, Name: path}
-		homeless := m.set.Homeless(d)
+		homeless := m.set.WithoutDir(d)
 		if len(homeless) != i+1 || homeless[0].Partition != 1 {
 			t.Errorf("homeless for %s: %v", path, homeless)
 		}

@@ -90,7 +90,7 @@ type Set struct {
 	opts        Options
 	image       atomic.Pointer[metadata.Image]
 	dirs        atomic.Pointer[dirList]
-	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see Judge; may be nil
+	lostBrokers atomic.Pointer[[]kafka.BrokerID] // see ApplyLiveness; may be nil
 
 	leaderThrottle, followerThrottle Throttle
 	failures                         failures
@@ -367,7 +367,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			s.assign(r, s.dirOf(l), &p)
 		}
 		r.setAdding(p.Adding)
-		r.considerRest(&p)
+		r.considerPause(&p)
 		state := replication.Partition{
 			Replicas: p.Replicas, ISR: p.ISR, AddingReplicas: p.Adding, RemovingReplicas: p.Removing, Leader: p.Leader,
 			LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Recovering: p.Recovery == metadata.Recovering,

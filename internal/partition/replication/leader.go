@@ -313,13 +313,13 @@ func (l *Leader) FollowerFetched(now time.Time, id kafka.BrokerID, epoch kafka.B
 // live brokers. It returns -1 if one of those followers hasn't reported its log start offset yet.
 //
 // It leaves out a follower that the ISR can spare and that hasn't fetched since it left. That one
-// may rest because of its disk, and gets the new start before it can join.
+// may have paused fetching because of its disk, and gets the new start before it can join.
 func (l *Leader) LowWatermark(start kafka.Offset) kafka.Offset {
 	low := start
 	for i := range l.followers {
 		f := &l.followers[i]
-		rests := f.fetchedAt.IsZero() && !l.inMaximalISR(f.ID) && len(l.partition.ISR) >= l.SafeISR()
-		if f.StartOffset < low && !rests {
+		idle := f.fetchedAt.IsZero() && !l.inMaximalISR(f.ID) && len(l.partition.ISR) >= l.SafeISR()
+		if f.StartOffset < low && !idle {
 			if b, ok := l.opts.Cluster(f.ID); ok && !b.Fenced {
 				low = f.StartOffset
 			}

@@ -413,7 +413,7 @@ func TestLowWatermark(t *testing.T) {
 			t.Errorf("ISR %v, min.insync.replicas %d, fetches %v: %d, want %d", isr, minISR, fetches, got, want)
 		}
 	}
-	f(ids{1, 2}, 2, false, 5) // it may rest
+	f(ids{1, 2}, 2, false, 5) // it may have paused fetching
 	f(ids{1, 2}, 2, true, 1)
 	f(ids{1, 2}, 3, false, -1)
 	f(ids{1}, 1, false, -1)

@@ -31,7 +31,7 @@ type Copy struct {
 	old, kept []string // the names of the old segments that wait for Prune, and that it has kept
 }
 
-// NewCopy creates an empty copy, if the disk has room for as much as the partition has now.
+// NewCopy creates an empty copy, if the disk has free space for as much as the partition has now.
 func NewCopy(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config storage.Config, now time.Time) (*Copy, error) {
 	c, fsys := &Copy{Dir: d, Partition: p, TopicID: id}, d.FS()
 	if l := d.Log(p); l != nil && !d.Space().CanSpare(int(l.Size())) {
@@ -100,7 +100,7 @@ func (c *Copy) Finish(now time.Time) error {
 func (c *Copy) TakeOver(now time.Time) error {
 	var unique [16]byte
 	binary.BigEndian.PutUint64(unique[:], uint64(now.UnixNano()))
-	stray, err := c.Dir.StrandOffline(c.Partition, unique)
+	stray, err := c.Dir.MarkStrayOffline(c.Partition, unique)
 	if err != nil || stray == "" {
 		return cmp.Or(err, storage.ErrChanged)
 	}

@@ -22,7 +22,7 @@ type attempt struct {
 	*Repairer
 	*job
 	others    *repair.Replicas
-	standing  replica.Standing
+	standing  replica.Membership
 	skip      repair.Span // an operator has given these offsets up, if they are lost
 	needsCopy bool        // no repair can remove some of the damage
 }
@@ -33,21 +33,21 @@ func (r *Repairer) newAttempt(j *job, skip repair.Span) (*attempt, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Standing(l.Partition()), skip: skip}
+	a := &attempt{Repairer: r, job: j, others: others, standing: r.o.Replicas.Membership(l.Partition()), skip: skip}
 	others.HighWatermark, others.Compacted, others.Cleaned, others.EpochAt = l.HighWatermark(), l.Compacted(), l.CleanedTo(), l.EpochAt
 	others.Lagging = j.replica.Lags()
 	if a.standing.Alone { // no follower gets past the damage to commit it
 		others.HighWatermark = l.EndOffset()
 	}
-	if a.standing.Dispensable && l.Health().AwaitsRepair() {
+	if a.standing.OutOfSync && l.Health().AwaitsRepair() {
 		// The first append will make it this log's start too.
 		if start, err := others.StartOf(a.standing.Leader); err == nil {
 			others.Start = start
 		}
 	}
-	others.Thinned = func() (bool, error) {
+	others.HasCompactionGaps = func() (bool, error) {
 		if j.thinned == nil {
-			thinned, err := l.Health().Thinned(r.unpaced)
+			thinned, err := l.Health().HasCompactionGaps(r.unpaced)
 			if err != nil {
 				return false, err
 			}
@@ -75,7 +75,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 		a.others.Start = max(a.others.Start, a.log.LocalStartOffset())
 		began := a.o.Now()
 		p := a.others.Plan(a.rangeOf(d))
-		if a.restAfter(began); a.settle(d, p) {
+		if a.pauseAfter(began); a.settle(d, p) {
 			return nil, false
 		}
 		a.stepDown(p.Holders, d.End > a.log.HighWatermark() && !d.Kind.Readable())
@@ -91,7 +91,7 @@ func (a *attempt) repairSegment(damage []segment.Damage) (left []repair.Finding,
 				}
 				return nil, true
 			}
-			// A doubt must not cost an intact record.
+			// A mere suspicion must not cost an intact record.
 			if answered && unfit && d.Kind == segment.Differs && a.settle(d, repair.Plan{Verdict: repair.Keep}) {
 				return nil, false
 			}
@@ -146,7 +146,7 @@ func (a *attempt) rangeOf(d segment.Damage) repair.Range {
 		return repair.Range{}
 	}
 	return repair.Range{
-		Span: span(d), Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), Doubtful: d.Kind.Readable(), Own: d.Own,
+		Span: span(d), Size: d.Size, Digest: d.Digest, Missing: d.Kind.Gone(), MayBeIntact: d.Kind.Readable(), LocalDigest: d.Own,
 		Bytes: func(at int64, n int) []byte { return a.log.Health().DamagedBytes(d, at, n) },
 	}
 }
@@ -191,7 +191,7 @@ func (a *attempt) patch(damage []segment.Damage, plans []repair.Plan) error {
 	aside, err := restore.Patch(a.log, damage, fills, size, began, a.unpaced)
 	if err != nil {
 		if !passing(err) {
-			a.restAfter(began)
+			a.pauseAfter(began)
 		}
 		return err
 	}
@@ -214,8 +214,8 @@ func fillOf(fill repair.Fill) restore.Fill {
 	return func(add func(record.Batch) error) error { return fill(func(b []byte) error { return add(b) }) }
 }
 
-// restAfter delays the next attempt after work that may have read the whole log.
-func (a *attempt) restAfter(began time.Time) {
+// pauseAfter delays the next attempt after work that may have read the whole log.
+func (a *attempt) pauseAfter(began time.Time) {
 	a.pause = max(a.pause, min(2*a.o.Now().Sub(began), time.Hour))
 }
 
@@ -223,7 +223,7 @@ func (a *attempt) restAfter(began time.Time) {
 // comes last. After an error, unfit is set if each holder contradicts this log. final is set if
 // each does so, or lacks a part of it for now.
 func (a *attempt) replace(holders []kafka.BrokerID) (final, unfit bool, err error) {
-	defer a.restAfter(a.o.Now())
+	defer a.pauseAfter(a.o.Now())
 	final, unfit = true, true
 	if a.others.Lagging {
 		if !slices.Contains(holders, a.standing.Leader) {

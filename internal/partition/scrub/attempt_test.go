@@ -128,7 +128,7 @@ func TestDamageGrowsDuringCopy(t *testing.T) {
 	inWorld(t, false, func(w *world, n *node) {
 		w.beyondRepair()
 		n.steps(stuckAttempts)
-		w.asked = func(*node) error { // the background check finds that the damage has grown
+		w.asked = func(*node) error { // the scrubber finds that the damage has grown
 			w.asked = nil
 			d := n.log().Damage()[0]
 			w.must(n.disk.FlipBit(d.File, 8*(d.To+40)))

@@ -89,7 +89,7 @@ const minPause = 250 * time.Millisecond
 func NewChecker(o *Options, dir *storage.Dir) *Checker {
 	c := &Checker{o: o, dir: dir, idle: o.Now().Add(min(o.Interval, startDelay)), saved: o.Now()}
 	var err error
-	if c.progress, err = dir.Troubles().LoadScrub(); err != nil {
+	if c.progress, err = dir.RepairQueue().LoadScrub(); err != nil {
 		o.Log.Warn("background check begins again, because its checkpoint can't be used", "error", err)
 	}
 	if !c.progress.Ended.IsZero() {
@@ -180,7 +180,7 @@ func (c *Checker) check(l *storage.Log) (done bool) {
 // Save writes the progress to the directory.
 func (c *Checker) Save() {
 	c.saved = c.o.Now()
-	if err := c.dir.Troubles().SaveScrub(&c.progress); err != nil {
+	if err := c.dir.RepairQueue().SaveScrub(&c.progress); err != nil {
 		c.o.Log.Warn("could not save the progress of the background check", "error", err)
 	}
 }

@@ -73,7 +73,7 @@ func (c *copier) step(jobs []*job) {
 		}
 	}
 	for _, d := range c.o.Replicas.Dirs() {
-		for _, p := range d.Troubles().Refused() {
+		for _, p := range d.RepairQueue().Refused() {
 			config, ok := c.o.Replicas.Reopenable(d.Dir, p)
 			if !ok || d.Err() != nil || c.current != nil && c.current.Partition == p || !c.take(p) {
 				continue
@@ -85,7 +85,7 @@ func (c *copier) step(jobs []*job) {
 		}
 	}
 	for _, j := range jobs {
-		if p := j.log.Partition(); j.stuck >= stuckAttempts && c.current == nil && c.o.Replicas.Standing(p).Spared && c.take(p) {
+		if p := j.log.Partition(); j.stuck >= stuckAttempts && c.current == nil && c.o.Replicas.Membership(p).OthersMeetMinISR && c.take(p) {
 			c.begin(j.log.Dir(), p, j.log.TopicID(), *j.log.Config(), j)
 		}
 	}
@@ -115,8 +115,8 @@ func (c *copier) reopen(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID
 
 // begin begins a copy if the partition can spare the replica, and reports whether it did.
 func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID, config storage.Config, j *job) bool {
-	standing := c.o.Replicas.Standing(p)
-	if c.current != nil || !standing.Spared {
+	standing := c.o.Replicas.Membership(p)
+	if c.current != nil || !standing.OthersMeetMinISR {
 		return false
 	}
 	to, err := restore.NewCopy(d, p, id, config, c.o.Now())
@@ -134,7 +134,7 @@ func (c *copier) begin(d *storage.Dir, p kafka.TopicPartition, id kafka.TopicID,
 
 // advance does the work that is due. After an error, the copy must be discarded.
 func (c *copier) advance(k *copying) error {
-	standing := c.o.Replicas.Standing(k.Partition)
+	standing := c.o.Replicas.Membership(k.Partition)
 	others, err := c.o.replicasOf(k.Partition, k.TopicID)
 	var damage []segment.Damage
 	if k.job != nil {
@@ -145,9 +145,9 @@ func (c *copier) advance(k *copying) error {
 		return storage.ErrChanged
 	case !slices.Contains(standing.ISR, k.cursor.From) || standing.CleanSince != k.cleanSince:
 		return fmt.Errorf("broker %d may no longer have all committed records", k.cursor.From)
-	case !standing.Spared && k.job == nil:
+	case !standing.OthersMeetMinISR && k.job == nil:
 		return errors.New("the partition needs this replica")
-	case !standing.Spared: // a preferred election must not undo hours of work
+	case !standing.OthersMeetMinISR: // a preferred election must not undo hours of work
 		return c.stall(k, errors.New("the partition needs this replica"))
 	}
 	if whole, err := c.read(k, others); !whole {
@@ -159,14 +159,14 @@ func (c *copier) advance(k *copying) error {
 		delete(c.due, k.Partition) // the old log may be needed at once
 		return nil
 	}
-	if !standing.Dispensable || k.Dir.Log(k.Partition) != nil {
+	if !standing.OutOfSync || k.Dir.Log(k.Partition) != nil {
 		return nil
 	}
 	if err := k.Finish(c.o.Now()); err != nil {
 		return err
 	}
 	err = c.reopen(k.Dir, k.Partition, k.TopicID, func() error {
-		if now := c.o.Replicas.Standing(k.Partition); !now.Dispensable || !now.Spared {
+		if now := c.o.Replicas.Membership(k.Partition); !now.OutOfSync || !now.OthersMeetMinISR {
 			return storage.ErrChanged
 		}
 		return k.TakeOver(c.o.Now())
@@ -229,7 +229,7 @@ func (c *copier) prune(k *restore.Copy) bool {
 	if l == nil || l.TopicID() != k.TopicID {
 		return true
 	}
-	for began := c.o.Now(); !c.o.Replicas.Standing(k.Partition).Dispensable && c.o.Now().Sub(began).Abs() < Tick; {
+	for began := c.o.Now(); !c.o.Replicas.Membership(k.Partition).OutOfSync && c.o.Now().Sub(began).Abs() < Tick; {
 		if kept, done := k.Prune(l); done {
 			c.o.Log.Warn("copied the partition again; check the disk", "partition", k.Partition, "oldSegmentsKept", len(kept), "files", strings.Join(kept[:min(len(kept), 3)], ","))
 			return true

@@ -70,7 +70,7 @@ func copyModel(t testing.TB, seed uint64) error {
 	})
 }
 
-// copyLimitsModel gives a copy no room, and then a low rate.
+// copyLimitsModel gives a copy no free space, and then a low rate.
 func copyLimitsModel(t testing.TB, seed uint64) error {
 	w := newWorld(t, seed, false)
 	return w.try(func() {
@@ -105,10 +105,10 @@ func copyPowerCuts(t testing.TB, seed uint64) error {
 			w.setISR(2, 3)
 			n.steps(stuckAttempts - 1)
 			w.rng = rand.New(rand.NewPCG(seed, uint64(calls)))
-			n.disk.CutAfter(calls)
+			n.disk.FailPowerAfter(calls)
 			n.steps(4)
 			_, err := n.disk.List("/d")
-			more = errors.Is(err, vfs.ErrPowerCut)
+			more = errors.Is(err, vfs.ErrPowerFailure)
 			if n.crash(); n.log().Size() == 0 { // it follows from empty
 				for _, b := range w.history {
 					n.append(b)

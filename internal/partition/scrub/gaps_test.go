@@ -94,7 +94,7 @@ func missingModel(t testing.TB, seed uint64) error {
 		if n.log() == nil {
 			w.failf("the log is offline")
 		}
-		n.steps(8) // no background check runs
+		n.steps(8) // no scrub runs
 		n.verify()
 		for name, b := range n.files(isSegment) {
 			if len(b) > int(n.config.SegmentBytes) {
@@ -318,9 +318,9 @@ func TestGapDuringMove(t *testing.T) {
 	})
 }
 
-// TestNoRoomForGap has room for the segment, but not for the missing records. The repair should
-// write nothing until there is more.
-func TestNoRoomForGap(t *testing.T) {
+// TestNoSpaceForGap has free space for the segment, but not for the missing records. The repair
+// should write nothing until there is more.
+func TestNoSpaceForGap(t *testing.T) {
 	w := newWorld(t, 1, false)
 	w.run(func() {
 		large := strings.Repeat("x", 1000)
@@ -367,7 +367,7 @@ func TestReportOfGap(t *testing.T) {
 		w.script("a | txn b | abort c d", "", "c", "c")
 		n := w.nodes[0]
 		n.purge(true, 1)
-		if w.settle(); len(n.dir.Troubles().Logs()) != 1 {
+		if w.settle(); len(n.dir.RepairQueue().Logs()) != 1 {
 			w.failf("the log isn't troubled")
 		}
 		w.must(n.log().TruncateTo(1, w.now))

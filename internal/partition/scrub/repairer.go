@@ -34,13 +34,13 @@ type job struct {
 	sealed      kafka.Offset
 	steppedDown time.Time
 	reread      time.Time // when the lost ranges were last checked again
-	// unexplained counts the suspicions in which a survey found nothing, the last one at cleared.
+	// unexplained counts the suspicions in which a scan found nothing, the last one at cleared.
 	// The first may be from before a repair.
 	unexplained int
 	cleared     time.Time
 	// stuck counts the attempts in a row after which only a new copy of the partition can help.
 	stuck   int
-	thinned *bool // see repair.Replicas.Thinned; nil until it is known
+	thinned *bool // see repair.Replicas.HasCompactionGaps; nil until it is known
 }
 
 // Tick is the time between two calls of Repairer.Step.
@@ -52,7 +52,7 @@ const (
 	lostPause = 20 * time.Second
 	// rereadPause is the time between two checks of a lost range. The disk may have recovered.
 	rereadPause = 10 * time.Minute
-	// suspectPause limits the surveys for an error that no survey explains.
+	// suspectPause limits the scans for an error that no scan explains.
 	suspectPause = time.Minute
 	// stepDownEvery limits the changes of leader if a repair keeps failing.
 	stepDownEvery = 5 * time.Minute
@@ -74,8 +74,8 @@ func (r *Repairer) Step() {
 		if d.Err() != nil {
 			continue
 		}
-		d.Troubles().CheckRereads(rereadsPerTick)
-		for _, l := range d.Troubles().Logs() {
+		d.RepairQueue().CheckRereads(rereadsPerTick)
+		for _, l := range d.RepairQueue().Logs() {
 			if j := r.jobOf(l); j != nil {
 				r.examine(j)
 				jobs = append(jobs, j)
@@ -116,7 +116,7 @@ func (r *Repairer) jobOf(l *storage.Log) *job {
 }
 
 func (r *Repairer) save(d *storage.Dir) {
-	err := d.Troubles().SaveScrub(nil)
+	err := d.RepairQueue().SaveScrub(nil)
 	if err != nil && !r.unsaved[d] {
 		r.o.Log.Warn("could not save the list of damaged segments", "error", err)
 	}

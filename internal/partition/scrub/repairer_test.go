@@ -112,7 +112,7 @@ func TestLost(t *testing.T) {
 		w.settle()
 		n.wantFindings(lost)
 		read(kerr.CorruptMessage)
-		if n.restart(); len(n.dir.Troubles().Logs()) != 1 {
+		if n.restart(); len(n.dir.RepairQueue().Logs()) != 1 {
 			w.failf("the damage is forgotten after a restart")
 		}
 		n.repairer.Step()
@@ -165,7 +165,7 @@ func TestUncommitted(t *testing.T) {
 	})
 }
 
-// TestDoubts repairs without the background check.
+// TestDoubts repairs without the scrubber.
 func TestDoubts(t *testing.T) {
 	f := func(name string, compact bool, at, bit int, doubt func(n *node, b stored)) {
 		t.Run(name, func(t *testing.T) {

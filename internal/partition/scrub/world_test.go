@@ -305,7 +305,7 @@ func (n *node) clean() {
 	}
 }
 
-// check makes one pass of the background check.
+// check makes one pass of the scrubber.
 func (n *node) check() {
 	n.now = n.now.Add(n.options.Interval)
 	for n.checker.Step() == 0 {

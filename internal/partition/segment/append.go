@@ -214,7 +214,7 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 	if ok {
 		pos, next = place.Pos, min(offset, place.Base)
 	}
-	damaged, pos := s.Damages().cut(next, pos)
+	damaged, pos := s.Damages().truncate(next, pos)
 	s.SetDamages(damaged)
 	s.Expect(logfile.ListedSegment{})
 	s.SetEnd(next, pos)
@@ -231,7 +231,7 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.idx
-	if err := x.cut(s.Base, next, pos); err != nil {
+	if err := x.truncate(s.Base, next, pos); err != nil {
 		return err
 	}
 	if x.txns != nil {
@@ -267,8 +267,8 @@ func (s *Segment) Truncate(offset kafka.Offset) error {
 	return nil
 }
 
-// cut drops index entries at or above the offset next or the position pos.
-func (x *indexes) cut(base, next kafka.Offset, pos int64) error {
+// truncate drops index entries at or above the offset next or the position pos.
+func (x *indexes) truncate(base, next kafka.Offset, pos int64) error {
 	buf, n, err := x.offsets.find(func(b []byte) bool {
 		e := logfile.DecodeOffsetEntry(b)
 		return base+int64(e.Relative) < next && int64(e.Position) < pos

@@ -116,10 +116,10 @@ func (ds Damages) Limit(offset kafka.Offset, size int64) (int64, error) {
 	return size, nil
 }
 
-// cut returns what remains if the segment is truncated before the intact batch at pos, so that it
-// ends at the offset next. The offsets below next stay in the log even if they are damaged, because
-// they may be committed. It also returns the position at which the file must end.
-func (ds Damages) cut(next kafka.Offset, pos int64) (Damages, int64) {
+// truncate returns what remains if the segment is truncated before the intact batch at pos, so that
+// it ends at the offset next. The offsets below next stay in the log even if they are damaged,
+// because they may be committed. It also returns the position at which the file must end.
+func (ds Damages) truncate(next kafka.Offset, pos int64) (Damages, int64) {
 	var kept Damages
 	for _, d := range ds {
 		if d.First >= next {

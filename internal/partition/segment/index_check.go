@@ -2,7 +2,7 @@ package segment
 
 // No checksum covers the offset index and the time index. A wrong entry would make a reader skip
 // intact records. So a search confirms its entry with the batch there, and otherwise begins
-// earlier. A survey compares all entries with the batches, and the indexes are then rebuilt.
+// earlier. A scan compares all entries with the batches, and the indexes are then rebuilt.
 
 import (
 	"fmt"
@@ -115,7 +115,7 @@ func (s *Segment) NewIndexCheck() IndexCheck {
 }
 
 // Add checks the entries of the next batch.
-func (c *IndexCheck) Add(b *Placed) {
+func (c *IndexCheck) Add(b *IntactBatch) {
 	last := b.Next - 1 - c.base
 	for ; c.fault == "" && len(c.offsets) > 0; c.offsets = c.offsets[logfile.OffsetEntrySize:] {
 		e := logfile.DecodeOffsetEntry(c.offsets)
@@ -166,7 +166,7 @@ func (c *IndexCheck) wrongTime(e logfile.TimeEntry) {
 // IndexedPositions returns the offset index by position, as far as it can be read. It checks
 // nothing.
 func (s *Segment) IndexedPositions() map[int64]kafka.Offset {
-	b, _ := s.owner.FS().ReadFile(s.Path(logfile.IndexSuffix), math.MaxInt32) // the survey works without it
+	b, _ := s.owner.FS().ReadFile(s.Path(logfile.IndexSuffix), math.MaxInt32) // the scan works without it
 	b = b[:len(b)/logfile.OffsetEntrySize*logfile.OffsetEntrySize]
 	s.mu.Lock()
 	if x := s.idx; x != nil {

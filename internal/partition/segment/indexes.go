@@ -39,7 +39,7 @@ type indexes struct {
 	lastOffsetEntry logfile.OffsetEntry
 	lastTimeEntry   logfile.TimeEntry
 	// timesUnchecked is the position from which batches may have a timestamp above maxTimestamp, if
-	// the time index has lost entries. It is 0 if there is no such doubt.
+	// the time index has lost entries. It is 0 if there is no such risk.
 	timesUnchecked int64
 }
 

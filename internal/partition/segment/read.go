@@ -128,7 +128,7 @@ func (s *Segment) EachBatch(pos int64, f func(b record.Batch) (more bool, err er
 		if s.unverified.Load() {
 			if err := b.Check(); err != nil {
 				err = logfile.CorruptAt(file.Name(), at, "the batch at offset %d: %v", b.BaseOffset(), err)
-				s.owner.Blame(err)
+				s.owner.ReportCorruption(err)
 				return err
 			}
 		}

@@ -35,7 +35,7 @@ type Segment struct {
 	// checkpointed recovery point never advances past the end of such a segment, ensuring that
 	// recovery rebuilds its indexes.
 	IndexUnsynced atomic.Bool
-	// damage is the result of the last survey, or nil if that found nothing; see damage.go.
+	// damage is the result of the last scan, or nil if that found nothing; see damage.go.
 	damage atomic.Pointer[Damages]
 	// These say what the segment should hold; see Expected. listedSize is 0 if the size is right.
 	digest     atomic.Uint64
@@ -62,7 +62,7 @@ type Segment struct {
 	gone bool
 }
 
-// Owner is what a segment needs from its log. Only Suspect and Blame may take a lock.
+// Owner is what a segment needs from its log. Only Suspect and ReportCorruption may take a lock.
 type Owner interface {
 	FS() vfs.FS
 	Files() *disk.Cache
@@ -71,9 +71,9 @@ type Owner interface {
 	Active() *Segment    // the segment that gets the appends
 	Truncations() uint64 // changes when bytes that were read may be gone
 
-	NamesChanged()             // a file was created or removed, so the directory needs a sync
-	Suspect(base kafka.Offset) // an index contradicts the batches
-	Blame(err error)           // a batch has failed its check
+	NamesChanged()              // a file was created or removed, so the directory needs a sync
+	Suspect(base kafka.Offset)  // an index contradicts the batches
+	ReportCorruption(err error) // a batch has failed its check
 }
 
 // New returns the segment of an existing .log, without reading it. The caller must set its end.

@@ -116,10 +116,10 @@ func OnlyZeros(f vfs.File, from, to int64) (bool, error) {
 	return true, nil
 }
 
-// CutInsideBatch reports whether the file merely ends inside the batch at pos, which should begin
+// EndsInsideBatch reports whether the file merely ends inside the batch at pos, which should begin
 // with the offset next. The log has then lost its end, and the tail has no record that can be read.
 // A damaged length looks alike, but leaves that batch or a later one intact.
-func (s *Segment) CutInsideBatch(f vfs.File, next kafka.Offset, pos, size int64) (bool, error) {
+func (s *Segment) EndsInsideBatch(f vfs.File, next kafka.Offset, pos, size int64) (bool, error) {
 	h := record.Batch(make([]byte, min(record.HeaderSize, size-pos)))
 	if err := ReadFull(f, h, pos); err != nil {
 		return false, err
@@ -176,8 +176,8 @@ func (s *Segment) NextIntact(f vfs.File, next kafka.Offset, pos, size int64) (in
 	return size, nil
 }
 
-// CutTail removes the tail of s from its file.
-func (s *Segment) CutTail() error {
+// TruncateTail removes the tail of s from its file.
+func (s *Segment) TruncateTail() error {
 	f, err := s.File.Use()
 	if err != nil {
 		return err

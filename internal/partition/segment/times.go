@@ -90,7 +90,7 @@ func (s *Segment) LastWritten() (int64, error) {
 func (s *Segment) checkTimes() error {
 	s.mu.Lock()
 	err := s.openIndexesLocked()
-	x, cuts := s.idx, s.owner.Truncations()
+	x, generation := s.idx, s.owner.Truncations()
 	if err != nil || x.timesUnchecked == 0 {
 		s.mu.Unlock()
 		return err
@@ -105,7 +105,7 @@ func (s *Segment) checkTimes() error {
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err != nil || s.owner.Truncations() != cuts {
+	if err != nil || s.owner.Truncations() != generation {
 		return err
 	}
 	if x.timesUnchecked = 0; largest > x.maxTimestamp {

@@ -23,8 +23,8 @@ type Window struct {
 	from, end int64 // the range of the file that is in buf
 }
 
-// Placed is a batch with the right checksum.
-type Placed struct {
+// IntactBatch is a batch with the right checksum.
+type IntactBatch struct {
 	Pos, To     int64
 	First, Next kafka.Offset
 	Epoch       kafka.LeaderEpoch
@@ -38,7 +38,7 @@ type Placed struct {
 }
 
 // AfterGap reports whether offsets are missing before the batch.
-func (b *Placed) AfterGap() bool { return b.First > b.Before && !b.Legacy }
+func (b *IntactBatch) AfterGap() bool { return b.First > b.Before && !b.Legacy }
 
 // NewWindow reads the first size bytes of f. pace gets the size of each read. The caller must close
 // the result.
@@ -69,7 +69,7 @@ func (w *Window) Bytes(pos, n int64) []byte {
 }
 
 // Batch reads the batch at pos. If it is damaged, fault says how, and at most b.to is set.
-func (w *Window) Batch(pos int64) (b Placed, fault string) {
+func (w *Window) Batch(pos int64) (b IntactBatch, fault string) {
 	h := record.Batch(w.Bytes(pos, record.HeaderSize))
 	size, whole, err := record.PeekSize(h)
 	switch {
@@ -80,7 +80,7 @@ func (w *Window) Batch(pos int64) (b Placed, fault string) {
 	case !headerWhole(h[:min(len(h), size)]):
 		return b, fmt.Sprintf("the batch of %d bytes is smaller than a header", size)
 	}
-	b = Placed{Pos: pos, To: pos + int64(size), First: h.BaseOffset(), Next: h.NextOffset(), Epoch: h.PartitionLeaderEpoch(), Legacy: h.Magic() < 2, Digest: h.Digest()}
+	b = IntactBatch{Pos: pos, To: pos + int64(size), First: h.BaseOffset(), Next: h.NextOffset(), Epoch: h.PartitionLeaderEpoch(), Legacy: h.Magic() < 2, Digest: h.Digest()}
 	b.Full, b.timestamp = !b.Legacy && int64(h.Count()) == b.Next-b.First, h.MaxTimestamp()
 	stored, sum := h.CRC(), uint32(0)
 	start, table := h.Checksummed()
@@ -93,7 +93,7 @@ func (w *Window) Batch(pos int64) (b Placed, fault string) {
 		sum, at = crc32.Update(sum, table, part), at+int64(len(part))
 	}
 	if sum != stored {
-		return Placed{To: b.To}, fmt.Sprintf("the batch has checksum %d, but its bytes have %d", stored, sum)
+		return IntactBatch{To: b.To}, fmt.Sprintf("the batch has checksum %d, but its bytes have %d", stored, sum)
 	}
 	return b, ""
 }

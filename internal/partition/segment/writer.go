@@ -74,7 +74,7 @@ func (w *Writer) Write(p []byte) error {
 		return w.failed(err)
 	}
 	defer w.Segment.File.Release()
-	if _, err := w.space.WriteExpendable(f, p, w.size-w.pending); err != nil {
+	if _, err := w.space.WriteDeferrable(f, p, w.size-w.pending); err != nil {
 		return w.failed(fmt.Errorf("write %s: %w", f.Name(), err))
 	}
 	for b, rest, _ := record.Next(p); b != nil; b, rest, _ = record.Next(rest) { // Finish checks them
@@ -150,8 +150,9 @@ func (w *Writer) Files() []*disk.File {
 // Size returns the bytes of the batches that were added.
 func (w *Writer) Size() int64 { return w.size }
 
-// Show makes the finished segment ready for readers. next is the base offset of the one after it.
-func (w *Writer) Show(next kafka.Offset) {
+// Publish makes the finished segment ready for readers. next is the base offset of the one after
+// it.
+func (w *Writer) Publish(next kafka.Offset) {
 	s := w.Segment
 	s.idx = w.idx
 	s.SetEnd(min(next, s.Base+math.MaxInt32+1), w.size)

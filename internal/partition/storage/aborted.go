@@ -1,7 +1,7 @@
 package storage
 
 // A segment without aborted transactions has no transaction index. So an index that was removed, or
-// cut between two entries, looks like a segment in which nothing happened. Consumers with
+// truncated between two entries, looks like a segment in which nothing happened. Consumers with
 // read_committed would get aborted records, and compaction would keep them in place of committed
 // ones. Only the log can tell, and reading all logs would make the start far too slow.
 //
@@ -85,7 +85,7 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 	if from = c.skip(from); from >= to {
 		return nil
 	}
-	cuts, v := l.cuts.Load(), l.view.Load()
+	generation, v := l.generation.Load(), l.view.Load()
 	end, wrong, err := c.compareMarkers(v, from, to, stable)
 	if logfile.IsNotExist(err) && l.view.Load() != v {
 		return c.checkAborted(from, to) // a segment was removed in the meantime
@@ -102,7 +102,7 @@ func (c *txnIndexCheck) checkAborted(from, to kafka.Offset) error {
 			return err
 		}
 	}
-	if l.cuts.Load() == cuts { // a truncation can look like damage
+	if l.generation.Load() == generation { // a truncation can look like damage
 		c.add(offsetRange{from, end})
 	}
 	return nil
@@ -231,9 +231,9 @@ func (c *txnIndexCheck) repairAborted(wrong map[*segment.Segment]bool) error {
 
 // openTxns is a producer snapshot with only the open transactions, made from the log itself.
 type openTxns struct {
-	cuts    uint64 // Log.cuts at that time
-	base    kafka.Offset
-	entries []logfile.SnapshotEntry
+	generation uint64 // Log.generation at that time
+	base       kafka.Offset
+	entries    []logfile.SnapshotEntry
 }
 
 // openBefore returns the transactions that are open before segments[i]. It reads the headers of all
@@ -251,8 +251,8 @@ func (c *txnIndexCheck) openBefore(segments []*segment.Segment, i int) (*produce
 	if logfile.UnlessCorrupt(err) != nil && !logfile.IsNotExist(err) {
 		return nil, err
 	}
-	next, cuts := 0, l.cuts.Load()
-	if known := c.replayed; known != nil && known.cuts == cuts {
+	next, generation := 0, l.generation.Load()
+	if known := c.replayed; known != nil && known.generation == generation {
 		if j := (&view{segments}).floor(known.base); j <= i && segments[j].Base == known.base {
 			ps, next = producer.FromSnapshot(known.entries, known.base), j
 		}
@@ -275,7 +275,7 @@ func (c *txnIndexCheck) openBefore(segments []*segment.Segment, i int) (*produce
 		return nil, damage
 	}
 	open := slices.DeleteFunc(ps.Entries(), func(e logfile.SnapshotEntry) bool { return e.TxnFirstOffset < 0 })
-	c.replayed = &openTxns{cuts, segments[i].Base, slices.Clone(open)}
+	c.replayed = &openTxns{generation, segments[i].Base, slices.Clone(open)}
 	return ps, nil
 }
 

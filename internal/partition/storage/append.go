@@ -75,7 +75,8 @@ func (l *Log) AppendAsLeader(v *record.Validated, a LeaderAppend) (Appended, err
 
 // AppendAsFollower appends fetched batches (record.Validate with origin record.Replica) and keeps
 // the leader's offsets and epochs. It accepts gaps, but rejects offsets below EndOffset with an
-// *UnexpectedOffsetError. After ErrFull, the result describes the batches that still had room.
+// *UnexpectedOffsetError. After ErrFull, the result describes the batches that still had free
+// space.
 func (l *Log) AppendAsFollower(v *record.Validated, now time.Time) (Appended, error) {
 	return l.appendCopies(v, LeaderAppend{Now: now, Origin: record.Replica})
 }
@@ -193,7 +194,7 @@ func (l *Log) appendLocked(v *record.Validated, a LeaderAppend) (Appended, error
 		return Appended{}, err
 	}
 	if l.config.Load().FlushInterval != Never {
-		l.dir.chores.enlist(l)
+		l.dir.pendingWork.enlist(l)
 	}
 	return Appended{
 		FirstOffset: v.FirstOffset, LastOffset: v.LastOffset, MaxTimestamp: v.MaxTimestamp, LogAppendTime: v.LogAppendTime,
@@ -330,7 +331,7 @@ func (l *Log) rollLocked(base kafka.Offset, now time.Time) (bool, error) {
 		return false, l.fail(err)
 	}
 	l.view.Store(&view{append(v.segments[:len(v.segments):len(v.segments)], n)})
-	l.dir.chores.enlist(l)
+	l.dir.pendingWork.enlist(l)
 	return true, nil
 }
 

@@ -160,9 +160,9 @@ func (w *cleanWorld) afterFault(where string, err error) {
 			w.durable = w.end
 			return
 		}
-		// There is one exception. The cache may have closed a file to make room for another one
-		// before the file was synced. If that close fails, the error is returned only when the file
-		// is used again.
+		// There is one exception. The cache may have closed a file to make free space for another
+		// one before the file was synced. If that close fails, the error is returned only when the
+		// file is used again.
 		if failed = w.log.Err(); failed == nil || !strings.Contains(where, " close ") {
 			w.t.Fatalf("%s: the log went on, and then: %v", where, err)
 		}

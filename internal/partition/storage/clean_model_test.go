@@ -47,13 +47,13 @@ type cleanWorld struct {
 	before []cleanRecord // also valid content, if a truncation was not completed
 	bound  kafka.Offset  // nothing from this offset onward was ever cleaned
 	// Below complete, a clean has just removed all superseded records. -1 means unknown.
-	complete  kafka.Offset
-	cuts      []kafka.Offset // the offsets at which batches begin
-	epoch     kafka.LeaderEpoch
-	value     int
-	producers map[kafka.ProducerID]*cleanProducer
-	held      []heldSlice
-	quiet     kafka.ProducerID
+	complete   kafka.Offset
+	generation []kafka.Offset // the offsets at which batches begin
+	epoch      kafka.LeaderEpoch
+	value      int
+	producers  map[kafka.ProducerID]*cleanProducer
+	held       []heldSlice
+	quiet      kafka.ProducerID
 
 	steps, cleans, removed int
 }
@@ -260,7 +260,7 @@ func (w *cleanWorld) appendBatch(b record.Batch, origin record.Origin, fresh []c
 		w.t.Fatal(err)
 	}
 	defer v.Release()
-	w.cuts = append(w.cuts, w.log.EndOffset())
+	w.generation = append(w.generation, w.log.EndOffset())
 	w.records = append(w.records, fresh...)
 	w.end = fresh[len(fresh)-1].offset + 1
 	a, err := w.log.AppendAsLeader(v, LeaderAppend{Now: w.now, LeaderEpoch: w.epoch, Origin: origin})
@@ -310,7 +310,7 @@ func (w *cleanWorld) retain() error {
 // truncate truncates the log before a random batch, but not below the high watermark.
 func (w *cleanWorld) truncate() error {
 	var at []kafka.Offset
-	for _, c := range w.cuts {
+	for _, c := range w.generation {
 		if c >= max(w.log.HighWatermark(), w.log.LogStartOffset()) && c < w.end {
 			at = append(at, c)
 		}
@@ -337,7 +337,7 @@ func (w *cleanWorld) truncate() error {
 // again if its marker was removed.
 func (w *cleanWorld) cutModel(to kafka.Offset) {
 	w.records = slices.DeleteFunc(w.records, func(r cleanRecord) bool { return r.offset >= to })
-	w.cuts = slices.DeleteFunc(w.cuts, func(c kafka.Offset) bool { return c >= to })
+	w.generation = slices.DeleteFunc(w.generation, func(c kafka.Offset) bool { return c >= to })
 	w.end, w.bound = min(w.end, to), min(w.bound, to)
 	ended := map[int]bool{}
 	for _, r := range w.records {
@@ -477,12 +477,12 @@ func (w *cleanWorld) batchEnds(at kafka.Offset) (found bool, err error) {
 
 // learnCuts finds the remaining batch boundaries, where a follower may truncate.
 func (w *cleanWorld) learnCuts() {
-	var cuts []kafka.Offset
+	var generation []kafka.Offset
 	_ = w.eachBatch(func(b record.Batch) error {
-		cuts = append(cuts, b.BaseOffset())
+		generation = append(generation, b.BaseOffset())
 		return nil
 	})
-	w.cuts = cuts
+	w.generation = generation
 }
 
 // hold makes a consumer start reading a part of the log or ends all such reads.
@@ -929,11 +929,11 @@ func TestCompactionPowerCuts(t *testing.T) {
 		w := newCleanWorld(t, seed+1_000_000)
 		err := w.open()
 		for life := range 4 {
-			w.fsys.CutAfter(w.rng.IntN(400))
+			w.fsys.FailPowerAfter(w.rng.IntN(400))
 			for i := 0; err == nil && i < 200; i++ {
 				err = w.step()
 			}
-			if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 				t.Fatalf("seed %d, life %d: %v", seed, life, err)
 			}
 			if err = w.crash(); err != nil {
@@ -948,7 +948,7 @@ func TestCompactionPowerCuts(t *testing.T) {
 // several times with different outcomes.
 func TestCompactionPowerCutAtEveryOperation(t *testing.T) {
 	t.Parallel()
-	cuts := 0
+	generation := 0
 	for seed := range uint64(seeds(8, 1)) {
 		for cut := 0; ; cut++ {
 			w := newCleanWorld(t, seed+7_000_001)
@@ -959,7 +959,7 @@ func TestCompactionPowerCutAtEveryOperation(t *testing.T) {
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			w.fsys.CutAfter(cut)
+			w.fsys.FailPowerAfter(cut)
 			w.log.SetHighWatermark(w.log.EndOffset())
 			for i := 0; err == nil && i < 12; i++ {
 				if err = w.append(); err == nil && i%6 == 0 {
@@ -972,21 +972,21 @@ func TestCompactionPowerCutAtEveryOperation(t *testing.T) {
 					w.durable = w.end
 				}
 			}
-			if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 				t.Fatalf("seed %d, cut after %d: %v", seed, cut, err)
 			}
 			for outcome := range few(3, 1) {
 				again := *w
-				again.records, again.cuts = slices.Clone(w.records), slices.Clone(w.cuts)
+				again.records, again.generation = slices.Clone(w.records), slices.Clone(w.generation)
 				again.rng = rand.New(rand.NewPCG(seed, uint64(cut*100+outcome)))
 				if err := again.crash(); err != nil {
 					t.Fatalf("seed %d, cut after %d, outcome %d: %v", seed, cut, outcome, err)
 				}
 			}
-			if cuts++; err == nil {
+			if generation++; err == nil {
 				break
 			}
 		}
 	}
-	t.Logf("%d cuts", cuts)
+	t.Logf("%d cuts", generation)
 }

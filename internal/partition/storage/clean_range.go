@@ -23,7 +23,7 @@ type CleanRange struct {
 	// Notes explain why the cleaner starts from the beginning: its checkpoint didn't match the log.
 	Notes []Note
 
-	cuts uint64 // of the log, before the other fields were computed
+	generation uint64 // of the log, before the other fields were computed
 }
 
 // Ratio returns the dirty fraction of the log's cleanable part, from 0 to 1.
@@ -60,10 +60,10 @@ func (l *Log) CleanRange(now time.Time) (CleanRange, error) {
 }
 
 func (l *Log) cleanRange(now time.Time) (CleanRange, error) {
-	cuts := l.cuts.Load()
+	generation := l.generation.Load()
 	v, c := l.view.Load(), l.config.Load()
 	start, end := l.start.Load(), v.active().Next()
-	r := CleanRange{FirstDirty: l.cleaned.Load(), cuts: cuts}
+	r := CleanRange{FirstDirty: l.cleaned.Load(), generation: generation}
 	switch {
 	case r.FirstDirty < 0:
 		r.FirstDirty = start

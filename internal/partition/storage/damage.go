@@ -2,9 +2,9 @@ package storage
 
 // Bytes on a disk can change. A log learns of that in three steps:
 //
-//  1. Something casts doubt on a segment: a read or a clean fails, or a reader asks for the same
+//  1. A segment becomes suspect: a read or a clean fails, or a reader asks for the same
 //     records twice. That only adds the segment to a list, because the caller must not wait.
-//  2. CheckSuspects surveys the segment (survey.go). CheckSegment does so without any doubt.
+//  2. CheckSuspects scans the segment (scan.go). CheckSegment does so for any segment.
 //  3. The damaged ranges are attached to the segment. Readers get an error for those offsets, and
 //     are served all others. The log isn't compacted until package restore has repaired it.
 
@@ -26,7 +26,7 @@ import (
 // Health is what a log knows about its damage and its missing records.
 type Health struct {
 	log *Log
-	// reread has the offsets of the last call of Reread, or is nil once they were checked.
+	// reread has the offsets of the last call of NoteRefetch, or is nil once they were checked.
 	reread atomic.Pointer[[]kafka.Offset]
 	// missingEnd is the end offset that the log had before it lost records, or 0; see missing.go.
 	missingEnd  atomic.Int64
@@ -34,7 +34,7 @@ type Health struct {
 
 	// The log's lock guards these.
 	passesDamage bool   // see GoOnWithoutRepair
-	suspendedAt  uint64 // the log's cuts when its producers last couldn't be loaded
+	suspendedAt  uint64 // the log's generation when its producers last couldn't be loaded
 }
 
 // Health returns the part of the log that deals with damage.
@@ -52,7 +52,7 @@ func (l *Log) Damage() []segment.Damage {
 // Compacted reports whether compaction may have removed records from the log.
 func (l *Log) Compacted() bool { return l.config.Load().Compact || l.cleaned.Load() >= 0 }
 
-// suspectFile casts doubt on a segment if err says that it is corrupt.
+// suspectFile marks a segment as suspect if err says that it is corrupt.
 func (h *Health) suspectFile(err error) {
 	err = h.noteRemoved(err)
 	if c, ok := errors.AsType[*logfile.CorruptError](err); ok && !c.Known && h.log.view.Load() != nil {
@@ -81,7 +81,7 @@ func (h *Health) noteRemoved(err error) error {
 func (h *Health) Suspect(offset kafka.Offset) {
 	l := h.log
 	v := l.view.Load()
-	l.dir.troubles.add(l, v.segments[v.floor(offset)].Base)
+	l.dir.repairQueue.add(l, v.segments[v.floor(offset)].Base)
 }
 
 // suspects returns the base offsets of the suspected segments. The caller must not modify them.
@@ -89,10 +89,10 @@ func (h *Health) suspects() []kafka.Offset {
 	l := h.log
 	l.dir.mu.Lock()
 	defer l.dir.mu.Unlock()
-	return l.dir.troubles.logs[l]
+	return l.dir.repairQueue.logs[l]
 }
 
-// CheckSuspects surveys the suspected segments, and returns their number. See CheckSegment for
+// CheckSuspects scans the suspected segments, and returns their number. See CheckSegment for
 // pace.
 func (h *Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 	l := h.log
@@ -109,8 +109,8 @@ func (h *Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 			return 0, err
 		}
 		l.dir.mu.Lock()
-		if left, ok := l.dir.troubles.logs[l]; ok {
-			l.dir.troubles.logs[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
+		if left, ok := l.dir.repairQueue.logs[l]; ok {
+			l.dir.repairQueue.logs[l] = slices.DeleteFunc(slices.Clone(left), func(o kafka.Offset) bool { return o == base })
 		}
 		l.dir.mu.Unlock()
 		if err != nil {
@@ -120,24 +120,24 @@ func (h *Health) CheckSuspects(pace func(bytes int) error) (int, error) {
 	return len(suspects), nil
 }
 
-// Reread notes that a reader has asked for the records at offset again, as it does if it finds them
-// damaged. Usually there is another reason, so only these records will be checked.
-func (h *Health) Reread(offsets ...kafka.Offset) {
+// NoteRefetch notes that a reader has asked for the records at offset again, as it does if it finds
+// them damaged. Usually there is another reason, so only these records will be checked.
+func (h *Health) NoteRefetch(offsets ...kafka.Offset) {
 	l := h.log
 	if h.reread.Swap(&offsets) == nil {
 		l.dir.mu.Lock()
 		defer l.dir.mu.Unlock()
-		l.dir.troubles.reread = append(l.dir.troubles.reread, l)
+		l.dir.repairQueue.reread = append(l.dir.repairQueue.reread, l)
 	}
 }
 
-// RereadPending reports whether an earlier call of Reread still waits for its check.
+// RereadPending reports whether an earlier call of NoteRefetch still waits for its check.
 func (h *Health) RereadPending() bool { return h.reread.Load() != nil }
 
 // liveFor is how long after its last write a segment counts as being in the page cache.
 const liveFor = time.Minute
 
-// CheckSegment surveys the first segment that begins at or after the offset from. It returns the
+// CheckSegment scans the first segment that begins at or after the offset from. It returns the
 // offset for the next call, or -1 after the last segment, even with an error. It leaves the page
 // cache as it is.
 //
@@ -158,7 +158,7 @@ func (h *Health) CheckSegment(from kafka.Offset, now time.Time, pace func(bytes 
 func (h *Health) InspectSegment(from kafka.Offset, now time.Time) (found []segment.Damage, next kafka.Offset, err error) {
 	s, next, uncached := h.segmentFrom(from, now)
 	if s != nil {
-		err = h.surveyStable(s, uncached, func(int) error { return nil }, func(v *surveyor) { found = v.found })
+		err = h.scanStable(s, uncached, func(int) error { return nil }, func(v *scanner) { found = v.found })
 	}
 	return found, next, err
 }
@@ -185,16 +185,16 @@ func (h *Health) segmentFrom(from kafka.Offset, now time.Time) (s *segment.Segme
 // otherwise changed. Nothing was done, and the caller may try again.
 var ErrChanged = errors.New("the log changed in the meantime")
 
-// check surveys a segment, and attaches the result to it. It rebuilds indexes that are wrong, and
+// check scans a segment, and attaches the result to it. It rebuilds indexes that are wrong, and
 // notes the digest of a closed segment that is whole.
 func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) error {
 	l := h.log
 	var wrongIndex string
-	err := h.surveyStable(s, uncached, pace, func(v *surveyor) {
+	err := h.scanStable(s, uncached, pace, func(v *scanner) {
 		if wrongIndex = v.wrongIndex; !slices.Equal(v.found, s.AllDamages()) {
-			l.cuts.Add(1) // stops a running clean, and a repair that began with the previous result
+			l.generation.Add(1) // stops a running clean, and a repair that began with the previous result
 			s.SetDamages(v.found)
-			l.dir.troubles.add(l)
+			l.dir.repairQueue.add(l)
 		}
 		if v.sealed && v.found == nil {
 			s.Expect(logfile.ListedSegment{Digest: v.digest})
@@ -206,12 +206,12 @@ func (h *Health) check(s *segment.Segment, uncached bool, pace func(int) error) 
 	return err
 }
 
-// Thinned reads the log, and reports whether it lacks records above its start, apart from its
-// damage and one gap. See CheckSegment for pace.
-func (h *Health) Thinned(pace func(int) error) (thinned bool, err error) {
+// HasCompactionGaps reads the log, and reports whether it lacks records above its start, apart from
+// its damage and one gap. See CheckSegment for pace.
+func (h *Health) HasCompactionGaps(pace func(int) error) (thinned bool, err error) {
 	gaps, all := 0, h.log.view.Load()
 	for _, s := range all.segments {
-		err = h.surveyStable(s, s != all.active(), pace, func(v *surveyor) {
+		err = h.scanStable(s, s != all.active(), pace, func(v *scanner) {
 			if v.found != nil && v.found[0].Kind == segment.Gap {
 				gaps++
 			}
@@ -224,25 +224,25 @@ func (h *Health) Thinned(pace func(int) error) (thinned bool, err error) {
 	return thinned, err
 }
 
-// surveyStable surveys a segment. If the log hasn't changed since, it passes the result to
+// scanStable scans a segment. If the log hasn't changed since, it passes the result to
 // takeLocked.
-func (h *Health) surveyStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*surveyor)) error {
+func (h *Health) scanStable(s *segment.Segment, uncached bool, pace func(int) error, takeLocked func(*scanner)) error {
 	l := h.log
 	l.mu.Lock() // waits for a running truncation
-	v, cuts, err := h.newSurvey(s), l.cuts.Load(), l.closed
+	v, generation, err := h.newScanner(s), l.generation.Load(), l.closed
 	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
 	if err = v.read(uncached, pace); logfile.IsNotExist(err) && l.hasCheckpoints() && l.present() {
-		err = h.surveyRemoved(v)
+		err = h.scanRemoved(v)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.closed != nil:
 		return l.closed
-	case l.cuts.Load() != cuts || !slices.Contains(l.view.Load().segments, s):
+	case l.generation.Load() != generation || !slices.Contains(l.view.Load().segments, s):
 		return ErrChanged
 	case err == nil:
 		takeLocked(v)
@@ -250,9 +250,9 @@ func (h *Health) surveyStable(s *segment.Segment, uncached bool, pace func(int) 
 	return err
 }
 
-// surveyRemoved surveys a segment whose file has lost its name. Unless the file is still open, an
+// scanRemoved scans a segment whose file has lost its name. Unless the file is still open, an
 // empty one takes its place.
-func (h *Health) surveyRemoved(v *surveyor) error {
+func (h *Health) scanRemoved(v *scanner) error {
 	l := h.log
 	l.flushing.Lock() // waits for running renames
 	name := v.s.File.Path()
@@ -302,7 +302,7 @@ func (h *Health) saveRemoved(s *segment.Segment) error {
 		return vfs.ErrNoSpace
 	}
 	return h.log.saveFile(h.log.path, s.File.Path(), func(w io.Writer) error {
-		_, err := io.Copy(w, io.NewSectionReader(f, 0, s.Size())) // it may have been cut too
+		_, err := io.Copy(w, io.NewSectionReader(f, 0, s.Size())) // it may have been truncated too
 		return err
 	})
 }

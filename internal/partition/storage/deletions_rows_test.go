@@ -41,7 +41,7 @@ func directoryRows() map[string]deletion {
 		note(d.Checkpoints().WriteHighWatermarks())
 		note(d.Close(1))
 		for _, err := range errs {
-			if errors.Is(err, vfs.ErrPowerCut) {
+			if errors.Is(err, vfs.ErrPowerFailure) {
 				return err
 			}
 		}

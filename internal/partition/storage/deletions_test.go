@@ -41,9 +41,9 @@ func (d deletion) run(t *testing.T) {
 		fsys := vfs.NewMem()
 		d.prepare(t, fsys)
 		syncAll(t, fsys)
-		fsys.CutAfter(cut)
+		fsys.FailPowerAfter(cut)
 		err := d.act(fsys)
-		if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 			t.Fatalf("cut after %d calls: %v", cut, err)
 		}
 		for outcome := range uint64(few(5, 2)) {

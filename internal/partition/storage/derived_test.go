@@ -180,7 +180,7 @@ func TestStartRestoresRemovedIndexes(t *testing.T) {
 			}
 			return b
 		})
-		c.fsys.CutAfter(cut)
+		c.fsys.FailPowerAfter(cut)
 		done = c.open() == nil
 		c.fsys.SetFault(nil)
 		got := contents(t, c.fsys, w.log.Path())

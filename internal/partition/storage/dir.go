@@ -43,8 +43,8 @@ type Dir struct {
 	lock  vfs.Unlocker
 	clean bool
 	epoch kafka.BrokerEpoch
-	// distrusted has the logs to recover although clean is set; see short.go.
-	distrusted map[kafka.TopicPartition]bool
+	// needRecovery has the logs to recover although clean is set; see short.go.
+	needRecovery map[kafka.TopicPartition]bool
 
 	recovered atomic.Int64 // bytes that recovery has read; see RecoveredBytes
 
@@ -57,24 +57,24 @@ type Dir struct {
 	// sorted contains all of logs in order. It is nil if they have changed since it was built.
 	sorted []*Log
 	// futures contains the logs of replicas moving into this directory.
-	futures  map[kafka.TopicPartition]*Log
-	metadata *Log                                  // see OpenLog
-	listed   []logfile.PartitionDir                // see Partitions
-	refused  map[kafka.TopicPartition]error        // errors of logs that couldn't be opened
-	missing  map[kafka.TopicPartition]kafka.Offset // see TakeMissing
-	doubt    error                                 // see Doubt
-	notes    []Note                                // see TakeNotes
-	err      error
-	onFail   func() // see NotifyFailure
-	closed   bool
-	begun    bool // Begin was called
+	futures    map[kafka.TopicPartition]*Log
+	metadata   *Log                                  // see OpenLog
+	listed     []logfile.PartitionDir                // see Partitions
+	refused    map[kafka.TopicPartition]error        // errors of logs that couldn't be opened
+	missing    map[kafka.TopicPartition]kafka.Offset // see TakeMissing
+	corruption error                                 // see Corruption
+	notes      []Note                                // see TakeNotes
+	err        error
+	onFail     func() // see NotifyFailure
+	closed     bool
+	begun      bool // Begin was called
 
 	settings Settings
 
 	checkpoints Checkpoints
-	troubles    Troubles
+	repairQueue RepairQueue
 	waits       Waits
-	chores      Chores
+	pendingWork PendingWork
 	syncer      Syncer
 	space       *disk.Space
 
@@ -96,7 +96,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 		path: path, o: o, lock: lock, epoch: -1, futures: map[kafka.TopicPartition]*Log{},
 		refused: map[kafka.TopicPartition]error{},
 	}
-	d.checkpoints.dir, d.chores.dir, d.syncer.dir = d, d, d
+	d.checkpoints.dir, d.pendingWork.dir, d.syncer.dir = d, d, d
 	d.space = o.Files.NewSpace(o.FS, path, o.Reserve, d)
 	d.settings.SetProducerExpiration(o.ProducerExpiration)
 	d.settings.SetVerification(o.Verification)
@@ -106,7 +106,7 @@ func OpenDir(path string, o Options) (*Dir, error) {
 	if err := d.readSmallFiles(); err != nil {
 		return nil, errors.Join(err, d.release())
 	}
-	d.troubles.dir = d
+	d.repairQueue.dir = d
 	d.logs = make(map[kafka.TopicPartition]*Log, d.checkpoints.count())
 	d.space.Open()
 	o.Files.add(d)
@@ -244,7 +244,7 @@ func (d *Dir) Partitions() ([]logfile.PartitionDir, error) {
 // Open opens a partition's log and recovers it if the directory wasn't closed cleanly. It may be
 // called concurrently for different partitions.
 func (d *Dir) Open(p logfile.PartitionDir, c Config, now time.Time) (*Log, Recovery, error) {
-	return d.open(p, c, now, d.clean && !d.distrusted[p.Partition])
+	return d.open(p, c, now, d.clean && !d.needRecovery[p.Partition])
 }
 
 func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) (*Log, Recovery, error) {
@@ -278,7 +278,7 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) 
 		return nil, r, err
 	}
 	if l.Damage() != nil {
-		d.troubles.add(l)
+		d.repairQueue.add(l)
 	}
 	if l.EndOffset() < o.recoveryPoint {
 		// Write the lower recovery point now. Otherwise, after the next crash, batches between the
@@ -305,20 +305,20 @@ func (d *Dir) open(p logfile.PartitionDir, c Config, now time.Time, clean bool) 
 	return l, r, nil
 }
 
-// surveyed is the maximum number of directory entries that Survey keeps for Open. It is enough for
-// a partition with one segment, which is the most common case. Keeping more would use too much
-// memory with 100,000 partitions, and listing the directory again is cheap.
-const surveyed = 12
+// maxKeptEntries is the maximum number of directory entries that EstimateRecovery keeps for Open.
+// It is enough for a partition with one segment, which is the most common case. Keeping more would
+// use too much memory with 100,000 partitions, and listing the directory again is cheap.
+const maxKeptEntries = 12
 
-// Survey returns an upper bound for the bytes that recovery of a partition has to read: the size of
-// the segments from its recovery point onward. It ignores files that can't be read, because the
-// subsequent Open reports them.
-func (d *Dir) Survey(p *logfile.PartitionDir) int64 {
+// EstimateRecovery returns an upper bound for the bytes that recovery of a partition has to read:
+// the size of the segments from its recovery point onward. It ignores files that can't be read,
+// because the subsequent Open reports them.
+func (d *Dir) EstimateRecovery(p *logfile.PartitionDir) int64 {
 	entries, err := d.o.FS.List(d.path + "/" + p.Name)
 	if err != nil {
 		return 0
 	}
-	if len(entries) <= surveyed {
+	if len(entries) <= maxKeptEntries {
 		p.Entries = entries
 	}
 	point := d.checkpoints.RecoveryPoint(p.Partition)
@@ -391,21 +391,22 @@ func (d *Dir) TakeMissing() map[kafka.TopicPartition]kafka.Offset {
 	return missing
 }
 
-// Doubt returns the reason why the directory must not get a clean-shutdown mark although it is
+// Corruption returns the reason why the directory must not get a clean-shutdown mark although it is
 // still online: a log couldn't be opened or contains a corrupt batch. With the mark, the next start
-// would trust the files. Doubt returns nil if there is no such reason.
-func (d *Dir) Doubt() error {
+// would trust the files. It returns nil if there is no such reason.
+func (d *Dir) Corruption() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.doubt != nil || len(d.refused) == 0 {
-		return d.doubt
+	if d.corruption != nil || len(d.refused) == 0 {
+		return d.corruption
 	}
 	first := slices.MinFunc(slices.Collect(maps.Keys(d.refused)), comparePartitions)
 	return d.refused[first]
 }
 
-// blame records the first corruption found by a read, for Doubt, and suspects its segment.
-func (l *Log) blame(err error) {
+// reportCorruption records the first corruption found by a read, for Corruption, and suspects its
+// segment.
+func (l *Log) reportCorruption(err error) {
 	var c *logfile.CorruptError
 	if !errors.As(err, &c) || c.Known {
 		return
@@ -414,8 +415,8 @@ func (l *Log) blame(err error) {
 	d := l.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.doubt == nil {
-		d.doubt = err
+	if d.corruption == nil {
+		d.corruption = err
 	}
 }
 
@@ -451,8 +452,8 @@ func (d *Dir) load(l *Log, o openOptions) (Recovery, error) {
 	return r, nil
 }
 
-// LowerCount completes the advice to remove a line from a checkpoint.
-const LowerCount = "and lower the count in the file's second line by one"
+// LowerCountAdvice completes the advice to remove a line from a checkpoint.
+const LowerCountAdvice = "and lower the count in the file's second line by one"
 
 // wayOut adds advice for the operator to a corruption error. For the metadata log, its owner does
 // so.
@@ -461,10 +462,10 @@ func (l *opening) wayOut(err error, c *logfile.CorruptError) error {
 	switch {
 	case strings.HasSuffix(c.File, logfile.LogSuffix) && l.whole:
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. To truncate it at the next start, remove the line of %s from %s/%s, %s",
-			err, l.partition.Topic, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
+			err, l.partition.Topic, l.dir.path, logfile.RecoveryPointsFile, LowerCountAdvice)
 	case strings.HasSuffix(c.File, logfile.LogSuffix):
 		return fmt.Errorf("%w. The log was not truncated there, because everything after it would be lost too. The replica is copied again once another one leads. "+
-			"Or restore the file. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.dir.path, logfile.RecoveryPointsFile, LowerCount)
+			"Or restore the file. Or have the next start truncate the log: remove the partition's line from %s/%s, %s", err, l.dir.path, logfile.RecoveryPointsFile, LowerCountAdvice)
 	case l.whole:
 		return err
 	case errors.As(err, &version):
@@ -491,7 +492,7 @@ func (d *Dir) register(l *Log) error {
 	of[l.partition] = l
 	d.sorted = nil
 	d.checkpoints.moved()
-	d.chores.enlist(l)
+	d.pendingWork.enlist(l)
 	return nil
 }
 
@@ -680,16 +681,17 @@ func (d *Dir) Delete(l *Log, unique [16]byte) (name string, err error) {
 	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.DeleteDirSuffix), true)
 }
 
-// Strand syncs and closes a log that isn't in the metadata, and renames its directory to …-stray.
-func (d *Dir) Strand(l *Log, unique [16]byte) (name string, err error) {
+// MarkStray syncs and closes a log that isn't in the metadata, and renames its directory to
+// …-stray.
+func (d *Dir) MarkStray(l *Log, unique [16]byte) (name string, err error) {
 	if err := l.Close(); err != nil {
 		return "", err
 	}
 	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), true)
 }
 
-// StrandOpen is like Strand, but the log stays open. The caller must close or delete it.
-func (d *Dir) StrandOpen(l *Log, unique [16]byte) (name string, err error) {
+// MarkStrayOpen is like MarkStray, but the log stays open. The caller must close or delete it.
+func (d *Dir) MarkStrayOpen(l *Log, unique [16]byte) (name string, err error) {
 	return d.retire(l, logfile.RenamedDir(l.partition, unique, logfile.StrayDirSuffix), false)
 }
 
@@ -781,7 +783,7 @@ func (d *Dir) randomJitter(upTo time.Duration) time.Duration {
 }
 
 // Close closes the open logs, writes the checkpoints and unlocks the directory. If nothing failed
-// and there is no Doubt, it also writes the clean-shutdown mark with the broker's epoch.
+// and there is no Corruption, it also writes the clean-shutdown mark with the broker's epoch.
 func (d *Dir) Close(epoch kafka.BrokerEpoch) error {
 	return d.finish(epoch, d.syncer.closeAll)
 }
@@ -808,7 +810,7 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 		}
 		errs = append(errs, d.checkpoints.write(kind))
 	}
-	if errors.Join(errs...) == nil && d.Doubt() == nil {
+	if errors.Join(errs...) == nil && d.Corruption() == nil {
 		if err := vfs.WriteFileAtomic(d.o.FS, d.path, logfile.CleanShutdownFile, logfile.EncodeCleanShutdown(epoch)); err != nil {
 			errs = append(errs, fmt.Errorf("write the clean-shutdown mark of %s: %w", d.path, err))
 		}
@@ -817,12 +819,12 @@ func (d *Dir) finish(epoch kafka.BrokerEpoch, closeLogs func([]*Log) error) erro
 	return errors.Join(errs...)
 }
 
-// Leave is like Abandon, for a process that may not have opened the logs yet. If it hasn't, and the
-// directory had been closed cleanly, Leave updates the clean-shutdown mark with the broker epoch
-// under which this process has registered. epoch is -1 if it hasn't registered. With an older epoch
-// in the mark, the controller would conclude that this process has crashed, and would no longer
-// trust its replicas.
-func (d *Dir) Leave(epoch kafka.BrokerEpoch) error {
+// AbandonAtStart is like Abandon, for a process that may not have opened the logs yet. If it
+// hasn't, and the directory had been closed cleanly, AbandonAtStart updates the clean-shutdown mark
+// with the broker epoch under which this process has registered. epoch is -1 if it hasn't
+// registered. With an older epoch in the mark, the controller would conclude that this process has
+// crashed, and would no longer trust its replicas.
+func (d *Dir) AbandonAtStart(epoch kafka.BrokerEpoch) error {
 	d.mu.Lock()
 	untouched := d.clean && !d.begun && !d.closed
 	d.mu.Unlock()
@@ -857,9 +859,9 @@ func (d *Dir) shut() {
 	}
 }
 
-// Withhold closes a log that must not be used and leaves its files unchanged. Its checkpoint
+// TakeOffline closes a log that must not be used and leaves its files unchanged. Its checkpoint
 // entries are preserved.
-func (d *Dir) Withhold(l *Log) error {
+func (d *Dir) TakeOffline(l *Log) error {
 	err := l.Close()
 	d.checkpoints.keep(l)
 	d.mu.Lock()

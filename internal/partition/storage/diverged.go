@@ -68,7 +68,7 @@ func (l *Log) saveFile(dir, name string, write func(io.Writer) error) error {
 		return err
 	}
 	written, read := crc32.New(checksums), crc32.New(checksums)
-	if err = write(io.MultiWriter(io.NewOffsetWriter(l.dir.space.Saving(f), 0), written)); err == nil {
+	if err = write(io.MultiWriter(io.NewOffsetWriter(l.dir.space.ForTruncatedRecords(f), 0), written)); err == nil {
 		err = f.Sync()
 	}
 	if err == nil {
@@ -106,7 +106,7 @@ func (l *Log) copyTail(w io.Writer, from kafka.Offset) error {
 	return nil
 }
 
-// copySegment copies nothing unless there is also room for the bytes of the later segments.
+// copySegment copies nothing unless there is also free space for the bytes of the later segments.
 func (l *Log) copySegment(w io.Writer, s *segment.Segment, from kafka.Offset, later int64) error {
 	_, size := s.End()
 	if size == 0 {

@@ -70,7 +70,7 @@ func (s slowSpace) Space(dir string) (total, free int64, err error) {
 }
 
 // Several tails that are saved at the same time must not fill the disk together.
-func TestConcurrentTailsLeaveRoom(t *testing.T) {
+func TestConcurrentTailsLeaveSpace(t *testing.T) {
 	r := newRewindLog(t)
 	var logs []*Log
 	for i := range int32(8) {

@@ -21,7 +21,7 @@
 //   - A batch that failed its check is never served. Read returns a *CorruptError with the file and
 //     the position.
 //   - After a failed write or sync the log rejects every append (ErrFailed) because the state of
-//     the disk is no longer known. A write that only lacks space is different; see room.go.
+//     the disk is no longer known. A write that only lacks space is different; see space.go.
 //   - Kafka can take over the directory at any time.
 //
 // The packages logfile, producer, disk and segment are below this one, and compaction and logmove

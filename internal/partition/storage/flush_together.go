@@ -55,8 +55,8 @@ func (y *Syncer) FlushTogether(logs []*Log) {
 	}
 	marks := make([]writtenMark, len(logs))
 	for i, l := range logs {
-		cuts, active := l.cuts.Load(), l.view.Load().active()
-		marks[i] = writtenMark{cuts, active, active.Next()}
+		generation, active := l.generation.Load(), l.view.Load().active()
+		marks[i] = writtenMark{generation, active, active.Next()}
 	}
 	if y.syncShared(logs) {
 		for i, l := range logs {
@@ -119,9 +119,9 @@ func (l *Log) syncActive() bool {
 
 // writtenMark is the end of a log before a sync.
 type writtenMark struct {
-	cuts   uint64
-	active *segment.Segment
-	end    kafka.Offset
+	generation uint64
+	active     *segment.Segment
+	end        kafka.Offset
 }
 
 // noteSynced moves the recovery point to m, if a Flush would have synced nothing but its records.
@@ -133,7 +133,7 @@ func (l *Log) noteSynced(m writtenMark) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.view.Load().active()
-	if s != m.active || l.cuts.Load() != m.cuts || l.writableLocked() != nil || l.recovery.Load() < s.Base {
+	if s != m.active || l.generation.Load() != m.generation || l.writableLocked() != nil || l.recovery.Load() < s.Base {
 		return
 	}
 	if l.newDir.Load() || l.namesDirty.Load() || len(l.snapshots.unsynced) > 0 || s.IndexUnsynced.Load() || l.view.Load().sealedUnsynced() || !l.epochs.written(m.end) {

@@ -161,8 +161,8 @@ func TestChores(t *testing.T) {
 	now := time.UnixMilli(0).Add(time.Hour)
 	f := func(want ...*Log) {
 		t.Helper()
-		if got := d.Chores().FlushDue(now); !slices.Equal(got, want) || len(d.chores.logs) != len(want) {
-			t.Errorf("%d logs are due and %d listed, want %d", len(got), len(d.chores.logs), len(want))
+		if got := d.PendingWork().FlushDue(now); !slices.Equal(got, want) || len(d.pendingWork.logs) != len(want) {
+			t.Errorf("%d logs are due and %d listed, want %d", len(got), len(d.pendingWork.logs), len(want))
 		}
 		for _, l := range want {
 			if err := l.FlushAt(now); err != nil {

@@ -1,6 +1,6 @@
 package storage
 
-// highwater-scrub-checkpoint lets the background check resume after a restart. Kafka ignores it.
+// highwater-scrub-checkpoint lets the scrubber resume after a restart. Kafka ignores it.
 // See docs/format/scrub-checkpoint.md.
 
 import (
@@ -90,7 +90,7 @@ type scrubFile struct {
 
 // LoadScrub reads ScrubFile once the logs are open. The segments that were damaged become suspects.
 // After an error, the check begins again.
-func (t *Troubles) LoadScrub() (ScrubProgress, error) {
+func (t *RepairQueue) LoadScrub() (ScrubProgress, error) {
 	d := t.dir
 	t.scrub.mu.Lock()
 	defer t.scrub.mu.Unlock()
@@ -113,7 +113,7 @@ func (t *Troubles) LoadScrub() (ScrubProgress, error) {
 
 // SaveScrub writes ScrubFile if its content has changed. progress is nil if only the damage may
 // have changed. An error doesn't take the directory offline.
-func (t *Troubles) SaveScrub(progress *ScrubProgress) error {
+func (t *RepairQueue) SaveScrub(progress *ScrubProgress) error {
 	d := t.dir
 	t.scrub.mu.Lock()
 	defer t.scrub.mu.Unlock()

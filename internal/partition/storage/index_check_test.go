@@ -13,7 +13,7 @@ import (
 )
 
 // TestWrongIndexEntry flips each bit of an entry in both indexes, of a sealed segment and of the
-// active one. Every search must have its result at once, and a survey must leave none that needs
+// active one. Every search must have its result at once, and a scan must leave none that needs
 // to go around an entry.
 func TestWrongIndexEntry(t *testing.T) {
 	const batches = 24
@@ -53,10 +53,10 @@ func TestWrongIndexEntry(t *testing.T) {
 			wrong, _ := fsys.ReadFile(name, 1<<20)
 			d, l, _ = reopen(t, fsys, c)
 			search(l)
-			clear(d.troubles.logs)
+			clear(d.repairQueue.logs)
 			_, err := l.health.CheckSegment(base, now, func(int) error { return nil })
 			must(t, err)
-			if search(l); len(d.Troubles().Logs()) > 0 {
+			if search(l); len(d.RepairQueue().Logs()) > 0 {
 				t.Fatalf("bit %d of %s: the survey has left a wrong entry", bit, name)
 			}
 			// A slightly higher offset is what older followers of Kafka write.

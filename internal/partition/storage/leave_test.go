@@ -30,7 +30,7 @@ func TestLeave(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := d.Leave(epoch); err != nil {
+		if err := d.AbandonAtStart(epoch); err != nil {
 			t.Fatal(err)
 		}
 		d = open()

@@ -185,8 +185,8 @@ func (l *opening) checkSwaps(swaps []string) (low, high kafka.Offset, err error)
 	return low, high, nil
 }
 
-// checkSwapEnd detects a .swap segment that was cut between two batches, as far as its time index
-// shows it. next is the offset after its last batch.
+// checkSwapEnd detects a .swap segment that was truncated between two batches, as far as its time
+// index shows it. next is the offset after its last batch.
 func (l *opening) checkSwapEnd(base, next kafka.Offset) error {
 	stem := l.path + "/" + logfile.SegmentName(base, "")
 	b, err := l.fs.ReadFile(stem+logfile.TimeIndexSuffix+logfile.SwapSuffix, math.MaxInt32)

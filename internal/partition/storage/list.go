@@ -224,13 +224,13 @@ func (l *opening) isListedGap(offset kafka.Offset) bool {
 	return s.Base <= offset && offset < l.matched[s]
 }
 
-// surveyUnmatched finds the damage of the segments that differ from the list. Empty ones must
+// scanUnmatched finds the damage of the segments that differ from the list. Empty ones must
 // already stand in for those that are gone.
-func (l *opening) surveyUnmatched() error {
+func (l *opening) scanUnmatched() error {
 	for _, e := range slices.Backward(l.unmatched) { // the first outcome of a swap wins
 		if s := l.segments[(&view{l.segments}).floor(e.Base)]; s.Base == e.Base {
 			s.Expect(e)
-			if err := l.surveyAtStart(s); err != nil {
+			if err := l.scanAtStart(s); err != nil {
 				return err
 			}
 		}

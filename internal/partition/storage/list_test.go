@@ -53,7 +53,7 @@ func listOrder(t *testing.T, seed uint64) error {
 			fsys := vfs.NewMem()
 			_, l := faultLog(t, fsys, c)
 			must(t, grow(l, 10), l.Flush(9), fsys.SyncDir("."))
-			fsys.CutAfter(calls)
+			fsys.FailPowerAfter(calls)
 			more = change(l) != nil
 			_, l, err := startLogs(fsys.Crash(rand.New(rand.NewPCG(seed, uint64(calls)))), c)
 			if err = noFinding(l, err); err != nil || calls > 1000 {

@@ -105,7 +105,7 @@ func (v *view) recallBatches(ps *producer.State) error {
 	if ps.Len() == 0 {
 		return nil
 	}
-	recall := ps.Recall()
+	recall := ps.OlderBatches()
 	left := int64(recallWindow)
 	for i := len(v.segments) - 1; i >= 0 && left > 0; i-- {
 		s := v.segments[i]
@@ -185,7 +185,7 @@ type Note struct {
 	Args []any
 }
 
-// rebuildIndexes replaces the indexes of a segment in which a survey has found a wrong entry.
+// rebuildIndexes replaces the indexes of a segment in which a scan has found a wrong entry.
 // Appends wait only if it is the active one.
 func (l *Log) rebuildIndexes(s *segment.Segment, why string) error {
 	l.flushing.Lock()

@@ -49,9 +49,9 @@ type Log struct {
 	// cleaned is the first offset that no clean has covered, as in cleaner-offset-checkpoint, or -1
 	// before the first clean.
 	cleaned atomic.Int64
-	// cuts counts truncations, calls to SetMoving and changes of the known damage. If the value
-	// changes, a cleaner must discard what it has read.
-	cuts atomic.Uint64
+	// generation counts truncations, calls to SetMoving and changes of the known damage. If the
+	// value changes, a cleaner must discard what it has read.
+	generation atomic.Uint64
 	// rewriting is set while a clean or a repair has .cleaned files.
 	rewriting atomic.Bool
 	health    Health
@@ -197,7 +197,7 @@ func (l *Log) Config() *Config { return l.config.Load() }
 // SetConfig changes the configuration. It may be called while the log is in use.
 func (l *Log) SetConfig(c Config) {
 	l.config.Store(l.dir.settings.shared(&c))
-	l.dir.chores.enlist(l)
+	l.dir.pendingWork.enlist(l)
 }
 
 // Err returns the reason why the log rejects appends or nil.

@@ -67,9 +67,9 @@ func TestGapOfEarlierCompaction(t *testing.T) {
 }
 
 // Without a recovery point and a list of segments, a damaged batch may be an old one. The bytes
-// that are cut must be kept, also if the power fails during the recovery. Only a torn end of the
-// log is dropped.
-func TestCutBytesAreKept(t *testing.T) {
+// that are truncated must be kept, also if the power fails during the recovery. Only a torn end of
+// the log is dropped.
+func TestTruncatedBytesAreKept(t *testing.T) {
 	c := deletionConfig()
 	f := func(what string, base kafka.Offset, batch int, kept bool, damage func(b []byte) []byte) {
 		name, end := "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), base+kafka.Offset(batch)

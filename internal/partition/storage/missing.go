@@ -111,7 +111,7 @@ func (h *Health) Accept(d segment.Damage, now time.Time) error {
 	if !slices.Equal(s.AllDamages(), segment.Damages{d}) || d.From < d.To && !d.Kind.Readable() {
 		return ErrChanged
 	}
-	l.cuts.Add(1)
+	l.generation.Add(1)
 	s.Expect(logfile.ListedSegment{Digest: d.Own})
 	var gone []*segment.Segment
 	if i == 0 && s.Size() == 0 && d.End <= l.hw.Load() {

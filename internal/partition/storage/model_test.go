@@ -557,7 +557,7 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 	for seed := range uint64(few(3, 1)) {
 		for cut := 0; ; cut++ {
 			run := newWorld(t, seed, smallSegments())
-			run.fsys.CutAfter(cut)
+			run.fsys.FailPowerAfter(cut)
 			err := run.open()
 			for i := 0; err == nil && i < 90; i++ {
 				err = run.step()
@@ -567,7 +567,7 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 					run.durable = run.end()
 				}
 			}
-			if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+			if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 				t.Fatalf("seed %d, cut after %d: %v", seed, cut, err)
 			}
 			for outcome := range few(4, 1) {
@@ -651,19 +651,19 @@ func TestPowerCuts(t *testing.T) {
 func lives(t *testing.T, seed uint64, c Config) {
 	t.Helper()
 	w := newWorld(t, seed, c)
-	w.fsys.CutAfter(w.rng.IntN(300))
+	w.fsys.FailPowerAfter(w.rng.IntN(300))
 	err := w.open()
 	for life := range 4 {
 		for i := 0; err == nil && i < 60; i++ {
 			err = w.step()
 		}
-		if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 			t.Fatalf("seed %d, life %d: %v", seed, life, err)
 		}
 		w.crash()
 		if err = w.recovered(); err != nil {
 			t.Fatalf("seed %d, life %d: %v", seed, life, err)
 		}
-		w.fsys.CutAfter(w.rng.IntN(200))
+		w.fsys.FailPowerAfter(w.rng.IntN(200))
 	}
 }

@@ -118,9 +118,9 @@ func (d *Dir) OfflineTopicID(p kafka.TopicPartition) (id kafka.TopicID, exists b
 	return id, true
 }
 
-// StrandOffline renames the directory of a partition without an open log to …-stray and returns the
-// new name, or "" if there is no such directory.
-func (d *Dir) StrandOffline(p kafka.TopicPartition, unique [16]byte) (name string, err error) {
+// MarkStrayOffline renames the directory of a partition without an open log to …-stray and returns
+// the new name, or "" if there is no such directory.
+func (d *Dir) MarkStrayOffline(p kafka.TopicPartition, unique [16]byte) (name string, err error) {
 	name = logfile.RenamedDir(p, unique, logfile.StrayDirSuffix)
 	err = d.o.FS.Rename(d.path+"/"+p.String(), d.path+"/"+name)
 	if logfile.IsNotExist(err) {
@@ -141,7 +141,7 @@ func (d *Dir) StrandOffline(p kafka.TopicPartition, unique [16]byte) (name strin
 func (l *Log) SetMoving(yes bool) {
 	l.moving.Store(yes)
 	if yes {
-		l.cuts.Add(1) // stops a running clean
+		l.generation.Add(1) // stops a running clean
 	}
 }
 
@@ -150,13 +150,13 @@ func (l *Log) Moving() bool { return l.moving.Load() }
 
 // Revision returns a number that grows whenever batches that were read may no longer be in the log,
 // as after a truncation. Appends and retention don't change it.
-func (l *Log) Revision() uint64 { return l.cuts.Load() }
+func (l *Log) Revision() uint64 { return l.generation.Load() }
 
 // SettledRevision is like Revision, but waits for a running truncation.
 func (l *Log) SettledRevision() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.cuts.Load()
+	return l.generation.Load()
 }
 
 // FailCopy makes a future log reject all further appends, and returns why, wrapped in ErrFailed.

@@ -184,7 +184,7 @@ func TestSegmentVanishesAtOpening(t *testing.T) {
 	if err := d.Err(); err != nil {
 		t.Errorf("the directory says %v", err)
 	}
-	if d.Doubt() == nil {
+	if d.Corruption() == nil {
 		t.Error("the directory would get a clean-shutdown mark")
 	}
 }

@@ -259,7 +259,7 @@ func TestKillDuringTruncationReportsNoLoss(t *testing.T) {
 		last := fsys.Ops() + n
 		fsys.SetFault(func(op vfs.Op) error {
 			if op.N > last {
-				return vfs.ErrPowerCut
+				return vfs.ErrPowerFailure
 			}
 			return nil
 		})
@@ -334,7 +334,7 @@ func TestRetentionAtTheBound(t *testing.T) {
 func TestRetireOrder(t *testing.T) {
 	for name, retire := range map[string]func(d *Dir, l *Log) (string, error){
 		"delete": func(d *Dir, l *Log) (string, error) { return d.Delete(l, [16]byte{1}) },
-		"stray":  func(d *Dir, l *Log) (string, error) { return d.Strand(l, [16]byte{1}) },
+		"stray":  func(d *Dir, l *Log) (string, error) { return d.MarkStray(l, [16]byte{1}) },
 	} {
 		fsys := vfs.NewMem()
 		d, l := faultLog(t, fsys, DefaultConfig())

@@ -116,7 +116,7 @@ func (l *Log) readCurrent(offset kafka.Offset, maxBytes int, minOneBatch bool, e
 		}
 		if err != nil {
 			err = l.health.noteRemoved(err)
-			l.blame(err)
+			l.reportCorruption(err)
 			err = l.readFailed(err)
 		}
 		return s, err

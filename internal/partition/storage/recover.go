@@ -53,7 +53,7 @@ type opening struct {
 	hasList           bool
 	stored, unmatched []logfile.ListedSegment           // see readList
 	matched           map[*segment.Segment]kafka.Offset // the listed ends of the segments that match
-	surveyed          *segment.Segment                  // the last one that surveyAtStart has read
+	scanned           *segment.Segment                  // the last one that scanAtStart has read
 }
 
 // open loads the log from its directory. The caller must hold the Log's lock.
@@ -78,7 +78,7 @@ func (l *opening) open() error {
 		return err
 	}
 	l.start.Store(l.startOffset)
-	if err := l.surveyUnmatched(); err != nil {
+	if err := l.scanUnmatched(); err != nil {
 		return err
 	}
 	end := l.startOffset
@@ -363,43 +363,43 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 			}
 			break
 		}
-		cut, zeros, err := l.recoverSegment(i, false)
+		tailBytes, zeros, err := l.recoverSegment(i, false)
 		if err != nil {
 			return 0, err
 		}
 		// A power failure can preserve a segment but lose the end of the previous one, exactly at a
 		// batch boundary. Compaction leaves gaps, too, but not in a segment that was never
 		// compacted.
-		early := i+1 < len(segments) && cut == 0 && s.Next() < segments[i+1].Base && segments[i+1].Base-s.Next() < hugeGap
+		early := i+1 < len(segments) && tailBytes == 0 && s.Next() < segments[i+1].Base && segments[i+1].Base-s.Next() < hugeGap
 		own := early && l.hasList && segments[i+1].Base > l.list.synced // see list.go
 		lost := early && segments[i+1].Base > l.recoveryPoint && l.neverCleaned(s, segments[i+1].Base) && (own || s.Contiguous())
 		hole := lost && s.Next() >= l.recoveryPoint
 		if !hole && l.isReplica() && (lost || own) {
 			s.Expect(logfile.ListedSegment{Size: -1})
-			if err := l.surveyAtStart(s); err != nil {
+			if err := l.scanAtStart(s); err != nil {
 				return 0, err
 			}
 		}
-		if cut == 0 && !hole {
+		if tailBytes == 0 && !hole {
 			continue
 		}
 		if zeros && i+1 < len(segments) && s.Next() == segments[i+1].Base {
 			// The file was preallocated. It was truncated when the segment rolled, but a power
 			// failure undid that.
-			if err := s.CutTail(); err != nil {
+			if err := s.TruncateTail(); err != nil {
 				return 0, err
 			}
 			continue
 		}
 		gone := segments[i+1:]
 		followed := slices.ContainsFunc(gone, func(s *segment.Segment) bool { return s.Size() > 0 })
-		if cut > 0 && !zeros {
+		if tailBytes > 0 && !zeros {
 			if err := l.keepTail(s, followed); err != nil {
 				return 0, err
 			}
 		}
 		l.found.TruncatedTo = s.Next()
-		l.found.TruncatedBytes += cut
+		l.found.TruncatedBytes += tailBytes
 		l.found.DroppedSegments = len(gone)
 		if hole {
 			missing := Gap{First: s.Next(), Last: gone[0].Base - 1, Before: s.File.Path(), After: gone[0].File.Path()}
@@ -425,8 +425,8 @@ func (l *opening) recoverSegments() (kafka.Offset, error) {
 			}
 		}
 		// Cut last. Until then, the bad batch shows the next recovery where the log ends.
-		if cut > 0 {
-			if err := s.CutTail(); err != nil {
+		if tailBytes > 0 {
+			if err := s.TruncateTail(); err != nil {
 				return 0, err
 			}
 		}
@@ -455,7 +455,7 @@ func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
 
 // recoverSegment reads segment i, ends it before its first bad batch, and rebuilds its indexes. If
 // possible (resume), it starts at the recovery point. It returns the number of bytes that the
-// caller must cut from the file, and whether they are all zeros from a preallocated file.
+// caller must truncate from the file, and whether they are all zeros from a preallocated file.
 //
 // A bad batch below the recovery point is damage, because truncating it would also lose
 // everything after it. Recovery goes on after the damage, except in the metadata log.
@@ -463,7 +463,7 @@ func (l *opening) neverCleaned(s *segment.Segment, next kafka.Offset) bool {
 // below is set if the entire segment is below the recovery
 // point. In that case only the indexes are rebuilt. They are replaced atomically because the next
 // start trusts them.
-func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err error) {
+func (l *opening) recoverSegment(i int, below bool) (tailBytes int64, zeros bool, err error) {
 	s := l.segments[i]
 	l.found.Recovered++
 	size := s.Size()
@@ -482,9 +482,9 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 		}
 	}
 	known := from.ps.End
-	cut, zeros, err = l.recoverFrom(s, from, below)
-	if l.health.repairable(err) && l.surveyed != s {
-		if err = l.surveyAtStart(s); err == nil {
+	tailBytes, zeros, err = l.recoverFrom(s, from, below)
+	if l.health.repairable(err) && l.scanned != s {
+		if err = l.scanAtStart(s); err == nil {
 			return l.recoverSegment(i, below)
 		}
 	}
@@ -499,16 +499,16 @@ func (l *opening) recoverSegment(i int, below bool) (cut int64, zeros bool, err 
 		l.whole = true
 		again, _, err := l.recoverSegment(i, false)
 		l.whole = whole
-		return cut + again, zeros && again == 0, err
+		return tailBytes + again, zeros && again == 0, err
 	}
 	s.Recovered(from.pos)
 	// With a snapshot here, the producer state can be restored without reading this segment again.
 	l.producers = from.ps
-	return cut, zeros, l.snapshots.takeLocked()
+	return tailBytes, zeros, l.snapshots.takeLocked()
 }
 
 // recoverFrom implements recoverSegment, starting at from.
-func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (cut int64, zeros bool, err error) {
+func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool) (tailBytes int64, zeros bool, err error) {
 	f, err := s.File.Use()
 	if err != nil {
 		return 0, false, fmt.Errorf("recover segment: %w", err)
@@ -527,7 +527,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 			break
 		}
 		var facts record.Facts
-		if err == nil && l.surveyed != s && l.contradictsHistory(b) {
+		if err == nil && l.scanned != s && l.contradictsHistory(b) {
 			return 0, false, logfile.CorruptAt(s.File.Path(), pos, "its leader epoch contradicts %s", logfile.EpochsFile)
 		}
 		if err == nil {
@@ -547,7 +547,7 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		ends := errors.As(err, &c) && !below && next >= l.recoveryPoint
 		if c != nil && !ends && l.isReplica() && s == l.segments[len(l.segments)-1] {
 			var failed error
-			if ends, failed = s.CutInsideBatch(f, next, good, size); failed != nil {
+			if ends, failed = s.EndsInsideBatch(f, next, good, size); failed != nil {
 				return 0, false, fmt.Errorf("recover %s: %w", s.File.Path(), failed)
 			}
 		}
@@ -584,12 +584,12 @@ func (l *opening) recoverFrom(s *segment.Segment, from recoveryStart, below bool
 		}
 	}
 	s.SetEnd(next, good)
-	cut = size - good
+	tailBytes = size - good
 	aborted = slices.DeleteFunc(aborted, func(e logfile.AbortedEntry) bool { return e.LastOffset >= next })
 	if err := from.idx.Finish(aborted, below || l.recoveryPoint > s.Base); err != nil {
 		return 0, false, err
 	}
-	return cut, zeros, nil
+	return tailBytes, zeros, nil
 }
 
 // checkBatch verifies the checksum of a batch during recovery and that its offsets and leader epoch

@@ -37,7 +37,7 @@ func (l *opening) learnEpochs(s *segment.Segment, end kafka.Offset) error {
 	defer s.File.Release()
 	scan := segment.ScanHeaders(f, 0, s.Size())
 	defer scan.Close()
-	v := surveyor{Window: segment.NewWindow(f, s.Size(), nil), l: l.Log, s: s, next: s.Base, end: s.Base + math.MaxInt32 + 1}
+	v := scanner{Window: segment.NewWindow(f, s.Size(), nil), l: l.Log, s: s, next: s.Base, end: s.Base + math.MaxInt32 + 1}
 	defer v.Close()
 	for v.Err == nil {
 		switch h, pos, _, ok, err := scan.Next(); {
@@ -67,7 +67,7 @@ func (l *opening) learnEpoch(epoch kafka.LeaderEpoch, first, last kafka.Offset) 
 }
 
 // contradictsHistory reports whether a synced batch has another leader epoch than the history that
-// was synced with it. A survey decides which of the two is wrong.
+// was synced with it. A scan decides which of the two is wrong.
 func (l *opening) contradictsHistory(b record.Batch) bool {
 	want, ok := epochAt(l.epochs.stored, b.LastOffset())
 	own := b.PartitionLeaderEpoch()

@@ -34,10 +34,10 @@ func (l *opening) keepTail(s *segment.Segment, followed bool) error {
 	// A full disk would stop the producers of all partitions in the directory.
 	n := st.Size() - from
 	free := l.dir.space.Free()
-	noRoom := logfile.CorruptAt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
+	noSpace := logfile.CorruptAt(l.path, -1, "the batch at offset %d is damaged, and there is no room to keep the %d bytes from there on. Free %d bytes on the disk, and restart",
 		next, n, max(2*n+l.dir.space.Usage().Reserve-free, n))
 	if n > max(free/2, l.dir.space.SmallTail()) {
-		return noRoom
+		return noSpace
 	}
 	name, err := l.asideName(next)
 	if err != nil {
@@ -49,7 +49,7 @@ func (l *opening) keepTail(s *segment.Segment, followed bool) error {
 	})
 	if vfs.NoSpace(err) {
 		_ = l.fs.Remove(name + ".tmp") // otherwise the next start removes it
-		return noRoom
+		return noSpace
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)

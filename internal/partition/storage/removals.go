@@ -26,7 +26,7 @@ func (p *pendingRemovals) setLocked(all []segment.Removal) {
 		return
 	}
 	p.next.Store(new(slices.MinFunc(all, func(a, b segment.Removal) int { return a.Due.Compare(b.Due) }).Due))
-	p.log.dir.chores.enlist(p.log)
+	p.log.dir.pendingWork.enlist(p.log)
 }
 
 // removeNowLocked immediately removes files scheduled for removal if a segment is about to get the

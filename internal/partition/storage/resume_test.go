@@ -510,7 +510,7 @@ func TestRecoveryIsCut(t *testing.T) {
 					continue
 				}
 				d := newDir(t, fsys)
-				fsys.CutAfter(cut - 1)
+				fsys.FailPowerAfter(cut - 1)
 				_, _, err := d.Open(faultDir, DefaultConfig(), time.UnixMilli(0))
 				for seed := range uint64(3) {
 					after := fsys.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
@@ -671,13 +671,13 @@ func TestBadBatchBelowRecoveryPoint(t *testing.T) {
 	// After a clean shutdown with other logs, the next start should still distrust this log and
 	// know how far it was synced.
 	d = newDir(t, fsys)
-	if clean, _ := d.Clean(); clean || d.Doubt() != nil {
+	if clean, _ := d.Clean(); clean || d.Corruption() != nil {
 		t.Error("there is a clean-shutdown mark")
 	}
 	if _, _, err := d.Open(faultDir, DefaultConfig(), time.UnixMilli(0)); !errors.As(err, &c) {
 		t.Fatalf("after a clean stop of the rest: %v", err)
 	}
-	if d.Doubt() == nil || d.Checkpoints().RecoveryPoint(faultPartition) != 10 {
+	if d.Corruption() == nil || d.Checkpoints().RecoveryPoint(faultPartition) != 10 {
 		t.Error("no doubt, or no recovery point")
 	}
 	if err := d.Abandon(); err != nil {

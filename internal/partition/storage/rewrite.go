@@ -32,10 +32,10 @@ import (
 // time, which one goroutine uses. Appends and reads go on. After a truncation, new damage or the
 // start of a move, the methods that would change the log return ErrChanged.
 type Rewrite struct {
-	log  *Log
-	cuts uint64            // of the log, at the beginning
-	view *view             // likewise
-	open []*segment.Writer // not swapped in yet
+	log        *Log
+	generation uint64            // of the log, at the beginning
+	view       *view             // likewise
+	open       []*segment.Writer // not swapped in yet
 }
 
 // BeginRewrite returns ErrChanged if another Rewrite is open. The caller must close the result.
@@ -45,7 +45,7 @@ func (l *Log) BeginRewrite() (*Rewrite, error) {
 	}
 	l.mu.Lock() // waits for a running truncation
 	defer l.mu.Unlock()
-	return &Rewrite{log: l, cuts: l.cuts.Load(), view: l.view.Load()}, nil
+	return &Rewrite{log: l, generation: l.generation.Load(), view: l.view.Load()}, nil
 }
 
 // Close removes the new segments that weren't swapped in, and allows the next Rewrite.
@@ -87,7 +87,7 @@ func (r *Rewrite) NewSegment(base kafka.Offset) (*segment.Writer, error) {
 	if err := l.writableLocked(); err != nil {
 		return nil, err
 	}
-	if l.cuts.Load() != r.cuts {
+	if l.generation.Load() != r.generation {
 		return nil, ErrChanged
 	}
 	if err := r.removeCleanedLocked(base); err != nil {
@@ -246,7 +246,7 @@ func (r *Rewrite) prepareSwap(old []*segment.Segment) (at int, err error) {
 	}
 	segments := l.view.Load().segments
 	at = slices.Index(segments, old[0])
-	if l.cuts.Load() != r.cuts || at < 0 || at+len(old) >= len(segments) || !slices.Equal(segments[at:at+len(old)], old) {
+	if l.generation.Load() != r.generation || at < 0 || at+len(old) >= len(segments) || !slices.Equal(segments[at:at+len(old)], old) {
 		return 0, ErrChanged
 	}
 	return at, l.removals.removeNowLocked(old)
@@ -264,7 +264,7 @@ func (r *Rewrite) showSwapped(at, n int, fresh ...*segment.Writer) {
 	}
 	segments = append(segments, v.segments[at+n:]...)
 	for i, w := range fresh {
-		w.Show(segments[at+i+1].Base)
+		w.Publish(segments[at+i+1].Base)
 	}
 	l.view.Store(&view{segments})
 }

@@ -13,19 +13,19 @@ import (
 // BeginClean is like BeginRewrite, but also returns ErrChanged if dirty is outdated, or the log is
 // damaged or moving.
 func (l *Log) BeginClean(dirty CleanRange) (*Rewrite, error) {
-	// CleanRange has read cuts before this call of Moving, so a move that starts in between aborts
-	// this clean. Otherwise the copy would contain records that should be gone according to the
-	// log's cleaned offset.
-	if l.Moving() || l.cuts.Load() != dirty.cuts || len(l.Damage()) > 0 || !l.rewriting.CompareAndSwap(false, true) {
+	// CleanRange has read the generation before this call of Moving, so a move that starts in
+	// between aborts this clean. Otherwise the copy would contain records that should be gone
+	// according to the log's cleaned offset.
+	if l.Moving() || l.generation.Load() != dirty.generation || len(l.Damage()) > 0 || !l.rewriting.CompareAndSwap(false, true) {
 		return nil, ErrChanged
 	}
-	return &Rewrite{log: l, cuts: dirty.cuts, view: l.view.Load()}, nil
+	return &Rewrite{log: l, generation: dirty.generation, view: l.view.Load()}, nil
 }
 
-// Overtaken reports whether a change of the log since the beginning explains err.
-func (r *Rewrite) Overtaken(err error) bool {
+// LogChanged reports whether a change of the log since the beginning explains err.
+func (r *Rewrite) LogChanged(err error) bool {
 	l := r.log
-	return l.cuts.Load() != r.cuts || errors.Is(err, ErrClosed) || l.isClosed() || logfile.IsNotExist(err) && l.view.Load().segments[0].Base > r.view.segments[0].Base
+	return l.generation.Load() != r.generation || errors.Is(err, ErrClosed) || l.isClosed() || logfile.IsNotExist(err) && l.view.Load().segments[0].Base > r.view.segments[0].Base
 }
 
 // Suspect has a segment checked if err says that it is corrupt.
@@ -71,7 +71,7 @@ func (r *Rewrite) SetCleanedTo(offset kafka.Offset) error {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed != nil || l.cuts.Load() != r.cuts {
+	if l.closed != nil || l.generation.Load() != r.generation {
 		return ErrChanged
 	}
 	l.cleaned.Store(offset)

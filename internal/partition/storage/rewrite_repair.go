@@ -29,7 +29,7 @@ func (h *Health) DamagedBytes(d segment.Damage, off int64, n int) []byte {
 	return nil
 }
 
-// Recheck closes the segment that begins at base, and surveys it as its readers see it.
+// Recheck closes the segment that begins at base, and scans it as its readers see it.
 func (h *Health) Recheck(base kafka.Offset, now time.Time, pace func(int) error) (err error) {
 	if base == h.log.view.Load().active().Base {
 		_, err = h.log.Seal(now)
@@ -74,11 +74,11 @@ func (r *Rewrite) SwapRepaired(old []*segment.Segment, out []*segment.Writer, no
 		return err
 	}
 	// Checks of the transaction indexes have stopped at the damage, or were misled by it.
-	l.cuts.Add(1)
+	l.generation.Add(1)
 	l.checkedTxns.mu.Lock()
 	l.checkedTxns.ranges = nil
 	l.checkedTxns.mu.Unlock()
-	l.dir.troubles.absolve(l)
+	l.dir.repairQueue.clearCorruption(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range old {

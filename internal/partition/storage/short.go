@@ -1,9 +1,9 @@
 package storage
 
 // A clean start takes the end of a log from the names of its files. If the newest segment was
-// removed or cut since the stop, the replica would claim records that it lacks. Or it would lead
-// with a shorter log, and the others would truncate theirs. So the owner looks for such logs before
-// it tells the controller that its shutdown was clean.
+// removed or truncated since the stop, the replica would claim records that it lacks. Or it would
+// lead with a shorter log, and the others would truncate theirs. So the owner looks for such logs
+// before it tells the controller that its shutdown was clean.
 
 import (
 	"slices"
@@ -47,10 +47,10 @@ func (d *Dir) EndsEarly(p logfile.PartitionDir) (short, damaged bool) {
 	return err == nil && synced > 0, false
 }
 
-// Distrust makes Open recover a log, as after a crash. Call it before the first Open.
-func (d *Dir) Distrust(p kafka.TopicPartition) {
-	if d.distrusted == nil {
-		d.distrusted = map[kafka.TopicPartition]bool{}
+// RequireRecovery makes Open recover a log, as after a crash. Call it before the first Open.
+func (d *Dir) RequireRecovery(p kafka.TopicPartition) {
+	if d.needRecovery == nil {
+		d.needRecovery = map[kafka.TopicPartition]bool{}
 	}
-	d.distrusted[p] = true
+	d.needRecovery[p] = true
 }

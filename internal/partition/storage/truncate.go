@@ -18,7 +18,7 @@ import (
 // a gap there. If the log already ends at or before offset, TruncateTo removes only epochs without
 // records.
 func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
-	if err := l.health.checkCut(offset); err != nil {
+	if err := l.health.checkTruncation(offset); err != nil {
 		return err
 	}
 	return l.truncate(offset, func() error {
@@ -29,18 +29,18 @@ func (l *Log) TruncateTo(offset kafka.Offset, now time.Time) error {
 	})
 }
 
-// truncate calls cutLocked, which removes at least the records from offset onward.
+// truncate calls truncateSegmentsLocked, which removes at least the records from offset onward.
 //
 // No checkpoint may remain above the new end. After a crash, the records appended there later would
 // count as synced, deleted, committed or compacted. So the checkpoints are lowered before any
 // record is removed. They are lowered again if the log then ends before offset. The log start
 // offset is the exception; see truncate_start.go.
-func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
+func (l *Log) truncate(offset kafka.Offset, truncateSegmentsLocked func() error) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	err := l.checkpointLowered(func() error {
 		if offset < l.EndOffset() {
-			l.cuts.Add(1) // a clean that ends now must not raise the cleaned offset again
+			l.generation.Add(1) // a clean that ends now must not raise the cleaned offset again
 			l.limitOffsetsLocked(offset)
 		}
 		return nil
@@ -53,13 +53,13 @@ func (l *Log) truncate(offset kafka.Offset, cutLocked func() error) error {
 		return err
 	}
 	err = l.checkpointLowered(func() error {
-		cuts := l.cuts.Load()
-		if err := cutLocked(); err != nil {
+		generation := l.generation.Load()
+		if err := truncateSegmentsLocked(); err != nil {
 			return l.fail(err)
 		}
 		l.limitOffsetsLocked(l.EndOffset())
-		if l.cuts.Load() != cuts {
-			l.cuts.Add(1) // CleanRange takes no lock, so it may have seen the log half cut
+		if l.generation.Load() != generation {
+			l.generation.Add(1) // CleanRange takes no lock, so it may have seen the log half truncated
 		}
 		return nil
 	})
@@ -118,7 +118,7 @@ func (l *Log) truncateLocked(offset kafka.Offset, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	l.cuts.Add(1)
+	l.generation.Add(1)
 	keep := v.floor(offset)
 	gone := v.segments[keep+1:]
 	s := v.segments[keep]
@@ -183,7 +183,7 @@ func (l *Log) TruncateFullyAndStartAt(offset, logStart kafka.Offset, now time.Ti
 
 // restartLocked replaces all segments with an empty one at offset.
 func (l *Log) restartLocked(offset, logStart kafka.Offset, now time.Time) error {
-	l.cuts.Add(1)
+	l.generation.Add(1)
 	// After a crash, an old snapshot at offset would give its producers to the new segment.
 	if len(l.snapshots.offsets) > 0 {
 		if err := l.snapshots.dropLocked(func(kafka.Offset) bool { return true }); err != nil {

@@ -1,7 +1,7 @@
 package storage
 
 // A start and a truncation read batches, to restore the producers and to find where to truncate. If
-// damage there failed the log, it couldn't be repaired. Instead a truncation waits for the survey,
+// damage there failed the log, it couldn't be repaired. Instead a truncation waits for the scan,
 // and appends wait for the repair.
 
 import (
@@ -23,9 +23,9 @@ func (h *Health) repairable(err error) bool {
 	return ok && path.Ext(c.File) == logfile.LogSuffix && h.log.isReplica()
 }
 
-// checkCut returns KAFKA_STORAGE_ERROR if the batches around offset have damage that isn't known
-// yet. It leaves all other errors to the truncation.
-func (h *Health) checkCut(offset kafka.Offset) error {
+// checkTruncation returns KAFKA_STORAGE_ERROR if the batches around offset have damage that isn't
+// known yet. It leaves all other errors to the truncation.
+func (h *Health) checkTruncation(offset kafka.Offset) error {
 	v := h.log.view.Load()
 	s := v.segments[v.floor(offset)]
 	if offset < s.Base || offset >= v.active().Next() {
@@ -62,7 +62,7 @@ func (h *Health) suspendProducersLocked(err error, now time.Time) error {
 			}
 		}
 	}
-	l.noProducers, l.producers, h.suspendedAt = err, producer.Unknown(unstable, l.EndOffset()), l.cuts.Load()
+	l.noProducers, l.producers, h.suspendedAt = err, producer.Unknown(unstable, l.EndOffset()), l.generation.Load()
 	l.publishUnstableLocked()
 	return nil
 }
@@ -71,7 +71,7 @@ func (h *Health) suspendProducersLocked(err error, now time.Time) error {
 // returns KAFKA_STORAGE_ERROR while it is still missing.
 func (h *Health) resumeProducersLocked(now time.Time) error {
 	l := h.log
-	if l.noProducers != nil && l.writableLocked() == nil && (h.suspendedAt != l.cuts.Load() || len(l.Damage())+len(h.suspects()) == 0) {
+	if l.noProducers != nil && l.writableLocked() == nil && (h.suspendedAt != l.generation.Load() || len(l.Damage())+len(h.suspects()) == 0) {
 		if err := h.suspendProducersLocked(l.loadProducersLocked(l.EndOffset(), now, false, nil), now); err != nil {
 			return l.fail(err)
 		}

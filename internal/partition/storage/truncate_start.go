@@ -2,12 +2,12 @@ package storage
 
 // After an unclean election, a truncation can end below the log start offset. Two things must then
 // change: the segments, and the start offset in the checkpoint. If the start were lowered first, a
-// crash would bring deleted records back. If the segments were cut first, the log would reopen
-// empty at its old start, and the replica would never fetch the leader's records below it.
+// crash would bring deleted records back. If the segments were truncated first, the log would
+// reopen empty at its old start, and the replica would never fetch the leader's records below it.
 //
-// So an empty file names the truncation while it runs. The segments are cut first. A start that
-// finds the file, and a log without readable records, lets the log begin where the truncation ends.
-// The file can never cost a record. Its suffix is .tmp, so Kafka ignores it.
+// So an empty file names the truncation while it runs. The segments are truncated first. A start
+// that finds the file, and a log without readable records, lets the log begin where the truncation
+// ends. The file can never cost a record. Its suffix is .tmp, so Kafka ignores it.
 
 import (
 	"errors"

@@ -35,7 +35,7 @@ func killAfter(t *testing.T, fsys *vfs.Mem, l *Log, n int64, change func() error
 	last := fsys.Ops() + n
 	fsys.SetFault(func(op vfs.Op) error {
 		if op.N > last {
-			return vfs.ErrPowerCut
+			return vfs.ErrPowerFailure
 		}
 		return nil
 	})

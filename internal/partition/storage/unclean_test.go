@@ -104,7 +104,7 @@ func surveyedOpen(t *testing.T, fsys *vfs.Mem, c Config) (d *Dir, l *Log, r Reco
 	})
 	defer fsys.SetFault(nil)
 	p := faultDir
-	d.Survey(&p)
+	d.EstimateRecovery(&p)
 	l, r, err := d.Open(p, c, time.UnixMilli(0))
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +134,7 @@ func TestUncleanStartChangesNothing(t *testing.T) {
 					t.Errorf("%v %s of an empty log", op.Kind, op.Name)
 				}
 			}
-			if want := 1 + len(before)/(surveyed+1); lists != want {
+			if want := 1 + len(before)/(maxKeptEntries+1); lists != want {
 				t.Errorf("listed %d times, want %d: it has %d files", lists, want, len(before))
 			}
 			next := l.EndOffset()
@@ -150,11 +150,11 @@ func TestUncleanStartChangesNothing(t *testing.T) {
 	}
 }
 
-// TestUncleanStartMends damages an index or a producer snapshot of empty and non-empty logs. An
+// TestUncleanStartRepairs damages an index or a producer snapshot of empty and non-empty logs. An
 // index is missing, incomplete, or contains entries of another log. A snapshot is missing, damaged
 // or outdated. Recovery should restore the original file, and it should survive a power failure
 // after a clean shutdown.
-func TestUncleanStartMends(t *testing.T) {
+func TestUncleanStartRepairs(t *testing.T) {
 	t.Parallel()
 	junk := func(n int) func([]byte) []byte { return func(b []byte) []byte { return append(b, make([]byte, n)...) } }
 	damages := map[string]func(b []byte) []byte{

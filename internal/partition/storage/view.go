@@ -61,12 +61,12 @@ type segmentOwner struct{ l *Log }
 
 func (l *Log) owner() segment.Owner { return segmentOwner{l} }
 
-func (o segmentOwner) FS() vfs.FS                { return o.l.fs }
-func (o segmentOwner) Files() *disk.Cache        { return o.l.files.Cache }
-func (o segmentOwner) Recent() *segment.Recent   { return &o.l.files.recent }
-func (o segmentOwner) IndexInterval() int        { return int(o.l.config.Load().IndexIntervalBytes) }
-func (o segmentOwner) Active() *segment.Segment  { return o.l.view.Load().active() }
-func (o segmentOwner) Truncations() uint64       { return o.l.cuts.Load() }
-func (o segmentOwner) NamesChanged()             { o.l.namesDirty.Store(true) }
-func (o segmentOwner) Suspect(base kafka.Offset) { o.l.dir.troubles.add(o.l, base) }
-func (o segmentOwner) Blame(err error)           { o.l.blame(err) }
+func (o segmentOwner) FS() vfs.FS                 { return o.l.fs }
+func (o segmentOwner) Files() *disk.Cache         { return o.l.files.Cache }
+func (o segmentOwner) Recent() *segment.Recent    { return &o.l.files.recent }
+func (o segmentOwner) IndexInterval() int         { return int(o.l.config.Load().IndexIntervalBytes) }
+func (o segmentOwner) Active() *segment.Segment   { return o.l.view.Load().active() }
+func (o segmentOwner) Truncations() uint64        { return o.l.generation.Load() }
+func (o segmentOwner) NamesChanged()              { o.l.namesDirty.Store(true) }
+func (o segmentOwner) Suspect(base kafka.Offset)  { o.l.dir.repairQueue.add(o.l, base) }
+func (o segmentOwner) ReportCorruption(err error) { o.l.reportCorruption(err) }

@@ -14,8 +14,8 @@ type Waits struct {
 	// Impaired is package liveness's verdict: the directory is slow or full, or was so a short
 	// while ago.
 	Impaired atomic.Bool
-	// Outdone is set if, in addition, it is full or another broker has a far better disk.
-	Outdone atomic.Bool
+	// HasBetterPeer is set if, in addition, it is full or another broker has a far better disk.
+	HasBetterPeer atomic.Bool
 }
 
 // Begin counts the start of a call.

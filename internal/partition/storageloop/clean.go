@@ -87,11 +87,11 @@ type cleaners struct {
 	threads sync.WaitGroup
 	busy    map[*storage.Log]bool
 	aside   map[*storage.Log]error
-	// resting contains the logs that couldn't be cleaned because their disk was full, and when to
+	// postponed contains the logs that couldn't be cleaned because their disk was full, and when to
 	// retry them.
-	resting map[*storage.Log]time.Time
-	last    map[int]lastClean // by thread id
-	state   CleanerState
+	postponed map[*storage.Log]time.Time
+	last      map[int]lastClean // by thread id
+	state     CleanerState
 }
 
 type lastClean struct {
@@ -99,8 +99,9 @@ type lastClean struct {
 	took  time.Duration
 }
 
-// noRoomRest is the delay before a log is retried after its disk was full. The value is a guess.
-const noRoomRest = time.Minute
+// noSpaceBackoff is the delay before a log is retried after its disk was full. The value is a
+// guess.
+const noSpaceBackoff = time.Minute
 
 // SetCleaner changes the configuration of compaction and waits until the old threads have exited.
 // As in Kafka, it aborts cleans in progress. Logs that were set aside are retried.
@@ -119,7 +120,7 @@ func (l *Loop) SetCleaner(o CleanerOptions) {
 	c.mu.Lock()
 	c.options = o
 	clear(c.aside)
-	clear(c.resting)
+	clear(c.postponed)
 	c.mu.Unlock()
 	l.mu.Lock()
 	run := l.started && !l.stopped
@@ -250,7 +251,7 @@ func (l *Loop) cleanFilthiest(id int, cleaner *compaction.Cleaner, backoff time.
 	case vfs.NoSpace(err):
 		l.o.Log.Warn("not enough disk space to compact log", "partition", log.Partition(), "dir", log.Dir().Path(), "error", err)
 		c.mu.Lock()
-		c.resting[log] = time.Now().Add(max(backoff, noRoomRest))
+		c.postponed[log] = time.Now().Add(max(backoff, noSpaceBackoff))
 		c.mu.Unlock()
 	default:
 		l.setAside(log, err)
@@ -314,9 +315,9 @@ func (l *Loop) pickFilthiest(now time.Time) (*storage.Log, storage.CleanRange) {
 			delete(c.aside, log)
 		}
 	}
-	for log, until := range c.resting {
+	for log, until := range c.postponed {
 		if !open[log] || !now.Before(until) {
-			delete(c.resting, log)
+			delete(c.postponed, log)
 		}
 	}
 	c.state.LastRun, c.state.MaxDirtyRatio, c.state.MaxCompactionDelay = now, maxDirt, late
@@ -330,7 +331,7 @@ func (l *Loop) pickFilthiest(now time.Time) (*storage.Log, storage.CleanRange) {
 func (c *cleaners) leave(log *storage.Log, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.busy[log] || c.aside[log] != nil || now.Before(c.resting[log])
+	return c.busy[log] || c.aside[log] != nil || now.Before(c.postponed[log])
 }
 
 // CleanerState returns the current state of compaction.

@@ -96,7 +96,7 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 	}
 	p := &progress{dir: d.dir, log: d.o.Log, began: began, logs: len(work)}
 	if !clean {
-		if err := d.survey(ctx, work); err != nil {
+		if err := d.estimateRecovery(ctx, work); err != nil {
 			return err
 		}
 		for i := range work {
@@ -118,7 +118,7 @@ func (d *dirLoop) load(ctx context.Context, config func(p kafka.TopicPartition) 
 			p.opened.Add(1)
 		}
 		p.segments.Add(int64(r.Recovered))
-		*o = opening{} // free the memory of the survey
+		*o = opening{} // free the memory of the estimate
 	})
 	if err != nil {
 		return err
@@ -164,10 +164,10 @@ func (d *dirLoop) openings(all []logfile.PartitionDir, config func(p kafka.Topic
 	return work
 }
 
-// survey determines how much there is to recover for each log, sorting the largest logs first to
-// make all threads finish at about the same time.
-func (d *dirLoop) survey(ctx context.Context, work []opening) error {
-	err := d.each(ctx, int(d.threads.Load()), work, func(o *opening) { o.bytes = d.dir.Survey(&o.PartitionDir) })
+// estimateRecovery determines how much there is to recover for each log, sorting the largest logs
+// first to make all threads finish at about the same time.
+func (d *dirLoop) estimateRecovery(ctx context.Context, work []opening) error {
+	err := d.each(ctx, int(d.threads.Load()), work, func(o *opening) { o.bytes = d.dir.EstimateRecovery(&o.PartitionDir) })
 	slices.SortStableFunc(work, func(a, b opening) int { return cmp.Compare(b.bytes, a.bytes) })
 	return err
 }
@@ -225,7 +225,7 @@ type progress struct {
 	log   *slog.Logger
 	began time.Time
 	logs  int
-	bytes int64 // upper bound for the bytes that recovery has to read, according to survey
+	bytes int64 // upper bound for the bytes that recovery has to read, according to estimateRecovery
 
 	done, opened, segments, notes atomic.Int64
 	// left is the part of bytes belonging to logs that haven't been opened yet.

@@ -100,7 +100,7 @@ func New(o Options) *Loop {
 	o.Cleaner.setDefaults()
 	l.clean = cleaners{
 		options: o.Cleaner, busy: map[*storage.Log]bool{}, aside: map[*storage.Log]error{},
-		resting: map[*storage.Log]time.Time{}, last: map[int]lastClean{},
+		postponed: map[*storage.Log]time.Time{}, last: map[int]lastClean{},
 	}
 	var dirs []*dirLoop
 	for _, d := range o.Dirs {
@@ -211,7 +211,7 @@ func (d *dirLoop) close(epoch kafka.BrokerEpoch) error {
 	if all {
 		failed = errors.Join(failed, d.dir.Syncer().SyncClosed())
 	}
-	if err := d.dir.Doubt(); err != nil && failed == nil {
+	if err := d.dir.Corruption(); err != nil && failed == nil {
 		d.o.Log.Warn("not marking shutdown as clean; the next start will check all logs", "dir", d.dir.Path(), "error", err)
 	}
 	return d.dir.Finish(epoch, failed)
@@ -299,7 +299,7 @@ func (d *dirLoop) sync() {
 			return
 		}
 		now := time.Now()
-		for _, log := range d.dir.Chores().FlushDue(now) {
+		for _, log := range d.dir.PendingWork().FlushDue(now) {
 			if d.stopping() {
 				return
 			}
@@ -394,7 +394,7 @@ const maxGaps = 10
 
 // removeDue removes the deleted segments and partitions that are past their delay.
 func (d *dirLoop) removeDue(now time.Time) {
-	for _, log := range d.dir.Chores().RemovalDue(now) {
+	for _, log := range d.dir.PendingWork().RemovalDue(now) {
 		if _, err := log.RemoveDeleted(now); err != nil && !errors.Is(err, storage.ErrClosed) {
 			d.o.Log.Error("could not remove deleted segment", "partition", log.Partition(), "error", err)
 		}

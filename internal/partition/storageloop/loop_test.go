@@ -124,7 +124,7 @@ func TestGapIsTold(t *testing.T) {
 		}
 		loop.Start()
 		loop.Start() // does nothing
-		if pass(time.Second); len(dir.Troubles().Logs()) != 1 {
+		if pass(time.Second); len(dir.RepairQueue().Logs()) != 1 {
 			t.Error("the gap isn't noted right after the start")
 		}
 		pass(5 * time.Minute)

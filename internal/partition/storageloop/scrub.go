@@ -13,7 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// ScrubOptions configures the background check and the repair.
+// ScrubOptions configures the scrubber and the repair.
 type ScrubOptions struct {
 	ID             kafka.BrokerID
 	Replicas       *replica.Set
@@ -64,7 +64,7 @@ func (l *Loop) StartScrub(s ScrubOptions) {
 	})
 }
 
-// startChecker starts the background check of a directory. It replaces the checker of a failed
+// startChecker starts the scrubber of a directory. It replaces the checker of a failed
 // directory with the same path.
 func (d *dirLoop) startChecker() {
 	c := scrub.NewChecker(d.scrub.options, d.dir)

@@ -118,7 +118,7 @@ func TestLoadKinds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		stray, err := d.Strand(created(t, d, "stray", 1), [16]byte{2})
+		stray, err := d.MarkStray(created(t, d, "stray", 1), [16]byte{2})
 		if err != nil {
 			t.Fatal(err)
 		}

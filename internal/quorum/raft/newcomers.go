@@ -61,8 +61,8 @@ func (l LeaderChange) voterIDs() (ids []kafka.BrokerID) {
 
 // awaitsAll reports whether a replica with the pre-votes of a majority must wait for the others.
 func (r *Raft) awaitsAll(now time.Time) bool {
-	doubtful := r.log.end == 0 || r.otherVoters && r.KRaftVersion() == 0
-	if !doubtful || r.cfg.AwaitAll == 0 || count(r.Voters(), r.granted) == r.Voters().Len() {
+	mayBeNew := r.log.end == 0 || r.otherVoters && r.KRaftVersion() == 0
+	if !mayBeNew || r.cfg.AwaitAll == 0 || count(r.Voters(), r.granted) == r.Voters().Len() {
 		return false
 	}
 	if r.awaitAllSince.IsZero() {

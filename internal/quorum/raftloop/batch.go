@@ -26,9 +26,9 @@ func parse(buf []byte) (infos []raft.BatchInfo, size int, err error) {
 	}
 }
 
-// survey calls show with the value of each record. It skips control batches and does nothing if
+// eachValue calls show with the value of each record. It skips control batches and does nothing if
 // show is nil.
-func survey(batches []byte, show func(value []byte)) error {
+func eachValue(batches []byte, show func(value []byte)) error {
 	for show != nil {
 		b, rest, err := record.Next(batches)
 		if err != nil || b == nil {

@@ -115,7 +115,7 @@ func TestInterruptedTruncation(t *testing.T) {
 	f := func(name string, shorten func(Log, time.Time, kafka.Offset) error, to kafka.Offset) {
 		for steps, done := 0, false; !done; steps++ {
 			disk, log, open := syncedLog(t)
-			disk.CutAfter(steps)
+			disk.FailPowerAfter(steps)
 			done = shorten(log, time.UnixMilli(1_000_000), to) == nil
 			if log, synced := open(disk.Crash(rand.New(rand.NewPCG(1, uint64(steps))))); log.EndOffset() < synced {
 				t.Errorf("%s, after %d steps: the log ends at %d, its recovery point is %d", name, steps, log.EndOffset(), synced)

@@ -80,7 +80,7 @@ func (n *metadataNode) take(b Batch) {
 }
 
 func (n *metadataNode) deliver() error {
-	for n.r.Behind() {
+	for n.r.HasUndelivered() {
 		if err := n.r.Deliver(n.now); err != nil {
 			return err
 		}
@@ -210,12 +210,12 @@ func (d deletion) prepared(t *testing.T) *vfs.Mem {
 func (d deletion) run(t *testing.T) {
 	for cut := 0; ; cut++ {
 		fsys := d.prepared(t)
-		fsys.CutAfter(cut)
+		fsys.FailPowerAfter(cut)
 		n, err := startMetadata(fsys, d.voters)
 		if err == nil {
 			err = d.act(n)
 		}
-		if err != nil && !errors.Is(err, vfs.ErrPowerCut) {
+		if err != nil && !errors.Is(err, vfs.ErrPowerFailure) {
 			t.Fatalf("cut after %d calls: %v", cut, err)
 		}
 		done := err == nil

@@ -10,8 +10,8 @@ import (
 	"github.com/highwater/highwater/internal/record"
 )
 
-// Behind reports whether Deliver has something to do.
-func (r *Replica) Behind() bool {
+// HasUndelivered reports whether Deliver has something to do.
+func (r *Replica) HasUndelivered() bool {
 	if !r.registered || r.loading {
 		return false
 	}

@@ -234,7 +234,7 @@ func TestTakeOver(t *testing.T) {
 					local++
 				},
 			})
-			for r.Behind() {
+			for r.HasUndelivered() {
 				if err := r.Deliver(now); err != nil {
 					t.Fatal(err)
 				}

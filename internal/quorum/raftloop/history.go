@@ -18,7 +18,8 @@ import (
 //
 // Raft compares logs by offsets and epochs. That isn't enough if controllers with empty disks have
 // elected each other: they count from the same offset and epoch again, under the same cluster id.
-// A follower would cut its log, replace it with their snapshot, or append their records to its own.
+// A follower would truncate its log, replace it with their snapshot, or append their records to its
+// own.
 //
 // So the first response of a leader is held back. The replica fetches a batch that it already has
 // and that the leader must have too, and compares the checksums. They cover timestamps, so two

@@ -64,23 +64,23 @@ func InspectBatch(b record.Batch) (Inspected, error) {
 // true if the log can't be opened, in which case the start returns the error.
 func NamesTopics(base vfs.FS, dir string) bool {
 	found := false
-	err := SurveyStored(base, dir, func(value []byte) {
+	err := ScanStored(base, dir, func(value []byte) {
 		id, _, _, err := schema.ReadFrameHeader(value)
 		found = found || err == nil && id == schema.IDTopicRecord
 	})
 	return err != nil || found
 }
 
-// SurveyStored calls each for the records of the metadata log in a log directory. Without modifying
+// ScanStored calls each for the records of the metadata log in a log directory. Without modifying
 // anything, it reads the newest snapshot and the part of the log after it that a start would keep.
-func SurveyStored(base vfs.FS, dir string, each func(value []byte)) error {
+func ScanStored(base vfs.FS, dir string, each func(value []byte)) error {
 	fsys, now := vfs.NewOverlay(base), time.Now()
 	d, err := storage.OpenDir(dir, storage.Options{FS: fsys, Files: storage.NewFiles(fsys, 16)})
 	if err != nil {
 		return err
 	}
 	defer d.Abandon() //nolint:errcheck // everything is in memory
-	o := Options{FS: fsys, MetadataLogDir: dir, Rand: rand.New(rand.NewPCG(1, 1)), Survey: each}
+	o := Options{FS: fsys, MetadataLogDir: dir, Rand: rand.New(rand.NewPCG(1, 1)), Scan: each}
 	o.OpenLog = func(_ string, recoveryPoint kafka.Offset) (Log, error) {
 		l, _, err := OpenStorageLog(d, &o, recoveryPoint, now)
 		return l, err

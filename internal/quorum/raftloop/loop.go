@@ -118,7 +118,7 @@ var errStopped = errors.New("stopped")
 func (l *Loop) turn(timer *time.Timer) (err error) {
 	defer invariant.Recover(&err)
 	var first func(time.Time) error
-	if !l.replica.Behind() {
+	if !l.replica.HasUndelivered() {
 		select {
 		case first = <-l.inbox:
 		case <-l.wake:

@@ -391,7 +391,7 @@ func TestNoVoteAfterFailure(t *testing.T) {
 		l.Handle("CONTROLLER", m, func(r kmsg.Response) { got = append(got, r) })
 	}
 	fsys := o.FS.(*vfs.Mem)
-	fsys.CutAfter(0)
+	fsys.FailPowerAfter(0)
 	l.Start(Callbacks{})
 	<-l.Failed()
 	fsys.SetFault(nil)

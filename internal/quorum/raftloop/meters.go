@@ -19,7 +19,7 @@ type Meters struct {
 	Commits meter.Window
 	// Elections has the milliseconds from this node's last request for votes until it had a leader.
 	Elections meter.Window
-	// Damaged counts the damaged files that the background check has found.
+	// Damaged counts the damaged files that the scrubber has found.
 	Damaged atomic.Int64
 
 	mu        sync.Mutex

@@ -22,12 +22,12 @@ type Options struct {
 	// MetadataLogDir is metadata.log.dir, or the first of log.dirs. The directory
 	// __cluster_metadata-0 is created in it.
 	MetadataLogDir string
-	// Survey, if set, is called while the replica opens, with the value of each record in the
+	// Scan, if set, is called while the replica opens, with the value of each record in the
 	// newest snapshot and in the log after it. It must not retain the value's memory. Admit, if
 	// set, is called after the last record, before this node votes, leads or writes. If it returns
 	// an error, the replica does not open.
-	Survey func(value []byte)
-	Admit  func() error
+	Scan  func(value []byte)
+	Admit func() error
 	// OpenLog opens the log in dir. The log is known to be durable below recoveryPoint, which is
 	// the offset of the newest snapshot, or 0 if there is none. See OpenStorageLog.
 	OpenLog func(dir string, recoveryPoint kafka.Offset) (Log, error)
@@ -197,7 +197,7 @@ type Log interface {
 	DeletePrefix(now time.Time, offset kafka.Offset) error
 	// Size returns the log's size in bytes.
 	Size() int64
-	// Storage returns the log behind this one, for the background check, or nil if there is none.
+	// Storage returns the log behind this one, for the scrubber, or nil if there is none.
 	Storage() *storage.Log
 	Close() error
 }

@@ -80,7 +80,7 @@ type Replica struct {
 	appendBuffer []byte
 	repeats      repeats
 	scrubbing    scrubbing
-	damaged      int64 // the files that the background check has found damaged
+	damaged      int64 // the files that the scrubber has found damaged
 }
 
 type snapshotFile struct {
@@ -205,7 +205,7 @@ func (r *Replica) recover(now time.Time) (state raft.LogState, committed kafka.O
 	if r.hasLatest {
 		from = max(from, r.latest.Offset)
 	}
-	found, err := r.scan(from, r.opt.Survey)
+	found, err := r.scan(from, r.opt.Scan)
 	state.Control = append(state.Control, found.control...)
 	if err == nil && r.opt.Admit != nil {
 		err = r.opt.Admit()
@@ -217,7 +217,7 @@ func (r *Replica) recover(now time.Time) (state raft.LogState, committed kafka.O
 func (r *Replica) align(now time.Time) (raft.LogState, error) {
 	var state raft.LogState
 	if r.hasLatest {
-		control, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(r.latest), r.latest, r.opt.Survey)
+		control, err := verifySnapshot(r.opt.FS, r.dir+"/"+SnapshotName(r.latest), r.latest, r.opt.Scan)
 		if err != nil {
 			return state, err
 		}
@@ -307,7 +307,7 @@ func (r *Replica) scan(from kafka.Offset, show func(value []byte)) (found scanne
 		if err := checkBatches(buf[:size], from); err != nil {
 			return found, fmt.Errorf("%s: %w", r.dir, err)
 		}
-		if err := survey(buf[:size], show); err != nil {
+		if err := eachValue(buf[:size], show); err != nil {
 			return found, fmt.Errorf("%s: read log at offset %d: %w", r.dir, from, err)
 		}
 		for _, b := range infos {

@@ -252,7 +252,7 @@ func TestSnapshotInterval(t *testing.T) {
 
 func (l *leader) deliver() {
 	l.t.Helper()
-	for l.r.Behind() {
+	for l.r.HasUndelivered() {
 		if err := l.r.Deliver(l.now); err != nil {
 			l.t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// scrubbing is the state of the background check.
+// scrubbing is the state of the scrubber.
 type scrubbing struct {
 	due  time.Time
 	busy bool         // it waits for background work

@@ -12,7 +12,7 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// TestSnapshotCheckErrors tests which failures of the background check count as damage.
+// TestSnapshotCheckErrors tests which failures of the scrubber count as damage.
 func TestSnapshotCheckErrors(t *testing.T) {
 	f := func(kind vfs.OpKind, fault error, want bool) {
 		t.Helper()

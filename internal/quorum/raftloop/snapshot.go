@@ -88,7 +88,7 @@ func CreateSnapshot(fsys vfs.FS, dir string, id kafka.OffsetAndEpoch, lastTimest
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", w.part, err)
 	}
-	w.file = disk.Expendable(f)
+	w.file = disk.Deferrable(f)
 	h := schema.NewSnapshotHeaderRecord()
 	h.LastContainedLogTimestamp = lastTimestamp.UnixMilli()
 	header, err := h.AppendTo(nil, 0)

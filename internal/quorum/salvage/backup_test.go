@@ -60,7 +60,7 @@ func TestBackupSurvivesPowerCut(t *testing.T) {
 		if _, err := copySnapshot(fsys, "/d", "/b", at(10)); err != nil {
 			t.Fatal(err)
 		}
-		fsys.CutAfter(changes)
+		fsys.FailPowerAfter(changes)
 		_, err := copySnapshot(fsys, "/d", "/b", at(20))
 		done = err == nil
 		for seed := range uint64(10) {

@@ -15,23 +15,24 @@ func Best(copies []*Copy) *Copy {
 	})
 }
 
-// Survey compares the copies with the voters of the lost quorum.
-type Survey struct {
+// Scan compares the copies with the voters of the lost quorum.
+type Coverage struct {
 	Voters []raft.ReplicaKey // last known voters; without directory ids for a static quorum
 	Found  []raft.ReplicaKey // voters whose copies were found
-	// Forgetful contains the voters in Found whose copies may lack records that they acknowledged.
-	Forgetful []raft.ReplicaKey
+	// MayLackRecords contains the voters in Found whose copies may lack records that they
+	// acknowledged.
+	MayLackRecords []raft.ReplicaKey
 	// Complete reports whether the best copy is guaranteed to contain every committed record.
 	Complete bool
 	// Majority reports whether the voters that were found can elect a leader on their own.
 	Majority bool
 }
 
-// Compare returns a Survey. The voters of a static quorum aren't in the log, but each node records
+// Compare returns a Scan. The voters of a static quorum aren't in the log, but each node records
 // them in quorum-state.
-func Compare(copies []*Copy) Survey {
+func Compare(copies []*Copy) Coverage {
 	best := Best(copies)
-	var s Survey
+	var s Coverage
 	for _, v := range best.Voters.Voters() {
 		s.Voters = append(s.Voters, v.Key)
 	}
@@ -59,13 +60,13 @@ func Compare(copies []*Copy) Survey {
 			s.Found = append(s.Found, v)
 		}
 		if found && !reliable {
-			s.Forgetful = append(s.Forgetful, v)
+			s.MayLackRecords = append(s.MayLackRecords, v)
 		}
 		if votes {
 			electors++
 		}
 	}
-	n, found := len(s.Voters), len(s.Found)-len(s.Forgetful)
+	n, found := len(s.Voters), len(s.Found)-len(s.MayLackRecords)
 	s.Majority = n > 0 && electors >= majority(n)
 	s.Complete = meetsMajority(n, found)
 	if best.KRaft > 0 {

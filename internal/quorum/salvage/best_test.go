@@ -132,7 +132,7 @@ func TestForgetfulCopies(t *testing.T) {
 			{Meta: logfile.Meta{NodeID: 1, DirectoryID: fresh}, Election: election, Image: image, End: 5},
 			{Meta: logfile.Meta{NodeID: 2}, Election: raft.Election{Voters: voters}, End: 4},
 		})
-		if s.Complete != complete || s.Majority != majority || len(s.Forgetful) > 0 == complete {
+		if s.Complete != complete || s.Majority != majority || len(s.MayLackRecords) > 0 == complete {
 			t.Errorf("%s: %+v", name, s)
 		}
 	}

@@ -66,7 +66,7 @@ func Read(base vfs.FS, dir string, now time.Time) (c *Copy, err error) {
 	o := raftloop.Options{
 		NodeID: c.Meta.NodeID, DirectoryID: c.Meta.DirectoryID, ClusterID: c.Meta.ClusterID,
 		FS: fsys, MetadataLogDir: dir, Rand: rand.New(rand.NewPCG(1, 1)),
-		Survey: func(value []byte) {
+		Scan: func(value []byte) {
 			if replay == nil {
 				replay = delta.ReplayBytes(metadata.Provenance{}, value)
 			}

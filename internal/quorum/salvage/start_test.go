@@ -56,7 +56,7 @@ func TestStartCanBeRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 		old := read(fsys, 0)
-		fsys.CutAfter(changes)
+		fsys.FailPowerAfter(changes)
 		done = Start(fsys, old, 20, target) == nil
 		fsys.SetFault(nil)
 		left := read(fsys, changes)

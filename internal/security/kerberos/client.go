@@ -62,7 +62,7 @@ func (m *mechanism) Authenticate(ctx context.Context, address string) (sasl.Sess
 		return nil, nil, err
 	}
 	message, err := req.Marshal()
-	t.doubtful.Store(true)
+	t.unconfirmed.Store(true)
 	return &session{m, host, t}, asn1tools.AddASNAppTag(append([]byte(requestToken), message...), 0), err
 }
 
@@ -72,7 +72,7 @@ func (m *mechanism) ticket(ctx context.Context, host string) (*ticket, error) {
 	if old == nil || !now.Before(old.expires) {
 		return m.await(ctx, host)
 	}
-	if now.Before(old.renew) && !old.doubtful.Load() {
+	if now.Before(old.renew) && !old.unconfirmed.Load() {
 		return old, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, kdcPatience)
@@ -140,6 +140,6 @@ func (s *session) Challenge(offer []byte) (done bool, reply []byte, err error) {
 func (m *mechanism) keep(host string, t *ticket) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	t.doubtful.Store(false)
+	t.unconfirmed.Store(false)
 	m.tickets[host] = t
 }

@@ -33,9 +33,9 @@ type ticket struct {
 	realm  string // the client's
 	// renew and expires are read by the monotonic clock. They are zero for a ticket cache.
 	renew, expires time.Time
-	// doubtful is set from sending the ticket until the service accepts it. If it stays set, the
+	// unconfirmed is set from sending the ticket until the service accepts it. If it stays set, the
 	// service's key may have been replaced.
-	doubtful atomic.Bool
+	unconfirmed atomic.Bool
 }
 
 // fetch gets a ticket for a service on a host. It reads all files again, because kinit replaces the

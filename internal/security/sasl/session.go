@@ -60,8 +60,8 @@ func (s *Session) Identity() *Identity { return s.identity }
 // admits every request.
 func (s *Session) Permanent() bool { return s.state == loggedIn && s.ends.IsZero() }
 
-// Bare reports whether the next frame is a token without a request header.
-func (s *Session) Bare() bool { return s.state == wantToken }
+// ExpectsRawToken reports whether the next frame is a token without a request header.
+func (s *Session) ExpectsRawToken() bool { return s.state == wantToken }
 
 // Admits reports whether a request may go to the handler of its API.
 func (s *Session) Admits(now time.Time, key int16) bool {

@@ -34,7 +34,7 @@ func converse(t *testing.T, steps ...string) {
 func outcome(s *Session, now time.Time, request string) string {
 	verb, arg, _ := strings.Cut(request, " ")
 	token := []byte(strings.ReplaceAll(arg, "/", "\x00"))
-	if s.Bare() {
+	if s.ExpectsRawToken() {
 		_, err := s.Token(now, token)
 		return fmt.Sprint("bare ", err == nil)
 	}

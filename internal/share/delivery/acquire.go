@@ -34,14 +34,14 @@ func (p *Partition) Next(rules Rules, maxRecords int64) (from kafka.Offset, leng
 			length, maxRecords = s.First+n-from, maxRecords-n
 		}
 	}
-	if n := min(maxRecords, p.room(rules)); n > 0 {
+	if n := min(maxRecords, p.capacity(rules)); n > 0 {
 		length = p.end - from + n
 	}
 	return from, length
 }
 
-// room returns the number of new records that fit within the lock limit.
-func (p *Partition) room(rules Rules) int64 { return rules.MaxLocks - (p.end - p.start) }
+// capacity returns the number of new records that fit within the lock limit.
+func (p *Partition) capacity(rules Rules) int64 { return rules.MaxLocks - (p.end - p.start) }
 
 // Acquire locks records for a member and returns them. batches is the result of reading the log at
 // from. Offsets between the batches were removed by compaction.
@@ -91,7 +91,7 @@ type acquisition struct {
 func (p *Partition) acquireBatch(a *acquisition, at, last kafka.Offset) bool {
 	for at = max(at, p.start); at <= last; {
 		if at >= p.end {
-			if p.room(a.rules) <= 0 || a.suspect {
+			if p.capacity(a.rules) <= 0 || a.suspect {
 				return false
 			}
 			p.extend(last + 1)

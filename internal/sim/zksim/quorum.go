@@ -231,7 +231,7 @@ func (t *term) publish() {
 func (t *term) decide(req kmsg.Request, answer func(kmsg.Response)) {
 	now := t.c.w.Now
 	if q, ok := req.(*kmsg.BrokerHeartbeatRequest); ok {
-		t.decider.BrokerHeard(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), now)
+		t.decider.HeartbeatArrived(kafka.BrokerID(q.BrokerID), kafka.BrokerEpoch(q.BrokerEpoch), now)
 	}
 	t.c.check.must(t.decider.Decide(now, req, controller.Context{}, time.Time{}, func(resp kmsg.Response, _ error) { answer(resp) }))
 	t.turn()

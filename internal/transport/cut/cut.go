@@ -77,8 +77,8 @@ func (n *Network) Reaches(id, nodes int) (count int) {
 	return count
 }
 
-// Whole reports whether nothing is cut.
-func (n *Network) Whole() bool {
+// Healed reports whether nothing is cut.
+func (n *Network) Healed() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.cuts) == 0

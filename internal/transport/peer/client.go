@@ -177,9 +177,9 @@ func (c *Client) RequestVersion(ctx context.Context, to Endpoint, req kmsg.Reque
 	}
 }
 
-// Leave closes the connections to all endpoints except one. Pending calls to the others fail
+// CloseOthers closes the connections to all endpoints except one. Pending calls to the others fail
 // immediately with ErrDisconnected instead of waiting for an unresponsive node until they time out.
-func (c *Client) Leave(except Endpoint) {
+func (c *Client) CloseOthers(except Endpoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for to, l := range c.links {

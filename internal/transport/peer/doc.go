@@ -21,5 +21,5 @@
 // connection has a reader goroutine, and there is another one while connecting. Client.Close stops
 // them and waits for them to exit. These goroutines call done, so it must not block.
 //
-// Start with link.go. Client.Connect and Client.Knock use separate connections.
+// Start with link.go. Client.Connect and Client.Probe use separate connections.
 package peer

@@ -282,8 +282,8 @@ func TestTimeoutCostsTheConnection(t *testing.T) {
 	}
 }
 
-// TestLeave tests that after Client.Leave, no call waits for an unresponsive node. Calls to the
-// remaining node should continue.
+// TestLeave tests that after Client.CloseOthers, no call waits for an unresponsive node. Calls to
+// the remaining node should continue.
 func TestLeave(t *testing.T) {
 	still, kept := newNode(t), newNode(t)
 	asked, answer := make(chan struct{}, 2), make(chan struct{})
@@ -300,7 +300,7 @@ func TestLeave(t *testing.T) {
 	c.Send(kept.to, kmsg.NewPtrDescribeClusterRequest(), time.Minute, func(_ kmsg.Response, err error) { other <- err })
 	<-asked
 	<-asked
-	c.Leave(kept.to)
+	c.CloseOthers(kept.to)
 	if err := <-left; !errors.Is(err, ErrDisconnected) {
 		t.Errorf("the node that was left: %v", err)
 	}

@@ -4,9 +4,9 @@ package rpc
 type Trace struct {
 	// WaitsFor names what a Pending of this request waits for, such as "replicas".
 	WaitsFor string
-	// Voluntary is set if the client expects the wait, as in a long poll. Until the Pending's
+	// LongPoll is set if the client expects the wait, as in a long poll. Until the Pending's
 	// deadline, it doesn't make the request slow.
-	Voluntary bool
+	LongPoll bool
 
 	Subjects [4]Subject // the first ones
 	Touched  int        // the number of all subjects

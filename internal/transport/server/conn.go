@@ -563,7 +563,7 @@ func (c *conn) finish(err error) error {
 
 // handle calls the handler for one request.
 func (c *conn) handle(frame []byte) error {
-	if c.login != nil && c.login.Bare() {
+	if c.login != nil && c.login.ExpectsRawToken() {
 		return c.bareToken(frame)
 	}
 	var h header

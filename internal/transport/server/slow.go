@@ -86,7 +86,7 @@ func (c *conn) traceWait(s *slot) {
 }
 
 func (ts *traces) advance(t *trace, next phase, now time.Time) {
-	if t.phase == waiting && t.Voluntary {
+	if t.phase == waiting && t.LongPoll {
 		if t.since.After(ts.voluntaryUntil) {
 			ts.voluntaryFrom = t.since
 		}

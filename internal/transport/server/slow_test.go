@@ -21,7 +21,7 @@ func TestVoluntaryWaits(t *testing.T) {
 		}
 	}
 	poll := func(deadline time.Time) trace {
-		return trace{Trace: rpc.Trace{Voluntary: true}, phase: waiting, deadline: deadline}
+		return trace{Trace: rpc.Trace{LongPoll: true}, phase: waiting, deadline: deadline}
 	}
 	f(trace{phase: waiting, deadline: at(500)}, 0, 300, 0) // for replicas
 	f(poll(at(1500)), 1000, 1200, 200)

@@ -247,5 +247,5 @@ func (l *FileLog) DeletePrefix(_ time.Time, offset kafka.Offset) error {
 // Close closes the file.
 func (l *FileLog) Close() error { return l.file.Close() }
 
-// Storage returns nil, so the log gets no background check.
+// Storage returns nil, so the log gets no scrub.
 func (l *FileLog) Storage() *storage.Log { return nil }

@@ -234,7 +234,7 @@ func TestEveryCallLacksSpace(t *testing.T) {
 		var err error
 		for i := 0; err == nil && i < 25; i++ {
 			patient = w.dir
-			patient.o.Files.SetRoomWait(func(string, error, int) bool { waits++; return true })
+			patient.o.Files.SetSpaceWait(func(string, error, int) bool { waits++; return true })
 			err = w.step()
 			w.dir.Space().Check()
 		}
@@ -361,7 +361,7 @@ func TestLargeFilesSpareTheReserve(t *testing.T) {
 	}
 }
 
-// TestReserveFileOnACrowdedDisk has a disk without room for the whole file.
+// TestReserveFileOnACrowdedDisk has a disk without free space for the whole file.
 func TestReserveFileOnACrowdedDisk(t *testing.T) {
 	s := newSmallDisk(t, DefaultConfig())
 	replaceSpace(s.dir, s.fsys, 8<<20)

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Knock finds out whether anything listens on a node's addresses, without sending anything. It
+// Probe finds out whether anything listens on a node's addresses, without sending anything. It
 // calls done once, and doesn't block. The error is Refused only if all addresses refuse.
-func (c *Client) Knock(to []Endpoint, timeout time.Duration, done func(error)) {
+func (c *Client) Probe(to []Endpoint, timeout time.Duration, done func(error)) {
 	c.mu.Lock()
 	closed := c.closed
 	if !closed {
-		c.tasks.Go(func() { done(c.knock(to, timeout)) })
+		c.tasks.Go(func() { done(c.probe(to, timeout)) })
 	}
 	c.mu.Unlock()
 	if closed {
@@ -19,7 +19,7 @@ func (c *Client) Knock(to []Endpoint, timeout time.Duration, done func(error)) {
 	}
 }
 
-func (c *Client) knock(to []Endpoint, timeout time.Duration) (refusal error) {
+func (c *Client) probe(to []Endpoint, timeout time.Duration) (refusal error) {
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	for _, e := range to {

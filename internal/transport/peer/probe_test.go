@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestKnock(t *testing.T) {
+func TestProbe(t *testing.T) {
 	c := New(Config{Dial: func(_ context.Context, _, address string) (net.Conn, error) {
 		switch address {
 		case "refuses:1":
@@ -27,7 +27,7 @@ func TestKnock(t *testing.T) {
 			to = append(to, Endpoint{h, 1})
 		}
 		result := make(chan error, 1)
-		c.Knock(to, time.Minute, func(err error) { result <- err })
+		c.Probe(to, time.Minute, func(err error) { result <- err })
 		if err := <-result; Refused(err) != refused {
 			t.Errorf("%v: %v", hosts, err)
 		}

@@ -13,19 +13,19 @@ import (
 	"github.com/highwater/highwater/internal/partition/segment"
 )
 
-// Troubles has the logs of a directory that need a check or a repair. The Dir's lock guards it.
-type Troubles struct {
+// RepairQueue has the logs of a directory that need a check or a repair. The Dir's lock guards it.
+type RepairQueue struct {
 	dir    *Dir
 	logs   map[*Log][]kafka.Offset // the suspected segments of each log
 	reread []*Log                  // see CheckRereads
 	scrub  scrubFile
 }
 
-// Troubles returns the part of the directory that deals with damage.
-func (d *Dir) Troubles() *Troubles { return &d.troubles }
+// RepairQueue returns the part of the directory that deals with damage.
+func (d *Dir) RepairQueue() *RepairQueue { return &d.repairQueue }
 
 // add adds l to the logs that Logs returns, with more suspected segments.
-func (t *Troubles) add(l *Log, suspects ...kafka.Offset) {
+func (t *RepairQueue) add(l *Log, suspects ...kafka.Offset) {
 	d := t.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -38,7 +38,7 @@ func (t *Troubles) add(l *Log, suspects ...kafka.Offset) {
 }
 
 // Logs returns the open logs with damage or suspects, sorted by partition.
-func (t *Troubles) Logs() []*Log {
+func (t *RepairQueue) Logs() []*Log {
 	d := t.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,7 +59,7 @@ const rereadBytes = 1 << 20
 
 // CheckRereads verifies the checksums of what was read again in up to n logs, the oldest first.
 // If one is wrong, its segment becomes a suspect.
-func (t *Troubles) CheckRereads(n int) {
+func (t *RepairQueue) CheckRereads(n int) {
 	d := t.dir
 	d.mu.Lock()
 	n = min(n, len(t.reread))
@@ -92,7 +92,7 @@ func (s *Slice) intact() bool {
 }
 
 // Refused returns the partitions whose logs Open has refused because of a damaged segment.
-func (t *Troubles) Refused() []kafka.TopicPartition {
+func (t *RepairQueue) Refused() []kafka.TopicPartition {
 	d := t.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,7 +103,7 @@ func (t *Troubles) Refused() []kafka.TopicPartition {
 }
 
 // Reopen recovers a log that was refused. After an error it remains refused.
-func (t *Troubles) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log, Recovery, error) {
+func (t *RepairQueue) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log, Recovery, error) {
 	d := t.dir
 	l, r, err := d.open(logfile.PartitionDir{Name: p.String(), Partition: p}, c, now, false)
 	if err == nil {
@@ -115,21 +115,22 @@ func (t *Troubles) Reopen(p kafka.TopicPartition, c Config, now time.Time) (*Log
 }
 
 // Refuse closes a log that has met damage, and treats it as if Open had refused it for that reason.
-func (t *Troubles) Refuse(l *Log, why error) {
+func (t *RepairQueue) Refuse(l *Log, why error) {
 	d := t.dir
-	_ = d.Withhold(l) // a new error takes the directory offline
+	_ = d.TakeOffline(l) // a new error takes the directory offline
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refused[l.partition] = why
 }
 
-// absolve withdraws the Doubt that a read of l has caused, once no damage of l is left.
-func (t *Troubles) absolve(l *Log) {
+// clearCorruption withdraws the Corruption that a read of l has caused, once no damage of l is
+// left.
+func (t *RepairQueue) clearCorruption(l *Log) {
 	d := t.dir
 	dir := l.Path() + "/"
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if c, ok := errors.AsType[*logfile.CorruptError](d.doubt); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
-		d.doubt = nil
+	if c, ok := errors.AsType[*logfile.CorruptError](d.corruption); ok && strings.HasPrefix(c.File, dir) && len(l.Damage()) == 0 {
+		d.corruption = nil
 	}
 }

@@ -61,7 +61,7 @@ func TestRefusedReplicaIsCreatedLater(t *testing.T) {
 	wantErr(t, "lookup", err, kerr.KafkaStorageError)
 	w.fsys.SetCapacity(0)
 	w.dir.Space().Check()
-	w.set.RoomReturned(t0)
+	w.set.SpaceFreed(t0)
 	wantState(t, "append", appendTo(t, w.get("b", 0), -1, batch(t, 1, t0.UnixMilli(), -1, 0)), "ok")
 }
 

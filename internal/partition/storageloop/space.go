@@ -9,21 +9,21 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// RoomOptions configures a RoomWatch.
-type RoomOptions struct {
+// SpaceOptions configures a SpaceMonitor.
+type SpaceOptions struct {
 	Files *storage.Files // all directories that use it are watched
 	Log   *slog.Logger
-	// Returned is called after a directory has stopped being full. Calls may overlap.
-	Returned func()
+	// Freed is called after a directory has stopped being full. Calls may overlap.
+	Freed func()
 	// GiveUp reports whether a write that has waited this long for space in dir must fail.
 	GiveUp func(dir string, waited time.Duration) bool
 }
 
-// RoomWatch measures the free space of a node's directories, and logs when one becomes full or has
-// room again. It is not part of Loop, because a controller has none, and because the goroutines of
-// a Loop may be waiting for space.
-type RoomWatch struct {
-	o RoomOptions
+// SpaceMonitor measures the free space of a node's directories, and logs when one becomes full or
+// has free space again. It is not part of Loop, because a controller has none, and because the
+// goroutines of a Loop may be waiting for space.
+type SpaceMonitor struct {
+	o SpaceOptions
 	// seen has a channel of capacity 1 for each directory, with the result of its last check. It is
 	// empty while a check runs.
 	seen map[*storage.Dir]chan disk.Usage
@@ -35,16 +35,16 @@ type RoomWatch struct {
 	lastWait map[string]time.Time
 }
 
-// NewRoomWatch returns a RoomWatch, and makes writes wait for space from now on. Call it before the
-// first directory is opened.
-func NewRoomWatch(o RoomOptions) *RoomWatch {
-	w := &RoomWatch{o: o, stop: make(chan struct{}), lastWait: map[string]time.Time{}}
-	o.Files.SetRoomWait(w.wait)
+// NewSpaceMonitor returns a SpaceMonitor, and makes writes wait for space from now on. Call it
+// before the first directory is opened.
+func NewSpaceMonitor(o SpaceOptions) *SpaceMonitor {
+	w := &SpaceMonitor{o: o, stop: make(chan struct{}), lastWait: map[string]time.Time{}}
+	o.Files.SetSpaceWait(w.wait)
 	return w
 }
 
 // Start checks all directories, which creates their reserve files, and then does so once a second.
-func (w *RoomWatch) Start() {
+func (w *SpaceMonitor) Start() {
 	w.checkAll()
 	w.await(nil)
 	w.done.Go(func() {
@@ -65,18 +65,18 @@ func (w *RoomWatch) Start() {
 const checkPatience = 5 * time.Second
 
 // Stop ends the checks.
-func (w *RoomWatch) Stop() {
+func (w *SpaceMonitor) Stop() {
 	close(w.stop)
 	w.done.Wait()
 	w.await(time.After(checkPatience))
 }
 
 // await waits until no check runs, or until late.
-func (w *RoomWatch) await(late <-chan time.Time) {
+func (w *SpaceMonitor) await(late <-chan time.Time) {
 	for _, last := range w.seen {
 		select {
-		case room := <-last:
-			last <- room
+		case usage := <-last:
+			last <- usage
 		case <-late:
 			return
 		}
@@ -85,7 +85,7 @@ func (w *RoomWatch) await(late <-chan time.Time) {
 
 // checkAll starts a check of each directory whose last one has ended. Each has its own goroutine,
 // so that a disk that hangs holds up no other.
-func (w *RoomWatch) checkAll() {
+func (w *SpaceMonitor) checkAll() {
 	seen := map[*storage.Dir]chan disk.Usage{}
 	for _, d := range w.o.Files.Dirs() {
 		last := w.seen[d]
@@ -103,7 +103,7 @@ func (w *RoomWatch) checkAll() {
 	w.seen = seen
 }
 
-func (w *RoomWatch) check(d *storage.Dir, was disk.Usage) disk.Usage {
+func (w *SpaceMonitor) check(d *storage.Dir, was disk.Usage) disk.Usage {
 	is := d.Space().Check()
 	returned := is.Resumes != was.Resumes
 	if !was.Full && (is.Full || returned) {
@@ -116,31 +116,31 @@ func (w *RoomWatch) check(d *storage.Dir, was disk.Usage) disk.Usage {
 		select {
 		case <-w.stop: // Stop may have returned
 		default:
-			w.o.Returned()
+			w.o.Freed()
 		}
 	}
 	return is
 }
 
 const (
-	// roomPause is the time between two attempts of a write that waits for space.
-	roomPause = 50 * time.Millisecond
-	// roomQuiet is the time without a wait after which the next one is logged again.
-	roomQuiet = time.Minute
+	// spacePause is the time between two attempts of a write that waits for space.
+	spacePause = 50 * time.Millisecond
+	// spaceQuiet is the time without a wait after which the next one is logged again.
+	spaceQuiet = time.Minute
 )
 
-func (w *RoomWatch) wait(dir string, err error, waits int) bool {
-	if w.o.GiveUp(dir, time.Duration(waits)*roomPause) {
+func (w *SpaceMonitor) wait(dir string, err error, waits int) bool {
+	if w.o.GiveUp(dir, time.Duration(waits)*spacePause) {
 		return false
 	}
 	w.mu.Lock()
-	first := time.Since(w.lastWait[dir]) > roomQuiet
+	first := time.Since(w.lastWait[dir]) > spaceQuiet
 	w.lastWait[dir] = time.Now()
 	w.mu.Unlock()
 	if first {
 		w.o.Log.Error("disk has no space left, not even in the reserve file; writes wait until you free some", "dir", dir, "error", err)
 	}
-	time.Sleep(roomPause)
+	time.Sleep(spacePause)
 	return true
 }
 
@@ -148,9 +148,10 @@ const (
 	// fullRetentionCheck is how often a full directory applies retention, at least. It also ends
 	// the wait after DeleteRecords. The value is a guess.
 	fullRetentionCheck = 3 * time.Second
-	// checkpointRoom is the free space below which a full directory skips the checkpoints that only
-	// shorten the next start. Each would cost a piece of the reserve file. The value is a guess.
-	checkpointRoom = 256 << 10
+	// checkpointSpace is the free space below which a full directory skips the checkpoints that
+	// only shorten the next start. Each would cost a piece of the reserve file. The value is a
+	// guess.
+	checkpointSpace = 256 << 10
 	// afterAnyDelay is as long as the longest delay before a removal.
 	afterAnyDelay = storage.Never
 )
@@ -158,5 +159,5 @@ const (
 // exhausted reports whether the disk is too full for checkpoints that can wait.
 func (d *dirLoop) exhausted() bool {
 	r := d.dir.Space().Usage()
-	return r.Full && r.Free < checkpointRoom
+	return r.Full && r.Free < checkpointSpace
 }

@@ -60,7 +60,7 @@ func (l *Log) AppendMarkers(v *record.Validated, now time.Time) (Appended, error
 	return l.appendCopies(&part, LeaderAppend{Now: now, Origin: record.Replica, markers: true})
 }
 
-// admitLocked returns an error if the directory has no room for an append.
+// admitLocked returns an error if the directory has no free space for an append.
 func (l *Log) admitLocked(v *record.Validated, a LeaderAppend) error {
 	d := l.dir
 	if full := d.space.Spend(len(v.Bytes)); !full && (!l.future || d.space.CanSpare(len(v.Bytes))) || l.vital(v, a) {
@@ -86,7 +86,7 @@ func (l *Log) writeBatches(f vfs.File, v *record.Validated, a LeaderAppend, size
 		if !l.hasCheckpoints() { // the quorum can't go on without its records
 			_, err = f.WriteAt(v.Bytes, size)
 		} else if l.vital(v, a) {
-			_, err = d.space.WriteVital(f, v.Bytes, size)
+			_, err = d.space.WriteFromReserve(f, v.Bytes, size)
 		}
 		if err == nil {
 			return nil
@@ -111,7 +111,7 @@ func (l *Log) writeBatches(f vfs.File, v *record.Validated, a LeaderAppend, size
 // newLogBytes is about the space that the directory and the files of an empty log take.
 const newLogBytes = 16 << 10
 
-// admitLog returns an error if the directory has no room for a new log.
+// admitLog returns an error if the directory has no free space for a new log.
 func (d *Dir) admitLog(l *Log) error {
 	if d.space.Spend(newLogBytes) && (l.future || !kafka.IsInternalTopic(l.partition.Topic) && !d.space.CanSpare(newLogBytes)) {
 		return fmt.Errorf("create log %s: %w", l.path, errFull)

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// Chores lists the logs of a directory that may need a sync or a removal, now or later.
-type Chores struct {
+// PendingWork lists the logs of a directory that may need a sync or a removal, now or later.
+type PendingWork struct {
 	dir *Dir
 
 	mu   sync.Mutex // taken last
 	logs []*Log
 }
 
-// Chores returns the list of the logs with background work.
-func (d *Dir) Chores() *Chores { return &d.chores }
+// PendingWork returns the list of the logs with background work.
+func (d *Dir) PendingWork() *PendingWork { return &d.pendingWork }
 
 // enlist must be called after a change that can make hasChores true.
-func (c *Chores) enlist(l *Log) {
+func (c *PendingWork) enlist(l *Log) {
 	if l.enlisted.Load() || l.enlisted.Swap(true) {
 		return
 	}
@@ -36,17 +36,17 @@ func (l *Log) hasChores() bool {
 
 // FlushDue returns the logs that need a Flush now because flush.ms has passed or a segment has
 // rolled.
-func (c *Chores) FlushDue(now time.Time) []*Log {
+func (c *PendingWork) FlushDue(now time.Time) []*Log {
 	return c.due(func(l *Log) bool { return l.FlushDue(now) })
 }
 
 // RemovalDue returns the logs with deleted files that are past their removal delay.
-func (c *Chores) RemovalDue(now time.Time) []*Log {
+func (c *PendingWork) RemovalDue(now time.Time) []*Log {
 	return c.due(func(l *Log) bool { due := l.removals.next.Load(); return due != nil && !due.After(now) })
 }
 
 // due returns the listed logs for which want returns true, in order. It drops those without chores.
-func (c *Chores) due(want func(*Log) bool) (out []*Log) {
+func (c *PendingWork) due(want func(*Log) bool) (out []*Log) {
 	d := c.dir
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,9 +11,9 @@ import (
 	"github.com/highwater/highwater/internal/partition/storage"
 )
 
-// RoomReturned creates the replicas that a full directory has refused. Call it when a directory is
+// SpaceFreed creates the replicas that a full directory has refused. Call it when a directory is
 // no longer full.
-func (s *Set) RoomReturned(now time.Time) {
+func (s *Set) SpaceFreed(now time.Time) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	defer s.noteReplaced()

@@ -1,13 +1,13 @@
 package storage
 
-// A survey reads a segment and finds the ranges that are damaged.
+// A scan reads a segment and finds the ranges that are damaged.
 //
 // The checksum covers neither a batch's offset nor its leader epoch. These are compared with the
 // neighboring batches and segments, the offset index and the leader epoch history. A gap between
 // offsets is no damage by itself: compaction leaves gaps, and followers copy them. Only the
 // list of segments shows whether a closed segment lacks something.
 //
-// The length isn't covered either. So after a damaged batch, the survey has to search for the next
+// The length isn't covered either. So after a damaged batch, the scan has to search for the next
 // one. Records can contain anything, also whole batches. Therefore a find only counts if intact
 // batches lead from it to a position that the index or the end of the file confirms.
 
@@ -24,10 +24,10 @@ import (
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// surveyor is the state of a survey.
-type surveyor struct {
+// scanner is the state of a scan.
+type scanner struct {
 	*segment.Window
-	surveyResult
+	scanResult
 	l      *Log
 	s      *segment.Segment
 	end    kafka.Offset // no batch of the segment reaches it
@@ -40,12 +40,12 @@ type surveyor struct {
 	index     map[int64]kafka.Offset // the offset index by position; nil until it is needed
 	entries   segment.IndexCheck
 
-	next kafka.Offset    // after the last batch that counts as intact
-	last *segment.Placed // that batch, or nil if damage follows it
+	next kafka.Offset         // after the last batch that counts as intact
+	last *segment.IntactBatch // that batch, or nil if damage follows it
 }
 
-// surveyResult is what a survey has found in a segment.
-type surveyResult struct {
+// scanResult is what a scan has found in a segment.
+type scanResult struct {
 	found   segment.Damages // the End of the last one is only set when an intact batch follows
 	digest  uint64          // of the intact batches
 	thinned bool            // it lacks records above the log start, outside of the damage
@@ -53,10 +53,10 @@ type surveyResult struct {
 	wrongIndex string
 }
 
-// newSurvey notes what a segment should hold now. The caller must hold the log's lock.
-func (h *Health) newSurvey(s *segment.Segment) *surveyor {
+// newScanner notes what a segment should hold now. The caller must hold the log's lock.
+func (h *Health) newScanner(s *segment.Segment) *scanner {
 	l := h.log
-	v := &surveyor{l: l, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
+	v := &scanner{l: l, s: s, end: l.view.Load().baseAfter(s), next: s.Base, size: s.Size(), compacted: l.Compacted()}
 	if v.sealed = v.end < math.MaxInt64; !v.sealed {
 		v.end = s.Next()
 	}
@@ -64,13 +64,13 @@ func (h *Health) newSurvey(s *segment.Segment) *surveyor {
 	return v
 }
 
-// surveyAtStart attaches the damage that begins below the recovery point. Recovery ends the log at
+// scanAtStart attaches the damage that begins below the recovery point. Recovery ends the log at
 // any other.
-func (l *opening) surveyAtStart(s *segment.Segment) error {
+func (l *opening) scanAtStart(s *segment.Segment) error {
 	l.view.Store(&view{l.segments})
 	l.recovery.Store(l.recoveryPoint)
-	l.surveyed = s
-	v := l.health.newSurvey(s)
+	l.scanned = s
+	v := l.health.newScanner(s)
 	if v.listed.Size == s.Size() && l.recoveryPoint < v.end {
 		v.known = l.recoveryPoint
 	}
@@ -79,8 +79,8 @@ func (l *opening) surveyAtStart(s *segment.Segment) error {
 	return err
 }
 
-// read surveys the file that has the segment's name.
-func (v *surveyor) read(uncached bool, pace func(int) error) error {
+// read scans the file that has the segment's name.
+func (v *scanner) read(uncached bool, pace func(int) error) error {
 	mode := vfs.ReadOnly
 	if uncached {
 		mode = vfs.ReadUncached
@@ -93,7 +93,7 @@ func (v *surveyor) read(uncached bool, pace func(int) error) error {
 	return v.readFile(f, pace)
 }
 
-func (v *surveyor) readFile(f vfs.File, pace func(int) error) error {
+func (v *scanner) readFile(f vfs.File, pace func(int) error) error {
 	onDisk, err := f.Size()
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (v *surveyor) readFile(f vfs.File, pace func(int) error) error {
 const reasonMissing = "the segment is missing, or has lost its end"
 
 // compareWithList adds the damage that only the list shows, and what each range should hold.
-func (v *surveyor) compareWithList(onDisk int64) {
+func (v *scanner) compareWithList(onDisk int64) {
 	want := v.listed
 	early := v.sealed && v.next < v.end && v.found.Last(v.size) == nil
 	switch {
@@ -154,11 +154,11 @@ func (v *surveyor) compareWithList(onDisk int64) {
 }
 
 // addTail adds a range from a position to the end of the segment.
-func (v *surveyor) addTail(kind segment.Kind, first kafka.Offset, from int64, reason string) {
+func (v *scanner) addTail(kind segment.Kind, first kafka.Offset, from int64, reason string) {
 	v.found = append(v.found, segment.Damage{Kind: kind, First: first, End: v.end, From: from, To: v.size, Segment: v.s.Base, File: v.s.File.Path(), Reason: reason})
 }
 
-func (v *surveyor) run(onDisk int64) {
+func (v *scanner) run(onDisk int64) {
 	for pos := int64(0); pos < v.Size && v.Err == nil; {
 		b, fault := v.Batch(pos)
 		if fault != "" {
@@ -176,7 +176,7 @@ func (v *surveyor) run(onDisk int64) {
 		pos = b.To
 	}
 	if v.next < v.known && v.last != nil && v.last.AfterDamage {
-		v.distrustLast()
+		v.rejectLast()
 	}
 
 	if n := len(v.found); n > 0 && v.last == nil {
@@ -185,7 +185,7 @@ func (v *surveyor) run(onDisk int64) {
 }
 
 // place compares a batch with its surroundings. It returns what is wrong, or accepts the batch.
-func (v *surveyor) place(b *segment.Placed) (fault string) {
+func (v *scanner) place(b *segment.IntactBatch) (fault string) {
 	if b.First < v.s.Base || b.Next <= b.First || b.Next > v.end || !v.s.Fits(b.Next-1) {
 		return fmt.Sprintf("the batch begins at offset %d, but the segment has the offsets %d to %d", b.First, v.s.Base, v.end-1)
 	}
@@ -208,7 +208,7 @@ func (v *surveyor) place(b *segment.Placed) (fault string) {
 			return fmt.Sprintf("the batch begins at offset %d after a gap, but the index has offset %d for it", b.First, o)
 		}
 		if v.last != nil && v.last.AfterDamage {
-			v.distrustLast()
+			v.rejectLast()
 		}
 	}
 	if fault := v.checkEpoch(b); fault != "" {
@@ -220,7 +220,7 @@ func (v *surveyor) place(b *segment.Placed) (fault string) {
 		v.found[len(v.found)-1].End = max(v.firstOffset(b), v.next)
 	}
 	if v.last == nil {
-		v.last = new(segment.Placed)
+		v.last = new(segment.IntactBatch)
 	}
 	v.thinned = v.thinned || !b.Full || b.AfterGap() && !b.AfterDamage && b.First > v.l.start.Load()
 	*v.last, v.next, v.digest = *b, b.Next, v.digest+b.Digest
@@ -229,8 +229,8 @@ func (v *surveyor) place(b *segment.Placed) (fault string) {
 
 // checkEpoch compares a batch with the leader epoch history. If a neighbor contradicts the history
 // in the same way, it is the history that is wrong.
-func (v *surveyor) checkEpoch(b *segment.Placed) (fault string) {
-	contradicts := func(o *segment.Placed) bool {
+func (v *scanner) checkEpoch(b *segment.IntactBatch) (fault string) {
+	contradicts := func(o *segment.IntactBatch) bool {
 		want, ok := v.l.epochs.at(o.Next - 1)
 		return ok && o.Epoch == b.Epoch && o.Epoch != want
 	}
@@ -247,7 +247,7 @@ func (v *surveyor) checkEpoch(b *segment.Placed) (fault string) {
 }
 
 // firstOffset returns the exact first offset of a batch.
-func (v *surveyor) firstOffset(b *segment.Placed) kafka.Offset {
+func (v *scanner) firstOffset(b *segment.IntactBatch) kafka.Offset {
 	if !b.Legacy {
 		return b.First
 	}
@@ -261,27 +261,27 @@ func (v *surveyor) firstOffset(b *segment.Placed) kafka.Offset {
 }
 
 // damaged adds the bytes between two positions to the result.
-func (v *surveyor) damaged(from, to int64, reason string) {
+func (v *scanner) damaged(from, to int64, reason string) {
 	if v.last != nil && v.last.AfterGap() {
-		v.distrustLast()
+		v.rejectLast()
 	}
 	v.add(from, to, reason)
 }
 
-// distrustLast counts the last batch as damaged, because it has damage on one side and a gap on the
+// rejectLast counts the last batch as damaged, because it has damage on one side and a gap on the
 // other. So nothing confirms its offset. In a compacted log that is normal.
-func (v *surveyor) distrustLast() {
+func (v *scanner) rejectLast() {
 	if !v.compacted {
 		v.dropLast("the batch lies between a gap and damaged bytes")
 	}
 }
 
-func (v *surveyor) dropLast(reason string) {
+func (v *scanner) dropLast(reason string) {
 	v.next, v.digest = v.last.Before, v.digest-v.last.Digest
 	v.add(v.last.Pos, v.last.To, reason)
 }
 
-func (v *surveyor) add(from, to int64, reason string) {
+func (v *scanner) add(from, to int64, reason string) {
 	v.last = nil
 	if n := len(v.found); n > 0 && v.found[n-1].To == from {
 		v.found[n-1].To = to
@@ -296,7 +296,7 @@ const confirmingBytes = 4 << 20
 
 // search returns the position of the first intact batch after the damaged one at pos, or the size
 // of the file. claimed is where that batch ends according to its header, or 0.
-func (v *surveyor) search(pos, claimed int64) int64 {
+func (v *scanner) search(pos, claimed int64) int64 {
 	if claimed > 0 && claimed < v.Size {
 		if _, fault := v.Batch(claimed); fault == "" {
 			return claimed
@@ -322,7 +322,7 @@ func (v *surveyor) search(pos, claimed int64) int64 {
 }
 
 // indexed returns the offset that the index has for a position.
-func (v *surveyor) indexed(pos int64) (kafka.Offset, bool) {
+func (v *scanner) indexed(pos int64) (kafka.Offset, bool) {
 	if v.index == nil {
 		v.index = v.s.IndexedPositions()
 	}

@@ -25,15 +25,15 @@ type crowded struct {
 	dir      *storage.Dir
 	log      *storage.Log
 	loop     *Loop
-	said     strings.Builder // by the RoomWatch
+	said     strings.Builder // by the SpaceMonitor
 	returned int
 }
 
 func newCrowded(t *testing.T) *crowded {
 	c := &crowded{t: t, fsys: vfs.NewMem()}
 	files := storage.NewFiles(c.fsys, 100)
-	watch := NewRoomWatch(RoomOptions{
-		Files: files, Log: slog.New(slog.NewTextHandler(&c.said, nil)), Returned: func() { c.returned++ },
+	watch := NewSpaceMonitor(SpaceOptions{
+		Files: files, Log: slog.New(slog.NewTextHandler(&c.said, nil)), Freed: func() { c.returned++ },
 		GiveUp: func(_ string, waited time.Duration) bool { return waited >= time.Minute },
 	})
 	c.must(c.fsys.MkdirAll("d"))
@@ -175,7 +175,7 @@ func TestHangingDiskHoldsUpNoOther(t *testing.T) {
 		fsys := &hangingSpace{FS: c.fsys, release: make(chan struct{})}
 		defer close(fsys.release)
 		files := storage.NewFiles(fsys, 100)
-		watch := NewRoomWatch(RoomOptions{Files: files, Log: quiet, Returned: func() {}})
+		watch := NewSpaceMonitor(SpaceOptions{Files: files, Log: quiet, Freed: func() {}})
 		for _, name := range []string{"a", "d"} {
 			c.must(c.fsys.MkdirAll(name))
 			var err error

@@ -22,8 +22,9 @@ import (
 	"github.com/highwater/highwater/internal/kerr"
 )
 
-// Survey asks the replicas of leaderless partitions where their logs end. The zero value is empty.
-type Survey struct {
+// LogEndQuery asks the replicas of leaderless partitions where their logs end. The zero value is
+// empty.
+type LogEndQuery struct {
 	Task
 	copies   map[Partition][]*Copy
 	byBroker map[kafka.BrokerID][]*Copy
@@ -70,7 +71,7 @@ func (c Copy) String() string {
 	return fmt.Sprintf("broker %d: end offset %d, leader epoch %d", c.Broker, c.End, c.Epoch)
 }
 
-// MayAnswer reports whether the copy is unknown, but another survey may describe it.
+// MayAnswer reports whether the copy is unknown, but another query may describe it.
 func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
 
 // TooNew reports whether the last record has a higher leader epoch than the partition. The metadata
@@ -78,7 +79,7 @@ func (c Copy) MayAnswer() bool { return c.Err != nil && !permanent(c.Err) }
 func (c Copy) TooNew() bool { return c.low > c.of.LeaderEpoch }
 
 // Add adds a partition. It must be called before Start.
-func (s *Survey) Add(p Partition, candidates []Candidate) {
+func (s *LogEndQuery) Add(p Partition, candidates []Candidate) {
 	if s.copies == nil {
 		s.copies, s.byBroker = map[Partition][]*Copy{}, map[kafka.BrokerID][]*Copy{}
 	}
@@ -94,9 +95,9 @@ func (s *Survey) Add(p Partition, candidates []Candidate) {
 	}
 }
 
-// AskSupersets makes the survey also compare the copies of a partition with that of its last
+// AskSupersets makes the query also compare the copies of a partition with that of its last
 // leader, for Supersets. It must be called after Add and before Start.
-func (s *Survey) AskSupersets(p Partition, leader kafka.BrokerID) {
+func (s *LogEndQuery) AskSupersets(p Partition, leader kafka.BrokerID) {
 	if i := slices.IndexFunc(s.copies[p], func(c *Copy) bool { return c.Broker == leader }); i >= 0 {
 		for _, c := range s.copies[p] {
 			c.leader = s.copies[p][i]
@@ -104,9 +105,9 @@ func (s *Survey) AskSupersets(p Partition, leader kafka.BrokerID) {
 	}
 }
 
-// Copies returns the results for the given candidates. ok is false if another survey is needed,
+// Copies returns the results for the given candidates. ok is false if another query is needed,
 // because the partition or a candidate is new. A new candidate is ignored if the time is up.
-func (s *Survey) Copies(p Partition, candidates []Candidate) (copies []Copy, ok bool) {
+func (s *LogEndQuery) Copies(p Partition, candidates []Candidate) (copies []Copy, ok bool) {
 	if s == nil || s.copies[p] == nil {
 		return nil, false
 	}
@@ -139,7 +140,7 @@ func Best(copies []Copy) kafka.BrokerID {
 }
 
 // Supersets returns the copies that have every record of the last leader's copy, and more. A leader
-// loses records in a power cut or with its disk. led is the epoch in which it was the leader.
+// loses records in a power failure or with its disk. led is the epoch in which it was the leader.
 func Supersets(copies []Copy, leader kafka.BrokerID, led kafka.LeaderEpoch) []Copy {
 	found := Containing(copies, leader, led)
 	if len(found) == 0 {
@@ -175,7 +176,7 @@ const (
 )
 
 // askEnds asks one broker for the end offsets of its copies.
-func (s *Survey) askEnds(copies []*Copy) {
+func (s *LogEndQuery) askEnds(copies []*Copy) {
 	req := &kmsg.ListOffsetsRequest{ReplicaID: anyReplica}
 	for i, c := range copies {
 		if i == 0 || copies[i-1].of.Topic != c.of.Topic {
@@ -210,7 +211,7 @@ func (s *Survey) askEnds(copies []*Copy) {
 type fetched func(*Copy) (*kmsg.FetchResponseTopicPartition, error)
 
 // fetchAtEnds sends one broker a Fetch at the ends of its copies, with the given last epochs.
-func (s *Survey) fetchAtEnds(copies []*Copy, epoch func(*Copy) kafka.LeaderEpoch, then func(fetched)) {
+func (s *LogEndQuery) fetchAtEnds(copies []*Copy, epoch func(*Copy) kafka.LeaderEpoch, then func(fetched)) {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.SessionEpoch, req.MaxBytes = -1, -1, 1
 	for i, c := range copies {
@@ -239,7 +240,7 @@ func (s *Survey) fetchAtEnds(copies []*Copy, epoch func(*Copy) kafka.LeaderEpoch
 }
 
 // askEpochs takes one step of the binary search for each of one broker's copies.
-func (s *Survey) askEpochs(copies []*Copy) {
+func (s *LogEndQuery) askEpochs(copies []*Copy) {
 	s.fetchAtEnds(copies, (*Copy).middle, func(answer fetched) {
 		s.advance(copies, s.askEpochs, func(c *Copy) error {
 			switch p, err := answer(c); {
@@ -265,7 +266,7 @@ func (c *Copy) middle() kafka.LeaderEpoch { return c.low + (c.high-c.low)/2 }
 
 // advance calls take for each copy. It repeats the request for those that failed, and continues the
 // search for the others.
-func (s *Survey) advance(copies []*Copy, repeat func([]*Copy), take func(*Copy) error) {
+func (s *LogEndQuery) advance(copies []*Copy, repeat func([]*Copy), take func(*Copy) error) {
 	var failed, searching []*Copy
 	for _, c := range copies {
 		switch c.Err = take(c); {
@@ -289,7 +290,7 @@ func (s *Survey) advance(copies []*Copy, repeat func([]*Copy), take func(*Copy) 
 
 // compare looks at the partitions of these copies. If a copy is longer and newer than the last
 // leader's, it asks where the epoch of that leader's last record ends in the copy.
-func (s *Survey) compare(copies []*Copy) {
+func (s *LogEndQuery) compare(copies []*Copy) {
 	var brokers []kafka.BrokerID
 	due, leaders := map[kafka.BrokerID][]*Copy{}, map[*Copy]*Copy{}
 	for _, answered := range copies {
@@ -309,7 +310,7 @@ func (s *Survey) compare(copies []*Copy) {
 
 // askExtends asks one broker whether each of its copies contains all records of the last leader's
 // copy. leaders maps each copy to that of its partition's last leader.
-func (s *Survey) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
+func (s *LogEndQuery) askExtends(copies []*Copy, leaders map[*Copy]*Copy) {
 	s.fetchAtEnds(copies, func(c *Copy) kafka.LeaderEpoch { return leaders[c].Epoch }, func(answer fetched) {
 		var failed []*Copy
 		for _, c := range copies {
