@@ -14,7 +14,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// HeaderKey is the key of the record header that has our additions. docs/mirror-topics.md
+// HeaderKey is the key of the record header that has our additions. docs/internals/mirror.md
 // describes all formats.
 const HeaderKey = "highwater"
 
