@@ -232,7 +232,15 @@ func TestValidateClientMetrics(t *testing.T) {
 
 func TestMarkdown(t *testing.T) {
 	page := Markdown()
-	for _, want := range []string{"| `highwater.compression.validation` | string | `full` | [full, header] | read-only | in force | How thoroughly", "| `retention.ms` | long | `604800000` | [-1,...] | `log.retention.ms`, `log.retention.minutes`, `log.retention.hours` | in force |", "| `num.io.threads` | int | `8` | [1,...] | cluster-wide | no effect: there are no thread pools", "| `node.id` | int | required |"} {
+	for _, want := range []string{
+		"| `highwater.compression.validation` | string | `full` | [full, header] |  | How thoroughly",
+		"| `message.max.bytes` | int | `1048588` | [0,...] | cluster-wide |",
+		"| `retention.ms` | long | `604800000` | [-1,...] | `log.retention.ms`, `log.retention.minutes`, `log.retention.hours` |",
+		"| `background.threads` | int | `10` | [1,...] | there are no thread pools",
+		"| `num.io.threads` | int | `8` | [1,...] | likewise |",
+		"(**refused:** Java plug-ins cannot be loaded) |",
+		"| `node.id` | int | required |",
+	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q", want)
 		}

@@ -52,9 +52,9 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.recovery.waiting.for", Type: List, Default: "", Importance: Low, Update: ClusterWide, Ours: true,
 		Effect: InForce, Doc: "Set by the controller, and not by hand: the brokers for which a recovered quorum still waits."},
 	{Name: "highwater.scrub.bytes.per.second", Type: Long, Default: "10485760", Check: atLeast(1024), Importance: Low, Update: ReadOnly, Ours: true,
-		Effect: InForce, Doc: "The rate at which the background check reads each log directory."},
+		Effect: InForce, Doc: "The rate at which the scrub reads each log directory."},
 	{Name: "highwater.scrub.interval.ms", Type: Long, Default: "604800000", Check: atLeast(0), Importance: Medium, Update: ReadOnly, Ours: true,
-		Effect: InForce, Doc: "How often the background check reads all segments, to find damage before a reader does. 0 turns it off. " +
+		Effect: InForce, Doc: "How often the scrub reads all segments, to find damage before a reader does. 0 turns it off. " +
 			"Damage that a reader finds is still repaired."},
 	{Name: "highwater.server.log.file", Type: String, Default: "", Importance: Low, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "File for the server's own log, in addition to standard output. Empty means no file."},
