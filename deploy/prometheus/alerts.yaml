@@ -1,4 +1,5 @@
 # Alert rules for Highwater. List this file under rule_files in prometheus.yml.
+# Each runbook_url names a page of docs/runbooks. Change its prefix to use your own copy.
 #
 # They expect one job for each cluster, which scrapes /metrics of every broker and every controller.
 # "critical" means that clients are failing or data is at risk. "warning" can wait for the morning.
@@ -12,6 +13,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no active controller, so no partition can fail over."
           action: "Start the stopped controllers, and leave the brokers running. If most controllers have lost their disks, follow docs/operations/quorum-loss.md."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/quorum-lost.md
 
       - alert: HighwaterPartitionsOffline
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
@@ -20,6 +22,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have no leader, and can't be read or written."
           action: "Run highwater doctor, and start the brokers that it names. An unclean election is the last resort, because it can lose records."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/partitions-offline.md
 
       - alert: HighwaterWritesRefused
         expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
@@ -28,6 +31,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have fewer than min.insync.replicas in sync, and refuse writes with acks=all."
           action: "Run highwater doctor to see which replicas are missing and why. Stop no further broker."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/broker-lagging.md
 
       - alert: HighwaterUncleanElection
         expr: max by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
@@ -35,6 +39,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has elected a leader that was not in sync. Acknowledged records may be lost."
           action: "Find the partitions in the active controller's log, and tell their users. See docs/operations/unclean-election.md."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/unclean-election.md
 
       - alert: HighwaterBrokerLagging
         expr: sum by (job, follower) (highwater_follower_out_of_sync_partitions) > 0
@@ -43,6 +48,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.follower }} of {{ $labels.job }} is out of sync in {{ $value }} partitions."
           action: "Run highwater doctor. If the broker runs, check its disk, its network and forgotten replication throttles."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/broker-lagging.md
 
       - alert: HighwaterFollowersFlapping
         expr: sum by (job) (rate(kafka_server_replicamanager_isrshrinks_total[5m])) > 0
@@ -51,6 +57,7 @@ groups:
         annotations:
           summary: "Followers in {{ $labels.job }} keep dropping out of the ISR."
           action: "Run highwater isr-changes to find the broker, and check its disk and its network."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/node-unreliable.md
 
   - name: highwater-nodes
     rules:
@@ -62,6 +69,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} doesn't answer scrapes."
           action: "Check the machine and the node's log, and start the node. Ask highwater safe before you stop another one."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/node-down.md
 
       - alert: HighwaterNodeNotReady
         expr: highwater_ready == 0
@@ -70,6 +78,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs, but is not ready."
           action: "GET /readyz gives the reason. A node that is recovering its logs only needs time."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/node-down.md
 
       - alert: HighwaterNodeUnreliable
         expr: sum by (job, instance) (increase(highwater_liveness_verdicts_total{verdict=~".*_silent"}[1h])) > 2
@@ -77,6 +86,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has repeatedly found another node silent."
           action: "Its log names the other node and the evidence. Check that host and the link to it."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/node-unreliable.md
 
       - alert: HighwaterDiskAlmostFull
         expr: highwater_disk_free_bytes / highwater_disk_size_bytes < 0.1
@@ -85,6 +95,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free. When it is full, the directory refuses records."
           action: "Enlarge the disk, lower retention.ms of the largest topics, or move replicas with highwater balance. Don't delete files by hand."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-full.md
 
       - alert: HighwaterDiskFull
         expr: highwater_disk_full == 1
@@ -92,6 +103,7 @@ groups:
         annotations:
           summary: "{{ $labels.directory }} on {{ $labels.instance }} is full, and refuses records."
           action: "Enlarge the disk, delete a topic, or lower retention.ms of a large one. Writes then resume by themselves. highwater doctor says how much is needed."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-full.md
 
       - alert: HighwaterDiskFillingUp
         expr: predict_linear(highwater_disk_free_bytes[1h], 6 * 3600) < 0 and highwater_disk_free_bytes / highwater_disk_size_bytes < 0.4
@@ -100,6 +112,7 @@ groups:
         annotations:
           summary: "At the rate of the last hour, the disk of {{ $labels.directory }} on {{ $labels.instance }} will be full within six hours."
           action: "Find the growing topic with kafka_log_log_size, and check its retention."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-full.md
 
       - alert: HighwaterLogOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0 or kafka_server_replicamanager_offlinereplicacount > 0
@@ -107,6 +120,7 @@ groups:
         annotations:
           summary: "A log directory or a replica on {{ $labels.instance }} has failed."
           action: "The node's log has the error. For a directory, repair or replace the disk, and run highwater revive-dir. For a replica that stays offline, stop the node and follow the advice of highwater fsck."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/log-offline.md
 
       - alert: HighwaterCompactionFailing
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
@@ -114,7 +128,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} logs on {{ $labels.instance }} can't be compacted, and grow without limit."
-          action: "The node's log names the partitions and the error. Check them with highwater fsck."
+          action: "The node's log names the partitions and the error. highwater doctor names damaged records."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/compaction-failing.md
 
       - alert: HighwaterFileDescriptorsLow
         expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) highwater_ready
@@ -123,6 +138,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors. New connections will fail soon."
           action: "Look for a client that leaks connections, or raise the limit and restart the node."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/file-descriptors.md
 
       - alert: HighwaterCertificateExpiring
         expr: (highwater_certificate_expiry_timestamp_seconds or highwater_http_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
@@ -130,6 +146,7 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           action: "Replace it; that needs no restart. See docs/operations/authentication.md."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/certificate-expiring.md
 
   - name: highwater-clients
     rules:
@@ -141,6 +158,7 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} began {{ $value | humanizeDuration }} ago. Consumers with read_committed wait for it."
           action: "Find it with kafka-transactions.sh list. If it is Ongoing, stop its producer and use forceTerminateTransaction. Otherwise one of its partitions refuses writes: run highwater doctor."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/transaction-open.md
 
       - alert: HighwaterTransactionHanging
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
@@ -149,6 +167,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} have an open transaction that should have timed out."
           action: "Run kafka-transactions.sh find-hanging, and then abort."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/transaction-open.md
 
       - alert: HighwaterConsumerLagGrowing
         # A steady lag or a short burst raises nothing: the lowest lag must be above the highest one before.
@@ -160,6 +179,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} keeps falling behind in {{ $labels.topic }}. Its lag is {{ $value | humanize }}."
           action: "See its members with kafka-consumer-groups.sh --describe. Restart or add consumers, or delete the group if nobody uses it."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/consumer-lag.md
 
       - alert: HighwaterRecordsDamaged
         expr: highwater_damaged_ranges > 0
@@ -168,6 +188,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged records that it has not repaired."
           action: "Run highwater doctor. It names the offsets, and says whether a good copy exists."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/records-damaged.md
 
       - alert: HighwaterDiskSlow
         expr: highwater_disk_impaired > 0 unless highwater_disk_full > 0
@@ -176,6 +197,7 @@ groups:
         annotations:
           summary: "{{ $labels.directory }} of {{ $labels.instance }} is slow. Its partitions may have a copy less."
           action: "Check the disk and its load. The replicas return by themselves once it is fast again."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/disk-slow.md
 
       - alert: HighwaterLoginsFailing
         expr: rate(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 0
@@ -184,3 +206,4 @@ groups:
         annotations:
           summary: "Logins keep failing on listener {{ $labels.listener }} of {{ $labels.instance }}."
           action: "The node's log has the client's address and the reason. Check its password or certificate."
+          runbook_url: https://github.com/highwater/highwater/blob/main/docs/runbooks/logins-failing.md
