@@ -1,0 +1,145 @@
+//go:build integration
+
+package guides
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/highwater/highwater/internal/testkit/tree"
+	"github.com/highwater/highwater/internal/testkit/wait"
+	"github.com/highwater/highwater/internal/transport/freeport"
+	"github.com/highwater/highwater/test/peer"
+)
+
+// TestProduction runs each block of commands in docs/operations/production.md. testdata/hosts.sh
+// stands in for ssh, the package and systemd.
+func TestProduction(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	// The blocks that check something, by a part of their text. They are repeated until they print
+	// what the page promises.
+	checks := map[string]string{
+		"describe --replication": `Leader(.*Follower){2}(.*Observer){3}.*All replicas and controllers are in sync`,
+		"console-consumer":       `Hello\n`,
+		"curl":                   `(highwater_ready 1\n){6}`,
+		"promtool":               `SUCCESS: \d\d rules found`,
+	}
+	for _, block := range s.blocks[1:] {
+		want := ""
+		for part, pattern := range checks {
+			if strings.Contains(block, part) {
+				want = pattern
+				delete(checks, part)
+			}
+		}
+		if want != "" {
+			s.await(block, want)
+		} else if out, err := s.run(block); err != nil {
+			t.Fatalf("%s\n%v\n%s", block, err, out)
+		}
+		s.startNodes()
+	}
+	if len(checks) > 0 {
+		t.Errorf("the page lacks these checks: %v", checks)
+	}
+	s.await("highwater topics $CONNECT --describe --topic orders", `ReplicationFactor: 3.*min.insync.replicas=2`)
+	s.await("! highwater topics ${CONNECT/admin/shop} --create --topic other", `Authorization failed`)
+	s.await(`sed 's/password="/&x/' admin.properties > wrong.properties
+		! highwater topics ${CONNECT/admin/wrong} --list`, `Authentication failed`)
+}
+
+// site is the operator's machine and the six hosts.
+type site struct {
+	t      *testing.T
+	dir    string
+	binary string
+	hosts  []string // loopback addresses, controllers first
+	blocks []string // the page's commands; the first block sets the variables
+}
+
+func newSite(t *testing.T) *site {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	binary, err := peer.Binary()
+	must(err)
+	s := &site{t: t, dir: t.TempDir(), binary: binary}
+	must(os.Symlink(binary, filepath.Join(s.dir, "highwater")))
+	must(os.Symlink(tree.Path("deploy/prometheus/alerts.yaml"), filepath.Join(s.dir, "alerts.yaml")))
+	must(os.WriteFile(filepath.Join(s.dir, "highwater.deb"), nil, 0o644))
+
+	changes := []string{"DNS:", "IP:", "/etc/", "etc/", "/var/", "var/"}
+	for i, name := range []string{"c1", "c2", "c3", "b1", "b2", "b3"} {
+		host := fmt.Sprint("127.0.0.", i+1)
+		s.hosts = append(s.hosts, host)
+		changes = append(changes, name+".example.com", host)
+		must(os.Mkdir(filepath.Join(s.dir, host), 0o755))
+	}
+	ports, err := freeport.Find(4)
+	must(err)
+	for i, port := range []string{":9092", ":9093", ":9094", ":9404"} {
+		changes = append(changes, port, fmt.Sprint(":", ports[i]))
+	}
+	page, err := os.ReadFile(tree.Path("docs/operations/production.md"))
+	must(err)
+	for _, m := range regexp.MustCompile("(?s)```\\w*\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+		s.blocks = append(s.blocks, strings.NewReplacer(changes...).Replace(m[1]))
+	}
+	return s
+}
+
+// run runs commands on the operator's machine, until one fails.
+func (s *site) run(commands string) (string, error) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), wait.Patience)
+	defer cancel()
+	script := "source \"$1\"\n" + s.blocks[0] + commands
+	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", script, "bash", tree.Path("test/guides/testdata/hosts.sh"))
+	cmd.Dir, cmd.WaitDelay = s.dir, time.Minute
+	cmd.Env = []string{"HOSTS=" + s.dir, "PATH=" + s.dir + ":" + os.Getenv("PATH")}
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// await repeats commands until they succeed, and their output matches a pattern.
+func (s *site) await(commands, pattern string) {
+	s.t.Helper()
+	want := regexp.MustCompile("(?s)" + pattern)
+	wait.For(s.t, commands, func() error {
+		if out, err := s.run(commands); err != nil || !want.MatchString(out) {
+			return fmt.Errorf("want %s, got the error %v and:\n%s", pattern, err, out)
+		}
+		return nil
+	})
+}
+
+// startNodes starts the nodes that systemctl was asked for. Like systemd, it waits for each.
+func (s *site) startNodes() {
+	for _, host := range s.hosts {
+		home := filepath.Join(s.dir, host)
+		if os.Remove(filepath.Join(home, "started")) != nil {
+			continue
+		}
+		command := []string{"env", "-C", home, s.binary, "server-start", "etc/highwater/server.properties"}
+		n := peer.Open(s.t, peer.Existing{Software: peer.Highwater, Home: home, Command: command})
+		if _, err := n.Start(); err != nil {
+			s.t.Fatal(err)
+		}
+		wait.For(s.t, "the start of "+host, func() error {
+			if out := n.Output(); !strings.Contains(out, "Kafka Server started") {
+				return fmt.Errorf("its log:\n%s", tail(out))
+			}
+			return nil
+		})
+	}
+}
