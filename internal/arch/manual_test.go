@@ -1,0 +1,80 @@
+package arch
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestRunbooks tests that each alert links to a runbook that names it, and has the four parts.
+func TestRunbooks(t *testing.T) {
+	repository := "https://" + strings.Fields(read(t, "go.mod"))[1] + "/blob/main/"
+	url := regexp.MustCompile(`(?m)^ +runbook_url: ` + regexp.QuoteMeta(repository) + `(docs/runbooks/\S+)$`)
+	parts := []string{"symptom", "command", "fix", "check"}
+	all, linked := pages(t), map[string]bool{}
+	for _, f := range files(t) {
+		if !strings.HasPrefix(f, "deploy/") {
+			continue
+		}
+		for _, rule := range strings.Split(read(t, f), "- alert: ")[1:] {
+			alert, m := strings.Fields(rule)[0], url.FindStringSubmatch(rule)
+			switch {
+			case m == nil:
+				t.Errorf("%s: %s needs a runbook_url below %sdocs/runbooks", f, alert, repository)
+			case !strings.Contains(all[m[1]], "`"+alert+"`"):
+				t.Errorf("%s: %s links to %s, which doesn't exist or doesn't name it", f, alert, m[1])
+			default:
+				linked[m[1]] = true
+			}
+		}
+	}
+	for name, text := range all {
+		if path.Dir(name) != "docs/runbooks" {
+			continue
+		}
+		if !linked[name] {
+			t.Errorf("no alert links to %s", name)
+		}
+		if got := anchors(text); len(got) == 0 || !slices.Equal(got[1:], parts) {
+			t.Errorf("%s has the headings %q; want a title and %q", name, got, parts)
+		}
+		if !strings.Contains(all["docs/operations/troubleshooting.md"], "runbooks/"+path.Base(name)) {
+			t.Errorf("troubleshooting.md doesn't link to %s", name)
+		}
+	}
+}
+
+// TestPageLengths keeps guides and runbooks short. It counts like wc -w.
+func TestPageLengths(t *testing.T) {
+	for dir, limit := range map[string]int{"docs/operations/": 1500, "docs/runbooks/": 300} {
+		for _, f := range files(t) {
+			if !strings.HasPrefix(f, dir) {
+				continue
+			}
+			if n := len(strings.Fields(read(t, f))); n > limit {
+				t.Errorf("%s has %d words, and may have %d; move mechanisms to docs/internals", f, n, limit)
+			}
+		}
+	}
+}
+
+// TestNoCommitNames tests that pages call releases by their numbers. Only releasing.md says which
+// commits those are.
+func TestNoCommitNames(t *testing.T) {
+	hash := regexp.MustCompile(`\b([0-9a-f]{7,12}|[0-9a-f]{40})\b`)
+	for name, text := range pages(t) {
+		if name == "docs/releasing.md" {
+			continue
+		}
+		if path.Dir(name) != "docs/format" { // the blocks of code there are hex dumps
+			text = read(t, name)
+		}
+		for _, word := range hash.FindAllString(text, -1) {
+			if strings.ContainsAny(word, "abcdef") && strings.ContainsAny(word, "0123456789") {
+				t.Errorf("%s names the commit %s; use the release's number", name, word)
+			}
+		}
+	}
+}
