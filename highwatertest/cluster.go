@@ -13,9 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/node/format"
 	"github.com/highwater/highwater/internal/transport/cut"
 	"github.com/highwater/highwater/internal/transport/freeport"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -95,7 +96,7 @@ func (c *Cluster) start(s *settings, ports []int) (err error) {
 	if s.log != nil {
 		log = slog.New(slog.NewTextHandler(s.log, nil))
 	}
-	var configs []*config.Broker
+	clusterID := client.RandomUUID().String()
 	for id := 1; id <= s.nodes; id++ {
 		conf, err := s.config(id, c.dir, ports)
 		if err != nil {
@@ -104,11 +105,11 @@ func (c *Cluster) start(s *settings, ports []int) (err error) {
 		for _, e := range slices.Concat(conf.AdvertisedBroker, conf.AdvertisedController) {
 			c.owners[int(e.Port)] = id
 		}
-		configs, c.brokers = append(configs, conf), append(c.brokers, address(conf.AdvertisedBroker[0]))
+		if err := format.Node(disk, conf, clusterID, client.RandomUUID); err != nil {
+			return err
+		}
+		c.brokers = append(c.brokers, address(conf.AdvertisedBroker[0]))
 		c.members = append(c.members, &member{id: id, options: node.Options{Config: conf, FS: disk, Log: log.With("node", id), Dial: c.network.Dialer(id)}})
-	}
-	if err := serve.FormatCluster(disk, configs); err != nil {
-		return err
 	}
 	for _, m := range c.members {
 		m.start()

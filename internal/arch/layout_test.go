@@ -74,8 +74,12 @@ func TestSubjects(t *testing.T) {
 // TestTools tests that the packages of tools stay apart, and that only those which run a node
 // import it.
 func TestTools(t *testing.T) {
+	buildsOn := map[string]string{"maintain": "admin", "dev": "serve"}
 	for _, l := range ours(t) {
 		name, isTool := strings.CutPrefix(l.path(), "internal/cli/")
+		if l.path() == "highwatertest" && slices.ContainsFunc(l.Imports, func(imp string) bool { return strings.HasPrefix(imp, module+"/internal/cli") }) {
+			t.Error("highwatertest imports from cli, which its users would have to compile")
+		}
 		if r := find(l.path()); r == nil || r.class == tool {
 			continue
 		}
@@ -84,7 +88,7 @@ func TestTools(t *testing.T) {
 				t.Errorf("%s imports node: only cli/serve may", l.path())
 			}
 			other, ok := strings.CutPrefix(imp, module+"/internal/cli/")
-			if isTool && ok && other != "tool" && (name != "maintain" || other != "admin") {
+			if isTool && ok && other != "tool" && other != buildsOn[name] {
 				t.Errorf("cli/%s imports cli/%s: move what they share to cli/tool or client", name, other)
 			}
 		}

@@ -11,10 +11,11 @@
 //	inspect   tools that read logs and metadata
 //	maintain  safe, drain, balance, roll, doctor, skip-lost and revive-dir
 //	serve     tools that prepare, run and stop nodes
+//	dev       dev and lab: a cluster on this machine
 //
-// These packages don't import each other, except that maintain uses admin. They share package tool,
-// which says what a tool is, and package client. To add a tool, write one file named after it in
-// the package that fits, and add one line to tools.go.
+// These packages don't import each other, except that maintain uses admin, and dev uses serve. They
+// share package tool, which says what a tool is, and package client. To add a tool, write one file
+// named after it in the package that fits, and add one line to tools.go.
 //
 // Main's only goroutine waits for a signal. Package-level variables must be cheap to initialize, in
 // all these packages, because each tool should start in a few milliseconds.

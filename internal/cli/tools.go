@@ -3,6 +3,7 @@ package cli
 import (
 	"github.com/highwater/highwater/internal/cli/admin"
 	"github.com/highwater/highwater/internal/cli/bundle"
+	"github.com/highwater/highwater/internal/cli/dev"
 	"github.com/highwater/highwater/internal/cli/groups"
 	"github.com/highwater/highwater/internal/cli/inspect"
 	"github.com/highwater/highwater/internal/cli/kubernetes"
@@ -18,8 +19,8 @@ import (
 // tools returns the table of all tools. To add a tool, add a line here.
 func tools() []Tool {
 	return []Tool{
-		{Name: "dev", Summary: "run a single development node, or three: dev --nodes 3", Run: serve.RunDev, Own: true},
-		{Name: "lab", Summary: "kill and freeze one of three nodes under load, and see what happens", Run: serve.RunLab, Own: true},
+		{Name: "dev", Summary: "run a single development node, or three: dev --nodes 3", Run: dev.RunDev, Own: true},
+		{Name: "lab", Summary: "kill and freeze one of three nodes under load, and see what happens", Run: dev.RunLab, Own: true},
 		{Name: "help", Summary: "this list, or the options of one tool", Run: runHelp, Own: true},
 		{Name: "version", Summary: "the version", Run: runVersion, Own: true},
 		{Name: "config", Summary: "explain and check a properties file: config check FILE…", Run: serve.RunConfig, Own: true},

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -118,4 +119,15 @@ func (h *connectionHook) everConnected() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.connected
+}
+
+// RandomUUID returns a new id.
+func RandomUUID() kafka.UUID {
+	for {
+		var b [16]byte
+		_, _ = rand.Read(b[:]) // never fails
+		if u, ok := kafka.RandomUUID(b); ok {
+			return u
+		}
+	}
 }

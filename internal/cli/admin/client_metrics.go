@@ -145,7 +145,7 @@ func (t *clientMetricsTool) configsOf(name string) (resourceConfigs, error) {
 
 func (t *clientMetricsTool) alterSubscription(name string) error {
 	if t.Has(t.generate) {
-		name = tool.RandomUUID().String()
+		name = client.RandomUUID().String()
 	}
 	change := ConfigChange{Kind: kmsg.ConfigResourceTypeClientMetrics, Name: name}
 	add := func(key string, o *tool.Option) {

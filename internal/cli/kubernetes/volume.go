@@ -15,7 +15,6 @@ package kubernetes
 //     stay empty until somebody decides to restore them or to begin again.
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,6 +25,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 )
@@ -138,7 +138,7 @@ func (c *command) formatEmpty(id kafka.BrokerID) (string, error) {
 	if first := c.voters()[0]; id != first {
 		return "", fmt.Errorf("pod %s has not begun the cluster yet", c.podOf(first))
 	}
-	clusterID := randomID()
+	clusterID := client.RandomUUID().String()
 	c.say("All volumes are empty. Beginning the cluster %s.", clusterID)
 	return clusterID, c.format(clusterID, "--standalone")
 }
@@ -152,16 +152,6 @@ func (c *command) format(clusterID, quorum string) error {
 		return refuse("format %s: %s", logDir, strings.TrimSpace(out.String()))
 	}
 	return nil
-}
-
-func randomID() string {
-	for {
-		var b [16]byte
-		rand.Read(b[:])
-		if id, ok := kafka.RandomUUID(b); ok {
-			return id.String()
-		}
-	}
 }
 
 func listens(address string) bool {

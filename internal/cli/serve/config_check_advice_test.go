@@ -64,7 +64,7 @@ func (b *bench) remove(file, key string) {
 
 // ask sends a request to a running node's first listener, or with a login to its second one.
 func (b *bench) ask(file string, req kmsg.Request, login ...kgo.Opt) (kmsg.Response, error) {
-	c, _ := serverConfig(file, nil)
+	c, _ := ReadConfig(file, nil)
 	cl, err := kgo.NewClient(append(login, kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[len(login)].Port)), kgo.RequestRetries(0))...)
 	if err != nil {
 		b.t.Fatal(err)
@@ -218,14 +218,14 @@ func TestAdviceKeepsTheConsoleClosed(t *testing.T) {
 func TestAdviceKeepsRetentionAndDirectories(t *testing.T) {
 	b := newBench(t)
 	file := b.prepare(singleFile, "log.retention.ms=-1", "log.retention.hours=1", "log.dir={DIR}/other")
-	before, _ := serverConfig(file, nil)
+	before, _ := ReadConfig(file, nil)
 	_, _, findings := b.check(file)
 	text, _ := os.ReadFile(file)
 	removals := regexp.MustCompile(`Remove (log[\w.]+\w)`).FindAllStringSubmatch(findings, -1)
 	for _, m := range removals {
 		text = []byte(strings.ReplaceAll(string(text), "\n"+m[1]+"=", "\n#"))
 	}
-	after, err := serverConfig(tooltest.WriteIn(t, t.TempDir(), "after", string(text)), nil)
+	after, err := ReadConfig(tooltest.WriteIn(t, t.TempDir(), "after", string(text)), nil)
 	if err != nil || len(removals) != 2 || after.LogRetentionMs() != -1 || after.LogDirs[0] != before.LogDirs[0] {
 		t.Errorf("%v after this advice:\n%s", err, findings)
 	}
@@ -236,7 +236,7 @@ func TestOwnRightsFromAnACL(t *testing.T) {
 	b := newBench(t)
 	file := b.prepare(singleFile, withACLs, "super.users=User:ANONYMOUS")
 	b.start(file, func() {
-		c, _ := serverConfig(file, nil)
+		c, _ := ReadConfig(file, nil)
 		cl, err := kgo.NewClient(kgo.SeedBrokers(fmt.Sprint("127.0.0.1:", c.Listeners[0].Port)))
 		if err != nil {
 			t.Fatal(err)
@@ -287,7 +287,7 @@ func TestCheckBeforeFormatting(t *testing.T) {
 		"highwater.server.log.file={FILES}/ca.pem/log": "verify Cannot write the server's log",
 	} {
 		file := b.prepare(singleFile, slip)
-		c, _ := serverConfig(file, nil)
+		c, _ := ReadConfig(file, nil)
 		if err := os.RemoveAll(c.MetadataLogDir); err != nil {
 			t.Fatal(err)
 		}
@@ -308,7 +308,7 @@ func TestAdviceKeepsCertificatesChecked(t *testing.T) {
 	said := b.advice(file, `Set (ssl\.[\w.]+), (ssl\.[\w.]+) and, for a listener, (ssl\.[\w.]+) to what the plug-in enforced`)
 	b.follow(file, said[1]+"="+b.files+"/node.pem", said[2]+"="+b.files+"/ca.pem", said[3]+"=required", engine)
 	started, log := b.start(file, func() {
-		c, _ := serverConfig(file, nil)
+		c, _ := ReadConfig(file, nil)
 		for store, want := range map[string]bool{"": false, b.files + "/node.pem": true} {
 			settings, err := tlsconf.Load(func(key string) string {
 				return map[string]string{"ssl.keystore.location": store, "ssl.truststore.location": b.files + "/ca.pem"}[key]

@@ -137,7 +137,7 @@ func (w *watchedLog) Write(p []byte) (int, error) {
 // nodes counts as started once it waits for them.
 func (b *bench) start(file string, running func()) (started bool, log string) {
 	out := &watchedLog{text: "Kafka Server started", seen: make(chan struct{})}
-	if c, err := serverConfig(file, nil); err == nil && !b.alone(c) {
+	if c, err := ReadConfig(file, nil); err == nil && !b.alone(c) {
 		out.text = "back up metadata"
 	}
 	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)

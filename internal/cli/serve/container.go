@@ -17,6 +17,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/node/container"
+	"github.com/highwater/highwater/internal/node/format"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -99,7 +100,7 @@ func RunContainer(e *tool.Env) int {
 		e.Log().Line("WARN", "highwater", "log4j2.yaml is not read. Set levels with KAFKA_LOG4J_ROOT_LOGLEVEL and KAFKA_LOG4J_LOGGERS.")
 	}
 	if node, err := storageConfig(file); err == nil { // startNode reports the error
-		for _, dir := range storageDirs(node) {
+		for _, dir := range format.Dirs(node) {
 			if w := c.VolumeWarning(dir); w != "" {
 				e.Log().Line("WARN", "highwater", w)
 			}
@@ -135,7 +136,7 @@ func formatContainer(e *tool.Env, c *container.Container, file string, check boo
 	}
 	stored := ""
 	if node, err := storageConfig(file); err == nil { // RunStorage reports the error
-		for _, dir := range storageDirs(node) {
+		for _, dir := range format.Dirs(node) {
 			if m, err := logfile.ReadMeta(osfs.New(""), dir); err == nil {
 				stored = m.ClusterID
 			}

@@ -1,5 +1,5 @@
 // Package serve implements the tools that prepare, run and stop nodes: storage, server-start,
-// server-stop, container, dev, lab, config check and quorum-recover. It is the only package of
+// server-stop, container, config check and quorum-recover. It is the only package of
 // tools that imports package node.
 //
 // Start reading at RunServerStart. A tool stops the nodes, processes and goroutines that it starts,

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/cluster/controller"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
@@ -127,7 +128,7 @@ func (t *quorumRecover) run() error {
 }
 
 func readController(path string) (*config.Broker, error) {
-	c, err := serverConfig(path, nil)
+	c, err := ReadConfig(path, nil)
 	var s *node.StartError
 	switch {
 	case errors.As(err, &s):
@@ -333,10 +334,7 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *
 				return err
 			}
 		}
-		id, err := drawUUID()
-		if err != nil {
-			return err
-		}
+		id := client.RandomUUID()
 		owner := ownerOf(c.MetadataLogDir)
 		target := salvage.Target{Dir: c.MetadataLogDir, Voters: voters, Aside: "__cluster_metadata-0." + hex.EncodeToString(id[:]) + "-stray"}
 		if err := salvage.Start(t.fs, best, epoch, target); err != nil {
@@ -380,8 +378,8 @@ func (t *quorumRecover) identity(c *config.Broker, best *salvage.Copy) (logfile.
 	case c.IsBroker && m.DirectoryID != (kafka.UUID{}):
 		return m, nil
 	}
-	m.DirectoryID, err = drawUUID()
-	return m, err
+	m.DirectoryID = client.RandomUUID()
+	return m, nil
 }
 
 // format writes a directory's meta.properties if it doesn't have one or if it is the metadata log's
@@ -391,10 +389,7 @@ func (t *quorumRecover) format(dir string, m logfile.Meta, metadataDir string) e
 		if _, err := logfile.ReadMeta(t.fs, dir); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		var err error
-		if m.DirectoryID, err = drawUUID(); err != nil {
-			return err
-		}
+		m.DirectoryID = client.RandomUUID()
 	}
 	if err := t.fs.MkdirAll(dir); err != nil {
 		return fmt.Errorf("create directory %s: %w", dir, err)

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -33,14 +34,18 @@ import (
 // wasn't finished by then.
 const stopTimeout = 5 * time.Minute
 
-// stopAtEOF is an option of server-start for nodes that another Highwater process starts
-// (local_node.go). The node stops cleanly when its standard input reaches EOF, which also happens
+// StopAtEOF is an option of server-start for nodes that another Highwater process starts
+// (package dev). The node stops cleanly when its standard input reaches EOF, which also happens
 // if the other process is killed.
-const stopAtEOF = "-stop-at-eof"
+const StopAtEOF = "-stop-at-eof"
 
 // logTo is an option of server-start for nodes started by -daemon. It names the file to which
 // standard output is redirected so that the node can limit its size.
 const logTo = "-log-to="
+
+// CutByInput is an option of server-start for the nodes of highwater dev. The node reads the lines
+// "cut PORT" and "heal" from its standard input, and loses its traffic to those ports.
+const CutByInput = "-cut-by-input"
 
 var errInputEnded = errors.New("the process that started this node has exited")
 
@@ -57,9 +62,9 @@ options:
 		case a == "-loggc": // for the Java virtual machine
 		case a == "-name": // the process's name, for Kafka's own scripts
 			args = args[min(1, len(args)-1):]
-		case a == stopAtEOF:
+		case a == StopAtEOF:
 			untilEOF = true
-		case a == cutByInput:
+		case a == CutByInput:
 			run.network = cut.New(func(port int) int { return port })
 		case strings.HasPrefix(a, logTo):
 			run.stdout = strings.TrimPrefix(a, logTo)
@@ -123,24 +128,43 @@ options:
 	return startNode(e, file, overrides, run)
 }
 
+// obeyCuts applies the lines of CutByInput until the input ends. In the network, this node is 0,
+// and each port is a node of its own.
+func obeyCuts(in io.Reader, network *cut.Network) {
+	for lines := bufio.NewScanner(in); lines.Scan(); {
+		var port int
+		if _, err := fmt.Sscanf(lines.Text(), "cut %d", &port); err == nil {
+			network.Cut(0, port)
+		} else if lines.Text() == "heal" {
+			network.Heal()
+		}
+	}
+}
+
 // runOptions is how a node runs, apart from its configuration.
 type runOptions struct {
 	logOptions
-	network *cut.Network // nil without cutByInput
+	network *cut.Network         // nil without CutByInput
+	started func(*config.Broker) // may be nil
+}
+
+// RunNode runs a node like server-start, and calls started once it accepts requests.
+func RunNode(e *tool.Env, file string, overrides []string, started func(*config.Broker)) int {
+	return startNode(e, file, overrides, runOptions{started: started})
 }
 
 // startNode runs the node with the given configuration file until it fails or is asked to stop.
 func startNode(e *tool.Env, file string, overrides []string, run runOptions) int {
-	c, err := serverConfig(file, overrides)
+	c, err := ReadConfig(file, overrides)
 	if err != nil {
 		return fatalStart(inFormatOf(e, file, overrides), err, file)
 	}
 	e.Stoppable()
-	return runNode(e, c, run, nil)
+	return runNode(e, c, run)
 }
 
-// serverConfig reads a node's configuration file and applies the --override values.
-func serverConfig(file string, overrides []string) (*config.Broker, error) {
+// ReadConfig reads a node's configuration file and applies the --override values.
+func ReadConfig(file string, overrides []string) (*config.Broker, error) {
 	b, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -202,9 +226,8 @@ func logIgnored(log *slog.Logger, c *config.Broker) {
 	}
 }
 
-// runNode runs a node until it fails or is asked to stop. If started is not nil, runNode calls it
-// once the node accepts requests.
-func runNode(e *tool.Env, c *config.Broker, run runOptions, started func(*node.Node)) int {
+// runNode runs a node until it fails or is asked to stop.
+func runNode(e *tool.Env, c *config.Broker, run runOptions) int {
 	begin := time.Now()
 	logged, closeLog, err := run.open(e, c)
 	if err != nil {
@@ -252,8 +275,8 @@ func runNode(e *tool.Env, c *config.Broker, run runOptions, started func(*node.N
 	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond))
 	defer startTrimmer()()
 	notify("READY=1")
-	if started != nil {
-		started(n)
+	if run.started != nil {
+		run.started(c)
 		e.Flush()
 	}
 	status := 0

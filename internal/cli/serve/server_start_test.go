@@ -3,7 +3,6 @@ package serve
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
-	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/testkit/fixture"
 )
 
@@ -228,60 +226,4 @@ func TestServerStartZooKeeperMode(t *testing.T) {
 	if status != 1 || !strings.Contains(errs, `Missing required configuration "process.roles"`) || !strings.Contains(errs, "Migrate the cluster to KRaft") {
 		t.Errorf("exit %d:\n%s", status, errs)
 	}
-}
-
-// TestUmlautDirs verifies that non-ASCII characters in a UTF-8 file name the expected directory. A
-// directory created by Kafka from the same file should still be found.
-func TestUmlautDirs(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "jörg")
-	file := filepath.Join(dir, "server.properties")
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := prepareDev(dir, file, port); err != nil {
-		t.Fatal(err)
-	}
-	data := filepath.Join(dir, "data")
-	check := func(want string, warnings int) {
-		t.Helper()
-		for name, read := range map[string]func() (*config.Broker, error){
-			"start": func() (*config.Broker, error) { return serverConfig(file, nil) }, "storage": func() (*config.Broker, error) { return storageConfig(file) },
-		} {
-			c, err := read()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if len(c.LogDirs) != 1 || c.LogDirs[0] != want || name == "start" && len(c.Warnings) != warnings {
-				t.Errorf("%s: log.dirs are %q, with the warnings %q", name, c.LogDirs, c.Warnings)
-			}
-		}
-	}
-	check(data, 0)
-	if _, err := os.Stat(data + "/meta.properties"); err != nil {
-		t.Error(err)
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if i := bytes.IndexFunc(text, func(r rune) bool { return r > '~' }); i >= 0 {
-		t.Errorf("Kafka reads this file differently:\n%s", text)
-	}
-	// Users write the same directory name in UTF-8.
-	text = regexp.MustCompile("(?m)^log.dirs=.*").ReplaceAllLiteral(text, []byte("log.dirs="+data))
-	if err := os.WriteFile(file, text, 0o666); err != nil {
-		t.Fatal(err)
-	}
-	check(data, 0)
-	// Kafka reads a different name from this file and formats the directory of that name.
-	kafkas := strings.Replace(data, "ö", "Ã¶", 1)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(kafkas), 0o777), os.Rename(data, kafkas)); err != nil {
-		t.Fatal(err)
-	}
-	check(kafkas, 1)
 }

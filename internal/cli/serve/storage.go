@@ -13,8 +13,8 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/format"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -40,10 +40,7 @@ func RunStorage(e *tool.Env) int {
 	case "feature-dependencies":
 		err = storageFeatureDependencies(e, n)
 	case "random-uuid":
-		var u kafka.UUID
-		if u, err = drawUUID(); err == nil {
-			e.Println(u)
-		}
+		e.Println(client.RandomUUID())
 	}
 	if err == nil {
 		return 0
@@ -106,22 +103,15 @@ func storageConfig(path string) (*config.Broker, error) {
 	return c, nil
 }
 
-// storageDirs returns the log directories and the metadata log's directory, sorted and without
-// duplicates.
-func storageDirs(c *config.Broker) []string {
-	dirs := slices.Sorted(slices.Values(append(slices.Clone(c.LogDirs), c.MetadataLogDir)))
-	return slices.Compact(dirs)
-}
-
 func storageFormat(e *tool.Env, n *tool.Namespace) error {
 	c, err := storageConfig(n.Get("config"))
 	if err != nil {
 		return err
 	}
 	f := storageFormatter{
-		fs: osfs.New(""), now: time.Now(), random: drawUUID, out: e.Stdout,
+		fs: osfs.New(""), now: time.Now(), out: e.Stdout,
 		nodeID: c.NodeID, clusterID: n.Get("cluster-id"), writeSnapshot: c.IsController, ignoreFormatted: n.Has("ignore-formatted"),
-		unstable: c.UnstableFeatureVersionsEnable(), metadataDir: c.MetadataLogDir, dirs: storageDirs(c),
+		unstable: c.UnstableFeatureVersionsEnable(), metadataDir: c.MetadataLogDir, dirs: format.Dirs(c),
 		dynamicQuorum: len(c.Voters) == 0, scram: n.All("add-scram"),
 	}
 	if len(c.ControllerListenerNames) == 0 {
@@ -167,10 +157,7 @@ func storageFormat(e *tool.Env, n *tool.Namespace) error {
 		if len(c.AdvertisedController) == 0 {
 			return &client.JavaError{Class: "java.lang.RuntimeException", Text: "No controller listeners found."}
 		}
-		id, err := drawUUID()
-		if err != nil {
-			return err
-		}
+		id := client.RandomUUID()
 		at := c.AdvertisedController[0]
 		f.voters = []metadata.Voter{{ID: c.NodeID, DirectoryID: id,
 			Endpoints: []metadata.Endpoint{{Name: at.Listener, Host: at.Host, Port: uint16(at.Port)}}}}

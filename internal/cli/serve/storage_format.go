@@ -2,12 +2,10 @@ package serve
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,20 +15,17 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/metadata"
+	"github.com/highwater/highwater/internal/node/format"
 	"github.com/highwater/highwater/internal/partition/logfile"
-	"github.com/highwater/highwater/internal/record"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
 
-// storageFormatter formats a node's directories like Kafka's formatter, with the same messages. A
-// directory counts as formatted once it contains a meta.properties. The first checkpoint is written
-// before that file, so an interrupted run can simply be repeated.
+// storageFormatter formats a node's directories like Kafka's formatter, with the same messages.
 type storageFormatter struct {
-	fs     vfs.FS
-	now    time.Time
-	random func() (kafka.UUID, error)
-	out    io.Writer
+	fs  vfs.FS
+	now time.Time
+	out io.Writer
 
 	nodeID          int32
 	clusterID       string
@@ -193,20 +188,16 @@ func (f *storageFormatter) format(records []schema.Record, kraft int16) error {
 	}
 	fmt.Fprintf(f.out, "Bootstrap metadata: %s\n", showBootstrap(records, f.release))
 	for _, dir := range empty {
-		id, err := f.directoryID(dir)
-		if err != nil {
-			return err
-		}
 		fmt.Fprintf(f.out, "Formatting %s %s with metadata.version %s.\n", f.kindOf(dir), dir, f.release)
 		if err := f.fs.MkdirAll(dir); err != nil {
 			return fmt.Errorf("create directory %s: %w", dir, err)
 		}
 		if dir == f.metadataDir && f.writeSnapshot {
-			if err := f.writeCheckpoint(records, kraft); err != nil {
+			if err := format.WriteBootstrap(f.fs, dir, f.now, records, kraft, f.voters); err != nil {
 				return err
 			}
 		}
-		m := logfile.Meta{Version: 1, ClusterID: f.clusterID, NodeID: kafka.BrokerID(f.nodeID), DirectoryID: id}
+		m := logfile.Meta{Version: 1, ClusterID: f.clusterID, NodeID: kafka.BrokerID(f.nodeID), DirectoryID: f.directoryID(dir)}
 		if err := logfile.WriteMetaDated(f.fs, dir, m, f.now); err != nil {
 			return &client.JavaError{Class: "java.lang.RuntimeException", Text: fmt.Sprintf("Error while writing meta.properties file %s: %v", dir, err)}
 		}
@@ -230,11 +221,11 @@ func (f *storageFormatter) self() *metadata.Voter {
 
 // directoryID returns the id for a new directory. If this node is one of the initial voters, its
 // metadata directory gets the id specified for that voter. All other directories get a random id.
-func (f *storageFormatter) directoryID(dir string) (kafka.DirectoryID, error) {
+func (f *storageFormatter) directoryID(dir string) kafka.DirectoryID {
 	if v := f.self(); v != nil && dir == f.metadataDir {
-		return v.DirectoryID, nil
+		return v.DirectoryID
 	}
-	return f.random()
+	return client.RandomUUID()
 }
 
 func (f *storageFormatter) kindOf(dir string) string {
@@ -247,79 +238,6 @@ func (f *storageFormatter) kindOf(dir string) string {
 		return "dynamic metadata directory"
 	}
 	return "dynamic metadata voter directory"
-}
-
-// checkpointName is the file name of the snapshot at offset 0, epoch 0.
-const checkpointName = "00000000000000000000-0000000000.checkpoint"
-
-// writeCheckpoint writes the first snapshot of the metadata log: a control batch, a batch of
-// records, and the footer.
-func (f *storageFormatter) writeCheckpoint(records []schema.Record, kraft int16) error {
-	dir := f.metadataDir + "/__cluster_metadata-0"
-	if err := f.fs.MkdirAll(dir); err != nil {
-		return fmt.Errorf("create directory %s: %w", dir, err)
-	}
-	now := f.now.UnixMilli()
-	var file []byte
-	next := kafka.Offset(0)
-	batch := func(control bool, put func(b *record.Builder) error) error {
-		o := record.DefaultBatchOptions(next)
-		o.LeaderEpoch, o.Control = 0, control
-		b := record.NewBuilder(o)
-		if err := put(b); err != nil {
-			return err
-		}
-		next += kafka.Offset(b.Len())
-		var err error
-		file, err = b.AppendTo(file)
-		return err
-	}
-	kinds := []record.ControlType{record.SnapshotHeader, record.KRaftVersion, record.KRaftVoters}
-	err := batch(true, func(b *record.Builder) error {
-		for i, r := range metadata.BootstrapControl(now, kraft, f.voters) {
-			v, err := r.AppendTo(nil, 0)
-			if err != nil {
-				return err
-			}
-			b.Append(now, kinds[i].Key(), v)
-		}
-		return nil
-	})
-	if err == nil {
-		err = batch(false, func(b *record.Builder) error {
-			for _, r := range records {
-				v, err := schema.AppendFrame(nil, r, 0)
-				if err != nil {
-					return err
-				}
-				b.Append(now, nil, v)
-			}
-			return nil
-		})
-	}
-	if err == nil {
-		err = batch(true, func(b *record.Builder) error {
-			v, err := schema.NewSnapshotFooterRecord().AppendTo(nil, 0)
-			if err == nil {
-				b.Append(now, record.SnapshotFooter.Key(), v)
-			}
-			return err
-		})
-	}
-	if err == nil {
-		err = vfs.WriteFileAtomic(f.fs, dir, checkpointName, file)
-	}
-	if err != nil {
-		return fmt.Errorf("write %s/%s: %w", dir, checkpointName, err)
-	}
-	// Make the snapshot read-only to prevent accidental changes.
-	if err := os.Chmod(dir+"/"+checkpointName, 0o400); err != nil {
-		return fmt.Errorf("make snapshot read-only: %w", err)
-	}
-	if err := f.fs.SyncDir(f.metadataDir); err != nil {
-		return fmt.Errorf("sync %s: %w", f.metadataDir, err)
-	}
-	return nil
 }
 
 // showBootstrap formats the records like Java's toString.
@@ -345,19 +263,6 @@ func javaBytes(b []byte) string {
 		s[i] = strconv.Itoa(int(int8(x)))
 	}
 	return "[" + strings.Join(s, ", ") + "]"
-}
-
-// drawUUID returns a random id.
-func drawUUID() (kafka.UUID, error) {
-	for {
-		var b [16]byte
-		if _, err := rand.Read(b[:]); err != nil {
-			return kafka.UUID{}, fmt.Errorf("generate random bytes: %w", err)
-		}
-		if u, ok := kafka.RandomUUID(b); ok {
-			return u, nil
-		}
-	}
 }
 
 // parseVoters parses a comma-separated list of id@host:port:directory.

@@ -13,6 +13,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/node/format"
 )
 
 // storageInfo prints the contents of the directories, whether or not a node could start with them.
@@ -21,7 +22,7 @@ func storageInfo(e *tool.Env, n *tool.Namespace) (problems bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	dirs := storageDirs(c)
+	dirs := format.Dirs(c)
 	var found, wrong []string
 	var first map[string]string
 	for _, dir := range dirs {

@@ -1,7 +1,6 @@
 package tool
 
 import (
-	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"regexp"
@@ -42,17 +41,6 @@ func wholeRegexp(s, shown string) (*regexp.Regexp, error) {
 		return nil, &client.JavaError{Class: "java.lang.RuntimeException", Text: shown + " is an invalid regex."}
 	}
 	return regexp.MustCompile("^(?:" + s + ")$"), nil
-}
-
-// RandomUUID returns a new id.
-func RandomUUID() kafka.UUID {
-	for {
-		var b [16]byte
-		_, _ = rand.Read(b[:]) // never fails
-		if u, ok := kafka.RandomUUID(b); ok {
-			return u
-		}
-	}
 }
 
 // ParseUUID parses an id. Its errors have Kafka's messages.

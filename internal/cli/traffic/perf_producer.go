@@ -171,7 +171,7 @@ func newProducerPerf(e *tool.Env, p *tool.ArgParser, n *tool.Namespace) (*produc
 	t.transactions = client.HasProperty(t.props, "transactional.id") || t.duration > 0
 	if t.transactions {
 		if !client.HasProperty(t.props, "transactional.id") {
-			t.props = append(t.props, client.Property{Key: "transactional.id", Value: "performance-producer-" + tool.RandomUUID().String()})
+			t.props = append(t.props, client.Property{Key: "transactional.id", Value: "performance-producer-" + client.RandomUUID().String()})
 		}
 		if t.duration == 0 {
 			t.duration = 3 * time.Second

@@ -1,4 +1,4 @@
-package serve
+package dev
 
 import (
 	"errors"
@@ -12,13 +12,13 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
-	"github.com/highwater/highwater/internal/node"
+	"github.com/highwater/highwater/internal/node/format"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/transport/freeport"
-	"github.com/highwater/highwater/internal/vfs"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
@@ -33,7 +33,7 @@ const devAbout = `Runs a cluster for development on 127.0.0.1 until Ctrl-C. The 
 It prints the addresses, also that of the web console, and the next steps. The command highwater lab runs the steps for three nodes automatically.
 `
 
-// RunDev runs one node in this process, or multiple nodes in separate processes (dev_cluster.go).
+// RunDev runs one node in this process, or multiple nodes in separate processes (cluster.go).
 func RunDev(e *tool.Env) int {
 	var o tool.Options
 	dir := o.Value("dir", "directory", "The data directory. It is created if it doesn't exist.").Default("highwater-dev")
@@ -95,21 +95,15 @@ func runDevNode(e *tool.Env, dir string, port int) int {
 		fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", port, port+1),
 		fmt.Sprintf("controller.quorum.voters=1@127.0.0.1:%d", port+1),
 	}
-	c, err := serverConfig(file, overrides)
-	if err != nil {
-		return fatalStart(e, err, "")
-	}
-	e.Stoppable()
 	out := e.Stdout
 	quiet := *e
 	quiet.Stdout = io.Discard // the banner says what matters
-	quiet.Context = e.Context
 	go watchData(e, []string{dir})
 	begin := time.Now()
 	stopConsole := func() {}
 	defer func() { stopConsole() }()
-	return runNode(&quiet, c, runOptions{}, func(n *node.Node) {
-		addr, console := n.Addr("PLAINTEXT"), ""
+	return serve.RunNode(&quiet, file, overrides, func(c *config.Broker) {
+		addr, console := fmt.Sprintf("127.0.0.1:%d", port), ""
 		console, stopConsole = serveDevConsole(c, func() []string { return []string{addr} }, nil)
 		fmt.Fprintf(out, `Highwater is running: a single node, broker and controller, in %v.
 
@@ -193,11 +187,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 `, port, port+1, port+1, config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
-	id, err := drawUUID()
-	if err != nil {
-		return err
-	}
-	return formatDev(file, text, id.String())
+	return formatDev(file, text, client.RandomUUID().String())
 }
 
 // dataThere returns an error with instructions if the node's data was deleted. If the node simply
@@ -244,29 +234,10 @@ func formatDev(file, text, clusterID string) error {
 	if err != nil {
 		return err
 	}
-	if err := formatVoter(osfs.New(""), c, clusterID); err != nil {
+	if err := format.Node(osfs.New(""), c, clusterID, client.RandomUUID); err != nil {
 		return err
 	}
 	return writeWhole(file, text)
-}
-
-// FormatCluster formats the directories of a new cluster, in which each node is a voter of a static
-// quorum.
-func FormatCluster(disk vfs.FS, nodes []*config.Broker) error {
-	id, err := drawUUID()
-	for i := 0; err == nil && i < len(nodes); i++ {
-		err = formatVoter(disk, nodes[i], id.String())
-	}
-	return err
-}
-
-func formatVoter(disk vfs.FS, c *config.Broker, clusterID string) error {
-	f := storageFormatter{
-		fs: disk, now: time.Now(), random: drawUUID, out: io.Discard,
-		nodeID: c.NodeID, clusterID: clusterID, writeSnapshot: true, ignoreFormatted: true,
-		metadataDir: c.MetadataLogDir, dirs: storageDirs(c),
-	}
-	return f.run()
 }
 
 // writeWhole replaces a file atomically so that readers never see a partial file.

@@ -1,13 +1,17 @@
-package serve
+package dev
 
 import (
+	"bytes"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool/tooltest"
 )
 
@@ -124,4 +128,59 @@ func TestShellWord(t *testing.T) {
 	f("it's", `'it'\''s'`)
 	f("$HOME", "'$HOME'")
 	f("", "''")
+}
+
+// TestUmlautDirs verifies that non-ASCII characters in a UTF-8 file name the expected directory. A
+// directory created by Kafka from the same file should still be found.
+func TestUmlautDirs(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "jörg")
+	file := filepath.Join(dir, "server.properties")
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := l.Addr().(*net.TCPAddr).Port
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := prepareDev(dir, file, port); err != nil {
+		t.Fatal(err)
+	}
+	data := filepath.Join(dir, "data")
+	check := func(want string, warnings int) {
+		t.Helper()
+		c, err := serve.ReadConfig(file, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(c.LogDirs) != 1 || c.LogDirs[0] != want || len(c.Warnings) != warnings {
+			t.Errorf("log.dirs are %q, with the warnings %q", c.LogDirs, c.Warnings)
+		}
+		if status, out, errs := tooltest.Call(t, serve.RunStorage, "info", "-c", file); status != 0 || !strings.Contains(out, want) {
+			t.Errorf("storage info doesn't find %s: %s%s", want, out, errs)
+		}
+	}
+	check(data, 0)
+	if _, err := os.Stat(data + "/meta.properties"); err != nil {
+		t.Error(err)
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if i := bytes.IndexFunc(text, func(r rune) bool { return r > '~' }); i >= 0 {
+		t.Errorf("Kafka reads this file differently:\n%s", text)
+	}
+	// Users write the same directory name in UTF-8.
+	text = regexp.MustCompile("(?m)^log.dirs=.*").ReplaceAllLiteral(text, []byte("log.dirs="+data))
+	if err := os.WriteFile(file, text, 0o666); err != nil {
+		t.Fatal(err)
+	}
+	check(data, 0)
+	// Kafka reads a different name from this file and formats the directory of that name.
+	kafkas := strings.Replace(data, "ö", "Ã¶", 1)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(kafkas), 0o777), os.Rename(data, kafkas)); err != nil {
+		t.Fatal(err)
+	}
+	check(kafkas, 1)
 }

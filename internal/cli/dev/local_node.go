@@ -1,4 +1,4 @@
-package serve
+package dev
 
 import (
 	"bytes"
@@ -16,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/highwater/highwater/internal/cli/serve"
+	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
@@ -29,7 +31,7 @@ type localNode struct {
 	dir        string // contains server.properties, server.log and data
 	port       int    // for clients
 	controller int    // port of the controller's listener
-	cuttable   bool   // start it with cutByInput
+	cuttable   bool   // start it with serve.CutByInput
 
 	cmd      *exec.Cmd
 	input    io.Writer
@@ -62,11 +64,7 @@ func localCluster(dir string, ports []int) ([]*localNode, error) {
 		return nil, fmt.Errorf("%s contains a cluster of more than %d nodes; start all of them, or choose another directory", dir, n)
 	}
 	if clusterID == "" {
-		id, err := drawUUID()
-		if err != nil {
-			return nil, err
-		}
-		clusterID = id.String()
+		clusterID = client.RandomUUID().String()
 	}
 	for _, v := range nodes {
 		if err := v.prepare(n, strings.Join(voters, ","), clusterID); err != nil {
@@ -157,9 +155,9 @@ func (v *localNode) start() error {
 		return err
 	}
 	v.logBegan = info.Size()
-	args := []string{"server-start", stopAtEOF}
+	args := []string{"server-start", serve.StopAtEOF}
 	if v.cuttable {
-		args = append(args, cutByInput)
+		args = append(args, serve.CutByInput)
 	}
 	cmd := exec.Command(self, append(args, v.file())...)
 	cmd.Stdout, cmd.Stderr = log, log

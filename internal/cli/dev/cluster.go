@@ -1,4 +1,4 @@
-package serve
+package dev
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/highwater/highwater/internal/cli/serve"
 	"github.com/highwater/highwater/internal/cli/tool"
 )
 
@@ -95,7 +96,7 @@ func (c *devCluster) run() int {
 			up++
 		}
 	}
-	first, err := serverConfig(c.nodes[0].file(), nil)
+	first, err := serve.ReadConfig(c.nodes[0].file(), nil)
 	if err != nil {
 		c.e.Errorf("highwater dev: %v", err)
 		return 1

@@ -1,33 +1,12 @@
-package serve
+package dev
 
 // This file makes the nodes of highwater dev fail, when the console's lab asks for it.
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-
-	"github.com/highwater/highwater/internal/transport/cut"
 )
-
-// cutByInput is an option of server-start for the nodes of highwater dev. The node reads the lines
-// "cut PORT" and "heal" from its standard input, and loses its traffic to those ports.
-const cutByInput = "-cut-by-input"
-
-// obeyCuts applies the lines of cutByInput until the input ends. In the network, this node is 0,
-// and each port is a node of its own.
-func obeyCuts(in io.Reader, network *cut.Network) {
-	for lines := bufio.NewScanner(in); lines.Scan(); {
-		var port int
-		if _, err := fmt.Sscanf(lines.Text(), "cut %d", &port); err == nil {
-			network.Cut(0, port)
-		} else if lines.Text() == "heal" {
-			network.Heal()
-		}
-	}
-}
 
 // condition is what was done to a node.
 type condition string
