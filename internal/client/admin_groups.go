@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -152,7 +151,7 @@ func (a *Admin) DescribeConsumerGroup(id string) (*GroupDescription, error) {
 		}
 		return 0
 	})
-	if err != nil && !unsupported(err) {
+	if err != nil && !IsException(err, UnsupportedVersionException) {
 		return nil, err
 	}
 	if err == nil {
@@ -170,12 +169,6 @@ func (a *Admin) DescribeConsumerGroup(id string) (*GroupDescription, error) {
 		}
 	}
 	return a.describeClassicGroup(id)
-}
-
-// unsupported reports whether an error means that the broker doesn't support an API.
-func unsupported(err error) bool {
-	var j *JavaError
-	return errors.As(err, &j) && (j.Code == kerr.UnsupportedVersion.Code || j.Class == "org.apache.kafka.common.errors.UnsupportedVersionException")
 }
 
 func modernGroup(g *kmsg.ConsumerGroupDescribeResponseGroup, node Coordinator) *GroupDescription {

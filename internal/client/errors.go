@@ -37,6 +37,21 @@ func (e *JavaError) Unwrap() error {
 	return e.Inner
 }
 
+// The exceptions that callers tell apart with IsException.
+const (
+	TimeoutException            = "TimeoutException"
+	UnsupportedVersionException = "UnsupportedVersionException"
+	SaslAuthenticationException = "SaslAuthenticationException"
+	SslAuthenticationException  = "SslAuthenticationException"
+)
+
+// IsException reports whether err is one of these exceptions of Kafka's. Unlike JavaCode, it also
+// recognizes those that the client raises itself.
+func IsException(err error, classes ...string) bool {
+	j, ok := errors.AsType[*JavaError](err)
+	return ok && slices.ContainsFunc(classes, func(class string) bool { return j.Class == Exception(class, "").Class })
+}
+
 // Exception returns a JavaError with one of Kafka's own classes.
 func Exception(class, text string) *JavaError {
 	return &JavaError{Class: "org.apache.kafka.common.errors." + class, Text: text}
@@ -138,9 +153,7 @@ func RuntimeError(err error) error {
 
 // Denied reports whether an error is about credentials or permissions, so that waiting won't help.
 func Denied(err error) bool {
-	j, ok := errors.AsType[*JavaError](err)
-	return ok && slices.ContainsFunc([]string{"ClusterAuthorization", "TopicAuthorization", "SaslAuthentication", "SslAuthentication"},
-		func(name string) bool { return j.Class == Exception(name+"Exception", "").Class })
+	return IsException(err, "ClusterAuthorizationException", "TopicAuthorizationException", SaslAuthenticationException, SslAuthenticationException)
 }
 
 var classes = sync.OnceValue(func() map[int16]string {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"sort"
@@ -75,8 +74,7 @@ func brokerAPIVersions(e *tool.Env) error {
 	meta.Topics = []kmsg.MetadataRequestTopic{}
 	r, err := ad.Any("METADATA", meta)
 	if err != nil {
-		var j *client.JavaError
-		if errors.As(err, &j) && strings.HasSuffix(j.Class, "TimeoutException") {
+		if client.IsException(err, client.TimeoutException) {
 			var nodes []string
 			for i, s := range ad.Config.List("bootstrap.servers") {
 				nodes = append(nodes, fmt.Sprintf("%s (id: %d rack: null isFenced: false)", s, -1-i))

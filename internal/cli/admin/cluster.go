@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -129,17 +128,12 @@ func unregistered(e *tool.Env, err error, what, api string, id int32) error {
 	switch {
 	case err == nil:
 		e.Printf("%s %d is no longer registered.\n", what, id)
-	case isUnsupported(err):
+	case client.IsException(err, client.UnsupportedVersionException):
 		e.Printf("The target cluster does not support the %s unregistration API.\n", api)
 	default:
 		return client.ExecutionError(err)
 	}
 	return nil
-}
-
-func isUnsupported(err error) bool {
-	var j *client.JavaError
-	return errors.As(err, &j) && strings.HasSuffix(j.Class, ".UnsupportedVersionException")
 }
 
 func listEndpoints(e *tool.Env, a *client.Admin, fenced bool) error {
@@ -148,7 +142,7 @@ func listEndpoints(e *tool.Env, a *client.Admin, fenced bool) error {
 	}
 	r, err := a.DescribeCluster(fenced)
 	if err != nil {
-		if isUnsupported(err) && fenced {
+		if client.IsException(err, client.UnsupportedVersionException) && fenced {
 			return &client.JavaError{Class: "java.lang.UnsupportedOperationException", Text: "The broker doesn't support the --include-fenced-brokers option; it is supported from Kafka 4.0 on."}
 		}
 		return client.ExecutionError(err)

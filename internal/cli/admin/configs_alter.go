@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/sha512"
-	"errors"
 	"fmt"
 	"hash"
 	"math/big"
@@ -128,8 +127,7 @@ func (t *configsTool) alterResource(kind, name string, add []client.Property, de
 		r, err = t.admin.Controller(call, req)
 	}
 	if err != nil {
-		var j *client.JavaError
-		if errors.As(err, &j) && strings.HasSuffix(j.Class, ".UnsupportedVersionException") {
+		if client.IsException(err, client.UnsupportedVersionException) {
 			return client.Exception("UnsupportedVersionException", "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to avoid this error.")
 		}
 		return client.ExecutionError(err)

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -211,8 +210,7 @@ func (t *configsTool) groups() ([]string, error) {
 		}
 		r, err := t.admin.Broker("listGroups", int32(id), t.admin.Timeout, kmsg.NewPtrListGroupsRequest())
 		if err != nil {
-			var j *client.JavaError
-			if errors.As(err, &j) && strings.HasSuffix(j.Class, ".UnsupportedVersionException") {
+			if client.IsException(err, client.UnsupportedVersionException) {
 				return nil, nil
 			}
 			return nil, client.ExecutionError(err)

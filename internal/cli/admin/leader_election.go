@@ -194,7 +194,7 @@ func electLeaders(a *client.Admin, e *tool.Env, kind string, unclean *uncleanEle
 	}
 	if err != nil {
 		for class, text := range map[string]string{"TimeoutException": "Timeout waiting for election results", "ClusterAuthorizationException": "Not authorized to perform leader election"} {
-			if strings.HasSuffix(client.ExecutionError(err).Inner.Class, "."+class) {
+			if client.IsException(err, class) {
 				e.Println(text)
 				return adminFailed("%s", text)
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/logfile"
 	"github.com/highwater/highwater/internal/vfs/osfs"
 )
@@ -299,8 +300,7 @@ func removeController(e *tool.Env, a *client.Admin, n *tool.Namespace) error {
 	if dryRun {
 		verb = "DRY RUN of removing "
 	} else if err := removeVoter(a, id, directory); err != nil {
-		var j *client.JavaError
-		if unregister && (isUnsupported(err) || errors.As(err, &j) && strings.HasSuffix(j.Class, ".VoterNotFoundException")) {
+		if unregister && (client.IsException(err, client.UnsupportedVersionException) || client.JavaCode(err) == kerr.VoterNotFound.Code) {
 			return tool.Tersef("Failed to remove KRaft voter %d: %s. To unregister the controller from the cluster, run `kafka-cluster.sh unregister-controller --id %d`.", id, err.Error(), id)
 		}
 		return client.ExecutionError(err)

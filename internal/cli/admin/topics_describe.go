@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -31,8 +30,7 @@ type partitionDescription struct {
 func describeTopics(a *client.Admin, names []string, id *kafka.TopicID, limit int32) ([]topicDescription, error) {
 	if id == nil {
 		out, err := describeTopicPartitions(a, names, limit)
-		var j *client.JavaError
-		if err == nil || !errors.As(err, &j) || j.Class != "org.apache.kafka.common.errors.UnsupportedVersionException" {
+		if !client.IsException(err, client.UnsupportedVersionException) {
 			return out, err
 		}
 	}

@@ -2,7 +2,6 @@ package groups
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -189,7 +188,7 @@ func (r *streamsReset) removeMembers() error {
 func (r *streamsReset) streamsMembers() (*client.GroupDescription, error) {
 	out := &client.GroupDescription{ID: r.id}
 	d, err := describeStreamsGroup(r.admin, r.id, false)
-	if j, ok := errors.AsType[*client.JavaError](err); ok && (j.Code == kerr.GroupIDNotFound.Code || strings.HasSuffix(j.Class, ".UnsupportedVersionException")) {
+	if client.JavaCode(err) == kerr.GroupIDNotFound.Code || client.IsException(err, client.UnsupportedVersionException) {
 		return out, nil
 	} else if err != nil {
 		return nil, err

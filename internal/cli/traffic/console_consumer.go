@@ -332,8 +332,7 @@ func (c *consoleConsumer) run(check func() (*consoleOptions, error)) error {
 		return err
 	}
 	text := "Unknown error when running consumer: "
-	var j *client.JavaError
-	if errors.As(err, &j) && strings.Contains(j.Class, "Authentication") {
+	if client.IsException(err, client.SaslAuthenticationException, client.SslAuthenticationException) {
 		text = "Authentication failed: terminating consumer process"
 	}
 	more := []string{client.JavaLine(err)}
@@ -341,6 +340,7 @@ func (c *consoleConsumer) run(check func() (*consoleOptions, error)) error {
 	if errors.As(err, &oe) {
 		text, more = text+oe.Text, nil
 	}
+	var j *client.JavaError
 	for errors.As(err, &j) && j.Inner != nil {
 		err = j.Inner
 		more = append(more, "Caused by: "+client.JavaLine(err))

@@ -88,7 +88,7 @@ func (s Surveyor) ReadQuorum(v *View, proven bool) error {
 	var proof safety.Proof
 	return Poll(s.Admin.Context, func(waited time.Duration) (bool, error) {
 		q, err := s.Admin.DescribeQuorum()
-		if j, ok := errors.AsType[*client.JavaError](err); ok && strings.HasSuffix(j.Class, ".UnsupportedVersionException") {
+		if client.IsException(err, client.UnsupportedVersionException) {
 			return false, ErrZooKeeperMode
 		} else if err != nil {
 			return false, fmt.Errorf("ask the active controller: %w", Needs("Describe", err))

@@ -136,7 +136,7 @@ func (c *Console) login(ctx context.Context, r *http.Request, t *Target, body []
 	v := &visitor{identity: id, target: t, address: r.RemoteAddr}
 	if err := v.verify(ctx); err != nil {
 		c.opts.Log.Debug("failed login to the console", "claimedUser", audit.Quoted(id.name), "address", r.RemoteAddr, "reason", audit.Quoted(err.Error()))
-		if rejected(err, "Sasl") && id.principal != "" {
+		if client.IsException(err, client.SaslAuthenticationException) && id.principal != "" {
 			return nil, refuse(http.StatusForbidden, "the user or the password is wrong for this mechanism")
 		}
 		return nil, err
@@ -184,20 +184,15 @@ func (v *visitor) nameOwner(ctx context.Context) {
 		if err == nil {
 			*v = named
 		}
-		if tried = append(tried, name); !rejected(err, "Sasl") || len(tried) == maxClaims {
+		if tried = append(tried, name); !client.IsException(err, client.SaslAuthenticationException) || len(tried) == maxClaims {
 			return
 		}
 	}
 }
 
-// rejected reports whether a login has failed in a layer, which is Sasl or Ssl.
-func rejected(err error, layer string) bool {
-	return client.Denied(err) && strings.Contains(client.JavaLine(err), layer+"AuthenticationException")
-}
-
 // endIfRejected ends a request's session if the brokers no longer accept its credentials.
 func (c *Console) endIfRejected(r *http.Request, err error) {
-	if rejected(err, "Sasl") || rejected(err, "Ssl") {
+	if client.IsException(err, client.SaslAuthenticationException, client.SslAuthenticationException) {
 		c.sessions.remove(r.Header.Get(sessionHeader))
 		c.probe.forget() // the listener may have changed
 	}
