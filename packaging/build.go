@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/cli/tool"
 )
 
 // build is the static binary for one platform.
@@ -38,10 +40,7 @@ func newBuild(platform, path string) (*build, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &build{os: goos, arch: arch, version: "0.0.0", when: time.Unix(0, 0)}
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		b.version = strings.TrimPrefix(v, "v")
-	}
+	b := &build{os: goos, arch: arch, version: tool.Version, when: time.Unix(0, 0)}
 	for _, m := range info.Deps {
 		b.modules = append(b.modules, m.Path)
 	}
@@ -51,6 +50,12 @@ func newBuild(platform, path string) (*build, error) {
 				return nil, fmt.Errorf("parse commit time: %w", err)
 			}
 		}
+	}
+	if strings.HasSuffix(b.version, "-dev") { // so that dpkg takes a later commit for an upgrade
+		b.version += b.when.UTC().Format(".20060102150405")
+	}
+	if strings.HasSuffix(info.Main.Version, "+dirty") {
+		b.version += "+dirty"
 	}
 	b.binary, err = os.ReadFile(path)
 	return b, err

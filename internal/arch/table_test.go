@@ -164,7 +164,7 @@ var packages = []row{
 	{"internal/cli/clitest", tool, "internal/testkit/probe internal/cli/tool/tooltest internal/cli/serve"},
 	{"internal/metadata/gen", tool, ""},
 	{"highwatertest", tool, "internal/node internal/node/format internal/transport/cut internal/transport/freeport"},
-	{"packaging", tool, ""},
+	{"packaging", tool, "internal/cli/tool"},
 	// Black-box tests only access the node from outside.
 	{"test/peer", tool, "internal/transport/freeport internal/testkit/tree internal/testkit/probe"},
 	{"test/golden", tool, "test/peer internal/testkit/fixture"},

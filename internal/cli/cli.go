@@ -10,7 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -27,7 +27,13 @@ type Tool struct {
 	Run     func(*tool.Env) int // returns the exit status
 	Own     bool                // our own tool, not Kafka's: it has no kafka- name
 	Script  string              // Kafka's name for it, if that is not kafka-NAME
+
+	Commands      []Command // the sub-commands, unless a tool.ArgParser knows them
+	ScriptOptions []string  // the options that Kafka's script takes before the tool's own
 }
+
+// Command is a sub-command of a tool.
+type Command struct{ Name, Summary string }
 
 // program returns the name of the tool's script without .sh, or for our own tools their name.
 func (t *Tool) program() string {
@@ -100,7 +106,7 @@ func Main(argv []string) int {
 	}
 	name := t.program()
 	e := &tool.Env{
-		Name: name, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, os.Stderr},
+		Name: name, Own: t.Own, Args: args, Stdin: os.Stdin, Stdout: out, Stderr: flushingErr{out, os.Stderr},
 		Context: ctx, Stoppable: stoppable,
 	}
 	e.Args = addBootstrap(e, t.Name, args, tool.LocalBroker)
@@ -125,7 +131,7 @@ func find(argv []string) (*Tool, []string) {
 		return lookup("container"), argv[1:]
 	}
 	if len(argv) < 2 {
-		return lookup("help"), nil
+		return &Tool{Name: "help", Run: runOverview, Own: true}, nil
 	}
 	word := argv[1]
 	switch word {
@@ -135,6 +141,9 @@ func find(argv []string) (*Tool, []string) {
 		word = "version"
 	}
 	if t := lookup(word); t != nil {
+		if t.Own && slices.Equal(argv[2:], []string{"--version"}) {
+			t = lookup("version")
+		}
 		return t, argv[2:]
 	}
 	fmt.Fprintf(os.Stderr, "highwater: %s\n", unknownTool(argv[1]))
@@ -181,39 +190,9 @@ func lookup(name string) *Tool {
 	return nil
 }
 
-func runHelp(e *tool.Env) int {
-	if len(e.Args) > 0 {
-		if t := lookup(e.Args[0]); t != nil && t.Name != "help" {
-			inner := *e
-			inner.Args = t.helpArgs()
-			inner.Name = t.program()
-			// The user asked for help, so print it to standard output rather than standard error.
-			inner.Stderr = e.Stdout
-			t.Run(&inner)
-			return 0
-		}
-		e.Errorf("highwater: %s", unknownTool(e.Args[0]))
-		return 1
-	}
-	e.Println("highwater TOOL [ARGUMENT…]: Apache Kafka's log and quorum, and its tools, in one binary.")
-	for _, own := range []bool{true, false} {
-		if own {
-			e.Println("\nOwn commands:")
-		} else {
-			e.Println("\nKafka's tools (`highwater links DIR` creates kafka-NAME and kafka-NAME.sh for each):")
-		}
-		var list []Tool
-		for _, t := range tools() {
-			if t.Own == own {
-				list = append(list, t)
-			}
-		}
-		sort.Slice(list, func(i, j int) bool { return list[i].Name < list[j].Name })
-		for _, t := range list {
-			e.Printf("  %-22s %s\n", t.Name, t.Summary)
-		}
-	}
-	e.Println("\n`highwater help TOOL` shows a tool's options.")
+// runVersion implements highwater version.
+func runVersion(e *tool.Env) int {
+	e.Println(tool.VersionLine())
 	return 0
 }
 

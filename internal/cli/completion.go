@@ -2,7 +2,6 @@ package cli
 
 import (
 	"embed"
-	"slices"
 	"strings"
 
 	"github.com/highwater/highwater/internal/cli/tool"
@@ -62,7 +61,10 @@ type candidate struct{ word, about string }
 func candidates(words []string, dash bool) (out []candidate) {
 	t, args := byProgram(words[0]), words[1:]
 	if t == nil {
-		if len(args) == 0 || slices.Equal(args, []string{"help"}) {
+		if len(args) > 0 && args[0] == "help" {
+			args = args[1:]
+		}
+		if len(args) == 0 {
 			for _, t := range tools() {
 				out = append(out, candidate{t.Name, t.Summary})
 			}

@@ -32,6 +32,7 @@ func TestCompletion(t *testing.T) {
 	}
 	f("highwater streams-", "streams-groups streams-application-reset")
 	f("highwater help top", "topics")
+	f("highwater help mirror sw", "switch")
 	f("highwater topics --boot", "--bootstrap-server")
 	f("/opt/kafka/bin/kafka-topics.sh --list --boot", "--bootstrap-server")
 	f("connect-mirror-maker --cl", "--clusters")

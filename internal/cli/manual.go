@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,7 +12,7 @@ import (
 )
 
 // manualHead has no date, so that the same commit gives the same packages.
-const manualHead = `.TH HIGHWATER 1 "" "Highwater" "User Commands"
+const manualHead = `.TH HIGHWATER 1 "" "Highwater %s" "User Commands"
 .nh
 .ad l
 .SH NAME
@@ -65,7 +64,7 @@ func runManual(e *tool.Env) int {
 	if _, err := p.Parse(e.Args, e.Stdout); err != nil {
 		return tool.HandleError(e.Stderr, err)
 	}
-	e.Printf(manualHead, kafka.Release)
+	e.Printf(manualHead, roff(tool.Version), kafka.Release)
 	list := slices.SortedFunc(slices.Values(tools()), func(a, b Tool) int { return strings.Compare(a.Name, b.Name) })
 	for _, own := range []bool{true, false} {
 		e.Println(".SH " + map[bool]string{true: "OWN COMMANDS", false: "KAFKA'S TOOLS"}[own])
@@ -99,7 +98,6 @@ func runManual(e *tool.Env) int {
 
 // printManualEntry prints the text and the options of a tool or a sub-command.
 func printManualEntry(e *tool.Env, u tool.Usage) {
-	columnGap := regexp.MustCompile(`\s\s+`)
 	for n, paragraph := range strings.Split(u.About, "\n\n") {
 		if paragraph == "" {
 			continue
@@ -114,8 +112,8 @@ func printManualEntry(e *tool.Env, u tool.Usage) {
 				e.Println(".br")
 			}
 			alone = indented || strings.HasPrefix(strings.ToLower(line), "usage: ")
-			if indented { // a command and its explanation, in columns
-				line = columnGap.ReplaceAllString(strings.TrimSpace(line), " – ")
+			if example, meaning, ok := strings.Cut(strings.TrimSpace(line), "  "); ok && indented {
+				line = example + " – " + meaning
 			}
 			e.Println(roff(line))
 		}

@@ -12,7 +12,8 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 )
 
-const aboutDoctor = `Explains under-replicated partitions: which broker lags, and the evidence for why. Changes nothing.
+const aboutDoctor = `Finds what is wrong with a cluster, and shows the evidence: brokers that are down or lag, full or failed disks,
+damaged records, offline and under-replicated partitions, and a quorum without a leader. Changes nothing.
 
   highwater doctor --bootstrap-server HOST:PORT
 

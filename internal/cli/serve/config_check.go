@@ -28,11 +28,8 @@ Explains each FILE, a node's server.properties: the meaning and effect of every 
 what a cluster needs to survive the loss of a machine. With the files of several nodes of one cluster, it also reports
 contradictions between them. It validates as a start does, with the stores, the JAAS file and this command's
 variables, but starts and changes nothing. An error means that the node won't start.
-A FILE may also be a mirror's mm2.properties.
+A FILE may also be MirrorMaker's mm2.properties.
 A problem that may not exist on the node's own machine is marked "verify", and doesn't change the exit status.
-  --json            print one JSON object
-  --strict          treat advice and the checklist as mistakes
-  --override K=V    like kafka-server-start's option, applied to every file
 Exit status: 0 if there are no mistakes, 1 if there are any, 2 if a file cannot be read.`
 
 // checked is the result of `config check`, as --json prints it.
@@ -47,38 +44,19 @@ type checked struct {
 
 // RunConfig implements `highwater config`, which has only one command, check.
 func RunConfig(e *tool.Env) int {
-	args := e.Args
-	if len(args) == 0 || args[0] != "check" {
-		e.Errorf("%s", configUsage)
-		return 2
-	}
-	var files, overrides []string
-	asJSON, strict := false, false
-	for rest := args[1:]; len(rest) > 0; rest = rest[1:] {
-		switch a := rest[0]; {
-		case a == "--json":
-			asJSON = true
-		case a == "--strict":
-			strict = true
-		case a == "--override" && len(rest) > 1:
-			overrides = append(overrides, rest[1])
-			rest = rest[1:]
-		case strings.HasPrefix(a, "--override="):
-			overrides = append(overrides, strings.TrimPrefix(a, "--override="))
-		case strings.HasPrefix(a, "-"):
-			e.Errorf("%s", configUsage)
-			return 2
-		default:
-			files = append(files, a)
-		}
-	}
-	if len(files) == 0 {
-		e.Errorf("%s", configUsage)
+	var o tool.Options
+	asJSON := o.Flag("json", "Print one JSON object.")
+	strict := o.Flag("strict", "Treat advice and the checklist as mistakes.")
+	override := o.Value("override", "KEY=VALUE", "Like kafka-server-start's option, applied to every file.")
+	p, err := o.Parse(e.Args)
+	if err != nil || len(p.Rest) < 2 || p.Rest[0] != "check" {
+		e.Errorf("%s\n", configUsage)
+		o.PrintHelp(e.Stderr)
 		return 2
 	}
 	all := checked{Together: []config.Finding{}}
-	for _, name := range files {
-		r, err := explainFile(name, overrides)
+	for _, name := range p.Rest[1:] {
+		r, err := explainFile(name, p.All(override))
 		if err != nil {
 			e.Errorf("highwater config check: %v", err)
 			return 2
@@ -90,7 +68,7 @@ func RunConfig(e *tool.Env) int {
 		all.Together = append(all.Together, node.CheckSecurityTogether(nodes)...)
 	}
 	all.count()
-	if asJSON {
+	if p.Has(asJSON) {
 		text, err := json.MarshalIndent(all, "", "  ")
 		if err != nil {
 			e.Errorf("highwater config check: %v", err)
@@ -100,7 +78,7 @@ func RunConfig(e *tool.Env) int {
 	} else {
 		all.print(e)
 	}
-	if all.Errors+all.Mistakes > 0 || strict && all.Advice > 0 {
+	if all.Errors+all.Mistakes > 0 || p.Has(strict) && all.Advice > 0 {
 		return 1
 	}
 	return 0

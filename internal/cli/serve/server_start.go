@@ -75,10 +75,10 @@ options:
 	}
 	usage := func(message string) int {
 		e.Errorf("%s", message)
-		e.Errorf("%-50s %s", "Option", "Description")
-		e.Errorf("%-50s %s", "------", "-----------")
-		e.Errorf("%-50s %s", "--override <String>", "A property that overrides the one in server.properties")
-		e.Errorf("%-50s %s", "--version", "Print the version and exit.")
+		var o tool.Options
+		o.Value("override", "String", "A property that overrides the one in server.properties")
+		o.Flag("version", "Print the version and exit.")
+		o.PrintHelp(e.Stderr)
 		return 1
 	}
 	about := fmt.Sprintf("USAGE: %s.sh [-daemon] server.properties [--override property=value]*", e.Name)
@@ -272,7 +272,8 @@ func runNode(e *tool.Env, c *config.Broker, run runOptions) int {
 	if c.IsBroker {
 		log.Info(fmt.Sprintf("[BrokerLifecycleManager id=%d] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.", c.NodeID))
 	}
-	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond))
+	log.Info(fmt.Sprintf("[KafkaRaftServer nodeId=%d] Kafka Server started", c.NodeID), "version", kafka.Release, "took", time.Since(begin).Round(time.Millisecond),
+		"highwater", tool.Version)
 	defer startTrimmer()()
 	notify("READY=1")
 	if run.started != nil {

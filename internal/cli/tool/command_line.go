@@ -15,13 +15,17 @@ type CommandLine struct {
 	Env     *Env
 	help    *Option
 	version *Option
+	release string // what --version prints
 }
 
 // NewCommandLine creates a parser with the options --help and --version.
 func NewCommandLine(e *Env) *CommandLine {
-	a := &CommandLine{Env: e}
+	a := &CommandLine{Env: e, release: kafka.Release}
 	a.help = a.Flag("help", "Print usage information.")
 	a.version = a.Flag("version", "Display Kafka version.")
+	if e.Own {
+		a.version.Help, a.release = "Print Highwater's version.", VersionLine()
+	}
 	return a
 }
 
@@ -46,7 +50,7 @@ func (a *CommandLine) HelpOrVersion(about string) error {
 		return a.Usage(about)
 	}
 	if a.Has(a.version) {
-		a.Env.Println(kafka.Release)
+		a.Env.Println(a.release)
 		return Exit(0)
 	}
 	return nil

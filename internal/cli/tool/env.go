@@ -16,6 +16,7 @@ import (
 // Env is a tool's environment: its name, arguments, streams and context.
 type Env struct {
 	Name   string   // the tool's own name, "kafka-topics"
+	Own    bool     // Kafka has no such tool
 	Args   []string // the arguments after the name
 	Stdin  io.Reader
 	Stdout io.Writer // buffered; flushed by Flush and when the tool returns

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+)
+
+// runOverview implements highwater without arguments. It must fit on one screen.
+func runOverview(e *tool.Env) int {
+	for _, names := range []string{"dev lab", "topics console-producer console-consumer consumer-groups",
+		"config storage server-start", "doctor safe roll drain balance", "links version help"} {
+		for name := range strings.FieldsSeq(names) {
+			e.Printf("highwater %-17s %s\n", name, lookup(name).Summary)
+		}
+		e.Println()
+	}
+	e.Printf("Highwater %s is Apache Kafka's broker, controller and tools in one binary.\n", tool.Version)
+	return 0
+}
+
+// runHelp implements highwater help [TOOL [COMMAND]].
+func runHelp(e *tool.Env) int {
+	if len(e.Args) == 0 || e.Args[0] == "help" || e.Args[0] == "--help" {
+		listTools(e)
+		return 0
+	}
+	t := lookup(e.Args[0])
+	if t == nil {
+		e.Errorf("highwater: %s", unknownTool(e.Args[0]))
+		return 1
+	}
+	inner := *e
+	inner.Name, inner.Own, inner.Args = t.program(), t.Own, t.helpArgs()
+	// Pass on only a known sub-command. Any other word might make the tool do its work.
+	if len(e.Args) > 1 && command(t.usage(), e.Args[1]) != nil {
+		inner.Args = []string{e.Args[1], "--help"}
+	}
+	inner.Stderr = e.Stdout // help that was asked for is no error
+	t.Run(&inner)
+	return 0
+}
+
+func listTools(e *tool.Env) {
+	const row = "  %-30s %s\n"
+	e.Println("highwater TOOL [ARGUMENT…]: Apache Kafka's broker, controller and tools in one binary.")
+	for _, k := range tasks() {
+		e.Printf("\n%s:\n", k.title)
+		for _, t := range k.tools {
+			e.Printf(row, t.Name+map[bool]string{true: " *"}[t.Own], t.Summary)
+			for _, c := range t.Commands {
+				e.Printf(row, "  "+t.Name+" "+c.Name, "  "+c.Summary)
+			}
+		}
+	}
+	e.Println("\n* Only in Highwater. `highwater links DIR` gives the others Kafka's names, such as kafka-topics.sh.")
+	e.Println("`highwater help TOOL [COMMAND]` shows the options.")
+}
+
+// helpArgs returns the arguments with which a tool prints its help.
+func (t *Tool) helpArgs() []string {
+	if t.Name == "e2e-latency" {
+		return nil // like Kafka's, it takes a lone --help for the first of its positional arguments
+	}
+	return []string{"--help"}
+}
+
+// helpRecorder receives a tool's help.
+type helpRecorder struct {
+	strings.Builder
+	table *tool.Usage // nil unless the tool uses one of the parsers in package tool
+}
+
+// WriteUsage implements tool.UsageWriter.
+func (r *helpRecorder) WriteUsage(u tool.Usage) { r.table = &u }
+
+// usage asks a tool for its help. The result comes from the tool's own parser, so completion and
+// the manual page have no lists of their own that could get out of date.
+func (t *Tool) usage() tool.Usage {
+	if t.Name == "help" || t.Name == "version" {
+		return tool.Usage{Name: t.Name} // they have no --help
+	}
+	u := t.askHelp(t.helpArgs())
+	u.Name = t.Name
+	for _, name := range t.ScriptOptions {
+		u.Options = append(u.Options, tool.UsageOption{Names: []string{name}})
+	}
+	for _, c := range t.Commands {
+		sub := t.askHelp([]string{c.Name, "--help"})
+		if sub.Name = c.Name; sub.About == u.About {
+			sub.About = ""
+		}
+		u.Commands = append(u.Commands, sub)
+	}
+	return u
+}
+
+func (t *Tool) askHelp(args []string) tool.Usage {
+	var r helpRecorder
+	t.Run(&tool.Env{Name: t.program(), Own: t.Own, Args: args, Stdin: strings.NewReader(""), Stdout: &r, Stderr: &r, Context: context.Background(), Stoppable: func() {}})
+	text := strings.TrimSpace(r.String())
+	if r.table != nil {
+		r.table.About = strings.TrimSpace(text + "\n" + r.table.About)
+		return *r.table
+	}
+	return tool.Usage{About: text}
+}
+
+// command returns the sub-command with a name, or nil.
+func command(u tool.Usage, name string) *tool.Usage {
+	if i := slices.IndexFunc(u.Commands, func(c tool.Usage) bool { return c.Name == name }); i >= 0 {
+		return &u.Commands[i]
+	}
+	return nil
+}
+
+// option returns the option with a name, or nil.
+func option(u tool.Usage, name string) *tool.UsageOption {
+	if i := slices.IndexFunc(u.Options, func(o tool.UsageOption) bool { return slices.Contains(o.Names, name) }); i >= 0 {
+		return &u.Options[i]
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/highwater/highwater/internal/cli/tool"
+	"github.com/highwater/highwater/internal/cli/tool/tooltest"
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// highwater returns the standard output of a command line, which must succeed.
+func highwater(t *testing.T, line string) string {
+	t.Helper()
+	found, args := find(strings.Fields("highwater " + line))
+	status, out, errs := tooltest.Call(t, func(e *tool.Env) int { e.Own = found.Own; return found.Run(e) }, args...)
+	if status != 0 || errs != "" {
+		t.Errorf("highwater %s ended with %d and printed %s", line, status, errs)
+	}
+	return out
+}
+
+func TestOverview(t *testing.T) {
+	if out := highwater(t, ""); !strings.HasPrefix(out, "highwater dev ") || strings.Count(out, "\n") > 30 {
+		t.Errorf("want at most 30 lines that begin with dev:\n%s", out)
+	}
+}
+
+func TestHelp(t *testing.T) {
+	f := func(line, want string) {
+		t.Helper()
+		if out := highwater(t, line); !strings.Contains(out, want) {
+			t.Errorf("highwater %s lacks %q:\n%s", line, want, out)
+		}
+	}
+	f("help mirror switch", "--source-lost")
+	f("help storage format", "--ignore-formatted")
+	f("help config check", "--strict")
+	f("help container family", "usage: highwater container") // and doesn't take the step
+	f("help help", "    mirror switch ")
+	for _, tl := range tools() {
+		f("help", "\n  "+tl.Name+" ")
+	}
+}
+
+// TestCommands compares the table's sub-commands with the examples in each tool's help.
+func TestCommands(t *testing.T) {
+	for _, tl := range tools() {
+		var listed, shown []string
+		for _, c := range tl.Commands {
+			listed = append(listed, c.Name)
+		}
+		example := regexp.MustCompile(`(?m)^(?:usage:| ) highwater ` + tl.Name + ` ([a-z][a-z-]*) `)
+		for _, m := range example.FindAllStringSubmatch(tl.usage().About, -1) {
+			shown = append(shown, m[1])
+		}
+		if !slices.Equal(listed, slices.Compact(shown)) {
+			t.Errorf("%s: the table has %q, but its help has %q", tl.Name, listed, shown)
+		}
+	}
+}
+
+func TestVersions(t *testing.T) {
+	for _, line := range []string{"version", "--version", "doctor --version", "dev --version", "mirror status --version"} {
+		if out := highwater(t, line); !strings.Contains(out, tool.Version) {
+			t.Errorf("highwater %s prints %q", line, out)
+		}
+	}
+	if out := highwater(t, "topics --version"); out != kafka.Release+"\n" {
+		t.Errorf("one of Kafka's tools prints %q", out)
+	}
+}
