@@ -64,7 +64,7 @@ func (d *redirect) mayRoll(client *rpc.Conn) bool {
 func (d *redirect) linger(now time.Time) time.Duration {
 	wait := d.static.HighwaterControlledShutdownLinger()
 	if at := d.rollAnnounced.Load(); at != nil && now.Sub(*at) < rollNotice {
-		return max(wait, rollLinger)
+		return max(wait, safety.RestartLinger)
 	}
 	return wait
 }

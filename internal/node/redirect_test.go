@@ -26,12 +26,12 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 		later, want time.Duration
 	}{
 		{"another tool", "0", rpc.Conn{Protocol: "PLAINTEXT", Software: "highwater"}, 0, 0},
-		{"a roll", "0", roll, time.Minute, rollLinger},
+		{"a roll", "0", roll, time.Minute, safety.RestartLinger},
 		{"a roll long ago", "0", roll, rollNotice, 0},
-		{"a shorter linger in the config", "100", roll, 0, rollLinger},
+		{"a shorter linger in the config", "100", roll, 0, safety.RestartLinger},
 		{"a longer linger in the config", "5000", roll, 0, 5 * time.Second},
 		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: safety.RollSoftware}, 0, 0},
-		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: safety.RollSoftware}, 0, rollLinger},
+		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: safety.RollSoftware}, 0, safety.RestartLinger},
 	} {
 		d := &redirect{shared: &shared{static: lingerConfig(t, c.key)}}
 		send(d, kmsg.ApiVersions, &c.conn)
@@ -50,7 +50,7 @@ func TestAnnouncementNeedsPermission(t *testing.T) {
 			Principal: user, Host: "*", Operation: int8(op), Permission: int8(kmsg.ACLPermissionTypeAllow)}
 	}
 	a.acls.Store(auth.NewIndex(slices.Values([]*metadata.ACL{acl("User:ops", kmsg.ACLOperationAlter), acl("User:guest", kmsg.ACLOperationDescribe)})))
-	for user, want := range map[string]time.Duration{"User:ops": rollLinger, "User:guest": 0, rpc.Anonymous: 0} {
+	for user, want := range map[string]time.Duration{"User:ops": safety.RestartLinger, "User:guest": 0, rpc.Anonymous: 0} {
 		d := &redirect{shared: a.shared, authorize: a.forHandlers()}
 		send(d, kmsg.ApiVersions, &rpc.Conn{Protocol: "SSL", Principal: user, Software: safety.RollSoftware})
 		if got := d.linger(time.Now()); got != want {

@@ -18,9 +18,6 @@ const (
 	redirectQuiet = 100 * time.Millisecond
 	// redirectLimit ends the wait for producers that don't leave.
 	redirectLimit = 300 * time.Millisecond
-	// rollLinger is the least time that connections stay open during a rolling restart. It is more
-	// than Java's default retry.backoff.max.ms.
-	rollLinger = 1200 * time.Millisecond
 	// rollNotice is how long the announcement of a rolling restart is valid.
 	rollNotice = 10 * time.Minute
 	// majorityCheck is the interval at which a handover checks that a controller is left.

@@ -14,10 +14,6 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
-// leaderPause gives clients time to find the new leaders before the next node stops. It is the
-// default of highwater roll.
-const leaderPause = 5 * time.Second
-
 // finisher brings the running cluster to the goal. Each step looks at the pods and the cluster, and
 // makes at most one change.
 type finisher struct {
@@ -208,6 +204,9 @@ func (f *finisher) giveLeadersBack(v *view) error {
 	if len(f.restarted) == 0 {
 		return nil
 	}
+	if err := f.sleep(f.Context, safety.LeadAfter); err != nil {
+		return err
+	}
 	for _, id := range f.restarted {
 		if err := v.conn.GiveLeadersBack(id); err != nil {
 			return err
@@ -215,7 +214,7 @@ func (f *finisher) giveLeadersBack(v *view) error {
 		f.say("Node %d is back and in sync.", id)
 	}
 	f.restarted = nil
-	return progress(f.sleep(f.Context, leaderPause))
+	return progress(f.sleep(f.Context, safety.RestartPause))
 }
 
 // restartNext leaves the active controller for last, so that there is only one election.

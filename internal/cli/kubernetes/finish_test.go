@@ -2,9 +2,11 @@ package kubernetes
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 func (w *world) outdate() {
@@ -84,5 +86,15 @@ func TestLostState(t *testing.T) {
 	w.job("finish", "pod k-2 is not ready", "")
 	if w.state[clusterIDKey] != "the-id" {
 		t.Errorf("the state is %v", w.state)
+	}
+}
+
+func TestRestartsLikeRoll(t *testing.T) {
+	w := newWorld(t, 3)
+	w.state[minISRKey] = "2"
+	w.pods[2].Metadata.Labels["controller-revision-hash"] = "old"
+	w.job("finish", "", "restart k-2; leaders 2")
+	if want := []string{"announce 2", safety.LeadAfter.String(), safety.RestartPause.String()}; !slices.Equal(w.pacing, want) {
+		t.Errorf("got %q, want %q", w.pacing, want)
 	}
 }

@@ -46,8 +46,9 @@ type world struct {
 
 	mu           sync.Mutex
 	installed    release
-	replicas     int // 0 means that there is no StatefulSet
-	upgrades     int // its generation
+	replicas     int      // 0 means that there is no StatefulSet
+	upgrades     int      // its generation
+	pacing       []string // announcements and pauses
 	onRestart    func()
 	pods         []pod
 	state        map[string]string
@@ -186,7 +187,8 @@ func (w *world) run(word, root, pod, want string) {
 			}
 			return nil, errors.New("no answer")
 		},
-		sleep: func(context.Context, time.Duration) error {
+		sleep: func(_ context.Context, d time.Duration) error {
+			w.pacing = append(w.pacing, d.String())
 			if pauses++; pauses > 25 {
 				return errors.New("timeout")
 			}
@@ -270,8 +272,10 @@ func (w *world) ID() (string, error)                       { return "the-id", ni
 func (w *world) Controllers() ([]kafka.BrokerID, error)    { return nil, nil }
 func (w *world) UnregisterController(kafka.BrokerID) error { return nil }
 func (w *world) GiveLeadersBack(id kafka.BrokerID) error   { return w.note("leaders %d", id) }
-func (w *world) AnnounceRestart(kafka.BrokerID)            {}
-func (w *world) Close()                                    {}
+func (w *world) AnnounceRestart(id kafka.BrokerID) {
+	w.pacing = append(w.pacing, fmt.Sprint("announce ", id))
+}
+func (w *world) Close() {}
 
 func TestOutsideOfAPod(t *testing.T) {
 	t.Setenv(releaseVariable, "")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
 // The chart passes its values as JSON in these variables.
@@ -211,6 +212,10 @@ func (r *release) nodeProperties(id kafka.BrokerID, at place, s secrets) map[str
 		listen(controllerListener, controllerPort, r.address(id, controllerPort))
 		// This also replaces the voter's old directory after the loss of a volume.
 		p["controller.quorum.auto.join.enable"] = strconv.FormatBool(slices.Contains(r.voters(), id))
+	}
+	// Nobody announces an eviction, so a broker lingers at every stop.
+	if key := "highwater.controlled.shutdown.linger.ms"; p[key] == "" && slices.Contains(roles, "broker") {
+		p[key] = fmt.Sprint(safety.RestartLinger.Milliseconds())
 	}
 	var protocols []string
 	for _, name := range []string{"CLIENT", "INTERNAL", "EXTERNAL", controllerListener} {

@@ -85,9 +85,9 @@ func TestElectionGap(t *testing.T) {
 		}
 	}
 	f(0, 2, betweenLeaders)
-	f(electionSpread, 2, betweenRefreshes)
-	f(electionSpread, 14, betweenRefreshes)
-	f(electionSpread, 15, betweenLeaders)
+	f(safety.ElectionSpread, 2, betweenRefreshes)
+	f(safety.ElectionSpread, 14, betweenRefreshes)
+	f(safety.ElectionSpread, 15, betweenLeaders)
 }
 
 // Another finding must not hide that the user can't see all topics.

@@ -34,10 +34,6 @@ const aboutRoll = `Restarts one node after another, and waits each time until al
 Without NODE, it restarts all brokers and voters, the active controller last. It shows its plan and asks first.
 `
 
-// electionSpread is how long a restarted node may wait for the last of its leaders, to spare the
-// clients.
-const electionSpread = 15 * time.Second
-
 // roller implements `roll`.
 type roller struct {
 	*maintenance
@@ -54,8 +50,8 @@ func rollCommand(m *maintenance) (err error) {
 	m.addChangeOptions()
 	restart := m.Value("restart", "command", "REQUIRED: A shell command that stops a node and starts it again. {id} and {host} stand for the node.")
 	timeout := m.Value("timeout", "duration", "How long to wait for the command, and then for the node to be in sync.").Default("30m")
-	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default("5s")
-	leadAfter := m.Value("lead-after", "duration", "How long a node stays in sync before it gets its leaders back.").Default("1s")
+	pause := m.Value("pause", "duration", "How long clients get to find the new leaders before the next node stops.").Default(safety.RestartPause.String())
+	leadAfter := m.Value("lead-after", "duration", "How long a node stays in sync before it gets its leaders back.").Default(safety.LeadAfter.String())
 	if err := m.parseArgs(aboutRoll); err != nil {
 		return err
 	}
@@ -233,8 +229,7 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 				return err
 			}
 		}
-		// Otherwise the nodes that were restarted first would end up with all leaders.
-		elected, err := r.electPreferred(electionSpread, func(p safety.Partition) bool { return p.Replicas[0] == id })
+		elected, err := r.giveLeadersBack(id)
 		if err != nil {
 			return err
 		}
@@ -245,13 +240,19 @@ func (r *roller) roll(ids []kafka.BrokerID, commands []string) error {
 	return nil
 }
 
+// giveLeadersBack elects a restarted node where it is the preferred leader. Otherwise the nodes
+// that were restarted first would end up with all leaders.
+func (m *maintenance) giveLeadersBack(id kafka.BrokerID) (*clusterView, error) {
+	return m.electPreferred(safety.ElectionSpread, func(p safety.Partition) bool { return p.Replicas[0] == id })
+}
+
 // announce tells a broker that its next stop is part of a roll. It then keeps its connections open
 // a little longer. That only spares Java producers a pause, so a failure doesn't stop the roll.
-func (r *roller) announce(v *clusterView, id kafka.BrokerID) {
+func (m *maintenance) announce(v *clusterView, id kafka.BrokerID) {
 	if b, _ := v.Broker(id); !b.Live {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Env.Context, time.Second)
+	ctx, cancel := context.WithTimeout(m.Env.Context, time.Second)
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = safety.RollSoftware, kafka.Release

@@ -130,11 +130,9 @@ func (s *Session) UnregisterController(id kafka.BrokerID) error {
 	return admin.ChangeCluster(s.m.Admin, "unregisterController", req)
 }
 
-func (s *Session) AnnounceRestart(id kafka.BrokerID) {
-	(&roller{maintenance: s.m.maintenance}).announce(s.last, id)
-}
+func (s *Session) AnnounceRestart(id kafka.BrokerID) { s.m.announce(s.last, id) }
 
 func (s *Session) GiveLeadersBack(id kafka.BrokerID) error {
-	_, err := s.m.electPreferred(electionSpread, func(p safety.Partition) bool { return p.Replicas[0] == id })
+	_, err := s.m.giveLeadersBack(id)
 	return err
 }
