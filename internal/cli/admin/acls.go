@@ -83,11 +83,7 @@ func (t *aclsTool) run() error {
 	if t.Has(t.controller) {
 		option, key = t.controller, "bootstrap.controllers"
 	}
-	servers, err := t.Get(option)
-	if err != nil {
-		return err
-	}
-	props, err := t.BootstrapProps(t.commandConfig, key, servers)
+	props, err := t.AdminProps(t.commandConfig, key, option)
 	if err != nil {
 		return err
 	}

@@ -48,20 +48,10 @@ func brokerAPIVersions(e *tool.Env) error {
 	a := tool.NewCommandLine(e)
 	bootstrap := a.Value("bootstrap-server", "server(s) to use for bootstrapping", "REQUIRED: The servers to connect to.")
 	config := a.Value("command-config", "command config property file", "Properties for the AdminClient.")
-	if err := a.Parse(); err != nil {
+	if err := a.ParseOrHelp("This tool helps to retrieve broker version information.", bootstrap); err != nil {
 		return err
 	}
-	if err := a.HelpOrVersion("This tool helps to retrieve broker version information."); err != nil {
-		return err
-	}
-	if err := a.Require(bootstrap); err != nil {
-		return err
-	}
-	servers, err := a.Get(bootstrap)
-	if err != nil {
-		return err
-	}
-	props, err := a.BootstrapProps(config, "bootstrap.servers", servers)
+	props, err := a.AdminProps(config, "bootstrap.servers", bootstrap)
 	if err != nil {
 		return err
 	}

@@ -241,10 +241,7 @@ func (t *configsTool) check() error {
 
 func (t *configsTool) run() error {
 	t.options()
-	if err := t.Parse(); err != nil {
-		return err
-	}
-	if err := t.HelpOrVersion("This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
+	if err := t.ParseOrHelp("This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
 		return err
 	}
 	if err := t.check(); err != nil {
@@ -254,11 +251,7 @@ func (t *configsTool) run() error {
 	if t.Has(t.controller) {
 		key, option = "bootstrap.controllers", t.controller
 	}
-	servers, err := t.Get(option)
-	if err != nil {
-		return err
-	}
-	props, err := t.BootstrapProps(t.commandConfig, key, servers)
+	props, err := t.AdminProps(t.commandConfig, key, option)
 	if err != nil {
 		return err
 	}

@@ -35,11 +35,7 @@ func (t *tokensTool) run() error {
 	if err != nil {
 		return err
 	}
-	servers, err := t.Get(t.server)
-	if err != nil {
-		return err
-	}
-	props, err := t.BootstrapProps(t.commandConfig, "bootstrap.servers", servers)
+	props, err := t.AdminProps(t.commandConfig, "bootstrap.servers", t.server)
 	if err != nil {
 		return err
 	}

@@ -31,13 +31,7 @@ func deleteRecords(e *tool.Env) error {
 	file := a.Value("offset-json-file", "Offset json file path", "REQUIRED: A file with the new log start offset of each partition, or -1 for its high watermark: "+
 		`{"partitions": [{"topic": "foo", "partition": 1, "offset": 1}], "version": 1}`)
 	config := a.Value("command-config", "command config property file path", "Properties for the AdminClient.")
-	if err := a.Parse(); err != nil {
-		return err
-	}
-	if err := a.HelpOrVersion(aboutDeleteRecords); err != nil {
-		return err
-	}
-	if err := a.Require(bootstrap, file); err != nil {
+	if err := a.ParseOrHelp(aboutDeleteRecords, bootstrap, file); err != nil {
 		return err
 	}
 	servers, err := a.Get(bootstrap)

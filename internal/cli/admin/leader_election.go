@@ -32,10 +32,7 @@ func leaderElection(e *tool.Env) error {
 	partition := a.Value("partition", "partition id", "The partition of --topic.")
 	all := a.Flag("all-topic-partitions", "Elect leaders for all partitions that need it.")
 	kind := a.Value("election-type", "election type", "REQUIRED: \"preferred\" makes the first replica of each partition the leader. \"unclean\" elects the best live replica for partitions without a leader, which may lose records.")
-	if err := a.Parse(); err != nil {
-		return err
-	}
-	if err := a.HelpOrVersion(aboutLeaderElection); err != nil {
+	if err := a.ParseOrHelp(aboutLeaderElection); err != nil {
 		return err
 	}
 	name, unclean := "PREFERRED", false

@@ -35,13 +35,7 @@ func logDirs(e *tool.Env) error {
 	describe := a.Flag("describe", "Describe the log directories of brokers.")
 	topicList := a.Value("topic-list", "Topic list", "The topics to describe, separated by commas. The default is all.").Default("")
 	brokerList := a.Value("broker-list", "Broker list", "The brokers to query, separated by commas. The default is all.").Default("")
-	if err := a.Parse(); err != nil {
-		return err
-	}
-	if err := a.HelpOrVersion(aboutLogDirs); err != nil {
-		return err
-	}
-	if err := a.Require(bootstrap, describe); err != nil {
+	if err := a.ParseOrHelp(aboutLogDirs, bootstrap, describe); err != nil {
 		return err
 	}
 	var given [3]string

@@ -130,11 +130,7 @@ func (t *reassignTool) run() error {
 	if t.Has(t.bootstrapController) {
 		key, o = "bootstrap.controllers", t.bootstrapController
 	}
-	servers, err := t.Get(o)
-	if err != nil {
-		return err
-	}
-	props, err := t.BootstrapProps(t.commandConfig, key, servers)
+	props, err := t.AdminProps(t.commandConfig, key, o)
 	if err != nil {
 		return err
 	}

@@ -60,13 +60,7 @@ func verifyReplicas(e *tool.Env) error {
 	include := t.Value("topics-include", "regex", "The topics to verify.").Default(".*")
 	from := t.Value("time", "timestamp", "Where to begin: at a time in milliseconds, at the end (-1) or at the start (-2).").Default("-1")
 	every := t.Value("report-interval-ms", "ms", "How often to print the largest lag.").Default("30000")
-	if err := t.Parse(); err != nil {
-		return err
-	}
-	if err := t.HelpOrVersion("Validate that all replicas for a set of topics have the same data."); err != nil {
-		return err
-	}
-	if err := t.Require(brokers); err != nil {
+	if err := t.ParseOrHelp("Validate that all replicas for a set of topics have the same data.", brokers); err != nil {
 		return err
 	}
 	servers, badServers := t.Get(brokers)

@@ -55,11 +55,7 @@ func (t *topicsTool) run() error {
 	if err := t.check(); err != nil {
 		return err
 	}
-	servers, err := t.Get(t.bootstrap)
-	if err != nil {
-		return err
-	}
-	props, err := t.BootstrapProps(t.commandConfig, "bootstrap.servers", servers)
+	props, err := t.AdminProps(t.commandConfig, "bootstrap.servers", t.bootstrap)
 	if err != nil {
 		return err
 	}

@@ -63,11 +63,7 @@ func (g *groupsTool) run() error {
 			return err
 		}
 	}
-	servers, err := g.Get(g.bootstrap)
-	if err != nil {
-		return err
-	}
-	props, err := g.BootstrapProps(g.commandConfig, "bootstrap.servers", servers)
+	props, err := g.AdminProps(g.commandConfig, "bootstrap.servers", g.bootstrap)
 	if err != nil {
 		return err
 	}

@@ -65,13 +65,7 @@ func (d *dumpLog) options() {
 
 func (d *dumpLog) run() error {
 	d.options()
-	if err := d.Parse(); err != nil {
-		return err
-	}
-	if err := d.HelpOrVersion("This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment."); err != nil {
-		return err
-	}
-	if err := d.Require(d.files); err != nil {
+	if err := d.ParseOrHelp("This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment.", d.files); err != nil {
 		return err
 	}
 	list, err := d.Get(d.files)

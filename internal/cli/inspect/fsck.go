@@ -93,7 +93,7 @@ func RunFsck(e *tool.Env) int {
 		// The lock file is in the log directory, even if the arguments name only a partition's
 		// directory.
 		for _, dir := range []string{path, filepath.Dir(path)} {
-			if pid, held, _ := tool.Lock(dir + "/" + logfile.LockFile); held { // the check only reads
+			if pid, held, _ := tool.LockHolder(dir + "/" + logfile.LockFile); held { // the check only reads
 				holder := "another process"
 				if pid > 0 {
 					holder = fmt.Sprint("process ", pid)

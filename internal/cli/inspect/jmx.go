@@ -56,10 +56,7 @@ func (t *jmxTool) parse() error {
 	login := a.Value("jmx-auth-prop", "jmx-auth-prop", "USER=PASSWORD, from highwater.http.users.")
 	secure := a.Value("jmx-ssl-enable", "ssl-enable", "Use TLS, with the stores that javax.net.ssl properties in KAFKA_OPTS name.")
 	wait := a.Flag("wait", "Wait until the MBeans exist. Has no effect with a pattern.")
-	if err := a.Parse(); err != nil {
-		return err
-	}
-	if err := a.HelpOrVersion("Dump JMX values to standard output."); err != nil {
+	if err := a.ParseOrHelp("Dump JMX values to standard output."); err != nil {
 		return err
 	}
 	given := map[*tool.Option]string{}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
@@ -31,11 +30,7 @@ func doctorCommand(m *maintenance) error {
 	if len(m.Rest) > 0 {
 		return fmt.Errorf("unexpected argument %q; the command examines the whole cluster", m.Rest[0])
 	}
-	var interval time.Duration
-	text, err := m.Get(watch)
-	if err == nil {
-		interval, err = time.ParseDuration(text)
-	}
+	interval, err := m.Duration(watch)
 	if err != nil || interval <= 0 {
 		return errors.New("--watch needs one duration with a unit, such as 10s")
 	}

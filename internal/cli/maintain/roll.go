@@ -59,23 +59,13 @@ func rollCommand(m *maintenance) (err error) {
 	if r.command, err = m.Get(restart); err != nil || !strings.Contains(r.command, "{id}") && !strings.Contains(r.command, "{host}") {
 		return errors.New("say how a node is restarted, with {id} or {host} in the command, for example " + restartExample)
 	}
-	text, err := m.Get(timeout)
-	if err == nil {
-		r.timeout, err = time.ParseDuration(text)
-	}
-	if err != nil || r.timeout <= 0 {
+	if r.timeout, err = m.Duration(timeout); err != nil || r.timeout <= 0 {
 		return errors.New("--timeout needs one duration with a unit, such as 90s or 30m")
 	}
-	if text, err = m.Get(pause); err == nil {
-		r.pause, err = time.ParseDuration(text)
-	}
-	if err != nil || r.pause < 0 {
+	if r.pause, err = m.Duration(pause); err != nil || r.pause < 0 {
 		return errors.New("--pause needs one duration with a unit, such as 0s or 1m")
 	}
-	if text, err = m.Get(leadAfter); err == nil {
-		r.leadAfter, err = time.ParseDuration(text)
-	}
-	if err != nil || r.leadAfter < 0 {
+	if r.leadAfter, err = m.Duration(leadAfter); err != nil || r.leadAfter < 0 {
 		return errors.New("--lead-after needs one duration with a unit, such as 0s or 35s")
 	}
 	ids, err := nodeIDs(m.Rest)

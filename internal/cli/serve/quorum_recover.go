@@ -79,10 +79,7 @@ func (t *quorumRecover) run() error {
 	t.lost = t.Value("lost", "id,…", "The brokers whose data is lost, or none. The new controllers, which must run Highwater, wait for all other brokers and then elect the best copies.")
 	t.yes = t.Flag("yes", "Don't ask for confirmation before writing.")
 	t.force = t.Flag("force", "Continue even if a directory can't be read, or if enough of the old controllers remain to elect a leader.")
-	if err := t.Parse(); err != nil {
-		return err
-	}
-	if err := t.HelpOrVersion(aboutQuorumRecover); err != nil {
+	if err := t.ParseOrHelp(aboutQuorumRecover); err != nil {
 		return err
 	}
 	var targets []*config.Broker
@@ -157,7 +154,7 @@ func (t *quorumRecover) copies(dirs []string) ([]*salvage.Copy, error) {
 	}
 	var out []*salvage.Copy
 	for _, dir := range dirs {
-		switch pid, held, err := tool.Lock(dir + "/" + logfile.LockFile); {
+		switch pid, held, err := tool.LockHolder(dir + "/" + logfile.LockFile); {
 		case err != nil && !t.Has(t.force):
 			return nil, fmt.Errorf("%s may be in use: %w. Fix this, or make sure that the node is stopped and add --force", dir, err)
 		case held && pid > 0:

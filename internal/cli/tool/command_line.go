@@ -3,6 +3,7 @@ package tool
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
@@ -54,6 +55,17 @@ func (a *CommandLine) HelpOrVersion(about string) error {
 		return Exit(0)
 	}
 	return nil
+}
+
+// ParseOrHelp calls Parse, HelpOrVersion and Require, as most of Kafka's tools do.
+func (a *CommandLine) ParseOrHelp(about string, required ...*Option) error {
+	if err := a.Parse(); err != nil {
+		return err
+	}
+	if err := a.HelpOrVersion(about); err != nil {
+		return err
+	}
+	return a.Require(required...)
 }
 
 // Require ends the tool with an error unless all of the options are given.
@@ -108,6 +120,24 @@ func (a *CommandLine) BootstrapProps(config *Option, key, servers string) ([]cli
 		}
 	}
 	return client.SetProperty(props, key, servers), nil
+}
+
+// AdminProps is like BootstrapProps, but takes the servers from an option.
+func (a *CommandLine) AdminProps(config *Option, key string, servers *Option) ([]client.Property, error) {
+	list, err := a.Get(servers)
+	if err != nil {
+		return nil, err
+	}
+	return a.BootstrapProps(config, key, list)
+}
+
+// Duration returns the only value of an option, such as 30s.
+func (a *CommandLine) Duration(o *Option) (time.Duration, error) {
+	text, err := a.Get(o)
+	if err != nil {
+		return 0, err
+	}
+	return time.ParseDuration(text)
 }
 
 // CountGiven returns how many of the options are on the command line.

@@ -5,17 +5,10 @@ import (
 	"syscall"
 )
 
-// LockHolder returns the id of the process that holds the POSIX record lock on a file, or 0 if
-// there is no such process or if it can't be determined. It neither takes a lock nor creates a
-// file.
-func LockHolder(name string) int {
-	pid, _, _ := Lock(name)
-	return pid
-}
-
-// Lock is like LockHolder, for callers that must be sure. The pid of a holder is 0 or negative if
-// it can't be seen from here, as in another container.
-func Lock(name string) (pid int, held bool, err error) {
+// LockHolder returns the process that holds the POSIX record lock on a file. It neither takes a
+// lock nor creates a file. The pid of a holder is 0 or negative if it can't be seen from here, as
+// in another container.
+func LockHolder(name string) (pid int, held bool, err error) {
 	f, err := os.Open(name)
 	if os.IsNotExist(err) {
 		return 0, false, nil

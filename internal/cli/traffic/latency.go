@@ -120,11 +120,7 @@ func (t *latencyTest) run() error {
 	if err != nil {
 		return err
 	}
-	servers, err := t.Get(t.bootstrap)
-	if err != nil {
-		return err
-	}
-	props, err := t.BootstrapProps(t.config, "bootstrap.servers", servers)
+	props, err := t.AdminProps(t.config, "bootstrap.servers", t.bootstrap)
 	if err != nil {
 		return err
 	}
