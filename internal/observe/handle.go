@@ -54,10 +54,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		s.limited(w, r, func() { s.agent.ServeHTTP(w, r) })
 	case path == metricsPath:
 		s.limited(w, r, func() { s.scrape(w, r) })
-	case s.opts.Questions[path] != nil:
-		s.limited(w, r, func() { answer(w, r, s.opts.Questions[path]) })
+	case s.opts.Checks[path] != nil:
+		s.limited(w, r, func() { answer(w, r, s.opts.Checks[path]) })
 	default:
-		paths := slices.Concat([]string{metricsPath}, slices.Sorted(maps.Keys(s.opts.Probes)), slices.Sorted(maps.Keys(s.opts.Questions)))
+		paths := slices.Concat([]string{metricsPath}, slices.Sorted(maps.Keys(s.opts.Probes)), slices.Sorted(maps.Keys(s.opts.Checks)))
 		text := "unknown path; use one of " + strings.Join(paths, " ")
 		if s.opts.Site != nil {
 			text += "\nThe console is at /. A proxy must remove its own prefix from the path."
@@ -95,7 +95,7 @@ func (s *Server) limited(w http.ResponseWriter, r *http.Request, work func()) {
 	http.Error(w, "too many requests at once; try again", http.StatusTooManyRequests)
 }
 
-func answer(w http.ResponseWriter, r *http.Request, q Question) {
+func answer(w http.ResponseWriter, r *http.Request, q Check) {
 	var body any
 	var yes bool
 	query, err := url.ParseQuery(r.URL.RawQuery) // URL.Query would drop bad parameters silently

@@ -37,9 +37,9 @@ type Options struct {
 	// MaxConnections is the number of file descriptors for connections. 0 means 128.
 	MaxConnections int
 
-	// Probes are cheap and need no password. Questions may be expensive and need one. The keys are
+	// Probes are cheap and need no password. Checks may be expensive and need one. The keys are
 	// paths.
-	Probes, Questions map[string]Question
+	Probes, Checks map[string]Check
 	// Metrics writes all metrics.
 	Metrics func(context.Context, *Writer)
 	// Jolokia makes the MBeans among the metrics available below /jolokia.
@@ -58,9 +58,9 @@ type Site interface {
 	Serve(w http.ResponseWriter, r *http.Request, admitted bool) (answered bool)
 }
 
-// Question answers a request. The answer is sent as JSON, with status 200 for yes and 503 for no.
+// Check answers a request. The answer is sent as JSON, with status 200 for yes and 503 for no.
 // An error means that the parameters are wrong.
-type Question func(context.Context, url.Values) (answer any, yes bool, err error)
+type Check func(context.Context, url.Values) (answer any, yes bool, err error)
 
 // Server is a running HTTP listener.
 type Server struct {

@@ -30,7 +30,7 @@ func options() Options {
 	}
 	return Options{
 		HTTP: config.HTTP{Host: "127.0.0.1"}, Log: slog.New(slog.DiscardHandler), Jolokia: true,
-		Probes: map[string]Question{"/livez": question}, Questions: map[string]Question{"/health": question},
+		Probes: map[string]Check{"/livez": question}, Checks: map[string]Check{"/health": question},
 		Metrics: func(_ context.Context, w *Writer) {
 			w.Beans("kafka.server", "T").Counter("InPerSec").Int(7, w.Label("clientId", "a\"\\\n\xff"))
 		},

@@ -203,7 +203,7 @@ func (s *site) describe() *safety.Cluster {
 		{Topic: kafka.ClusterMetadataTopic, Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
 	}}).(*kmsg.DescribeQuorumResponse)
 	s.must(ok && len(resp.Topics) == 1, "X1", "DescribeQuorum: %+v", resp)
-	var proof safety.Proof
+	var proof safety.Liveness
 	proof.Add(&resp.Topics[0].Partitions[0])
 	c := &safety.Cluster{Voters: proof.Voters(false)}
 	for b := range s.data.newest.Brokers() {

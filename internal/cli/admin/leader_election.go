@@ -127,7 +127,7 @@ func leaderElection(e *tool.Env) error {
 	defer links.Close()
 	var u *uncleanElection
 	if unclean {
-		u = surveyReplicas(e, links, of)
+		u = queryLogEnds(e, links, of)
 	}
 	return electLeaders(ad, e, name, u, of)
 }

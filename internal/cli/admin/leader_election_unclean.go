@@ -34,9 +34,9 @@ type uncleanElection struct {
 	partitions map[kafka.TopicPartition]kmsg.MetadataResponseTopicPartition
 }
 
-// surveyReplicas looks at the replicas before the election, while their logs can't change. of is
+// queryLogEnds looks at the replicas before the election, while their logs can't change. of is
 // nil for all partitions.
-func surveyReplicas(e *tool.Env, links *client.Links, of []kafka.TopicPartition) *uncleanElection {
+func queryLogEnds(e *tool.Env, links *client.Links, of []kafka.TopicPartition) *uncleanElection {
 	u := &uncleanElection{e: e, links: links, leaderless: map[kafka.TopicPartition]unclean.Partition{}}
 	chosen := make(map[kafka.TopicPartition]bool, len(of))
 	for _, k := range of {

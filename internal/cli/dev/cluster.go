@@ -195,7 +195,7 @@ func (c *devCluster) tell(ev nodeEvent, typing bool) {
 	case ev.err != nil:
 		c.e.Printf("%v\n%s\n", ev.err, again)
 	default:
-		c.e.Printf("Node %d exited (%v). %s\n%s\n", v.id, v.status, again, v.lastWords())
+		c.e.Printf("Node %d exited (%v). %s\n%s\n", v.id, v.status, again, v.logExcerpt())
 	}
 }
 

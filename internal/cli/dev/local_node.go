@@ -194,9 +194,9 @@ func (v *localNode) ready(ctx context.Context) error {
 		}
 		select {
 		case <-v.exited:
-			return fmt.Errorf("node %d did not start (%v):\n%s", v.id, v.status, v.lastWords())
+			return fmt.Errorf("node %d did not start (%v):\n%s", v.id, v.status, v.logExcerpt())
 		case <-ctx.Done():
-			return fmt.Errorf("node %d does not respond: %w\n%s", v.id, context.Cause(ctx), v.lastWords())
+			return fmt.Errorf("node %d does not respond: %w\n%s", v.id, context.Cause(ctx), v.logExcerpt())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -269,15 +269,15 @@ func stopAll(nodes []*localNode) error {
 	for _, v := range asked {
 		<-v.exited // the node itself limits the duration of a clean stop
 		if v.status != nil {
-			errs = append(errs, fmt.Errorf("node %d did not stop cleanly (%v):\n%s", v.id, v.status, v.lastWords()))
+			errs = append(errs, fmt.Errorf("node %d did not stop cleanly (%v):\n%s", v.id, v.status, v.logExcerpt()))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// lastWords returns a few lines of the node's log: those starting at the first error since its last
-// start, or the last ones if there was no error.
-func (v *localNode) lastWords() string {
+// logExcerpt returns a few lines of the node's log: those starting at the first error since its
+// last start, or the last ones if there was no error.
+func (v *localNode) logExcerpt() string {
 	const most = 4
 	f, err := os.Open(v.log())
 	if err != nil {

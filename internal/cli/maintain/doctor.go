@@ -37,14 +37,14 @@ func doctorCommand(m *maintenance) error {
 	if err := m.connect(); err != nil {
 		return err
 	}
-	x, err := clusterview.Surveyor{Links: m.Links}.Examine(interval, true)
+	x, err := clusterview.Reader{Links: m.Links}.Diagnose(interval, true)
 	if x != nil && x.NoQuorum != nil {
 		m.Env.Printf("No active controller answers, so leaders and ISRs may be outdated (%v).\n", x.NoQuorum)
 	}
 	if err != nil {
 		return err
 	}
-	for _, line := range (clusterview.Surveyor{Links: m.Links}).Recovery() {
+	for _, line := range (clusterview.Reader{Links: m.Links}).Recovery() {
 		m.recovering = true
 		m.Env.Println(line)
 	}
@@ -56,7 +56,7 @@ func doctorCommand(m *maintenance) error {
 }
 
 // printDiagnosis reports whether it has found anything.
-func (m *maintenance) printDiagnosis(x *clusterview.Examination) (found bool) {
+func (m *maintenance) printDiagnosis(x *clusterview.Diagnosis) (found bool) {
 	states := map[clusterview.State][]string{}
 	for _, p := range x.Partitions {
 		if state := x.State(p); state != clusterview.Healthy {
@@ -85,8 +85,8 @@ func (m *maintenance) printDiagnosis(x *clusterview.Examination) (found bool) {
 		}
 		m.printList(f.Lines)
 	}
-	if x.Doubt != nil && (!found || client.Denied(x.Doubt)) { // other doubts repeat a finding
-		m.Env.Printf("The picture is incomplete: %v.\n", x.Doubt)
+	if x.Incomplete != nil && (!found || client.Denied(x.Incomplete)) { // other reasons repeat a finding
+		m.Env.Printf("The picture is incomplete: %v.\n", x.Incomplete)
 	}
-	return found || x.Doubt != nil
+	return found || x.Incomplete != nil
 }

@@ -176,7 +176,7 @@ func (m *mover) setCordons(ids []kafka.BrokerID, on bool) error {
 			err = m.awaitCordon(id, on)
 		}
 		if err != nil {
-			return fmt.Errorf("change %s of broker %d: %w", cordonKey, id, clusterview.Needs("AlterConfigs", err))
+			return fmt.Errorf("change %s of broker %d: %w", cordonKey, id, clusterview.NeedsACL("AlterConfigs", err))
 		}
 	}
 	return nil

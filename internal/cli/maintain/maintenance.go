@@ -251,9 +251,10 @@ func (m *maintenance) poll(check func(waited time.Duration) (done bool, err erro
 // clusterView adds what only these tools ask of a view.
 type clusterView struct{ *clusterview.View }
 
-// view waits for a view that is beyond doubt. Set aboutVoters if a voter is about to be taken away.
+// view waits for a view on which all nodes agree. Set aboutVoters if a voter is about to be taken
+// away.
 func (m *maintenance) view(aboutVoters bool) (*clusterView, error) {
-	v, err := clusterview.Surveyor{Links: m.Links}.Certain(aboutVoters, func(reason error) {
+	v, err := clusterview.Reader{Links: m.Links}.AwaitComplete(aboutVoters, func(reason error) {
 		m.Env.Errorf("Waiting: %v", reason)
 		m.Env.Flush()
 	})

@@ -86,7 +86,7 @@ func (m *mover) printPlan(v *clusterView, moves []safety.Move) error {
 		note := clusterview.SizeText(v.BytesLeft(move))
 		if p.Moving() {
 			note += ", in progress"
-		} else if len(clusterview.Copies(p, move)) == 0 {
+		} else if len(clusterview.CopyTargets(p, move)) == 0 {
 			note = "only the leader"
 		}
 		lines, target[p.ID] = append(lines, fmt.Sprintf("%s: %v -> %v (%s)", p.ID, p.Replicas, move.Replicas, note)), move.Replicas
@@ -176,7 +176,7 @@ func (m *mover) carryOut(planned *clusterView, moves []safety.Move) error {
 			if was, _ := planned.Partition(p.ID); !slices.Equal(was.Target(), p.Target()) {
 				return false, fmt.Errorf("somebody else has reassigned %s since the plan was made", p.ID)
 			}
-			if len(clusterview.Copies(p, waiting[n])) > 0 {
+			if len(clusterview.CopyTargets(p, waiting[n])) > 0 {
 				free--
 			}
 		}
@@ -210,7 +210,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 			m.resume = strings.TrimSpace(m.resume + " A throttle may be set. It is removed when a repeated command finishes.")
 		}
 		if err := admin.ThrottleMoves(quiet(), m.Admin, liveNodes(v), all, m.rate); err != nil {
-			return fmt.Errorf("set the throttle: %w", clusterview.Needs("AlterConfigs", client.Cause(err)))
+			return fmt.Errorf("set the throttle: %w", clusterview.NeedsACL("AlterConfigs", client.Cause(err)))
 		}
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -233,7 +233,7 @@ func (m *mover) start(v *clusterView, moves []safety.Move) error {
 		if client.Denied(err) {
 			m.resume = before
 		}
-		return fmt.Errorf("reassign partitions: %w", clusterview.Needs("Alter", err))
+		return fmt.Errorf("reassign partitions: %w", clusterview.NeedsACL("Alter", err))
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -281,12 +281,12 @@ func (m *mover) removeThrottle(v *clusterView) error {
 	live := liveNodes(v)
 	for _, b := range live {
 		if err := admin.AlterBrokers(quiet(), m.Admin, live, []int32{b.ID}, "", nil, []string{client.LeaderRate, client.FollowerRate}); err != nil {
-			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, clusterview.Needs("AlterConfigs", client.Cause(err)))
+			return fmt.Errorf("remove the throttle of broker %d: %w", b.ID, clusterview.NeedsACL("AlterConfigs", client.Cause(err)))
 		}
 	}
 	for some := range slices.Chunk(changes, perRequest) {
 		if err := admin.AlterConfigs(m.Admin, some); err != nil {
-			return fmt.Errorf("remove the throttle of topics: %w", clusterview.Needs("AlterConfigs", err))
+			return fmt.Errorf("remove the throttle of topics: %w", clusterview.NeedsACL("AlterConfigs", err))
 		}
 	}
 	m.Env.Println("Removed the throttle.")
@@ -390,7 +390,7 @@ func (m *maintenance) sendElection(req *kmsg.ElectLeadersRequest) error {
 		return err
 	}
 	if err := client.CodeError(r.(*kmsg.ElectLeadersResponse).ErrorCode, nil); err != nil && client.Denied(err) {
-		return clusterview.Needs("Alter", err)
+		return clusterview.NeedsACL("Alter", err)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func TestElectionGap(t *testing.T) {
 func TestDoctorMentionsHiddenTopics(t *testing.T) {
 	var out strings.Builder
 	m := &maintenance{CommandLine: tool.NewCommandLine(&tool.Env{Stdout: &out})}
-	x := &clusterview.Examination{View: &clusterview.View{Quorum: &client.QuorumState{DescribeQuorumResponseTopicPartition: &kmsg.DescribeQuorumResponseTopicPartition{}}, Doubt: client.CodeError(kerr.TopicAuthorizationFailed.Code, nil)}}
+	x := &clusterview.Diagnosis{View: &clusterview.View{Quorum: &client.QuorumState{DescribeQuorumResponseTopicPartition: &kmsg.DescribeQuorumResponseTopicPartition{}}, Incomplete: client.CodeError(kerr.TopicAuthorizationFailed.Code, nil)}}
 	x.Voters = []safety.Voter{{ID: 3}}
 	m.printDiagnosis(x)
 	m.Env.Flush()
@@ -113,7 +113,7 @@ func TestDoctorAdvisesOnlyOnOfflinePartitions(t *testing.T) {
 		if !want {
 			v.Partitions = nil
 		}
-		m.printDiagnosis(&clusterview.Examination{View: v})
+		m.printDiagnosis(&clusterview.Diagnosis{View: v})
 		if got := out.String(); strings.Contains(got, "Offline: a-0\n"+clusterview.OfflineAdvice) != want || !want && strings.Contains(got, clusterview.OfflineAdvice) {
 			t.Error(got)
 		}

@@ -110,7 +110,7 @@ func runService(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log 
 	if c.HTTP != nil {
 		server, err := observe.Listen(observe.Options{
 			HTTP: *c.HTTP, Log: logging.Named(log, logging.HTTP),
-			Probes: map[string]observe.Question{
+			Probes: map[string]observe.Check{
 				"/livez":  probe(func() []string { return nil }),
 				"/readyz": probe(func() []string { return problems(service.Stats()) }),
 			},
@@ -137,7 +137,7 @@ func runService(e *tool.Env, c *mirror.Config, service *mirrorloop.Service, log 
 	return 0
 }
 
-func probe(problems func() []string) observe.Question {
+func probe(problems func() []string) observe.Check {
 	return func(context.Context, url.Values) (any, bool, error) {
 		p := problems()
 		return struct {

@@ -98,8 +98,8 @@ func (t *quorumRecover) run() error {
 	if err != nil {
 		return err
 	}
-	best, survey := t.report(copies)
-	if !survey.Complete {
+	best, compared := t.report(copies)
+	if !compared.Complete {
 		t.Env.Println("Logs that the copy doesn't know are kept as strays. Its configs may be outdated, so Highwater's brokers apply neither retention nor compaction until you confirm them.")
 		t.Env.Println("Brokers of Apache Kafka don't wait for that: if retention was raised since, repeat that before they start.")
 		if best.Image, err = controller.HoldDeletions(best.Image); err != nil {
@@ -113,12 +113,12 @@ func (t *quorumRecover) run() error {
 		}
 		// Backups have no quorum-state, and can't be started.
 		nodes := slices.DeleteFunc(slices.Clone(copies), func(c *salvage.Copy) bool { return c.Election.Epoch < 0 })
-		survey.Majority = len(nodes) > 0 && salvage.Compare(nodes).Majority
+		compared.Majority = len(nodes) > 0 && salvage.Compare(nodes).Majority
 	}
 	if len(targets) == 0 {
 		return nil
 	}
-	if survey.Majority && !t.Has(t.force) {
+	if compared.Majority && !t.Has(t.force) {
 		return errors.New("these controllers can elect a leader by themselves: start them. If that fails, repeat the command with --force")
 	}
 	return t.write(copies, best, plan, targets)
@@ -354,7 +354,7 @@ func (t *quorumRecover) write(copies []*salvage.Copy, best *salvage.Copy, plan *
 		t.Env.Println(afterQuorumRecover)
 	}
 	if controller.HoldsDeletions(best.Image) {
-		t.Env.Println(strings.Join(clusterview.HoldAdvice, "\n"))
+		t.Env.Println(strings.Join(clusterview.HeldDeletionsAdvice, "\n"))
 	}
 	return nil
 }

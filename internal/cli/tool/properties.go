@@ -29,8 +29,8 @@ func inFileOrder(p *config.Properties) (out []client.Property) {
 	return out
 }
 
-// ReadProperties is like ReadProperties, but adds a hint to errors whose text is only the file's
-// name.
+// ReadProperties is like the function of that name, but adds a hint to errors whose text is only
+// the file's name.
 func (e *Env) ReadProperties(path string) ([]client.Property, error) {
 	props, err := ReadProperties(path)
 	e.hintAt(path, err)
@@ -49,7 +49,7 @@ func (e *Env) hintAt(path string, err error) {
 	}
 }
 
-// ReadChanges is like properties, for a file whose entries become configs of the cluster. It
+// ReadChanges is like ReadProperties, for a file whose entries become configs of the cluster. It
 // refuses doubtful lines, and removes the blanks around values as --add-config does.
 func (e *Env) ReadChanges(path string) ([]client.Property, error) {
 	p, err := LoadProperties(path)

@@ -11,10 +11,10 @@ import (
 type Broker struct {
 	ID   kafka.BrokerID
 	Rack string // brokers without a rack count as one rack
-	Room int64  // how many more bytes it can store
+	Free int64  // how many more bytes it can store
 }
 
-// Partition is a partition and its place.
+// Partition is a partition and its replicas.
 type Partition struct {
 	ID       kafka.TopicPartition
 	Replicas []kafka.BrokerID // the preferred leader first
@@ -28,8 +28,9 @@ type Move struct {
 }
 
 // Drain replaces every replica on the leaving brokers, and moves no other. A new replica goes to a
-// broker with room for it, then to the rack with the fewest replicas of the partition, then to the
-// broker with the fewest replicas. stuck lists the partitions for which too few brokers remain.
+// broker with free space for it, then to the rack with the fewest replicas of the partition, then
+// to the broker with the fewest replicas. stuck lists the partitions for which too few brokers
+// remain.
 //
 // closed lists the dead and cordoned brokers. They get no replicas, but those that they keep count
 // for their racks.
@@ -151,8 +152,8 @@ func (p *partition) move(from, to *broker) {
 	if i == 0 {
 		from.leaders--
 	}
-	from.Room += p.Size
-	to.Room -= p.Size
+	from.Free += p.Size
+	to.Free -= p.Size
 	p.place(i, to)
 }
 
@@ -177,7 +178,7 @@ func (p *partition) inRack(b *broker) (n int) {
 
 // compareTargets orders brokers by how well they suit a new replica, the best one first.
 func (p *partition) compareTargets(a, b *broker) int {
-	return cmp.Or(count(a.Room < p.Size)-count(b.Room < p.Size), p.inRack(a)-p.inRack(b), len(a.replicas)-len(b.replicas),
+	return cmp.Or(count(a.Free < p.Size)-count(b.Free < p.Size), p.inRack(a)-p.inRack(b), len(a.replicas)-len(b.replicas),
 		a.topics[p.ID.Topic]-b.topics[p.ID.Topic], compareBytes(a, b))
 }
 

@@ -50,7 +50,7 @@ func (c cluster) after(t *testing.T, moves []Move) (_ cluster, copied int) {
 		}
 		for i := range c.open {
 			b := &c.open[i]
-			b.Room += p.Size * int64(count(slices.Contains(p.Replicas, b.ID))-count(slices.Contains(m.Replicas, b.ID)))
+			b.Free += p.Size * int64(count(slices.Contains(p.Replicas, b.ID))-count(slices.Contains(m.Replicas, b.ID)))
 		}
 		p.Replicas = m.Replicas
 	}
@@ -153,10 +153,10 @@ func TestEvenOnce(t *testing.T) {
 		c := grown(r, n, 1+r.IntN(n), 1+r.IntN(3), r.IntN(80), 1+r.IntN(3), 1<<32)
 		c.open = c.open[:n-r.IntN(2)]
 		small := r.IntN(len(c.open))
-		c.open[small].Room = r.Int64N(1 << 32)
+		c.open[small].Free = r.Int64N(1 << 32)
 		moves := Even(c.open, c.partitions)
 		d, _ := c.after(t, moves)
-		if again := Even(d.open, d.partitions); again != nil || d.open[small].Room < 0 || !reflect.DeepEqual(moves, Even(c.open, c.partitions)) {
+		if again := Even(d.open, d.partitions); again != nil || d.open[small].Free < 0 || !reflect.DeepEqual(moves, Even(c.open, c.partitions)) {
 			t.Fatalf("brokers %v, second plan %v", d.open, again)
 		}
 		if _, copied := c.after(t, Leaders(c.open, c.partitions)); copied > 0 {

@@ -15,7 +15,8 @@ const (
 	choices = 128
 )
 
-// Even spreads partitions over the open brokers. An earlier goal wins over a later one:
+// Even spreads partitions over the brokers that accept replicas. An earlier goal wins over a later
+// one:
 //
 //  1. The replicas of each partition are spread over the racks as evenly as possible.
 //  2. No replica could move to a broker that has at least two replicas fewer.
@@ -56,7 +57,7 @@ func (l *layout) spreadRacks() (changed bool) {
 
 // mayMove reports whether a replica can move without being spread worse over the racks.
 func (p *partition) mayMove(from, to *broker) bool {
-	return !p.pinned && p.lacks(to) && p.Size <= to.Room && (from.Rack == to.Rack || p.inRack(to) < p.inRack(from))
+	return !p.pinned && p.lacks(to) && p.Size <= to.Free && (from.Rack == to.Rack || p.inRack(to) < p.inRack(from))
 }
 
 // level calls improve for pairs of brokers, the fullest and the emptiest first, until it has failed

@@ -40,7 +40,7 @@ func TestViewMerge(t *testing.T) {
 		v := laggingView()
 		edit(v.Reports[id], &v.Reports[id].Metadata.Topics[0].Partitions[1])
 		v.merge()
-		if got := fmt.Sprint(v.Partitions[1].ISR, v.Changing, v.Doubt); !strings.Contains(got, want) {
+		if got := fmt.Sprint(v.Partitions[1].ISR, v.Changing, v.Incomplete); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -59,9 +59,9 @@ func TestViewMerge(t *testing.T) {
 
 // TestDoctor verifies that each piece of evidence leads to its finding and to no other.
 func TestDoctor(t *testing.T) {
-	f := func(edit func(*Examination), want ...string) {
+	f := func(edit func(*Diagnosis), want ...string) {
 		t.Helper()
-		x := &Examination{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
+		x := &Diagnosis{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
 		x.merge()
 		edit(x)
 		got := x.explain(3, x.Partitions[:1], FirstFew)
@@ -73,44 +73,44 @@ func TestDoctor(t *testing.T) {
 	}
 	type dirs = []kmsg.DescribeLogDirsResponseDir
 	const link = "only behind broker 1"
-	f(func(*Examination) {}, link)
-	f(func(x *Examination) { x.Partitions = x.Partitions[:1] }, "no evidence")
-	f(func(x *Examination) { x.Brokers = x.Brokers[:2] }, "highwater drain 3")
-	f(func(x *Examination) { x.Brokers[2].Live = false }, "network path to the active controller")
-	f(func(x *Examination) { x.probes[3].answer = context.DeadlineExceeded }, "paused")
-	f(func(x *Examination) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
-	f(func(x *Examination) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
-	f(func(x *Examination) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
-	full := func(free int64) func(*Examination) {
+	f(func(*Diagnosis) {}, link)
+	f(func(x *Diagnosis) { x.Partitions = x.Partitions[:1] }, "no evidence")
+	f(func(x *Diagnosis) { x.Brokers = x.Brokers[:2] }, "highwater drain 3")
+	f(func(x *Diagnosis) { x.Brokers[2].Live = false }, "network path to the active controller")
+	f(func(x *Diagnosis) { x.probes[3].answer = context.DeadlineExceeded }, "paused")
+	f(func(x *Diagnosis) { x.probes[1].slowest = 2 * time.Second }, "Its leader, broker 1, took 2s")
+	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{ErrorCode: kerr.KafkaStorageError.Code}} }, "failed log directory")
+	f(func(x *Diagnosis) { x.Reports[3].Dirs = dirs{{TotalBytes: 1e12, UsableBytes: 5e6}} }, "only 5.0 MB of 1.0 TB")
+	full := func(free int64) func(*Diagnosis) {
 		d := kmsg.DescribeLogDirsResponseDir{Dir: "/d", TotalBytes: 1e12, UsableBytes: free}
 		repair.SetFull(&d, 15e8)
-		return func(x *Examination) { x.Reports[3].Dirs = dirs{d} }
+		return func(x *Diagnosis) { x.Reports[3].Dirs = dirs{d} }
 	}
 	f(full(5e6), "refuses records: /d. It has 5.0 MB free, and needs 1.5 GB")
 	f(full(5e9), "check its quota")
-	offline := func(sizes map[kafka.TopicPartition]int64) func(*Examination) {
-		return func(x *Examination) { x.Partitions[0].Leader, x.Reports[3].Sizes = kafka.NoBroker, sizes }
+	offline := func(sizes map[kafka.TopicPartition]int64) func(*Diagnosis) {
+		return func(x *Diagnosis) { x.Partitions[0].Leader, x.Reports[3].Sizes = kafka.NoBroker, sizes }
 	}
 	f(offline(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 0}: 0}), "no leader")
-	f(func(x *Examination) { x.Reports[3].Sizes = map[kafka.TopicPartition]int64{} }, "no usable copy of a-0.")
+	f(func(x *Diagnosis) { x.Reports[3].Sizes = map[kafka.TopicPartition]int64{} }, "no usable copy of a-0.")
 	f(offline(map[kafka.TopicPartition]int64{}), "no leader", "no usable copy of a-0. A log may be damaged")
-	leads := func(ends map[kafka.TopicPartition]int64) func(*Examination) {
-		return func(x *Examination) {
+	leads := func(ends map[kafka.TopicPartition]int64) func(*Diagnosis) {
+		return func(x *Diagnosis) {
 			x.Partitions[1].Leader, x.probes[3].ends[1] = 3, ends
 			x.Reports[3].Dirs, x.Reports[3].Sizes = dirs{{}}, map[kafka.TopicPartition]int64{{Topic: "a"}: 0}
 		}
 	}
 	f(leads(nil), "no usable copy of a-1.")
 	f(leads(map[kafka.TopicPartition]int64{{Topic: "a", Partition: 1}: 0}), "no evidence") // it was being created
-	throttle := func(replicas string) func(*Examination) {
-		return func(x *Examination) {
+	throttle := func(replicas string) func(*Diagnosis) {
+		return func(x *Diagnosis) {
 			x.Configs, x.probes[3].rates = map[string]map[string]string{"a": {client.FollowerReplicas: replicas}}, map[string]int64{client.FollowerRate: 1000}
 		}
 	}
 	f(throttle("1:3,0:3"), "1.0 kB/s")
 	f(throttle("1:3"), link)
-	copied := func(n int64) func(*Examination) {
-		return func(x *Examination) {
+	copied := func(n int64) func(*Diagnosis) {
+		return func(x *Diagnosis) {
 			k := kafka.TopicPartition{Topic: "a", Partition: 0}
 			x.probes[1].ends, x.probes[3].ends = [2]map[kafka.TopicPartition]int64{{k: 100}, {k: 110}}, [2]map[kafka.TopicPartition]int64{{k: 0}, {k: n}}
 		}
@@ -124,7 +124,7 @@ func TestDoctor(t *testing.T) {
 func TestDoctorRecognizesMoves(t *testing.T) {
 	f := func(isr, adding []int32, minISR int, want string) {
 		t.Helper()
-		x := &Examination{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
+		x := &Diagnosis{View: laggingView(), interval: time.Second, probes: map[kafka.BrokerID]*brokerProbe{1: {}, 2: {}, 3: {}}}
 		x.Ongoing = map[kafka.TopicPartition]client.Reassignment{{Topic: "a", Partition: 0}: {Adding: adding}}
 		for _, r := range x.Reports {
 			r.Metadata.Topics[0].Partitions[0].ISR = isr

@@ -37,7 +37,7 @@ func (r *Report) lacks(p kafka.TopicPartition) bool {
 
 // unserved returns the partitions that a broker leads without a log, also at the second sample. An
 // only replica stays the leader if its log is offline.
-func (x *Examination) unserved(id kafka.BrokerID) (names []string) {
+func (x *Diagnosis) unserved(id kafka.BrokerID) (names []string) {
 	for _, p := range x.Partitions {
 		if _, answered := x.probes[id].ends[1][KeyOf(p.ID)]; p.Leader == id && !answered && x.Reports[id].lacks(KeyOf(p.ID)) {
 			names = append(names, p.ID.String())
@@ -47,7 +47,7 @@ func (x *Examination) unserved(id kafka.BrokerID) (names []string) {
 }
 
 // damage describes the damaged records of a broker.
-func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
+func (x *Diagnosis) damage(id kafka.BrokerID) (lines []string) {
 	for _, d := range x.Reports[id].Damage() {
 		subject := fmt.Sprintf("The offsets %s of %v", d.Offsets(), d.Partition)
 		switch {
@@ -69,7 +69,7 @@ func (x *Examination) damage(id kafka.BrokerID) (lines []string) {
 }
 
 // wayOut says how a replica that lacks records gets them back, or its partition a leader.
-func (x *Examination) wayOut(d Damage) string {
+func (x *Diagnosis) wayOut(d Damage) string {
 	i := slices.IndexFunc(x.Partitions, func(p safety.Partition) bool { return KeyOf(p.ID) == d.Partition })
 	if i >= 0 && x.Partitions[i].Leader != kafka.NoBroker {
 		if d.Why == "" {

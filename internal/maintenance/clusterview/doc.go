@@ -3,5 +3,5 @@
 // needs only Kafka's APIs, and sees what the client's user may see.
 //
 // A call waits for the goroutines with which it asks all brokers at once. Start reading at View,
-// then Surveyor and Examination.
+// then Reader and Diagnosis.
 package clusterview

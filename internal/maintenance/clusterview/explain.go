@@ -55,7 +55,7 @@ type Finding struct {
 }
 
 // Findings returns the brokers that need attention, in order. list joins the names of partitions.
-func (x *Examination) Findings(list func([]string) string) (found []Finding) {
+func (x *Diagnosis) Findings(list func([]string) string) (found []Finding) {
 	lagging := map[kafka.BrokerID][]safety.Partition{}
 	for _, b := range x.Brokers {
 		lagging[b.ID] = nil
@@ -75,7 +75,7 @@ func (x *Examination) Findings(list func([]string) string) (found []Finding) {
 
 // explain returns what is known about a broker and the partitions in which it is out of sync.
 // list joins the names of partitions.
-func (x *Examination) explain(id kafka.BrokerID, lagging []safety.Partition, list func([]string) string) []string {
+func (x *Diagnosis) explain(id kafka.BrokerID, lagging []safety.Partition, list func([]string) string) []string {
 	if absent := x.absence(id); absent != "" {
 		return []string{absent}
 	}
@@ -131,7 +131,7 @@ func (x *Examination) explain(id kafka.BrokerID, lagging []safety.Partition, lis
 }
 
 // absence explains a broker that is not in service, or returns "".
-func (x *Examination) absence(id kafka.BrokerID) string {
+func (x *Diagnosis) absence(id kafka.BrokerID) string {
 	b, registered := x.Broker(id)
 	if !registered {
 		return fmt.Sprintf("The cluster doesn't list it. Start it, or replace its replicas with `highwater drain %d`.", id)
@@ -156,7 +156,7 @@ func (x *Examination) absence(id kafka.BrokerID) string {
 }
 
 // strain lists a broker's failed or full disks and its pauses. The limits are guesses.
-func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string) {
+func (x *Diagnosis) strain(id kafka.BrokerID, subject string) (lines []string) {
 	for _, d := range x.Reports[id].Dirs {
 		if d.ErrorCode == kerr.KafkaStorageError.Code {
 			lines = append(lines, fmt.Sprintf("%s has a failed log directory: %s. Repair or replace the disk, and run: %s --bootstrap-server …", subject, d.Dir, repair.ReviveCommand(id, d.Dir)))
@@ -178,7 +178,7 @@ func (x *Examination) strain(id kafka.BrokerID, subject string) (lines []string)
 }
 
 // unreachable recognizes a leader from which several live followers, and all that it has, lag.
-func (x *Examination) unreachable(leaders []kafka.BrokerID) string {
+func (x *Diagnosis) unreachable(leaders []kafka.BrokerID) string {
 	lagging := map[kafka.BrokerID]bool{}
 	for _, p := range x.Partitions {
 		if p.Leader != leaders[0] {
@@ -199,7 +199,7 @@ func (x *Examination) unreachable(leaders []kafka.BrokerID) string {
 }
 
 // oneLink recognizes a follower that lags behind one leader only, while both work with others.
-func (x *Examination) oneLink(id kafka.BrokerID, leaders []kafka.BrokerID) string {
+func (x *Diagnosis) oneLink(id kafka.BrokerID, leaders []kafka.BrokerID) string {
 	followsOthers, othersFollow := false, false
 	for _, p := range x.Partitions {
 		followsOthers = followsOthers || p.Leader != id && p.Leader != leaders[0] && slices.Contains(x.InSync(p), id)
@@ -212,7 +212,7 @@ func (x *Examination) oneLink(id kafka.BrokerID, leaders []kafka.BrokerID) strin
 }
 
 // trend compares the two samples of a follower's and its leaders' log end offsets.
-func (x *Examination) trend(id kafka.BrokerID, lagging []safety.Partition) string {
+func (x *Diagnosis) trend(id kafka.BrokerID, lagging []safety.Partition) string {
 	var lag [2]int64
 	var copied int64
 	for _, p := range lagging {

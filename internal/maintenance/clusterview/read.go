@@ -20,11 +20,11 @@ import (
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
 
-// Surveyor reads views. It is not safe for concurrent use.
-type Surveyor struct {
+// Reader reads views. It is not safe for concurrent use.
+type Reader struct {
 	*client.Links
 	// Lenient makes ReadBrokers go on without what the user may not see or a node doesn't tell. The
-	// view's Doubt then says what is missing.
+	// view's Incomplete then says what is missing.
 	Lenient bool
 }
 
@@ -40,9 +40,9 @@ func Poll(ctx context.Context, check func(waited time.Duration) (done bool, err 
 	}
 }
 
-// Certain waits for a view that is beyond doubt. Set aboutVoters if a voter is about to be taken
-// away. waiting is called once if that takes long.
-func (s Surveyor) Certain(aboutVoters bool, waiting func(reason error)) (v *View, err error) {
+// AwaitComplete waits for a view on which all nodes agree. Set aboutVoters if a voter is about to
+// be taken away. waiting is called once if that takes long.
+func (s Reader) AwaitComplete(aboutVoters bool, waiting func(reason error)) (v *View, err error) {
 	warned := false
 	err = Poll(s.Admin.Context, func(waited time.Duration) (bool, error) {
 		v = &View{}
@@ -50,7 +50,7 @@ func (s Surveyor) Certain(aboutVoters bool, waiting func(reason error)) (v *View
 		if err == nil {
 			err = s.ReadBrokers(v)
 		}
-		if err = cmp.Or(err, v.Doubt); err == nil {
+		if err = cmp.Or(err, v.Incomplete); err == nil {
 			return !v.Changing || waited > 2*time.Second, nil
 		}
 		if waited > s.Admin.Timeout || client.Denied(err) || err == ErrZooKeeperMode {
@@ -65,8 +65,9 @@ func (s Surveyor) Certain(aboutVoters bool, waiting func(reason error)) (v *View
 	return v, err
 }
 
-// Needs adds the missing operation to an authorization error, and returns other errors unchanged.
-func Needs(operation string, err error) error {
+// NeedsACL adds the missing operation to an authorization error, and returns other errors
+// unchanged.
+func NeedsACL(operation string, err error) error {
 	j, ok := errors.AsType[*client.JavaError](err)
 	if !ok || j.Code != kerr.ClusterAuthorizationFailed.Code && j.Code != kerr.TopicAuthorizationFailed.Code {
 		return err
@@ -84,25 +85,25 @@ var ErrZooKeeperMode = errors.New("a broker can't describe the quorum, so it run
 	"use kafka-topics --describe --under-replicated-partitions instead")
 
 // ReadQuorum finds out which voters are live. With proven, it waits for the proof.
-func (s Surveyor) ReadQuorum(v *View, proven bool) error {
-	var proof safety.Proof
+func (s Reader) ReadQuorum(v *View, proven bool) error {
+	var proof safety.Liveness
 	return Poll(s.Admin.Context, func(waited time.Duration) (bool, error) {
 		q, err := s.Admin.DescribeQuorum()
 		if client.IsException(err, client.UnsupportedVersionException) {
 			return false, ErrZooKeeperMode
 		} else if err != nil {
-			return false, fmt.Errorf("ask the active controller: %w", Needs("Describe", err))
+			return false, fmt.Errorf("ask the active controller: %w", NeedsACL("Describe", err))
 		}
 		proof.Add(q.DescribeQuorumResponseTopicPartition)
 		v.Quorum, v.Voters, v.StaticVoters = q, proof.Voters(proven), q.Leader.ReplicaDirectoryID == [16]byte{}
-		decided := proof.Decided() && (!proof.Unseen() || waited >= safety.VoterLag)
+		decided := proof.Decided() && (!proof.NeverCaughtUp() || waited >= safety.VoterLag)
 		// A leader without a majority soon regains it or resigns, so that is worth waiting for.
 		return v.HasMajority() && (decided || !proven) || waited > 2*safety.VoterLag, nil
 	})
 }
 
 // ReadBrokers fills in brokers and partitions. Without a quorum, it leaves out the ongoing moves.
-func (s Surveyor) ReadBrokers(v *View) error {
+func (s Reader) ReadBrokers(v *View) error {
 	c, err := s.Admin.DescribeCluster(true)
 	if err != nil {
 		return fmt.Errorf("list the brokers: %w", err)
@@ -135,7 +136,7 @@ func (s Surveyor) ReadBrokers(v *View) error {
 		}
 	}
 	if len(answered) == 0 {
-		v.Doubt = errors.New("no broker is in service")
+		v.Incomplete = errors.New("no broker is in service")
 	} else if !s.Lenient {
 		// The bootstrap server may be the next to stop. Few seeds, because they share a timeout. A
 		// request that waits for a controller then breaks a link, which a lenient view would blame
@@ -146,24 +147,24 @@ func (s Surveyor) ReadBrokers(v *View) error {
 	if again, err := s.readMoves(v); err != nil {
 		return err
 	} else if !reflect.DeepEqual(again, v.Ongoing) {
-		v.Doubt = errors.New("partitions keep starting and ending moves")
+		v.Incomplete = errors.New("partitions keep starting and ending moves")
 	}
-	v.Doubt = cmp.Or(s.checkHidden(v), v.Doubt)
+	v.Incomplete = cmp.Or(s.checkHidden(v), v.Incomplete)
 	return s.readConfigs(v)
 }
 
 // without returns the error of a part of a view, or notes it if the view may be incomplete.
-func (s Surveyor) without(v *View, err error) error {
+func (s Reader) without(v *View, err error) error {
 	if !s.Lenient {
 		return err
 	}
-	v.Doubt = cmp.Or(v.Doubt, err)
+	v.Incomplete = cmp.Or(v.Incomplete, err)
 	return nil
 }
 
 // checkHidden returns an error if an ACL hides a stored topic. A topic is also missing just after
 // its creation or deletion, which is worth waiting for. Asking for it by name shows the difference.
-func (s Surveyor) checkHidden(v *View) error {
+func (s Reader) checkHidden(v *View) error {
 	if v.hidden == "" {
 		return nil
 	}
@@ -171,35 +172,35 @@ func (s Surveyor) checkHidden(v *View) error {
 	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &v.hidden}}, false
 	r, err := s.AskOnce(s.Admin.BootstrapNodes()[0], req)
 	if err != nil {
-		return nil // the view is in doubt already
+		return nil // the view is incomplete already
 	}
 	for _, t := range r.(*kmsg.MetadataResponse).Topics {
 		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return fmt.Errorf("describe topic %s: %w", v.hidden, Needs("Describe and DescribeConfigs", client.CodeError(t.ErrorCode, nil)))
+			return fmt.Errorf("describe topic %s: %w", v.hidden, NeedsACL("Describe and DescribeConfigs", client.CodeError(t.ErrorCode, nil)))
 		}
 	}
 	return nil
 }
 
-func (s Surveyor) readMoves(v *View) (map[kafka.TopicPartition]client.Reassignment, error) {
+func (s Reader) readMoves(v *View) (map[kafka.TopicPartition]client.Reassignment, error) {
 	if v.Quorum == nil {
 		return nil, nil
 	}
 	moves, err := s.Admin.ListReassignments(nil)
 	if err != nil {
-		return nil, s.without(v, fmt.Errorf("list the reassignments: %w", Needs("Describe", err)))
+		return nil, s.without(v, fmt.Errorf("list the reassignments: %w", NeedsACL("Describe", err)))
 	}
 	return moves, nil
 }
 
-func (s Surveyor) readBroker(b *safety.Broker, r *Report) error {
+func (s Reader) readBroker(b *safety.Broker, r *Report) error {
 	resp, err := s.AskOnce(r.Link, kmsg.NewPtrDescribeLogDirsRequest())
 	if err != nil {
 		return err
 	}
 	dirs := resp.(*kmsg.DescribeLogDirsResponse)
 	if err := client.CodeError(dirs.ErrorCode, nil); err != nil && !s.Lenient {
-		return Needs("Describe", err)
+		return NeedsACL("Describe", err)
 	}
 	r.Dirs, r.Sizes = dirs.Dirs, map[kafka.TopicPartition]int64{}
 	var open, free int64
@@ -227,7 +228,7 @@ func (s Surveyor) readBroker(b *safety.Broker, r *Report) error {
 
 // readConfigs asks each broker about all topics, because the default of min.insync.replicas may
 // differ between brokers, and any of them may be the next leader.
-func (s Surveyor) readConfigs(v *View) error {
+func (s Reader) readConfigs(v *View) error {
 	const minISR = "min.insync.replicas"
 	v.Configs = map[string]map[string]string{}
 	byTopic := map[string]map[kafka.BrokerID]int{}
@@ -249,7 +250,7 @@ func (s Surveyor) readConfigs(v *View) error {
 		}
 		for _, t := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 			if err := client.CodeError(t.ErrorCode, t.ErrorMessage); err != nil {
-				if err := s.without(v, fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, Needs("DescribeConfigs", err))); err != nil {
+				if err := s.without(v, fmt.Errorf("read the configs of topic %s: %w", t.ResourceName, NeedsACL("DescribeConfigs", err))); err != nil {
 					return err
 				}
 				continue

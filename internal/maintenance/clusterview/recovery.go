@@ -7,15 +7,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// HoldAdvice says how to end the hold that highwater quorum-recover puts on deletions.
-var HoldAdvice = []string{
+// HeldDeletionsAdvice says how to end the hold that highwater quorum-recover puts on deletions.
+var HeldDeletionsAdvice = []string{
 	"Retention and compaction are off, because the recovered metadata may be outdated. Check the topics' retention and cleanup.policy, and confirm them before the disks fill up:",
 	"  kafka-configs.sh --bootstrap-server … --alter --entity-type brokers --entity-default --delete-config highwater.recovery.hold.deletions",
 }
 
 // Recovery says what a recovered quorum waits for, or returns nil. An error only means less
 // evidence.
-func (s Surveyor) Recovery() (lines []string) {
+func (s Reader) Recovery() (lines []string) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}
 	resp, err := s.Admin.Any("describeConfigs", req)
@@ -43,7 +43,7 @@ func (s Surveyor) Recovery() (lines []string) {
 		}
 	}
 	if strings.EqualFold(state["hold.deletions"], "true") {
-		lines = append(lines, HoldAdvice...)
+		lines = append(lines, HeldDeletionsAdvice...)
 	}
 	return lines
 }

@@ -25,8 +25,8 @@ type View struct {
 	Quorum  *client.QuorumState
 	Ongoing map[kafka.TopicPartition]client.Reassignment
 	Configs map[string]map[string]string // by topic; only the keys that readConfigs asks for
-	// Doubt is the reason why no decision may be based on this view, or nil.
-	Doubt error
+	// Incomplete is the reason why no decision may be based on this view, or nil.
+	Incomplete error
 	// hidden is a topic that a broker stores but doesn't describe, or "".
 	hidden string
 	// Changing is true if the brokers differ about topics, leaders or ISRs. For each partition, the
@@ -60,8 +60,8 @@ func (v *View) Size(p kafka.TopicPartition, broker kafka.BrokerID) int64 {
 	return 0
 }
 
-// Copies returns the brokers that must copy a partition for a move.
-func Copies(p safety.Partition, move safety.Move) []kafka.BrokerID {
+// CopyTargets returns the brokers that must copy a partition for a move.
+func CopyTargets(p safety.Partition, move safety.Move) []kafka.BrokerID {
 	return slices.DeleteFunc(slices.Clone(move.Replicas), func(id kafka.BrokerID) bool {
 		return slices.Contains(p.Replicas, id) && !slices.Contains(p.Adding, id)
 	})
@@ -71,7 +71,7 @@ func Copies(p safety.Partition, move safety.Move) []kafka.BrokerID {
 func (v *View) BytesLeft(moves ...safety.Move) (n int64) {
 	for _, move := range moves {
 		p, _ := v.Partition(move.Partition)
-		for _, id := range Copies(p, move) {
+		for _, id := range CopyTargets(p, move) {
 			n += max(p.Size-v.Size(p.ID, id), 0)
 		}
 	}
@@ -96,11 +96,11 @@ func (v *View) merge() {
 	for _, id := range live {
 		r := v.Reports[kafka.BrokerID(id)]
 		if r.Err != nil {
-			v.Doubt = fmt.Errorf("the cluster counts on broker %d, but it doesn't answer at %s: %w", id, r.Addr, r.Err)
+			v.Incomplete = fmt.Errorf("the cluster counts on broker %d, but it doesn't answer at %s: %w", id, r.Addr, r.Err)
 			continue
 		}
 		if len(r.Metadata.Brokers) != len(live) || slices.ContainsFunc(r.Metadata.Brokers, func(b kmsg.MetadataResponseBroker) bool { return !slices.Contains(live, b.NodeID) }) {
-			v.Doubt = fmt.Errorf("broker %d disagrees about which brokers are alive", id)
+			v.Incomplete = fmt.Errorf("broker %d disagrees about which brokers are alive", id)
 		}
 		for _, t := range r.Metadata.Topics {
 			for i := range t.Partitions {
@@ -108,7 +108,7 @@ func (v *View) merge() {
 				k := kafka.TopicPartition{Topic: text(t.Topic), Partition: p.Partition}
 				other := cmp.Or(newest[k], p)
 				if move, ok := v.Ongoing[k]; !slices.Equal(p.Replicas, other.Replicas) || ok && !slices.Equal(p.Replicas, move.Replicas) {
-					v.Doubt = fmt.Errorf("the nodes disagree about the replicas of %s", k)
+					v.Incomplete = fmt.Errorf("the nodes disagree about the replicas of %s", k)
 				}
 				v.Changing = v.Changing || p.LeaderEpoch != other.LeaderEpoch || !slices.Equal(p.ISR, other.ISR)
 				if p == other || p.LeaderEpoch > other.LeaderEpoch || p.LeaderEpoch == other.LeaderEpoch && p.Leader == id {
@@ -135,7 +135,7 @@ func (v *View) merge() {
 		for k := range r.Sizes {
 			if newest[k] == nil && r.Err == nil && k.Topic != kafka.ClusterMetadataTopic {
 				v.hidden = k.Topic
-				v.Doubt = fmt.Errorf("broker %d stores %s, but doesn't describe it; this command needs Describe and DescribeConfigs on all topics", id, k)
+				v.Incomplete = fmt.Errorf("broker %d stores %s, but doesn't describe it; this command needs Describe and DescribeConfigs on all topics", id, k)
 			}
 		}
 	}

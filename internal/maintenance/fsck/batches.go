@@ -37,16 +37,16 @@ func (p *partition) segment(i int) {
 	}
 	p.counts.Bytes += p.scan.size + p.offsets.size + p.times.size
 	w := &p.walk
-	if w.cut == nil && p.recovers(i) {
+	if w.truncation == nil && p.recovers(i) {
 		p.forecast.Recovers = append(p.forecast.Recovers, s.base)
 	}
-	if w.cut != nil && p.unflushed(i) {
+	if w.truncation != nil && p.unflushed(i) {
 		p.forecast.DroppedSegments++
 	}
 	if p.scan.size > math.MaxInt32 {
 		p.findings.add(Error, s.log, "segment-size", "does not start.", "its size of %d bytes exceeds the maximum of a segment", p.scan.size)
 	}
-	if w.cut != nil {
+	if w.truncation != nil {
 		p.countLost(i)
 		return
 	}
@@ -68,8 +68,8 @@ func (p *partition) segment(i int) {
 			w.next = end.limit // we can't know which offsets are missing
 		}
 	}
-	if w.cut != nil && w.cut.File == s.log {
-		w.gone += p.scan.size - w.cut.Position
+	if w.truncation != nil && w.truncation.File == s.log {
+		w.gone += p.scan.size - w.truncation.Position
 		if !p.unflushed(i) {
 			// Kafka recovers this segment only because of a bad index. The segments after it are
 			// kept.
@@ -113,20 +113,20 @@ func countRecords(b record.Batch) int64 {
 // known.
 func (p *partition) closeCut() {
 	w := &p.walk
-	if w.cut == nil {
+	if w.truncation == nil {
 		return
 	}
-	text := fmt.Sprintf("truncates the log to offset %d when it recovers the segment. That removes %d bytes with at least %s", w.cut.Offset, w.gone, plural(int(w.lost), "record"))
+	text := fmt.Sprintf("truncates the log to offset %d when it recovers the segment. That removes %d bytes with at least %s", w.truncation.Offset, w.gone, plural(int(w.lost), "record"))
 	if n := p.forecast.DroppedSegments; n > 0 {
 		text += fmt.Sprintf(", and %s after it", plural(n, "segment"))
-		if w.cut.Highwater == "" {
-			w.cut.Highwater = "truncates this segment too, but keeps the segments after it as " + logfile.AsideSuffix + " files."
+		if w.truncation.Highwater == "" {
+			w.truncation.Highwater = "truncates this segment too, but keeps the segments after it as " + logfile.AsideSuffix + " files."
 		}
 	}
-	w.cut.Kafka = text + "."
-	p.forecast.TruncatedTo, p.forecast.TruncatedBytes, p.forecast.TruncatedRecords = w.cut.Offset, w.gone, w.lost
+	w.truncation.Kafka = text + "."
+	p.forecast.TruncatedTo, p.forecast.TruncatedBytes, p.forecast.TruncatedRecords = w.truncation.Offset, w.gone, w.lost
 	if p.forecast.DroppedSegments == 0 {
-		w.cut, w.lost, w.gone = nil, 0, 0
+		w.truncation, w.lost, w.gone = nil, 0, 0
 	}
 }
 
@@ -159,7 +159,7 @@ func (e *segmentWalk) walk() error {
 		if frame == frameEnd {
 			break
 		}
-		if w.cut != nil {
+		if w.truncation != nil {
 			if frame == frameWhole || frame == frameLarge || frame == frameTorn {
 				w.lost += countRecords(b)
 			}
@@ -181,7 +181,7 @@ func (e *segmentWalk) walk() error {
 			return err
 		}
 	}
-	if w.cut == nil && !e.broken {
+	if w.truncation == nil && !e.broken {
 		err := p.offsets.rest("a batch")
 		if err == nil {
 			err = p.times.rest("an offset")
@@ -208,7 +208,7 @@ func (e *segmentWalk) defect(check string, pos int64, cuts bool, b record.Batch,
 	recovered := p.recovers(e.i)
 	switch {
 	case recovered && cuts:
-		w.cut = f
+		w.truncation = f
 		w.lost += countRecords(b)
 		f.Highwater = e.keeps()
 	case recovered:
@@ -265,7 +265,7 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 		if p.recovers(e.i) && !last && p.unflushed(e.i) {
 			// The segments after this one are also lost.
 			f.Severity = Error
-			w.cut = f
+			w.truncation = f
 			if w.next == e.limit && f.Highwater == "" {
 				f.Highwater = "removes the zeros and keeps the segments after them, because no record is missing."
 			}
@@ -279,7 +279,7 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 	p.brokenEnd = last
 	f := e.defect(check, pos, true, nil, "%s; %d bytes are left", why, left)
 	switch {
-	case w.cut != nil:
+	case w.truncation != nil:
 		if frame == frameTorn {
 			w.lost += countRecords(b)
 		}
@@ -287,7 +287,7 @@ func (e *segmentWalk) frame(frame frameKind, b record.Batch, pos int64, why stri
 		f.Kafka = "does not detect this. It appends after this position, where the new records can't be read."
 		e.adviseOnEnd(f, "the rest")
 	}
-	if w.cut == nil && !last {
+	if w.truncation == nil && !last {
 		w.next = max(w.next, e.limit) // so that the missing offsets are not reported again
 	}
 	return f
@@ -367,7 +367,7 @@ func (e *segmentWalk) whole(b record.Batch, pos int64, frame frameKind) bool {
 		e.defect("batch-crc", pos, true, b, "the checksum of a batch of %d bytes (offsets %d to %d) is wrong", b.Size(), b.BaseOffset(), b.LastOffset())
 		// The next batch can still be found. Trust the offsets of this one only if they fit into
 		// the segment.
-		if last := b.LastOffset(); w.cut == nil && b.BaseOffset() >= w.next && last >= b.BaseOffset() && last < e.limit && last-b.BaseOffset() < math.MaxInt32 {
+		if last := b.LastOffset(); w.truncation == nil && b.BaseOffset() >= w.next && last >= b.BaseOffset() && last < e.limit && last-b.BaseOffset() < math.MaxInt32 {
 			w.next = last + 1
 		}
 		w.contiguous, w.complete = false, false
@@ -429,13 +429,13 @@ func (e *segmentWalk) batch(b record.Batch, pos int64, frame frameKind) error {
 	} else {
 		p.counts.Records += countRecords(b)
 	}
-	if w.cut != nil {
+	if w.truncation != nil {
 		return nil
 	}
 	p.compareSnapshots(first)
 	if frame == frameWhole {
 		e.producers(b, pos)
-		if w.cut != nil {
+		if w.truncation != nil {
 			return nil
 		}
 		if p.eachBatch != nil {
@@ -483,7 +483,7 @@ func (e *segmentWalk) epochFits(b record.Batch, pos int64) bool {
 func (e *segmentWalk) records(b record.Batch, pos int64, err error) {
 	control := b.Control() && b.HasProducerID()
 	f := e.defect("records", pos, control, b, "the batch of offsets %d to %d has the right checksum, but its records can't be read: %s", b.BaseOffset(), b.LastOffset(), reason(err))
-	if e.p.walk.cut == nil {
+	if e.p.walk.truncation == nil {
 		f.Kafka = "does not detect this at startup, because it does not read the records in batches. Consumers can't read past this position, and the log is not compacted."
 		f.Highwater = ""
 	}

@@ -288,20 +288,20 @@ func (p *partition) finish() {
 		end = max(p.logStart, 0)
 		p.noSegments()
 	}
-	if n := len(p.snapshots); n > 0 && w.cut == nil && p.clean && !p.meta && p.brokenEnd {
+	if n := len(p.snapshots); n > 0 && w.truncation == nil && p.clean && !p.meta && p.brokenEnd {
 		// After a clean shutdown, which has left a snapshot at the log end offset, the damage isn't
 		// detected at startup.
 		end = max(end, p.snapshots[n-1])
 	}
-	if w.cut != nil {
-		end = w.cut.Offset
+	if w.truncation != nil {
+		end = w.truncation.Offset
 		p.forecast.EndOffset = end
 		p.closeCut()
 	} else {
 		p.compareSnapshots(end)
 	}
 	p.forecast.EndOffset = end
-	if p.kafkasEnd >= 0 && w.cut == nil {
+	if p.kafkasEnd >= 0 && w.truncation == nil {
 		p.forecast.EndOffset = p.kafkasEnd
 	}
 	first := kafka.Offset(0)

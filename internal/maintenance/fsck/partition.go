@@ -102,8 +102,9 @@ type walkState struct {
 	// lastMarker contains the offset of each producer's latest marker.
 	lastMarker map[kafka.ProducerID]kafka.Offset
 
-	// cut is the finding at which Kafka truncates the log. Everything after it is only counted.
-	cut        *Finding
+	// truncation is the finding at which Kafka truncates the log. Everything after it is only
+	// counted.
+	truncation *Finding
 	lost, gone int64 // records, bytes
 }
 

@@ -80,11 +80,11 @@ func (c *Cluster) Votes(id kafka.BrokerID) bool {
 func (c *Cluster) Layout() (open []balance.Broker, partitions []balance.Partition) {
 	for _, b := range c.Brokers {
 		if b.Live && !b.Cordoned {
-			room := int64(1 << 62)
+			free := int64(1 << 62)
 			if b.Free != nil {
-				room = *b.Free
+				free = *b.Free
 			}
-			open = append(open, balance.Broker{ID: b.ID, Rack: b.Rack, Room: room})
+			open = append(open, balance.Broker{ID: b.ID, Rack: b.Rack, Free: free})
 		}
 	}
 	for _, p := range c.Partitions {

@@ -9,7 +9,7 @@
 // The package assumes that new replicas on live brokers catch up, and that all other replicas
 // outside of the ISR don't. It doesn't count on eligible leader replicas, which may keep a
 // partition readable. A verdict is only as recent as the description, and reserves nothing.
-// Proof decides which voters and brokers a description may count as alive. Refetch uses it to
+// Liveness decides which voters and brokers a description may count as alive. Refetch uses it to
 // decide whether a controller may give up its damaged metadata.
 //
 // The package is pure and doesn't modify its arguments. Start reading at steps.go.

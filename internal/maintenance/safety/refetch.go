@@ -24,15 +24,15 @@ type Refetch struct {
 	Epoch     kafka.LeaderEpoch
 	Committed kafka.Offset
 
-	proof Proof // of one leader in one epoch
+	proof Liveness // of one leader in one epoch
 }
 
-// Add takes the next description. It returns nil if the quorum can do without this voter, and
-// otherwise the reason. The caller must still compare the logs, because a quorum with another
-// history can be ahead too.
+// Add takes the next DescribeQuorum response. It returns nil if the quorum can do without this
+// voter, and otherwise the reason. The caller must still compare the logs, because a quorum with
+// another history can be ahead too.
 func (r *Refetch) Add(q *kmsg.DescribeQuorumResponseTopicPartition) error {
 	if old := r.proof.newest; old != nil && (old.LeaderID != q.LeaderID || old.LeaderEpoch != q.LeaderEpoch) {
-		r.proof = Proof{} // another leader has another clock
+		r.proof = Liveness{} // another leader has another clock
 	}
 	r.proof.Add(q)
 	following := 0

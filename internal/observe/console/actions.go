@@ -87,7 +87,7 @@ func (c *Console) act(ctx context.Context, v *visitor, body []byte, change bool)
 	}
 	defer k.Close()
 	if a.judge != nil && !(change && s.Force) {
-		now, err := clusterview.Surveyor{Links: k.Links}.Certain(s.Action == "stop", func(error) {})
+		now, err := clusterview.Reader{Links: k.Links}.AwaitComplete(s.Action == "stop", func(error) {})
 		if err != nil {
 			return nil, fmt.Errorf("the state of the cluster is unknown: %w", err)
 		}

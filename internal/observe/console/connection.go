@@ -26,7 +26,7 @@ const (
 
 // connection reaches all brokers as one user. It is not safe for concurrent use.
 type connection struct {
-	clusterview.Surveyor
+	clusterview.Reader
 	limited string // see visitor
 }
 
@@ -52,7 +52,7 @@ func (v *visitor) connect(ctx context.Context) (*connection, error) {
 		return nil, err
 	}
 	a.PlainTimeouts = true
-	return &connection{clusterview.Surveyor{Links: client.NewLinks(a), Lenient: true}, v.limited}, nil
+	return &connection{clusterview.Reader{Links: client.NewLinks(a), Lenient: true}, v.limited}, nil
 }
 
 // layout is one broker's word on the live brokers and on the leaders of some topics.

@@ -56,7 +56,7 @@ type diagnosis struct {
 	successors int
 }
 
-func diagnose(k *connection, x *clusterview.Examination) *diagnosis {
+func diagnose(k *connection, x *clusterview.Diagnosis) *diagnosis {
 	v := *x.View
 	d := &diagnosis{View: &v, findings: x.Findings(clusterview.FirstFew)}
 	if !client.Denied(x.NoQuorum) && x.NoQuorum != clusterview.ErrZooKeeperMode {

@@ -103,7 +103,7 @@ type partitionRow struct {
 // written the sum of their offsets.
 func clusterView(query url.Values) (view, error) {
 	return func(k *connection) (any, time.Duration, error) {
-		x, err := k.Examine(time.Second, false)
+		x, err := k.Diagnose(time.Second, false)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -112,7 +112,7 @@ func clusterView(query url.Values) (view, error) {
 		if x.Quorum != nil {
 			page.Quorum = describeQuorum(x.View)
 		}
-		if client.Denied(x.NoQuorum) || client.Denied(x.Doubt) {
+		if client.Denied(x.NoQuorum) || client.Denied(x.Incomplete) {
 			page.Note = "Your ACLs hide a part of the picture. All of it needs Describe on the cluster, and Describe and DescribeConfigs on all topics."
 		}
 		for _, p := range d.Partitions {
@@ -208,7 +208,7 @@ func (d *diagnosis) moves() []moveRow {
 		if move := (safety.Move{Partition: p.ID, Replicas: p.Target()}); p.Moving() {
 			moves = append(moves, move)
 			rows = append(rows, moveRow{Topic: p.ID.Topic, Partition: p.ID.Partition, Target: move.Replicas, Adding: list(p.Adding), Removing: list(p.Removing),
-				Total: p.Size * int64(len(clusterview.Copies(p, move))), Left: d.BytesLeft(move)})
+				Total: p.Size * int64(len(clusterview.CopyTargets(p, move))), Left: d.BytesLeft(move)})
 		}
 	}
 	if len(moves) == 0 {

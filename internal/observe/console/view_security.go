@@ -40,7 +40,7 @@ func securityView(url.Values) (view, error) {
 			if client.JavaCode(err) == kerr.SecurityDisabled.Code {
 				return table{list(rows), "The brokers have no authorizer, so every user may do everything. Set authorizer.class.name to use ACLs."}
 			} else if err != nil {
-				return table{list(rows), clusterview.Needs(operation, err).Error()}
+				return table{list(rows), clusterview.NeedsACL(operation, err).Error()}
 			}
 			slices.SortFunc(rows, slices.Compare)
 			return table{Rows: list(rows)}

@@ -18,8 +18,8 @@ type verdict struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// check makes a question from a function that returns a problem or "".
-func check(problem func() string) observe.Question {
+// check makes a probe from a function that returns a problem or "".
+func check(problem func() string) observe.Check {
 	return func(context.Context, url.Values) (any, bool, error) {
 		if p := problem(); p != "" {
 			return verdict{Problems: []string{p}}, false, nil

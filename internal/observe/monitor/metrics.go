@@ -130,20 +130,20 @@ func (m *Monitor) writeSpace(w *observe.Writer) {
 	for i, size := range sizes {
 		f.Int(size, labels[i])
 	}
-	room := func(f *observe.Family, value func(disk.Usage) int64) {
+	usage := func(f *observe.Family, value func(disk.Usage) int64) {
 		for i, r := range rooms {
 			f.Int(value(r), labels[i])
 		}
 	}
-	room(w.Gauge("highwater_disk_full", "1 while a directory refuses records because its disk lacks space."), func(r disk.Usage) int64 {
+	usage(w.Gauge("highwater_disk_full", "1 while a directory refuses records because its disk lacks space."), func(r disk.Usage) int64 {
 		if r.Full {
 			return 1
 		}
 		return 0
 	})
-	room(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r disk.Usage) int64 { return r.Reserve })
-	room(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r disk.Usage) int64 { return r.Held })
-	room(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r disk.Usage) int64 { return r.Refused })
+	usage(w.Gauge("highwater_disk_reserve_bytes", "The free space below which a directory becomes full."), func(r disk.Usage) int64 { return r.Reserve })
+	usage(w.Gauge("highwater_disk_reserve_file_bytes", "Space that a directory holds for the case that another program fills the disk."), func(r disk.Usage) int64 { return r.Held })
+	usage(w.Counter("highwater_disk_refused_appends_total", "Appends of leaders and followers that a full directory has refused."), func(r disk.Usage) int64 { return r.Refused })
 }
 
 func (m *Monitor) writeImpaired(w *observe.Writer) {

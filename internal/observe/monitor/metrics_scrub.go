@@ -2,14 +2,14 @@ package monitor
 
 import "github.com/highwater/highwater/internal/observe"
 
-// writeScrub writes the metrics of the background check and the repair.
+// writeScrub writes the metrics of the scrub and the repair.
 func writeScrub(w *observe.Writer, b *Broker) {
 	stats, checkers := b.Disks.Scrub()
-	w.Counter("highwater_scrub_read_bytes_total", "Bytes that the background check has read.").Int(stats.Checked.Load())
+	w.Counter("highwater_scrub_read_bytes_total", "Bytes that the scrub has read.").Int(stats.Checked.Load())
 	w.Counter("highwater_damaged_ranges_found_total", "Damaged ranges that were found in segments.").Int(stats.Found.Load())
 	w.Counter("highwater_damaged_ranges_repaired_total", "Damaged ranges that were repaired from other replicas.").Int(stats.Repaired.Load())
 	w.Counter("highwater_skipped_offsets_total", "Lost offsets that were dropped for highwater skip-lost.").Int(stats.Skipped.Load())
-	ended := w.Gauge("highwater_scrub_completed_timestamp_seconds", "When the background check last completed a log directory, or 0.")
+	ended := w.Gauge("highwater_scrub_completed_timestamp_seconds", "When the scrub last completed a log directory, or 0.")
 	var damaged, lost int64
 	for _, c := range checkers {
 		ended.Int(c.Ended()/1000, w.Label("dir", c.Dir().Path()))

@@ -132,9 +132,9 @@ func (m *Monitor) Listen(s Sources, descriptors int, log *slog.Logger) (err erro
 	m.node = s
 	m.server, err = observe.Listen(observe.Options{
 		HTTP: *m.settings, Log: logging.Named(log, logging.HTTP), MaxConnections: descriptors,
-		Probes:    map[string]observe.Question{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
-		Questions: m.questions(),
-		Metrics:   m.scrape, Jolokia: true, Site: s.Console, Hosts: m.hosts,
+		Probes:  map[string]observe.Check{"/livez": check(m.liveness), "/readyz": check(m.readiness)},
+		Checks:  m.checks(),
+		Metrics: m.scrape, Jolokia: true, Site: s.Console, Hosts: m.hosts,
 	})
 	if err == nil {
 		log.Info("serving health and metrics", "address", m.server.Addr(), "tls", m.settings.TLS, "users", len(m.settings.Users),

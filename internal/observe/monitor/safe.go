@@ -28,9 +28,9 @@ const safeWait = 5 * time.Second
 // judge judges one step.
 type judge = func(*safety.Cluster) safety.Verdict
 
-// questions returns the paths that need a password, except for the metrics.
-func (m *Monitor) questions() map[string]observe.Question {
-	return map[string]observe.Question{
+// checks returns the paths that need a password, except for the metrics.
+func (m *Monitor) checks() map[string]observe.Check {
+	return map[string]observe.Check{
 		"/health":   m.health,
 		"/profiles": profiles,
 		"/safe/stop": m.safe(func(p *parameters) judge {
@@ -57,7 +57,7 @@ func (m *Monitor) questions() map[string]observe.Question {
 	}
 }
 
-func (m *Monitor) safe(parse func(*parameters) judge) observe.Question {
+func (m *Monitor) safe(parse func(*parameters) judge) observe.Check {
 	return func(ctx context.Context, query url.Values) (any, bool, error) {
 		p := parameters{left: query}
 		judge := parse(&p)
@@ -97,13 +97,13 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 			return nil
 		}
 	}
-	var proof safety.Proof
+	var proof safety.Liveness
 	first, err := m.describeQuorum(ctx)
 	q := first
 	for ; err == nil; q, err = m.describeQuorum(ctx) {
 		proof.Add(q)
 		image := m.node.Image()
-		if err := checkBrokers(image, &proof, safety.Unheard); err != nil {
+		if err := checkBrokers(image, &proof, safety.NotFetched); err != nil {
 			return nil, err
 		}
 		if proof.Decided() && checkBrokers(image, &proof, safety.Proven) == nil {
@@ -125,7 +125,7 @@ func (m *Monitor) currentCluster(ctx context.Context) (*safety.Cluster, error) {
 		}
 	}
 	image := m.node.Image() // it may have more brokers by now
-	if err := checkBrokers(image, &proof, safety.Heard); err != nil {
+	if err := checkBrokers(image, &proof, safety.FetchedOnce); err != nil {
 		return nil, err
 	}
 	return m.describeCluster(image, proof.Voters(true))
@@ -186,8 +186,8 @@ func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (map[kafka.
 	return byBroker, nil
 }
 
-// checkBrokers returns an error if a broker in service has given less than a certain sign.
-func checkBrokers(image *metadata.Image, proof *safety.Proof, least safety.Sign) error {
+// checkBrokers returns an error if a broker in service has less than this contact.
+func checkBrokers(image *metadata.Image, proof *safety.Liveness, least safety.Contact) error {
 	for b := range image.Brokers() {
 		if !b.Fenced && !b.ShuttingDown && proof.Broker(b.ID) < least {
 			return fmt.Errorf("the cluster counts on broker %d, but the active controller doesn't hear from it", b.ID)

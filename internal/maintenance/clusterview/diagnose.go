@@ -20,8 +20,8 @@ import (
 const OfflineAdvice = `An offline partition waits for a replica that is known to have all committed records; kafka-topics.sh --describe lists them as Isr, Elr or LastKnownElr.
 If none of them can return with its log, kafka-leader-election.sh --election-type unclean elects another one, which may lose records.`
 
-// Examination is the evidence about a cluster.
-type Examination struct {
+// Diagnosis is the evidence about a cluster.
+type Diagnosis struct {
 	*View
 	// NoQuorum is why no active controller has described the quorum, or nil.
 	NoQuorum error
@@ -40,10 +40,10 @@ type brokerProbe struct {
 // answerTimeout limits the wait for a connection to a broker that doesn't answer. It is a guess.
 const answerTimeout = 5 * time.Second
 
-// Examine collects evidence with whatever answers it gets. It watches replicas that lag for a time.
-// With proven, it waits until each voter has proven that it is live.
-func (s Surveyor) Examine(watch time.Duration, proven bool) (*Examination, error) {
-	x := &Examination{View: &View{}, interval: watch, probes: map[kafka.BrokerID]*brokerProbe{}}
+// Diagnose collects evidence with whatever answers it gets. It watches replicas that lag for a
+// time. With proven, it waits until each voter has proven that it is live.
+func (s Reader) Diagnose(watch time.Duration, proven bool) (*Diagnosis, error) {
+	x := &Diagnosis{View: &View{}, interval: watch, probes: map[kafka.BrokerID]*brokerProbe{}}
 	if x.NoQuorum = s.ReadQuorum(x.View, proven); !s.Lenient && (client.Denied(x.NoQuorum) || x.NoQuorum == ErrZooKeeperMode) {
 		return nil, x.NoQuorum
 	} else if x.NoQuorum != nil {
@@ -62,7 +62,7 @@ func (s Surveyor) Examine(watch time.Duration, proven bool) (*Examination, error
 	return x, nil
 }
 
-func (s Surveyor) probeBroker(x *Examination, id kafka.BrokerID, p *brokerProbe) {
+func (s Reader) probeBroker(x *Diagnosis, id kafka.BrokerID, p *brokerProbe) {
 	r := x.Reports[id]
 	if r.Metadata == nil {
 		var conn net.Conn
@@ -95,7 +95,7 @@ func (s Surveyor) probeBroker(x *Examination, id kafka.BrokerID, p *brokerProbe)
 
 // Offsets returns the offsets that a broker reports for a timestamp, or for its log ends with -1.
 // It leaves out the partitions without an answer. It is safe for concurrent use.
-func (s Surveyor) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64) map[kafka.TopicPartition]int64 {
+func (s Reader) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica int32, timestamp int64) map[kafka.TopicPartition]int64 {
 	req, ends := kmsg.NewPtrListOffsetsRequest(), map[kafka.TopicPartition]int64{}
 	if len(keys) == 0 {
 		return ends
@@ -120,7 +120,7 @@ func (s Surveyor) Offsets(link *kgo.Broker, keys []kafka.TopicPartition, replica
 	return ends
 }
 
-func (s Surveyor) throttleRates(r *Report, id kafka.BrokerID) map[string]int64 {
+func (s Reader) throttleRates(r *Report, id kafka.BrokerID) map[string]int64 {
 	req, rates := kmsg.NewPtrDescribeConfigsRequest(), map[string]int64{}
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(id), ConfigNames: []string{client.LeaderRate, client.FollowerRate}}}
 	if resp, err := s.AskOnce(r.Link, req); err == nil {

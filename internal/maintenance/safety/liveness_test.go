@@ -19,8 +19,8 @@ func describe(now, voter, observer int64) *kmsg.DescribeQuorumResponseTopicParti
 }
 
 func TestProof(t *testing.T) {
-	var p Proof
-	f := func(q *kmsg.DescribeQuorumResponseTopicPartition, recent, proven, decided bool, broker Sign) {
+	var p Liveness
+	f := func(q *kmsg.DescribeQuorumResponseTopicPartition, recent, proven, decided bool, broker Contact) {
 		t.Helper()
 		p.Add(q)
 		got := fmt.Sprint(p.Voters(false), p.Voters(true), p.Decided(), p.Broker(3), p.Broker(1))
@@ -29,34 +29,34 @@ func TestProof(t *testing.T) {
 		}
 	}
 	// Both are alive.
-	f(describe(1000, 900, 900), true, false, false, Unheard)
-	f(describe(1500, 1400, 1400), true, false, false, Heard)
-	f(describe(1600, 1400, 1400), true, false, false, Heard)
+	f(describe(1000, 900, 900), true, false, false, NotFetched)
+	f(describe(1500, 1400, 1400), true, false, false, FetchedOnce)
+	f(describe(1600, 1400, 1400), true, false, false, FetchedOnce)
 	f(describe(2000, 1900, 1900), true, true, true, Proven)
 
 	// Both have died, and their last fetches were still waiting at the leader.
-	p = Proof{}
-	f(describe(1000, 900, 900), true, false, false, Unheard)
-	f(describe(1500, 1400, 1400), true, false, false, Heard)
-	f(describe(3400, 1400, 1400), true, false, false, Heard)
+	p = Liveness{}
+	f(describe(1000, 900, 900), true, false, false, NotFetched)
+	f(describe(1500, 1400, 1400), true, false, false, FetchedOnce)
+	f(describe(3400, 1400, 1400), true, false, false, FetchedOnce)
 	f(describe(3401, 1400, 1400), false, false, true, Silent)
 
 	// The leader has never heard of them.
-	p = Proof{}
-	f(describe(1000, -1, -1), false, false, true, Unheard)
+	p = Liveness{}
+	f(describe(1000, -1, -1), false, false, true, NotFetched)
 	f(describe(3001, -1, -1), false, false, true, Silent)
-	if !p.Unseen() {
+	if !p.NeverCaughtUp() {
 		t.Error("voter 2 counts as seen")
 	}
 
 	// Controller 2 has a new disk. Its fetches are not those of the voter.
-	p = Proof{}
+	p = Liveness{}
 	for now := int64(1000); now < 1400; now += 100 {
 		q := describe(now, 900, now)
 		q.Observers[0].ReplicaID, q.Observers[0].ReplicaDirectoryID = 2, [16]byte{1}
-		f(q, true, false, false, Unheard)
+		f(q, true, false, false, NotFetched)
 	}
-	if p.Broker(2) != Proven || p.Unseen() {
-		t.Errorf("broker 2: %v, unseen voter: %v", p.Broker(2), p.Unseen())
+	if p.Broker(2) != Proven || p.NeverCaughtUp() {
+		t.Errorf("broker 2: %v, unseen voter: %v", p.Broker(2), p.NeverCaughtUp())
 	}
 }

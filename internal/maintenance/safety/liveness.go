@@ -8,7 +8,7 @@ import (
 	"github.com/highwater/highwater/internal/kafka"
 )
 
-// Proof finds out which nodes are alive, from a series of the quorum leader's descriptions. Its
+// Liveness finds out which nodes are alive, from a series of DescribeQuorum responses. Its
 // zero value is ready for the first one.
 //
 // The obvious way is to ask once. But a node that died a moment ago still looks recent. So a node
@@ -16,7 +16,7 @@ import (
 // its last fetch may still have been waiting at the leader.
 //
 // All times are milliseconds on the leader's clock.
-type Proof struct {
+type Liveness struct {
 	newest     *kmsg.DescribeQuorumResponseTopicPartition
 	began, now int64 // of the first and the newest description
 	fetches    map[fetcher]fetches
@@ -41,8 +41,8 @@ type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 
 func fetcherOf(r replicaState) fetcher { return fetcher{r.ReplicaID, r.ReplicaDirectoryID} }
 
-// Add takes the next description.
-func (p *Proof) Add(q *kmsg.DescribeQuorumResponseTopicPartition) {
+// Add takes the next DescribeQuorum response.
+func (p *Liveness) Add(q *kmsg.DescribeQuorumResponseTopicPartition) {
 	p.newest, p.now = q, 0
 	for _, v := range q.CurrentVoters { // the leader reports the current time for itself
 		p.now = max(p.now, v.LastFetchTimestamp)
@@ -65,7 +65,7 @@ func (p *Proof) Add(q *kmsg.DescribeQuorumResponseTopicPartition) {
 
 // Voters returns the voters. Set proven if a voter is about to be taken away. Otherwise it is
 // enough that a voter has caught up within VoterLag.
-func (p *Proof) Voters(proven bool) (voters []Voter) {
+func (p *Liveness) Voters(proven bool) (voters []Voter) {
 	for _, v := range p.newest.CurrentVoters {
 		voters = append(voters, Voter{ID: kafka.BrokerID(v.ReplicaID), Live: p.recent(v) && (!proven || p.proven(v))})
 	}
@@ -73,36 +73,36 @@ func (p *Proof) Voters(proven bool) (voters []Voter) {
 }
 
 // Decided reports whether each voter is either proven, or has not caught up within VoterLag.
-func (p *Proof) Decided() bool {
+func (p *Liveness) Decided() bool {
 	return !slices.ContainsFunc(p.newest.CurrentVoters, func(v replicaState) bool { return p.recent(v) && !p.proven(v) })
 }
 
-// Unseen reports whether a voter has never caught up with this leader, which may be new.
-func (p *Proof) Unseen() bool {
+// NeverCaughtUp reports whether a voter has never caught up with this leader, which may be new.
+func (p *Liveness) NeverCaughtUp() bool {
 	return slices.ContainsFunc(p.newest.CurrentVoters, func(v replicaState) bool { return v.LastCaughtUpTimestamp < 0 })
 }
 
-func (p *Proof) recent(v replicaState) bool {
+func (p *Liveness) recent(v replicaState) bool {
 	return v.ReplicaID == p.newest.LeaderID || v.LastCaughtUpTimestamp >= 0 && p.now-v.LastCaughtUpTimestamp <= VoterLag.Milliseconds()
 }
 
-func (p *Proof) proven(v replicaState) bool {
+func (p *Liveness) proven(v replicaState) bool {
 	return v.ReplicaID == p.newest.LeaderID || p.fetches[fetcherOf(v)].count >= provingFetches
 }
 
-// Sign is what a Proof has seen of a broker. Brokers fetch the metadata log too.
-type Sign int
+// Contact is how often a broker was seen to fetch. Brokers fetch the metadata log too.
+type Contact int
 
-// The signs, from the worst to the best.
+// The levels, from the worst to the best.
 const (
-	Silent  Sign = iota // it is not proven, and we have watched for VoterLag without a fetch
-	Unheard             // it has not fetched yet
-	Heard               // it has fetched once
+	Silent      Contact = iota // it is not proven, and we have watched for VoterLag without a fetch
+	NotFetched                 // it has not fetched yet
+	FetchedOnce                // it has fetched once
 	Proven
 )
 
-// Broker returns what the proof has seen of a broker.
-func (p *Proof) Broker(id kafka.BrokerID) Sign {
+// Broker returns the contact with a broker.
+func (p *Liveness) Broker(id kafka.BrokerID) Contact {
 	count, last := 0, p.began
 	for who, f := range p.fetches { // any order gives the same maxima
 		if who.id == int32(id) {
@@ -115,7 +115,7 @@ func (p *Proof) Broker(id kafka.BrokerID) Sign {
 	case p.now-last > VoterLag.Milliseconds():
 		return Silent
 	case count > 0:
-		return Heard
+		return FetchedOnce
 	}
-	return Unheard
+	return NotFetched
 }
