@@ -7,13 +7,7 @@ import type { Lab, LabNode } from "../types";
 import { Badge, Card, Page, Stat, type Tone } from "../ui";
 import { Guide } from "./lab_guide";
 import { Logs } from "./lab_logs";
-
-export type Fault = "kill" | "freeze" | "cut";
-
-export interface Controls {
-  run: (action: string, node?: number) => void;
-  confirm: (fault: Fault, node: number) => void;
-}
+import { type Controls, type Fault, remedy, role } from "./lab_nodes";
 
 const act = (lab: string, node = 0) => post("do", { action: "lab", lab, node });
 
@@ -96,24 +90,6 @@ const conditions: Record<LabNode["condition"], [Tone, string]> = {
   frozen: ["info", "Frozen"],
   cut: ["warn", "Cut off"],
 };
-
-/** Returns the action that ends a node's fault, and its label. */
-export function remedy({ condition }: LabNode, { nodes }: Lab): [action: string, label: string] | undefined {
-  return condition === "dead"
-    ? ["restart", "Restart"]
-    : condition === "frozen"
-      ? ["thaw", "Thaw"]
-      : condition === "cut"
-        ? ["heal", nodes.filter((n) => n.condition === "cut").length > 1 ? "Reconnect all" : "Reconnect"]
-        : undefined;
-}
-
-export function role(n: LabNode, { partition: p }: Lab): string {
-  if (!p) return "Broker";
-  if (p.leader === n.id) return "Leader";
-  if (n.condition === "cut" && n.believes?.leader === n.id) return "Thinks it leads";
-  return p.isr.includes(n.id) ? "Follower, in sync" : "Out of sync";
-}
 
 function NodeCard({ node: n, lab, controls }: { node: LabNode; lab: Lab; controls?: Controls }) {
   const [tone, name] = conditions[n.condition];

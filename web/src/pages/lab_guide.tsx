@@ -1,7 +1,7 @@
 // The lab's steps. They follow from the lab's state, so they also fit after a detour.
 
 import type { Lab } from "../types";
-import { type Controls, remedy } from "./lab";
+import { type Controls, remedy } from "./lab_nodes";
 
 interface Step {
   number: number;

@@ -3,7 +3,7 @@
 import { useWidth } from "../chart";
 import { count } from "../format";
 import type { Lab, LabNode } from "../types";
-import { role } from "./lab";
+import { role } from "./lab_nodes";
 
 const cell = 10;
 const height = 56;
