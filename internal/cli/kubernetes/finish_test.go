@@ -98,3 +98,11 @@ func TestRestartsLikeRoll(t *testing.T) {
 		t.Errorf("got %q, want %q", w.pacing, want)
 	}
 }
+
+func TestEvictedBrokerLingers(t *testing.T) {
+	const key = "highwater.controlled.shutdown.linger.ms"
+	w := newWorld(t, 3)
+	if got := w.release.nodeProperties(0, place{}, secrets{})[key]; got != "1200" {
+		t.Errorf("%s is %q", key, got)
+	}
+}
