@@ -77,7 +77,7 @@ func TestTools(t *testing.T) {
 	buildsOn := map[string]string{"maintain": "admin", "dev": "serve"}
 	for _, l := range ours(t) {
 		name, isTool := strings.CutPrefix(l.path(), "internal/cli/")
-		if l.path() == "highwatertest" && slices.ContainsFunc(l.Imports, func(imp string) bool { return strings.HasPrefix(imp, module+"/internal/cli") }) {
+		if l.path() == "highwatertest" && slices.ContainsFunc(l.Imports, func(imp string) bool { return strings.HasPrefix(imp+"/", module+"/internal/cli/") }) {
 			t.Error("highwatertest imports from cli, which its users would have to compile")
 		}
 		if r := find(l.path()); r == nil || r.class == tool {

@@ -94,7 +94,8 @@ func TestRestartsLikeRoll(t *testing.T) {
 	w.state[minISRKey] = "2"
 	w.pods[2].Metadata.Labels["controller-revision-hash"] = "old"
 	w.job("finish", "", "restart k-2; leaders 2")
-	if want := []string{"announce 2", safety.LeadAfter.String(), safety.RestartPause.String()}; !slices.Equal(w.pacing, want) {
+	const step = "1s" // the pause after each change
+	if want := []string{"announce 2", step, safety.LeadAfter.String(), safety.RestartPause.String(), step}; !slices.Equal(w.pacing, want) {
 		t.Errorf("got %q, want %q", w.pacing, want)
 	}
 }
