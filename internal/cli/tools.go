@@ -62,11 +62,11 @@ func tasks() []task {
 		}},
 		{"Maintain a cluster", []Tool{
 			{Name: "safe", Summary: "ask whether a step is safe, such as stopping a node", Run: maintain.RunSafe, Own: true, Commands: []Command{
-				{"stop", "stop nodes"},
-				{"drain", "move all replicas away from brokers"},
-				{"reassign", "execute a reassignment"},
-				{"remove-controller", "remove a voter"},
-				{"min-isr", "change min.insync.replicas"},
+				{"stop", "is it safe to stop nodes?"},
+				{"drain", "is it safe to move all replicas away from brokers?"},
+				{"reassign", "is it safe to execute a reassignment?"},
+				{"remove-controller", "is it safe to remove a voter?"},
+				{"min-isr", "is it safe to change min.insync.replicas?"},
 			}},
 			{Name: "roll", Summary: "restart one node after another", Run: maintain.RunRoll, Own: true},
 			{Name: "drain", Summary: "move all leaders and replicas away from brokers", Run: maintain.RunDrain, Own: true},
