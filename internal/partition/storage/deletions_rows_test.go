@@ -319,7 +319,7 @@ func runningRows() map[string]deletion {
 				deletion{prepare: unfinished, act: start(compacted), check: has(compacted, 0, 30)}.run(t)
 			},
 		},
-		"A follower cuts its log.": {
+		"A follower truncates its log.": {
 			prepare: killedLog(c),
 			act: opened(c, func(_ *Dir, l *Log) error {
 				if _, err := l.SaveTail(20); err != nil {
@@ -412,7 +412,7 @@ func startRows() map[string]deletion {
 		must(t, fsys.SetModTime("d/f-0/"+logfile.SegmentName(0, logfile.LogSuffix)+logfile.SwapSuffix, time.UnixMilli(0)))
 	})
 	return map[string]deletion{
-		"After a crash, a segment is cut before a damaged batch, and later segments get the suffix `.aside`.": {
+		"After a crash, a segment is truncated before a damaged batch, and later segments get the suffix `.aside`.": {
 			prepare: damaged,
 			act:     start(c),
 			check: func(t *testing.T, fsys *vfs.Mem, _ bool) {
@@ -423,7 +423,7 @@ func startRows() map[string]deletion {
 				unchanged(t, "below the recovery point", c, whole, func(fsys *vfs.Mem) error { return damageAt(fsys, 5) }, false)
 			},
 		},
-		"The start cuts half a batch off the end of a synced log.": {
+		"The start truncates half a batch at the end of a synced log.": {
 			prepare: both(synced, func(t *testing.T, fsys *vfs.Mem) {
 				base, _ := segmentOf(fsys, 29)
 				edit(t, fsys, "d/f-0/"+logfile.SegmentName(base, logfile.LogSuffix), func(b []byte) []byte { return b[:len(b)-5] })

@@ -102,7 +102,7 @@ func TestFullDiskDeletions(t *testing.T) {
 				c.t.Errorf("offsets %d to %d", c.log.LogStartOffset(), c.log.EndOffset())
 			}
 		},
-		"The end of a segment is cut off.": func(c *crowded) {
+		"The end of a segment is truncated.": func(c *crowded) {
 			_, err := c.log.Seal(time.Now())
 			c.must(err)
 			c.leave(20)

@@ -364,7 +364,7 @@ func TestDeletions(t *testing.T) {
 				}
 			},
 		}},
-		"The log is cut.": {{
+		"The log is truncated.": {{
 			voters: 3, prepare: copied,
 			act: func(n *metadataNode) error {
 				if err := n.follow(2); err != nil {
