@@ -19,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/liveness"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/partition/storage"
@@ -109,7 +110,7 @@ func (b *Broker) Fetch(r *rpc.Request) *rpc.Pending {
 	c := fetchCalls.Get().(*fetchCall)
 	c.broker, c.req, c.version, c.resp = b, req, r.Version, wire.GetFetchResponse()
 	c.reader = replica.Reader{Follower: -1, FollowerEpoch: -1, Committed: req.Isolation == 1, AnyReplica: r.Version >= 11}
-	c.reader.Repairing = req.ReplicaID == debuggingReplica
+	c.reader.Repairing = req.ReplicaID == extension.RepairReplicaID
 	if follower {
 		c.reader = replica.Reader{Follower: req.ReplicaID, FollowerEpoch: req.ReplicaEpoch, Wakeups: &c.wakeups}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -144,7 +145,7 @@ func asksForBackup(req *kmsg.IncrementalAlterConfigsRequest) bool {
 		return false
 	}
 	q := &req.Resources[0]
-	return metadata.ResourceType(q.ResourceType) == metadata.ResourceBrokerLogger && len(q.Configs) == 1 && q.Configs[0].Name == "highwater.metadata.backup"
+	return metadata.ResourceType(q.ResourceType) == metadata.ResourceBrokerLogger && len(q.Configs) == 1 && q.Configs[0].Name == extension.BackupLogger
 }
 
 // backUp responds when the backup is written. The error message then has the report.

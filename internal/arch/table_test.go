@@ -22,7 +22,7 @@ type row struct {
 
 // ground lists the packages that every package outside of test may import. The packages in this
 // list may only import what their own rows permit.
-const ground = "internal/invariant internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs"
+const ground = "internal/invariant internal/kafka/extension internal/java internal/kafka internal/kerr internal/codec internal/config internal/vfs"
 
 // packages describes the whole tree. Every existing package must have a row; planned packages may
 // have one.
@@ -31,6 +31,7 @@ var packages = []row{
 	{"internal/java", pure, ""},
 	{"internal/kafka", pure, "internal/invariant internal/java"},
 	{"internal/kerr", pure, "internal/kafka"},
+	{"internal/kafka/extension", pure, "internal/kafka"},
 	{"internal/codec", deterministic, "internal/invariant"},
 	{"internal/config", pure, "internal/kerr"},
 	{"internal/vfs", deterministic, "internal/invariant"},

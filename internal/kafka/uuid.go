@@ -3,7 +3,6 @@ package kafka
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 )
 
@@ -29,26 +28,6 @@ var (
 	uuidEncoding   = base64.RawURLEncoding
 	errUUIDMessage = "22 characters of base64url"
 )
-
-// incompletePrefix begins the IDs of IncompleteDir. No random UUID has its version.
-const incompletePrefix = "lacks\x00\x00\x00"
-
-// IncompleteDir returns the directory that a broker reports for a replica that is known to lack
-// records. Kafka treats it like any directory that is offline. end is the log end offset that the
-// replica once had, or 0 if it has not lost its end.
-func IncompleteDir(end Offset) (id DirectoryID) {
-	copy(id[:], incompletePrefix)
-	binary.BigEndian.PutUint64(id[8:], uint64(end))
-	return id
-}
-
-// IncompleteEnd returns the argument of IncompleteDir. ok is false if u is another ID.
-func (u UUID) IncompleteEnd() (end Offset, ok bool) {
-	if string(u[:8]) != incompletePrefix {
-		return 0, false
-	}
-	return Offset(binary.BigEndian.Uint64(u[8:])), true
-}
 
 // ParseUUID parses the base64url form, padded or not.
 func ParseUUID(s string) (UUID, error) {

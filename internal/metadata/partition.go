@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // RecoveryState indicates whether a partition's leader was elected uncleanly and still has to
@@ -40,7 +41,7 @@ type Partition struct {
 
 // Incomplete reports whether a broker has reported that its replica lacks records.
 func (p *Partition) Incomplete(id kafka.BrokerID) bool {
-	_, ok := p.Directory(id).IncompleteEnd()
+	_, ok := extension.IncompleteEnd(p.Directory(id))
 	return ok
 }
 

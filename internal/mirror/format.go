@@ -12,11 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // HeaderKey is the key of the record header that has our additions. docs/internals/mirror.md
 // describes all formats.
-const HeaderKey = "highwater"
+const HeaderKey = extension.MirrorHeader
 
 // Record is a record of an internal topic. Extra is the value of the header HeaderKey, or nil.
 type Record struct{ Key, Value, Extra []byte }

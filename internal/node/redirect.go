@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/api"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/security/auth"
 	"github.com/highwater/highwater/internal/transport/rpc"
@@ -37,7 +38,7 @@ func (d *redirect) observe(routes []api.Route) []api.Route {
 		case kmsg.ApiVersions:
 			routes[i].Handle = func(r *rpc.Request) *rpc.Pending {
 				p := route.Handle(r)
-				if r.Conn.Software == safety.RollSoftware && d.mayRoll(r.Conn) {
+				if r.Conn.Software == extension.RollSoftware && d.mayRoll(r.Conn) {
 					d.rollAnnounced.Store(new(time.Now()))
 				}
 				return p

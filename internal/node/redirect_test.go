@@ -11,6 +11,7 @@ import (
 
 	"github.com/highwater/highwater/internal/api"
 	"github.com/highwater/highwater/internal/config"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/security/audit"
@@ -19,7 +20,7 @@ import (
 )
 
 func TestLingerAfterAnnouncement(t *testing.T) {
-	roll := rpc.Conn{Protocol: "PLAINTEXT", Principal: rpc.Anonymous, Software: safety.RollSoftware}
+	roll := rpc.Conn{Protocol: "PLAINTEXT", Principal: rpc.Anonymous, Software: extension.RollSoftware}
 	for _, c := range []struct {
 		name, key   string
 		conn        rpc.Conn
@@ -30,8 +31,8 @@ func TestLingerAfterAnnouncement(t *testing.T) {
 		{"a roll long ago", "0", roll, rollNotice, 0},
 		{"a shorter linger in the config", "100", roll, 0, safety.RestartLinger},
 		{"a longer linger in the config", "5000", roll, 0, 5 * time.Second},
-		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: safety.RollSoftware}, 0, 0},
-		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: safety.RollSoftware}, 0, safety.RestartLinger},
+		{"before the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: rpc.Anonymous, Software: extension.RollSoftware}, 0, 0},
+		{"after the login", "0", rpc.Conn{Protocol: "SASL_SSL", Principal: "User:ops", Software: extension.RollSoftware}, 0, safety.RestartLinger},
 	} {
 		d := &redirect{shared: &shared{static: lingerConfig(t, c.key)}}
 		send(d, kmsg.ApiVersions, &c.conn)
@@ -52,7 +53,7 @@ func TestAnnouncementNeedsPermission(t *testing.T) {
 	a.acls.Store(auth.NewIndex(slices.Values([]*metadata.ACL{acl("User:ops", kmsg.ACLOperationAlter), acl("User:guest", kmsg.ACLOperationDescribe)})))
 	for user, want := range map[string]time.Duration{"User:ops": safety.RestartLinger, "User:guest": 0, rpc.Anonymous: 0} {
 		d := &redirect{shared: a.shared, authorize: a.forHandlers()}
-		send(d, kmsg.ApiVersions, &rpc.Conn{Protocol: "SSL", Principal: user, Software: safety.RollSoftware})
+		send(d, kmsg.ApiVersions, &rpc.Conn{Protocol: "SSL", Principal: user, Software: extension.RollSoftware})
 		if got := d.linger(time.Now()); got != want {
 			t.Errorf("%s: the broker lingers for %v, want %v", user, got, want)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/node/logdirs"
 	"github.com/highwater/highwater/internal/partition/logfile"
@@ -514,7 +515,7 @@ type assignment struct {
 
 // assign reports a replica's directory, as package uplink does.
 func (b *broker) assign(p kafka.TopicIDPartition, dir kafka.DirectoryID, accepted func()) {
-	if _, incomplete := dir.IncompleteEnd(); incomplete {
+	if _, incomplete := extension.IncompleteEnd(dir); incomplete {
 		b.n.c.Stats["incomplete replicas reported"]++
 	} else if dir == kafka.DirLost {
 		b.n.c.Stats["damaged replicas handed over"]++

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 )
 
@@ -50,7 +51,7 @@ func metadataBackupCommand(m *maintenance) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeBrokerLogger, ResourceName: strconv.Itoa(int(ids[0])),
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "highwater.metadata.backup", Value: new("now")}},
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: extension.BackupLogger, Value: new("now")}},
 	}}
 	resp, err := m.Admin.Broker("incrementalAlterConfigs", int32(ids[0]), m.Admin.Timeout, req)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/maintenance/clusterview"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -245,7 +246,7 @@ func (m *maintenance) announce(v *clusterView, id kafka.BrokerID) {
 	ctx, cancel := context.WithTimeout(m.Env.Context, time.Second)
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = safety.RollSoftware, kafka.Release
+	req.ClientSoftwareName, req.ClientSoftwareVersion = extension.RollSoftware, kafka.Release
 	_, _ = v.Reports[id].Link.Request(ctx, req)
 }
 

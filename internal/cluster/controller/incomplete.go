@@ -1,9 +1,10 @@
 package controller
 
-// A broker reports a replica that is known to lack records; see kafka.IncompleteDir. That replica
-// counts as offline, so no clean election chooses it. But it may be the one that the partition
-// waits for: a member of the ISR or the ELR, or the last known leader. Call that the trusted copy.
-// The controller then compares the copies, and considers those that contain the trusted one:
+// A broker reports a replica that is known to lack records; see extension.IncompleteDir. That
+// replica counts as offline, so no clean election chooses it. But it may be the one that the
+// partition waits for: a member of the ISR or the ELR, or the last known leader. Call that the
+// trusted copy. The controller then compares the copies, and considers those that contain the
+// trusted one:
 //
 //   - The best of them leads if it is not incomplete, and reaches the end that the trusted one had.
 //     Only records of the last leader prove that, because a former one may have another tail.
@@ -18,6 +19,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -84,7 +86,7 @@ func (c *Controller) electAmongIncomplete(b *ballot, key unclean.Partition, ch *
 		return live[i] // as if the copies couldn't be compared
 	}
 	best := unclean.Best(fit)
-	had, _ := p.Directory(live[i]).IncompleteEnd()
+	had, _ := extension.IncompleteEnd(p.Directory(live[i]))
 	whole := slices.ContainsFunc(fit, func(k unclean.Copy) bool {
 		return k.Broker == best && !p.Incomplete(best) && (had == 0 || k.End >= had && k.Epoch == p.LeaderEpoch-1)
 	})

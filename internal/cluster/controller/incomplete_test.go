@@ -9,6 +9,7 @@ import (
 
 	"github.com/highwater/highwater/internal/cluster/unclean"
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 )
@@ -29,7 +30,7 @@ func stopAndReturn(t *testing.T, level metadata.Version, copies map[int32]copyOf
 	for _, id := range []int32{1, 2, 3} {
 		if c, ok := copies[id]; ok {
 			if k.register(id, 2); c.had >= 0 {
-				k.reportDir(id, kafka.IncompleteDir(int64(c.had)))
+				k.reportDir(id, extension.IncompleteDir(int64(c.had)))
 			}
 			k.heartbeat(id)
 			logs[kafka.BrokerID(id)] = make([]int32, c.end)
@@ -80,7 +81,7 @@ func TestIncompleteMemberOfISR(t *testing.T) {
 	k := newCluster(t, bootstrap(33))
 	k.run(1, 2)
 	k.create("t", -1, -1, []int32{1, 2})
-	k.reportDir(1, kafka.IncompleteDir(0))
+	k.reportDir(1, extension.IncompleteDir(0))
 	k.alterISR(2, "t", 0, 2, 1)
 	k.do(&kmsg.ElectLeadersRequest{Version: 2})
 	k.reassign(1)
@@ -106,7 +107,7 @@ func TestStaleTailIsNotWhole(t *testing.T) {
 			k.gone(id)
 		}
 		k.register(1, 2)
-		k.reportDir(1, kafka.IncompleteDir(10))
+		k.reportDir(1, extension.IncompleteDir(10))
 		k.heartbeat(1)
 		k.register(2, 2)
 		k.heartbeat(2)
@@ -161,7 +162,7 @@ func TestQueriesOfWaitingPartitionsEnd(t *testing.T) {
 	}
 	k.register(1, 2)
 	k.do(&kmsg.AssignReplicasToDirsRequest{BrokerID: 1, BrokerEpoch: int64(k.c.registration(1).Epoch), Directories: []kmsg.AssignReplicasToDirsRequestDirectory{{
-		ID: kafka.IncompleteDir(10), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id,
+		ID: extension.IncompleteDir(10), Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{TopicID: id,
 			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}, {Partition: 1}}}}}}})
 	k.heartbeat(1)
 	k.register(2, 2)
@@ -192,7 +193,7 @@ func TestCancellationKeepsWholeCopy(t *testing.T) {
 	k.create("t", -1, -1, []int32{1})
 	k.reassign(1, 2, 3)
 	k.alterISR(1, "t", 0, 1, 2)
-	k.reportDir(1, kafka.IncompleteDir(0))
+	k.reportDir(1, extension.IncompleteDir(0))
 	k.alterISR(2, "t", 0, 2, 1)
 	if k.reassign(); !slices.Contains(k.partition("t", 0).Replicas, 2) {
 		t.Errorf("the only whole replica was removed: %+v", k.partition("t", 0))

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // All these values are guesses.
@@ -380,7 +381,7 @@ func (m *Machine) untold(l *link) bool {
 func (m *Machine) Ping() kmsg.Request {
 	req := NewPing(m.self.ID, m.self.Epoch)
 	if m.own.Dirs != nil {
-		req.Rack = string(m.own.appendTo([]byte(rackPrefix)))
+		req.Rack = string(m.own.appendTo([]byte(extension.DisksRackPrefix)))
 	}
 	return req
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // drive is the directory of a world's broker.
@@ -126,7 +127,7 @@ func TestDirectoryMustProveItself(t *testing.T) {
 // tell lets broker 3 describe a slow disk in a ping.
 func (w *world) tell(epoch kafka.BrokerEpoch, number uint32) {
 	d := description{Disks: Disks{3, epoch, []Disk{{Logs: true, Slow: true, Impaired: true, Lag: time.Second}}}, number: number}
-	w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: DisksInPing(rackPrefix + string(d.appendTo(nil)))})
+	w.Step(w.now, Event{Kind: ReplicaFetch, Node: 3, Epoch: -1, Disks: DisksInPing(extension.DisksRackPrefix + string(d.appendTo(nil)))})
 }
 
 func TestWitnessProbesAndRelays(t *testing.T) {

@@ -10,23 +10,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
-)
-
-// silenceFeature carries a broker's silence in its registration, as the highest level.
-// Controllers accept and store a feature that they don't know, if its lowest level is 0.
-// minISRFeature does the same for min.insync.replicas in the broker's file.
-const (
-	silenceFeature = "highwater.silence.ms"
-	minISRFeature  = "highwater.min.insync.replicas"
 )
 
 // AnnounceDetection adds a broker's silence to its registration. The broker thereby promises to run
 // a Machine: it reports on its neighbors, and it knows when it may have been replaced.
 func AnnounceDetection(req *kmsg.BrokerRegistrationRequest, silence time.Duration, minISR int) {
 	req.Features = append(req.Features,
-		kmsg.BrokerRegistrationRequestFeature{Name: silenceFeature, MaxSupportedVersion: int16(silence.Milliseconds())},
-		kmsg.BrokerRegistrationRequestFeature{Name: minISRFeature, MaxSupportedVersion: int16(min(minISR, math.MaxInt16))})
+		kmsg.BrokerRegistrationRequestFeature{Name: extension.SilenceFeature, MaxSupportedVersion: int16(silence.Milliseconds())},
+		kmsg.BrokerRegistrationRequestFeature{Name: extension.MinISRFeature, MaxSupportedVersion: int16(min(minISR, math.MaxInt16))})
 }
 
 func announced(b *metadata.Broker, feature string) int {
@@ -38,11 +31,11 @@ func announced(b *metadata.Broker, feature string) int {
 
 // MinISROf returns min.insync.replicas in a broker's file, or 0 if it is unknown. A controller's
 // own file often lacks the key.
-func MinISROf(b *metadata.Broker) int { return announced(b, minISRFeature) }
+func MinISROf(b *metadata.Broker) int { return announced(b, extension.MinISRFeature) }
 
 // silenceOf returns the silence in a registration, or 0.
 func silenceOf(b *metadata.Broker) time.Duration {
-	if d := time.Duration(announced(b, silenceFeature)) * time.Millisecond; d > overdue {
+	if d := time.Duration(announced(b, extension.SilenceFeature)) * time.Millisecond; d > overdue {
 		return d
 	}
 	return 0
@@ -68,26 +61,14 @@ func NewPing(from kafka.BrokerID, epoch kafka.BrokerEpoch) *kmsg.FetchRequest {
 	return req
 }
 
-// reportTag is the tagged field of BrokerHeartbeat that has a report. It is far from Kafka's tags.
-const reportTag = 0x4857
-
 // SetReport adds Ready.Report to a heartbeat.
 func SetReport(req *kmsg.BrokerHeartbeatRequest, report []byte) {
-	if report != nil {
-		req.UnknownTags.Set(reportTag, report)
-	}
+	extension.MissedBrokers.Set(&req.UnknownTags, report)
 }
 
 // ReportOf returns the report in a heartbeat, or nil.
-func ReportOf(req *kmsg.BrokerHeartbeatRequest) []byte { return tagged(&req.UnknownTags, reportTag) }
-
-func tagged(tags *kmsg.Tags, want uint32) (found []byte) {
-	tags.Each(func(tag uint32, value []byte) {
-		if tag == want {
-			found = value
-		}
-	})
-	return found
+func ReportOf(req *kmsg.BrokerHeartbeatRequest) []byte {
+	return extension.MissedBrokers.Get(&req.UnknownTags)
 }
 
 // finding is why a broker misses a neighbor.
@@ -152,39 +133,32 @@ func (r report) on(b *Broker) finding {
 	return present
 }
 
-const (
-	// disksTag is the tagged field of BrokerHeartbeat that has descriptions of disks.
-	disksTag = reportTag + 1
-	// rackPrefix begins the rack of a ping with a description. Brokers ignore a follower's rack.
-	rackPrefix = "highwater.disks:"
-)
-
 // SetDisks adds Ready.Disks to a heartbeat.
 func SetDisks(req *kmsg.BrokerHeartbeatRequest, disks []byte) {
-	if disks != nil {
-		req.UnknownTags.Set(disksTag, disks)
-	}
+	extension.DiskHealth.Set(&req.UnknownTags, disks)
 }
 
 // DisksOf returns the descriptions in a heartbeat.
 func DisksOf(req *kmsg.BrokerHeartbeatRequest) string {
-	return string(tagged(&req.UnknownTags, disksTag))
+	return string(extension.DiskHealth.Get(&req.UnknownTags))
 }
 
 // DisksInPing returns the description in the rack of a replica fetch.
 func DisksInPing(rack string) string {
-	if disks, ok := strings.CutPrefix(rack, rackPrefix); ok {
+	if disks, ok := strings.CutPrefix(rack, extension.DisksRackPrefix); ok {
 		return disks
 	}
 	return ""
 }
 
 // MarkImpaired notes in a response to DescribeLogDirs that a directory is impaired.
-func MarkImpaired(d *kmsg.DescribeLogDirsResponseDir) { d.UnknownTags.Set(disksTag, []byte{1}) }
+func MarkImpaired(d *kmsg.DescribeLogDirsResponseDir) {
+	extension.ImpairedDir.Set(&d.UnknownTags, []byte{1})
+}
 
 // MarkedImpaired reports whether a directory has that mark.
 func MarkedImpaired(d *kmsg.DescribeLogDirsResponseDir) bool {
-	return tagged(&d.UnknownTags, disksTag) != nil
+	return extension.ImpairedDir.Get(&d.UnknownTags) != nil
 }
 
 // A description is encoded as an int32 for the broker, an int64 for its epoch, a uint32 for the

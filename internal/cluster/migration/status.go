@@ -1,13 +1,13 @@
 package migration
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 )
 
@@ -130,41 +130,25 @@ func (s Status) withNext() Status {
 	return s
 }
 
-// statusTag is the tagged field of DescribeCluster that asks for a Status, and has it in the
-// response. It is far from Kafka's tags.
-const statusTag = 0x4857
-
 // AskStatus returns the request for a controller's Status.
 func AskStatus() *kmsg.DescribeClusterRequest {
 	const controllers = 2
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType = controllers
-	req.UnknownTags.Set(statusTag, []byte{0})
+	extension.MigrationStatus.Set(&req.UnknownTags, []byte{0})
 	return req
-}
-
-func tagged(tags *kmsg.Tags) (value []byte) {
-	tags.Each(func(tag uint32, v []byte) {
-		if tag == statusTag {
-			value = v
-		}
-	})
-	return value
 }
 
 // AnswerStatus adds a Status to the response, if the request is from AskStatus.
 func AnswerStatus(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse, status func() Status) {
-	if tagged(&req.UnknownTags) == nil {
-		return
-	}
-	if value, err := json.Marshal(status()); err == nil {
-		resp.UnknownTags.Set(statusTag, value)
+	if extension.MigrationStatus.Get(&req.UnknownTags) != nil {
+		extension.MigrationStatus.SetJSON(&resp.UnknownTags, status())
 	}
 }
 
 // StatusOf returns the Status in a response, which may have an error code as well. Kafka's
 // controllers send none.
 func StatusOf(resp *kmsg.DescribeClusterResponse) (s Status, ok bool) {
-	err := json.Unmarshal(tagged(&resp.UnknownTags), &s)
-	return s, err == nil
+	ok = extension.MigrationStatus.GetJSON(&resp.UnknownTags, &s)
+	return s, ok
 }

@@ -5,12 +5,12 @@ package repair
 
 import (
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 )
 
 // Finding is a range of offsets that a replica can't serve.
@@ -39,41 +39,30 @@ func (f Finding) SkipCommand(p kafka.TopicPartition) string {
 	return fmt.Sprintf("highwater skip-lost --bootstrap-server … --topic %s --partition %d --offsets %s", p.Topic, p.Partition, f.Offsets())
 }
 
-// The tags are far from Kafka's.
-const (
-	tag       = 0x4857
-	reviveTag = tag + 64
-)
-
 // SetFindings adds a replica's findings to its part of a response.
 func SetFindings(p *kmsg.DescribeLogDirsResponseDirTopicPartition, findings []Finding) {
 	if len(findings) > 0 {
-		set(&p.UnknownTags, tag, findings)
+		extension.DamagedOffsets.SetJSON(&p.UnknownTags, findings)
 	}
 }
 
 // Findings returns what SetFindings has added.
 func Findings(p *kmsg.DescribeLogDirsResponseDirTopicPartition) (findings []Finding) {
-	get(&p.UnknownTags, tag, &findings)
+	extension.DamagedOffsets.GetJSON(&p.UnknownTags, &findings)
 	return findings
 }
 
-// fullTag marks a full directory. It is not tag, because it has another value.
-const fullTag = tag + 16
-
 // SetFull marks a directory as refusing records until it has resume free bytes.
 func SetFull(d *kmsg.DescribeLogDirsResponseDir, resume int64) {
-	d.UnknownTags.Set(fullTag, binary.BigEndian.AppendUint64(nil, uint64(resume)))
+	extension.FullDir.Set(&d.UnknownTags, binary.BigEndian.AppendUint64(nil, uint64(resume)))
 }
 
 // Full returns what SetFull has added.
 func Full(d *kmsg.DescribeLogDirsResponseDir) (resume int64, full bool) {
-	d.UnknownTags.Each(func(t uint32, b []byte) {
-		if t == fullTag && len(b) == 8 {
-			resume, full = int64(binary.BigEndian.Uint64(b)), true
-		}
-	})
-	return resume, full
+	if b := extension.FullDir.Get(&d.UnknownTags); len(b) == 8 {
+		return int64(binary.BigEndian.Uint64(b)), true
+	}
+	return 0, false
 }
 
 // Skip allows a replica to drop the lost offsets from First to Last.
@@ -88,28 +77,14 @@ type Skip struct {
 // has the partition, with an error code.
 func (s Skip) Request() *kmsg.AlterReplicaLogDirsRequest {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	set(&req.UnknownTags, tag, s)
+	extension.SkipLost.SetJSON(&req.UnknownTags, s)
 	return req
 }
 
 // SkipOf returns the Skip in a request, if there is one.
 func SkipOf(req *kmsg.AlterReplicaLogDirsRequest) (s Skip, ok bool) {
-	ok = get(&req.UnknownTags, tag, &s)
+	ok = extension.SkipLost.GetJSON(&req.UnknownTags, &s)
 	return s, ok
-}
-
-func set(tags *kmsg.Tags, key uint32, v any) {
-	b, _ := json.Marshal(v) // never fails for these types
-	tags.Set(key, b)
-}
-
-func get(tags *kmsg.Tags, key uint32, v any) (ok bool) {
-	tags.Each(func(t uint32, b []byte) {
-		if t == key {
-			ok = json.Unmarshal(b, v) == nil
-		}
-	})
-	return ok
 }
 
 // Revive asks a broker to take an offline log directory into service again. That can take long, so
@@ -139,25 +114,25 @@ func ReviveCommand(broker kafka.BrokerID, dir string) string {
 // Request returns the request for r. To Kafka it is a move of no partitions.
 func (r Revive) Request() *kmsg.AlterReplicaLogDirsRequest {
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	set(&req.UnknownTags, reviveTag, r)
+	extension.ReviveDir.SetJSON(&req.UnknownTags, r)
 	return req
 }
 
 // ReviveOf returns the Revive in a request, if there is one.
 func ReviveOf(req *kmsg.AlterReplicaLogDirsRequest) (r Revive, ok bool) {
-	ok = get(&req.UnknownTags, reviveTag, &r)
+	ok = extension.ReviveDir.GetJSON(&req.UnknownTags, &r)
 	return r, ok
 }
 
 // Response returns the response to a Revive.
 func (r Revival) Response() *kmsg.AlterReplicaLogDirsResponse {
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	set(&resp.UnknownTags, reviveTag, r)
+	extension.ReviveDir.SetJSON(&resp.UnknownTags, r)
 	return resp
 }
 
 // RevivalOf returns the Revival in a response. ok is false if the broker doesn't know the request.
 func RevivalOf(resp *kmsg.AlterReplicaLogDirsResponse) (r Revival, ok bool) {
-	ok = get(&resp.UnknownTags, reviveTag, &r)
+	ok = extension.ReviveDir.GetJSON(&resp.UnknownTags, &r)
 	return r, ok
 }

@@ -2,7 +2,7 @@ package replica
 
 // A replica whose log is known to lack records must not lead, because the others would drop those
 // records too. So before its broker is unfenced, it reports a directory that no broker has; see
-// kafka.IncompleteDir. No controller elects such a replica cleanly. It follows as usual, and
+// extension.IncompleteDir. No controller elects such a replica cleanly. It follows as usual, and
 // reports its real directory once it has caught up and its missing segments are repaired.
 //
 // Highwater's controller elects it if no better copy can turn up, or in an unclean election.
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/repair"
 )
@@ -61,7 +62,7 @@ func (s *Set) checkIncomplete(now time.Time, r *Replica, p *metadata.Partition) 
 		return
 	}
 	if len(p.Replicas) > 1 {
-		s.incomplete[r] = &incomplete{dir: kafka.IncompleteDir(log.Health().MissingEnd())}
+		s.incomplete[r] = &incomplete{dir: extension.IncompleteDir(log.Health().MissingEnd())}
 		s.lacking = append(s.lacking, r.partition)
 		return
 	}

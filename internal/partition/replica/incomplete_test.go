@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/schema"
 	"github.com/highwater/highwater/internal/vfs"
 )
@@ -22,7 +23,7 @@ func (w *world) place(leader int32, dir kafka.DirectoryID) {
 func TestIncompleteLeaderInFailedDirectory(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
-	w.place(self, kafka.IncompleteDir(0))
+	w.place(self, extension.IncompleteDir(0))
 	w.fsys.SetFault(func(vfs.Op) error { return syscall.EIO })
 	appendTo(t, r, 1, batch(t, 1, 0, -1, 0))
 	w.assigned = nil
@@ -35,8 +36,8 @@ func TestIncompleteLeaderInFailedDirectory(t *testing.T) {
 func TestRepairedWithoutLeader(t *testing.T) {
 	w := newWorld(t)
 	r := w.led(2)
-	w.place(-1, kafka.IncompleteDir(0))
-	w.set.incomplete[r] = &incomplete{dir: kafka.IncompleteDir(0)}
+	w.place(-1, extension.IncompleteDir(0))
+	w.set.incomplete[r] = &incomplete{dir: extension.IncompleteDir(0)}
 	w.set.ReviewIncomplete()
 	w.place(-1, w.dir.ID)
 	if w.set.ReviewIncomplete(); len(w.assigned) != 1 || len(w.set.incomplete) != 0 {

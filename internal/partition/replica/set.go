@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/metadata"
 	"github.com/highwater/highwater/internal/partition/replication"
@@ -451,7 +452,7 @@ func (s *Set) createLog(now time.Time, tp kafka.TopicPartition, id kafka.TopicID
 		var log *storage.Log
 		if log, err = d.Create(tp, id, c.Log, now); err == nil {
 			delete(s.preferred, tp)
-			if had, incomplete := p.Directory(s.opts.ID).IncompleteEnd(); incomplete {
+			if had, incomplete := extension.IncompleteEnd(p.Directory(s.opts.ID)); incomplete {
 				_ = log.Health().MarkEndMissing(max(had, 1)) // an error takes the directory offline
 			} else if s.isAdded(p) {
 				_ = log.Health().AcceptEnd() // a checkpoint may still list the replica that was moved away

@@ -8,18 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/highwater/highwater/internal/kafka"
+	"github.com/highwater/highwater/internal/kafka/extension"
 	"github.com/highwater/highwater/internal/kerr"
 	"github.com/highwater/highwater/internal/partition/repair"
 	"github.com/highwater/highwater/internal/partition/replica"
 	"github.com/highwater/highwater/internal/record"
 )
 
-const (
-	// debuggingReplica is a replica id that Kafka treats like a consumer's. Highwater answers it
-	// with CORRUPT_MESSAGE where it would ask a consumer to wait for a repair.
-	debuggingReplica = -2
-	fetchBytes       = 1 << 20 // as replica.fetch.max.bytes
-)
+const fetchBytes = 1 << 20 // as replica.fetch.max.bytes
 
 // replicasOf returns the way to the other replicas of a partition.
 func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*repair.Replicas, error) {
@@ -65,7 +61,7 @@ func (o *Options) replicasOf(tp kafka.TopicPartition, topic kafka.TopicID) (*rep
 
 func startRequest(tp kafka.TopicPartition) *kmsg.ListOffsetsRequest {
 	req, p := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
-	req.ReplicaID, p.Partition, p.Timestamp = debuggingReplica, tp.Partition, replica.EarliestTimestamp
+	req.ReplicaID, p.Partition, p.Timestamp = extension.RepairReplicaID, tp.Partition, replica.EarliestTimestamp
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
 	return req
 }
@@ -80,7 +76,7 @@ func startOf(resp *kmsg.ListOffsetsResponse) (kafka.Offset, error) {
 
 func fetchRequest(tp kafka.TopicPartition, id kafka.TopicID, offset kafka.Offset) *kmsg.FetchRequest {
 	req, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	req.ReplicaID, req.ReplicaState.ID, req.SessionEpoch, req.MaxBytes = debuggingReplica, debuggingReplica, -1, fetchBytes
+	req.ReplicaID, req.ReplicaState.ID, req.SessionEpoch, req.MaxBytes = extension.RepairReplicaID, extension.RepairReplicaID, -1, fetchBytes
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, offset, fetchBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	return req

@@ -1,0 +1,105 @@
+package extension
+
+import (
+	"encoding/binary"
+	"encoding/json"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/highwater/highwater/internal/kafka"
+)
+
+// Field is a tagged field. Its tag is far above those that Kafka uses.
+type Field struct {
+	in  string // the API, and the structure within its messages
+	tag uint32
+}
+
+// The tagged fields.
+var (
+	MissedBrokers   = field("BrokerHeartbeat", 18519)
+	DiskHealth      = field("BrokerHeartbeat", 18520)
+	MigrationStatus = field("DescribeCluster", 18519)
+	DamagedOffsets  = field("DescribeLogDirs, partition", 18519)
+	ImpairedDir     = field("DescribeLogDirs, directory", 18520)
+	FullDir         = field("DescribeLogDirs, directory", 18535)
+	SkipLost        = field("AlterReplicaLogDirs", 18519)
+	ReviveDir       = field("AlterReplicaLogDirs", 18583)
+)
+
+// Names with a special meaning in Kafka's own fields.
+const (
+	// SilenceFeature and MinISRFeature carry two settings in a broker's registration, as the
+	// highest level. Controllers store a feature that they don't know, if its lowest level is 0.
+	SilenceFeature = "highwater.silence.ms"
+	MinISRFeature  = "highwater.min.insync.replicas"
+	// DisksRackPrefix begins the rack of a replica fetch that describes the sender's disks.
+	DisksRackPrefix = "highwater.disks:"
+	// RollSoftware is the client software name with which ApiVersions announces a restart. Unlike
+	// a dynamic config, an announcement expires by itself if the roll is interrupted.
+	RollSoftware = "highwater-roll"
+	// BackupLogger is the logger with which IncrementalAlterConfigs asks for a metadata backup.
+	BackupLogger = "highwater.metadata.backup"
+	// MirrorHeader is the key of the record header with our additions to MirrorMaker's records.
+	MirrorHeader = "highwater"
+)
+
+// RepairReplicaID is Kafka's replica id for debugging. A fetch with it gets CORRUPT_MESSAGE where a
+// consumer would be asked to wait for a repair.
+const RepairReplicaID = -2
+
+var fields []Field
+
+func field(in string, tag uint32) Field {
+	fields = append(fields, Field{in, tag})
+	return Field{in, tag}
+}
+
+// Set adds the field to a structure's tags, unless value is nil.
+func (f Field) Set(tags *kmsg.Tags, value []byte) {
+	if value != nil {
+		tags.Set(f.tag, value)
+	}
+}
+
+// Get returns the field's value, or nil.
+func (f Field) Get(tags *kmsg.Tags) (value []byte) {
+	tags.Each(func(tag uint32, b []byte) {
+		if tag == f.tag {
+			value = b
+		}
+	})
+	return value
+}
+
+// SetJSON is Set for a struct of plain values.
+func (f Field) SetJSON(tags *kmsg.Tags, v any) {
+	b, _ := json.Marshal(v) // never fails for such types
+	f.Set(tags, b)
+}
+
+// GetJSON decodes the field into v. It returns false if the field is absent or malformed.
+func (f Field) GetJSON(tags *kmsg.Tags, v any) bool {
+	b := f.Get(tags)
+	return b != nil && json.Unmarshal(b, v) == nil
+}
+
+// incompletePrefix begins the IDs of IncompleteDir. No random UUID has its version.
+const incompletePrefix = "lacks\x00\x00\x00"
+
+// IncompleteDir returns the directory that a broker reports for a replica that is known to lack
+// records. Kafka treats it like any directory that is offline. end is the log end offset that the
+// replica once had, or 0 if it has not lost its end.
+func IncompleteDir(end kafka.Offset) (id kafka.DirectoryID) {
+	copy(id[:], incompletePrefix)
+	binary.BigEndian.PutUint64(id[8:], uint64(end))
+	return id
+}
+
+// IncompleteEnd returns the argument of IncompleteDir. ok is false for any other ID.
+func IncompleteEnd(id kafka.DirectoryID) (end kafka.Offset, ok bool) {
+	if string(id[:8]) != incompletePrefix {
+		return 0, false
+	}
+	return kafka.Offset(binary.BigEndian.Uint64(id[8:])), true
+}
