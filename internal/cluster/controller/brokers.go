@@ -335,7 +335,7 @@ func (c *Controller) nextState(b *metadata.Broker, p *heartbeatState, req *kmsg.
 }
 
 func (c *Controller) leadsAny(id kafka.BrokerID) bool {
-	if c.halted {
+	if c.owner() == ownerZooKeeper {
 		return false // the leaders in the image no longer count
 	}
 	for t := range c.Image().Topics() {

@@ -94,7 +94,7 @@ func (c *Controller) change(topic *metadata.Topic, id int32, p *metadata.Partiti
 		replicas:   p.Replicas, isr: p.ISR, adding: p.Adding, removing: p.Removing, elrNext: p.ELR, recovery: p.Recovery,
 		absent:   func(b kafka.BrokerID) bool { return c.heart.absent(b) || c.heart.disk(b, p).HasBetterPeer },
 		starting: func(b kafka.BrokerID) bool { return c.heart.starting(b) || c.heart.reviving(b, p) },
-		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.halted, migrating: img.ZkMigration().Running(),
+		unclean:  kafka.NoBroker, moved: kafka.NoBroker, halted: c.owner() == ownerZooKeeper, migrating: img.ZkMigration().Running(),
 		waits: c.awaitsReports(p),
 	}
 	if c.opt.CompareCopies && len(p.LastKnownELR) > 0 {

@@ -164,9 +164,8 @@ type Controller struct {
 	tokens   tokenIndex
 	recovery recovery
 	// querying is set while electByConfig waits for a query.
-	querying bool
-	claimed  bool // see Resume
-	halted   bool // see Halt
+	querying      bool
+	reportedOwner owner // by Resume or Halt; see Controller.owner
 	// lagging contains the active brokers with a replica outside the ISR, and when returnLeaders
 	// first saw that.
 	lagging map[kafka.BrokerID]time.Time

@@ -60,29 +60,47 @@ func (c *Controller) Import(records []schema.Record, brokers []kafka.BrokerID) (
 	return []func() Result{copied, finished}, nil
 }
 
-// Resume reports that this controller holds the claim in ZooKeeper.
-func (c *Controller) Resume() { c.claimed = true }
+// owner says who may change the metadata.
+type owner int8
 
-// mayHaveGoneBack reports whether an earlier controller may have given the cluster back. The log
-// doesn't say so, and a change would then be acknowledged and lost. Waiting for the claim costs
-// little, because brokers in ZooKeeper mode hear of no change before it.
-func (c *Controller) mayHaveGoneBack() bool {
-	for b := range c.Image().Brokers() {
-		if !b.MigratingZk && !b.Fenced {
-			return false
-		}
-	}
-	return c.opt.Migrates && !c.claimed
-}
+const (
+	ownerUnknown owner = iota // this controller has yet to claim the cluster in ZooKeeper
+	ownerKRaft
+	ownerZooKeeper
+)
+
+// Resume reports that this controller holds the claim in ZooKeeper.
+func (c *Controller) Resume() { c.reportedOwner = max(c.reportedOwner, ownerKRaft) }
 
 // Halt leaves the metadata as it is for the rest of the epoch, because ZooKeeper gets the cluster
 // back. Brokers in migration mode can still start and stop, but no partition changes with them.
-func (c *Controller) Halt() { c.halted = true }
+func (c *Controller) Halt() { c.reportedOwner = ownerZooKeeper }
+
+// owner is the migration's gate for all changes.
+//
+// An earlier controller may have given the cluster back, unless a broker runs in KRaft mode. The
+// log doesn't say so, and a change would then be acknowledged and lost. Waiting for the claim costs
+// little, because brokers in ZooKeeper mode hear of no change before it.
+func (c *Controller) owner() owner {
+	switch state := c.Image().ZkMigration(); {
+	case state == metadata.PreMigration:
+		return ownerZooKeeper
+	case c.reportedOwner != ownerUnknown:
+		return c.reportedOwner
+	case !state.Running() || !c.opt.Migrates:
+		return ownerKRaft
+	}
+	for b := range c.Image().Brokers() {
+		if !b.MigratingZk && !b.Fenced {
+			return ownerKRaft
+		}
+	}
+	return ownerUnknown
+}
 
 // screen returns an error for a request that the migration doesn't allow at this point.
 func (c *Controller) screen(req kmsg.Request) error {
-	state := c.Image().ZkMigration()
-	if !state.Running() {
+	if !c.Image().ZkMigration().Running() {
 		return nil
 	}
 	switch q := req.(type) {
@@ -103,10 +121,10 @@ func (c *Controller) screen(req kmsg.Request) error {
 			}
 		}
 	}
-	if state == metadata.PreMigration || c.halted {
+	switch c.owner() {
+	case ownerZooKeeper:
 		return kerr.NotController.With("ZooKeeper controls this cluster. See highwater migrate status.")
-	}
-	if c.mayHaveGoneBack() {
+	case ownerUnknown:
 		return kerr.NotController.With("The controller has not yet claimed the cluster in ZooKeeper. See highwater migrate status.")
 	}
 	return nil
@@ -116,7 +134,7 @@ func (c *Controller) screen(req kmsg.Request) error {
 func (c *Controller) checkMode(req *kmsg.BrokerRegistrationRequest) error {
 	state := c.Image().ZkMigration()
 	switch {
-	case !req.IsMigratingZkBroker && (state == metadata.PreMigration || c.halted):
+	case !req.IsMigratingZkBroker && c.owner() == ownerZooKeeper:
 		return kerr.BrokerIDNotRegistered.With("ZooKeeper controls this cluster, so brokers in KRaft mode cannot register.")
 	case !req.IsMigratingZkBroker:
 		return nil

@@ -37,9 +37,9 @@ func TestMutants(t *testing.T) {
 	add("ReleaseWithoutAnswers", "the release waits for the brokers' answers",
 		mutant.Edit{driver, `d.Brokers.Reached(d.floor) ||`, `true ||`})
 	add("NoHalt", "the controller changes nothing on the way back",
-		mutant.Edit{seam, `c.halted = true`, ``})
+		mutant.Edit{seam, `c.reportedOwner = ownerZooKeeper`, ``})
 	add("ChangeBeforeClaim", "a new controller accepts no change before its claim",
-		mutant.Edit{seam, `return c.opt.Migrates && !c.claimed`, `return false`})
+		mutant.Edit{seam, `return ownerUnknown`, `return ownerKRaft`})
 	add("StateVersionBehind", "the version of a state is the partition epoch",
 		mutant.Edit{mirror, `for isState && m.versions[d.path] < d.want.epoch {`, `for false {`})
 	add("HighControllerEpoch", "a state has a controller epoch that ZooKeeper's next controller accepts",
