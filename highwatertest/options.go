@@ -125,7 +125,8 @@ func (s *settings) config(id int, dir string, ports []int) (*config.Broker, erro
 		voters = append(voters, fmt.Sprintf("%d@127.0.0.1:%d", i+1, ports[i*portsPerNode+2]))
 	}
 	own := ports[(id-1)*portsPerNode:]
-	p, err := config.ParseProperties(fmt.Appendf(nil, `process.roles=broker,controller
+	replicas, minISR := min(s.nodes, 3), max(min(s.nodes, 3)-1, 1)
+	p, err := config.ParseProperties(fmt.Appendf([]byte(config.FormatInternalReplication(replicas, minISR)), `process.roles=broker,controller
 node.id=%d
 listeners=CLIENT://127.0.0.1:%d,INTERNAL://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d
 listener.security.protocol.map=CLIENT:PLAINTEXT
@@ -133,16 +134,11 @@ inter.broker.listener.name=INTERNAL
 controller.listener.names=CONTROLLER
 controller.quorum.voters=%s
 default.replication.factor=%d
-offsets.topic.replication.factor=%[6]d
-transaction.state.log.replication.factor=%[6]d
-share.coordinator.state.topic.replication.factor=%[6]d
 min.insync.replicas=%d
-transaction.state.log.min.isr=%[7]d
-share.coordinator.state.topic.min.isr=%[7]d
 group.initial.rebalance.delay.ms=0
 highwater.log.dir.reserve.bytes=0
 initial.broker.registration.timeout.ms=%d
-`, id, own[0], own[1], own[2], strings.Join(voters, ","), min(s.nodes, 3), max(min(s.nodes, 3)-1, 1), math.MaxInt32))
+`, id, own[0], own[1], own[2], strings.Join(voters, ","), replicas, minISR, math.MaxInt32))
 	if err != nil {
 		return nil, err
 	}

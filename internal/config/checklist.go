@@ -105,11 +105,9 @@ func (r *Report) checklist() {
 	}
 	equal("unclean.leader.election.enable", false, "electing a replica that lags behind loses records")
 	if l.role("broker") {
-		atLeast("offsets.topic.replication.factor", 3)
-		atLeast("transaction.state.log.replication.factor", 3)
-		atLeast("transaction.state.log.min.isr", 2)
-		atLeast("share.coordinator.state.topic.replication.factor", 3)
-		atLeast("share.coordinator.state.topic.min.isr", 2)
+		for key, n := range InternalReplication[int64](3, 2) {
+			atLeast(key, n)
+		}
 		rack := l.text("broker.rack")
 		text := "broker.rack is not set"
 		if rack != "" {

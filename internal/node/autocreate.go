@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -92,17 +93,11 @@ func (n *Node) autoCreated(name string, err error) {
 		return
 	}
 	more := []any{"topic", name, "error", err}
-	if key := replicationKeys[name]; key != "" && strings.Contains(strings.ToLower(err.Error()), "replication factor") {
-		more = append(more, "fix", "start enough brokers, or lower "+key+" on all nodes; the topic keeps that factor when brokers join, so with 1 a lost disk loses its records")
+	i := slices.IndexFunc(config.InternalTopics, func(t config.InternalTopic) bool { return t.Name == name })
+	if i >= 0 && strings.Contains(strings.ToLower(err.Error()), "replication factor") {
+		more = append(more, "fix", "start enough brokers, or lower "+config.InternalTopics[i].ReplicationFactorKey+" on all nodes; the topic keeps that factor when brokers join, so with 1 a lost disk loses its records")
 	}
 	n.log.Warn("could not create topic for clients", more...)
-}
-
-// replicationKeys maps each internal topic to the key that sets its replication factor.
-var replicationKeys = map[string]string{
-	kafka.ConsumerOffsetsTopic:  "offsets.topic.replication.factor",
-	kafka.TransactionStateTopic: "transaction.state.log.replication.factor",
-	kafka.ShareGroupStateTopic:  "share.coordinator.state.topic.replication.factor",
 }
 
 // creatableTopic returns the settings of an automatically created topic. An internal topic gets the

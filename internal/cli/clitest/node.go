@@ -44,14 +44,9 @@ controller.listener.names=CONTROLLER
 listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%[2]d
 controller.quorum.voters=1@127.0.0.1:%[2]d
 %s
-offsets.topic.replication.factor=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
 offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
 share.coordinator.state.topic.num.partitions=3
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 `
 
@@ -64,7 +59,7 @@ func Start(t *testing.T, settings ...string) *Node {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	text := fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
+	text := config.FormatInternalReplication(1, 1) + fmt.Sprintf(nodeProperties, ports[0], ports[1], config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
 	if status, out, errs := tooltest.Call(t, serve.RunStorage, "format", "-t", "test-cluster-AAAAAAAAA", "-c", tooltest.WriteIn(t, dir, "server.properties", text)); status != 0 {
 		t.Fatal(out, errs)
 	}

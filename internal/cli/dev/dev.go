@@ -180,12 +180,7 @@ controller.listener.names=CONTROLLER
 listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d
 controller.quorum.voters=1@127.0.0.1:%d
 %s
-offsets.topic.replication.factor=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
-group.initial.rebalance.delay.ms=0
+`+config.FormatInternalReplication(1, 1)+`group.initial.rebalance.delay.ms=0
 `, port, port+1, port+1, config.FormatProperty("log.dirs", filepath.Join(dir, "data")))
 	return formatDev(file, text, client.RandomUUID().String())
 }

@@ -115,12 +115,7 @@ controller.quorum.voters=%[4]s
 # An acknowledged record is on two nodes at least, so that one may fail.
 default.replication.factor=3
 min.insync.replicas=2
-offsets.topic.replication.factor=3
-transaction.state.log.replication.factor=3
-transaction.state.log.min.isr=2
-share.coordinator.state.topic.replication.factor=3
-share.coordinator.state.topic.min.isr=2
-group.initial.rebalance.delay.ms=0
+`+config.FormatInternalReplication(3, 2)+`group.initial.rebalance.delay.ms=0
 
 # Syncs records to the disk every second, so that the files show what happened.
 # A cluster doesn't need this, because it has replicas.

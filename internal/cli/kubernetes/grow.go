@@ -8,17 +8,11 @@ import (
 
 	"github.com/highwater/highwater/internal/cli/tool"
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/balance"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
-
-// internalTopics lists the coordinators' topics, and the keys with which they are created.
-var internalTopics = []struct{ name, replicasKey, minISRKey string }{
-	{"__consumer_offsets", "offsets.topic.replication.factor", ""},
-	{"__transaction_state", "transaction.state.log.replication.factor", "transaction.state.log.min.isr"},
-	{"__share_group_state", "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"},
-}
 
 // addVoters completes the quorum. A new controller adds itself, but not one that was removed once,
 // or that was started when fewer voters were wanted.
@@ -57,8 +51,8 @@ func (f *finisher) addReplicas(v *view, grownFrom int) error {
 		return progress(v.conn.Cordon(cordoned, false))
 	}
 	internal, others := map[string]int{}, f.number("default.replication.factor")
-	for _, t := range internalTopics {
-		internal[t.name] = f.number(t.replicasKey)
+	for _, t := range config.InternalTopics {
+		internal[t.Name] = f.number(t.ReplicationFactorKey)
 	}
 	moves := moreReplicas(v.Cluster, func(p safety.Partition) int {
 		if f.goal.AllTopics && len(p.Replicas) == grownFrom && grownFrom < f.goal.Nodes {
@@ -129,13 +123,13 @@ func moreReplicas(c *safety.Cluster, wanted func(safety.Partition) int) (moves [
 // setMinISR applies the settings that a node's file only determines when the cluster or the topic
 // is created. It leaves a default alone that an operator has set since the value last changed.
 func (f *finisher) setMinISR(v *view, s state) error {
-	for _, t := range internalTopics {
-		n := f.number(t.minISRKey)
+	for _, t := range config.InternalTopics {
+		n := f.number(t.MinISRKey)
 		if n > 0 && slices.ContainsFunc(v.Partitions, func(p safety.Partition) bool {
-			return p.ID.Topic == t.name && (p.MinISR < n || p.MinISR > max(n, f.goal.Nodes))
+			return p.ID.Topic == t.Name && (p.MinISR < n || p.MinISR > max(n, f.goal.Nodes))
 		}) {
-			f.say("Setting %s=%d for %s.", minISRKey, n, t.name)
-			return progress(v.conn.SetMinISR(t.name, n))
+			f.say("Setting %s=%d for %s.", minISRKey, n, t.Name)
+			return progress(v.conn.SetMinISR(t.Name, n))
 		}
 	}
 	// All replicas are in sync, so no value can make a partition refuse writes.

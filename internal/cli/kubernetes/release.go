@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/highwater/highwater/internal/client"
+	"github.com/highwater/highwater/internal/config"
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/maintenance/safety"
 )
@@ -164,11 +165,8 @@ func (r *release) protocol() string {
 func (r *release) settings() map[string]string {
 	replicas, minISR := strconv.Itoa(r.Replicas), strconv.Itoa(max(r.Replicas-1, 1))
 	p := map[string]string{"default.replication.factor": replicas, minISRKey: minISR}
-	for _, t := range internalTopics {
-		p[t.replicasKey] = replicas
-		if t.minISRKey != "" {
-			p[t.minISRKey] = minISR
-		}
+	for key, n := range config.InternalReplication(replicas, minISR) {
+		p[key] = n
 	}
 	for key, value := range r.Config {
 		p[key] = fmt.Sprint(value)

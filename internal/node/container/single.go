@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"maps"
 	"strings"
+
+	"github.com/highwater/highwater/internal/config"
 )
 
 // oneReplica lets the internal topics work with one broker.
-var oneReplica = properties{
-	"offsets.topic.replication.factor":                 "1",
-	"transaction.state.log.replication.factor":         "1",
-	"transaction.state.log.min.isr":                    "1",
-	"share.coordinator.state.topic.replication.factor": "1",
-	"share.coordinator.state.topic.min.isr":            "1",
-}
+var oneReplica properties = maps.Collect(config.InternalReplication("1", "1"))
 
 // singleNode returns what a node needs besides p to run alone. Files for confluent-local and for
 // Bitnami's Kafka 3.4 rely on such defaults, so the names and ports are theirs.
