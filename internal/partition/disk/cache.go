@@ -133,7 +133,7 @@ func (s sparing) Open(name string, mode vfs.Mode) (f vfs.File, err error) {
 }
 
 func (s sparing) Create(name string) (f vfs.File, err error) {
-	err = s.roomy(name, func() error {
+	err = s.needingSpace(name, func() error {
 		s.again(func() error { f, err = s.FS.Create(name); return err })
 		return err
 	})
@@ -164,7 +164,7 @@ func (s sparing) OpenSyncer(dir string) (syncer vfs.Syncer, err error) {
 }
 
 func (s sparing) RemoveAll(name string) error {
-	return s.roomy(name, func() (err error) {
+	return s.needingSpace(name, func() (err error) {
 		s.again(func() error { err = s.FS.RemoveAll(name); return err })
 		return err
 	})

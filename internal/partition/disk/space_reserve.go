@@ -229,20 +229,20 @@ func (c *Cache) spaceOf(name string) *Space {
 	return nil
 }
 
-func (s sparing) roomy(name string, f func() error) error {
+func (s sparing) needingSpace(name string, f func() error) error {
 	return s.files.retryWhenFull(f(), name, 0, f)
 }
 
 func (s sparing) Mkdir(dir string) error {
-	return s.roomy(dir, func() error { return s.FS.Mkdir(dir) })
+	return s.needingSpace(dir, func() error { return s.FS.Mkdir(dir) })
 }
 
 func (s sparing) Rename(oldName, newName string) error {
-	return s.roomy(newName, func() error { return s.FS.Rename(oldName, newName) })
+	return s.needingSpace(newName, func() error { return s.FS.Rename(oldName, newName) })
 }
 
 func (s sparing) Remove(name string) error {
-	return s.roomy(name, func() error { return s.FS.Remove(name) })
+	return s.needingSpace(name, func() error { return s.FS.Remove(name) })
 }
 
 // sparingFile is a writable file of sparing. It repeats a write that failed for lack of space.

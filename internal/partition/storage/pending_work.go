@@ -20,7 +20,7 @@ type PendingWork struct {
 // PendingWork returns the list of the logs with background work.
 func (d *Dir) PendingWork() *PendingWork { return &d.pendingWork }
 
-// enlist must be called after a change that can make hasChores true.
+// enlist must be called after a change that can make hasPendingWork true.
 func (c *PendingWork) enlist(l *Log) {
 	if l.enlisted.Load() || l.enlisted.Swap(true) {
 		return
@@ -30,7 +30,7 @@ func (c *PendingWork) enlist(l *Log) {
 	c.logs = append(c.logs, l)
 }
 
-func (l *Log) hasChores() bool {
+func (l *Log) hasPendingWork() bool {
 	return l.removals.next.Load() != nil || l.view.Load().sealedUnsynced() || l.config.Load().FlushInterval != Never && l.EndOffset() > l.recovery.Load()
 }
 
@@ -45,7 +45,8 @@ func (c *PendingWork) RemovalDue(now time.Time) []*Log {
 	return c.due(func(l *Log) bool { due := l.removals.next.Load(); return due != nil && !due.After(now) })
 }
 
-// due returns the listed logs for which want returns true, in order. It drops those without chores.
+// due returns the listed logs for which want returns true, in order. It drops those without pending
+// work.
 func (c *PendingWork) due(want func(*Log) bool) (out []*Log) {
 	d := c.dir
 	d.mu.Lock()
@@ -54,7 +55,7 @@ func (c *PendingWork) due(want func(*Log) bool) (out []*Log) {
 	defer c.mu.Unlock()
 	c.logs = slices.DeleteFunc(c.logs, func(l *Log) bool {
 		l.enlisted.Store(false) // first, so that a concurrent change can't be missed
-		if d.logs[l.partition] != l && d.futures[l.partition] != l || !l.hasChores() {
+		if d.logs[l.partition] != l && d.futures[l.partition] != l || !l.hasPendingWork() {
 			return true
 		}
 		if want(l) {

@@ -142,7 +142,7 @@ func (l *Loop) Start() {
 func (d *dirLoop) start() {
 	d.done.Go(d.sync)
 	d.done.Go(d.keep)
-	d.done.Go(d.tellGaps)
+	d.done.Go(d.reportGaps)
 	d.done.Go(d.checkpoint)
 }
 
@@ -370,10 +370,10 @@ func (d *dirLoop) retain(now time.Time) {
 // (log.initial.task.delay.ms).
 func (d *dirLoop) firstRound() time.Duration { return min(d.o.RetentionCheck, 30*time.Second) }
 
-// tellGaps is the goroutine that checks once, after startup, whether records are missing in the
+// reportGaps is the goroutine that checks once, after startup, whether records are missing in the
 // middle of a log. It reads the end of every segment, which can take a while on a slow disk with
 // many segments. It begins at once, because the replicas may lead soon.
-func (d *dirLoop) tellGaps() {
+func (d *dirLoop) reportGaps() {
 	for _, log := range d.dir.All() {
 		if d.stopping() || d.dir.Err() != nil {
 			return
