@@ -61,7 +61,7 @@ nightly: ## all campaigns below; takes hours, and needs root
 long := go test -tags integration,system -count=1 -timeout 3h -v
 
 suites: ## all cases and rounds of the suites that the tiers run with -short
-	$(long) -p 1 ./test/chaos ./test/compat ./test/guides ./test/takeover
+	$(long) -p 1 ./test/chaos ./test/compat ./test/guides ./test/replay ./test/takeover
 
 stress: ## the tests of node and cli, 20 times beside a process that takes one core
 	yes >/dev/null & trap "kill $$!" EXIT; for run in {1..20}; do go test -count=1 ./internal/node ./internal/cli/... || exit; done

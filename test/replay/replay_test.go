@@ -4,13 +4,10 @@ package replay
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,14 +16,11 @@ import (
 	"github.com/highwater/highwater/test/peer"
 )
 
-var repeats = flag.Int("repeats", 4, "how often a differing scenario is replayed again; on a quiet machine, 0 finds rare differences")
-
 // recording describes a directory with requests sent to Kafka and how to replay them.
 type recording struct {
 	folder, class string
-	file          string         // the recording in folder; "" means recording.jsonl.gz
-	parts         []string       // regular expressions that select scenarios; parts run in parallel
-	scenario      *regexp.Regexp // matches the names of differing scenarios in the program's output
+	file          string   // the recording in folder; "" means recording.jsonl.gz
+	parts         []string // regular expressions that select scenarios; parts run in parallel
 	meant         []meant
 	environment   func(t *testing.T, port int) []string
 }
@@ -34,7 +28,7 @@ type recording struct {
 // TestQuorum replays the other voters of a quorum against one controller.
 func TestQuorum(t *testing.T) {
 	recording{
-		folder: "quorum", class: "Main", scenario: beforeColon, meant: meantByVoter,
+		folder: "quorum", class: "Main", meant: meantByVoter,
 		parts: []string{"^(vote|restart)/", "^(elect|voters)/", "^lead/", "^follow/"},
 		environment: func(t *testing.T, port int) []string {
 			return []string{fmt.Sprint("PORT=", port), "NODE=" + absolute(t, "quorum/node"), "STATE=" + t.TempDir()}
@@ -42,14 +36,12 @@ func TestQuorum(t *testing.T) {
 	}.replay(t)
 }
 
-var beforeColon = regexp.MustCompile(`(?m)^([a-z-]+/[\w-]+): `)
-
 // TestLeader replays the followers, leaders and clients against one broker. The disk/ scenarios
 // come last because they break a log directory.
 func TestLeader(t *testing.T) {
 	t.Parallel()
 	r := recording{
-		folder: "leader", class: "Main", scenario: beforeColon, meant: meantByLeader, parts: []string{""},
+		folder: "leader", class: "Main", meant: meantByLeader, parts: []string{""},
 		environment: func(t *testing.T, port int) []string {
 			home, node := nodeIn(t, "leader")
 			return []string{fmt.Sprintf("BOOTSTRAP=127.0.0.1:%d", port), fmt.Sprintf("CONTROLLER=127.0.0.1:%d", port+1), fmt.Sprintf("PROXY=%d:%d", port+2, port+1),
@@ -62,13 +54,11 @@ func TestLeader(t *testing.T) {
 	r.replay(t)
 }
 
-var different = regexp.MustCompile(`(?m)^DIFFERENT in talk \d+, (.*), step \d+$`)
-
 // TestClients replays the conversations of clients and administrators with one node.
 func TestClients(t *testing.T) {
 	t.Parallel()
 	recording{
-		folder: "clients", class: "Talk", scenario: different, meant: meantByNode,
+		folder: "clients", class: "Talk", meant: meantByNode,
 		parts: []string{"^configs ", "^(produce|random-produce|offsets|quotas) ", "^(topics|cluster|metadata) ", "^(fetch|random-fetch|random-admin) "},
 		environment: func(t *testing.T, port int) []string {
 			dirs := t.TempDir()
@@ -81,7 +71,7 @@ func TestClients(t *testing.T) {
 // coordinators.
 func TestCoordinators(t *testing.T) {
 	recording{
-		folder: "clients", class: "Talk", file: "coordinators.jsonl.gz", scenario: different, meant: meantByCoordinators,
+		folder: "clients", class: "Talk", file: "coordinators.jsonl.gz", meant: meantByCoordinators,
 		parts: []string{"^(classic|random-classic) ", "^(consumer|random-consumer|share|streams) ", "^(offsets|restart|transactions-old) ", "^(transactions|random-transactions) "},
 		environment: func(t *testing.T, port int) []string {
 			return conversations(t, port)
@@ -94,7 +84,7 @@ func TestCoordinators(t *testing.T) {
 func TestGroupTypes(t *testing.T) {
 	t.Parallel()
 	recording{
-		folder: "clients", class: "Talk", file: "groups.jsonl.gz", scenario: different, meant: meantByCoordinators, parts: []string{""},
+		folder: "clients", class: "Talk", file: "groups.jsonl.gz", meant: meantByCoordinators, parts: []string{""},
 		environment: func(t *testing.T, port int) []string { return conversations(t, port) },
 	}.replay(t)
 }
@@ -119,13 +109,16 @@ func nodeIn(t *testing.T, folder string) (home, script string) {
 	return home, script
 }
 
-// replay runs all parts in parallel. It repeats scenarios that differ because a busy machine may
-// respond late.
+// replay runs all parts in parallel. With -short it doesn't compare how soon a message came,
+// because that depends on the machine.
 func (r recording) replay(t *testing.T) {
 	t.Helper()
 	var ignore []string
 	for _, m := range r.meant {
 		ignore = append(ignore, m.pattern)
+	}
+	if testing.Short() {
+		ignore = append(ignore, `( within| asked .* after) \d+: recorded true, now false$`)
 	}
 	ask := func(only string) (string, error) {
 		c, err := peer.JavaFolder(r.folder, r.class, "replay", filepath.Join(r.folder, cmp.Or(r.file, "recording.jsonl.gz")))
@@ -151,42 +144,10 @@ func (r recording) replay(t *testing.T) {
 		if errs[i] == nil {
 			lines := strings.Split(strings.TrimSpace(outs[i]), "\n")
 			t.Log(lines[len(lines)-1])
-		} else if out, err := r.repeat(t, ask, part, outs[i]); err != nil {
-			t.Errorf("%s %s: %v\n%s", r.folder, part, err, out)
+		} else {
+			t.Errorf("%s %s: %v\n%s", r.folder, part, errs[i], outs[i])
 		}
 	}
-}
-
-// repeat replays the scenarios that differ in out, until each has matched once. One of the attempts
-// replays the whole part, because a JVM that has just started is too slow for some scenarios.
-func (r recording) repeat(t *testing.T, ask func(only string) (string, error), part, out string) (string, error) {
-	left := r.differing(out)
-	for attempt := 0; attempt < *repeats && len(left) > 0; attempt++ {
-		t.Logf("again after differences in %q:\n%s", left, out)
-		only := "^(" + strings.Join(left, "|") + ")$"
-		if attempt == 2 {
-			only = part
-		}
-		var err error
-		out, err = ask(only)
-		now := r.differing(out)
-		if err == nil || len(now) == 0 {
-			return out, err
-		}
-		if left = slices.DeleteFunc(left, func(name string) bool { return !slices.Contains(now, name) }); len(left) == 0 {
-			return out, nil
-		}
-	}
-	return out, fmt.Errorf("the replay failed; scenarios that never matched: %q", left)
-}
-
-// differing returns a pattern for each scenario that differs in a program's output.
-func (r recording) differing(out string) (names []string) {
-	for _, m := range r.scenario.FindAllStringSubmatch(out, -1) {
-		names = append(names, regexp.QuoteMeta(m[1]))
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }
 
 func binary(t *testing.T) string {

@@ -28,10 +28,10 @@ func TestAuthorization(t *testing.T) {
 // TestLogins replays SASL exchanges, including those with delegation tokens.
 func TestLogins(t *testing.T) {
 	t.Parallel()
-	ask := securedNode(t, "connection.failed.authentication.delay.ms=600",
+	ask := securedNode(t, "connection.failed.authentication.delay.ms=1500",
 		"listener.name.sasl_plaintext.scram-sha-256.connections.max.reauth.ms=60000",
 		"listener.name.sasl_plaintext.scram-sha-512.connections.max.reauth.ms=2000")
-	out, err := ask("Auth", "auth.jsonl")
+	out, err := ask("Auth", "auth.jsonl", "DELAY=1500")
 	t.Log(out)
 	if err != nil {
 		t.Error(err)

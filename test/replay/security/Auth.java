@@ -20,10 +20,8 @@ final class Auth {
     static final String AT = Objects.requireNonNullElse(System.getenv("BOOTSTRAP"), "127.0.0.1:23500");
     static final int DELAY = Integer.parseInt(Objects.requireNonNullElse(System.getenv("DELAY"), "600"));
     static final List<ObjectNode> rows = new ArrayList<>();
-    static final Set<String> passed = new HashSet<>();
     static final List<Future<ObjectNode>> running = new ArrayList<>();
     static final ExecutorService threads = Executors.newFixedThreadPool(12, r -> { var t = new Thread(r); t.setDaemon(true); return t; });
-    static final int ROUNDS = 5;
 
     public static void main(String[] args) throws Exception {
         ScramSaslClientProvider.initialize();
@@ -39,15 +37,13 @@ final class Auth {
         }
         Map<String, JsonNode> want = new LinkedHashMap<>();
         for (String line : Files.readAllLines(file)) { JsonNode r = Wire.JSON.readTree(line); want.put(r.get("case").asText(), r); }
-        for (int round = 1; round <= ROUNDS && passed.size() < want.size(); round++) {
-            rows.clear();
-            cases();
-            await();
-            for (ObjectNode got : rows) {
-                String name = got.get("case").asText();
-                if (got.toString().equals(String.valueOf(want.get(name)))) passed.add(name);
-                else System.out.printf("%s %s%n  want %s%n  got  %s%n", round < ROUNDS ? "repeating" : "DIFFERENT", name, want.get(name), got);
-            }
+        cases();
+        await();
+        Set<String> passed = new HashSet<>();
+        for (ObjectNode got : rows) {
+            String name = got.get("case").asText();
+            if (got.toString().equals(String.valueOf(want.get(name)))) passed.add(name);
+            else System.out.printf("DIFFERENT %s%n  want %s%n  got  %s%n", name, want.get(name), got);
         }
         System.out.printf("%d log-ins, %d different%n", want.size(), want.size() - passed.size());
         System.exit(passed.size() == want.size() ? 0 : 1);
@@ -165,7 +161,7 @@ final class Auth {
     interface Steps { void on(Talk t) throws Exception; }
 
     static void talk(String name, Steps steps) {
-        if (!passed.contains(name)) running.add(threads.submit(() -> converse(name, steps)));
+        running.add(threads.submit(() -> converse(name, steps)));
     }
 
     static ObjectNode converse(String name, Steps steps) throws Exception {
