@@ -37,6 +37,9 @@ var ownBrokerKeys = []*Key{
 	{Name: "highwater.log.dir.reserve.bytes", Type: Long, Default: "-1", Check: between(-1, 1<<50), Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "The free space below which a log directory is full and refuses producers' records. The rest is kept for offsets, transactions and metadata. " +
 			"-1 means 1/32 of the disk, but at least 8 MiB and at most 1 GiB. With 0, a directory is full only when a write fails."},
+	{Name: "highwater.log.writeback.bytes", Type: Int, Default: "262144", Check: atLeast(0), Importance: Low, Update: ReadOnly, Ours: true,
+		Effect: InForce, Doc: "On Linux, a segment's new bytes go to the disk in pieces of about this size, so that appends don't wait behind large bursts. This is no sync. " +
+			"Raise it for disks that allow few operations per second. 0 leaves the writeback to the kernel."},
 	{Name: "highwater.metadata.backup.dir", Type: String, Default: "", Importance: Medium, Update: ReadOnly, Ours: true,
 		Effect: InForce, Doc: "An existing directory, on another disk or host, in which this node keeps a copy of its newest metadata snapshot " +
 			"for highwater quorum-recover. Nodes can share it. Empty means no backup."},

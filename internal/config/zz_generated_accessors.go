@@ -531,6 +531,11 @@ func (b *Broker) HighwaterLogDirReserveBytes() int64 {
 	return b.value("highwater.log.dir.reserve.bytes").Int
 }
 
+// HighwaterLogWritebackBytes returns highwater.log.writeback.bytes.
+func (b *Broker) HighwaterLogWritebackBytes() int {
+	return int(b.value("highwater.log.writeback.bytes").Int)
+}
+
 // HighwaterMetadataBackupDir returns highwater.metadata.backup.dir.
 func (b *Broker) HighwaterMetadataBackupDir() string {
 	return b.value("highwater.metadata.backup.dir").Str

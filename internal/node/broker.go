@@ -26,6 +26,7 @@ import (
 	"github.com/highwater/highwater/internal/partition/replication"
 	"github.com/highwater/highwater/internal/partition/storage"
 	"github.com/highwater/highwater/internal/partition/storageloop"
+	"github.com/highwater/highwater/internal/vfs/osfs"
 )
 
 // brokerSide holds the parts of a node that exist only with the broker role.
@@ -143,6 +144,8 @@ func (n *Node) createWorkers() {
 		HighWatermarkCheckpoint: c.ReplicaHighWatermarkCheckpointInterval(),
 		ProducerExpirationCheck: c.ProducerIDExpirationCheckInterval(),
 		DeletedPartitionDelay:   c.LogSegmentDeleteDelay(),
+		WritebackBytes:          int64(c.HighwaterLogWritebackBytes()),
+		StartWriteback:          osfs.StartWriteback,
 		Cleaner:                 cleanerOptions(c),
 		DirFailed:               n.offline.dirFailed,
 		PartitionFailed: func(_ *storage.Dir, p kafka.TopicPartition, err error) {

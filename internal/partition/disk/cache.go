@@ -47,8 +47,8 @@ type File struct {
 	f    vfs.File
 	refs int
 	gone error // set by Forget: the file must not be opened again
-	// failed is the error of Close if the cache evicted the file while it was unsynced. All later
-	// users receive it.
+	// failed is the error of a writeback, or of Close if the cache evicted the file while it was
+	// unsynced. All later users receive it.
 	failed     error
 	prev, next *File
 }
@@ -329,11 +329,15 @@ func (c *Cache) evictLocked() (victims []victim) {
 func (c *Cache) close(victims []victim) {
 	for _, v := range victims {
 		if err := v.f.Close(); err != nil {
-			c.mu.Lock()
-			v.x.failed = err
-			c.mu.Unlock()
+			v.x.fail(err)
 		}
 	}
+}
+
+func (x *File) fail(err error) {
+	x.files.mu.Lock()
+	defer x.files.mu.Unlock()
+	x.failed = err
 }
 
 // Forget closes the file as soon as it is no longer in use. Current users can continue, but later
@@ -356,8 +360,9 @@ func (x *File) Forget(err error) error {
 	x.unlinkLocked()
 	x.f = nil
 	c.open--
+	failed := x.failed
 	c.mu.Unlock()
-	return f.Close()
+	return errors.Join(failed, f.Close())
 }
 
 // Rename renames the file. Open descriptors stay valid.

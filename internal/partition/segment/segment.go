@@ -67,6 +67,7 @@ type Owner interface {
 	FS() vfs.FS
 	Files() *disk.Cache
 	Recent() *Recent
+	Writeback() *disk.Writeback
 	IndexInterval() int  // index.interval.bytes
 	Active() *Segment    // the segment that gets the appends
 	Truncations() uint64 // changes when bytes that were read may be gone

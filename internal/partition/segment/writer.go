@@ -80,6 +80,7 @@ func (w *Writer) Write(p []byte) error {
 	for b, rest, _ := record.Next(p); b != nil; b, rest, _ = record.Next(rest) { // Finish checks them
 		w.Segment.digest.Add(b.Digest())
 	}
+	w.Segment.owner.Writeback().Appended(w.Segment.File, w.size-w.pending, w.size)
 	w.pending = 0
 	return nil
 }

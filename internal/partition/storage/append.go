@@ -237,6 +237,7 @@ func (l *Log) writeLocked(v *record.Validated, a LeaderAppend) error {
 		l.publishUnstableLocked()
 	}
 	s.SetEnd(v.LastOffset+1, size+int64(len(v.Bytes)))
+	l.dir.pendingWork.Writeback.Appended(s.File, size, size+int64(len(v.Bytes)))
 	return nil
 }
 

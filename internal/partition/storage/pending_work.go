@@ -7,10 +7,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/highwater/highwater/internal/partition/disk"
 )
 
 // PendingWork lists the logs of a directory that may need a sync or a removal, now or later.
 type PendingWork struct {
+	// Writeback has the appended bytes that the kernel should begin to write.
+	Writeback disk.Writeback
+
 	dir *Dir
 
 	mu   sync.Mutex // taken last

@@ -64,6 +64,7 @@ func (l *Log) owner() segment.Owner { return segmentOwner{l} }
 func (o segmentOwner) FS() vfs.FS                 { return o.l.fs }
 func (o segmentOwner) Files() *disk.Cache         { return o.l.files.Cache }
 func (o segmentOwner) Recent() *segment.Recent    { return &o.l.files.recent }
+func (o segmentOwner) Writeback() *disk.Writeback { return &o.l.dir.pendingWork.Writeback }
 func (o segmentOwner) IndexInterval() int         { return int(o.l.config.Load().IndexIntervalBytes) }
 func (o segmentOwner) Active() *segment.Segment   { return o.l.view.Load().active() }
 func (o segmentOwner) Truncations() uint64        { return o.l.generation.Load() }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/highwater/highwater/internal/kafka"
 	"github.com/highwater/highwater/internal/partition/storage"
+	"github.com/highwater/highwater/internal/vfs"
 )
 
 // Options configures a Loop. An interval of 0 means Kafka's default.
@@ -27,9 +28,13 @@ type Options struct {
 	// DeletedPartitionDelay is log.segment.delete.delay.ms. …-delete directories that existed at
 	// startup are removed after this time.
 	DeletedPartitionDelay time.Duration
-	Cleaner               CleanerOptions
-	DirFailed             func(d *storage.Dir, err error)
-	PartitionFailed       func(d *storage.Dir, p kafka.TopicPartition, err error)
+	// WritebackBytes is highwater.log.writeback.bytes. Unless it is 0, StartWriteback must be set.
+	WritebackBytes int64
+	StartWriteback func(f vfs.File, from, to int64) error
+
+	Cleaner         CleanerOptions
+	DirFailed       func(d *storage.Dir, err error)
+	PartitionFailed func(d *storage.Dir, p kafka.TopicPartition, err error)
 }
 
 // tick is how often each directory is checked for pending work. Flushes for flush.ms and removals
@@ -144,6 +149,9 @@ func (d *dirLoop) start() {
 	d.done.Go(d.keep)
 	d.done.Go(d.reportGaps)
 	d.done.Go(d.checkpoint)
+	if d.o.WritebackBytes > 0 {
+		d.done.Go(d.writeBack)
+	}
 }
 
 // Stop stops the goroutines and waits until they have exited. It may be called more than once.

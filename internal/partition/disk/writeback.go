@@ -1,0 +1,112 @@
+package disk
+
+// Left alone, the kernel collects dirty pages and then writes hundreds of megabytes at once. That
+// includes the last page of each segment, so appends wait for that page's lock behind all the
+// others. Instead we start the writeback of finished pages early, one piece at a time.
+//
+// This is no sync. Nobody waits for the disk, and no recovery point moves.
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/highwater/highwater/internal/vfs"
+)
+
+// Writeback chooses the next piece to write back in a log directory. The zero value does nothing.
+type Writeback struct {
+	mu     sync.Mutex // no other lock is taken after it
+	size   int64      // of a usual piece; 0 until Enable
+	wake   func()
+	pieces []Piece
+	index  map[*File]int // in pieces
+	total  int64         // bytes of pieces
+}
+
+// Piece is a range of a file that appends have left behind.
+type Piece struct {
+	file     *File
+	from, to int64
+}
+
+const (
+	// granule is the smallest piece. Only an append that completes one takes the lock.
+	granule = 32 << 10
+	// maxBacklog is the total, in usual pieces, above which smaller ones are written too. Thousands
+	// of slow partitions would otherwise collect as much as the kernel does.
+	maxBacklog = 64
+)
+
+// Enable begins to collect pieces of size bytes. wake is called when Take has one. It must not
+// block.
+func (w *Writeback) Enable(size int64, wake func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.size, w.wake, w.index = size, wake, map[*File]int{}
+}
+
+// Appended notes that a file has grown from one size to another.
+func (w *Writeback) Appended(x *File, from, to int64) {
+	if from, to = from&^(granule-1), to&^(granule-1); from == to {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.size == 0 {
+		return
+	}
+	i, ok := w.index[x]
+	if !ok {
+		i, w.index[x], w.pieces = len(w.pieces), len(w.pieces), append(w.pieces, Piece{x, from, from})
+	}
+	p := &w.pieces[i]
+	w.total -= p.size()
+	p.from, p.to = min(p.from, from), to // the file may have been truncated
+	if w.total += p.size(); w.dueLocked(*p) {
+		w.wake()
+	}
+}
+
+func (w *Writeback) dueLocked(p Piece) bool {
+	return p.size() >= w.size || w.total >= maxBacklog*w.size
+}
+
+// Take removes the largest piece, if it is due. So the pieces grow if the caller is slow.
+func (w *Writeback) Take() (largest Piece, ok bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.pieces {
+		if p.size() > largest.size() {
+			largest = p
+		}
+	}
+	if largest.file == nil || !w.dueLocked(largest) {
+		return Piece{}, false
+	}
+	i, n := w.index[largest.file], len(w.pieces)-1
+	last := w.pieces[n]
+	w.pieces[i], w.index[last.file] = last, i
+	w.pieces = slices.Delete(w.pieces, n, n+1)
+	delete(w.index, largest.file)
+	w.total -= largest.size()
+	return largest, true
+}
+
+func (p Piece) size() int64 { return p.to - p.from }
+
+// Start passes the piece to start, unless its file is closed or synced. The next user of the file
+// gets start's error, because the kernel may not report it again.
+func (p Piece) Start(start func(f vfs.File, from, to int64) error) {
+	x := p.file
+	if !x.unsynced.Load() {
+		return
+	}
+	f, _ := x.useOpen()
+	if f == nil {
+		return
+	}
+	defer x.Release()
+	if err := start(f, p.from, p.to); err != nil {
+		x.fail(err)
+	}
+}
