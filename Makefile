@@ -20,6 +20,7 @@ images: image ## also the full image, which has a shell; needs apt-get
 	go run ./packaging full-image
 
 bench: build ## Highwater, the null broker and, if there is a java, Kafka, side by side
+	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -steady
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -apps -chart bin/applications.svg
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf
 	HIGHWATER_BINARY=$(CURDIR)/bin/highwater go run ./test/perf -nodes 3

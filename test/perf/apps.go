@@ -26,6 +26,7 @@ type app struct {
 	linger      time.Duration
 	synced      bool // flush.messages=1
 	catchesUp   bool // another consumer reads old records from the disk
+	upkeep      bool // see upkeep.go
 	stage       stage
 	longer      int // multiplies the time of the measurement, so that it includes rare work
 }
@@ -56,12 +57,12 @@ var apps = []app{
 
 // appSample is the result of one round.
 type appSample struct {
-	CPU      float64 // of all nodes, in percent of a core
-	MB       float64 // resident memory of the largest node
-	OldMB    float64 // read from the backlog per second
-	Rate     float64 // acknowledged records per second
-	P50, P99 float64 // ms from the time when a record was due until its acknowledgement
-	ReadP99  float64 // and until a consumer had it
+	CPU            float64 // of all nodes, in percent of a core
+	MB             float64 // resident memory of the largest node
+	OldMB          float64 // read from the backlog per second
+	Rate           float64 // acknowledged records per second
+	P50, P99, P999 float64 // ms from the time when a record was due until its acknowledgement
+	ReadP99        float64 // and until a consumer had it
 }
 
 type appSamples []appSample
@@ -80,6 +81,7 @@ func (all appSamples) median() appSample {
 		OldMB: of(func(s appSample) float64 { return s.OldMB }),
 		Rate:  of(func(s appSample) float64 { return s.Rate }), P50: of(func(s appSample) float64 { return s.P50 }),
 		P99: of(func(s appSample) float64 { return s.P99 }), ReadP99: of(func(s appSample) float64 { return s.ReadP99 }),
+		P999: of(func(s appSample) float64 { return s.P999 }),
 	}
 }
 
@@ -144,11 +146,8 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 			return fmt.Errorf("start %s: %w", c.name, err)
 		}
 		defer h.close()
-		if c.Software == peer.Kafka { // the JVM has to compile its code
-			warm := app{name: "warm", partitions: 12, producers: 4, groups: 1, rate: 5000, size: 1024, linger: usualLinger}
-			if _, err := h.run(warm, cmp.Or(o.warm, o.scaled(time.Minute)), time.Second, false); err != nil {
-				return fmt.Errorf("warm up %s: %w", c.name, err)
-			}
+		if err := h.warmUp(o); err != nil {
+			return err
 		}
 		hosts = append(hosts, h)
 	}
@@ -170,15 +169,32 @@ func runStage(o *options, rep *report, contenders []contender, loads []app) erro
 					if err != nil {
 						return fmt.Errorf("%s on %s, round %d: %w", a.name, h.name, round+1, err)
 					}
-					if rep.Apps[a.name] == nil {
-						rep.Apps[a.name] = map[string]appSamples{}
-					}
+
 					fmt.Fprintf(os.Stderr, "%s, round %d, %s: CPU %.1f %%, p99 %.1f ms\n", a.name, round+1, h.name, s.CPU, s.P99)
-					rep.Apps[a.name][h.name] = append(rep.Apps[a.name][h.name], s)
+					rep.addApp(a.name, h.name, s)
 				}
 			}
 		}
 		loads = loads[n:]
+	}
+	return nil
+}
+
+func (r *report) addApp(load, rival string, s appSample) {
+	if r.Apps[load] == nil {
+		r.Apps[load] = map[string]appSamples{}
+	}
+	r.Apps[load][rival] = append(r.Apps[load][rival], s)
+}
+
+// warmUp lets a JVM compile its code.
+func (h *host) warmUp(o *options) error {
+	if h.name != string(peer.Kafka) {
+		return nil
+	}
+	warm := app{name: "warm", partitions: 12, producers: 4, groups: 1, rate: 5000, size: 1024, linger: usualLinger}
+	if _, err := h.run(warm, cmp.Or(o.warm, o.scaled(time.Minute)), time.Second, false); err != nil {
+		return fmt.Errorf("warm up %s: %w", h.name, err)
 	}
 	return nil
 }

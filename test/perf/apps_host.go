@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -29,7 +31,7 @@ type host struct {
 }
 
 func startHost(c contender, s stage) (_ *host, err error) {
-	c.Properties = []string{"min.insync.replicas=2", "log.segment.delete.delay.ms=0"}
+	c.Properties = append([]string{"min.insync.replicas=2", "log.segment.delete.delay.ms=0"}, c.Properties...)
 	nodes, err := peer.CreateCluster(3, c.Options)
 	if err != nil {
 		return nil, err
@@ -176,6 +178,9 @@ func (h *host) prepare(a app) error {
 	if a.synced {
 		configs["flush.messages"] = kadm.StringPtr("1")
 	}
+	if a.upkeep {
+		configs["segment.bytes"] = new("4194304")
+	}
 	for left := a.partitions; left > 0; left -= mostPartitions {
 		h.topics = append(h.topics, h.newName(a.name))
 		if err := h.create(h.topics[len(h.topics)-1], min(left, mostPartitions), configs); err != nil {
@@ -217,7 +222,7 @@ const (
 func (h *host) chill(readFor time.Duration) error {
 	if !h.backlog {
 		h.backlog = true
-		if err := h.fillBacklog(int(readFor.Seconds() * backlogRate * 1.1)); err != nil {
+		if err := errors.Join(h.create(backlogTopic, 3, nil), h.fill(backlogTopic, readFor.Seconds()*backlogRate*1.1)); err != nil {
 			return err
 		}
 	}
@@ -235,18 +240,17 @@ func (h *host) chill(readFor time.Duration) error {
 	return err
 }
 
-func (h *host) fillBacklog(bytes int) error {
-	if err := h.create(backlogTopic, 3, nil); err != nil {
-		return err
-	}
-	c, err := h.client(kgo.DefaultProduceTopic(backlogTopic), kgo.ProducerBatchCompression(kgo.NoCompression()))
+// fill writes records of 10 KB, about two for each key.
+func (h *host) fill(topic string, bytes float64) error {
+	c, err := h.client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	value, all := make([]byte, 10<<10), kgo.AbortingFirstErrPromise(c)
-	for ; bytes > 0; bytes -= len(value) {
-		c.Produce(context.Background(), &kgo.Record{Value: value}, all.Promise())
+	n := int(bytes) / len(value)
+	for range n {
+		c.Produce(context.Background(), &kgo.Record{Key: []byte(strconv.Itoa(rand.IntN(n/2 + 1))), Value: value}, all.Promise())
 	}
 	return all.Err()
 }

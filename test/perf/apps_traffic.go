@@ -55,6 +55,12 @@ func (h *host) run(a app, warm, measure time.Duration, keep bool) (s appSample, 
 	if err := h.prepare(a); err != nil {
 		return s, err
 	}
+	meanwhile := func() error { return nil }
+	if a.upkeep {
+		if meanwhile, err = h.prepareUpkeep(measure); err != nil {
+			return s, err
+		}
+	}
 	// The same start for everybody: nothing to write back, and pages that were used before.
 	if err := prepareMemory(h.home, int64((warm+measure).Seconds()*float64(3*a.rate*a.size))); err != nil {
 		return s, err
@@ -63,7 +69,10 @@ func (h *host) run(a app, warm, measure time.Duration, keep bool) (s appSample, 
 	t := &appRun{app: a, host: h, began: time.Now(), ctx: ctx}
 	if err = t.start(); err == nil {
 		<-time.After(warm)
+		done := make(chan error)
+		go func() { done <- meanwhile() }()
 		s = t.measure(measure)
+		err = <-done
 	}
 	cancel()
 	t.running.Wait()
@@ -71,6 +80,7 @@ func (h *host) run(a app, warm, measure time.Duration, keep bool) (s appSample, 
 		c.Close()
 	}
 	s.Rate, s.P50, s.P99, s.ReadP99 = float64(len(t.acks.all))/measure.Seconds(), t.acks.at(.5), t.acks.at(.99), t.reads.at(.99)
+	s.P999 = t.acks.at(.999)
 	switch failure := t.failure.Load(); {
 	case err != nil:
 	case failure != nil:
@@ -110,7 +120,7 @@ func (t *appRun) start() (err error) {
 	}
 	for range t.groups {
 		var once sync.Once
-		spawn(t.consume, kgo.ConsumeTopics(t.topics...), kgo.ConsumerGroup(t.newName("group")), kgo.FetchMaxWait(500*time.Millisecond),
+		spawn(t.consume, kgo.ConsumeTopics(t.topics[0]), kgo.ConsumerGroup(t.newName("group")), kgo.FetchMaxWait(500*time.Millisecond),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
 			kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { once.Do(func() { t.assigned.Add(1) }) }))
 	}

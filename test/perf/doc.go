@@ -4,6 +4,7 @@
 //
 //	go run ./test/perf             everything, takes some minutes
 //	go run ./test/perf -short      takes a minute, without Kafka
+//	go run ./test/perf -steady     latencies over whole minutes, see steady.go
 //	go run ./test/perf -apps       applications' loads with real clients, see apps.go
 //	go run ./test/perf -mirror     MirrorMaker instead of the broker, see mirror.go
 //

@@ -31,6 +31,8 @@ type options struct {
 	nodes  int
 	mirror bool
 	apps   bool
+	steady bool
+	rates  string
 	chart  string
 	noOld  bool
 }
@@ -50,8 +52,10 @@ func main() {
 	flag.IntVar(&o.nodes, "nodes", 1, "3: clusters of three nodes, with acks=all")
 	flag.BoolVar(&o.mirror, "mirror", false, "measure MirrorMaker instead, next to Java's even with -short; -kafka no leaves Java's out")
 	flag.BoolVar(&o.apps, "apps", false, "run applications' loads with real clients on three nodes instead")
+	flag.BoolVar(&o.steady, "steady", false, "measure the latency in rounds of a minute instead, and find the highest rate with a p99 below 100 ms")
+	flag.StringVar(&o.rates, "rates", "2,5,10,15,20,30,45,60,80,110,150", "with -steady: the MB/s to search, ascending")
 	flag.StringVar(&o.chart, "chart", "", "with -apps: draw the results into this SVG file")
-	flag.BoolVar(&o.noOld, "no-release", false, "with -apps: leave out the last release")
+	flag.BoolVar(&o.noOld, "no-release", false, "with -apps or -steady: leave out the last release")
 	flag.Parse()
 	if _, err := run(o, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "perf:", err)
@@ -117,6 +121,9 @@ func run(o options, out io.Writer) (*report, error) {
 	}
 	if o.mirror {
 		return mirrors(&o, out)
+	}
+	if o.steady {
+		return steady(&o, out)
 	}
 	if o.apps {
 		return applications(&o, out)

@@ -161,3 +161,31 @@ func TestMirror(t *testing.T) {
 		}
 	}
 }
+
+// TestSteady runs a short round. It ends only once retention, the cleaner and the copy are done.
+func TestSteady(t *testing.T) {
+	var out bytes.Buffer
+	rep, err := run(options{steady: true, short: true, kafka: "no", noOld: true, only: "upkeep", scale: 0.03, dir: t.TempDir()}, &out)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out.String())
+	}
+	if s := rep.Apps["upkeep"]["highwater"]; len(s) != 1 || s[0].CPU == 0 || !strings.Contains(out.String(), "upkeep") {
+		t.Errorf("nothing was measured or printed:\n%s", out.String())
+	}
+}
+
+func TestHighestRate(t *testing.T) {
+	f := func(quickUpTo, takes, want int) {
+		t.Helper()
+		got, err := highestRate([]string{"2", "5", "10", "20"}, func(a app) (appSample, error) {
+			return appSample{Rate: float64(min(a.rate, takes)), P99: float64(p99Limit * a.rate / quickUpTo)}, nil
+		})
+		if err != nil || got.Rate != float64(want) {
+			t.Errorf("got %v, %v, want %d", got.Rate, err, want)
+		}
+	}
+	f(1000, 99000, 0)
+	f(11000, 99000, 10000)
+	f(99000, 99000, 20000)
+	f(99000, 6000, 5000)
+}
