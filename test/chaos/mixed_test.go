@@ -186,16 +186,13 @@ func TestMixedUpgrade(t *testing.T) {
 	for _, leader := range []int{1, 3} { // the second upgrade has nothing left to do
 		m.lead(leader)
 		// Voters of both kinds tell a new leader their versions after a few seconds.
-		for tries := 1; ; tries++ {
+		wait.For(t, "the upgrade", func() error {
 			out, err := peer.Tool(peer.Kafka, "features", "--bootstrap-server", m.Nodes[0].Addr(), "upgrade", "--feature", "kraft.version=1").CombinedOutput()
-			if err == nil {
-				break
-			}
-			if tries == 3 || !strings.Contains(string(out), "not all of the voters support it") {
+			if err != nil && !strings.Contains(string(out), "not all of the voters support it") {
 				t.Fatalf("%v\n%s", err, out)
 			}
-			pause(2 * time.Second)
-		}
+			return err
+		})
 	}
 	for _, v := range m.state().CurrentVoters {
 		if v.ReplicaDirectoryID == [16]byte{} {
