@@ -66,9 +66,9 @@ func (d watchedDir) Sample() liveness.Sample {
 	return s
 }
 
-func (d watchedDir) SetImpaired(impaired, outdone bool) {
+func (d watchedDir) SetImpaired(impaired, hasBetterPeer bool) {
 	d.Waits().Impaired.Store(impaired)
-	d.Waits().HasBetterPeer.Store(outdone)
+	d.Waits().HasBetterPeer.Store(hasBetterPeer)
 }
 
 func (n *Node) startLiveness(context.Context) error {

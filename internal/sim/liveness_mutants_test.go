@@ -46,7 +46,7 @@ var livenessMutants = []struct {
 	{"ImpairedIsPreferred", "an impaired directory doesn't get its leaders back", []mutant.Edit{
 		{"cluster/controller/change.go", ` || c.heart.disk(b, p).HasBetterPeer`, ``},
 	}, tried((*trial).slowDiskNeeded)},
-	{"RestAmongEquals", "a replica rests only if its disk is outdone", []mutant.Edit{
+	{"RestAmongEquals", "a replica pauses fetching only if its disk has a better peer", []mutant.Edit{
 		{"partition/replica/pause.go", `Waits().HasBetterPeer.Load()`, `Waits().Impaired.Load()`},
 	}, tried((*trial).allSlowAndPause)},
 	{"AbsentAmongEquals", "a slow directory gets its leaders back if all disks are slow", []mutant.Edit{

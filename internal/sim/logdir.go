@@ -213,7 +213,7 @@ func (b *broker) checkSpace() error {
 // decay is the state of OperationsConfig.RotEvery.
 type decay struct {
 	// rotBelow is the end of the last segment that was damaged in a replica. The checks of each
-	// step leave out what lies below it, and mended looks at it in the end.
+	// step leave out what lies below it, and repaired looks at it in the end.
 	rotBelow map[rotPlace]kafka.Offset
 	stats    scrub.Stats
 	tasks    []func() // each ends a coroutine

@@ -47,7 +47,7 @@ func lossMutants() []lossMutant {
 		{"TrustShortLog", "a short log is recovered", mutant.Edit{trust, `d.RequireRecovery(tp)`, `_ = d`}, short},
 		{"OneCleanDirectory", "a shutdown is clean only if it was in all directories", mutant.Edit{trust, `if !clean || i > 0 && epoch != previous {`, `if !clean && i > 0 {`}, restarted},
 		{"HideFailedDirectory", "the controller hears of a failed directory", mutant.Edit{trust, `report(d.ID)`, ``}, revived},
-		{"ReviveAsEligible", "replicas are reported as lost before their directory returns", mutant.Edit{revival, `r.reportLost(homeless)`, `r.reportLost(nil)`}, revived},
+		{"ReviveAsEligible", "replicas are reported as lost before their directory returns", mutant.Edit{revival, `r.reportLost(withoutDir)`, `r.reportLost(nil)`}, revived},
 		{"ReviveBeforeFailure", "a directory returns only after the controller has recorded its failure", mutant.Edit{revival, `return !registered()`, `return true`}, revived},
 		{"ReviveUnregistered", "a directory is used only after it is registered", mutant.Edit{revival, `directory", registered)`, `directory", func() bool { return true })`}, revived},
 		{"ReviveMountPoint", "an empty directory needs --replace", mutant.Edit{revival, `case missing && !r.Replace:`, `case false:`}, revived},

@@ -23,10 +23,10 @@ const uncleanPatience = 10 * time.Second
 
 // uncleanElection accompanies one ElectLeaders request.
 type uncleanElection struct {
-	e      *tool.Env
-	links  *client.Links
-	survey unclean.LogEndQuery
-	// leaderless contains the partitions in the survey.
+	e     *tool.Env
+	links *client.Links
+	query unclean.LogEndQuery
+	// leaderless contains the partitions in the query.
 	leaderless map[kafka.TopicPartition]unclean.Partition
 
 	// The newest metadata:
@@ -55,11 +55,11 @@ func queryLogEnds(e *tool.Env, links *client.Links, of []kafka.TopicPartition) *
 			}
 			tp := kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}
 			u.leaderless[tp] = unclean.Partition{TopicPartition: tp, TopicID: t.TopicID, LeaderEpoch: kafka.LeaderEpoch(p.LeaderEpoch)}
-			u.survey.Add(u.leaderless[tp], live)
-			u.survey.AskOpen(u.leaderless[tp])
+			u.query.Add(u.leaderless[tp], live)
+			u.query.AskOpen(u.leaderless[tp])
 		}
 	}
-	u.run(&u.survey.Task, unclean.Timeout)
+	u.run(&u.query.Task, unclean.Timeout)
 	return u
 }
 
@@ -137,9 +137,9 @@ func (u *uncleanElection) finish(resp *kmsg.ElectLeadersResponse) {
 }
 
 func (u *uncleanElection) report(tp kafka.TopicPartition) {
-	before, surveyed := u.leaderless[tp]
+	before, queried := u.leaderless[tp]
 	after := u.partitions[tp]
-	if !surveyed || kafka.LeaderEpoch(after.LeaderEpoch) != before.LeaderEpoch+1 {
+	if !queried || kafka.LeaderEpoch(after.LeaderEpoch) != before.LeaderEpoch+1 {
 		u.e.Errorf("%v: the lost range is unknown, because the tool did not see the partition right before and after the election.", tp)
 		return
 	}
@@ -147,7 +147,7 @@ func (u *uncleanElection) report(tp kafka.TopicPartition) {
 	for _, id := range after.Replicas {
 		replicas = append(replicas, kafka.BrokerID(id))
 	}
-	loss := u.survey.Loss(before, replicas, u.leader(tp))
+	loss := u.query.Loss(before, replicas, u.leader(tp))
 	u.e.Errorf("%v: broker %d leads now.\n  %s", tp, loss.Leader, strings.Join(loss.Lines(), "\n  "))
 }
 

@@ -38,7 +38,7 @@ func (h *heartbeats) disk(id kafka.BrokerID, p *metadata.Partition) liveness.Dis
 	return liveness.Disk{}
 }
 
-// hurts reports whether the replicas in a directory should be bypassed. Unless it is outdone, they
+// hurts reports whether the replicas in a directory should be bypassed. Without a better peer, they
 // would not stop fetching, and would return at once.
 func hurts(d liveness.Disk) bool { return d.HasBetterPeer && (d.Slow || d.Full) }
 

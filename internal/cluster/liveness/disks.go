@@ -14,8 +14,8 @@ package liveness
 // disks in pings to all other brokers. They probe their own, and send both descriptions with their
 // heartbeats. That also reaches a controller which the impaired broker can't find, because its
 // metadata log hangs. They also send their own description back. With it, the impaired broker
-// decides whether its directory is outdone. Only then does package controller compare the replicas
-// of each partition, and only then do they rest.
+// decides whether its directory has a better peer. Only then does package controller compare the
+// replicas of each partition, and only then do they pause fetching.
 
 import (
 	"slices"
@@ -49,9 +49,9 @@ const (
 	// them. Each relapse within the time relapse doubles the number, up to longestProof.
 	firstProof, longestProof, setback = 10, 40, 3
 	relapse                           = 10 * time.Minute
-	// outdoneFor is how long the proof of a far faster disk holds. One bad probe of that disk must
-	// not end all pauses of fetching.
-	outdoneFor = 10 * round
+	// betterPeerFor is how long the proof of a far faster disk holds. One bad probe of that disk
+	// must not end all pauses of fetching.
+	betterPeerFor = 10 * round
 	// resignAfter lets a controller with a slow disk move its own leaders first. A resignation
 	// needs several syncs on that disk, and nothing is committed meanwhile.
 	resignAfter = 2 * time.Second
@@ -73,14 +73,14 @@ type Disk struct {
 	Logs, Metadata bool // as in Sample
 	// Slow and Full hold now. Impaired is set from then until the directory has proved to be well.
 	Slow, Full, Impaired bool
-	// HasBetterPeer is set while an impaired directory is full, or another broker's disk relieves
-	// it.
+	// HasBetterPeer is set while an impaired directory is full, or another broker's disk is far
+	// faster.
 	HasBetterPeer bool
 	Probed        bool          // a recent probe has succeeded
 	Lag           time.Duration // of a call; a lower bound if the directory is slow
 }
 
-// CanReplace reports whether d has proved that it can do what bad can't.
+// CanReplace reports whether d is healthy, and has the space or the speed that bad lacks.
 func (d Disk) CanReplace(bad Disk) bool {
 	return d.Probed && !d.Impaired && (bad.Full || bad.Slow && d.Lag*farSlower <= bad.Lag)
 }
@@ -142,8 +142,8 @@ type dir struct {
 	recovered      time.Time
 	proof, needed  int // good probes
 
-	worst   Disk      // the last description in which it was slow or full
-	outdone time.Time // until then; see Disk.HasBetterPeer
+	worst           Disk      // the last description in which it was slow or full
+	betterPeerUntil time.Time // see Disk.HasBetterPeer
 
 	probing         bool
 	began, answered time.Time        // the start of the last probe, and the last success
@@ -172,7 +172,7 @@ func (m *Machine) Impaired(name string) bool {
 // Disk.HasBetterPeer.
 func (m *Machine) HasBetterPeer(name string) bool {
 	d := m.dir(name)
-	return d != nil && !d.outdone.IsZero()
+	return d != nil && !d.betterPeerUntil.IsZero()
 }
 
 func (m *Machine) dir(name string) *dir {
@@ -276,14 +276,14 @@ func (m *Machine) judgeDir(now time.Time, d *dir) {
 			m.say(DiskSlow, "dir", d.Name, "callTakes", d.lag().Round(time.Millisecond), "waitingCalls", d.Waiting)
 		}
 	case d.impaired && d.proof >= d.needed:
-		d.impaired, d.recovered, d.outdone = false, now, time.Time{}
+		d.impaired, d.recovered, d.betterPeerUntil = false, now, time.Time{}
 		m.say(DiskRecovered, "dir", d.Name, "goodProbes", d.proof)
 		m.ready.ReviewPauses = true
 	}
 }
 
-// compareDir decides whether an impaired directory is outdone. While it proves itself, it counts
-// as bad as it was, because its replicas may pause fetching and then make no calls.
+// compareDir decides whether an impaired directory has a better peer. While it proves itself, it
+// counts as bad as it was, because its replicas may pause fetching and then make no calls.
 func (m *Machine) compareDir(now time.Time, d *dir) {
 	if d.slow || d.Full {
 		d.worst = d.describe(now)
@@ -292,9 +292,9 @@ func (m *Machine) compareDir(now time.Time, d *dir) {
 		return slices.ContainsFunc(l.disks.Dirs, func(o Disk) bool { return o.Logs && o.CanReplace(d.worst) })
 	}
 	if d.Full || slices.ContainsFunc(m.links, relieved) {
-		d.outdone = now.Add(outdoneFor)
-	} else if !now.Before(d.outdone) {
-		d.outdone = time.Time{}
+		d.betterPeerUntil = now.Add(betterPeerFor)
+	} else if !now.Before(d.betterPeerUntil) {
+		d.betterPeerUntil = time.Time{}
 	}
 }
 
@@ -302,7 +302,7 @@ func (m *Machine) compareDir(now time.Time, d *dir) {
 func (d *dir) describe(now time.Time) Disk {
 	out := Disk{
 		ID: d.ID, Logs: d.Logs, Metadata: d.Metadata, Slow: d.slow, Full: d.Full, Impaired: d.impaired,
-		HasBetterPeer: !d.outdone.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
+		HasBetterPeer: !d.betterPeerUntil.IsZero(), Probed: now.Sub(d.answered) < stale, Lag: d.lag(),
 	}
 	if !d.impaired { // a slow disk is judged only by what clients wait for
 		out.Lag = max(out.Lag, d.took[0], d.took[1])

@@ -107,7 +107,7 @@ type Followers struct {
 	Since       time.Time
 }
 
-// Verdict is a change of mind, for the log and the metrics.
+// Verdict is a change in what failure detection believes, for the log and the metrics.
 type Verdict struct {
 	Kind     VerdictKind
 	Evidence []any // keys and values, as in slog

@@ -12,7 +12,7 @@ import (
 type Dir interface {
 	// Sample must not wait for the disk.
 	Sample() liveness.Sample
-	SetImpaired(impaired, outdone bool)
+	SetImpaired(impaired, hasBetterPeer bool)
 	Probe() error
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // Options configures a Loop. Its functions get the parts of liveness.Ready. Only Followers,
-// Rests and Resign may block.
+// ReviewPauses and Resign may block.
 type Options struct {
 	ID          kafka.BrokerID
 	Incarnation kafka.UUID // in this process's registration as a broker

@@ -30,7 +30,7 @@ func (p Progress) Equal(q Progress) bool {
 		slices.Equal(p.Assigned, q.Assigned) && slices.Equal(p.Revoking, q.Revoking)
 }
 
-// Reached reports whether the member has its whole target of an epoch.
+// Reached reports whether the member has all tasks of its target assignment for an epoch.
 func (p Progress) Reached(epoch int32) bool { return p.State == Stable && p.Epoch == epoch }
 
 // Blocks reports whether this member keeps another one from receiving a task. A task is active on

@@ -26,7 +26,7 @@ func NewStatus(code int8, format string, args ...any) *Status {
 	return &Status{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)}
 }
 
-// Summary lists the first few items for a Status, and counts the rest with the word in more.
+// Summary shortens a list for a Status to "a, b, c and 2", followed by the text in more.
 func Summary(items []string, more string) string {
 	const shown = 3
 	if len(items) <= shown {

@@ -93,7 +93,7 @@ func (p *Liveness) proven(v replicaState) bool {
 // Contact is how often a broker was seen to fetch. Brokers fetch the metadata log too.
 type Contact int
 
-// The levels, from the worst to the best.
+// The values of Contact, from the worst to the best.
 const (
 	Silent      Contact = iota // it is not proven, and we have watched for VoterLag without a fetch
 	NotFetched                 // it has not fetched yet
@@ -101,7 +101,7 @@ const (
 	Proven
 )
 
-// Broker returns the contact with a broker.
+// Broker returns how often a broker was seen to fetch.
 func (p *Liveness) Broker(id kafka.BrokerID) Contact {
 	count, last := 0, p.began
 	for who, f := range p.fetches { // any order gives the same maxima

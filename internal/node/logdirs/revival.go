@@ -85,8 +85,8 @@ func (r *Revival) Run() (state repair.Revival, err error) {
 	if err := r.Await("the controller has recorded the failure", func() bool { return !registered() }); err != nil {
 		return state, err
 	}
-	homeless := r.Replicas.WithoutDir(d)
-	if err := r.reportLost(homeless); err != nil {
+	withoutDir := r.Replicas.WithoutDir(d)
+	if err := r.reportLost(withoutDir); err != nil {
 		return state, err
 	}
 	r.Register(d.ID)
@@ -94,7 +94,7 @@ func (r *Revival) Run() (state repair.Revival, err error) {
 		r.Unregister(d.ID)
 		return state, err
 	}
-	r.Adopt(d, func(now time.Time) { state = r.Replicas.Revive(now, d, refused, homeless) })
+	r.Adopt(d, func(now time.Time) { state = r.Replicas.Revive(now, d, refused, withoutDir) })
 	return state, nil
 }
 

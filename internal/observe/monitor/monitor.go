@@ -162,7 +162,7 @@ func (m *Monitor) SetController(c *controllerloop.Meters) { m.controller.Store(c
 // SetBroker makes more sources visible to requests.
 func (m *Monitor) SetBroker(b Broker) { m.broker.Store(&b) }
 
-// SetSessions makes the fetch sessions of a broker listener visible to requests.
+// SetSessions adds the fetch sessions of a broker listener to the metrics.
 func (m *Monitor) SetSessions(listener string, s *api.Sessions) { m.sessions.Store(listener, s) }
 
 // Addr returns the address of the HTTP listener, or "" if there is none.

@@ -186,7 +186,7 @@ func (m *Monitor) clusterMinISR(image *metadata.Image, topic string) (map[kafka.
 	return byBroker, nil
 }
 
-// checkBrokers returns an error if a broker in service has less than this contact.
+// checkBrokers returns an error if the Contact of a broker in service is below least.
 func checkBrokers(image *metadata.Image, proof *safety.Liveness, least safety.Contact) error {
 	for b := range image.Brokers() {
 		if !b.Fenced && !b.ShuttingDown && proof.Broker(b.ID) < least {

@@ -40,7 +40,7 @@ type Range struct {
 	Digest uint64
 	// Missing is set if no byte of the range is left.
 	Missing bool
-	// MayBeIntact is set if the range may be as it should. Own is the digest of its batches.
+	// MayBeIntact is set if the range may have no damage. LocalDigest is the digest of its batches.
 	MayBeIntact bool
 	LocalDigest uint64
 	// Bytes returns n of the damaged bytes, or nil if they can't be read.

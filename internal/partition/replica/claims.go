@@ -95,7 +95,7 @@ func (s *Set) settleClaims() {
 			return false
 		}
 		if why := s.strayBecause(s.Image(), l); why != nil {
-			s.strand("partition", s.dirOf(l), l, why)
+			s.markStray("partition", s.dirOf(l), l, why)
 		}
 		return true
 	})

@@ -74,15 +74,15 @@ func (s *Set) resolveDuplicates(image *metadata.Image) {
 			why := fmt.Errorf("%s has all records of %s", keep.log.Path(), c.log.Path())
 			switch {
 			case c.log.MayHaveSavedRecords():
-				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
+				s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those in its %s and %s files", why, storage.DivergedSuffix, logfile.AsideSuffix))
 			case c.log.LocalStartOffset() < min(keep.log.LocalStartOffset(), c.log.EndOffset()):
 				// They were deleted on purpose, or the log that stays has lost its first segments.
-				s.strand("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.LocalStartOffset()))
+				s.markStray("partition", c.dir, c.log, fmt.Errorf("%w, except those below offset %d", why, keep.log.LocalStartOffset()))
 			case keep.dir.ID == directory && !directory.IsReserved():
 				s.opts.Note("deleted redundant log left by a move between log directories or by a directory that was missing", tp, why)
 				s.deleteDir(c.dir, c.log)
 			default:
-				s.strand("partition", c.dir, c.log, why)
+				s.markStray("partition", c.dir, c.log, why)
 			}
 		}
 	}

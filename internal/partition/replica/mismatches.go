@@ -17,8 +17,8 @@ import (
 // This file handles differences between the metadata and the log directories found at startup. Each
 // of them is reported in a single line, which also contains advice for the operator.
 
-// strand sets a log aside by renaming it to …-stray and reports its new location.
-func (s *Set) strand(what string, d *Dir, l *storage.Log, why error) {
+// markStray sets a log aside by renaming it to …-stray and reports its new location.
+func (s *Set) markStray(what string, d *Dir, l *storage.Log, why error) {
 	name, err := d.MarkStray(l, s.opts.Unique())
 	if err != nil {
 		s.opts.Note(what+" could not be set aside", l.Partition(), fmt.Errorf("%w: %w", why, err))
@@ -34,9 +34,9 @@ func (s *Set) brokenPartitions() []kafka.TopicPartition {
 	return slices.SortedFunc(maps.Keys(s.broken), comparePartitions)
 }
 
-// strandBroken sets aside the files of a partition that no longer belongs to this broker, if they
-// failed their check. Otherwise they would keep a later replica with the same name offline.
-func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
+// markStrayBroken sets aside the files of a partition that no longer belongs to this broker, if
+// they failed their check. Otherwise they would keep a later replica with the same name offline.
+func (s *Set) markStrayBroken(tp kafka.TopicPartition, why error) {
 	s.mu.Lock()
 	_, broken := s.broken[tp]
 	delete(s.broken, tp)
@@ -49,15 +49,15 @@ func (s *Set) strandBroken(tp kafka.TopicPartition, why error) {
 			continue
 		}
 		if l := d.Log(tp); l != nil { // a sound duplicate of the damaged log
-			s.strand("partition", d, l, why)
+			s.markStray("partition", d, l, why)
 			continue
 		}
-		s.strandOffline(d, tp, why)
+		s.markStrayOffline(d, tp, why)
 	}
 }
 
-// strandOffline sets aside the files of a partition whose log isn't open, if d has any.
-func (s *Set) strandOffline(d *Dir, tp kafka.TopicPartition, why error) {
+// markStrayOffline sets aside the files of a partition whose log isn't open, if d has any.
+func (s *Set) markStrayOffline(d *Dir, tp kafka.TopicPartition, why error) {
 	name, err := d.MarkStrayOffline(tp, s.opts.Unique())
 	switch {
 	case err != nil:

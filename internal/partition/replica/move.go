@@ -296,7 +296,7 @@ func (s *Set) resumeMoves(image *metadata.Image) {
 				}
 				why = errors.New("there is no current replica, and the metadata doesn't place it in this directory")
 			}
-			s.strand("future replica", d, l, why)
+			s.markStray("future replica", d, l, why)
 		}
 	}
 }
@@ -311,7 +311,7 @@ func (s *Set) resumeMove(r *Replica) {
 			continue
 		}
 		if why := s.strayBecause(s.Image(), l); why != nil {
-			s.strand("future replica", d, l, why)
+			s.markStray("future replica", d, l, why)
 		} else if d.Dir != r.Log().Dir() && r.movesTo() == nil {
 			l.SetConfig(*r.Log().Config())
 			r.beginMove(l, d)

@@ -104,17 +104,17 @@ func (s *Set) WithoutDir(d *Dir) (keys []kafka.TopicIDPartition) {
 				continue
 			}
 			dir := p.Directory(s.opts.ID)
-			homeless := dir == d.ID || dir == kafka.DirLost || alone && dir != kafka.DirUnassigned
+			withoutDir := dir == d.ID || dir == kafka.DirLost || alone && dir != kafka.DirUnassigned
 			if i := slices.IndexFunc(s.Dirs(), func(o *Dir) bool { return o.ID == dir }); i >= 0 {
-				homeless = s.Dirs()[i].Name == d.Name
+				withoutDir = s.Dirs()[i].Name == d.Name
 			}
 			if r, _ := s.LookupID(t.ID, id); r != nil {
 				in := s.dirOf(r.Log())
-				homeless = !in.online() && (in.Name == d.Name || dir == d.ID)
-			} else if !homeless {
-				_, homeless = d.OfflineTopicID(kafka.TopicPartition{Topic: t.Name, Partition: id})
+				withoutDir = !in.online() && (in.Name == d.Name || dir == d.ID)
+			} else if !withoutDir {
+				_, withoutDir = d.OfflineTopicID(kafka.TopicPartition{Topic: t.Name, Partition: id})
 			}
-			if homeless {
+			if withoutDir {
 				keys = append(keys, kafka.TopicIDPartition{TopicID: t.ID, Partition: id})
 			}
 		}
@@ -128,9 +128,9 @@ const maxWaiting = 1000
 var errElsewhere = errors.New("the replica is in another log directory now")
 
 // Revive puts d in the place of the offline directory with the same name. Its logs must be open,
-// except for the refused ones. homeless is the result of WithoutDir. The image must show those
+// except for the refused ones. withoutDir is the result of WithoutDir. The image must show those
 // replicas as lost, and d as registered. Like Start, Revive deletes no log.
-func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]error, homeless []kafka.TopicIDPartition) (v repair.Revival) {
+func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]error, withoutDir []kafka.TopicIDPartition) (v repair.Revival) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	image := s.Image()
@@ -148,16 +148,16 @@ func (s *Set) Revive(now time.Time, d *Dir, refused map[kafka.TopicPartition]err
 		r, _ := s.Lookup(l.Partition().Topic, l.Partition().Partition)
 		switch why := s.strayBecause(image, l); {
 		case why != nil:
-			s.strand("future replica", d, l, why)
+			s.markStray("future replica", d, l, why)
 		case d.Log(l.Partition()) != nil || r != nil && r.movesTo() != nil:
-			s.strand("future replica", d, l, errElsewhere)
+			s.markStray("future replica", d, l, errElsewhere)
 		case r != nil && r.role.Load().offline == nil && !s.onProbation(r):
 			s.resumeMove(r)
 		}
 	}
 	s.starting = true
 	defer func() { s.starting = false }()
-	for _, key := range homeless {
+	for _, key := range withoutDir {
 		t := image.TopicByID(key.TopicID)
 		if t == nil {
 			continue
@@ -236,9 +236,9 @@ func (s *Set) sortOut(image *metadata.Image, d *Dir, refused map[kafka.TopicPart
 	}
 	for _, l := range d.Logs() {
 		if why := s.strayBecause(image, l); why != nil {
-			s.strand("partition", d, l, why)
+			s.markStray("partition", d, l, why)
 		} else if elsewhere(l.Partition()) {
-			s.strand("partition", d, l, errElsewhere)
+			s.markStray("partition", d, l, errElsewhere)
 		}
 	}
 	for _, tp := range slices.SortedFunc(maps.Keys(refused), comparePartitions) {
@@ -257,7 +257,7 @@ func (s *Set) sortOut(image *metadata.Image, d *Dir, refused map[kafka.TopicPart
 				continue
 			}
 		}
-		s.strandOffline(d, tp, why)
+		s.markStrayOffline(d, tp, why)
 	}
 }
 

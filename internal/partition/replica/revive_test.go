@@ -57,13 +57,13 @@ func TestProbation(t *testing.T) {
 				check(err)
 			}
 			d := &Dir{Dir: opened, ID: dirID("/b"), Name: "/b"}
-			homeless := m.set.WithoutDir(d)
-			if len(homeless) != 1 || homeless[0].Partition != 1 {
-				t.Fatalf("homeless: %v", homeless)
+			withoutDir := m.set.WithoutDir(d)
+			if len(withoutDir) != 1 || withoutDir[0].Partition != 1 {
+				t.Fatalf("withoutDir: %v", withoutDir)
 			}
 			for i, s := range states {
 				if set(s, kafka.DirLost); i == 0 {
-					m.set.Revive(t0, d, nil, homeless)
+					m.set.Revive(t0, d, nil, withoutDir)
 				}
 				if got := slices.ContainsFunc(m.asked, func(a asked) bool { return a.dir == d.ID }); got != s.reports {
 					t.Fatalf("%+v: reported %v", s, got)
@@ -120,14 +120,14 @@ func TestTwoFailedDirectories(t *testing.T) {
 		opened, err := storage.OpenDir(path, storage.Options{FS: m.fsys, Files: storage.NewFiles(m.fsys, 5)})
 		check(err)
 		d := &Dir{Dir: opened, ID: kafka.DirectoryID{0: path[1], 15: 101}, Name: path}
-		homeless := m.set.WithoutDir(d)
-		if len(homeless) != i+1 || homeless[0].Partition != 1 {
-			t.Errorf("homeless for %s: %v", path, homeless)
+		withoutDir := m.set.WithoutDir(d)
+		if len(withoutDir) != i+1 || withoutDir[0].Partition != 1 {
+			t.Errorf("withoutDir for %s: %v", path, withoutDir)
 		}
-		for _, key := range homeless {
+		for _, key := range withoutDir {
 			m.commit(change(1, key.Partition, func(c *schema.PartitionChangeRecord) { c.Directories = []kafka.UUID{kafka.DirLost, dirID("/y")} }))
 		}
-		m.set.Revive(t0, d, nil, homeless)
+		m.set.Revive(t0, d, nil, withoutDir)
 	}
 	for i, path := range moverPaths[1:] {
 		if got := m.replica(int32(i + 1)).Log().Dir().Path(); got != path {

@@ -263,7 +263,7 @@ func (s *Set) Apply(now time.Time, image *metadata.Image, changes *metadata.Chan
 			}
 			for _, tp := range s.brokenPartitions() {
 				if tp.Topic == c.Name {
-					s.strandBroken(tp, errDeleted)
+					s.markStrayBroken(tp, errDeleted)
 				}
 			}
 			continue
@@ -296,17 +296,17 @@ func (s *Set) Start(now time.Time, image *metadata.Image) {
 	for _, d := range s.Dirs() {
 		for _, l := range d.Logs() {
 			if why := s.strayBecause(image, l); why != nil && !s.claimable(l) {
-				s.strand("partition", d, l, why)
+				s.markStray("partition", d, l, why)
 			}
 		}
 	}
 	for _, tp := range s.brokenPartitions() {
 		if t := image.Topic(tp.Topic); t == nil {
-			s.strandBroken(tp, errNoTopic)
+			s.markStrayBroken(tp, errNoTopic)
 		} else if !t.Has(tp.Partition) {
-			s.strandBroken(tp, errNoReplica)
+			s.markStrayBroken(tp, errNoReplica)
 		} else if s.ofOtherTopic(tp, t.ID) {
-			s.strandBroken(tp, errOtherTopic)
+			s.markStrayBroken(tp, errOtherTopic)
 		}
 	}
 	s.resolveDuplicates(image)
@@ -343,7 +343,7 @@ func (s *Set) applyTopic(now time.Time, image *metadata.Image, t *metadata.Topic
 			tp := kafka.TopicPartition{Topic: t.Name, Partition: id}
 			s.setAbsent(tp, nil)
 			if !s.awaitsReports(&p) { // see claim
-				s.strandBroken(tp, errNoReplica)
+				s.markStrayBroken(tp, errNoReplica)
 			}
 			continue
 		}

@@ -15,7 +15,7 @@ func Best(copies []*Copy) *Copy {
 	})
 }
 
-// Scan compares the copies with the voters of the lost quorum.
+// Coverage compares the copies with the voters of the lost quorum.
 type Coverage struct {
 	Voters []raft.ReplicaKey // last known voters; without directory ids for a static quorum
 	Found  []raft.ReplicaKey // voters whose copies were found
@@ -28,8 +28,8 @@ type Coverage struct {
 	Majority bool
 }
 
-// Compare returns a Scan. The voters of a static quorum aren't in the log, but each node records
-// them in quorum-state.
+// Compare returns the Coverage of the copies. The voters of a static quorum aren't in the log, but
+// each node records them in quorum-state.
 func Compare(copies []*Copy) Coverage {
 	best := Best(copies)
 	var s Coverage

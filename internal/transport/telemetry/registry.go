@@ -90,7 +90,7 @@ type Order struct {
 	Interval       time.Duration
 }
 
-// Get answers GetTelemetrySubscriptions.
+// Get answers GetTelemetrySubscriptions with the metrics that the client should push.
 func (r *Registry) Get(now time.Time, c *Client) (Order, error) {
 	in := r.use(now, c)
 	if now.Sub(in.lastGet) >= in.interval && now.Sub(in.lastPush) >= in.interval {
