@@ -76,7 +76,7 @@ func (c *Cursor) checkCopy(source, target *Log) error {
 	if !l.Kept {
 		return c.adopt(source, target)
 	}
-	if err := c.verifyCopy(source, target); err != nil {
+	if _, err := c.verifyCopy(source, target); err != nil {
 		return err
 	}
 	sure, err := l.holds(target)

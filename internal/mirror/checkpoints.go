@@ -105,11 +105,10 @@ func (l *Link) inherits() bool {
 
 // recall places a group as far as a published checkpoint still holds.
 func (l *Link) recall(p *placement, c Checkpoint) (err error) {
-	if p.to, err = l.survives(c.Downstream, c.Tie); !c.Tied {
-		if p.to < c.Downstream { // nothing says where the logs diverge
-			p.to = 0
-		}
-		l.stopAtRanges(p)
+	if p.to, err = l.survives(c.Downstream, c.Tie); !c.Tied && p.to < c.Downstream {
+		p.to = 0 // nothing says where the logs diverge
 	}
+	// A restore keeps the id and the epoch, and the position that noted it may be lost.
+	l.stopAtRanges(p)
 	return err
 }

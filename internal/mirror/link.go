@@ -25,8 +25,10 @@ type Link struct {
 	syncs      history
 	// accounted is the target offset up to which the ledger holds.
 	accounted kafka.Offset
-	// setBack means that the audit has found the position too far ahead, which Behind can't see.
+	// setBack means that the position or the syncs were too far ahead, which Behind can't see.
 	setBack bool
+	// diverges means that the records don't confirm the position or the syncs.
+	diverges bool
 }
 
 // Link compares what is saved about a source partition with the logs. It reads no records, and
@@ -81,7 +83,34 @@ func (f *Flow) AuditedLink(tp kafka.TopicPartition, p Position, syncs *Syncs, so
 	if p.Next < 0 { // the ledger is lost together with the position, or has not begun
 		c.Copy.Since, c.Copy.Complete = target.End, source.End
 	}
-	gap, err := c.verifySource(source, target, 0)
+	return c.link(tp, syncs, source, target)
+}
+
+// VerifiedLink is like Link, but first looks for the last copied record on both sides. It is needed
+// after a lost connection and after a loss of positions, because the position may then be from
+// before a restore.
+func (f *Flow) VerifiedLink(tp kafka.TopicPartition, p Position, syncs *Syncs, source, target *Log) (*Link, error) {
+	c := f.cursor(p)
+	d, err := c.verifyCopy(cmp.Or(source, new(Log)), target)
+	if err != nil {
+		return nil, err
+	}
+	if source == nil {
+		return f.Link(tp, c.Position, syncs, nil, target)
+	}
+	l, err := c.link(tp, syncs, source, target)
+	if err == nil {
+		l.diverges = l.diverges || d != nil
+	}
+	return l, err
+}
+
+// Diverges reports whether VerifiedLink has corrected something. If so, it is needed again.
+func (l *Link) Diverges() bool { return l.diverges }
+
+// link sets the position back if the source has lost records, and returns its Link.
+func (c *Cursor) link(tp kafka.TopicPartition, syncs *Syncs, source, target *Log) (*Link, error) {
+	gap, _, err := c.verifySource(source, target, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -89,11 +118,30 @@ func (f *Flow) AuditedLink(tp kafka.TopicPartition, p Position, syncs *Syncs, so
 	if setBack {
 		c.cross(gap, source)
 	}
-	l, err := f.Link(tp, c.Position, syncs, source, target)
-	if err == nil {
-		l.setBack = setBack
+	l, err := c.flow.Link(tp, c.Position, syncs, source, target)
+	if err != nil {
+		return nil, err
 	}
-	return l, err
+	l.setBack, l.diverges = setBack, gap != nil
+	return l, l.verifySyncs()
+}
+
+// verifySyncs drops the syncs that are ahead of the position, unless the records confirm them. A
+// restore of the target sets the position back, while the syncs on the source stay.
+func (l *Link) verifySyncs() error {
+	end, target := l.position.Copy.End, l.logs[Downstream]
+	last := min(l.accounted, target.Stable) - 1
+	if last < end {
+		return nil
+	}
+	upstream, _, _ := l.syncs.translate(Downstream, last)
+	original, copied := l.logs[Upstream].scan(upstream, upstream+1), target.scan(last, last+1)
+	if original.next() && copied.next() && copied.isCopyOf(original.Entry) {
+		return nil
+	}
+	l.accounted, l.diverges, l.setBack = end, true, true
+	l.syncs.truncate(math.MaxInt64, end)
+	return unlessUnreadable(cmp.Or(original.err, copied.err))
 }
 
 // addSyncs applies rule 1.
@@ -241,7 +289,12 @@ func (l *Link) warnOfOlder(p *placement, limit kafka.Offset) {
 	if l.flow.SyncGroupOffsets > 0 { // our own commits pass these records too
 		read = l.logs[Downstream].Start
 	}
-	if since := l.position.Copy.Since; read < min(since, p.to) {
+	since, last := l.position.Copy.Since, l.position.Copy.Witnesses[Upstream]
+	// The source has deleted the group's place, and each copied record that could confirm it.
+	if source := l.logs[Upstream]; source != nil && last.Content != 0 && p.read <= last.Offset && last.Offset < source.Start {
+		since = l.position.Copy.End
+	}
+	if read < min(since, p.to) {
 		p.warn("passes records before offset %d of %s that may not be on %s. If it needs them, reset its offset there.", min(since, limit), l.name(Downstream), l.flow.Source)
 	}
 }

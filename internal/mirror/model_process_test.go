@@ -17,6 +17,7 @@ type process struct {
 	wrote    bool // to the copy, in txn
 	syncs    []Sync
 	awaited  *request
+	verified bool // checkpoints need no VerifiedLink
 }
 
 // request is a write without an answer. The target appends it once, however often it is repeated.

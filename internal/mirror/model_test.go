@@ -97,10 +97,8 @@ func runModel(flow Flow, seed uint64) error {
 		m.happened["upgrade"], m.faulty = true, true
 		m.openSession()
 	}
-	if seed%7 == 0 && !m.faulty && !m.source.compacted {
+	if seed%7 == 0 {
 		m.restoreBackup(Side(m.IntN(2)))
-		// A known limit: only the position remembers a restore, so it must not be lost as well.
-		faults = slices.DeleteFunc(faults, func(f event) bool { return strings.HasPrefix(f.name, "positions") })
 	}
 	for step := 0; step < 200 && m.err == nil; step++ {
 		if len(faults) == 0 || m.IntN(8) > 0 {
@@ -110,6 +108,7 @@ func runModel(flow Flow, seed uint64) error {
 		f := faults[m.IntN(len(faults))]
 		m.faulty, m.happened[f.name] = true, true
 		f.run()
+		m.verified = m.verified && !strings.HasPrefix(f.name, "positions")
 		m.trace("FAULT %s: ends %d and %d", f.name, m.source.end(), m.target.end())
 	}
 	if m.err == nil {
@@ -224,12 +223,21 @@ func (m *model) restoreBackup(side Side) {
 	for _, g := range m.groups {
 		commits[g] = g.commits[side]
 	}
+	internal := map[*modelLog]kafka.Offset{} // the internal topics of that side, and their ends
+	if m.IntN(2) == 0 {
+		for _, l := range [2][]*modelLog{{m.syncLog}, {m.positions, m.checkpointLog}}[side] {
+			internal[l] = l.end()
+		}
+	}
 	l.elect()
 	copied := m.cursor.Last
 	if traffic(); m.cursor.Last == copied {
 		return
 	}
-	l.records = l.records[:end]
+	l.records, m.verified = l.records[:end], false
+	for l, end := range internal {
+		l.records = l.records[:end]
+	}
 	for g, c := range commits {
 		g.commits[side] = c
 	}
@@ -242,6 +250,15 @@ func (m *model) restoreBackup(side Side) {
 	}
 	m.faulty, m.happened["backup"], m.happened[[2]string{"source end", "target end"}[side]] = true, true, true
 	m.trace("FAULT backup of side %d at %d", side, end)
+	if m.records%2 == 0 { // these don't wait for the copy to notice
+		m.restore(m.groups[0])
+		m.checkpoints()
+	}
+	if m.IntN(3) == 0 {
+		m.kill()
+		m.openSession()
+		return
+	}
 	if restored, _ := m.cursor.SourceRestored(m.source.look()); restored || m.IntN(2) == 0 {
 		m.restart()
 		m.openSession()
@@ -386,7 +403,12 @@ func (m *model) link(link func(kafka.TopicPartition, Position, *Syncs, *Log, *Lo
 }
 
 func (m *model) checkpoints() {
-	l, published := m.link(m.flow.Link, m.source.look())
+	link := m.flow.VerifiedLink
+	if m.verified {
+		link = m.flow.Link
+	}
+	l, published := m.link(link, m.source.look())
+	m.verified = l != nil && !l.Diverges()
 	for i, g := range m.groups {
 		if l == nil || g.commits[Upstream] == nil {
 			continue
@@ -396,6 +418,8 @@ func (m *model) checkpoints() {
 		if p.Checkpoint == nil {
 			continue
 		}
+		last := published[p.Checkpoint.CheckpointKey]
+		m.check(m.faulty || p.Checkpoint.Downstream >= last.Downstream || p.Checkpoint.Upstream < last.Upstream || m.expired(g, Upstream), "the checkpoint of %s goes back", g.name)
 		m.checkPassed("checkpoint", g, Downstream, p.Checkpoint.Downstream, p.Warnings)
 		if p.New {
 			m.checkpointLog.append(modelRecord{id: 1, key: i, Record: p.Checkpoint.Record()})
@@ -487,7 +511,7 @@ func (m *model) move(g *modelGroup) {
 
 // restore checks what --source-lost would do now.
 func (m *model) restore(g *modelGroup) {
-	l, published := m.link(m.flow.Link, nil)
+	l, published := m.link(m.flow.VerifiedLink, nil)
 	if l == nil || g.side != Upstream {
 		return
 	}

@@ -226,7 +226,7 @@ func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n
 			break
 		}
 		s.offer(there.Entry)
-		if _, wanted := deleted[there.Key]; wanted {
+		if _, wanted := deleted[there.Key]; wanted && l.supersedes(from, p, there.Offset) {
 			newest[there.Key] = there.Offset + 1
 		}
 	}
@@ -236,11 +236,19 @@ func (l *Link) lacking(from Side, p *placement, end kafka.Offset, budget int) (n
 		}
 		place, _, _ := l.syncs.translate(from, e.Offset)
 		compacted := other.Compacted && (!whole || deleted[e.Key] || newest[e.Key] > place)
+		compacted = compacted && (from == Upstream || e.Offset < l.accounted) // else it may be foreign
 		if i < searched && !compacted || l.unaccounted(from, e.Offset, e.Offset+1) > 0 {
 			n++
 		}
 	}
 	return n, unsure, cmp.Or(here.err, there.err)
+}
+
+// supersedes reports whether a record on the other side explains why older ones with its key are
+// gone. Where retention can explain that too, only a copied record counts.
+func (l *Link) supersedes(from Side, p *placement, offset kafka.Offset) bool {
+	return from == Downstream || p.to >= l.logs[Downstream].Start ||
+		offset < l.accounted && l.unaccounted(Downstream, offset, offset+1) == 0
 }
 
 // unaccounted returns the number of offsets in a range of one side for which the ledger doesn't
@@ -273,7 +281,7 @@ func (l *Link) Restore(published Checkpoints, g Group) (Step, error) {
 	}
 	l.warnOfOlder(p, p.to)
 	if p.to < c.Downstream {
-		p.warn("starts before its checkpoint in %s, because that log has changed.", l.name(Downstream))
+		p.warn("starts before its checkpoint in %s, because that log may have changed.", l.name(Downstream))
 	}
 	if max(c.Upstream, 0) < ledger.Complete || l.accounted < ledger.End || p.to < target.Start {
 		p.warn("may miss records that %s has lost, deleted or never got.", l.name(Downstream))

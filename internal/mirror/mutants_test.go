@@ -87,7 +87,7 @@ func TestMutants(t *testing.T) {
 	add("CommitBeforeRefusal", "a record is blamed only when those before it are committed",
 		"writes", `&& c.wrote`, `&& false`)
 	add("SourceWitness", "the source must still have the last copied record",
-		"resume", `c.verifySource(s.Source, s.Target, s.Reset)`, `c.checkSource(s.Source, s.Reset)`)
+		"witness", `c.SourceRestored(source)`, `false, error(nil)`)
 	add("CopyWitness", "the copy must still have the last copied record",
 		"witness", `target.contradicts(w,`, `target.contradicts(Witness{},`)
 	add("KeepWitness", "a write after a lost connection is no witness",
@@ -95,7 +95,17 @@ func TestMutants(t *testing.T) {
 	add("Void", "syncs and checkpoints from before a restore prove nothing",
 		"link", `offset <= c.VoidTo`, `false`)
 	add("Hidden", "the records before a truncation are compared",
-		"witness", `n > 0`, `n < 0`)
+		"witness", `n == 0 && countErr == nil`, `n >= 0`)
+	add("UncertainCopy", "a warning names records that a restore may have replaced",
+		"witness", `max(l.Since, min(sure, l.Audited))`, `max(l.Since, 0)`)
+	add("UncertainSource", "records that a restore may have replaced count as lacking",
+		"witness", `max(c.Copy.Complete, gap.From)`, `c.Copy.Complete`)
+	add("OldCheckpoint", "a published checkpoint passes no foreign records",
+		"checkpoints", `l.stopAtRanges(p)`, `_ = p`)
+	add("VerifyPosition", "checkpoints compare the position with the copy",
+		"link", `c.verifyCopy(cmp.Or(`, `f.cursor(p).verifyCopy(cmp.Or(`)
+	add("VerifySyncs", "syncs that are ahead of the position need their records",
+		"link", `last < end`, `true`)
 	flow := flowOf(t)
 	mutant.Test(t, all, func(_ string, seed uint64) error { return runModel(*flow, seed) })
 }

@@ -49,7 +49,7 @@ func (f *Flow) Resume(s Start) (*Cursor, error) {
 		return nil, err
 	}
 	for {
-		gap, err := c.verifySource(s.Source, s.Target, s.Reset)
+		gap, _, err := c.verifySource(s.Source, s.Target, s.Reset)
 		if err != nil {
 			return c, err
 		}

@@ -116,14 +116,19 @@ func (s *Syncs) of(tp kafka.TopicPartition) *history { return cmp.Or(s.partition
 
 // add appends a run, and removes the records that it covers or contradicts.
 func (h *history) add(r run) {
+	h.truncate(r.first(Upstream), r.first(Downstream))
+	h.runs = append(h.runs, r)
+}
+
+// truncate keeps only the records that lie before both offsets.
+func (h *history) truncate(upstream, downstream kafka.Offset) {
 	for len(h.runs) > 0 {
 		old := &h.runs[len(h.runs)-1]
-		if *old = old.before(r.first(Upstream), r.first(Downstream)); old.length > 0 {
+		if *old = old.before(upstream, downstream); old.length > 0 {
 			break
 		}
 		h.runs = h.runs[:len(h.runs)-1]
 	}
-	h.runs = append(h.runs, r)
 }
 
 // thin drops runs as long as the hole that remains is at most one part in precision of its distance

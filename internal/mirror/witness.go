@@ -86,61 +86,81 @@ func (c *Cursor) common(side Side, logs [2]*Log, end kafka.Offset) (at [2]kafka.
 	return [2]kafka.Offset{logs[Upstream].Start, logs[Downstream].Start}, err
 }
 
-// hidden returns where a log diverges, if that is before the offset left that its epochs show. They
-// show too little after a restore that is followed by an election. ok is false if something else
-// can explain why the other side lacks the records before left.
-func (c *Cursor) hidden(side Side, logs [2]*Log, left kafka.Offset) (at [2]kafka.Offset, ok bool, err error) {
-	other := logs[1-side]
-	if other.Compacted || c.Copy.Witnesses[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) {
-		return at, false, nil
+// divergence is the place from which a restore has, or may have, replaced the records of one side.
+type divergence struct {
+	at [2]kafka.Offset // by Side
+	// certain is false if compaction, retention or an earlier gap can explain the difference too.
+	certain bool
+}
+
+// divergesBefore compares the records before the offset left, up to which a truncated log is intact
+// according to its epochs. They show too little after a restore that is followed by an election.
+// It returns nil if the other side has the last of those records.
+func (c *Cursor) divergesBefore(side Side, logs [2]*Log, left kafka.Offset) (*divergence, error) {
+	if differ(c.Copy.ID, logs[Downstream].ID) && side == Downstream {
+		return nil, nil
 	}
-	if at, err = c.common(side, logs, left); err != nil {
-		return at, false, unlessUnreadable(err)
+	at, err := c.common(side, logs, left)
+	n, countErr := logs[side].count(at[side], left, 1)
+	if n == 0 && countErr == nil {
+		return nil, unlessUnreadable(err)
 	}
-	if other.Start > 0 && at[1-side] == other.Start || side == Upstream && (at[Upstream] < c.Copy.Complete || at[Downstream] < c.Copy.Since) {
-		return at, false, nil
-	}
-	n, err := logs[side].count(at[side], left, 1)
-	return at, n > 0, unlessUnreadable(err)
+	other, err := logs[1-side], cmp.Or(err, countErr)
+	explained := err != nil || other.Compacted || other.Start > 0 && at[1-side] == other.Start || other.Reader == nil ||
+		c.Copy.Witnesses[side].Content == 0 || differ(c.TopicID, logs[Upstream].ID) || differ(c.Copy.ID, logs[Downstream].ID) ||
+		side == Upstream && (at[Upstream] < c.Copy.Complete || at[Downstream] < c.Copy.Since)
+	return &divergence{at, !explained}, unlessUnreadable(err)
 }
 
 // verifySource is like checkSource, but also finds the gap that a restore has left.
-func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, error) {
+func (c *Cursor) verifySource(source, target *Log, reset kafka.Offset) (*Gap, *divergence, error) {
 	gap, gapErr := c.checkSource(source, reset)
 	restored, err := c.SourceRestored(source)
-	var at [2]kafka.Offset
+	var d *divergence
 	if logs := [2]*Log{source, target}; restored {
-		at, err = c.common(Upstream, logs, c.Last)
+		d = &divergence{certain: true}
+		d.at, err = c.common(Upstream, logs, c.Last)
 	} else if err == nil && gap != nil && gap.Cause == Truncated {
-		at, restored, err = c.hidden(Upstream, logs, gap.From)
+		d, err = c.divergesBefore(Upstream, logs, gap.From)
+	} else if gap != nil && gap.Cause == Deleted { // no record is left that could show a restore
+		c.Copy.Since = c.Copy.End
 	}
-	if err = cmp.Or(gapErr, unlessUnreadable(err)); err != nil || !restored {
-		return gap, err
+	if err = cmp.Or(gapErr, unlessUnreadable(err)); err != nil || d == nil {
+		return gap, nil, err
 	}
-	c.Copy.void(at[Downstream], c.Copy.End, target)
-	return &Gap{Truncated, at[Upstream], c.Next, at[Upstream]}, nil
+	c.Copy.void(d.at[Downstream], c.Copy.End, target)
+	if !d.certain { // copying those records could double them, so they count as lacking
+		gap.From, c.Copy.Complete = d.at[Upstream], max(c.Copy.Complete, gap.From)
+		return gap, d, nil
+	}
+	return &Gap{Truncated, d.at[Upstream], c.Next, d.at[Upstream]}, d, nil
 }
 
 // verifyCopy leaves the part of the copy that a restore may have replaced to an audit.
-func (c *Cursor) verifyCopy(source, target *Log) error {
+func (c *Cursor) verifyCopy(source, target *Log) (*divergence, error) {
 	l, w := &c.Copy, c.Copy.Witnesses[Downstream]
 	sure, sureErr := l.holds(target)
 	restored, err := target.contradicts(w, l.ID, l.Epoch)
-	var at [2]kafka.Offset
+	var d *divergence
 	if logs := [2]*Log{source, target}; restored {
-		at, err = c.common(Downstream, logs, min(w.Offset, l.Audited))
+		d = &divergence{certain: true}
+		d.at, err = c.common(Downstream, logs, min(w.Offset, l.Audited))
 	} else if err == nil && (sure < l.Audited || c.shrank) {
-		at, restored, err = c.hidden(Downstream, logs, min(sure, l.Audited))
+		d, err = c.divergesBefore(Downstream, logs, min(sure, l.Audited))
 	}
-	if err = cmp.Or(sureErr, unlessUnreadable(err)); err != nil || !restored {
-		return err
+	if err = cmp.Or(sureErr, unlessUnreadable(err)); err != nil || d == nil {
+		return nil, err
 	}
-	from, end := min(at[Downstream], l.End), min(l.End, target.End)
+	if !d.certain { // an audit would take records for foreign whose originals are gone
+		l.Since = max(l.Since, min(sure, l.Audited))
+		return d, nil
+	}
+	from, end := min(d.at[Downstream], l.End), min(l.End, target.End)
 	l.void(from, max(l.End, w.Offset+1), target)
 	c.lost(from)
 	l.End, l.Epoch, l.Producer = end, target.Epoch, -1 // producer ids are given out again too
 	l.add(Range{Reelected, from, end, c.Next})
-	return nil
+	return d, nil
 }
 
 // void notes that syncs and checkpoints prove nothing in a range of the copy.

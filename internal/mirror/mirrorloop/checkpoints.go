@@ -27,6 +27,10 @@ type checkpointer struct {
 	// saved is apart from the copier's positions, which another goroutine reads.
 	saved  *positions
 	warned map[string]bool // in the last round
+	// verified has the partitions that need no Flow.VerifiedLink, until the number of lost
+	// connections and of losses in the positions topic differs from interruptions.
+	verified      map[kafka.TopicPartition]bool
+	interruptions int64
 
 	groups []string
 	// When the groups were listed, checkpoints written, and offsets committed.
@@ -34,7 +38,7 @@ type checkpointer struct {
 }
 
 func newCheckpointer(f *flow, t *turn) *checkpointer {
-	c := &checkpointer{flow: f, turn: t, saved: newPositions(f), published: make(mirror.Checkpoints)}
+	c := &checkpointer{flow: f, turn: t, saved: newPositions(f), published: make(mirror.Checkpoints), interruptions: -1}
 	c.syncTail, c.checkpointTail = f.followSyncs(&c.syncs), f.followCheckpoints(c.published)
 	return c
 }
@@ -120,20 +124,37 @@ func (c *checkpointer) translate(ctx context.Context, here, there map[string]com
 	}
 	partitions := client.SortedPartitions(readers)
 	both := c.lookAtBoth(ctx, partitions)
-	progress, errs := inParallel(partitions, func(tp kafka.TopicPartition) (out []mirror.Progress, err error) {
-		link, err := c.saved.link(tp, &c.syncs, both, c.Link)
-		if errors.Is(err, errNoPartition) {
-			return nil, nil
+	if n := c.source.disconnects.Load() + c.target.disconnects.Load() + c.saved.resets; n != c.interruptions {
+		c.interruptions, c.verified = n, make(map[kafka.TopicPartition]bool)
+	}
+	c.prefetchBoth(ctx, both, c.saved, c.verified)
+	type result struct {
+		progress []mirror.Progress
+		verified bool
+	}
+	results, errs := inParallel(partitions, func(tp kafka.TopicPartition) (out result, err error) {
+		join := c.VerifiedLink
+		if c.verified[tp] {
+			join = c.Link
 		}
+		link, err := c.saved.link(tp, &c.syncs, both, join)
+		if errors.Is(err, errNoPartition) {
+			return out, nil
+		}
+		out.verified = err == nil && !link.Diverges()
 		for i := 0; err == nil && i < len(readers[tp]); i++ {
 			var p mirror.Progress
 			if p, err = link.Checkpoint(c.published, readers[tp][i]); err == nil {
-				out = append(out, p)
+				out.progress = append(out.progress, p)
 			}
 		}
 		return out, err
 	})
-	return slices.Concat(progress...), cmp.Or(errs...)
+	var progress []mirror.Progress
+	for i, r := range results {
+		progress, c.verified[partitions[i]] = append(progress, r.progress...), r.verified
+	}
+	return progress, cmp.Or(errs...)
 }
 
 func (c *checkpointer) publish(ctx context.Context, checkpoints []mirror.Checkpoint) error {

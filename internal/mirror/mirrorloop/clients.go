@@ -56,11 +56,12 @@ func (f *flow) connect(alias string, conf *clientconf.Config, more ...kgo.Opt) (
 		return nil, fmt.Errorf("cluster %s: %w", alias, err)
 	}
 	opts = append(opts, kgo.SoftwareNameAndVersion("highwater", kafka.Release), kgo.WithHooks(connectHook{f, alias}), kgo.MetadataMinAge(50*time.Millisecond))
-	c, err := kgo.NewClient(append(opts, more...)...)
-	if err != nil {
+	c := &cluster{alias: alias, conf: conf}
+	opts = append(opts, kgo.WithHooks(&c.disconnects))
+	if c.Client, err = kgo.NewClient(append(opts, more...)...); err != nil {
 		return nil, fmt.Errorf("cluster %s: %w", alias, err)
 	}
-	return &cluster{Client: c, alias: alias, conf: conf}, nil
+	return c, nil
 }
 
 func (f *flow) openClients() (err error) {

@@ -25,7 +25,8 @@ type cluster struct {
 	alias string
 	conf  *clientconf.Config
 	// manual means that the producer sends nothing before a flush.
-	manual bool
+	manual      bool
+	disconnects disconnects
 }
 
 // refusal returns the error for a code with the broker's message, or nil for code 0.

@@ -67,6 +67,19 @@ func (v *viewer) prefetch(ctx context.Context, all logs, witness func(kafka.Topi
 	wg.Wait()
 }
 
+// prefetchBoth prefetches for the saved positions on both sides, except for some partitions.
+func (f *flow) prefetchBoth(ctx context.Context, both logPairs, saved *positions, except map[kafka.TopicPartition]bool) {
+	for side, v := range [2]*viewer{f.originals, f.copies} {
+		v.prefetch(ctx, both.sides[side], func(tp kafka.TopicPartition) mirror.Witness {
+			if except[tp] {
+				return mirror.Witness{}
+			}
+			p, _, _ := saved.of(tp) // the caller reports it
+			return p.Copy.Witnesses[side]
+		})
+	}
+}
+
 // probeLeader asks for small batches first, because a log with a backlog fills any size.
 func (v *viewer) probeLeader(ctx context.Context, probes []*probe) {
 	for _, size := range []int32{20 << 10, 256 << 10} { // producers fill 16 KiB by default

@@ -139,8 +139,9 @@ type tail struct {
 	apply func(r mirror.Record, written time.Time)
 	reset func() // forgets all records
 
-	id   kafka.TopicID
-	next map[kafka.TopicPartition]origin // with the leader epoch in which it was reached
+	id     kafka.TopicID
+	next   map[kafka.TopicPartition]origin // with the leader epoch in which it was reached
+	resets int64                           // how often it has begun again
 }
 
 // errNoTopic means that an internal topic doesn't exist.
@@ -175,6 +176,7 @@ func (t *tail) catchUp(ctx context.Context, wait bool) error {
 	}
 	if !intact {
 		t.id, t.next = info.id, make(map[kafka.TopicPartition]origin)
+		t.resets++
 		t.reset()
 	}
 	spans := make(map[kafka.TopicPartition]span)
@@ -250,7 +252,7 @@ func (p *positions) of(tp kafka.TopicPartition) (mirror.Position, time.Time, err
 	return position, s.written, err
 }
 
-// linker is Flow.Link or Flow.AuditedLink.
+// linker is Flow.Link, Flow.VerifiedLink or Flow.AuditedLink.
 type linker func(kafka.TopicPartition, mirror.Position, *mirror.Syncs, *mirror.Log, *mirror.Log) (*mirror.Link, error)
 
 // link joins a source partition and its copy.

@@ -23,7 +23,7 @@ func (d *disconnects) OnBrokerDisconnect(kgo.BrokerMetadata, net.Conn) { d.Add(1
 // reconnected reports whether a connection to one side has ended since the partition's last call.
 func (s *session) reconnected(p *partition, side mirror.Side) bool {
 	before := p.seen[side]
-	p.seen[side] = s.disconnects[side].Load()
+	p.seen[side] = [2]*cluster{s.consumer, s.producer}[side].disconnects.Load()
 	return p.seen[side] != before
 }
 

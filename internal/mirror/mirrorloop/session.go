@@ -42,8 +42,7 @@ type session struct {
 	// audited is when the copies were last compared with the ledgers.
 	audited time.Time
 	// unanswered means that the producer has to outlive the session.
-	unanswered  bool
-	disconnects [2]disconnects // by mirror.Side
+	unanswered bool
 }
 
 // partition is a source partition in a session.
@@ -55,7 +54,7 @@ type partition struct {
 	remote  string   // the topic on the target
 	key     []byte   // of the position
 	changed bool     // it is in session.changed
-	seen    [2]int64 // session.disconnects at the last call of reconnected
+	seen    [2]int64 // the disconnects of each side at the last call of reconnected
 }
 
 // errRestart ends a session whose consumer is at the wrong place.
@@ -98,7 +97,7 @@ func (s *session) open(ctx context.Context) error {
 	}
 	s.budget = newBudget(conf, s.producer.conf)
 	s.consumer, err = s.connect(s.Source, conf, kgo.ConsumePartitions(starts), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed, &s.disconnects[mirror.Upstream]), kgo.WithPools(recordPool{}),
+		kgo.KeepControlRecords(), kgo.KeepRetryableFetchErrors(), kgo.WithHooks(&s.stats.consumed), kgo.WithPools(recordPool{}),
 		kgo.WithDecompressor(s.budget))
 	if err == nil {
 		s.announceTopics(ctx)
@@ -125,7 +124,7 @@ func (s *session) openProducer(ctx context.Context) error {
 	}
 	opts := []kgo.Opt{
 		kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32), kgo.ProducerBatchMaxBytes(largestBatch), kgo.ProducerBatchCompression(codec),
-		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced, &s.disconnects[mirror.Downstream]),
+		kgo.RecordPartitioner(partitioner{s.Topics.Positions.Name}), kgo.WithHooks(&s.stats.produced),
 		kgo.RecordRetries(6), // about three seconds; then the partition is put on hold
 	}
 	if s.ExactlyOnce {
@@ -207,9 +206,7 @@ func (s *session) resume(ctx context.Context, conf *clientconf.Config, saved map
 	partitions := client.SortedPartitions(saved)
 	both := s.lookAtBoth(ctx, partitions)
 	s.markCompacted(ctx, both)
-	for side, v := range [2]*viewer{s.originals, s.copies} {
-		v.prefetch(ctx, both.sides[side], func(tp kafka.TopicPartition) mirror.Witness { return saved[tp].Copy.Witnesses[side] })
-	}
+	s.prefetchBoth(ctx, both, s.positions, nil)
 	resets, resetErr := s.resets(ctx, conf, client.SortedPartitions(both.sides[mirror.Upstream])...)
 	cursors, errs := inParallel(partitions, func(tp kafka.TopicPartition) (*mirror.Cursor, error) {
 		source, target, err := both.of(tp)

@@ -121,6 +121,7 @@ func (l *leg) steps(ctx context.Context) (map[string][]mirror.Step, error) {
 		return nil, err
 	}
 	l.markCompacted(ctx, both)
+	l.prefetchBoth(ctx, both, l.positions, nil)
 	l.markRetained(ctx, both.sides[mirror.Downstream])
 	partitions := client.SortedPartitions(l.groups)
 	steps, errs := inParallel(partitions, func(tp kafka.TopicPartition) ([]mirror.Step, error) {

@@ -89,10 +89,17 @@ func (f *flow) restore(ctx context.Context, m *mirror.Move, group string, checkp
 	if err != nil {
 		return err
 	}
+	upstream := func(remote kafka.TopicPartition) kafka.TopicPartition {
+		return kafka.TopicPartition{Topic: f.Upstream(remote.Topic), Partition: remote.Partition}
+	}
+	f.copies.prefetch(ctx, copies, func(remote kafka.TopicPartition) mirror.Witness {
+		position, _, _ := f.positions.of(upstream(remote))
+		return position.Copy.Witnesses[mirror.Downstream]
+	})
 	steps, errs := inParallel(client.SortedPartitions(copies), func(remote kafka.TopicPartition) (mirror.Step, error) {
-		tp := kafka.TopicPartition{Topic: f.Upstream(remote.Topic), Partition: remote.Partition}
+		tp := upstream(remote)
 		position, _, _ := f.positions.of(tp) // without one, Restore warns
-		link, err := f.Link(tp, position, nil, nil, copies[remote])
+		link, err := f.VerifiedLink(tp, position, nil, nil, copies[remote])
 		if err != nil {
 			return mirror.Step{}, err
 		}
